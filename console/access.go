@@ -59,12 +59,14 @@ func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request,
 			c.forbid(w, r, access, tried)
 			return
 		}
+
 		// Reject a malformed query. URL.Query would silently drop the malformed filter, and the
 		// request would select more messages than intended.
 		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
 			c.refuse(w, r, access, http.StatusBadRequest, "Invalid URL", err.Error())
 			return
 		}
+
 		next(w, r, access)
 	})
 }

@@ -87,9 +87,11 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 		a, known = cancelAction(box, state)
 		return a, known && ((c.in != nil && box == "inbox") || (c.out != nil && box == "outbox"))
 	}
+
 	if state != "retrying" && state != "scheduled" {
 		state = "delayed"
 	}
+
 	switch {
 	case c.in != nil && box == "inbox":
 		store := c.cfg.Inbox
@@ -99,7 +101,9 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 			"retry":   {"retry", "Retry now", "queued for retry", false, "", state, replay, store.RetryNow},
 			"give-up": {"give-up", "Give up", "marked as dead", false, "", state, discard, store.GiveUp},
 		}[name]
+
 		known = known && a.state != "scheduled"
+
 	case c.out != nil && box == "outbox":
 		store := c.cfg.Outbox
 		retry := action{"retry", "Publish now", "queued for publishing", false, early, state, replay, store.RetryNow}
@@ -108,12 +112,14 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 			retry.Done = "queued for retry"
 			retry.Warning = ""
 		}
+
 		a, known = map[string]action{
 			"replay":  {"replay", "Requeue", "requeued", false, "", "dead", replay, store.Requeue},
 			"discard": {"discard", "Discard", "discarded", true, deletes, "dead", discard, store.Discard},
 			"retry":   retry,
 		}[name]
 	}
+
 	return a, known
 }
 

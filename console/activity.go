@@ -31,10 +31,12 @@ func newActivityRow(s activity.Series) activityRow {
 	for _, counts := range s.Periods {
 		total = total.Plus(counts)
 	}
+
 	row := activityRow{total[activity.Processed], total[activity.Failed], total[activity.Dead], s.LastActive, barsOf(s.Periods), s.LastActive}
 	if now := time.Now(); row.LastActive.After(now) { // the database's clock is ahead
 		row.LastActive = now
 	}
+
 	return row
 }
 
@@ -69,9 +71,11 @@ func (c *activityCache) view(ctx context.Context, r activityRange, page *console
 	case <-ctx.Done():
 		return activityView{}, ctx.Err()
 	}
+
 	if known := c.views[r]; time.Since(known.at) < page.pace.details {
 		return known, nil
 	}
+
 	v := activityView{byName: map[string]activityRow{}, at: time.Now()}
 	err := page.eachBox(ctx, func(ctx context.Context, b *box) error {
 		if v.Missing {
@@ -80,19 +84,23 @@ func (c *activityCache) view(ctx context.Context, r activityRange, page *console
 		if c.tables[b] == nil {
 			c.tables[b] = activity.NewTable(b.work)
 		}
+
 		all, err := c.tables[b].Read(ctx, optional.Box(b.name), r.span)
 		v.Missing = errors.Is(err, errors.ErrUnsupported)
 		if err != nil && !v.Missing {
 			return err
 		}
+
 		for name, series := range all {
 			v.byName[name] = newActivityRow(series)
 		}
+
 		return nil
 	})
 	if err != nil {
 		return activityView{}, err
 	}
+
 	c.views[r] = v
 	return v, nil
 }

@@ -34,6 +34,7 @@ func TestE10_OverviewShowsActivity(t *testing.T) {
 			activity.Count(work, name, activity.Kind(kind), n)
 		}
 	}
+
 	count("<old>", activity.Counts{7, 0, 0})
 	_, err := b.db.Exec(`UPDATE inbox_schema_activity SET minute_at = minute_at - 3 * 3600000000, active_at = active_at - 3 * 3600000000`)
 	require.NoError(t, err)
@@ -88,6 +89,7 @@ func BenchmarkActivity(b *testing.B) {
 		WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 199)
 		SELECT 'inbox', %d, %s, %s, 1 + (t.i * 7 + c.i) %% 90, t.i %% 3, t.i %% 2, %[2]s
 		FROM (SELECT x.i * 200 + y.i AS i FROM n AS x, n AS y WHERE x.i * 200 + y.i < %[4]d) AS t, n AS c ORDER BY t.i DESC`
+
 	for _, db := range []struct {
 		dialect      dialect.Dialect
 		driver, time string
@@ -103,6 +105,7 @@ func BenchmarkActivity(b *testing.B) {
 				_, err := s.db.Exec(fmt.Sprintf(fill, minutes, start, "concat('consumer-', c.i)", periods))
 				require.NoError(b, err)
 			}
+
 			for _, span := range []string{"1h", "24h"} {
 				b.Run(span, func(b *testing.B) {
 					for b.Loop() {

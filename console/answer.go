@@ -57,6 +57,7 @@ func (c *console) write(w http.ResponseWriter, r *http.Request, a Access, status
 		http.Error(w, "the page could not be rendered; see the log for the error", http.StatusInternalServerError)
 		return
 	}
+
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(page.Len()))
 	w.WriteHeader(status)

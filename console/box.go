@@ -36,10 +36,13 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	if err := db.Err(); err != nil {
 		return nil, fmt.Errorf("console: %w", err)
 	}
+
 	if db.Empty() {
 		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
 	}
+
 	db.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
+
 	return &box{
 		name: name, work: work, db: db, contents: search.NewReader(work, optional.Box(name)),
 		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
@@ -57,19 +60,23 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 	if b.db.Sharing(ctx) {
 		return run(ctx)
 	}
+
 	ctx = uow.Detach(ctx)
 	inTransaction := func() error { return b.work.Do(ctx, b.db.WithoutScans(run), uow.ReadOnly(), uow.Retry(1)) }
 	if b.db.HasSettings() {
 		return inTransaction()
 	}
+
 	started := false
 	err := b.db.LookEach(ctx, name, args, func(scan sqlrun.Scan) error {
 		started = true
 		return each(scan)
 	})
+
 	if started { // the caller cannot discard the rows that it has received
 		return err
 	}
+
 	return b.db.Fallback(sqlrun.IfRetryable, err, inTransaction)
 }
 
@@ -133,10 +140,12 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 			end = r.place()
 			return err
 		}
+
 		if r.State == withRecord {
 			r.State = "accepted"
 			r.recorded = true
 		}
+
 		found = append(found, r)
 		return err
 	})
@@ -163,11 +172,13 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 	if err == nil && d.Queue != "" {
 		d.Metadata = withoutHeader(d)
 	}
+
 	if err == nil {
 		rows := []row{d.row}
 		err = b.readMarks(ctx, rows)
 		d.row = rows[0]
 	}
+
 	return d, err
 }
 
@@ -181,6 +192,7 @@ func (b *box) rows(ctx context.Context, seqs []int64) (found []row, err error) {
 			return nil, err
 		}
 	}
+
 	return found, nil
 }
 

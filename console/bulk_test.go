@@ -46,6 +46,7 @@ func TestE1_ListsAndActionsReachEveryMessageWithAnOrderingKey(t *testing.T) {
 		values := fmt.Sprintf("'orders', 'm-' || i, '', '{}', 'k-' || (100000 + i), 1, 'failed', %s", b.inSeconds(fmt.Sprintf("3600 + (%d - i + 699) / 700", n)))
 		b.fill(t, n, "INSERT INTO inbox_stored (consumer, "+columns+") SELECT 'billing', "+values)
 		b.fill(t, n, "INSERT INTO outbox_messages ("+columns+") SELECT "+values)
+
 		for _, box := range []string{"inbox", "outbox"} {
 			page := b.get(t, box+"?state=retrying", http.StatusOK)
 			require.Contains(t, page, fmt.Sprintf(">m-%d<", n))
@@ -62,6 +63,7 @@ func TestE1_ReplayOfAllMessagesKeepsTheirOrder(t *testing.T) {
 		values := "'orders', 'm-' || (1000 + i), '', '{}', 'key', 'dead', 'failed', " + b.inSeconds("-7200") + ", " + b.inSeconds("i - 7200")
 		b.fill(t, n, "INSERT INTO inbox_stored (consumer, "+columns+") SELECT 'billing', "+values)
 		b.fill(t, n, "INSERT INTO outbox_messages ("+columns+") SELECT "+values)
+
 		for box, table := range map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"} {
 			require.Contains(t, b.applyToAll(t, "action=replay&box="+box), fmt.Sprintf("<strong>%d</strong> of <strong>%[1]d</strong>", n))
 			var overtaken int
@@ -91,22 +93,26 @@ func TestE1_FailuresHavePages(t *testing.T) {
 	b.fill(t, n, `INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, last_error, finished_at)
 		SELECT 'billing', 'orders', 'm-' || i, '', '{}', 'dead', 'no customer ' || char(103 + i % 20, 103 + i / 20), `+b.inSeconds("-60"))
 	groups := regexp.MustCompile(`>(no customer \w+)</a>`)
+
 	next := regexp.MustCompile(`rel="next" href="\./([^"]+)"`)
 	var sizes []int
 	seen := map[string]bool{}
 	for path := "failures?consumer=billing"; path != ""; {
 		require.Contains(t, path, "consumer=billing")
 		page := b.get(t, path, http.StatusOK)
+
 		found := groups.FindAllStringSubmatch(page, -1)
 		for _, group := range found {
 			seen[group[1]] = true
 		}
+
 		sizes = append(sizes, len(found))
 		path = ""
 		if link := next.FindStringSubmatch(page); link != nil {
 			path = html.UnescapeString(link[1])
 		}
 	}
+
 	require.Equal(t, []int{50, 50, 20}, sizes)
 	require.Len(t, seen, n)
 	require.Contains(t, b.get(t, "failures?page=9223372036854775807", http.StatusOK), "Groups 101 to 120 of 120.")

@@ -47,6 +47,7 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64
 			all.Unchanged = append(all.Unchanged, unchanged)
 		}
 	}
+
 	return nil
 }
 
@@ -63,6 +64,7 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 	case err != nil:
 		return d, "", err
 	}
+
 	// Check the row first. A finished row, such as the original of an edited message, can have the
 	// same ID as a pending message that the user did not select.
 	why := tooLate(d.Standing())
@@ -75,12 +77,14 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 		}
 		why = tooLate(inbox.Finding{State: result.State}.StateName())
 	}
+
 	if why == "" {
 		why = "a forwarder has claimed it before, so it may have reached the broker"
 		if b.name == "inbox" {
 			why = "its broker or another message with the same idempotency key will deliver it"
 		}
 	}
+
 	return d, fmt.Sprintf("Message %d was not %s: %s.", seq, done, why), nil
 }
 

@@ -37,6 +37,7 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 	case err != nil:
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 	}
+
 	return err == nil
 }
 
@@ -46,6 +47,7 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	if !c.readForm(w, r, a) {
 		return
 	}
+
 	o, err := c.parseOrder(r.PostForm)
 	switch {
 	case err != nil:
@@ -55,44 +57,53 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 		c.forbid(w, r, a, o.Name+" "+o.box.name)
 		return
 	}
+
 	if o.Loses && o.filter.after == (place{}) { // a continued action is already confirmed
 		if err := sure(r.PostForm); err != nil {
 			c.question(w, r, a, o, err)
 			return
 		}
 	}
+
 	answerLater(w)
 	s := newSearcher(c, o.box, o.filter, changeTime, 0)
 	did, err := c.carryOut(r.Context(), o, s)
+
 	fields := watermill.LogFields{"asked": did.Asked, "changed": did.Changed.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {
 		fields["filter"] = string(o.filter.logged().Query())
 	}
+
 	if len(did.ids) > 0 {
 		fields["message_uuids"] = strings.Join(did.ids, " ")
 	}
+
 	c.audit(a, o.Name, o.box, fields, err)
 	status := http.StatusOK
 	why := ""
 	if err != nil {
 		status, why = problem(err)
 	}
+
 	o.Asked = o.Asked + did.Asked
 	o.Ended = o.Ended + did.Changed.Changed
 	o.filter.after = did.next
 	o.Skipped += did.Skipped
+
 	if o.listed != nil { // a retried message can fail again before the user continues
 		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return did.seen[seq] })
 		if len(o.listed) == 0 {
 			did.next = place{}
 		}
 	}
+
 	reload := o.Back()
 	if len(did.ids) == 1 && !o.Loses && did.next == (place{}) {
 		reload = "find?" + query("id", did.ids[0])
 	}
+
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s, "Reached": did.next.seq,
 		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged), "Reload": reload,
@@ -113,10 +124,12 @@ func sure(form url.Values) error {
 	if err != nil {
 		return errors.New("this action requires confirmation; use the button below")
 	}
+
 	many := n > typedAbove || form.Get("more") != ""
 	if typed := strings.NewReplacer(",", "", ".", "", " ", "", "+", "").Replace(form.Get("typed")); many && typed != strconv.Itoa(n) {
 		return errors.New("type the number of messages to confirm") // the page counts them again
 	}
+
 	return nil
 }
 
@@ -139,23 +152,28 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 	if len(o.Seqs) > 0 {
 		seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
 		seqs = seqs[:min(len(seqs), inspected)]
+
 		before, err := o.box.rows(ctx, seqs)
 		if err != nil {
 			return all, err
 		}
+
 		all.name(o.applicable(before))
 		if o.Name == "cancel" {
 			err = c.cancelEach(ctx, o.box, &all, o.Seqs)
 		} else if all.Changed, err = o.do(ctx, o.Seqs...); err == nil {
 			c.explain(ctx, o, &all, seqs, before, all.Changed)
 		}
+
 		return all, err
 	}
+
 	until := time.Now().Add(changeTime)
 	chunk := outboxstore.MaxPage
 	if o.Name == "cancel" {
 		chunk = 1 // each message takes a transaction, so check the time after each
 	}
+
 	all.seen = map[int64]bool{}
 	err = c.walk(ctx, o.box, o.source(s), o.settled(), s, func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
@@ -165,6 +183,7 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 			rows, skipped := o.withoutReused(passed)
 			all.Skipped += skipped
 			all.name(rows)
+
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
 				seqs[i] = r.Seq
@@ -172,20 +191,24 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 					all.seen[r.Seq] = true
 				}
 			}
+
 			if err := c.applyChunk(ctx, o, &all, seqs, rows); err != nil {
 				return false, err
 			}
+
 			if len(rest) > 0 && time.Now().After(until) {
 				all.next = passed[len(passed)-1].place()
 				return false, nil
 			}
 		}
+
 		all.next = end
 		return time.Now().Before(until), nil
 	})
 	if err != nil {
 		all.next = place{}
 	}
+
 	return all, err
 }
 
@@ -195,12 +218,15 @@ func (c *console) applyChunk(ctx context.Context, o order, all *did, seqs []int6
 	if o.Name == "cancel" {
 		return c.cancelEach(ctx, o.box, all, seqs)
 	}
+
 	changed, err := o.do(ctx, seqs...)
 	all.Asked += changed.Asked
 	all.Changed.Changed += changed.Changed
+
 	if err == nil {
 		c.explain(ctx, o, all, seqs, before, changed)
 	}
+
 	return err
 }
 

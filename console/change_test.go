@@ -28,10 +28,12 @@ func TestE2_AgeCountsFromTheQuestion(t *testing.T) {
 	b := onSQLite(t)
 	b.die(t, "billing", "old", "no rate")
 	b.die(t, "billing", "young", "no rate")
+
 	for id, minutes := range map[string]int{"old": 120, "young": 65} { // ten minutes ago, only "old" was older than an hour
 		_, err := b.db.Exec(`UPDATE inbox_stored SET finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?2 * 60000000 WHERE message_id = ?1`, id, minutes)
 		require.NoError(t, err)
 	}
+
 	asked := time.Now().Add(-10 * time.Minute).UnixMicro()
 	b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "all", "1", "older", "1h", "at", fmt.Sprint(asked), "count", "1")
 	require.Equal(t, []string{"young"}, b.dead(t))
@@ -43,10 +45,13 @@ func TestE2_GroupKeepsTheTopicOfTheFilter(t *testing.T) {
 	for _, topic := range []string{"orders", "refunds"} {
 		require.NoError(t, b.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "of-" + topic, Topic: topic, Error: "no rate", Attempts: 1}))
 	}
+
 	page := b.get(t, "failures?topic=orders", http.StatusOK)
 	require.Contains(t, page, `<td class="n" data-label="Dead">1</td>`)
+
 	link := regexp.MustCompile(`href="\./(confirm\?[^"]*action=discard[^"]*)"`).FindStringSubmatch(page)
 	require.NotNil(t, link)
+
 	question := b.get(t, html.UnescapeString(link[1]), http.StatusOK)
 	b.post(t, "change", http.StatusOK, fields(question)...)
 	require.Equal(t, []string{"of-refunds"}, b.dead(t), "it was not in the group that was shown")
@@ -62,14 +67,17 @@ func TestE2_SlowCountStillAsksForTheNumber(t *testing.T) {
 			}
 			return 0
 		})
+
 		b.many(t, 500)
 		slow.Store(true)
 		question := b.get(t, "confirm?box=inbox&action=discard&all=1", http.StatusOK)
 		slow.Store(false)
+
 		form := url.Values{}
 		for i, pairs := 0, fields(question); i < len(pairs); i += 2 {
 			form.Add(pairs[i], pairs[i+1])
 		}
+
 		b.send(t, b.form(t, "change", form.Encode()))
 		require.Len(t, b.dead(t), 500, "no number was typed")
 	})
@@ -83,9 +91,11 @@ func TestE2_WhatFailsAfterTheQuestionIsNotGivenUp(t *testing.T) {
 			func(int) time.Duration { return time.Hour })
 		require.NoError(t, err)
 	}
+
 	fail("before")
 	question := b.get(t, "confirm?box=inbox&action=give-up&all=1", http.StatusOK)
 	require.Contains(t, question, "Give up on <strong>1</strong> message ")
+
 	fail("after")
 	b.post(t, "change", http.StatusOK, fields(question)...)
 	require.Equal(t, []string{"before"}, b.dead(t))
@@ -114,16 +124,19 @@ func TestE2_GoingOn(t *testing.T) {
 				}
 				return 0
 			})
+
 			b.many(t, 1470)
 			var from int64
 			require.NoError(t, b.db.QueryRow(`SELECT finished_at FROM inbox_stored WHERE message_id = 'm-1468'`).Scan(&from))
 			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "all", "1", "count", "1468", "typed", "1468",
 				"from", time.UnixMicro(from).Format(time.RFC3339Nano))
 			require.Contains(t, page, "Continue", "it has gone on for %d transactions", changed.Load())
+
 			b.post(t, "change", http.StatusOK, fields(page)...)
 			require.ElementsMatch(t, []string{"m-1469", "m-1470"}, b.dead(t), "the continued action must keep the time range")
 		})
 	})
+
 	t.Run("counts each message once", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var slow atomic.Bool
@@ -133,11 +146,13 @@ func TestE2_GoingOn(t *testing.T) {
 				}
 				return 0
 			})
+
 			b.many(t, 60)
 			_, err := b.db.Exec(`UPDATE inbox_stored SET idempotency_key = 'k' WHERE message_id = 'm-1'`)
 			require.NoError(t, err)
 			_, err = b.db.Exec(`INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key) VALUES ('p', 'billing', 'other', '', 'k')`)
 			require.NoError(t, err)
+
 			slow.Store(true)
 			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "all", "1")
 			slow.Store(false)
@@ -154,6 +169,7 @@ func TestE2_TryNowTriesOnce(t *testing.T) {
 	for i := range 60 {
 		b.postpone(t, fmt.Sprint("m-", i), 30*time.Minute)
 	}
+
 	// The trigger simulates a handler that fails immediately, with a retry delay of one hour.
 	_, err := b.db.Exec(`CREATE TRIGGER fails AFTER UPDATE OF due_at ON inbox_stored WHEN new.due_at < old.due_at
 		BEGIN UPDATE inbox_stored SET due_at = new.due_at + 3600000000, rejections = rejections + 1 WHERE seq = new.seq; END`)
@@ -170,9 +186,11 @@ func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}})
 	require.NoError(t, err)
 	queue := outboxstore.NewQueue(b.inbox.UnitOfWork(), outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: "billing"})
+
 	claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "worker", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)
 	require.Len(t, claimed, 1)
+
 	_, err = queue.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no server", Allowed: 10, Delay: time.Hour}})
 	require.NoError(t, err)
 	waiting, err := b.inbox.ListWaiting(t.Context(), inboxstore.DeadFilter{})
@@ -192,12 +210,14 @@ func TestE2_GoingOnBeforeTheFirstMessage(t *testing.T) {
 			}
 			return 0
 		})
+
 		b.many(t, 60)
 		_, err := b.db.Exec(`UPDATE inbox_stored SET last_error = 'no server' WHERE message_id = 'm-60'`) // the oldest dead message
 		require.NoError(t, err)
 		question := b.get(t, "confirm?box=inbox&action=discard&all=1&error=server", http.StatusOK)
 		slow.Store(true)
 		page := b.post(t, "change", http.StatusOK, fields(question)...)
+
 		slow.Store(false)
 		require.Contains(t, page, "Continue")
 		require.Contains(t, b.post(t, "change", http.StatusOK, fields(page)...), "<strong>1</strong> of <strong>1</strong> message discarded")
@@ -213,11 +233,13 @@ func TestE2_AnswerOutlivesTheWriteTimeout(t *testing.T) {
 		}
 		return 0
 	})
+
 	b.die(t, "billing", "m", "no rate")
 	server := httptest.NewUnstartedServer(b.mux)
 	server.Config.WriteTimeout = time.Second
 	server.Start()
 	defer server.Close()
+
 	b.server = server
 	response, err := server.Client().Do(b.form(t, "change", "box=inbox&action=discard&seq=1&count=1"))
 	require.NoError(t, err, "dead messages left: %v", b.dead(t))
@@ -233,6 +255,7 @@ func TestE2_WhatIsSaidAfterAChange(t *testing.T) {
 		require.Contains(t, page, "<strong>1</strong> of <strong>1</strong> message marked as dead")
 		require.NotContains(t, page, "will handle", "dead messages are not handled")
 	})
+
 	t.Run("failed half-way", func(t *testing.T) {
 		b := onSQLite(t)
 		b.many(t, 60)

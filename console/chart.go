@@ -19,9 +19,11 @@ func line(points []point, now time.Time, value func(point) float64) string {
 	for _, p := range points {
 		top = max(top, value(p))
 	}
+
 	if len(points) < 2 || top == 0 {
 		return ""
 	}
+
 	span := max(now.Sub(points[0].at), time.Minute)
 	var out strings.Builder
 	for _, p := range points {
@@ -29,6 +31,7 @@ func line(points []point, now time.Time, value func(point) float64) string {
 		y := chartHeight - 1 - (chartHeight-2)*value(p)/top
 		_, _ = fmt.Fprintf(&out, "%.1f,%.1f ", x, y)
 	}
+
 	return strings.TrimSpace(out.String())
 }
 

@@ -28,11 +28,13 @@ func barsOf(periods []activity.Counts) (b bars) {
 	for _, counts := range periods {
 		b.Peak = max(b.Peak, counts[activity.Processed], counts[activity.Failed])
 	}
+
 	periods = barCounts(periods)
 	var longest int64
 	for _, counts := range periods {
 		longest = max(longest, counts[activity.Processed], counts[activity.Failed])
 	}
+
 	length := func(n int64) int64 { return max(2, n*barsLength/longest) } // a single failure stays visible
 	var processed, failed, dead strings.Builder
 	for i, counts := range periods {
@@ -41,13 +43,16 @@ func barsOf(periods []activity.Counts) (b bars) {
 		if n := counts[activity.Processed]; n > 0 {
 			_, _ = fmt.Fprintf(&processed, "M%d %dv-%dh%dV%dz", x, barsAxis-1, length(n), step-2, barsAxis-1)
 		}
+
 		if n := counts[activity.Failed]; n > 0 {
 			_, _ = fmt.Fprintf(&failed, "M%d %dv%dh%dV%dz", x, barsAxis+1, length(n), step-2, barsAxis+1)
 		}
+
 		if counts[activity.Dead] > 0 {
 			_, _ = fmt.Fprintf(&dead, "M%d %dl6 6m0-6l-6 6", x+(step-8)/2, barsMarks)
 		}
 	}
+
 	b.Processed, b.Failed, b.Dead = processed.String(), failed.String(), dead.String()
 	return b
 }

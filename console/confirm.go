@@ -46,21 +46,27 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 	if s == nil && !o.Dead() && len(o.Seqs) == 0 {
 		all.rest = o.countFrom
 		err = c.listRest(ctx, o, o.source(nil), &all, all.add)
+
 		all.n = len(all.listed)
 		if all.n == 0 { // a scan can find a message twice
 			all.next = all.rest
 		}
+
 		return all, err
 	}
+
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
+
 	if len(o.Seqs) > 0 {
 		return o.countSelected(counting)
 	}
+
 	t, _ := tabOf(o.box, o.state)
 	began := time.Now()
 	f := o.settled()
 	f.after = cmp.Or(o.countFrom, f.after)
+
 	all.reused = o.reusedEarlier
 	var seqs []int64
 	err = c.walk(counting, o.box, t, f, s, func(found []row, end place) (bool, error) {
@@ -71,15 +77,19 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 		all.next = end
 		return all.n < counted && (all.n == 0 || s != nil || time.Since(began) < countTime), nil
 	})
+
 	more := all.next != place{}
 	if paused := s != nil && more && timedOut(counting, err); err != nil && !paused {
 		return all, err
 	}
+
 	all.listed = numbersOf(seqs)
 	all.rest = all.next
+
 	if all.n == 0 || !more || o.Dead() {
 		return all, nil
 	}
+
 	// The content of a number never changes, so the action can search the rest later.
 	return all, c.listRest(ctx, o, t, &all, func([]row) {})
 }
@@ -89,9 +99,11 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, e
 func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each func([]row)) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
 	defer cancel()
+
 	f := o.settled()
 	seqs := []int64(all.listed)
 	f.after = all.rest
+
 	err := c.walk(ctx, o.box, t, f, nil, func(found []row, end place) (bool, error) {
 		rows := o.taken(found)
 		each(rows)
@@ -99,10 +111,12 @@ func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each
 		all.rest = end
 		return len(seqs) < maxListed, nil
 	})
+
 	all.listed = numbersOf(seqs)
 	if timedOut(ctx, err) && (len(seqs) > 0 || all.rest != f.after) {
 		return nil
 	}
+
 	return err
 }
 
@@ -119,12 +133,15 @@ func (o order) countSelected(ctx context.Context) (all tally, err error) {
 	if o.Name != "replay" { // a replay must find every "reused-" row
 		seqs = seqs[:min(len(seqs), shown)]
 	}
+
 	rows, err := o.box.rows(ctx, seqs)
 	rows = o.applicable(rows)
 	all.add(rows)
+
 	if len(o.Seqs) > shown {
 		all.n = len(o.Seqs)
 	}
+
 	all.reused = o.reusedIn(rows...)
 	return all, err
 }
@@ -140,6 +157,7 @@ func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
 		c.forbid(w, r, a, "")
 		return
 	}
+
 	c.question(w, r, a, o, nil)
 }
 
@@ -149,15 +167,19 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	answerLater(w)
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
+
 	// a rejected confirmation is counted again
 	o.listed = nil
 	o.rest = place{}
+
 	var err error
 	if o.Last == 0 && len(o.Seqs) == 0 {
 		o.Last, err = o.box.last(ctx)
 	}
+
 	var all tally
 	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, shown)
+
 	if err == nil {
 		all, err = c.count(r.Context(), o, s)
 	}
@@ -165,14 +187,17 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		c.failed(ctx, w, r, a, err)
 		return
 	}
+
 	ctx, cancel = context.WithTimeout(r.Context(), c.cfg.Timeout) // counting may have used the whole timeout
 	defer cancel()
+
 	t, _ := tabOf(o.box, o.state)
 	cut, err := c.cut(ctx, o.box, t, o.filter)
 	if err != nil {
 		c.failed(ctx, w, r, a, err)
 		return
 	}
+
 	more := all.next != place{}
 	switch {
 	case all.n == 0 && more:
@@ -185,19 +210,23 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	case all.n == len(all.first): // omit the selected messages that the page does not count
 		o.Seqs = appendNumbers(nil, all.first)
 	}
+
 	var previews map[int64]preview
 	if s != nil { // show why the messages match
 		heads, unread := c.heads(ctx, o.box, all.first, a)
 		previews = c.previews(ctx, heads, unread)
 	}
+
 	var none did
 	if all.n == 0 {
 		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
 	}
+
 	status := http.StatusOK
 	if fault != nil {
 		status = http.StatusBadRequest
 	}
+
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order": o, "Count": all.n, "More": more, "First": all.first, "Typed": o.Loses && (all.n > typedAbove || more), "Fault": fault, "Tab": t,
 		"Cut": cut && len(o.Seqs) == 0, "Listed": len(o.listed),

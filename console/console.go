@@ -83,16 +83,20 @@ func (cfg *Config) prepare() error {
 	if cfg.Access == nil {
 		errs = append(errs, errors.New("console: Config.Access is nil; set it to a function that returns console.ReadOnly, console.Operator or other permissions for each user"))
 	}
+
 	if link, err := url.Parse(cfg.Link); cfg.Link != "" && (err != nil || (link.Scheme != "https" && link.Scheme != "http")) {
 		errs = append(errs, errors.New("console: Config.Link must be a URL that starts with https:// or http://"))
 	}
+
 	if cfg.Timeout < 0 {
 		errs = append(errs, fmt.Errorf("console: Config.Timeout must not be negative, got %s; use 0 for the default of 2s", cfg.Timeout))
 	}
+
 	cfg.Timeout = cmp.Or(cfg.Timeout, 2*time.Second)
 	if cfg.Logger == nil {
 		cfg.Logger = watermill.NewSlogLogger(slog.Default())
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -124,6 +128,7 @@ var embedded embed.FS
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.prepare()
 	c := &console{cfg: cfg, pauses: newPausesCache(), rowSecurity: newRowSecurityCache()}
+
 	if err == nil && cfg.Inbox != nil {
 		c.in, err = newBox("inbox", cfg.Inbox.UnitOfWork())
 	}
@@ -134,6 +139,7 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.pace = paceOf(c.in, c.out)
 	c.sample = newSampler(c.pace, c.overview, func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) })
 	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
@@ -149,13 +155,16 @@ func (c *console) handler() http.Handler {
 	mux.Handle("GET /erase", c.asked(erase, c.eraseForm))
 	mux.Handle("POST /erase/dry-run", c.asked(erase, c.eraseDryRun))
 	mux.Handle("POST /erase", c.asked(erase, c.erase))
+
 	if c.in != nil {
 		mux.Handle("GET /inbox/pause", c.asked(replay, c.pauseForm))
 	}
+
 	for _, b := range []*box{c.in, c.out} {
 		if b == nil {
 			continue
 		}
+
 		mux.Handle("GET /"+b.name, c.asked(see, c.list(b)))
 		mux.Handle("GET /"+b.name+"/{seq}", c.asked(see, c.message(b)))
 		mux.Handle("GET /"+b.name+"/{seq}/payload", c.asked(payloads, c.payload(b)))
@@ -165,6 +174,7 @@ func (c *console) handler() http.Handler {
 		mux.Handle("POST /"+b.name+"/pause", c.asked(replay, c.pause(b)))
 		mux.Handle("POST /"+b.name+"/resume", c.asked(replay, c.resume(b)))
 	}
+
 	assets, _ := fs.Sub(embedded, "assets") // cannot fail: the directory is embedded above
 	for _, name := range []string{"style.css", "script.js", "robots.txt"} {
 		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
@@ -172,6 +182,7 @@ func (c *console) handler() http.Handler {
 			http.ServeFileFS(w, r, assets, name)
 		})
 	}
+
 	mux.Handle("GET /", c.asked(see, func(w http.ResponseWriter, r *http.Request, a Access) {
 		c.refuse(w, r, a, http.StatusNotFound, "Page not found", "")
 	}))
@@ -191,17 +202,20 @@ func guarded(next http.Handler) http.Handler {
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Referrer-Policy", "same-origin")
 		header.Set("Cache-Control", "no-store")
+
 		// Relative links resolve correctly only if the URL of the overview ends with a slash.
 		if asked, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && !strings.HasSuffix(asked, "/") {
 			header.Set("Location", path.Base(asked)+"/")
 			w.WriteHeader(http.StatusTemporaryRedirect)
 			return
 		}
+
 		if !strings.HasPrefix(r.URL.Path, "/") { // the slash was stripped with the prefix
 			r = r.Clone(r.Context())
 			r.URL.Path = "/" + r.URL.Path
 			r.URL.RawPath = ""
 		}
+
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 		next.ServeHTTP(w, r)
 	})

@@ -23,31 +23,38 @@ import (
 // every creates messages in each state of the inbox and the outbox.
 func (b *bench) every(t *testing.T) {
 	t.Helper()
+
 	for i := range 3 {
 		b.die(t, "billing", fmt.Sprint("dead-", i), fmt.Sprintf("order %d: rate is missing", i))
 	}
+
 	_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "failing", Topic: "orders", Error: "no server"})
 	require.NoError(t, err)
 	_, _, err = b.inbox.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: "mailing", MessageID: "retried"}, UUID: "retried", Topic: "orders", Error: "no server"},
 		func(int) time.Duration { return time.Hour })
 	require.NoError(t, err)
+
 	for id, due := range map[string]time.Time{"accepted": {}, "later": time.Now().Add(time.Hour)} {
 		e := inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, []byte("{}")), DueAt: due}}
 		_, err = b.inbox.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 	}
+
 	require.NoError(t, b.inbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.inbox.TryBegin(ctx, inbox.Key{Consumer: "auditing", MessageID: "handled"})
 		return err
 	}))
+
 	for _, id := range []string{"refused", "published", "held", "staged"} {
 		b.stage(t, "orders", id)
 		if id == "staged" {
 			break
 		}
+
 		claimed, err := b.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, 1)
+
 		switch id {
 		case "refused":
 			_, err = b.outbox.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
@@ -56,6 +63,7 @@ func (b *bench) every(t *testing.T) {
 		}
 		require.NoError(t, err)
 	}
+
 	e := outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("tomorrow", nil), DueAt: time.Now().Add(24 * time.Hour)}
 	_, err = b.outbox.AppendOwn(t.Context(), e)
 	require.NoError(t, err)
@@ -65,6 +73,7 @@ func (b *bench) every(t *testing.T) {
 func TestE1_EveryStateIsListed(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		b.every(t)
+
 		for path, want := range map[string][]string{
 			"inbox": {"dead-0", "dead-1", "dead-2"}, "inbox?state=dead&consumer=mailing": nil, "inbox?state=dead&error=order+1": {"dead-1"},
 			"inbox?state=dead&group=" + url.QueryEscape("order #: rate is missing"): {"dead-0", "dead-1", "dead-2"}, "inbox?state=dead&group=x": nil,
@@ -79,17 +88,21 @@ func TestE1_EveryStateIsListed(t *testing.T) {
 				require.Equal(t, strings.Contains(strings.Join(want, " "), id), strings.Contains(page, "find?id="+id+`"`), "%s: %s", path, id)
 			}
 		}
+
 		page := b.get(t, "", http.StatusOK)
 		for _, part := range []string{"order #: rate is missing", "no exchange", "auditing", "mailing", ">Outbox</a></th>"} {
 			require.Contains(t, page, part)
 		}
+
 		require.Contains(t, b.get(t, "failures?consumer=mailing", http.StatusOK), "no server")
 		require.NotContains(t, b.get(t, "failures?consumer=mailing", http.StatusOK), "rate is missing")
 		require.Contains(t, b.get(t, "find?id=handled", http.StatusOK), "processed</span> by consumer auditing at ")
 		require.Contains(t, b.get(t, "find?id=unknown", http.StatusOK), "No record of this message was found")
+
 		for _, path := range []string{"inbox?state=lost", "inbox?older=soon", "inbox?after=x", "inbox?consumer=%00", "find?id=%00"} {
 			b.get(t, path, http.StatusBadRequest)
 		}
+
 		b.get(t, "nowhere", http.StatusNotFound)
 		b.get(t, "inbox/99", http.StatusNotFound)
 		b.get(t, "outbox/x", http.StatusNotFound)
@@ -104,11 +117,13 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 			b.stage(t, "orders", fmt.Sprintf("m-%03d", i))
 			_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: fmt.Sprintf("m-%03d", i), Topic: "orders", Error: fmt.Sprintf("error %d", i%2)})
 			require.NoError(t, err)
+
 			require.NoError(t, b.inbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 				_, err := b.inbox.TryBegin(ctx, inbox.Key{Consumer: "auditing", MessageID: fmt.Sprintf("m-%03d", i)})
 				return err
 			}))
 		}
+
 		for _, statement := range []string{
 			`UPDATE inbox_stored SET finished_at = (SELECT min(finished_at) FROM inbox_stored)`, `UPDATE inbox_failures SET last_failed_at = (SELECT min(last_failed_at) FROM inbox_failures)`,
 			`UPDATE inbox_messages SET recorded_at = (SELECT min(recorded_at) FROM inbox_messages)`,
@@ -116,6 +131,7 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 			_, err := b.db.Exec(statement)
 			require.NoError(t, err)
 		}
+
 		next := regexp.MustCompile(`rel="next" href="\./([^"]+)"`)
 		for _, list := range []string{"inbox", "inbox?group=error+%23", "outbox?state=waiting", "inbox?state=failing", "inbox?state=handled", "inbox?state=handled&consumer=auditing"} {
 			seen := map[string]bool{}
@@ -125,11 +141,13 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 					require.False(t, seen[found[1]], "%s twice in %s", found[1], list)
 					seen[found[1]] = true
 				}
+
 				path = ""
 				if more := next.FindStringSubmatch(page); more != nil {
 					path = html.UnescapeString(more[1])
 				}
 			}
+
 			require.Len(t, seen, 120, list)
 		}
 	})
@@ -142,6 +160,7 @@ func TestE2_Changes(t *testing.T) {
 		rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		seq := fmt.Sprint(rows[0].Seq)
+
 		page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "seq", seq, "seq", "99999")
 		require.Contains(t, page, "<strong>1</strong> of <strong>2</strong> messages replayed")
 		require.Contains(t, page, "Message 99999 was not found.")
@@ -150,11 +169,13 @@ func TestE2_Changes(t *testing.T) {
 		group := url.QueryEscape("order #: rate is missing")
 		question := b.get(t, "confirm?box=inbox&action=discard&all=1&consumer=billing&group="+group, http.StatusOK)
 		require.Contains(t, question, "Discard <strong>2</strong> messages")
+
 		b.die(t, "billing", "dead-9", "order 9: rate is missing") // after the confirmation page was shown
 		answer := []string{}
 		for _, field := range regexp.MustCompile(`<input type="hidden" name="([^"]+)" value="([^"]*)">`).FindAllStringSubmatch(question, -1) {
 			answer = append(answer, field[1], html.UnescapeString(field[2]))
 		}
+
 		require.Contains(t, b.post(t, "change", http.StatusOK, answer...), "<strong>2</strong> of <strong>2</strong> messages discarded")
 		rows, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
@@ -174,12 +195,14 @@ func TestE3_RightsAreAskedOnTheServer(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		b.die(t, "billing", "m", "no rate")
 		b.access = console.ReadOnly
+
 		for _, path := range []string{"", "inbox", "inbox/1"} {
 			page := b.get(t, path, http.StatusOK)
 			for _, part := range []string{"<button name=\"action\"", "action=replay", "action=discard", "&#34;order&#34;", "Metadata"} {
 				require.NotContains(t, page, part, path)
 			}
 		}
+
 		b.get(t, "inbox/1/payload", http.StatusForbidden)
 		b.get(t, "confirm?box=inbox&action=discard&all=1", http.StatusForbidden)
 		b.post(t, "change", http.StatusForbidden, "box", "inbox", "action", "replay", "all", "1")
@@ -189,9 +212,11 @@ func TestE3_RightsAreAskedOnTheServer(t *testing.T) {
 		b.post(t, "change", http.StatusForbidden, "box", "inbox", "action", "discard", "all", "1", "count", "1")
 		b.post(t, "inbox/1/edit", http.StatusForbidden, "payload", "x")
 		b.access = console.Access{}
+
 		for _, path := range []string{"", "inbox", "outbox", "failures", "find?id=m", "inbox/1", "nowhere"} {
 			require.NotContains(t, b.get(t, path, http.StatusForbidden), "no rate")
 		}
+
 		b.access = console.Operator
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, b.address("change"), strings.NewReader("box=inbox&action=replay&all=1"))
 		require.NoError(t, err)
@@ -199,6 +224,7 @@ func TestE3_RightsAreAskedOnTheServer(t *testing.T) {
 		request.Header.Set("Sec-Fetch-Site", "cross-site")
 		b.ask(t, request, http.StatusForbidden)
 		b.get(t, "change", http.StatusNotFound)
+
 		rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)
@@ -213,9 +239,11 @@ func TestE4_MessagesStayText(t *testing.T) {
 			Consumer: script, MessageID: script, Topic: script, Payload: []byte(`</textarea>` + script), Metadata: map[string]string{script: "</textarea>" + script},
 			Error: script, Attempts: 3, Tenant: script, IdempotencyKey: script,
 		}))
+
 		b.stage(t, script, script)
 		_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'dead', last_error = 'x' || topic, finished_at = due_at`)
 		require.NoError(t, err)
+
 		id := url.QueryEscape(script)
 		for _, path := range []string{
 			"", "failures", "failures?consumer=" + id, "inbox", "inbox?error=" + id, "inbox/1", "outbox", "outbox/1", "find?id=" + id, "find?key=" + id + "&tenant=" + id,
@@ -228,9 +256,11 @@ func TestE4_MessagesStayText(t *testing.T) {
 			shown := regexp.MustCompile(`(?s)value="[^"]*"|<textarea.*?</textarea>`).ReplaceAllString(page, "") // form fields must keep the exact text
 			require.NotContains(t, shown, "\u202e", path)
 		}
+
 		response, err := b.server.Client().Get(b.address("inbox/1/payload"))
 		require.NoError(t, err)
 		defer response.Body.Close()
+
 		require.Equal(t, "application/octet-stream", response.Header.Get("Content-Type"))
 		require.Equal(t, `attachment; filename="inbox-1"`, response.Header.Get("Content-Disposition"))
 		require.Contains(t, response.Header.Get("Content-Security-Policy"), "default-src 'none'")
@@ -248,18 +278,22 @@ func TestE5_EditedByThePage(t *testing.T) {
 		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusBadRequest, "metadata", `[]`), "JSON object")
 		require.Contains(t, b.post(t, "inbox/1/edit", http.StatusOK, "payload", "a\r\nc", "metadata", `{ "k": "v" }`), "was edited and replayed")
 		require.Equal(t, 1, b.log.Count("info", "edited", "user=ann", "message_uuid=m", "changed=1", "payload=true", "metadata=false"), b.log)
+
 		found, err := b.inbox.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 		require.NoError(t, err)
 		require.Len(t, found, 2)
+
 		for _, f := range found {
 			want := map[inbox.State]string{inbox.StateAccepted: "a\nc", inbox.StateEdited: "a\nb"}[f.State]
 			response, err := b.server.Client().Get(b.address(fmt.Sprintf("inbox/%d/payload", f.Seq)))
 			require.NoError(t, err)
 			body := make([]byte, 10)
 			n, _ := response.Body.Read(body)
+
 			require.NoError(t, response.Body.Close())
 			require.Equal(t, want, string(body[:n]))
 		}
+
 		require.Contains(t, b.get(t, "find?id=m", http.StatusOK), "edited</span> for consumer billing by ann at ")
 
 		b.cfg.Payload = func(topic string, msg *message.Message) string { return topic + " without secrets" }
@@ -267,9 +301,11 @@ func TestE5_EditedByThePage(t *testing.T) {
 		b.die(t, "billing", "n", "no rate")
 		found, err = b.inbox.Find(t.Context(), inbox.Lookup{MessageID: "n"})
 		require.NoError(t, err)
+
 		page = b.get(t, fmt.Sprint("inbox/", found[0].Seq), http.StatusOK)
 		require.Contains(t, page, "orders without secrets")
 		require.NotContains(t, page, "&#34;order&#34;")
+
 		b.get(t, fmt.Sprintf("inbox/%d/payload", found[0].Seq), http.StatusForbidden)
 	})
 }

@@ -24,16 +24,19 @@ import (
 // finding returns the state of a message that has one consumer or topic.
 func (b *bench) finding(t *testing.T, id string) inbox.Finding {
 	t.Helper()
+
 	found, err := b.inbox.Find(t.Context(), inbox.Lookup{MessageID: id})
 	if err == nil && len(found) == 0 {
 		found, err = b.outbox.Find(t.Context(), inbox.Lookup{MessageID: id})
 	}
 	require.NoError(t, err)
+
 	for _, f := range found {
 		if f.State != inbox.StateEdited {
 			return f
 		}
 	}
+
 	return inbox.Finding{}
 }
 
@@ -77,6 +80,7 @@ func TestF1_F2_ConsolePausesAndResumes(t *testing.T) {
 func TestF3_ConsoleCancelsTheMessagesOfAList(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		b.unfinished(t)
+
 		for _, c := range []struct {
 			list, result string
 			canceled     []string
@@ -97,6 +101,7 @@ func TestF3_ConsoleCancelsTheMessagesOfAList(t *testing.T) {
 				require.Equal(t, inbox.StateCanceled, b.finding(t, id).State, id)
 			}
 		}
+
 		require.True(t, b.log.Has("info", "action=cancel", "box=outbox", "asked=2", "changed=1"), b.log)
 		b.get(t, "confirm?action=cancel&all=1&box=outbox&state=retrying", http.StatusBadRequest)
 		b.get(t, "confirm?action=cancel&all=1&box=inbox", http.StatusBadRequest)
@@ -114,6 +119,7 @@ func TestF3_ConsoleCancelsOnlyConfirmedMessages(t *testing.T) {
 	require.NoError(t, b.db.QueryRow(`SELECT seq FROM inbox_stored WHERE consumer <> 'billing'`).Scan(&original))
 	cancel(http.StatusBadRequest, "all", "1")
 	cancel(http.StatusBadRequest, "all", "1", "count", "101")
+
 	page := cancel(http.StatusOK, "seq", original, "seq", "9999", "count", "2")
 	require.Contains(t, page, "was not canceled: it is the original of an edited message.")
 	require.Contains(t, page, "Message 9999 was not found.")
@@ -124,6 +130,7 @@ func TestF3_ConsoleCancelsOnlyConfirmedMessages(t *testing.T) {
 	due := time.Now().Add(time.Millisecond)
 	_, err := b.inbox.Reschedule(t.Context(), "billing", "later", due)
 	require.NoError(t, err)
+
 	time.Sleep(time.Until(due) + time.Millisecond)
 	require.Contains(t, b.post(t, "change", http.StatusOK, form...), "<strong>1</strong> of <strong>1</strong>")
 	require.Equal(t, []string{"later"}, b.listed(t, "inbox?state=pending"), "it became due after the user saw the count")
@@ -138,9 +145,11 @@ func TestF3_ConsoleCancelContinuesAfterItsTimeLimit(t *testing.T) {
 			}
 			return 0
 		})
+
 		for i := range 3 {
 			b.stage(t, "orders", fmt.Sprint(i))
 		}
+
 		time.Sleep(100 * 365 * 24 * time.Hour) // the fake clock starts before SQLite's clock
 		page := b.post(t, "change", http.StatusOK, fields(b.get(t, "confirm?action=cancel&all=1&box=outbox&state=pending", http.StatusOK))...)
 		require.Contains(t, page, "<strong>2</strong> of <strong>2</strong>")
@@ -153,16 +162,19 @@ func TestF3_ConsoleReschedules(t *testing.T) {
 	b.unfinished(t)
 	path := "outbox/" + b.number(t, "tomorrow") + "/reschedule"
 	before := b.finding(t, "tomorrow").At
+
 	for input, want := range map[string]string{
 		"": "time zone", "2h": "time zone", "2099-01-31": "time zone", "2099-01-31 14:30": "time zone", "2099-02-31 14:30 UTC": "valid date",
 		"2099-01-31 14:30 CET": "time zone", "9999-12-31 23:00 -05:00": "valid date", "2020-01-31 14:30 UTC": "in the past",
 	} {
 		require.Contains(t, matches(`role="alert">([^<]+)`, b.post(t, path, http.StatusBadRequest, "due", input))[0], want, input)
 	}
+
 	require.Equal(t, before, b.finding(t, "tomorrow").At)
 	for _, input := range []string{"2099-01-31 14:30 UTC", " 2099-01-31T14:30:00z ", "2099-01-31 16:30 +02:00", "2099-01-31 09:30-0500"} {
 		require.Contains(t, b.post(t, path, http.StatusOK, "due", input), "rescheduled to 2099-01-31 14:30:00.000 UTC.", input)
 	}
+
 	require.Equal(t, time.Date(2099, 1, 31, 14, 30, 0, 0, time.UTC), b.finding(t, "tomorrow").At.UTC())
 	b.post(t, path, http.StatusOK, "due", "now")
 	require.Contains(t, b.listed(t, "outbox?state=pending"), "tomorrow")
@@ -179,23 +191,28 @@ func TestF5_ConsoleErases(t *testing.T) {
 		b.tenantData(t, "other")
 		b.post(t, "erase/dry-run", http.StatusBadRequest)
 		b.post(t, "erase/dry-run", http.StatusBadRequest, "tenant", strings.Repeat("x", 256))
+
 		question := b.post(t, "erase/dry-run", http.StatusOK, "tenant", " acme ")
 		require.Equal(t, []string{"1", "1"}, matches(`data-label="Unfinished or dead">(\d+)`, question))
+
 		b.post(t, "erase", http.StatusBadRequest, fields(question)...)
 		require.Contains(t, b.get(t, "", http.StatusOK), "secret of acme") // fills the cache
 
 		require.Contains(t, b.post(t, "erase", http.StatusOK, append(fields(question), "typed", " Erase")...), "was erased.")
 		require.Equal(t, 2, b.log.Count("info", "action=erase", "tenant=acme", "changed=1", "canceled=1"), b.log)
 		require.NotContains(t, b.get(t, "", http.StatusOK), "secret of acme")
+
 		for _, path := range []string{"inbox/" + b.number(t, "acme-in"), "outbox/" + b.number(t, "acme-out")} {
 			page := b.get(t, path, http.StatusOK)
 			require.Contains(t, page, "of this message were erased")
 			require.NotRegexp(t, `secret|Download|method="post"`, page)
 			b.get(t, path+"/payload", http.StatusGone)
 		}
+
 		question = b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme")
 		require.Contains(t, question, "There is no data to erase")
 		require.Regexp(t, `action="[^"]*erase"`, question, "processed messages may still need their marks")
+
 		b.post(t, "erase", http.StatusOK, "tenant", "acme", "typed", "erase")
 
 		// The message page erases only that consumer's message.
@@ -203,6 +220,7 @@ func TestF5_ConsoleErases(t *testing.T) {
 		b.die(t, "mailing", "other-in", "no server")
 		b.stage(t, "orders", "other-in")
 		question = b.post(t, "erase/dry-run", http.StatusOK, fields(b.get(t, path, http.StatusOK))...)
+
 		b.post(t, "erase", http.StatusOK, append(fields(question), "typed", "erase")...)
 		require.Contains(t, b.get(t, path, http.StatusOK), "of this message were erased")
 		require.Equal(t, []string{"other-in"}, b.dead(t))
@@ -215,6 +233,7 @@ func TestF5_ConsoleReportsAPartialErasure(t *testing.T) {
 	b.tenantData(t, "acme")
 	_, err := b.db.Exec(`CREATE TRIGGER broken BEFORE UPDATE ON inbox_stored BEGIN SELECT RAISE(ABORT, 'disk failure'); END`)
 	require.NoError(t, err)
+
 	page := b.post(t, "erase", http.StatusServiceUnavailable, "tenant", "acme", "typed", "erase")
 	require.Contains(t, page, "is incomplete")
 	require.Contains(t, page, "Inbox: A database error")
@@ -249,8 +268,10 @@ func TestF5_ConsoleWaitsForASlowScan(t *testing.T) {
 		b.tenantData(t, "acme")
 		delay.Store(int64(time.Minute))
 		began := time.Now()
+
 		b.get(t, "erase?tenant=acme", http.StatusOK)
 		require.Equal(t, began, time.Now(), "the form runs no query")
+
 		for _, path := range []string{"erase/dry-run", "erase"} {
 			w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder(), deadline: time.Now().Add(time.Second)}
 			b.mux.ServeHTTP(w, b.form(t, path, "tenant=acme&typed=erase"))
@@ -272,6 +293,7 @@ func controlRequests() map[string]string {
 func TestE3_ControlsNeedTheirPermissions(t *testing.T) {
 	b := onSQLite(t)
 	b.tenantData(t, "acme")
+
 	denied := 0
 	for access, allowed := range map[console.Access]string{
 		{Payloads: true, Replay: true, Discard: true}: "^$",
@@ -281,6 +303,7 @@ func TestE3_ControlsNeedTheirPermissions(t *testing.T) {
 		{See: true, Discard: true, Payloads: true}:    "change|erase",
 	} {
 		b.access = access
+
 		for path, form := range controlRequests() {
 			status := http.StatusOK
 			if matches("("+allowed+")", path) == nil {
@@ -290,9 +313,11 @@ func TestE3_ControlsNeedTheirPermissions(t *testing.T) {
 			b.ask(t, b.form(t, path, form), status)
 		}
 	}
+
 	require.Equal(t, denied, b.log.Count("info", "has refused a change"))
 
 	b.access = console.Operator
+
 	for path, form := range controlRequests() {
 		request := b.form(t, path, form)
 		request.Header.Set("Sec-Fetch-Site", "cross-site")
@@ -305,11 +330,14 @@ func TestF7_ConsoleControlsWithoutTheMigration(t *testing.T) {
 		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 		b.tenantData(t, "acme")
 		require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 2))
+
 		for _, path := range []string{"", "inbox", "outbox?state=pending", "outbox/1", "erase"} {
 			require.NotContains(t, b.get(t, path, http.StatusOK), "/pause", path)
 		}
+
 		require.Contains(t, b.get(t, "", http.StatusOK), "Pausing is not available")
 		require.Zero(t, b.log.Count("error"), b.log)
+
 		for path, form := range controlRequests() {
 			require.Contains(t, html.UnescapeString(b.ask(t, b.form(t, path, form), http.StatusNotImplemented)), "watermill-inbox migrate up", path)
 		}
@@ -318,6 +346,7 @@ func TestF7_ConsoleControlsWithoutTheMigration(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), b.db, dialect.SQLite))
 		time.Sleep(2 * time.Minute)
 		require.Contains(t, b.get(t, "", http.StatusOK), "inbox/pause?name=billing")
+
 		b.post(t, "inbox/pause", http.StatusOK, "name", "billing")
 	})
 }

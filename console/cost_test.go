@@ -68,6 +68,7 @@ func countedPage(t *testing.T, db *sql.DB, d dialect.Dialect) (get func(path str
 		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Access: func(*http.Request) console.Access { return console.Operator },
 	})
 	require.NoError(t, err)
+
 	return func(path string) {
 		w := httptest.NewRecorder()
 		page.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
@@ -97,6 +98,7 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 					INSERT INTO %s 'orders', '%s' || i, '%[3]s', CASE '%[3]s' WHEN 'dead' THEN 'no rate' END, %s, '{}', %s, %s FROM n`, n, into, state, on.none, due, finished))
 				require.NoError(t, err)
 			}
+
 			leaveOpen := func(paths ...string) {
 				for _, path := range paths {
 					t.Run(path, func(t *testing.T) {
@@ -104,6 +106,7 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 							db, err := sql.Open(on.driver, dsn)
 							require.NoError(t, err)
 							defer func() { require.NoError(t, db.Close()) }()
+
 							db.SetMaxOpenConns(1) // a shared transaction must not wait for a second connection
 							get, n, _ := countedPage(t, db, on.dialect)
 							var trips int64 // until the last request; the next sample is due exactly when the loop ends
@@ -113,6 +116,7 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 								trips = n.Load()
 								time.Sleep(refresh)
 							}
+
 							t.Log(trips, "round trips")
 							require.Positive(t, trips)
 							require.Less(t, trips, int64(open/time.Second))
@@ -120,10 +124,12 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 					})
 				}
 			}
+
 			// These lists also read previews and marks.
 			insert("inbox", 2, "dead", on.now, on.now)
 			insert("outbox", 2, "forwarded", on.now, on.now)
 			leaveOpen("/", "/failures", "/failures?from=1h", "/inbox", "/outbox?state=published", "/outbox?state=waiting", "/inbox/1", "/find?id=dead1")
+
 			// These pages count scheduled messages or scan past them, for as many steps as a first page can take.
 			insert("outbox", 1500, "pending", on.later, "NULL")
 			leaveOpen("/outbox?state=retrying", "/outbox/3")
@@ -131,7 +137,9 @@ func TestE9_OpenPageCostsLittle(t *testing.T) {
 			leaveOpen("/?range=1h", "/inbox?state=scheduled")
 			_, err := db.Exec("DELETE FROM outbox_messages")
 			require.NoError(t, err)
+
 			leaveOpen("/inbox?state=retrying")
+
 			// With pending messages, the overview also checks for throttled consumers.
 			insert("outbox", 1500, "pending", on.later, "NULL")
 			_, err = db.Exec("UPDATE inbox_stored SET due_at = " + on.now + " WHERE message_id = 'accepted1'")
@@ -152,8 +160,10 @@ func TestE9_ClosedPageCostsNothing(t *testing.T) {
 			delay.Store(int64(4 * time.Second)) // slow queries make the console sample less often
 			time.Sleep(50 * time.Minute)
 			n.Store(0)
+
 			time.Sleep(20 * time.Minute)
 			require.Positive(t, n.Swap(0))
+
 			time.Sleep(time.Hour)
 			require.Zero(t, n.Load())
 		})
@@ -168,12 +178,14 @@ func TestE9_SharedTransactionSurvivesAFailedQuery(t *testing.T) {
 	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'forwarded', finished_at = now();
 		DROP TABLE outbox_messages_marks, inbox_schema_attempts, inbox_schema_activity`)
 	require.NoError(t, err)
+
 	for path, want := range map[string]string{"outbox?state=published": `preview[^<]*>payload<`, "outbox/1": ">payload<", "find?id=sent": "orders", "": "Activity is not available"} {
 		b.mount(t) // a new console has not yet noticed the missing tables
 		for range 2 {
 			require.Regexp(t, want, b.get(t, path, http.StatusOK), path)
 		}
 	}
+
 	require.NotContains(t, b.log.String(), "aborted")
 }
 
@@ -215,12 +227,14 @@ func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
 // E9: a query that fails the page is not repeated. It may have run until the server's statement_timeout.
 func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 	t.Parallel()
+
 	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	b.die(t, "billing", "dead", "no rate")
 	_, err := b.db.Exec(`CREATE FUNCTION time_out() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN RAISE query_canceled; END';
 		ALTER TABLE outbox_messages RENAME TO renamed;
 		CREATE VIEW outbox_messages AS SELECT * FROM renamed WHERE time_out()`)
 	require.NoError(t, err)
+
 	for _, path := range []string{"inbox/1", "outbox", "find?id=dead"} {
 		failed := 0
 		work := uow.New(interleaved{uow.SQL(b.db), func(err error) {
@@ -228,6 +242,7 @@ func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 				failed++
 			}
 		}}, dialect.Postgres)
+
 		b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
 		b.mount(t)
 		b.get(t, path, http.StatusServiceUnavailable)
@@ -245,6 +260,7 @@ func TestE9_SharedTransactionSurvivesItsTimeout(t *testing.T) {
 func survivesSharedError(t *testing.T, sqlState string) {
 	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	b.stage(t, "orders", "pending")
+
 	// Queries on the outbox fail until the table ending is emptied.
 	_, err := b.db.Exec(`CREATE FUNCTION end_shared() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN
 			IF (SELECT count(*) FROM ending) > 0 THEN RAISE SQLSTATE ''` + sqlState + `''; END IF; RETURN true; END';
@@ -252,12 +268,14 @@ func survivesSharedError(t *testing.T, sqlState string) {
 		ALTER TABLE outbox_messages RENAME TO renamed;
 		CREATE VIEW outbox_messages AS SELECT * FROM renamed WHERE end_shared()`)
 	require.NoError(t, err)
+
 	var ended atomic.Bool
 	repair := sync.OnceFunc(func() {
 		_, err := b.db.Exec(`DELETE FROM ending`)
 		assert.NoError(t, err)
 		ended.Store(true)
 	})
+
 	work := uow.New(interleaved{uow.SQL(b.db), func(err error) {
 		// A background query can outlive the test, and then fails with another error.
 		var server interface{ SQLState() string }
@@ -265,6 +283,7 @@ func survivesSharedError(t *testing.T, sqlState string) {
 			repair()
 		}
 	}}, dialect.Postgres)
+
 	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
 	b.mount(t)
 	require.Contains(t, b.get(t, "outbox?state=pending", http.StatusOK), "orders")

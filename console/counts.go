@@ -15,9 +15,11 @@ const countsWait = 100 * time.Millisecond
 func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]number {
 	consumer := f.Consumer
 	f.Consumer = ""
+
 	if f.Narrow() {
 		return nil
 	}
+
 	select {
 	case err := <-aside(func() error { return c.refreshCounts(ctx) }):
 		if err != nil { // the overview reports it
@@ -25,16 +27,19 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 		}
 	case <-time.After(time.Until(deadline)):
 	}
+
 	known, _ := c.sample.known()
 	expiry := 2 * c.pace.tabFailures // older counts are not shown
 	if time.Since(known.at) > expiry {
 		return nil
 	}
+
 	// The extra entry carries the limits of the failure groups if the consumer is unknown.
 	all := known.standings
 	if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == consumer }) {
 		all = append(slices.Clip(all), standing{Consumer: consumer})
 	}
+
 	var sum standing
 	for _, s := range withFailures(all, known.failures, true) {
 		if (s.Consumer == "") == (b == c.out) && (consumer == "" || consumer == s.Consumer) {
@@ -45,11 +50,13 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 			sum.Failing = sum.Failing.plus(s.Failing)
 		}
 	}
+
 	counts := map[string]number{"pending": sum.Waiting, "scheduled": sum.Scheduled, "running": sum.Running}
 	if time.Since(known.grouped) <= expiry {
 		counts["dead"] = sum.Dead
 		counts["retrying"] = sum.Failing
 	}
+
 	return counts
 }
 

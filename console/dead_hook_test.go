@@ -19,6 +19,7 @@ func TestOverviewOmitsTheRecordsOfDeadHooks(t *testing.T) {
 			return err
 		}))
 	}
+
 	page := b.get(t, "", http.StatusOK)
 	require.Contains(t, page, "shipping")
 	require.NotContains(t, page, "refunding")

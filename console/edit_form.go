@@ -24,11 +24,13 @@ func (c *console) editForm(d detail) editForm {
 		form.Metadata = asJSON(m.Entries)
 		form.MetadataEditable = true
 	}
+
 	if payload := string(d.Payload); c.cfg.Payload == nil && editable(payload) {
 		form.Payload = payload
 		form.Editable = true
 		form.JSON = jsonedit.Applies(d.Payload)
 	}
+
 	return form
 }
 
@@ -43,13 +45,16 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 		c.refuse(w, r, a, http.StatusBadRequest, title, problem.Error())
 		return
 	}
+
 	form := c.editForm(d)
 	form.Force = forced(r)
+
 	if r.PostForm.Has("payload") {
 		form.Payload = r.PostForm.Get("payload")
 	}
 	if r.PostForm.Has("metadata") {
 		form.Metadata = r.PostForm.Get("metadata")
 	}
+
 	c.write(w, r, a, http.StatusBadRequest, "message", title, map[string]any{"Box": b.name, "Message": d, "Form": form, "Problem": problem.Error()})
 }

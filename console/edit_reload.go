@@ -57,6 +57,7 @@ func (c *console) gone(ctx context.Context, b *box, seq int64) bool {
 func (c *console) editOutdated(w http.ResponseWriter, r *http.Request, a Access, b *box, status int) {
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
+
 	l := inbox.Lookup{MessageID: r.URL.Query().Get("id")}
 	var found []inbox.Finding
 	if l.Validate() == nil {
@@ -66,5 +67,6 @@ func (c *console) editOutdated(w http.ResponseWriter, r *http.Request, a Access,
 			return
 		}
 	}
+
 	c.write(w, r, a, status, "edited", "Edit a message", map[string]any{"Box": b.name, "Outdated": true, "Message": l, "Findings": found, "Self": ""})
 }

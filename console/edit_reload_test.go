@@ -26,12 +26,14 @@ func TestReloadOfAnEditShowsTheCurrentState(t *testing.T) {
 		b.stage(t, "orders", "o")
 		_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'dead', last_error = 'refused', finished_at = due_at`)
 		require.NoError(t, err)
+
 		for _, box := range []string{"inbox", "outbox"} {
 			action := editAction(t, b.get(t, box+"/1", http.StatusOK))
 			for range 2 {
 				rejected := b.post(t, action, http.StatusBadRequest, "metadata", "[")
 				require.Equal(t, action, editAction(t, rejected))
 			}
+
 			require.Contains(t, b.post(t, action, http.StatusOK, "payload", "[1]"), "was edited and re")
 
 			page := b.post(t, action, http.StatusNotFound, "payload", "[2]")
@@ -44,6 +46,7 @@ func TestReloadOfAnEditShowsTheCurrentState(t *testing.T) {
 			require.Contains(t, page, `class="state s-pending"`)
 			require.Equal(t, "[\n  1\n]", shownPayload(t, page))
 		}
+
 		b.get(t, "inbox/x/edit", http.StatusNotFound)
 	})
 }
@@ -52,6 +55,7 @@ func TestReloadOfAnEditShowsTheCurrentState(t *testing.T) {
 func TestConcurrentEditsSaveOnce(t *testing.T) {
 	b := onSQLite(t)
 	b.die(t, "billing", "m", "no rate")
+
 	action := editAction(t, b.get(t, "inbox/1", http.StatusOK))
 	pages := make([]string, 4)
 	var requests sync.WaitGroup
@@ -63,6 +67,7 @@ func TestConcurrentEditsSaveOnce(t *testing.T) {
 			pages[i] = recorder.Body.String()
 		})
 	}
+
 	requests.Wait()
 	all := strings.Join(pages, "")
 	require.Equal(t, 1, strings.Count(all, "was edited and replayed"))

@@ -32,6 +32,7 @@ func erasureOf(d detail) erasure {
 	if e.Consumer == "" {
 		e.Topic, _, _, _ = d.asWas()
 	}
+
 	// The form repeats these fields. A truncated field is still too long to be a valid selection.
 	e.MessageID = truncate(e.MessageID, maxField)
 	e.Consumer = truncate(e.Consumer, maxField)
@@ -55,11 +56,13 @@ func (e erasure) validate() error {
 	case e.Consumer != "" && e.Topic != "":
 		return errForm
 	}
+
 	for _, field := range [][2]string{{"message ID", e.MessageID}, {"tenant", e.Tenant}, {"consumer", e.Consumer}, {"topic", e.Topic}} {
 		if fault := inbox.TextFault(field[1], inbox.MaxID); fault != "" {
 			return fmt.Errorf("the %s %s", field[0], fault)
 		}
 	}
+
 	return nil
 }
 
@@ -105,20 +108,25 @@ func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) 
 	if !ok {
 		return
 	}
+
 	e.DryRun = true
 	all := c.eraseAll(r.Context(), a, e)
+
 	// A pasted value may have surrounding spaces, but so may a real one.
 	trimmed := e
 	trimmed.MessageID = strings.TrimSpace(e.MessageID)
 	trimmed.Tenant = strings.TrimSpace(e.Tenant)
+
 	if all.Empty() && !all.Failed() && trimmed != e && trimmed.validate() == nil {
 		e = trimmed
 		all = c.eraseAll(r.Context(), a, trimmed)
 	}
+
 	step := "confirm"
 	if all.Empty() || all.Failed() {
 		step = "form"
 	}
+
 	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": step, "Erasure": e, "Result": all})
 }
 
@@ -130,10 +138,12 @@ func (c *console) erase(w http.ResponseWriter, r *http.Request, a Access) {
 	if !ok {
 		return
 	}
+
 	if !strings.EqualFold(strings.TrimSpace(r.PostForm.Get("typed")), eraseWord) {
 		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "confirm", "Erasure": e, "Fault": fmt.Sprintf("type %q to confirm", eraseWord)})
 		return
 	}
+
 	all := c.eraseAll(r.Context(), a, e)
 	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": "done", "Erasure": e, "Result": all})
 }
@@ -145,12 +155,14 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 	if !c.readForm(w, r, a) {
 		return e, false
 	}
+
 	e = parseErasure(r.PostForm)
 	if err := e.validate(); err != nil {
 		e.MessageID, e.Tenant = inbox.Clean(e.MessageID, inbox.MaxID), inbox.Clean(e.Tenant, inbox.MaxID) // the form repeats them
 		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "form", "Erasure": e, "Fault": err.Error()})
 		return e, false
 	}
+
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // some ResponseWriters have no deadlines
 	return e, true
 }
@@ -164,12 +176,14 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 	if c.out != nil && e.Consumer == "" {
 		out = c.cfg.Outbox
 	}
+
 	all.Result = storeapi.Erase(ctx, in, out, e.Erasure)
 	boxes := []*box{c.in, c.out}
 	for i, done := range []*erasing.Box{all.Inbox, all.Outbox} {
 		if done == nil {
 			continue
 		}
+
 		b := boxes[i]
 		result := done.EraseResult
 		err := done.Err
@@ -179,6 +193,7 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 				"changed": result.Messages, "canceled": result.Canceled, "errors": result.Errors,
 			}, err)
 		}
+
 		one := erased{EraseResult: result, Box: b.name}
 		if err != nil {
 			status, why := problem(err)
@@ -188,11 +203,14 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 					logReadFailed.Log(c.cfg.Logger, err, nil)
 				}
 			}
+
 			all.status = cmp.Or(all.status, status)
 			one.Problem = why
 		}
+
 		all.Boxes = append(all.Boxes, one)
 	}
+
 	return all
 }
 

@@ -28,14 +28,17 @@ func Example() {
 		panic(err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)")
 	if err != nil {
 		panic(err)
 	}
 	defer db.Close()
+
 	if err := migrate.Up(context.Background(), db, dialect.SQLite); err != nil {
 		panic(err)
 	}
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 
 	page, err := console.New(console.Config{
@@ -54,6 +57,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	passwords := map[string]string{"on-call": "secret"}
 	mux := http.NewServeMux()
 	mux.Handle("/messages/", http.StripPrefix("/messages", requireLogin(passwords, page)))

@@ -34,5 +34,6 @@ func groupPageOf(number, total int) groupPage {
 	if p.Last < total {
 		p.Next = strconv.Itoa(number + 1)
 	}
+
 	return p
 }

@@ -31,6 +31,7 @@ func (c *console) groupRange(ctx context.Context, f filter) (found failures, err
 	if err != nil {
 		return failures{}, err
 	}
+
 	return found, nil
 }
 
@@ -43,10 +44,12 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 		if err != nil {
 			return found, err
 		}
+
 		dead := i == 0
 		more := end != (place{})
 		found.MoreDead = found.MoreDead || (dead && more)
 		found.MoreFailing = found.MoreFailing || (!dead && more)
+
 		for _, r := range rows {
 			at := slices.MinFunc([]time.Time{r.At, f.period.now}, time.Time.Compare)
 			groups.Add(fingerprint.Failure{
@@ -54,6 +57,7 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 			})
 		}
 	}
+
 	found.Groups = groups.All()
 	return found, nil
 }

@@ -47,37 +47,46 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		From: strings.TrimSpace(v.Get("from")), To: strings.TrimSpace(v.Get("to")),
 		Search: search.Query{Payload: v.Get("payload"), Metadata: v.Get("metadata")},
 	}
+
 	if option := v.Get("ignore-case"); option != "" && option != "1" {
 		return f, errors.New(`the parameter "ignore-case" is invalid; set it to 1, or omit it for an exact search`)
 	}
+
 	f.Search.IgnoreCase = f.Search.Active() && v.Get("ignore-case") != "" // the form also sends it without a search
 	if err := f.Search.Validate(`"Payload contains"`, `"Metadata"`); err != nil {
 		return f, err
 	}
+
 	if len(v["payload"]) > 1 || len(v["metadata"]) > 1 {
 		return f, errors.New(`the parameter "payload" or "metadata" is repeated; use each at most once`)
 	}
+
 	for _, text := range []struct{ name, value string }{{"consumer", f.Consumer}, {"topic", f.Topic}, {"error", f.Error}, {"group", f.Group}} {
 		if fault := inbox.TextFault(text.value, outboxstore.MaxErrorLength); fault != "" {
 			return f, fmt.Errorf("%s %s", text.name, fault)
 		}
 	}
+
 	if f.Older != "" {
 		if f.older, err = timeutil.ParseAge(f.Older); err != nil {
 			return f, fmt.Errorf("invalid \"Older than\" value %q: %w; use a duration such as 90m, 36h or 7d", inbox.Clean(f.Older, 32), err)
 		}
 	}
+
 	if f.period, err = parseTimeRange(f.From, f.To, now); err != nil {
 		return f, err
 	}
+
 	if limit := now.Add(-f.older); f.older > 0 && f.period.tooEarly(limit) {
 		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`, utc(f.period.from), utc(limit))
 	}
+
 	if after := v.Get("after"); after != "" {
 		if f.after, err = parsePlace(after); err != nil {
 			return f, errForm
 		}
 	}
+
 	return f, nil
 }
 
@@ -92,9 +101,11 @@ func (f filter) values() url.Values {
 			v.Set(name, value)
 		}
 	}
+
 	if f.Search.IgnoreCase {
 		v.Set("ignore-case", "1")
 	}
+
 	return v
 }
 
@@ -112,12 +123,14 @@ func (f filter) For(t tab) template.URL {
 		f.From = ""
 		f.To = ""
 	}
+
 	v := f.values()
 	for name := range v {
 		if !t.Has(name) {
 			v.Del(name)
 		}
 	}
+
 	v.Set("state", t.State)
 	return template.URL(v.Encode())
 }
@@ -191,12 +204,14 @@ func (f filter) logged() filter {
 			*text = "redacted"
 		}
 	}
+
 	if f.From != "" {
 		f.From = f.period.from.Format(time.RFC3339Nano)
 	}
 	if f.To != "" {
 		f.To = f.period.to.Format(time.RFC3339Nano)
 	}
+
 	return f
 }
 
@@ -216,9 +231,11 @@ func (f filter) Shortcuts() []shortcut {
 	if inFuture(f.State) {
 		all = []shortcut{choice("Next hour", "", "in 1h"), choice("Next day", "", "in 1d")}
 	}
+
 	if unlimited := choice("Any time", "", ""); !unlimited.Current {
 		all = append(all, unlimited)
 	}
+
 	return all
 }
 
@@ -255,6 +272,7 @@ func parsePlace(text string) (p place, err error) {
 			return p, errForm
 		}
 	}
+
 	number, names, _ := strings.Cut(text, ":")
 	consumer, id, _ := strings.Cut(names, ":")
 	at, seq, _ := strings.Cut(number, ".")
@@ -264,11 +282,14 @@ func parsePlace(text string) (p place, err error) {
 	p.seq, err2 = strconv.ParseInt(seq, 10, 64)
 	p.consumer, err3 = url.QueryUnescape(consumer)
 	p.id, err4 = url.QueryUnescape(id)
+
 	if y := p.at.Year(); y < 1 || y > 9999 {
 		return p, errForm
 	}
+
 	if inbox.TextFault(p.consumer, inbox.MaxID) != "" || inbox.TextFault(p.id, inbox.MaxID) != "" {
 		return p, errForm
 	}
+
 	return p, errors.Join(err1, err2, err3, err4)
 }

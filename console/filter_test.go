@@ -30,6 +30,7 @@ func TestE1_NoFilterIsIgnored(t *testing.T) {
 		b.send(t, b.form(t, "change", "box=inbox&action=give-up&all=1&older=7d"))
 		require.Empty(t, b.dead(t), "it has failed just now")
 	})
+
 	t.Run("topic of handled messages", func(t *testing.T) {
 		b := onSQLite(t)
 		require.NoError(t, b.inbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
@@ -40,6 +41,7 @@ func TestE1_NoFilterIsIgnored(t *testing.T) {
 		b.get(t, "inbox?state=handled&topic=other", http.StatusBadRequest)
 		require.False(t, strings.Contains(page, "find?id=handled") && strings.Contains(page, `name="topic"`), "a field that selects nothing")
 	})
+
 	t.Run("malformed address", func(t *testing.T) {
 		b := onSQLite(t)
 		b.die(t, "billing", "m", "no rate")
@@ -47,6 +49,7 @@ func TestE1_NoFilterIsIgnored(t *testing.T) {
 			b.get(t, path, http.StatusBadRequest)
 		}
 	})
+
 	t.Run("names with spaces at their ends", func(t *testing.T) {
 		b := onSQLite(t)
 		b.die(t, "billing ", "m\n", "no rate")
@@ -66,11 +69,13 @@ func TestE1_LinksKeepWhatTheyAreAbout(t *testing.T) {
 		page := b.get(t, "inbox?state=dead&consumer=billing&error=rate", http.StatusOK)
 		_, form, _ := strings.Cut(page, `class="rows">`)
 		answer := b.post(t, "change", http.StatusOK, append(fields(form), "seq", "1", "action", "replay")...)
+
 		back := regexp.MustCompile(`href="([^"]*)">Back to the list`).FindStringSubmatch(answer)
 		require.NotNil(t, back)
 		require.Contains(t, back[1], "consumer=billing")
 		require.Contains(t, back[1], "error=rate")
 	})
+
 	t.Run("another state", func(t *testing.T) {
 		b := onSQLite(t)
 		page := b.get(t, "inbox?state=dead&consumer=billing&group="+url.QueryEscape("no rate"), http.StatusOK)
@@ -78,6 +83,7 @@ func TestE1_LinksKeepWhatTheyAreAbout(t *testing.T) {
 		require.NotNil(t, tab)
 		require.Contains(t, tab[1], "group=")
 	})
+
 	t.Run("same number in the other box", func(t *testing.T) {
 		b := onSQLite(t)
 		b.die(t, "billing", "m", "no rate")
@@ -104,6 +110,7 @@ func TestE1_PrefixStrippedWithItsSlash(t *testing.T) {
 	require.NoError(t, err)
 	mux := http.NewServeMux()
 	mux.Handle("/messages/", http.StripPrefix("/messages/", page))
+
 	for _, path := range []string{"/messages/", "/messages/inbox", "/messages/style.css"} {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
@@ -118,10 +125,12 @@ func TestE1_PagesOfMessagesThatAreNeverDue(t *testing.T) {
 		for i := range never {
 			never[i] = outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(fmt.Sprint("m-", i), nil), DueAt: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
 		}
+
 		_, err := b.outbox.AppendOwn(t.Context(), never...)
 		require.NoError(t, err)
 		next := regexp.MustCompile(`rel="next" href="\./([^"]+)"`).FindStringSubmatch(b.get(t, "outbox?state=delayed", http.StatusOK))
 		require.NotNil(t, next)
+
 		page := b.get(t, html.UnescapeString(next[1]), http.StatusOK)
 		require.Equal(t, 10, strings.Count(page, "<tr data-row>"), "of 60 the first page has shown 50")
 	})

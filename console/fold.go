@@ -43,12 +43,14 @@ func fold(text string) []segment {
 			done = end
 		}
 	}
+
 	for _, b := range limitBlocks(blocks(text)) {
 		closeUpTo(b.head)
 		segments = append(segments, segment{Text: text[done:b.head]}, segment{Text: text[b.head : b.body-1], Opens: true})
 		done = b.body
 		ends = append(ends, b.end)
 	}
+
 	closeUpTo(len(text))
 	return append(segments, segment{Text: text[done:]})
 }
@@ -58,6 +60,7 @@ func blocks(text string) (found []block) {
 	if !json.Valid([]byte(text)) {
 		return nil
 	}
+
 	var open []block
 	var line int // the offset of the current line
 	var inString, escaped bool
@@ -85,8 +88,10 @@ func blocks(text string) (found []block) {
 				found = append(found, b)
 			}
 		}
+
 		blank = c == '\n' || (blank && (c == ' ' || c == '\t'))
 	}
+
 	slices.SortFunc(found, func(a, b block) int { return cmp.Compare(a.head, b.head) })
 	return found
 }

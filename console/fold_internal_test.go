@@ -16,10 +16,12 @@ func marked(segments []segment, opens, closes string) string {
 		} else {
 			out.WriteString(s.Text)
 		}
+
 		if s.Closes {
 			out.WriteString(closes)
 		}
 	}
+
 	return out.String()
 }
 
@@ -56,6 +58,7 @@ func FuzzE4_FoldPreservesText(f *testing.F) {
 	for _, seed := range []string{``, `]`, `{"a":{"b":[1e400,{"c":"}\n"}]},"d":[[],[0]]}`, "\n[[\n[\n1\n]\n], [\n\n]]\n"} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, payload string) {
 		indented, _ := indent([]byte(payload), maxFormatted)
 		for _, text := range []string{payload, indented} {

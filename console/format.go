@@ -38,6 +38,7 @@ func indent(payload []byte, limit int) (string, bool) {
 	if json.Compact(&compact, payload) != nil {
 		return "", false
 	}
+
 	var depth int
 	var previous byte // the last byte outside a string
 	var inString, escaped bool
@@ -48,12 +49,14 @@ func indent(payload []byte, limit int) (string, bool) {
 		} else {
 			opened := previous == '[' || previous == '{'
 			closes := c == ']' || c == '}'
+
 			if opened {
 				depth++
 			}
 			if closes {
 				depth--
 			}
+
 			if opened != closes || previous == ',' { // an empty array or object stays on its line
 				out.WriteByte('\n')
 				for range depth {
@@ -62,14 +65,17 @@ func indent(payload []byte, limit int) (string, bool) {
 			} else if previous == ':' {
 				out.WriteByte(' ')
 			}
+
 			previous = c
 			inString = c == '"'
 		}
+
 		out.WriteByte(c)
 		if out.Len() > limit {
 			return "", false
 		}
 	}
+
 	return out.String(), true
 }
 
@@ -90,5 +96,6 @@ func limitMetadata(all map[string]string) metadataView {
 			left -= size
 		}
 	}
+
 	return metadataView{Entries: shown, Omitted: len(all) - len(shown)}
 }

@@ -14,6 +14,7 @@ func FuzzE4_IndentMatchesTheStandardLibrary(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
+
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		var out bytes.Buffer
 		if json.Indent(&out, payload, "", "  ") != nil {
@@ -21,10 +22,12 @@ func FuzzE4_IndentMatchesTheStandardLibrary(f *testing.F) {
 			require.False(t, ok)
 			return
 		}
+
 		want := string(bytes.TrimSpace(out.Bytes()))
 		got, ok := indent(payload, len(want))
 		require.True(t, ok)
 		require.Equal(t, want, got)
+
 		_, ok = indent(payload, len(want)-1)
 		require.False(t, ok)
 	})

@@ -39,6 +39,7 @@ func TestE4_PayloadCannotInflateThePage(t *testing.T) {
 			require.Contains(t, page, `<pre class="payload">`+html.EscapeString(payload)+"</pre>")
 		})
 	}
+
 	t.Run("ordinary", func(t *testing.T) {
 		page := withContent(t, nest(1, strings.Repeat("1,", 5000)+"2"), nil).get(t, "inbox/1", http.StatusOK)
 		require.Contains(t, page, "\n  1,\n  2\n]</pre>")
@@ -59,6 +60,7 @@ func TestE4_E5_LargeMetadataIsLimitedAndSurvivesAnEdit(t *testing.T) {
 	for i := range 10 {
 		metadata.Set(fmt.Sprint(i), strings.Repeat("x", 60<<10))
 	}
+
 	b := withContent(t, "old", metadata)
 	page := b.get(t, "inbox/1", http.StatusOK)
 	require.Less(t, len(page), 272<<10)
@@ -80,6 +82,7 @@ func TestE4_LongColumnsAreTruncated(t *testing.T) {
 	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'dead', finished_at = due_at,
 		topic = ?1, last_error = ?1, metadata = ?1, idempotency_key = ?1, source = ?1`, strings.Repeat("x", 300<<10))
 	require.NoError(t, err)
+
 	for _, path := range []string{"", "failures", "outbox?state=dead", "outbox/1", "find?id=m"} {
 		page := b.get(t, path, http.StatusOK)
 		require.Less(t, len(page), 100<<10, path)

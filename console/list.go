@@ -17,6 +17,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		began := time.Now()
 		f, err := parseFilter(r.URL.Query(), began)
+
 		t, known := tabOf(b, f.State)
 		if err == nil && !known {
 			err = fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, 32))
@@ -31,10 +32,12 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 			return
 		}
+
 		if !f.allows(a) {
 			c.forbid(w, r, a, "")
 			return
 		}
+
 		f.State = t.State
 		var p page
 		asked, s := f, newSearcher(c, b, f, c.cfg.Timeout/2, 2*pageSize) // a retrying list can find a message twice
@@ -47,6 +50,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			}
 			return err
 		}
+
 		if s != nil { // a separate timeout leaves time to show the results
 			ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 			defer cancel()
@@ -55,8 +59,10 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 				return
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
+
 		var heads []head
 		var marked bool
 		var unread error // the error of the previews
@@ -64,30 +70,37 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			if s == nil {
 				err = readPage(ctx)
 			}
+
 			unmarked := b.readMarks(ctx, p.Rows)
 			marked = unmarked == nil
+
 			if err = errors.Join(err, unmarked); err == nil {
 				err = b.readHolds(ctx, p.Rows)
 			}
 			if err == nil {
 				heads, unread = c.heads(ctx, b, p.Rows, a)
 			}
+
 			return err
 		})
+
 		if !marked { // canceled messages would look published
 			p = page{}
 		}
+
 		late := timedOut(ctx, err)
 		if err != nil && !late {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
+
 		previews := c.previews(ctx, heads, unread)
 		cut, err := c.cut(ctx, b, t, f)
 		if err != nil && !timedOut(ctx, err) {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
+
 		late = late || err != nil
 		counts := map[string]string{}
 		for state, n := range c.tabCounts(ctx, b, f, began.Add(countsWait)) {
@@ -96,6 +109,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			}
 			counts[state] = n.String()
 		}
+
 		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
 			"Box": b.name, "Tabs": tabsWith(b, t, f), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": confirmReused(c.offered(b, t, a), p.Rows...),
 			"Links": pageLinksOf(f, r.URL.Query()[earlierPages], p), "Counts": counts, "Search": s, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),

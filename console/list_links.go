@@ -21,6 +21,7 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 	if !f.Search.Active() || !f.Continued() {
 		earlier = nil
 	}
+
 	link := func(after string, earlier []string) template.URL {
 		v := f.values()
 		if after != "" {
@@ -29,9 +30,11 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 		}
 		return template.URL(v.Encode())
 	}
+
 	if last := len(earlier) - 1; last >= 0 {
 		links.Earlier = link(earlier[last], earlier[:last])
 	}
+
 	if f.Search.Active() && len(p.Rows) > 0 {
 		var current string
 		if f.Continued() {
@@ -39,9 +42,11 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 		}
 		earlier = append(slices.Clip(earlier), current)
 	}
+
 	if p.Next != "" {
 		links.Next = link(p.Next, earlier)
 	}
+
 	return links
 }
 

@@ -27,6 +27,7 @@ func TestE1_TabCounts(t *testing.T) {
 	b.unfinished(t)
 	b.die(t, "mailing", "dead", "no rate")
 	b.get(t, "", http.StatusOK) // fills the cache, for which a list waits only briefly
+
 	for path, want := range map[string]string{
 		"inbox":                  "Dead 1, Retrying 3, Pending 1, Scheduled 1, Running 0, Processed (24 h)",
 		"inbox?consumer=billing": "Dead 0, Retrying 1, Pending 1, Scheduled 1, Running 0, Processed (24 h)",
@@ -37,8 +38,10 @@ func TestE1_TabCounts(t *testing.T) {
 	} {
 		require.Equal(t, want, b.tabs(t, path), path)
 	}
+
 	b.die(t, "mailing", "another", "no rate")
 	require.Contains(t, b.tabs(t, "inbox"), "Dead 2,", "a cached count must not contradict the list")
+
 	b.many(t, 60)
 	require.Regexp(t, `Dead (50\+|62),`, b.tabs(t, "inbox"))
 }
@@ -51,10 +54,12 @@ func TestE9_SlowCountsDoNotDelayAList(t *testing.T) {
 			}
 			return 0
 		})
+
 		b.die(t, "billing", "m", "no rate")
 		began := time.Now()
 		require.Equal(t, "Dead, Retrying, Pending, Scheduled, Running, Processed (24 h)", b.tabs(t, "inbox"))
 		require.LessOrEqual(t, time.Since(began), 100*time.Millisecond)
+
 		time.Sleep(3 * time.Second)
 		require.Contains(t, b.tabs(t, "inbox?state=processed"), "Dead 1, Retrying 0")
 	})
@@ -69,11 +74,13 @@ func TestE3_PreviewsNeedThePayloadsPermission(t *testing.T) {
 			}
 			return 0
 		})
+
 		b.die(t, "billing", "m", "no rate")
 		reads.Store(0)
 		b.access = console.Access{See: true, Replay: true, Discard: true}
 		require.NotContains(t, b.get(t, "inbox", http.StatusOK), "preview")
 		require.Zero(t, reads.Load())
+
 		b.access.Payloads = true
 		require.Equal(t, []string{`{"order":"m"}`}, matches(`class="preview"[^>]*>([^<]*)`, b.get(t, "inbox", http.StatusOK)))
 		require.Positive(t, reads.Load())
@@ -89,6 +96,7 @@ func TestE4_ListSurvivesAPanicInPayload(t *testing.T) {
 			}
 			return "redacted"
 		}
+
 		b.mount(t)
 		b.die(t, "billing", "bad", "no rate")
 		b.die(t, "billing", "good", "no rate")

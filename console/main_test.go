@@ -89,11 +89,14 @@ func openMigrated(t testing.TB, driver, dsn string) *sql.DB {
 			sqliteTemplate.data, err = os.ReadFile(file)
 			require.NoError(t, err)
 		})
+
 		require.NoError(t, os.WriteFile(path, sqliteTemplate.data, 0o600))
 	}
+
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	db.SetMaxIdleConns(8) // the default closes most connections after each page
 	return db
 }
@@ -133,14 +136,17 @@ func (b *bench) address(path string) string {
 // send returns the response's status and body without checking them.
 func (b *bench) send(t testing.TB, request *http.Request) (status int, page string) {
 	t.Helper()
+
 	if b.server == nil {
 		recorder := httptest.NewRecorder()
 		b.mux.ServeHTTP(recorder, request)
 		return recorder.Code, recorder.Body.String()
 	}
+
 	response, err := b.server.Client().Do(request)
 	require.NoError(t, err)
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	return response.StatusCode, string(body)

@@ -16,6 +16,7 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 		Consumer string `json:"consumer"`
 		ID       string `json:"id"`
 	}
+
 	var seqs []int64
 	var names []name
 	for _, r := range rows {
@@ -26,6 +27,7 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 			names = append(names, name{r.Queue, r.MessageID})
 		}
 	}
+
 	var statement, list string
 	switch {
 	case len(seqs) > 0:
@@ -36,10 +38,12 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 	default:
 		return nil
 	}
+
 	marked, err := optional.Query(b.db.Detach(ctx), b.marks, statement, []any{list}, msgrow.ScanMarked)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
+
 	for _, m := range marked {
 		for i, r := range rows {
 			if r.Seq == m.Seq && (r.Seq != 0 || (r.Queue == m.Queue && r.MessageID == m.MessageID)) {
@@ -47,5 +51,6 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 			}
 		}
 	}
+
 	return err
 }

@@ -28,19 +28,23 @@ func matchOf(found search.Match, entry string) *match {
 	after := found.After[:min(len(found.After), previewBytes)]
 	cutBefore := len(before) < len(found.Before)
 	cutAfter := len(after) < len(found.After)
+
 	if cutBefore {
 		before = bytes.TrimLeft(before, string(utf8.RuneError)) // a partial character
 	}
 	if cutAfter {
 		after = whole(after)
 	}
+
 	m := &match{Text: leading(found.Text, previewLength, false), After: leading(after, matchContext, cutAfter), wholeWord: found.WholeWord}
 	m.Entry = leading([]byte(entry), previewLength, false)
+
 	line := collapsed(bytes.TrimPrefix(before, []byte("\ufeff")))
 	m.Before = string(line[max(0, len(line)-matchContext):])
 	if cutBefore || len(line) > matchContext {
 		m.Before = "…" + m.Before
 	}
+
 	return m
 }
 
@@ -74,10 +78,12 @@ func wholeWordsFirst(rows []row) bool {
 		}
 		return 1
 	}
+
 	compare := func(a, b row) int { return cmp.Compare(rank(a), rank(b)) }
 	if slices.IsSortedFunc(rows, compare) {
 		return false
 	}
+
 	slices.SortStableFunc(rows, compare)
 	return true
 }

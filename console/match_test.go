@@ -41,6 +41,7 @@ func TestE13_URLsAreExactAndFormsIgnoreCase(t *testing.T) {
 	b.dieWith(t, "upper", `{"email":"Billing@Example.com"}`)
 	b.dieWith(t, "lower", `{"email":"billing@example.com"}`)
 	b.dieWith(t, "other", `{"email":"sales@example.com"}`)
+
 	const checked, offer = `name="ignore-case" value="1" checked>`, "Ignore case and outer spaces"
 	require.Contains(t, b.get(t, "inbox", http.StatusOK), checked)
 	require.Len(t, listedIDs(b.get(t, "inbox?ignore-case=1&payload=", http.StatusOK)), 3)
@@ -56,12 +57,15 @@ func TestE13_URLsAreExactAndFormsIgnoreCase(t *testing.T) {
 
 	page := b.get(t, linkTo(exact, offer), http.StatusOK)
 	require.Contains(t, page, checked)
+
 	for _, page := range []string{page, b.get(t, linkTo(page, "Any state"), http.StatusOK), b.get(t, linkTo(page, "Search the whole inbox"), http.StatusOK)} {
 		require.ElementsMatch(t, []string{"upper", "lower"}, listedIDs(page))
 	}
+
 	confirm := b.get(t, linkTo(page, "Discard: all matching …"), http.StatusOK)
 	require.Contains(t, confirm, "” (case-insensitive search)?")
 	require.Contains(t, confirm, "<mark>Billing@Example.com</mark>")
+
 	b.post(t, "change", http.StatusOK, fields(confirm)...)
 	require.Equal(t, []string{"other"}, b.dead(t))
 }
@@ -70,6 +74,7 @@ func TestE13_HeaderBoxOffersOtherSearches(t *testing.T) {
 	b := onSQLite(t)
 	b.dieWith(t, "first", `{"order":526,"email":"Billing@Example.com"}`)
 	b.dieWith(t, "Checkout-first", `{"order":527}`)
+
 	offered := regexp.MustCompile(`href="\./(inbox\?[^"]*(?:payload|metadata)=[^"]*)"`)
 	for _, typed := range []string{"#526", "<billing@example.com>", "“BILLING@example.com”,\u00a0", "checkout-FIRST", "(checkout-first)", "Checkout-first"} {
 		var found []string
@@ -78,6 +83,7 @@ func TestE13_HeaderBoxOffersOtherSearches(t *testing.T) {
 		}
 		require.Equal(t, []string{"first"}, found, typed)
 	}
+
 	require.Len(t, offered.FindAllString(b.get(t, "find?id=%23%3F", http.StatusOK), -1), 2, "only punctuation has no second form")
 
 	b.access.Payloads = false
@@ -115,9 +121,11 @@ func TestE13_PreviewOfAMatchIsRedacted(t *testing.T) {
 		return strings.ReplaceAll(string(msg.Payload), "Secret", "***")
 	}
 	b.serve(t)
+
 	b.dieWith(t, "a", "card Secret")
 	require.Empty(t, listedIDs(b.get(t, "inbox?ignore-case=1&payload=secret", http.StatusOK)))
 	require.Equal(t, []string{"<mark>card</mark> ***"}, excerpts(b.get(t, "inbox?ignore-case=1&payload=CARD", http.StatusOK)))
+
 	page := b.get(t, "inbox?ignore-case=1&metadata=correlation_id%3Dcheckout-a", http.StatusOK)
 	require.Contains(t, page, "<mark>correlation_id=Checkout-a</mark>")
 	require.Contains(t, page, "card ***")
@@ -133,9 +141,11 @@ func TestE13_WholeWordsComeFirstOnEachPage(t *testing.T) {
 		if i == 10 { // the last row of the first page
 			order = "526"
 		}
+
 		b.dieWith(t, id, `{"order":`+order+`}`)
 		all = append(all, id)
 	}
+
 	page := b.get(t, "inbox?state=any&payload=526", http.StatusOK)
 	require.Equal(t, []string{"m10", "m59", "m58"}, listedIDs(page)[:3])
 	require.ElementsMatch(t, all, slices.Concat(listedIDs(page), listedIDs(b.get(t, linkTo(page, "Next page"), http.StatusOK))))
@@ -147,18 +157,23 @@ func TestE13_ContinuedSearchLeadsBackToEarlierMatches(t *testing.T) {
 		b := slowSearch(t)
 		b.cfg.Timeout = 6 * time.Second // one message per request
 		b.mount(t)
+
 		for i, payload := range []string{"526", "526", "other", "526", "other", "526"} {
 			b.dieWith(t, fmt.Sprint("m", i), payload)
 		}
+
 		page := b.get(t, "inbox?state=any&payload=526", http.StatusOK)
 		require.Empty(t, linkTo(page, "Earlier matches"))
+
 		for linkTo(page, "Continue searching") != "" {
 			page = b.get(t, linkTo(page, "Continue searching"), http.StatusOK)
 		}
+
 		for _, want := range []string{"m0", "m1", "m3"} {
 			require.Equal(t, []string{want}, listedIDs(page))
 			page = b.get(t, linkTo(page, "Earlier matches"), http.StatusOK)
 		}
+
 		require.Equal(t, []string{"m5"}, listedIDs(page))
 		require.Empty(t, linkTo(page, "Earlier matches"))
 

@@ -41,10 +41,13 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
+
 		var d detail
 		var found []inbox.Finding
+
 		var attempts []inbox.Attempt
 		var unread error // the error of the attempts
+
 		seq, err := numbered(r)
 		if err == nil {
 			err = c.share(ctx, func(ctx context.Context) (err error) {
@@ -69,8 +72,10 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			c.failed(ctx, w, r, a, err)
 			return
 		}
+
 		t, _ := tabOf(b, d.Standing())
 		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
+
 		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": confirmReused(actions, d.row), "Raw": c.cfg.Payload == nil}
 		data["State"], data["CopyID"] = d.label(found), copyID(d.MessageID)
 		if erase(a) && !d.Erased {
@@ -79,12 +84,14 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		if d.FinishedAt.IsZero() || d.State == "dead" {
 			data["Pauses"] = c.pausesAffecting(ctx, b, d.Consumer(), d.Topic)
 		}
+
 		if a.Payloads && !d.Erased {
 			data["Metadata"], data["Payload"] = limitMetadata(metadata(d.Metadata)), c.readable(d)
 			data["Correlated"] = correlated(metadata(d.Metadata))
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
 		}
+
 		data["Attempts"] = c.attemptsView(ctx, d, attempts, unread)
 		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
@@ -144,10 +151,12 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
+
 		if c.cfg.Payload != nil {
 			c.refuse(w, r, a, http.StatusForbidden, "Downloads are disabled", "Payloads cannot be downloaded, because Config.Payload is set.")
 			return
 		}
+
 		var d detail
 		seq, err := numbered(r)
 		if err == nil {
@@ -157,10 +166,12 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 			c.failed(ctx, w, r, a, err)
 			return
 		}
+
 		if d.Erased {
 			c.refuse(w, r, a, http.StatusGone, "The payload was erased", "")
 			return
 		}
+
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s-%d"`, b.name, d.Seq))
 		w.Header().Set("Content-Length", strconv.Itoa(len(d.Payload)))
@@ -174,8 +185,10 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		if !c.readForm(w, r, a) {
 			return
 		}
+
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
+
 		var d detail
 		seq, err := numbered(r)
 		if err == nil {
@@ -185,12 +198,15 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			c.editOutdated(w, r, a, b, http.StatusNotFound)
 			return
 		}
+
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
+
 		change, err := c.edited(d, r, a)
 		var note string
+
 		if err == nil && change.Payload != nil && d.State == "dead" {
 			change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, forced(r))
 		}
@@ -201,31 +217,37 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			c.rejectEdit(w, r, a, b, d, err)
 			return
 		}
+
 		store := c.cfg.Outbox.Edit
 		if b == c.in {
 			store = c.cfg.Inbox.EditDead
 		}
+
 		answerLater(w)
 		changed, err := store(r.Context(), seq, change)
 		if errors.Is(err, outboxstore.ErrInvalid) {
 			c.rejectEdit(w, r, a, b, d, err)
 			return
 		}
+
 		c.sample.forget()
 		fields := watermill.LogFields{
 			"user": a.User, "action": "edit", "box": b.name, "number": seq, "message_uuid": inbox.Clean(d.MessageID, inbox.MaxID), "asked": changed.Asked, "changed": changed.Changed,
 			"payload": change.Payload != nil, "metadata": change.Metadata != nil,
 		}
+
 		if err != nil {
 			logEditFailed.Log(c.cfg.Logger, err, fields)
 			c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error", "The edit could not be saved. See the log for the error.")
 			return
 		}
+
 		logEdited.Log(c.cfg.Logger, fields)
 		if changed.Changed == 0 && identified(r) && c.gone(r.Context(), b, seq) { // a concurrent request won, as after a double click
 			c.editOutdated(w, r, a, b, http.StatusOK)
 			return
 		}
+
 		var result did
 		c.explain(r.Context(), order{action: action{Done: "edited", state: "dead"}, box: b}, &result, []int64{seq}, nil, changed)
 		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0, "Unchanged": result.Unchanged, "Note": note})
@@ -239,6 +261,7 @@ func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err
 	if m.By == "" {
 		m.By = rowformat.UnnamedEditor
 	}
+
 	if values, sent := r.PostForm["payload"]; sent && c.cfg.Payload == nil {
 		text := values[0]
 		if !bytes.Contains(d.Payload, []byte("\r\n")) {
@@ -248,15 +271,18 @@ func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err
 			m.Payload = []byte(text)
 		}
 	}
+
 	if values, sent := r.PostForm["metadata"]; sent {
 		var metadata map[string]string
 		if err := json.Unmarshal([]byte(values[0]), &metadata); err != nil || metadata == nil {
 			return m, errors.New(`metadata must be a JSON object of strings, such as {"key": "value"}`)
 		}
+
 		if before, _ := json.Marshal(metadata); string(before) != canonical(d.Metadata) {
 			m.Metadata = metadata
 		}
 	}
+
 	return m, nil
 }
 

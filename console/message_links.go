@@ -35,6 +35,7 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 	if l.Validate() != nil {
 		return "", errNoRow
 	}
+
 	found, err := c.findings(ctx, l)
 	for _, f := range found {
 		same := boxOf(f) == b.name && f.MessageID == l.MessageID && cmp.Or(f.Consumer, f.Topic) == cmp.Or(v.Get("consumer"), v.Get("topic"))
@@ -42,6 +43,7 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 			return messageURL(f), err
 		}
 	}
+
 	return "find?" + query("id", l.MessageID), err
 }
 

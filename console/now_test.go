@@ -39,6 +39,7 @@ func TestE1_NowShowsNoZeroForWhatWasNotRead(t *testing.T) {
 			}
 			return 0
 		})
+
 		b.die(t, "billing", "m", "no rate")
 		slow.Store(true)
 		page := b.get(t, "", http.StatusOK)
@@ -64,9 +65,11 @@ func TestE1_MoreThanTenThousandWithOrderingKeys(t *testing.T) {
 		b := openBench(t, dialect.SQLite, "sqlite", sqliteFile(t))
 		b.keyed(t)
 		require.NotContains(t, html.UnescapeString(b.get(t, "", http.StatusOK)), `<a href="./inbox?state=pending&consumer=billing">0</a>`, "one has waited for an hour")
+
 		for _, query := range []string{"", "&topic=refunds"} {
 			require.NotContains(t, b.get(t, "inbox?state=waiting"+query, http.StatusOK), "No message ", "m-10000 waits")
 		}
+
 		require.NoError(t, migrate.BackTo(t.Context(), b.db, dialect.SQLite, 4))
 		b.mount(t) // a new console has not cached the indexes
 		require.Contains(t, b.get(t, "inbox?state=waiting", http.StatusOK), "It covers only the first 10,000")
@@ -81,6 +84,7 @@ func TestE1_DatabaseIsBlamedForItsOwnFaultsOnly(t *testing.T) {
 		status, _ := b.send(t, b.form(t, "inbox/1/edit", "payload="+strings.Repeat("a", 5<<20)))
 		require.Less(t, status, 500, b.log)
 	})
+
 	t.Run("timeout", func(t *testing.T) {
 		b := newBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 		b.cfg.Timeout = time.Second
@@ -88,8 +92,10 @@ func TestE1_DatabaseIsBlamedForItsOwnFaultsOnly(t *testing.T) {
 		tx, err := b.db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		defer func() { _ = tx.Rollback() }()
+
 		_, err = tx.Exec(`LOCK TABLE inbox_stored IN ACCESS EXCLUSIVE MODE`)
 		require.NoError(t, err)
+
 		for _, path := range []string{"failures", "inbox/1", "find?id=m"} {
 			b.get(t, path, http.StatusGatewayTimeout)
 		}
@@ -107,8 +113,10 @@ func TestE1_ChangeDuringALookIsSeen(t *testing.T) {
 			}
 			return 0
 		})
+
 		b.die(t, "billing", "m", "no rate")
 		slow.Store(true)
+
 		colleague := make(chan string)
 		request := httptest.NewRequestWithContext(t.Context(), http.MethodGet, b.address(""), nil)
 		go func() {
@@ -116,9 +124,11 @@ func TestE1_ChangeDuringALookIsSeen(t *testing.T) {
 			b.mux.ServeHTTP(recorder, request)
 			colleague <- recorder.Body.String()
 		}()
+
 		time.Sleep(500 * time.Millisecond)
 		require.Contains(t, b.post(t, "change", http.StatusOK, "box", "inbox", "action", "discard", "seq", "1", "count", "1"), "<strong>1</strong> of <strong>1</strong> message discarded")
 		require.Contains(t, <-colleague, "no rate")
+
 		slow.Store(false)
 		require.NotContains(t, b.get(t, "", http.StatusOK), "no rate", "it was discarded")
 	})
@@ -142,6 +152,7 @@ func TestE1_RefusedMessagesThatAreDue(t *testing.T) {
 	b.stage(t, "orders", "m")
 	claimed, err := b.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Hour})
 	require.NoError(t, err)
+
 	_, err = b.outbox.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 10}})
 	require.NoError(t, err)
 	page := b.get(t, "failures", http.StatusOK)

@@ -38,14 +38,17 @@ func parseNumbers(text string) (n numbers, _ error) {
 	if err != nil || len(data) == 0 {
 		return nil, errForm
 	}
+
 	for seq := int64(0); len(data) > 0; {
 		difference, size := binary.Uvarint(data)
 		if difference == 0 || difference > uint64(math.MaxInt64-seq) {
 			return nil, errForm
 		}
+
 		seq += int64(difference)
 		data = data[size:]
 		n = append(n, seq)
 	}
+
 	return n, nil
 }

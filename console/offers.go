@@ -23,6 +23,7 @@ func offers(typed string, knownID bool, a Access) (all []offer) {
 	if typed == "" || (search.Query{Payload: typed}).Validate("", "") != nil {
 		return nil
 	}
+
 	first := offerOf(typed, a)
 	if knownID {
 		first.Payload = ""
@@ -30,12 +31,14 @@ func offers(typed string, knownID bool, a Access) (all []offer) {
 	if first.Payload != "" || first.Correlation != "" {
 		all = append(all, first)
 	}
+
 	bare := strings.TrimFunc(typed, func(r rune) bool { return search.IsSpace(r) || unicode.IsPunct(r) || unicode.IsSymbol(r) })
 	if !knownID && bare != typed && bare != "" {
 		second := offerOf(bare, a)
 		second.Bare = true
 		all = append(all, second)
 	}
+
 	return all
 }
 
@@ -46,6 +49,7 @@ func offerOf(text string, a Access) offer {
 		}
 		return ""
 	}
+
 	return offer{
 		Text:        text,
 		Payload:     link(search.Query{Payload: text, IgnoreCase: true}),

@@ -42,44 +42,53 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	if !known {
 		return o, errForm
 	}
+
 	o.box = c.in
 	if v.Get("box") == "outbox" {
 		o.box = c.out
 	}
+
 	o.At = time.Now()
 	if at := v.Get("at"); at != "" {
 		us, err := strconv.ParseInt(at, 10, 64)
 		if err != nil {
 			return o, errForm
 		}
+
 		o.At = time.UnixMicro(us)
 		if o.Last, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64); err != nil {
 			return o, errForm
 		}
 	}
+
 	// Ages are relative to the confirmation, so the time range does not move while the user decides.
 	if o.filter, err = parseFilter(v, o.At); err != nil {
 		return o, err
 	}
+
 	o.filter.State = o.state
 	if err := o.box.contents.Err(); err != nil && o.filter.Search.Active() {
 		return o, err
 	}
+
 	if from := v.Get("count-from"); from != "" {
 		if o.countFrom, err = parsePlace(from); err != nil {
 			return o, errForm
 		}
 	}
+
 	if rest := v.Get("rest"); rest != "" {
 		if o.rest, err = parsePlace(rest); err != nil {
 			return o, errForm
 		}
 	}
+
 	if v.Has("listed") {
 		if o.listed, err = parseNumbers(v.Get("listed")); err != nil {
 			return o, err
 		}
 	}
+
 	for _, text := range v["seq"] {
 		seq, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
@@ -87,6 +96,7 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 		}
 		o.Seqs = append(o.Seqs, seq)
 	}
+
 	if t, _ := tabOf(o.box, o.state); len(o.Seqs) == 0 {
 		if v.Get("all") == "" && v.Get(o.filter.All()) == "" {
 			return o, errors.New("no message is selected")
@@ -95,10 +105,12 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 			return o, err
 		}
 	}
+
 	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
 	o.Ended, _ = strconv.Atoi(v.Get("changed"))
 	o.Skipped, _ = strconv.Atoi(v.Get("skipped"))
 	o.reusedEarlier, _ = strconv.Atoi(v.Get("reused"))
+
 	return o, nil
 }
 
@@ -110,13 +122,16 @@ func (o order) Form() url.Values {
 	v.Set("state", o.state)
 	v.Set("at", strconv.FormatInt(o.At.UnixMicro(), 10))
 	v.Set("last", strconv.FormatInt(o.Last, 10))
+
 	if o.filter.after != (place{}) {
 		v.Set("after", o.filter.after.String())
 	}
+
 	if o.countFrom != (place{}) {
 		v.Set("count-from", o.countFrom.String())
 		v.Set("reused", strconv.Itoa(o.reusedEarlier))
 	}
+
 	if o.listed != nil {
 		v.Set("listed", o.listed.String())
 	}
@@ -126,9 +141,11 @@ func (o order) Form() url.Values {
 	if len(o.Seqs) == 0 {
 		v.Set(o.filter.All(), "1")
 	}
+
 	for _, seq := range o.Seqs {
 		v.Add("seq", strconv.FormatInt(seq, 10))
 	}
+
 	return v
 }
 
@@ -158,10 +175,12 @@ func (o order) Describe() string {
 	if len(o.Seqs) > 0 {
 		return "selected in the " + o.box.name
 	}
+
 	text := "in the " + o.box.name
 	if o.Name == "cancel" { // several lists offer it
 		text += ", in the state " + o.state
 	}
+
 	for _, part := range []struct{ name, value string }{
 		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", msgstate.DisplayError(o.filter.Group)}, {"whose error contains", o.filter.Error},
 		{"dead for longer than", o.filter.Older}, {"whose payload contains", o.filter.Search.Payload}, {"with the metadata", o.filter.Search.Metadata},
@@ -170,12 +189,15 @@ func (o order) Describe() string {
 			text += fmt.Sprintf(", %s “%s”", part.name, part.value)
 		}
 	}
+
 	if o.filter.Search.Active() {
 		text += " (" + o.filter.Search.Kind() + " search)"
 	}
+
 	if t, _ := tabOf(o.box, o.state); o.filter.period.set() {
 		text += ", " + t.Timed() + " " + o.filter.Period()
 	}
+
 	return text
 }
 
@@ -217,6 +239,7 @@ func (o order) settled() filter {
 	if (o.state == "pending" || (o.state == "retrying" && f.period.set())) && !f.period.tooLate(f.period.now) {
 		f.period.to = f.period.now
 	}
+
 	f.later = o.Name == "retry"
 	return f
 }

@@ -56,10 +56,12 @@ func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit
 	case <-ctx.Done():
 		return nil, false
 	}
+
 	_, changes := c.sample.known()
 	if cache.changes == changes && time.Now().Before(cache.expires) {
 		return cache.rows, true
 	}
+
 	rows, err := optional.Query(uow.Detach(ctx), c.checks.feature, name, []any{limit}, scan)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
@@ -67,6 +69,7 @@ func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit
 		}
 		return nil, false
 	}
+
 	*cache = cached[T]{rows, time.Now().Add(c.pace.details), changes}
 	return rows, true
 }
@@ -77,6 +80,7 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 	if oldest <= maxBacklog || len(paused.List) == 0 {
 		return oldest
 	}
+
 	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, func(scan sqlrun.Scan) (b topicBacklog, err error) {
 		err = scan(&b.topic, &b.head, &b.micros)
 		return b, err
@@ -84,12 +88,14 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 	if !ok {
 		return oldest
 	}
+
 	var micros int64
 	for _, b := range topics {
 		if !paused.holdsTopic(b.topic) && !paused.holdsTopic(b.head) {
 			micros = max(micros, b.micros)
 		}
 	}
+
 	return time.Duration(min(micros, oldest.Microseconds())) * time.Microsecond
 }
 
@@ -104,13 +110,16 @@ func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbea
 	if p := summary.Forwarders(heartbeats, active); !p.Expired {
 		return p
 	}
+
 	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, func(scan sqlrun.Scan) (at storage.Time, err error) {
 		err = scan(&at)
 		return at, err
 	})
+
 	if len(last) > 0 && last[0].UTC().After(active) {
 		active = last[0].UTC()
 	}
+
 	return summary.Forwarders(heartbeats, active)
 }
 

@@ -46,6 +46,7 @@ func (v overrunsView) describe(rows []consumerRow) string {
 			names = append(names, name+" for "+short(o.Running))
 		}
 	}
+
 	return strings.Join(names, ", ")
 }
 
@@ -58,8 +59,10 @@ func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbe
 		case !errors.Is(err, errors.ErrUnsupported):
 			return nil, overrunsView{}, err
 		}
+
 		c.overrunsMissing = time.Now()
 	}
+
 	heartbeats, err := c.table.ReadWithReports(ctx)
 	return heartbeats, overrunsView{missing: c.overruns != nil}, err
 }
@@ -73,11 +76,13 @@ func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) 
 		if named[o.Consumer] > namedOverruns {
 			continue
 		}
+
 		if id, known := c.view.overruns.ids[o.Seq]; known {
 			ids[o.Seq] = id
 		} else if id, err := c.overruns.MessageID(ctx, o.Seq); err == nil {
 			ids[o.Seq] = id
 		}
 	}
+
 	return ids
 }

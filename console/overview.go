@@ -61,9 +61,11 @@ func (s standing) State() string {
 			return state.name
 		}
 	}
+
 	if s.Consumer == "" {
 		return "published"
 	}
+
 	return "processed"
 }
 
@@ -85,6 +87,7 @@ func (c *console) overview(ctx context.Context) ([]standing, error) {
 		if err != nil {
 			return err
 		}
+
 		return b.splitDelayed(ctx, found[b])
 	})
 	return append(found[c.in], found[c.out]...), err
@@ -105,28 +108,34 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 			var n split
 			err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded)
 			n.read = n.scheduled + n.failed
+
 			if rowformat.IsRetryQueue(queue) {
 				n.failed = 0 // the failure groups count these, and omit copies of processed messages
 			}
+
 			consumer := rowformat.Consumer(queue)
 			other := splits[consumer]
 			splits[consumer] = split{n.scheduled + other.scheduled, n.failed + other.failed, n.unrecorded + other.unrecorded, n.read + other.read}
 			return err
 		})
+
 	default: // a dialect copied from an earlier release lacks the statement
 		var rows []row
 		rows, end, err = b.delayed(ctx, filter{}, mostOpen)
 		for _, r := range rows {
 			n := splits[r.Queue]
 			n.read++
+
 			if r.failed() {
 				n.failed++
 			} else {
 				n.scheduled++
 			}
+
 			splits[r.Queue] = n
 		}
 	}
+
 	for i := range all {
 		s := &all[i]
 		n := splits[all[i].Consumer]
@@ -136,6 +145,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		s.failed = n.failed
 		s.unrecorded = n.unrecorded
 	}
+
 	return err
 }
 
@@ -155,27 +165,34 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 		if err := now.scan(scan, &queue); err != nil {
 			return err
 		}
+
 		if _, copied := rowformat.OriginalOwner(queue); copied && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
 			return nil // this name holds only originals of edited messages
 		}
+
 		if rowformat.IsDeadHookConsumer(queue) {
 			return nil // this name holds only the records of dead hooks
 		}
+
 		name := rowformat.Consumer(queue)
 		s := known[name]
 		if s == nil {
 			s = &standing{Consumer: name}
 			known[name] = s
 		}
+
 		s.Waiting, s.Running = s.Waiting.plus(now.Waiting), s.Running.plus(now.Running)
 		s.Delayed = s.Delayed.plus(now.Delayed)
 		s.Oldest = max(s.Oldest, now.Oldest)
 		s.Cut = s.Cut || now.Cut
+
 		return nil
 	})
+
 	for _, s := range known {
 		all = append(all, *s)
 	}
+
 	return all, err
 }
 
@@ -196,19 +213,23 @@ func (n number) plus(other number) number {
 // read limit, and as unknown if known is false.
 func withFailures(all []standing, found failures, known bool) []standing {
 	all = slices.Clone(all)
+
 	// A consumer whose deliveries have all failed may appear only in the failure groups.
 	for _, group := range found.in.Groups {
 		if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == group.Consumer }) {
 			all = append(all, standing{Consumer: group.Consumer})
 		}
 	}
+
 	slices.SortStableFunc(all, byName)
+
 	for i := range all {
 		s := &all[i]
 		of := found.in
 		if s.Consumer == "" {
 			of = found.out
 		}
+
 		s.Failing = number{More: of.MoreFailing, Unknown: !known}
 		s.Dead = number{More: of.MoreDead, Unknown: !known}
 		for _, group := range of.Groups {
@@ -217,6 +238,7 @@ func withFailures(all []standing, found failures, known bool) []standing {
 				s.Dead.N += int64(group.Dead)
 			}
 		}
+
 		// The error groups can miss retrying messages: those without a row in the table of failed
 		// deliveries, and those beyond the read limit. Correct the total with the counts taken from
 		// the message table itself.
@@ -225,6 +247,7 @@ func withFailures(all []standing, found failures, known bool) []standing {
 			s.Failing.More = s.Failing.More || s.Scheduled.More
 		}
 	}
+
 	return all
 }
 

@@ -23,13 +23,16 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 		c.refuse(w, r, a, http.StatusBadRequest, "Invalid range", "The range must be 1h or 24h.")
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
+
 	found, err := c.readReport(ctx, span)
 	if err != nil {
 		c.failed(ctx, w, r, a, err)
 		return
 	}
+
 	lines := charts(found.sample)
 	var since *time.Time // nil until there is a chart
 	for _, line := range lines {
@@ -37,6 +40,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 			since = &line.Since
 		}
 	}
+
 	newest, groups := found.newestFailures()
 	c.show(w, r, a, "now", "Overview", map[string]any{
 		"Summary": found.summary(), "Failures": newest, "Groups": groups, "Filter": filter{}, "Late": found.failuresUnread,
@@ -59,6 +63,7 @@ func charts(s sample) map[string]chart {
 			all[name] = now
 		}
 	}
+
 	return all
 }
 
@@ -83,6 +88,7 @@ func aside(fn func() error) <-chan error {
 		}()
 		err = fn()
 	}()
+
 	return result
 }
 
@@ -104,18 +110,22 @@ func (c *console) group(ctx context.Context, f filter) (found failures, err erro
 	if f.period.set() {
 		return c.groupRange(ctx, f)
 	}
+
 	outbox := aside(func() (err error) {
 		if c.out != nil && f.Consumer == "" {
 			found.out, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
 		}
 		return err
 	})
+
 	if c.in != nil {
 		found.in, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
 	}
+
 	if err = errors.Join(err, <-outbox); err != nil {
 		return failures{}, err // a partial result would look complete
 	}
+
 	return found, nil
 }
 
@@ -124,6 +134,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 	if err == nil {
 		err = f.fits(tab{Label: "Failures", filters: "consumer topic from to"})
 	}
+
 	number := 1
 	if err == nil {
 		number, err = parsePageNumber(r.URL.Query().Get("page"))
@@ -132,8 +143,10 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 		c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
+
 	found, err := c.group(ctx, f)
 	if err == nil && len(found.all().Groups) == 0 && f != f.trimmed() {
 		f = f.trimmed()
@@ -143,6 +156,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 		c.failed(ctx, w, r, a, err)
 		return
 	}
+
 	all := found.all()
 	p := groupPageOf(number, len(all.Groups))
 	all.Groups = all.Groups[p.First-1 : p.Last]
@@ -159,10 +173,12 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
 	l := inbox.Lookup{MessageID: v.Get("id"), IdempotencyKey: v.Get("key"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer")}
 	l.Latest = searched
+
 	data := map[string]any{"Self": "", "Lookup": l, "Asked": l.MessageID != "" || l.IdempotencyKey != ""}
 	if data["Asked"] == true {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
+
 		found, err := c.findings(ctx, l)
 		// The ID may have been pasted with surrounding spaces.
 		if trimmed := strings.TrimSpace(l.MessageID); err == nil && len(found) == 0 && trimmed != "" && trimmed != l.MessageID {
@@ -177,6 +193,7 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 				l = byKey
 			}
 		}
+
 		data["Offers"] = offers(cmp.Or(l.MessageID, l.IdempotencyKey), len(found) > 0 && l.MessageID != "", a)
 		switch {
 		case l.Validate() != nil:
@@ -187,10 +204,12 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
+
 		data["Findings"] = found
 		data["Named"] = l.MessageID == ""
 		data["Lookup"] = l
 	}
+
 	c.show(w, r, a, "find", "Find a message", data)
 }
 

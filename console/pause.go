@@ -27,26 +27,32 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 		if !c.readForm(w, r, a) {
 			return
 		}
+
 		p := inbox.Pause{Name: r.PostForm.Get("name"), By: a.User, Reason: inbox.Clean(strings.TrimSpace(r.PostForm.Get("reason")), inbox.MaxID)}
 		note := "Its handlers stop starting within 5 s. Running handlers finish."
 		if b == c.out {
 			p.Name = strings.TrimSpace(p.Name) // the user types a topic, but selects a consumer
 			note = "Forwarders stop publishing it within 5 s. Its messages wait in the outbox."
 		}
+
 		if !c.validPause(w, r, a, b, p.Name) {
 			return
 		}
+
 		answerLater(w)
 		changed, err := c.controls(b).Pause(r.Context(), p)
 		c.auditOne(a, "pause", b, watermill.LogFields{"name": p.Name, "reason": p.Reason}, changed, err)
+
 		result := "is paused"
 		if !changed {
 			result = "was already paused"
 			note = "The existing pause and its reason were not changed."
 		}
+
 		if b == c.out && err == nil && c.lacksTopic(r.Context(), p.Name) {
 			note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
 		}
+
 		c.report(w, r, a, "Pause", c.pauseOutcome(b, p.Name, result, note), err)
 	}
 }
@@ -69,13 +75,16 @@ func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access
 		if !c.readForm(w, r, a) {
 			return
 		}
+
 		name := r.PostForm.Get("name")
 		if !c.validPause(w, r, a, b, name) {
 			return
 		}
+
 		answerLater(w)
 		changed, err := c.controls(b).Resume(r.Context(), name)
 		c.auditOne(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
+
 		result := "was resumed"
 		note := "Its handlers start again within a few seconds."
 		switch {
@@ -85,6 +94,7 @@ func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access
 		case b == c.out:
 			note = "Publishing continues within 5 s, unless another pause matches the topic."
 		}
+
 		c.report(w, r, a, "Resume", c.pauseOutcome(b, name, result, note), err)
 	}
 }
@@ -100,9 +110,11 @@ func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b
 			fault = `has no topic; enter a topic, or a prefix such as "orders.*"`
 		}
 	}
+
 	if fault != "" {
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", subject+fault+".")
 	}
+
 	return fault == ""
 }
 

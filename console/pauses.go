@@ -48,16 +48,19 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 	if b == nil {
 		return pausesView{}
 	}
+
 	select {
 	case c.pauses.reading <- struct{}{}:
 		defer func() { <-c.pauses.reading }()
 	case <-ctx.Done():
 		return pausesView{Unread: true}
 	}
+
 	_, changes := c.sample.known()
 	if known := c.pauses.views[b]; known.changes == changes && time.Now().Before(known.expires) {
 		return known
 	}
+
 	list, err := c.controls(b).Pauses(ctx)
 	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), readAt: time.Now(), expires: time.Now().Add(c.pace.details), changes: changes}
 	if v.Missing {
@@ -68,6 +71,7 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 		}
 		return pausesView{Unread: true}
 	}
+
 	c.pauses.views[b] = v
 	return v
 }

@@ -25,6 +25,7 @@ func TestE4_NestedPayloadTakesNoMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	b.get(t, "inbox/1", http.StatusOK)
+
 	runtime.ReadMemStats(&after)
 	require.Less(t, (after.TotalAlloc-before.TotalAlloc)>>20, uint64(32), "MB for a payload of 10 KB")
 }
@@ -38,6 +39,7 @@ func TestE4_PayloadIsShownAsItIs(t *testing.T) {
 			require.NotContains(t, b.get(t, fmt.Sprint("inbox/", i+1), http.StatusOK), "\ufffd", "%q", text)
 		}
 	})
+
 	t.Run("long binary", func(t *testing.T) {
 		b := onSQLite(t)
 		payload := make([]byte, 300<<10)
@@ -55,18 +57,22 @@ func TestE4_PayloadOfACopyIsRedacted(t *testing.T) {
 	b.stage(t, "cards", "m")
 	_, err := b.db.Exec(`UPDATE outbox_messages SET state = 'dead', last_error = 'no exchange', finished_at = due_at`)
 	require.NoError(t, err)
+
 	changed, err := b.outbox.Edit(t.Context(), 1, outboxstore.Edit{Payload: []byte("other"), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
+
 	b.cfg.Payload = func(topic string, msg *message.Message) string {
 		if topic == "cards" {
 			return "without secrets"
 		}
 		return string(msg.Payload)
 	}
+
 	b.serve(t)
 	found, err := b.outbox.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
+
 	for _, f := range found {
 		require.Contains(t, b.get(t, fmt.Sprint("outbox/", f.Seq), http.StatusOK), "without secrets", f.String())
 	}

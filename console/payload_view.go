@@ -26,6 +26,7 @@ func copyButtonFor(name, shown string, truncated bool) (b copyButton) {
 	case shown != "":
 		b.Label = "Copy " + name
 	}
+
 	return b
 }
 
@@ -57,25 +58,30 @@ func (c *console) readable(d detail) payloadView {
 		custom := c.cfg.Payload(d.TopicName(), d.message())
 		return textView(truncate(custom, maxFormatted), len(custom) > maxFormatted)
 	}
+
 	payload := d.Payload
 	rest := ""
 	if len(payload) > maxShown {
 		payload = whole(payload[:maxShown])
 		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
 	}
+
 	if !utf8.Valid(payload) {
 		const first = 512
 		dump := fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
 		return payloadView{Segments: []segment{{Text: dump}}, Copy: copyButton{Warning: "A binary payload cannot be copied as text."}}
 	}
+
 	if indented, ok := indent(payload, indentLimit(len(payload))); ok {
 		return textView(indented+rest, rest != "")
 	}
+
 	shown := strings.ReplaceAll(string(payload), "\r\n", "\n")
 	view := textView(shown+rest, rest != "")
 	if view.Copy.Warning == "" && len(shown) != len(payload) {
 		view.Copy.Label = "Copy payload as shown"
 		view.Copy.Warning = "The payload has CRLF line endings. The page and a copy have LF in their place."
 	}
+
 	return view
 }

@@ -31,6 +31,7 @@ func TestE4_FoldedPayloadStaysText(t *testing.T) {
 	b := withContent(t, `{"z":{"</summary><b>":[12345678901234567890,"</details></pre>"]},"a":1.10}`, nil)
 	b.access.Replay = false // the edit form has the payload too
 	page := b.get(t, "inbox/1", http.StatusOK)
+
 	const want = `{
   "z": {
     "</summary><b>": [
@@ -40,6 +41,7 @@ func TestE4_FoldedPayloadStaysText(t *testing.T) {
   },
   "a": 1.10
 }`
+
 	require.Equal(t, want, shownPayload(t, page)) //nolint:testifylint // JSONEq ignores key order and rounds large numbers
 	require.Equal(t, 2, strings.Count(page, "<details open><summary><span>"))
 	require.Equal(t, 1, strings.Count(page, "12345678901234567890"))
@@ -66,6 +68,7 @@ func TestE4_CopyButtonNamesDifferences(t *testing.T) {
 			require.Equal(t, test.warning != "", strings.Contains(page, "Download the payload to get its exact bytes."))
 		})
 	}
+
 	t.Run("ID", func(t *testing.T) {
 		b := onSQLite(t)
 		b.die(t, "billing", "m\u202e", "no rate")
@@ -80,6 +83,7 @@ func TestE4_CustomPayloadFoldsUnchanged(t *testing.T) {
 	var custom string
 	b.cfg.Payload = func(string, *message.Message) string { return custom }
 	b.serve(t)
+
 	for _, test := range []struct {
 		custom, label string
 		folds         int
@@ -95,10 +99,12 @@ func TestE4_CustomPayloadFoldsUnchanged(t *testing.T) {
 		require.Less(t, len(page), len(custom)+16<<10)
 		require.NotContains(t, page, "secret")
 		require.NotContains(t, page, "Download")
+
 		if test.folds > 0 {
 			require.Equal(t, strings.ToValidUTF8(custom, "�"), shownPayload(t, page))
 		}
 	}
+
 	custom = strings.Repeat("x", 1<<20+1)
 	require.Contains(t, b.get(t, "inbox/1", http.StatusOK), ">Copy partial payload</button>")
 }

@@ -59,13 +59,16 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 			listed[r.Seq] = r
 		}
 	}
+
 	if !payloads(a) || len(seqs) == 0 || !b.hasPreviews {
 		return nil, nil
 	}
+
 	args := []any{sqlrun.JSON(seqs), previewBytes, previewLargest, false}
 	if c.cfg.Payload != nil {
 		args = []any{args[0], previewWhole, previewWhole, true}
 	}
+
 	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
 		var h head
 		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
@@ -78,6 +81,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	if err != nil {
 		return nil, err
 	}
+
 	return all, nil
 }
 
@@ -91,6 +95,7 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 		if ctx.Err() != nil {
 			break
 		}
+
 		if !h.fits {
 			all[h.Seq] = preview{Note: "Too large for a preview"}
 		} else if c.cfg.Payload == nil {
@@ -102,9 +107,11 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 			err = failure
 		}
 	}
+
 	if err = errors.Join(unread, err); err != nil && ctx.Err() == nil {
 		logPreviewFailed.Log(c.cfg.Logger, err, nil)
 	}
+
 	return all
 }
 
@@ -114,10 +121,12 @@ func rawPreview(d detail) preview {
 	if cut {
 		head = whole(head)
 	}
+
 	text := string(head)
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }) {
 		return preview{Note: "Binary data, " + size(d.Size)}
 	}
+
 	return preview{Text: oneLine(text, cut)}
 }
 
@@ -129,9 +138,11 @@ func (c *console) redacted(d detail) (text string, err error) {
 			err = fmt.Errorf("message %d caused a panic in Config.Payload", d.Seq)
 		}
 	}()
+
 	if d.Queue != "" {
 		d.Metadata = withoutHeader(d)
 	}
+
 	return c.cfg.Payload(d.TopicName(), d.message()), nil
 }
 

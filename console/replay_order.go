@@ -32,10 +32,12 @@ func (o order) source(s *searcher) tab {
 	default:
 		return t
 	}
+
 	t.most = outboxstore.MaxPage
 	if s != nil {
 		t.most = searchStepWithMetadata
 	}
+
 	return t
 }
 
@@ -54,11 +56,13 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 	if f.after.part == byNumber { // another cursor is from an earlier release
 		page.After = f.after.seq
 	}
+
 	if n.search == nil {
 		page.Topic = f.Topic
 		page.Error = f.part()
 		page.Age = age
 	}
+
 	return page
 }
 
@@ -84,6 +88,7 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 		}
 		n.diedBy = now.Add(-age)
 	}
+
 	if by := n.storeFilter(f, age, rows); b == c.in {
 		var page []inboxstore.DeadRow
 		page, err = c.cfg.Inbox.ListDead(ctx, by)
@@ -97,10 +102,12 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 			found = append(found, n.row(r.Envelope, msgrow.Row{Seq: r.Seq, State: "dead", LastError: r.LastError, At: r.FinishedAt}))
 		}
 	}
+
 	end = pageEnd(f, found, rows)
 	if n.search != nil {
 		found = slices.DeleteFunc(found, func(r row) bool { return f.excludes(r) || r.At.After(n.diedBy) })
 	}
+
 	return f.period.within(found), end, err
 }
 

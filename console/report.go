@@ -60,12 +60,14 @@ func (r report) unpublished() (u unpublished) {
 		if r.pausedTopics.holdsTopic(g.Topic) {
 			continue
 		}
+
 		u.N += int64(g.Uncounted)
 		if g.Uncounted > largest {
 			largest = g.Uncounted
 			u.cause = g.Error
 		}
 	}
+
 	u.More = r.failures.out.MoreFailing
 	return u
 }
@@ -81,39 +83,47 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 		r.failures, err = c.sample.grouped(ctx, c.pace.failuresWith(c.in))
 		return err
 	})
+
 	active := aside(func() (err error) {
 		r.activity, err = c.sample.activity.view(ctx, span, c)
 		return err
 	})
+
 	controls := aside(func() error {
 		r.pausedConsumers, r.pausedTopics, r.routers = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out), c.readRouters(ctx)
 		r.rowSecurity = c.readRowSecurity(ctx)
 		return nil
 	})
+
 	r.sample, err = c.sample.now(ctx, c.pace.counts)
 	err = errors.Join(err, <-controls)
 	groupErr := <-grouped
 	activityErr := <-active
+
 	if err != nil || (groupErr != nil && !timedOut(ctx, groupErr)) {
 		return report{}, errors.Join(err, groupErr)
 	}
 	if activityErr != nil && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, activityErr, nil)
 	}
+
 	r.failuresUnread = groupErr != nil
 	r.activity.Range = span
 	r.activity.Ranges = activityRanges
 	r.activity.Unread = activityErr != nil
+
 	var processes map[string]summary.Process
 	if c.in != nil {
 		processes = summary.Processes(r.routers.list, func(name string) time.Time { return r.activity.byName[name].activeAt })
 	}
+
 	r.rows = r.consumerRows(processes)
 	if i := slices.IndexFunc(r.rows, func(row consumerRow) bool { return row.Consumer == "" }); i >= 0 && c.out != nil {
 		row := &r.rows[i]
 		row.Process = c.forwarders(ctx, r.routers.list, row.Activity.activeAt)
 		row.backlog, row.Unpublished = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics), r.unpublished()
 	}
+
 	slices.SortStableFunc(r.rows, worstFirst)
 	return r, nil
 }
@@ -135,18 +145,23 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 	for name := range processes {
 		all[name] = standing{Consumer: name}
 	}
+
 	for name := range r.activity.byName {
 		all[name] = standing{Consumer: name}
 	}
+
 	for _, o := range r.routers.overruns.list {
 		all[o.Consumer] = standing{Consumer: o.Consumer}
 	}
+
 	for _, s := range withPaused(r.sample.standings, r.pausedConsumers) {
 		all[s.Consumer] = s
 	}
+
 	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
 		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer], backlog: s.Oldest}
 		row.Overruns = r.routers.overruns.count(s.Consumer)
+
 		if s.Consumer == "" {
 			row.pauses = int64(len(r.pausedTopics.List))
 		} else if r.pausedConsumers.Of(s.Consumer) != nil {
@@ -156,8 +171,10 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 		} else if s.Throttle != nil {
 			row.backlog = 0
 		}
+
 		rows = append(rows, row)
 	}
+
 	return rows
 }
 
@@ -174,8 +191,10 @@ func worstFirst(a, b consumerRow) int {
 		if r.Late() {
 			late = int64(r.backlog)
 		}
+
 		return []int64{expired, r.Unpublished.N, r.Overruns.N, timingOut, r.Dead.N, late, r.Failing.N, r.pauses}
 	}
+
 	return slices.Compare(severity(b), severity(a))
 }
 

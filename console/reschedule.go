@@ -20,11 +20,13 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 		if !c.readForm(w, r, a) {
 			return
 		}
+
 		seq, err := numbered(r)
 		if err != nil {
 			c.failed(r.Context(), w, r, a, err)
 			return
 		}
+
 		input := r.PostForm.Get("due")
 		due, err := parseDue(input, time.Now())
 		if err != nil {
@@ -33,20 +35,24 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 			})
 			return
 		}
+
 		answerLater(w)
 		d, unchanged, err := b.amend(r.Context(), seq, "rescheduled", func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
 			return c.controls(b).Reschedule(ctx, name, id, due)
 		})
 		fields := watermill.LogFields{"numbers": fmt.Sprint([]int64{seq}), "message_uuids": d.MessageID, "due": due.Format(time.RFC3339)}
 		c.auditOne(a, "reschedule", b, fields, err == nil && unchanged == "", err)
+
 		result := outcome{Result: unchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
 		if unchanged == "" {
 			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, utc(due))
 		}
+
 		if d.Seq == 0 {
 			result.Back = b.name
 			result.Label = "Back to the list"
 		}
+
 		c.report(w, r, a, "Reschedule a message", result, err)
 	}
 }
@@ -67,5 +73,6 @@ func parseDue(input string, now time.Time) (time.Time, error) {
 	case due.Before(now.Add(-time.Minute)):
 		return due, fmt.Errorf(`the due time %s is in the past; enter a later time, or "now"`, utc(due))
 	}
+
 	return due, nil
 }

@@ -31,12 +31,14 @@ func TestE2_ReplayOfAllMatchingSkipsReusedRows(t *testing.T) {
 		question := b.get(t, "confirm?box=inbox&action=replay&all=1"+filter, http.StatusOK)
 		require.Contains(t, question, "Replay <strong>1</strong> message")
 		require.Contains(t, question, "The replay skips <strong>2</strong> reused- rows")
+
 		result := b.post(t, "change", http.StatusOK, fields(question)...)
 		require.Contains(t, result, "<strong>1</strong> of <strong>1</strong> message replayed")
 		require.Contains(t, result, "The replay skipped <strong>2</strong> reused- rows")
 		require.NotContains(t, result, "not replayed")
 		require.ElementsMatch(t, reused, b.dead(t))
 	}
+
 	require.Contains(t, b.get(t, "confirm?box=inbox&action=replay&all=1", http.StatusOK), "There is nothing to replay")
 	b.post(t, "change", http.StatusOK, fields(b.get(t, "confirm?box=inbox&action=discard&all=1", http.StatusOK))...)
 	require.Empty(t, b.dead(t))
@@ -50,11 +52,13 @@ func TestE2_ReplayOfASelectedReusedRowWarnsFirst(t *testing.T) {
 		b.die(t, "billing", fmt.Sprint("m", i), "no rate")
 		selection += fmt.Sprint("&seq=", i+1)
 	}
+
 	require.NotContains(t, b.get(t, "inbox?state=dead", http.StatusOK), asks)
 	b.reused(t, "m0", 1)
 	require.Contains(t, b.get(t, "inbox?state=dead", http.StatusOK), asks)
 	require.NotContains(t, b.get(t, "inbox/1", http.StatusOK), asks)
 	require.Contains(t, b.get(t, "find?id=m0", http.StatusOK), "a replay may repeat")
+
 	page := b.get(t, "inbox/7", http.StatusOK)
 	require.Contains(t, page, asks)
 	require.Regexp(t, `may repeat[^<]*</p>\s*<button>Save and replay`, page)
@@ -81,9 +85,11 @@ func TestF5_ErasePageReportsMessagesWithAnUnknownTenant(t *testing.T) {
 		details.Broker = true
 		require.NoError(t, b.inbox.Bury(delivery.WithStoreOptions(t.Context(), details), inbox.Dead{Consumer: "billing", MessageID: id, Tenant: tenant, Error: "open breaker"}))
 	}
+
 	const note = "whose tenant is unknown: 2."
 	require.Contains(t, b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme"), note)
 	require.Contains(t, b.post(t, "erase", http.StatusOK, "tenant", "acme", "typed", "erase"), note)
+
 	page := b.post(t, "erase/dry-run", http.StatusOK, "tenant", "acme")
 	require.Contains(t, page, "There is no data to erase in all messages of tenant “acme”, except for messages whose tenant is unknown.")
 	require.Contains(t, page, "Repeat the erasure")

@@ -66,15 +66,18 @@ func (c *console) readRouters(ctx context.Context) routersView {
 	case <-ctx.Done():
 		return routersView{Unread: true}
 	}
+
 	if time.Now().Before(cache.expires) {
 		return cache.view
 	}
+
 	if cache.table == nil {
 		cache.table = activity.NewRouters(cmp.Or(c.in, c.out).work)
 		if c.in != nil {
 			cache.overruns = activity.NewOverruns(c.in.work)
 		}
 	}
+
 	switch list, overruns, err := cache.readWithOverruns(ctx); {
 	case errors.Is(err, errors.ErrUnsupported):
 		cache.view = routersView{Missing: true}
@@ -89,5 +92,6 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		cache.view = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}
 		cache.expires = time.Now().Add(freshFor)
 	}
+
 	return cache.view
 }

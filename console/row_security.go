@@ -49,15 +49,19 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 	case <-ctx.Done():
 		return rowSecurityView{unread: true}
 	}
+
 	if time.Now().Before(cache.expires) {
 		return cache.view
 	}
+
 	var checked *uow.UnitOfWork
 	for _, b := range []*box{c.in, c.out} {
 		if b == nil || b.work == checked {
 			continue
 		}
+
 		checked = b.work
+
 		switch active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx)); {
 		case err != nil:
 			view.unread = true
@@ -68,9 +72,11 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 			view.active = append(view.active, active)
 		}
 	}
+
 	if !view.unread {
 		cache.view = view
 		cache.expires = time.Now().Add(c.pace.details)
 	}
+
 	return view
 }

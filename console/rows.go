@@ -67,6 +67,7 @@ func (t tab) Timed() string {
 	case "processed", "published":
 		return "that finished"
 	}
+
 	return "with a due time"
 }
 
@@ -202,6 +203,7 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 		state = "pending"
 		suffix = rowformat.RetrySuffix
 	}
+
 	from := f.from(f.period.from)
 	return f.period.ascending(b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix))
 }
@@ -241,15 +243,18 @@ func chain(parts ...look) look {
 			if err != nil {
 				return nil, place{}, err
 			}
+
 			for _, r := range found {
 				r.part = part
 				all = append(all, r)
 			}
+
 			if end != (place{}) {
 				end.part = part
 				return all, end, nil
 			}
 		}
+
 		return all, place{}, nil
 	}
 }
@@ -278,15 +283,18 @@ func (c *console) walk(ctx context.Context, b *box, t tab, f filter, s *searcher
 		if err != nil {
 			return err
 		}
+
 		found = slices.DeleteFunc(found, func(r row) bool {
 			return (r.Copied() && t.State != anyState) || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
 		})
 		if found, end, err = s.narrow(ctx, found, end); err != nil {
 			return err
 		}
+
 		if more, err := each(found, end); err != nil || !more || end == (place{}) || s.exhausted() {
 			return err
 		}
+
 		f.after = end
 	}
 }
@@ -303,6 +311,7 @@ type page struct {
 func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
 	began := time.Now()
 	steps := 0
+
 	// The retrying and scheduled lists must read and skip rows in other states, even without a
 	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
 	brief := (t.State == "retrying" || t.State == "scheduled") && !f.Narrow() && f.after == (place{})
@@ -311,17 +320,21 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 		if t.State == "retrying" {
 			p.Rows = merged(p.Rows)
 		}
+
 		if len(p.Rows) > pageSize {
 			p.Rows = p.Rows[:pageSize]
 			p.Next = p.Rows[pageSize-1].place().String()
 			return false, nil
 		}
+
 		if end != (place{}) {
 			p.Next, p.Reached = end.String(), t.reached(end)
 		}
+
 		steps++
 		return s != nil || (time.Since(began) < lookTime && (!brief || steps < briefSteps)), nil
 	})
+
 	p.Reordered = wholeWordsFirst(p.Rows)
 	return p, err
 }
@@ -340,6 +353,7 @@ func merged(rows []row) (unique []row) {
 			unique[i].Seq, unique[i].Until = r.Seq, r.due()
 		}
 	}
+
 	return unique
 }
 

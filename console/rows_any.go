@@ -29,9 +29,11 @@ func (*console) newest(ctx context.Context, b *box, f filter, rows int) (found [
 		}
 		found = append(found, r)
 	}
+
 	if len(found) == rows {
 		end = found[rows-1].place()
 	}
+
 	return slices.DeleteFunc(found, f.excludes), end, err
 }
 

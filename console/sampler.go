@@ -91,21 +91,26 @@ func (s *sampler) grouped(ctx context.Context, maxAge time.Duration) (failures, 
 	case <-ctx.Done():
 		return failures{}, ctx.Err()
 	}
+
 	known, changes := s.known()
 	if time.Since(known.grouped) < maxAge {
 		return known.failures, nil
 	}
+
 	found, err := s.group(ctx)
 	if err != nil {
 		return found, err
 	}
+
 	found.readAt = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.spoilt == changes {
 		s.last.failures = found
 		s.last.grouped = time.Now()
 	}
+
 	return found, nil
 }
 
@@ -116,10 +121,12 @@ func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, er
 	case <-ctx.Done():
 		return sample{}, ctx.Err()
 	}
+
 	known, changes := s.known()
 	if time.Since(known.at) < maxAge {
 		return known, nil
 	}
+
 	began := time.Now()
 	standings, err := s.look(ctx)
 	s.mu.Lock()
@@ -129,10 +136,12 @@ func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, er
 		s.last.standings = standings
 		s.remember()
 	}
+
 	now := s.last.copy()
 	if s.spoilt != changes {
 		s.last.at = time.Time{}
 	}
+
 	s.schedule(max(s.pace.charts, sampleShare*time.Since(began)))
 	return now, err
 }
@@ -159,14 +168,17 @@ func (s sample) copy() sample {
 // The caller holds s.mu.
 func (s *sampler) remember() {
 	maps.DeleteFunc(s.last.history, func(_ string, points []point) bool { return s.last.at.Sub(points[len(points)-1].at) > remembered })
+
 	for _, now := range s.last.standings {
 		points := s.last.history[now.Consumer]
 		if n := len(points); n > 0 && s.last.at.Sub(points[n-1].at) < sampleEvery-freshFor {
 			continue
 		}
+
 		for len(points) > 0 && s.last.at.Sub(points[0].at) > remembered {
 			points = points[1:]
 		}
+
 		s.last.history[now.Consumer] = append(points, point{s.last.at, now.Waiting.N + now.Running.N, now.Oldest})
 	}
 }
@@ -180,6 +192,7 @@ func (s *sampler) schedule(pause time.Duration) {
 	if time.Since(s.asked) > remembered {
 		return
 	}
+
 	s.timer = time.AfterFunc(pause, func() {
 		ctx, cancel := context.WithTimeout(context.Background(), sampleEvery)
 		defer cancel()

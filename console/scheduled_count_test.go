@@ -14,6 +14,7 @@ func TestE1_ScheduledCountIncludesBrokerMessages(t *testing.T) {
 		for _, action := range []string{"give-up", "replay"} {
 			b.post(t, "change", http.StatusOK, "box", "inbox", "action", action, "seq", b.number(t, "rescheduled"))
 		}
+
 		_, err := b.inbox.Reschedule(t.Context(), "billing", "rescheduled", time.Now().Add(time.Hour))
 		require.NoError(t, err)
 		b.postpone(t, "retrying", time.Hour)

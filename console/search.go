@@ -78,26 +78,31 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 	if s == nil {
 		return rows, end, nil
 	}
+
 	rows = slices.DeleteFunc(rows, func(r row) bool { return r.Seq == 0 })
 	seqs := make([]int64, len(rows))
 	for i, r := range rows {
 		seqs[i] = r.Seq
 	}
+
 	read := 0
 	for m, err := range s.reader.Messages(ctx, seqs) {
 		if read > 0 && timedOut(ctx, err) {
 			end = rows[read-1].place()
 			break
 		}
+
 		if err != nil {
 			return nil, place{}, err
 		}
+
 		if payload, found := s.matches(m); found {
 			if s.displayed > 0 {
 				s.displayed, rows[read].Match = s.displayed-1, matchOf(s.matcher.Locate(payload), s.matcher.Entry(m))
 			}
 			matches = append(matches, rows[read])
 		}
+
 		s.bytes += len(m.Payload) + len(m.Metadata)
 		read++
 		if read < len(rows) && s.mustStop() {
@@ -105,6 +110,7 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 			break
 		}
 	}
+
 	s.Searched += read
 	return matches, end, nil
 }
@@ -114,6 +120,7 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	if !s.matcher.MatchesMetadata(m) {
 		return nil, false
 	}
+
 	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
 		text, err := s.redact(detail{row{Row: m.Row}, msgrow.Details{Metadata: m.Metadata, Payload: m.Payload}})
 		if err != nil {
@@ -122,6 +129,7 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 		}
 		m.Payload = []byte(text)
 	}
+
 	return m.Payload, s.matcher.MatchesPayload(m.Payload)
 }
 

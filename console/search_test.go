@@ -58,24 +58,30 @@ func TestE13_EveryListCanBeSearched(t *testing.T) {
 			"scheduled": {"attempt = 0", "attempt = 0"}, "pending": {"attempt = 0", "attempt = 0"}, "retrying": {"rejections = 1", "rejections = 1"},
 			"running": {lease, lease}, "dead": {finish + "'dead'", finish + "'dead'"}, "processed": {finish + "'processed'", finish + "'forwarded'"},
 		}
+
 		for state, set := range states {
 			due := time.Now().Add(-time.Minute)
 			if state == "scheduled" || state == "retrying" {
 				due = due.Add(time.Hour)
 			}
+
 			b.storeBoth(t, state, "526", due)
 			b.storeBoth(t, state+"-other", "527", due)
+
 			for i, table := range []string{"inbox_stored", "outbox_messages"} {
 				_, err := b.db.Exec(fmt.Sprintf("UPDATE %s SET %s WHERE message_id LIKE '%s%%'", table, set[i], state))
 				require.NoError(t, err)
 			}
 		}
+
 		_, err := b.db.Exec("DELETE FROM inbox_messages WHERE message_id LIKE 'dead%'")
 		require.NoError(t, err)
+
 		for _, box := range []string{"inbox", "outbox"} {
 			for _, filter := range []string{"payload=526", "metadata=correlation_id%3Dc%26526"} {
 				all := b.get(t, box+"?state=any&topic=orders&"+filter, http.StatusOK)
 				require.Len(t, listedIDs(all), len(states))
+
 				for id := range states {
 					state := id
 					if box == "outbox" && id == "processed" {
@@ -85,6 +91,7 @@ func TestE13_EveryListCanBeSearched(t *testing.T) {
 					require.Contains(t, all, id+`</a> <span class="state s-`+state+`">`)
 				}
 			}
+
 			for _, other := range []string{"topic=other", "error=other", "metadata=correlation_id%3Dc%26527"} {
 				for _, state := range []string{"any", "dead"} {
 					page := b.get(t, box+"?payload=526&state="+state+"&"+other, http.StatusOK)
@@ -115,6 +122,7 @@ func TestE13_ActionsChangeExactlyTheMatches(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := slowSearch(t)
 				defer time.Sleep(2 * time.Hour) // until the sampler stops
+
 				var want []string
 				for i := range 30 {
 					id := fmt.Sprintf("m%02d", i)
@@ -123,11 +131,13 @@ func TestE13_ActionsChangeExactlyTheMatches(t *testing.T) {
 						want = append(want, id)
 						payload = "100% 'secret'"
 					}
+
 					if c.state == "dead" {
 						b.die(t, "billing", id, "no rate")
 					} else {
 						b.postpone(t, id, time.Hour)
 					}
+
 					// The database's clock does not advance with the test's, so age the dead messages.
 					_, err := b.db.Exec("UPDATE inbox_stored SET payload = ?, finished_at = finished_at - 3600000000 WHERE message_id = ?", []byte(payload), id)
 					require.NoError(t, err)
@@ -136,22 +146,27 @@ func TestE13_ActionsChangeExactlyTheMatches(t *testing.T) {
 				page := b.get(t, "inbox?state="+c.state+"&topic=orders&payload="+url.QueryEscape("0% 'secret"), http.StatusOK)
 				require.Contains(t, page, "Searched 8 messages")
 				require.NotContains(t, page, "No message matches")
+
 				var found []string
 				var confirm string
 				for next := linkTo(page, "Continue searching"); next != ""; next = linkTo(page, "Continue searching") {
 					page = b.get(t, next, http.StatusOK)
 					found, confirm = append(found, listedIDs(page)...), cmp.Or(confirm, linkTo(page, c.label+": all matching …"))
 				}
+
 				require.ElementsMatch(t, want, found)
 
 				page = b.get(t, confirm, http.StatusOK)
 				require.Empty(t, fields(page), "an action cannot be confirmed before its first match is shown")
+
 				page = b.get(t, linkTo(page, "Continue searching"), http.StatusOK)
 				require.Contains(t, page, "<strong>1&#43;</strong>")
 				require.NotContains(t, fields(page), "all", "an earlier release would apply the action to every message")
+
 				for len(fields(page)) > 0 {
 					page = b.post(t, "change", http.StatusOK, append(fields(page), "typed", "1")...)
 				}
+
 				require.Contains(t, page, "<strong>7</strong> of <strong>7</strong>")
 				log := fmt.Sprint(b.log)
 				require.ElementsMatch(t, want, regexp.MustCompile(`\bm\d\d\b`).FindAllString(log, -1))
@@ -167,6 +182,7 @@ func TestE13_SearchNeedsThePayloadPermission(t *testing.T) {
 	b.die(t, "billing", "a", "no rate")
 	b.storeBoth(t, "b", "526", time.Time{})
 	b.access.Payloads = false
+
 	for _, name := range []string{"payload", "metadata"} {
 		for _, path := range []string{"inbox?", "outbox?state=any&", "confirm?box=inbox&action=replay&all=1&"} {
 			b.get(t, path+name+"=k%3Dsecret", http.StatusForbidden)
@@ -174,6 +190,7 @@ func TestE13_SearchNeedsThePayloadPermission(t *testing.T) {
 		b.post(t, "change", http.StatusForbidden, "box", "inbox", "action", "replay", "all", "1", name, "k=secret")
 		b.get(t, "failures?"+name+"=k%3Dsecret", http.StatusBadRequest)
 	}
+
 	require.NotContains(t, fmt.Sprint(b.log), "secret")
 	require.NotContains(t, b.get(t, "inbox", http.StatusOK), "Payload contains")
 	require.NotContains(t, b.get(t, "find?id=526", http.StatusOK), "payload=")
@@ -189,14 +206,17 @@ func TestE13_HiddenContentDoesNotMatch(t *testing.T) {
 		}
 		return "decoded " + strings.ReplaceAll(string(msg.Payload), "4111", "****")
 	}
+
 	b.serve(t)
 	for _, id := range []string{"card", "malformed", "erased"} {
 		b.storeBoth(t, id, "4111", time.Time{})
 	}
+
 	_, err := b.outbox.Erase(t.Context(), inbox.Erasure{MessageID: "erased"})
 	require.NoError(t, err)
 	require.Empty(t, listedIDs(b.get(t, "outbox?state=any&payload=4111", http.StatusOK)))
 	require.Contains(t, b.get(t, "confirm?box=inbox&action=cancel&state=pending&all=1&payload=4111", http.StatusOK), "no matching messages")
+
 	page := b.get(t, "outbox?state=any&payload=decoded", http.StatusOK)
 	require.Equal(t, []string{"card"}, listedIDs(page))
 	require.Contains(t, page, "The search skipped 1 of them")
@@ -207,8 +227,10 @@ func TestE13_HiddenContentDoesNotMatch(t *testing.T) {
 	origin := rowformat.Origin{Broker: true, Edited: true}
 	_, err = b.db.Exec("UPDATE inbox_stored SET metadata = ? WHERE consumer = ?", rowformat.Encode(queue, msg.UUID, msg, origin), queue)
 	require.NoError(t, err)
+
 	header := rowformat.EncodeMap(queue, msg.UUID, msg, origin)
 	require.NotEmpty(t, header)
+
 	for key, value := range header {
 		require.Empty(t, listedIDs(b.get(t, "inbox?state=any&metadata="+url.QueryEscape(key+"="+value), http.StatusOK)))
 	}
@@ -223,6 +245,7 @@ func TestE13_HeaderBoxLeadsToTheMessageAndItsRelatives(t *testing.T) {
 	require.Contains(t, b.get(t, "find?id=pay-9", http.StatusOK), "for topic keyed")
 
 	require.Contains(t, b.get(t, "find?id="+strings.Repeat("x", inbox.MaxID+1), http.StatusBadRequest), "Search inbox payloads")
+
 	offer := b.get(t, "find?id=+526+", http.StatusOK)
 	for _, box := range []string{"inbox", "outbox"} {
 		list := b.get(t, linkTo(offer, "Search "+box+" payloads"), http.StatusOK)
@@ -238,25 +261,32 @@ func TestMessageURLSurvivesAReplay(t *testing.T) {
 	onEach(t, func(t *testing.T, b *bench) {
 		const id = "a&b/ü"
 		b.access.User = ""
+
 		for _, name := range []string{"mailing", "billing"} {
 			b.die(t, name, id, "no rate")
 			b.stage(t, name, id)
 		}
+
 		_, err := b.db.Exec("UPDATE outbox_messages SET state = 'dead', last_error = 'no rate', finished_at = due_at")
 		require.NoError(t, err)
+
 		for _, box := range []string{"inbox", "outbox"} {
 			list := b.get(t, box, http.StatusOK)
 			require.Contains(t, b.get(t, linkTo(list, "1"), http.StatusOK), ">dead</span> in ", "the status does not repeat its badge")
+
 			b.post(t, "change", http.StatusOK, "box", box, "action", "replay", "seq", "1")
 			b.post(t, box+"/2/edit", http.StatusOK, "payload", "{}")
+
 			for number, name := range map[string]string{"1": "mailing", "2": "billing"} {
 				page := b.get(t, linkTo(list, number), http.StatusOK)
 				require.Regexp(t, `<p class="id">\S+ <span class="state s-pending">`, page)
 				require.Contains(t, page, "<dd>"+name+"</dd>")
 				require.Contains(t, page, "by an unnamed console user")
 			}
+
 			b.get(t, box+"/1", http.StatusNotFound)
 		}
+
 		require.Contains(t, b.get(t, "inbox/99?id=gone&consumer=billing", http.StatusOK), "No record of this message")
 	})
 }
@@ -266,13 +296,16 @@ func TestE13_OriginalOfAnEditedMessageIsRedacted(t *testing.T) {
 	b.storeBoth(t, "a", "secret", time.Time{})
 	_, err := b.db.Exec("UPDATE outbox_messages SET state = 'dead', last_error = 'rejected', finished_at = due_at")
 	require.NoError(t, err)
+
 	b.post(t, "outbox/1/edit", http.StatusOK, "metadata", "{}")
+
 	b.cfg.Payload = func(topic string, msg *message.Message) string {
 		if topic == "orders" {
 			return "hidden"
 		}
 		return string(msg.Payload)
 	}
+
 	b.serve(t)
 	page := b.get(t, "outbox?state=any&topic=orders&payload=hidden", http.StatusOK)
 	require.Len(t, listedIDs(page), 2)
@@ -292,12 +325,14 @@ func TestE13_SearchAdvancesDespiteATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := slowSearch(t)
 		defer time.Sleep(2 * time.Hour) // until the sampler stops
+
 		b.cfg.Timeout = time.Second
 		b.mount(t)
 		b.storeBoth(t, "a", "526", time.Time{})
 		b.storeBoth(t, "b", "526", time.Time{})
 		_, err := b.db.Exec("UPDATE outbox_messages SET state = 'forwarded', finished_at = due_at")
 		require.NoError(t, err)
+
 		page := b.get(t, "outbox?state=any&payload=526", http.StatusOK)
 		require.Equal(t, []string{"b"}, listedIDs(page))
 		require.Contains(t, page, "its limit at message 2.")
@@ -332,13 +367,16 @@ func TestE13_ActionSkipsMessagesThatFirstFailMeanwhile(t *testing.T) {
 				_, err := b.db.Exec("UPDATE inbox_stored SET payload = CAST('526' AS BLOB)")
 				require.NoError(t, err)
 			}
+
 			fail("a", "b", "c", "d", "e", "f")
 			page := b.post(t, "change", http.StatusOK, "box", "inbox", "action", action, "state", "retrying", "all", "1", "payload", "526", "count", "6")
 			require.Contains(t, page, "paused at its search limit")
+
 			fail("g")
 			for len(fields(page)) > 0 {
 				page = b.post(t, "change", http.StatusOK, fields(page)...)
 			}
+
 			require.Contains(t, page, "<strong>6</strong> of <strong>6</strong>", action)
 		})
 	}

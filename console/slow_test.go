@@ -94,6 +94,7 @@ func slowDown(ctx context.Context, query string) error {
 	if pause == nil {
 		return nil
 	}
+
 	select {
 	case <-time.After((*pause)(query)):
 		return nil

@@ -44,12 +44,14 @@ func (b *box) readHolds(ctx context.Context, rows []row) error {
 	for i, r := range rows {
 		found[i] = r.finding()
 	}
+
 	err := b.states.Explain(b.db.Detach(ctx), found)
 	for i, f := range found {
 		if f.Blocked || f.Paused {
 			rows[i].Hold = f.StateName()
 		}
 	}
+
 	return err
 }
 

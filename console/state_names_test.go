@@ -23,6 +23,7 @@ func TestRescheduledReplayIsScheduled(t *testing.T) {
 		b.post(t, "change", http.StatusOK, "box", "inbox", "action", "replay", "seq", b.number(t, "m"))
 		found, err := b.inbox.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 		require.NoError(t, err)
+
 		_, err = b.inbox.Reschedule(t.Context(), found[0].Consumer, "m", time.Now().Add(time.Hour))
 		require.NoError(t, err)
 
@@ -70,8 +71,10 @@ func TestGivenUpMessageIsNotDescribedAsBlocked(t *testing.T) {
 	b.postpone(t, "m", time.Hour)
 	_, err := b.db.Exec("UPDATE inbox_stored SET rejections = 0, last_error = NULL") // it has never failed
 	require.NoError(t, err)
+
 	_, err = b.inbox.GiveUp(t.Context(), 1)
 	require.NoError(t, err)
+
 	for _, path := range []string{"", "inbox?state=dead", "inbox?state=dead&group=" + url.QueryEscape(msgstate.NoError), "inbox/1", "find?id=m"} {
 		text := textBetween(b.get(t, path, http.StatusOK), "<main", "</main>")
 		require.Contains(t, text, msgstate.GivenUp, path)

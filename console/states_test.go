@@ -36,6 +36,7 @@ func onOldDialect(t *testing.T) *bench {
 	b.cfg.Inbox = b.inbox
 	b.cfg.Outbox = b.outbox
 	b.serve(t)
+
 	return b
 }
 
@@ -65,6 +66,7 @@ func (b *bench) billingQueue() *outboxstore.Store {
 // unfinished creates pending, scheduled and retrying messages in the inbox and the outbox.
 func (b *bench) unfinished(t *testing.T) {
 	t.Helper()
+
 	b.accept(t, "nacked", time.Time{}) // fails without a failure record
 	rejectNext(t, b.billingQueue(), time.Hour)
 	b.accept(t, "pending", time.Time{})
@@ -72,6 +74,7 @@ func (b *bench) unfinished(t *testing.T) {
 	_, _, err := b.inbox.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: "mailing", MessageID: "retried"}, UUID: "retried", Topic: "orders", Error: "no server"},
 		func(int) time.Duration { return time.Hour })
 	require.NoError(t, err)
+
 	_, err = b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "redelivered", Topic: "orders", Error: "no server"})
 	require.NoError(t, err)
 
@@ -115,6 +118,7 @@ func (b *bench) listed(t *testing.T, path string) []string {
 // counts returns the numbers in the overview as "consumer state" -> count. The outbox has no consumer.
 func (b *bench) counts(t *testing.T) map[string]string {
 	t.Helper()
+
 	counts := map[string]string{}
 	cell := regexp.MustCompile(`data-label="(\w+)"><a href="\./\w+\?state=(\w+)&(?:consumer=)?(\w*)">([^<]*)</a>`)
 	for _, m := range cell.FindAllStringSubmatch(html.UnescapeString(b.get(t, "", http.StatusOK)), -1) {
@@ -123,6 +127,7 @@ func (b *bench) counts(t *testing.T) map[string]string {
 			counts[strings.TrimSpace(m[3]+" "+m[2])] = m[4]
 		}
 	}
+
 	return counts
 }
 
@@ -133,6 +138,7 @@ func TestE1_RetryingCountMatchesTheList(t *testing.T) {
 			b.accept(t, id, time.Time{})
 			rejectNext(t, b.billingQueue(), time.Hour)
 		}
+
 		_, err := b.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "recorded", Topic: "orders", Error: "no server"})
 		require.NoError(t, err)
 		b.postpone(t, "retried", time.Hour)
@@ -146,6 +152,7 @@ func TestE1_RetryingCountMatchesTheList(t *testing.T) {
 func TestE1_StateNames(t *testing.T) {
 	onEachDialect(t, func(t *testing.T, b *bench) {
 		b.unfinished(t)
+
 		for path, want := range map[string][]string{
 			"inbox?state=pending": {"pending"}, "inbox?state=scheduled": {"scheduled"}, "inbox?state=retrying": {"nacked", "retried", "redelivered"},
 			"inbox?state=retrying&consumer=billing": {"nacked"}, "inbox?state=retrying&error=other": nil, "inbox?state=processed": nil,
@@ -156,9 +163,11 @@ func TestE1_StateNames(t *testing.T) {
 		} {
 			require.ElementsMatch(t, want, b.listed(t, path), path)
 		}
+
 		require.Equal(t, map[string]string{
 			"billing pending": "1", "billing scheduled": "1", "billing retrying": "1", "mailing retrying": "2", "pending": "2", "scheduled": "1", "retrying": "2",
 		}, b.counts(t))
+
 		const tabs = `href="\./\w+\?state=(\w+)"`
 		require.Equal(t, []string{"dead", "retrying", "pending", "scheduled", "running", "processed"}, matches(tabs, b.get(t, "inbox?state=handled", http.StatusOK)))
 		require.Equal(t, []string{"dead", "retrying", "pending", "scheduled", "running", "published"}, matches(tabs, b.get(t, "outbox", http.StatusOK)))
@@ -181,6 +190,7 @@ func TestE1_StateNames(t *testing.T) {
 			require.Equal(t, []string{m.state, m.state}, matches(badges, page), m.id)
 			require.Equal(t, m.actions, matches(buttons, page), m.id)
 		}
+
 		require.Equal(t, []string{"retrying"}, matches(badges, b.get(t, "find?id=redelivered", http.StatusOK)))
 
 		page := b.get(t, "inbox?state=retrying", http.StatusOK)
@@ -221,6 +231,7 @@ func TestE1_RetryingPages(t *testing.T) {
 			b.postpone(t, fmt.Sprint("retried-", i), time.Duration(i%2)*time.Hour+time.Microsecond)
 			b.accept(t, fmt.Sprint("scheduled-", i), time.Now().Add(time.Hour))
 		}
+
 		require.ElementsMatch(t, want, b.listed(t, "inbox?state=retrying"))
 		require.Len(t, b.listed(t, "inbox?state=scheduled"), 60)
 	})
@@ -245,10 +256,12 @@ func TestE2_ActionsKeepToTheirState(t *testing.T) {
 			require.Len(t, link, 1)
 			return b.post(t, "change", http.StatusOK, fields(b.get(t, link[0], http.StatusOK))...)
 		}
+
 		b.unfinished(t)
 		require.Contains(t, b.get(t, "confirm?box=outbox&action=retry&all=1", http.StatusOK), "Immediately publish <strong>2</strong>", "a form without a state selects both")
 		require.Contains(t, run("outbox?state=retrying", "Retry now"), "<strong>1</strong> of <strong>1</strong>")
 		require.Equal(t, []string{"tomorrow"}, b.listed(t, "outbox?state=delayed"))
+
 		rejectNext(t, b.outbox, time.Hour)
 		require.Contains(t, run("outbox?state=scheduled", "Publish now"), "<strong>1</strong> of <strong>1</strong>")
 		require.Equal(t, []string{"overdue"}, b.listed(t, "outbox?state=delayed"))
@@ -267,6 +280,7 @@ func TestE2_UnchangedMessagesReportTheirState(t *testing.T) {
 		for _, id := range []string{"dead", "processed"} {
 			b.die(t, "billing", id, "no rate")
 		}
+
 		b.process(t, "processed")
 		const reports = `<li>(Message [^<]+)</li>`
 		for _, c := range []struct{ box, action, id, want string }{
@@ -311,6 +325,7 @@ func TestResultDescribesChangedMessagesFirst(t *testing.T) {
 	b := onSQLite(t)
 	b.unfinished(t)
 	b.die(t, "billing", "dead", "no rate")
+
 	for _, c := range []struct {
 		box, action, unchanged string
 		changed                []string
@@ -322,9 +337,11 @@ func TestResultDescribesChangedMessagesFirst(t *testing.T) {
 	} {
 		form := []string{"box", c.box, "action", c.action, "seq", b.number(t, c.unchanged)}
 		require.NotContains(t, b.post(t, "change", http.StatusOK, form...), "A running", "nothing was changed")
+
 		for _, id := range c.changed {
 			form = append(form, "seq", b.number(t, id))
 		}
+
 		before, _, found := strings.Cut(b.post(t, "change", http.StatusOK, form...), "<li>Message "+b.number(t, c.unchanged)+" was not ")
 		require.True(t, found)
 		require.Contains(t, before, c.want)
@@ -348,6 +365,7 @@ func TestUnconfirmedDiscardMentionsOnlyAnExistingButton(t *testing.T) {
 func TestActionTitlesAndButtons(t *testing.T) {
 	b := onSQLite(t)
 	b.unfinished(t)
+
 	for _, c := range []struct{ box, action, id, title, button string }{
 		{"inbox", "retry", "nacked", "Retry messages now", "Retry 1 now"},
 		{"inbox", "give-up", "retried", "Give up on messages", "Give up on 1"},

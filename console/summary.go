@@ -22,6 +22,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	if err != nil {
 		return nil, err
 	}
+
 	r.rows = slices.DeleteFunc(r.rows, func(row consumerRow) bool {
 		return len(consumers) > 0 && row.Consumer != "" && !slices.Contains(consumers, row.Consumer)
 	})
@@ -30,6 +31,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 			r.rows = append(r.rows, consumerRow{standing: standing{Consumer: name}})
 		}
 	}
+
 	return r.summary(), nil
 }
 
@@ -45,6 +47,7 @@ func (r report) summary() []summary.Item {
 			if !affected(row) {
 				continue
 			}
+
 			sum.add(row)
 			if row.Consumer == "" {
 				item.Outbox = true
@@ -52,22 +55,26 @@ func (r report) summary() []summary.Item {
 				item.Consumers = append(item.Consumers, row.Consumer)
 			}
 		}
+
 		if sum.rows.N > 0 {
 			item.Text = describe(sum)
 			item.Detail = details[kind]
 			items = append(items, item)
 		}
 	}
+
 	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired }, func(t totals) string {
 		return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
 	})
 	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Consumer == "" && row.Process.Expired }, func(t totals) string {
 		return "No live forwarder seen; last heartbeat " + short(t.heartbeat) + " ago"
 	})
+
 	if names := r.routers.expiredWithoutConsumers(); len(names) > 0 {
 		text := "No live process seen for " + number{N: int64(len(names))}.of("router")
 		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
 	}
+
 	add(summary.PublishFailing, func(row consumerRow) bool { return row.Unpublished.N > 0 }, func(t totals) string {
 		return "Publishing is failing for at least " + t.unpublished.of("message")
 	})
@@ -81,6 +88,7 @@ func (r report) summary() []summary.Item {
 	add(summary.OldBacklog, consumerRow.Late, func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" })
 	add(summary.Retrying, func(row consumerRow) bool { return row.Failing.N > 0 }, func(t totals) string { return t.retrying.of("retrying message") })
 	add(summary.Paused, func(row consumerRow) bool { return row.pauses > 0 }, func(t totals) string { return t.pauses.of("pause") })
+
 	for _, row := range r.rows {
 		if row.Throttle != nil {
 			items = append(items, row.Throttle.item())
@@ -90,9 +98,11 @@ func (r report) summary() []summary.Item {
 	if lag := r.routers.purgeLag(); lag > maxPurgeLag {
 		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + short(lag) + " behind"})
 	}
+
 	if text := r.omission(); text != "" {
 		items = append(items, summary.Item{Kind: summary.Incomplete, Text: text})
 	}
+
 	switch {
 	case r.routers.Unread:
 	case r.routers.Missing:
@@ -102,6 +112,7 @@ func (r report) summary() []summary.Item {
 	default:
 		add(summary.UnknownProcess, consumerRow.processUnknown, func(t totals) string { return "Process unknown for " + t.rows.of("consumer") })
 	}
+
 	return items
 }
 
@@ -111,6 +122,7 @@ func (r report) omission() string {
 	for _, row := range r.rows {
 		sum.add(row)
 	}
+
 	switch {
 	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread || r.rowSecurity.unread:
 		return "This summary is incomplete, because a query failed or timed out"
@@ -123,6 +135,7 @@ func (r report) omission() string {
 	case r.routers.overruns.missing:
 		return "Hung handlers unknown: they need migration 9 and privileges on its table"
 	}
+
 	return ""
 }
 

@@ -79,8 +79,10 @@ func TestE11_RouterWithoutConsumersIsReported(t *testing.T) {
 	beat("killed", "checkout")
 	_, err := b.db.Exec(`UPDATE inbox_schema_routers SET seen_at = seen_at - 26000000`)
 	require.NoError(t, err)
+
 	beat("other", "shipping")
 	require.Equal(t, "No live process seen for 1 router checkout", uncached())
+
 	beat("restarted", "checkout")
 	require.Equal(t, "Nothing needs attention", uncached())
 }

@@ -39,6 +39,7 @@ func (t *throttle) item() summary.Item {
 			item.Detail = "A message last started " + short(time.Duration(max(0, *t.sinceStart))*time.Microsecond) + " ago."
 		}
 	}
+
 	return item
 }
 
@@ -58,9 +59,11 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 	if !slices.ContainsFunc(all, func(s standing) bool { return s.Waiting.N > 0 }) {
 		return nil
 	}
+
 	if !time.Now().Before(c.expires) {
 		c.limited, err = c.read(ctx)
 		c.installed.Store(err == nil)
+
 		switch {
 		case errors.Is(err, errors.ErrUnsupported):
 			c.expires = time.Now().Add(missingFor)
@@ -70,11 +73,13 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 			c.expires = time.Now().Add(throttledFor / 2)
 		}
 	}
+
 	for _, t := range c.limited {
 		if i := slices.IndexFunc(all, func(s standing) bool { return s.Consumer == t.consumer && s.Waiting.N > 0 }); i >= 0 {
 			all[i].Throttle = &t
 		}
 	}
+
 	return nil
 }
 
@@ -85,6 +90,7 @@ func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
 			return nil, cmp.Or(err, errors.ErrUnsupported)
 		}
 	}
+
 	return optional.Query(ctx, c.feature, "limited", []any{throttledFor.Microseconds()}, func(scan sqlrun.Scan) (t throttle, err error) {
 		err = scan(&t.consumer, &t.limit, &t.sinceStart)
 		return t, err

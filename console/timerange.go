@@ -31,16 +31,19 @@ func parseTimeRange(from, to string, now time.Time) (s timeRange, err error) {
 	if s.from, _, err = parseTime(from, s.now); err != nil {
 		return s, fmt.Errorf(`invalid "From" value %q: %w`, inbox.Clean(from, 48), err)
 	}
+
 	var day bool
 	if s.to, day, err = parseTime(to, s.now); err != nil {
 		return s, fmt.Errorf(`invalid "To" value %q: %w`, inbox.Clean(to, 48), err)
 	}
+
 	if day {
 		s.to = s.to.Add(24*time.Hour - time.Microsecond)
 	}
 	if !s.to.IsZero() && s.from.After(s.to) {
 		return s, fmt.Errorf(`"From" (%s) is later than "To" (%s); swap the values, or enter an earlier "From"`, utc(s.from), utc(s.to))
 	}
+
 	return s, nil
 }
 
@@ -70,10 +73,12 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 	if months.MatchString(text) {
 		return at, false, errors.New(`"M" could mean minutes or months; use "m" for minutes, or a number of days such as 30d`)
 	}
+
 	words := strings.Fields(strings.ToLower(text))
 	if m := absoluteTime.FindStringSubmatch(strings.Join(words, " ")); m != nil {
 		return parseAbsolute(m[1], m[2], m[3], m[4], m[5], m[6], m[7])
 	}
+
 	text = strings.Join(words, "")
 	switch text {
 	case "":
@@ -81,17 +86,21 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 	case "now":
 		return now, false, nil
 	}
+
 	m := relativeTime.FindStringSubmatch(text)
 	if m == nil {
 		return at, false, errTimeFormat
 	}
+
 	age, err := timeutil.ParseAge(unitNames.Replace(m[1] + m[3]))
 	if err != nil {
 		return at, false, errTimeFormat
 	}
+
 	if m[2] == "in" || strings.HasSuffix(m[2], "+") {
 		age = -age
 	}
+
 	return now.Add(-age).Truncate(time.Microsecond), false, nil
 }
 
@@ -100,14 +109,17 @@ func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at 
 	if sign != "" {
 		offset = strings.Replace(sign, " ", "+", 1) + hours + ":" + cmp.Or(minutes, "00")
 	}
+
 	// Without minutes, a number after a space may be a mistyped time instead of an offset.
 	if (sign == " " && minutes == "") || (zone != "" && offset != "Z" && offset != "+00:00") {
 		return at, false, errTimeFormat
 	}
+
 	at, err = time.Parse(time.RFC3339, date+"T"+cmp.Or(clock, "00:00")+cmp.Or(seconds, ":00")+offset)
 	if err != nil {
 		return at, false, errors.New("there is no such date or time; use the order year-month-day and a 24-hour clock")
 	}
+
 	return at.UTC().Truncate(time.Microsecond), clock == "", nil
 }
 
@@ -124,6 +136,7 @@ func (s timeRange) String() string {
 	case s.from.IsZero():
 		return "up to " + utc(s.to)
 	}
+
 	return "from " + utc(s.from) + " to " + utc(s.to)
 }
 

@@ -33,6 +33,7 @@ func TestE1_TimeRangeFormats(t *testing.T) {
 				require.Contains(t, b.get(t, "inbox?to="+url.QueryEscape(input), http.StatusOK), "up to "+want+" UTC", input)
 			}
 		}
+
 		require.Contains(t, b.get(t, "failures?from=2026-01-31&to=2026-01-31", http.StatusOK), "from 2026-01-31 00:00:00.000 UTC to 2026-01-31 23:59:59.999 UTC")
 
 		for query, want := range map[string]string{
@@ -61,10 +62,12 @@ func TestE1_TimeRangeSpansPages(t *testing.T) {
 		b.many(t, 300)
 		_, err := b.db.Exec(`UPDATE inbox_stored SET finished_at = (unixepoch('2020-01-01') + seq * 60) * 1000000`)
 		require.NoError(t, err)
+
 		var want []string
 		for i := 180; i >= 60; i-- {
 			want = append(want, fmt.Sprint("m-", i))
 		}
+
 		require.Equal(t, want, b.listed(t, "inbox?from=2020-01-01T01:00&to=2020-01-01T03:00"))
 	}
 }
@@ -78,8 +81,10 @@ func TestE2_TimeRangeIsFrozenAtConfirmation(t *testing.T) {
 				_, err := b.db.Exec(`UPDATE inbox_stored SET finished_at = ? WHERE message_id = ?`, time.Now().Add(-age).UnixMicro(), id)
 				require.NoError(t, err)
 			}
+
 			link := matches(`href="\./(confirm[^"]+)">Discard`, b.get(t, list+"?from=2h&to=1h", http.StatusOK))
 			require.Len(t, link, 1)
+
 			question := b.get(t, link[0], http.StatusOK)
 			require.Contains(t, question, "<strong>1</strong> message in the inbox")
 			require.Contains(t, question, "that became dead from 1999-12-31 22:00:00.000 UTC to 1999-12-31 23:00:00.000 UTC?")
@@ -99,10 +104,12 @@ func TestE2_LaterFailureDoesNotEnterAConfirmedRange(t *testing.T) {
 		_, err := b.db.Exec(`UPDATE inbox_failures SET last_failed_at = ? WHERE message_id = ?`, at.UnixMicro(), id)
 		require.NoError(t, err)
 	}
+
 	for id, age := range map[string]time.Duration{"inside": time.Minute, "outside": 2 * time.Hour} {
 		b.postpone(t, id, time.Hour)
 		failAt(id, time.Now().Add(-age))
 	}
+
 	question := b.get(t, "confirm?box=inbox&action=give-up&state=retrying&all=1&from=1h", http.StatusOK)
 	failAt("outside", time.Now())
 	b.post(t, "change", http.StatusOK, fields(question)...)

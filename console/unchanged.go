@@ -23,17 +23,20 @@ const inspected = 2 * pageSize
 func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, before []row, result outboxstore.Changed) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
+
 	left := result.Asked - result.Changed
 	for _, seq := range seqs {
 		if left == 0 || all.inspected == inspected {
 			return
 		}
+
 		all.inspected++
 		after, err := o.box.one(ctx, seq, false)
 		found := err == nil
 		if !found && !errors.Is(err, errNoRow) {
 			return
 		}
+
 		i := slices.IndexFunc(before, func(r row) bool { return r.Seq == seq })
 		if result.Changed == 0 || (i < 0 && !found) || (i >= 0 && found && sameState(before[i], after.row)) {
 			all.Unchanged = append(all.Unchanged, c.unchanged(ctx, o.box, o.action, seq, after))
@@ -58,6 +61,7 @@ func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d 
 	if d.Seq == 0 {
 		return fmt.Sprintf("Message %d was not found.", seq)
 	}
+
 	state := c.actualState(ctx, b, d)
 	switch {
 	case d.Copied():
@@ -69,6 +73,7 @@ func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d 
 	case state == "retrying" && a.Name == "retry" && !d.At.After(time.Now()):
 		state = "retrying and already due"
 	}
+
 	return fmt.Sprintf("Message %d was not %s: it is %s.", seq, a.Done, state)
 }
 
@@ -80,6 +85,7 @@ func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 	if b != c.in || (state != "dead" && state != "retrying") {
 		return state
 	}
+
 	// If the lookup fails, the row's own state is still worth reporting.
 	found, _ := c.cfg.Inbox.Find(ctx, inbox.Lookup{MessageID: d.MessageID, Consumer: d.Consumer()})
 	for _, f := range found {
@@ -87,5 +93,6 @@ func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 			return f.StateName()
 		}
 	}
+
 	return state
 }

@@ -91,6 +91,7 @@ func short(d time.Duration) string {
 			return fmt.Sprintf("%d %s", d/unit.size, unit.name)
 		}
 	}
+
 	return fmt.Sprintf("%d s", d/time.Second)
 }
 

@@ -28,13 +28,16 @@ func (d Dialect) parseCached(file string) (Queries, error) {
 	if !slices.Contains(embeddedSQL, d.SQL) {
 		return d.parse(file)
 	}
+
 	key := parsedFile{d.SQL, file, d.Stepwise()}
 	if cached, ok := parsedFiles.Load(key); ok {
 		return cached.(Queries), nil
 	}
+
 	queries, err := d.parse(file)
 	if err == nil {
 		parsedFiles.Store(key, queries)
 	}
+
 	return queries, err
 }

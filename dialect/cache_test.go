@@ -16,6 +16,7 @@ func TestQueriesAreNotSharedBetweenCallers(t *testing.T) {
 		require.NoError(t, err)
 		return queries
 	}
+
 	first := load(dialect.Postgres)
 	want := maps.Clone(first)
 	clear(first)
@@ -26,6 +27,7 @@ func TestQueriesAreNotSharedBetweenCallers(t *testing.T) {
 	custom := dialect.Postgres
 	files := fstest.MapFS{}
 	custom.SQL = files
+
 	for _, statement := range []string{"SELECT 1", "SELECT 2"} {
 		files["inbox.sql"] = &fstest.MapFile{Data: []byte("-- name: probe\n" + statement)}
 		require.Equal(t, dialect.Queries{"probe": statement}, load(custom))

@@ -70,6 +70,7 @@ func DiskFailure(err error) bool {
 	if code.MySQL != 0 {
 		return code.MySQL == 1021 || (code.MySQL == 1114 && !temporaryTable(err))
 	}
+
 	const ioError, full = 10, 13
 	return (code.SQLite == full || code.SQLite == ioError) && strings.Contains(code.SQLiteError.Error(), "disk")
 }
@@ -91,6 +92,7 @@ func classifyPostgres(err error) Class {
 	case strings.HasPrefix(code, "08"), strings.HasPrefix(code, "53"), strings.HasPrefix(code, "57P0"), code == "25006", code == "58030":
 		return Infrastructure
 	}
+
 	return Other
 }
 
@@ -111,5 +113,6 @@ func classifySQLite(err error) Class {
 			}
 		}
 	}
+
 	return Other
 }

@@ -30,6 +30,7 @@ func TestA7_A19_ClassesOfMattnSQLite(t *testing.T) {
 			assert.Equal(t, failure.Code == 13, dialect.DiskFailure(err), err)
 		}
 	}
+
 	assert.Equal(t, dialect.Other, dialect.SQLite.Classify(Error{Code: 5}))
 }
 

@@ -23,15 +23,18 @@ func classifyMySQL(err error) Class {
 		return Retryable
 	case 3101: // Group Replication rolled back the transaction because of a conflict
 		return Retryable
+
 	case 1180: // the storage engine or the cluster failed the transaction
 		if engineDeadlock.MatchString(err.Error()) {
 			return Retryable
 		}
 		return Infrastructure
+
 	case 1205, 3572:
 		return LockTimeout
 	case 1146, 1054, 1049, 1932: // missing table, column, database or table file
 		return Missing
+
 	case 1021, 1028, 1030, 1037, 1038, 1041, 1114, 1206, // out of disk space or memory
 		1047,                               // Galera node not ready
 		3032, 3100, 3796, 3797, 3798, 3799, // Group Replication member offline or leaving its group
@@ -44,6 +47,7 @@ func classifyMySQL(err error) Class {
 		}
 		return Infrastructure
 	}
+
 	return Other
 }
 

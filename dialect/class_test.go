@@ -36,6 +36,7 @@ func TestA7_A19_ClassesOfPostgres(t *testing.T) {
 			"08P01", "23505", "23503", "22021", "22P02", "42601", "42501", "25P02", "40002", "40003", "57014", "55006", "P0001", "XX000", "0A000", "",
 		},
 	}
+
 	for want, codes := range classes {
 		for _, code := range codes {
 			for _, err := range []error{&pq.Error{Code: pq.ErrorCode(code)}, &pgconn.PgError{Code: code}} {
@@ -46,13 +47,16 @@ func TestA7_A19_ClassesOfPostgres(t *testing.T) {
 			}
 		}
 	}
+
 	require.False(t, dialect.DiskFailure(&pgconn.PgError{Code: "53100", Message: `could not write to file "base/pgsql_tmp/pgsql_tmp42.0": No space left on device`}))
 	require.False(t, dialect.DiskFailure(&pgconn.PgError{Code: "53100", Message: `konnte Größe des Shared-Memory-Segments »"/PostgreSQL.42"« nicht ändern`}))
+
 	// A stale cached plan is retryable, although its code means "feature not supported".
 	const stale = "cached plan must not change result type"
 	for _, err := range []error{&pq.Error{Code: "0A000", Message: stale}, &pgconn.PgError{Code: "0A000", Message: stale}} {
 		require.Equal(t, dialect.Retryable, dialect.Postgres.Classify(err))
 	}
+
 	require.Equal(t, dialect.Other, dialect.Postgres.Classify(nil))
 	require.Equal(t, dialect.Other, dialect.Postgres.Classify(io.EOF))
 }
@@ -66,13 +70,16 @@ func TestA7_A19_ClassesOfSQLite(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, db.Close()) })
 		return db
 	}
+
 	db := open("?_txlock=immediate&_pragma=journal_mode(WAL)")
 	exec := func(db *sql.DB, statement string) error {
 		_, err := db.ExecContext(t.Context(), statement)
 		return err
 	}
+
 	require.NoError(t, exec(db, `CREATE TABLE t (id INTEGER PRIMARY KEY, n INTEGER CHECK (n > 0))`))
 	require.NoError(t, exec(db, `INSERT INTO t VALUES (1, 1)`))
+
 	class := func(err error) dialect.Class {
 		t.Helper()
 		require.Error(t, err)
@@ -86,14 +93,17 @@ func TestA7_A19_ClassesOfSQLite(t *testing.T) {
 	require.Equal(t, dialect.Missing, class(exec(db, `SELECT absent FROM t`)))
 	require.Equal(t, dialect.Missing, class(exec(db, `INSERT INTO t (absent) VALUES (1)`)))
 	require.Equal(t, dialect.Infrastructure, class(exec(open("?mode=ro"), `DELETE FROM t`)))
+
 	nowhere, err := sql.Open("sqlite", "file:"+filepath.Join(path, "no", "directory.db"))
 	require.NoError(t, err)
 	defer nowhere.Close()
+
 	require.Equal(t, dialect.Infrastructure, class(nowhere.PingContext(t.Context())))
 
 	tx, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
 	require.Equal(t, dialect.Retryable, class(exec(db, `INSERT INTO t VALUES (3, 1)`)), "busy")
+
 	require.NoError(t, tx.Rollback())
 
 	// A write from an outdated snapshot has a separate error code.
@@ -103,6 +113,7 @@ func TestA7_A19_ClassesOfSQLite(t *testing.T) {
 	var n int
 	require.NoError(t, tx.QueryRowContext(t.Context(), `SELECT count(*) FROM t`).Scan(&n))
 	require.NoError(t, exec(db, `INSERT INTO t VALUES (4, 1)`))
+
 	_, err = tx.ExecContext(t.Context(), `INSERT INTO t VALUES (5, 1)`)
 	require.Equal(t, dialect.Retryable, class(err))
 	require.NoError(t, tx.Rollback())
@@ -132,6 +143,7 @@ func TestA7_A19_ClassesOfMySQL(t *testing.T) {
 			require.False(t, dialect.Connection(err), "an answer of the server is no broken connection")
 		}
 	}
+
 	for err, want := range map[*MySQLError]dialect.Class{
 		{1290, "The MariaDB server is running with the --read-only option so it cannot execute this statement"}:        dialect.Infrastructure,
 		{1290, "The MariaDB server is running with the --secure-file-priv option so it cannot execute this statement"}: dialect.Other,
@@ -143,6 +155,7 @@ func TestA7_A19_ClassesOfMySQL(t *testing.T) {
 		require.Equal(t, want, dialect.MySQL.Classify(err), "%v", err)
 		require.Equal(t, want == dialect.Infrastructure && err.Number == 1114, dialect.DiskFailure(err), "%v", err)
 	}
+
 	require.Equal(t, dialect.Other, dialect.MySQL.Classify(nil))
 	require.True(t, dialect.Connection(fmt.Errorf("wrapped: %w", errors.New("invalid connection"))), "the driver's ErrInvalidConn")
 	require.False(t, dialect.Connection(errors.New("invalid connection string")))
@@ -151,8 +164,10 @@ func TestA7_A19_ClassesOfMySQL(t *testing.T) {
 func TestA19_BrokenConnections(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
+
 	_, dial := (&net.Dialer{Deadline: time.Unix(1, 0)}).Dial("tcp", "127.0.0.1:1") // times out before it connects
 	require.Error(t, dial)
+
 	for err, broken := range map[error]bool{
 		driver.ErrBadConn: true, sql.ErrConnDone: true, io.EOF: true, io.ErrUnexpectedEOF: true, net.ErrClosed: true, dial: true,
 		&net.OpError{Op: "read", Err: errors.New("connection reset by peer")}: true,
@@ -163,6 +178,7 @@ func TestA19_BrokenConnections(t *testing.T) {
 		require.Equal(t, broken, dialect.Connection(err), "%v", err)
 		require.Equal(t, broken, dialect.Connection(fmt.Errorf("wrapped: %w", err)), "%v", err)
 	}
+
 	require.True(t, dialect.Connection(errors.Join(ctx.Err(), io.EOF)))
 	require.False(t, dialect.Connection(nil))
 }

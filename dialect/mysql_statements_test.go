@@ -16,6 +16,7 @@ func TestB3_MySQLReadsEachListOnce(t *testing.T) {
 	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
 	require.NoError(t, err)
 	require.Contains(t, files, "stored.sql")
+
 	for _, file := range files {
 		queries, err := dialect.MySQL.Queries(file)
 		require.NoError(t, err)
@@ -28,9 +29,11 @@ func TestB3_MySQLReadsEachListOnce(t *testing.T) {
 func TestMySQLChangesAreExemptFromSafeUpdates(t *testing.T) {
 	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
 	require.NoError(t, err)
+
 	for _, file := range files {
 		queries, err := dialect.MySQL.Queries(file)
 		require.NoError(t, err)
+
 		for name, query := range queries {
 			steps, err := dialect.MySQL.Steps(query)
 			require.NoError(t, err)
@@ -45,13 +48,16 @@ func TestMySQLChangesAreExemptFromSafeUpdates(t *testing.T) {
 func TestB8_MySQLLiftsTheRecursionLimit(t *testing.T) {
 	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
 	require.NoError(t, err)
+
 	walks := 0
 	for _, file := range files {
 		queries, err := dialect.MySQL.Queries(file)
 		require.NoError(t, err)
+
 		for name, query := range queries {
 			steps, err := dialect.MySQL.Steps(query)
 			require.NoError(t, err)
+
 			for _, step := range steps {
 				if strings.Contains(step.Text, " walk (") {
 					walks++
@@ -61,5 +67,6 @@ func TestB8_MySQLLiftsTheRecursionLimit(t *testing.T) {
 			}
 		}
 	}
+
 	require.Positive(t, walks)
 }

@@ -22,10 +22,12 @@ func (d Dialect) Queries(file string) (Queries, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	queries := make(Queries, len(parsed))
 	for name, body := range parsed {
 		queries[name] = d.Rewrite(body)
 	}
+
 	return queries, nil
 }
 
@@ -38,16 +40,19 @@ func (d Dialect) parse(file string) (Queries, error) {
 			return nil, err
 		}
 	}
+
 	queries, err := d.read(file, parts)
 	if err != nil {
 		return nil, err
 	}
+
 	for name, body := range queries {
 		if len(parts) > 0 {
 			if body, err = assemble(body, parts); err != nil {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q %w", d.Name, file, name, err)
 			}
 		}
+
 		queries[name] = body
 		if d.Stepwise() {
 			if _, err := d.Steps(body); err != nil {
@@ -56,6 +61,7 @@ func (d Dialect) parse(file string) (Queries, error) {
 			queries[name] = withoutSafeUpdates(body)
 		}
 	}
+
 	return queries, nil
 }
 
@@ -76,6 +82,7 @@ func plain(text string) string {
 			lines[i] = "-- " + strings.ToLower(m[1]) + ": " + m[2]
 		}
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -95,10 +102,12 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 	if d.SQL == nil {
 		return nil, d.Validate()
 	}
+
 	text, err := fs.ReadFile(d.SQL, file)
 	if err != nil {
 		return nil, fmt.Errorf("dialect %s: %w", d.Name, err)
 	}
+
 	queries := Queries{}
 	for i, entry := range strings.Split("\n"+plain(string(text)), "\n-- name: ") {
 		texts := strings.Split(entry, "\n-- part: ")
@@ -106,17 +115,21 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 			name, body, _ := strings.Cut(part, "\n")
 			parts[strings.TrimSpace(name)] = body
 		}
+
 		if i == 0 {
 			continue // text before the first statement
 		}
+
 		name, body, _ := strings.Cut(texts[0], "\n")
 		name = strings.TrimSpace(name)
 		body = trim(body)
 		if _, twice := queries[name]; twice || body == "" {
 			return nil, fmt.Errorf("dialect %s: %s: statement %q is empty or defined twice", d.Name, file, name)
 		}
+
 		queries[name] = body
 	}
+
 	return queries, nil
 }
 
@@ -131,7 +144,9 @@ func assemble(body string, parts map[string]string) (string, error) {
 		if !strings.Contains(body, "{") {
 			return body, nil
 		}
+
 		before := body
+
 		body = place.ReplaceAllStringFunc(body, func(found string) string {
 			m := place.FindStringSubmatch(found)
 			part, known := parts[m[1]]
@@ -141,10 +156,12 @@ func assemble(body string, parts map[string]string) (string, error) {
 			}
 			return strings.ReplaceAll(trim(part), "{1}", m[2])
 		})
+
 		if err != nil || body == before {
 			return body, err
 		}
 	}
+
 	return "", errors.New("uses a part that includes itself or is nested too deeply")
 }
 
@@ -159,9 +176,11 @@ func (q Queries) Require(names ...string) error {
 			missing = append(missing, name)
 		}
 	}
+
 	if len(missing) > 0 {
 		return fmt.Errorf("dialect: statements missing: %s", strings.Join(missing, ", "))
 	}
+
 	return nil
 }
 

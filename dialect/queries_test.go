@@ -35,11 +35,13 @@ func TestNamesInUnusualDress(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, dialect.Queries{"one": "SELECT 1", "two": "SELECT 2"}, queries, "%q", line)
 	}
+
 	d := dialect.MySQL // this dialect splits statements at line endings
 	d.SQL = fstest.MapFS{"inbox.sql": {Data: []byte("-- name: one\r\nSET @a = 1;\r\nSELECT @a;\r\n")}}
 	steps, err := d.Queries("inbox.sql")
 	require.NoError(t, err)
 	require.Equal(t, "SET @a = 1;\nSELECT @a", steps["one"])
+
 	queries, err := load("-- name: one\nSELECT 1\n--name: as people write it\n, 2")
 	require.NoError(t, err)
 	require.Equal(t, dialect.Queries{"one": "SELECT 1\n, 2"}, queries)

@@ -50,12 +50,14 @@ func (d Dialect) keepCustomPurges(queries Queries) {
 	if slices.Contains(embeddedSQL, d.SQL) {
 		return
 	}
+
 	for _, r := range replacements {
 		own, _ := d.parseCached(r.file) // Load reports the errors of that file
 		builtIn := func(other Dialect) bool {
 			theirs, _ := other.parseCached(r.file)
 			return theirs[r.older] == comment.ReplaceAllString(own[r.older], "")
 		}
+
 		if own[r.older] != "" && !slices.ContainsFunc([]Dialect{Postgres, SQLite, MySQL}, builtIn) {
 			delete(queries, r.name)
 			delete(queries, r.oldest)

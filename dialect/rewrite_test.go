@@ -17,6 +17,7 @@ func TestRewriteMatchesTheGrammarOfTableNames(t *testing.T) {
 		"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema",
 		"_", "_ids", "_pkey", "s", "X", "1", " ", "\n", ".", "'", "$", "é", "\xff",
 	}
+
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 5000 {
 		sql := ""

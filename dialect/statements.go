@@ -301,6 +301,7 @@ func (d Dialect) Load(file string) (Queries, error) {
 	if !ok {
 		expected = known["stored.sql"] // an unknown file is treated as a custom queue
 	}
+
 	queries, err := d.Queries(file)
 	if expected.mayLack && errors.Is(err, fs.ErrNotExist) {
 		return Queries{}, nil
@@ -311,15 +312,18 @@ func (d Dialect) Load(file string) (Queries, error) {
 	if file == purgeFile {
 		d.keepCustomPurges(queries)
 	}
+
 	var missing []string
 	for _, names := range strings.Fields(expected.required) {
 		if !slices.ContainsFunc(strings.Split(names, "|"), func(name string) bool { return queries[name] != "" || d.replaces(file, name) }) {
 			missing = append(missing, strings.ReplaceAll(names, "|", " or "))
 		}
 	}
+
 	if len(missing) > 0 {
 		return nil, fmt.Errorf("dialect %s: %s: statements missing: %s", d.Name, file, strings.Join(missing, ", "))
 	}
+
 	return queries, nil
 }
 
@@ -330,11 +334,13 @@ func (d Dialect) Unknown() (unknown []string) {
 	if !slices.Contains(embeddedSQL, d.SQL) {
 		return d.findUnknown()
 	}
+
 	key := parsedFile{sql: d.SQL, stepwise: d.Stepwise()}
 	cached, ok := unknownNames.Load(key)
 	if !ok {
 		cached, _ = unknownNames.LoadOrStore(key, d.findUnknown())
 	}
+
 	return slices.Clone(cached.([]string))
 }
 
@@ -342,12 +348,14 @@ func (d Dialect) findUnknown() (unknown []string) {
 	if d.SQL == nil {
 		return nil
 	}
+
 	files, _ := fs.Glob(d.SQL, "*.sql") // Load reports unreadable files when they are needed
 	for _, file := range files {
 		queries, err := d.read(file, map[string]string{}) // only the names are needed
 		if err != nil || len(queries) == 0 {
 			continue
 		}
+
 		expected, ok := known[file]
 		if !ok {
 			if _, err := d.Load(file); err != nil { // a file that loads is a custom queue
@@ -355,6 +363,7 @@ func (d Dialect) findUnknown() (unknown []string) {
 			}
 			continue
 		}
+
 		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
 			if base := strings.TrimSuffix(name, "_indexed"); !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
@@ -362,5 +371,6 @@ func (d Dialect) findUnknown() (unknown []string) {
 			}
 		}
 	}
+
 	return unknown
 }

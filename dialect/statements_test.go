@@ -21,12 +21,14 @@ func TestD4_BuiltInDialectsAreComplete(t *testing.T) {
 	for _, d := range builtIn {
 		files, err := fs.Glob(d.SQL, "*.sql")
 		require.NoError(t, err)
+
 		for _, file := range files {
 			if file != "parts.sql" {
 				_, err := d.Load(file)
 				require.NoError(t, err)
 			}
 		}
+
 		require.Empty(t, d.Unknown())
 	}
 }
@@ -42,6 +44,7 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 			lacking[alternatives.Replace(place)]++
 		}
 	}
+
 	for _, d := range builtIn {
 		all := statements(t, d)
 		purges := ""
@@ -50,6 +53,7 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 				purges += "-- name: " + name + "\nSELECT 1;\n"
 			}
 		}
+
 		for place, file := range all {
 			name := strings.TrimPrefix(place, file+": ")
 			text := "-- name: mistyped\nSELECT 1"
@@ -58,16 +62,19 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 					text += "\n-- name: " + strings.TrimPrefix(other, file+": ") + "\nSELECT 1"
 				}
 			}
+
 			changed := d
 			files := fstest.MapFS{"purge.sql": {Data: []byte(purges)}}
 			files[file] = &fstest.MapFile{Data: []byte(text)}
 			changed.SQL = files
 			require.Equal(t, []string{file + ": mistyped"}, changed.Unknown(), "%s: %s", d.Name, place)
+
 			_, err := changed.Load(file)
 			if err != nil {
 				require.ErrorContains(t, err, file+": statements missing: ")
 				require.ErrorContains(t, err, alternatives.Replace(name))
 			}
+
 			replaced := strings.HasPrefix(name, "purge") && file != "purge.sql" // optional only beside purge.sql
 			if lacking[alternatives.Replace(place)] < len(builtIn) && !replaced {
 				require.NoError(t, err, "%s: %s is optional", d.Name, place)
@@ -80,6 +87,7 @@ func TestD4_EveryMistypedStatementIsNoticed(t *testing.T) {
 func statements(t *testing.T, d dialect.Dialect) map[string]string {
 	files, err := fs.Glob(d.SQL, "*.sql")
 	require.NoError(t, err)
+
 	all := map[string]string{}
 	for _, file := range files {
 		queries, err := d.Queries(file)
@@ -88,6 +96,7 @@ func statements(t *testing.T, d dialect.Dialect) map[string]string {
 			all[file+": "+name] = file
 		}
 	}
+
 	return all
 }
 
@@ -97,10 +106,12 @@ func TestD4_D8_DialectOfTheFirstRelease(t *testing.T) {
 		files, err := fs.Glob(d.SQL, "*.sql")
 		require.NoError(t, err)
 		d.SQL = os.DirFS("testdata/first_release/" + directory)
+
 		for _, file := range files {
 			_, err := d.Load(file)
 			require.NoError(t, err)
 		}
+
 		require.Empty(t, d.Unknown())
 	}
 }
@@ -111,6 +122,7 @@ func TestD4_FilesThatADialectMayLack(t *testing.T) {
 	d.SQL = fstest.MapFS{}
 	files, err := fs.Glob(dialect.SQLite.SQL, "*.sql")
 	require.NoError(t, err)
+
 	var required []string
 	for _, file := range files {
 		queries, err := d.Load(file)
@@ -120,6 +132,7 @@ func TestD4_FilesThatADialectMayLack(t *testing.T) {
 		}
 		require.Empty(t, queries)
 	}
+
 	require.Equal(t, []string{"batch.sql", "dead.sql", "fence.sql", "inbox.sql", "leased.sql", "outbox.sql", "stored.sql"}, required)
 }
 
@@ -148,6 +161,7 @@ func TestD4_EveryFileIsExplained(t *testing.T) {
 	require.NoError(t, err)
 	_, section, found := strings.Cut(string(text), "\n## Effects of missing SQL\n")
 	require.True(t, found, "dialect/README.md lacks the section")
+
 	section, _, _ = strings.Cut(section, "\n## ")
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		files, err := fs.Glob(d.SQL, "*.sql")
@@ -165,14 +179,18 @@ func TestD4_StatementsThatAreMissingOrUnknown(t *testing.T) {
 		"batch.sql":  {Data: []byte("-- name: begin_batch\nSELECT 1;\n-- name: find_bach\nSELECT 1;")},
 		"outbox.sql": {Data: []byte("-- name: complete\nSELECT 1;\n-- name: remove_claims\nSELECT 1;")},
 	}
+
 	_, err := d.Load("batch.sql")
 	require.EqualError(t, err, "dialect sqlite3: batch.sql: statements missing: find_batch")
 	require.Equal(t, []string{"batch.sql: find_bach"}, d.Unknown())
+
 	_, err = d.Load("outbox.sql")
 	require.ErrorContains(t, err, "statements missing: append_binary or append, find")
 	require.NotContains(t, err.Error(), "complete", "the form of the first release is enough")
+
 	_, err = d.Load("inbox.sql")
 	require.ErrorIs(t, err, fs.ErrNotExist)
+
 	queries, err := d.Load("retry.sql")
 	require.NoError(t, err, "a dialect of an earlier release has none")
 	require.Empty(t, queries)
@@ -186,11 +204,13 @@ func TestD4_MistypedFileIsNoticed(t *testing.T) {
 		require.NoError(t, err)
 		return &fstest.MapFile{Data: data}
 	}
+
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{"retries.sql": read("retry.sql"), "Find.sql": read("find.sql"), "jobs.sql": read("stored.sql"), "schema.sql": {Data: []byte("CREATE TABLE t (a int);")}}
 	for _, shared := range []string{"parts.sql", "planner.sql"} { // the copy of stored.sql needs their parts
 		d.SQL.(fstest.MapFS)[shared] = read(shared)
 	}
+
 	require.Equal(t, []string{"Find.sql", "retries.sql"}, d.Unknown())
 }
 

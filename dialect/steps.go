@@ -86,26 +86,32 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 			}
 			s.Args = append(s.Args, n-1)
 		}
+
 		if m := ending(text, "RETURNING ", returning); m != nil {
 			text = strings.TrimSuffix(text, m[0])
 			for _, constant := range strings.Split(m[1], ", ") {
 				s.Row = append(s.Row, strings.Trim(constant, "'"))
 			}
 		}
+
 		if m := ending(text, "ON DUPLICATE ", onDuplicate); m != nil {
 			text = strings.TrimSuffix(text, m[0])
 			s.Stops = m[1] == "STOP"
 			s.Repeats = m[1] == "REPEAT"
 		}
+
 		s.Returns = s.Row != nil || (reads.MatchString(text) && (!strings.Contains(text, "INTO") || !intoList.MatchString(text)))
 		if s.Returns {
 			returns++
 		}
+
 		s.Text = argument.ReplaceAllLiteralString(text, "?")
 		steps = append(steps, s)
 	}
+
 	if returns > 1 {
 		return nil, fmt.Errorf("%d of its %d steps return rows, but only one may; add INTO @variable to the others", returns, len(steps))
 	}
+
 	return steps, nil
 }

@@ -36,6 +36,7 @@ func TestStepsOfANamedStatement(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, steps, text)
 	}
+
 	for text, fault := range map[string]string{"SELECT 1;\nSELECT 2": "2 of its 2 steps return rows", "SELECT $0": "invalid placeholder $0"} {
 		_, err := mysql(map[string]string{"batch.sql": "-- name: find\n" + text}).Queries("batch.sql")
 		require.ErrorContains(t, err, `batch.sql: statement "find"`)
@@ -48,6 +49,7 @@ func TestPartsStandInTheirPlaces(t *testing.T) {
 		"parts.sql": "-- head\n-- part: now\nNOW(6)\n-- part: row\n-- the row of a table\n{1} AS o FORCE INDEX ({1}_due);\n-- part: scope\n-- part: old\n{1}.at < {now}",
 		"batch.sql": "-- part: table\ninbox_stored\n-- name: find\nSELECT '{}' FROM {row {table}} WHERE {scope} {old o};\n-- part: scope\na AND\n",
 	})
+
 	queries, err := d.Queries("batch.sql")
 	require.NoError(t, err)
 	require.Equal(t, dialect.Queries{"find": "SELECT '{}' FROM `inbox_stored` AS o FORCE INDEX (`inbox_stored_due`) WHERE a AND o.at < NOW(6)"}, queries)
@@ -57,6 +59,7 @@ func TestPartsStandInTheirPlaces(t *testing.T) {
 		require.ErrorContains(t, err, `statement "find" `+fault)
 		require.ErrorContains(t, err, fault)
 	}
+
 	queries, err = mysql(map[string]string{"batch.sql": "-- name: find\nSELECT '{name}'"}).Queries("batch.sql")
 	require.NoError(t, err)
 	require.Equal(t, "SELECT '{name}'", queries["find"], "a dialect without parts may have braces")

@@ -59,9 +59,11 @@ func (n Names) validate() error {
 			errs = append(errs, fmt.Errorf("dialect: Names.%s is %q; use lower-case letters, digits and underscores, not starting with a digit, at most 40 bytes", field, clip(value)))
 		}
 	}
+
 	if n.Schema != "" {
 		check("Schema", n.Schema)
 	}
+
 	taken := map[string]string{}
 	for _, table := range n.tables() {
 		check(table.field, *table.value)
@@ -70,6 +72,7 @@ func (n Names) validate() error {
 		}
 		taken[*table.value] = table.field
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -121,27 +124,34 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 		if at < 0 {
 			break
 		}
+
 		start := end + at
 		end = start
+
 		for start > 0 && isWordByte(sql[start-1]) {
 			start--
 		}
+
 		for end < len(sql) && isWordByte(sql[end]) {
 			end++
 		}
+
 		for _, table := range tables {
 			suffix, found := strings.CutPrefix(sql[start:end], table.fallback)
 			if !found || !isSuffix(suffix) {
 				continue
 			}
+
 			out.WriteString(sql[copied:start])
 			if n.Schema != "" && (suffix == "" || slices.Contains(ownTables, suffix)) {
 				out.WriteString(quote(n.Schema) + ".")
 			}
+
 			out.WriteString(quote(*table.value + suffix))
 			copied = end
 		}
 	}
+
 	return out.String() + sql[copied:]
 }
 

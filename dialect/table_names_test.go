@@ -22,6 +22,7 @@ func TestD2_NamesThatAreRefused(t *testing.T) {
 			require.ErrorContains(t, dialect.Postgres.WithNames(names).Validate(), "Names."+field, "%q", bad)
 		}
 	}
+
 	for _, good := range []string{"a", "_", "a1_b", long[:40], "select", "order"} {
 		require.NoError(t, dialect.Postgres.WithNames(dialect.Names{Schema: good, Inbox: good}).Validate(), good)
 	}
@@ -32,8 +33,10 @@ func TestD4_NamesReportEveryFaultAtOnce(t *testing.T) {
 	for _, part := range []string{"Names.Inbox", "Names.Outbox", "Names.Version", "must differ", "SQLite has no schemas"} {
 		require.ErrorContains(t, err, part)
 	}
+
 	require.ErrorContains(t, dialect.Postgres.WithNames(dialect.Names{Inbox: "outbox_messages"}).Validate(), "must differ")
 	require.ErrorContains(t, dialect.Dialect{}.Validate(), "unknown dialect")
+
 	huge := dialect.Postgres.WithNames(dialect.Names{Inbox: strings.Repeat("\u20ac", 10_000)}).Validate()
 	require.Less(t, len(huge.Error()), 1000, "D6: text from outside is cut")
 	require.NoError(t, dialect.Postgres.Validate())
@@ -53,6 +56,7 @@ func TestD2_RewriteQuotesAndQualifies(t *testing.T) {
 	} {
 		require.Equal(t, want, names.Rewrite(in))
 	}
+
 	require.Equal(t, `"inbox_messages"`, dialect.Names{}.Rewrite("inbox_messages"))
 }
 
@@ -64,6 +68,7 @@ func TestD2_EveryStatementFollowsTheNames(t *testing.T) {
 			queries, err := d.WithNames(names).Queries(file)
 			require.NoError(t, err)
 			require.NotEmpty(t, queries)
+
 			for name, text := range queries {
 				for _, old := range []string{"inbox_messages", "inbox_stored", "inbox_failures", "outbox_messages", "inbox_schema", "-- "} {
 					require.NotContains(t, text, old, "%s: %s: %s", d.Name, file, name)
@@ -79,6 +84,7 @@ func FuzzD2_Names(f *testing.F) {
 	for _, name := range []string{"inbox", "select", "_1", "1", "a\"; DROP TABLE x; --", "a\x00", "A", "\u0131nbox", "a\n", strings.Repeat("a", 41), "inbox_messages", "$1"} {
 		f.Add(name)
 	}
+
 	f.Fuzz(func(t *testing.T, name string) {
 		d := dialect.Postgres.WithNames(dialect.Names{Schema: name, Stored: name})
 		if err := d.Validate(); err != nil {
@@ -86,6 +92,7 @@ func FuzzD2_Names(f *testing.F) {
 			require.True(t, utf8.ValidString(err.Error()))
 			return
 		}
+
 		if name != "" {
 			require.Regexp(t, `\A[a-z0-9_]{1,40}\z`, name)
 			require.Equal(t, `"`+name+`"."`+name+`" "`+name+`_due"`, d.Names().Rewrite("inbox_stored inbox_stored_due"))

@@ -23,6 +23,7 @@ func TestD3_StatementsOfEachTable(t *testing.T) {
 		inserted, read := uses(t, table.name)
 		fmt.Fprintf(&lists, "// %s: %s.\n//\n//\tinserted by\n%s//\tread or changed by\n%s//\n", table.name, table.rows, inserted, read)
 	}
+
 	text, err := os.ReadFile("tables.go")
 	require.NoError(t, err)
 	_, listed, _ := strings.Cut(string(text), "// inbox_messages: ")
@@ -36,6 +37,7 @@ func uses(t *testing.T, table string) (inserted, read string) {
 	name := regexp.MustCompile("(INSERT INTO )?[\"`]" + table + "[\"`]")
 	files, err := fs.Glob(builtIn[0].SQL, "*.sql")
 	require.NoError(t, err)
+
 	for _, file := range files {
 		// dialects by statement
 		inserts := map[string][]string{}
@@ -43,6 +45,7 @@ func uses(t *testing.T, table string) (inserted, read string) {
 		for _, d := range builtIn {
 			queries, err := d.Queries(file)
 			require.NoError(t, err)
+
 			for statement, text := range queries {
 				found := name.FindAllString(text, -1)
 				if slices.ContainsFunc(found, isInsert) {
@@ -53,8 +56,10 @@ func uses(t *testing.T, table string) (inserted, read string) {
 				}
 			}
 		}
+
 		inserted, read = inserted+line(file, inserts), read+line(file, reads)
 	}
+
 	return inserted, read
 }
 
@@ -68,9 +73,11 @@ func line(file string, dialects map[string][]string) string {
 		}
 		names = append(names, statement)
 	}
+
 	if names == nil {
 		return ""
 	}
+
 	slices.Sort(names)
 	return fmt.Sprintf("//\t\t%s: %s\n", file, strings.Join(names, ", "))
 }

@@ -37,6 +37,7 @@ func (m Edit) Validate() error {
 	if len(m.Payload) > maxEditedPayload {
 		errs = append(errs, fmt.Errorf("inbox: Edit.Payload has %d bytes, at most %d are allowed", len(m.Payload), maxEditedPayload))
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(m.Metadata)) {
 		if fault := TextFault(key, MaxID); fault != "" {
 			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata key %q %s", Clean(key, 64), fault))
@@ -44,6 +45,7 @@ func (m Edit) Validate() error {
 			errs = append(errs, fmt.Errorf("inbox: Edit.Metadata[%q] %s", key, fault))
 		}
 	}
+
 	fault := TextFault(m.By, MaxID)
 	switch {
 	case m.By == "":
@@ -51,8 +53,10 @@ func (m Edit) Validate() error {
 	case fault == "" && strings.ContainsAny(m.By, "\r\n"):
 		fault = "has several lines; remove the line breaks"
 	}
+
 	if fault != "" {
 		errs = append(errs, fmt.Errorf("inbox: Edit.By %s", fault))
 	}
+
 	return errors.Join(errs...)
 }

@@ -37,6 +37,7 @@ func (e Erasure) Validate() error {
 	if e.MessageID == "" && e.Tenant == "" {
 		errs = append(errs, errors.New("inbox: Erasure has neither MessageID nor Tenant; set at least one of them"))
 	}
+
 	for _, part := range []struct{ field, value string }{
 		{"MessageID", e.MessageID}, {"Tenant", e.Tenant}, {"Consumer", e.Consumer}, {"Topic", e.Topic},
 	} {
@@ -44,6 +45,7 @@ func (e Erasure) Validate() error {
 			errs = append(errs, fmt.Errorf("inbox: Erasure.%s %s", part.field, fault))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

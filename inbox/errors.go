@@ -48,6 +48,7 @@ func Transient(err error) bool {
 	if !errors.As(err, new(counted)) {
 		return true
 	}
+
 	switch e := err.(type) { //nolint:errorlint // searches the tree outside counted errors
 	case counted:
 	case interface{ Unwrap() error }:
@@ -55,6 +56,7 @@ func Transient(err error) bool {
 	case interface{ Unwrap() []error }:
 		return slices.ContainsFunc(e.Unwrap(), Transient)
 	}
+
 	return false
 }
 

@@ -35,9 +35,11 @@ func (l Lookup) Validate() error {
 	case l.MessageID != "" && l.IdempotencyKey != "":
 		errs = append(errs, errors.New("inbox: Lookup has both MessageID and IdempotencyKey; set only one of them"))
 	}
+
 	if l.Latest < 0 {
 		errs = append(errs, fmt.Errorf("inbox: Lookup.Latest is %d; use a positive limit, or 0 to search all messages", l.Latest))
 	}
+
 	for _, part := range []struct{ field, value string }{
 		{"MessageID", l.MessageID}, {"IdempotencyKey", l.IdempotencyKey}, {"Tenant", l.Tenant}, {"Consumer", l.Consumer},
 	} {
@@ -45,6 +47,7 @@ func (l Lookup) Validate() error {
 			errs = append(errs, fmt.Errorf("inbox: Lookup.%s %s", part.field, fault))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -141,7 +144,9 @@ func (f Finding) StateName() string {
 		case f.Blocked:
 			return "blocked"
 		}
+
 		return "pending"
+
 	case StateFailing:
 		return "retrying"
 	case StatePublishing:
@@ -160,12 +165,14 @@ func (f Finding) String() string {
 	if f.Erased {
 		text += "; its data was erased"
 	}
+
 	if f.Consumer != "" && reusedID.MatchString(f.MessageID) {
 		text += "; this is " + f.MessageID + ", a separate payload that arrived with the ID of another message"
 		if f.State == StateDead {
 			text += ", so a replay may repeat that message's effect"
 		}
 	}
+
 	return text
 }
 
@@ -181,12 +188,15 @@ func (f Finding) describe() string {
 		if f.Seq == 0 { // the content is purged
 			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
 		}
+
 		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, clock(f.At))
+
 	case StateHandled:
 		if f.Seq != 0 {
 			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))
 		}
 		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
+
 	case StateRunning:
 		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
 		if f.Until.Before(f.Now) {
@@ -195,31 +205,39 @@ func (f Finding) describe() string {
 		if f.Attempts > 0 {
 			text += fmt.Sprintf("; failed %s: %s", times(f.Attempts), f.reason())
 		}
+
 		return text
+
 	case StateAccepted, StateWaiting:
 		if f.Attempts == 0 {
 			return f.waits("for consumer " + f.Consumer)
 		}
 		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
+
 	case StateFailing:
 		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s", f.Consumer, clock(f.At), times(f.Attempts), f.reason())
+
 	case StateDead:
 		if f.Consumer == "" {
 			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s", f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 		}
 		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s", f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+
 	case StateStaged:
 		if f.Attempts > 0 {
 			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s", f.Topic, f.Seq, f.due(), times(f.Attempts), f.reason())
 		}
 		return f.waits("in the outbox for topic " + f.Topic)
+
 	case StatePublishing:
 		if f.Until.Before(f.Now) {
 			return fmt.Sprintf("running in the outbox for topic %s (#%d), but the forwarder's lease expired at %s; a forwarder will claim it again", f.Topic, f.Seq, clock(f.Until))
 		}
 		return fmt.Sprintf("running in the outbox for topic %s (#%d), leased by a forwarder until %s", f.Topic, f.Seq, clock(f.Until))
+
 	case StatePublished:
 		return fmt.Sprintf("published to topic %s at %s", f.Topic, clock(f.At))
+
 	case StateEdited:
 		where := "consumer " + f.Consumer
 		if f.Consumer == "" {
@@ -227,6 +245,7 @@ func (f Finding) describe() string {
 		}
 		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, clock(f.At), f.Seq)
 	}
+
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
 }
 

@@ -63,10 +63,13 @@ func TellFirst(ctx context.Context, key Key, first First) {
 	if f == nil {
 		return
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.byMessageID == nil {
 		f.byMessageID = map[string]First{}
 	}
+
 	f.byMessageID[key.MessageID] = first
 }

@@ -123,6 +123,7 @@ func (o Outcome) String() string {
 	case InFlight:
 		return "in flight"
 	}
+
 	return fmt.Sprintf("Outcome(%d)", int(o))
 }
 
@@ -133,12 +134,15 @@ func (k Key) Validate() error {
 	if k.MessageID == "" {
 		return fmt.Errorf("%w; make the producer set an ID, or configure a MessageID function that derives one", ErrNoMessageID)
 	}
+
 	if fault := TextFault(k.MessageID, MaxID); fault != "" {
 		return fmt.Errorf("%w: it %s", ErrInvalidMessageID, fault)
 	}
+
 	if k.Consumer == "" {
 		return fmt.Errorf("%w: the consumer name is empty; give the handler a name", ErrInvalidKey)
 	}
+
 	for _, part := range []struct{ name, value string }{
 		{"consumer", k.Consumer}, {"tenant", k.Tenant}, {"idempotency key", k.IdempotencyKey},
 	} {
@@ -146,6 +150,7 @@ func (k Key) Validate() error {
 			return fmt.Errorf("%w: the %s %s", ErrInvalidKey, part.name, fault)
 		}
 	}
+
 	return nil
 }
 
@@ -161,6 +166,7 @@ func TextFault(text string, bound int) string {
 	case strings.IndexByte(text, 0) >= 0:
 		return "contains a NUL byte"
 	}
+
 	return ""
 }
 
@@ -172,9 +178,11 @@ func Clean(text string, bound int) string {
 	if len(cut) > bound {
 		cut = cut[:bound]
 	}
+
 	cut = strings.ReplaceAll(strings.ToValidUTF8(cut, "?"), "\x00", "?")
 	if len(text) > bound {
 		cut += "…"
 	}
+
 	return cut
 }

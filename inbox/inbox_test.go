@@ -21,6 +21,7 @@ func TestA11_KeyBounds(t *testing.T) {
 		change(&key)
 		return key
 	}
+
 	for _, test := range []struct {
 		key  inbox.Key
 		want error
@@ -47,6 +48,7 @@ func TestA11_KeyBounds(t *testing.T) {
 			require.NoError(t, err, "%+q", test.key)
 			continue
 		}
+
 		require.ErrorIs(t, err, test.want, "%+q", test.key)
 		require.ErrorContains(t, err, test.says)
 		require.Less(t, len(err.Error()), 200, "D6: the text itself does not reach the error")
@@ -90,6 +92,7 @@ func FuzzD6_Clean(f *testing.F) {
 	f.Add("\x00\xff\u20ac", 4)
 	f.Add(strings.Repeat("\u20ac", 100), 255)
 	f.Add("\xed\xa0\x80\xf4\x90\x80\x80", 2)
+
 	f.Fuzz(func(t *testing.T, text string, bound int) {
 		bound = int(uint16(bound)) // callers pass only small, nonnegative limits
 		got := inbox.Clean(text, bound)
@@ -97,6 +100,7 @@ func FuzzD6_Clean(f *testing.F) {
 		require.NotContains(t, got, "\x00")
 		require.LessOrEqual(t, len(got), bound+len("…"))
 		require.Empty(t, inbox.TextFault(got, bound+len("…")))
+
 		if inbox.TextFault(text, bound) == "" {
 			require.Equal(t, text, got, "what is fine stays as it is")
 		}

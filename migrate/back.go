@@ -22,13 +22,16 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 	if version < 1 {
 		return fmt.Errorf("migrate: back to %d: the version must be at least 1; use Down to drop the tables and all their messages", version)
 	}
+
 	p, err := provider(db, d)
 	if err != nil {
 		return err
 	}
+
 	if err := ready(ctx, db, d); err != nil {
 		return wrap("back", err)
 	}
+
 	now, err := p.GetDBVersion(ctx)
 	if err != nil || now <= version {
 		return wrap("back", err)
@@ -36,11 +39,13 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 	if now > newest(d) {
 		return wrap("back", newer(goose.ErrVersionNotFound))
 	}
+
 	if version < costVersion {
 		if err := dropIndexes(ctx, db, d, version); err != nil {
 			return wrap("back", err)
 		}
 	}
+
 	return wrap("back", locked(ctx, db, d, func() error {
 		_, err := p.DownTo(ctx, version)
 		return newer(err)

@@ -16,14 +16,17 @@ func ExampleFS() {
 	if err != nil {
 		panic(err)
 	}
+
 	names, err := fs.Glob(files, "*.sql")
 	if err != nil {
 		panic(err)
 	}
+
 	text, err := fs.ReadFile(files, names[0])
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(names[0])
 	fmt.Println(strings.Contains(string(text), `CREATE TABLE "billing_outbox"`))
 	// Output:

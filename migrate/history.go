@@ -46,9 +46,11 @@ func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			return err
 		}
 	}
+
 	if err := refuseForeign(ctx, db, d); err != nil || !d.Stepwise() {
 		return err
 	}
+
 	return ensureHistory(ctx, db, d)
 }
 
@@ -60,14 +62,17 @@ func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if err != nil || !there {
 		return err
 	}
+
 	if version, err := applied(ctx, db, d); err != nil || version > 0 {
 		return err
 	}
+
 	if d.Stepwise() { // MySQL creates the tables before goose records the migration, which is safe to rerun
 		if _, noted, err := locate(ctx, db, d, d.Names().Version+"_history"); err != nil || noted {
 			return err
 		}
 	}
+
 	return errForeign
 }
 
@@ -95,6 +100,7 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	case !mayLock:
 		return errors.New("this role may not change these tables; migrate as their owner")
 	}
+
 	return nil
 }
 
@@ -127,11 +133,13 @@ func locate(ctx context.Context, db session, d dialect.Dialect, name string) (ta
 	default:
 		return "", false, nil
 	}
+
 	err = db.QueryRowContext(ctx, fmt.Sprintf(`
 		SELECT format('%%I.%%I', n.nspname, c.relname) FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 		WHERE c.relname = '%s' AND c.relkind IN ('r', 'p') AND n.nspname = coalesce(nullif('%s', ''), current_schema())`, name, names.Schema)).Scan(&table)
 	if errors.Is(err, sql.ErrNoRows) {
 		return "", false, nil
 	}
+
 	return table, err == nil, err
 }

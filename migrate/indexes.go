@@ -55,12 +55,14 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 	if replaced(ctx, db, d) {
 		return nil, nil
 	}
+
 	missing, err := missingIndexes(ctx, db, d)
 	for _, m := range missing {
 		if !m.building {
 			statements = append(statements, m.statement)
 		}
 	}
+
 	return statements, wrap("check indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
@@ -93,10 +95,12 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if replaced(ctx, db, d) {
 		return nil
 	}
+
 	table, err := buildMissing(ctx, db, d)
 	if err != nil && table != "" && d.Name == dialect.Postgres.Name && dropInvalid(ctx, db, d, table) {
 		err = fmt.Errorf("%w; an invalid index on %s could not be dropped, so build the indexes again to replace it", err, table)
 	}
+
 	return wrap("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
@@ -111,12 +115,14 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 		if err != nil || len(missing) == 0 {
 			return table, err
 		}
+
 		if len(missing) < fewest {
 			fewest = len(missing)
 			tries = 0
 			backoff = time.Second
 			timeouts = 0
 		}
+
 		delay := time.Second
 		if !slices.ContainsFunc(missing, func(m index) bool { return m.held }) {
 			// Run one statement and check again. Another session may have started the next one, and
@@ -147,12 +153,14 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 				return table, failed
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return table, ctx.Err()
 		case <-time.After(delay):
 		}
 	}
+
 	return table, failed
 }
 
@@ -169,15 +177,18 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if len(indexMigrations(d)) == 0 || replaced(ctx, db, d) {
 		return nil
 	}
+
 	var missing []index
 	err := withLockTimeout(ctx, db, d, func(s session) (err error) {
 		missing, err = missingIndexes(ctx, s, d)
 		return err
 	})
+
 	byTable := map[string][]string{}
 	for _, m := range missing {
 		byTable[m.table] = append(byTable[m.table], strings.Replace(m.statement, " CONCURRENTLY", "", 1))
 	}
+
 	// Each table and partition has a separate transaction. Otherwise writes to one would be blocked
 	// while the build waits for another.
 	for table, statements := range byTable {
@@ -185,6 +196,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			err = errors.Join(err, withLockTimeout(ctx, db, d, func(s session) error { return buildIfSmall(ctx, db, s, d, table, statements) }))
 		}
 	}
+
 	return err
 }
 
@@ -197,15 +209,18 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 		args = []any{table, smallTable}
 		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
 	}
+
 	var small bool
 	if err := s.QueryRowContext(ctx, query, args...).Scan(&small); err != nil || !small {
 		return err
 	}
+
 	for _, statement := range statements {
 		if err := execOnOneNode(ctx, db, s, d, statement, buildStatements); err != nil && !besides(err) {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -236,13 +251,16 @@ func dropStatements(ctx context.Context, db session, d dialect.Dialect, version 
 	err = rows(ctx, db, d, "drop_indexes", indexRows(d, indexFiles[costVersion]), func(scan func(...any) error) error {
 		var s string
 		migration := int64(ageVersion)
+
 		err := scan(&s, &migration)
 		if err != nil { // a custom dialect that predates migration 5 returns one column
 			err = scan(&s)
 		}
+
 		if migration > version {
 			statements = append(statements, s)
 		}
+
 		return err
 	})
 	return statements, err
@@ -276,17 +294,21 @@ func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func
 	case dialect.MySQL.Name:
 		return withMetadataLockTimeout(ctx, db, fn)
 	}
+
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
+
 	if _, err := tx.ExecContext(ctx, `SET LOCAL lock_timeout = '1s'`); err != nil {
 		return err
 	}
+
 	if err := fn(tx); err != nil {
 		return err
 	}
+
 	return tx.Commit()
 }
 
@@ -299,12 +321,14 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 	if err := d.Validate(); err != nil {
 		return nil, err
 	}
+
 	wanted := indexRows(d, indexFiles[costVersion])
 	if enabled, err := throttled(ctx, db, d); err != nil {
 		return nil, err
 	} else if enabled {
 		wanted += indexRows(d, throttleFile)
 	}
+
 	err = rows(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
 		var m index
 		err := scan(&m.building, &m.held, &m.table, &m.statement)
@@ -325,10 +349,12 @@ func rows(ctx context.Context, db session, d dialect.Dialect, statement, indexes
 	if err != nil {
 		return err
 	}
+
 	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {
 		return err
 	}
+
 	return sqlrows.Each(found, each)
 }
 

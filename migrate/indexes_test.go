@@ -91,24 +91,29 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 				execute(t, slow, `INSERT INTO `+table+` (consumer, message_id) VALUES ('slow', md5(random()::text)::uuid)`)
 				return slow
 			}
+
 			for _, interrupted := range []bool{false, true} {
 				slow := begin()
 				require.NoError(t, migrate.Up(t.Context(), db, d), "a service that migrates as it starts does without")
 				requireMissing(t, another, d, 1)
+
 				if interrupted {
 					ctx, cancel := context.WithCancel(t.Context())
 					built := make(chan error, 1)
 					go func() { built <- migrate.BuildIndexes(ctx, db, d) }()
 					awaitBuild(t, another)
+
 					cancel()
 					require.Error(t, <-built)
 					require.Eventually(t, func() bool { return !waits(t, another) }, time.Minute, time.Millisecond)
 					requireMissing(t, another, d, 2)
 				}
+
 				built := make(chan error, 1)
 				go func() { built <- migrate.BuildIndexes(t.Context(), db, d) }()
 				awaitBuild(t, another)
 				requireMissing(t, another, d, 0) // reporting an index that is being built would get it dropped
+
 				before := handled.Load()
 				require.Eventually(t, func() bool { return handled.Load() > before+100 }, time.Minute, time.Millisecond, "others wait")
 				require.NoError(t, slow.Commit())
@@ -121,6 +126,7 @@ func TestD3_OneStepUpAndBackUnderLoad(t *testing.T) {
 				require.NotContains(t, read(t, db, byAge), "btree")
 				require.NoError(t, check(t, db, d))
 			}
+
 			stop()
 			require.Equal(t, fmt.Sprint(handled.Load()), read(t, db, `SELECT count(*)::text FROM `+table+` WHERE consumer = 'billing'`))
 		})
@@ -143,6 +149,7 @@ func work(t *testing.T, unit *uow.UnitOfWork) (handled *atomic.Int64, stop func(
 			handled.Add(1)
 		}
 	})
+
 	return handled, func() { cancel(); done.Wait() }
 }
 
@@ -164,6 +171,7 @@ func TestD3_BackToAnyVersion(t *testing.T) {
 		require.NoError(t, migrate.BackTo(t.Context(), db, d.dialect, 1), "there is nothing")
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		execute(t, db, `INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'order')`)
+
 		for range 2 {
 			for range 2 {
 				require.NoError(t, migrate.BackTo(t.Context(), db, d.dialect, 1))
@@ -171,8 +179,10 @@ func TestD3_BackToAnyVersion(t *testing.T) {
 				require.Equal(t, "1", read(t, db, `SELECT CAST(max(version_id) AS text) FROM inbox_schema_history`))
 				require.Equal(t, "order", read(t, db, `SELECT message_id FROM inbox_messages`))
 			}
+
 			require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		}
+
 		require.ErrorContains(t, migrate.BackTo(t.Context(), db, d.dialect, 0), "must be at least 1")
 		before := d.has(t, db)
 		require.NoError(t, migrate.Up(t.Context(), db, next(t, d.dialect, "00098_newer.sql", `SELECT 1;`)))
@@ -196,11 +206,13 @@ func TestD3_IndexKeepsNoServiceFromStarting(t *testing.T) {
 			require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
 			other, err := db.Begin()
 			require.NoError(t, err)
+
 			execute(t, other, c.before)
 			service := open(t, "postgres", dsn+"&"+c.setting, 1)
 			newer := next(t, dialect.Postgres, "00098_newer.sql", `CREATE TABLE newer ();`)
 			require.NoError(t, migrate.Up(t.Context(), service, newer))
 			require.Equal(t, "98", read(t, service, version))
+
 			require.NoError(t, other.Commit())
 			require.NoError(t, migrate.BuildIndexes(t.Context(), db, newer))
 			require.Equal(t, withBTree, read(t, db, byAge))
@@ -228,6 +240,7 @@ func TestD3_IndexesBesideANeighbour(t *testing.T) {
 	own := open(t, "postgres", dsn+"&search_path=app,public", 1)
 	neighbours := `SELECT string_agg(indexname, ', ' ORDER BY indexname) FROM pg_indexes WHERE schemaname = 'public'`
 	before := read(t, public, neighbours)
+
 	for range 2 {
 		require.NoError(t, migrate.BackTo(t.Context(), own, dialect.Postgres, 1))
 		require.NoError(t, migrate.Up(t.Context(), own, dialect.Postgres))
@@ -235,6 +248,7 @@ func TestD3_IndexesBesideANeighbour(t *testing.T) {
 		require.NoError(t, migrate.BackTo(t.Context(), own, dialect.Postgres, 1))
 		require.NoError(t, migrate.Down(t.Context(), own, dialect.Postgres))
 	}
+
 	require.Equal(t, before, read(t, public, neighbours))
 }
 
@@ -242,24 +256,29 @@ func TestD3_IndexesBesideANeighbour(t *testing.T) {
 func TestD3_IndexesOfAPartitionedInbox(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
+
 	execute(t, db, `ALTER TABLE inbox_messages RENAME TO rest;
 		CREATE TABLE inbox_messages (LIKE rest INCLUDING DEFAULTS INCLUDING CONSTRAINTS) PARTITION BY LIST (consumer);
 		ALTER TABLE inbox_messages ATTACH PARTITION rest DEFAULT;
 		INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'order')`)
+
 	back := func() {
 		t.Helper()
 		requireMissing(t, db, dialect.Postgres, 0)
 		require.NoError(t, migrate.BackTo(t.Context(), db, dialect.Postgres, 1))
 		require.NotContains(t, read(t, db, byAge), "btree")
 	}
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	requireMissing(t, db, dialect.Postgres, 0)
+
 	execute(t, db, `CREATE TABLE later PARTITION OF inbox_messages FOR VALUES IN ('shipping')`)
 	requireMissing(t, db, dialect.Postgres, 1)
 	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
 	back()
 	text, err := migrate.Print(dialect.Postgres)
 	require.NoError(t, err)
+
 	execute(t, db, text[strings.Index(text, "-- 00002_"):]) // as an external migration tool would
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	back()
@@ -274,6 +293,7 @@ func TestD3_IndexThatWasJustDroppedIsNotDroppedAgain(t *testing.T) {
 	execute(t, other, `UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'inbox_messages_handled'::regclass`)
 	execute(t, db, `BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1`)
 	execute(t, other, `DROP INDEX inbox_messages_handled`)
+
 	statements, err := migrate.MissingIndexes(t.Context(), db, dialect.Postgres)
 	require.NoError(t, err)
 	require.Len(t, statements, 1)
@@ -286,6 +306,7 @@ func TestD3_IndexesByManyAtOnce(t *testing.T) {
 	db := open(t, "postgres", dsn, 1)
 	require.NoError(t, migrate.Up(t.Context(), db, first(t, dialect.Postgres)))
 	execute(t, db, `INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', n FROM generate_series(1, 20000) AS n`)
+
 	var all sync.WaitGroup
 	for n := range 6 {
 		step := migrate.Up
@@ -295,6 +316,7 @@ func TestD3_IndexesByManyAtOnce(t *testing.T) {
 		}
 		all.Go(func() { assert.NoError(t, step(t.Context(), pool, dialect.Postgres)) })
 	}
+
 	all.Wait()
 	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
 	require.NotContains(t, read(t, db, byAge), "invalid")
@@ -315,8 +337,10 @@ func TestD3_IndexesOfTheOwnersOwn(t *testing.T) {
 			execute(t, db, c.index)
 			indexes := `SELECT count(*)::text FROM pg_indexes WHERE schemaname = 'public'`
 			before := read(t, db, indexes)
+
 			require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 			require.Equal(t, c.left, read(t, db, byAge))
+
 			require.NoError(t, migrate.BackTo(t.Context(), db, dialect.Postgres, 1))
 			require.Equal(t, before, read(t, db, indexes))
 		})
@@ -327,13 +351,16 @@ func TestD3_IndexesOfTheOwnersOwn(t *testing.T) {
 func TestD3_OneStepBackByTheFile(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	execute(t, db, `CREATE SCHEMA app`)
+
 	for _, names := range []dialect.Names{{}, {Schema: "app", Inbox: "taken"}} {
 		d := dialect.Postgres.WithNames(names)
 		tree, err := migrate.FS(d)
 		require.NoError(t, err)
+
 		if names.Schema == "" {
 			tree = d.Migrations
 		}
+
 		var down string
 		for _, name := range []string{"00001_inbox_and_outbox.sql", "00002_handled_messages_by_age.sql"} {
 			text, err := fs.ReadFile(tree, name)
@@ -342,6 +369,7 @@ func TestD3_OneStepBackByTheFile(t *testing.T) {
 			up, down, _ = strings.Cut(string(text), "-- +goose Down")
 			execute(t, db, up)
 		}
+
 		requireMissing(t, db, d, 0)
 		execute(t, db, down)
 		require.NotContains(t, read(t, db, byAge), "btree")
@@ -354,6 +382,7 @@ func TestD3_IndexThatALaterReleaseReplaces(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	require.NoError(t, migrate.Up(t.Context(), db, next(t, dialect.Postgres, "00098_later.sql", `SELECT 1;`)))
 	execute(t, db, `DROP INDEX inbox_messages_handled`)
+
 	for range 2 {
 		require.Equal(t, withoutBTree, read(t, db, byAge))
 		requireMissing(t, db, dialect.Postgres, 0)
@@ -375,19 +404,24 @@ func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
 	address.User = url.User(role)
 	service := open(t, "postgres", address.String(), 1)
 	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
+
 	require.NoError(t, check(t, service, dialect.Postgres))
 	require.Equal(t, "2", read(t, owner, version), "a skipped migration must stay pending")
 	require.ErrorContains(t, migrate.BuildIndexes(t.Context(), service, dialect.Postgres), "must be owner")
+
 	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
 	require.Equal(t, withBTree, read(t, owner, byAge))
 
 	require.NoError(t, migrate.Up(t.Context(), owner, dialect.Postgres))
 	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.Postgres, 4))
+
 	require.NoError(t, migrate.Up(t.Context(), service, dialect.Postgres))
 	require.Equal(t, "5", read(t, owner, version))
+
 	queries, err := dialect.Postgres.Queries("planner.sql")
 	require.NoError(t, err)
 	require.Equal(t, "false", read(t, service, queries["has_indexes"]))
+
 	require.NoError(t, migrate.BuildIndexes(t.Context(), owner, dialect.Postgres))
 	execute(t, owner, `REVOKE ALL ON inbox_stored, outbox_messages FROM `+role)
 	require.Equal(t, "true", read(t, service, queries["has_indexes"]))
@@ -396,13 +430,16 @@ func TestD3_IndexThatARoleMayNotBuild(t *testing.T) {
 // D4: a custom dialect whose statements predate migration 5 can still migrate and revert.
 func TestD4_DialectThatPredatesMigration5(t *testing.T) {
 	t.Parallel()
+
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	d := dialect.Postgres
 	d.SQL = fstest.MapFS{"database.sql": {Data: []byte("-- name: drop_indexes\nSELECT 'DROP INDEX inbox_messages_handled';")}}
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	require.NoError(t, migrate.BuildIndexes(t.Context(), db, dialect.Postgres))
+
 	require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
 	require.Equal(t, withBTree, read(t, db, byAge))
+
 	require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
 	require.Equal(t, withoutBTree, read(t, db, byAge))
 }

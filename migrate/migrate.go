@@ -69,10 +69,12 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if err != nil {
 		return err
 	}
+
 	up := func() error {
 		if err := ready(ctx, db, d); err != nil {
 			return err
 		}
+
 		return locked(ctx, db, d, func() error {
 			if _, err := p.Up(ctx); err != nil && !lacksPrivilegeForControl(err) {
 				return err
@@ -81,6 +83,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 			return nil
 		})
 	}
+
 	return wrap("up", engine.Explain(ctx, d, engine.Pool(db), retryOnSQLite(ctx, d, up)))
 }
 
@@ -99,6 +102,7 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 		}
 		err = fn()
 	}
+
 	return err
 }
 
@@ -109,9 +113,11 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if err != nil {
 		return err
 	}
+
 	if err := ready(ctx, db, d); err != nil {
 		return wrap("down", err)
 	}
+
 	return wrap("down", locked(ctx, db, d, func() error {
 		if _, err := p.DownTo(ctx, 0); err != nil {
 			return newer(err)
@@ -134,10 +140,12 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 	if err := d.Validate(); err != nil {
 		return nil, err
 	}
+
 	files, err := fs.Glob(d.Migrations, "*.sql")
 	if err != nil {
 		return nil, err
 	}
+
 	tree := fstest.MapFS{}
 	for _, name := range files {
 		text, err := fs.ReadFile(d.Migrations, name)
@@ -146,6 +154,7 @@ func FS(d dialect.Dialect) (fs.FS, error) {
 		}
 		tree[name] = &fstest.MapFile{Data: []byte(d.Rewrite(string(text)))}
 	}
+
 	return tree, nil
 }
 
@@ -159,10 +168,12 @@ func Print(d dialect.Dialect) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	files, err := fs.Glob(tree, "*.sql")
 	if err != nil {
 		return "", err
 	}
+
 	var out strings.Builder
 	for _, name := range files {
 		text, err := fs.ReadFile(tree, name)
@@ -172,6 +183,7 @@ func Print(d dialect.Dialect) (string, error) {
 		up, _, _ := strings.Cut(string(text), "-- +goose Down")
 		fmt.Fprintf(&out, "-- %s\n%s\n\n", name, strings.TrimSpace(strings.ReplaceAll(up, "-- +goose Up\n", "")))
 	}
+
 	return out.String(), nil
 }
 
@@ -181,15 +193,18 @@ func provider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	if db == nil {
 		return nil, errNoDatabase
 	}
+
 	tree, err := FS(d)
 	if err != nil {
 		return nil, err
 	}
+
 	opts := append(indexMigrations(d), goose.WithDisableGlobalRegistry(true))
 	if d.Stepwise() {
 		p, err := mysqlProvider(db, d, tree, opts)
 		return p, wrap("prepare", err)
 	}
+
 	p, err := goose.NewProvider(goose.Dialect(d.Name), db, tree, append(opts, goose.WithTableName(table(d, "_history")))...)
 	return p, wrap("prepare", err)
 }
@@ -203,6 +218,7 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 	if d.Name != dialect.Postgres.Name {
 		return fn()
 	}
+
 	// Try for about five minutes (1,500 times, 200 ms apart), because another process that started
 	// at the same time may be migrating.
 	locker, err := lock.NewPostgresTableLocker(lock.WithTableName(table(d, "_lock")),
@@ -210,10 +226,12 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 	if err != nil {
 		return err
 	}
+
 	if err := locker.Lock(ctx, db); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, locker.Unlock(context.WithoutCancel(ctx), db)) }()
+
 	return fn()
 }
 

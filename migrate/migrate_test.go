@@ -53,23 +53,28 @@ func open(t *testing.T, driver, dsn string, pool int) *sql.DB {
 	require.NoError(t, err)
 	db.SetMaxOpenConns(pool)
 	db.SetMaxIdleConns(4) // with the default, the tests under load keep reconnecting
+
 	t.Cleanup(func() {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
+
 	return db
 }
 
 func (d database) has(t *testing.T, db *sql.DB) (names []string) {
 	t.Helper()
+
 	rows, err := db.QueryContext(t.Context(), d.tables)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	for rows.Next() {
 		var name string
 		require.NoError(t, rows.Scan(&name))
 		names = append(names, name)
 	}
+
 	require.NoError(t, rows.Err())
 	return names
 }
@@ -90,21 +95,26 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		driver, dsn := d.locate(t)
 		db := open(t, driver, dsn, 1)
 		require.ErrorContains(t, check(t, db, d.dialect), "run the migrations")
+
 		for range 2 {
 			require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 			require.NoError(t, check(t, db, d.dialect))
 		}
+
 		_, err := db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('c', 'm')`)
 		require.NoError(t, err)
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect), "what is there stays")
 		_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('c', 'm')`)
 		require.Error(t, err)
+
 		for range 2 {
 			require.NoError(t, migrate.Down(t.Context(), db, d.dialect))
 		}
+
 		require.Subset(t, []string{"inbox_schema_history", "inbox_schema_history_pkey", "inbox_schema_lock", "inbox_schema_lock_pkey"},
 			d.has(t, db), "nothing but goose's own is left")
 		require.ErrorContains(t, check(t, db, d.dialect), "run the migrations")
+
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		require.NoError(t, check(t, db, d.dialect))
 	})
@@ -118,6 +128,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 		for range 4 {
 			pools = append(pools, open(t, driver, dsn, 1))
 		}
+
 		var all sync.WaitGroup
 		begin := make(chan struct{})
 		for _, db := range pools {
@@ -126,10 +137,12 @@ func TestD3_ManyAtOnce(t *testing.T) {
 				assert.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 			})
 		}
+
 		close(begin)
 		all.Wait()
 		require.NoError(t, check(t, pools[0], d.dialect))
 		var versions int
+
 		require.NoError(t, pools[0].QueryRow(`SELECT count(*) FROM inbox_schema`).Scan(&versions))
 		require.Equal(t, 1, versions, "the step ran once")
 	})
@@ -143,6 +156,7 @@ func TestD3_PrintMakesTheSameTables(t *testing.T) {
 		require.NoError(t, err)
 		require.NotContains(t, text, "goose")
 		require.NotContains(t, text, "DROP")
+
 		printed := open(t, driver, dsn, 2)
 		_, err = printed.Exec(text)
 		require.NoError(t, err)
@@ -150,6 +164,7 @@ func TestD3_PrintMakesTheSameTables(t *testing.T) {
 
 		driver, dsn = d.locate(t)
 		migrated := open(t, driver, dsn, 2)
+
 		require.NoError(t, migrate.Up(t.Context(), migrated, d.dialect))
 		require.Subset(t, d.has(t, migrated), d.has(t, printed))
 	})
@@ -164,8 +179,10 @@ func TestD2_OtherNames(t *testing.T) {
 		require.NoError(t, migrate.Up(t.Context(), db, other))
 		require.NoError(t, check(t, db, other))
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect), "both may live side by side")
+
 		require.NoError(t, check(t, db, d.dialect))
 		require.Contains(t, d.has(t, db), "order")
+
 		require.NoError(t, migrate.Down(t.Context(), db, other))
 		require.NoError(t, check(t, db, d.dialect), "taking back one leaves the other")
 		require.NotContains(t, d.has(t, db), "order")
@@ -177,12 +194,14 @@ func TestD3_DialectMadeByHand(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	byHand := dialect.Postgres
 	byHand.Name = string(goose.DialectAuroraDSQL) // compatible with Postgres
+
 	for range 2 {
 		require.NoError(t, migrate.Up(t.Context(), db, byHand))
 		require.NoError(t, check(t, db, byHand))
 		require.NoError(t, migrate.BackTo(t.Context(), db, byHand, 1))
 		require.NoError(t, check(t, db, byHand))
 	}
+
 	require.NoError(t, migrate.Down(t.Context(), db, byHand))
 	require.Error(t, check(t, db, byHand))
 }
@@ -192,20 +211,24 @@ func TestD2_OtherSchema(t *testing.T) {
 	db := open(t, "postgres", dsn, 1)
 	d := dialect.Postgres.WithNames(dialect.Names{Schema: "app"})
 	require.Error(t, migrate.Up(t.Context(), db, d), "the schema is the user's to make")
+
 	_, err := db.Exec(`CREATE SCHEMA app`)
 	require.NoError(t, err)
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	require.NoError(t, check(t, db, d))
 	require.Error(t, check(t, db, dialect.Postgres), "nothing of it is in the default schema")
+
 	var outside int
 	require.NoError(t, db.QueryRow(`SELECT count(*) FROM pg_tables WHERE schemaname = 'public'`).Scan(&outside))
 	require.Zero(t, outside)
+
 	require.NoError(t, migrate.Down(t.Context(), db, d))
 	require.Error(t, check(t, db, d))
 
 	// Print quotes the schema name, but goose does not.
 	reserved := dialect.Postgres.WithNames(dialect.Names{Schema: "order"})
 	require.ErrorContains(t, migrate.Up(t.Context(), db, reserved), "reserved word")
+
 	text, err := migrate.Print(reserved)
 	require.NoError(t, err)
 	_, err = db.Exec(`CREATE SCHEMA "order";` + text)
@@ -229,15 +252,18 @@ func TestD3_FilesForAToolOfTheUsersOwn(t *testing.T) {
 		files, err := fs.Glob(tree, "*.sql")
 		require.NoError(t, err)
 		require.NotEmpty(t, files)
+
 		for i, name := range files {
 			require.Contains(t, name, fmt.Sprintf("%05d_", i+1))
 			text, err := fs.ReadFile(tree, name)
 			require.NoError(t, err)
 			require.Contains(t, string(text), "-- +goose Up")
 			require.Contains(t, string(text), "-- +goose Down")
+
 			if !strings.HasSuffix(name, "_no_change.sql") {
 				require.Regexp(t, `"taken"|"version_pauses"|"version_(routers|reports)"|"outbox_messages_(recurring|keyed|unclassified)"|"inbox_stored_overruns"`, string(text))
 			}
+
 			require.NotRegexp(t, "inbox_messages|inbox_schema", string(text))
 		}
 	}
@@ -250,8 +276,10 @@ func TestD4_FaultsAreReportedBeforeAnythingRuns(t *testing.T) {
 	require.ErrorContains(t, migrate.Up(t.Context(), db, bad), "Names.Inbox")
 	require.ErrorContains(t, migrate.Down(t.Context(), db, bad), "Names.Inbox")
 	require.Empty(t, databases[0].has(t, db))
+
 	_, err := migrate.Print(bad)
 	require.ErrorContains(t, err, "Names.Inbox")
+
 	_, err = migrate.FS(dialect.Dialect{})
 	require.ErrorContains(t, err, "unknown dialect")
 	require.ErrorContains(t, migrate.Up(t.Context(), nil, dialect.SQLite), "the database is nil")
@@ -266,10 +294,12 @@ func TestD3_RolesThatMayNotMigrate(t *testing.T) {
 	owner := open(t, "postgres", dsn, 2)
 	_, err = owner.Exec(`CREATE ROLE ` + role + ` LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC`)
 	require.NoError(t, err)
+
 	address.User = url.User(role)
 	visitor := open(t, "postgres", address.String(), 1)
 	require.ErrorContains(t, migrate.Up(t.Context(), visitor, dialect.Postgres), "may not create tables in the schema public")
 	require.ErrorContains(t, migrate.Up(t.Context(), owner, dialect.Postgres.WithNames(dialect.Names{Schema: "nope"})), `schema "nope" does not exist`)
+
 	require.NoError(t, migrate.Up(t.Context(), owner, dialect.Postgres))
 	require.ErrorContains(t, migrate.Up(t.Context(), visitor, dialect.Postgres), "as their owner")
 }

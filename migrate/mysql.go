@@ -26,10 +26,12 @@ func mysqlProvider(db *sql.DB, d dialect.Dialect, tree fs.FS, opts []goose.Provi
 	if err != nil {
 		return nil, err
 	}
+
 	history, ok := store.(database.StoreExtender)
 	if !ok {
 		return nil, errors.New("this version of goose cannot detect its history table on MySQL; use the version in watermill-inbox's go.mod")
 	}
+
 	opts = append(opts, goose.WithStore(mysqlHistory{history}), goose.WithSessionLocker(&sessionLock{Names: d.Names(), db: db}))
 	return goose.NewProvider(goose.DialectCustom, db, tree, opts...)
 }
@@ -71,12 +73,14 @@ func poll(ctx context.Context, try func() (done bool, err error)) error {
 		if done {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(lockPause):
 		}
 	}
+
 	return errLockWait
 }
 
@@ -95,10 +99,12 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	if err != nil || l.cluster == nil {
 		return err
 	}
+
 	if err := l.cluster.lock(ctx, conn); err != nil {
 		_ = l.SessionUnlock(context.WithoutCancel(ctx), conn) // a canceled insert may have committed
 		return fmt.Errorf("lock %s: %w", l.cluster.table, err)
 	}
+
 	return nil
 }
 
@@ -118,16 +124,19 @@ func withSessionLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func
 	if !d.Stepwise() {
 		return fn(db)
 	}
+
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	l := sessionLock{Names: d.Names(), db: db}
 	if err := l.SessionLock(ctx, conn); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
+
 	return fn(conn)
 }
 
@@ -151,10 +160,12 @@ func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) e
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	if _, err := conn.ExecContext(ctx, `SET @watermill_inbox_lock_wait = @@lock_wait_timeout, SESSION lock_wait_timeout = 1
 		/*M! , @watermill_inbox_statement_time = @@max_statement_time, SESSION max_statement_time = 0 */`); err != nil {
 		return err
 	}
+
 	err = fn(conn)
 	return cmp.Or(err, restore(ctx, conn,
 		`COMMIT`, // if autocommit is off, a query has left a metadata lock
@@ -183,19 +194,23 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 	if err != nil {
 		return err
 	}
+
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	if _, err := history.GetLatestVersion(ctx, conn); err == nil {
 		return nil
 	}
+
 	l := sessionLock{Names: d.Names(), db: db}
 	if err := l.SessionLock(ctx, conn); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
+
 	switch _, err := history.GetLatestVersion(ctx, conn); {
 	case dialect.MySQLNumber(err) == noSuchTable:
 		if err := history.CreateVersionTable(ctx, conn); err != nil {
@@ -204,6 +219,7 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 	case !errors.Is(err, database.ErrVersionNotFound):
 		return err // nil if another process has created the history
 	}
+
 	return history.Insert(ctx, conn, database.InsertRequest{Version: 0})
 }
 
@@ -217,6 +233,7 @@ func remedied(err error) error {
 	case noSuchDatabase:
 		return fmt.Errorf("%w; create the database first, or correct its name", err)
 	}
+
 	return err
 }
 

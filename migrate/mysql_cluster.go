@@ -37,10 +37,12 @@ func clusterLockOf(ctx context.Context, db *sql.DB, conn *sql.Conn, names dialec
 	if !settings.Cluster().MultiWriter() {
 		return nil
 	}
+
 	table := "`" + names.Version + "_lock`"
 	if names.Schema != "" {
 		table = "`" + names.Schema + "`." + table
 	}
+
 	return &clusterLock{db: db, cluster: settings.Cluster(), table: table, owner: rand.Text(), stopRenewal: func() {}}
 }
 
@@ -54,11 +56,13 @@ func execOnOneNode(ctx context.Context, db *sql.DB, s session, d dialect.Dialect
 			if err := l.lock(ctx, conn); err != nil {
 				return fmt.Errorf("lock %s: %w", l.table, err)
 			}
+
 			if statements, err := pending(ctx, conn, d); err != nil || !slices.Contains(statements, statement) {
 				return err
 			}
 		}
 	}
+
 	_, err := s.ExecContext(ctx, statement)
 	return err
 }
@@ -72,6 +76,7 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 		if err == nil {
 			err = commit(ctx, conn, `INSERT INTO `+l.table+` (id, owner, expires_at) VALUES (1, ?, UNIX_TIMESTAMP() + ?)`, l.owner, leaseSeconds)
 		}
+
 		switch {
 		case err == nil:
 			return true, nil
@@ -80,18 +85,22 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 		case dialect.MySQLNumber(err) == noSuchTable:
 			_, err = conn.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS `+l.table+` (id INT NOT NULL PRIMARY KEY, owner VARBINARY(64) NOT NULL, expires_at BIGINT NOT NULL) ENGINE=InnoDB`)
 		}
+
 		return false, unlessConflict(err)
 	})
 	if err != nil {
 		return err
 	}
+
 	renewing, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
 	l.stopRenewal = func() { cancel(); <-stopped }
+
 	go func() {
 		defer close(stopped)
 		l.renew(renewing)
 	}()
+
 	return nil
 }
 
@@ -115,6 +124,7 @@ func (l *clusterLock) unlock(ctx context.Context, conn *sql.Conn) {
 	l.stopRenewal()
 	ctx, cancel := context.WithTimeout(ctx, unlockTimeout)
 	defer cancel()
+
 	for _, db := range []beginner{conn, l.db} {
 		err := poll(ctx, func() (bool, error) {
 			err := commit(ctx, db, `DELETE FROM `+l.table+` WHERE id = 1 AND owner = ?`, l.owner)
@@ -137,10 +147,12 @@ func commit(ctx context.Context, db beginner, statement string, args ...any) err
 	if err != nil {
 		return err
 	}
+
 	if _, err := tx.ExecContext(ctx, statement, args...); err != nil {
 		_ = tx.Rollback()
 		return err
 	}
+
 	return tx.Commit()
 }
 

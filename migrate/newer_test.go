@@ -22,11 +22,13 @@ func next(t *testing.T, d dialect.Dialect, name, up string) dialect.Dialect {
 	files := fstest.MapFS{name: {Data: []byte("-- +goose Up\n" + up + "\n-- +goose Down\nSELECT 1;\n")}}
 	old, err := fs.Glob(d.Migrations, "*.sql")
 	require.NoError(t, err)
+
 	for _, name := range old {
 		text, err := fs.ReadFile(d.Migrations, name)
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: text}
 	}
+
 	d.Migrations = files
 	return d
 }
@@ -73,30 +75,37 @@ func TestD3_EveryColumnIsProbed(t *testing.T) {
 		dialect.SQLite.Name:   `SELECT t.name, c.name FROM sqlite_master AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table' AND t.name NOT LIKE 'sqlite_%'`,
 		dialect.Postgres.Name: `SELECT table_name, column_name FROM information_schema.columns WHERE table_schema = 'public'`,
 	}
+
 	each(t, func(t *testing.T, d database) {
 		driver, dsn := d.locate(t)
 		db := open(t, driver, dsn, 1)
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
+
 		work := uow.New(uow.SQL(db), d.dialect)
 		stores := map[string]interface{ Check(context.Context) error }{
 			"inbox_messages": inboxstore.New(work), "inbox_stored": inboxstore.New(work), "inbox_failures": inboxstore.New(work),
 			"outbox_messages": outboxstore.New(work),
 		}
+
 		probed := 0
 		for _, column := range columns(t, db, lists[d.dialect.Name]) {
 			store, ours := stores[column[0]]
 			if !ours {
 				continue // the version table and goose's history table
 			}
+
 			rename := func(from, to string) {
 				_, err := db.Exec(`ALTER TABLE ` + column[0] + ` RENAME COLUMN ` + from + ` TO ` + to)
 				require.NoError(t, err)
 			}
+
 			rename(column[1], "elsewhere")
 			require.ErrorContains(t, store.Check(t.Context()), column[1], column[0])
+
 			rename("elsewhere", column[1])
 			probed++
 		}
+
 		require.Greater(t, probed, 50)
 		for _, store := range stores {
 			require.NoError(t, store.Check(t.Context()))
@@ -108,11 +117,13 @@ func columns(t *testing.T, db *sql.DB, list string) (all [][2]string) {
 	rows, err := db.QueryContext(t.Context(), list)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	for rows.Next() {
 		var column [2]string
 		require.NoError(t, rows.Scan(&column[0], &column[1]))
 		all = append(all, column)
 	}
+
 	require.NoError(t, rows.Err())
 	return all
 }

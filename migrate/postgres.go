@@ -43,11 +43,13 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	var pid uint32 // poolers make up this ID
 	_ = conn.Raw(func(c any) error { pid, _ = introspect.PostgresPID(c); return nil })
 
 	var names, disable, undo []string
 	var direct bool
+
 	found, err := conn.QueryContext(ctx, fmt.Sprintf( //nolint:rowserrcheck // sqlrows.Each checks Err
 		`SELECT name, CASE source WHEN 'session' THEN setting ELSE 'DEFAULT' END, pg_backend_pid() = %d FROM pg_catalog.pg_settings
 		WHERE name IN ('lock_timeout', 'statement_timeout', 'transaction_timeout') AND setting <> '0' ORDER BY name`, pid))
@@ -62,6 +64,7 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 	if err != nil {
 		return err
 	}
+
 	if direct {
 		defer func() { err = cmp.Or(err, restore(ctx, conn, undo...)) }()
 		for _, set := range disable {
@@ -70,12 +73,15 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 			}
 		}
 	}
+
 	_, err = conn.ExecContext(ctx, statement)
+
 	// transaction_timeout ends the session, which lib/pq reports only as a lost connection.
 	ended := slices.Contains(names, "transaction_timeout") && dialect.Connection(err)
 	if len(names) > 0 && !direct && ctx.Err() == nil && (timedOut(err) || ended) {
 		return timeoutError{err, names}
 	}
+
 	return err
 }
 
@@ -90,12 +96,14 @@ func timedOut(err error) bool {
 func restore(ctx context.Context, conn *sql.Conn, statements ...string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
+
 	for _, statement := range statements {
 		if _, err := conn.ExecContext(ctx, statement); err != nil {
 			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -107,6 +115,7 @@ func awaitTransactions(ctx context.Context, db *sql.DB, table string) {
 		FROM pg_catalog.pg_locks AS l JOIN pg_catalog.pg_stat_activity AS a ON a.pid = l.pid
 		WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_progress_vacuum)
 		  AND (a.backend_xmin IS NOT NULL OR l.relation = to_regclass('` + strings.ReplaceAll(table, "'", "''") + `'))`
+
 	var open string
 	err := db.QueryRowContext(ctx, query).Scan(&open)
 	for err == nil && open != "" && timeutil.Sleep(ctx, time.Second) {
@@ -120,15 +129,18 @@ func awaitTransactions(ctx context.Context, db *sql.DB, table string) {
 func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table string) (remains bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
+
 	for {
 		missing, err := missingIndexes(ctx, db, d)
 		if err != nil {
 			return remains
 		}
+
 		first := slices.IndexFunc(missing, func(m index) bool { return m.table == table }) // drops come first
 		if first < 0 {
 			return false
 		}
+
 		remains = strings.HasPrefix(missing[first].statement, "DROP")
 		switch {
 		case missing[first].held: // the server is still canceling this build, or is running another
@@ -141,6 +153,7 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 				return true
 			}
 		}
+
 		timeutil.Sleep(ctx, lockPause)
 	}
 }

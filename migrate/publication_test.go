@@ -18,9 +18,11 @@ func TestD3_MigrationsInAPublishedDatabase(t *testing.T) {
 	db := open(t, "pgx", servicetest.PostgresDSN(t), 1)
 	_, err := db.Exec(`CREATE PUBLICATION everything FOR ALL TABLES`)
 	require.NoError(t, err)
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 
 	require.ErrorContains(t, migrate.Up(t.Context(), db, next(t, dialect.Postgres, "00099_raise.sql", raise)), "55000")
+
 	newer := next(t, dialect.Postgres, "00099_raise.sql", "ALTER TABLE inbox_schema REPLICA IDENTITY FULL;\n"+raise)
 	require.NoError(t, migrate.Up(t.Context(), db, newer))
 	var version int

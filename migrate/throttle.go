@@ -29,19 +29,24 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase
 	}
+
 	if err := d.Validate(); err != nil {
 		return err
 	}
+
 	if d.Name != dialect.Postgres.Name && d.Name != dialect.SQLite.Name && !d.Stepwise() {
 		return fmt.Errorf("migrate: throttle: the custom dialect %s is not supported; apply migrations/%s with another tool", d.Name, throttleFile)
 	}
+
 	script, err := fs.ReadFile(d.Migrations, throttleFile)
 	if err != nil {
 		return fmt.Errorf("migrate: throttle: %w; copy the file from the migrations of a built-in dialect", err)
 	}
+
 	if err := retryOnSQLite(ctx, d, func() error { return enableThrottle(ctx, db, d, string(script)) }); err != nil {
 		return wrap("throttle", engine.Explain(ctx, d, engine.Pool(db), err))
 	}
+
 	return BuildIndexes(ctx, db, d)
 }
 
@@ -52,15 +57,18 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 	} else if !exists {
 		return fmt.Errorf("the table %s does not exist; first call migrate.Up or run watermill-inbox migrate up", d.Names().Stored)
 	}
+
 	if err := ready(ctx, db, d); err != nil {
 		return err
 	}
+
 	if replaced(ctx, db, d) { // BuildIndexes would build nothing
 		if enabled, err := throttled(ctx, db, d); err != nil || enabled {
 			return err
 		}
 		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
 	}
+
 	return locked(ctx, db, d, func() error {
 		if err := withSessionLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) }); err != nil {
 			return err
@@ -82,17 +90,20 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 	if err != nil {
 		return err
 	}
+
 	if exists { // even CREATE TABLE IF NOT EXISTS would need the CREATE privilege
 		if enabled, err := throttled(ctx, s, d); err != nil || enabled {
 			return err
 		}
 		return fmt.Errorf("another table has the name %s; rename that table", rates)
 	}
+
 	for _, statement := range createTable.FindAllString(d.Rewrite(script), -1) {
 		if _, err := s.ExecContext(ctx, statement); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -100,6 +111,7 @@ func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error
 	if enabled, err := throttled(ctx, s, d); err != nil || !enabled {
 		return err
 	}
+
 	for _, suffix := range []string{"_rates", "_throttles"} {
 		// An unqualified name could resolve to another schema.
 		table, exists, err := locate(ctx, s, d, d.Names().Stored+suffix)
@@ -110,5 +122,6 @@ func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error
 			return err
 		}
 	}
+
 	return nil
 }

@@ -45,10 +45,12 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "outbox.db"))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	statements, err := dialect.SQLite.Load("outbox.sql")
 	require.NoError(t, err)
 	before := map[string]string{}
+
 	outbox := outboxstore.New(uow.New(meddling{uow.SQL(db), before}, dialect.SQLite))
 	envelope := func(id, payload string) outboxstore.Envelope {
 		return outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, []byte(payload))}
@@ -64,6 +66,7 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	a := results[0]
 	b := results[1]
 	c := results[2]
+
 	again := results[3]
 	require.Equal(t, []outboxstore.Outcome{outboxstore.Enqueued, outboxstore.AlreadyEnqueued, outboxstore.Enqueued, outboxstore.AlreadyEnqueued},
 		[]outboxstore.Outcome{a.Outcome, b.Outcome, c.Outcome, again.Outcome})

@@ -107,21 +107,26 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		lostcontext.Report(ctx, d.db.Work(), err)
 		return nil, err
 	}
+
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := d.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
+
 	b := newBatch(envelopes, d.table.isOutbox())
 	open := b.firsts
 	for try := 0; len(open) > 0; try++ {
 		if try == appendTries {
 			return nil, d.explainConflicts(ctx)
 		}
+
 		collided, err := d.insert(ctx, b, open)
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainNumber(err))
 		}
+
 		b.collided = b.collided || len(collided) > 0
+
 		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
 		// rolled back, the next iteration inserts the envelope again.
 		open, err = d.find(ctx, b, collided)
@@ -129,14 +134,17 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 			return nil, wrap("append: read duplicate rows", err)
 		}
 	}
+
 	b.repeat()
 	duplicate := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
 	if err := applyMarks(ctx, d.marks, b.results, duplicate, (*Result).applyMark); err != nil {
 		return nil, wrap("append", err)
 	}
+
 	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, d.ordering.rewindKeys(b.results)); err != nil {
 		return nil, err
 	}
+
 	return b.results, nil
 }
 
@@ -172,6 +180,7 @@ func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results [
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	err = s.table.db.OwnPlain(ctx, func(ctx context.Context) error {
 		results, err = s.dedup.append(ctx, envelopes)
 		return err
@@ -179,6 +188,7 @@ func (s *Store) AppendOwn(ctx context.Context, envelopes ...Envelope) (results [
 	if err != nil {
 		return nil, err
 	}
+
 	return results, nil
 }
 
@@ -212,6 +222,7 @@ func newBatch(envelopes []Envelope, byTopic bool) *batch {
 		b.firsts = []int{0}
 		return b
 	}
+
 	b.slots = make(map[identity]int, len(envelopes))
 	b.earlier = map[int]int{}
 slots:
@@ -223,11 +234,14 @@ slots:
 				continue slots
 			}
 		}
+
 		for _, id := range ids {
 			b.slots[id] = i
 		}
+
 		b.firsts = append(b.firsts, i)
 	}
+
 	return b
 }
 
@@ -261,20 +275,24 @@ func (d *sqlDedup) insert(ctx context.Context, b *batch, slots []int) (collided 
 	if err != nil {
 		return nil, err
 	}
+
 	if d.sql.concurrent {
 		slices.SortFunc(rows, func(x, y wireRow) int { return compare(b.identities(slots[x.N]), b.identities(slots[y.N])) })
 	}
+
 	chunks := splitChunks(rows)
 	if d.sql.concurrent && len(chunks) > 1 {
 		if err := d.number(ctx, rows); err != nil {
 			return nil, err
 		}
 	}
+
 	for _, chunk := range chunks {
 		if err := d.insertChunk(ctx, b, chunk); err != nil {
 			return nil, err
 		}
 	}
+
 	return b.open(slots), nil
 }
 
@@ -288,12 +306,15 @@ func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if b.byTopic { // the outbox; the inbox records a nil payload in its row header
 			metadata += payloadSuffix(e.Message.Payload)
 		}
+
 		rows[n] = encodeRow(e, metadata)
 		rows[n].N = n
 	}
+
 	return rows, nil
 }
 
@@ -315,9 +336,11 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 			from = i
 			size = 0
 		}
+
 		rows[i].Place = i - from
 		size += bytes
 	}
+
 	return append(chunks, rows[from:])
 }
 
@@ -330,10 +353,12 @@ func (d *sqlDedup) number(ctx context.Context, rows []wireRow) error {
 	if len(numbers) != len(rows) {
 		return fmt.Errorf("the database reserved %d sequence numbers, expected %d", len(numbers), len(rows))
 	}
+
 	slices.Sort(numbers)
 	for i := range rows {
 		rows[i].Seq = &numbers[rows[i].N]
 	}
+
 	return nil
 }
 
@@ -343,20 +368,24 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *batch, rows []wireRow) er
 	if len(rows) == 1 && rows[0].Seq == nil {
 		encode = d.sql.insertOne
 	}
+
 	statement, args, payloads, err := encode(d.table, lockTimeout(d.table.limits.lockWait), rows)
 	if err != nil {
 		return err
 	}
+
 	// A message that is added to the durable inbox also needs a deduplication record in
 	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
 	// statement inserts those records first.
 	if err := d.db.Run(ctx, d.sql.ledger, args...); err != nil {
 		return err
 	}
+
 	if payloads != nil {
 		// The payloads come last, because a further argument could make the driver copy its buffer.
 		args = append(args, payloads)
 	}
+
 	return d.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var fresh, restored *string
 		if err := scan(&fresh, &restored); err != nil || fresh == nil {
@@ -375,6 +404,7 @@ func (b *batch) enqueued(fresh string) error {
 	if err := json.Unmarshal([]byte(fresh), &rows); err != nil {
 		return err
 	}
+
 	for _, row := range rows {
 		i, ok := b.slot(identity{"id", row.topic, row.id})
 		if !ok {
@@ -383,6 +413,7 @@ func (b *batch) enqueued(fresh string) error {
 		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: row.seq}
 		b.due = append(b.due, row.due)
 	}
+
 	return nil
 }
 
@@ -406,10 +437,12 @@ func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []i
 			e := &b.envelopes[i]
 			wanted[n] = wireIdentity{N: i, Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey)}
 		}
+
 		list := sqlrun.JSON(wanted)
 		if err := d.db.Run(ctx, d.sql.beforeFind, d.table.scoped(list)...); err != nil {
 			return nil, err
 		}
+
 		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan sqlrun.Scan) error {
 			var i int
 			var r record
@@ -424,6 +457,7 @@ func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []i
 			return nil, err
 		}
 	}
+
 	return b.open(collided), nil
 }
 
@@ -451,12 +485,15 @@ func (d *sqlDedup) explainConflicts(ctx context.Context) error {
 	if !d.table.sequenced {
 		return errVanishing
 	}
+
 	var behind *bool
 	if err := d.db.Each(ctx, "behind", nil, func(scan sqlrun.Scan) error { return scan(&behind) }); err != nil {
 		return fmt.Errorf("%w: %w", errVanishing, err)
 	}
+
 	if behind != nil && *behind {
 		return fmt.Errorf("outboxstore: append: %w", d.table.errStaleSequence())
 	}
+
 	return errVanishing
 }

@@ -59,24 +59,30 @@ func (d *sqlDedup) outputOf(ctx *output.Context) *sharedOutput {
 	if !d.sql.canBuffer {
 		return nil
 	}
+
 	tx := ctx.Shared.Transaction
+
 	// A later handler may change search_path, which must not affect the choice of the table.
 	schema := d.outboxSchema(ctx)
 	if schema == "" || schema != d.outboxSchema(tx) {
 		return nil
 	}
+
 	if o, ok := ctx.Shared.Buffer.(*sharedOutput); ok {
 		return o
 	}
+
 	unmodified, err := d.unmodified(ctx, schema)
 	if err == nil && !unmodified {
 		return nil
 	}
+
 	// Flush reports a failed check, because an insert without the buffer would not need one.
 	o := &sharedOutput{dedup: d, tx: uow.Attach(withoutValues{tx}, tx), err: err}
 	if d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
 		return nil
 	}
+
 	sharedOutputs.Store(o, nil)
 	ctx.Shared.Buffer = o
 	return o
@@ -98,10 +104,12 @@ func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) 
 	if check, ok := cached.(tableCheck); ok && time.Now().Before(check.until) {
 		return check.unmodified, nil
 	}
+
 	check := tableCheck{until: time.Now().Add(tableCheckValid)}
 	if err := d.db.Each(ctx, "unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) }); err != nil {
 		return false, err
 	}
+
 	d.tableChecks.Store(schema, check)
 	return check.unmodified, nil
 }
@@ -131,26 +139,32 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	if err := o.dedup.table.limits.check(envelopes); err != nil {
 		return err
 	}
+
 	var err error
 	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
 		err = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.marker) })
 	}
+
 	for _, e := range envelopes {
 		o.bytes += len(e.Message.Payload)
 	}
+
 	for i, e := range envelopes {
 		if o.bytes < chunkBytes {
 			e = e.copy()
 		} else { // a full buffer is flushed before the next handler can reuse a payload's memory
 			e = e.copySharingPayload()
 		}
+
 		e.DueAt = e.dueAt()
 		e.Message.Metadata = storedMetadata(ctx, e.Message)
 		e.Message.SetContext(context.Background())
 		envelopes[i] = e
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	// Flush reports a failed reservation, because an insert without the buffer would not need one.
 	o.envelopes, o.err = append(o.envelopes, envelopes...), cmp.Or(o.err, err)
 	return nil
@@ -173,23 +187,28 @@ func (o *sharedOutput) Flush() error {
 	o.bytes = 0
 	o.marker = 0
 	o.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
+
 	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
 	if marker != 0 {
 		var last int64
 		if err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) }); err != nil {
 			return wrap("append", err)
 		}
+
 		if last != marker {
 			return errOutputOvertaken
 		}
 	}
+
 	// The original of a duplicate may come from a later handler, which should have had the duplicate.
 	results, err := o.dedup.append(o.tx, envelopes)
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Outcome != Enqueued }) {
 		return errOutputDuplicate
 	}
+
 	return err
 }

@@ -22,9 +22,11 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 		beforeFind: t.db.Choose("before_find"),
 		canBuffer:  t.isOutbox() && t.db.Has("last_number", "reserve", "unmodified"),
 	}
+
 	if t.db.Has("append") {
 		s.insertMany = insertHex
 	}
+
 	switch {
 	case t.db.Has("append_one"):
 		s.insertOne = insertOneHex
@@ -33,6 +35,7 @@ func chooseDedupStatements(t *sqlTable) dedupStatements {
 	default:
 		s.insertOne = s.insertMany
 	}
+
 	return s
 }
 

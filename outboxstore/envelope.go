@@ -58,9 +58,11 @@ func NewEnvelope(e Envelope) (Envelope, error) {
 	if e.OccurredAt.IsZero() {
 		e.OccurredAt = time.Now().UTC().Truncate(time.Microsecond)
 	}
+
 	if err := defaultLimits.check([]Envelope{e}); err != nil {
 		return Envelope{}, err
 	}
+
 	return e, nil
 }
 

@@ -30,12 +30,15 @@ func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
 		if !changed {
 			continue
 		}
+
 		if !cloned {
 			envelopes = slices.Clone(envelopes)
 			cloned = true
 		}
+
 		envelopes[i] = e
 	}
+
 	return envelopes
 }
 
@@ -43,23 +46,28 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 	if e.Message == nil || (!e.DueAt.IsZero() && !e.inheritsDueAt()) {
 		return e, false
 	}
+
 	d, ok := output.Delay(e.Message.Context())
 	if !ok {
 		d, _ = output.Delay(ctx)
 	}
+
 	// As in delay.NewPublisher, the metadata takes precedence over the context.
 	if !d.IsZero() && e.Message.Metadata[delayedFor] == "" {
 		e = e.copySharingPayload()
 		changed = true
 		delay.Message(e.Message, d)
 	}
+
 	if e.DueAt.IsZero() {
 		return e, changed
 	}
+
 	if _, valid := parseDelay(e.Message); !valid || !delayed(e.Message).IsZero() { // validation rejects an invalid delay
 		e.DueAt = time.Time{}
 		changed = true
 	}
+
 	return e, changed
 }
 
@@ -87,11 +95,13 @@ func parseDelay(msg *message.Message) (until time.Time, valid bool) {
 	if text == "" {
 		return time.Time{}, true
 	}
+
 	// Unlike time.Parse, RFC 3339 allows lowercase letters and a space before the time.
 	until, err := time.Parse(time.RFC3339, strings.Replace(strings.ToUpper(text), " ", "T", 1))
 	if err != nil || until.UTC().Year() > 9999 {
 		return time.Time{}, false
 	}
+
 	return until, true
 }
 
@@ -101,16 +111,19 @@ func delayed(msg *message.Message) time.Time {
 	if until.IsZero() {
 		return until
 	}
+
 	now := time.Now()
 	if !until.Add(time.Second).After(now) {
 		return time.Time{}
 	}
+
 	// Recover sub-second precision.
 	if pause, err := time.ParseDuration(msg.Metadata[delayedFor]); err == nil {
 		if exact := now.Add(pause); exact.After(until) && exact.Before(until.Add(time.Second)) {
 			return exact
 		}
 	}
+
 	return until
 }
 
@@ -131,15 +144,19 @@ func redelayEncoded(metadata string, due time.Time) string {
 	if json.Unmarshal([]byte(metadata), &fields) != nil || fields[delayedUntil] == nil {
 		return ""
 	}
+
 	for key, text := range delayMetadata(due) {
 		fields[key] = json.RawMessage(`"` + strings.ReplaceAll(text, "µ", `\u00b5`) + `"`)
 	}
+
 	var out strings.Builder
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
+
 	if encoder.Encode(fields) != nil {
 		return ""
 	}
+
 	_, suffix := cutPayloadSuffix(metadata)
 	return strings.TrimSpace(out.String()) + suffix
 }

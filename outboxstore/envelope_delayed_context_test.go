@@ -39,16 +39,19 @@ func variants(ctx context.Context) []*message.Message {
 		message.NewMessageWithContext(delay.WithContext(delayedBy(ctx, time.Hour), delay.Delay{}), "zero", nil),
 		message.NewMessageWithContext(ctx, "no due time", nil),
 	}
+
 	all[0].Metadata = nil
 	delay.Message(all[3], delay.For(3*time.Hour))
 	outboxstore.SetDueAt(all[4], time.Now().Add(4*time.Hour))
 	all[6].Metadata[delay.DelayedForKey] = "1h"
+
 	return all
 }
 
 func TestC5_DelayInAContext(t *testing.T) {
 	const call = 9 * time.Hour // the delay of the context that is passed with the messages
 	type store = *outboxstore.Memory
+
 	for name, c := range map[string]struct {
 		fallback time.Duration
 		add      func(ctx context.Context, outbox store) error
@@ -96,11 +99,13 @@ func TestC5_DelayThroughTheCQRSBuses(t *testing.T) {
 		require.NoError(t, err)
 		events, err := cqrs.NewEventBus(outbox.Publisher(), func(string) string { return "events" }, cqrs.JSONMarshaler{})
 		require.NoError(t, err)
+
 		require.NoError(t, outbox.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, commands.Send(delayedBy(ctx, 8*time.Second), struct{}{}))
 			require.NoError(t, events.Publish(delay.WithContext(ctx, delay.Until(time.Now().Add(time.Hour))), struct{}{}))
 			return events.Publish(ctx, struct{}{})
 		}))
+
 		require.Equal(t, []time.Duration{8 * time.Second, time.Hour, 0}, delays(t, outbox))
 	})
 }

@@ -41,6 +41,7 @@ func TestC5_UnreadableDelayIsRejected(t *testing.T) {
 				}
 				return nil
 			}))
+
 			rows, err := outbox.List(t.Context(), outboxstore.Filter{})
 			require.NoError(t, err)
 			require.Empty(t, rows)
@@ -61,6 +62,7 @@ func TestC5_VariantsOfADelayHaveOneDueTime(t *testing.T) {
 		e.Topic = "later"
 		results, err := outbox.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
+
 		row, err := outbox.Read(t.Context(), results[0].Seq)
 		require.NoError(t, err)
 		require.Equal(t, due, row.Envelope.DueAt.UTC(), e.Message.Metadata)

@@ -21,21 +21,26 @@ func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 	outbox := outboxstore.NewMemory(work)
 	publisher, err := delay.NewPublisher(outbox.Publisher(), delay.PublisherConfig{AllowNoDelay: true})
 	require.NoError(t, err)
+
 	publish := func(set func(ctx context.Context, msg *message.Message)) outboxstore.Row {
 		t.Helper()
+
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			msg := message.NewMessageWithContext(ctx, t.Name(), nil)
 			set(ctx, msg)
 			return publisher.Publish("later", msg)
 		}))
+
 		rows, err := outbox.List(t.Context(), outboxstore.Filter{})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)
+
 		_, err = outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Minute})
 		require.NoError(t, err)
 		outbox.Take(func(outboxstore.Row) bool { return true })
 		return rows[0]
 	}
+
 	for name, set := range map[string]func(ctx context.Context, msg *message.Message){
 		"message": func(_ context.Context, msg *message.Message) { delay.Message(msg, delay.For(90*time.Minute)) },
 		"until": func(_ context.Context, msg *message.Message) {
@@ -49,15 +54,18 @@ func TestC5_DelayOfWatermillsOwnPackage(t *testing.T) {
 		assert.WithinDuration(t, time.Now().Add(90*time.Minute), row.Envelope.DueAt, time.Minute, name)
 		assert.NotEmpty(t, row.Envelope.Message.Metadata[delay.DelayedUntilKey], "Watermill's DelayOnError goes on from it")
 	}
+
 	for name, until := range map[string]string{"past": "2001-01-01T00:00:00Z", "none": ""} {
 		row := publish(func(_ context.Context, msg *message.Message) {
 			msg.Metadata = message.Metadata{delay.DelayedUntilKey: until, delay.DelayedForKey: "1h"}
 		})
 		assert.WithinDuration(t, time.Now(), row.Envelope.DueAt, time.Minute, name)
 	}
+
 	row := publish(func(_ context.Context, msg *message.Message) {
 		delay.Message(msg, delay.For(time.Hour))
 		outboxstore.SetDueAt(msg, time.Now().Add(2*time.Hour))
 	})
+
 	assert.WithinDuration(t, time.Now().Add(2*time.Hour), row.Envelope.DueAt, time.Minute, "what was said to the outbox itself counts")
 }

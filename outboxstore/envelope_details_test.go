@@ -23,6 +23,7 @@ func withOptions(due time.Time) *message.Message {
 func TestOptionsSurviveSetContext(t *testing.T) {
 	work := uow.NewMemory()
 	due := time.Now().Add(time.Hour)
+
 	outbox := outboxstore.NewMemory(work)
 	msg := withOptions(due)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -70,6 +71,7 @@ func TestForwardedMessageDoesNotKeepOptionsInANewContext(t *testing.T) {
 	}))
 	forwarder, err := outboxstore.NewForwarder(first, relay{second.Publisher(), work}, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
+
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
 

@@ -35,5 +35,6 @@ func (r *record) exactPayload() []byte {
 			return []byte{}
 		}
 	}
+
 	return r.payload
 }

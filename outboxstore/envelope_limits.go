@@ -78,6 +78,7 @@ func (l limits) check(envelopes []Envelope) error {
 			errs = append(errs, fmt.Errorf("%s: envelope %d: %w", l.owner, i, fault))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -88,6 +89,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 	if e.Topic == "" {
 		invalid("Topic is empty")
 	}
+
 	for _, text := range []struct {
 		field, value string
 		bound        int
@@ -99,6 +101,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 			invalid("%s %s", text.field, fault)
 		}
 	}
+
 	for _, at := range []struct {
 		field string
 		value time.Time
@@ -107,25 +110,31 @@ func (l limits) faults(e *Envelope) (faults []error) {
 			invalid("%s must be in the years 1 to 9999, got year %d", at.field, year)
 		}
 	}
+
 	if e.Message == nil {
 		invalid("Message is nil")
 		return faults
 	}
+
 	if e.Message.UUID == "" {
 		faults = append(faults, fmt.Errorf("%w; create it with message.NewMessage(watermill.NewULID(), payload)", inbox.ErrNoMessageID))
 	} else if fault := inbox.TextFault(e.Message.UUID, inbox.MaxID); fault != "" {
 		faults = append(faults, fmt.Errorf("%w: it %s", inbox.ErrInvalidMessageID, fault))
 	}
+
 	if fault := l.payloadFault(e.Message.Payload); fault != "" {
 		invalid("Message.Payload %s", fault)
 	}
+
 	if fault := metadataFault(e.Message.Metadata); fault != "" {
 		invalid("Message.Metadata %s", fault)
 	}
+
 	if _, valid := parseDelay(e.Message); !valid && e.DueAt.IsZero() {
 		invalid("Message.Metadata at key %q must be an RFC 3339 time with a time zone and a year up to 9999, got %q; correct the delay, or remove the key",
 			delayedUntil, inbox.Clean(e.Message.Metadata[delayedUntil], 64))
 	}
+
 	return faults
 }
 
@@ -159,9 +168,11 @@ func metadataFault(metadata map[string]string) string {
 			}
 		}
 	}
+
 	if total > MaxMetadata {
 		return fmt.Sprintf("has %d bytes, at most %d are allowed", total, MaxMetadata)
 	}
+
 	sort.Strings(bad)
 	return strings.Join(bad, ", ")
 }

@@ -18,13 +18,16 @@ func joinPayloads(rows []wireRow) []byte {
 		rows[i].Start, rows[i].Size = size+1, len(rows[i].payload)
 		size += rows[i].Size
 	}
+
 	if len(rows) == 1 && size > 0 {
 		return rows[0].payload
 	}
+
 	joined := make([]byte, 0, size)
 	for i := range rows {
 		joined = append(joined, rows[i].payload...)
 	}
+
 	return joined
 }
 
@@ -42,18 +45,22 @@ func encodeHexList(rows []wireRow) (string, error) {
 		objects[i] = object[:len(object)-1] // without the closing brace
 		size += len(object) + len(field) + hex.EncodedLen(len(rows[i].payload)) + len(end)
 	}
+
 	var list strings.Builder
 	list.Grow(size)
 	list.WriteByte('[')
+
 	for i, object := range objects {
 		if i > 0 {
 			list.WriteByte(',')
 		}
+
 		list.Write(object)
 		list.WriteString(field)
 		writeHex(&list, rows[i].payload)
 		list.WriteString(end)
 	}
+
 	list.WriteByte(']')
 	return list.String(), nil
 }

@@ -16,15 +16,19 @@ func withTenants(ctx context.Context, envelopes []Envelope) []Envelope {
 		if envelopes[i].Tenant != "" || envelopes[i].IdempotencyKey != "" {
 			continue
 		}
+
 		tenant := delivery.InheritedTenant(ctx, envelopes[i].Message)
 		if tenant == "" {
 			continue
 		}
+
 		if !cloned {
 			envelopes = slices.Clone(envelopes)
 			cloned = true
 		}
+
 		envelopes[i].Tenant = tenant
 	}
+
 	return envelopes
 }

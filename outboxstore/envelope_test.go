@@ -19,9 +19,11 @@ func TestC2_NewMessageSharesNothing(t *testing.T) {
 	assert.Equal(t, "abc", string(e.Message.Payload))
 	assert.Len(t, e.Message.UUID, 26)
 	assert.WithinDuration(t, time.Now(), e.OccurredAt, time.Minute)
+
 	same, err := outboxstore.NewMessage(e)
 	require.NoError(t, err)
 	assert.True(t, same.Message.Equals(e.Message))
+
 	_, err = outboxstore.NewEnvelope(outboxstore.Envelope{})
 	require.ErrorContains(t, err, "Topic is empty")
 	require.ErrorContains(t, err, "Message is nil")

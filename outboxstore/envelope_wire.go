@@ -74,12 +74,15 @@ func encodeMetadata(metadata map[string]string) (string, error) {
 	if len(metadata) == 0 {
 		return "{}", nil
 	}
+
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
+
 	if err := encoder.Encode(metadata); err != nil {
 		return "", err
 	}
+
 	return string(bytes.TrimSpace(out.Bytes())), nil
 }
 
@@ -105,16 +108,20 @@ func (r *record) envelope() (Envelope, error) {
 		Topic: r.topic, Message: m, Tenant: r.tenant, IdempotencyKey: value(r.key), OrderingKey: value(r.ordering),
 		ContentType: value(r.ctype), Source: value(r.source), OccurredAt: r.occurred.UTC(), DueAt: r.due.UTC(),
 	}
+
 	if r.metadata == "{}" {
 		return e, nil // the common case
 	}
+
 	if err := json.Unmarshal([]byte(r.metadata), &m.Metadata); err != nil {
 		m.Metadata = message.Metadata{}
 		return e, fmt.Errorf("outboxstore: metadata of row %d cannot be decoded: %w", r.seq, err)
 	}
+
 	if m.Metadata == nil {
 		m.Metadata = message.Metadata{}
 	}
+
 	return e, nil
 }
 
@@ -152,12 +159,15 @@ func storedMetadata(ctx context.Context, msg *message.Message) map[string]string
 	if id == "" || metadata[delivery.CorrelationKey] != "" {
 		return metadata
 	}
+
 	correlated := make(map[string]string, len(metadata)+1)
 	maps.Copy(correlated, metadata)
+
 	correlated[delivery.CorrelationKey] = id
 	if metadataFault(correlated) != "" { // another service's bad ID must not fail the handler
 		return metadata
 	}
+
 	return correlated
 }
 
@@ -171,15 +181,18 @@ func traced(ctx context.Context, msg *message.Message) map[string]string {
 	if own := msg.Context(); trace.SpanContextFromContext(own).IsValid() {
 		ctx = own
 	}
+
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return msg.Metadata
 	}
+
 	propagator := otel.GetTextMapPropagator()
 	for _, field := range propagator.Fields() {
 		if _, own := msg.Metadata[field]; own {
 			return msg.Metadata
 		}
 	}
+
 	carrier := propagation.MapCarrier{}
 	propagator.Inject(ctx, carrier)
 	maps.Copy(carrier, msg.Metadata)

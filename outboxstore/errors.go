@@ -49,10 +49,12 @@ func (e *LeaseLostError) Error() string {
 	for _, l := range e.Lost[:min(shown, len(e.Lost))] {
 		seqs = append(seqs, fmt.Sprint(l.Seq))
 	}
+
 	more := ""
 	if len(e.Lost) > shown {
 		more = ", …"
 	}
+
 	return fmt.Sprintf("%v: %s skipped %d of %d rows (seq %s%s)",
 		ErrLeaseLost, e.Op, len(e.Lost), e.Asked, strings.Join(seqs, ", "), more)
 }

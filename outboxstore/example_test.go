@@ -36,6 +36,7 @@ func ExampleForwarder() {
 			return errors.Join(outbox.Publisher().Publish("orders_placed", event), fault)
 		})
 	}
+
 	fmt.Println("order-1:", place("order-1", nil))
 	fmt.Println("order-2:", place("order-2", errors.New("out of stock")))
 
@@ -43,6 +44,7 @@ func ExampleForwarder() {
 	if err != nil {
 		panic(err)
 	}
+
 	n, err := forwarder.RunOnce(ctx) // use Run to publish until ctx is canceled
 	fmt.Println(n, err)
 	// Output:

@@ -92,12 +92,14 @@ var ErrRunning = errors.New("outboxstore: the forwarder is already running")
 func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfig) (*Forwarder, error) {
 	optionalWorkers := cfg.chooseWorkers(publisher)
 	cfg.setDefaults()
+
 	err := cfg.validate()
 	if source == nil {
 		err = errors.Join(err, errors.New("outboxstore: the forwarder's source is nil; pass outboxstore.New(work)"))
 	} else if s, ok := source.(interface{ Validate() error }); ok {
 		err = errors.Join(err, s.Validate())
 	}
+
 	if !cfg.Topics.filter().All() {
 		err = errors.Join(err, checkFilterSupport(source))
 	}
@@ -107,16 +109,20 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	if err != nil {
 		return nil, err
 	}
+
 	checked := transport.CheckAWS(publisher, cfg.Logger, Rejected)
 	publish := func(_ context.Context, msg *message.Message, row Claimed) error {
 		return checked.Publish(row.Envelope.Topic, msg)
 	}
+
 	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also matches a wrapped store
 		s.UnitOfWork().Forwards()
 	}
+
 	for _, warning := range transport.PublisherWarnings(publisher) {
 		warning.Log(cfg.Logger, watermill.LogFields{"publisher": "outbox"})
 	}
+
 	of := ofOutbox
 	of.system = transport.PublisherSystem(publisher)
 	f := newForwarder(source, publish, cfg, of)
@@ -126,9 +132,11 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	f.sqlOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
 	f.errors = newErrorLog(work, cfg.Logger)
 	f.countActivity()
+
 	if store, ok := source.(pauses.Source); ok {
 		f.paused.use(store)
 	}
+
 	return f, nil
 }
 
@@ -147,6 +155,7 @@ func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subjec
 		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: telemetry.NewTracer(of.span, of.kind),
 		breakers: outage.NewBreakers(cfg.outage()), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
 	}
+
 	f.forwarderHandle = backend.New(forwarderAPI{f})
 	f.metrics.Announce(of.consumer)
 	return f
@@ -170,11 +179,13 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	if err := f.validate(); err != nil {
 		return 0, err
 	}
+
 	s := newSession(ctx, f) // only this goroutine uses s, so it can read s without the lock
 	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, false)
 	if err != nil {
 		return 0, err
 	}
+
 	returned := false
 	defer func() {
 		if !returned { // the publisher panicked, or called runtime.Goexit
@@ -182,6 +193,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 			_ = s.flush(ctx) // the panic takes precedence; unreleased leases expire
 		}
 	}()
+
 	var failed error
 	for i, it := range items {
 		if ctx.Err() != nil || s.broker.Down() {
@@ -190,14 +202,17 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		if !it.isQueued() {
 			continue // for example, an earlier row of its ordering key has failed
 		}
+
 		failed = errors.Join(failed, s.renewIfDue(ctx))
 		s.publishFirst(context.WithoutCancel(ctx), followers(items[i:]))
 	}
+
 	s.resolveSuspects()
 	s.releaseAll()
 	err = s.flush(ctx)
 	f.errors.save(ctx)
 	returned = true
+
 	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, failed, err, ctx.Err())
 }
 
@@ -209,10 +224,12 @@ func followers(items []*item) []*item {
 	if key == "" {
 		return lane
 	}
+
 	for _, it := range items[1:] {
 		if it.claimed.Envelope.OrderingKey == key {
 			lane = append(lane, it)
 		}
 	}
+
 	return lane
 }

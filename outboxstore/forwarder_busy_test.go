@@ -34,6 +34,7 @@ func (l *limited) PublishEach(topic string, messages ...*message.Message) []erro
 	time.Sleep(2 * time.Millisecond)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.calls++
 	errs := make([]error, len(messages))
 	for i := range messages {
@@ -44,6 +45,7 @@ func (l *limited) PublishEach(topic string, messages ...*message.Message) []erro
 		l.room[topic]--
 		l.published[topic] = append(l.published[topic], time.Now())
 	}
+
 	return errs
 }
 
@@ -77,9 +79,11 @@ func forwarding(t *testing.T, publisher message.Publisher, cfg outboxstore.Forwa
 	source := outboxstore.NewMemory(work)
 	forwarder, err := outboxstore.NewForwarder(slow{source}, publisher, cfg)
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- forwarder.Run(ctx) }()
+
 	stage = func(topic, orderingKey string, n int) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			envelopes := make([]outboxstore.Envelope, n)
@@ -90,6 +94,7 @@ func forwarding(t *testing.T, publisher message.Publisher, cfg outboxstore.Forwa
 			return err
 		}))
 	}
+
 	return stage, func() {
 		cancel()
 		require.NoError(t, <-ended)
@@ -130,16 +135,20 @@ func TestC6_ManyWaitingRowsHoldUpNobodyElse(t *testing.T) {
 		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
 		stage, end := forwarding(t, publisher, outboxstore.ForwarderConfig{Poll: 100 * time.Millisecond, MinRetry: 5 * time.Second, MaxRetry: 10 * time.Second})
 		defer end()
+
 		stage("full", "", 4000)
 		time.Sleep(time.Minute)
+
 		for i := range 20 {
 			other := strconv.Itoa(i)
 			publisher.set(other, 1)
 			staged := time.Now()
 			stage(other, "", 1)
+
 			for published := 0; published == 0; _, published = publisher.counts(other) {
 				time.Sleep(10 * time.Millisecond)
 			}
+
 			require.Less(t, time.Since(staged), time.Second)
 			time.Sleep(500 * time.Millisecond)
 		}
@@ -190,10 +199,12 @@ func TestC6_WaitingRowsTakeTurns(t *testing.T) {
 				queues := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
 				stage, end := forwarding(t, lastOnly{queues, "t19"}, outboxstore.ForwarderConfig{Workers: 1, MinRetry: minRetry, MaxRetry: maxRetry, MaxPause: maxRetry})
 				defer end()
+
 				stage("t", "", rows)
 				time.Sleep(2 * rows * maxRetry) // every row is refused, so the last needs a second turn
 				queues.set("true", 1)
 				time.Sleep(2 * rows * maxRetry)
+
 				_, published := queues.counts("true")
 				assert.Equal(t, 1, published)
 			})
@@ -212,6 +223,7 @@ func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
 				return err
 			}))
 		}
+
 		queues := &limited{room: map[string]int{"true": 1}, published: map[string][]time.Time{}}
 		published := 0
 		for run := 0; run < 1000 && published == 0; run++ { // the order is random, and about ten runs suffice
@@ -221,6 +233,7 @@ func TestC6_C10_WaitingRowsTakeTurnsAcrossForwarders(t *testing.T) {
 			require.NoError(t, err)
 			time.Sleep(time.Minute)
 		}
+
 		assert.Equal(t, 1, published)
 	})
 }
@@ -231,12 +244,15 @@ func TestC6_C7_NextInLineWaitsNoLonger(t *testing.T) {
 		publisher := &limited{room: map[string]int{}, published: map[string][]time.Time{}}
 		stage, end := forwarding(t, publisher, outboxstore.ForwarderConfig{MinRetry: time.Second, MaxRetry: time.Hour, MaxPause: time.Hour})
 		defer end()
+
 		stage("t", "k", 2)
 		time.Sleep(20 * time.Minute)
 		publisher.set("t", 1)
+
 		for published := 0; published == 0; _, published = publisher.counts("t") {
 			time.Sleep(time.Second)
 		}
+
 		time.Sleep(5 * time.Second)
 		publisher.set("t", 1)
 		time.Sleep(time.Minute)

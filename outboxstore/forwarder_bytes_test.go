@@ -39,15 +39,18 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 					}
 					return nil
 				}}
+
 				for i, size := range c.payloads {
 					_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "files", Message: message.NewMessage(strconv.Itoa(i), make([]byte, size))})
 					require.NoError(t, err)
 				}
+
 				f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{BatchBytes: c.batchBytes, Workers: 1, Poll: time.Hour})
 				require.NoError(t, err)
 				ctx, stop := context.WithCancel(t.Context())
 				done := make(chan error)
 				go func() { done <- f.Run(ctx) }()
+
 				expect := func(leased, pending int64) {
 					synctest.Wait()
 					stats, err := store.Stats(ctx)
@@ -55,6 +58,7 @@ func TestC3_ForwarderHoldsLimitedBytes(t *testing.T) {
 					assert.Equal(t, leased, stats.Leased, "leased")
 					assert.Equal(t, pending, stats.Pending, "pending")
 				}
+
 				expect(c.leased, c.pending)
 				close(gate)
 				expect(0, 0)

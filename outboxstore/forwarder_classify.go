@@ -100,14 +100,17 @@ func (f *Forwarder) applyClassify(ctx context.Context, c Claimed, err error) (re
 	if err == nil || f.cfg.Classifier == nil || ctx.Err() != nil || classOf(err) != nil {
 		return err
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
 			logClassifyPanicked.Log(f.cfg.Logger, fmt.Errorf("%v\n%s", p, debug.Stack()), f.fields(c))
 			result = err
 		}
 	}()
+
 	if class := classOf(f.cfg.Classifier.Classify(err)); class != nil {
 		return classify(err, class)
 	}
+
 	return err
 }

@@ -50,23 +50,29 @@ func TestC6_Classify(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					o := newPartialOutage(t, c.err)
 					log := testlog.New()
+
 					if method == "PublishEach" {
 						o.publisher = eachPublisher{o}
 					}
+
 					o.addBad(2)
 					defer o.run(outboxstore.ForwarderConfig{Classifier: outboxstore.ClassifierFunc(c.classify), Logger: log})()
+
 					time.Sleep(time.Second)
 					if c.dead > 0 {
 						assert.Equal(t, 2, log.Count("error", "event=outbox_message_rejected"), "%s", log)
 					}
+
 					time.Sleep(2 * time.Minute)
 					o.end()
 					time.Sleep(time.Minute)
 
 					assert.True(t, log.Has("error", "event="+c.event), "%s", log)
+
 					published, _, _ := o.observe()
 					assert.Len(t, published, 2-c.dead)
 					require.Len(t, o.dead(), c.dead)
+
 					for _, row := range o.dead() {
 						assert.Equal(t, 5, row.Rejections)
 						assert.Equal(t, errPartition.Error(), row.LastError)
@@ -84,6 +90,7 @@ func TestC10_ClassifyIsSkippedForAnInterruptedPublish(t *testing.T) {
 			<-messages[0].Context().Done()
 			return errors.New("the client is closing")
 		})
+
 		o.addBad(1)
 		stop := o.run(outboxstore.ForwarderConfig{Classifier: outboxstore.ClassifierFunc(outboxstore.Rejected), MaxRejections: 1})
 		time.Sleep(time.Second)
@@ -97,11 +104,13 @@ func TestC7_PublisherReadsTheOrderingKey(t *testing.T) {
 	keys := map[string]string{}
 	o.add("orders", "order-1", "keyed")
 	o.add("orders", "", "unkeyed")
+
 	forwarder, err := outboxstore.NewForwarder(o.store, fake.PublisherFunc(func(topic string, messages ...*message.Message) error {
 		keys[messages[0].UUID] = outboxstore.FromMessage(topic, messages[0]).OrderingKey
 		return nil
 	}), outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
+
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, map[string]string{"keyed": "order-1", "unkeyed": ""}, keys)
@@ -120,6 +129,7 @@ func TestC12_DeadCounterIncludesPanics(t *testing.T) {
 
 		var collected metricdata.ResourceMetrics
 		require.NoError(t, reader.Collect(t.Context(), &collected))
+
 		var dead int64
 		for _, m := range collected.ScopeMetrics[0].Metrics {
 			if sum, ok := m.Data.(metricdata.Sum[int64]); ok && m.Name == "watermill_inbox.outbox.dead" {
@@ -128,6 +138,7 @@ func TestC12_DeadCounterIncludesPanics(t *testing.T) {
 				}
 			}
 		}
+
 		assert.Equal(t, want, dead)
 	}
 }

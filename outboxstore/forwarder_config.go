@@ -84,6 +84,7 @@ func (c *ForwarderConfig) setDefaults() {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%s-%d-%s", inbox.Clean(host, 100), os.Getpid(), strings.ToLower(rand.Text()[:8]))
 	}
+
 	if c.Batch == 0 {
 		c.Batch = 200
 	}
@@ -96,6 +97,7 @@ func (c *ForwarderConfig) setDefaults() {
 	if c.Workers == 0 {
 		c.Workers = maxDefaultWorkers
 	}
+
 	for field, value := range map[*time.Duration]time.Duration{
 		&c.Poll: time.Second, &c.Lease: time.Minute, &c.PublishTimeout: 30 * time.Second, &c.DrainTimeout: 10 * time.Second,
 		&c.MinRetry: 5 * time.Second, &c.MaxRetry: 5 * time.Minute, &c.MaxPause: 30 * time.Second,
@@ -104,6 +106,7 @@ func (c *ForwarderConfig) setDefaults() {
 			*field = value
 		}
 	}
+
 	if c.Logger == nil {
 		c.Logger = logline.Unset{}
 	}
@@ -117,14 +120,17 @@ func (c ForwarderConfig) validate() error {
 	if text := inbox.TextFault(c.Owner, MaxText); text != "" {
 		fault("Owner %s", text)
 	}
+
 	if topics := c.Topics.filter(); topics.Fault() != "" {
 		fault("Topics %s", topics.Fault())
 	} else if topics.None() {
 		fault(`Topics excludes every topic; remove "*" from the excluded topics`)
 	}
+
 	if c.BatchBytes < 1 {
 		fault("BatchBytes must not be negative, got %d; use 0 for the default", c.BatchBytes)
 	}
+
 	for _, n := range []struct {
 		field     string
 		value, to int
@@ -133,6 +139,7 @@ func (c ForwarderConfig) validate() error {
 			fault("%s must be between 1 and %d, got %d", n.field, n.to, n.value)
 		}
 	}
+
 	for _, d := range []struct {
 		field string
 		value time.Duration
@@ -146,6 +153,7 @@ func (c ForwarderConfig) validate() error {
 			fault("%s must be at least %s, got %s", d.field, d.least, d.value)
 		}
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -184,6 +192,7 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	if c.MaxRejections != 0 {
 		return c.rejectedPolicy(0)
 	}
+
 	// minLimit matters only if MinRetry is so long that few retries fit into unclassifiedWindow. 16
 	// attempts span 15 × MinRetry, as do the five attempts with doubling delays that ErrRejected
 	// gets by default.

@@ -30,10 +30,12 @@ func TestPublishedMessageKeepsItsContextWithAnySource(t *testing.T) {
 	publisher := &keepingPublisher{}
 	_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", OrderingKey: "key", Message: message.NewMessage("1", nil)})
 	require.NoError(t, err)
+
 	forwarder, err := outboxstore.NewForwarder(lookalikeSource{store}, publisher, outboxstore.ForwarderConfig{})
 	require.NoError(t, err)
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
+
 	require.NoError(t, publisher.last.Context().Err())
 	require.Equal(t, "key", outboxstore.FromMessage("orders", publisher.last).OrderingKey)
 }

@@ -54,15 +54,19 @@ func (l *errorLog) add(c Claimed, err error) {
 	if l == nil || c.Rejections > 0 {
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.unsaved == nil {
 		l.unsaved = map[int64]activity.PublishError{}
 	}
+
 	if len(l.unsaved) < FailuresRead {
 		text := cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error")
 		l.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}
 	}
+
 	l.added.signal()
 }
 
@@ -71,6 +75,7 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 	if l == nil {
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var saving sync.WaitGroup
 	saving.Go(func() {
@@ -82,8 +87,10 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 			}
 			l.save(ctx)
 		}
+
 		l.save(ctx) // for errors that were added during the previous save
 	})
+
 	return func() {
 		cancel()
 		done := make(chan struct{})
@@ -97,15 +104,19 @@ func (l *errorLog) save(ctx context.Context) {
 	if l == nil {
 		return
 	}
+
 	l.mu.Lock()
 	unsaved := l.unsaved
 	l.unsaved = nil
 	l.mu.Unlock()
+
 	if len(unsaved) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(uow.Detach(context.WithoutCancel(ctx)), errorsTimeout)
 	defer cancel()
+
 	sorted := slices.SortedFunc(maps.Values(unsaved), func(a, b activity.PublishError) int { return cmp.Compare(a.Seq, b.Seq) })
 	for chunk := range slices.Chunk(sorted, errorsChunk) {
 		if err := l.table.Record(ctx, chunk); err != nil {

@@ -23,9 +23,11 @@ func (r *run) fetch(ctx context.Context) {
 	cfg := r.f.cfg
 	idle := 0
 	maxRows := cfg.Batch
+
 	if r.polled {
 		idle = quickPolls // the shared poll covers the startup
 	}
+
 	speculative := false
 	var failures failureStreak
 	var timeout timeutil.Timeout
@@ -35,18 +37,21 @@ func (r *run) fetch(ctx context.Context) {
 			timeutil.Sleep(ctx, wait, r.room, r.claimNow)
 			continue
 		}
+
 		limit = min(limit, maxRows)
 		limited, done := timeout.Start(ctx)
 		r.unblocked.clear() // this claim sees every outcome that is written by now
 		items, err := r.claim(limited, limit, perKey, speculative)
 		done()
 		speculative = false
+
 		if err != nil {
 			if ctx.Err() == nil {
 				timeutil.Sleep(ctx, failures.failed(r.f, logClaimFailed, err))
 			}
 			continue
 		}
+
 		failures.recovered(r.f, logClaimRecovered)
 		full := len(items) == limit
 		maxRows = cfg.Batch
@@ -57,6 +62,7 @@ func (r *run) fetch(ctx context.Context) {
 			full = true
 			maxRows = 2 * len(items)
 		}
+
 		if len(items) > 0 {
 			idle = 0
 			r.keys = distinctKeys(items)
@@ -64,16 +70,20 @@ func (r *run) fetch(ctx context.Context) {
 				r.recheck.Reset(recheckAfter)
 			}
 		}
+
 		if busy := r.enqueue(ctx, items); len(items) > 0 {
 			r.standby.Claimed(busy)
 		}
+
 		if r.f.gate != nil {
 			r.awaitGate(ctx)
 			continue
 		}
+
 		if full {
 			continue
 		}
+
 		// Wait until new rows are committed, a row that blocked its ordering key is finished, or the
 		// next poll is due.
 		speculative = !r.awaitRows(ctx, r.pollAfter(idle))
@@ -104,9 +114,11 @@ func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if wait := r.broker.ClaimDelay(time.Now()); wait > 0 {
 		return 0, 0, wait
 	}
+
 	room := min(cfg.Batch, r.f.refill.maxHeld-len(r.held))
 	switch {
 	case r.broker.Trips() > 0 && r.queued > 0: // a probe of the broker is in progress
@@ -116,6 +128,7 @@ func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 	case room < r.f.refill.minClaim || r.atByteLimit():
 		return 0, 0, cfg.Poll
 	}
+
 	// With few ordering keys, give each key a larger share of the claim. Otherwise a key would
 	// spend more time waiting for claims than publishing.
 	return room, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
@@ -148,6 +161,7 @@ func distinctKeys(items []*item) int {
 		}
 		keys[key] = true
 	}
+
 	return len(keys)
 }
 
@@ -176,6 +190,7 @@ func (r *run) watch(ctx context.Context) (stop func()) {
 		}
 		r.recheck.Reset(recheckAfter)
 	})
+
 	return func() { unsubscribe(); r.recheck.Stop() }
 }
 
@@ -185,14 +200,17 @@ func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
 		stop, r.polled = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
 		return stop
 	}
+
 	store, ok := r.f.source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
 	if !ok || store.UnitOfWork() == nil {
 		return func() {}
 	}
+
 	w := notify.Watcher{Queue: notify.Outbox, Wake: notified, Poll: notified, Standby: r.standby, Logger: r.f.cfg.Logger}
 	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
 		w.Local = r.f.source.Wake()
 	}
+
 	return backend.Of(store.UnitOfWork()).Notifier().Watch(uow.Detach(ctx), w)
 }
 
@@ -227,18 +245,23 @@ func (s *session) joinPeers() (leave func()) {
 	if s.f.subject.consumer != "" { // an inbox queue has its own wake channel
 		return func() {}
 	}
+
 	store := s.f.source.Wake()
 	if store == nil {
 		return func() {}
 	}
+
 	peersByStore.Lock()
 	defer peersByStore.Unlock()
+
 	if peersByStore.m[store] == nil {
 		peersByStore.m[store] = &peers{}
 	}
+
 	p := peersByStore.m[store]
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	s.peers = p
 	p.wakes = append(p.wakes, s.claimNow)
 	return func() {
@@ -258,8 +281,10 @@ func (s *session) wakePeers() {
 	if s.peers == nil {
 		return
 	}
+
 	s.peers.mu.Lock()
 	defer s.peers.mu.Unlock()
+
 	for _, w := range s.peers.wakes {
 		if w != s.claimNow {
 			w.signal()
@@ -279,5 +304,6 @@ func (s *session) awaitRows(ctx context.Context, d time.Duration) (announced boo
 	case <-time.After(d):
 	case <-ctx.Done():
 	}
+
 	return false
 }

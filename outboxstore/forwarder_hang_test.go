@@ -59,26 +59,32 @@ func TestC5_HangingPublicationHoldsOneWorker(t *testing.T) {
 		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Millisecond, Poll: 5 * time.Millisecond,
 	})
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
 	}()
+
 	stage := func(id string) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			return source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, nil))
 		}))
 	}
+
 	stage("hang")
 	require.Eventually(t, func() bool { return source.claims.Load() >= 3 }, 20*time.Second, time.Millisecond)
+
 	stage("good")
+
 	select {
 	case id := <-publisher.got:
 		require.Equal(t, "good", id)
 	case <-time.After(20 * time.Second):
 		t.Error("the row that hangs holds every worker")
 	}
+
 	close(publisher.release)
 	cancel()
 	<-stopped
@@ -101,6 +107,7 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 		Workers: 2, Lease: 100 * time.Millisecond, PublishTimeout: time.Hour, Poll: 5 * time.Millisecond,
 	})
 	require.NoError(t, err)
+
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		for _, id := range []string{"hang", "later"} {
 			msg := message.NewMessageWithContext(ctx, id, nil)
@@ -111,18 +118,21 @@ func TestC7_LeaseThatRunsOutLetsNobodyOvertake(t *testing.T) {
 		}
 		return nil
 	}))
+
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		_ = forwarder.Run(ctx) // lost leases are irrelevant to this test
 	}()
+
 	defer func() { cancel(); <-stopped }()
 	claimedAgain := assert.Eventually(t, func() bool { return source.claims.Load() >= 3 }, 20*time.Second, time.Millisecond)
 	overtaken := len(publisher.got)
 	close(publisher.release)
 	require.True(t, claimedAgain, "the row comes again before its publisher's time is up")
 	require.Zero(t, overtaken, "the later row has overtaken")
+
 	select {
 	case id := <-publisher.got:
 		require.Equal(t, "later", id)
@@ -137,6 +147,7 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 		work := uow.NewMemory()
 		source := outboxstore.NewMemory(work)
 		publisher := hanging{make(chan struct{}), make(chan string, 100)}
+
 		stage := func(topic, id, key string) {
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				msg := message.NewMessageWithContext(ctx, id, nil)
@@ -144,20 +155,24 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 				return source.Publisher().Publish(topic, msg)
 			}))
 		}
+
 		first := &pausable{Memory: source}
 		forwarder, err := outboxstore.NewForwarder(first, publisher, outboxstore.ForwarderConfig{Batch: 5})
 		require.NoError(t, err)
+
 		for _, topic := range []string{"a", "b"} {
 			stage(topic, "hang", topic)
 			for range 4 {
 				stage(topic, watermill.NewUUID(), topic)
 			}
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- forwarder.Run(ctx) }()
 		time.Sleep(time.Hour)
 		stage("c", "good", "c")
+
 		time.Sleep(time.Minute)
 		assert.Len(t, publisher.got, 1, "the rows of two keys hold up all others")
 
@@ -165,12 +180,14 @@ func TestC5_HangingPublicationsGiveTheirKeysBack(t *testing.T) {
 		require.NoError(t, err)
 		published := 0
 		first.paused.Store(true) // otherwise it may win every race for an expired lease
+
 		for range 1000 {
 			n, err := other.RunOnce(ctx)
 			require.NoError(t, err)
 			published += n
 			time.Sleep(time.Second)
 		}
+
 		assert.Equal(t, 10, published+len(publisher.got)-1, "another forwarder takes the keys over")
 		close(publisher.release)
 		cancel()
@@ -197,6 +214,7 @@ func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error { <-release; return nil })
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Batch: 5, Workers: 1})
 		require.NoError(t, err)
+
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			for range 20 {
 				if err := source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, watermill.NewUUID(), nil)); err != nil {
@@ -205,13 +223,16 @@ func TestD5_RunEndsWhileEveryWorkerHangs(t *testing.T) {
 			}
 			return nil
 		}))
+
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- forwarder.Run(ctx) }()
 		time.Sleep(time.Hour)
 		cancel()
+
 		time.Sleep(time.Hour)
 		assert.Len(t, ended, 1)
+
 		close(release)
 		require.NoError(t, <-ended)
 	})

@@ -26,12 +26,15 @@ func (it *item) outageRow() outage.Row {
 func (s *session) deferLane(lane []*item) bool {
 	topic := lane[0].claimed.Envelope.Topic
 	wasBusy := s.f.breakers.MayDefer(topic)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	healthy := !wasBusy && !s.throttle.MayDelay(topic) // saves reading the clock for each message
 	if healthy || !lane[0].isQueued() {
 		return false
 	}
+
 	row := lane[0].outageRow()
 	now := time.Now()
 	deferred := s.f.breakers.IsOpen(row.Topic, now)
@@ -41,10 +44,12 @@ func (s *session) deferLane(lane []*item) bool {
 	} else {
 		delay, deferred = s.throttle.Delay(row, s.workerLimit(), now)
 	}
+
 	if deferred {
 		s.release(lane, delay)
 		s.changed.signal()
 	}
+
 	return deferred
 }
 
@@ -68,10 +73,12 @@ func (s *session) partitionBusy(lane []*item, err error, started, now time.Time)
 	c, row := lane[0].claimed, lane[0].outageRow()
 	s.f.count(s.f.metrics.Unavailable, c)
 	s.f.errors.add(c, err)
+
 	if now.Sub(s.partitionLogged) > time.Minute {
 		s.partitionLogged = now
 		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
 	}
+
 	s.throttle.Failed(row, started, now)
 	s.release(lane, s.f.cfg.outage().RetryDelay(row))
 }
@@ -107,6 +114,7 @@ func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	for _, it := range lane {
 		it.done = true
 	}
+
 	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
 	row := lane[0].outageRow()
 	if tripped := s.broker.Unclassified(row.Seq, err, s.throttle.Failed(row, started, now), now); tripped {
@@ -114,6 +122,7 @@ func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	} else if s.broker.Down() {
 		s.releaseSuspects()
 	}
+
 	if s.broker.Readiness(now) != nil {
 		s.f.failing.Store(s)
 	}
@@ -147,6 +156,7 @@ func (s *session) rejectSuspects() {
 	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
 		s.releaseSuspects()
 	}
+
 	left := s.suspects[:0]
 	for _, suspect := range s.suspects {
 		if s.published > suspect.lane[0].publishedBefore {
@@ -155,6 +165,7 @@ func (s *session) rejectSuspects() {
 			left = append(left, suspect)
 		}
 	}
+
 	s.suspects = left
 }
 
@@ -183,6 +194,7 @@ func (s *session) resolveSuspectsLocked() {
 		s.f.logRepeating(logFailureUnclassified, truncateError(suspect.err), s.f.fields(suspect.lane[0].claimed))
 		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
+
 	if len(s.suspects) > 0 {
 		s.releaseSuspects()
 		s.changed.signal()
@@ -209,13 +221,16 @@ func (f *Forwarder) outageError() error {
 	if s == nil {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	oldestCall := time.Now()
 	for _, it := range s.held {
 		if !it.started.IsZero() && it.started.Before(oldestCall) {
 			oldestCall = it.started
 		}
 	}
+
 	return s.broker.Readiness(oldestCall)
 }

@@ -24,22 +24,28 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
 		source := outboxstore.NewMemory(work)
+
 		var cuts, published atomic.Int32
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			before := cuts.Load()
 			time.Sleep(time.Millisecond)
+
 			if messages[0].UUID == "0" {
 				cuts.Add(1)
 			}
+
 			time.Sleep(time.Millisecond)
 			if cuts.Load() != before { // the lost connection fails every message in flight
 				return outboxstore.Unavailable(errors.New("the connection is lost"))
 			}
+
 			published.Add(1)
 			return nil
 		})
+
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
+
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			for i := range 100 {
 				if err := source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, strconv.Itoa(i), nil)); err != nil {
@@ -48,11 +54,13 @@ func TestC6_MessageThatCutsTheConnectionLetsOthersPass(t *testing.T) {
 			}
 			return nil
 		}))
+
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- forwarder.Run(ctx) }()
 		time.Sleep(10 * time.Minute)
 		assert.EqualValues(t, 99, published.Load())
+
 		cancel()
 		require.NoError(t, <-ended)
 		stats, err := source.Stats(t.Context())
@@ -70,6 +78,7 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 			publisher := fake.PublisherFunc(func(string, ...*message.Message) error { return outboxstore.Unavailable(errors.New("no route")) })
 			forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)
+
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				for i := range rows + 1 {
 					if err := source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, strconv.Itoa(i), nil)); err != nil {
@@ -78,15 +87,18 @@ func TestC6_AgeGrowsWhileTheBrokerIsDown(t *testing.T) {
 				}
 				return nil
 			}))
+
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error)
 			go func() { ended <- forwarder.Run(ctx) }()
+
 			for minute := time.Minute; minute < 10*time.Minute; minute += time.Minute {
 				time.Sleep(time.Minute)
 				stats, err := source.Stats(t.Context())
 				require.NoError(t, err)
 				require.GreaterOrEqual(t, stats.OldestAge, minute)
 			}
+
 			cancel()
 			require.NoError(t, <-ended)
 		})
@@ -104,6 +116,7 @@ func TestC5_LogCountsTheRefusal(t *testing.T) {
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return source.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "m", nil))
 	}))
+
 	_, err = forwarder.RunOnce(t.Context())
 	require.NoError(t, err)
 	require.True(t, log.Has("error", "refused too often", "rejections=1"), "%s", log)
@@ -115,6 +128,7 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			work := uow.NewMemory()
 			source := outboxstore.NewMemory(work)
+
 			published := make(chan time.Time, 1)
 			publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 				if messages[0].UUID != "good" {
@@ -123,8 +137,10 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 				published <- time.Now()
 				return nil
 			})
+
 			forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)
+
 			for i := range failing + 1 {
 				msg := message.NewMessage(strconv.Itoa(i), nil)
 				if i == failing {
@@ -133,11 +149,13 @@ func TestC6_RowsThatAlwaysFailLetOthersPass(t *testing.T) {
 				_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: msg})
 				require.NoError(t, err)
 			}
+
 			began := time.Now()
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error)
 			go func() { ended <- forwarder.Run(ctx) }()
 			assert.Less(t, (<-published).Sub(began), 2*time.Minute) // measured on the fake clock
+
 			cancel()
 			require.NoError(t, <-ended)
 		})
@@ -149,6 +167,7 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		work := uow.NewMemory()
 		source := outboxstore.NewMemory(work)
+
 		begun := make(chan bool)
 		publisher := fake.PublisherFunc(func(_ string, messages ...*message.Message) error {
 			if messages[0].UUID == "first" {
@@ -158,11 +177,13 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 			<-messages[0].Context().Done()
 			return errors.New("the client is closing")
 		})
+
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Workers: 2, DrainTimeout: time.Millisecond})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- forwarder.Run(ctx) }()
+
 		for _, id := range []string{"held", "first"} {
 			_, err := source.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)})
 			require.NoError(t, err)
@@ -170,6 +191,7 @@ func TestC10_PublisherWithItsOwnWordsForTheEnd(t *testing.T) {
 				<-begun
 			}
 		}
+
 		time.Sleep(time.Second)
 		cancel()
 		require.NoError(t, <-ended)
@@ -186,6 +208,7 @@ func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 		work := uow.NewMemory()
 		recovery := time.Now().Add(15 * time.Second)
 		source := outboxstore.NewMemory(work)
+
 		var published atomic.Int32
 		publisher := fake.PublisherFunc(func(string, ...*message.Message) error {
 			if time.Now().Before(recovery) {
@@ -194,8 +217,10 @@ func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 			published.Add(1)
 			return nil
 		})
+
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{Workers: 1})
 		require.NoError(t, err)
+
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			for i := range 100 { // ten are tried after each pause
 				if err := source.Stage(ctx, "orders", message.NewMessage(strconv.Itoa(i), nil)); err != nil {
@@ -204,11 +229,13 @@ func TestC6_BackoffDoublesAfterTheUntriedMessages(t *testing.T) {
 			}
 			return nil
 		}))
+
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- forwarder.Run(ctx) }()
 		time.Sleep(30 * time.Second)
 		assert.EqualValues(t, 100, published.Load())
+
 		cancel()
 		require.NoError(t, <-ended)
 	})

@@ -59,9 +59,11 @@ func (o *partialOutage) Publish(_ string, messages ...*message.Message) error {
 		o.failures++
 	}
 	o.mu.Unlock()
+
 	if err != nil {
 		time.Sleep(300 * time.Millisecond) // the client's own retries
 	}
+
 	return err
 }
 
@@ -73,6 +75,7 @@ func (o *partialOutage) run(cfg outboxstore.ForwarderConfig) (stop func()) {
 	ctx, cancel := context.WithCancel(o.t.Context())
 	done := make(chan error)
 	go func() { done <- forwarder.Run(ctx) }()
+
 	return func() {
 		cancel()
 		require.NoError(o.t, <-done)
@@ -103,9 +106,11 @@ func (o *partialOutage) traffic(topic string, interval, d time.Duration) {
 	for range d / interval {
 		o.added++
 		id := "good" + strconv.Itoa(o.added)
+
 		o.mu.Lock()
 		o.waiting[id] = time.Now()
 		o.mu.Unlock()
+
 		o.add(topic, "", id)
 		time.Sleep(interval)
 	}
@@ -139,11 +144,13 @@ func TestC6_C7_PartialOutageKeepsTheOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newPartialOutage(t, errPartition)
 		o.add("orders", "a", "bad-created", "bad-paid", "bad-shipped")
+
 		for range 2 { // the count continues after a restart
 			stop := o.run(outboxstore.ForwarderConfig{Poll: 5 * time.Second})
 			o.traffic("orders", 10*time.Second, time.Hour)
 			stop()
 		}
+
 		defer o.run(outboxstore.ForwarderConfig{})()
 		o.end()
 		time.Sleep(35 * time.Second)
@@ -171,10 +178,12 @@ func TestC6_LimitDependsOnTheErrorClass(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o := newPartialOutage(t, c.err)
 				began := time.Now()
+
 				// The healthy messages are claimed together with each retry, so every failure counts.
 				forwarder, err := outboxstore.NewForwarder(o.store, o, c.cfg)
 				require.NoError(t, err)
 				o.addBad(1)
+
 				for len(o.dead()) == 0 && time.Since(began) < c.to {
 					rows, err := o.store.List(t.Context(), outboxstore.Filter{Limit: 1})
 					require.NoError(t, err)
@@ -183,6 +192,7 @@ func TestC6_LimitDependsOnTheErrorClass(t *testing.T) {
 					_, err = forwarder.RunOnce(t.Context())
 					require.NoError(t, err)
 				}
+
 				dead := o.dead()
 				require.Len(t, dead, 1)
 				assert.Equal(t, c.rejections, dead[0].Rejections)
@@ -209,13 +219,16 @@ func TestC6_FailingBacklogDoesNotDelayHealthyMessages(t *testing.T) {
 				o := newPartialOutage(t, errPartition)
 				stop := o.run(outboxstore.ForwarderConfig{})
 				o.traffic(c.healthy, c.interval, c.interval)
+
 				for range c.bursts {
 					o.addBad(c.burst)
 					time.Sleep(min(c.interval/10, time.Minute))
 					o.traffic(c.healthy, c.interval, 3*c.interval)
 				}
+
 				stop()
 				defer o.run(outboxstore.ForwarderConfig{})()
+
 				o.traffic(c.healthy, c.interval, max(2*time.Minute, c.interval))
 				_, _, slowest := o.observe()
 				assert.Less(t, slowest, 5*time.Second)
@@ -233,10 +246,12 @@ func TestC6_UnclassifiedOutageBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newPartialOutage(t, errPartition)
 		defer o.run(outboxstore.ForwarderConfig{})()
+
 		o.addBad(100)
 		time.Sleep(2 * time.Minute)
 		_, before, _ := o.observe()
 		time.Sleep(10 * time.Minute)
+
 		_, after, _ := o.observe()
 		assert.Less(t, after-before, 600, "less than one call per second")
 
@@ -267,13 +282,16 @@ func TestC15_UnavailablePartitionKeepsItsOrderWhileOthersContinue(t *testing.T) 
 		synctest.Test(t, func(t *testing.T) {
 			o := newPartialOutage(t, outboxstore.Busy(delivery.ErrPartitionUnavailable))
 			cfg := outboxstore.ForwarderConfig{MaxRejections: 1}
+
 			for key := range keys {
 				o.add("orders", strconv.Itoa(key), fmt.Sprint("bad", key, "/1"), fmt.Sprint("bad", key, "/2"))
 			}
+
 			stop := o.run(cfg)
 			o.traffic("orders", time.Second, 2*time.Minute)
 			stop()
 			defer o.run(cfg)()
+
 			o.traffic("orders", time.Second, 2*time.Minute)
 			_, _, slowest := o.observe()
 			assert.Less(t, slowest, 5*time.Second)
@@ -282,11 +300,13 @@ func TestC15_UnavailablePartitionKeepsItsOrderWhileOthersContinue(t *testing.T) 
 			time.Sleep(70 * time.Second)
 			bad, _, _ := o.observe()
 			assert.Empty(t, o.dead())
+
 			order := map[string]string{}
 			for _, id := range bad {
 				key, n, _ := strings.Cut(id, "/")
 				order[key] += n
 			}
+
 			require.Len(t, order, keys)
 			for key, got := range order {
 				assert.Equal(t, "12", got, key)

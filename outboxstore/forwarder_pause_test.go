@@ -46,12 +46,15 @@ func TestC5_PauseAfterARefusalIsBounded(t *testing.T) {
 		}))
 		forwarder, err := outboxstore.NewForwarder(source, fake.Failing(outboxstore.Rejected(errors.New("no"))), outboxstore.ForwarderConfig{MinRetry: low, MaxRetry: high})
 		require.NoError(t, err)
+
 		_, err = forwarder.RunOnce(t.Context())
 		require.NoError(t, err)
+
 		want := high
 		if before < 6 {
 			want = low << before
 		}
+
 		require.InDelta(t, want, source.delay, float64(want)/5, "after %d", before)
 	}
 }

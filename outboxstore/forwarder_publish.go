@@ -43,11 +43,14 @@ func messageOf(e Envelope) *message.Message {
 			m.Metadata[key] = text
 		}
 	}
+
 	add(MetadataContentType, e.ContentType)
 	add(MetadataSource, e.Source)
+
 	if !e.OccurredAt.IsZero() {
 		add(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
 	}
+
 	return m
 }
 
@@ -73,22 +76,27 @@ func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 		own, cancel = context.WithCancel(context.WithoutCancel(ctx))
 		defer context.AfterFunc(ctx, cancel)()
 	}
+
 	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
+
 	own, end := f.span(own, c)
 	outcome := outcomePanic // overwritten if the publisher returns
 	defer func() { end(outcome, err) }()
+
 	var msg *message.Message
 	if subscribed {
 		msg = messageOf(c.Envelope)
 	} else {
 		msg = outgoing(own, c.Envelope)
 	}
+
 	err = f.applyClassify(ctx, c, f.deliver(own, msg, c))
 	outcome = "published"
 	if err != nil {
 		outcome = "failed"
 	}
+
 	return err
 }
 
@@ -115,10 +123,12 @@ const groupSize = 64
 func (r *run) publishGroup(publishing context.Context, group []*item) {
 	r.begin()
 	defer r.end()
+
 	if r.mustStop() || r.paused(group[0]) {
 		r.releaseQueued(group)
 		return
 	}
+
 	group = slices.DeleteFunc(group, func(it *item) bool {
 		if r.deferLane([]*item{it}) {
 			return true
@@ -129,13 +139,16 @@ func (r *run) publishGroup(publishing context.Context, group []*item) {
 		r.releaseQueued([]*item{it})
 		return true
 	})
+
 	if len(group) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(publishing))
 	timer := time.AfterFunc(r.f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
 	defer context.AfterFunc(publishing, cancel)()
+
 	messages := make([]*message.Message, len(group))
 	ends := make([]func(outcome string, err error), len(group))
 	for i, it := range group {
@@ -144,22 +157,26 @@ func (r *run) publishGroup(publishing context.Context, group []*item) {
 		own, ends[i] = r.f.span(ctx, c)
 		messages[i] = outgoing(own, c.Envelope)
 	}
+
 	ended := 0
 	defer func() {
 		for _, end := range ends[ended:] {
 			end(outcomePanic, nil)
 		}
 	}()
+
 	errs := r.f.each.PublishEach(group[0].claimed.Envelope.Topic, messages...)
 	for i := range group {
 		err := errNoResult
 		if i < len(errs) {
 			err = r.f.applyClassify(publishing, group[i].claimed, errs[i])
 		}
+
 		outcome := "published"
 		if err != nil {
 			outcome = "failed"
 		}
+
 		ends[i](outcome, err)
 		ended++
 		r.finish(publishing, group[i:i+1:i+1], err)

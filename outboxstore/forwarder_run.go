@@ -36,6 +36,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	if err := f.validate(); err != nil {
 		return err
 	}
+
 	if !f.running.CompareAndSwap(false, true) {
 		return ErrRunning
 	}
@@ -43,18 +44,23 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	defer logline.Flush(f.cfg.Logger)
 	defer f.recordActivity()()
 	defer f.errors.start(ctx)()
+
 	if standalone && f.subject.consumer == "" {
 		defer activity.StartStandalone(activity.WorkOf(f.source), f.cfg.Logger)()
 	}
+
 	r := &run{session: newSession(ctx, f), queue: make(chan []*item, 2*f.cfg.Batch), quiet: newWake()}
 	defer r.joinPeers()()
 
 	fetching, stop := context.WithCancel(ctx)
 	defer stop()
+
 	publishing, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
+
 	last, giveUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer giveUp()
+
 	r.abortWrites = last
 	writing := context.WithoutCancel(ctx)
 	keeping, endKeeping := context.WithCancel(writing)
@@ -64,6 +70,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	var keepers sync.WaitGroup
 	keepers.Go(func() { r.writeOutcomes(keeping) })
 	keepers.Go(func() { r.renewLeases(keeping) })
+
 	if f.subject.consumer == "" {
 		keepers.Go(func() { r.watchPauses(fetching) })
 	}
@@ -76,6 +83,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	keepers.Go(stopWatching) // concurrently, so that it does not delay the drain
 	end := time.Now().Add(f.cfg.DrainTimeout)
 	defer time.AfterFunc(f.cfg.DrainTimeout+finalWriteTimeout, giveUp).Stop()
+
 	r.stopQueue()
 	r.drain(end, abort)
 	r.resolveSuspects()
@@ -83,9 +91,11 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	endKeeping()
 	keepers.Wait()
 	err := r.lastFlush(writing, end)
+
 	if p := r.panicValue(); p != nil {
 		panic(p)
 	}
+
 	return err
 }
 
@@ -134,6 +144,7 @@ func (r *run) stopQueue() {
 func (r *run) drain(end time.Time, abort context.CancelFunc) {
 	done := make(chan struct{})
 	go func() { r.workers.Wait(); close(done) }()
+
 	const moment = time.Second
 	for _, wait := range []time.Duration{time.Until(end), moment} {
 		timer := time.NewTimer(max(0, wait))
@@ -145,6 +156,7 @@ func (r *run) drain(end time.Time, abort context.CancelFunc) {
 			abort()
 		}
 	}
+
 	r.f.logError(logPublisherStuck, context.DeadlineExceeded, nil)
 }
 

@@ -82,12 +82,15 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 	if err != nil {
 		return nil, err
 	}
+
 	s.f.metrics.Claim.Since(ctx, start, s.f.subject.consumer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.held) == 0 {
 		s.renewed = start
 	}
+
 	items := make([]*item, 0, len(claimed))
 	blocked := map[string]bool{} // ordering keys with an earlier row that is not among the items
 	for _, c := range claimed {
@@ -106,21 +109,25 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 			s.changed.signal()
 			continue
 		}
+
 		if blocked[key] || s.excludes(state.filter, c) { // a row must not overtake the earlier row of its key
 			if len(state.names) > 0 {
 				s.out.unclaim = append(s.out.unclaim, Release{Lease: c.Lease})
 			} else {
 				s.out.release = append(s.out.release, Release{Lease: c.Lease})
 			}
+
 			blocked[key] = key != ""
 			s.changed.signal()
 			continue
 		}
+
 		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both times come from the database clock
 		it := &item{claimed: c, bytes: c.bytes(), due: start.Add(-age), until: start.Add(s.f.cfg.Lease), publishedBefore: s.published}
 		items = append(items, it)
 		s.held[c.Lease.Seq] = it
 	}
+
 	return items, nil
 }
 
@@ -130,27 +137,33 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 func (s *session) publishFirst(ctx context.Context, lane []*item) bool {
 	it := lane[0]
 	it.followers = lane[1:]
+
 	if s.paused(it) {
 		s.releaseQueued(lane)
 		return false
 	}
+
 	if s.deferLane(lane) {
 		return false
 	}
+
 	if !s.start(it) {
 		s.releaseQueued(lane)
 		return false
 	}
+
 	if fault := it.claimed.Fault; fault != nil {
 		s.markDead(it, fault)
 		return true
 	}
+
 	returned := false
 	defer func() {
 		if !returned { // record a panic or runtime.Goexit without recovering from it
 			s.panicked(lane)
 		}
 	}()
+
 	err := s.f.publish(ctx, it.claimed)
 	returned = true
 	return s.finish(ctx, lane, err)
@@ -177,11 +190,13 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.changed.signal()
+
 	s.f.measure(it, err)
 	started := it.started
 	now := time.Now()
 	s.adjustWorkers(now.Sub(started), err)
 	it.started = time.Time{}
+
 	switch {
 	case err == nil:
 		s.f.count(s.f.metrics.Published, it.claimed)
@@ -194,7 +209,9 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.out.complete = append(s.out.complete, it.claimed.Lease)
 		s.brokerResponded()
 		s.rejectSuspects()
+
 		return true
+
 	case errors.Is(err, ErrRejected):
 		s.brokerResponded()
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
@@ -213,6 +230,7 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 	default:
 		s.suspect(lane, err, started, now)
 	}
+
 	return false
 }
 
@@ -223,12 +241,15 @@ func (s *session) panicked(lane []*item) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
 	s.f.logError(logPublisherPanicked, errPanic, s.f.fields(it.claimed))
+
 	limit := s.f.cfg.rejectedPolicy(it.claimed.unclassified).limit
 	if it.claimed.Rejections+1 >= limit {
 		s.f.count(s.f.metrics.Dead, it.claimed)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	it.started = time.Time{}
 	it.done = true
 	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: errPanic.Error(), Allowed: limit, Hold: true})
@@ -291,11 +312,13 @@ func (s *session) release(lane []*item, delay time.Duration) {
 		if i > 0 {
 			delay = 0
 		}
+
 		it.done = true
 		list := &s.out.release
 		if !it.tried && it.claimed.Attempt == 1 && s.f.subject.consumer == "" {
 			list = &s.out.unclaim // a message that was never passed to a publisher stays cancelable
 		}
+
 		*list = append(*list, Release{Lease: it.claimed.Lease, Delay: delay})
 	}
 }
@@ -305,6 +328,7 @@ func (s *session) release(lane []*item, delay time.Duration) {
 func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Rejected, c)
+
 	fields := s.f.fields(c)
 	fields["rejections"] = c.Rejections + 1 // include this rejection, to match the stored count
 	if c.Rejections+1 >= policy.limit {
@@ -313,10 +337,12 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 	} else {
 		s.f.logRepeating(logMessageRejected, truncateError(err), fields)
 	}
+
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{
 		Lease: c.Lease, Error: err.Error(), Allowed: policy.limit, Delay: outage.Backoff(policy.low, policy.high, c.Rejections-policy.exempt),
 		unclassified: policy.unclassified,
 	})
+
 	s.release(lane[1:], 0)
 }

@@ -41,6 +41,7 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 			claimsWhenPublished <- source.claims.Load()
 			return nil
 		})
+
 		forwarder, err := outboxstore.NewForwarder(source, publisher, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -48,8 +49,10 @@ func TestC3_ProcessThatStoodStillPublishesNothingOfItsLease(t *testing.T) {
 		}))
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
+
 		go func() { ended <- forwarder.Run(ctx) }()
 		assert.EqualValues(t, 2, <-claimsWhenPublished)
+
 		cancel()
 		require.NoError(t, <-ended)
 	})
@@ -79,6 +82,7 @@ func TestC6_PublisherThatEndsWithTheProcess(t *testing.T) {
 		time.Sleep(time.Second)
 		cancel()
 		require.NoError(t, <-ended)
+
 		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Pending})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)

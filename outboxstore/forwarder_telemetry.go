@@ -59,6 +59,7 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 	if s.kind == trace.SpanKindConsumer {
 		operation = "process"
 	}
+
 	attributes := []attribute.KeyValue{
 		attribute.String("messaging.system", s.system),
 		attribute.String("messaging.operation.name", s.span),
@@ -69,9 +70,11 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 		attribute.Int64("watermill_inbox.seq", c.Lease.Seq),
 		attribute.Int("watermill_inbox.attempt", c.Attempt),
 	}
+
 	if s.consumer != "" {
 		attributes = append(attributes, attribute.String("watermill_inbox.consumer", s.consumer), attribute.String("messaging.consumer.group.name", s.consumer))
 	}
+
 	return attributes
 }
 
@@ -93,9 +96,11 @@ func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
 func (f *Forwarder) measure(it *item, err error) {
 	ctx := context.Background()
 	of := f.subject.of(it.claimed)
+
 	if !f.metrics.Timed(ctx) {
 		return
 	}
+
 	f.metrics.Publish.Since(ctx, it.started, of)
 	if err == nil {
 		f.metrics.Lag.Since(ctx, it.due, of)
@@ -154,6 +159,7 @@ func (f *Forwarder) span(ctx context.Context, c Claimed) (context.Context, func(
 	if !span.IsRecording() {
 		return ctx, func(string, error) { span.End() }
 	}
+
 	return ctx, func(outcome string, err error) {
 		span.SetAttributes(attribute.String("watermill_inbox.outcome", outcome))
 		if err != nil {

@@ -18,12 +18,15 @@ func TestC6_BurstsOfFailuresDoNotStarveTheirTopic(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o := newPartialOutage(t, errPartition)
 				defer o.run(outboxstore.ForwarderConfig{})()
+
 				o.traffic(earlier, time.Second, time.Second)
 				o.add("orders", "a", "bad-created", "bad-paid", "bad-shipped")
+
 				for range 4 {
 					o.addBad(100)
 					o.traffic("orders", time.Second, 10*time.Second)
 				}
+
 				o.traffic("orders", 5*time.Second, 30*time.Second)
 				_, _, slowest := o.observe()
 				assert.Less(t, slowest, limit)
@@ -32,12 +35,14 @@ func TestC6_BurstsOfFailuresDoNotStarveTheirTopic(t *testing.T) {
 				time.Sleep(70 * time.Second)
 				bad, _, _ := o.observe()
 				assert.Len(t, bad, 403)
+
 				var keyed []string
 				for _, id := range bad {
 					if _, err := strconv.Atoi(id[len("bad"):]); err != nil {
 						keyed = append(keyed, id)
 					}
 				}
+
 				assert.Equal(t, []string{"bad-created", "bad-paid", "bad-shipped"}, keyed)
 			})
 		})

@@ -35,9 +35,11 @@ func TestA19_ClaimTimeoutGrowsUntilAClaimFinishes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		stopped := make(chan error, 1)
 		go func() { stopped <- f.Run(ctx) }()
+
 		for _, want := range []time.Duration{time.Minute, 2 * time.Minute, 3 * time.Minute, 3 * time.Minute} {
 			require.Equal(t, want, <-source.took)
 		}
+
 		cancel()
 		require.NoError(t, <-stopped)
 	})

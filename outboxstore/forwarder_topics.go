@@ -64,14 +64,17 @@ func (s *session) endedKeys(leases []Lease) []string {
 	if !s.f.filters() {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var keys []string
 	for _, l := range leases {
 		if it := s.held[l.Seq]; it != nil && it.claimed.Envelope.OrderingKey != "" {
 			keys = append(keys, it.claimed.Envelope.OrderingKey)
 		}
 	}
+
 	return keys
 }
 
@@ -131,18 +134,22 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	if state, usable := p.cached(); usable {
 		return state, nil
 	}
+
 	cache := p.cache.Load()
 	if _, err := cache.Usable(uow.Detach(ctx)); err != nil {
 		return nil, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	// read under the lock, so that no state replaces a newer one
 	before := p.last.Load()
 	snapshot := cache.Last()
 	if snapshot == before.snapshot {
 		return before, nil
 	}
+
 	state := &pauseState{snapshot: snapshot}
 	for _, name := range snapshot.Names {
 		// This also skips an invalid name, which only another program can have stored.
@@ -150,6 +157,7 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 			state.names = append(state.names, name)
 		}
 	}
+
 	state.filter = p.topics.And(storage.ExceptTopics(state.names...))
 	p.logChanges(before, state)
 	p.last.Store(state)
@@ -160,11 +168,13 @@ func (p *pausedTopics) logChanges(before, after *pauseState) {
 	if err := after.snapshot.Unsupported; err != nil && (before.snapshot == nil || before.snapshot.Unsupported == nil) {
 		logPausesUnreadable.Log(p.logger, watermill.LogFields{"cause": err.Error()})
 	}
+
 	for _, name := range after.names {
 		if !slices.Contains(before.names, name) {
 			logTopicPaused.Log(p.logger, watermill.LogFields{"topic": name})
 		}
 	}
+
 	for _, name := range before.names {
 		if !slices.Contains(after.names, name) {
 			logTopicResumed.Log(p.logger, watermill.LogFields{"topic": name})
@@ -184,20 +194,25 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 	if err != nil {
 		return nil, nil, err
 	}
+
 	opts := storage.Options{Filter: state.filter, Speculative: speculative, Gate: f.gate}
 	if f.subject.consumer == "" && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}
+
 	if before := p.claimed.Load().filter; before != state.filter {
 		opts.FormerFilter = &before
 	}
+
 	claimed, err := f.source.Claim(storage.WithOptions(ctx, opts), request)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if state.snapshot == nil {
 		state = p.last.Load() // the store may have called adopt
 	}
+
 	p.claimed.Store(state)
 	return claimed, state, nil
 }
@@ -221,9 +236,11 @@ func (s *session) paused(it *item) bool {
 		s.mu.Lock()
 		waits := it.isQueued()
 		s.mu.Unlock()
+
 		if !waits { // during a database outage, do not repeat the query for each released row
 			return true
 		}
+
 		var err error
 		if state, err = s.f.paused.current(s.ending); err != nil {
 			s.mu.Lock()
@@ -233,14 +250,18 @@ func (s *session) paused(it *item) bool {
 			return true
 		}
 	}
+
 	if !state.pauses(it) {
 		return false
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if it.isQueued() {
 		s.unclaim(state.pauses)
 	}
+
 	return true
 }
 
@@ -254,11 +275,13 @@ func (s *session) unclaim(match func(*item) bool) {
 		}
 		return math.MaxInt64
 	}
+
 	for seq, it := range s.held {
 		if key := it.claimed.Envelope.OrderingKey; key != "" && it.isQueued() && match(it) {
 			first[key] = min(from(it), seq)
 		}
 	}
+
 	for seq, it := range s.held {
 		if it.isQueued() && (match(it) || seq > from(it)) {
 			it.done = true
@@ -277,18 +300,22 @@ func (r *run) watchPauses(ctx context.Context) {
 		r.mu.Lock()
 		idle := len(r.held) == 0
 		r.mu.Unlock()
+
 		if idle && len(p.claimed.Load().names) == 0 && len(p.last.Load().names) == 0 {
 			continue
 		}
+
 		state, err := p.current(ctx)
 		if err != nil {
 			continue // the next claim logs the error
 		}
+
 		if len(state.names) > 0 {
 			r.mu.Lock()
 			r.unclaim(state.pauses)
 			r.mu.Unlock()
 		}
+
 		if state.filter != p.claimed.Load().filter {
 			r.claimNow.signal()
 		}

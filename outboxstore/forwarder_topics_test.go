@@ -31,6 +31,7 @@ func TestC13_FilterIsValidated(t *testing.T) {
 		require.ErrorContains(t, err, "ForwarderConfig.Topics")
 		require.ErrorContains(t, err, want)
 	}
+
 	require.Equal(t, outboxstore.OnlyTopics("a", "b"), outboxstore.OnlyTopics("b", "a", "b"))
 	require.Zero(t, outboxstore.ExceptTopics())
 }
@@ -47,24 +48,29 @@ func TestC13_SourceThatIgnoresTheFilter(t *testing.T) {
 		store := outboxstore.NewMemory(uow.NewMemory())
 		log := testlog.New()
 		published := make(fake.Sink, 10)
+
 		_, err := store.AppendOwn(t.Context(),
 			outboxstore.Envelope{Topic: "theirs", OrderingKey: "k", Message: message.NewMessage("excluded", nil)},
 			outboxstore.Envelope{Topic: "ours", OrderingKey: "k", Message: message.NewMessage("blocked", nil)},
 			outboxstore.Envelope{Topic: "ours", Message: message.NewMessage("free", nil)})
 		require.NoError(t, err)
+
 		start := time.Now()
 		f, err := outboxstore.NewForwarder(filterless{store}, published, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("ours"), Logger: log})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
+
 		require.NoError(t, f.Run(ctx))
 
 		require.Len(t, published, 1)
 		require.Equal(t, "free", (<-published).UUID)
 		require.Equal(t, 1, log.Count("info", "outbox_filter_ignored", "theirs"))
+
 		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Pending})
 		require.NoError(t, err)
 		require.Len(t, rows, 2)
+
 		for _, row := range rows {
 			require.Zero(t, row.Rejections)
 			require.True(t, row.Envelope.DueAt.Equal(start))
@@ -81,18 +87,21 @@ func TestC9_CommitWakesEveryForwarderOfAWrappedStore(t *testing.T) {
 		var running sync.WaitGroup
 		defer running.Wait()
 		defer cancel()
+
 		topics := []string{"a", "b", "c"}
 		for _, topic := range topics {
 			f, err := outboxstore.NewForwarder(&struct{ outboxstore.Source }{store}, published, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(topic)})
 			require.NoError(t, err)
 			running.Go(func() { assert.NoError(t, f.Run(ctx)) })
 		}
+
 		for _, topic := range []string{"a", "b", "c", "c", "c", "a"} {
 			synctest.Wait()
 			_, err := store.AppendOwn(ctx, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(time.Now().String(), nil)})
 			require.NoError(t, err)
 			synctest.Wait() // no time passes, so no forwarder polls
 			require.Len(t, published, 1)
+
 			<-published
 			time.Sleep(time.Millisecond)
 		}

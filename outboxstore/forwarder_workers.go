@@ -23,6 +23,7 @@ func (r *run) enqueue(ctx context.Context, items []*item) (busy bool) {
 	r.startWorkers()
 	busy = r.queued+r.active > r.started
 	r.mu.Unlock()
+
 	for _, rows := range entries {
 		select {
 		case r.queue <- rows:
@@ -30,6 +31,7 @@ func (r *run) enqueue(ctx context.Context, items []*item) (busy bool) {
 			r.releaseQueued(rows)
 		}
 	}
+
 	return busy
 }
 
@@ -41,29 +43,36 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 		if returned {
 			return
 		}
+
 		p := recover()
 		if p == nil {
 			p = errors.New("outboxstore: the publisher called runtime.Goexit")
 		}
+
 		r.f.logError(logForwarderPanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
 		r.mu.Lock()
 		if r.panicking == nil {
 			r.panicking = p
 		}
+
 		r.stopping = true
 		r.mu.Unlock()
+
 		stop()
 	}()
+
 	for rows := range r.queue {
 		if len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.canGroup(rows[0]) {
 			r.publishGroup(publishing, rows)
 		} else {
 			r.publishLane(publishing, rows)
 		}
+
 		if !r.keepWorker() {
 			break
 		}
 	}
+
 	returned = true
 }
 
@@ -72,14 +81,17 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 func (r *run) publishLane(publishing context.Context, lane []*item) {
 	r.begin()
 	defer r.end()
+
 	for len(lane) > 0 {
 		if r.mustStop() {
 			r.releaseQueued(lane)
 			return
 		}
+
 		if !r.publishFirst(publishing, lane) {
 			return
 		}
+
 		lane = lane[1:]
 	}
 }
@@ -96,6 +108,7 @@ func (r *run) begin() {
 func (r *run) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.active--
 	if r.active == 0 {
 		r.quiet.signal()
@@ -126,15 +139,19 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 				most = groupSize
 			}
 		}
+
 		if at, found := growing[k]; found && len(entries[at]) < most {
 			entries[at] = append(entries[at], it)
 			continue
 		}
+
 		if most > 1 {
 			growing[k] = len(entries)
 		}
+
 		entries = append(entries, []*item{it})
 	}
+
 	return r.deprioritize(entries)
 }
 
@@ -145,6 +162,7 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 func (r *run) deprioritize(entries [][]*item) [][]*item {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	penalty := func(entry []*item) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
 	var last [][]*item
 	entries = slices.DeleteFunc(entries, func(entry []*item) bool {
@@ -154,9 +172,11 @@ func (r *run) deprioritize(entries [][]*item) [][]*item {
 		last = append(last, entry)
 		return true
 	})
+
 	if len(last) == 0 {
 		return entries
 	}
+
 	slices.SortStableFunc(last, func(a, b []*item) int { return penalty(a) - penalty(b) })
 	return append(entries, slices.Concat(last...))
 }
@@ -233,12 +253,15 @@ func (r *run) keepWorker() bool {
 	if r.f.optionalWorkers == 0 {
 		return true // the limit is fixed, and hundreds of workers may compete for the lock
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.started > r.workerLimit() {
 		r.started--
 		return false
 	}
+
 	r.startWorkers()
 	return true
 }

@@ -33,15 +33,18 @@ func (g *gauged) Publish(_ string, messages ...*message.Message) error {
 	g.calls++
 	g.peak = max(g.peak, g.calls)
 	g.mu.Unlock()
+
 	err := g.call(messages[0])
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.calls--
 	if err == nil {
 		g.published++
 	} else {
 		g.failed++
 	}
+
 	return err
 }
 
@@ -49,12 +52,14 @@ func (g *gauged) Publish(_ string, messages ...*message.Message) error {
 func (g *gauged) take() (peak, published, failed int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	peak = g.peak
 	published = g.published
 	failed = g.failed
 	g.peak = 0
 	g.published = 0
 	g.failed = 0
+
 	return peak, published, failed
 }
 
@@ -73,10 +78,12 @@ func forwardBacklog(t *testing.T, publisher message.Publisher, workers, n, keys 
 			envelopes[i].OrderingKey = strconv.Itoa(i % keys)
 		}
 	}
+
 	_, err := store.AppendOwn(t.Context(), envelopes...)
 	require.NoError(t, err)
 	f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Workers: workers})
 	require.NoError(t, err)
+
 	done := make(chan error)
 	go func() { done <- f.Run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, <-done) })
@@ -87,13 +94,16 @@ func TestC5_DefaultWorkersSuitThePublisher(t *testing.T) {
 		*gauged
 		db *sql.DB
 	}
+
 	type withInbox struct {
 		*gauged
 		inbox any
 	}
+
 	type decorated struct{ message.Publisher }
 	inbox, err := inboxstore.NewPublisher(inboxstore.NewMemory(uow.NewMemory()), inboxstore.PublisherConfig{})
 	require.NoError(t, err)
+
 	plain := func(g *gauged) message.Publisher { return g }
 	for name, c := range map[string]struct {
 		wrap                func(*gauged) message.Publisher
@@ -129,6 +139,7 @@ func TestC5_DefaultWorkersDoNotTimeOutASerialPublisher(t *testing.T) {
 				time.Sleep(each)
 				return context.Cause(msg.Context())
 			}}
+
 			forwardBacklog(t, g, 0, 100, 0)
 			time.Sleep(101 * each)
 			_, published, failed := g.take()
@@ -176,6 +187,7 @@ func TestC6_DefaultWorkersRarelyExceedTheLimitOfADestination(t *testing.T) {
 				return outboxstore.Rejected(errors.New("too many concurrent requests"))
 			}
 		}}
+
 		forwardBacklog(t, g, 0, 600, 0)
 		time.Sleep(time.Minute)
 		_, published, failed := g.take()

@@ -33,6 +33,7 @@ func TestC13_FilterAppliesToAWrappersClaim(t *testing.T) {
 		_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage(watermill.NewUUID(), nil)})
 		require.NoError(t, err)
 	}
+
 	source := &prefetching{Source: store}
 	f, err := outboxstore.NewForwarder(source, make(fake.Sink, 3), outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("orders"), Batch: 1})
 	require.NoError(t, err)

@@ -30,6 +30,7 @@ func (r *run) writeOutcomes(ctx context.Context) {
 			return
 		case <-r.changed:
 		}
+
 		for end := time.Now().Add(writeLinger); ctx.Err() == nil && r.shouldLinger(); {
 			if left := time.Until(end); left > 0 {
 				timeutil.Sleep(ctx, left, r.changed, r.quiet)
@@ -37,6 +38,7 @@ func (r *run) writeOutcomes(ctx context.Context) {
 				break
 			}
 		}
+
 		for r.pending() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
 				timeutil.Sleep(ctx, failures.failed(r.f, logOutcomeWriteFailed, err))
@@ -62,11 +64,13 @@ func (r *run) delaysNothing() bool {
 	if len(r.held) == 0 || len(r.held) != len(r.out.complete) || r.out.count() != len(r.out.complete) {
 		return false
 	}
+
 	for _, it := range r.held {
 		if it.claimed.Envelope.OrderingKey != "" {
 			return false
 		}
 	}
+
 	return !r.atByteLimit()
 }
 
@@ -81,7 +85,9 @@ func (r *run) renewLeases(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		r.resolveOverdueSuspects()
+
 		if err := r.renew(ctx); err != nil {
 			failures.failed(r.f, logLeaseRenewalFailed, err)
 			wait = cfg.Lease / 8
@@ -115,10 +121,12 @@ func (s *session) flush(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // renewals wait for s.writing
 	s.writing.Lock()
 	defer s.writing.Unlock()
+
 	s.mu.Lock()
 	todo := s.out
 	s.out = outcomes{}
 	s.mu.Unlock()
+
 	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
 	unclaiming := opts
 	unclaiming.Unclaim = true
@@ -128,10 +136,12 @@ func (s *session) flush(ctx context.Context) error {
 		if len(leases) == 0 {
 			return
 		}
+
 		opts.EndedKeys = s.endedKeys(leases)
 		if op != "complete" {
 			opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
 		}
+
 		_, err := fn(storage.WithOptions(ctx, opts))
 		var lost *LeaseLostError
 		if err != nil && !errors.As(err, &lost) {
@@ -141,13 +151,16 @@ func (s *session) flush(ctx context.Context) error {
 			s.mu.Unlock()
 			return
 		}
+
 		s.written(op, leases, lost)
 	}
+
 	write("complete", opts, todo.complete,
 		func(ctx context.Context) (int, error) {
 			return s.f.source.Complete(ctx, todo.complete, !s.f.cfg.DeleteForwarded)
 		},
 		func() { s.out.complete = append(todo.complete, s.out.complete...) })
+
 	write("reject", opts, leasesOf(todo.reject, func(r Rejection) Lease { return r.Lease }),
 		func(ctx context.Context) (int, error) { return s.f.source.Reject(ctx, todo.reject) },
 		func() { s.out.reject = append(todo.reject, s.out.reject...) })
@@ -157,6 +170,7 @@ func (s *session) flush(ctx context.Context) error {
 	write("release", unclaiming, leasesOf(todo.unclaim, func(r Release) Lease { return r.Lease }),
 		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.unclaim) },
 		func() { s.out.unclaim = append(todo.unclaim, s.out.unclaim...) })
+
 	return errors.Join(errs...)
 }
 
@@ -164,6 +178,7 @@ func (s *session) flush(ctx context.Context) error {
 func (s *session) firstOf(leases []Lease) (due, seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	due = math.MaxInt64
 	seq = math.MaxInt64
 	for _, l := range leases {
@@ -174,6 +189,7 @@ func (s *session) firstOf(leases []Lease) (due, seq int64) {
 		due = min(due, max(0, it.claimed.Envelope.DueAt.UnixMicro()))
 		seq = min(seq, l.Seq)
 	}
+
 	return due, seq
 }
 
@@ -181,6 +197,7 @@ func (s *session) firstOf(leases []Lease) (due, seq int64) {
 func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if lost != nil {
 		for _, l := range lost.Lost {
 			if it := s.held[l.Seq]; it != nil {
@@ -189,6 +206,7 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 		}
 		s.f.logError(logLeasesLost, lost, watermill.LogFields{"operation": op, "rows": len(lost.Lost)})
 	}
+
 	unblocked := false
 	for _, l := range leases {
 		// A released row may already have been claimed again under a new lease token.
@@ -202,12 +220,14 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 			}
 		}
 	}
+
 	if unblocked {
 		s.unblocked.signal()
 		if s.f.filters() { // the key's next row may belong to another forwarder
 			s.wakePeers()
 		}
 	}
+
 	s.room.signal()
 }
 
@@ -225,6 +245,7 @@ func (s *session) renew(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
 	s.writing.Lock()
 	defer s.writing.Unlock()
+
 	start := time.Now()
 	s.mu.Lock()
 	var leases []Lease
@@ -236,32 +257,39 @@ func (s *session) renew(ctx context.Context) error {
 		}
 	}
 	s.mu.Unlock()
+
 	_, err := s.f.source.Renew(storage.WithOptions(ctx, storage.Options{Abort: s.abortWrites}), leases, s.f.cfg.Lease)
 	var lost *LeaseLostError
 	if err != nil && !errors.As(err, &lost) {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.renewed = start
 	for _, l := range leases {
 		if it := s.held[l.Seq]; it != nil && it.claimed.Lease == l {
 			it.until = start.Add(s.f.cfg.Lease)
 		}
 	}
+
 	if lost == nil {
 		return nil
 	}
+
 	for _, l := range lost.Lost {
 		it := s.held[l.Seq]
 		if it == nil || it.claimed.Lease != l {
 			continue
 		}
+
 		if it.isQueued() {
 			it.done = true // another forwarder has taken over the row
 			delete(s.held, l.Seq)
 		}
 	}
+
 	return err
 }
 

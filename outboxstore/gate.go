@@ -26,6 +26,7 @@ func (r *run) awaitGate(ctx context.Context) {
 	if pace.OnFinish {
 		finished = r.unblocked
 	}
+
 	if timeutil.Sleep(ctx, time.Until(pace.Earliest), finished) {
 		wait := r.pollAfter(quickPolls)
 		if !pace.Latest.IsZero() {
@@ -40,6 +41,7 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 	read := map[int64]Claimed{} // can include the rows of a transaction that was rolled back
 	var pos cursor.Position
 	var began time.Time
+
 	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
 		Owner: request.Owner, Receipt: receipt, Lease: request.Lease, Workers: request.Limit, Expired: opts.Expired,
 		Mark: func(now int64) (int64, bool) {
@@ -59,10 +61,12 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 	if err != nil {
 		return nil, wrap("claim", err)
 	}
+
 	marks.Finish(pos, time.Since(began), len(seqs) > 0, time.Now())
 	rows := make([]Claimed, len(seqs))
 	for i, seq := range seqs {
 		rows[i] = read[seq]
 	}
+
 	return rows, nil
 }

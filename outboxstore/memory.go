@@ -127,6 +127,7 @@ func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results 
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
+
 	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err = m.Append(ctx, envelopes...)
 		return err
@@ -134,6 +135,7 @@ func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results 
 	if err != nil {
 		return nil, err
 	}
+
 	return results, nil
 }
 
@@ -142,40 +144,49 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
+
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
 		lostcontext.Report(ctx, m.work, err)
 		return nil, err
 	}
+
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
 	if err := m.limits.check(envelopes); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
+
 	fresh := &memoryTx{conn: conn, at: time.Now(), ended: make(chan struct{})}
 	if err := m.work.AfterEnd(ctx, func(committed bool) { m.end(fresh, committed) }); err != nil {
 		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
+
 	b := newBatch(envelopes, true)
 	place := map[int]int64{}
+
 	m.mu.Lock()
 	if introspect.Comparable(conn) { // a custom driver's Conn may be unusable as a key
 		fresh.first = cmp.Or(m.firstAppends[conn], fresh)
 		m.firstAppends[conn] = fresh.first
 	}
+
 	for _, i := range b.firsts {
 		m.seq++
 		place[i] = m.seq
 	}
 	m.mu.Unlock()
+
 	order := slices.Clone(b.firsts)
 	slices.SortFunc(order, func(i, j int) int { return compare(b.identities(i), b.identities(j)) })
 	bound := time.NewTimer(m.limits.lockWait)
 	defer bound.Stop()
+
 	for _, i := range order {
 		if err := m.put(ctx, b, i, place[i], fresh, bound.C); err != nil {
 			return nil, err
 		}
 	}
+
 	b.repeat()
 	return b.results, nil
 }
@@ -201,6 +212,7 @@ func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *mem
 		if blocker == nil {
 			return nil
 		}
+
 		select {
 		case <-blocker:
 		case <-bound:
@@ -214,7 +226,9 @@ func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *mem
 func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *memoryTx) (blocker <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	e := b.envelopes[i]
+
 	for _, id := range b.identities(i) {
 		row, taken := m.taken[id]
 		switch {
@@ -226,26 +240,33 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 			return nil
 		}
 	}
+
 	row := &memoryRow{seq: seq, envelope: e.copy(), state: Pending, due: e.dueAt(), staged: fresh.conn, ended: fresh.ended}
 	for key, text := range storedMetadata(ctx, e.Message) {
 		row.envelope.Message.Metadata[key] = text
 	}
+
 	row.envelope.Message.SetContext(context.Background())
+
 	if row.due.IsZero() {
 		row.due = fresh.at
 		if at := e.OccurredAt; !at.IsZero() && at.Before(fresh.at) {
 			row.due = at
 		}
 	}
+
 	row.envelope.DueAt = row.due
 	for _, id := range b.identities(i) {
 		m.taken[id] = row
 	}
+
 	m.rows[seq] = row
 	fresh.rows = append(fresh.rows, row)
+
 	if first := fresh.first; first != nil && m.firstAppends[fresh.conn] == first {
 		row.held, first.held = true, append(first.held, row)
 	}
+
 	b.results[i] = Result{Outcome: Enqueued, Envelope: e, Seq: seq}
 	return nil
 }
@@ -253,19 +274,23 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 // end makes the rows of one Append call visible on commit, or removes them on rollback.
 func (m *Memory) end(tx *memoryTx, committed bool) {
 	m.mu.Lock()
+
 	for _, row := range tx.rows {
 		row.staged = nil
 		if !committed {
 			m.remove(row)
 		}
 	}
+
 	for _, row := range tx.held {
 		row.held = false
 	}
+
 	if tx.first == tx {
 		delete(m.firstAppends, tx.conn)
 	}
 	m.mu.Unlock()
+
 	close(tx.ended)
 	if (committed && len(tx.rows) > 0) || len(tx.held) > len(tx.rows) {
 		m.wake.signal()

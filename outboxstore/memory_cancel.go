@@ -48,13 +48,16 @@ func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.Change
 func (m *Memory) unlocked(ctx context.Context, try func() (*memoryLock, error)) error {
 	bound := time.NewTimer(m.limits.lockWait)
 	defer bound.Stop()
+
 	for {
 		m.mu.Lock()
 		lock, err := try()
 		m.mu.Unlock()
+
 		if lock == nil {
 			return err
 		}
+
 		select {
 		case <-lock.released:
 		case <-bound.C:
@@ -75,15 +78,19 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 	case row.lock != nil && row.lock.conn != conn:
 		return result, row.lock, nil
 	}
+
 	if result, settled := a.settled(row.state, row.untried(), row.markFor(conn).canceled); settled {
 		return result, nil, nil
 	}
+
 	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endAmendment(row, a, committed) }); err != nil {
 		return result, nil, fmt.Errorf("the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
+
 	if row.lock == nil {
 		row.lock = &memoryLock{conn: conn, released: make(chan struct{})}
 	}
+
 	row.lock.amendments = append(row.lock.amendments, a)
 	row.lock.open++
 	return a.applied(), nil, nil
@@ -94,27 +101,34 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	lock := row.lock
 	now := time.Now()
+
 	if !committed {
 		lock.amendments = slices.DeleteFunc(lock.amendments, func(other *amendment) bool { return other == a })
 	}
+
 	lock.open--
 	if lock.open > 0 {
 		return
 	}
+
 	for _, a := range lock.amendments {
 		if a.cancel {
 			row.finish(Forwarded, now)
 			row.canceled = true
 			continue
 		}
+
 		row.due = slices.MaxFunc([]time.Time{a.due, now}, time.Time.Compare)
 		row.envelope.DueAt = row.due
+
 		if _, delayed := row.envelope.Message.Metadata[delayedUntil]; delayed {
 			maps.Copy(row.envelope.Message.Metadata, delayMetadata(a.due))
 		}
 	}
+
 	row.lock = nil
 	close(lock.released)
 	m.wake.signal()

@@ -25,6 +25,7 @@ func TestC7_MemoryClaimDuringACommitKeepsTheOrder(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		for _, id := range []string{"a", "b"} {
 			_, err := store.Append(ctx, outboxstore.Envelope{Topic: "orders", OrderingKey: "k", Message: message.NewMessage(id, []byte("{}"))})
@@ -33,6 +34,7 @@ func TestC7_MemoryClaimDuringACommitKeepsTheOrder(t *testing.T) {
 		}
 		return nil
 	}))
+
 	claim()
 	claim()
 	require.Equal(t, []string{"a", "b"}, ids)

@@ -16,19 +16,24 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	if err := request.validate(); err != nil {
 		return nil, err
 	}
+
 	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
 		return nil, err
 	}
+
 	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, m)
 	if err != nil {
 		return nil, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now()
 	receipt := rand.Text()
 	due := m.due(now, request.PerKey, opts.Limits, filter)
+
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
 	var total int64
@@ -36,18 +41,21 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		row.state = Leased
 		row.owner = request.Owner
 		row.receipt = receipt
+
 		row.until = now.Add(request.Lease)
 		row.attempt++
 		claimed[i] = Claimed{
 			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
 			Attempt: row.attempt, Rejections: row.rejections, Until: row.until, unclassified: row.unclassified,
 		}
+
 		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
 		total += claimed[i].storedBytes
 		if total >= request.MaxBytes {
 			return claimed[:i+1], nil
 		}
 	}
+
 	return claimed, nil
 }
 
@@ -62,10 +70,12 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 		withinLimit := !limited || (row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due)))
 		return withinLimit && filter.Selects(row.envelope.Topic)
 	}
+
 	type candidate struct {
 		row   *memoryRow
 		since time.Time
 	}
+
 	var candidates []candidate
 	var keyed []*memoryRow
 	for _, row := range m.rows {
@@ -75,12 +85,14 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 			}
 			continue
 		}
+
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
 		// be claimed, but they still block the later rows of their ordering key.
 		if (row.staged == nil && row.state == Pending) || row.state == Leased {
 			keyed = append(keyed, row)
 		}
 	}
+
 	slices.SortFunc(keyed, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 
 	type lane struct {
@@ -88,6 +100,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 		closed bool      // a row of this key cannot be claimed, so later rows cannot be either
 		since  time.Time // the latest due time so far
 	}
+
 	lanes := map[string]*lane{}
 	for _, row := range keyed {
 		key := row.envelope.OrderingKey
@@ -96,23 +109,29 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 			l = &lane{}
 			lanes[key] = l
 		}
+
 		l.closed = l.closed || l.rows == perKey || !claimable(row)
 		if l.closed {
 			continue
 		}
+
 		l.rows++
 		if row.due.After(l.since) {
 			l.since = row.due
 		}
+
 		candidates = append(candidates, candidate{row, l.since})
 	}
+
 	slices.SortFunc(candidates, func(a, b candidate) int {
 		return cmp.Or(a.since.Compare(b.since), cmp.Compare(a.row.seq, b.row.seq))
 	})
+
 	due := make([]*memoryRow, len(candidates))
 	for i, c := range candidates {
 		due[i] = c.row
 	}
+
 	return due
 }
 
@@ -133,6 +152,7 @@ func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: r.Delay.Microseconds()}
 	}
+
 	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) {
 		row.attempt -= unusedClaims(opts)
 		row.free(l, now)
@@ -154,7 +174,9 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 		if l.unclassified {
 			row.unclassified++
 		}
+
 		row.lastError = l.Error
+
 		switch {
 		case row.rejections >= l.Allowed:
 			row.finish(Dead, now)
@@ -169,8 +191,10 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 	if err := m.Validate(); err != nil || len(list) == 0 {
 		return 0, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now()
 	var changed []int64
 	for _, l := range list {
@@ -180,6 +204,7 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 			changed = append(changed, l.Seq)
 		}
 	}
+
 	return len(changed), lost(op, list, changed)
 }
 

@@ -47,11 +47,14 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
+
 	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
 		return nil, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now()
 	var found []*memoryRow
 	for _, row := range m.rows {
@@ -59,12 +62,14 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 			found = append(found, row)
 		}
 	}
+
 	slices.SortFunc(found, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 	found = found[:min(f.Limit, len(found))]
 	rows := make([]Row, len(found))
 	for i, row := range found {
 		rows[i] = row.row()
 	}
+
 	return rows, nil
 }
 
@@ -84,10 +89,12 @@ func (r *memoryRow) matches(f Filter, now time.Time) bool {
 			return false
 		}
 	}
+
 	since := r.finished
 	if since.IsZero() {
 		since = r.due
 	}
+
 	return strings.Contains(r.lastError, f.Error) && (f.Age == 0 || !since.After(now.Add(-f.Age)))
 }
 
@@ -106,9 +113,11 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 		row.unclassified = 0
 		m.rows[row.seq] = row
 	})
+
 	if changed.Changed > 0 {
 		m.wake.signal()
 	}
+
 	return changed, err
 }
 
@@ -134,14 +143,17 @@ func (m *Memory) operate(ctx context.Context, seqs []int64, fn func(row *memoryR
 	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
 		return changed, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, seq := range seqs {
 		if row := m.rows[seq]; row != nil && row.state == Dead {
 			fn(row)
 			changed.Changed++
 		}
 	}
+
 	return changed, nil
 }
 
@@ -150,10 +162,13 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 	if err := m.Validate(); err != nil {
 		return Changed{}, err
 	}
+
 	seqs = distinct(seqs)
 	changed := Changed{Asked: len(seqs)}
 	now := time.Now()
+
 	m.mu.Lock()
+
 	for _, seq := range seqs {
 		if row := m.rows[seq]; row != nil && row.state == Pending && row.staged == nil && row.due.After(now) {
 			row.due = now
@@ -162,6 +177,7 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 		}
 	}
 	m.mu.Unlock()
+
 	m.WakeUp()
 	return changed, nil
 }
@@ -171,8 +187,10 @@ func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 	if err := m.Validate(); err != nil {
 		return 0, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	var total int64
 	for _, kind := range policy.kinds() {
 		deleted := 0
@@ -182,8 +200,10 @@ func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 				deleted++
 			}
 		}
+
 		total += int64(deleted)
 	}
+
 	return total, nil
 }
 
@@ -192,8 +212,10 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 	if err := m.Validate(); err != nil {
 		return Stats{}, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	var stats Stats
 	for _, row := range m.rows {
 		switch {
@@ -207,6 +229,7 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 			stats.Dead++
 		}
 	}
+
 	return stats, nil
 }
 
@@ -239,12 +262,15 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 	if err := errors.Join(l.Validate(), m.Validate()); err != nil {
 		return nil, err
 	}
+
 	paused, err := m.pauses.Pauses(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, row := range m.rows {
 		e := row.envelope
 		named := e.Message.UUID == l.MessageID
@@ -254,18 +280,22 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		if row.staged != nil || !named {
 			continue
 		}
+
 		f := inbox.Finding{
 			Topic: e.Topic, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, Seq: row.seq,
 			Attempts: row.rejections, LastError: row.lastError, Until: row.until, Now: time.Now(),
 		}
+
 		f.State, f.At = findingState(row.state, row.due, row.finished)
 		found = append(found, f)
 	}
+
 	slices.SortFunc(found, func(a, b inbox.Finding) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq)) })
 	for i, f := range found {
 		found[i] = asEdited(f, m.rows[f.Seq].due)
 		markFinding(&found[i], m.rows[f.Seq].mark)
 	}
+
 	msgstate.Explain(found, paused, m.isBlocked)
 	return found, nil
 }
@@ -277,11 +307,13 @@ func (m *Memory) isBlocked(f inbox.Finding) bool {
 	if key == "" {
 		return false
 	}
+
 	for _, row := range m.rows {
 		if row.staged == nil && row.seq < f.Seq && row.envelope.OrderingKey == key && (row.state == Pending || row.state == Leased) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -290,6 +322,7 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 	if err := filter.prepare(); err != nil {
 		return inbox.Failures{}, err
 	}
+
 	filter = Filter{Topic: filter.Topic, Error: filter.Error, Group: filter.Group, Age: filter.Age, Limit: MaxPage}
 	var groups fingerprint.Groups
 	now := time.Now()
@@ -298,19 +331,23 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 		if err != nil {
 			return inbox.Failures{}, err
 		}
+
 		for _, row := range rows {
 			filter.After = row.Seq
 			if !row.failed() {
 				continue
 			}
+
 			f := fingerprint.Failure{Topic: row.Envelope.Topic, MessageID: row.Envelope.Message.UUID, Error: row.LastError, Seq: row.Seq, Dead: row.State == Dead}
 			f.First = row.FinishedAt
 			if !f.Dead {
 				f.First = slices.MinFunc([]time.Time{row.Envelope.DueAt, now}, time.Time.Compare)
 			}
+
 			f.Last = f.First
 			groups.Add(f)
 		}
+
 		if len(rows) < MaxPage {
 			return inbox.Failures{Groups: groups.All()}, nil
 		}
@@ -322,15 +359,18 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 	if err := m.Validate(); err != nil {
 		return Changed{}, err
 	}
+
 	if err := errors.Join(change.Validate(), m.limits.checkEdit(change)); err != nil {
 		return Changed{}, err
 	}
+
 	m.mu.Lock()
 	row := m.rows[seq]
 	if row == nil || row.state != Dead {
 		m.mu.Unlock()
 		return Changed{Asked: 1}, nil
 	}
+
 	m.saveOriginal(row, change.By)
 	row.envelope = row.envelope.copy()
 	if change.Payload != nil {
@@ -351,12 +391,14 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied.envelope = row.envelope.copy()
 	copied.envelope.IdempotencyKey = ""
 	copied.original = true
+
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
 		if m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] == nil {
 			break
 		}
 	}
+
 	m.seq++
 	copied.seq = m.seq
 	copied.state = Forwarded
@@ -376,12 +418,14 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 	if err := cmp.Or(errors.Join(e.Validate(), m.Validate()), ctx.Err()); err != nil {
 		return result, err
 	}
+
 	err = m.unlocked(ctx, func() (*memoryLock, error) {
 		for _, row := range m.rows {
 			r := erasable{
 				topic: row.envelope.Topic, id: row.envelope.Message.UUID, tenant: row.envelope.Tenant,
 				state: string(row.state), original: row.original, mark: row.mark,
 			}
+
 			switch {
 			case row.staged != nil || !r.selectedBy(e):
 				continue
@@ -391,16 +435,20 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 			default:
 				row.erase()
 			}
+
 			countErased(&result, r)
 		}
+
 		return nil, nil
 	})
+
 	if result.Canceled > 0 && !e.DryRun {
 		m.wake.signal()
 	}
 	if err != nil {
 		return result, fmt.Errorf("outboxstore: erase: %w", err)
 	}
+
 	return result, nil
 }
 
@@ -413,10 +461,12 @@ func (r *memoryRow) erase() {
 	editor, _, _ := strings.Cut(r.lastError, "\n")
 	r.erased = true
 	r.errorErased = r.lastError != ""
+
 	r.lastError = ""
 	if r.original {
 		r.lastError = rowformat.EditorLine(editor)
 	}
+
 	if r.state != Forwarded {
 		r.finish(Forwarded, time.Now())
 		r.canceled = true

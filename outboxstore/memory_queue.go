@@ -17,18 +17,23 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	if err := m.Validate(); err != nil {
 		return false, err
 	}
+
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	row := m.rows[lease.Seq]
 	if row == nil || row.staged != nil || row.state != Leased || row.receipt != lease.Receipt {
 		return false, nil
 	}
+
 	row.staged = conn
 	row.ended = make(chan struct{})
+
 	err = m.work.AfterEnd(ctx, func(committed bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -41,6 +46,7 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	if err != nil {
 		row.staged = nil
 	}
+
 	return err == nil, err
 }
 
@@ -52,8 +58,10 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 	if m.Validate() != nil {
 		return nil
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	var taken []Row
 	for _, row := range m.rows {
 		if r := row.row(); row.staged == nil && (row.state == Pending || row.state == Leased) && fit(r) {
@@ -61,6 +69,7 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 			taken = append(taken, r)
 		}
 	}
+
 	slices.SortFunc(taken, func(a, b Row) int { return cmp.Compare(a.Seq, b.Seq) })
 	return taken
 }
@@ -73,22 +82,29 @@ func (m *Memory) Replace(e Envelope) bool {
 	if m.Validate() != nil {
 		return false
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, row := range m.rows {
 		if row.staged != nil || (row.state != Pending && row.state != Leased) || row.envelope.Message.UUID != e.Message.UUID {
 			continue
 		}
+
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
 			delete(m.taken, id)
 		}
+
 		row.envelope = e.copy()
 		row.due = e.DueAt
+
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
 			m.taken[id] = row
 		}
+
 		return true
 	}
+
 	return false
 }
 

@@ -37,9 +37,11 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 		db: db, table: table, ordering: ordering, marks: extra.marks, publishErrors: extra.publishErrors,
 		canFind: db.Has("find_staged"), canGroup: db.Has("refused"), canRetryNow: db.Has("hasten"), canEdit: db.Has("edit_staged"),
 	}
+
 	if !table.isOutbox() {
 		return o
 	}
+
 	o.states = msgstate.NewReader(db.Work(), optional.Outbox)
 	o.pauses = pauses.NewTable(db.Work(), optional.Outbox)
 	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
@@ -47,6 +49,7 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 	o.canReadPayloads = o.erasures.Has("payloads")
 	o.canRepublish = o.marks.Has("lock_published", "unpublish")
 	o.findLatest = o.marks.Choose("find_latest", "find")
+
 	return o
 }
 

@@ -82,6 +82,7 @@ func (a amendment) validate() error {
 			errs = append(errs, fmt.Errorf("the %s %s", text.field, fault))
 		}
 	}
+
 	switch year := a.due.UTC().Year(); {
 	case a.cancel:
 	case a.due.IsZero():
@@ -89,6 +90,7 @@ func (a amendment) validate() error {
 	case year < 1 || year > 9999:
 		errs = append(errs, fmt.Errorf("the due time must be in the years 1 to 9999, got year %d", year))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -115,6 +117,7 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	if storeErr != nil {
 		return result, storeErr
 	}
+
 	if err = a.validate(); err == nil {
 		noteAmendment(a)
 		result, err = store.amendRow(ctx, a)
@@ -122,10 +125,12 @@ func amend(ctx context.Context, store appender, storeErr error, a amendment) (re
 	if err != nil {
 		return inbox.ChangeResult{}, fmt.Errorf("outboxstore: %s: %w", a.op(), err)
 	}
+
 	if c := collectorOf(ctx, store.UnitOfWork()); c != nil {
 		txmark.NoteEffect(ctx)
 		result = c.amend(ctx, a, result)
 	}
+
 	return result, nil
 }
 
@@ -146,6 +151,7 @@ func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.Chan
 	if err == errTooLate { //nolint:errorlint // a wrapped error means that the rollback failed
 		return result, nil
 	}
+
 	return result, err
 }
 
@@ -165,29 +171,36 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			key, metadata *string
 			mark          mark
 		)
+
 		statement := "find"
 		if try > 1 { // the transaction's snapshot is probably outdated
 			statement = o.findLatest
 		}
+
 		found, err := tx.Row(ctx, statement, []any{a.topic, a.id}, &seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
 		if err != nil || !found {
 			return inbox.ChangeResult{}, err
 		}
+
 		if result, settled := a.settled(State(state), untried, mark.canceled); settled {
 			return result, nil
 		}
+
 		args := []any{lockTimeout(o.table.limits.lockWait), seq}
 		if !a.cancel {
 			args = append(args, timeutil.DueMicros(a.due), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
 		}
+
 		var changed *int64
 		if _, err := tx.Row(ctx, a.op(), args, &changed, new(string)); err != nil {
 			return inbox.ChangeResult{}, err
 		}
+
 		if changed != nil {
 			return a.applied(), o.amended(ctx, tx, a, seq, key)
 		}
 	}
+
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
 }
 

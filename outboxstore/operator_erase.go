@@ -121,6 +121,7 @@ func (x *eraser) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return x.attempts(ctx) // last, because an erased message cannot fail again
 }
 
@@ -131,6 +132,7 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 		if err != nil {
 			return err
 		}
+
 		if moved, err := x.erase(ctx, rows); err != nil || len(moved) == 0 {
 			return err
 		}
@@ -155,12 +157,14 @@ func (x *eraser) byTenant(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	// Canceling a message unblocks the later messages of its ordering key, so those come first.
 	slices.Reverse(candidates)
 	moved, err := x.erase(ctx, candidates)
 	for i := 0; err == nil && i < len(moved); i++ {
 		err = x.byID(ctx, moved[i].id)
 	}
+
 	return err
 }
 
@@ -172,6 +176,7 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err
 		}
+
 		rows, err := optional.Query(ctx, x.operator.erasures, "of_tenant", []any{after, end, x.Tenant}, func(scan sqlrun.Scan) (r erasable, err error) {
 			err = scan(&r.seq, &r.id)
 			return r, err
@@ -179,9 +184,11 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		candidates = append(candidates, rows...)
 		after = end
 	}
+
 	return candidates, nil
 }
 
@@ -197,19 +204,23 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 		if err != nil {
 			return nil, err
 		}
+
 		if x.DryRun {
 			countErased(&x.result, rows...)
 			continue
 		}
+
 		moved = append(moved, gone...)
 		if len(rows) == 0 {
 			continue
 		}
+
 		var erased []erasable
 		write := func(ctx context.Context, tx optional.Tx) (err error) {
 			erased, gone, err = x.write(ctx, tx, rows)
 			return err
 		}
+
 		err = x.operator.erasures.Do(ctx, write, uow.At(sql.LevelReadCommitted))
 		if work := x.operator.db.Work(); work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
 			err = x.operator.erasures.Do(x.caller, write) // the lock may be the caller's, for example after a Cancel
@@ -218,9 +229,11 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 		if err != nil {
 			return nil, err
 		}
+
 		moved = append(moved, gone...)
 		countErased(&x.result, erased...)
 	}
+
 	return moved, nil
 }
 
@@ -233,10 +246,12 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &r.erased); err != nil {
 			return err
 		}
+
 		present[r.seq] = true
 		if r.selectedBy(x.Erasure) {
 			selected = append(selected, r)
 		}
+
 		return nil
 	})
 	return selected, slices.DeleteFunc(slices.Clone(candidates), func(r erasable) bool { return present[r.seq] }), err
@@ -249,9 +264,11 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 			return nil, nil, err
 		}
 	}
+
 	if erased, gone, err = x.read(ctx, tx, candidates); err != nil {
 		return nil, nil, err
 	}
+
 	var canceled, kept []int64
 	for _, r := range erased {
 		if r.canceled || State(r.state) != Forwarded {
@@ -260,6 +277,7 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 			kept = append(kept, r.seq)
 		}
 	}
+
 	for _, step := range []struct {
 		statement string
 		seqs      []int64
@@ -269,9 +287,11 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 			return nil, nil, err
 		}
 	}
+
 	if err := x.operator.publishErrors.Forget(ctx, seqsOf(erased)); err != nil {
 		return nil, nil, err
 	}
+
 	return erased, gone, nil
 }
 
@@ -295,14 +315,17 @@ func (x *eraser) attempts(ctx context.Context) error {
 	if x.Topic != "" {
 		return x.attemptsOf(ctx, x.Topic)
 	}
+
 	for topic := ""; ; {
 		var next string
 		if err := x.scan(ctx, "attempts_topic", []any{topic}, &next); err != nil || next <= topic {
 			return err
 		}
+
 		if err := x.attemptsOf(ctx, next); err != nil {
 			return err
 		}
+
 		topic = next
 	}
 }
@@ -311,14 +334,17 @@ func (x *eraser) attemptsOf(ctx context.Context, topic string) error {
 	if x.MessageID != "" {
 		return x.attemptsBetween(ctx, topic, x.MessageID, x.MessageID)
 	}
+
 	for after := ""; ; {
 		var first, last *string
 		if err := x.scan(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil || value(last) <= after {
 			return err
 		}
+
 		if err := x.attemptsBetween(ctx, topic, *first, *last); err != nil {
 			return err
 		}
+
 		after = *last
 	}
 }
@@ -337,6 +363,7 @@ func (x *eraser) attemptsBetween(ctx context.Context, topic, first, last string)
 	if err == nil {
 		x.result.Errors += int(n)
 	}
+
 	return err
 }
 
@@ -353,6 +380,7 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	if err := x.operator.erasures.Require(ctx); err != nil {
 		return err
 	}
+
 	rows, err := x.sourceRows(ctx)
 	rows = slices.DeleteFunc(rows, func(r erasable) bool { return sources[r.id] != nil })
 	for batch := range slices.Chunk(rows, eraseBatch) {
@@ -360,6 +388,7 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 			err = x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error { return x.addSources(ctx, tx, sources, batch) }, uow.ReadOnly())
 		}
 	}
+
 	return err
 }
 
@@ -373,28 +402,33 @@ func (x *eraser) sourceRows(ctx context.Context) ([]erasable, error) {
 func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasable) error {
 	list := sqlrun.JSON(seqsOf(candidates))
 	intact := map[int64]erasable{}
+
 	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasable
 		var erased bool // selectedBy would skip an erased row
 		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased); err != nil || !r.selectedBy(x.Erasure) {
 			return err
 		}
+
 		if sources[r.id] == nil {
 			sources[r.id] = x.newSource(r.id)
 		}
 		if r.original {
 			r.topic, _ = rowformat.OriginalOwner(r.topic)
 		}
+
 		if erased {
 			sources[r.id].Erased = true
 		} else {
 			intact[r.seq] = r
 		}
+
 		return nil
 	})
 	if err != nil || !x.operator.canReadPayloads { // without payloads, the copies are reported as unverified
 		return err
 	}
+
 	return tx.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var payload []byte

@@ -36,15 +36,18 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 	if found, err = o.findRows(ctx, l); err != nil {
 		return nil, err
 	}
+
 	finished := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
+
 	if err = applyMarks(ctx, o.marks, found, finished, markFinding); err == nil {
 		err = o.states.Explain(ctx, found)
 	}
 	if err != nil {
 		return nil, wrap("find", err)
 	}
+
 	return found, nil
 }
 
@@ -60,16 +63,19 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	if !o.canFind {
 		return nil, o.errNoFile("Find", "find.sql")
 	}
+
 	statement := "find_staged"
 	args := []any{l.MessageID}
 	if l.MessageID == "" {
 		statement = "find_staged_key"
 		args = []any{l.Tenant, l.IdempotencyKey}
 	}
+
 	find := func(ctx context.Context) (err error) {
 		found, err = sqlrun.All(ctx, o.db, statement, args, scanFinding)
 		return err
 	}
+
 	if o.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
@@ -78,6 +84,7 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	if err != nil {
 		return nil, wrap("find", err)
 	}
+
 	return found, nil
 }
 
@@ -117,6 +124,7 @@ func findingState(state State, due, finished time.Time) (inbox.State, time.Time)
 	case Dead:
 		return inbox.StateDead, finished
 	}
+
 	return inbox.State(state), due
 }
 
@@ -154,11 +162,13 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 	if !o.canGroup {
 		return found, o.errNoFile("FailureGroups", "failures.sql")
 	}
+
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	rows := FailuresRead
 	if filter.Topic != "" || part != "" {
 		rows = FailuresSearched
 	}
+
 	attempted := false // an unfinished row has been attempted
 	err = o.db.Read(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
@@ -169,6 +179,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 			var since storage.Time
 			err := scan(&f.Seq, &f.Topic, &f.MessageID, &text, &f.Dead, &since)
 			f.First, f.Last = since.UTC(), since.UTC()
+
 			switch {
 			case text == nil && f.Seq == 1:
 				attempted = true
@@ -180,14 +191,17 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 				f.Error = *text
 				groups.Add(f)
 			}
+
 			return err
 		})
+
 		found.Groups = groups.All()
 		return err
 	})
 	if err == nil && o.table.isOutbox() && (attempted || found.MoreFailing) {
 		found, err = o.publishErrors.AddTo(uow.Detach(ctx), found, rows, filter.selectsFailure)
 	}
+
 	return found, wrap("failure groups", err)
 }
 

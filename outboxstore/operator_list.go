@@ -132,12 +132,14 @@ func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
 	if err == nil {
 		err = o.markRows(ctx, rows)
 	}
+
 	switch {
 	case err != nil:
 		return Row{}, wrap("read", err)
 	case len(rows) == 0 || rows[0].Seq != seq:
 		return Row{}, ErrNoRow
 	}
+
 	return rows[0], nil
 }
 
@@ -162,10 +164,12 @@ func scanRow(scan sqlrun.Scan) (Row, error) {
 	var state string
 	var owner, lastError *string
 	var until, finished storage.Time
+
 	err := scan(append(r.dest(), &state, &row.Attempt, &row.Rejections, &owner, &until, &lastError, &finished)...)
 	if err != nil {
 		return row, err
 	}
+
 	row.Seq, row.State, row.Owner, row.LastError = r.seq, State(state), value(owner), value(lastError)
 	row.LeaseUntil, row.FinishedAt = until.UTC(), finished.UTC()
 	row.Envelope, row.Fault = r.envelope()
@@ -205,6 +209,7 @@ func (f *Filter) prepare() error {
 	if f.Limit == 0 {
 		f.Limit = 100
 	}
+
 	var errs []error
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("outboxstore: Filter."+format, args...))
@@ -212,6 +217,7 @@ func (f *Filter) prepare() error {
 	if !slices.Contains([]State{"", Pending, Leased, Forwarded, Dead, Edited}, f.State) {
 		fault("State must be pending, leased, forwarded, dead, edited or an empty string, got %q", inbox.Clean(string(f.State), 64))
 	}
+
 	for _, text := range []struct{ field, value string }{
 		{"Topic", f.Topic}, {"Tenant", f.Tenant}, {"OrderingKey", f.OrderingKey}, {"Error", f.Error}, {"Group", f.Group},
 	} {
@@ -219,12 +225,14 @@ func (f *Filter) prepare() error {
 			fault("%s %s", text.field, found)
 		}
 	}
+
 	if f.Age < 0 {
 		fault("Age must not be negative, got %s", f.Age)
 	}
 	if f.Limit < 1 || f.Limit > MaxPage {
 		fault("Limit must be between 1 and %d, got %d; use 0 for the default of 100", MaxPage, f.Limit)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -239,12 +247,14 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
+
 	wider := f
 	if f.Group != "" {
 		wider.Group = ""
 		wider.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
 		wider.Limit = MaxPage
 	}
+
 	if f.State == Edited {
 		wider.State = Forwarded
 		wider.Topic = ""
@@ -252,21 +262,25 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 		wider.Age = 0
 		wider.Limit = MaxPage
 	}
+
 	for {
 		rows, err := list(ctx, wider)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, row := range rows {
 			wider.After = row.Seq
 			if !f.matches(row) {
 				continue
 			}
+
 			found = append(found, row)
 			if len(found) == f.Limit {
 				return found, nil
 			}
 		}
+
 		if len(rows) < wider.Limit {
 			return found, nil
 		}

@@ -108,6 +108,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 	if !o.canEdit {
 		return Changed{}, o.errNoFile("Edit", "edit.sql")
 	}
+
 	changed := Changed{Asked: 1}
 	err := storage.RetryEscaped(func(text func(string) string) error {
 		return o.db.Own(ctx, func(ctx context.Context) error {
@@ -115,10 +116,12 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 			if dead, err := o.db.Exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
 				return err
 			}
+
 			suffixed, err := o.suffixedMetadata(ctx, seq, m)
 			if err != nil {
 				return err
 			}
+
 			err = storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
 				return o.db.Exec(ctx, statement, args...)
 			}}.Apply(seq, m, text)
@@ -128,6 +131,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 			if err != nil {
 				return err
 			}
+
 			requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
 			changed.Changed = len(requeued)
 			return err
@@ -136,9 +140,11 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 	if err != nil {
 		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", o.table.explainNumber(err))
 	}
+
 	if changed.Changed > 0 {
 		o.ordering.wakeEverywhere(ctx)
 	}
+
 	return changed, nil
 }
 
@@ -148,11 +154,13 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (
 	if len(m.Payload) > 0 {
 		return "", nil
 	}
+
 	var r record
 	err := o.db.Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan sqlrun.Scan) error {
 		var skip any
 		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})
+
 	object, suffix := cutPayloadSuffix(r.metadata)
 	if m.Payload != nil {
 		suffix = emptyPayloadSuffix
@@ -163,6 +171,7 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (
 	if m.Metadata != nil {
 		object, err = encodeMetadata(m.Metadata)
 	}
+
 	return object + suffix, err
 }
 
@@ -193,11 +202,13 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 		if err != nil {
 			return total, wrap("republish", err)
 		}
+
 		total.Changed += changed
 		if changed > 0 {
 			o.ordering.wakeEverywhere(ctx)
 		}
 	}
+
 	return total, nil
 }
 
@@ -205,12 +216,15 @@ func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []
 	if !o.canRepublish {
 		return 0, fmt.Errorf("dialect %s lacks lock_published or unpublish; copy outbox_cancel.sql from a built-in dialect: %w", o.db.Work().Dialect().Name, errors.ErrUnsupported)
 	}
+
 	if err := tx.Require(ctx); err != nil {
 		return 0, err
 	}
+
 	if seqs, err = lockPublished(ctx, tx, seqs); err != nil || len(seqs) == 0 {
 		return 0, err
 	}
+
 	return len(seqs), execList(ctx, tx, "unpublish", seqs)
 }
 
@@ -222,6 +236,7 @@ func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published
 	if err != nil {
 		return nil, err
 	}
+
 	marked := map[int64]bool{}
 	err = tx.Each(ctx, "marks", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
@@ -244,6 +259,7 @@ func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int6
 		}
 		total.Changed += len(changed)
 	}
+
 	return total, nil
 }
 
@@ -255,15 +271,18 @@ func onDead(
 	if filter.State != "" && filter.State != Dead {
 		return Changed{}, fmt.Errorf("outboxstore: Filter.State is %q; only dead rows can be requeued or discarded", filter.State)
 	}
+
 	filter.State = Dead
 	rows, err := list(ctx, filter)
 	if err != nil {
 		return Changed{}, err
 	}
+
 	seqs := make([]int64, len(rows))
 	for i, row := range rows {
 		seqs[i] = row.Seq
 	}
+
 	return operation(ctx, seqs...)
 }
 

@@ -63,6 +63,7 @@ func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 		backend.Of(o.work).Notifier().AnnounceUncommitted(ctx, o.name)
 		return nil
 	}
+
 	return err
 }
 
@@ -86,6 +87,7 @@ func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope,
 	if len(due) == 0 {
 		return nil
 	}
+
 	earliest := slices.Min(due)
 	updates = append(o.rewindFiltered(envelopes, earliest), updates...)
 	return o.afterCommit(ctx, func() {
@@ -123,6 +125,7 @@ func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (upda
 				keys = append(keys, e.OrderingKey)
 			}
 		}
+
 		if unkeyed {
 			updates = append(updates, func() { scan.Rewind(earliest) })
 		}
@@ -130,5 +133,6 @@ func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (upda
 			updates = append(updates, func() { scan.Enqueue(keys) })
 		}
 	}
+
 	return updates
 }

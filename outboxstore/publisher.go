@@ -97,6 +97,7 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 			p.describe = append(p.describe, c.Describe)
 		}
 	}
+
 	return p
 }
 
@@ -107,30 +108,38 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
 		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return delivery.CollectErrorReply(topic, msg) })
 	}
+
 	all := withDelays(context.Background(), envelopes(topic, messages, p.describe))
 	if err := p.store.CheckEnvelopes(all...); err != nil {
 		return err
 	}
+
 	if p.autoCommit && len(all) > 0 && !slices.ContainsFunc(all, p.inTransaction) {
 		return p.commit(topic, all)
 	}
+
 	to, err := p.destinations(topic, all)
 	if err != nil {
 		return err
 	}
+
 	if p.separateInDryRun && len(all) > 0 && backend.Of(p.store.UnitOfWork()).InDryRun() {
 		return p.commitSeparately(all)
 	}
+
 	for from := 0; from < len(all); {
 		end := from + 1
 		for end < len(all) && to[end] == to[from] {
 			end++
 		}
+
 		if err := p.write(to[from], all[from:end]); err != nil {
 			return err
 		}
+
 		from = end
 	}
+
 	return nil
 }
 
@@ -151,16 +160,19 @@ func (p publisher) destinations(topic string, all []Envelope) ([]destination, er
 		if to[i], err = p.destinationOf(ctx); err == nil || dryRun {
 			continue
 		}
+
 		err = fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
 		if slices.ContainsFunc(all, p.inTransaction) { // this identifies a unit of work in any goroutine
 			dryRun = backend.Of(p.store.UnitOfWork()).ReportLostPublish(ctx, err)
 		} else {
 			dryRun = lostcontext.Report(ctx, p.store.UnitOfWork(), err)
 		}
+
 		if !dryRun {
 			return nil, err
 		}
 	}
+
 	return to, nil
 }
 
@@ -170,13 +182,16 @@ func (p publisher) destinationOf(ctx context.Context) (destination, error) {
 	if !errors.Is(err, uow.ErrNoTransaction) {
 		return destination{conn: conn}, err
 	}
+
 	buffer := collectorOf(ctx, p.store.UnitOfWork())
 	if buffer == nil {
 		return destination{}, fmt.Errorf("the message's context has no transaction; create the message with message.NewMessageWithContext, passing the context of the Do callback or of the handler's message: %w", err)
 	}
+
 	if err := buffer.open(); err != nil {
 		return destination{}, err
 	}
+
 	return destination{buffer: buffer}, nil
 }
 
@@ -197,6 +212,7 @@ func (p publisher) write(to destination, group []Envelope) error {
 	if err != nil && lostcontext.Report(ctx, p.store.UnitOfWork(), err) {
 		return p.commitSeparately(group)
 	}
+
 	return err
 }
 
@@ -216,15 +232,19 @@ func envelopes(topic string, messages []*message.Message, describe []func(*Envel
 			all[i] = Envelope{Topic: topic} // validation reports the nil message
 			continue
 		}
+
 		all[i] = FromMessage(topic, msg)
 		if delivery.OptionsOf(msg).KeyInherited {
 			all[i].IdempotencyKey = ""
 		}
+
 		for _, fn := range describe {
 			fn(&all[i])
 		}
+
 		all[i].Message = msg
 	}
+
 	return all
 }
 
@@ -233,16 +253,19 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 	if err != nil {
 		return err
 	}
+
 	for i, r := range results {
 		if r.mark.canceled {
 			return fmt.Errorf("%w: topic %q, ID %q: the message in row %d was canceled; use a new ID and, if it has one, a new idempotency key",
 				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
+
 		sameID := r.Envelope.Topic == all[i].Topic && r.Envelope.Message.UUID == all[i].Message.UUID
 		if (r.Conflict && sameID) || r.Envelope.Topic != all[i].Topic {
 			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 	}
+
 	return nil
 }
 
@@ -259,11 +282,13 @@ func (p publisher) commit(topic string, all []Envelope) error {
 	if !slices.ContainsFunc(all, mayBeLost) || !lostcontext.InUnitOfWork() {
 		return p.commitIn(groupContext(all[0]), all)
 	}
+
 	err := fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
 		"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
 	if backend.Of(p.store.UnitOfWork()).ReportLostPublish(all[0].Message.Context(), err) {
 		return p.commitSeparately(all)
 	}
+
 	return err
 }
 

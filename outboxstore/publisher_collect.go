@@ -77,12 +77,15 @@ func (c *collector) open() error {
 func (c *collector) add(envelopes []Envelope) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return uow.ErrEnded
 	}
+
 	for _, e := range envelopes {
 		c.buffer = append(c.buffer, buffered{envelope: e.copy()})
 	}
+
 	return nil
 }
 
@@ -98,6 +101,7 @@ func (c *collector) end() []buffered {
 func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeResult) inbox.ChangeResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	published := func(b buffered) bool {
 		return b.amendment == nil && b.envelope.Topic == a.topic && b.envelope.Message.UUID == a.id
 	}
@@ -117,6 +121,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 	case slices.ContainsFunc(c.buffer, canceled):
 		return inbox.ChangeResult{InTime: a.cancel, State: inbox.StateCanceled}
 	}
+
 	c.buffer = append(c.buffer, buffered{amendment: &a})
 	_ = c.work.AfterEnd(ctx, func(committed bool) { // fails if there is no transaction to observe
 		c.mu.Lock()
@@ -125,6 +130,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 			c.buffer = slices.DeleteFunc(c.buffer, func(b buffered) bool { return b.amendment == &a })
 		}
 	})
+
 	return a.applied()
 }
 
@@ -138,22 +144,27 @@ func stageBuffered(ctx context.Context, store appender, buffer []buffered) error
 			run = append(run, b.envelope)
 			continue
 		}
+
 		if err := stage(ctx, store, run); err != nil {
 			return err
 		}
+
 		run = nil
 		result, err := store.amendRow(ctx, *a)
 		if err != nil {
 			return fmt.Errorf("outboxstore: %s: %w", a.op(), err)
 		}
+
 		// The handler was told that it was in time, so it must not commit otherwise. The state is
 		// empty if the message was skipped because its idempotency key is a duplicate.
 		if !result.InTime && result.State != "" {
 			return fmt.Errorf("outboxstore: %s: another transaction has added the buffered message %q of topic %q, and its state is already %s", a.op(), a.id, a.topic, result.State)
 		}
 	}
+
 	if len(run) == 0 {
 		return nil
 	}
+
 	return stage(ctx, store, run)
 }

@@ -58,12 +58,14 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 		name := t.db.Choose(names...)
 		return claimStatement{name, !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"), t.db.Choose(name + "_one")}
 	}
+
 	complete := func(grouped, older string) completeStatement {
 		if t.db.Has(grouped) {
 			return completeStatement{name: grouped, byClaim: true, small: t.db.Choose(older + "_small"), large: t.db.Choose(older + "_large")}
 		}
 		return completeStatement{name: older}
 	}
+
 	s := &queueStatements{
 		nextKeys:     claim("claim_marked", "claim_bounded", "claim"), // the last is from an earlier release
 		dueKeys:      claim("claim_due_keys"),
@@ -77,9 +79,11 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 		complete:     complete("complete_claims", "complete"),
 		remove:       complete("remove_claims", "remove"),
 	}
+
 	if s.marked { // claim_keyless takes the arguments of claim_marked
 		s.keyless = claim("claim_keyless")
 	}
+
 	return s
 }
 
@@ -145,6 +149,7 @@ func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, 
 			OldestAge: now.OldestAge,
 		}}, err
 	})
+
 	stopPaused := telemetry.ObservePausedTopics(provider, func(ctx context.Context) (names []string, err error) {
 		list, err := store.Pauses(ctx)
 		for _, p := range list {
@@ -152,5 +157,6 @@ func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, 
 		}
 		return names, err
 	})
+
 	return func() { stopDepth(); stopPaused() }
 }

@@ -40,6 +40,7 @@ func (r *ClaimRequest) validate() error {
 	if r.MaxBytes == 0 {
 		r.MaxBytes = math.MaxInt64
 	}
+
 	var errs []error
 	if r.MaxBytes < 0 {
 		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.MaxBytes must not be negative, got %d; use 0 for no limit", r.MaxBytes))
@@ -53,6 +54,7 @@ func (r *ClaimRequest) validate() error {
 	if r.Lease < time.Millisecond {
 		errs = append(errs, fmt.Errorf("outboxstore: ClaimRequest.Lease must be at least 1ms, got %s", r.Lease))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -88,14 +90,17 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	if err := request.validate(); err != nil {
 		return nil, err
 	}
+
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	ctx, opts := storage.TakeOptions(ctx)
 	filter, err := opts.Topics(ctx, s)
 	if err != nil {
 		return nil, err
 	}
+
 	rows, err := s.queue.claim(ctx, request, filter, opts)
 	s.retries.readUnclassified(ctx, rows)
 	return rows, err
@@ -111,11 +116,13 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	if !filter.All() {
 		return q.claimTopics(ctx, request, filter)
 	}
+
 	scan := q.cursors.OfTopic(opts.Topic)
 	c := &claim{queue: q, room: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
 	if opts.Speculative && c.findsNothing(ctx) {
 		return nil, nil
 	}
+
 	err := c.run(ctx)
 	c.finish()
 	if err != nil {
@@ -125,12 +132,14 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 		}
 		// The rows are leased. If the error persists, the next claim reports it.
 	}
+
 	sortClaimed(c.rows)
 	for i := range c.rows {
 		if expired := c.rows[i].leaseExpired; expired > 0 && opts.Expired != nil {
 			opts.Expired(c.rows[i].Lease.Seq, expired > 1)
 		}
 	}
+
 	return c.rows, nil
 }
 
@@ -159,10 +168,12 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 		seq: *r.seq, topic: *r.topic, id: *r.id, tenant: *r.tenant, key: r.key, ordering: r.ordering, ctype: r.ctype,
 		source: r.source, payload: r.payload, metadata: *r.metadata, occurred: r.occurred, due: r.due,
 	}
+
 	c := Claimed{
 		Lease: Lease{Seq: plain.seq, Receipt: receipt}, Attempt: *r.attempt, Rejections: *r.rejections,
 		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)), leaseExpired: r.expired.Int16,
 	}
+
 	c.Envelope, c.Fault = plain.envelope()
 	return c
 }
@@ -183,8 +194,10 @@ func sortClaimed(rows []Claimed) {
 			}
 			latest[key] = due
 		}
+
 		since[c.Lease.Seq] = due
 	}
+
 	slices.SortStableFunc(rows, func(a, b Claimed) int { return since[a.Lease.Seq].Compare(since[b.Lease.Seq]) })
 }
 
@@ -204,10 +217,12 @@ func (c *Claimed) bytes() int64 {
 	if c.storedBytes > 0 || msg == nil {
 		return c.storedBytes
 	}
+
 	size := len(msg.Payload)
 	for key, value := range msg.Metadata {
 		size += len(key) + len(value)
 	}
+
 	return int64(size)
 }
 

@@ -55,23 +55,27 @@ func (c *claim) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	if c.pos.Sparse {
 		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
 			return err
 		}
 	}
+
 	tryDue := !c.pos.Sparse
 	for range cursor.MaxSegments {
 		stopped, err := c.claimNextKeys(ctx)
 		if err != nil || c.filled() {
 			return err
 		}
+
 		if stopped != "" && c.byDueTime && tryDue {
 			if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
 				return err
 			}
 			tryDue = false
 		}
+
 		switch found := len(c.rows) > 0; {
 		case found && c.pos.AfterKey != "" && stopped == "": // fill up from the first key
 			c.pos.AfterKey = ""
@@ -80,8 +84,10 @@ func (c *claim) run(ctx context.Context) error {
 		case found, c.pos.AfterKey == stopped: // or scanned all keys without finding any
 			return nil
 		}
+
 		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
 	}
+
 	return nil
 }
 
@@ -105,11 +111,13 @@ func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	rows := cursorRows(found.rows)
 	keyed := found.stopped != ""
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
 		c.scan.ScannedKeys(rows, "", "", 0, time.Now())
 	}
+
 	c.scan.SeenKeyless(rows, keyed)
 	return !keyed, nil
 }
@@ -121,14 +129,17 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	stopped = found.stopped
 	if c.queue.db.Work().Dialect().Name == dialect.SQLite.Name && !c.filled() {
 		stopped = "" // on SQLite, such a claim has scanned every key
 	}
+
 	rows := cursorRows(found.rows)
 	if c.pos.KeysFrom == cursor.NoKeyMark {
 		c.scan.ScannedKeys(rows, c.pos.AfterKey, stopped, found.oldest.Int64, time.Now())
 	}
+
 	c.scan.Seen(rows, stopped)
 	return stopped, nil
 }
@@ -138,6 +149,7 @@ func (c *claim) claimNextKeys(ctx context.Context) (stopped string, err error) {
 func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 	pos := c.pos
 	pos.KeysFrom = cursor.NoKeyMark
+
 	found, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
 	more := found.stopped
 	if c.queue.db.Dropped(err) {
@@ -145,6 +157,7 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
+
 	c.scan.SeenByDueTime(cursorRows(found.rows), more == "", time.Now())
 	return more == "", nil
 }
@@ -167,24 +180,29 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 				return err
 			}
 		}
+
 		if found, err = c.leaseMany(ctx, statement, pos); tryOne && len(found.rows) == 1 {
 			c.scan.SuspendShortcuts() // blocked or scheduled rows stopped the variant, and they remain
 		}
+
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {
 		return claimResult{}, err
 	}
+
 	c.room.Limit -= len(found.rows)
 	c.room.MaxBytes -= totalBytes(found.rows)
 	if c.room.MaxBytes <= 0 && pos.Full {
 		c.scan.RepeatFull()
 	}
+
 	if c.rows == nil {
 		c.rows = found.rows
 	} else {
 		c.rows = append(c.rows, found.rows...)
 	}
+
 	return found, nil
 }
 
@@ -193,14 +211,17 @@ func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cur
 	if err := c.prepare(ctx); err != nil {
 		return found, err
 	}
+
 	if q.sql.dueKeys.name != sqlrun.Skip {
 		if c.byDueTime, err = q.db.Indexed(ctx); err != nil {
 			return found, err
 		}
 	}
+
 	if statement == q.sql.dueKeys && !c.byDueTime { // the indexes were dropped
 		return claimResult{stopped: "+"}, nil
 	}
+
 	return c.query(ctx, statement, c.args(pos, receipt), receipt)
 }
 
@@ -215,6 +236,7 @@ func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimRe
 	} else if err := c.prepare(ctx); err != nil {
 		return claimResult{}, err
 	}
+
 	args := q.table.scoped(c.room.Owner, receipt, c.room.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
 	return c.query(ctx, claimStatement{name: statement.one}, args, receipt)
 }
@@ -237,20 +259,26 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 	if c.queue.sql.marked {
 		dest = append(dest, &found.oldest)
 	}
+
 	began := time.Now()
+
 	err = c.queue.db.Each(ctx, statement.name, args, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err
 		}
+
 		found.stopped = max(found.stopped, value(row.stopped))
+
 		if row.seq != nil {
 			if found.rows == nil {
 				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.room.Limit))
 			}
 			found.rows = append(found.rows, row.claimed(receipt))
 		}
+
 		return nil
 	})
+
 	c.took += time.Since(began)
 	return found, err
 }
@@ -259,10 +287,12 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 func (c *claim) args(pos cursor.Position, receipt string) []any {
 	q := c.queue
 	request := c.room
+
 	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
 	if !q.sql.bounded {
 		return q.table.scoped(args...)
 	}
+
 	args = append(args, request.MaxBytes)
 	if !q.table.isOutbox() {
 		args = append(args, *q.table.scope, c.topic)
@@ -270,5 +300,6 @@ func (c *claim) args(pos cursor.Position, receipt string) []any {
 	if q.sql.marked {
 		args = append(args, pos.KeysFrom)
 	}
+
 	return args
 }

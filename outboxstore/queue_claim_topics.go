@@ -26,6 +26,7 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 	if !q.sql.canFilter {
 		return nil, errDialectCannotFilter
 	}
+
 	scan := q.cursors.OfFilter(filter)
 	for range cursor.MaxSegments {
 		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
@@ -34,12 +35,14 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 			scan.Restart() // the claim has consumed queued keys
 			return nil, wrap("claim", err)
 		}
+
 		c.result.Rows, c.result.Filled = cursorRows(c.claimed), request.filledBy(c.claimed)
 		if more := scan.Finish(c.pos, c.result, time.Now()); len(c.claimed) > 0 || !more {
 			sortClaimed(c.claimed)
 			return c.claimed, nil
 		}
 	}
+
 	return nil, nil
 }
 
@@ -55,28 +58,35 @@ type topicClaim struct {
 func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
 	p := c.pos
 	r := &c.result
+
 	// the transaction may be retried
 	r.Found = nil
 	c.claimed = nil
+
 	if err := q.prepareClaim(ctx); err != nil {
 		return err
 	}
+
 	if p.Full {
 		if err := q.db.Each(ctx, "clock", nil, func(scan sqlrun.Scan) error { return scan(&r.Clock) }); err != nil {
 			return err
 		}
 	}
+
 	if p.Search {
 		var key *string
 		var oldest sql.NullInt64
 		statement := "claimable_keys"
+
 		args := []any{c.filter, p.AfterKey, cursor.MaxKeys}
 		dest := []any{&key}
 		r.CanMark = q.sql.markedSearch
 		if r.CanMark {
 			statement, args, dest = "claimable_keys_marked", append(args, p.KeysFrom), append(dest, &oldest)
 		}
+
 		start := time.Now()
+
 		err := q.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 			err := scan(dest...)
 			if key != nil {
@@ -87,6 +97,7 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		if err != nil {
 			return err
 		}
+
 		r.Oldest = oldest.Int64
 		r.SearchTook = time.Since(start)
 	}
@@ -96,9 +107,11 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 	for _, key := range p.Keys(r.Found) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
+
 	list := sqlrun.JSON(keys)
 	receipt := rand.Text()
 	start := time.Now()
+
 	var row claimedRow
 	dest := row.dest()
 	err := q.db.Each(ctx, "claim_topics", []any{
@@ -111,6 +124,7 @@ func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *t
 		}
 		return err
 	})
+
 	r.ClaimTook = time.Since(start)
 	return err
 }
@@ -126,20 +140,25 @@ func encodeFilter(filter storage.TopicFilter) string {
 		Prefix  bool   `json:"prefix"`
 		Selects bool   `json:"selects"`
 	}
+
 	var patterns []pattern
 	add := func(list []string, selects bool) (regexp string) {
 		alternatives := []string{"x"} // matches no hexadecimal text, in case list is empty
 		for _, text := range list {
 			name, prefix := strings.CutSuffix(text, "*")
 			patterns = append(patterns, pattern{name, prefix, selects})
+
 			alternative := fmt.Sprintf("%X", name)
 			if !prefix {
 				alternative += "$"
 			}
+
 			alternatives = append(alternatives, alternative)
 		}
+
 		return strings.Join(alternatives, "|")
 	}
+
 	only, except := filter.Patterns()
 	regexp := "^(?!" + add(except, false) + ")(?:" + add(only, true) + ")"
 	return sqlrun.JSON(map[string]any{"patterns": patterns, "regexp": regexp})

@@ -35,12 +35,14 @@ type completion struct {
 func (c *completion) next(of completeStatement, now time.Time) (name, label string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.label == "":
 		return of.small, ""
 	case now.Before(c.notBefore):
 		return sqlrun.Skip, ""
 	}
+
 	return of.large, c.label
 }
 
@@ -48,6 +50,7 @@ func (c *completion) next(of completeStatement, now time.Time) (name, label stri
 func (c *completion) missed(label string, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case label != c.label: // a concurrent call has changed the statement
 	case label == "":
@@ -64,6 +67,7 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 	if !keep {
 		statement = q.sql.remove
 	}
+
 	c, list := leaseChange{op: "complete", statement: statement.name}, plain(leases)
 	inTransaction := func(ctx context.Context) ([]int64, error) {
 		if statement.byClaim {
@@ -71,10 +75,12 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 		}
 		return q.write(ctx, c, list, []any{sqlrun.JSON(list)})
 	}
+
 	name, label := q.completion.next(statement, time.Now())
 	if name == sqlrun.Skip || len(list) > maxAutocommit {
 		return q.settle(ctx, opts, c.op, list, inTransaction)
 	}
+
 	return q.settle(ctx, opts, c.op, list, func(ctx context.Context) (changed []int64, err error) {
 		failure := q.db.Autocommit(ctx, name, label, []any{sqlrun.JSON(list)}, appendSeq(&changed))
 		switch {
@@ -83,6 +89,7 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 		case errors.Is(failure, errors.ErrUnsupported):
 			return inTransaction(ctx)
 		}
+
 		q.completion.missed(label, time.Now())
 		rest, err := inTransaction(ctx) // it also handles retries and failovers
 		switch {
@@ -91,6 +98,7 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 		case failure != nil: // the first statement may have committed, so no lease is known to be lost
 			return nil, failure
 		}
+
 		return append(changed, rest...), nil
 	})
 }
@@ -111,7 +119,9 @@ func byClaim(leases []Lease) (claims []wireClaim) {
 			at[l.Receipt] = i
 			claims = append(claims, wireClaim{Receipt: l.Receipt})
 		}
+
 		claims[i].Seqs = append(claims[i].Seqs, l.Seq)
 	}
+
 	return claims
 }

@@ -78,10 +78,12 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 	if len(releases) == 0 { // the inbox omits the messages whose retry it has stored
 		return 0, nil
 	}
+
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
 		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
 	}
+
 	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list, list)
 	q.cursors.Released(opts.Filter, opts.FirstDue, opts.FirstSeq) // released rows may be due before the scan position
 	return n, err
@@ -165,11 +167,14 @@ func (q *sqlQueue) settle(ctx context.Context, opts storage.Options, op string, 
 	if len(list) == 0 {
 		return 0, nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
+
 	if opts.Abort != nil {
 		defer context.AfterFunc(opts.Abort, cancel)()
 	}
+
 	changed, err := write(ctx)
 	if err != nil {
 		if opts.Abort != nil && opts.Abort.Err() != nil {
@@ -177,6 +182,7 @@ func (q *sqlQueue) settle(ctx context.Context, opts storage.Options, op string, 
 		}
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
+
 	q.cursors.Enqueue(opts.EndedKeys)
 	return len(changed), lost(op, list, changed)
 }
@@ -187,19 +193,23 @@ func lost(op string, list []wireLease, changed []int64) error {
 	if len(changed) == len(list) {
 		return nil
 	}
+
 	known := make(map[int64]bool, len(changed))
 	for _, seq := range changed {
 		known[seq] = true
 	}
+
 	e := &LeaseLostError{Op: op, Asked: len(list)}
 	for _, l := range list {
 		if !known[l.Seq] {
 			e.Lost = append(e.Lost, Lease{Seq: l.Seq, Receipt: l.Receipt})
 		}
 	}
+
 	if len(e.Lost) == 0 {
 		return nil
 	}
+
 	return e
 }
 

@@ -43,9 +43,11 @@ func TestCompletionNeedsFewLabels(t *testing.T) {
 			require.NotContains(t, labels, label, "a label that has missed")
 			labels[label] = true
 		}
+
 		if name != sqlrun.Skip {
 			c.missed(label, now)
 		}
 	}
+
 	require.Len(t, labels, 23)
 }

@@ -18,11 +18,13 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 			c := claim{scan: &scan, pos: scan.Next(now.Add(-time.Hour)), took: time.Hour, rows: []Claimed{{Attempt: attempt, Envelope: Envelope{DueAt: now}}}}
 			c.finish()
 		}
+
 		scan.Finish(cursor.Position{}, 0, true, now.Add(time.Hour)) // the queue stays busy
 		later := time.Now()
 		if !wantFull {
 			later = now // within the cooldown, however long this test stalls
 		}
+
 		require.Equal(t, wantFull, scan.Next(later.Add(cursor.FullEvery)).Full, "attempt %d", attempt)
 	}
 }

@@ -19,11 +19,14 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	inOrder := regexp.MustCompile(`(?s) OR \(o\.attempt.*?false\)\)| AND (\(IF\(NOT EXISTS|\(\(SELECT CASE WHEN).*?IS NOT TRUE\)`)
 	emptyPart := regexp.MustCompile(`(\S) +\)`)                                                                                                              // the spaces before the filters of a claim, which are empty in the outbox
 	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`) // MySQL
+
 	// With row locks, the renewal in stored.sql skips rows that a handler has locked. Compare only its assignment and conditions.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(receipt = g\.receipt)|(state = 'leased')`)
+
 	// A retry queue also reads the due keys of its main queue. The groups match the query for a queue's own keys.
 	mainQueue := regexp.MustCompile(`(?s)SELECT k\.ordering_key FROM \(SELECT \$11.*?LATERAL \((.*?)\) AS k` +
 		`|\((\(SELECT ordering_key FROM [^$]*\$11[^$]*\$7\))\s+UNION ALL.*?LIMIT \$7\)\)`)
+
 	// Only a queue reports expired leases. On SQLite, that takes the owner of each picked row.
 	expired := regexp.MustCompile(`,\s+(CASE WHEN (o\.)?attempt > 1 .*|g\.expired) AS lease_expired`)
 	picked := strings.NewReplacer("since, owner, bytes", "since, bytes", "oldest.since, o.lease_owner,", "oldest.since,", "picked(seq, owner)", "picked(seq)",
@@ -33,6 +36,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		require.NoError(t, err)
 		stored, err := d.Load("stored.sql")
 		require.NoError(t, err)
+
 		stored["claim_due_keys"] = strings.ReplaceAll(mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2"), "q.name", "$11")
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
@@ -40,15 +44,18 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
 			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark
+
 			other := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 			if name == "renew" && d.Name != dialect.SQLite.Name {
 				one = parts(renewal, one)
 				other = parts(renewal, other)
 				require.Len(t, one, 3, d.Name)
 			}
+
 			for i := range min(len(one), len(other)) {
 				require.Equal(t, one[i], other[i], "%s: %s: after %q", d.Name, name, one[max(0, i-10):i])
 			}
+
 			require.Len(t, other, len(one), "%s: %s", d.Name, name)
 		}
 	}

@@ -84,13 +84,16 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 	if err := purge.Numbers(ctx, r.db, r.purgeNumbers, policy.chunk()); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
+
 	total, err := r.series.Purge(ctx, r.purgeKinds(policy), policy.chunk())
 	if err != nil {
 		return total, fmt.Errorf("outboxstore: %w", err)
 	}
+
 	if r.extra == (optionalTables{}) { // an inbox queue
 		return total, nil
 	}
+
 	return total, r.purgeOptional(ctx, policy, total < int64(policy.chunk()))
 }
 
@@ -100,15 +103,19 @@ func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, la
 	if err := r.marksSweeper.Sweep(ctx, r.extra.marks, policy.chunk(), last); err != nil {
 		return wrap("purge marks", err)
 	}
+
 	if err := r.unclassifiedSweeper.Sweep(ctx, r.extra.unclassified, policy.chunk(), last); err != nil {
 		return wrap("purge counts of unclassified errors", err)
 	}
+
 	if err := r.extra.publishErrors.Purge(ctx, policy.chunk(), last); err != nil {
 		return wrap("purge publish errors", err)
 	}
+
 	if !last {
 		return nil
 	}
+
 	return wrap("purge history", r.extra.history.Purge(ctx, policy.Dead, policy.chunk()))
 }
 

@@ -74,10 +74,12 @@ func rejected(rejections []Rejection) []wireLease {
 			Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()),
 			Error: inbox.Clean(r.Error, MaxErrorLength), Allowed: max(1, r.Allowed), Held: r.Hold, unclassified: r.unclassified,
 		}
+
 		if list[i].Error == "" {
 			list[i].Error = "rejected" // a dead row must have a nonempty error
 		}
 	}
+
 	return list
 }
 
@@ -121,17 +123,21 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 	if r.unclassified == nil {
 		return
 	}
+
 	var failed []int64
 	for i := range claimed {
 		if claimed[i].Rejections > 0 {
 			failed = append(failed, claimed[i].Lease.Seq)
 		}
 	}
+
 	if len(failed) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
 	defer cancel()
+
 	list := sqlrun.JSON(failed)
 	counts := map[int64]int{}
 	_, err := optional.Query(ctx, r.unclassified, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
@@ -140,6 +146,7 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 		counts[seq] = n
 		return seq, err
 	})
+
 	for i := range claimed {
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
@@ -156,12 +163,14 @@ func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, re
 	for _, l := range list {
 		unclassified[l.Seq] = l.unclassified
 	}
+
 	var seqs []int64
 	for _, seq := range rejected {
 		if unclassified[seq] {
 			seqs = append(seqs, seq)
 		}
 	}
+
 	err := r.unclassified.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if err := execList(ctx, tx, "reset", rejected); err != nil {
 			return err
@@ -171,5 +180,6 @@ func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, re
 	if errors.Is(err, uow.ErrRollbackOnly) {
 		return err
 	}
+
 	return nil
 }

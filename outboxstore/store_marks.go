@@ -18,8 +18,10 @@ func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[
 	if len(seqs) == 0 || table == nil {
 		return nil, nil
 	}
+
 	list := sqlrun.JSON(seqs)
 	marks := map[int64]mark{}
+
 	_, err := optional.Query(ctx, table, "marks", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
 		var m mark
 		err = scan(&seq, &m.canceled, &m.erased)
@@ -29,6 +31,7 @@ func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[
 	if errors.Is(err, errors.ErrUnsupported) {
 		return nil, nil
 	}
+
 	return marks, err
 }
 
@@ -41,14 +44,17 @@ func applyMarks[T any](ctx context.Context, table *optional.Feature, items []T, 
 			seqs = append(seqs, n)
 		}
 	}
+
 	marks, err := readMarks(ctx, table, seqs)
 	if err != nil {
 		return fmt.Errorf("read marks: %w", err)
 	}
+
 	for i := range items {
 		if n, ok := seq(&items[i]); ok && marks[n] != (mark{}) {
 			apply(&items[i], marks[n])
 		}
 	}
+
 	return nil
 }

@@ -62,10 +62,12 @@ func (s *Store) Scope(name string) *Store {
 	} else if fault == nil && s.table.isOutbox() {
 		fault = errNoQueues
 	}
+
 	table := s.table
 	table.scope = &name
 	queue := newStore(table, s.queue.sql, optionalTables{}, fault)
 	queue.handle = storeapi.Outbox{Wake: queue.ordering.wake}.Handle()
+
 	return queue
 }
 
@@ -108,6 +110,7 @@ func NewConsumer(source Source, consumer string, deliver Deliver, cfg ForwarderC
 	if err != nil {
 		return nil, err
 	}
+
 	return newForwarder(source, deliver, cfg, ofConsumer(consumer)), nil
 }
 

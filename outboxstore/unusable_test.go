@@ -21,6 +21,7 @@ func TestD4_ScopeOfAnOutbox(t *testing.T) {
 	db, err := sql.Open("sqlite", "file::memory:")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	outbox := outboxstore.New(work)
 	require.NoError(t, outbox.Validate())
@@ -31,6 +32,7 @@ func TestD4_ScopeOfAnOutbox(t *testing.T) {
 	require.ErrorContains(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return billing.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "1", nil))
 	}), remedy)
+
 	_, err = outboxstore.NewForwarder(billing, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 	require.ErrorContains(t, err, remedy)
 	require.NoError(t, outbox.Validate(), "the outbox itself is as before")
@@ -54,6 +56,7 @@ func TestD4_NothingPanicsThatWasNotMadeRight(t *testing.T) {
 						require.Error(t, publisher.Publish("orders", message.NewMessage("1", nil)), call)
 					}
 				}
+
 				if last := len(results) - 1; last >= 0 && results[last].Type() == reflect.TypeFor[error]() {
 					require.Error(t, results[last].Interface().(error), call)
 				}
@@ -73,5 +76,6 @@ func zeroes(ctx context.Context, method reflect.Type) (args []reflect.Value) {
 			args = append(args, reflect.Zero(in))
 		}
 	}
+
 	return args
 }

@@ -32,18 +32,23 @@ func TestB4_HandlerGetsAcceptedMessagesToo(t *testing.T) {
 		got <- msg.UUID + " " + message.HandlerNameFromCtx(ctx) + " " + message.SubscribeTopicFromCtx(ctx) + " " + message.PublishTopicFromCtx(ctx)
 		return nil, nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.accept(t, "billing", "accepted")
 	require.Equal(t, "accepted billing orders charged", receive(t, got))
+
 	b.publish(t, "orders", "accepted") // a duplicate from the broker
 	b.publish(t, "orders", "delivered")
 	require.Equal(t, "delivered billing orders charged", receive(t, got))
+
 	b.accept(t, "billing", "delivered") // an accepted duplicate of the broker's message
 	b.accept(t, "billing", "last")
 	require.Equal(t, "last billing orders charged", receive(t, got))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Empty(t, got)
+
 	stored, err := b.inbox.Stored(t.Context(), "billing")
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Stored{}, stored)
@@ -61,9 +66,11 @@ func TestB4_AcceptedMessageOfAFailedHandlerComesAgain(t *testing.T) {
 		handled <- msg.UUID
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.accept(t, "billing", "a")
 	require.Equal(t, "a", receive(t, handled))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Equal(t, int32(3), tries.Load())
@@ -76,8 +83,10 @@ func TestA13_DeliveryOfAcceptedMessagesCanBeOff(t *testing.T) {
 	b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error { got <- msg.UUID; return nil })
 	stopped := b.start(t, t.Context())
 	b.accept(t, "billing", "accepted")
+
 	b.publish(t, "orders", "delivered")
 	require.Equal(t, "delivered", receive(t, got))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	stored, err := b.inbox.Stored(t.Context(), "billing")
@@ -92,6 +101,7 @@ func TestA4_B6_AcceptedMessageFromTheDeadLetterTopic(t *testing.T) {
 			b := newBench(t, func(c *router.Config) { c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: c.Publisher} })
 			letters, err := b.broker.Subscribe(t.Context(), "dead")
 			require.NoError(t, err)
+
 			handled := make(chan string, 1)
 			subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: mode})
 			b.AddConsumerHandler("billing", "orders", subscriber, func(msg *message.Message) error {
@@ -101,15 +111,18 @@ func TestA4_B6_AcceptedMessageFromTheDeadLetterTopic(t *testing.T) {
 				handled <- msg.UUID
 				return nil
 			})
+
 			stopped := b.start(t, t.Context())
 			b.accept(t, "billing", "a")
 			letter := receive(t, letters)
 			letter.Ack()
+
 			require.Eventually(t, func() bool {
 				stored, err := b.inbox.Stored(t.Context(), "billing")
 				require.NoError(t, err)
 				return stored == inboxstore.Stored{Dead: 1}
 			}, wait, time.Millisecond)
+
 			require.NoError(t, b.broker.Publish("orders", message.NewMessage(letter.UUID, []byte("fixed"))))
 			require.Equal(t, "a", receive(t, handled))
 			require.NoError(t, b.Close())

@@ -41,6 +41,7 @@ func TestStartSaysThatMessagesOfABareSubscriberCouldShare(t *testing.T) {
 	b.AddConsumerHandler("one by one", "in", knownFlight{b.subscriber(), 1}, nothing)
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.Close())
+
 	require.NoError(t, stopped())
 	require.Equal(t, 1, b.log.Count("debug", "Messages could share transactions", "consumers=could"), b.log)
 	require.False(t, b.log.Has("debug", "could share", "one by one"), b.log)
@@ -59,9 +60,11 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 		"wrapped": wrapped{knownFlight{b.subscriber(), 16}},
 		"sql":     router.Parallel(sql, 400), "unknown": b.subscriber(), "many unknown": router.Parallel(b.subscriber(), 2),
 	}
+
 	for name, subscriber := range ordinary {
 		b.AddConsumerHandler(name, "in", router.Configure(subscriber, router.SubscriberConfig{Batch: 100}), nothing)
 	}
+
 	b.AddConsumerHandler("no batch", "in", amqp, nothing)
 	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
 	b.AddBatchHandler("batches", "in", amqp, router.BatchConfig{}, batch)
@@ -71,6 +74,7 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
+
 	for consumer, parts := range map[string][]string{
 		"amqp":          {"in_flight=1", "setting=SubscriberConfig.Batch", "messages=100", "router.Parallel(subscriber, 400)"},
 		"few amqp":      {"in_flight=16", "messages=100", "router.Parallel(subscriber, 400)"},
@@ -83,6 +87,7 @@ func TestStartSaysThatTooFewMessagesAreInFlight(t *testing.T) {
 	} {
 		require.Equal(t, 1, b.log.Count("info", append(parts, warning, "consumer="+consumer)...), "%s: %s", consumer, b.log)
 	}
+
 	require.Equal(t, 8, b.log.Count("info", warning), b.log)
 }
 
@@ -92,6 +97,7 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 		db, err := sqlx.Open("sqlite", t.TempDir()+"/test.db")
 		require.NoError(t, err)
 		defer db.Close()
+
 		db.SetMaxOpenConns(16)
 		work := uow.New(uow.SQLX(db), dialect.SQLite)
 		b := newBench(t, func(c *router.Config) {
@@ -100,6 +106,7 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 			c.Outbox = nil
 			c.Publisher = nil
 		})
+
 		stopped := b.start(t, t.Context())
 		var atOnce func(ctx context.Context, n int) error
 		atOnce = func(ctx context.Context, n int) error {
@@ -110,12 +117,14 @@ func TestPoolThatClosesItsConnectionsIsWarnedOf(t *testing.T) {
 				return atOnce(ctx, n-1)
 			})
 		}
+
 		for range 25 {
 			for range 3 {
 				require.NoError(t, atOnce(t.Context(), 16))
 			}
 			time.Sleep(time.Second)
 		}
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		require.Equal(t, 1, b.log.Count("info", "WARNING: the database's pool closes connections that the next transactions need", "remedy=call SetMaxIdleConns(16)", "transactions began"), b.log)

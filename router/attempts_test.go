@@ -31,12 +31,14 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 			}
 			return errPlanned
 		})
+
 		stopped := b.start(t, t.Context())
 		return func() {
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
 		}
 	}
+
 	next := func(maxAttempts int) *bench {
 		return newBench(t, func(c *router.Config) {
 			c.UnitOfWork = first.cfg.UnitOfWork
@@ -46,16 +48,19 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 			c.Retry.MaxAttempts = maxAttempts
 		})
 	}
+
 	dead := func() []inboxstore.DeadRow {
 		rows, err := first.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		return rows
 	}
+
 	in := make(chan *message.Message)
 	msg := message.NewMessage("m", []byte("{}"))
 	stop := launch(next(5), fake.Subscriber(in))
 	in <- msg
 	receive(t, msg.Nacked())
+
 	stop()
 	require.EqualValues(t, 1, tries.Load())
 
@@ -63,6 +68,7 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	stop = launch(first, first.subscriber())
 	first.publish(t, "in", "m")
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond)
+
 	stop()
 	require.EqualValues(t, 5, tries.Load())
 	require.Equal(t, 5, dead()[0].Attempts)
@@ -76,6 +82,7 @@ func TestB6_B7_DeadOverRestartsAndReplayed(t *testing.T) {
 	require.Equal(t, 1, changed.Changed)
 	require.Eventually(t, func() bool { return tries.Load() == 6 }, wait, time.Millisecond)
 	require.Eventually(t, func() bool { return second.log.Count("error") == 0 && len(dead()) == 0 }, wait, time.Millisecond)
+
 	second.publish(t, "in", "m")
 	stop()
 	require.EqualValues(t, 6, tries.Load(), "handled once")
@@ -95,18 +102,22 @@ func requireDeadAtOnce(t *testing.T, failure error) {
 		c.Retry.MaxAttempts = -1
 		c.Retry.Permanent = func(err error) bool { return errors.Is(err, errHopeless) }
 	})
+
 	var tries atomic.Int64
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error {
 		tries.Add(1)
 		return failure
 	})
+
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "m")
+
 	require.Eventually(t, func() bool {
 		rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
 		require.NoError(t, err)
 		return len(rows) == 1
 	}, wait, time.Millisecond)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.EqualValues(t, 1, tries.Load())
@@ -118,9 +129,11 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 		c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}
 		c.Retry.MaxAttempts = 5
 	})
+
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "m")
+
 	var rows []inboxstore.DeadRow
 	require.Eventually(t, func() (found bool) {
 		var err error
@@ -128,6 +141,7 @@ func TestB6_DeadLetterThatCannotBePublished(t *testing.T) {
 		require.NoError(t, err)
 		return len(rows) == 1
 	}, wait, time.Millisecond)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Equal(t, 5, rows[0].Attempts)
@@ -141,8 +155,10 @@ func TestB6_OneErrorLineADelivery(t *testing.T) {
 		})
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
 		stopped := b.start(t, t.Context())
+
 		b.publish(t, "in", "m")
 		require.Eventually(t, func() bool { return b.log.Has("error", "is kept as a dead inbox row") }, wait, time.Millisecond)
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		line := []string{"failed; its work is rolled back", errPlanned.Error(), "consumer=h", "topic=in", "message_uuid=m"}
@@ -159,9 +175,11 @@ func TestB6_ClassifierThatPanics(t *testing.T) {
 		c.Retry.MaxAttempts = 2
 		c.Retry.Permanent = func(err error) bool { return err.(interface{ Hopeless() bool }).Hopeless() }
 	})
+
 	b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { return errPlanned })
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "m")
+
 	var rows []inboxstore.DeadRow
 	require.Eventually(t, func() (died bool) {
 		var err error
@@ -169,6 +187,7 @@ func TestB6_ClassifierThatPanics(t *testing.T) {
 		require.NoError(t, err)
 		return len(rows) == 1
 	}, wait, time.Millisecond)
+
 	require.Equal(t, 2, rows[0].Attempts)
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())

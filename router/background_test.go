@@ -42,7 +42,9 @@ func purgeRunsInChunks(t *testing.T) {
 		c.Inbox = inbox
 		c.Retention = router.Retention{Every: time.Minute, Chunk: 10}
 	})
+
 	stopped := b.start(t, t.Context())
+
 	for _, run := range [][]int64{{10, 10, 3}, {0}} {
 		for i, want := range run {
 			start := time.Now()
@@ -50,12 +52,14 @@ func purgeRunsInChunks(t *testing.T) {
 			require.Equal(t, i == 0, time.Since(start) >= 30*time.Second, "chunk %d of %v came after %v", i, run, time.Since(start))
 		}
 	}
+
 	purged := inbox.purged
 	go func() { // a purge may be under way
 		for range purged {
 			continue
 		}
 	}()
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	close(purged)
@@ -66,6 +70,7 @@ func purgeRunsInChunks(t *testing.T) {
 		c.EnableInbox = router.Off
 		c.Retention = router.Retention{Every: time.Millisecond}
 	})
+
 	stopped = off.start(t, t.Context())
 	time.Sleep(time.Second)
 	require.NoError(t, off.Close())
@@ -82,6 +87,7 @@ func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 		defer func() { panicked <- recover() }()
 		_ = b.Run(t.Context())
 	}()
+
 	testutil.AwaitRunning(t, b, nil)
 	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 		return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "1", nil))
@@ -93,14 +99,17 @@ func TestC10_PublisherPanicEndsTheRouter(t *testing.T) {
 func TestA10_C9_ReturnedMessagesAreForwarded(t *testing.T) {
 	b := newBench(t)
 	b.AddHandler("first", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
+
 	got := make(chan string, 1)
 	b.AddConsumerHandler("second", "out", b.subscriber(), func(msg *message.Message) error {
 		got <- msg.UUID
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	require.Equal(t, "1", receive(t, got))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.True(t, b.handled(t, "first", "1"))

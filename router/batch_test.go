@@ -29,11 +29,13 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 			calls <- ids
 			return produced, nil
 		})
+
 	forwarded := make(chan string, 10)
 	b.AddConsumerHandler("after", "out", b.subscriber(), func(msg *message.Message) error {
 		forwarded <- msg.UUID
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	var sent []*message.Message
 	for _, id := range []string{"e", "d", "c", "d", "a"} {
@@ -41,14 +43,17 @@ func TestA3_A10_BatchHandler(t *testing.T) {
 		sent = append(sent, msg)
 		in <- msg
 	}
+
 	for _, msg := range sent {
 		receive(t, msg.Acked())
 	}
+
 	require.Equal(t, []string{"e", "d", "c", "a"}, receive(t, calls))
 	got := map[string]bool{}
 	for range 4 {
 		got[receive(t, forwarded)] = true
 	}
+
 	require.Equal(t, map[string]bool{"re e": true, "re d": true, "re c": true, "re a": true}, got)
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
@@ -68,6 +73,7 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 	entered := make(chan bool, 2)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -78,6 +84,7 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 			return next(msg)
 		}
 	})
+
 	stopped := b.start(t, t.Context())
 	poison := message.NewMessage("poison", []byte("{}"))
 	good := message.NewMessage("good", []byte("{}"))
@@ -88,6 +95,7 @@ func TestA5_A20_BatchOfAClosingRouter(t *testing.T) {
 	require.NoError(t, b.Close())
 	receive(t, poison.Nacked())
 	receive(t, good.Acked())
+
 	require.NoError(t, stopped())
 	require.False(t, b.handled(t, "batch", "poison"))
 	require.True(t, b.handled(t, "batch", "good"))
@@ -99,6 +107,7 @@ func TestA14_BatchHandlerFaults(t *testing.T) {
 		c.Outbox = nil
 		c.Publisher = nil
 	})
+
 	b.AddBatchHandler("faulty", "in", b.subscriber(), router.BatchConfig{MaxMessages: 1001, Wait: -1, PublishTopic: "out"}, nil)
 	err := b.Run(t.Context())
 	for _, fault := range []string{`handler "faulty"`, "MaxMessages must be between 1 and 1000, got 1001", "Wait must not be negative, got -1ns", "no function", "has a publish topic but no outbox"} {
@@ -151,6 +160,7 @@ func TestA14_FaultyBatchHandlerAddedWhileRunning(t *testing.T) {
 		return nil, nil
 	})
 	require.ErrorContains(t, b.RunHandlers(t.Context()), "MaxMessages must be between 1 and 1000, got -1")
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -165,13 +175,16 @@ func TestA13_BatchHandlerWithoutAnInbox(t *testing.T) {
 		}
 		return nil, nil
 	})
+
 	stopped := b.start(t, t.Context())
 	for range 3 {
 		b.publish(t, "in", "same")
 	}
+
 	for range 3 {
 		require.Equal(t, "same", receive(t, ids))
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.False(t, b.handled(t, "batch", "same"), "there is no row")

@@ -30,12 +30,14 @@ func TestA19_A20_CloseDuringAPauseDeadLettersNothing(t *testing.T) {
 			c.Retry = router.Retry{Tries: 2, Interval: 30 * time.Second, MaxInterval: 30 * time.Second}
 			c.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: dead}
 		})
+
 		ran := make(chan bool, 1)
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error { ran <- true; return errPlanned })
 		stopped := b.start(t, t.Context())
 		b.publish(t, "in", "1")
 		receive(t, ran)
 		require.NoError(t, b.Close())
+
 		require.NoError(t, stopped())
 		require.Empty(t, dead)
 		require.True(t, b.log.Has("error", "Handler is interrupted at the close timeout", "message_uuid=1", "consumer=h"))
@@ -61,11 +63,13 @@ func TestA12_HandlerAddedWhileRunning(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	queue, err := wm.PoisonQueue(poison, "poison")
 	require.NoError(t, err)
+
 	b.AddConsumerHandler("late", "in", b.subscriber(), func(*message.Message) error { return errPlanned }).AddMiddleware(queue)
 	require.NoError(t, b.RunHandlers(t.Context()))
 	b.publish(t, "in", "1")
 	receive(t, poison)
 	require.NoError(t, b.Close())
+
 	require.NoError(t, stopped())
 	require.False(t, b.handled(t, "late", "1"), "a replay from the poison topic must run")
 }
@@ -77,6 +81,7 @@ func TestA14_FaultyHandlerAddedWhileRunning(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	second := b.AddConsumerHandler("second", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "first"}), nothing)
 	require.ErrorContains(t, b.RunHandlers(t.Context()), `the consumer name "first" of topic "in" is already used`)
+
 	receive(t, second.Stopped())
 	handled := make(chan bool, 1)
 	b.AddConsumerHandler("second", "in", b.subscriber(), func(*message.Message) error { handled <- true; return nil })
@@ -92,12 +97,14 @@ func TestD5_StoppedHandlerIsAddedAnew(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
+
 	for range 20 {
 		h := b.AddConsumerHandler("again", "in", b.subscriber(), nothing)
 		require.NoError(t, b.RunHandlers(t.Context()))
 		h.Stop()
 		receive(t, h.Stopped())
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -109,8 +116,10 @@ func TestD5_SubscriptionThatEndsByItself(t *testing.T) {
 	ended := make(fake.ManualSubscription)
 	close(ended)
 	b.AddConsumerHandler("second", "in", fake.Wrap(b.subscriber(), ended.Subscribe), nothing)
+
 	stopped := b.start(t, t.Context())
 	require.Eventually(t, func() bool { return b.log.Has("error", "Subscription has ended by itself", "consumer=second") }, wait, time.Millisecond)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Equal(t, 1, b.log.Count("error"), b.log)
@@ -129,6 +138,7 @@ func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
+
 	closed := make(chan bool, 2)
 	held := func() weak.Pointer[[1000]byte] {
 		var tenant [1000]byte
@@ -138,6 +148,7 @@ func TestD5_StoppedHandlerIsForgotten(t *testing.T) {
 		receive(t, h.Stopped())
 		return weak.Make(&tenant)
 	}()
+
 	require.Eventually(t, func() bool { runtime.GC(); return held.Value() == nil }, wait, time.Millisecond)
 	require.Empty(t, closed, "the next handler of that name may use it")
 	require.NoError(t, b.Close())
@@ -151,6 +162,7 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 	b.AddConsumerHandler("first", "other", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	var retained context.Context
+
 	subscriber := fake.BeforeSubscribe(b.subscriber(), func(ctx context.Context) { retained = ctx })
 	handled := make(chan bool, 1)
 	held := func() weak.Pointer[[1000]byte] {
@@ -163,6 +175,7 @@ func TestD5_ContextDoesNotRetainAStoppedHandler(t *testing.T) {
 		receive(t, h.Stopped())
 		return weak.Make(&tenant)
 	}()
+
 	require.Eventually(t, func() bool { runtime.GC(); return held.Value() == nil }, wait, time.Millisecond)
 	require.Error(t, retained.Err())
 	require.NoError(t, b.Close())
@@ -190,21 +203,25 @@ func TestC1_AnswerInheritsNothing(t *testing.T) {
 	b.cfg.Publisher = b.broker
 	r, err := router.New(b.cfg, b.log)
 	require.NoError(t, err)
+
 	b.Router = r
 	answers := make(chan string, 1)
 	b.AddConsumerHandler("asked", "in", b.subscriber(), func(msg *message.Message) error {
 		return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(msg.Context(), "answer", nil))
 	})
+
 	b.AddConsumerHandler("answered", "out", b.subscriber(), func(msg *message.Message) error {
 		answers <- msg.UUID
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 		msg := message.NewMessageWithContext(ctx, "question", nil)
 		outboxstore.SetIdempotencyKey(msg, "", "order-1")
 		return b.outbox.Publisher().Publish("in", msg)
 	}))
+
 	require.Equal(t, "answer", receive(t, answers))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
@@ -220,6 +237,7 @@ func TestC1_KeyOfAnotherTopicIsAConflict(t *testing.T) {
 			return b.outbox.Publisher().Publish(topic, msg)
 		})
 	}
+
 	require.NoError(t, publish("a"))
 	require.NoError(t, publish("a"), "the same message again is no conflict")
 	require.ErrorIs(t, publish("b"), outboxstore.ErrConflict)

@@ -39,11 +39,13 @@ func TestA14_FileThatIsLockedAtTheStart(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, db.Close()) })
 		return db
 	}
+
 	other := open()
 	require.NoError(t, migrate.Up(t.Context(), other, dialect.SQLite))
 	writer, err := other.Conn(t.Context())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, writer.Close()) }()
+
 	_, err = writer.ExecContext(t.Context(), `BEGIN EXCLUSIVE`)
 	require.NoError(t, err)
 
@@ -51,10 +53,12 @@ func TestA14_FileThatIsLockedAtTheStart(t *testing.T) {
 		_, err := writer.ExecContext(t.Context(), `ROLLBACK`)
 		assert.NoError(t, err)
 	}}, dialect.SQLite)
+
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 	require.NoError(t, err)
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
+
 	select {
 	case <-r.Running():
 		require.NoError(t, r.Close())

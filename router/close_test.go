@@ -23,6 +23,7 @@ func TestErrorsFromCloseAreOnlyLogged(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := b.start(t, ctx)
 	cancel()
+
 	require.NoError(t, stopped())
 	require.True(t, b.log.Has("error", "subscriber_close_failed"), b.log)
 	require.True(t, b.log.Has("error", "publisher_close_failed"), b.log)

@@ -46,19 +46,23 @@ func TestCloseDoesNotWaitForAHandlerThatNeverStarted(t *testing.T) {
 			if !test.alone {
 				b.AddConsumerHandler("first", "in", b.subscriber(), nothing)
 			}
+
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			stopped := b.start(t, ctx)
 			if test.late != nil {
 				test.late(t, b)
 			} else {
 				add(b)
 			}
+
 			if test.cancel {
 				cancel()
 			} else {
 				require.NoError(t, b.Close())
 			}
+
 			require.NoError(t, stopped())
 			require.False(t, b.log.Has("error"), b.log)
 			require.ErrorIs(t, b.RunHandlers(t.Context()), router.ErrUsed)
@@ -75,17 +79,21 @@ func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 		for !b.log.Has("info", "Closing router") {
 			time.Sleep(time.Millisecond)
 		}
+
 		late := b.AddConsumerHandler("late", "late", b.subscriber(), nothing)
 		err := b.RunHandlers(t.Context())
 		<-late.Stopped()
 		result <- err
+
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	receive(t, running)
 	require.NoError(t, b.Close())
 	require.ErrorIs(t, receive(t, result), router.ErrUsed)
+
 	require.NoError(t, stopped())
 	require.False(t, b.log.Has("error"), b.log)
 }
@@ -93,6 +101,7 @@ func TestRunningHandlerMayAddAHandlerDuringClose(t *testing.T) {
 func TestCloseWhileHandlersAreAdded(t *testing.T) {
 	b := newBench(t)
 	stopped := b.start(t, t.Context())
+
 	var stop atomic.Bool
 	added := make(chan struct{})
 	done := make(chan struct{})
@@ -105,10 +114,12 @@ func TestCloseWhileHandlersAreAdded(t *testing.T) {
 			}
 		}
 	}()
+
 	receive(t, added)
 	require.NoError(t, b.Close())
 	stop.Store(true)
 	receive(t, done)
+
 	require.NoError(t, stopped())
 	require.False(t, b.log.Has("error", "router_close_timed_out"))
 }

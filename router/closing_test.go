@@ -43,14 +43,18 @@ func TestA20_BegunHandlerCommits(t *testing.T) {
 				cancelled <- msg.Context().Err()
 				return nil
 			})
+
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			stopped := b.start(t, ctx)
 			b.publish(t, "in", "1")
 			receive(t, begun)
 			ended := make(chan bool)
+
 			go func() { end(b, cancel); close(ended) }()
 			require.Eventually(t, func() bool { return b.log.Has("info", "Closing router") }, wait, time.Millisecond)
+
 			close(finish)
 			require.NoError(t, receive(t, cancelled), "the handler's context ended too early")
 			require.NoError(t, stopped())
@@ -69,6 +73,7 @@ func TestA20_CloseLogsNoError(t *testing.T) {
 		b.AddConsumerHandler("second", "in", b.subscriber(), nothing)
 		stopped := b.start(t, t.Context())
 		require.NoError(t, b.Close())
+
 		require.NoError(t, stopped())
 		require.Zero(t, b.log.Count("error"), b.log)
 	}
@@ -104,10 +109,12 @@ func TestA20_CloseTimeoutEndsTheContext(t *testing.T) {
 			ran <- time.Since(start)
 			return nil // the unit of work must detect the cancellation without an error
 		})
+
 		stopped := b.start(t, t.Context())
 		b.publish(t, "in", "1")
 		receive(t, begun)
 		require.NoError(t, b.Close())
+
 		require.NoError(t, stopped())
 		require.Equal(t, b.cfg.CloseTimeout, receive(t, ran))
 		require.False(t, b.handled(t, "stuck", "1"))
@@ -119,21 +126,25 @@ func TestA20_InterruptedMessagesHaveOneLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // time advances only when all goroutines are blocked
 		b := newBench(t, func(c *router.Config) { c.CloseTimeout = 50 * time.Millisecond })
 		in := make(chan *message.Message)
+
 		begun := make(chan bool)
 		stuck := func(msg *message.Message) error {
 			begun <- true
 			<-msg.Context().Done()
 			return msg.Context().Err()
 		}
+
 		b.AddConsumerHandler("many", "in", fake.Subscriber(in), stuck)
 		b.AddConsumerHandler("one", "one", b.subscriber(), stuck)
 		stopped := b.start(t, t.Context())
 		b.publish(t, "one", "single")
 		receive(t, begun)
+
 		for i := range 20 {
 			in <- message.NewMessage(fmt.Sprint("m", i), []byte("{}"))
 			receive(t, begun)
 		}
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		const line = "Handler is interrupted at the close timeout"
@@ -151,6 +162,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 		require.NoError(t, b.Close())
 		require.ErrorIs(t, b.Run(t.Context()), router.ErrUsed)
 	})
+
 	t.Run("twice, and run again", func(t *testing.T) {
 		b := newBench(t)
 		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
@@ -160,6 +172,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 		require.NoError(t, stopped())
 		require.ErrorIs(t, b.Run(t.Context()), router.ErrUsed)
 	})
+
 	t.Run("during the start", func(t *testing.T) {
 		for range 50 {
 			b := newBench(t)
@@ -167,10 +180,12 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 			result := make(chan error, 1)
 			go func() { result <- b.Run(t.Context()) }()
 			require.NoError(t, b.Close())
+
 			err := receive(t, result)
 			require.True(t, err == nil || errors.Is(err, router.ErrUsed), "%v", err)
 		}
 	})
+
 	t.Run("without any handler", func(t *testing.T) {
 		b := newBench(t)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -178,6 +193,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 		cancel()
 		require.NoError(t, stopped())
 	})
+
 	t.Run("context ended before", func(t *testing.T) {
 		b := newBench(t)
 		b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
@@ -185,6 +201,7 @@ func TestD5_StopIsSafeAtAnyMoment(t *testing.T) {
 		cancel()
 		_ = b.Run(ctx)
 	})
+
 	t.Run("run on the embedded router", func(t *testing.T) {
 		b := newBench(t)
 		require.ErrorContains(t, b.Router.Router.Run(t.Context()), "call Run on the router that router.New returned")
@@ -200,12 +217,15 @@ func TestA11_PhantomIsNacked(t *testing.T) {
 		seen <- msg.UUID
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	phantom := message.NewMessage("", nil)
 	in <- phantom
 	receive(t, phantom.Nacked())
+
 	in <- message.NewMessage("real", nil)
 	require.Equal(t, "real", receive(t, seen))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	purged, err := b.inbox.Purge(t.Context(), inboxstore.Retention{Processed: 1, Dead: 1}, 10)
@@ -231,13 +251,16 @@ func TestA19_A20_CloseWhileTheDatabaseIsAway(t *testing.T) {
 				c.CloseTimeout = wait
 				c.Inbox = unwritableInbox{c.Inbox}
 			})
+
 			sub := router.Configure(b.subscriber(), router.SubscriberConfig{Consumer: "billing"})
 			b.AddConsumerHandler("handler", "in", sub, nothing)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			stopped := b.start(t, ctx)
 			b.publish(t, "in", "1")
 			require.Eventually(t, func() bool { return b.log.Has("error", "Database is away", "consumer=billing") }, wait, time.Millisecond)
+
 			end(b, cancel)
 			require.NoError(t, stopped())
 			require.False(t, b.log.Has("error", "Handler is interrupted at the close timeout"), "%s", b.log)
@@ -260,6 +283,7 @@ func (p *plain) Subscribe(ctx context.Context, _ string) (<-chan *message.Messag
 		case <-p.closing:
 		}
 	}()
+
 	return out, nil
 }
 
@@ -276,10 +300,12 @@ func TestD5_SharedSubscriberIsClosedInTurn(t *testing.T) {
 	work := uow.NewMemory()
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work)}, nil)
 	require.NoError(t, err)
+
 	shared := &plain{closing: make(chan struct{})}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		r.AddConsumerHandler(name, name, shared, func(*message.Message) error { return nil })
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, ended)

@@ -49,6 +49,7 @@ func TestA10_MessagesThatAMiddlewareAdds(t *testing.T) {
 						return change(produced), err
 					}
 				})
+
 				require.Equal(t, []string{"returned"}, slices.Collect(maps.Keys(b.outgoing(t, message.NewMessage("1", nil)))))
 				require.Len(t, direct.Messages(), 1)
 				require.Equal(t, "added", string(direct.Messages()[0].Payload))
@@ -77,6 +78,7 @@ func TestA10_AddedMessageSurvivesADeduplicator(t *testing.T) {
 				return message.Messages{message.NewMessage("large", make([]byte, outboxstore.DefaultMaxPayload+1))}, err
 			}
 		})
+
 		require.Len(t, b.outgoing(t, message.NewMessage("1", nil)), 1)
 		require.Len(t, direct.Messages(), 1)
 	})
@@ -89,6 +91,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(wait), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
+
 	const named = `middlewares="?router_test.signOutput \(compat_output_test.go:\d+\)([^,]|$)`
 	for name, setup := range map[string]func(*bench){
 		"router":  func(b *bench) { add(b); b.AddMiddleware(signOutput) },
@@ -108,6 +111,7 @@ func TestA10_MiddlewaresThatMissOutputAreNamedAtStartup(t *testing.T) {
 			require.Regexp(t, named, b.log.String())
 		})
 	}
+
 	t.Run("late handler", func(t *testing.T) {
 		b := newBench(t, strict())
 		add(b)

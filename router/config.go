@@ -267,6 +267,7 @@ func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapt
 	if c.Name == "" {
 		return logger
 	}
+
 	c.MeterProvider = telemetry.WithRouter(c.MeterProvider, c.Name)
 	c.Accepted.MeterProvider = telemetry.WithRouter(c.Accepted.MeterProvider, c.Name)
 	c.Forwarder.MeterProvider = telemetry.WithRouter(c.Forwarder.MeterProvider, c.Name)
@@ -274,5 +275,6 @@ func (c *Config) applyName(logger watermill.LoggerAdapter) watermill.LoggerAdapt
 	fields := watermill.LogFields{"router": c.Name}
 	c.Accepted.Logger = c.Accepted.Logger.With(fields)
 	c.Forwarder.Logger = c.Forwarder.Logger.With(fields)
+
 	return logger.With(fields)
 }

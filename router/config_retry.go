@@ -86,14 +86,18 @@ func (c SubscriberConfig) retry(router Retry) Retry {
 		r.Pauses = router.Pauses
 		r.MaxAttempts = router.MaxAttempts
 	}
+
 	if c.Ordered == Auto {
 		r.Aside = cmp.Or(r.Aside, router.Aside)
 	}
+
 	r.Tries = cmp.Or(r.Tries, router.Tries)
 	r.CountBeforeStart = r.CountBeforeStart || router.CountBeforeStart
+
 	if r.Permanent == nil {
 		r.Permanent = router.Permanent
 	}
+
 	r.Interval = cmp.Or(r.Interval, router.Interval)
 	r.MaxInterval = cmp.Or(r.MaxInterval, router.MaxInterval)
 	r.Horizon = cmp.Or(r.Horizon, router.Horizon)
@@ -120,12 +124,14 @@ func acceptedBackoff(cfg inboxstore.SubscriberConfig) (delays []time.Duration) {
 	if cfg.MinRetry == 0 && cfg.MaxRetry == 0 {
 		return nil
 	}
+
 	delay := cmp.Or(cfg.MinRetry, time.Second)
 	limit := cmp.Or(cfg.MaxRetry, 5*time.Minute)
 	for range middleware.DefaultAttempts - 1 {
 		delays = append(delays, min(delay, limit))
 		delay *= 2
 	}
+
 	return delays
 }
 

@@ -168,6 +168,7 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 	if cfg.Batch > 1 {
 		subscriber = forBatches(subscriber, 2*min(cfg.Batch, inboxstore.MaxBatch))
 	}
+
 	return configure(subscriber, func(spec *handlerSpec) {
 		if !spec.configured {
 			spec.cfg = cfg
@@ -198,6 +199,7 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	case *configured:
 		return configure(Parallel(s.Subscriber, n), s.describe)
 	}
+
 	merged, err := internal.Parallel(subscriber, n)
 	return configure(merged, func(spec *handlerSpec) {
 		spec.parallelErr = err

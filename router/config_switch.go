@@ -34,6 +34,7 @@ func ParseSwitch(text string) (Switch, error) {
 	case "off", "false":
 		return Off, nil
 	}
+
 	return Auto, fmt.Errorf("router: invalid Switch value %q; use auto, on, off, true or false", inbox.Clean(text, 32))
 }
 
@@ -47,6 +48,7 @@ func (s Switch) String() string {
 	case Off:
 		return "off"
 	}
+
 	return fmt.Sprintf("Switch(%d)", int(s))
 }
 
@@ -76,6 +78,7 @@ func (s *Switch) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &value); err != nil {
 		return err
 	}
+
 	switch value := value.(type) {
 	case nil:
 		*s = Auto
@@ -85,6 +88,7 @@ func (s *Switch) UnmarshalJSON(data []byte) error {
 	case string:
 		return s.UnmarshalText([]byte(value))
 	}
+
 	return fmt.Errorf("router: a Switch must be a JSON string or boolean, got %T", value)
 }
 

@@ -30,6 +30,7 @@ func TestD4_EveryFaultAtOnce(t *testing.T) {
 		c.CloseTimeout = -time.Second
 		c.Retention = router.Retention{Processed: 24 * time.Hour, Chunk: -5}
 	})
+
 	_, err := router.New(b.cfg, nil)
 	for _, want := range []string{
 		"EnableInbox must be router.Auto, router.On or router.Off, got 7", "Inbox and UnitOfWork use different units of work", "EnableOutbox is on, but Outbox is nil",
@@ -101,6 +102,7 @@ func TestA14_A10_StartChecks(t *testing.T) {
 		c.Outbox = nil
 		c.Publisher = nil
 	})
+
 	named := func(sub message.Subscriber) message.Subscriber {
 		return router.Configure(sub, router.SubscriberConfig{Consumer: "same"})
 	}
@@ -110,6 +112,7 @@ func TestA14_A10_StartChecks(t *testing.T) {
 	b.AddConsumerHandler("four", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableOutbox: router.On, EnableInbox: 9}), nothing)
 	long := router.SubscriberConfig{Consumer: strings.Repeat("x", inbox.MaxID+1)}
 	b.AddConsumerHandler("five", "in", router.Configure(b.subscriber(), long), nothing)
+
 	err := b.Run(t.Context())
 	for _, want := range []string{
 		`handlers "one" and "two" share the consumer name "same"`,
@@ -149,6 +152,7 @@ func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
 		c.Outbox = nil
 		c.Publisher = nil
 	})
+
 	b.Router.Router.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
@@ -156,6 +160,7 @@ func TestA10_OutputWithoutOutboxIsRefused(t *testing.T) {
 		return b.log.Has("error", "router: the handler returned messages, but no outbox is in force for it") // alerts match this text
 	}, wait, time.Millisecond)
 	require.ErrorIs(t, middleware.ErrOutputWithoutOutbox, router.ErrOutputWithoutOutbox, "programs compare either")
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.False(t, b.handled(t, "h", "1"))
@@ -183,29 +188,36 @@ func TestA13_Detection(t *testing.T) {
 			if c.wrap {
 				sub = b.subscriber()
 			}
+
 			seen := make(chan string, 3)
 			b.AddConsumerHandler("h", "in", router.Configure(sub, router.SubscriberConfig{EnableInbox: c.per}), func(msg *message.Message) error {
 				seen <- msg.UUID
 				return nil
 			})
+
 			stopped := b.start(t, t.Context())
 			for _, id := range []string{"twice", "twice", "last"} {
 				msg := message.NewMessage(id, nil)
 				require.NoError(t, b.broker.Publish("in", msg))
 			}
+
 			want := map[string]int{"twice": 2, "last": 1}
 			if c.deduped {
 				want["twice"] = 1
 			}
+
 			got := map[string]int{}
 			for range want["twice"] + want["last"] {
 				got[receive(t, seen)]++
 			}
+
 			require.NoError(t, b.Close()) // waits for running handlers, including any duplicate
 			require.NoError(t, stopped())
+
 			for len(seen) > 0 {
 				got[<-seen]++
 			}
+
 			require.Equal(t, want, got)
 			require.Equal(t, c.warning, b.log.Has("error", "the inbox is off for a transport that can redeliver"))
 		})

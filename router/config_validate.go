@@ -15,6 +15,7 @@ import (
 func (c Config) validate(store storeFeatures) error {
 	p := pipeline.Problems{Prefix: "router: "}
 	errs := []error{c.EnableInbox.validate("EnableInbox"), c.EnableOutbox.validate("EnableOutbox"), c.EnableAccepted.validate("EnableAccepted")}
+
 	var inboxErr, outboxErr error
 	other := "UnitOfWork"
 	if c.Inbox != nil {
@@ -24,24 +25,29 @@ func (c Config) validate(store storeFeatures) error {
 			other = "Inbox" // UnitOfWork may have been taken from Inbox
 		}
 	}
+
 	if c.Outbox != nil {
 		outboxErr = c.Outbox.Validate()
 		p.Check(outboxErr == nil && c.Outbox.UnitOfWork() != c.UnitOfWork, "Outbox and %s use different units of work; use the same unit of work for both", other)
 	}
+
 	// An invalid store may be the reason why UnitOfWork is nil. Report only the store's error then.
 	storesValid := inboxErr == nil && outboxErr == nil
 	p.Check(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
+
 	errs = append(errs, inboxErr, outboxErr)
 	if c.UnitOfWork != nil || storesValid {
 		errs = append(errs, c.UnitOfWork.Validate())
 	}
+
 	if _, unwrapped := c.Inbox.(inboxstore.Acceptor); store.acceptor != nil && inboxErr == nil {
 		p.Check(unwrapped && c.Accepted.Consumer != "", // earlier releases ignore it for a wrapped store
 			"Accepted.Consumer must be empty, because the router sets it to each handler's consumer")
 		_, err := inboxstore.NewSubscriber(store.acceptor, c.Accepted)
 		errs = append(errs, err)
 	}
+
 	p.Check(c.Inbox == nil && c.EnableInbox == On, "EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.EnableOutbox == On, "EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
 	p.Check(c.Outbox == nil && c.Publisher != nil, "Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
@@ -59,12 +65,14 @@ func (c Config) validate(store storeFeatures) error {
 	p.Check(c.Retention.Chunk < 1, "Retention.Chunk must not be negative, got %d; use 0 for the default", c.Retention.Chunk)
 	p.Duration("CloseTimeout", c.CloseTimeout)
 	p.Duration("Retention.Every", c.Retention.Every)
+
 	return pipeline.JoinDistinct(append(errs, p.Errors...)...)
 }
 
 func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 	p.Tries(name, r.Tries, r.Interval, r.MaxInterval)
 	p.Backoff(name, r.Pauses, r.MaxAttempts)
+
 	for i, delay := range r.Pauses {
 		p.Check(keep.Processed > 0 && delay >= keep.Processed/2,
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Processed (%s), or a retry might not be deduplicated; shorten the delay or raise the retention",
@@ -73,6 +81,7 @@ func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 			"%s.Pauses[%d] (%s) must be less than half of Retention.Dead (%s), or the failure count might be purged during the backoff; shorten the delay or raise the retention",
 			name, i, delay, keep.Dead)
 	}
+
 	p.Check(!r.Aside.valid(), "%s.Aside must be router.Auto, router.On or router.Off, got %d", name, int(r.Aside))
 	p.Duration(name+".Horizon", r.Horizon)
 	p.Check(keep.Processed > 0 && keep.Processed <= r.Horizon,
@@ -91,6 +100,7 @@ func (p *plan) validate(router Config) []error {
 		cfg.EnableAccepted.validate("SubscriberConfig.EnableAccepted of handler " + name),
 		cfg.Ordered.validate("SubscriberConfig.Ordered of handler " + name),
 	}}
+
 	v.Check(spec.missing != "", "has no %s", spec.missing)
 	v.Check(p.inbox && spec.hasPublisher && !p.outbox && !router.AcceptOutputLoss,
 		"has a publisher and an inbox but no outbox, so a crash after its commit can lose the messages that it returns; set Config.Outbox and EnableOutbox, or set AcceptOutputLoss")
@@ -110,6 +120,7 @@ func (p *plan) validate(router Config) []error {
 	p.validateMode(&v)
 	p.validateThrottled(&v)
 	p.validateRetry(&v, router)
+
 	return v.Errors
 }
 
@@ -119,9 +130,11 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	batch := p.spec.batch != nil
 	shares := cfg.Batch > 1
 	joins := cfg.Joiner != nil
+
 	if batch {
 		v.Add(middleware.BatchConfig{MaxMessages: p.spec.batch.MaxMessages, Wait: p.spec.batch.Wait}.Validate())
 	}
+
 	v.Check(cfg.Mode < Transactional || cfg.Mode > Leased, "Mode must be router.Transactional or router.Leased, got %d", int(cfg.Mode))
 	v.Check(cfg.Lease != 0 && cfg.Lease < inboxstore.MinLease, "Lease must be at least %s, got %s; use 0 for the default", inboxstore.MinLease, cfg.Lease)
 	v.Check(cfg.Batch < 0 || cfg.Batch > inboxstore.MaxBatch, "Batch must be between 1 and %d, got %d; use 0 for the default", inboxstore.MaxBatch, cfg.Batch)
@@ -144,6 +157,7 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	p.retry.validate(v, "SubscriberConfig.Retry", router.Retention)
 	v.Check(cfg.Ordered == On && cfg.Retry.Aside == On && cfg.OrderingKey == nil,
 		"SubscriberConfig.Ordered and Retry.Aside are both on, but Aside moves a failed message to the retry queue, so later messages overtake it; remove either setting, or set OrderingKey")
+
 	acceptedOff := cmp.Or(cfg.EnableAccepted, router.EnableAccepted) == Off
 	check := func(setting string, set, stores bool) {
 		stores = set && stores && p.inbox
@@ -154,6 +168,7 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 		v.Check(stores && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
 			"SubscriberConfig.%[1]s requires a backoff schedule, but an empty Retry.Pauses or a Retry.MaxAttempts without Retry.Pauses has turned backoff off; set Retry.Pauses to a list of delays, or remove %[1]s", setting)
 	}
+
 	check("OrderingKey", cfg.OrderingKey != nil, true)
 	check("Retry.Pauses", cfg.Retry.Pauses != nil, false)
 	check("Retry.Aside", cfg.Retry.Aside == On, true)

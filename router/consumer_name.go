@@ -43,8 +43,10 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	if r.store.names == nil || r.cfg.Service == "" {
 		return nil
 	}
+
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
+
 	started.unnamed = !r.policy.Started() && started.hasNewName(ctx)
 	if started.unnamed {
 		r.mu.Lock()
@@ -52,9 +54,11 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 		r.unnamed = append(r.unnamed, started)
 		return nil
 	}
+
 	if err := started.recordName(ctx); !r.isClosing() { // a canceled startup is not a failure
 		return err
 	}
+
 	return nil
 }
 
@@ -64,13 +68,16 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 	waiting := r.unnamed
 	r.unnamed = nil
 	r.mu.Unlock()
+
 	var errs []error
 	for _, h := range waiting {
 		errs = append(errs, h.recordName(ctx))
 	}
+
 	if r.isClosing() {
 		return nil
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -82,13 +89,17 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	if _, inTables := r.store.names.(*inboxstore.Store); !inTables || h.former == nil || p.formerName != p.spec.name || p.name != p.consumer {
 		return nil
 	}
+
 	if _, throttled := r.hasHandlerOf(p.formerName); throttled { // the rows belong to this service
 		return nil
 	}
+
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
+
 	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
 		sqlrun.Column[bool])
+
 	hasRows := slices.Contains(found, true)
 	fields := watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
 	if h.former.throttled { // earlier releases start this handler in strict mode too
@@ -97,9 +108,11 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 		}
 		return nil
 	}
+
 	if hasRows {
 		logUnprefixedRows.Log(h.startupLogger(), fields)
 	}
+
 	return r.unchecked(h.logger, logUnprefixedRows, err)
 }
 
@@ -126,6 +139,7 @@ func (h *handler) recordName(ctx context.Context) (err error) {
 			h.router.noticeFormerPause(p.consumer, p.formerName)
 		}
 	}
+
 	return err
 }
 
@@ -153,13 +167,16 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 		}
 		return r.cfg.Inbox.Seen(ctx, key)
 	}
+
 	if hasRows, err := f.mayHaveRows(ctx); !hasRows {
 		return false, err
 	}
+
 	seen, err := r.store.names.SeenFormerly(ctx, key, f.former)
 	if !seen || !f.throttled {
 		return seen, err
 	}
+
 	intake, err := f.mayBeIntakeOf(ctx, key)
 	return !intake && err == nil, err
 }
@@ -174,6 +191,7 @@ func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
 	} else if !f.mu.TryLock() { // another delivery is checking
 		return true, nil
 	}
+
 	defer f.mu.Unlock()
 	first := !f.recorded.Load()
 	if first || (f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every) {
@@ -183,12 +201,15 @@ func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
 		} else if err != nil {
 			return true, nil
 		}
+
 		if first {
 			f.router.noticeFormerPause(f.consumer, f.former)
 		}
+
 		f.hasRows = hasRows
 		f.checked = time.Now()
 		f.recorded.Store(true)
 	}
+
 	return f.hasRows, nil
 }

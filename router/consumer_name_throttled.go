@@ -33,14 +33,18 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	if former == "" || !p.inbox || r.store.names == nil {
 		return p.formerName, nil
 	}
+
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
+
 	if recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker}); recorded || err != nil {
 		return former, err
 	}
+
 	if inUse, _ := r.hasHandlerOf(former); inUse {
 		return "", nil
 	}
+
 	if p.consumer == defaultName {
 		if found, err := r.mayHaveMessages(ctx, p.consumer); err != nil {
 			return "", optional.IgnoreUnsupported(err)
@@ -48,11 +52,13 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 			return former, nil
 		}
 	}
+
 	// An error only omits the warning.
 	hasRows, _ := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, former}, sqlrun.Column[bool])
 	if slices.Contains(hasRows, true) {
 		logFormerNameIgnored.Log(h.logger, watermill.LogFields{"consumer": p.consumer, "former": former})
 	}
+
 	return "", nil
 }
 
@@ -74,6 +80,7 @@ func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 		specs = append(specs, h.plan.spec)
 	}
 	r.mu.Unlock()
+
 	for _, spec := range specs {
 		target := spec.throttledConsumer()
 		if name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(target, spec.cfg.Consumer))); name == consumer {
@@ -81,6 +88,7 @@ func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 			throttled = throttled || target != ""
 		}
 	}
+
 	return found, throttled
 }
 

@@ -41,6 +41,7 @@ func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 		AckCommandErrors:       true,
 	}, requestreply.BackendPubsubJSONMarshaler[requestreply.NoResult]{})
 	require.NoError(t, err)
+
 	processor, err := cqrs.NewCommandProcessorWithConfig(b.Router.Router, cqrs.CommandProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return "commands", nil },
 		SubscriberConstructor: func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) {
@@ -49,12 +50,14 @@ func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 		Marshaler: cqrs.JSONMarshaler{},
 	})
 	require.NoError(t, err)
+
 	require.NoError(t, processor.AddHandlers(requestreply.NewCommandHandler("ship", backend, func(ctx context.Context, _ *ship) error {
 		return b.cfg.UnitOfWork.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.outbox.Publisher().Publish("shipped", message.NewMessageWithContext(ctx, "half", nil)))
 			return errPlanned
 		})
 	})))
+
 	bus, err := cqrs.NewCommandBusWithConfig(b.broker, cqrs.CommandBusConfig{
 		GeneratePublishTopic: func(cqrs.CommandBusGeneratePublishTopicParams) (string, error) { return "commands", nil },
 		Marshaler:            cqrs.JSONMarshaler{},
@@ -65,6 +68,7 @@ func TestA12_A5_CommandErrorThatIsAcked(t *testing.T) {
 	reply, err := requestreply.SendWithReply(t.Context(), bus, backend, &ship{"7"})
 	require.NoError(t, err)
 	require.ErrorContains(t, reply.Error, errPlanned.Error())
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped()) // shutdown drains the outbox
 	require.Equal(t, "replies", receive(t, topics))

@@ -29,10 +29,12 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 	known.Add("router.BatchConfig", BatchConfig{MaxMessages: middleware.DefaultBatch})
 	known.Add("router.Retry", cfg.Retry)
 	known.Add("router.Retention", cfg.Retention)
+
 	// Packages middleware and inboxstore apply these defaults.
 	for _, name := range []string{"Retry.Interval", "Retry.MaxInterval", "Config.Accepted.Workers", "Config.Accepted.HandleTimeout"} {
 		delete(known, "router."+name)
 	}
+
 	known.CompareReference(t, 45)
 	known.CompareTables(t)
 	known.CompareText(t, "*.md")
@@ -45,22 +47,27 @@ func triesByDefault(t *testing.T) int {
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := New(Config{UnitOfWork: work, Inbox: inbox, EnableInbox: On, Retry: Retry{Interval: time.Millisecond, Pauses: []time.Duration{time.Hour}}}, nil)
 	require.NoError(t, err)
+
 	var tries atomic.Int64
 	r.AddConsumerHandler("h", "in", broker, func(*message.Message) error {
 		tries.Add(1)
 		return errors.New("planned")
 	})
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, ended)
 	require.NoError(t, broker.Publish("in", message.NewMessage("m", nil)))
+
 	require.Eventually(t, func() bool {
 		failed, err := inbox.Failing(t.Context(), inboxstore.DeadFilter{})
 		return err == nil && len(failed) == 1
 	}, time.Minute, time.Millisecond)
+
 	n := int(tries.Load())
 	require.NoError(t, r.Close())
 	require.NoError(t, <-ended)
 	require.NoError(t, broker.Close())
+
 	return n
 }

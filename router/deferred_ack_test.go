@@ -23,6 +23,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 			b := newBench(t, pauses(time.Millisecond))
 			in := make(chan *message.Message)
 			acked := make(chan bool, 4)
+
 			settled := make(chan bool, 4)
 			runs := 0
 			var msg *message.Message
@@ -31,6 +32,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 				if runs < 3 {
 					answer(own)
 				}
+
 				select {
 				case <-msg.Acked():
 					acked <- true
@@ -39,6 +41,7 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 				default:
 					acked <- false
 				}
+
 				go func() { // background work that waits for the ack or nack
 					select {
 					case <-own.Acked():
@@ -46,26 +49,34 @@ func TestA5_HandlerThatAnswersByItself(t *testing.T) {
 					}
 					settled <- true
 				}()
+
 				if runs == 1 {
 					return nil, errPlanned
 				}
+
 				return []*message.Message{own}, nil // forward the message unchanged
 			})
+
 			out, err := b.broker.Subscribe(t.Context(), "out")
 			require.NoError(t, err)
 			stopped := b.start(t, t.Context())
+
 			for runs < 2 || (name == "nack" && runs < 3) {
 				msg = message.NewMessage("m", []byte("{}"))
 				in <- msg
+
 				select {
 				case <-msg.Acked():
 				case <-msg.Nacked():
 				}
+
 				assert.False(t, receive(t, acked), "the broker had its answer before the work was committed")
 				receive(t, settled)
 			}
+
 			forwarded := receive(t, out)
 			assert.Equal(t, "m", forwarded.UUID)
+
 			forwarded.Ack()
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
@@ -83,10 +94,12 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 			p := fake.NewPartition("", "after")
 			runs := newRuns("after", nil)
 			p.NoPayload = true
+
 			cfg := router.SubscriberConfig{}
 			if named {
 				cfg.MessageID = func(msg *message.Message) string { return "offset of " + msg.UUID }
 			}
+
 			b.AddConsumerHandler("h", "in", router.Configure(p, cfg), runs.handle)
 			stopped := b.start(t, t.Context())
 			receive(t, runs.done)
@@ -94,11 +107,13 @@ func TestA11_TombstonesDoNotHoldTheirPartition(t *testing.T) {
 			require.NoError(t, stopped())
 			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
+
 			if named {
 				assert.Equal(t, []string{"", "after"}, runs.got())
 				assert.Empty(t, dead)
 				return
 			}
+
 			assert.Equal(t, []string{"after"}, runs.got())
 			require.Len(t, dead, 1)
 			assert.Contains(t, dead[0].LastError, "no ID")
@@ -120,6 +135,7 @@ func TestC2_MessageThatIsHandedOnKeepsItsDetails(t *testing.T) {
 	receive(t, msg.Acked())
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
+
 	rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)

@@ -63,14 +63,17 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 				defer func(original any) { *router.SamplePool = original }(*router.SamplePool)
 				*router.SamplePool = c.pool
 			}
+
 			b := prepareBench()
 			var logger watermill.LoggerAdapter = b.log
 			if c.slog {
 				logger = &changed.SlogLoggerAdapter{LoggerAdapter: b.log}
 			}
+
 			var err error
 			b.Router, err = router.New(router.Config{UnitOfWork: c.work, Strict: true}, logger)
 			require.NoError(t, err)
+
 			if c.cause == "" {
 				stopped := b.start(t, t.Context())
 				require.NoError(t, b.Close())
@@ -78,6 +81,7 @@ func TestA27_StrictRejectsChangedDependencies(t *testing.T) {
 				require.NotContains(t, b.log.String(), "dependency_unreadable")
 				return
 			}
+
 			require.ErrorContains(t, b.failedStartup(t), "Strict rejects dependency_unreadable")
 			require.True(t, b.log.Has("error", "WARNING: a dependency", c.cause), b.log.String())
 		})
@@ -95,8 +99,10 @@ func TestC5_ChangedDelayPublisherPublishesNothingEarly(t *testing.T) {
 				}
 				return message.Messages{delayedMessage(msg.Context(), "delayed", 2)}, nil
 			})
+
 			return b
 		}
+
 		b := add(newBench(t, func(c *router.Config) { c.Retry.Tries = 2 }))
 		require.Equal(t, map[string]int{"delayed": 2}, b.delayHours(t, message.NewMessage("in", nil)))
 		require.Equal(t, 1, b.log.Count("error", "dependency_unreadable", "PublisherConfig"))
@@ -117,6 +123,7 @@ func TestA27_StrictRejectsAChangedRouterTransactionOrContext(t *testing.T) {
 	replace(t, &introspect.CheckContexts, func() error { return fmt.Errorf("context is %w", introspect.ErrUnreadable) })
 	b := newBench(t, strict())
 	b.AddHandler("h", "in", b.subscriber(), "out", b.broker, message.PassthroughHandler)
+
 	err := b.failedStartup(t)
 	for _, cause := range []string{"no field db", "no field middlewares", "context is unreadable"} {
 		require.ErrorContains(t, err, cause)

@@ -40,6 +40,7 @@ func tablesWithPlaintext(t *testing.T, db *sql.DB) []string {
 	require.NoError(t, x.Select(&columns, `SELECT m.name AS "table", c.name AS "column"
 		FROM sqlite_master AS m, pragma_table_info(m.name) AS c WHERE m.type = 'table' ORDER BY 1`))
 	require.NotEmpty(t, columns)
+
 	var tables []string
 	for _, c := range columns {
 		var found bool
@@ -49,6 +50,7 @@ func tablesWithPlaintext(t *testing.T, db *sql.DB) []string {
 			tables = append(tables, c.Table)
 		}
 	}
+
 	return slices.Compact(tables)
 }
 
@@ -59,6 +61,7 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 	} {
 		t.Run(place, func(t *testing.T) {
 			t.Parallel()
+
 			h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}}})
 			keys := newKeyring(t)
 			decrypt := func(msg *message.Message) {
@@ -66,18 +69,21 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 				msg.Payload, err = keys.decrypt(msg.Payload)
 				assert.NoError(t, err)
 			}
+
 			decrypting := func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
 					decrypt(msg)
 					return next(msg)
 				}
 			}
+
 			unavailable := errors.New("the bank is unavailable")
 			failure := unavailable
 			handler := func(msg *message.Message) ([]*message.Message, error) {
 				assert.Equal(t, confidential, string(msg.Payload))
 				return []*message.Message{message.NewMessage("paid-"+msg.UUID, keys.encrypt(msg.Payload))}, failure
 			}
+
 			subscriber := h.Subscriber
 			switch place {
 			case "handler":
@@ -91,12 +97,14 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 				require.NoError(t, err)
 				subscriber = router.Configure(wrapper, router.SubscriberConfig{Ordered: router.Off})
 			}
+
 			h.Router.AddHandler("payouts", "requested", subscriber, "paid", nil, handler)
 
 			messages := 1
 			require.NoError(t, h.Work.Do(t.Context(), func(ctx context.Context) error {
 				return h.Outbox.Publisher().Publish("requested", message.NewMessageWithContext(ctx, "published", keys.encrypt([]byte(confidential))))
 			}))
+
 			if place != "subscriber wrapper" { // accepted messages bypass the subscriber
 				messages++
 				_, err := h.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
@@ -105,21 +113,25 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 				})
 				require.NoError(t, err)
 			}
+
 			require.ErrorIs(t, h.Advance(0), unavailable)
 			require.Empty(t, h.Dead())
 			assert.Equal(t, leaks, tablesWithPlaintext(t, h.DB), "retrying")
 
 			require.ErrorIs(t, h.Advance(time.Hour), unavailable)
+
 			dead := h.Dead()
 			require.Len(t, dead, messages)
 			assert.Equal(t, leaks, tablesWithPlaintext(t, h.DB), "dead")
 
 			failure = nil
 			require.NoError(t, keys.rotate(2, bytes.Repeat([]byte{2}, 32)))
+
 			for _, row := range dead {
 				_, err := h.Inbox.ReplayDead(t.Context(), row.Seq)
 				require.NoError(t, err)
 			}
+
 			require.NoError(t, h.Advance(0))
 			require.Len(t, h.Published("paid"), messages)
 			assert.Subset(t, leaks, tablesWithPlaintext(t, h.DB), "processed")
@@ -129,9 +141,11 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 
 func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, router.Config{Strict: true})
 	keys := newKeyring(t)
 	h.Router.AddConsumerHandler("payouts", "requested", h.Subscriber, func(*message.Message) error { return nil })
+
 	publish := func(id string, payload []byte) error {
 		return h.Work.Do(t.Context(), func(ctx context.Context) error {
 			msg := message.NewMessageWithContext(ctx, id, payload)
@@ -139,11 +153,13 @@ func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 			return h.Outbox.Publisher().Publish("requested", msg)
 		})
 	}
+
 	first := keys.encrypt([]byte(confidential))
 	second := keys.encrypt([]byte(confidential))
 
 	require.NoError(t, publish("1", first))
 	require.NoError(t, publish("1", first))
+
 	require.NoError(t, publish("2", second))
 	require.ErrorIs(t, publish("1", second), outboxstore.ErrConflict)
 	require.Len(t, h.Published("requested"), 1)
@@ -151,6 +167,7 @@ func TestProducerRetriesWithEncryptedPayload(t *testing.T) {
 	require.NoError(t, h.Deliver("requested", message.NewMessage("1", first)))
 	require.Empty(t, h.Dead())
 	require.ErrorContains(t, h.Deliver("requested", message.NewMessage("1", second)), "message_id_reused")
+
 	dead := h.Dead()
 	require.Len(t, dead, 1)
 	assert.True(t, strings.HasPrefix(dead[0].Envelope.Message.UUID, "reused-"), dead[0].Envelope.Message.UUID)

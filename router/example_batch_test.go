@@ -18,6 +18,7 @@ import (
 func ExampleRouter_AddBatchHandler() {
 	ctx := context.Background()
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
+
 	inbox := inboxstore.NewMemory(work)
 	for _, id := range []string{"order-1", "order-2", "order-3"} {
 		_, err := inbox.AcceptOwn(ctx, inboxstore.Envelope{
@@ -27,26 +28,32 @@ func ExampleRouter_AddBatchHandler() {
 			panic(err)
 		}
 	}
+
 	subscriber, err := inboxstore.NewSubscriber(inbox, inboxstore.SubscriberConfig{Consumer: "billing"})
 	if err != nil {
 		panic(err)
 	}
+
 	r, err := router.New(router.Config{Inbox: inbox}, nil)
 	if err != nil {
 		panic(err)
 	}
+
 	handled := make(chan int, 3)
 	r.AddBatchHandler("billing", "orders_placed", subscriber, router.BatchConfig{MaxMessages: 3, Wait: time.Minute},
 		func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 			handled <- len(messages)
 			return nil, nil
 		})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
 	fmt.Println("messages in the batch:", <-handled)
+
 	if err := r.Close(); err != nil {
 		panic(err)
 	}
+
 	fmt.Println("ended:", <-ended)
 	// Output:
 	// messages in the batch: 3

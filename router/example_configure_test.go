@@ -17,20 +17,25 @@ import (
 func ExampleConfigure() {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
+
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work)}, nil)
 	if err != nil {
 		panic(err)
 	}
+
 	subscriber := router.Configure(broker, router.SubscriberConfig{
 		EnableInbox:    router.On,
 		IdempotencyKey: func(msg *message.Message) (tenant, key string) { return "", msg.Metadata.Get("order_id") },
 	})
+
 	r.AddConsumerHandler("billing", "orders_placed", subscriber, func(msg *message.Message) error {
 		fmt.Println("charged by", msg.UUID)
 		return nil
 	})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(context.Background()) }()
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
@@ -44,9 +49,11 @@ func ExampleConfigure() {
 			panic(err)
 		}
 	}
+
 	if err := r.Close(); err != nil {
 		panic(err)
 	}
+
 	fmt.Println("ended:", <-ended)
 	// Output:
 	// charged by message-1

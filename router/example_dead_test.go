@@ -22,10 +22,12 @@ func Example_replay() {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 	inbox := inboxstore.NewMemory(work)
+
 	r, err := router.New(router.Config{Inbox: inbox, EnableInbox: router.On}, nil)
 	if err != nil {
 		panic(err)
 	}
+
 	var fixed atomic.Bool
 	handled := make(chan string, 1)
 	r.AddConsumerHandler("billing", "orders_placed", broker, func(msg *message.Message) error {
@@ -35,8 +37,10 @@ func Example_replay() {
 		handled <- msg.UUID
 		return nil
 	})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
@@ -46,20 +50,25 @@ func Example_replay() {
 	if err := broker.Publish("orders_placed", message.NewMessage("order-1", nil)); err != nil {
 		panic(err)
 	}
+
 	rows, err := inbox.ListDead(ctx, inboxstore.DeadFilter{Consumer: "billing"})
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("dead:", rows[0].Envelope.Message.UUID, "because", rows[0].LastError)
 
 	fixed.Store(true)
+
 	if _, err := inbox.ReplayDead(ctx, rows[0].Seq); err != nil {
 		panic(err)
 	}
+
 	fmt.Println("handled:", <-handled)
 	if err := r.Close(); err != nil {
 		panic(err)
 	}
+
 	fmt.Println("ended:", <-ended)
 	// Output:
 	// dead: order-1 because the rate is missing

@@ -31,10 +31,12 @@ func (k *keyring) rotate(version byte, key []byte) error {
 	if err != nil {
 		return err
 	}
+
 	aead, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
 		return err
 	}
+
 	k.current = version
 	k.keys[version] = aead
 	return nil
@@ -58,6 +60,7 @@ func Example_encryption() {
 	if _, err := rand.Read(key); err != nil {
 		panic(err)
 	}
+
 	keys := &keyring{keys: map[byte]cipher.AEAD{}}
 	if err := keys.rotate(1, key); err != nil {
 		panic(err)
@@ -67,6 +70,7 @@ func Example_encryption() {
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.NewMemory(work)
+
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.NewMemory(work), EnableInbox: router.On,
 		Outbox: outbox, EnableOutbox: router.On, Publisher: broker,
@@ -74,6 +78,7 @@ func Example_encryption() {
 	if err != nil {
 		panic(err)
 	}
+
 	handled := make(chan string, 1)
 	r.AddConsumerHandler("payouts", "payout_requested", broker, func(msg *message.Message) error {
 		plaintext, err := keys.decrypt(msg.Payload)
@@ -83,8 +88,10 @@ func Example_encryption() {
 		handled <- string(plaintext)
 		return nil
 	})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
@@ -100,10 +107,12 @@ func Example_encryption() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("handled:", <-handled)
 	if err := r.Close(); err != nil {
 		panic(err)
 	}
+
 	fmt.Println("ended:", <-ended)
 	// Output:
 	// handled: {"account":"12345678"}

@@ -25,9 +25,11 @@ func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	must(err)
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sqlx.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	must(err)
 	defer db.Close()
+
 	must(migrate.Up(context.Background(), db.DB, dialect.SQLite))
 	db.MustExec(`CREATE TABLE charges (order_id TEXT NOT NULL)`)
 
@@ -38,6 +40,7 @@ func Example() {
 		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 	}, nil)
 	must(err)
+
 	r.AddConsumerHandler("billing", "orders_placed", broker, func(msg *message.Message) error {
 		tx, err := uow.Tx[*sqlx.Tx](msg.Context())
 		if err != nil {
@@ -46,8 +49,10 @@ func Example() {
 		_, err = tx.ExecContext(msg.Context(), `INSERT INTO charges (order_id) VALUES (?)`, string(msg.Payload))
 		return err
 	})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(context.Background()) }()
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
@@ -57,6 +62,7 @@ func Example() {
 	for range 2 {
 		must(broker.Publish("orders_placed", message.NewMessage("message-1", []byte("order-1"))))
 	}
+
 	must(r.Close())
 	must(<-ended)
 	var charges int

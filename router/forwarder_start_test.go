@@ -23,6 +23,7 @@ func TestC5_ForwarderWaitsForTheHandlers(t *testing.T) {
 				b := newBench(t)
 				_, err := b.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "timeouts", Message: message.NewMessage("a", nil)})
 				require.NoError(t, err)
+
 				var runs atomic.Int64
 				b.AddConsumerHandler("expire", "timeouts", fake.SubscriberFunc(func(ctx context.Context, topic string) (<-chan *message.Message, error) {
 					time.Sleep(10 * time.Second)
@@ -34,6 +35,7 @@ func TestC5_ForwarderWaitsForTheHandlers(t *testing.T) {
 
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
+
 				require.ErrorIs(t, b.Run(ctx), failure)
 				stats, err := b.outbox.Stats(t.Context())
 				require.NoError(t, err)

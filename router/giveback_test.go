@@ -35,6 +35,7 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	in := make(chan *message.Message)
 	back := make(chan string, 10)
 	b.occupy(t, "h", "kept from it")
+
 	started := make(chan bool)
 	finish := make(chan bool)
 	b.AddConsumerHandler("h", "in", parting{in, back}, func(msg *message.Message) error {
@@ -45,12 +46,14 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 		<-finish
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	for _, id := range []string{"failed", "kept from it"} {
 		msg := message.NewMessage(id, []byte("{}"))
 		in <- msg
 		receive(t, msg.Nacked())
 	}
+
 	require.Equal(t, "kept from it", receive(t, back))
 
 	begun := message.NewMessage("begun", []byte("{}"))
@@ -58,11 +61,14 @@ func blamelessMessagesAreGivenBack(t *testing.T) {
 	in <- begun
 	receive(t, started)
 	closed := make(chan error, 1)
+
 	go func() { closed <- b.Close() }()
 	require.Eventually(t, func() bool { return b.log.Has("info", "Closing router") }, wait, time.Millisecond)
+
 	in <- late
 	close(finish)
 	require.Equal(t, "late", receive(t, back))
+
 	require.NoError(t, receive(t, closed))
 	require.NoError(t, stopped())
 	receive(t, begun.Acked())
@@ -94,6 +100,7 @@ func wrapperOfAConfiguredSubscriberGivesBack(t *testing.T) {
 	in <- msg
 	receive(t, msg.Nacked())
 	require.NoError(t, b.Close())
+
 	require.NoError(t, stopped())
 	require.Len(t, back, 1, "messages that were given back")
 }
@@ -113,9 +120,11 @@ func TestA20_NothingIsPassedOnWhileClosing(t *testing.T) {
 			go func() { closed <- b.Close() }()
 			synctest.Wait()
 			in <- message.NewMessage("late", []byte("{}"))
+
 			synctest.Wait()
 			require.Empty(t, receive(t, back))
 			require.Equal(t, "late", receive(t, back))
+
 			require.NoError(t, receive(t, closed))
 			require.NoError(t, stopped())
 		}
@@ -134,6 +143,7 @@ func TestB6_A20_HeldMessageIsNotDeadLettered(t *testing.T) {
 		b := newBench(t, pauses(time.Hour))
 		in := make(chan *message.Message)
 		back := make(chan string, 2)
+
 		// With a Joiner, a failed message stays unacked instead of moving to the retry queue.
 		noTransaction := func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
 		subscriber := router.Configure(deadLettering{parting{in, back}}, router.SubscriberConfig{Joiner: noTransaction})
@@ -144,6 +154,7 @@ func TestB6_A20_HeldMessageIsNotDeadLettered(t *testing.T) {
 		in <- message.NewMessage("shutdown", nil)
 		time.Sleep(time.Second)
 		require.NoError(t, b.Close())
+
 		require.NoError(t, stopped())
 		require.Equal(t, []string{"hold limit", "shutdown"}, []string{receive(t, back), receive(t, back)})
 	})

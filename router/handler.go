@@ -70,6 +70,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 	h.plan.byKey = h.plan.transport.Records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
+
 	if spec.throttled != "" {
 		if h.plan.formerName, err = h.throttledFormerName(ctx); err != nil && r.isClosing() {
 			return errClosedMeanwhile
@@ -77,34 +78,43 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttled, err)
 		}
 	}
+
 	h.resolved.Store(true)
 	p := &h.plan
 	if p.inbox && p.formerName != "" && r.store.names != nil {
 		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName, throttled: spec.throttled != ""}
 	}
+
 	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
 		return err
 	}
+
 	if h.hasConsumer() {
 		r.metrics.Announce(p.name)
 	}
+
 	logHandlerPlan.Log(r.logger, p.logFields().Add(watermill.LogFields{"on_dead": h.DeadHook() != nil}))
 	for _, n := range p.notices(r.cfg, r.store) {
 		n.line.Log(h.startupLogger(), n.fields)
 	}
+
 	if len(spec.subscribers) > 0 { // otherwise start runs late, and r.starting belongs to another handler
 		h.warnOfUnusedDecorator(*r.starting.Load())
 	}
+
 	h.warnOfOutputMiddlewares()
 	if h.stages, err = h.buildStages(); err != nil {
 		return err
 	}
+
 	if len(spec.subscribers) > 0 {
 		h.guardOutput(r.starting.Load())
 	}
+
 	if err := errors.Join(h.warnOfUnprefixedRows(ctx), h.lateRejections()); err != nil {
 		return err
 	}
+
 	return r.recordNames(ctx, h)
 }
 
@@ -127,8 +137,10 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 		} else {
 			policy.OrderingKey = p.fallbackKey(msg)
 		}
+
 		policy.Aside = policy.Aside || (p.storesKeyed && policy.OrderingKey != "")
 	}
+
 	if !stored && p.usesRecordKeys() {
 		hold := &delivery.In(msg.Context()).Hold
 		policy.OrderingKey = hold.RecordKeys.Record
@@ -137,9 +149,11 @@ func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 			policy.Crowded = nil
 		}
 	}
+
 	if p.onBackoff == failHoldUntilConcurrent {
 		policy.Crowded, policy.Aside = h.concurrent, policy.Aside || isClosed(h.concurrent)
 	}
+
 	policy.Ending = h.ending
 	return policy
 }
@@ -161,6 +175,7 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	if found || p.spec.cfg.Joiner == nil || delivery.RouteIn(ctx).FromInbox {
 		return with, found
 	}
+
 	h.logUnjoined.Do(func() {
 		// The import path shows the major version.
 		t := introspect.TypeOf(p.spec.subscriber())
@@ -170,6 +185,7 @@ func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 		}
 		logNoTransactionToJoin.Log(h.router.logger, uow.ErrNoTransaction, fields)
 	})
+
 	return with, false
 }
 

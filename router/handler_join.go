@@ -30,11 +30,13 @@ func (h *handler) mayJoin() bool {
 func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
 	r := h.router
 	samePool, _ := introspect.BelongsTo(tx, backend.Of(r.cfg.UnitOfWork).StandardPool()) // inspectDependencies logs the error
+
 	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(h.logger)
 	if join {
 		h.logJoining.Do(func() { logJoinerMissing.Log(h.logger, h.fields()) })
 		return true
 	}
+
 	h.halt(pipeline.ErrNeedsJoiner)
 	return false
 }
@@ -64,6 +66,7 @@ func (s *subscription) checkWrappedSQL(msg *message.Message) {
 	if delivery.In(msg.Context()) != delivery.In(s.ctx) { // an in-process broker has passed on another handler's context
 		return
 	}
+
 	if err := s.reportRisk(logSQLWrapped, msg); err != nil {
 		s.halt(err)
 	}
@@ -75,11 +78,13 @@ func (s *subscription) checkContextValues(msg *message.Message) {
 	if s.valuesChecked || !s.plan.inbox {
 		return
 	}
+
 	s.valuesChecked = true
 	cause := introspect.CheckValues(msg.Context(), s.ctx)
 	if cause == nil {
 		return
 	}
+
 	s.subscriberTx.Unreadable.Store(true)
 	line := transport.Unreadable(cause, "A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	if err := s.reportRisk(line, msg); err != nil {
@@ -104,5 +109,6 @@ func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
 	case work.Dialect().Stepwise():
 		return sql.LevelSerializable // see [pipeline.Problems.Isolation]
 	}
+
 	return subscribers
 }

@@ -45,6 +45,7 @@ func (h *handler) concurrencyLimit() int {
 	case p.transport.DeclaresInFlight && (!setting.isDefault || p.spec.cfg.Transport.InFlight > 0):
 		return p.transport.InFlight
 	}
+
 	return 0
 }
 
@@ -70,13 +71,16 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		stored := delivery.RouteIn(msg.Context()).FromInbox
 		began := time.Now()
+
 		if err := l.acquire(msg.Context(), stored); err != nil {
 			return nil, fmt.Errorf("%w while the message waited for the handler's in-flight limit: %w", inbox.ErrInterrupted, err)
 		}
 		defer l.release(stored)
+
 		if !stored {
 			return next(msg)
 		}
+
 		if s := delivery.StoredOf(msg); s != nil {
 			s.Waited.Add(int64(time.Since(began)))
 			if s.Start != nil {
@@ -85,6 +89,7 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 				}
 			}
 		}
+
 		return next(msg)
 	}
 }
@@ -95,21 +100,26 @@ func (l *limiter) acquire(ctx context.Context, stored bool) error {
 		l.mu.Unlock()
 		return nil
 	}
+
 	r := &slotRequest{stored, make(chan struct{})}
 	l.waiting = append(l.waiting, r)
 	l.mu.Unlock()
+
 	select {
 	case <-r.granted:
 		return nil
 	case <-ctx.Done():
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if i := slices.Index(l.waiting, r); i >= 0 {
 		l.waiting = slices.Delete(l.waiting, i, i+1)
 	} else {
 		l.count(stored, -1)
 	}
+
 	l.grant()
 	return ctx.Err()
 }

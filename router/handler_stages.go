@@ -52,22 +52,27 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 		Redelivery:       h.redelivery(),
 		Outages:          &h.router.outages,
 	}
+
 	if s.Requeue == nil && p.transport.Disconnect != nil {
 		s.Requeue = h.disconnect
 	}
+
 	if limit := h.concurrencyLimit(); limit > 0 {
 		s.Limit = (&limiter{limit: limit}).stage
 	}
+
 	if s.Redelivered == nil {
 		s.Redelivered = p.transport.Redelivered
 	}
 	if h.mayJoin() {
 		s.Abandoned = middleware.Abandoned
 	}
+
 	h.subscriberTx.Joiner, h.subscriberTx.OnUse, h.subscriberTx.OnMissing = p.spec.cfg.Joiner, h.onSubscriberTx, h.onMissingSubscriberTx
 	if p.inbox && !p.transport.PlainContext {
 		s.SubscriberTx = &h.subscriberTx
 	}
+
 	if p.inbox {
 		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig(), s.Application)
 		s.SkipStored = s.Attempts.SkipStored
@@ -75,6 +80,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 			s.AmbiguousID = s.Attempts.ReportAmbiguousID
 		}
 	}
+
 	h.warnOfSkippedDeadHook()
 	if p.inbox && h.decode.Load() != nil {
 		s.MarkUnreadable = markUnreadable
@@ -82,6 +88,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	if h.former != nil {
 		s.FormerName = middleware.SeenFormerly(h.former, identity, func(*message.Message) bool { return true }, h.router.closing)
 	}
+
 	s.Strict = h.strictChecks()
 	if p.mode != execBatch { // middleware.Batch contains these stages
 		h.addTransaction(&s)
@@ -89,6 +96,7 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	if p.onFailure == failTopic {
 		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
 	}
+
 	return s, err
 }
 
@@ -128,10 +136,12 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	if p.inbox && !p.outbox && !router.AcceptOutputLoss {
 		s.RefuseOutput = middleware.RefuseOutput
 	}
+
 	if p.outbox {
 		h.warnOfUnreadableDelay()
 		s.DelayOutput = delayOutput(p.spec.publisher)
 	}
+
 	if p.mode == execLeased {
 		lease := cmp.Or(p.spec.cfg.Lease, middleware.DefaultLease)
 		s.Transaction = middleware.Leased(router.UnitOfWork, store, middleware.LeasedConfig{
@@ -139,17 +149,21 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 		})
 		return
 	}
+
 	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
+
 	// With Watermill's requestreply, these fields roll back the writes of a command handler that
 	// replies with an error. The reply can use the outbox store even with EnableOutbox off.
 	s.Work = router.UnitOfWork
 	s.Replies = router.Outbox
+
 	if p.inbox {
 		s.Inbox = middleware.Inbox(store, identity)
 	}
 	if p.outbox {
 		s.Outbox = middleware.Outbox(outbox)
 	}
+
 	if p.mode == execShared {
 		s.Shared = middleware.Shared(router.UnitOfWork, store, middleware.SharedConfig{
 			MaxMessages: p.batchSize, Order: position, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
@@ -168,13 +182,16 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
 			return nil, pipeline.Excuse(err)
 		}
+
 		if err := h.subscriberTx.Check(messages[0].Context()); err != nil {
 			return nil, err
 		}
+
 		produced, err := fn(ctx, messages)
 		for _, msg := range messages {
 			err = cmp.Or(h.subscriberTx.Check(msg.Context()), err)
 		}
+
 		return produced, err
 	})
 }
@@ -239,6 +256,7 @@ func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 			return policy
 		}
 	}
+
 	return cfg
 }
 
@@ -263,6 +281,7 @@ func (h *handler) warnOfSkippedDeadHook() {
 	default:
 		return
 	}
+
 	logDeadHookSkipped.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"reason": reason, "remedy": remedy}))
 }
 
@@ -294,6 +313,7 @@ func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
 		if !ok || cfg.DefaultDelayGenerator == nil {
 			continue
 		}
+
 		return func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				topic := message.PublishTopicFromCtx(msg.Context())
@@ -301,6 +321,7 @@ func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
 				if err != nil {
 					return produced, err
 				}
+
 				for _, out := range produced {
 					if out == nil { // the outbox reports it
 						continue
@@ -309,10 +330,12 @@ func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
 						return nil, fmt.Errorf("router: generate the delay of message %q: %w", out.UUID, err)
 					}
 				}
+
 				return produced, nil
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -346,6 +369,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 			}
 			return next(msg)
 		}
+
 		remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
 		if !h.plan.inbox && h.plan.onFailure != failTopic {
 			unread.Reject()
@@ -354,6 +378,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 				remedy = "the handler has no inbox or dead-letter topic, so the message is retried and blocks its key"
 			}
 		}
+
 		return nil, delivery.UnreadableError{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
 	}
 }
@@ -387,25 +412,30 @@ func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
 	if stored == nil || msg.Metadata[metadataUnread] == "" {
 		return
 	}
+
 	decode := h.decode.Load()
 	if decode == nil {
 		stored.Unreadable = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
 		return
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
 			stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
 		}
 	}()
+
 	again, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
 	if err != nil {
 		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
 		return
 	}
+
 	msg.UUID = again.UUID
 	msg.Payload = again.Payload
 	msg.Metadata = again.Metadata
 	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
+
 	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
 	stored.GeneratedID = !rowformat.IsReused(stored.Key.MessageID)
 	stored.Undecorated = true

@@ -13,6 +13,7 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	if s.request.done.Load() {
 		return throttled.Router{}, false
 	}
+
 	spec := &s.request.spec
 	cfg := &s.router.cfg
 	spec.throttled = consumer
@@ -20,6 +21,7 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1)
 	accepted := cfg.Accepted
 	accepted.Logger = spec.cfg.policy(s.router.policy).Attach(accepted.Logger)
+
 	return throttled.Router{Work: cfg.UnitOfWork, Accepted: accepted, Started: s.started}, true
 }
 
@@ -27,9 +29,11 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 func (p *plan) validateThrottled(v *pipeline.Problems) {
 	spec := p.spec
 	cfg := p.spec.cfg
+
 	if spec.throttled == "" {
 		return
 	}
+
 	v.Check(!p.inbox, "a throttled handler requires an inbox; set Config.Inbox, and do not turn EnableInbox off")
 	v.Check(cfg.Consumer != spec.throttled,
 		"SubscriberConfig.Consumer is %q, but throttle.Config.Consumer is %q; remove SubscriberConfig.Consumer", cfg.Consumer, spec.throttled)

@@ -56,6 +56,7 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 				return nil, err
 			}
 		}
+
 		return produced, err
 	}
 }
@@ -73,9 +74,11 @@ func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, caus
 	if msg.Metadata[wm.ReasonForPoisonedKey] != "" || h.subscriberTx.Check(ctx) != nil { // the message is poisoned or redelivered
 		return nil
 	}
+
 	if err := h.reportRisk(logErrorSwallowed, msg); err != nil {
 		return errors.Join(cause, err)
 	}
+
 	return nil
 }
 
@@ -99,12 +102,14 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 	if !h.storesOutput() || len(layers) == 0 {
 		return nil
 	}
+
 	used := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
 	if spec.wrapped {
 		used = slices.Concat(used, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
 	} else { // the handler's own wrappers cannot be told from decorators
 		layers = slices.DeleteFunc(layers[:len(layers)-1], func(p message.Publisher) bool { _, ok := delayConfig(p); return ok })
 	}
+
 	for _, layer := range layers {
 		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
 			unused = layer
@@ -113,6 +118,7 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 			}
 		}
 	}
+
 	return unused
 }
 
@@ -130,6 +136,7 @@ func (s *handlerSpec) adaptRequeuer() {
 	if s.wrapped || s.name != "requeuer" || s.cfg.MessageID != nil {
 		return
 	}
+
 	s.cfg.MessageID = func(msg *message.Message) string {
 		failure := []string{msg.Metadata[wm.PoisonedTopicKey], msg.Metadata[wm.PoisonedHandlerKey], msg.Metadata[requeuer.RetriesKey]}
 		if msg.UUID == "" || strings.Join(failure, "") == "" {
@@ -161,6 +168,7 @@ func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
 		if (inOrder || len(produced) > 1) && outboxstore.FromMessage("", produced[0]).OrderingKey == "" && h.firstReport(logOutputUnordered.Event) {
 			logOutputUnordered.Log(h.router.logger, h.fields())
 		}
+
 		return produced, err
 	}
 }
@@ -174,6 +182,7 @@ func (h *handler) warnOfOutputMiddlewares() {
 	if !h.storesOutput() {
 		return
 	}
+
 	names, err := introspect.CustomMiddlewares(embeddedRouter(h.router), h.plan.spec.name, message.NewRouter)
 	if err != nil {
 		transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.").Log(h.startupLogger(), h.fields())

@@ -23,15 +23,18 @@ func TestA5_MiddlewaresOfHandlersThatComeLate(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	queue, err := wm.PoisonQueue(poison, "poison")
 	require.NoError(t, err)
+
 	for _, name := range []string{"late", "later"} {
 		b.Router.Router.AddNoPublisherHandler(name, name, b.subscriber(), func(*message.Message) error { return errPlanned }).AddMiddleware(queue)
 		require.NoError(t, b.RunHandlers(t.Context()))
 	}
+
 	for _, name := range []string{"late", "later"} {
 		b.publish(t, name, "1")
 		receive(t, poison)
 		require.False(t, b.handled(t, name, "1"), "its replay would be skipped")
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -45,12 +48,15 @@ func TestB6_HandlerThatTheRouterDoesNotKnow(t *testing.T) {
 	b.Router.Router.AddNoPublisherHandler("unknown", "a", b.subscriber(), handler)
 	b.Router.Router.AddNoPublisherHandler("known", "b", router.Configure(b.subscriber(), router.SubscriberConfig{}), handler)
 	stopped := b.start(t, t.Context())
+
 	const warning = "WARNING: this version of Watermill hides a handler"
 	require.Equal(t, 1, b.log.Count("error", warning, "router.Configure", "topic=a"), "%s", b.log)
+
 	for i, topic := range []string{"a", "b", "a"} {
 		b.publish(t, topic, strconv.Itoa(i))
 		receive(t, handled)
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Equal(t, 1, b.log.Count("error", warning), "%s", b.log)
@@ -86,14 +92,17 @@ func TestD5_EndWhileSubscribing(t *testing.T) {
 			b.AddConsumerHandler("h", "in", s, nothing)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			ended := make(chan error, 1)
 			go func() { ended <- b.Run(ctx) }()
 			<-s.asked
+
 			if byClose {
 				go func() { _ = b.Close() }()
 			} else {
 				cancel()
 			}
+
 			require.NoError(t, receive(t, ended))
 		})
 	}
@@ -127,10 +136,12 @@ func TestSubscribersAreNotClosedWhileTheySubscribe(t *testing.T) {
 	b.AddConsumerHandler("h", "in", s, nothing)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(ctx) }()
 	<-s.asked
 	cancel()
+
 	require.NoError(t, receive(t, ended))
 	require.False(t, b.log.Has("error", "closed while it subscribes"), b.log)
 }

@@ -29,6 +29,7 @@ func (r *Router) Live() error {
 	h := &r.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch {
 	case len(h.ended) > 0:
 		return &healthError{subscriptionEnded, errors.New(strings.Join(slices.Sorted(maps.Keys(h.ended)), ", "))}
@@ -37,6 +38,7 @@ func (r *Router) Live() error {
 	case isClosed(r.done):
 		return &healthError{check: routerStopped}
 	}
+
 	return nil
 }
 
@@ -63,6 +65,7 @@ func (r *Router) Ready(ctx context.Context) error {
 	if err := r.checkState(); err != nil {
 		return r.recordReadiness(err)
 	}
+
 	// The checks do not use ctx, so the cause of a timeout is logged even if the caller has left.
 	err := r.health.round.Start(r.closing, func(ctx context.Context) error {
 		return r.recordReadiness(r.checkDependencies(ctx))
@@ -71,6 +74,7 @@ func (r *Router) Ready(ctx context.Context) error {
 	if err != nil && !errors.As(err, &failed) {
 		return &healthError{checkIncomplete, err}
 	}
+
 	return err
 }
 
@@ -136,6 +140,7 @@ func (r *Router) checkState() error {
 	if err := r.Live(); err != nil {
 		return err
 	}
+
 	running := r.IsRunning()
 	switch {
 	case isClosed(r.closing), running && r.isClosing(): // Run sets r.asked before the router is running
@@ -143,6 +148,7 @@ func (r *Router) checkState() error {
 	case !running:
 		return &healthError{check: routerStarting}
 	}
+
 	return nil
 }
 
@@ -152,6 +158,7 @@ func (r *Router) recordReadiness(err error) error {
 	h := &r.health
 	h.logging.Lock()
 	defer h.logging.Unlock()
+
 	err = cmp.Or(r.checkState(), err)
 	outcome := checkOf(err)
 	if outcome == routerStopped {
@@ -160,7 +167,9 @@ func (r *Router) recordReadiness(err error) error {
 	if outcome == h.logged || outcome == routerStarting {
 		return err
 	}
+
 	h.logged = outcome
+
 	switch outcome {
 	case healthy:
 		logReady.Log(r.logger, nil)
@@ -169,6 +178,7 @@ func (r *Router) recordReadiness(err error) error {
 	default:
 		logNotReady.Log(r.logger, watermill.LogFields{"cause": err.Error()})
 	}
+
 	return err
 }
 
@@ -212,16 +222,19 @@ func (r *Router) HealthHandler() http.Handler {
 			http.Error(w, "not found; use /healthz, /livez or /readyz", http.StatusNotFound)
 			return
 		}
+
 		if request.Method != http.MethodGet && request.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
 			http.Error(w, "method not allowed; use GET or HEAD", http.StatusMethodNotAllowed)
 			return
 		}
+
 		err := probe()
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		if err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
+
 		if request.Method == http.MethodGet {
 			_, _ = fmt.Fprintln(w, checkOf(err))
 		}

@@ -24,27 +24,34 @@ import (
 func (r *Router) checkDependencies(ctx context.Context) error {
 	h := &r.health
 	h.findPublishers.Do(r.addPublisherChecks)
+
 	h.mu.Lock()
 	brokers := slices.Clone(h.brokers)
 	h.mu.Unlock()
+
 	calls := make([]*health.Call, len(brokers))
 	for i, b := range brokers {
 		calls[i] = b.probe.Start(r.closing, b.pinger.Ping)
 	}
+
 	if err := r.pingDatabase(ctx); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
+
 	if err := backend.Of(r.cfg.UnitOfWork).Monitor().Err(); err != nil {
 		return &healthError{databaseUnavailable, err}
 	}
+
 	if err := r.checkWritable(ctx); err != nil {
 		return err
 	}
+
 	for i, call := range calls {
 		if err := call.Wait(ctx); err != nil {
 			return &healthError{brokerUnavailable, fmt.Errorf("%s: %w", brokers[i].name, err)}
 		}
 	}
+
 	return nil
 }
 
@@ -60,6 +67,7 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 			return err
 		}
 	}
+
 	direct := r.health.direct.Start(r.closing, func(ctx context.Context) error {
 		// The pool itself may have used up the server's limit.
 		if err := work.Ping(health.BypassPool(ctx)); !health.AtConnectionLimit(err) {
@@ -67,6 +75,7 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 		}
 		return nil
 	})
+
 	first := pooled
 	second := direct
 	select {
@@ -76,9 +85,11 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 		second = pooled
 	case <-ctx.Done():
 	}
+
 	if first.Wait(ctx) == nil || second.Wait(ctx) == nil { // either response proves availability
 		return nil
 	}
+
 	return direct.Wait(ctx)
 }
 
@@ -96,8 +107,10 @@ func (h *healthState) addBroker(name string, pinger transport.Pinger) *brokerChe
 	if pinger == nil {
 		return nil
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	canCompare := introspect.Comparable(pinger)
 	for _, b := range h.brokers {
 		if canCompare && b.pinger == pinger {
@@ -105,6 +118,7 @@ func (h *healthState) addBroker(name string, pinger transport.Pinger) *brokerChe
 			return b
 		}
 	}
+
 	b := &brokerCheck{name: name, pinger: pinger, users: 1}
 	h.brokers = append(h.brokers, b)
 	return b
@@ -130,9 +144,11 @@ func (s *subscription) startHealthChecks() {
 	if spec.name == "" { // see ensureStarted
 		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
 	}
+
 	s.broker = h.addBroker("the subscriber of "+s.label, transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...))
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	delete(h.ended, s.label)
 }
 
@@ -168,6 +184,7 @@ func (r *Router) checkWritable(ctx context.Context) error {
 	if statement == "" {
 		return nil
 	}
+
 	call := h.writable.Start(r.closing, func(ctx context.Context) error {
 		connected := false
 		blocked := false
@@ -181,25 +198,31 @@ func (r *Router) checkWritable(ctx context.Context) error {
 			return err
 		})
 		h.readOnly.Store(rejectsWrites(err))
+
 		if !connected && errors.Is(err, context.DeadlineExceeded) { // the pool may be full of blocked work
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
 			defer cancel()
 			blocked = backend.Of(work).Monitor().Blocks(ctx, statement)
 		}
+
 		if blocked {
 			h.blockedWrites.Add(1)
 		} else {
 			h.blockedWrites.Store(0)
 		}
+
 		return err
 	})
+
 	timeutil.Sleep(ctx, poolWait, call.Done())
+
 	switch {
 	case h.readOnly.Load():
 		return &healthError{check: databaseReadOnly}
 	case h.blockedWrites.Load() >= maxBlockedWrites:
 		return &healthError{databaseUnavailable, errWritesBlocked}
 	}
+
 	return nil
 }
 
@@ -216,12 +239,15 @@ func (r *Router) writeCheck() string {
 	if d.Name != dialect.Postgres.Name && d.Name != dialect.MySQL.Name {
 		return "" // on SQLite, the check would compete for the only write lock
 	}
+
 	if _, ok := unwrap.As[*inboxstore.Store](r.cfg.Inbox); ok {
 		return d.Rewrite(health.InboxWritable)
 	}
+
 	if _, ok := unwrap.As[*outboxstore.Store](r.cfg.Outbox); ok {
 		return d.Rewrite(health.OutboxWritable)
 	}
+
 	return ""
 }
 

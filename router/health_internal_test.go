@@ -18,6 +18,7 @@ func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
 		s := (&guard{router: r}).newSubscription(t.Context(), "orders")
 		stored := make(chan *message.Message)
 		defer s.cancel()
+
 		s.stored = stored
 		s.request.spec.name = "billing"
 		s.startHealthChecks()
@@ -25,6 +26,7 @@ func TestA25_EndedInboxSubscriptionFailsLiveness(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, r.Live())
 		close(stored)
+
 		synctest.Wait()
 		require.ErrorContains(t, r.Live(), `handler "billing"`)
 	})

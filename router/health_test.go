@@ -71,16 +71,19 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 				finish := make(chan struct{})
 				gated := fake.BeforeSubscribe(b.broker, func(context.Context) { <-gate })
 				b.AddConsumerHandler("billing", "orders", gated, func(*message.Message) error { <-finish; return nil })
+
 				notReady := func(cause string) {
 					t.Helper()
 					synctest.Wait()
 					require.NoError(t, b.Live())
 					require.ErrorContains(t, b.Ready(t.Context()), cause)
 				}
+
 				notReady("has not started")
 
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				result := make(chan error, 1)
 				go func() { result <- b.Run(ctx) }()
 				notReady("has not started")
@@ -90,11 +93,13 @@ func TestA25_HealthFromStartupToShutdown(t *testing.T) {
 
 				b.publish(t, "orders", "1")
 				synctest.Wait()
+
 				if how == "Close" {
 					go b.Close()
 				} else {
 					cancel()
 				}
+
 				notReady("shutting down")
 				close(finish)
 				require.NoError(t, <-result)
@@ -152,6 +157,7 @@ func TestA25_FailedWorkerFailsLiveness(t *testing.T) {
 func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 	type wrappedPublisher struct{ message.Publisher }
 	type orderPlaced struct{}
+
 	consume := func(wrap func(*pingedBroker) message.Subscriber) func(*testing.T, *pingedBroker) *bench {
 		return func(t *testing.T, broker *pingedBroker) *bench {
 			b := newBench(t)
@@ -159,6 +165,7 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 			return b
 		}
 	}
+
 	for name, test := range map[string]struct {
 		setup func(*testing.T, *pingedBroker) *bench
 		names string
@@ -179,6 +186,7 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 			})
 			require.NoError(t, err)
 			require.NoError(t, processor.AddHandlers(cqrs.NewEventHandler("billing", func(context.Context, *orderPlaced) error { return nil })))
+
 			return b
 		}, `handler "billing"`},
 		"wrapped publisher": {func(t *testing.T, broker *pingedBroker) *bench {
@@ -198,14 +206,18 @@ func TestA25_BrokerOutageFailsReadinessOnly(t *testing.T) {
 				b.start(t, t.Context())
 				require.NoError(t, b.Ready(t.Context()))
 				broker.fail(errBrokerDown)
+
 				for range 3 {
 					require.ErrorContains(t, b.Ready(t.Context()), test.names)
 				}
+
 				require.NoError(t, b.Live())
 				broker.fail(nil)
+
 				for range 3 {
 					require.NoError(t, b.Ready(t.Context()))
 				}
+
 				require.Equal(t, 1, b.log.Count("info", "WARNING: the router is not ready", "a broker is unavailable"), b.log)
 				require.Equal(t, 2, b.log.Count("info", "Router is ready"), b.log)
 			})
@@ -266,14 +278,17 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 							return failure
 						})
 					})
+
 					b.start(t, t.Context())
 					require.NoError(t, b.Ready(t.Context()))
 					appendToOutbox(t, b, 12)
 					time.Sleep(2 * time.Minute)
+
 					for range 300 {
 						require.ErrorIs(t, b.Ready(t.Context()), errBrokerDown)
 						time.Sleep(time.Second)
 					}
+
 					require.NoError(t, b.Live())
 
 					if replica == "this replica" {
@@ -283,6 +298,7 @@ func TestA25_ForwarderReportsAnOutage(t *testing.T) {
 						require.NoError(t, err)
 						go func() { assert.NoError(t, other.Run(t.Context())) }()
 					}
+
 					time.Sleep(5 * time.Minute)
 					require.NoError(t, b.Ready(t.Context()))
 				})
@@ -298,10 +314,12 @@ func TestA25_OneFailingMessageIsNotAnOutage(t *testing.T) {
 		})
 		b.start(t, t.Context())
 		appendToOutbox(t, b, 1)
+
 		for range 60 {
 			time.Sleep(10 * time.Second)
 			require.NoError(t, b.Ready(t.Context()))
 		}
+
 		require.True(t, b.log.Has("error", "The broker takes no outbox messages"), "the forwarder suspected an outage")
 	})
 }
@@ -315,6 +333,7 @@ func TestA25_HealthHandler(t *testing.T) {
 		mux := http.NewServeMux()
 		mux.Handle("/", b.HealthHandler())
 		mux.Handle("/stripped/", http.StripPrefix("/stripped/", b.HealthHandler()))
+
 		expect := func(method, path string, status int, body string) {
 			t.Helper()
 			w := httptest.NewRecorder()
@@ -323,13 +342,16 @@ func TestA25_HealthHandler(t *testing.T) {
 			assert.Equal(t, body, w.Body.String(), path)
 			assert.Equal(t, "no-store", w.Header().Get("Cache-Control"), path)
 		}
+
 		expect("GET", "/healthz", 200, "ok\n")
 		expect("GET", "/readyz", 503, "the router has not started\n")
 		b.start(t, t.Context())
+
 		for _, path := range []string{"/livez", "/readyz", "/internal/health/readyz?verbose", "/stripped/readyz"} {
 			expect("GET", path, 200, "ok\n")
 			expect("HEAD", path, 200, "")
 		}
+
 		expect("POST", "/readyz", 405, "method not allowed; use GET or HEAD\n")
 		expect("GET", "/notreadyz", 404, "not found; use /healthz, /livez or /readyz\n")
 

@@ -25,22 +25,27 @@ type measured struct{ message.Publisher }
 func TestA12_DecoratedPublishers(t *testing.T) {
 	b := newBench(t)
 	b.AddPublisherDecorators(func(p message.Publisher) (message.Publisher, error) { return measured{p}, nil })
+
 	b.AddHandler("single", "in", b.subscriber(), "out", nil, wm.CorrelationID(func(msg *message.Message) ([]*message.Message, error) {
 		assert.Equal(t, "<nil>", message.PublisherNameFromCtx(msg.Context()), "as Watermill's metrics have it")
 		return message.Messages{message.NewMessage("2", nil)}, nil
 	}))
+
 	b.AddBatchHandler("batch", "out", b.subscriber(), router.BatchConfig{PublishTopic: "end"}, func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		return messages, nil
 	})
 	end, err := b.broker.Subscribe(t.Context(), "end")
 	require.NoError(t, err)
+
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("1", nil)
 	wm.SetCorrelationID("order 7", msg)
 	require.NoError(t, b.broker.Publish("in", msg))
 	last := receive(t, end)
+
 	last.Ack()
 	require.Equal(t, "order 7", wm.MessageCorrelationID(last), "the middleware is around the handler's function")
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -69,9 +74,11 @@ func TestA5_HandlerThatNacksItself(t *testing.T) {
 					}
 					return nil
 				})
+
 				stopped := b.start(t, t.Context())
 				b.publish(t, "in", "1")
 				require.Eventually(t, func() bool { return len(runs) == 2 }, wait, time.Millisecond)
+
 				require.NoError(t, b.Close())
 				require.NoError(t, stopped())
 				require.True(t, b.handled(t, "h", "1"))
@@ -92,10 +99,12 @@ func TestA20_MessageWhoseContextNeverEnds(t *testing.T) {
 			<-msg.Context().Done()
 			return nil
 		})
+
 		stopped := b.start(t, t.Context())
 		in <- message.NewMessage("1", nil)
 		receive(t, begun)
 		require.NoError(t, b.Close())
+
 		require.NoError(t, stopped())
 		require.False(t, b.handled(t, "stuck", "1"))
 	})
@@ -116,16 +125,20 @@ func TestA12_MiddlewareThatCopiesTheMessage(t *testing.T) {
 				return next(copied)
 			}
 		})
+
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(msg *message.Message) error { return errors.New(string(msg.Payload)) })
 		stopped := b.start(t, t.Context())
 		b.publish(t, "in", "1")
 		require.Eventually(t, func() bool { return b.log.Has("error", "is kept as a dead inbox row") }, wait, time.Millisecond)
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
+
 		cause := `err="{}+"`
 		if !keeps {
 			cause = "copied.SetContext(msg.Context())"
 		}
+
 		require.True(t, b.log.Has("error", "is kept as a dead inbox row", cause), b.log)
 	}
 }
@@ -137,10 +150,12 @@ func TestA12_DecoratorThatDropsTheContext(t *testing.T) {
 		out <- msg.Copy() // like a decorator that unpacks envelopes
 		msg.Ack()
 	}))
+
 	b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	require.Eventually(t, func() bool { return b.log.Has("error", "copied.SetContext(msg.Context())") }, wait, time.Millisecond)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -159,10 +174,12 @@ func TestA12_MiddlewareOfAPlugin(t *testing.T) {
 		})
 		return nil
 	})
+
 	b.Router.Router.AddNoPublisherHandler("h", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	require.Error(t, receive(t, inside))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -175,8 +192,10 @@ func TestA11_MessageWithoutIDThatAMiddlewareRefuses(t *testing.T) {
 	})
 	b.AddConsumerHandler("h", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
+
 	require.NoError(t, b.broker.Publish("in", message.NewMessage("", []byte("foreign"))))
 	require.Eventually(t, func() bool { return b.log.Has("error", "is kept as a dead inbox row") }, wait, time.Millisecond)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	rows, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
@@ -197,14 +216,18 @@ func TestA12_A1_HandlerThatSubscribes(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		asked <- true
 		reply := receive(t, in)
 		reply.Ack()
 		handled <- msg.UUID + reply.UUID
+
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.accept(t, "h", "1")
+
 	for _, id := range []string{"1", "2", "3", "4"} {
 		if id != "1" {
 			b.publish(t, "in", id)
@@ -213,6 +236,7 @@ func TestA12_A1_HandlerThatSubscribes(t *testing.T) {
 		b.publish(t, "replies", "r")
 		require.Equal(t, id+"r", receive(t, handled))
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }

@@ -28,16 +28,19 @@ func TestA16_JoinerThatFindsNothingIsNamed(t *testing.T) {
 				got <- msg.UUID
 				return nil
 			})
+
 			stopped := b.start(t, t.Context())
 			if test.inbox == router.On {
 				b.accept(t, "billing", "accepted")
 				require.Equal(t, "accepted", receive(t, got))
 				require.Zero(t, b.log.Count("error", "Joiner finds no transaction"))
 			}
+
 			for _, id := range []string{"m1", "m2"} {
 				b.publish(t, "orders", id)
 				require.Equal(t, id, receive(t, got))
 			}
+
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
 			const said = "Joiner finds no transaction"

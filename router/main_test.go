@@ -42,10 +42,12 @@ func newBench(t *testing.T, change ...func(*router.Config)) *bench {
 	r, err := router.New(b.cfg, b.log)
 	require.NoError(t, err)
 	b.Router = r
+
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, b.broker.Close())
 	})
+
 	return b
 }
 
@@ -55,13 +57,16 @@ func prepareBench(change ...func(*router.Config)) *bench {
 		log: testlog.New(), inbox: inboxstore.NewMemory(work), outbox: outboxstore.NewMemory(work),
 		broker: gochannel.NewGoChannel(gochannel.Config{}, nil),
 	}
+
 	b.cfg = router.Config{
 		UnitOfWork: work, Inbox: b.inbox, Outbox: b.outbox, Publisher: b.broker,
 		Retry: router.Retry{Tries: 1}, CloseTimeout: wait,
 	}
+
 	for _, c := range change {
 		c(&b.cfg)
 	}
+
 	return b
 }
 
@@ -72,6 +77,7 @@ func (b *bench) start(t *testing.T, ctx context.Context) (stopped func() error) 
 	result := make(chan error, 1)
 	go func() { result <- b.Run(ctx) }()
 	testutil.AwaitRunning(t, b, result)
+
 	return func() error {
 		select {
 		case err := <-result:

@@ -66,6 +66,7 @@ func (b *partitioned) Subscribe(ctx context.Context, _ string) (<-chan *message.
 			b.deliver(ctx, ids, out)
 		})
 	}
+
 	context.AfterFunc(ctx, func() { partitions.Wait(); close(out) })
 	return out, nil
 }
@@ -75,6 +76,7 @@ func (b *partitioned) deliver(ctx context.Context, ids []string, out chan<- *mes
 		msg := message.NewMessageWithContext(ctx, ids[0], []byte("{}"))
 		msg.Metadata.Set("name", "event") // for cqrs
 		maps.Copy(msg.Metadata, b.metadata)
+
 		switch acked, err := fake.Deliver(ctx, out, msg); {
 		case err != nil:
 			return
@@ -144,17 +146,22 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 		subscriber, err = message.MessageTransformSubscriberDecorator(func(*message.Message) {})(subscriber)
 		require.NoError(t, err)
 	}
+
 	if a.method == "Chain" {
 		return a.startChain(t, store, subscriber, handle)
 	}
+
 	cfg := router.Config{Inbox: store, Outbox: a.outbox, Retry: a.scenario.retry}
 	cfg.Retry.Tries = 1
+
 	if a.scenario.deadLetter {
 		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: a.deadLetters}
 	}
+
 	r, err := router.New(cfg, a.log)
 	require.NoError(t, err)
 	r.AddMiddleware(a.middlewares...)
+
 	switch own := (router.SubscriberConfig{Ordered: a.scenario.ordered}); {
 	case a.mode == "shared":
 		own.Batch = 10
@@ -165,6 +172,7 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 	case own.Ordered != router.Auto:
 		subscriber = router.Configure(subscriber, own)
 	}
+
 	if a.method == "embedded late" {
 		r.AddConsumerHandler("idle", "idle", &partitioned{name: "kafka.Subscriber"}, nothing)
 		stop = run(t, r.Run, r.Running())
@@ -172,6 +180,7 @@ func (a *application) start(t *testing.T, handle message.NoPublishHandlerFunc) (
 		require.NoError(t, r.RunHandlers(t.Context()))
 		return stop
 	}
+
 	a.register(t, r, subscriber, handle)
 	return run(t, r.Run, r.Running())
 }
@@ -186,6 +195,7 @@ func (a *application) register(t *testing.T, r *router.Router, subscriber messag
 		r.AddConsumerHandler("billing", "orders", subscriber, handle)
 	case "AddNoPublisherHandler":
 		r.AddNoPublisherHandler("billing", "orders", subscriber, handle)
+
 	case "AddBatchHandler":
 		r.AddBatchHandler("billing", "orders", subscriber, router.BatchConfig{}, func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
 			for _, msg := range batch {
@@ -193,8 +203,10 @@ func (a *application) register(t *testing.T, r *router.Router, subscriber messag
 			}
 			return nil, err
 		})
+
 	case "embedded":
 		r.Router.AddNoPublisherHandler("billing", "orders", subscriber, handle)
+
 	case "cqrs":
 		processor, err := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
 			GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return "orders", nil },
@@ -214,18 +226,22 @@ func (a *application) startChain(t *testing.T, store router.Inbox, subscriber me
 		InboxConfig: middleware.InboxConfig{Logger: a.log}, Inbox: store, Outbox: a.outbox, Retry: middleware.RetryConfig{Tries: 1}, Policy: a.scenario.chain,
 		Application: a.middlewares,
 	}
+
 	if a.scenario.deadLetter {
 		cfg.DeadLetterTopic = "dead"
 		cfg.DeadLetterPublisher = a.deadLetters
 	}
+
 	chain, err := middleware.Chain(cfg)
 	require.NoError(t, err)
 	stored, err := inboxstore.NewSubscriber(a.inbox, inboxstore.SubscriberConfig{Consumer: "billing", Poll: 5 * time.Second})
 	require.NoError(t, err)
+
 	r := message.NewDefaultRouter(a.log)
 	r.AddMiddleware(chain...)
 	r.AddNoPublisherHandler("billing", "orders", subscriber, handle)
 	r.AddNoPublisherHandler("billing_stored", "orders", stored, handle)
+
 	stopRouter := run(t, r.Run, r.Running())
 	return func() {
 		stopRouter()

@@ -69,6 +69,7 @@ func TestA22_BehaviorMatrix(t *testing.T) {
 func (s scenario) run(t *testing.T, w wiring) {
 	app := newApplication(w, s)
 	app.broker.partitions = [][]string{{"a1", "a2", "a2"}, {"b1"}}
+
 	began := time.Now() // by the clock of the synctest bubble
 	defer app.start(t, func(msg *message.Message) error {
 		if msg.UUID == "a1" && time.Since(began) < s.outage {
@@ -76,8 +77,10 @@ func (s scenario) run(t *testing.T, w wiring) {
 		}
 		return app.write(msg)
 	})()
+
 	time.Sleep(time.Second)
 	assert.Equal(t, s.waiting, app.stored(t).Waiting, "rows during the backoff")
+
 	time.Sleep(time.Minute)
 	partition := func() []string { return slices.DeleteFunc(app.writes(t), func(id string) bool { return id == "b1" }) }
 	assert.Equal(t, s.handled, partition())
@@ -85,9 +88,11 @@ func (s scenario) run(t *testing.T, w wiring) {
 	assert.Equal(t, fmt.Sprintf("4 acks, %d nacks", s.nacks), app.broker.answers())
 	assert.Equal(t, inboxstore.Stored{Dead: s.dead}, app.stored(t))
 	assert.Equal(t, s.deadLetter, len(app.deadLetters) == 1)
+
 	inferred := w.wrapper == "decorator" && s.transport == "nats.Subscriber" && !s.deadLetter // the decorator may have added an order
 	batchOnKafka := s.transport == "kafka.Subscriber" && (w.mode == "shared" || w.method == "AddBatchHandler")
 	assert.Equal(t, w.method != "Chain" && (s.name == "MaxAttempts alone" || inferred || batchOnKafka), app.log.Has("info", "WARNING") || app.log.Has("error", "WARNING"), app.log)
+
 	if s.dead > 0 {
 		_, err := app.inbox.ReplayAllDead(context.Background(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
@@ -102,15 +107,18 @@ func TestA12_A22_FailedCommandIsRolledBack(t *testing.T) {
 		if w.method == "AddBatchHandler" { // package requestreply has no batch handlers
 			return
 		}
+
 		synctest.Test(t, func(t *testing.T) {
 			app := newApplication(w, scenario{transport: "nats.Subscriber"})
 			app.broker.partitions = [][]string{{"command", "command"}}
 			app.broker.metadata = message.Metadata{"_watermill_requestreply_op_id": "1"}
+
 			defer app.start(t, func(msg *message.Message) error {
 				reply := message.NewMessageWithContext(msg.Context(), "reply", nil)
 				reply.Metadata.Set("_watermill_requestreply_has_error", "1")
 				return errors.Join(app.write(msg), app.outbox.Publisher().Publish("replies", reply))
 			})()
+
 			time.Sleep(time.Minute)
 			assert.Equal(t, []string{"reply"}, app.writes(t))
 			assert.Equal(t, "2 acks, 0 nacks", app.broker.answers())
@@ -124,6 +132,7 @@ func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			app := newApplication(w, scenario{transport: "nats.Subscriber", retry: router.Retry{MaxAttempts: 3}})
 			app.broker.partitions = [][]string{{"m"}}
+
 			runs := 0
 			defer app.start(t, func(msg *message.Message) error {
 				msg.Ack()
@@ -133,6 +142,7 @@ func TestA5_A22_EarlyAckIsDeferred(t *testing.T) {
 				}
 				return app.write(msg)
 			})()
+
 			time.Sleep(time.Minute)
 			assert.Equal(t, []string{"m"}, app.writes(t))
 			assert.Equal(t, "1 acks, 1 nacks", app.broker.answers())
@@ -146,6 +156,7 @@ func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			app := newApplication(w, scenario{transport: "nats.Subscriber"})
 			app.broker.partitions = [][]string{{"m"}}
+
 			nacked := make(chan bool, 2)
 			app.middlewares = append(app.middlewares, func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
@@ -157,6 +168,7 @@ func TestA5_A22_NackOfAMiddlewareRepeatsTheDelivery(t *testing.T) {
 					return next(msg)
 				}
 			})
+
 			defer app.start(t, app.write)()
 			time.Sleep(time.Minute)
 			assert.Equal(t, []string{"m"}, app.writes(t))
@@ -171,12 +183,14 @@ func TestB6_A22_UnknownOrderingIsWarnedOf(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			app := newApplication(wiring{method: "AddHandler", wrapper: "decorator"}, scenario{transport: "custom"})
 			app.broker.partitions = [][]string{{"a1", "a2"}, {"b1", "b2"}}[:partitions]
+
 			defer app.start(t, func(msg *message.Message) error {
 				if msg.UUID == "a1" {
 					return errPlanned
 				}
 				return app.write(msg)
 			})()
+
 			time.Sleep(time.Second)
 			assert.Equal(t, warnings, app.log.Count("error", "WARNING: failed messages lose their order", "SubscriberConfig.Ordered", "consumer=billing"))
 			assert.Equal(t, warnings == 1, slices.Contains(app.writes(t), "a2"))

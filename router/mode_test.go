@@ -23,6 +23,7 @@ func TestA14_A15_ModeFaults(t *testing.T) {
 	b.AddConsumerHandler("two", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Mode: 7}), nothing)
 	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
 	b.AddBatchHandler("three", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Mode: router.Leased, Joiner: joiner}), router.BatchConfig{}, batch)
+
 	err := b.Run(t.Context())
 	for _, fault := range []string{
 		`handler "one"`, "Lease must be at least 100ms, got 1ms", "leased mode requires an inbox", "Joiner cannot be used in leased mode",
@@ -45,17 +46,21 @@ func TestA12_A15_LeasedHandlerOnTheEmbeddedRouter(t *testing.T) {
 		}
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "1")
 	b.publish(t, "in", "1")
+
 	require.Eventually(t, func() bool { // unlike Seen, b.handled also reports a row that is staged but not yet leased
 		seen, err := b.inbox.Seen(t.Context(), inbox.Key{Consumer: "remote", MessageID: "1"})
 		return err == nil && seen
 	}, wait, time.Millisecond)
+
 	require.True(t, b.handled(t, "remote", "1"))
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	require.Len(t, runs, 2)
+
 	for range 2 {
 		require.ErrorIs(t, <-runs, uow.ErrNoTransaction)
 	}

@@ -34,6 +34,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 		t.Run(c.test, func(t *testing.T) {
 			reader := sdkmetric.NewManualReader()
 			workerLog := testlog.New()
+
 			provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 			if c.global {
 				// The first provider that is set also receives the instruments of earlier tests.
@@ -41,6 +42,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				otel.SetMeterProvider(provider)
 				t.Cleanup(func() { otel.SetMeterProvider(noop.NewMeterProvider()) })
 			}
+
 			b := newBench(t, func(cfg *router.Config) {
 				cfg.Name = c.name
 				cfg.Retention.Every = 10 * time.Millisecond
@@ -48,9 +50,11 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				cfg.Retry.Aside = router.On
 				cfg.Accepted.Poll = 10 * time.Millisecond
 				cfg.Publisher = refusesTopic{cfg.Publisher, "refused"}
+
 				if !c.global {
 					cfg.MeterProvider = provider
 				}
+
 				if c.separate {
 					cfg.Forwarder.MeterProvider = provider
 					cfg.Accepted.MeterProvider = provider
@@ -58,6 +62,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 					cfg.Accepted.Logger = workerLog
 				}
 			})
+
 			failed := false
 			b.AddHandler("billing", "in", b.subscriber(), "refused", nil, func(*message.Message) ([]*message.Message, error) {
 				if !failed {
@@ -66,6 +71,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				}
 				return []*message.Message{message.NewMessage("out", nil)}, nil
 			})
+
 			stopped := b.start(t, t.Context())
 			b.publish(t, "in", "1")
 
@@ -80,6 +86,7 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 				}
 				assert.Contains(t, b.log.String()+workerLog.String(), errRefusedTopic.Error())
 			}, wait, 10*time.Millisecond)
+
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
 
@@ -89,7 +96,9 @@ func TestNameLabelsEveryMetricAndLogLine(t *testing.T) {
 					require.Equal(t, c.want, p.get("router"), name)
 				}
 			}
+
 			require.Equal(t, c.separate, workerLog.String() != "")
+
 			for line := range strings.Lines(strings.TrimSpace(b.log.String() + "\n" + workerLog.String())) {
 				if c.want == "" {
 					require.NotContains(t, line, " router=")
@@ -111,15 +120,18 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 			c.MeterProvider = provider
 			c.Publisher = nil
 		})
+
 		b.AddConsumerHandler("billing", "in", b.subscriber(), nothing)
 		for _, id := range ids {
 			require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 				return b.outbox.Stage(ctx, "out", message.NewMessage(id, nil))
 			}))
 		}
+
 		b.start(t, t.Context())
 		benches[name] = b
 	}
+
 	expect := func(gauge, state string, want map[string]int64) {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			got := map[string]int64{}
@@ -131,6 +143,7 @@ func TestNamedRoutersReportSeparateGauges(t *testing.T) {
 			assert.Equal(t, want, got)
 		}, wait, 10*time.Millisecond)
 	}
+
 	expect("watermill_inbox.outbox.depth", "pending", map[string]int64{"a": 1, "b": 2})
 	expect("watermill_inbox.stored.depth", "dead", map[string]int64{"a": 0, "b": 0})
 	require.NoError(t, benches["a"].Close())
@@ -173,6 +186,7 @@ func (p point) get(key attribute.Key) string {
 func collect(t assert.TestingT, reader *sdkmetric.ManualReader) map[string][]point {
 	var all metricdata.ResourceMetrics
 	assert.NoError(t, reader.Collect(context.Background(), &all))
+
 	points := map[string][]point{}
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
@@ -201,5 +215,6 @@ func collect(t assert.TestingT, reader *sdkmetric.ManualReader) map[string][]poi
 			}
 		}
 	}
+
 	return points
 }

@@ -16,19 +16,23 @@ import (
 // This test replaces the default logger, so it cannot run in parallel.
 func TestNilLoggerReportsOnlyRisks(t *testing.T) {
 	defer slog.SetDefault(slog.Default())
+
 	logged := func(logger watermill.LoggerAdapter) string {
 		var out bytes.Buffer
 		slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
 		r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), Name: "shop"}, logger)
 		require.NoError(t, err)
+
 		r.AddConsumerHandler("billing", "orders", router.Configure(newBench(t).subscriber(), attemptsAlone), nothing)
 		ended := make(chan error, 1)
 		go func() { ended <- r.Run(t.Context()) }()
 		receive(t, r.Running())
 		require.NoError(t, r.Close())
 		require.NoError(t, receive(t, ended))
+
 		return out.String()
 	}
+
 	require.Regexp(t, `^time=\S+ level=ERROR .*event=max_attempts_without_pauses.*\n.*event=startup_warnings.*\n$`, logged(nil))
 	require.Empty(t, logged(watermill.NopLogger{}))
 }

@@ -30,6 +30,7 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					b := newBench(t)
 					queue := make(fake.Subscriber)
+
 					cfg := router.SubscriberConfig{OrderingKey: keyOrPanic, Ordered: ordered, Retry: router.Retry{Pauses: []time.Duration{time.Minute}}}
 					var mu sync.Mutex
 					var runs []string
@@ -42,12 +43,14 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 						}
 						return nil
 					})
+
 					stopped := b.start(t, t.Context())
 					sent := strings.Fields(ids)
 					for _, id := range sent {
 						for acked := false; !acked; {
 							msg := message.NewMessage(id, nil)
 							queue <- msg
+
 							select {
 							case <-msg.Acked():
 								acked = true
@@ -57,6 +60,7 @@ func TestB4_PanicInOrderingKeyKeepsTheOrder(t *testing.T) {
 							}
 						}
 					}
+
 					time.Sleep(2 * time.Minute)
 					require.NoError(t, b.Close())
 					require.NoError(t, stopped())
@@ -73,10 +77,12 @@ func TestPanicInOrderingKeyIsLoggedOncePerMinute(t *testing.T) {
 		b := newBench(t)
 		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{OrderingKey: keyOrPanic}), nothing)
 		stopped := b.start(t, t.Context())
+
 		for _, id := range []string{"a1!", "a2!", "a3!"} {
 			b.publish(t, "in", id)
 			time.Sleep(40 * time.Second)
 		}
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		require.Equal(t, 2, b.log.Count("error", "ordering_key_panicked"))

@@ -32,6 +32,7 @@ func startOutcomes(t *testing.T, change ...func(*router.Config)) *bench {
 			return next(msg)
 		}
 	})
+
 	subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{
 		OrderingKey: func(*message.Message) string { return "order" }, Retry: router.Retry{Pauses: []time.Duration{time.Second}},
 	})
@@ -41,6 +42,7 @@ func startOutcomes(t *testing.T, change ...func(*router.Config)) *bench {
 		}
 		return nil
 	})
+
 	b.start(t, t.Context())
 	return b
 }
@@ -48,7 +50,9 @@ func startOutcomes(t *testing.T, change ...func(*router.Config)) *bench {
 func TestB12_C12_SpanHasTheOutcome(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	defer otel.SetTracerProvider(otel.GetTracerProvider())
+
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)))
+
 	synctest.Test(t, func(t *testing.T) {
 		b := startOutcomes(t)
 		for _, id := range []string{"a", "a", "filtered", "failed", "b"} {
@@ -57,6 +61,7 @@ func TestB12_C12_SpanHasTheOutcome(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // on the fake clock: the retry fails and releases its ordering key
 	})
+
 	var outcomes []string
 	for _, span := range spans.Ended() {
 		if span.Name() == "process orders" {
@@ -66,6 +71,7 @@ func TestB12_C12_SpanHasTheOutcome(t *testing.T) {
 			require.Equal(t, outcome.AsString() == "failed", span.Status().Code == codes.Error, outcome.AsString())
 		}
 	}
+
 	require.Len(t, outcomes, 7)
 	require.Equal(t, []string{"handled", "duplicate", "filtered", "failed", "blocked"}, outcomes[:5])
 	require.ElementsMatch(t, []string{"failed", "handled"}, outcomes[5:])
@@ -81,9 +87,11 @@ func TestB12_C12_StoredPublishedExcludesFailures(t *testing.T) {
 			})
 			require.NoError(t, err)
 		}
+
 		time.Sleep(time.Minute) // on the fake clock: the retry fails too
 		var all metricdata.ResourceMetrics
 		require.NoError(t, reader.Collect(t.Context(), &all))
+
 		totals := map[string]int64{}
 		for _, scope := range all.ScopeMetrics {
 			for _, m := range scope.Metrics {
@@ -93,6 +101,7 @@ func TestB12_C12_StoredPublishedExcludesFailures(t *testing.T) {
 				}
 			}
 		}
+
 		require.EqualValues(t, 1, totals["watermill_inbox.dead"], totals)
 		require.EqualValues(t, 1, totals["watermill_inbox.stored.published"], totals)
 	})

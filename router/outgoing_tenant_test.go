@@ -47,6 +47,7 @@ func (b *bench) sendEveryWay(msg *message.Message) ([]*message.Message, error) {
 	described.SetContext(ctx)
 	outboxstore.SetIdempotencyKey(own, "own", "")
 	outboxstore.SetIdempotencyKey(keyed, "", keyed.UUID)
+
 	setKey := outboxstore.PublisherConfig{Describe: func(e *outboxstore.Envelope) { e.IdempotencyKey = e.Message.UUID }}
 	return message.Messages{create("returned"), own, keyed}, errors.Join(
 		b.outbox.Publisher().Publish("out", published),
@@ -69,32 +70,38 @@ func sentEveryWay(incoming map[string]string) map[string]string {
 		want[id+" keyed"] = ""
 		want[id+" described"] = ""
 	}
+
 	return want
 }
 
 func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 	type tenantKey struct{}
+
 	for name, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 10}, "leased": {Mode: router.Leased}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBench(t)
 				failed := false
+
 				b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(msg *message.Message) ([]*message.Message, error) {
 						msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata["tenant"]))
 						return next(msg)
 					}
 				})
+
 				cfg.Retry = router.Retry{Pauses: []time.Duration{time.Second}, Aside: router.On}
 				cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
 					tenant, _ = msg.Context().Value(tenantKey{}).(string)
 					return tenant, "key " + msg.UUID
 				}
+
 				incoming := map[string]string{"a": "A", "b": "B", "retried": "R", "none": ""}
 				queue := make(fake.Subscriber, len(incoming)) // delivers concurrently
 				for id, tenant := range incoming {
 					queue <- ofTenant(id, tenant)
 				}
+
 				b.AddHandler("h", "in", router.Configure(queue, cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 					if msg.UUID == "retried" && !failed {
 						failed = true
@@ -102,6 +109,7 @@ func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 					}
 					return b.sendEveryWay(msg)
 				})
+
 				accepted := acceptedBy("h", message.NewMessage("accepted", nil))
 				accepted.Tenant = "C"
 				incoming["accepted"] = "C"
@@ -110,6 +118,7 @@ func TestF5_OutgoingMessagesInheritTheTenant(t *testing.T) {
 
 				envelopes := b.outgoing(t)
 				require.Equal(t, sentEveryWay(incoming), tenants(envelopes))
+
 				delete(envelopes["a returned"].Message.Metadata, "traceparent") // another test can have set the global propagator
 				require.Empty(t, envelopes["a returned"].Message.Metadata)
 				require.Empty(t, envelopes["a returned"].IdempotencyKey)
@@ -142,23 +151,28 @@ func TestF5_MiddlewaresWithoutTheRouterPassTheTenantOn(t *testing.T) {
 				require.NoError(t, err)
 				plain, err := message.NewRouter(message.RouterConfig{}, nil)
 				require.NoError(t, err)
+
 				plain.AddMiddleware(middlewares...)
 				queue := make(fake.Subscriber, 3)
 				incoming := map[string]string{"a": "A", "b": "B", "none": ""}
 				for id, tenant := range incoming {
 					queue <- ofTenant(id, tenant)
 				}
+
 				plain.AddHandler("h", "in", queue, "out", b.broker, b.sendEveryWay)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
+
 				require.NoError(t, plain.Run(ctx))
 
 				rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
 				require.NoError(t, err)
+
 				got := map[string]string{}
 				for _, row := range rows {
 					got[row.Envelope.Message.UUID] = row.Envelope.Tenant
 				}
+
 				require.Equal(t, sentEveryWay(incoming), got)
 			})
 		})
@@ -172,6 +186,7 @@ func TestF5_BatchDoesNotMixTenants(t *testing.T) {
 			queue := make(fake.Subscriber, 2)
 			queue <- ofTenant("a", "A")
 			queue <- ofTenant("b", second)
+
 			subscriber := router.Configure(queue, router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
 			cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
 			b.AddBatchHandler("h", "in", subscriber, cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -184,6 +199,7 @@ func TestF5_BatchDoesNotMixTenants(t *testing.T) {
 					message.NewMessageWithContext(uow.Attach(context.Background(), ctx), "unrelated", nil))
 				return append(returned, message.NewMessage("summary", nil)), b.outbox.Publisher().Publish("out", published...)
 			})
+
 			require.Equal(t, map[string]string{
 				"a": "A", "a published": "A", "b": second, "b published": second, "summary": common, "summary published": common, "unrelated": "",
 			}, tenants(b.outgoing(t)))
@@ -197,12 +213,14 @@ func TestF5_ErrorReplyInheritsTheTenant(t *testing.T) {
 			b := newBench(t)
 			command := ofTenant("command", "A")
 			command.Metadata.Set("_watermill_requestreply_op_id", "1")
+
 			subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{Mode: mode, IdempotencyKey: tenantInMetadata})
 			b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
 				reply := message.NewMessageWithContext(msg.Context(), "reply", nil)
 				reply.Metadata.Set("_watermill_requestreply_has_error", "1")
 				return b.outbox.Publisher().Publish("out", reply)
 			})
+
 			require.Equal(t, map[string]string{"reply": "A"}, tenants(b.outgoing(t, command)))
 		})
 	}
@@ -219,6 +237,7 @@ func TestF5_DeadHookPassesTheTenantOn(t *testing.T) {
 				return next(msg)
 			}
 		})
+
 		cfg := router.SubscriberConfig{IdempotencyKey: tenantInMetadata, OnDead: func(ctx context.Context, d inbox.Dead) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, d.MessageID, nil))
 		}}
@@ -238,6 +257,7 @@ func TestF5_MiddlewareMessageInheritsTheTenantAfterTheHandler(t *testing.T) {
 				return nil, errors.Join(err, auditErr)
 			}
 		})
+
 		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{IdempotencyKey: tenantInMetadata}), nothing)
 		require.Equal(t, map[string]string{"valid": "A", "invalid": ""}, tenants(b.outgoing(t, ofTenant("valid", "A"), ofTenant("invalid", "\x00"))))
 	})
@@ -253,6 +273,7 @@ func TestF5_InheritingATenantChangesNeitherTheMessageNorItsDuplicates(t *testing
 			outboxstore.SetIdempotencyKey(out, "", "once")
 			return message.Messages{reused, out}, nil
 		})
+
 		envelopes := b.outgoing(t, ofTenant("a", "A"), ofTenant("b", "B"))
 		require.Len(t, envelopes, 2)
 		require.NotEmpty(t, envelopes["reused"].Tenant)
@@ -265,22 +286,26 @@ func TestF5_MessageThatAHandlerAcceptsInheritsTheTenant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		require.NoError(t, b.inbox.Bury(t.Context(), inbox.Dead{Consumer: "other", MessageID: "replayed", Topic: "in"}))
+
 		subscriber := router.Configure(b.subscriber(), router.SubscriberConfig{IdempotencyKey: tenantInMetadata})
 		b.AddConsumerHandler("h", "in", subscriber, func(msg *message.Message) error {
 			dead, err := b.inbox.ListDead(msg.Context(), inboxstore.DeadFilter{})
 			if err != nil {
 				return err
 			}
+
 			_, replayErr := b.inbox.ReplayDead(msg.Context(), dead[0].Seq)
 			keyed := acceptedBy("other", message.NewMessage("keyed", nil))
 			keyed.IdempotencyKey = "key"
 			_, err = b.inbox.Accept(msg.Context(), acceptedBy("other", message.NewMessage("job", nil)), keyed)
 			return errors.Join(replayErr, err)
 		})
+
 		b.AddHandler("other", "in", make(fake.Subscriber), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
 		})
 		require.Equal(t, map[string]string{"job": "A", "keyed": "", "replayed": ""}, tenants(b.outgoing(t, ofTenant("1", "A"))))
+
 		result, err := b.inbox.Erase(t.Context(), inbox.Erasure{Tenant: "A", Consumer: "other"})
 		require.NoError(t, err)
 		require.Equal(t, 1, result.Messages)

@@ -28,12 +28,14 @@ func (b *bench) outgoing(t *testing.T, messages ...*message.Message) map[string]
 
 	rows, err := b.outbox.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)
+
 	envelopes := map[string]outboxstore.Envelope{}
 	for _, row := range rows {
 		row, err = b.outbox.Read(t.Context(), row.Seq)
 		require.NoError(t, err)
 		envelopes[row.Envelope.Message.UUID] = row.Envelope
 	}
+
 	return envelopes
 }
 
@@ -62,6 +64,7 @@ func TestC12_CorrelationIDReachesOutgoingMessages(t *testing.T) {
 						return next(msg)
 					}
 				})
+
 				failed := false
 				b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 					if msg.UUID == "retried" && !failed {
@@ -80,6 +83,7 @@ func TestC12_CorrelationIDReachesOutgoingMessages(t *testing.T) {
 					messages = append(messages, correlated(id, correlationID))
 					want[id+" published"], want[id+" returned"], want[id+" own"] = inherited[id], inherited[id], "own"
 				}
+
 				require.Equal(t, want, correlationIDs(b.outgoing(t, messages...)))
 			})
 		})
@@ -106,6 +110,7 @@ func TestC12_BatchDoesNotMixCorrelationIDs(t *testing.T) {
 		queue := make(fake.Subscriber, 2) // delivers concurrently
 		queue <- correlated("a", "A")
 		queue <- correlated("b", "B")
+
 		b.AddBatchHandler("h", "in", queue, cfg, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 			out := message.Messages{message.NewMessageWithContext(ctx, "summary", nil)}
 			for _, msg := range messages {
@@ -113,6 +118,7 @@ func TestC12_BatchDoesNotMixCorrelationIDs(t *testing.T) {
 			}
 			return out, nil
 		})
+
 		require.Equal(t, map[string]string{"a": "A", "b": "B", "summary": ""}, correlationIDs(b.outgoing(t)))
 	})
 }
@@ -129,6 +135,7 @@ func TestOptionsOfAFailedRunDoNotReachTheRetry(t *testing.T) {
 			}
 			return message.Messages{msg}, nil
 		})
+
 		envelopes := b.outgoing(t, message.NewMessage("1", nil))
 		require.Len(t, envelopes, 1)
 		require.Empty(t, envelopes["1"].OrderingKey)
@@ -143,10 +150,12 @@ func TestRepublishedMessageDoesNotKeepItsInboxKey(t *testing.T) {
 			msg.SetContext(context.Background())
 			return message.Messages{msg}, nil
 		})
+
 		_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
 			Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil), IdempotencyKey: "inbox key"},
 		})
 		require.NoError(t, err)
+
 		e := b.outgoing(t)["1"]
 		require.Equal(t, "order-1", e.OrderingKey)
 		require.Empty(t, e.IdempotencyKey)
@@ -162,6 +171,7 @@ func TestC12_RemovedCorrelationIDIsNotCopied(t *testing.T) {
 				return next(msg)
 			}
 		})
+
 		b.AddHandler("h", "in", b.subscriber(), "out", nil, func(*message.Message) ([]*message.Message, error) {
 			return message.Messages{message.NewMessage("out", nil)}, nil
 		})

@@ -29,6 +29,7 @@ func TestC5_AcceptedMessageWithAnUnreadableNewDelayIsNotPublished(t *testing.T) 
 			delay.Message(msg, unreadableDelay())
 			return message.Messages{msg}, nil
 		})
+
 		_, err := b.inbox.AcceptOwn(t.Context(), acceptedBy("h", message.NewMessage("1", nil)))
 		require.NoError(t, err)
 		require.Empty(t, b.outgoing(t))
@@ -44,11 +45,13 @@ func TestC5_AcceptWritesNothingIfADelayIsUnreadable(t *testing.T) {
 			b := newBench(t)
 			valid := acceptedBy("a", message.NewMessage("1", nil))
 			valid.DueAt = time.Now()
+
 			require.NoError(t, b.cfg.UnitOfWork.Do(c.call, func(ctx context.Context) error {
 				_, err := b.inbox.Accept(ctx, valid, acceptedBy("a", message.NewMessageWithContext(c.message, "2", nil)))
 				require.ErrorIs(t, err, outboxstore.ErrInvalid)
 				return nil
 			}))
+
 			found, err := b.inbox.Find(t.Context(), inboxstore.Lookup{MessageID: "1"})
 			require.NoError(t, err)
 			require.Empty(t, found)

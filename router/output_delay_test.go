@@ -64,6 +64,7 @@ func TestC5_DelaysOfOutgoingMessages(t *testing.T) {
 		})
 		require.Equal(t, want, b.delayHours(t, message.NewMessage("1", nil)))
 	})
+
 	t.Run("batch handler", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBench(t)
@@ -72,6 +73,7 @@ func TestC5_DelaysOfOutgoingMessages(t *testing.T) {
 			queue <- message.NewMessage("2", nil)
 			b.AddMiddleware(delayIncoming)
 			cfg := router.BatchConfig{MaxMessages: 2, Wait: time.Second, PublishTopic: "out"}
+
 			b.AddBatchHandler("h", "in", queue, cfg, func(ctx context.Context, _ []*message.Message) ([]*message.Message, error) {
 				return b.delayedOutput(ctx)
 			})
@@ -96,10 +98,12 @@ func TestC5_DefaultDelayOfTheHandlersPublisher(t *testing.T) {
 					},
 				})
 				require.NoError(t, err)
+
 				add := b.AddHandler
 				if how == "embedded" {
 					add = b.Router.Router.AddHandler
 				}
+
 				add("h", "in", router.Configure(b.subscriber(), cfg), "out", publisher, func(msg *message.Message) ([]*message.Message, error) {
 					return b.delayedOutput(msg.Context())
 				})
@@ -118,6 +122,7 @@ func TestC5_StoredMessageIsDelayedAgain(t *testing.T) {
 		require.NoError(t, err)
 		earlier := message.NewMessageWithContext(delay.WithContext(t.Context(), delay.For(10*time.Second)), "earlier", nil)
 		require.NoError(t, stored.Publish("h", earlier, message.NewMessage("metadata", nil), message.NewMessage("context", nil), delayedMessage(t.Context(), "not due", 1)))
+
 		b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			switch msg.UUID {
 			case "metadata":
@@ -128,6 +133,7 @@ func TestC5_StoredMessageIsDelayedAgain(t *testing.T) {
 			}
 			return message.Messages{msg}, nil
 		})
+
 		require.Equal(t, map[string]int{"earlier": 0, "metadata": 1, "context": 2}, b.delayHours(t))
 	})
 }
@@ -142,7 +148,9 @@ func TestC5_DelayOnError(t *testing.T) {
 			return errors.Is(err, errPoison)
 		})
 		require.NoError(t, err)
+
 		b.AddMiddleware(poison, onError.Middleware)
+
 		b.AddHandler("h", "in", router.Configure(b.subscriber(), cfg), "out", nil, func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "poisoned" {
 				return nil, errPoison
@@ -153,6 +161,7 @@ func TestC5_DelayOnError(t *testing.T) {
 			}
 			return message.Messages{msg}, nil
 		})
+
 		require.Equal(t, map[string]int{"poisoned": 1, "retried": 0}, b.delayHours(t, message.NewMessage("poisoned", nil), message.NewMessage("retried", nil)))
 	})
 }

@@ -25,29 +25,35 @@ type competing struct {
 func (c *competing) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.subscriptions++
 	if c.subscriptions == c.refuse {
 		return nil, errPlanned
 	}
+
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
 		for {
 			select {
 			case id := <-c.queue:
 				msg := message.NewMessageWithContext(ctx, id, []byte("{}"))
 				out <- msg
+
 				select {
 				case <-msg.Acked():
 				case <-msg.Nacked():
 					c.queue <- id
 				}
+
 			case <-ctx.Done():
 				out <- message.NewMessage("", nil) // the empty message that a closing AMQP channel produces (A11)
 				return
 			}
 		}
 	}()
+
 	return out, nil
 }
 
@@ -72,19 +78,24 @@ func TestA1_A4_ParallelSubscriptionsAreOneConsumer(t *testing.T) {
 				<-finish
 				return nil
 			})
+
 			stopped := b.start(t, t.Context())
 			for i := range 16 {
 				broker.queue <- fmt.Sprint("m", i)
 			}
+
 			seen := map[string]bool{}
 			for range 16 {
 				seen[receive(t, begun)] = true
 			}
+
 			require.Len(t, seen, 16, "at once")
 			close(finish)
+
 			for i := range 16 {
 				broker.queue <- fmt.Sprint("m", i)
 			}
+
 			broker.queue <- "last"
 			require.Equal(t, "last", receive(t, begun), "the others are duplicates")
 			require.NoError(t, b.Close())
@@ -114,6 +125,7 @@ func TestParallelWindow(t *testing.T) {
 	b := newBench(t)
 	b.AddConsumerHandler("h", "in", router.Parallel(wide{in, asked}, 7), nothing)
 	require.Equal(t, 7, receive(t, asked))
+
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("m", []byte("{}"))
 	in <- msg
@@ -139,16 +151,20 @@ func TestBatchWindow(t *testing.T) {
 	asked := make(chan int, 2)
 	b := newBench(t)
 	batch := func(context.Context, []*message.Message) ([]*message.Message, error) { return nil, nil }
+
 	b.AddBatchHandler("default", "in", roomy{in, asked}, router.BatchConfig{}, batch)
 	require.Equal(t, 100, receive(t, asked))
+
 	b.AddBatchHandler("configured", "in", router.Configure(roomy{in, asked}, router.SubscriberConfig{Consumer: "billing"}), router.BatchConfig{MaxMessages: 7}, batch)
 	require.Equal(t, 7, receive(t, asked))
+
 	stopped := b.start(t, t.Context())
 	for range 2 {
 		msg := message.NewMessage("m", []byte("{}"))
 		in <- msg
 		receive(t, msg.Acked())
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -161,6 +177,7 @@ func TestA14_ParallelFaults(t *testing.T) {
 	b.AddConsumerHandler("none", "in", router.Parallel(b.subscriber(), 0), nothing)
 	b.AddConsumerHandler("nil", "in", router.Parallel(nil, 2), nothing)
 	b.AddConsumerHandler("nil inside", "in", router.Parallel(router.Configure(nil, router.SubscriberConfig{Consumer: "c"}), 2), nothing)
+
 	err := b.Run(t.Context())
 	require.ErrorContains(t, err, `handler "nil" has no subscriber`)
 	require.ErrorContains(t, err, `handler "nil inside" has no subscriber`)

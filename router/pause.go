@@ -22,6 +22,7 @@ func (r *Router) watchPauses(ctx context.Context) error {
 	if r.store.pauses == nil {
 		return nil
 	}
+
 	// check has logged that
 	warned := r.store.pauses.Last().Unsupported != nil
 	logged := map[string]bool{}
@@ -31,12 +32,14 @@ func (r *Router) watchPauses(ctx context.Context) error {
 			warned = true
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": now.Unsupported.Error()})
 		}
+
 		for _, consumer := range now.Names {
 			if !logged[consumer] && r.handles(consumer) {
 				logged[consumer] = true
 				logConsumerPaused.Log(r.logger, watermill.LogFields{"consumer": consumer})
 			}
 		}
+
 		for consumer := range logged {
 			if !now.Has(consumer) {
 				delete(logged, consumer)
@@ -44,6 +47,7 @@ func (r *Router) watchPauses(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -70,16 +74,19 @@ func (r *Router) noticeFormerPause(consumer, former string) {
 func (r *Router) handles(consumer string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for h := range r.handlers {
 		if h.plan.name == consumer {
 			return true
 		}
+
 		for _, a := range h.served {
 			if a.consumer == consumer {
 				return true
 			}
 		}
 	}
+
 	return false
 }
 
@@ -122,6 +129,7 @@ func (h *handler) pausedAs(msg *message.Message) string {
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 	p, d := &h.plan, delivery.In(msg.Context())
 	_, partitioned := introspect.Partition(d.Context)
+
 	plan := pipeline.PausePlan{Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold), Safe: partitioned || p.transport.KeepsBacklog()}
 	hasQueue := p.inbox && !h.router.store.noRetryQueue
 	if p.spec.cfg.Joiner != nil {
@@ -130,6 +138,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 		// A stored message could fail without the context values of its subscriber.
 		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !introspect.HasOwnValues(d.Context, d.Subscription)
 	}
+
 	switch s := transport.SuspensionIn(d.Context); {
 	case p.transport.Requeue != nil:
 		plan.Safe = plan.Safe || (s != nil && s.Safe)
@@ -142,6 +151,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 		// message, the inbox skips the duplicate.
 		plan.Hold = 0
 	}
+
 	return plan
 }
 
@@ -164,9 +174,11 @@ func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bo
 func (s *subscription) offerSuspension() (paused func() bool) {
 	cache := s.router.store.pauses
 	spec := &s.request.spec
+
 	if cache == nil || s.request.done.Load() {
 		return nil
 	}
+
 	expected, _ := rowformat.ResolveConsumer(s.router.cfg.naming(spec.name, spec.cfg.Consumer))
 	named := spec.name != "" || spec.cfg.Consumer != ""
 	return func() bool {
@@ -178,6 +190,7 @@ func (s *subscription) offerSuspension() (paused func() bool) {
 		case named:
 			return now.Has(expected)
 		}
+
 		// A handler of the embedded router has no known name until Subscribe has returned.
 		return !isClosed(s.prepared)
 	}

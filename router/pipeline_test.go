@@ -23,6 +23,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 		layers <- middlewaresOnStack()
 		return nil, nil
 	}
+
 	deadLetter := router.DeadLetter{Topic: "dead", Publisher: fake.Failing(errHopeless)}
 	b := newBench(t, func(c *router.Config) { c.DeadLetter = deadLetter })
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, handler)
@@ -38,10 +39,12 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 		Retry:       middleware.RetryConfig{Tries: 1}, // matches the bench's router
 	})
 	require.NoError(t, err)
+
 	plain := message.HandlerFunc(handler)
 	for _, m := range slices.Backward(chain) {
 		plain = m(plain)
 	}
+
 	_, err = plain(message.NewMessageWithContext(t.Context(), "m", nil))
 	require.NoError(t, err)
 	want := slices.DeleteFunc(receive(t, layers), func(file string) bool { return strings.HasPrefix(file, "chain.go:") }) // the router names consumers itself
@@ -62,6 +65,7 @@ func middlewaresOnStack() (files []string) {
 			files = append(files, fmt.Sprint(file, ":", frame.Line))
 		}
 	}
+
 	slices.Reverse(files)
 	return slices.Compact(files)
 }

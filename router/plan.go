@@ -96,6 +96,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	p.name = cmp.Or(spec.delivers, p.consumer)
 	p.inbox, p.reasons.inbox = enabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
 	p.outbox, p.reasons.outbox = enabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
+
 	switch {
 	case spec.batch != nil:
 		p.batchSize = cmp.Or(spec.batch.MaxMessages, middleware.DefaultBatch)
@@ -108,6 +109,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		p.mode = execShared
 		p.batchSize = spec.cfg.Batch
 	}
+
 	p.isolation = p.chooseIsolation(cfg.UnitOfWork)
 	p.ordering = traits.Ordering
 	p.reasons.ordering = traits.OrderingReason
@@ -118,6 +120,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 			p.ordering = transport.Ordered
 		}
 	}
+
 	noStored := whyNoStored(cfg, store, spec)
 	p.receivesStored = p.inbox && noStored == "" && !traits.Inbox
 	p.onBackoff, p.reasons.onFailure = p.chooseBackoff(noStored)
@@ -132,6 +135,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		p.onFailure = failNack
 		p.reasons.onFailure = "Retry.Pauses is empty, or Retry.MaxAttempts is set without Retry.Pauses"
 	}
+
 	return p
 }
 
@@ -149,6 +153,7 @@ func enabled(store string, exists bool, own, router Switch, traits transport.Tra
 	case traits.InProcess:
 		return false, "GoChannel is not durable"
 	}
+
 	return true, "the default for brokers"
 }
 
@@ -163,6 +168,7 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	case !slices.ContainsFunc(spec.subscribers, isConfigured) || (spec.name == "" && spec.cfg.Consumer == ""):
 		return "the router cannot discover the handler's name or subscriber"
 	}
+
 	return ""
 }
 
@@ -191,6 +197,7 @@ func (p *plan) chooseBackoff(noStored string) (strategy, string) {
 	case p.ordering == transport.Unordered:
 		return failStore, "the subscriber is unordered"
 	}
+
 	return failHoldUntilConcurrent, "the ordering is unknown; set SubscriberConfig.Ordered"
 }
 
@@ -229,12 +236,14 @@ func (p *plan) resolvePolicies(cfg Config) {
 	policy.Pauses = p.retry.backoff(cfg.Retention)
 	policy.Longest = year
 	policy.Hold = p.transport.HoldLimit
+
 	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated
 		policy.Longest = min(year, cfg.Retention.Processed/2)
 	}
 	if p.spec.cfg.Joiner != nil {
 		policy.Hold = min(cmp.Or(policy.Hold, transport.TransactionHold), transport.TransactionHold)
 	}
+
 	policy.Aside = p.onBackoff == failStore
 	if policy.Aside && p.retry.Aside == Auto {
 		policy.Crowded = alwaysCrowded
@@ -242,6 +251,7 @@ func (p *plan) resolvePolicies(cfg Config) {
 	if p.receivesStored && p.backsOff() {
 		p.brokerPolicy = policy
 	}
+
 	p.storedPolicy = policy
 	p.storedPolicy.Aside = true // the message is already in the inbox
 

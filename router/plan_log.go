@@ -32,6 +32,7 @@ func (p *plan) logFields() watermill.LogFields {
 	policy := p.brokerPolicy
 	attempts := "unlimited"
 	concurrency := "unknown"
+
 	backoffReason := p.reasons.backoff
 	if p.transport.Inbox {
 		policy = p.storedPolicy
@@ -40,9 +41,11 @@ func (p *plan) logFields() watermill.LogFields {
 			backoffReason = "Config.Accepted.MinRetry or MaxRetry"
 		}
 	}
+
 	if p.onFailure == failTopic {
 		backoffReason += "; backoff and max_attempts apply only if a message does not reach the dead-letter topic"
 	}
+
 	if n := policy.MaxAttempts; p.onFailure == failBroker {
 		attempts = "set by the broker"
 	} else if p.inbox && n == 0 && len(policy.Pauses) > 0 {
@@ -50,9 +53,11 @@ func (p *plan) logFields() watermill.LogFields {
 	} else if p.inbox && n >= 0 {
 		attempts = fmt.Sprint(cmp.Or(n, middleware.DefaultAttempts))
 	}
+
 	if p.transport.InFlight > 0 {
 		concurrency = fmt.Sprint(p.transport.InFlight)
 	}
+
 	fields := watermill.LogFields{
 		"handler": p.spec.name, "consumer": p.name, "topic": p.spec.topic, "subscriber": p.transport.Name,
 		"mode": string(p.mode), "concurrency": concurrency, "stored_messages": p.receivesStored || p.transport.Inbox,
@@ -61,12 +66,14 @@ func (p *plan) logFields() watermill.LogFields {
 		"on_failure": string(p.onFailure), "on_failure_reason": p.reasons.onFailure,
 		"tries": cmp.Or(p.retry.Tries, pipeline.DefaultTries), "max_attempts": attempts, "backoff": "none",
 	}
+
 	if p.spec.throttled != "" {
 		fields["throttled"] = true
 	}
 	if p.isolation != 0 {
 		fields["isolation"] = p.isolation.String()
 	}
+
 	switch {
 	case p.transport.Records && p.spec.cfg.OrderingKey != nil:
 		fields["ordering"] = "by_key"
@@ -78,13 +85,16 @@ func (p *plan) logFields() watermill.LogFields {
 		fields["ordering"] = "by_key"
 		fields["ordering_reason"] = "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}
+
 	if len(policy.Pauses) > 0 {
 		fields["backoff"] = fmt.Sprint(policy.Pauses)
 		fields["backoff_reason"] = backoffReason
 	}
+
 	if p.usesAcceptedBackoff() && !p.transport.Inbox {
 		fields["accepted_backoff"] = fmt.Sprint(p.acceptedBackoff)
 	}
+
 	return fields
 }
 
@@ -106,6 +116,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})})
 		}
 	}
+
 	spec := p.spec
 	inboxOff := cfg.Inbox != nil && !p.inbox
 	add(inboxOff && p.transport.InProcess,
@@ -143,6 +154,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(p.transport.WrapsSQL && p.commitsSeparately(), logSQLWrapped, nil)
 	add(p.transport.TransientQueue, transport.LogQueueNotDurable, nil)
 	add(p.transport.Competes && spec.inFlight.parallel > 1 && spec.cfg.OrderingKey != nil, transport.LogCompetingConsumers, nil)
+
 	for _, line := range p.transport.Warnings {
 		add(true, line, nil)
 	}
@@ -150,20 +162,24 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 	add(spec.cfg.Batch > 1 && !p.inbox, logBatchWithoutInbox, nil)
 	add((p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize) || (p.onePerPartition() && p.batchSize > 1),
 		logFewInFlight, p.inFlightAdvice())
+
 	if !p.outbox && spec.publishTopic != "" {
 		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
 		add(rejectsOutput && !spec.hasPublisher, logTopicWithoutOutbox, nil)
 		add(!rejectsOutput && len(spec.subscribers) > 0 && introspect.IsNil(spec.publisher), // a hidden handler's publisher is unknown
 			logline.Advisory(logTopicWithoutOutbox), p.unpublishableAdvice())
 	}
+
 	routes := cfg.routes()
 	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
 	add(differs, logTopologyDiffers, nil)
 	if err != nil {
 		add(true, transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
 	}
+
 	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || (!spec.wrapped && spec.publishTopic != "")),
 		logNoForwarder, nil)
+
 	if p.outbox && spec.publishTopic != "" {
 		target := routeOf(routes, spec.publishTopic)
 		add(len(routes) > 0 && target.publisher == nil,
@@ -172,6 +188,7 @@ func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
 			add(true, logPublisherUnused.If(spec.publisherDiffers(target.publisher)), unusedPublisherFields(spec, target))
 		}
 	}
+
 	return all
 }
 
@@ -185,17 +202,20 @@ func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
 		if !p.backsOff() || len(p.retry.Pauses) == 0 {
 			return nil
 		}
+
 		return watermill.LogFields{
 			"setting": "Config.DeadLetter",
 			"reason":  "a message goes to the dead-letter topic after its first failed delivery, without the delays of Retry.Pauses",
 			"remedy":  "To retry first, remove Config.DeadLetter, and publish to the topic from OnDead; see docs/retries.md#dead-letter-topic-or-exchange.",
 		}
 	}
+
 	actual := totalDelay(p.acceptedBackoff)
 	usual := totalDelay(p.storedPolicy.Pauses)
 	if !p.usesAcceptedBackoff() || actual >= usual {
 		return nil
 	}
+
 	var settings []string
 	if cfg.Accepted.MinRetry != 0 {
 		settings = append(settings, "Config.Accepted.MinRetry")
@@ -203,6 +223,7 @@ func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
 	if cfg.Accepted.MaxRetry != 0 {
 		settings = append(settings, "Config.Accepted.MaxRetry")
 	}
+
 	return watermill.LogFields{
 		"setting": strings.Join(settings, ", "),
 		"reason":  fmt.Sprintf("a failing message that Accept or throttle.Intake has stored is dead after about %s instead of %s", actual, usual),
@@ -239,18 +260,21 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 		enough = 2 * p.batchSize
 		setting = "BatchConfig.MaxMessages"
 	}
+
 	if p.onePerPartition() {
 		return watermill.LogFields{
 			"setting": setting, "messages": p.batchSize, "in_flight": "one per partition",
 			"remedy": "Add partitions for more throughput, and leave BatchConfig.Wait at 0. On Kafka, router.Parallel only adds members to the consumer group. If only keys need an order, use package router/kafka, and leave Ordered and Retry.Aside unset.",
 		}
 	}
+
 	remedy := fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", min(enough, maxSubscriptions))
 	if p.transport.Serial {
 		remedy = "Set " + setting + " to 1, because watermill-sql delivers one message at a time, even with router.Parallel."
 	} else if p.transport.WrapsInFlight {
 		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", min(enough, maxSubscriptions))
 	}
+
 	return watermill.LogFields{"setting": setting, "messages": p.batchSize, "in_flight": p.transport.InFlight, "remedy": remedy}
 }
 

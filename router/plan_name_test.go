@@ -22,6 +22,7 @@ import (
 
 func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 	type subscriber = message.Subscriber
+
 	for name, c := range map[string]struct {
 		service, handler, consumer, topic string
 		wrap                              func(subscriber) subscriber
@@ -52,12 +53,15 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 					cfg.MeterProvider = sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 					cfg.Service = c.service
 				})
+
 				stored, err := inboxstore.NewSubscriber(b.inbox, inboxstore.SubscriberConfig{Consumer: c.consumer})
 				require.NoError(t, err)
+
 				var source subscriber = stored
 				if c.wrap != nil {
 					source = c.wrap(stored)
 				}
+
 				var runs atomic.Int64
 				b.AddConsumerHandler(c.handler, c.topic, source, func(*message.Message) error { runs.Add(1); return nil })
 				b.start(t, t.Context())
@@ -67,6 +71,7 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 				require.NoError(t, err)
 				time.Sleep(5 * time.Second)
 				acceptForBilling(t, b, "a")
+
 				time.Sleep(time.Minute)
 				require.Zero(t, runs.Load())
 				require.True(t, b.log.Has("info", "Consumer is paused", "consumer="+c.want), b.log)
@@ -75,8 +80,10 @@ func TestF1_InboxSubscriberIsPausedByThePlansName(t *testing.T) {
 				require.NoError(t, err)
 				time.Sleep(10 * time.Minute)
 				require.EqualValues(t, 1, runs.Load())
+
 				consumers := consumersInMetrics(t, reader)
 				require.Contains(t, consumers, c.want)
+
 				if name != "closure" && name != "replaced context" { // they also get a queue under the handler's name
 					require.Len(t, consumers, 1)
 				}
@@ -94,6 +101,7 @@ func TestB12_InboxSubscribersCanShareAConsumer(t *testing.T) {
 			require.NoError(t, err)
 			b.AddConsumerHandler(handler, handler, stored, func(*message.Message) error { runs.Add(1); return nil })
 		}
+
 		b.start(t, t.Context())
 		acceptForBilling(t, b, "a")
 		time.Sleep(time.Minute)
@@ -112,6 +120,7 @@ func acceptForBilling(t *testing.T, b *bench, id string) {
 func consumersInMetrics(t *testing.T, reader *sdkmetric.ManualReader) map[string]bool {
 	var all metricdata.ResourceMetrics
 	require.NoError(t, reader.Collect(t.Context(), &all))
+
 	consumers := map[string]bool{}
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
@@ -124,5 +133,6 @@ func consumersInMetrics(t *testing.T, reader *sdkmetric.ManualReader) map[string
 			}
 		}
 	}
+
 	return consumers
 }

@@ -38,23 +38,28 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 	if s.opaque {
 		cfg.Inbox = opaqueStore{cfg.Inbox}
 	}
+
 	cfg.setDefaults(watermill.NopLogger{})
 	if s.subscriber == nil {
 		s.subscriber = transport.Named("custom.Subscriber")
 	}
+
 	spec := handlerSpec{name: "billing", topic: s.topic, batch: s.batch}
 	for c, ok := Configure(s.subscriber, s.own).(*configured); ok; c, ok = c.Subscriber.(*configured) {
 		c.apply(&spec)
 	}
+
 	store := inspectStore(cfg)
 	p := resolve(cfg, store, spec, spec.inspect())
 	require.NoError(t, errors.Join(p.validate(cfg)...))
+
 	var warnings []string
 	for _, n := range p.notices(cfg, store) {
 		if text := fmt.Sprint(n.line); strings.Contains(text, "WARNING") {
 			warnings = append(warnings, text)
 		}
 	}
+
 	return p, warnings
 }
 
@@ -165,8 +170,10 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 			fields := p.logFields()
 			assert.Equal(t, []any{string(test.onFailure), test.backoff, test.attempts}, []any{fields["on_failure"], fields["backoff"], fields["max_attempts"]})
 			assert.NotEmpty(t, fields["on_failure_reason"])
+
 			want := strings.FieldsFunc(test.warning, func(r rune) bool { return r == ';' })
 			require.Len(t, warnings, len(want))
+
 			for i, part := range want {
 				assert.Contains(t, warnings[i], part)
 			}
@@ -181,6 +188,7 @@ func TestB6_ResolveShortenedSchedule(t *testing.T) {
 		return Config{Accepted: inboxstore.SubscriberConfig{MinRetry: low, MaxRetry: high}}
 	}
 	short := accepted(time.Second, 0)
+
 	topic := DeadLetter{Topic: "dead"}
 	minute := Retry{Pauses: []time.Duration{time.Minute}}
 	both := Config{DeadLetter: topic, Retry: minute}
@@ -209,8 +217,10 @@ func TestB6_ResolveShortenedSchedule(t *testing.T) {
 
 	p, _ := setup{router: short}.resolve(t)
 	assert.Subset(t, p.logFields(), watermill.LogFields{"accepted_backoff": "[1s 2s 4s 8s]", "max_attempts": "7"})
+
 	p, _ = setup{router: short, subscriber: fromInbox}.resolve(t)
 	assert.Subset(t, p.logFields(), watermill.LogFields{"backoff": "[1s 2s 4s 8s]", "max_attempts": "5"})
+
 	p, _ = setup{router: both}.resolve(t)
 	assert.Contains(t, p.logFields()["backoff_reason"], "only if a message does not reach the dead-letter topic")
 }
@@ -259,6 +269,7 @@ func TestA22_PipelineOmitsUnneededStages(t *testing.T) {
 		require.NoError(t, err)
 		return []int{len(stages.Outer()), len(stages.Inner())}
 	}
+
 	assert.Equal(t, []int{10, 7}, count(setup{}), "inner: SkipStored, Seen, UnitOfWork, Inbox, RefuseOutput")
 	assert.Equal(t, []int{9, 3}, count(setup{noInbox: true}), "no SubscriberTx; inner: UnitOfWork")
 	assert.Equal(t, []int{10, 6}, count(setup{own: SubscriberConfig{Mode: Leased}}), "inner: SkipStored, Seen, Leased, RefuseOutput")

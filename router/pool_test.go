@@ -52,9 +52,11 @@ func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
 					})
 					b.start(t, t.Context())
 				}
+
 				for i := range 20 {
 					benches[i%2].publish(t, "orders", fmt.Sprint("m", i))
 				}
+
 				synctest.Wait()
 				atOnce := ran.Load()
 				close(finish)
@@ -72,26 +74,32 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	arrived := make(chan string, 3)
 	running := make(chan string, 3)
 	finish := make(chan struct{})
+
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			arrived <- msg.UUID
 			return next(msg)
 		}
 	})
+
 	handler := func(msg *message.Message) error {
 		running <- msg.UUID
 		<-finish
 		return nil
 	}
+
 	b.AddConsumerHandler("remote", "remote", b.subscriber(), handler)
 	b.AddConsumerHandler("local", "local", router.Configure(b.broker, router.SubscriberConfig{}), handler)
 	ctx, shutDown := context.WithCancel(t.Context())
 	defer shutDown()
+
 	stopped := b.start(t, ctx)
 	b.publish(t, "remote", "first")
 	require.Equal(t, "first", receive(t, running))
+
 	b.publish(t, "remote", "second")
 	b.publish(t, "local", "third")
+
 	for range 3 {
 		receive(t, arrived)
 	}
@@ -100,6 +108,7 @@ func TestA24_ShutdownWithAWaitingMessage(t *testing.T) {
 	close(finish)
 	require.NoError(t, stopped())
 	require.ElementsMatch(t, []string{"second", "third"}, []string{receive(t, running), receive(t, running)})
+
 	failing, err := b.cfg.Inbox.(*inboxstore.Memory).Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, failing)
@@ -168,6 +177,7 @@ func TestA24_HandlersThatAlwaysTimeOutBecomeDead(t *testing.T) {
 
 func TestA24_WaitThatUsesUpHandleTimeoutSpendsNoAttempt(t *testing.T) {
 	t.Run("plain", func(t *testing.T) { testWaitUsesUpHandleTimeout(t) })
+
 	t.Run("detached context", func(t *testing.T) {
 		testWaitUsesUpHandleTimeout(t, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -185,13 +195,16 @@ func testWaitUsesUpHandleTimeout(t *testing.T, middlewares ...message.HandlerMid
 			*cfg = router.Config{Inbox: store, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
 			cfg.Accepted.HandleTimeout = 10 * time.Second
 		})
+
 		b.inbox = store
 		b.AddMiddleware(middlewares...)
 		var done atomic.Int64
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), takingTime(3*time.Second, &done))
+
 		for i := range 30 {
 			b.accept(t, "billing", fmt.Sprint("m", i))
 		}
+
 		b.start(t, t.Context())
 		time.Sleep(20 * time.Minute)
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
@@ -207,13 +220,16 @@ func TestA24_SlowHandlerOnAPoolOfOneIsNotAnError(t *testing.T) {
 		b := pooledBench(t, openPool(t, 1), 0)
 		finish := make(chan struct{})
 		defer close(finish)
+
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(*message.Message) error { <-finish; return nil })
 		b.start(t, t.Context())
 		b.publish(t, "orders", "slow")
+
 		for range 6 {
 			time.Sleep(10 * time.Second)
 			require.NoError(t, b.Ready(t.Context()))
 		}
+
 		require.False(t, b.log.Has("error"), b.log)
 		require.True(t, b.log.Has("info", "event=handler_transactions_stalled", "All connections are in use"), b.log)
 	})

@@ -36,16 +36,19 @@ func TestB14_HookDoesNotWaitBehindABacklog(t *testing.T) {
 		b := pooledBench(t, openPool(t, 2), 0)
 		var reports, runs, hooks atomic.Int64
 		b.addBacklog(&reports)
+
 		cfg := router.SubscriberConfig{OnDead: func(context.Context, inbox.Dead) error { hooks.Add(1); return nil }}
 		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), cfg), func(*message.Message) error {
 			runs.Add(1)
 			time.Sleep(time.Second)
 			return middleware.Permanent(errPlanned)
 		})
+
 		b.start(t, t.Context())
 		b.publish(t, "orders", "m")
 		synctest.Wait()
 		b.queueReports(t, "r", 60)
+
 		time.Sleep(5 * time.Minute)
 		require.EqualValues(t, 1, hooks.Load())
 		require.EqualValues(t, 1, runs.Load(), "runs after a permanent error")
@@ -57,22 +60,26 @@ func TestA24_OneSlowRunDoesNotPostponeLaterMessagesIndefinitely(t *testing.T) {
 		b := pooledBench(t, openPool(t, 2), 0)
 		var reports, done atomic.Int64
 		b.addBacklog(&reports)
+
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error {
 			if msg.UUID == "hangs" {
 				return takingTime(time.Hour, &done)(msg)
 			}
 			return takingTime(time.Millisecond, &done)(msg)
 		}).AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
+
 		b.start(t, t.Context())
 		b.publish(t, "orders", "hangs")
 		time.Sleep(time.Minute)
 
 		b.queueReports(t, "r", 7)
 		b.publish(t, "orders", "quick")
+
 		for i := range 200 { // keep the wait at 7 s
 			time.Sleep(time.Second)
 			b.queueReports(t, fmt.Sprint(i, "-"), 1)
 		}
+
 		during := done.Load()
 		time.Sleep(time.Minute)
 		require.EqualValues(t, 1, during)
@@ -102,10 +109,12 @@ func TestA24_WaitOfABatchSpendsNoAttempt(t *testing.T) {
 		b.publish(t, "orders", "first")
 		time.Sleep(time.Minute)
 		b.queueReports(t, "r", 1)
+
 		for i := range 20 {
 			b.publish(t, "orders", fmt.Sprint("m", i))
 			time.Sleep(7 * time.Millisecond)
 		}
+
 		time.Sleep(5 * time.Minute)
 		require.EqualValues(t, 21, done.Load(), "one counted failure makes a message dead")
 	})
@@ -118,10 +127,12 @@ func TestA24_CollectingABatchDoesNotMakeAMessageLate(t *testing.T) {
 		b.AddMiddleware(wmmiddleware.Timeout(10 * time.Second))
 		b.addTimedBatch(router.BatchConfig{Wait: 6 * time.Second}, 3*time.Second, &done)
 		b.start(t, t.Context())
+
 		for i := range 2 {
 			b.publish(t, "orders", fmt.Sprint("m", i))
 			time.Sleep(time.Minute)
 		}
+
 		require.EqualValues(t, 2, done.Load())
 	})
 }
@@ -134,10 +145,12 @@ func TestA24_WaitOfASharedTransactionSpendsNoAttempt(t *testing.T) {
 		b.AddConsumerHandler("reports", "reports", b.subscriber(), takingTime(9350*time.Millisecond, &reports))
 		b.AddConsumerHandler("billing", "orders", router.Configure(b.subscriber(), router.SubscriberConfig{Batch: 20}), takingTime(200*time.Millisecond, &done))
 		b.start(t, t.Context())
+
 		for i := range 5 { // the last two share a transaction, which waits for the report
 			b.publish(t, "orders", fmt.Sprint("m", i))
 			time.Sleep(20 * time.Millisecond)
 		}
+
 		b.queueReports(t, "r", 1)
 		time.Sleep(time.Minute)
 		require.EqualValues(t, 5, done.Load(), "one counted failure makes a message dead")

@@ -27,6 +27,7 @@ func TestAutoCommitDoesNotCommitTheMessagesOfAFailedHandler(t *testing.T) {
 			}
 			return nil
 		})
+
 		outgoing := b.outgoing(t, message.NewMessage("fails", nil), message.NewMessage("succeeds", nil))
 		require.Equal(t, []string{"succeeds"}, slices.Collect(maps.Keys(outgoing)))
 	})

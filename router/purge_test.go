@@ -45,12 +45,14 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 				c.EnableInbox = router.Off
 				c.Retention.Every = time.Millisecond
 			})
+
 			b.AddConsumerHandler("billing", "in", router.Configure(b.subscriber(), router.SubscriberConfig{EnableInbox: subscriber}), nothing)
 			b.start(t, t.Context())
 
 			if subscriber == router.On {
 				require.Eventually(t, func() bool { return inbox.purges.Load() > 0 }, wait, time.Millisecond)
 			}
+
 			// The outbox is purged at the same interval.
 			target := outbox.purges.Load() + 2
 			require.Eventually(t, func() bool { return outbox.purges.Load() >= target }, wait, time.Millisecond)
@@ -75,6 +77,7 @@ func TestC11_LongInboxPurgeDoesNotDelayTheOutbox(t *testing.T) {
 		c.Outbox = outbox
 		c.Retention.Every = time.Millisecond
 	})
+
 	b.start(t, t.Context())
 	require.Eventually(t, func() bool { return outbox.purges.Load() >= 3 }, wait, time.Millisecond)
 }

@@ -77,13 +77,16 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 		problem := inbox.TextFault(s.Name, inbox.MaxID/2)
 		p.Check(problem != "", "%s.Name %s; use a short name, such as \"nightly-report\"", field, problem)
 		p.Check(s.Name == "", "%s.Name is empty; give the schedule a name that stays the same across deployments", field)
+
 		if first, taken := names[s.Name]; taken && s.Name != "" {
 			p.Check(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name", field, inbox.Clean(s.Name, 100), first)
 		} else {
 			names[s.Name] = i
 		}
+
 		p.Check(r.CatchUp < 0 || r.CatchUp > maxCatchUp, "%s.CatchUp must be between 1 and %d, got %d; use 0 for the default", field, maxCatchUp, r.CatchUp)
 		p.Check(r.Topic == "", "%s.Topic is empty; set the topic to which the messages are published", field)
+
 		if r.Topic != "" && problem == "" && c.Outbox != nil && c.Outbox.Validate() == nil {
 			// DueAt skips the check of a delay in Metadata, with which earlier releases start. Each tick reports it.
 			now := time.Now()
@@ -115,13 +118,16 @@ func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recur
 		s.Outbox = c.Outbox
 		s.Service = c.Service
 		s.NewService = c.NewService
+
 		if inMemory || c.UnitOfWork.Dialect().Name == "memory" {
 			s.Store = recurring.InMemory(c.UnitOfWork, s.Name)
 		} else {
 			s.Store = recurring.InTables(c.UnitOfWork)
 		}
+
 		schedules = append(schedules, s)
 	}
+
 	return schedules
 }
 
@@ -132,10 +138,12 @@ func (r *Router) scheduleLoops(ctx context.Context) (loops []func(context.Contex
 			driver.AdoptSchedule(s.Simulate(r.cfg.UnitOfWork))
 			continue
 		}
+
 		loops = append(loops, r.afterStartup(func(ctx context.Context) error {
 			s.Run(uow.Detach(ctx))
 			return nil
 		}))
 	}
+
 	return loops
 }

@@ -62,6 +62,7 @@ func TestA4_RedeliveriesAreLookedUpFirst(t *testing.T) {
 			runs := 0
 			b.AddConsumerHandler("h", "in", test.wrap(knowing{in}), func(*message.Message) error { runs++; return nil })
 			stopped := b.start(t, t.Context())
+
 			for _, again := range []string{"no", "yes"} {
 				msg := message.NewMessage("m", []byte("{}"))
 				msg.Metadata.Set("again", again)
@@ -69,6 +70,7 @@ func TestA4_RedeliveriesAreLookedUpFirst(t *testing.T) {
 				in <- msg
 				receive(t, msg.Acked())
 			}
+
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
 			require.Equal(t, 1, runs)

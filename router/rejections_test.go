@@ -21,6 +21,7 @@ func TestC6_RejectionLinesNameTheLimit(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
+
 		for _, event := range []string{"outbox_message_rejected", "outbox_rejections_exhausted"} {
 			require.True(t, b.log.Has("error", "event="+event, "MaxRejections"), b.log)
 		}

@@ -32,6 +32,7 @@ func (s unnamedOnce) NameConsumer(ctx context.Context, consumer, former string) 
 
 func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 	t.Parallel()
+
 	work := uow.New(uow.SQLX(openSQLite(t)), dialect.SQLite)
 	var runs atomic.Int64
 	handle := func(*message.Message) error { runs.Add(1); return nil }
@@ -48,15 +49,19 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 			if subscriptions.Add(1) == 1 {
 				return fake.Subscriber(in).Subscribe(ctx, topic)
 			}
+
 			msg := message.NewMessage("a", nil)
 			in <- msg
+
 			select {
 			case <-msg.Acked():
 			case <-time.After(50 * time.Millisecond): // a slow broker
 			}
+
 			return nil, errors.New("access refused")
 		}), handle)
 	}
+
 	require.ErrorContains(t, failing.Run(t.Context()), "access refused")
 	require.Zero(t, runs.Load(), "the previous release would handle the message again")
 
@@ -70,14 +75,17 @@ func TestA1_FailedStartupDoesNotRenameConsumers(t *testing.T) {
 			messages = append(messages, msg)
 			b.AddConsumerHandler(name, name, fake.Subscriber(in), handle)
 		}
+
 		stopped := b.start(t, t.Context())
 		for _, msg := range messages {
 			receive(t, msg.Acked())
 		}
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
 	}
+
 	deliver("", inboxstore.New(work))
 	deliver("shop", unnamedOnce{inboxstore.New(work), &atomic.Bool{}})
 	require.EqualValues(t, 2, runs.Load())

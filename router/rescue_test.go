@@ -46,25 +46,32 @@ func TestA23_ShutdownFinishesTheRescue(t *testing.T) {
 					t.Error("the handler ran during the shutdown")
 					return nil
 				})
+
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				stopped := b.start(t, ctx)
 				began := time.Now()
+
 				if c.byClose {
 					go func() { _ = b.Close() }()
 				} else {
 					cancel()
 				}
+
 				synctest.Wait()
 				require.NoError(t, s.ctx.Err(), "the subscription has ended")
+
 				for _, id := range []string{"a", "b"} {
 					msg := message.NewMessageWithContext(delivery.WithReceipt(s.ctx, delivery.Receipt{Rescue: true}), id, nil)
 					s.out <- msg
 					receive(t, msg.Acked())
 				}
+
 				if c.finishes {
 					s.rescue.Done()
 				}
+
 				require.NoError(t, stopped())
 				require.Equal(t, c.finishes, time.Since(began) < time.Second) // by the fake clock
 				require.Less(t, time.Since(began), b.cfg.CloseTimeout)

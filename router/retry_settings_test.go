@@ -49,19 +49,23 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 				test.router.Tries = max(1, test.router.Tries)
 				c.Retry = test.router
 			})
+
 			in := make(chan *message.Message)
 			b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Retry: test.own}),
 				func(*message.Message) error { return test.err })
 			stopped := b.start(t, t.Context())
+
 			for acked := false; !acked; {
 				msg := message.NewMessage("m", nil)
 				in <- msg
+
 				select {
 				case <-msg.Acked():
 					acked = true
 				case <-msg.Nacked():
 				}
 			}
+
 			var rows []inboxstore.DeadRow
 			require.Eventually(t, func() bool {
 				var err error
@@ -69,6 +73,7 @@ func TestB6_PoliciesAndErrorsThatKnowBetter(t *testing.T) {
 				require.NoError(t, err)
 				return len(rows) == 1
 			}, wait, time.Millisecond)
+
 			require.NoError(t, b.Close())
 			require.NoError(t, stopped())
 			assert.Equal(t, test.attempts, rows[0].Attempts)
@@ -89,8 +94,10 @@ func TestB6_RetryAfter(t *testing.T) {
 	began := time.Now()
 	in <- msg
 	receive(t, msg.Acked())
+
 	receive(t, runs.done)
 	assert.GreaterOrEqual(t, time.Since(began), time.Second)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	assert.Equal(t, []string{"m", "m"}, runs.got(), "it was not tried in between")
@@ -115,6 +122,7 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 					cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: cfg.Publisher}
 				}
 			})
+
 			runs := newRuns("m", map[string]int{"m": 2})
 			runs.err = c.err
 			b.AddConsumerHandler("h", "in", c.change(b), runs.handle)
@@ -122,10 +130,12 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 			b.publish(t, "in", "m")
 			receive(t, runs.done)
 			require.NoError(t, b.Close())
+
 			require.NoError(t, stopped())
 			assert.True(t, b.handled(t, "h", "m"))
 		})
 	}
+
 	t.Run("292 years", func(t *testing.T) {
 		b := newBench(t, func(cfg *router.Config) { cfg.Retention.Processed = -1 })
 		b.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), router.SubscriberConfig{Retry: router.Retry{Aside: router.On}}), func(*message.Message) error {
@@ -133,11 +143,13 @@ func TestB6_RetryAfterInEveryArrangement(t *testing.T) {
 		})
 		stopped := b.start(t, t.Context())
 		b.publish(t, "in", "m")
+
 		require.Eventually(t, func() bool {
 			stored, err := b.inbox.Stored(t.Context(), "h")
 			require.NoError(t, err)
 			return stored.Waiting == 1
 		}, wait, time.Millisecond)
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 	})
@@ -154,12 +166,14 @@ func TestB6_PausesOfAcceptedMessages(t *testing.T) {
 	b.publish(t, "in", "delivered")
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("accepted", nil)}})
 	require.NoError(t, err)
+
 	var dead []inboxstore.DeadRow
 	require.Eventually(t, func() bool {
 		dead, err = b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		return len(dead) > 0 && b.log.Has("debug", "tried again later", "message_uuid=delivered", "attempts=2")
 	}, wait, time.Millisecond)
+
 	assert.False(t, b.log.Has("debug", "tried again later", "message_uuid=delivered", "next_try_in=0s"), b.log)
 	assert.True(t, b.log.Has("debug", "tried again later", "message_uuid=accepted", "next_try_in=0s"), b.log)
 	require.NoError(t, b.Close())
@@ -175,12 +189,15 @@ func TestA14_FaultsOfTheRetryPolicy(t *testing.T) {
 	for _, text := range []string{"Retry.Pauses[1] must be positive, got -1s", "Retry.Pauses[2] (100h0m0s) must be less than half of Retention.Processed (168h0m0s)", "Retry.Aside must be router.Auto, router.On or router.Off, got 7"} {
 		require.ErrorContains(t, err, text)
 	}
+
 	b = prepareBench(pauses(2*time.Hour), func(c *router.Config) {
 		c.Retention.Processed = -1
 		c.Retention.Dead = time.Hour
 	})
+
 	_, err = router.New(b.cfg, nil)
 	require.ErrorContains(t, err, "Retry.Pauses[0] (2h0m0s) must be less than half of Retention.Dead (1h0m0s)")
+
 	own := newBench(t)
 	own.AddConsumerHandler("h", "in", router.Configure(own.subscriber(), router.SubscriberConfig{Retry: router.Retry{Tries: -1}}), nothing)
 	require.ErrorContains(t, own.Run(t.Context()), "SubscriberConfig.Retry.Tries must not be negative, got -1")
@@ -216,15 +233,18 @@ func TestA14_RetrySettingsWithoutEffect(t *testing.T) {
 				c.Publisher = nil
 			}
 		})
+
 		if c.router != nil {
 			c.router(&b.cfg)
 		}
+
 		r, err := router.New(b.cfg, nil)
 		if err == nil {
 			r.AddConsumerHandler("h", "in", router.Configure(b.subscriber(), c.own), nothing)
 			err = r.Run(t.Context())
 			require.NoError(t, r.Close())
 		}
+
 		require.ErrorContains(t, err, text)
 		require.NoError(t, b.broker.Close())
 	}
@@ -237,6 +257,7 @@ func TestB6_DefaultPauses(t *testing.T) {
 		inbox := inboxstore.NewMemory(work)
 		r, err := router.New(router.Config{Inbox: inbox}, nil)
 		require.NoError(t, err)
+
 		in := make(chan *message.Message)
 		poison := 0
 		others := 0
@@ -251,10 +272,12 @@ func TestB6_DefaultPauses(t *testing.T) {
 			others++
 			return nil
 		})
+
 		ended := make(chan error, 1)
 		go func() { ended <- r.Run(context.Background()) }()
 		testutil.AwaitRunning(t, r, ended)
 		began := time.Now()
+
 		const messages = 1000
 		for i := range messages {
 			msg := message.NewMessage(fmt.Sprint(i), nil)
@@ -264,6 +287,7 @@ func TestB6_DefaultPauses(t *testing.T) {
 			in <- msg
 			<-msg.Acked()
 		}
+
 		assert.Less(t, time.Since(began), 2*time.Second, "nobody waits, by the test's own clock, but the tries within the process")
 		var rows []inboxstore.DeadRow
 		for len(rows) == 0 {
@@ -272,10 +296,12 @@ func TestB6_DefaultPauses(t *testing.T) {
 			require.NoError(t, err)
 			require.Less(t, time.Since(began), 4*time.Hour)
 		}
+
 		assert.InDelta(t, 2.6, time.Since(began).Hours(), 0.6)
 		assert.Equal(t, 7, rows[0].Attempts)
 		assert.Equal(t, 7*3, poison)
 		assert.Equal(t, messages-1, others)
+
 		require.NoError(t, r.Close())
 		require.NoError(t, <-ended)
 	})

@@ -37,15 +37,18 @@ func newRuns(last string, fails map[string]int) *runs {
 func (r *runs) handle(msg *message.Message) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.order = append(r.order, msg.UUID)
 	left, fails := r.fails[msg.UUID]
 	if left > 0 || (fails && slices.ContainsFunc(r.after, func(id string) bool { return !slices.Contains(r.order, id) })) {
 		r.fails[msg.UUID] = max(left-1, 0)
 		return r.err
 	}
+
 	if msg.UUID == r.last {
 		close(r.done)
 	}
+
 	return nil
 }
 
@@ -72,6 +75,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 			in := make(chan *message.Message)
 			runs := newRuns("fails", map[string]int{"fails": 2})
 			runs.after = []string{"a", "b"}
+
 			var subscriber message.Subscriber = fake.Subscriber(in)
 			switch mode {
 			case "batch":
@@ -83,12 +87,14 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 					}
 					return nil, nil
 				})
+
 			case "leased":
 				subscriber = router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
 				fallthrough
 			default:
 				b.AddConsumerHandler("h", "in", subscriber, runs.handle)
 			}
+
 			stopped := b.start(t, t.Context())
 			var sent []*message.Message
 			for _, id := range []string{"fails", "a", "b"} { // concurrent deliveries show that the subscription is unordered
@@ -96,9 +102,11 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 				sent = append(sent, msg)
 				in <- msg
 			}
+
 			for _, msg := range sent {
 				receive(t, msg.Acked())
 			}
+
 			rows := b.log.Count("debug", "tried again later", "next_try_at")
 			receive(t, runs.done)
 			require.NoError(t, b.Close())
@@ -106,6 +114,7 @@ func TestB6_FailedMessageStepsAside(t *testing.T) {
 			assert.GreaterOrEqual(t, rows, 1, "a line says when the next try is")
 			assert.True(t, b.handled(t, "h", "fails"))
 			assert.Equal(t, "fails", runs.got()[len(runs.got())-1])
+
 			stored, err := b.inbox.Stored(t.Context(), "h")
 			require.NoError(t, err)
 			assert.Zero(t, stored.Waiting)
@@ -124,6 +133,7 @@ func TestB6_FailedMessageOfAPartition(t *testing.T) {
 			stopped := b.start(t, t.Context())
 			receive(t, runs.done)
 			require.NoError(t, b.Close())
+
 			require.NoError(t, stopped())
 			assert.Equal(t, []string{"a", "a", "a", "a", "b", "c"}, runs.got())
 			assert.Equal(t, 3, p.Deliveries(), "tried again without another delivery, which the broker might count")
@@ -141,6 +151,7 @@ func TestB6_FailedMessageOfAPartitionStepsAside(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	receive(t, runs.done)
 	require.NoError(t, b.Close())
+
 	require.NoError(t, stopped())
 	assert.Equal(t, 3, p.Deliveries(), "each was acknowledged at once")
 }
@@ -154,13 +165,16 @@ func TestB6_HeldMessageLetsOthersPass(t *testing.T) {
 	stopped := b.start(t, t.Context())
 	first := message.NewMessage("a", nil)
 	second := message.NewMessage("b", nil)
+
 	in <- first
 	require.Eventually(t, func() bool { return len(runs.got()) == 1 }, wait, time.Millisecond)
+
 	in <- second
 	receive(t, first.Acked())
 	receive(t, second.Acked())
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
+
 	stored, err := b.inbox.Stored(t.Context(), "h")
 	require.NoError(t, err)
 	assert.EqualValues(t, 1, stored.Waiting)
@@ -180,11 +194,14 @@ func TestB6_PayloadThatAHandlerChangesInItsPlace(t *testing.T) {
 		}
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	b.publish(t, "in", "m")
+
 	for range 6 {
 		assert.Equal(t, "{}", receive(t, got))
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -197,12 +214,14 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 		away = &awayInbox{Memory: c.Inbox.(*inboxstore.Memory)}
 		c.Inbox = away
 	})
+
 	in := make(chan *message.Message)
 	b.AddConsumerHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "k" }}),
 		func(*message.Message) error { return nil })
 	stopped := b.start(t, t.Context())
 	msg := message.NewMessage("m", nil)
 	in <- msg
+
 	receive(t, msg.Acked())
 	assert.EqualValues(t, 2, away.asked.Load())
 	assert.True(t, b.log.Has("error", "The message stays unacked while the lookup is retried", "message_uuid=m"), b.log)
@@ -211,6 +230,7 @@ func TestB6_StoreIsAwayForAMessageWithAnOrderingKey(t *testing.T) {
 	msg = message.NewMessage("n", nil)
 	in <- msg
 	require.Eventually(t, func() bool { return away.asked.Load() == 1 }, wait, time.Millisecond)
+
 	require.NoError(t, b.Close())
 	receive(t, msg.Nacked())
 	require.NoError(t, stopped())
@@ -243,6 +263,7 @@ func TestB6_OrderingKeyWaitsForItsFailedMessage(t *testing.T) {
 	receive(t, runs.done)
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
+
 	got := runs.got()
 	assert.Equal(t, []string{"x0", "x1", "x2"}, got[len(got)-3:], "%v", got)
 	assert.Equal(t, []string{"y0", "y1"}, slices.DeleteFunc(got[:len(got)-3], func(id string) bool { return id == "x0" }))

@@ -58,10 +58,12 @@ func TestReusedIDIsLoggedOncePerHandler(t *testing.T) {
 
 	publish("1", "1")
 	require.False(t, b.log.Has("error"), b.log)
+
 	publish("2", "3")
 	for _, consumer := range []string{"plain", "leased", "shared", "batch"} {
 		assert.Equal(t, 1, b.log.Count("error", "event=message_id_reused", "consumer="+consumer, "message_uuid=id", "unique UUID"), b.log)
 	}
+
 	assert.Equal(t, 4, b.log.Count("error"), b.log)
 }
 
@@ -90,10 +92,12 @@ func TestStrictStoresAMessageWithAReusedID(t *testing.T) {
 				handled <- msg.UUID + " " + string(msg.Payload)
 				return nil
 			})
+
 			b.start(t, t.Context())
 
 			publish("1", "2", "1", "2", "3")
 			require.Equal(t, "id 1", receive(t, handled))
+
 			payloads, causes := deadLetters(t, db, 2)
 			require.ElementsMatch(t, []string{"2", "3"}, payloads)
 			require.Contains(t, causes[0], "Config.Strict rejects message_id_reused")
@@ -113,11 +117,13 @@ func TestStrictStoresARetryWhoseIDWasReused(t *testing.T) {
 	b.AddConsumerHandler("billing", "a", broker, nothing)
 	_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 	require.NoError(t, err)
+
 	b.start(t, t.Context())
 	publish("1", "2")
 	_, err = store.Resume(t.Context(), "billing")
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return b.log.Has("error", "event=message_dead_invalid") }, wait, 10*time.Millisecond)
+
 	require.NoError(t, b.Close())
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -130,6 +136,7 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 		c.Retry.Pauses = []time.Duration{}
 		c.Retry.MaxAttempts = 1
 	})
+
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, func(msg *message.Message) error {
 		if string(msg.Payload) == "broken" {
@@ -137,19 +144,23 @@ func TestStrictSkipsTheOriginalOfAnEditedMessage(t *testing.T) {
 		}
 		return nil
 	})
+
 	b.start(t, t.Context())
 	publish("broken")
 	deadLetters(t, db, 1)
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	_, err = store.EditDead(t.Context(), dead[0].Seq, inbox.Edit{Payload: []byte("fixed"), By: "operator"})
 	require.NoError(t, err)
 	_, err = store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
+
 	require.Eventually(t, func() bool {
 		seen, _ := store.Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "id"})
 		return seen
 	}, wait, 10*time.Millisecond)
+
 	publish("broken")
 	deadLetters(t, db, 0)
 	assert.False(t, b.log.Has("error", "message_id_reused"), b.log)
@@ -175,13 +186,16 @@ func TestStrictStoresNoConcurrentDuplicateOfTheHandledPayload(t *testing.T) {
 					return next(msg)
 				}
 			})
+
 		b.start(t, t.Context())
+
 		for _, payload := range []string{"other", "handled", "handled"} {
 			msg := message.NewMessage("id", []byte(payload))
 			msg.Metadata.Set("payload", payload)
 			source <- msg
 			synctest.Wait()
 		}
+
 		close(release)
 		synctest.Wait()
 		require.NoError(t, b.Close())
@@ -210,9 +224,11 @@ func TestStrictSkipsTheDuplicateOfAMessageThatWasDecodedOnReplay(t *testing.T) {
 	b.start(t, t.Context())
 	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "id", []byte("<1>"))
 	deadLetters(t, db, 1)
+
 	_, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
 	require.Equal(t, "1", receive(t, handled))
+
 	duplicate := message.NewMessage("id", []byte("1"))
 	source <- duplicate
 	receive(t, duplicate.Acked())
@@ -225,22 +241,27 @@ func TestStrictReplaysAReusedIDThatWasDecodedOnReplay(t *testing.T) {
 	source := make(fake.Subscriber)
 	handled := make(chan string, 10)
 	b.AddConsumerHandler("billing", "a", decoding(source), func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
+
 	b.AddSubscriberDecorators(fake.Split(func(msg *message.Message) []*message.Message {
 		copied := msg.Copy()
 		copied.SetContext(msg.Context())
 		return []*message.Message{copied}
 	}))
+
 	b.start(t, t.Context())
 	source <- message.NewMessage("id", []byte("1"))
 	require.Equal(t, "1", receive(t, handled))
+
 	source <- message.NewMessageWithContext(delivery.WithReceipt(t.Context(), delivery.Receipt{Unreadable: &delivery.Unreadable{Err: errors.New("planned")}}), "", []byte("<2>"))
 	deadLetters(t, db, 1)
+
 	for replay := range 2 { // the first replay reveals the reused ID
 		replayByNumber(t, store)
 		if replay == 0 {
 			deadLetters(t, db, 1)
 		}
 	}
+
 	require.Equal(t, "2", receive(t, handled))
 }
 
@@ -251,17 +272,21 @@ func TestStrictMarksAPayloadThatMayHaveBeenProcessed(t *testing.T) {
 		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: "id"})
 		return err
 	}))
+
 	b := newBench(t, strict(), withInbox, tables)
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", broker, nothing)
 	b.start(t, t.Context())
 	publish("1", "2", "1")
 	require.NoError(t, b.Close())
+
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
+
 	payloads, causes := deadLetters(t, db, 2)
 	require.ElementsMatch(t, []string{"1", "2"}, payloads)
+
 	for _, cause := range causes {
 		require.Contains(t, cause, "may already have been processed")
 	}
@@ -276,12 +301,14 @@ func TestStrictStoresAReusedIDWithItsTenant(t *testing.T) {
 			return next(msg)
 		}
 	})
+
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{
 		IdempotencyKey: func(msg *message.Message) (tenant, key string) {
 			return msg.Metadata.Get("tenant"), string(msg.Payload)
 		},
 	}), nothing)
+
 	b.start(t, t.Context())
 	publish("1", "2")
 	deadLetters(t, db, 1)
@@ -294,18 +321,21 @@ func TestStrictReplaysAReusedIDWhoseUUIDAMiddlewareChanges(t *testing.T) {
 	db, store, tables := strictTables(t)
 	b := newBench(t, strict(), withInbox, tables)
 	handled := make(chan string, 10)
+
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			msg.UUID = "unwrapped"
 			return next(msg)
 		}
 	})
+
 	broker, publish := oneID(t)
 	b.AddConsumerHandler("billing", "a", router.Configure(broker, router.SubscriberConfig{MessageID: func(*message.Message) string { return "custom" }}),
 		func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 	b.start(t, t.Context())
 	publish("1", "2")
 	deadLetters(t, db, 1)
+
 	replayByNumber(t, store)
 	require.Equal(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
 }

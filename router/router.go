@@ -88,32 +88,40 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	if logger == nil {
 		logger = logline.Unset{}
 	}
+
 	cfg.setDefaults(logger)
 	policy := cfg.policy()
 	logger = cfg.applyName(cfg.applyPolicy(policy, logger))
+
 	store := inspectStore(cfg)
 	if err := cfg.validate(store); err != nil {
 		return nil, err
 	}
+
 	// Watermill's timeout is longer, so that Config.CloseTimeout expires first.
 	inner, err := message.NewRouter(message.RouterConfig{CloseTimeout: cfg.CloseTimeout + 5*time.Second}, logger)
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Router{
 		Router: inner, cfg: cfg, logger: logger, policy: policy, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
 		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), handlers: map[*handler]bool{},
 	}
+
 	r.schedules = cfg.newSchedules(logger)
 	if r.forwarders, err = cfg.newForwarders(); err != nil {
 		return nil, err
 	}
+
 	for _, warning := range transport.PublisherWarnings(cfg.DeadLetter.Publisher) {
 		warning.Log(logger, watermill.LogFields{"publisher": "dead-letter topic"})
 	}
+
 	if cfg.forwardsForOthers() {
 		logSharedOutbox.Log(logger, nil)
 	}
+
 	r.attach()
 	return r, nil
 }
@@ -131,14 +139,17 @@ func (r *Router) Run(ctx context.Context) error {
 	}
 	defer close(r.done)
 	defer logline.Flush(r.logger)
+
 	if err := r.check(ctx); err != nil {
 		if _, rejected := r.policy.EndStartup(); len(rejected) > 0 {
 			return errors.Join(err, strictError(rejected))
 		}
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	r.asked = ctx.Done()
 	background := r.startWorkers(ctx)
 	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses)
@@ -155,9 +166,11 @@ func (r *Router) Run(ctx context.Context) error {
 	r.endOnce.Do(func() { close(r.ending) })
 	r.pumps.Wait()
 	err = errors.Join(err, background.stop(), r.release())
+
 	r.mu.Lock() // RunHandlers can run concurrently
 	err = errors.Join(err, errors.Join(r.failures...))
 	r.mu.Unlock()
+
 	background.panicOn()
 	return err
 }
@@ -191,6 +204,7 @@ var withInnerStages = innerStages(func(*handler) bool { return true })
 func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
 	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
+
 	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
 	// Requiring that version would force a newer Prometheus client on all users.
 	return r.unlessClosed(func() *message.Handler {
@@ -245,14 +259,17 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 	r.adding.Lock()
 	closed := r.dismissing.Load()
 	r.adding.Unlock()
+
 	if !closed { // Watermill blocks this call while it waits for running handlers, which may include the caller
 		err = r.Router.RunHandlers(ctx)
 	}
 	if err == nil && r.dismissed.Swap(false) {
 		err = fmt.Errorf("router: start handlers: %w", errClosedMeanwhile)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	err = errors.Join(append(r.failures, err)...)
 	r.failures = nil
 	return err
@@ -263,21 +280,25 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
 	spec.wrapped = true
 	own := spec
+
 	outer := configure(subscriber, func(s *handlerSpec) { *s = own })
 	for c, ok := outer, true; ok; c, ok = c.Subscriber.(*configured) {
 		c.apply(&spec)
 	}
+
 	if spec.subscriber() == nil {
 		own.missing = "subscriber"
 	} else if !hasFunction {
 		own.missing = "function"
 	}
+
 	spec.missing = own.missing
 	if !r.used.Load() { // otherwise it is checked when it subscribes
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.registered = append(r.registered, spec)
 	}
+
 	return outer
 }
 
@@ -298,12 +319,15 @@ func (noPublisher) String() string { return "<nil>" }
 func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if isClosed(r.closing) {
 		return false
 	}
+
 	for _, group := range groups {
 		group.Add(1)
 	}
+
 	return true
 }
 
@@ -327,19 +351,23 @@ func (r *Router) claim(h *handler) error {
 	p := &h.plan
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for other := range r.handlers {
 		if err := p.checkThrottledName(&other.plan); err != nil {
 			return err
 		}
+
 		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
 			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
 				p.consumer, p.spec.topic, other.plan.spec.topic)
 		}
+
 		if p.transport.Records && other.plan.spec.recordSource == p.spec.recordSource {
 			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
 				other.plan.spec.name, p.spec.name, p.spec.recordSource)
 		}
 	}
+
 	r.handlers[h] = true
 	return nil
 }
@@ -355,11 +383,13 @@ func (r *Router) unclaim(h *handler) {
 func (r *Router) consumerNames() (names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for h := range r.handlers {
 		if h.hasConsumer() {
 			names = append(names, h.plan.name)
 		}
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names) // inbox subscribers can share a consumer
 }

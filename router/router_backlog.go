@@ -39,18 +39,21 @@ func (h *handler) serve(consumer, topic string) {
 func (h *handler) servedConsumer() (consumer string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
+
 	for _, a := range h.served {
 		if consumer != "" && a.consumer != consumer {
 			return ""
 		}
 		consumer = a.consumer
 	}
+
 	return consumer
 }
 
 func (r *Router) serves(b inboxstore.Backlog) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for h := range r.handlers {
 		for _, a := range h.served {
 			if a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic) {
@@ -58,6 +61,7 @@ func (r *Router) serves(b inboxstore.Backlog) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -67,6 +71,7 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 	if r.store.backlog == nil {
 		return nil
 	}
+
 	warned := map[address]bool{}
 	var timeout timeutil.Timeout
 	for startup := true; ; startup = false {
@@ -81,6 +86,7 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		default:
 			r.reportBacklog(backlog, warned, startup)
 		}
+
 		if !timeutil.Sleep(ctx, backlogPeriod) {
 			return nil
 		}
@@ -94,6 +100,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 		if lines == maxBacklogLines || warned[at] || r.serves(b) {
 			continue
 		}
+
 		fields := watermill.LogFields{"consumer": b.Consumer, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead}
 		switch {
 		case startup && r.renamedFrom(b.Consumer) != "": // warnOfFormerBacklog has logged it
@@ -104,6 +111,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 		default:
 			continue
 		}
+
 		warned[at] = b.Stalled > backlogPeriod
 		lines++
 	}

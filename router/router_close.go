@@ -41,12 +41,14 @@ func (r *Router) closeWhenAsked(ctx context.Context, returned <-chan struct{}) {
 	case <-returned:
 		return
 	}
+
 	select {
 	case <-ctx.Done():
 	case <-r.closing:
 	case <-returned:
 		return
 	}
+
 	// Signal the shutdown, so that deliveries stop waiting for an unavailable database. If ctx was
 	// canceled instead of Close being called, nothing else has signaled it yet.
 	r.beginClosing()
@@ -70,15 +72,18 @@ func (r *Router) closeEmbedded(ctx context.Context) error {
 func (r *Router) unlessClosed(add func() *message.Handler) *message.Handler {
 	r.adding.Lock()
 	defer r.adding.Unlock()
+
 	if !r.dismissing.Load() {
 		return add()
 	}
+
 	r.dismissed.Store(true)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	spare := message.NewDefaultRouter(nil) // only a router can create a handler
 	stopped := spare.AddNoPublisherHandler("", "", noSubscriber{}, nil)
 	_ = spare.Run(ctx) // returns immediately, and cannot fail
+
 	return stopped
 }
 
@@ -125,6 +130,7 @@ func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
 	handlers := slices.Collect(maps.Keys(r.handlers))
 	handlers = slices.DeleteFunc(handlers, func(h *handler) bool { return !h.plan.transport.Records })
 	r.mu.Unlock()
+
 	for _, h := range handlers {
 		select {
 		case <-h.finished:
@@ -148,8 +154,10 @@ func (r *Router) release() error {
 	r.subscribers = nil
 	r.closePublishers = nil
 	r.mu.Unlock()
+
 	close(r.releasing)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
+
 	subscriptions := begin(func() {
 		// Wait briefly for Subscribe calls in progress, because many subscribers, including
 		// Watermill's, cannot be closed during Subscribe. The contexts of those calls are already
@@ -159,7 +167,9 @@ func (r *Router) release() error {
 		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()
 	})
+
 	await(subscriptions, r.cfg.CloseTimeout/2) // a publisher can be the same object as a subscriber
+
 	publishers := begin(func() {
 		for _, closePublisher := range closePublishers {
 			if err := closePublisher(); err != nil {
@@ -167,12 +177,14 @@ func (r *Router) release() error {
 			}
 		}
 	})
+
 	result := func(done <-chan struct{}, problem string) error {
 		if await(done, time.Until(deadline)) {
 			return nil
 		}
 		return errors.New("router: " + problem)
 	}
+
 	return errors.Join(
 		result(subscriptions, "a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels"),
 		result(publishers, "the publisher of a handler did not close within CloseTimeout; check that its Close returns"),
@@ -186,6 +198,7 @@ func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Dura
 	var closing sync.WaitGroup
 	for _, s := range subscribers {
 		closing.Add(1)
+
 		await(begin(func() {
 			defer closing.Done()
 			if err := s.Close(); err != nil {
@@ -193,6 +206,7 @@ func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Dura
 			}
 		}), time.Until(deadline))
 	}
+
 	closing.Wait()
 }
 

@@ -37,37 +37,46 @@ const checkTimeout = 30 * time.Second
 func (r *Router) check(parent context.Context) error {
 	ctx, cancel := r.checkContext(parent)
 	defer cancel()
+
 	r.mu.Lock()
 	specs := slices.Clone(r.registered)
 	r.mu.Unlock()
+
 	couldShare, errs := r.checkHandlers(specs)
 	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
 		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database is unavailable: %w", err))...)
 	}
+
 	if r.cfg.Inbox != nil {
 		errs = append(errs, r.cfg.Inbox.Check(ctx))
 	}
 	if r.cfg.Outbox != nil {
 		errs = append(errs, r.cfg.Outbox.Check(ctx))
 	}
+
 	if err := pipeline.JoinDistinct(errs...); err != nil {
 		return err
 	}
+
 	unsupported := r.warnOfDatabase(ctx)
+
 	if r.store.pauses != nil {
 		// A paused consumer should not begin to consume.
 		if err := r.readPauses(ctx).Unsupported; err != nil {
 			logPausesUnavailable.Log(r.logger, watermill.LogFields{"err": err.Error()})
 		}
 	}
+
 	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(parent)); err != nil {
 		return engine.Wrap(unsupported, err)
 	}
+
 	r.inspectDependencies(parent)
 	if len(couldShare) > 0 {
 		logCouldShare.Log(r.logger,
 			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
 	}
+
 	return nil
 }
 
@@ -77,8 +86,10 @@ func (r *Router) finishStartup() {
 	r.startupEnd.Do(func() {
 		ctx, cancel := r.checkContext(context.Background())
 		defer cancel()
+
 		r.warnOfFormerBacklog()
 		events, rejected := r.policy.EndStartup()
+
 		err := strictError(rejected)
 		if err == nil {
 			err = r.recordNewNames(ctx)
@@ -106,6 +117,7 @@ func (r *Router) checkContext(parent context.Context) (context.Context, context.
 		case <-ctx.Done():
 		}
 	}()
+
 	return ctx, cancel
 }
 
@@ -116,6 +128,7 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 	if err != nil {
 		logDatabaseCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
 	}
+
 	for _, w := range warnings {
 		fields := watermill.LogFields{"check": w.Check, "cause": w.Cause, "remedy": w.Remedy}
 		switch w.Check {
@@ -134,9 +147,11 @@ func (r *Router) warnOfDatabase(ctx context.Context) (unsupported string) {
 			logDatabaseUnsafe.Log(r.logger, fields)
 		}
 	}
+
 	if sqlrun.New(r.cfg.UnitOfWork).LacksIndexes(ctx) {
 		logIndexesMissing.Log(r.logger, nil)
 	}
+
 	return unsupported
 }
 
@@ -148,20 +163,25 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 	for _, spec := range specs {
 		p := resolve(r.cfg, r.store, spec, spec.inspect())
 		errs = append(errs, p.validate(r.cfg)...)
+
 		if !p.inbox {
 			continue
 		}
+
 		if name := spec.throttledConsumer(); name != "" && name != p.consumer { // Router.claim checks that name
 			continue
 		}
+
 		if first, taken := handlers[p.consumer]; taken {
 			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer", first, spec.name, p.consumer))
 		}
+
 		handlers[p.consumer] = spec.name
 		if p.couldShare() && !p.transport.Inbox { // that subscriber's consumer is not known yet
 			couldShare = append(couldShare, p.consumer)
 		}
 	}
+
 	return couldShare, errs
 }
 
@@ -241,13 +261,16 @@ func inspectStore(cfg Config) (f storeFeatures) {
 	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
 	f.consumerSQL = optional.New(cfg.UnitOfWork, "consumer.sql")
 	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
+
 	if source, ok := unwrap.As[pauses.Source](cfg.Inbox); ok {
 		f.pauses = pauses.NewCache(source)
 	}
+
 	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
 		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
 		_, retryErr := fs.Stat(d.SQL, "retry.sql")
 		f.noRetryQueue = inboxErr == nil && retryErr != nil
 	}
+
 	return f
 }

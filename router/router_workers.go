@@ -42,11 +42,13 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	for _, f := range r.forwarders {
 		forwarders = append(forwarders, r.afterStartup(forwarderLoop(ctx, f)))
 	}
+
 	w.start(ctx, "recurring", r.scheduleLoops(ctx)...)
 	w.start(ctx, "forwarder", forwarders...)
 	w.start(ctx, "retention", r.purgeLoops()...)
 	w.start(ctx, "backlog", r.afterStartup(r.watchBacklog))
 	w.start(ctx, "pool", r.watchPool)
+
 	w.stops = append(w.stops, r.recordActivity())
 	if r.cfg.Outbox != nil {
 		w.stops = append(w.stops, r.cfg.Outbox.Observe(r.cfg.MeterProvider))
@@ -54,6 +56,7 @@ func (r *Router) startWorkers(ctx context.Context) *workers {
 	if r.cfg.Inbox != nil {
 		w.stops = append(w.stops, r.cfg.Inbox.Observe(r.cfg.MeterProvider, r.consumerNames))
 	}
+
 	return w
 }
 
@@ -100,6 +103,7 @@ func (w *workers) watch(ctx context.Context, name string, run func(context.Conte
 			w.router.beginClosing()
 		}
 	}()
+
 	if err := run(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		w.router.health.workerFailed(ctx, name, err)
 		w.mu.Lock()
@@ -142,15 +146,18 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	keep := r.cfg.Retention
 	ages := purge.Retention{Processed: keep.Processed, Stored: keep.Stored, Forwarded: keep.Forwarded, Dead: keep.Dead}
 	purged := telemetry.NewPurged(r.cfg.MeterProvider)
+
 	shared := purge.Loop{
 		Every: keep.Every, Chunk: keep.Chunk, Pace: purge.NewPace(r.cfg.UnitOfWork), Provider: r.cfg.MeterProvider,
 		Failed: func(err error) { logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": keep.Every.String()}) },
 	}
+
 	if store := r.cfg.Inbox; store != nil {
 		loop := shared
 		loop.Gauge = telemetry.InboxPurgeLag
 		loop.Purged = purged.Inbox
 		loop.Lag = storeapi.InboxOf(store).PurgeLag.For(ages)
+
 		// A subscriber can enable the inbox even if the router's setting is off.
 		loop.Enabled = func() bool { return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0 }
 		loop.Purge = func(ctx context.Context) (int64, error) {
@@ -158,6 +165,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		}
 		loops = append(loops, loop.Run)
 	}
+
 	if store := r.cfg.Outbox; store != nil {
 		loop := shared
 		loop.Gauge = telemetry.OutboxPurgeLag
@@ -168,6 +176,7 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 		}
 		loops = append(loops, loop.Run)
 	}
+
 	return loops
 }
 
@@ -188,6 +197,7 @@ func (r *Router) recordActivity() (stop func()) {
 			return consumers
 		},
 	}.Start()
+
 	stopCounts := activity.Start(r.cfg.UnitOfWork, r.logger)
 	return func() { stopHeartbeats(); stopCounts() }
 }
@@ -205,6 +215,7 @@ func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
 	if r.cfg.Outbox != nil {
 		out, outErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.For(ages)(ctx)
 	}
+
 	return max(0, max(in, out)-keep.Every), errors.Join(inErr, outErr)
 }
 

@@ -33,16 +33,19 @@ func (c Config) validateRoutes(p *pipeline.Problems) {
 	p.Check(c.Outbox == nil && len(c.Routes) > 0, "Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
 	fault := storage.TopicFilter(c.Forwarder.Topics).Fault()
 	p.Check(fault != "", "Forwarder.Topics %s", fault)
+
 	filters := make([]storage.TopicFilter, len(c.Routes))
 	for i, route := range c.Routes {
 		filters[i] = storage.OnlyTopics(route.Topics...)
 		p.Check(filters[i].Fault() != "", "Routes[%d].Topics %s", i, filters[i].Fault())
 		p.Check(introspect.IsNil(route.Publisher), "Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
+
 		for j := range i {
 			shared, _ := filters[j].And(filters[i]).Patterns()
 			p.Check(len(shared) > 0, "Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint", j, i, shared)
 		}
 	}
+
 	limited := fault == "" && !storage.TopicFilter(c.Forwarder.Topics).All()
 	p.Check(limited && (c.Publisher != nil || len(c.Routes) > 0) && len(c.routes()) == 0,
 		"Forwarder.Topics excludes every topic of Publisher and Routes, so nothing would be published; change the filter, or remove Publisher and Routes")
@@ -65,9 +68,11 @@ func (c Config) routes() []route {
 		routes = append(routes, route{strings.Join(r.Topics, ","), storage.OnlyTopics(r.Topics...).And(limit), r.Publisher})
 		routed = append(routed, r.Topics...)
 	}
+
 	if c.Publisher != nil {
 		routes = append(routes, route{"default", storage.ExceptTopics(routed...).And(limit), c.Publisher})
 	}
+
 	return slices.DeleteFunc(routes, func(r route) bool { return r.topics.None() })
 }
 
@@ -77,15 +82,19 @@ func (c Config) newForwarders() ([]*outboxstore.Forwarder, error) {
 	for _, route := range c.routes() {
 		cfg := c.Forwarder
 		cfg.Topics = outboxstore.TopicFilter(route.topics)
+
 		if len(c.Routes) > 0 {
 			cfg.Logger = cfg.Logger.With(watermill.LogFields{"route": route.name})
 		}
+
 		f, err := outboxstore.NewForwarder(c.Outbox, route.publisher, cfg)
 		if err != nil {
 			return nil, err
 		}
+
 		forwarders = append(forwarders, f)
 	}
+
 	return forwarders, nil
 }
 
@@ -118,6 +127,7 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 	if s.wrapped { // otherwise the outer layers may come from AddPublisherDecorators
 		own = own[:min(leadingDelays(own)+1, len(own))]
 	}
+
 	return !slices.ContainsFunc(own, func(p message.Publisher) bool {
 		return introspect.TypeOf(p) == outboxPublisher || slices.ContainsFunc(unwrap.Layers(target), func(t message.Publisher) bool {
 			return introspect.Identical(p, t)
@@ -134,12 +144,14 @@ func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 	if len(used) == 0 {
 		return true
 	}
+
 	bypassed := func(p message.Publisher) bool {
 		return !introspect.IsMetricsPublisher(p) && !slices.ContainsFunc(used, func(u message.Publisher) bool { return introspect.SameType(p, u) })
 	}
 	if s.wrapped && slices.ContainsFunc(own[leadingDelays(own):], bypassed) { // otherwise unusedDecorator checks the wrappers
 		return true
 	}
+
 	inner := own[len(own)-1]
 	return introspect.TypeOf(inner) != outboxPublisher && introspect.PublishersDiffer(inner, used[len(used)-1], s.publishTopic)
 }

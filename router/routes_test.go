@@ -49,10 +49,12 @@ func TestC13_RoutesSelectPublishers(t *testing.T) {
 						cfg.Publisher = nil
 					}
 				})
+
 				b.start(t, t.Context())
 				for _, topic := range []string{"orders.eu", "orders.us", "mail", "mail.bulk", "other"} {
 					b.appendRow(t, topic, topic, "")
 				}
+
 				time.Sleep(time.Minute)
 				require.ElementsMatch(t, c.orders, orders.IDs())
 				require.ElementsMatch(t, c.mail, mail.IDs())
@@ -73,6 +75,7 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 				var down atomic.Bool
 				down.Store(true)
 				healthy := &fake.Publisher{}
+
 				failing := &fake.Publisher{Before: func(*message.Message) error {
 					if failure == nil {
 						<-recovered
@@ -81,22 +84,27 @@ func TestC13_OutageOfOneBroker(t *testing.T) {
 					}
 					return nil
 				}}
+
 				b := newBench(t, func(cfg *router.Config) {
 					cfg.Routes = []router.Route{routeTo(failing, "mail")}
 					cfg.Publisher = healthy
 				})
+
 				b.start(t, t.Context())
 				b.appendRow(t, "mail", "first", "shared")
 				b.appendRow(t, "orders", "second", "shared")
+
 				for i := range 500 { // more than a forwarder holds at a time
 					b.appendRow(t, "mail", fmt.Sprint(i), "")
 				}
+
 				for i := range 5 {
 					time.Sleep(20 * time.Second)
 					b.appendRow(t, "orders", fmt.Sprint(i), fmt.Sprint(i))
 					synctest.Wait()
 					require.Len(t, healthy.IDs(), i+1, "the healthy broker receives a message immediately")
 				}
+
 				require.NotContains(t, healthy.IDs(), "second", "it waits for the earlier message with its key")
 				require.True(t, failure == nil || b.log.Has("error", "route=mail"), b.log.String())
 				require.False(t, b.log.Has("error", "route=default"), b.log.String())
@@ -117,20 +125,24 @@ func TestC13_RoutesDrainConcurrently(t *testing.T) {
 			<-msg.Context().Done()
 			return msg.Context().Err()
 		}}
+
 		b := newBench(t, func(cfg *router.Config) {
 			cfg.Routes = []router.Route{routeTo(hanging, "a"), routeTo(hanging, "b")}
 			cfg.Publisher = hanging
 			cfg.Forwarder.DrainTimeout = 5 * time.Second
 		})
+
 		stopped := b.start(t, t.Context())
 		for _, topic := range []string{"a", "b", "c"} {
 			b.appendRow(t, topic, topic, "")
 		}
+
 		synctest.Wait()
 		start := time.Now()
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		require.Less(t, time.Since(start), 10*time.Second)
+
 		stats, err := b.outbox.Stats(t.Context())
 		require.NoError(t, err)
 		require.EqualValues(t, 3, stats.Pending)
@@ -151,6 +163,7 @@ func TestRoutesAreValidated(t *testing.T) {
 		_, err := router.New(prepareBench(func(cfg *router.Config) { cfg.Routes = routes }).cfg, nil)
 		require.ErrorContains(t, err, want)
 	}
+
 	_, err := router.New(prepareBench(func(cfg *router.Config) {
 		cfg.Outbox, cfg.Routes, cfg.Forwarder.Topics = nil, []router.Route{routeTo(p, "a")}, outboxstore.OnlyTopics()
 	}).cfg, nil)
@@ -186,6 +199,7 @@ func TestUnfilteredSharedOutboxIsReported(t *testing.T) {
 		}, change)
 		return b.log.Has("error", "shared_outbox_unfiltered")
 	}
+
 	require.True(t, warns(func(*router.Config) {}))
 	require.False(t, warns(func(c *router.Config) { c.Forwarder.Topics = outboxstore.OnlyTopics("shipping.*") }))
 	require.False(t, warns(func(c *router.Config) { c.Publisher = nil }))
@@ -227,6 +241,7 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 						cfg.Routes = nil
 					}
 				})
+
 				b.AddConsumerHandler("other", "other", b.subscriber(), nothing)
 				add := b.AddHandler
 				if how == "embedded" {
@@ -235,12 +250,14 @@ func TestHandlersOwnPublisherIsReported(t *testing.T) {
 				if how == "late" {
 					b.start(t, t.Context())
 				}
+
 				add("handler", "in", b.subscriber(), c.topic, c.publisher, message.PassthroughHandler)
 				if how == "late" {
 					require.NoError(t, b.RunHandlers(t.Context()))
 				} else {
 					b.start(t, t.Context())
 				}
+
 				require.Equal(t, c.unused, b.log.Has("error", "event=handler_publisher_unused"), b.log.String())
 				require.Equal(t, c.unhandled, b.log.Has("error", "publish_topic_not_forwarded"), b.log.String())
 				require.Equal(t, c.unused && (c.noForwarder || c.unhandled), b.log.Has("error", "event=handler_publisher_unused", "does not forward"))

@@ -41,6 +41,7 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 		require.NoError(t, err)
 		return string(regexp.MustCompile(`(?ms)^func publishDead\(.*?^}`).Find(text))
 	}
+
 	require.NotEmpty(t, recipe("../docs/retries.md"))
 	require.Equal(t, recipe("schedule_test.go"), recipe("../docs/retries.md"))
 
@@ -50,17 +51,20 @@ func TestB14_GuidePublishesDeadLettersAfterTheSchedule(t *testing.T) {
 			c.OnDead = publishDead(c.Outbox.(*outboxstore.Memory).Publisher(), "dead_letters")
 			c.Publisher = letters
 		})
+
 		var runs atomic.Int32
 		b.AddConsumerHandler("h", "in", b.subscriber(), func(*message.Message) error {
 			runs.Add(1)
 			return errors.New("declined \xff")
 		})
+
 		stopped := b.start(t, t.Context())
 		b.publish(t, "in", "order")
 		letter := receive(t, letters)
 		assert.EqualValues(t, 3, runs.Load())
 		assert.Equal(t, "{}", string(letter.Payload))
 		assert.Subset(t, letter.Metadata, message.Metadata{"consumer": "h", "original_id": "order", "error": "declined ?"})
+
 		b.publish(t, "in", "invalid\x00")
 		assert.NotEmpty(t, receive(t, letters).Metadata["error"])
 		require.NoError(t, b.Close())
@@ -86,6 +90,7 @@ func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
 					c.Strict = true
 					c.Accepted = test.router
 				})
+
 				test.own.Consumer = "h"
 				subscriber, err := inboxstore.NewSubscriber(b.inbox, test.own)
 				require.NoError(t, err)
@@ -93,6 +98,7 @@ func TestB6_ShortenedScheduleOfAnInboxSubscriber(t *testing.T) {
 				stopped := b.start(t, t.Context())
 				_, err = b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "h", Envelope: outboxstore.Envelope{Topic: "in", Message: message.NewMessage("1", nil)}})
 				require.NoError(t, err)
+
 				time.Sleep(5 * time.Minute)
 				require.NoError(t, b.Close())
 				require.NoError(t, stopped())
@@ -111,6 +117,7 @@ func TestB6_ShortenedScheduleOfAThrottledHandler(t *testing.T) {
 	b := newBench(t, tables, func(c *router.Config) { c.Accepted.MaxRetry = time.Minute })
 	subscriber, err := throttle.NewSubscriber(store, throttle.Config{Consumer: "h"})
 	require.NoError(t, err)
+
 	b.AddConsumerHandler("h", "in", subscriber, nothing)
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.Close())

@@ -32,19 +32,23 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 			c.Service = service
 			c.NewService = isNew
 		})
+
 		var runs atomic.Int64
 		in := make(chan *message.Message)
 		b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { runs.Add(1); return nil })
 		stopped := b.start(t, t.Context())
+
 		for _, id := range ids {
 			msg := message.NewMessage(id, nil)
 			in <- msg
 			receive(t, msg.Acked())
 		}
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
 		return runs.Load()
 	}
+
 	require.EqualValues(t, 2, run("", "a", "b"))
 	require.EqualValues(t, 0, run("billing", "a", "b"), "handled before")
 	require.EqualValues(t, 1, run("billing", "b", "c"))
@@ -53,6 +57,7 @@ func TestA6_ServicesOnOneDatabase(t *testing.T) {
 	require.EqualValues(t, 0, run("shipping", "a", "b"))
 	require.EqualValues(t, 1, run("shipping", "e"))
 	require.EqualValues(t, 1, run("billing", "e"))
+
 	isNew = true
 	require.EqualValues(t, 2, run("statistics", "a", "b"), "others have handled them")
 	require.EqualValues(t, 0, run("statistics", "a", "b"))
@@ -68,14 +73,17 @@ func TestA12_MiddlewareThatForgetsTheContextOfAService(t *testing.T) {
 		c.Publisher = nil
 		c.Service = "shop"
 	})
+
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { return next(msg.Copy()) }
 	})
 	in := make(chan *message.Message)
 	b.AddConsumerHandler("mail", "orders", fake.Subscriber(in), func(*message.Message) error { return nil })
 	stopped := b.start(t, t.Context())
+
 	in <- message.NewMessage("a", nil)
 	require.Eventually(t, func() bool { return b.log.Has("error", "Handler failed", "copied.SetContext(msg.Context())") }, wait, time.Millisecond, b.log)
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }

@@ -24,6 +24,7 @@ import (
 func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg *message.Message, transaction int) ([]*message.Message, error)) (*bench, []*message.Message) {
 	b := newBench(t, pauses(time.Hour), func(c *router.Config) { c.Inbox = atOnce{c.Inbox.(*inboxstore.Memory)} })
 	in := make(chan *message.Message)
+
 	free := make(chan bool)
 	var mu sync.Mutex
 	numbers := map[any]int{}
@@ -33,20 +34,25 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 				<-free
 				return nil, nil
 			}
+
 			conn, err := b.cfg.UnitOfWork.Conn(msg.Context())
 			if err != nil {
 				return nil, err
 			}
+
 			mu.Lock()
 			if numbers[conn] == 0 {
 				numbers[conn] = len(numbers) + 1
 			}
+
 			n := numbers[conn]
 			mu.Unlock()
 			return handler(msg, n)
 		})
+
 	out, err := b.broker.Subscribe(t.Context(), "out")
 	require.NoError(t, err)
+
 	var published []*message.Message
 	go func() {
 		for msg := range out {
@@ -54,20 +60,24 @@ func allAtOnce(t *testing.T, batch int, all []*message.Message, handler func(msg
 			msg.Ack()
 		}
 	}()
+
 	stopped := b.start(t, t.Context())
 	sent := append([]*message.Message{message.NewMessage("first", []byte("{}"))}, all...)
 	for _, msg := range sent {
 		in <- msg
 		synctest.Wait()
 	}
+
 	close(free)
 	for _, msg := range sent {
 		receive(t, msg.Acked())
 	}
+
 	time.Sleep(time.Minute) // let the forwarder publish
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	synctest.Wait()
+
 	return b, published
 }
 
@@ -77,6 +87,7 @@ func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 	before := otel.GetTextMapPropagator()
 	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
 	t.Cleanup(func() { otel.SetTextMapPropagator(before) })
+
 	for _, batch := range []int{1, 100} {
 		t.Run(fmt.Sprint("Batch ", batch), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,12 +100,15 @@ func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 						msg.Metadata.Set("traceparent", fmt.Sprintf("00-%032d-%016d-01", i+1, i+1))
 						msg.Metadata.Set("baggage", "tenant="+id)
 					}
+
 					all = append(all, msg)
 				}
+
 				_, published := allAtOnce(t, batch, all, func(msg *message.Message, _ int) ([]*message.Message, error) {
 					return []*message.Message{message.NewMessage("re "+msg.UUID, nil)}, nil
 				})
 				require.Len(t, published, len(all))
+
 				for _, msg := range published { // other tests of this package may have set a tracer, which begins a trace for "none"
 					parts := strings.Split(msg.Metadata.Get("traceparent")+"-", "-")
 					id := strings.TrimPrefix(msg.UUID, "re ")
@@ -103,6 +117,7 @@ func TestA21_OutputHasTheTraceAndBaggageOfItsMessage(t *testing.T) {
 						require.Empty(t, msg.Metadata.Get("baggage"))
 						continue
 					}
+
 					require.Equal(t, id, traces[parts[1]])
 					require.Equal(t, "tenant="+id, msg.Metadata.Get("baggage"))
 				}
@@ -119,6 +134,7 @@ func TestA5_A21_RefusedOutputIsItsMessagesFault(t *testing.T) {
 		for i := range 50 {
 			all = append(all, message.NewMessage(fmt.Sprint("m", i), []byte("{}")))
 		}
+
 		runs := map[int][]string{}
 		var mu sync.Mutex
 		b, _ := allAtOnce(t, 100, all, func(msg *message.Message, transaction int) ([]*message.Message, error) {
@@ -131,6 +147,7 @@ func TestA5_A21_RefusedOutputIsItsMessagesFault(t *testing.T) {
 			}
 			return []*message.Message{out}, nil
 		})
+
 		require.Len(t, runs, 3, "one that fails, one for the others, one for the message that fails")
 		require.Len(t, runs[2], 49)
 		require.True(t, b.handled(t, "h", "m24"))
@@ -152,6 +169,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			}
 			return nil
 		}
+
 		start := func() (in chan *message.Message, stop func()) {
 			r, err := router.New(b.cfg, b.log)
 			require.NoError(t, err)
@@ -160,11 +178,13 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			ran := make(chan error, 1)
 			go func() { ran <- r.Run(t.Context()) }()
 			testutil.AwaitRunning(t, r, ran)
+
 			return in, func() {
 				require.NoError(t, r.Close())
 				require.NoError(t, <-ran)
 			}
 		}
+
 		in, stop := start()
 		bad := message.NewMessage("bad", []byte("{}"))
 		in <- bad
@@ -179,11 +199,14 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 			in <- msg
 			synctest.Wait()
 		}
+
 		time.Sleep(2 * time.Hour)
 		close(free)
+
 		for _, msg := range sent {
 			receive(t, msg.Acked())
 		}
+
 		stop()
 		require.Zero(t, b.log.Count("info", "A message has failed in a transaction that it shared"), b.log)
 	})

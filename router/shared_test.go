@@ -46,10 +46,12 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 	before := otel.GetTextMapPropagator()
 	otel.SetTextMapPropagator(propagation.TraceContext{})
 	t.Cleanup(func() { otel.SetTextMapPropagator(before) })
+
 	synctest.Test(t, func(t *testing.T) { // synctest.Wait detects when all messages are queued
 		b := newBench(t, pauses(time.Hour), change)
 		in := make(chan *message.Message)
 		free := make(chan bool)
+
 		traceOf := func(id string) trace.TraceID { return trace.TraceID{id[0]} }
 		b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -58,6 +60,7 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 				return next(msg)
 			}
 		})
+
 		var mu sync.Mutex
 		transactions := map[any][]string{}
 		b.AddHandler("h", "in", router.Configure(fake.Subscriber(in), router.SubscriberConfig{Batch: 10}), "out", nil,
@@ -65,23 +68,29 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 				if msg.UUID == "first" {
 					<-free
 				}
+
 				conn, err := b.cfg.UnitOfWork.Conn(msg.Context())
 				mu.Lock()
 				transactions[conn] = append(transactions[conn], msg.UUID)
 				mu.Unlock()
+
 				if msg.UUID == "wrong" {
 					err = errors.Join(err, errPlanned)
 				}
+
 				if msg.UUID == "b" { // return the incoming message
 					msg.UUID = "re b"
 					outboxstore.SetOrderingKey(msg, "customer 7")
 					return []*message.Message{msg}, err
 				}
+
 				return []*message.Message{message.NewMessage("re "+msg.UUID, nil)}, err
 			})
+
 		out, err := b.broker.Subscribe(t.Context(), "out")
 		require.NoError(t, err)
 		stopped := b.start(t, t.Context())
+
 		var sent []*message.Message
 		for _, id := range []string{"first", "a", "b", "wrong", "c", "a"} {
 			msg := message.NewMessage(id, []byte("{}"))
@@ -89,33 +98,41 @@ func messagesShare(t *testing.T, change func(*router.Config)) {
 			in <- msg
 			synctest.Wait() // the first message blocks the handler, so the others queue up
 		}
+
 		close(free)
 		for _, msg := range sent {
 			receive(t, msg.Acked())
 		}
+
 		got := map[string]string{}
 		for range 4 {
 			msg := receive(t, out)
 			got[msg.UUID] = strings.Split(msg.Metadata.Get("traceparent"), "-")[1]
 			msg.Ack()
 		}
+
 		require.NoError(t, b.Close())
 		require.NoError(t, stopped())
+
 		want := map[string]string{}
 		for _, id := range []string{"first", "a", "b", "c"} {
 			want["re "+id] = traceOf(id).String()
 		}
+
 		assert.Equal(t, want, got)
 		ordered, err := b.outbox.List(t.Context(), outboxstore.Filter{OrderingKey: "customer 7"})
 		require.NoError(t, err)
 		assert.Len(t, ordered, 1)
+
 		shared := ""
 		for _, ids := range transactions {
 			shared += strings.Join(ids, " ") + ", "
 		}
+
 		assert.Contains(t, shared, "a b c, ", "without the one that fails")
 		assert.True(t, b.handled(t, "h", "c"))
 		assert.False(t, b.handled(t, "h", "wrong"))
+
 		stored, err := b.inbox.Stored(t.Context(), "h")
 		require.NoError(t, err)
 		assert.EqualValues(t, 1, stored.Waiting)
@@ -139,6 +156,7 @@ func TestA14_FaultsOfBatch(t *testing.T) {
 		} else {
 			b.AddConsumerHandler("h", "in", subscriber, nothing)
 		}
+
 		require.ErrorContains(t, b.Run(t.Context()), text, fmt.Sprint(cfg))
 	}
 }
@@ -148,6 +166,7 @@ func TestA14_FaultsOfBatch(t *testing.T) {
 func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 	b := newBench(t)
 	in := make(chan *message.Message)
+
 	entered := make(chan bool, 10)
 	b.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -155,6 +174,7 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 			return next(msg)
 		}
 	})
+
 	free := make(chan bool)
 	again := make(chan bool)
 	b.AddConsumerHandler("h", "in", router.Configure(knowing{in}, router.SubscriberConfig{Batch: 10}), func(msg *message.Message) error {
@@ -166,6 +186,7 @@ func TestA4_A21_RedeliveriesShareNothing(t *testing.T) {
 		}
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	first := message.NewMessage("first", []byte("{}"))
 	other := message.NewMessage("again", []byte("{}"))
@@ -193,6 +214,7 @@ func TestStartSaysWhoseMessagesCouldShare(t *testing.T) {
 	b.AddConsumerHandler("one by one", "in", b.subscriber(), nothing)
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.Close())
+
 	require.NoError(t, stopped())
 	require.Equal(t, 1, b.log.Count("debug", "Messages could share transactions"))
 	require.True(t, b.log.Has("debug", "Messages could share transactions", "consumers=could, could2"), b.log)

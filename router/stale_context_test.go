@@ -22,6 +22,7 @@ func TestB6_RetryMiddlewareAroundTimeoutCountsTheFailure(t *testing.T) {
 			h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, cfg), fail)
 		}
 	}
+
 	for name, add := range map[string]func(*routertest.Harness){
 		"transactional": consume(router.SubscriberConfig{}),
 		"shared":        consume(router.SubscriberConfig{Batch: 10}),
@@ -34,6 +35,7 @@ func TestB6_RetryMiddlewareAroundTimeoutCountsTheFailure(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := routertest.New(t, router.Config{Service: "shop", Retry: router.Retry{Pauses: []time.Duration{time.Second}}})
+
 			// A message that was processed before Service was set enables the lookup of the former name.
 			_, err := h.DB.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('h', 'old')`)
 			require.NoError(t, err)
@@ -42,6 +44,7 @@ func TestB6_RetryMiddlewareAroundTimeoutCountsTheFailure(t *testing.T) {
 
 			require.ErrorIs(t, h.Deliver("in", message.NewMessage("1", nil)), errPlanned)
 			require.ErrorIs(t, h.Advance(time.Minute), errPlanned)
+
 			dead := h.Dead()
 			require.Len(t, dead, 1)
 			require.Equal(t, 2, dead[0].Attempts)

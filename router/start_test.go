@@ -61,9 +61,11 @@ func TestA10_PublishTopicWithoutAnOutboxIsWarnedOf(t *testing.T) {
 		c.Outbox = nil
 		c.Publisher = nil
 	})
+
 	b.AddHandler("h", "in", b.subscriber(), "out", nil, message.PassthroughHandler)
 	stopped := b.start(t, t.Context())
 	require.Equal(t, 1, b.log.Count("error", "handler has publish topic but no outbox", "consumer=h"))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -78,6 +80,7 @@ func TestA14_A20_CloseWhileTheDatabaseIsSilent(t *testing.T) {
 		c.Outbox = nil
 		c.Publisher = nil
 	})
+
 	ended := make(chan error, 1)
 	go func() { ended <- b.Run(context.WithoutCancel(t.Context())) }()
 	receive(t, asked)

@@ -74,6 +74,7 @@ func TestA22_A1_ServiceWithAWrappedStore(t *testing.T) {
 				require.NoError(t, b.Close())
 				require.NoError(t, stopped())
 			}
+
 			warned := b.log.Has("error", "WARNING: the inbox store cannot look up former consumer names", "Unwrap")
 			assert.Equal(t, strings.HasPrefix(name, "opaque"), warned)
 			assert.Equal(t, !warned, runs == 1)
@@ -107,6 +108,7 @@ func TestA22_DialectWithoutARetryQueueIsWarnedOf(t *testing.T) {
 	db := openSQLite(t)
 	custom := dialect.SQLite
 	custom.SQL = withoutRetries{custom.SQL}
+
 	for warnings, d := range []dialect.Dialect{dialect.SQLite, custom} {
 		b := newBench(t, func(c *router.Config) { *c = router.Config{Inbox: inboxstore.New(uow.New(uow.SQLX(db), d))} })
 		b.AddConsumerHandler("h", "in", &partitioned{name: "nats.Subscriber"}, nothing)

@@ -80,8 +80,10 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 	if !hasInbox && !hasOutbox {
 		return nil
 	}
+
 	ctx, cancel := r.checkContext(ctx) // earlier checks must not use up its time
 	defer cancel()
+
 	var unusable []string
 	var cause, failure error
 	for _, table := range optional.Tables(hasInbox, hasOutbox, hasOutbox && len(r.cfg.Recurring) > 0) {
@@ -95,9 +97,11 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 			}
 		}
 	}
+
 	if cause != nil {
 		logControlTables.Log(r.logger, watermill.LogFields{"tables": strings.Join(unusable, ", "), "cause": strings.ReplaceAll(cause.Error(), "\n", "; ")})
 	}
+
 	return r.unchecked(r.logger, logControlTables, failure)
 }
 
@@ -138,14 +142,17 @@ func (s *subscription) skipSubscriber() bool {
 	if !s.policy.Strict {
 		return false
 	}
+
 	spec := s.request.spec
 	inner := s.subscriber
 	if !isConfigured(inner) { // see bypass
 		inner, _ = transport.Split(inner)
 	}
+
 	for c, ok := inner.(*configured); ok; c, ok = c.Subscriber.(*configured) {
 		c.apply(&spec)
 	}
+
 	traits := spec.inspect()
 	full := spec
 	for _, layer := range unwrap.Layers(inner) { // Configure can be inside a wrapper
@@ -153,16 +160,19 @@ func (s *subscription) skipSubscriber() bool {
 			c.describe(&full)
 		}
 	}
+
 	logger := full.cfg.policy(s.policy).Attach(s.router.logger)
 	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(logger) })
 	if lossy := len(traits.Warnings) > 0 || traits.CannotRequeue(); !lossy || (!rejected && !s.policy.Failing()) {
 		return false
 	}
+
 	none := make(chan *message.Message)
 	context.AfterFunc(s.ctx, func() { close(none) })
 	s.in = none
 	s.request.spec = spec
 	s.request.done.Store(true)
+
 	return true
 }
 
@@ -173,14 +183,17 @@ func (s *subscription) skipSubscriber() bool {
 func (s *subscription) awaitStrictStartup() {
 	r := s.router
 	limit := checkTimeout
+
 	if !r.cfg.Strict {
 		return
 	}
 	if s.plan.transport.InProcess {
 		limit = 2 * time.Second
 	}
+
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
+
 	r.awaitStartup(ctx)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) && (r.policy.Failing() || r.policy.Started()) {
 		r.finishStartup()
@@ -196,6 +209,7 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 	if !checkID && !checkKey {
 		return nil
 	}
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			switch {

@@ -44,9 +44,11 @@ func TestA27_StrictStartsWithoutEvidence(t *testing.T) {
 				b.requireStartup(t)
 				return b
 			}
+
 			b := run()
 			require.True(t, b.log.Has("error", "event="+event), b.log)
 			require.False(t, b.log.Has("error", "event=startup_warnings"), b.log)
+
 			b = run(event)
 			require.True(t, b.log.Has("info", "event="+event, "accepted=true"), b.log)
 			require.False(t, b.log.Has("error"), b.log)
@@ -71,12 +73,14 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, p.Close()) })
 		return p
 	}
+
 	theirs := func(cfg amqp.Config) message.Publisher {
 		cfg.Publish.ConfirmDelivery = true
 		p, err := amqp.NewPublisherWithConnection(cfg, nil, &amqp.ConnectionWrapper{})
 		require.NoError(t, err)
 		return unclosed{p}
 	}
+
 	other := func(string) string { return "other" }
 	goChannel := func() message.Publisher { return gochannel.NewGoChannel(gochannel.Config{}, nil) }
 	for name, c := range map[string]struct {
@@ -113,6 +117,7 @@ func TestA27_StrictRejectsOnlyAPublisherThatDiffers(t *testing.T) {
 func TestA27_StrictComparesRabbitMQPublisherSettings(t *testing.T) {
 	type config = rabbitmq.PublisherConfig
 	marshaler := func(m amqp.Marshaler) func(*config) { return func(c *config) { c.Marshaler = m } }
+
 	standard := marshaler(amqp.DefaultMarshaler{})
 	vhost := func(c *config) { c.Connection.AmqpConfig = &amqp091.Config{Vhost: "other"} }
 	postprocess := func(p amqp091.Publishing) amqp091.Publishing { return p }
@@ -133,6 +138,7 @@ func TestA27_StrictComparesRabbitMQPublisherSettings(t *testing.T) {
 					cfg := config{Config: amqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")}
 					cfg.Publish.ConfirmDelivery = true
 					change(&cfg)
+
 					var err error
 					if native {
 						p, err = rabbitmq.NewPublisher(cfg, nil)
@@ -141,13 +147,16 @@ func TestA27_StrictComparesRabbitMQPublisherSettings(t *testing.T) {
 						p, err = amqp.NewPublisherWithConnection(cfg.Config, nil, &amqp.ConnectionWrapper{})
 					}
 					require.NoError(t, err)
+
 					return unclosed{p}
 				}
+
 				prepare := func(own func(*config)) *bench {
 					b := newBench(t, strict(), func(cfg *router.Config) { cfg.Routes = []router.Route{routeTo(open(c.routed), "out")} })
 					b.AddHandler("billing", "in", b.subscriber(), "out", open(own), message.PassthroughHandler)
 					return b
 				}
+
 				prepare(c.routed).requireStartup(t)
 				require.ErrorContains(t, prepare(c.own).failedStartup(t), "handler_publisher_unused")
 			})

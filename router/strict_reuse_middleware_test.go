@@ -41,13 +41,16 @@ func TestStrictSkipsAnEditedDuplicateWithAChangedID(t *testing.T) {
 	s.middlewareFails.Store(true)
 	s.send("a", "1")
 	s.send("b", "2")
+
 	for range 3 {
 		s.retryFirst()
 	}
+
 	s.middlewareFails.Store(false)
 	second := s.requireDead(2)[1].Seq
 	s.send("b", "2")
 	require.Equal(t, "b2", receive(t, s.handled))
+
 	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
 	}, second)
@@ -61,10 +64,12 @@ func TestStrictDoesNotRestoreAnErasedMessageWithAChangedID(t *testing.T) {
 	s.send("b", "2")
 	waiting, err := s.store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	var id string
 	require.NoError(t, s.db.QueryRow(`SELECT message_id FROM inbox_stored WHERE seq = ?`, waiting[0].Seq).Scan(&id))
 	_, err = s.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
 	require.NoError(t, err)
+
 	s.send("b", "2")
 	s.requireDead(0)
 }
@@ -88,22 +93,27 @@ func TestStrictStoresAFailedMessageWithAChangedIDOnce(t *testing.T) {
 				return next(msg)
 			}
 		}, idFromOrder)
+
 		b.start(t, t.Context())
 		sent := map[string]*message.Message{}
 		for _, payload := range order {
 			msg := message.NewMessage("id", []byte(payload))
 			sent[payload] = msg
+
 			if payload != "slow" {
 				msg.Metadata.Set("order", payload)
 			}
+
 			source <- msg
 			synctest.Wait()
 		}
+
 		select {
 		case <-sent["failing"].Acked():
 		default:
 			assert.Fail(t, "the failed message waits for another message", order)
 		}
+
 		close(release)
 		require.NoError(t, b.Close())
 		dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})

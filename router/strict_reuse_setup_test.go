@@ -41,13 +41,16 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 	cfg.Retry.Pauses = []time.Duration{time.Hour}
 	cfg.Retry.MaxAttempts = 2
 	cfg.OnDead = func(context.Context, inbox.Dead) error { s.hooks.Add(1); return nil }
+
 	s.restart = func() {
 		if s.bench != nil {
 			require.NoError(t, s.Close())
 		}
+
 		s.bench = newBench(t, append([]func(*router.Config){strict(), tables}, more...)...)
 		s.source = make(fake.Subscriber)
 		s.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(s.track))
+
 		h := s.AddConsumerHandler("billing", "a", router.Configure(s.source, cfg), func(msg *message.Message) error {
 			if s.handlerFails.Load() {
 				return errors.New("declined")
@@ -58,6 +61,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 			s.handled <- string(msg.Payload) + msg.Metadata["order"]
 			return nil
 		})
+
 		h.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
 				if s.middlewareFails.Load() {
@@ -66,9 +70,11 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 				return next(msg)
 			}
 		})
+
 		h.AddMiddleware(s.inner...)
 		s.start(t, t.Context())
 	}
+
 	s.restart()
 	return s
 }
@@ -76,6 +82,7 @@ func newReuseService(t *testing.T, cfg router.SubscriberConfig, more ...func(*ro
 // track counts a delivery until it ends. A delivery still compares payloads after its result is visible in the tables.
 func (s *reuseService) track(msg *message.Message) {
 	s.open.Add(1)
+
 	go func() {
 		defer s.open.Add(-1)
 		select {

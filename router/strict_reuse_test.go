@@ -42,13 +42,16 @@ func TestStrictKeepsASupersededMessage(t *testing.T) {
 			s.send(c.second, "2")
 			require.Equal(t, c.second+"2", receive(t, s.handled))
 			require.Contains(t, s.requireDead(1)[0].LastError, "message_id_reused")
+
 			s.restart()
 			s.handlerFails.Store(true) // a second death must not repeat the hook
 			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 			s.retryFirst()
 			s.handlerFails.Store(false)
+
 			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 			require.Equal(t, "a1", receive(t, s.handled))
+
 			s.send("a", "1")
 			s.requireDead(0)
 			require.Empty(t, s.handled)
@@ -74,9 +77,11 @@ func TestStrictKeepsTwoDeadPayloadsAcrossRestarts(t *testing.T) {
 		s.restart()
 		s.apply(s.store.ReplayDead, s.requireDead(2)[first].Seq)
 		s.restart()
+
 		for range 2 - first { // the first replay of "b" finds its ID processed
 			s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 		}
+
 		require.ElementsMatch(t, []string{"a", "b"}, []string{receive(t, s.handled), receive(t, s.handled)})
 	}
 }
@@ -86,14 +91,17 @@ func TestStrictKeepsAnEditedSecondPayload(t *testing.T) {
 	s.middlewareFails.Store(true)
 	s.send("a", "")
 	s.send("b", "")
+
 	for range 3 {
 		s.retryFirst()
 	}
+
 	s.middlewareFails.Store(false)
 	s.apply(s.store.ReplayDead, s.requireDead(2)[0].Seq)
 	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("c"), By: "operator"})
 	}, s.requireDead(1)[0].Seq)
+
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
 	require.Equal(t, []string{"a", "c"}, []string{receive(t, s.handled), receive(t, s.handled)})
 }
@@ -114,15 +122,18 @@ func TestRetryWithoutItsTransportTenantIsNoReuse(t *testing.T) {
 		tenant, _ = msg.Context().Value(tenantKey{}).(string)
 		return tenant, "order"
 	}})
+
 	send := func() {
 		msg := message.NewMessageWithContext(context.WithValue(t.Context(), tenantKey{}, "acme"), "id", nil)
 		s.source <- msg
 		receive(t, msg.Acked())
 	}
+
 	s.handlerFails.Store(true)
 	send()
 	s.handlerFails.Store(false)
 	s.retryFirst()
+
 	send()
 	require.False(t, s.log.Has("error", "message_id_reused"), s.log)
 }
@@ -136,6 +147,7 @@ func TestStrictSkipsASecondRowWithTheSamePayload(t *testing.T) {
 	s.middlewareFails.Store(false)
 	s.retryFirst()
 	s.restart()
+
 	s.retryFirst()
 	s.requireDead(0)
 	require.Len(t, s.handled, 1)
@@ -183,15 +195,18 @@ func TestStrictKeepsAPayloadThatFailsBesideAnother(t *testing.T) {
 					return next(msg)
 				}
 			})
+
 			b.start(t, t.Context())
 			for _, payload := range order {
 				source <- message.NewMessage("id", []byte(payload))
 				synctest.Wait()
 			}
+
 			for _, payload := range order {
 				close(release[payload])
 				synctest.Wait()
 			}
+
 			require.NoError(t, b.Close())
 			dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
@@ -208,6 +223,7 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 			source := make(fake.Subscriber)
 			cfg := router.SubscriberConfig{Ordered: router.Off, IdempotencyKey: func(*message.Message) (tenant, key string) { return "acme", "" }}
 			cfg.Retry.Pauses = []time.Duration{time.Hour}
+
 			b.AddConsumerHandler("billing", "a", router.Configure(source, cfg), func(msg *message.Message) error {
 				if string(msg.Payload) == first {
 					return errors.Join(errors.New("declined"), failBroken(msg))
@@ -216,12 +232,14 @@ func TestStrictDoesNotRestoreAnErasedPayload(t *testing.T) {
 				assert.Equal(t, 1, erased.Messages)
 				return err
 			})
+
 			b.start(t, t.Context())
 			for _, payload := range []string{first, "erase"} {
 				msg := message.NewMessage("id", []byte(payload))
 				source <- msg
 				receive(t, msg.Acked())
 			}
+
 			var rows int
 			require.NoError(t, db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE payload = ?`, []byte(first)).Scan(&rows))
 			require.Zero(t, rows)
@@ -237,6 +255,7 @@ func TestErasingAReusedIDLeavesNoCopy(t *testing.T) {
 	require.NoError(t, s.db.QueryRow(`SELECT message_id FROM inbox_stored WHERE seq = ?`, s.requireDead(1)[0].Seq).Scan(&id))
 	_, err := s.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
 	require.NoError(t, err)
+
 	var n int
 	require.NoError(t, s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE payload = ?`, []byte("secret")).Scan(&n))
 	require.Zero(t, n)
@@ -250,6 +269,7 @@ func TestSupersededRetryCannotUndoADiscard(t *testing.T) {
 	s.send("b", "")
 	s.apply(s.store.DiscardDead, s.requireDead(1)[0].Seq)
 	var retries int
+
 	require.NoError(t, s.db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE finished_at IS NULL`).Scan(&retries))
 	require.Zero(t, retries)
 }
@@ -277,6 +297,7 @@ func TestStrictKeepsAReusedIDAfterAFailedLookup(t *testing.T) {
 	s.send("b", "")
 	s.handlerFails.Store(true)
 	s.apply(s.store.ReplayDead, s.requireDead(1)[0].Seq)
+
 	s.retryFirst()
 	s.requireDead(1)
 	require.Zero(t, s.hooks.Load())
@@ -287,14 +308,17 @@ func TestStrictSkipsTheDuplicateOfAnEditedMessage(t *testing.T) {
 	s.middlewareFails.Store(true)
 	s.send("a", "1")
 	s.send("a", "2")
+
 	for range 3 {
 		s.retryFirst()
 	}
+
 	s.middlewareFails.Store(false)
 	s.apply(func(ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return s.store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("fixed"), By: "operator"})
 	}, s.requireDead(2)[1].Seq)
 	require.Equal(t, "fixed2", receive(t, s.handled))
+
 	require.NoError(t, s.Close())
 	s.requireDead(0)
 }
@@ -309,6 +333,7 @@ func TestStrictDoesNotRestoreAnErasedPayloadInMemory(t *testing.T) {
 		_, err := b.inbox.Erase(msg.Context(), inbox.Erasure{MessageID: msg.UUID})
 		return err
 	})
+
 	b.start(t, t.Context())
 	publish("broken", "valid")
 	dead, err := b.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})

@@ -29,6 +29,7 @@ func TestA27_SubscriberAcceptsOnlyItsOwnWarning(t *testing.T) {
 				b.Router.Router.AddNoPublisherHandler("embedded", "a", router.Configure(b.subscriber(), accepting(cfg, event)), nothing)
 				return b
 			}
+
 			b := prepare()
 			b.AddConsumerHandler("payment", "a", router.Configure(b.subscriber(), cfg), nothing)
 			err := b.failedStartup(t)
@@ -42,9 +43,11 @@ func TestA27_SubscriberAcceptsOnlyItsOwnWarning(t *testing.T) {
 			b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), accepting(cfg, event)), func(*message.Message) error { handled <- true; return nil })
 			require.NoError(t, b.RunHandlers(t.Context()))
 			b.publish(t, "b", "1")
+
 			receive(t, handled)
 			require.Equal(t, 3, b.log.Count("info", "event="+event, "accepted=true"), b.log)
 			require.False(t, b.log.Has("error"), b.log)
+
 			b.AddConsumerHandler("payment", "c", router.Configure(b.subscriber(), cfg), nothing)
 			require.ErrorContains(t, b.RunHandlers(t.Context()), event)
 		})
@@ -75,14 +78,17 @@ func TestSubscriberAcceptsAWarningAboutItsDeliveries(t *testing.T) {
 						return produced, err
 					}
 				}
+
 				topic := "out"
 				if event == "message_republished" {
 					topic = name
 				}
+
 				b.AddHandler(name, name, router.Configure(b.subscriber(), cfg), topic, nil, func(msg *message.Message) ([]*message.Message, error) {
 					return message.Messages{message.NewMessage(msg.UUID, nil)}, nil
 				}).AddMiddleware(record, misbehave)
 			}
+
 			b.start(t, t.Context())
 			b.publish(t, "accepts", "1")
 			require.NoError(t, receive(t, results["accepts"]))
@@ -101,10 +107,12 @@ func TestSubscriberAcceptsWarningsAboutItsFormerName(t *testing.T) {
 		}))
 		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "2", Topic: "a", Error: "failed", Attempts: 1}))
 	}
+
 	b := newBench(t, strict(), tables, func(c *router.Config) {
 		c.Service = "shop"
 		c.Publisher = nil
 	})
+
 	cfg := router.SubscriberConfig{AcceptWarnings: []string{"service_has_unprefixed_rows", " Backlog_Under_Former_Name "}}
 	b.AddConsumerHandler("mail", "a", router.Configure(b.subscriber(), cfg), nothing)
 	b.AddConsumerHandler("sms", "a", b.subscriber(), nothing)

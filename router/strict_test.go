@@ -48,6 +48,7 @@ func strictTables(t *testing.T) (*sql.DB, *inboxstore.Store, func(*router.Config
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	store := inboxstore.New(work)
@@ -76,6 +77,7 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 			c.Service = "shop"
 			c.Publisher = publisher
 		})
+
 		require.NoError(t, b.cfg.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
 			return b.outbox.Publisher().Publish("out", message.NewMessageWithContext(ctx, "out", nil))
 		}))
@@ -91,6 +93,7 @@ func TestA27_StrictReturnsAllProblemsBeforeAnyMessageMoves(t *testing.T) {
 		} {
 			require.ErrorContains(t, err, part)
 		}
+
 		receive(t, msg.Nacked())
 		require.Zero(t, publisher.Count())
 	}
@@ -118,10 +121,12 @@ func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {
 
 	unsafe := b.AddConsumerHandler("late", "b", router.Configure(b.subscriber(), attemptsAlone), handle)
 	require.ErrorContains(t, b.RunHandlers(t.Context()), "max_attempts_without_pauses")
+
 	receive(t, unsafe.Stopped())
 	b.AddConsumerHandler("late", "b", b.subscriber(), handle)
 	require.NoError(t, b.RunHandlers(t.Context()))
 	b.publish(t, "a", "1")
+
 	b.publish(t, "b", "2")
 	require.ElementsMatch(t, []string{"1", "2"}, []string{receive(t, handled), receive(t, handled)})
 }
@@ -129,6 +134,7 @@ func TestStrictRejectsOnlyTheLateHandler(t *testing.T) {
 // A GoChannel blocks Subscribe while a Publish call waits for its ack.
 func TestStrictStartsWhileAGoChannelWaitsForAnAck(t *testing.T) {
 	t.Parallel()
+
 	b := newBench(t, strict())
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	subscribed := 0
@@ -139,6 +145,7 @@ func TestStrictStartsWhileAGoChannelWaitsForAnAck(t *testing.T) {
 		}
 		return s, broker.Publish("a", message.NewMessage("1", nil))
 	})
+
 	b.AddConsumerHandler("first", "a", broker, nothing)
 	b.AddConsumerHandler("second", "a", broker, nothing)
 	stopped := b.start(t, t.Context())
@@ -151,6 +158,7 @@ func TestAcceptWarnings(t *testing.T) {
 	b.AddConsumerHandler("billing", "a", router.Configure(b.subscriber(), attemptsAlone), nothing)
 	stopped := b.start(t, t.Context())
 	require.NoError(t, b.Close())
+
 	require.NoError(t, stopped())
 	assert.True(t, b.log.Has("info", "event=max_attempts_without_pauses", "accepted=true"), b.log)
 	assert.False(t, b.log.Has("error"), b.log)
@@ -177,7 +185,9 @@ func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
 		_, err := store.TryBegin(ctx, inbox.Key{Consumer: "mail", MessageID: "1"})
 		return err
 	}))
+
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "sms", MessageID: "1", Topic: "a", Error: "failed", Attempts: 1}))
+
 	service := func(cfg router.SubscriberConfig, change ...func(*router.Config)) *bench {
 		b := newBench(t, append(change, tables, func(c *router.Config) {
 			c.Service = "shop"
@@ -192,6 +202,7 @@ func TestStrictNeedsAChoiceForUnprefixedRows(t *testing.T) {
 	require.ErrorContains(t, err, `service_has_unprefixed_rows (consumer="shop/mail"`)
 	require.ErrorContains(t, err, `backlog_under_former_name (consumer="shop/sms"`)
 	require.ErrorContains(t, service(router.SubscriberConfig{}, strict("service_has_unprefixed_rows")).failedStartup(t), "backlog_under_former_name")
+
 	renamed, err := store.Seen(t.Context(), inbox.Key{Consumer: "shop/mail", MessageID: rowformat.RenameMarker})
 	require.NoError(t, err)
 	require.False(t, renamed, "the previous release keeps running after a failed startup")
@@ -215,14 +226,17 @@ func deadLetters(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
 		rows, err := db.Query(`SELECT payload, last_error FROM inbox_stored WHERE state = 'dead'`)
 		require.NoError(t, err)
 		defer rows.Close()
+
 		for rows.Next() {
 			var payload, cause string
 			require.NoError(t, rows.Scan(&payload, &cause))
 			payloads, causes = append(payloads, payload), append(causes, cause)
 		}
+
 		require.NoError(t, rows.Err())
 		require.Len(t, payloads, n)
 	}, wait, 10*time.Millisecond)
+
 	return payloads, causes
 }
 
@@ -237,6 +251,7 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 			return next(msg)
 		}
 	})
+
 	handled := make(chan string, 10)
 	retry := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Pauses: []time.Duration{time.Millisecond}}}
 	failed := false
@@ -248,11 +263,13 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 		handled <- msg.UUID
 		return nil
 	})
+
 	b.start(t, t.Context())
 	b.publish(t, "a", "changed")
 	payloads, causes := deadLetters(t, db, 1)
 	assert.Equal(t, []string{"{}"}, payloads)
 	assert.Contains(t, causes[0], "Config.Strict rejects middleware_changes_message_id")
+
 	b.publish(t, "a", "unchanged")
 	assert.Equal(t, "unchanged", receive(t, handled))
 }
@@ -260,6 +277,7 @@ func TestStrictFailsADeliveryWhoseIDWasChanged(t *testing.T) {
 func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 	b := newBench(t, strict(), func(c *router.Config) { c.Retry.Pauses = []time.Duration{time.Millisecond} })
 	first := message.NewMessage("1", nil)
+
 	second := message.NewMessage("2", nil)
 	runs := 0
 	stored := make(chan bool, 1)
@@ -267,19 +285,23 @@ func TestStrictHoldsAFailedMessageIfTheOrderingIsUnknown(t *testing.T) {
 		if msg.UUID == "2" {
 			return nil
 		}
+
 		runs++
 		if runs == 1 {
 			<-second.Acked()
 			return errors.New("failed")
 		}
+
 		select {
 		case <-first.Acked():
 			stored <- true
 		default:
 			stored <- false
 		}
+
 		return nil
 	})
+
 	b.start(t, t.Context())
 	assert.False(t, receive(t, stored), "the retry came from the inbox")
 	assert.Equal(t, 1, b.log.Count("error", "event=ordering_unknown", "stays unacked"), b.log)

@@ -62,14 +62,18 @@ func (s *subscription) run(ctx context.Context) {
 	r.health.removeBroker(s.broker)
 	close(s.ending)
 	s.cancelStored()
+
 	if s.stored != nil {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
+
 	inTime := s.awaitSettled(timeout)
 	close(s.finished)
+
 	if inTime && (s.plan.transport.Records || s.plan.transport.Partitioned) && r.isClosing() {
 		r.awaitGroupMembers(timeout)
 	}
+
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
 	// after the ack. Canceling the subscriber's context would abort that commit, so a graceful
 	// shutdown stops such a subscriber with Close instead.
@@ -77,23 +81,28 @@ func (s *subscription) run(ctx context.Context) {
 	if !commits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
+
 	s.saveRemaining()
 	r.unclaim(s.handler)
+
 	if r.isClosing() { // Watermill logs an error if all handlers stop before its router closes
 		select {
 		case <-r.ending:
 		case <-ctx.Done():
 		}
 	}
+
 	close(s.out)
 	close(s.stopped)
 	r.pumps.Done()
+
 	if commits {
 		<-r.releasing
 		// Run now closes the subscriber, which should end the subscription. Cancel it after a
 		// timeout in case Close does nothing, as in a wrapper around a shared subscriber.
 		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop()
 	}
+
 	s.drain(s.in)
 	s.cancel()
 	r.forget(s.subscriber, s.request.spec.subscriber())
@@ -134,11 +143,13 @@ func (s *subscription) pump(ctx context.Context) {
 			stored = s.stored
 		case <-s.sweep:
 			s.releaseSettled()
+
 		case msg, open := <-s.in:
 			if !open {
 				s.reportEnd(ctx, "the subscriber closed its message channel")
 				return
 			}
+
 			s.addValues(msg)
 			if !s.ensureStarted(msg) {
 				return
@@ -146,12 +157,15 @@ func (s *subscription) pump(ctx context.Context) {
 			if started != nil && !s.needsRescue(msg) {
 				awaitAll(ctx, s.router.closing, started)
 			}
+
 			s.checkContextValues(msg)
 			s.checkWrappedSQL(msg)
 			s.detectConcurrency(msg)
+
 			if !s.pass(ctx, msg) {
 				return
 			}
+
 		case msg, open := <-stored:
 			if !open {
 				s.reportEnd(ctx, "the subscription to the inbox's stored messages has ended")
@@ -182,17 +196,20 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	if s.plan.mode != "" {
 		return true
 	}
+
 	ctx := msg.Context()
 	spec := s.request.spec
 	spec.name = message.HandlerNameFromCtx(ctx)
 	spec.subscribers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
 	s.policy = s.router.handlerPolicy()
+
 	err := s.start(s.ctx, spec)
 	if err != nil {
 		s.requeue(msg)
 		s.router.fail(err)
 		s.router.beginClosing()
 	}
+
 	return err == nil
 }
 
@@ -205,11 +222,14 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 	if p.onBackoff != failHoldUntilConcurrent || isClosed(s.concurrent) {
 		return
 	}
+
 	if s.previous == nil || settled(s.previous) {
 		s.previous = msg
 		return
 	}
+
 	s.previous = nil
+
 	if p.onFailure == failHoldUntilConcurrent && p.doubtsOrdering() {
 		// Failing the delivery would itself reorder messages.
 		if logOrderingUnknown.Rejected(s.logger) {
@@ -220,8 +240,10 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 			})
 			return
 		}
+
 		logOrderingUnknown.Log(s.logger, s.fields())
 	}
+
 	close(s.concurrent)
 }
 
@@ -231,15 +253,18 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 		s.requeue(msg)
 		return true
 	}
+
 	if isClosed(s.halted) && delivery.StoredOf(msg) == nil { // later messages must not overtake the interrupted message
 		s.requeue(msg)
 		return true
 	}
+
 	s.beginDelivery(msg)
 	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
 		s.giveBack(msg)
 		return false
 	}
+
 	s.send(ctx, s.router.closing, msg)
 	return true
 }
@@ -251,7 +276,9 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		Route:       delivery.Route{Handler: s.handler, Position: s.position, Sent: true, FromInbox: delivery.StoredOf(msg) != nil},
 		Undecorated: true, HasInbox: s.plan.inbox, Subscription: s.ctx,
 	}
+
 	resent := !p.FromInbox && !s.plan.transport.PlainContext && s.resends.SharesDeadline(msg)
+
 	if !p.FromInbox {
 		p.Hold = s.hold(msg)
 		p.Rescue = s.needsRescue(msg)
@@ -259,12 +286,15 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 		p.KeepIdentical = s.plan.byKey && (transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
 		p.SkipsStored = !s.plan.receivesStored
 		p.KeepFirst = s.plan.byKey || s.plan.ordering == transport.Ordered
+
 		if s.plan.transport.CannotRequeue() {
 			p.Discards = s.expectsRedelivery
 		}
+
 		p.AckDeadline = s.plan.transport.TimeLimit(msg.Context())
 		s.limitToAckDeadline(msg)
 	}
+
 	if msg.Context().Value(subscribeKey{}) != s.request {
 		msg.SetContext(s.adopt(msg.Context()))
 	}
@@ -274,6 +304,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	if s.former != nil {
 		p.SeenFormerly = s.former.Seen
 	}
+
 	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
 	// it before the application's subscriber decorators run, because they run again on the retry.
 	// A decorator's output is stored instead if it is a new message, and either its UUID differs or
@@ -307,6 +338,7 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 		receipt.Unreadable = nil
 		ctx = delivery.WithReceipt(ctx, receipt)
 	}
+
 	// watermill-redisstream redelivers with a context that cannot be canceled. Use the
 	// subscription's cancellation, so that shutdown can interrupt the handler.
 	if ctx.Done() == nil {
@@ -315,6 +347,7 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 	if s.plan.spec.cfg.Joiner != nil {
 		ctx = delivery.Mark(ctx)
 	}
+
 	return ctx
 }
 
@@ -386,6 +419,7 @@ func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -394,10 +428,12 @@ func (s *subscription) logInterrupted() {
 	if s.unsettled == 0 {
 		return
 	}
+
 	var ids []string
 	for _, m := range s.inFlight[:min(s.unsettled, 5)] {
 		ids = append(ids, m.id)
 	}
+
 	logHandlerInterrupted.Log(s.router.logger,
 		fmt.Errorf("%d messages were unfinished after %s", s.unsettled, s.router.cfg.CloseTimeout),
 		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
@@ -412,9 +448,11 @@ func (s *subscription) drain(in <-chan *message.Message) {
 		s.addValues(msg)
 		s.requeue(msg)
 	}
+
 	if in == s.in {
 		close(s.drained)
 	}
+
 	if awaitReconnect := s.plan.transport.AwaitReconnect; awaitReconnect != nil && in == s.in {
 		awaitReconnect(s.router.cfg.CloseTimeout / 4)
 	}

@@ -36,10 +36,12 @@ func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 	if (last != nil && now.Sub(*last) < time.Minute) || !h.keyPanicLogged.CompareAndSwap(last, &now) {
 		return
 	}
+
 	fields := watermill.LogFields{"topic": topic, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)}
 	if h.resolved.Load() {
 		fields["consumer"] = h.plan.name
 	}
+
 	logOrderingKeyPanicked.Log(h.router.logger, fmt.Errorf("panic: %v", cause), fields)
 }
 
@@ -52,6 +54,7 @@ func (p *plan) fallbackKey(msg *message.Message) string {
 	if hold.Partitioned {
 		record = introspect.WatermillRecord(ctx)
 	}
+
 	switch {
 	case !p.transport.Records && !hold.Partitioned:
 		// The message may belong to any key. The inbox merges all keys of the topic into this one.
@@ -61,6 +64,7 @@ func (p *plan) fallbackKey(msg *message.Message) string {
 	case record == nil: // a wrapper has replaced the context
 		return unknownKey(p.spec.topic)
 	}
+
 	return recordKey(p.spec.topic, record)
 }
 

@@ -38,10 +38,12 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 			g.router.finishStartup()
 		}
 	}()
+
 	out, err := g.subscribe(ctx, topic)
 	if err == nil {
 		return out, nil
 	}
+
 	if !errors.Is(err, errClosedMeanwhile) || g.router.IsRunning() { // a canceled startup is not a failure
 		// A failed startup returns the other handlers' prefetched messages to the broker, which
 		// counts toward their delivery limit. Before failing, wait until the messages near that
@@ -51,6 +53,7 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		g.router.awaitRescues(rescueCtx, g.router.closing)
 		g.router.fail(fmt.Errorf("router: subscribe to topic %q: %w", topic, err))
 	}
+
 	none := make(chan *message.Message)
 	close(none)
 	return none, nil
@@ -64,6 +67,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 		return nil, errClosedMeanwhile
 	}
 	defer r.drains.Done()
+
 	s := g.newSubscription(ctx, topic)
 	if s.skipSubscriber() {
 		r.subscribing.Done()
@@ -71,6 +75,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 		s.cancel()
 		return nil, err
 	}
+
 	if err = s.prepare(); err == nil && !r.enter(&r.pumps) {
 		err = errClosedMeanwhile
 	}
@@ -81,13 +86,16 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 		r.drains.Go(func() { s.drain(s.in) })
 		return nil, err
 	}
+
 	if err := s.subscribeStored(); err != nil {
 		r.fail(err)
 	}
+
 	s.stores = s.stored != nil && !r.store.noRetryQueue
 	close(s.prepared)
 	s.startHealthChecks()
 	r.drains.Go(func() { s.run(ctx) })
+
 	return s.out, nil
 }
 
@@ -100,6 +108,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		subscriber: g.inner, addValues: g.addValues, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
 		prepared: make(chan struct{}), started: make(chan struct{}), partitionKeys: map[int32]string{},
 	}
+
 	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{Interrupt: s.interrupt, OnInbox: s.serve, CannotRequeue: s.cannotRequeue, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnHasOrderingKey: s.hasOrderingKey, OnRecordOrder: s.offerRecordOrder, MeterProvider: g.router.cfg.MeterProvider, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
 		if s.request.done.Load() {
 			return false
@@ -107,6 +116,7 @@ func (g *guard) newSubscription(ctx context.Context, topic string) *subscription
 		s.decode.Store(&d)
 		return true
 	}})
+
 	ctx = throttled.With(ctx, s.registerThrottled)
 	s.ctx, s.cancel = context.WithCancel(context.WithValue(s.withTestHook(ctx), subscribeKey{}, s.request))
 	return s
@@ -119,6 +129,7 @@ func (s *subscription) open(topic string) error {
 		err      error
 		panicked any
 	}
+
 	r := s.router
 	results := make(chan result, 1)
 	r.drains.Go(func() {
@@ -130,6 +141,7 @@ func (s *subscription) open(topic string) error {
 		s.in, res.err = s.subscriber.Subscribe(s.ctx, topic)
 		s.request.done.Store(true)
 	})
+
 	select {
 	case res := <-results:
 		r.subscribing.Done()
@@ -140,6 +152,7 @@ func (s *subscription) open(topic string) error {
 	case <-r.closing:
 	case <-r.asked:
 	}
+
 	r.drains.Go(func() {
 		if res := <-results; res.err != nil || res.panicked != nil {
 			r.subscribing.Done()
@@ -150,6 +163,7 @@ func (s *subscription) open(topic string) error {
 		r.subscribing.Done() // Run may now close the subscriber
 		s.drain(s.in)
 	})
+
 	return errClosedMeanwhile
 }
 
@@ -161,13 +175,16 @@ func (s *subscription) prepare() error {
 	if !spec.wrapped && s.router.IsRunning() {
 		s.router.wrapLate(s.handler)
 	}
+
 	if len(spec.subscribers) == 0 {
 		logHandlerHidden.Log(s.startupLogger(), watermill.LogFields{"topic": spec.topic})
 		return s.lateRejections()
 	}
+
 	if !spec.wrapped {
 		s.identify()
 	}
+
 	return s.start(s.ctx, *spec)
 }
 
@@ -176,19 +193,24 @@ func (s *subscription) prepare() error {
 func (s *subscription) subscribeStored() error {
 	var ctx context.Context
 	ctx, s.cancelStored = context.WithCancel(s.ctx)
+
 	if !s.plan.receivesStored {
 		return nil
 	}
+
 	ctx = transport.SharePauses(ctx, s.router.store.pauses)
 	cfg := s.router.cfg.Accepted
 	cfg.Consumer, cfg.Logger = s.plan.consumer, s.plan.spec.cfg.policy(s.router.policy).Attach(cfg.Logger)
+
 	if limit := s.concurrencyLimit(); limit > 0 { // further workers would only wait
 		cfg.Workers = min(limit, defaultWorkers)
 	}
+
 	stored, err := inboxstore.NewSubscriber(s.router.store.acceptor, cfg)
 	if err == nil {
 		s.stored, err = s.subscriber.Subscribe(context.WithValue(ctx, subscribeKey{}, substitute{stored.Subscribe, s.request}), s.plan.spec.topic)
 	}
+
 	return err
 }
 

@@ -19,6 +19,7 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 	if s.plan.transport.Records {
 		return s.recordHold(msg)
 	}
+
 	p, hold := &s.plan, s.orderedHold(msg)
 	_, hold.Partitioned = p.transport.Partition(msg.Context())
 	if hold.Partitioned {
@@ -27,11 +28,13 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 		}
 		return hold
 	}
+
 	hold.TopicKey = p.topicKey(hold)
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay = p.ackDelay()
 		hold.Backlog = s.pausedBacklog(msg)
 	}
+
 	return hold
 }
 
@@ -40,10 +43,12 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	p, record := &s.plan, introspect.RecordIn(msg.Context())
 	hold.Arrived = delivery.ReceiptIn(msg.Context()).Arrived
 	ownKeys := p.spec.cfg.OrderingKey != nil
+
 	byPartition := p.onBackoff == failHold && (!ownKeys || p.storesKeyed) // see orderedHold
 	if !byPartition && !p.usesRecordKeys() {
 		return hold
 	}
+
 	// A stored message could fail without a wrapper's values, and could be overtaken without its key.
 	hold.Unacked = record == nil || (!p.transport.PlainContext && introspect.HasOwnValues(msg.Context(), s.ctx))
 	if hold.Unacked {
@@ -55,10 +60,12 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	if !ownKeys {
 		hold.RecordKeys = s.recordKeys(record)
 	}
+
 	hold.AckDelay = p.holdLimit()
 	if byPartition {
 		hold.Key = s.keyOfPartition(record.Partition)
 	}
+
 	return hold
 }
 
@@ -112,6 +119,7 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	p := &s.plan
 	b := &s.backlog
+
 	if !p.receivesStored || s.router.store.pauses == nil || p.onBackoff == failHold || p.transport.Concurrent || p.transport.KeepsBacklog() {
 		return nil
 	}
@@ -121,6 +129,7 @@ func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	if b.Pending() && introspect.HasOwnValues(msg.Context(), s.ctx) { // such messages are never stored
 		b.SetPending(false)
 	}
+
 	return b
 }
 
@@ -140,11 +149,13 @@ func (p *plan) ackDelay() time.Duration {
 // message.
 func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	p, rescues := &s.plan, s.rescued.Load() != nil
+
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
 	if (p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent) || p.spec.cfg.Joiner != nil {
 		return delivery.Hold{}
 	}
+
 	var key string
 	partition, partitioned := p.transport.Partition(msg.Context())
 	switch {
@@ -155,6 +166,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	default:
 		key = rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + p.spec.topic))
 	}
+
 	// A failed message stays unacked in the broker instead of being stored in two cases. First, the
 	// subscriber's ordering is unknown. Second, OrderingKey is set and Retry.Aside is Off: the
 	// whole topic must then wait, but a stored message would block only its own key.
@@ -162,12 +174,14 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if unacked && !rescues {
 		return delivery.Hold{}
 	}
+
 	if introspect.HasOwnValues(msg.Context(), s.ctx) { // a stored message could fail without them
 		unacked = true
 		if partitioned {
 			s.logOwnValues.Do(func() { logKafkaContextValues.Log(s.router.logger, s.fields()) })
 		}
 	}
+
 	return delivery.Hold{
 		Key:      key,
 		AckDelay: p.ackDelay(),
@@ -193,7 +207,9 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	if !s.hasOrderingKey() {
 		return nil
 	}
+
 	s.keyOrders.Add(1)
+
 	// the plan is not resolved yet
 	topic := s.request.spec.topic
 	orderingKey := s.request.spec.cfg.OrderingKey
@@ -215,26 +231,32 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 	if s.request.done.Load() {
 		return rules
 	}
+
 	s.request.spec.recordSource = source
 	cfg, topic, ownKey := s.request.spec.cfg, s.request.spec.topic, s.offerKeyOrder()
 	rules.MessageID = cfg.MessageID
+
 	byPartition := cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off
 	if ownKey == nil && !byPartition {
 		return rules
 	}
+
 	rules.KeyOf = func(msg *message.Message) (key string) {
 		record := introspect.RecordIn(msg.Context())
 		if ownKey != nil {
 			key = ownKey(msg)
 		}
+
 		switch {
 		case byPartition && (key == "" || key == transport.UnknownKey):
 			return partitionKey(topic, record.Partition)
 		case key == transport.UnknownKey:
 			return recordKey(topic, record)
 		}
+
 		return key
 	}
+
 	return rules
 }
 

@@ -30,12 +30,16 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	if s.request.done.Load() {
 		return nil
 	}
+
 	r := s.router
 	done := make(chan struct{})
 	s.rescued.Store(&done)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.rescues = append(slices.DeleteFunc(r.rescues, isClosed), done)
+
 	possible := func(ctx context.Context) bool {
 		select {
 		case <-s.prepared:
@@ -44,6 +48,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 			return false
 		}
 	}
+
 	return &transport.Rescue{Planned: s.plansToStore(), Possible: possible, Done: sync.OnceFunc(func() { close(done) })}
 }
 
@@ -66,6 +71,7 @@ func (s *subscription) needsRescue(msg *message.Message) bool {
 func (s *subscription) finishRescue() {
 	ctx, cancel := context.WithTimeout(s.ctx, s.router.cfg.CloseTimeout/2)
 	defer cancel()
+
 	for done := s.rescued.Load(); done != nil && !isClosed(*done) && ctx.Err() == nil; {
 		select {
 		case <-*done:
@@ -74,11 +80,13 @@ func (s *subscription) finishRescue() {
 			if !open {
 				return
 			}
+
 			s.addValues(msg)
 			if !s.needsRescue(msg) {
 				s.requeue(msg)
 				return
 			}
+
 			s.beginDelivery(msg)
 			s.send(ctx, nil, msg)
 		}
@@ -197,11 +205,14 @@ type discarding struct {
 func (s *subscription) delayClose() {
 	t := &s.plan.transport
 	r := s.router
+
 	if t.Disconnect == nil || t.Requeue != nil {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.discarding = slices.DeleteFunc(r.discarding, func(d discarding) bool { return isClosed(d.drained) })
 	r.discarding = append(r.discarding, discarding{s.drained, t.Disconnect})
 }
@@ -213,10 +224,12 @@ func (r *Router) awaitDiscarding(timeout time.Duration) {
 	r.mu.Lock()
 	subscriptions := slices.Clone(r.discarding)
 	r.mu.Unlock()
+
 	deadline := time.Now().Add(timeout)
 	for _, s := range subscriptions {
 		await(s.drained, time.Until(deadline))
 	}
+
 	for _, s := range subscriptions {
 		if !isClosed(s.drained) {
 			s.disconnect()
@@ -243,9 +256,11 @@ func (s *subscription) saveRemaining() {
 	if !s.plan.transport.CannotRequeue() {
 		return
 	}
+
 	s.delayClose()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
 	defer cancel()
+
 	defer func() { // closing the subscriber nacks the messages of handlers that are still running
 		for _, m := range s.inFlight {
 			if m.fromBroker && !settled(m.Message) && s.plan.transport.Disconnect != nil {
@@ -254,14 +269,17 @@ func (s *subscription) saveRemaining() {
 			}
 		}
 	}()
+
 	save := func(msg *message.Message) {
 		if middleware.IsPhantom(msg) {
 			s.requeue(msg)
 			return
 		}
+
 		msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
 		s.beginDelivery(msg)
 		delivery.In(msg.Context()).Rescue = s.stores
+
 		sent := newPassed(msg)
 		select {
 		case s.out <- msg:
@@ -270,9 +288,11 @@ func (s *subscription) saveRemaining() {
 			s.requeue(msg)
 		}
 	}
+
 	for _, msg := range s.unsent {
 		save(msg)
 	}
+
 	for s.unsent = nil; ; {
 		select {
 		case msg, open := <-s.in:
@@ -281,8 +301,10 @@ func (s *subscription) saveRemaining() {
 				s.awaitSettled(time.After(time.Until(deadline)))
 				return
 			}
+
 			s.addValues(msg)
 			save(msg)
+
 		case <-ctx.Done():
 			return
 		}

@@ -22,6 +22,7 @@ func TestA13_SwitchTextForms(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, want, got, text)
 	}
+
 	for _, text := range []string{"yes", "1", "onn", "\x00", "automatic"} {
 		_, err := router.ParseSwitch(text)
 		require.ErrorContains(t, err, "use auto, on, off, true or false", text)
@@ -52,19 +53,23 @@ func FuzzD6_Switch(f *testing.F) {
 	for _, text := range []string{"auto", "", " On\t", "FALSE", "true", "null", "yes", "\x00", "\xff", "o\u212a", strings.Repeat("on", 1000)} {
 		f.Add(text)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		parsed, err := router.ParseSwitch(text)
 		var set router.Switch
 		require.Equal(t, err, set.Set(text))
 		require.Equal(t, parsed, set)
+
 		if err != nil {
 			require.True(t, utf8.ValidString(err.Error()))
 			require.Less(t, len(err.Error()), 300)
 			return
 		}
+
 		again, err := router.ParseSwitch(parsed.String())
 		require.NoError(t, err)
 		require.Equal(t, parsed, again)
+
 		quoted, err := json.Marshal(text)
 		require.NoError(t, err)
 		var read router.Switch

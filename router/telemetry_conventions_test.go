@@ -50,9 +50,11 @@ func (s conventionSampler) ShouldSample(p sdktrace.SamplingParameters) sdktrace.
 	assert.NotEmpty(s.t, get("message.id"), p.Name)
 	assert.Equal(s.t, map[string]trace.SpanKind{"send": trace.SpanKindProducer, "process": trace.SpanKindConsumer}[get("operation.type")], p.Kind, p.Name)
 	assert.Equal(s.t, p.Kind == trace.SpanKindConsumer, get("consumer.group.name") == "billing", p.Name)
+
 	if assert.Len(s.t, p.Links, 1, p.Name) {
 		assert.Equal(s.t, producerSpanID, p.Links[0].SpanContext.SpanID().String())
 	}
+
 	return sdktrace.SamplingResult{Decision: sdktrace.RecordAndSample}
 }
 
@@ -63,17 +65,20 @@ func checkedSpans(t *testing.T, scenario func(*testing.T)) (results []string) {
 	spans := tracetest.NewSpanRecorder()
 	defer otel.SetTracerProvider(otel.GetTracerProvider())
 	defer otel.SetTextMapPropagator(otel.GetTextMapPropagator())
+
 	otel.SetTracerProvider(noop.NewTracerProvider()) // the default provider permanently delegates to its first successor
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans), sdktrace.WithSampler(conventionSampler{t})))
 	otel.SetTextMapPropagator(propagation.TraceContext{})
 	synctest.Test(t, scenario)
 	assert.Len(t, spans.Ended(), len(spans.Started()))
+
 	for _, span := range spans.Ended() {
 		get := func(key attribute.Key) string { return spanAttribute(span.Attributes(), key) }
 		result := fmt.Sprintf("%s/%s/%s", get("messaging.operation.name"), get("messaging.message.id"), get("error.type"))
 		assert.Equal(t, span.Status().Code == codes.Error, get("error.type") != "", result)
 		results = append(results, result)
 	}
+
 	return results
 }
 
@@ -111,6 +116,7 @@ func TestC12_SpansFollowTheMessagingConventions(t *testing.T) {
 			c.Retry.Pauses = []time.Duration{time.Second}
 			c.Retry.Aside = router.On
 		})
+
 		exited := false
 		b.AddConsumerHandler("billing", "orders", b.subscriber(), func(msg *message.Message) error {
 			switch msg.UUID {
@@ -128,12 +134,15 @@ func TestC12_SpansFollowTheMessagingConventions(t *testing.T) {
 					runtime.Goexit()
 				}
 			}
+
 			return nil
 		})
+
 		b.start(t, t.Context())
 		b.appendTraced(t, "ok", "fails", "invalid", "slow", "panics", "exits", "rejected")
 		time.Sleep(time.Minute) // on the fake clock
 	})
+
 	assert.Subset(t, spans, []string{
 		"publish/ok/", "publish/rejected/rejected", "deliver/fails/_OTHER",
 		"process/ok/", "process/fails/_OTHER", "process/invalid/permanent", "process/slow/timeout", "process/panics/panic", "process/exits/panic",
@@ -149,6 +158,7 @@ func TestC12_SpanOfAPanickingPublisherFails(t *testing.T) {
 			require.NoError(t, err)
 			require.Panics(t, func() { _ = forwarder.Run(t.Context()) })
 		})
+
 		assert.Contains(t, spans, "publish/fatal/panic", "%T", publisher)
 	}
 }

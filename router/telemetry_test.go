@@ -36,6 +36,7 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 		handled <- msg.UUID
 		return nil
 	})
+
 	stopped := b.start(t, t.Context())
 	ctx, producer := provider.Tracer("test").Start(t.Context(), "place order")
 	msg := message.NewMessageWithContext(ctx, "m", nil)
@@ -43,13 +44,16 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 		msg.SetContext(ctx)
 		return b.outbox.Publisher().Publish("orders", msg)
 	}))
+
 	producer.End()
 	require.Equal(t, "m", receive(t, handled))
+
 	for _, name := range []string{
 		"watermill_inbox.outbox.depth", "watermill_inbox.outbox.oldest_age", "watermill_inbox.stored.depth", "watermill_inbox.stored.oldest_age",
 	} {
 		require.Eventually(t, func() bool { return slices.Contains(metricNames(t, reader), name) }, wait, 10*time.Millisecond, name)
 	}
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 
@@ -57,8 +61,10 @@ func TestC12_TraceThroughOutboxAndBroker(t *testing.T) {
 	for _, span := range spans.Ended() {
 		parents[span.Name()] = span.Parent().SpanID().String()
 	}
+
 	own := producer.SpanContext().SpanID().String()
 	require.Equal(t, map[string]string{"place order": "0000000000000000", "publish orders": own, "process orders": own}, parents)
+
 	names := metricNames(t, reader)
 	require.Contains(t, names, "watermill_inbox.handled")
 	require.NotContains(t, names, "watermill_inbox.outbox.depth")

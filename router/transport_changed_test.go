@@ -42,6 +42,7 @@ func TestA22_ChangedTransportIsReported(t *testing.T) {
 			b.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
 			rejecting.AddConsumerHandler("billing", "orders", c.subscriber, nothing)
 			b.start(t, t.Context())
+
 			err := rejecting.failedStartup(t)
 			for _, want := range append(c.want, "dependency_unreadable") {
 				require.Contains(t, b.log.String(), want)
@@ -100,10 +101,12 @@ func TestA16_ChangedTransactionStopsItsHandler(t *testing.T) {
 			_ = msg.Context().Value(wmsql.Key(0))
 			return nil
 		})
+
 		stopped := b.start(t, t.Context())
 		msg := message.NewMessage("m1", nil)
 		source <- msg
 		receive(t, msg.Nacked())
+
 		require.NoError(t, b.Close())
 		require.ErrorContains(t, stopped(), want)
 		require.True(t, b.log.Has("error", "event=dependency_unreadable"), b.log)

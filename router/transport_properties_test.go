@@ -58,6 +58,7 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 		handled := make(chan string, 2)
 		failures <- errors.New("declined")
 		close(failures)
+
 		b.AddConsumerHandler("billing", "orders", wrap(source), func(msg *message.Message) error {
 			err := <-failures
 			if err == nil {
@@ -65,10 +66,13 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 			}
 			return err
 		})
+
 		b.start(t, t.Context())
+
 		for queue := []string{"m1", "m2"}; len(queue) > 0; {
 			msg := message.NewMessage(queue[0], nil)
 			source <- msg
+
 			select {
 			case <-msg.Acked():
 				queue = queue[1:]
@@ -76,9 +80,11 @@ func runFailingOnce(t *testing.T, wrap func(message.Subscriber) message.Subscrib
 				nacks++
 			}
 		}
+
 		time.Sleep(2 * time.Minute)
 		order = []string{receive(t, handled), receive(t, handled)}
 	})
+
 	return b, order, nacks
 }
 
@@ -172,9 +178,11 @@ func TestA20_ParallelDoesNotNackIfANackDiscards(t *testing.T) {
 			sent = append(sent, message.NewMessage(string('a'+id), nil))
 			late <- sent[id]
 		}
+
 		b.AddConsumerHandler("billing", "orders", state(router.Parallel(late, cap(late)), transport.Properties{Nack: transport.NackDiscards}), nothing)
 		b.start(t, t.Context())
 		require.NoError(t, b.Close())
+
 		for _, msg := range sent {
 			receive(t, msg.Acked())
 		}
@@ -196,6 +204,7 @@ func TestA22_PlansOfUnverifiedSubscribers(t *testing.T) {
 		require.NoError(t, err)
 		return outer
 	}
+
 	for want, subscriber := range map[string]message.Subscriber{
 		"ordering=unordered":            decorated(stating{s, transport.Properties{Ordering: transport.Unordered}}),
 		"on_failure=broker":             decorated(stating{s, transport.Properties{Nack: transport.NackDeadLetters}}),

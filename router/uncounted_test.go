@@ -45,12 +45,14 @@ func TestB6_TransientErrorOfTheApplicationCounts(t *testing.T) {
 			forEachMode(t, func(t *testing.T, w wiring) {
 				s := twoAttempts("nats.Subscriber")
 				s.deadLetter = source == "dead-letter topic"
+
 				app := newApplication(w, s)
 				byID := map[string]error{}
 				app.broker.partitions = [][]string{nil}
 				for i, cause := range causes {
 					byID[fmt.Sprint(i)], app.broker.partitions[0] = cause, append(app.broker.partitions[0], fmt.Sprint(i))
 				}
+
 				var runs atomic.Int64
 				fail := func(msg *message.Message) error {
 					if runs.Add(1) > 100 { // end the loop that this test is about
@@ -58,14 +60,17 @@ func TestB6_TransientErrorOfTheApplicationCounts(t *testing.T) {
 					}
 					return fmt.Errorf("nested call: %w", byID[msg.UUID])
 				}
+
 				if source == "middleware" {
 					app.middlewares = append(app.middlewares, func(message.HandlerFunc) message.HandlerFunc {
 						return func(msg *message.Message) ([]*message.Message, error) { return nil, fail(msg) }
 					})
 				}
+
 				defer app.start(t, fail)()
 				time.Sleep(time.Minute)
 				assert.Equal(t, "6 acks, 0 nacks", app.broker.answers())
+
 				if s.deadLetter {
 					assert.Len(t, app.deadLetters, len(causes))
 				} else {
@@ -88,9 +93,11 @@ func (n *nacker) nack(msg *message.Message) bool {
 	if msg.UUID != "a1" {
 		return false
 	}
+
 	attempt, _ := middleware.Attempt(msg.Context())
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.times = append(n.times, time.Now())
 	n.attempts = append(n.attempts, attempt)
 	return len(n.times) <= n.nacks && msg.Nack()
@@ -119,10 +126,12 @@ func TestB6_B13_NackBacksOffWithoutAnAttempt(t *testing.T) {
 				app := newApplication(w, s)
 				n := &nacker{nacks: 5}
 				app.broker.partitions = [][]string{{"a1", "a2"}}
+
 				defer app.start(t, func(msg *message.Message) error {
 					n.nack(msg)
 					return app.write(msg)
 				})()
+
 				time.Sleep(5 * time.Minute)
 				n.requireBackoff(t, 8*time.Second)
 				assert.Equal(t, want, app.writes(t))
@@ -143,6 +152,7 @@ func (b *timedBroker) deliverUntilAcked(id string) {
 		msg := message.NewMessage(id, []byte("{}"))
 		began := time.Now()
 		b.Subscriber <- msg
+
 		select {
 		case <-msg.Acked():
 			return
@@ -197,12 +207,14 @@ func (d *discarding) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
 		for ctx.Err() == nil {
 			select {
 			case <-ctx.Done():
 			case id := <-d.queue:
 				msg := message.NewMessageWithContext(ctx, id, []byte("{}"))
 				out <- msg
+
 				select {
 				case <-msg.Acked():
 				case <-msg.Nacked():
@@ -215,6 +227,7 @@ func (d *discarding) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 			}
 		}
 	}()
+
 	return out, nil
 }
 
@@ -224,13 +237,16 @@ func runChain(t *testing.T, store middleware.ChainInbox, broker message.Subscrib
 	require.NoError(t, err)
 	r, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
+
 	r.AddMiddleware(chain...)
 	r.AddHandler("h", "in", called{broker, "amqp.Subscriber"}, "", nil, func(msg *message.Message) ([]*message.Message, error) {
 		handle(msg)
 		return nil, nil
 	})
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 	defer cancel()
+
 	require.NoError(t, r.Run(ctx))
 }
 
@@ -252,6 +268,7 @@ func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
 		b := newBench(t)
 		broker := newDiscarding("payment", "order")
 		broker.requeues = true
+
 		var ordered atomic.Bool
 		runChain(t, b.inbox, broker, func(msg *message.Message) {
 			if msg.UUID == "order" {
@@ -260,6 +277,7 @@ func TestB6_ChainPassesAHandlersNackOn(t *testing.T) {
 				msg.Nack()
 			}
 		})
+
 		require.True(t, b.handled(t, "h", "payment"))
 	})
 }
@@ -271,6 +289,7 @@ func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 		broker := newDiscarding("running elsewhere", "a1", "fails")
 		n := &nacker{nacks: 8}
 		release := b.occupy(t, "h", "running elsewhere")
+
 		b.AddConsumerHandler("h", "in", broker, func(msg *message.Message) error {
 			n.nack(msg)
 			if msg.UUID == "fails" {
@@ -278,9 +297,11 @@ func TestA19_HealthyMessageIsNotDiscarded(t *testing.T) {
 			}
 			return nil
 		})
+
 		b.start(t, t.Context())
 		time.Sleep(time.Hour)
 		require.Zero(t, broker.discarded.Load())
+
 		release()
 		time.Sleep(time.Hour)
 		require.True(t, b.handled(t, "h", "running elsewhere"))
@@ -303,9 +324,11 @@ func (b *bench) occupy(t *testing.T, consumer, id string) (release func()) {
 			return errors.New("rolled back")
 		})
 	})
+
 	<-begun
 	release = sync.OnceFunc(func() { close(released); running.Wait() })
 	t.Cleanup(release)
+
 	return release
 }
 
@@ -335,14 +358,17 @@ func TestA20_ShutdownDiscardsNoMessage(t *testing.T) {
 						<-msg.Context().Done()
 						return msg.Context().Err()
 					}
+
 					time.Sleep(time.Second)
 					handled.Add(1)
 					return nil
 				})
+
 				stopped := b.start(t, t.Context())
 				time.Sleep(time.Second / 2)
 				require.NoError(t, b.Close())
 				require.NoError(t, stopped())
+
 				stored, err := b.inbox.Stored(t.Context(), "h")
 				require.NoError(t, err)
 				require.Zero(t, broker.discarded.Load())
@@ -374,10 +400,12 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const count = 60
 				b := newBench(t, pauses(5*time.Second), func(cfg *router.Config) { cfg.Accepted.Workers = c.workers })
+
 				var ids []string
 				for i := range count {
 					ids = append(ids, fmt.Sprint(i))
 				}
+
 				var subscriber message.Subscriber
 				if c.parallel > 0 {
 					subscriber = router.Parallel(newDiscarding(ids...), c.parallel)
@@ -388,31 +416,40 @@ func TestB6_RetriesCountTowardTheInFlightLimit(t *testing.T) {
 					}
 					subscriber = broker
 				}
+
 				var (
 					mu                  sync.Mutex
 					running, most, done int
 					failed              = map[string]bool{}
 				)
+
 				b.AddConsumerHandler("h", "in", router.Configure(subscriber, router.SubscriberConfig{Batch: c.batch}), func(msg *message.Message) error {
 					mu.Lock()
 					defer mu.Unlock()
+
 					if len(failed) < count/2 && !failed[msg.UUID] {
 						failed[msg.UUID] = true
 						return errPlanned
 					}
+
 					running++
 					most = max(most, running)
 					mu.Unlock()
+
 					time.Sleep(time.Second)
 					mu.Lock()
 					running = running - 1
 					done = done + 1
+
 					return nil
 				})
+
 				b.start(t, t.Context())
 				time.Sleep(10 * time.Minute)
+
 				mu.Lock()
 				defer mu.Unlock()
+
 				require.GreaterOrEqual(t, done, count)
 				if c.workers > 0 {
 					require.Greater(t, most, c.inFlight)

@@ -61,10 +61,12 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 	replace := func(p message.Publisher) message.PublisherDecorator {
 		return func(message.Publisher) (message.Publisher, error) { return p, nil }
 	}
+
 	acceptLoss := func(c *router.Config) {
 		c.EnableInbox = router.On
 		c.AcceptOutputLoss = true
 	}
+
 	for name, test := range map[string]struct {
 		config      func(*router.Config)
 		own         router.SubscriberConfig
@@ -117,6 +119,7 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 					test.config(c)
 				}
 			})
+
 			var commits atomic.Int32
 			write := func(msg *message.Message) error {
 				if test.own.Mode == router.Leased {
@@ -125,19 +128,23 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 				}
 				return uow.AfterCommit(msg.Context(), func() { commits.Add(1) })
 			}
+
 			add := b.AddHandler
 			addConsumer := b.AddConsumerHandler
 			topic := "out"
+
 			if embedded {
 				add = b.Router.Router.AddHandler
 				addConsumer = b.Router.Router.AddNoPublisherHandler
 			}
+
 			if test.noTopic {
 				topic = ""
 			}
 			if test.decorator != nil {
 				b.AddPublisherDecorators(test.decorator)
 			}
+
 			b.AddMiddleware(test.all...)
 			in := make(fake.Subscription)
 			if test.consumer {
@@ -147,6 +154,7 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 					return message.Messages{msg}, write(msg)
 				}).AddMiddleware(test.single...)
 			}
+
 			stopped := b.start(t, t.Context())
 			assert.Equal(t, test.acked, deliverThrice(t, in, "1", "order"))
 			require.NoError(t, b.Close())
@@ -155,6 +163,7 @@ func TestA10_UnpublishableOutputDoesNotCommitRepeatedly(t *testing.T) {
 			assert.Equal(t, !test.quiet, b.log.Has("error", "event=publish_topic_without_outbox"), b.log)
 			assert.True(t, test.err == "" || b.log.Has("error", test.err, "EnableOutbox"), b.log)
 		}
+
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, false) }) })
 		if test.decorator == nil { // Watermill's router cannot decorate a nil publisher
 			t.Run(name+", embedded", func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, true) }) })
@@ -168,12 +177,14 @@ func TestA10_UnpublishableOutputFailsOnlyItsMessage(t *testing.T) {
 		c.EnableInbox = router.Off
 		c.EnableOutbox = router.Off
 	})
+
 	in := make(fake.Subscription)
 	b.AddHandler("h", "in", in, "out", nil, returnsMessage).AddMiddleware(consumesOutput("known"))
 	stopped := b.start(t, t.Context())
 	assert.False(t, deliverThrice(t, in, "1", "unknown"))
 	assert.True(t, deliverThrice(t, in, "1", "known"))
 	assert.True(t, deliverThrice(t, in, "2", "known"))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 }
@@ -183,12 +194,15 @@ func TestA10_BatchOutputWithoutOutboxRollsBack(t *testing.T) {
 		c.EnableInbox = router.Off
 		c.EnableOutbox = router.Off
 	})
+
 	in := make(fake.Subscription)
 	b.AddBatchHandler("h", "in", in, router.BatchConfig{}, func(ctx context.Context, all []*message.Message) ([]*message.Message, error) {
 		return all, uow.AfterCommit(ctx, func() { t.Error("the batch has committed") })
 	})
+
 	stopped := b.start(t, t.Context())
 	assert.False(t, deliverThrice(t, in, "1", "order"))
+
 	require.NoError(t, b.Close())
 	require.NoError(t, stopped())
 	assert.True(t, b.log.Has("error", "no outbox"), b.log)

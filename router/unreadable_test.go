@@ -33,20 +33,25 @@ func TestA11_UnreadableMessageAsDeadLetter(t *testing.T) {
 		UnitOfWork: work, Inbox: inboxstore.NewMemory(work), DeadLetter: router.DeadLetter{Publisher: letters, Topic: "letters"},
 	}, nil)
 	require.NoError(t, err)
+
 	read := make(chan string, 1)
 	r.AddConsumerHandler("h", "t", fake.SubscriberFunc(subscribeUnreadable), func(*message.Message) error { return errors.New("never called") })
+
 	r.AddConsumerHandler("reader", "letters", letters, func(msg *message.Message) error {
 		read <- msg.UUID + string(msg.Payload)
 		return nil
 	})
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
+
 	select {
 	case got := <-read:
 		require.Equal(t, "m?", got)
 	case <-time.After(30 * time.Second):
 		require.Fail(t, "nothing came")
 	}
+
 	require.NoError(t, r.Close())
 	require.NoError(t, <-ended)
 }

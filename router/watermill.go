@@ -34,12 +34,14 @@ func (r *Router) attach() {
 		r.assembled.Add(1) // Watermill applies the first middleware last
 		return outer(next)
 	})
+
 	r.AddPlugin(func(*message.Router) error {
 		if !r.used.Load() {
 			return errors.New("router: Run was called on the embedded Watermill router, which skips the startup checks and the forwarder; call Run on the router that router.New returned")
 		}
 		return nil
 	})
+
 	r.AddSubscriberDecorators(r.guard)
 	r.AddPublisherDecorators(r.deferClose)
 }
@@ -52,9 +54,11 @@ func markLogged(next message.HandlerFunc) message.HandlerFunc {
 		if err == nil {
 			return produced, nil
 		}
+
 		if d := delivery.In(ctx); d != nil && d.FailureLogged.Load() {
 			err = logline.MarkLogged(err)
 		}
+
 		return produced, err
 	}
 }
@@ -68,10 +72,12 @@ func perHandler(compose func(h *handler, next message.HandlerFunc) message.Handl
 			if h == nil {
 				return nil, pipeline.ErrContextLost
 			}
+
 			composed, ok := h.composed.Load(&next)
 			if !ok {
 				composed, _ = h.composed.LoadOrStore(&next, compose(h, next))
 			}
+
 			return composed.(message.HandlerFunc)(msg)
 		}
 	}
@@ -107,6 +113,7 @@ func wrapEmbedded(embedded *message.Router) error {
 // ones, so adding these last keeps the handler's own middlewares outside the transaction.
 func (r *Router) wrapLate(own *handler) {
 	own.late = true
+
 	// Wait for handlers that are starting: they read the list of middlewares, which AddMiddleware
 	// changes without a lock. The wait has a timeout, because a handler never starts if a decorator
 	// has rejected its subscription.
@@ -115,6 +122,7 @@ func (r *Router) wrapLate(own *handler) {
 			r.assembled.Store(r.subscribed.Load())
 		}
 	}
+
 	// Watermill never removes a middleware. Capture only the handler's stopped channel, so that the
 	// handler can be garbage collected after it stops.
 	stopped := own.stopped
@@ -173,6 +181,7 @@ func (c *configured) Subscribe(ctx context.Context, topic string) (<-chan *messa
 			c.apply(&v.spec)
 		}
 	}
+
 	return c.Subscriber.Subscribe(ctx, topic)
 }
 
@@ -205,11 +214,14 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 	if !isConfigured(inner) {
 		inner = configure(inner, func(*handlerSpec) {})
 	}
+
 	sample := message.NewMessage("", nil)
 	transform(sample)
+
 	if !introspect.HasOnlyKeys(sample.Context(), delivery.IsRouterKey) { // a new value may differ between messages
 		return inner, transform
 	}
+
 	values := delivery.RouterValuesOf(sample.Context())
 	return inner, func(msg *message.Message) { msg.SetContext(values.AddTo(msg.Context())) }
 }
@@ -223,12 +235,15 @@ func (s *subscription) identify() {
 		close(out)
 		return out, nil
 	}
+
 	spec := &s.request.spec
 	spec.publisher = *s.router.starting.Load()
+
 	in, err := s.subscriber.Subscribe(context.WithValue(s.ctx, subscribeKey{}, substitute{probe, s.request}), spec.topic)
 	if err != nil {
 		return
 	}
+
 	for msg := range in {
 		s.addValues(msg)
 		ctx := msg.Context()

@@ -24,15 +24,18 @@ func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 	r := message.NewDefaultRouter(nil)
 	source := make(fake.Subscriber)
 	seen := make(chan context.Context, 1)
+
 	var addValues func(*message.Message)
 	r.AddSubscriberDecorators(func(decorated message.Subscriber) (message.Subscriber, error) {
 		_, addValues = bypass(decorated)
 		return decorated, nil
 	})
+
 	r.AddHandler("billing", "orders", source, "invoices", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		seen <- msg.Context()
 		return nil, nil
 	})
+
 	result := make(chan error, 1)
 	go func() { result <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, result)
@@ -43,10 +46,12 @@ func TestBypassAddsTheValuesOfWatermillsDecorator(t *testing.T) {
 	want := routerValues(<-seen)
 	msg := message.NewMessage("m", nil)
 	require.NotContains(t, want, "")
+
 	allocations := testing.AllocsPerRun(100, func() {
 		msg.SetContext(parent)
 		addValues(msg)
 	})
+
 	require.Equal(t, want, routerValues(msg.Context()))
 	require.InDelta(t, 1, allocations, 0)
 }

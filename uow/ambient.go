@@ -88,14 +88,17 @@ func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
 	if err := cmp.Or(work.Validate(), ambient.CheckRuntime()); err != nil {
 		return ambient.Invalid(err)
 	}
+
 	std, ok := work.beginner.(stdBeginner)
 	if !ok {
 		return ambient.Invalid(errors.New("uow: Ambient needs a unit of work from uow.SQL or uow.SQLX; for native pgx, use pgxuow.Ambient"))
 	}
+
 	o := ambient.Apply(opts)
 	if o.DryRun && work.dialect.Name == dialect.SQLite.Name {
 		return ambient.Invalid(errDryRunOnSQLite)
 	}
+
 	return ambient.Open(std.db, work.router(o))
 }
 
@@ -112,6 +115,7 @@ func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = tru
 
 func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
+
 	switch {
 	case w.gate == nil:
 	case o.DryRun:
@@ -119,6 +123,7 @@ func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 	default:
 		w.gate.Ambient.Store(true)
 	}
+
 	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o) }
 	return ambient.Router{Options: o, Find: find, Log: w.logger()}
 }
@@ -132,11 +137,13 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 
 	value := ctx.Value(contextKey{})
 	innermost, _ := value.(*carried)
+
 	if value == nil {
 		if inUnit, _ := introspect.Enclosing(); inUnit {
 			return ambient.Scope{}, ambient.Refuse(ambient.ErrNoContext)
 		}
 	}
+
 	for c := innermost; c != nil; c = c.outer {
 		switch t := c.tx; {
 		case t.work.gate != w.gate:
@@ -148,13 +155,17 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 		case t.lostAt != "":
 			w.logger().LostContext(ctx, t.lostAt) // the call stays in the transaction of that Do
 		}
+
 		if o.DryRun {
 			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), c.tx.observed())}, nil
 		}
+
 		return ambient.Scope{Session: c.tx.startSession(), Tx: sessionTx{c.tx}, Savepoint: c.savepoint}, nil
 	}
+
 	if innermost != nil {
 		return ambient.Scope{}, ambient.Refuse(errOtherPool)
 	}
+
 	return ambient.Scope{}, nil
 }

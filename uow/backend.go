@@ -54,10 +54,12 @@ func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
 	if t == nil {
 		return false
 	}
+
 	d, deferred := t.conn.(*deferredConn)
 	if !deferred || d.conn != nil {
 		return false
 	}
+
 	batch, ok := d.reserved.(interface{ DeferSetup(statement string) bool })
 	return ok && batch.DeferSetup(statement)
 }

@@ -52,10 +52,12 @@ func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 func (i *idle) look(now time.Time) (warning Warning, found bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	took := now.Sub(i.at)
 	if i.hasWarned || took < idlePeriod {
 		return Warning{}, false
 	}
+
 	first := i.at.IsZero()
 	stats := i.db.Stats()
 	all := i.begun.Load()
@@ -64,19 +66,23 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 	i.at = now
 	i.before = all
 	i.closed = stats.MaxIdleClosed
+
 	if first || 10*closed < begun || float64(closed) <= closedAtMost*took.Seconds() {
 		i.wasteful = 0
 		return Warning{}, false
 	}
+
 	i.wasteful++
 	if i.wasteful < idlePeriods {
 		return Warning{}, false
 	}
+
 	i.hasWarned = true
 	remedy := "call SetMaxOpenConns and SetMaxIdleConns on the pool, both with the number of messages handled concurrently plus a few spare connections"
 	if stats.MaxOpenConnections > 0 {
 		remedy = fmt.Sprintf("call SetMaxIdleConns(%d) on the pool to match SetMaxOpenConns", stats.MaxOpenConnections)
 	}
+
 	return Warning{
 		Check:  "idle connections",
 		Cause:  fmt.Sprintf("the pool's idle limit is too low: in the last %s, %d transactions began and %d reusable connections were closed", took.Round(time.Second), begun, closed),

@@ -42,17 +42,21 @@ func TestIdleConnectionsThatAreClosed(t *testing.T) {
 				db, err := sqlx.Open("sqlite", "file:"+t.TempDir()+"/test.db")
 				require.NoError(t, err)
 				defer db.Close()
+
 				db.SetMaxOpenConns(test.open)
 				db.SetMaxIdleConns(test.idle)
+
 				work := uow.New(uow.SQLX(db), dialect.SQLite)
 				var found []uow.Warning
 				for range 5 {
 					if warning, ok := work.IdleWarning(); ok {
 						found = append(found, warning)
 					}
+
 					for range test.bursts {
 						atOnce(t, t.Context(), work, 16)
 					}
+
 					time.Sleep(5 * time.Second)
 					if test.pause > 0 {
 						_, quiet := work.IdleWarning()
@@ -60,10 +64,12 @@ func TestIdleConnectionsThatAreClosed(t *testing.T) {
 						time.Sleep(test.pause)
 					}
 				}
+
 				if test.remedy == "" {
 					require.Empty(t, found)
 					return
 				}
+
 				require.Len(t, found, 1)
 				require.Contains(t, found[0].Remedy, test.remedy)
 				require.Equal(t, "the pool's idle limit is too low: in the last 5s, 48 transactions began and 42 reusable connections were closed", found[0].Cause)

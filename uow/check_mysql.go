@@ -19,20 +19,24 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 	if !w.dialect.Stepwise() {
 		return nil
 	}
+
 	var charset string
 	var database *string
 	if err := w.scan(ctx, `SELECT @@character_set_client, DATABASE()`, &charset, &database); err != nil {
 		return err
 	}
+
 	if database == nil {
 		return errors.New("the connection string names no database, which is required even if dialect.Names.Schema is set; add the database name after the slash")
 	}
 	if charset != "utf8mb4" {
 		return fmt.Errorf("the connection character set is %s, which can corrupt or reject message IDs and metadata; remove charset, collation and character_set_client from the connection string, or set charset=utf8mb4", charset)
 	}
+
 	if err := w.checkJSONNull(ctx); err != nil {
 		return err
 	}
+
 	return w.checkLevel(ctx)
 }
 
@@ -46,10 +50,12 @@ func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	if err := w.scan(ctx, probe, &version, &isNull); err != nil {
 		return fmt.Errorf("checking JSON_TABLE (the library requires at least MySQL 8.0.21 or MariaDB 10.6): %w", err)
 	}
+
 	if !isNull {
 		return fmt.Errorf("server version %s reads JSON null as text, so messages without an idempotency key would be lost as duplicates; "+
 			"upgrade to MySQL 8.0.21 or later, or to a current MariaDB release", version)
 	}
+
 	return nil
 }
 
@@ -60,15 +66,18 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 	if w.isolation == sql.LevelReadCommitted {
 		return nil
 	}
+
 	level := w.isolation.String()
 	if w.isolation == sql.LevelDefault {
 		if err := w.scan(ctx, `SELECT /*!80000 @@transaction_isolation *//*M! @@tx_isolation */`, &level); err != nil {
 			return err
 		}
 	}
+
 	if level != "READ-COMMITTED" {
 		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s and do not override its isolation level; alternatively, call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
 	}
+
 	return nil
 }
 
@@ -97,10 +106,12 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 	if !w.dialect.Stepwise() {
 		return nil, nil
 	}
+
 	var unguarded bool
 	if err := w.scan(ctx, isUnguarded, &unguarded); err != nil {
 		return nil, err
 	}
+
 	if unguarded {
 		found = append(found, Warning{
 			Check:  "deadlocks",
@@ -108,28 +119,35 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 			Remedy: opened,
 		})
 	}
+
 	var charsets mysqlserver.Charsets
 	if err := w.scan(ctx, mysqlserver.CharsetsQuery, &charsets.Client, &charsets.Connection, &charsets.Results); err != nil {
 		return found, err
 	}
+
 	if problem, wrong := charsets.Problem(); wrong {
 		found = append(found, Warning(problem))
 	}
+
 	conn, err := w.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	settings, _ := mysqlserver.Read(conn.Query(ctx, mysqlserver.Query)) // a proxy may reject SHOW VARIABLES
 	for _, problem := range settings.Problems() {
 		found = append(found, Warning(problem))
 	}
+
 	before, err := prepared(ctx, conn)
 	if err != nil {
 		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply
 	}
+
 	if err := scan(txmark.Statement(ctx), conn, `SELECT ?`, []any{1}, new(int)); err != nil {
 		return nil, err
 	}
+
 	after, err := prepared(ctx, conn)
 	if after > before {
 		found = append(found, Warning{
@@ -138,6 +156,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 			Remedy: opened + ", or add interpolateParams=true to the connection string",
 		})
 	}
+
 	return found, err
 }
 

@@ -19,37 +19,46 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	if err := w.Validate(); err != nil {
 		return false, err
 	}
+
 	std, ok := w.beginner.(stdBeginner)
 	if !ok || w.Dialect().Name != dialect.Postgres.Name {
 		return false, nil
 	}
+
 	conn, err := std.pool.acquire(ctx)
 	if err != nil {
 		return false, err
 	}
+
 	defer func() { // discard the connection, which the test may have corrupted
 		conn.discard()
 		_ = conn.Close()
 	}()
+
 	tx, err := conn.BeginTx(conn.linked(ctx), nil)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = tx.Rollback() }()
+
 	open, err := tx.QueryContext(ctx, `SELECT 1`)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = open.Close() }()
+
 	if !open.Next() {
 		return false, open.Err()
 	}
+
 	const sent = 7
 	var got int
 	err = tx.QueryRowContext(ctx, `SELECT 7`).Scan(&got)
+
 	if ended := ctx.Err(); ended != nil {
 		return false, ended
 	}
+
 	// The driver mixes up results if the second query returned no row or the wrong value. Any other
 	// error means that it noticed the unclosed result set, which is safe.
 	return errors.Is(err, sql.ErrNoRows) || (err == nil && got != sent), nil

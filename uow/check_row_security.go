@@ -18,6 +18,7 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 	if w.rowSecurityQuery == "" {
 		return found, nil
 	}
+
 	read := func(ctx context.Context, query func(context.Context, string, ...any) (Rows, error)) error {
 		rows, err := query(ctx, w.rowSecurityQuery)
 		if err == nil {
@@ -25,11 +26,13 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 		}
 		return err
 	}
+
 	if w.find(ctx) == nil {
 		if err := read(ctx, w.Look); !errors.Is(err, errors.ErrUnsupported) && w.Class(err) != dialect.Retryable {
 			return found, err
 		}
 	}
+
 	err = w.Do(ctx, func(ctx context.Context) error {
 		conn, err := w.StoreConn(ctx)
 		if err != nil {

@@ -41,6 +41,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 			return err
 		}
 	}
+
 	var version *int
 	var session error
 	err := w.Do(Detach(ctx), func(ctx context.Context) error {
@@ -48,12 +49,15 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		if err := w.scan(ctx, query, &version); err != nil {
 			return err
 		}
+
 		if err := w.scan(ctx, probe); err != nil {
 			return err
 		}
+
 		session = w.checkSession(ctx)
 		return nil
 	}, ReadOnly(), Retry(checkRetries))
+
 	missing := w.Class(err) == dialect.Missing
 	switch {
 	case err == nil && version != nil && session != nil:
@@ -77,6 +81,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		}
 		return fmt.Errorf("the tables have no version; %s", remedy)
 	}
+
 	return nil
 }
 
@@ -107,10 +112,12 @@ func scan(ctx context.Context, conn Conn, query string, args []any, dest ...any)
 		return err
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
+
 	if rows.Next() {
 		if err := rows.Scan(dest...); err != nil {
 			return err
 		}
 	}
+
 	return rows.Err()
 }

@@ -23,6 +23,7 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 	if err := w.Validate(); err != nil {
 		return nil, err
 	}
+
 	for _, name := range w.dialect.Unknown() {
 		general = append(general, Warning{
 			Check:  "dialect",
@@ -30,9 +31,11 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			Remedy: "correct the name, or remove it from the dialect",
 		})
 	}
+
 	if cause := engine.Cause(ctx, w.dialect, w.readText); cause != "" {
 		general = append(general, Warning{Check: engine.Check, Cause: cause, Remedy: engine.Remedy})
 	}
+
 	active, unchecked := w.rowSecurity(Detach(ctx))
 	if active.Found() {
 		general = append(general, Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
@@ -40,23 +43,28 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 	if w.warnings == "" {
 		return general, unchecked
 	}
+
 	err = w.Do(Detach(ctx), func(ctx context.Context) error {
 		conn, err := w.StoreConn(ctx)
 		if err != nil {
 			return err
 		}
+
 		if found, err = w.driverWarnings(ctx); err != nil {
 			return err
 		}
+
 		return each(ctx, conn, w.warnings, func(rows Rows) error {
 			var one Warning
 			err := rows.Scan(&one.Check, &one.Cause, &one.Remedy)
 			one.Remedy = w.spell(one.Remedy)
+
 			// The "schema" warning says that search_path could select the wrong outbox table. It
 			// does not apply if Names.Schema is set, because table names are then qualified.
 			if one.Check != "schema" || w.tables.query != "" {
 				found = append(found, one)
 			}
+
 			return err
 		})
 	}, Retry(checkRetries)) // not ReadOnly, because the sequence check may call nextval

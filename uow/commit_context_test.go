@@ -14,6 +14,7 @@ func TestA8_CommitContextOutlivesItsCaller(t *testing.T) {
 		caller, cancel := context.WithCancel(t.Context())
 		late := &overtime{Context: caller}
 		defer late.close()
+
 		require.NoError(t, late.Err())
 		require.Nil(t, late.own, "Err sets up nothing before a cancellation")
 

@@ -140,6 +140,7 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	txmark.NoteUse(ctx)
 
 	conn := t.conn
@@ -148,6 +149,7 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 	} else if t.stores != nil {
 		conn = t.stores
 	}
+
 	return t.inTurn(conn, ambient.Write), nil
 }
 
@@ -171,9 +173,11 @@ func (w *UnitOfWork) open(ctx context.Context) (*tx, error) {
 		}
 		return t, nil
 	}
+
 	if innermost(ctx) != nil {
 		return nil, fmt.Errorf("%w for this database: the transaction in the context belongs to another unit of work", ErrNoTransaction)
 	}
+
 	return nil, errNone
 }
 
@@ -219,20 +223,24 @@ func Tx[T any](ctx context.Context) (T, error) {
 	if t.whole != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
 		return zero, errKept
 	}
+
 	txmark.NoteUse(ctx)
 
 	native, err := t.native(ctx)
 	if err != nil {
 		return zero, err
 	}
+
 	if want, ok := native.(T); ok {
 		return want, nil
 	}
+
 	if extended, ok := native.(*sqlx.Tx); ok {
 		if want, ok := any(extended.Tx).(T); ok {
 			return want, nil
 		}
 	}
+
 	return zero, fmt.Errorf("%w: requested %s, but the context carries %T; request the type that the unit of work provides: *sql.Tx for uow.SQL, *sqlx.Tx for uow.SQLX, or pgx.Tx for pgxuow.Pool", ErrWrongType, reflect.TypeFor[T](), native)
 }
 
@@ -266,6 +274,7 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	case t.done.Load():
 		return errKept
 	}
+
 	txmark.NoteEffect(ctx)
 
 	if t.session() == nil {
@@ -273,6 +282,7 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	} else { // the rollback of another goroutine's savepoint must not drop h
 		t.scope(ctx).Await(func() { t.addHook(h) })
 	}
+
 	return nil
 }
 

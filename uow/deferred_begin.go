@@ -17,10 +17,12 @@ func (t *ownTx) begin(ctx context.Context) (Conn, error) {
 	if !ok {
 		return t.work.beginner.Begin(ctx, opts)
 	}
+
 	reserved, err := p.Reserve(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
+
 	t.deferred = deferredConn{tx: &t.tx, ctx: ctx, reserved: reserved}
 	return &t.deferred, nil
 }
@@ -47,10 +49,12 @@ func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Ro
 	if d.conn != nil {
 		return d.conn.Query(ctx, query, args...)
 	}
+
 	conn, rows, err := d.reserved.BeginQuery(ctx, query, args...)
 	if conn == nil {
 		return nil, d.failed(ctx, err)
 	}
+
 	d.conn = conn
 	return rows, err
 }
@@ -78,9 +82,11 @@ func (d *deferredConn) open() error {
 		}
 		d.conn = conn
 	}
+
 	if none, ok := d.conn.(notOpen); ok {
 		return none.err
 	}
+
 	return nil
 }
 

@@ -131,6 +131,7 @@ func TestH6_BeginTravelsWithTheFirstStatementOfAStore(t *testing.T) {
 			require.Equal(t, test.want, p.asked)
 		})
 	}
+
 	p := &pipeliner{}
 	require.Panics(t, func() { _ = pipelined(p).Do(t.Context(), func(context.Context) error { panic("planned") }) })
 	require.Equal(t, []string{"reserve", "release"}, p.asked)
@@ -160,13 +161,17 @@ func TestA19_FailureToBeginIsDos(t *testing.T) {
 					err := fn(ctx, work)
 					require.ErrorIs(t, err, driver.ErrBadConn)
 					require.ErrorIs(t, stage(ctx, work), driver.ErrBadConn, "it is not tried again")
+
 					conn, _ := work.Conn(ctx)
 					require.Nil(t, conn.Native())
+
 					if swallow {
 						return nil
 					}
+
 					return err
 				})
+
 				var op *uow.OpError
 				require.ErrorAs(t, err, &op)
 				require.Equal(t, "begin", op.Op)
@@ -200,6 +205,7 @@ func TestA5_ContextOfAPartDoesNotDecideWhetherTheTransactionOpens(t *testing.T) 
 		_, err := uow.Tx[*pipelinedConn](part)
 		return err
 	}))
+
 	require.Equal(t, []string{"reserve", "begin", "commit"}, p.asked)
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -208,6 +214,7 @@ func TestA5_ContextOfAPartDoesNotDecideWhetherTheTransactionOpens(t *testing.T) 
 		return stage(ctx, work)
 	})
 	require.ErrorIs(t, err, context.Canceled)
+
 	var op *uow.OpError
 	require.NotErrorAs(t, err, &op, "it is the caller who gave up")
 }

@@ -31,9 +31,11 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	if err := w.Validate(); err != nil {
 		return err
 	}
+
 	if t := w.find(ctx); t != nil {
 		return t.nest(ctx, fn, opts)
 	}
+
 	lostAt := w.lostContext(ctx)
 	for try := 0; ; try++ {
 		t := w.newTx(opts, lostAt)
@@ -41,6 +43,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 		if err == nil {
 			return nil
 		}
+
 		if !t.options.readOnly {
 			w.renewIfReadOnly(ctx, err)
 		}
@@ -56,6 +59,7 @@ func (t *tx) nest(ctx context.Context, fn func(context.Context) error, opts []Op
 	for _, opt := range opts {
 		opt(&o)
 	}
+
 	return because(ctx, t.savepoint(ctx, func(ctx context.Context) error {
 		if o.isolated {
 			if err := t.checkIsolation(ctx, o.isolation); err != nil {
@@ -72,12 +76,15 @@ func because(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
+
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 && ctx.Done() != nil && dialect.Connection(err) {
 		timeutil.Sleep(ctx, time.Second) // bun's driver sets the deadline on its socket, which can expire before ctx
 	}
+
 	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
 		return errors.Join(ended, err)
 	}
+
 	return err
 }
 
@@ -102,22 +109,27 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	if err := w.Validate(); err != nil {
 		return err
 	}
+
 	transport, delivered := native.(Joined)
 	if delivered {
 		native = transport.Tx
 	}
+
 	conn, err := w.beginner.Adopt(native)
 	if err != nil {
 		return err
 	}
+
 	t := &tx{work: w, conn: conn, joined: true, delivered: delivered}
 	if at := w.tables.rejoin(conn.Native()); delivered && at != nil {
 		t.stores = &located{conn, at, w.tables}
 	}
 	defer t.done.Store(true)
+
 	if w.hasAmbient() {
 		t.startSession()
 	}
+
 	if slot, ok := ctx.(*connpool.Request); ok {
 		t.request = slot
 		slot.Spare = -1 // the transaction already has its connection, so only watch it for a stall
@@ -125,6 +137,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		defer slot.Release()
 		slot.Began()
 	}
+
 	entered := false
 	cause := error(nil)
 	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
@@ -142,6 +155,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	case t.broken != nil, !entered && err != nil && ctx.Err() == nil:
 		err = &OpError{Op: "join", Err: err, Work: w}
 	}
+
 	return because(ctx, err)
 }
 
@@ -160,9 +174,11 @@ type ownTx struct {
 func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
 	t := new(ownTx)
 	t.options.isolation = w.isolation
+
 	for _, opt := range opts {
 		opt(&t.options)
 	}
+
 	t.work = w
 	t.level = t.options.isolation
 	t.lostAt = lostAt
@@ -183,9 +199,11 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
 		}
 	}()
+
 	if err := t.start(ctx); err != nil {
 		return err
 	}
+
 	open = true
 	err := t.call(&t.inside, fn)
 	open = false
@@ -198,23 +216,29 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	w := t.work
 	plain := ctx
+
 	if w.hasAmbient() {
 		t.startSession()
 	}
+
 	if slot, ok := ctx.(*connpool.Request); ok {
 		if err := w.gate.Acquire(slot); err != nil {
 			return err
 		}
+
 		// a driver's hooks may pass their context to Do
 		plain = slot.Context
 		t.slot = slot
 		t.request = slot
 	}
+
 	if t.conn, err = t.beginOrOverflow(plain); err != nil {
 		return w.notBegun(ctx, err)
 	}
+
 	t.slot.Began()
 	t.inside = carrier{ctx, carried{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
@@ -231,6 +255,7 @@ func (t *ownTx) conclude(ctx context.Context, err error) error {
 	if err != nil {
 		return t.abort(ctx, t.session().WithConflict(err))
 	}
+
 	return t.commit(ctx)
 }
 
@@ -250,10 +275,13 @@ func (t *ownTx) commit(ctx context.Context) error {
 			t.finish(false)
 		}
 	}()
+
 	t.late.Context = ctx
 	defer t.late.close()
+
 	err := t.conn.Commit(&t.late)
 	returned = true
+
 	switch {
 	case err == nil:
 		t.finish(true)
@@ -271,10 +299,12 @@ func (t *tx) abort(ctx context.Context, cause error) error {
 	if errors.Is(err, ErrEnded) {
 		return t.settle(ctx, cause)
 	}
+
 	t.finish(false)
 	if err != nil {
 		return errors.Join(cause, &OpError{Op: "rollback", Err: err, Work: t.work})
 	}
+
 	return cause
 }
 
@@ -292,15 +322,19 @@ func (t *tx) settle(ctx context.Context, cause error) error {
 		t.finish(false)
 		return errors.Join(cause, errEndedInside)
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(Detach(ctx)), endTimeout)
 	defer cancel()
+
 	committed, err := t.confirm(ctx)
 	t.finish(committed && err == nil)
+
 	switch {
 	case err != nil:
 		return errors.Join(cause, errEndedInside, err)
 	case committed:
 		return cause
 	}
+
 	return errors.Join(cause, fmt.Errorf("%w (it was rolled back)", errEndedInside))
 }

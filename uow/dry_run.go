@@ -26,8 +26,10 @@ func (t *tx) observed() ambient.Unit {
 		Conflicts:    sessionTx{t}.Conflicts,
 		AfterSuccess: func(fn func()) { t.addHook(commitHook(fn)) },
 	}
+
 	if t.request != nil {
 		unit.Reporter = t.request.Reporter
 	}
+
 	return unit
 }

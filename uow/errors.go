@@ -86,12 +86,15 @@ func (w *UnitOfWork) Class(err error) dialect.Class {
 	if errors.Is(err, errBehind) {
 		return dialect.Retryable
 	}
+
 	if class := w.dialect.Classify(err); class != dialect.Other {
 		return class
 	}
+
 	var op *OpError
 	if errors.As(err, &op) && op.Work == w && dialect.Connection(op.Err) {
 		return dialect.Infrastructure
 	}
+
 	return dialect.Other
 }

@@ -20,9 +20,11 @@ func ExampleUnitOfWork_Join() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate")
 	check(err)
 	defer db.Close()
+
 	_, err = db.Exec(`CREATE TABLE orders (id TEXT NOT NULL)`)
 	check(err)
 
@@ -30,6 +32,7 @@ func ExampleUnitOfWork_Join() {
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	tx, err := db.BeginTx(ctx, nil)
 	check(err)
+
 	place := func(order string, fault error) error {
 		return work.Join(ctx, tx, func(ctx context.Context) error {
 			tx, err := uow.Tx[*sql.Tx](ctx)
@@ -38,6 +41,7 @@ func ExampleUnitOfWork_Join() {
 			return errors.Join(err, fault)
 		})
 	}
+
 	fmt.Println("order-1:", place("order-1", nil))
 	fmt.Println("order-2:", place("order-2", errors.New("out of stock")))
 	check(tx.Commit())

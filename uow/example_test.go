@@ -28,9 +28,11 @@ func ExampleUnitOfWork_Do() {
 	dir, err := os.MkdirTemp("", "example") // t.TempDir() in a test
 	check(err)
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sqlx.Open("sqlite", "file:"+filepath.Join(dir, "test.db")+"?_txlock=immediate")
 	check(err)
 	defer db.Close()
+
 	db.MustExec(`CREATE TABLE charges (order_id TEXT NOT NULL)`)
 
 	work := uow.New(uow.SQLX(db), dialect.SQLite)

@@ -49,9 +49,11 @@ func closeReader(ctx context.Context, pool *watchedPool) (closed bool, err error
 		return false, err
 	}
 	defer func() { _ = conn.Close() }()
+
 	err = conn.QueryRowContext(ctx, `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`).Scan(&closed)
 	if closed || err != nil {
 		conn.discard()
 	}
+
 	return closed, err
 }

@@ -20,6 +20,7 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	if asked <= max(t.level, sql.LevelReadCommitted) {
 		return nil
 	}
+
 	got, err := t.actualLevel(ctx)
 	switch {
 	case err != nil:
@@ -29,12 +30,14 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	case t.request != nil && t.request.Reporter != nil:
 		return t.request.Reporter.ReportWeakIsolation(t.request.Consumer, asked, got)
 	}
+
 	// Outside a handler, the library has no other logger.
 	t.work.warnedOfIsolation.Do(func() {
 		slog.ErrorContext(ctx, "WARNING: nested transaction gets a weaker isolation level",
 			"event", "isolation_level_ignored", "asked", asked.String(), "level", got.String(),
 			"remedy", "Begin the outermost transaction at the stricter level. Concurrent updates can otherwise overwrite each other.")
 	})
+
 	return nil
 }
 
@@ -46,19 +49,23 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 	case w.dialect.Stepwise():
 		return cmp.Or(t.level, sql.LevelReadCommitted), nil
 	}
+
 	rows, err := t.inTurn(t.conn, ambient.Read).Query(ctx, t.work.isolationQuery)
 	if err != nil {
 		return 0, err
 	}
 	defer func() { _ = rows.Close() }()
+
 	var name string
 	if rows.Next() {
 		err = rows.Scan(&name)
 	}
+
 	for level := sql.LevelReadUncommitted; level <= sql.LevelSerializable; level++ {
 		if strings.EqualFold(name, level.String()) {
 			return level, nil
 		}
 	}
+
 	return sql.LevelDefault, cmp.Or(err, rows.Err())
 }

@@ -31,11 +31,13 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 	if whole == nil {
 		return Attach(ctx, from), &Loan{}
 	}
+
 	l := &struct { // these share an allocation
 		ctx  carrier
 		part tx
 		loan Loan
 	}{part: tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}}
+
 	l.ctx, l.loan = carrier{ctx, carried{tx: &l.part, outer: carriedBy(from).outer}}, Loan{part: &l.part, refusals: ambient.Refusals()}
 	return &l.ctx, &l.loan
 }
@@ -52,10 +54,12 @@ func (l *Loan) End() error {
 	if l.part == nil {
 		return nil
 	}
+
 	l.part.done.Store(true)
 	if l.part.nested.Load() > 0 { // Do increments nested before it reads done, so one side sees the other
 		return errLeftBehind
 	}
+
 	fault := l.part.session().Check(false)
 	return cmp.Or(l.part.broken, l.part.half, l.part.refusal(l.refusals), l.part.session().WithConflict(fault))
 }

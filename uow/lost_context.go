@@ -16,10 +16,12 @@ func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
 	if _, begins := ctx.(*connpool.Request); begins || ctx.Value(contextKey{}) != nil {
 		return ""
 	}
+
 	hasAmbient := w.hasAmbient() || (w.gate != nil && w.gate.DryRun.Load())
 	if !hasAmbient && w.gate.Reporter() == nil { // avoids reading the call stack
 		return ""
 	}
+
 	inUnit, inHandler := introspect.Enclosing()
 	if inHandler || (inUnit && hasAmbient) {
 		site = introspect.CallSite()
@@ -27,6 +29,7 @@ func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
 	if inHandler {
 		w.logger().LostContext(ctx, site)
 	}
+
 	return site
 }
 
@@ -42,11 +45,14 @@ func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err erro
 			ambient.ForgetRefusals(before)
 		}
 	}()
+
 	err = introspect.CallInUnit(ctx, t.request != nil, fn)
 	returned = true
+
 	if refusal := t.refusal(before); refusal != nil && !errors.Is(err, refusal) {
 		return errors.Join(txmark.Unusable(refusal), err)
 	}
+
 	return err
 }
 

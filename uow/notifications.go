@@ -23,6 +23,7 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 	if w == nil {
 		return nil // Validate on nil reports the missing database
 	}
+
 	c := w.WithoutNotifications()
 	_, supported := direct.(notify.Driver)
 	switch {
@@ -37,6 +38,7 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 		}
 		c.notifier = newNotifier(direct, w.dialect, true)
 	}
+
 	c.fault = c.validate()
 	return c
 }
@@ -62,10 +64,12 @@ func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	if std, ok := b.(stdBeginner); ok && direct {
 		b = std.watched(halfopen.Postgres)
 	}
+
 	adapter, ok := b.(notify.Driver)
 	if !ok || d.Name != dialect.Postgres.Name || b.Validate() != nil {
 		return nil
 	}
+
 	names := d.Names()
 	return notify.New(notify.Config{Driver: adapter, Direct: direct, OutboxTable: names.Outbox, InboxTable: names.Stored})
 }

@@ -44,21 +44,25 @@ func (o *overflow) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := b.Begin(ctx, opts)
 	if err != nil {
 		o.leave()
 	}
+
 	return conn, err
 }
 
 func (o *overflow) enter() (_ Beginner, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.users == 0 {
 		if o.beginner, o.close, err = o.driver.Overflow(); err != nil {
 			return nil, err
 		}
 	}
+
 	o.users++
 	return o.beginner, nil
 }
@@ -77,20 +81,25 @@ func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 	if t.slot != nil || t.work.overflow == nil {
 		return t.begin(ctx)
 	}
+
 	wait, limited := t.work.gate.LeaseWait(ctx)
 	if !limited {
 		return t.begin(ctx)
 	}
+
 	// The transaction's watch observes this context, so it is canceled only by the timer or with ctx.
 	waiting, cancel := context.WithCancel(ctx)
 	defer time.AfterFunc(wait, cancel).Stop()
+
 	conn, err := t.work.beginner.Begin(waiting, t.txOptions())
 	if err == nil || waiting.Err() == nil || ctx.Err() != nil {
 		return conn, err
 	}
+
 	if conn, err = t.work.overflow.begin(ctx, t.txOptions()); err != nil {
 		return t.begin(ctx) // the server may be at its connection limit
 	}
+
 	t.overflowed = true
 	return conn, nil
 }
@@ -101,6 +110,7 @@ func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	db.SetMaxOpenConns(1)
 	single := b.reopen(db).(stdBeginner)
 	server := halfopen.Postgres
@@ -108,6 +118,7 @@ func (b stdBeginner) Overflow() (Beginner, func(), error) {
 		single = single.direct()
 		server = halfopen.MySQL
 	}
+
 	return single.watched(server), func() { _ = db.Close() }, nil
 }
 

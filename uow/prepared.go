@@ -64,15 +64,19 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 	if s == nil || len(args) == 0 || s.sharing.avoid.Load() {
 		return nil
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if c := s.ready[query]; c != nil {
 		c.used = time.Now()
 		return c.stmt
 	}
+
 	if !s.wanted[query] && (len(s.ready)+len(s.wanted) < maxStatements || s.evict()) {
 		s.wanted[query] = true
 	}
+
 	return nil
 }
 
@@ -86,6 +90,7 @@ func (s *statements) evict() bool {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -95,14 +100,17 @@ func (s *statements) prepare(ctx context.Context) {
 	if s == nil || !s.wants() || !s.safe(ctx) {
 		return
 	}
+
 	// The following calls cannot be watched, so let a ping find half-open connections first.
 	if p := s.postgres.Load(); p != nil && p.ping(ctx) != nil {
 		return
 	}
+
 	wanted, evicted := s.take()
 	for _, stmt := range evicted {
 		s.close(stmt)
 	}
+
 	for _, query := range wanted {
 		stmt, err := s.prepareOne(ctx, query)
 		switch {
@@ -134,10 +142,12 @@ func (s *statements) look(ctx context.Context, query string, args []any) (Rows, 
 		}
 		stmt = s.keep(query, prepared)
 	}
+
 	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { return stmt.QueryContext(ctx, args...) }) //nolint:rowserrcheck // the caller reads the rows
 	if s.failed(query, stmt, err); err != nil {
 		return nil, err
 	}
+
 	return releasingRows{rows, release}, nil
 }
 
@@ -163,6 +173,7 @@ func (s *statements) take() (wanted []string, evicted []*sql.Stmt) {
 func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 	s.mu.Lock()
 	delete(s.wanted, query)
+
 	first := s.ready[query]
 	if first == nil {
 		s.ready[query] = &cached{stmt, time.Now()}
@@ -170,9 +181,11 @@ func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 		first.used = time.Now()
 	}
 	s.mu.Unlock()
+
 	if first == nil {
 		return stmt
 	}
+
 	_ = stmt.Close()
 	return first.stmt
 }
@@ -188,11 +201,13 @@ func (s *statements) failed(query string, stmt *sql.Stmt, err error) {
 	default:
 		return
 	}
+
 	s.mu.Lock()
 	if c := s.ready[query]; c != nil && c.stmt == stmt {
 		delete(s.ready, query)
 	}
 	s.mu.Unlock()
+
 	s.close(stmt)
 }
 

@@ -57,6 +57,7 @@ func (s *statements) safe(ctx context.Context) bool {
 	if s.postgres.Load() == nil || s.sharing.known.Load() {
 		return !s.sharing.avoid.Load()
 	}
+
 	select {
 	case s.sharing.looking <- struct{}{}:
 		look := func() bool {
@@ -65,12 +66,16 @@ func (s *statements) safe(ctx context.Context) bool {
 			s.sharing.look(ctx, s.postgres.Load())
 			return s.sharing.clear()
 		}
+
 		if _, hurried := ctx.Deadline(); !hurried {
 			return look()
 		}
+
 		go look()
+
 	default:
 	}
+
 	return false
 }
 
@@ -80,11 +85,13 @@ func (s *statements) wait(ctx context.Context) bool {
 	if s.safe(ctx) {
 		return true
 	}
+
 	select {
 	case s.sharing.looking <- struct{}{}: // the running probe has finished
 		<-s.sharing.looking
 	case <-ctx.Done():
 	}
+
 	return s.sharing.clear()
 }
 
@@ -94,14 +101,17 @@ func (s *statements) check(ctx context.Context) error {
 	if s == nil || s.postgres.Load() == nil {
 		return nil
 	}
+
 	select {
 	case s.sharing.looking <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if s.sharing.look(ctx, s.postgres.Load()) {
 		return ErrStatementsShared
 	}
+
 	return nil
 }
 
@@ -117,21 +127,26 @@ func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 	if s.known.Load() || busy(pool.db) {
 		return s.proved.Load()
 	}
+
 	conn, err := pool.acquire(ctx)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = conn.Close() }()
+
 	if pool.driver.Load().UnsafePrepared { // the connection has revealed the driver
 		s.avoid.Store(true)
 		s.known.Store(true)
 		return false
 	}
+
 	proved, err = shared(ctx, pool, conn.Conn)
 	if errors.Is(err, errBusy) {
 		return false
 	}
+
 	s.looks++
+
 	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the
 	// server cannot run the pooler test, so repeating it would not help.
 	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A")
@@ -140,6 +155,7 @@ func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 		s.avoid.Store(proved || (err != nil && !refused))
 		s.known.Store(true)
 	}
+
 	return proved
 }
 
@@ -164,14 +180,17 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 	if err != nil || !numbered {
 		return false, err
 	}
+
 	if _, err := ask[string](ctx, conn, `SELECT set_config('watermill_inbox.client', '`+mark+`', false)`); err != nil {
 		return false, err
 	}
+
 	for range samples {
 		if found, err := ask[string](ctx, conn, readMark); err != nil || found != mark {
 			return err == nil, err // a missing mark means that the pooler switched server connections
 		}
 	}
+
 	// conn kept its session variable, but an idle pooler could have given it the same server
 	// connection every time. So check whether a second connection sees the variable too. A pool
 	// limited to one connection has no second one, and replacing conn could lose the application's
@@ -183,8 +202,10 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 	default:
 		return false, nil
 	}
+
 	wait, cancel := context.WithTimeout(ctx, secondTimeout)
 	defer cancel()
+
 	second, err := pool.acquire(wait)
 	if err != nil && wait.Err() != nil {
 		return false, errBusy
@@ -193,11 +214,13 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 		return false, err
 	}
 	defer func() { _ = second.Close() }()
+
 	for range samples {
 		if found, err := ask[string](ctx, second.Conn, readMark); err != nil || found == mark {
 			return err == nil, err
 		}
 	}
+
 	return false, nil
 }
 
@@ -222,8 +245,10 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 		_, ended := conn.ExecContext(ctx, `ROLLBACK`)
 		err = errors.Join(err, ended)
 	}()
+
 	var own driver.Stmt
 	text := `SELECT 1 /* ` + mark + ` */`
+
 	err = conn.Raw(func(native any) (err error) { // database/sql could re-prepare the statement at any time
 		if c, ok := native.(driver.ConnPrepareContext); ok {
 			own, err = c.PrepareContext(ctx, text)
@@ -238,6 +263,7 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 	case err != nil:
 		return false, false, err
 	}
+
 	name, err := ask[string](ctx, conn, `SELECT coalesce(min(name), '') FROM pg_prepared_statements WHERE statement = '`+text+`'`)
 	return number.MatchString(name), false, errors.Join(err, conn.Raw(func(any) error { return own.Close() }))
 }

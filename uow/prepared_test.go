@@ -83,12 +83,15 @@ func openCounted(t *testing.T) (*counted, *sql.DB) {
 		dsn:      "file:" + filepath.Join(t.TempDir(), "test.db") + "?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=synchronous(OFF)",
 		prepared: map[string]int{},
 	}
+
 	db := sql.OpenDB(c)
 	db.SetMaxOpenConns(1) // D4: preparing needs no second connection
+
 	t.Cleanup(func() {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
+
 	_, err := db.Exec(`CREATE TABLE effects (name text)`)
 	require.NoError(t, err)
 	return c, db
@@ -119,19 +122,23 @@ func TestD4_StatementIsPreparedOnceAndBetweenTransactions(t *testing.T) {
 			for i := range 5 {
 				require.NoError(t, execute(t, work, insertName, i))
 			}
+
 			require.Equal(t, 2, c.count(insertName), "the first time as it is, then once for all")
 
 			const noArguments = `DELETE FROM effects`
 			for range 3 {
 				require.NoError(t, execute(t, work, noArguments))
 			}
+
 			require.Equal(t, 3, c.count(noArguments), "its text may never come again")
 
 			c, db = openCounted(t)
+
 			work = uow.New(open(db, uow.Unprepared()), dialect.SQLite)
 			for i := range 5 {
 				require.NoError(t, execute(t, work, insertName, i))
 			}
+
 			require.Equal(t, 5, c.count(insertName), "not at all where that is not wanted")
 		})
 	}
@@ -151,8 +158,10 @@ func TestD4_NumberOfStatementsIsBounded(t *testing.T) {
 					n++
 				}
 			}
+
 			return n
 		}
+
 		require.Zero(t, cached(0, 600))
 		require.Equal(t, 512, cached(0, 600))
 
@@ -171,6 +180,7 @@ func TestD3_StatementThatTheServerDoesNotKnowIsPreparedAnew(t *testing.T) {
 	for i := range 3 {
 		require.NoError(t, execute(t, work, insertName, i))
 	}
+
 	for i, state := range []sqlState{"26000", "0A000"} {
 		c.stale = state
 		require.ErrorIs(t, execute(t, work, insertName, "stale"), state)
@@ -179,6 +189,7 @@ func TestD3_StatementThatTheServerDoesNotKnowIsPreparedAnew(t *testing.T) {
 		}
 		require.Equal(t, 4+2*i, c.count(insertName), "forgotten, sent as it is, then prepared")
 	}
+
 	c.stale = sqlState("40001")
 	require.Error(t, execute(t, work, insertName, "raced"))
 	require.NoError(t, execute(t, work, insertName, "again"))
@@ -201,22 +212,27 @@ func TestA16_JoinedTransactionOfAnotherPool(t *testing.T) {
 	for i := range 3 {
 		require.NoError(t, execute(t, work, insertName, i))
 	}
+
 	other := sql.OpenDB(c)
 	defer other.Close()
+
 	tx, err := other.Begin()
 	require.NoError(t, err)
+
 	require.NoError(t, work.Join(t.Context(), tx, func(ctx context.Context) error {
 		conn, err := work.Conn(ctx)
 		require.NoError(t, err)
 		_, err = conn.Exec(ctx, insertName, "joined")
 		return err
 	}))
+
 	require.NoError(t, tx.Commit())
 }
 
 func TestD4_ManyAtOnceShareStatements(t *testing.T) {
 	_, db := openCounted(t)
 	db.SetMaxOpenConns(4)
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	var all sync.WaitGroup
 	for i := range 8 {
@@ -226,6 +242,7 @@ func TestD4_ManyAtOnceShareStatements(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	var n int
 	require.NoError(t, db.QueryRow(`SELECT count(*) FROM effects`).Scan(&n))
@@ -236,6 +253,7 @@ func TestA4_LookReadsOutsideOfAnyTransaction(t *testing.T) {
 	c, db := openCounted(t)
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	require.NoError(t, execute(t, work, insertName, "there"))
+
 	const query = `SELECT name FROM effects WHERE name = ?`
 	for range 3 {
 		rows, err := work.Look(t.Context(), query, "there")
@@ -243,8 +261,10 @@ func TestA4_LookReadsOutsideOfAnyTransaction(t *testing.T) {
 		require.True(t, rows.Next())
 		require.NoError(t, errors.Join(rows.Err(), rows.Close()))
 	}
+
 	require.NoError(t, execute(t, work, insertName, "another"))
 	require.Equal(t, 1, c.count(query))
+
 	_, err := work.Look(t.Context(), `SELECT absent FROM effects WHERE name = ?`, "there")
 	require.ErrorContains(t, err, "no such column")
 
@@ -252,6 +272,7 @@ func TestA4_LookReadsOutsideOfAnyTransaction(t *testing.T) {
 		_, err := blind.Look(t.Context(), query, "there")
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 	}
+
 	_, err = uow.New(nil, dialect.SQLite).Look(t.Context(), query, "there")
 	require.ErrorContains(t, err, "no database")
 }

@@ -15,11 +15,14 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	outermost := t.nested.Add(1) == 1 && t.joined
 	defer t.nested.Add(-1)
+
 	if t.done.Load() {
 		return errKept
 	}
+
 	inner, sp, err := t.beginSavepoint(ctx, outermost)
 	if err != nil {
 		return fmt.Errorf("uow: savepoint: %w", err)
@@ -31,6 +34,7 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 			_ = sp.restore(ctx)
 		}
 	}()
+
 	err = fn(inner)
 	returned = true
 
@@ -46,9 +50,11 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 		}
 		err = fmt.Errorf("uow: release savepoint: %w", err)
 	}
+
 	if lost := sp.restore(ctx); lost != nil {
 		return errors.Join(err, lost)
 	}
+
 	return err
 }
 
@@ -71,6 +77,7 @@ func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Contex
 		_, err := t.conn.Exec(ctx, "SAVEPOINT "+sp.name)
 		return carry(ctx, t), sp, err
 	}
+
 	scope, err := t.scope(ctx).Begin(ctx, ambient.SavepointOptions{Callback: true, Outermost: outermost})
 	sp.inSession = scope.Savepoint
 	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}), sp, err
@@ -88,10 +95,12 @@ func (sp savepoint) release(ctx context.Context) error {
 func (sp savepoint) restore(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
+
 	t := sp.t
 	switch err := sp.rollBack(ctx); {
 	case errors.Is(err, ambient.ErrForeignWrite): // the rollback itself has succeeded
 		return err
+
 	case err != nil:
 		err = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
 		t.session().Exclusive(func() {
@@ -102,8 +111,10 @@ func (sp savepoint) restore(ctx context.Context) error {
 				_ = t.conn.Rollback(ctx)
 			}
 		})
+
 		return err
 	}
+
 	t.session().Exclusive(func() { t.half = sp.half })
 	return nil
 }
@@ -113,10 +124,12 @@ func (sp savepoint) rollBack(ctx context.Context) error {
 		return sp.inSession.Rollback(ctx)
 	}
 	defer sp.t.end(sp.mark, false)
+
 	_, err := sp.t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
 	if err == nil {
 		err = sp.release(ctx) // otherwise rolled-back savepoints accumulate
 	}
+
 	return err
 }
 

@@ -18,8 +18,10 @@ func TestA16_FailedJoinInsideAFailedPart(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db"))
 	require.NoError(t, err)
 	defer db.Close()
+
 	_, err = db.Exec(`CREATE TABLE effects (name text)`)
 	require.NoError(t, err)
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	failed := errors.New("failed")
 	half := func(ctx context.Context) error {
@@ -30,13 +32,16 @@ func TestA16_FailedJoinInsideAFailedPart(t *testing.T) {
 		require.ErrorIs(t, work.Join(ctx, tx, func(context.Context) error { return failed }), failed)
 		return failed
 	}
+
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		require.ErrorIs(t, work.Do(ctx, half), failed)
 		return nil
 	}))
+
 	tx, err := db.Begin()
 	require.NoError(t, err)
 	require.ErrorIs(t, work.Join(t.Context(), tx, half), failed)
+
 	require.NoError(t, tx.Commit())
 	var n int
 	require.NoError(t, db.QueryRow(`SELECT count(*) FROM effects`).Scan(&n))
@@ -53,6 +58,7 @@ func TestC9_HookThatPanics(t *testing.T) {
 			return uow.AfterCommit(ctx, func() { called++ })
 		})
 	})
+
 	require.Equal(t, 2, called)
 }
 
@@ -61,11 +67,13 @@ func TestA3_ContextKeptAfterTheEnd(t *testing.T) {
 	work := uow.NewMemory()
 	var kept context.Context
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { kept = ctx; return nil }))
+
 	nothing := func(context.Context) error { return nil }
 	_, err := work.Conn(kept)
 	for _, err := range []error{err, uow.AfterCommit(kept, func() {}), work.Do(kept, nothing)} {
 		require.ErrorIs(t, err, uow.ErrEnded)
 		require.ErrorContains(t, err, "uow.Detach(ctx)", "it says what to do")
 	}
+
 	require.NoError(t, work.Do(uow.Detach(kept), nothing))
 }

@@ -64,10 +64,12 @@ func (t *tables) newPlace(schemas map[string]string) *place {
 			schemas[marks] = schema
 		}
 	}
+
 	var pairs []string
 	for table, schema := range schemas {
 		pairs = append(pairs, table, schema+"."+table)
 	}
+
 	return &place{schemas: schemas, qualify: strings.NewReplacer(pairs...), until: time.Now().Add(placeValid), statements: map[string]string{}}
 }
 
@@ -112,24 +114,30 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	if t == nil || w.tables.query == "" || (t.stores != nil && path != "") {
 		return nil
 	}
+
 	at, err := w.tables.by(ctx, t.inTurn(t.conn, ambient.Read), path)
 	if at == nil || err != nil {
 		return err
 	}
+
 	// If the tables are already pinned to schemas, update only the outbox's schema. The inbox must
 	// keep using the tables in which it recorded the message.
 	if before, ok := t.stores.(*located); ok {
 		schemas := maps.Clone(before.at.schemas)
 		delete(schemas, w.tables.outbox)
+
 		if schema, found := at.schemas[w.tables.outbox]; found {
 			schemas[w.tables.outbox] = schema
 		}
+
 		t.stores = &located{t.conn, w.tables.newPlace(schemas), w.tables}
 		return nil
 	}
+
 	if t.delivered {
 		w.tables.join(t.conn.Native(), at)
 	}
+
 	t.pinned = located{t.conn, at, w.tables}
 	t.stores = &t.pinned
 	return nil
@@ -143,25 +151,31 @@ func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error)
 	at := t.found[path]
 	many := t.many
 	t.mu.Unlock()
+
 	if (many && path != "") || (at != nil && time.Now().Before(at.until)) {
 		return at, nil
 	}
+
 	schemas, err := t.look(ctx, conn)
 	if err != nil || path == "" {
 		return t.newPlace(schemas), err
 	}
+
 	if !t.forwards.Load() {
 		delete(schemas, t.outbox)
 	}
+
 	at = t.newPlace(schemas)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.found[path] = at
 	if len(t.found) > maxPlaces {
 		clear(t.found)
 		t.many = true
 		return nil, nil
 	}
+
 	return at, nil
 }
 
@@ -198,9 +212,11 @@ func (t *tables) join(native any, at *place) {
 	if tx == nil {
 		return
 	}
+
 	key := weak.Make(tx)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.joined[key] = at
 	runtime.AddCleanup(tx, func(key weak.Pointer[byte]) {
 		t.mu.Lock()
@@ -237,6 +253,7 @@ func address(native any) *byte {
 func (p *place) statement(query string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	qualified, known := p.statements[query]
 	if !known {
 		qualified = p.qualify.Replace(query)
@@ -244,6 +261,7 @@ func (p *place) statement(query string) string {
 			p.statements[query] = qualified
 		}
 	}
+
 	return qualified
 }
 
@@ -276,11 +294,13 @@ func each(ctx context.Context, conn Conn, query string, fn func(Rows) error) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, rows.Close()) }()
+
 	for rows.Next() {
 		if err := fn(rows); err != nil {
 			return err
 		}
 	}
+
 	return rows.Err()
 }
 

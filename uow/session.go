@@ -178,6 +178,7 @@ func (r *turnRows) Yield(ctx context.Context) error {
 		return nil
 	default:
 	}
+
 	select {
 	case <-r.closed:
 		return nil

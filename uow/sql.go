@@ -31,6 +31,7 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 		}
 		return &watchedConn{Conn: conn}, nil
 	}, opts)
+
 	b.reopen = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
 	return b
 }
@@ -43,6 +44,7 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	if db == nil {
 		db = &sqlx.DB{}
 	}
+
 	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 		return fromSQLX(db.BeginTxx(ctx, opts))
 	}
@@ -53,11 +55,13 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 		}
 		return &watchedConn{Conn: conn.Conn, extended: conn}, nil
 	}, opts)
+
 	b.reopen = func(other *sql.DB) Beginner {
 		copied := *db
 		copied.DB = other
 		return SQLX(&copied, Unprepared())
 	}
+
 	return b
 }
 
@@ -90,12 +94,14 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 	for _, opt := range opts {
 		opt(&b)
 	}
+
 	if db != nil {
 		b.pgx = introspect.IsPGX(db.Driver()) // pgx manages prepared statements itself
 		if !b.pgx && !b.unprepared && !b.driver.Load().UnsafePrepared {
 			b.statements = newStatements(db)
 		}
 	}
+
 	return b
 }
 
@@ -156,12 +162,14 @@ func (b stdBeginner) Ping(ctx context.Context) error {
 func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, err error) {
 	b.idle.begun.Add(1)
 	b.statements.prepare(ctx)
+
 	if b.driver.Load().KeepsFailedCommit {
 		return b.beginHeld(ctx, opts)
 	}
 	if b.pool == nil {
 		return b.beginOn(ctx, opts, nil)
 	}
+
 	err = b.pool.start(ctx, func(watched *watchedConn) (err error) {
 		conn, err = b.beginOn(ctx, opts, watched)
 		return err
@@ -175,6 +183,7 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 	if b.plain {
 		values = txmark.Set(ctx)
 	}
+
 	begin := b.begin
 	var own context.Context
 	var cancel context.CancelFunc
@@ -184,6 +193,7 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		begin = watched.beginTx
 		own, cancel = watched.newTxContext(values)
 	}
+
 	unlink := context.AfterFunc(ctx, cancel)
 	tx, native, err := begin(own, &opts)
 	if !unlink() && err == nil {
@@ -197,6 +207,7 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		}
 		return nil, err
 	}
+
 	return &stdConn{tx: tx, native: native, release: cancel, driver: b.driver.Load(), pgx: b.pgx, opaque: b.plain, watched: watched, statements: b.statements}, nil
 }
 
@@ -214,9 +225,11 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 	if len(args) == 0 { // takes one round trip anyway
 		return b.lookUnprepared(ctx, query, nil)
 	}
+
 	if rows, err := b.statements.look(ctx, query, args); b.pool == nil || !errors.Is(err, errUseWatched) {
 		return rows, err
 	}
+
 	return b.pool.prepareAndQuery(ctx, query, args)
 }
 
@@ -245,6 +258,7 @@ func (b stdBeginner) Adopt(tx any) (Conn, error) {
 			return &stdConn{tx: tx.Tx, native: tx, release: func() {}, driver: b.driver.Load()}, nil
 		}
 	}
+
 	return nil, fmt.Errorf("%w: cannot join %T; pass an open *sql.Tx or *sqlx.Tx", ErrWrongType, tx)
 }
 
@@ -265,6 +279,7 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 	if c.opaque && txmark.IsStatement(ctx) {
 		defer c.watched.watch.SetKind(c.watched.watch.SetKind(halfopen.Listed))
 	}
+
 	var res sql.Result
 	var err error
 	if stmt := c.statements.get(query, args); stmt != nil {
@@ -279,6 +294,7 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 	if err != nil {
 		return 0, mapEnded(err)
 	}
+
 	return res.RowsAffected()
 }
 
@@ -286,11 +302,13 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 	if c.opaque && txmark.IsStatement(ctx) {
 		defer c.watched.watch.SetKind(c.watched.watch.SetKind(halfopen.Listed))
 	}
+
 	if stmt := c.statements.get(query, args); stmt != nil {
 		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
 		c.statements.failed(query, stmt, err)
 		return stdRows(rows, err)
 	}
+
 	return stdRows(c.tx.QueryContext(ctx, query, args...))
 }
 
@@ -301,10 +319,12 @@ func (c *stdConn) Commit(ctx context.Context) error {
 			return err
 		}
 	}
+
 	err := c.end(ctx, c.tx.Commit)
 	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
 		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
 	}
+
 	return mapEnded(mapClosed(err))
 }
 
@@ -330,12 +350,14 @@ func (c *stdConn) end(ctx context.Context, send func() error) error {
 	default:
 		defer context.AfterFunc(ctx, c.release)()
 	}
+
 	if !watched {
 		return send()
 	}
 	if c.driver.KeepsFailedCommit {
 		return c.watched.endTx(c.thenRollBack(send))
 	}
+
 	return c.watched.endTx(send)
 }
 

@@ -44,17 +44,21 @@ func (b *backends) add(native any) {
 	if key == nil { // a wrapper that is not a pointer
 		key = introspect.Address(backendOf(native).Socket)
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if _, known := b.byConn[key]; known {
 		return
 	}
+
 	if b.byConn == nil {
 		b.byConn = map[*byte]pqBackend{}
 	}
 	if len(b.byConn) >= b.pruneAt {
 		b.prune()
 	}
+
 	b.byConn[key] = backendOf(native)
 }
 
@@ -77,24 +81,30 @@ func (p *watchedPool) CloseEnded() {
 	if len(known) == 0 || !p.backends.closing.TryLock() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), halfopen.Interval)
 	defer cancel()
+
 	time.AfterFunc(halfopen.Interval, p.backends.closing.Unlock)
 	defer func() { _ = recover() }() // the application's driver hooks run here
+
 	_ = withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
 		direct := backendOf(nativeConn(conn))
 		defer context.AfterFunc(ctx, func() { direct.CloseSocket() })()
+
 		var own, all string
 		err := conn.QueryRowContext(ctx, halfopen.PostgresProcesses).Scan(&own, &all)
 		running := strings.Fields(all)
 		if err != nil || own != direct.pid || !slices.Contains(running, own) {
 			return err // a pooler reports made-up process IDs to its clients
 		}
+
 		for _, c := range known {
 			if !slices.Contains(running, c.pid) {
 				c.CloseSocket()
 			}
 		}
+
 		return nil
 	})
 }

@@ -65,14 +65,17 @@ func cancelStatement(ctx context.Context, native any) {
 	if target == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second) // short, because the database may be unavailable
 	defer cancel()
+
 	conn, err := target.Dial(ctx)
 	if err != nil {
 		return
 	}
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
 	// See CancelRequest in https://www.postgresql.org/docs/current/protocol-message-formats.html
 	const length, code = 16, 80877102
 	if binary.Write(conn, binary.BigEndian, [...]uint32{length, code, target.PID, target.Secret}) == nil {
@@ -86,10 +89,12 @@ func (b stdBeginner) beginHeld(ctx context.Context, opts sql.TxOptions) (Conn, e
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := b.beginOn(ctx, opts, held)
 	if err != nil {
 		_ = held.Close()
 	}
+
 	return conn, err
 }
 

@@ -45,11 +45,14 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
+
 	conn.native = nativeConn(conn.Conn)
 	p.driver.learn(conn.native)
+
 	if p.ignoresContext {
 		p.backends.add(conn.native)
 	}
+
 	conn.watch = p.monitor.Watch(ctx, conn)
 	conn.watch.SetKind(p.kind)
 	return conn, nil
@@ -64,9 +67,11 @@ func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error)
 		if err != nil {
 			return err
 		}
+
 		if err = conn.call(first); err == nil {
 			return nil
 		}
+
 		_ = conn.Close()
 		if tries == 1 {
 			limit = p.db.Stats().OpenConnections + 3
@@ -118,12 +123,14 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 		if err != nil {
 			return err
 		}
+
 		closeStmt := func() { _ = stmt.Close() }
 		rows, err := stmt.QueryContext(ctx, args...) //nolint:rowserrcheck // the caller reads the rows
 		if err != nil {
 			closeStmt()
 			return err
 		}
+
 		result = releasingRows{rows, func() { closeStmt(); _ = conn.Close() }}
 		return nil
 	})
@@ -153,6 +160,7 @@ func (p *watchedPool) DiscardIdle() {
 				}
 			})
 		}
+
 		discarding.Wait()
 	}
 }
@@ -162,18 +170,21 @@ func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error
 	return withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
 		native := nativeConn(conn)
 		defer context.AfterFunc(ctx, func() { closeSocket(native) })()
+
 		return use(func(statement string) (values []string, err error) {
 			rows, err := conn.QueryContext(ctx, statement)
 			if err != nil {
 				return nil, err
 			}
 			defer func() { _ = rows.Close() }()
+
 			columns, err := rows.Columns()
 			for err == nil && rows.Next() {
 				var last string
 				err = rows.Scan(slices.Repeat([]any{&last}, len(columns))...)
 				values = append(values, last)
 			}
+
 			return values, cmp.Or(err, rows.Err())
 		})
 	})
@@ -186,10 +197,12 @@ func withDirectConn(ctx context.Context, pool *sql.DB, use func(*sql.Conn) error
 		return err
 	}
 	defer func() { _ = db.Close() }()
+
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+
 	return use(conn)
 }

@@ -24,18 +24,23 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 		result, err = call(ctx)
 		return result, func() {}, err
 	}
+
 	running := int(p.unwatched.Add(1) + p.gate.Lost.Load())
 	defer p.unwatched.Add(-1)
+
 	if size := p.db.Stats().MaxOpenConnections; size > 0 && running > max(1, size*3/4) {
 		return result, nil, errUseWatched
 	}
+
 	limited, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(2*halfopen.Interval, cancel)
+
 	result, err = abandonable(limited, p, call)
 	expired := !timer.Stop()
 	if expired && errors.Is(err, halfopen.ErrUnresponsive) {
 		p.monitor.Report(halfopen.Instant)
 	}
+
 	if expired {
 		if err == nil {
 			_ = result.Close()
@@ -45,6 +50,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 	if err != nil {
 		cancel()
 	}
+
 	return result, cancel, because(ctx, err)
 }
 
@@ -57,6 +63,7 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 		returned bool
 		panicked any
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -64,11 +71,13 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 		r.value, r.err = call(ctx)
 		r.returned = true
 	}()
+
 	select {
 	case <-done:
 	case <-ctx.Done():
 		if timeutil.Sleep(context.Background(), halfopen.Interval*2/5, done) {
 			p.gate.Lost.Add(1)
+
 			go func() {
 				defer p.gate.Lost.Add(-1)
 				<-done
@@ -76,14 +85,17 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 					_ = r.value.Close()
 				}
 			}()
+
 			return none, halfopen.ErrUnresponsive
 		}
 	}
+
 	if r.panicked != nil {
 		panic(r.panicked) // in the caller's goroutine, which may recover
 	}
 	if !r.returned {
 		runtime.Goexit()
 	}
+
 	return r.value, r.err
 }

@@ -47,6 +47,7 @@ func (c *watchedConn) call(f func(*watchedConn) error) error {
 			c.watch.Stop()
 		}
 	}()
+
 	err := f(c)
 	returned = true
 	return c.watch.Explain(err)
@@ -84,12 +85,15 @@ func (c *watchedConn) Close() error {
 			c.discard()
 		}
 	}
+
 	c.closing.Lock()
 	defer c.closing.Unlock()
 	defer c.link.Load().Cut()
+
 	if tx := c.tx.Swap(nil); tx != nil {
 		tx.conn.Store(nil)
 	}
+
 	return c.Conn.Close()
 }
 

@@ -47,10 +47,12 @@ func (s *steps) look(ctx context.Context, l Looker, query string, args []any) (R
 	if len(list) > 1 {
 		return nil, fmt.Errorf("uow: look: %w with several statements", errors.ErrUnsupported)
 	}
+
 	picked, err := pick(list[0], args)
 	if err != nil {
 		return nil, err
 	}
+
 	return l.Look(txmark.Statement(ctx), list[0].Text, picked...)
 }
 
@@ -68,6 +70,7 @@ func (c stepped) Exec(ctx context.Context, query string, args ...any) (n int64, 
 	if err != nil {
 		return 0, err
 	}
+
 	err = again(func() error {
 		n, err = c.run(ctx, list, args)
 		return err
@@ -91,6 +94,7 @@ func (c stepped) Query(ctx context.Context, query string, args ...any) (rows Row
 	if err != nil {
 		return nil, err
 	}
+
 	err = again(func() error {
 		rows, err = c.query(ctx, list, args)
 		return err
@@ -105,11 +109,13 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 			if err != nil || i == len(list)-1 {
 				return rows, c.failed(i, err)
 			}
+
 			return &followed{Rows: rows, rest: func() error {
 				_, err := c.run(ctx, list[i+1:], args)
 				return c.failed(i+1, err)
 			}}, nil
 		}
+
 		n, err := c.exec(ctx, step, args)
 		switch {
 		case dialect.Duplicate(err) && (step.Row != nil || step.Stops):
@@ -120,6 +126,7 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 			return &inserted{row: step.Row, left: n > 0}, nil
 		}
 	}
+
 	return &inserted{}, nil
 }
 
@@ -148,9 +155,11 @@ func again(fn func() error) error {
 		if err == nil {
 			return nil
 		}
+
 		if met := (repeated{}); !errors.As(err, &met) {
 			return err
 		}
+
 		if try == stepTries {
 			return fmt.Errorf("%w: %w", errBehind, err)
 		}
@@ -163,10 +172,12 @@ func (c stepped) exec(ctx context.Context, step dialect.Step, args []any) (int64
 	if err != nil {
 		return 0, err
 	}
+
 	n, err := c.Conn.Exec(txmark.Statement(ctx), step.Text, picked...)
 	if step.Repeats && dialect.Duplicate(err) {
 		err = repeated{err}
 	}
+
 	return n, err
 }
 
@@ -203,11 +214,14 @@ func (r *followed) Next() bool {
 	if r.Rows.Next() {
 		return true
 	}
+
 	rest := r.rest
 	r.rest = nil
+
 	if r.err = errors.Join(r.Rows.Err(), r.Close()); r.err == nil {
 		r.err = rest()
 	}
+
 	return false
 }
 
@@ -230,6 +244,7 @@ func (r *inserted) Scan(dest ...any) error {
 	if len(dest) != len(r.row) {
 		return fmt.Errorf("uow: cannot scan %d columns into %d destinations", len(r.row), len(dest))
 	}
+
 	for i, d := range dest {
 		switch d := d.(type) {
 		case *string:
@@ -244,6 +259,7 @@ func (r *inserted) Scan(dest ...any) error {
 			return fmt.Errorf("uow: cannot scan a text column into %T", d)
 		}
 	}
+
 	return nil
 }
 

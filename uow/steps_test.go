@@ -86,21 +86,25 @@ func TestStepsFollowTheirRows(t *testing.T) {
 	require.NoError(t, inStore(t, db, func(conn uow.Conn) error {
 		rows, err := conn.Query(t.Context(), lockAndDelete, "a", "b")
 		require.NoError(t, err)
+
 		for range 2 {
 			require.True(t, rows.Next())
 			require.Len(t, db.sent, 1)
 		}
+
 		require.False(t, rows.Next())
 		require.False(t, rows.Next())
 		require.NoError(t, rows.Err())
 		return rows.Close()
 	}))
+
 	require.Equal(t, []string{"SELECT n FROM t WHERE n = ? b", "DELETE FROM t WHERE n = ? a"}, db.sent)
 	db = &steps{fail: map[string]int{"DELETE FROM t WHERE n = ?": 1}}
 	require.ErrorIs(t, inStore(t, db, func(conn uow.Conn) error {
 		_, err := read(conn, lockAndDelete, "a", "b")
 		return err
 	}), errDuplicate, "an error of what follows is the rows' own")
+
 	require.ErrorContains(t, inStore(t, &steps{}, func(conn uow.Conn) error {
 		_, err := read(conn, lockAndDelete, "a")
 		return err
@@ -117,18 +121,22 @@ func TestStepsBeginAnew(t *testing.T) {
 			require.Equal(t, err == nil, n > 0)
 			return err
 		})
+
 		if fails == 5 {
 			require.Equal(t, dialect.Retryable, uow.New(db, dialect.MySQL).Class(err), "a fresh transaction sees the row")
 		} else {
 			require.NoError(t, err)
 		}
+
 		require.Len(t, db.sent, want, "%d failures", fails)
 	}
+
 	db := &steps{fail: map[string]int{insert: 1}}
 	require.ErrorIs(t, inStore(t, db, func(conn uow.Conn) error {
 		_, err := conn.Exec(t.Context(), look+";\n"+insert)
 		return err
 	}), errDuplicate, "it is no row of which somebody has been told")
+
 	require.Len(t, db.sent, 2)
 
 	db = &steps{fail: map[string]int{insert: 1}}
@@ -137,6 +145,7 @@ func TestStepsBeginAnew(t *testing.T) {
 		require.Zero(t, found)
 		return err
 	}))
+
 	require.Equal(t, []string{insert}, db.sent)
 }
 
@@ -161,10 +170,12 @@ func TestHalfAStatementIsNotCommitted(t *testing.T) {
 		_, err = conn.Exec(ctx, half)
 		require.ErrorIs(t, err, errDuplicate)
 	}
+
 	fresh := func() (*steps, *uow.UnitOfWork) {
 		db := &steps{fail: map[string]int{"INSERT INTO t VALUES (1)": 1}}
 		return db, uow.New(db, dialect.MySQL)
 	}
+
 	_, work := fresh()
 	require.ErrorContains(t, work.Do(t.Context(), func(ctx context.Context) error {
 		overlook(ctx, work)
@@ -179,5 +190,6 @@ func TestHalfAStatementIsNotCommitted(t *testing.T) {
 		}), "only partly applied")
 		return nil
 	}))
+
 	require.Contains(t, strings.Join(db.sent, "\n"), "ROLLBACK TO SAVEPOINT")
 }

@@ -24,16 +24,20 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 	if err := work.Validate(); err != nil {
 		return zero, err
 	}
+
 	// An inferred T is the pool's type, which would fail only once the code runs in a transaction.
 	if t := reflect.TypeFor[T](); t.Kind() != reflect.Interface {
 		return zero, fmt.Errorf("%w: %s is not an interface; pass a type argument that both the transaction and the pool implement, as in uow.TxOr[sqlx.ExtContext]", ErrWrongType, t)
 	}
+
 	if innermost(ctx) == nil {
 		work.lostContext(ctx)
 		return pool, nil
 	}
+
 	if _, err := work.Conn(ctx); err != nil {
 		return zero, err
 	}
+
 	return Tx[T](carry(ctx, work.find(ctx)))
 }

@@ -44,6 +44,7 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w := &UnitOfWork{beginner: b, dialect: d, gate: gateOf(b)}
 	w.backendHandle = backend.New(internalAPI{w})
 	w.warnedOfIsolation = new(sync.Once)
+
 	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
 	if d.Validate() == nil {
 		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
@@ -51,10 +52,12 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 		w.rowSecurityQuery = questions["row_security"]
 		inbox, _ := d.Queries("inbox.sql")
 		w.isolationQuery = inbox["isolation"]
+
 		if d.Names().Schema == "" {
 			w.tables.query, w.tables.marks = questions["tables"], marksTables(d.Names())
 		}
 	}
+
 	if std, ok := b.(stdBeginner); ok {
 		switch {
 		case d.Stepwise():
@@ -67,11 +70,14 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 			}
 		}
 	}
+
 	w.overflow = overflowOf(w.beginner)
 	w.notifier = newNotifier(w.beginner, d, false)
+
 	if d.Stepwise() {
 		w.steps = &steps{dialect: d}
 	}
+
 	w.fault = w.validate()
 	return w
 }
@@ -159,6 +165,7 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 	if err := w.Validate(); err != nil {
 		return nil, err
 	}
+
 	l, ok := w.beginner.(Looker)
 	switch {
 	case !ok:
@@ -166,6 +173,7 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 	case w.steps != nil:
 		return w.steps.look(ctx, l, query, args)
 	}
+
 	return l.Look(ctx, query, args...)
 }
 

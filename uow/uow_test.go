@@ -33,10 +33,12 @@ var errPlanned = errors.New("planned failure")
 func open(t *testing.T) *sqlx.DB {
 	db, err := sqlx.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(60000)")
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
+
 	_, err = db.Exec(`CREATE TABLE effects (name text)`)
 	require.NoError(t, err)
 	return db
@@ -67,13 +69,16 @@ func TestA16_TxGivesTheTypeItIsAskedFor(t *testing.T) {
 		_, err = extended.NamedExec(`INSERT INTO effects VALUES (:name)`, map[string]any{"name": "named"})
 		return err // NamedExec needs the transaction to know the driver's placeholder style
 	}))
+
 	require.Equal(t, 1, count(t, db))
+
 	require.NoError(t, uow.New(uow.SQL(db.DB), dialect.SQLite).Do(t.Context(), func(ctx context.Context) error {
 		_, err := uow.Tx[*sqlx.Tx](ctx)
 		require.ErrorIs(t, err, uow.ErrWrongType)
 		require.ErrorContains(t, err, "requested *sqlx.Tx, but the context carries *sql.Tx")
 		return nil
 	}))
+
 	_, err := uow.Tx[*sql.Tx](t.Context())
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 }
@@ -87,6 +92,7 @@ type owned interface {
 func TestA16_JoinOfTheCallersTransaction(t *testing.T) {
 	db := open(t)
 	work := uow.New(uow.SQLX(db), dialect.SQLite)
+
 	begin := map[string]func() (native any, end owned){
 		"*sql.Tx": func() (any, owned) {
 			tx, err := db.BeginTx(t.Context(), nil)
@@ -99,6 +105,7 @@ func TestA16_JoinOfTheCallersTransaction(t *testing.T) {
 			return tx, tx
 		},
 	}
+
 	for name, begin := range begin {
 		t.Run(name, func(t *testing.T) {
 			before := count(t, db)
@@ -112,11 +119,13 @@ func TestA16_JoinOfTheCallersTransaction(t *testing.T) {
 			require.ErrorIs(t, work.Join(t.Context(), native, func(ctx context.Context) error {
 				return errors.Join(insert(ctx), errPlanned)
 			}), errPlanned)
+
 			require.NoError(t, end.Commit())
 			require.Equal(t, before+1, count(t, db))
 			require.Error(t, work.Join(t.Context(), native, insert), "it has ended")
 		})
 	}
+
 	for _, foreign := range []any{(*sql.Tx)(nil), (*sqlx.Tx)(nil), db, nil} {
 		require.ErrorIs(t, work.Join(t.Context(), foreign, insert), uow.ErrWrongType)
 	}
@@ -126,18 +135,22 @@ func TestA16_JoinOfTheCallersTransaction(t *testing.T) {
 func TestA5_ContextThatEndsWhileWaitingForAConnection(t *testing.T) {
 	db := open(t)
 	db.SetMaxOpenConns(1)
+
 	work := uow.New(uow.SQL(db.DB), dialect.SQLite)
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		waiting, cancel := context.WithCancel(uow.Detach(ctx))
 		result := make(chan error, 1)
 		go func() { result <- work.Do(waiting, insert) }()
 		require.Eventually(t, func() bool { return db.Stats().WaitCount > 0 }, time.Minute, time.Millisecond)
+
 		cancel()
 		err := <-result
 		require.ErrorIs(t, err, context.Canceled)
 		require.Equal(t, dialect.Other, work.Class(err))
+
 		return insert(ctx)
 	}))
+
 	require.Equal(t, 1, count(t, db))
 }
 
@@ -146,6 +159,7 @@ func TestD4_FaultsAreReportedAtOnce(t *testing.T) {
 	for _, part := range []string{"*sqlx.DB", "unknown dialect", "isolation level 99"} {
 		require.ErrorContains(t, err, part)
 	}
+
 	for _, work := range []*uow.UnitOfWork{
 		nil, uow.New(nil, dialect.SQLite), uow.New(uow.SQL(nil), dialect.SQLite), uow.New(uow.SQLX(&sqlx.DB{}), dialect.SQLite),
 	} {
@@ -153,6 +167,7 @@ func TestD4_FaultsAreReportedAtOnce(t *testing.T) {
 		require.Error(t, work.Do(t.Context(), func(context.Context) error { t.Error("ran"); return nil }))
 		require.Error(t, work.Join(t.Context(), &sql.Tx{}, func(context.Context) error { t.Error("ran"); return nil }))
 	}
+
 	require.NoError(t, uow.NewMemory().WithIsolation(sql.LevelSerializable).Validate())
 }
 
@@ -185,10 +200,12 @@ func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
 					require.Error(t, r.Err, r.Method)
 				}
 			}
+
 			require.ErrorContains(t, work.Ping(t.Context()), remedy)
 			require.ErrorContains(t, work.WithIsolation(sql.LevelSerializable).Validate(), remedy)
 		}
 	}
+
 	for _, work := range []*uow.UnitOfWork{uow.New(uow.SQLX(open(t)), dialect.SQLite), uow.NewMemory()} {
 		for _, r := range testutil.CallEveryMethod(t.Context(), work) {
 			require.Nil(t, r.Panicked, r.Method)

@@ -24,14 +24,17 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		}
 		args[i] = cli.RemoveStray(arg)
 	}
+
 	cmd, _, err := root.Find(args)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, v := range findValues(cmd, typed) {
 		if v.flag == "" && v.text != "" && args[v.index] == "" {
 			return nil, nil, cli.StrayError(fmt.Sprint("argument ", v.index+1), v.text)
 		}
+
 		selector, selects := messages.NewSelector(cmd, v.flag, v.text)
 		if selects {
 			selectors = append(selectors, selector)
@@ -40,6 +43,7 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 			args[v.index] = v.prefix + v.text
 		}
 	}
+
 	return args, selectors, nil
 }
 
@@ -79,6 +83,7 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 			values = append(values, argumentValue{index: i, flag: name, text: typed[i]})
 		}
 	}
+
 	return values
 }
 

@@ -22,10 +22,12 @@ func storedAs(t *testing.T, value string) environment {
 	e.deadInbox(t, value, 1)
 	e.deadOutbox(t, value, 1)
 	e.schedule(t, value, value)
+
 	for _, table := range []string{"inbox_stored", "outbox_messages"} {
 		e.exec(t, "UPDATE "+table+strings.ReplaceAll(" SET topic = @, tenant_id = @, idempotency_key = @, ordering_key = @, last_error = @, "+
 			"metadata = json_object(@, 'v') WHERE seq = 1", "@", "'"+value+"'"))
 	}
+
 	return e
 }
 
@@ -82,6 +84,7 @@ func TestOtherArgumentsAreCleaned(t *testing.T) {
 			}
 		}
 	}
+
 	environment{"WATERMILL_INBOX_DSN": "\ufeff" + file + "\r"}.ok(t, "stats")
 	require.NoError(t, os.Rename(file, file+"\ufeff"))
 	e.ok(t, "stats", "--dsn", file+"\ufeff")

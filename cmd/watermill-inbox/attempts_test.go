@@ -14,6 +14,7 @@ import (
 func TestE10_ShowListsAttempts(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 1)
+
 	e.use(t, func(db *database.DB) {
 		_, err := db.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
 		require.NoError(t, err)
@@ -22,6 +23,7 @@ func TestE10_ShowListsAttempts(t *testing.T) {
 		_, err = db.Outbox.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no exchange"}})
 		require.NoError(t, err)
 	})
+
 	for _, box := range []string{"inbox", "outbox"} {
 		shown := e.json(t, box, "show", "1")
 		require.Len(t, shown["attempt_errors"], 1)

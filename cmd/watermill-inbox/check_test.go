@@ -11,9 +11,11 @@ import (
 // failed returns the first failed finding of the check command.
 func failed(t *testing.T, r result) map[string]any {
 	t.Helper()
+
 	require.Equal(t, exitFailed, r.code, r.stderr)
 	report := decode(t, r.stdout)
 	require.Equal(t, false, report["ok"])
+
 	for _, f := range report["findings"].([]any) {
 		if f := f.(map[string]any); f["ok"] == false {
 			require.NotEmpty(t, f["cause"])
@@ -21,6 +23,7 @@ func failed(t *testing.T, r result) map[string]any {
 			return f
 		}
 	}
+
 	require.Fail(t, "nothing failed", r.stdout)
 	return nil
 }
@@ -69,6 +72,7 @@ func TestA14_CheckRetention(t *testing.T) {
 	require.Contains(t, f["cause"], "7d")
 	require.Contains(t, f["remedy"], "more than 8d")
 	require.Contains(t, e.run(t, "check", "--retry-horizon", "8d").stdout, "remedy:")
+
 	failed(t, e.run(t, "check", "--retry-horizon", "7d", "--json"))
 	e.ok(t, "check", "--retry-horizon", "7d", "--retention", "7.5d")
 	e.ok(t, "check", "--retry-horizon", "70d", "--retention", "0")

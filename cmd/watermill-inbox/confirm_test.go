@@ -17,6 +17,7 @@ import (
 func TestConfirmAsksAtATerminal(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)
+
 	answer := func(text string, interactive bool) (code int, stderr string) {
 		var out, failures bytes.Buffer
 		app := &cli.App{
@@ -25,12 +26,14 @@ func TestConfirmAsksAtATerminal(t *testing.T) {
 		}
 		return run(t.Context(), app, []string{"outbox", "discard", "--all"}), failures.String()
 	}
+
 	for _, no := range []string{"", "\n", "y\n", "no\n", "yess\n"} {
 		code, stderr := answer(no, true)
 		require.Equal(t, exitUsage, code)
 		require.Contains(t, stderr, "This will permanently delete 1 dead message (number 1).")
 		require.Contains(t, stderr, "Type yes")
 	}
+
 	code, stderr := answer("yes\n", false)
 	require.Equal(t, exitUsage, code, "what comes through a pipe is no answer")
 	require.NotContains(t, stderr, "Type yes")
@@ -47,12 +50,15 @@ func TestConfirmEndsWithItsContext(t *testing.T) {
 	e.deadOutbox(t, "orders", 1)
 	stdin, terminal := io.Pipe()
 	defer terminal.Close()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr safeBuffer
 	app := &cli.App{Stdin: stdin, Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
+
 	go func() { done <- run(ctx, app, []string{"outbox", "discard", "--all"}) }()
 	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "Type yes") }, wait, wait/3000)
+
 	cancel()
 	require.Equal(t, exitUsage, <-done)
 	require.Len(t, seqs(e.json(t, "outbox", "list")), 1)
@@ -73,6 +79,7 @@ func TestCommandsSpareAMessageThatEntersTheListDuringThePrompt(t *testing.T) {
 		retrying  = "rejections = 1, last_error = 'failed', " + later
 		published = "state = 'forwarded', attempt = 1, finished_at = unixepoch() * 1000000"
 	)
+
 	for line, enter := range map[string]string{
 		"inbox replay --all": dead, "inbox discard --all": dead, "inbox discard 1 2": dead, "inbox retry --all": retrying, "inbox give-up --all": retrying,
 		"outbox requeue --all": dead, "outbox discard --all": dead, "outbox retry --all --failed": retrying, "outbox republish --since 1h": published,
@@ -91,6 +98,7 @@ func TestCommandsSpareAMessageThatEntersTheListDuringThePrompt(t *testing.T) {
 				e.exec(t, "UPDATE "+table+" SET "+enter+" WHERE seq = 1; CREATE TABLE earlier AS SELECT * FROM "+table)
 			})
 			run(t.Context(), app, args)
+
 			e.use(t, func(db *database.DB) {
 				var changed string
 				require.NoError(t, db.QueryRow("SELECT group_concat(seq) FROM (SELECT * FROM earlier EXCEPT SELECT * FROM "+table+")").Scan(&changed), stderr.String())

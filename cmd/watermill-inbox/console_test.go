@@ -18,13 +18,16 @@ import (
 // serveConsole runs the console command until end is called. args can override --listen.
 func serveConsole(t *testing.T, e environment, args ...string) (address string, end func()) {
 	t.Helper()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr safeBuffer
 	app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
 	go func() { done <- run(ctx, app, append([]string{"console", "--listen", "127.0.0.1:0"}, args...)) }()
+
 	served := regexp.MustCompile(`http://[^"]+`)
 	require.Eventually(t, func() bool { return served.MatchString(stderr.String()) }, wait, wait/3000)
+
 	return served.FindString(stderr.String()), func() {
 		t.Helper()
 		http.DefaultClient.CloseIdleConnections()
@@ -40,10 +43,12 @@ func TestE7_Console(t *testing.T) {
 	address, end := serveConsole(t, e)
 	response, err := http.Get(address)
 	require.NoError(t, err)
+
 	page, err := io.ReadAll(response.Body)
 	require.NoError(t, err)
 	require.NoError(t, response.Body.Close())
 	require.Contains(t, string(page), "failed in billing")
+
 	end()
 
 	r := e.run(t, "console", "--listen", "0.0.0.0:0")
@@ -62,6 +67,7 @@ func TestE7_ConsoleKnowsItsNames(t *testing.T) {
 		page.ServeHTTP(recorder, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+host+"/", nil))
 		require.Equal(t, status, recorder.Code, host)
 	}
+
 	e := migrated(t)
 	for _, args := range [][]string{{"--listen", "localhost:0"}, {"--read-only"}, {"--user-header", "X-User"}} {
 		address, end := serveConsole(t, e, args...)
@@ -71,8 +77,10 @@ func TestE7_ConsoleKnowsItsNames(t *testing.T) {
 		request.Header.Set("X-User", "ann")
 		response, err := http.DefaultClient.Do(request)
 		require.NoError(t, err)
+
 		require.NoError(t, response.Body.Close())
 		require.Equal(t, args[0] == "--user-header", response.StatusCode == http.StatusOK, "%q", args)
+
 		end()
 	}
 }

@@ -16,6 +16,7 @@ import (
 // schedule stores a message of tenant acme per ID in both boxes, with name as its consumer and topic.
 func (e environment) schedule(t *testing.T, name string, ids ...string) {
 	t.Helper()
+
 	e.use(t, func(db *database.DB) {
 		for _, id := range ids {
 			envelope := outboxstore.Envelope{Topic: name, Tenant: "acme", Message: message.NewMessage(id, []byte("secret body")), DueAt: time.Now().Add(time.Hour)}
@@ -114,15 +115,18 @@ func TestF3_CancelRefusesDeadMessagesAndOriginals(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 1)
 	e.deadOutbox(t, "orders", 1)
+
 	for box, id := range map[string]string{"inbox": "billing-0", "outbox": "orders-0"} {
 		e.expect(t, box+" cancel 1 -y", exitFailed, "too late; dead")
 		e.expect(t, box+" edit 1 --metadata k=w --by alice -y", exitOK)
+
 		original := ""
 		for line := range strings.Lines(e.ok(t, "find", id)) {
 			if _, number, found := strings.Cut(line, "the original is #"); found {
 				original = strings.TrimSpace(number)
 			}
 		}
+
 		e.expect(t, box+" cancel -y "+original, exitFailed, "original version")
 		require.NotContains(t, e.ok(t, "find", id), "canceled")
 
@@ -135,27 +139,33 @@ func TestF3_CancelRefusesDeadMessagesAndOriginals(t *testing.T) {
 func TestF5_Erase(t *testing.T) {
 	e := migrated(t)
 	e.schedule(t, "billing", "a", "b", "c")
+
 	remaining := func() []any {
 		counts := e.json(t, "erase", "--tenant", "acme", "--dry-run")
 		return []any{counts["inbox"].(map[string]any)["messages"], counts["outbox"].(map[string]any)["messages"]}
 	}
+
 	e.expect(t, "erase --tenant acme", exitUsage, "cancels 6 unfinished or dead messages", "inbox: would erase 3 messages", "--yes is required")
 	e.expect(t, "erase --consumer billing -y", exitUsage, "--id or --tenant")
 	e.expect(t, "erase --tenant acme --consumer= -y", exitUsage, "--consumer is empty")
 	e.expect(t, "erase --id a --id b -y", exitUsage, "--id is repeated")
 	e.expect(t, "erase --id 1 -y", exitFailed, "not a number")
+
 	e.expect(t, "erase --tenant Acme -y", exitOK, "No data matches")
 	require.Equal(t, []any{3.0, 3.0}, remaining())
 
 	e.expect(t, "erase --id a --consumer billing -y", exitOK, "outbox is not included", `action="erase" target="id=a consumer=billing" count=1`)
 	require.Equal(t, []any{2.0, 3.0}, remaining())
+
 	e.expect(t, "erase --id a --topic billing -y", exitOK, "inbox is not included")
 	e.expect(t, "erase --id a -y", exitOK, "no data to erase")
 	require.Equal(t, []any{2.0, 2.0}, remaining())
+
 	e.expect(t, "find a --json", exitOK, `"erased": true`, `"state": "canceled"`)
 	e.expect(t, "outbox list --state canceled", exitOK, "canceled, erased", "canceled at")
 	require.Empty(t, seqs(e.json(t, "outbox", "list", "--state", "published")))
 	require.Equal(t, "canceled", e.json(t, "outbox", "show", "1")["state"])
+
 	for _, box := range []string{"inbox", "outbox"} {
 		require.Empty(t, e.expect(t, box+" show 1 --raw", exitFailed, "is canceled, and its data was erased").stdout)
 	}
@@ -165,6 +175,7 @@ func TestF5_Erase(t *testing.T) {
 	partial := decode(t, r.stdout)
 	require.Equal(t, false, partial["complete"])
 	require.Equal(t, map[string]any{"messages": 2.0, "canceled": 2.0, "errors": 0.0}, partial["inbox"])
+
 	e.exec(t, `DROP TRIGGER broken`)
 	e.expect(t, "erase --tenant acme -y", exitOK, "outbox: erased 2 messages")
 	require.Equal(t, []any{0.0, 0.0}, remaining())
@@ -175,6 +186,7 @@ func TestF7_CommandsWithoutMigration3(t *testing.T) {
 	e.schedule(t, "billing", "a", "b")
 	e.expect(t, "inbox cancel --id b -y", exitOK)
 	require.Regexp(t, `ok +operator controls`, e.ok(t, "check"))
+
 	e.expect(t, "migrate down --to 3 -y", exitOK)
 	e.expect(t, "check", exitOK, "WARN", "migration 4 is not applied", "migrate up")
 	e.expect(t, "migrate down --to 2 -y", exitOK, "ends all pauses", "marks of canceled and erased messages are lost")
@@ -182,11 +194,14 @@ func TestF7_CommandsWithoutMigration3(t *testing.T) {
 	for _, line := range []string{"inbox pause billing", "outbox resume billing", "inbox cancel 1", "outbox reschedule 1 --in 1h", "erase --id a"} {
 		e.expect(t, line+" -y", exitFailed, "watermill-inbox migrate up")
 	}
+
 	for _, line := range []string{"stats", "find a", "outbox list", "outbox show 1", "outbox show 1 --raw", "inbox list"} {
 		require.Empty(t, e.expect(t, line, exitOK).stderr)
 	}
+
 	e.expect(t, "inbox show 2", exitFailed, "Message 2 is processed")
 	e.expect(t, "check", exitOK, "WARN", "migration 3 is not applied", "migrate up")
 	require.NotContains(t, e.expect(t, "migrate up", exitOK).stderr, "WARNING")
+
 	e.expect(t, "inbox pause billing -y", exitOK)
 }

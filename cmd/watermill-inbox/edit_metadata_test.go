@@ -30,7 +30,9 @@ func TestB10_B11_CLIEditKeepsBinaryMetadata(t *testing.T) {
 	e.deadFromBroker(t, map[string]string{"schema": "\x00\xff", "obsolete": "x"})
 	seq := seqs(e.json(t, "inbox", "list"))[0]
 	require.NotContains(t, e.ok(t, "inbox", "show", seq), "watermill-inbox-delivered")
+
 	e.ok(t, "inbox", "edit", seq, "--yes", "--by", "operator", "--without", "obsolete", "--metadata", "added=y")
+
 	e.use(t, func(db *database.DB) {
 		rows, err := inboxstore.New(db.UnitOfWork).ListWaiting(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 // deadWithPayload adds a dead message to the inbox or the outbox, and returns its number.
 func (e environment) deadWithPayload(t *testing.T, box, id, payload string) string {
 	t.Helper()
+
 	e.use(t, func(db *database.DB) {
 		if box == "inbox" {
 			require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: id, Topic: "orders", Payload: []byte(payload), Error: "failed"}))
@@ -29,6 +30,7 @@ func (e environment) deadWithPayload(t *testing.T, box, id, payload string) stri
 		_, err = db.Exec(`UPDATE outbox_messages SET state = 'dead', last_error = 'refused', finished_at = due_at WHERE message_id = $1`, id)
 		require.NoError(t, err)
 	})
+
 	return fmt.Sprint(e.json(t, "find", id)["findings"].([]any)[0].(map[string]any)["seq"])
 }
 
@@ -49,6 +51,7 @@ func TestF6_ShowAndEditRoundTrip(t *testing.T) {
 			seq := e.deadWithPayload(t, box, id, c.old)
 			require.Equal(t, result{stdout: c.old}, e.run(t, box, "show", seq, "--raw"))
 			require.Empty(t, e.ok(t, box, "show", seq, "--output", file))
+
 			saved, err := os.ReadFile(file)
 			require.NoError(t, err)
 			require.Equal(t, c.old, string(saved))
@@ -60,6 +63,7 @@ func TestF6_ShowAndEditRoundTrip(t *testing.T) {
 
 			findings := e.json(t, "find", id)["findings"].([]any)
 			require.Len(t, findings, 2)
+
 			for _, finding := range findings {
 				f := finding.(map[string]any)
 				want := c.want
@@ -76,6 +80,7 @@ func TestF6_EditRejectsInvalidJSON(t *testing.T) {
 	e := migrated(t)
 	file := filepath.Join(t.TempDir(), "payload.json")
 	require.NoError(t, os.WriteFile(file, []byte("{\n\"a\":\"Caf\xe9\"}"), 0o600))
+
 	for _, box := range []string{"inbox", "outbox"} {
 		seq := e.deadWithPayload(t, box, box, "{}")
 		r := e.run(t, box, "edit", seq, "--yes", "--by", "ann", "--payload", file)
@@ -92,11 +97,13 @@ func TestF6_ShowRawProtectsTerminalsAndFiles(t *testing.T) {
 		seq := e.deadWithPayload(t, "inbox", fmt.Sprintf("%x", payload), payload)
 		var stdout, stderr bytes.Buffer
 		app := &cli.App{Terminal: true, Stdout: &stdout, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
+
 		code := run(t.Context(), app, []string{"inbox", "show", seq, "--raw"})
 		if safe {
 			require.Equal(t, result{stdout: payload}, result{code, stdout.String(), stderr.String()})
 			continue
 		}
+
 		require.Equal(t, exitUsage, code)
 		require.Empty(t, stdout.String())
 		require.Contains(t, stderr.String(), "use --output FILE")
@@ -109,6 +116,7 @@ func TestF6_ShowRawProtectsTerminalsAndFiles(t *testing.T) {
 		require.Contains(t, r.stderr, "Message 999 was not found")
 		require.NoFileExists(t, file)
 	}
+
 	require.Equal(t, exitUsage, e.run(t, "inbox", "show", "1", "--raw", "--json").code)
 	require.Equal(t, exitUsage, e.run(t, "inbox", "show", "1", "--output", "").code)
 	require.Equal(t, exitFailed, e.run(t, "inbox", "show", "1", "--output", t.TempDir()).code)

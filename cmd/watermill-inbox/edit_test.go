@@ -22,12 +22,15 @@ func TestB10_Edit(t *testing.T) {
 	require.Contains(t, r.stderr, "replay message 1 (ID billing-0) with a new payload of 10 bytes, and record ann as the editor")
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0},
 		e.json(t, "inbox", "edit", "1", "--yes", "--payload", file, "--metadata", "checked=yes, twice", "--without", "k"))
+
 	found := e.json(t, "find", "billing-0")["findings"].([]any)
 	require.Len(t, found, 2)
+
 	copied := found[1].(map[string]any)
 	if copied["state"] != "edited" {
 		copied = found[0].(map[string]any)
 	}
+
 	require.Equal(t, "ann", copied["by"])
 	show := e.json(t, "inbox", "show", fmt.Sprint(copied["seq"]), "--payload")
 	require.Equal(t, "edited ann secret body", fmt.Sprint(show["state"], " ", show["by"], " ", show["payload"]))
@@ -38,14 +41,18 @@ func TestB10_Edit(t *testing.T) {
 	e.deadOutbox(t, "orders", 1)
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0}, e.json(t, "outbox", "edit", "1", "--yes", "--metadata", "a=b", "--by", "bob"))
 	require.Empty(t, seqs(e.json(t, "outbox", "list", "--state", "forwarded")), "nothing was published")
+
 	was := seqs(e.json(t, "outbox", "list", "--state", "edited"))
 	require.Len(t, was, 1)
+
 	show = e.json(t, "outbox", "show", fmt.Sprint(was[0]))
 	require.Equal(t, "edited orders bob refused by orders", fmt.Sprint(show["state"], " ", show["topic"], " ", show["by"], " ", show["last_error"]))
 	require.Contains(t, e.ok(t, "outbox", "list"), "edited by bob; original error: refused by orders")
+
 	for _, args := range [][]string{{}, {"--payload", "no such file"}, {"--payload", "-"}, {"--metadata", "a"}} {
 		require.Equal(t, exitUsage, e.run(t, append([]string{"inbox", "edit", "1"}, args...)...).code, "%q", args)
 	}
+
 	delete(e, "USER")
 	e.deadOutbox(t, "refunds", 1)
 	dead := e.json(t, "outbox", "list", "--state", "dead")["messages"].([]any)

@@ -19,12 +19,15 @@ func TestB9_Failures(t *testing.T) {
 			require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: fmt.Sprint(i), Topic: "orders", Error: fmt.Sprintf("no rate for order %d", i)}))
 		}
 	})
+
 	e.deadInbox(t, "billing", 1)
 	e.deadOutbox(t, "orders", 2)
 	found := e.json(t, "failures")
 	require.Equal(t, false, found["more"])
+
 	groups := found["groups"].([]any)
 	require.Len(t, groups, 3)
+
 	first := groups[0].(map[string]any)
 	require.Equal(t, "billing 3 0 no rate for order #", fmt.Sprint(first["consumer"], " ", first["dead"], " ", first["failing"], " ", first["error"]))
 	require.Contains(t, e.ok(t, "failures"), "outbox topic orders")

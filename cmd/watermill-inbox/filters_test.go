@@ -32,6 +32,7 @@ func TestDiscardRejectsAnEmptyFilter(t *testing.T) {
 	for _, table := range []string{"inbox_stored", "outbox_messages"} { // so that the values below match as typed
 		e.exec(t, `UPDATE `+table+` SET last_error = last_error || char(13, 10, 65279)`)
 	}
+
 	for box, flags := range textFilters {
 		for _, flag := range flags {
 			for _, beside := range []string{"--json", "--older-than 0", "--all", "1", "--" + flag + " a"} {
@@ -44,6 +45,7 @@ func TestDiscardRejectsAnEmptyFilter(t *testing.T) {
 				}
 			}
 		}
+
 		require.Equal(t, "1 2", e.listed(t, box+" list"))
 	}
 }
@@ -77,6 +79,7 @@ func TestOtherCommandsWarnAboutAnEmptyFilter(t *testing.T) {
 		for _, flag := range flags {
 			args = append(args, "--"+flag, "")
 		}
+
 		e := withDeadMessages(t)
 		other := e.copied(t)
 		r := e.run(t, args...)
@@ -84,6 +87,7 @@ func TestOtherCommandsWarnAboutAnEmptyFilter(t *testing.T) {
 		require.Equal(t, exitOK, r.code, r.stderr)
 		require.Equal(t, decode(t, want.stdout), decode(t, r.stdout), line)
 		require.NotContains(t, want.stderr, "WARNING", line)
+
 		for _, flag := range flags {
 			require.Contains(t, r.stderr, "WARNING: --"+flag+" is empty, so the flag is ignored.\n", line)
 		}
@@ -140,6 +144,7 @@ func TestEveryFilterDetectsARepetition(t *testing.T) {
 		if (cmd.GroupID != groupMessages && (!cmd.HasParent() || cmd.Parent().GroupID != groupMessages)) || cmd.Name() == "console" {
 			continue
 		}
+
 		cmd.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
 			switch kind := fmt.Sprintf("%T", flag.Value); kind {
 			case "*cli.Filter", "*messages.onceValue", "*messages.searchText", "*pflag.stringArrayValue":
@@ -179,8 +184,10 @@ func TestBulkCommandsPrintTheirFilters(t *testing.T) {
 		} else {
 			require.Contains(t, r.stderr, "Filters: "+c.filters+".\n", c.line)
 		}
+
 		require.NotContains(t, r.stdout, "Filters", c.line)
 		require.NotContains(t, r.stderr, "secret", c.line)
 	}
+
 	require.Contains(t, e.run(t, "outbox", "discard", "-y", "--topic", "a", "--topic", "b", "--older-than", "0").stderr, `target="--older-than=0s --topic=b"`)
 }

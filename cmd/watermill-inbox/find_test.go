@@ -19,6 +19,7 @@ import (
 func TestB8_Find(t *testing.T) {
 	e := migrated(t)
 	e.deadInbox(t, "billing", 1)
+
 	e.use(t, func(db *database.DB) {
 		_, err := db.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("billing-0", nil)})
 		require.NoError(t, err)
@@ -29,6 +30,7 @@ func TestB8_Find(t *testing.T) {
 			}))
 		}
 	})
+
 	out := e.ok(t, "find", "billing-0")
 	require.Contains(t, out, "dead in consumer billing (#1) since ")
 	require.Contains(t, out, "failed 3 times: failed in billing\npending in the outbox for topic orders (#1), due since ")
@@ -45,6 +47,7 @@ func TestB8_Find(t *testing.T) {
 	require.Empty(t, decode(t, r.stdout)["findings"])
 	require.Contains(t, r.stderr, "The message was not found")
 	require.Contains(t, r.stderr, "still in the broker, possibly behind a failed message")
+
 	for _, args := range [][]string{{}, {"a", "b"}, {"a", "--key", "k"}, {"a", "--tenant", "t"}, {"a\xff"}} {
 		require.Equal(t, exitUsage, e.run(t, append([]string{"find"}, args...)...).code, "%q", args)
 	}
@@ -63,6 +66,7 @@ func TestA11_FindLeadsToMessagesWithAnUnusableID(t *testing.T) {
 		_, err := handle(message.NewMessageWithContext(t.Context(), long, nil))
 		require.NoError(t, err)
 	})
+
 	for id, code := range map[string]int{long: exitUsage, "": exitUsage, "unknown": exitFailed} {
 		r := e.run(t, "find", id)
 		require.Equal(t, code, r.code, r.stderr)
@@ -70,5 +74,6 @@ func TestA11_FindLeadsToMessagesWithAnUnusableID(t *testing.T) {
 		require.Len(t, command, 2, r.stderr)
 		require.Contains(t, e.ok(t, strings.Fields(command[1])...), "invalid-")
 	}
+
 	require.NotContains(t, e.run(t, "find", "--key", "unknown").stderr, "find --key", "it was done")
 }

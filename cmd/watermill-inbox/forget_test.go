@@ -47,6 +47,7 @@ func TestF9_ErasureWithoutStoredDataOutlastsForget(t *testing.T) {
 	e.expect(t, "erase --tenant acme -y", exitOK, "a rebuild skips them", `action="erase"`)
 	e.expect(t, "erase --id b -y", exitOK, "a rebuild skips them", `action="erase"`)
 	e.expect(t, "inbox forget timeline -y", exitOK, "1 message of")
+
 	for _, id := range []string{"a", "b"} {
 		e.expect(t, "find "+id, exitOK, "erased")
 	}
@@ -56,6 +57,7 @@ func TestF9_ForgetCountsStoredMessages(t *testing.T) {
 	e := inboxInEveryState(t)
 	e.exec(t, "UPDATE inbox_stored SET lease_until = 1 WHERE state = 'leased'")
 	e.deadInbox(t, "Bob's mail", 2)
+
 	for flags, code := range map[string]int{"": exitUsage, "-y": exitOK, "-y --json": exitOK} {
 		before, after, _ := strings.Cut(e.expect(t, "inbox forget billing "+flags, code).stderr, "This will")
 		for _, text := range []string{
@@ -64,8 +66,10 @@ func TestF9_ForgetCountsStoredMessages(t *testing.T) {
 		} {
 			require.Contains(t, before, text)
 		}
+
 		require.NotContains(t, after, "WARNING")
 	}
+
 	require.Equal(t, map[string]any{"consumer": "billing", "dead": 1.0, "waiting": 2.0, "accepted": 2.0, "leased": 1.0},
 		e.json(t, "inbox", "forget", "billing", "-y")["stored"])
 

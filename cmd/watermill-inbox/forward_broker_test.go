@@ -24,6 +24,7 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 	if brokerURL == "" {
 		t.Skipf("%s is not set; `make test` starts the server", services.AMQPVariable)
 	}
+
 	broker, err := url.Parse(brokerURL)
 	require.NoError(t, err)
 	node := testutil.NewCertificate(t, "127.0.0.1")
@@ -38,6 +39,7 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var stderr safeBuffer
+
 	app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
 	go func() {
@@ -46,10 +48,12 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 			"--amqp-credentials-file", credentials, "--amqp-ca-file", outdated.CAFile, "--amqp-cert-file", client.CertFile, "--amqp-key-file", client.KeyFile,
 		})
 	}()
+
 	defer func() {
 		cancel()
 		require.Equal(t, exitOK, <-done)
 	}()
+
 	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "unknown authority") }, wait, wait/3000)
 
 	valid, _ := broker.User.Password()
@@ -63,6 +67,7 @@ func TestC6_ForwardRereadsItsBrokerFiles(t *testing.T) {
 func TestD6_InvalidBrokerFilesAreRejected(t *testing.T) {
 	e := migrated(t)
 	file := filepath.Join(t.TempDir(), "credentials")
+
 	rejected := func(want string, args ...string) {
 		t.Helper()
 		r := e.run(t, append([]string{"forward", "--amqp-url", "amqp://127.0.0.1:1/"}, args...)...)
@@ -70,10 +75,12 @@ func TestD6_InvalidBrokerFilesAreRejected(t *testing.T) {
 		require.Contains(t, r.stderr, want)
 		require.NotContains(t, r.stderr, "hunter")
 	}
+
 	for _, content := range []string{"", "hunter", "hunter:", "user: shop\npassword: hunter", "amqp://shop:hunter@127.0.0.1:1/"} {
 		require.NoError(t, os.WriteFile(file, []byte(content), 0o600))
 		rejected("one line of the form user:password", "--amqp-credentials-file", file)
 	}
+
 	rejected("cannot read the file", "--amqp-credentials-file", "shop:hunter")
 	a := testutil.NewCertificate(t, "a")
 	b := testutil.NewCertificate(t, "b")

@@ -34,10 +34,12 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock keeps the 2 s database timeout from expiring
 		e := migrated(t)
 		e.deadOutbox(t, "orders", 2)
+
 		e.use(t, func(db *database.DB) {
 			exported, err := server.NewMetrics(db.Outbox)
 			require.NoError(t, err)
 			defer exported.Close()
+
 			broker := &broker{}
 			handler := server.Endpoints(db, broker, exported.Handler)
 			get := func(path string) (int, string) {
@@ -45,8 +47,10 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 				handler.ServeHTTP(recorder, httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
 				return recorder.Code, recorder.Body.String()
 			}
+
 			code, _ := get("/readyz")
 			require.Equal(t, http.StatusOK, code)
+
 			depth := regexp.MustCompile(`watermill_inbox_outbox_depth\{.*state="dead"\} 2`)
 			require.Eventually(t, func() bool { // a scrape does not wait long for a slow database
 				_, metrics := get("/metrics")
@@ -57,6 +61,7 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 			code, body := get("/readyz")
 			require.Equal(t, http.StatusServiceUnavailable, code)
 			require.Equal(t, "the broker is unavailable\n", body)
+
 			broker.err = nil
 			code, _ = get("/readyz")
 			require.Equal(t, http.StatusOK, code)
@@ -65,6 +70,7 @@ func TestD5_EndpointsSayWhatIsDown(t *testing.T) {
 			code, body = get("/readyz")
 			require.Equal(t, http.StatusServiceUnavailable, code)
 			require.Equal(t, "the database is unavailable\n", body)
+
 			code, _ = get("/healthz")
 			require.Equal(t, http.StatusOK, code)
 		})
@@ -86,11 +92,13 @@ func forwardWithoutBroker(t *testing.T, e environment) {
 	e["WATERMILL_INBOX_AMQP_URL"] = "amqp://me:" + password + "@127.0.0.1:1/"
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	var stderr safeBuffer
 	app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 	done := make(chan int, 1)
 	go func() { done <- run(ctx, app, []string{"forward", "--listen", "127.0.0.1:0"}) }()
 	require.Eventually(t, func() bool { return strings.Contains(stderr.String(), "connection refused") }, wait, wait/3000)
+
 	cancel()
 	require.Equal(t, exitOK, <-done)
 	require.NotContains(t, stderr.String(), "hunter")

@@ -23,6 +23,7 @@ func TestC13_ForwardClaimsOnlyItsTopics(t *testing.T) {
 	e := migrated(t)
 	settings := filepath.Join(t.TempDir(), "settings.yaml")
 	require.NoError(t, os.WriteFile(settings, []byte("topics: orders.*, mail\n"), 0o600))
+
 	e["WATERMILL_INBOX_EXCEPT_TOPICS"] = "orders.us"
 	want := map[string]bool{"orders.eu": true, "mail": true, "orders.us": false, "other": false}
 	e.use(t, func(db *database.DB) {
@@ -30,14 +31,17 @@ func TestC13_ForwardClaimsOnlyItsTopics(t *testing.T) {
 			_, err := db.Outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage("m", nil)})
 			require.NoError(t, err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		var stderr safeBuffer
 		app := &cli.App{Stdin: strings.NewReader(""), Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 		done := make(chan int, 1)
 		go func() {
 			done <- run(ctx, app, []string{"forward", "--config", settings, "--amqp-url", "amqp://127.0.0.1:1/"})
 		}()
+
 		// A claim that is released without a publish is not counted, so wait for every selected row.
 		claimed := func() map[string]bool {
 			rows, err := db.Outbox.List(t.Context(), outboxstore.Filter{})
@@ -48,9 +52,11 @@ func TestC13_ForwardClaimsOnlyItsTopics(t *testing.T) {
 			}
 			return byTopic
 		}
+
 		require.Eventually(t, func() bool { return maps.Equal(want, claimed()) }, wait, wait/3000)
 		cancel()
 		require.Equal(t, exitOK, <-done)
+
 		for topic, wasClaimed := range claimed() {
 			require.False(t, wasClaimed && !want[topic], topic)
 		}

@@ -60,11 +60,13 @@ func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	root.Long = introduction
 	root.Example = rootExamples
 	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Message Commands:"}, &cobra.Group{ID: groupSetup, Title: "Setup and Service Commands:"})
+
 	for group, commands := range map[string][]*cobra.Command{groupMessages: messages, groupSetup: setup} {
 		for _, cmd := range commands {
 			cmd.GroupID = group
 		}
 	}
+
 	root.AddCommand(messages...)
 	root.AddCommand(setup...)
 	root.AddCommand(helpTopics()...)

@@ -30,24 +30,30 @@ func TestExamplesOfTheHelpAreCommandLines(t *testing.T) {
 	var check func(cmd *cobra.Command)
 	check = func(cmd *cobra.Command) {
 		require.NotEmpty(t, cmd.Short, cmd.CommandPath())
+
 		for example := range strings.Lines(cmd.Example) {
 			line := strings.TrimSpace(example)
 			if line == "" || strings.HasPrefix(line, "#") {
 				continue
 			}
+
 			args := words.FindAllString(line, -1)
 			require.Equal(t, "watermill-inbox", args[0], line)
+
 			app := &cli.App{Getenv: func(string) string { return "" }}
 			of, rest, err := newRootCommand(app, new(bool)).Find(args[1:])
 			require.NoError(t, err, line)
 			require.False(t, of.HasSubCommands(), line)
+
 			require.NoError(t, of.ParseFlags(rest), line)
 			found++
 		}
+
 		for _, inner := range cmd.Commands() {
 			check(inner)
 		}
 	}
+
 	check(newRootCommand(&cli.App{}, new(bool)))
 	require.Greater(t, found, 10)
 }

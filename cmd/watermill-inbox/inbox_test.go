@@ -40,6 +40,7 @@ func TestB6_InboxListsFailing(t *testing.T) {
 			require.NoError(t, err)
 		}
 	})
+
 	list := e.json(t, "inbox", "list", "--state", "failing")["messages"].([]any)
 	require.Len(t, list, 1)
 	require.InDelta(t, 2, list[0].(map[string]any)["attempts"], 0)
@@ -60,11 +61,13 @@ func TestB7_InboxReplayAndDiscard(t *testing.T) {
 	require.Equal(t, map[string]any{"asked": 3.0, "changed": 3.0}, e.json(t, "inbox", "replay", "--yes", "--consumer", "billing"))
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0}, e.json(t, "inbox", "discard", "--yes", seqs(e.json(t, "inbox", "list"))[0]))
 	require.Len(t, seqs(e.json(t, "inbox", "list")), 1)
+
 	counts := e.json(t, "stats", "--consumer", "billing", "--consumer", "mailing")["inbox"].([]any)
 	require.Equal(t, []any{
 		map[string]any{"consumer": "billing", "accepted": 3.0, "leased": 0.0, "dead": 0.0, "waiting": 0.0},
 		map[string]any{"consumer": "mailing", "accepted": 0.0, "leased": 0.0, "dead": 1.0, "waiting": 0.0},
 	}, counts)
+
 	require.Equal(t, counts, e.json(t, "stats")["inbox"], "every consumer, unless some are named")
 	require.Contains(t, e.ok(t, "stats", "--consumer", "billing"), "\nbilling ")
 }
@@ -80,18 +83,22 @@ func TestB7_InboxRetryAndGiveUp(t *testing.T) {
 			require.NoError(t, err)
 		}
 	})
+
 	waiting := func() []any { return e.json(t, "inbox", "list", "--state", "waiting")["messages"].([]any) }
 	require.Len(t, waiting(), 3)
+
 	first := waiting()[0].(map[string]any)
 	next, err := time.Parse(time.RFC3339, first["next_try_at"].(string))
 	require.NoError(t, err)
 	require.WithinDuration(t, time.Now().Add(time.Hour), next, time.Minute)
 	require.Contains(t, e.ok(t, "inbox", "list", "--state", "waiting"), "503 of b")
+
 	none := e.run(t, "inbox", "list", "--json")
 	require.Equal(t, exitOK, none.code)
 	require.JSONEq(t, `{"messages": []}`, none.stdout)
 	require.Contains(t, none.stderr, "--state retrying", "that none is dead does not mean that none has failed")
 	require.Regexp(t, `(?m)^billing +0 +0 +0 +3`, e.ok(t, "stats"))
+
 	number := fmt.Sprint(first["seq"])
 	require.Equal(t, "waiting", e.json(t, "inbox", "show", number)["state"])
 	require.Contains(t, e.ok(t, "inbox", "show", number, "--payload"), "secret body")
@@ -101,6 +108,7 @@ func TestB7_InboxRetryAndGiveUp(t *testing.T) {
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0}, e.json(t, "inbox", "give-up", "--yes", number))
 	require.Len(t, seqs(e.json(t, "inbox", "list")), 1)
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0}, e.json(t, "inbox", "retry", "--yes", "--error", "503 of b"))
+
 	due, err := time.Parse(time.RFC3339, waiting()[0].(map[string]any)["next_try_at"].(string))
 	require.NoError(t, err)
 	require.WithinDuration(t, time.Now(), due, time.Minute)
@@ -113,6 +121,7 @@ func TestB7_GiveUpNamesMessagesThatNeverFailed(t *testing.T) {
 	for _, selection := range []string{"--consumer=billing", "6"} {
 		require.Contains(t, e.run(t, "inbox", "give-up", selection).stderr, "not retrying: 1 blocked message (number 6)")
 	}
+
 	require.NotContains(t, e.run(t, "inbox", "give-up", "5").stderr, "not retrying")
 
 	// A replayed message starts without failed attempts.

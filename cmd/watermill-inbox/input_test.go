@@ -16,6 +16,7 @@ func TestOversizedInputIsRejected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "large")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	require.NoError(t, os.Truncate(file, input.MaxPayload+1))
+
 	e["WATERMILL_INBOX_AMQP_URL"] = "amqps://127.0.0.1:1/"
 	for _, args := range [][]string{
 		{"inbox", "edit", "1", "--payload", file}, {"stats", "--config", file}, {"forward", "--amqp-ca-file", file},
@@ -25,6 +26,7 @@ func TestOversizedInputIsRejected(t *testing.T) {
 		require.Equal(t, exitUsage, r.code, args)
 		require.Contains(t, r.stderr, "larger than the limit", args)
 	}
+
 	_, err := input.Read(rand.Reader, 1<<20)
 	require.ErrorContains(t, err, "limit of 1 MiB")
 }
@@ -35,6 +37,7 @@ func TestControlsInAnIDDoNotReachTheTerminal(t *testing.T) {
 	e.deadInbox(t, name, 1)
 	e.deadOutbox(t, name, 1)
 	require.Equal(t, name+"-0", e.json(t, "inbox", "show", "1")["message_id"])
+
 	for _, args := range [][]string{
 		{"inbox", "list"}, {"inbox", "list", "--json"}, {"inbox", "show", "1"}, {"outbox", "list"}, {"stats"}, {"failures"}, {"check"},
 		{"find", name + "-0"}, {"inbox", "cancel", "1"}, {"inbox", "retry", "1"}, {"inbox", "replay", "1"}, {"inbox", "discard", "--all"},
@@ -56,6 +59,7 @@ func TestParametersOfSQLiteDrivers(t *testing.T) {
 	} {
 		e.ok(t, "check", "--dsn", file+"?"+parameters)
 	}
+
 	require.Contains(t, e.run(t, "check", "--dsn", file+"?_txlock=sometimes").stdout, "it is a SQLite database")
 }
 

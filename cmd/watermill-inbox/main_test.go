@@ -85,6 +85,7 @@ func (e environment) exec(t *testing.T, statement string) {
 // deadOutbox inserts n dead outbox messages, with IDs numbered from 0.
 func (e environment) deadOutbox(t *testing.T, topic string, n int) {
 	t.Helper()
+
 	e.use(t, func(db *database.DB) {
 		batch := make([]outboxstore.Envelope, n)
 		for i := range batch {
@@ -100,6 +101,7 @@ func (e environment) deadOutbox(t *testing.T, topic string, n int) {
 // deadInbox inserts n dead inbox messages, with IDs numbered from 0.
 func (e environment) deadInbox(t *testing.T, consumer string, n int) {
 	t.Helper()
+
 	e.use(t, func(db *database.DB) {
 		for i := range n {
 			require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{

@@ -58,6 +58,7 @@ func TestMigratePrint(t *testing.T) {
 	text := e.ok(t, "migrate", "print", "--dialect", "postgres", "--schema", "app", "--table-outbox", "out")
 	require.Contains(t, text, `CREATE TABLE "app"."out"`)
 	require.Contains(t, e.ok(t, "migrate", "print", "--dialect", "sqlite"), "AUTOINCREMENT")
+
 	latest := e.ok(t, "migrate", "print", "--dialect", "postgres", "--after", "1")
 	require.True(t, strings.HasPrefix(latest, "-- 00002_"), latest)
 	require.Contains(t, e.ok(t, "migrate", "print", "--dialect", "postgres"), latest)
@@ -70,13 +71,16 @@ func TestMigratePrint(t *testing.T) {
 func TestTableNamesFromTheEnvironment(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "a.db"), "WATERMILL_INBOX_TABLE_OUTBOX": "out"}
 	e.ok(t, "migrate", "up")
+
 	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(`SELECT seq FROM out`)
 		require.NoError(t, err)
 	})
+
 	require.Contains(t, e.ok(t, "check"), "ok")
 	delete(e, "WATERMILL_INBOX_TABLE_OUTBOX")
 	require.Equal(t, exitFailed, e.run(t, "check").code)
+
 	_, err := os.Stat(e["WATERMILL_INBOX_DSN"])
 	require.NoError(t, err)
 }

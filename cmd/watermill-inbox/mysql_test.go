@@ -29,6 +29,7 @@ func TestAddressesOfMySQL(t *testing.T) {
 		require.Equal(t, dialect.MySQL.Name, a.Dialect.Name)
 		require.Equal(t, want, a.DSN)
 	}
+
 	for dsn, fault := range map[string]string{
 		"mysql://app:hunter2@db.example":                                  "has no database name",
 		"app:hunter2@tcp(db.example)/":                                    "has no database name",
@@ -47,6 +48,7 @@ func TestAddressesOfMySQL(t *testing.T) {
 		require.Contains(t, app.Secrets.Redact(err.Error()), fault)
 		require.NotContains(t, err.Error(), "hunter2")
 	}
+
 	for _, file := range []string{"/app.db", "./shop@/app.db", "file:shop@/app.db", "shop/app.db", "shop(1)/app.db", "me@home/app.db"} {
 		a, err := database.ParseAddress(&cli.App{DSN: file})
 		require.NoError(t, err, file)

@@ -21,9 +21,11 @@ func TestInboxListAgreesWithFind(t *testing.T) {
 			require.Regexp(t, "(?m)^"+want[i]+" +"+state+" ", e.ok(t, "inbox", "list", "--state", state))
 		}
 	}
+
 	for state, seq := range map[string]string{"pending": "1", "scheduled": "2", "running": "3", "processed": "4", "blocked": "6"} {
 		requireList(state, seq)
 	}
+
 	e.ok(t, "inbox", "pause", "billing", "--yes")
 	requireList("pending")
 	requireList("paused", "1", "6")
@@ -73,6 +75,7 @@ func TestEveryChangeIsAudited(t *testing.T) {
 	out := outboxInEveryState(t)
 	in.deadInbox(t, "mailing", 2)
 	out.deadOutbox(t, "mail", 2)
+
 	for _, c := range []struct{ action, target, more string }{
 		{"inbox retry", "5", ""}, {"inbox give-up", "--consumer=billing --failed=true", ""}, {"inbox replay", "7", ""},
 		{"inbox edit", "8", "--by alice --metadata card=4111"}, {"inbox discard", "9", ""}, {"inbox purge", "--dead=1ms", ""},
@@ -86,6 +89,7 @@ func TestEveryChangeIsAudited(t *testing.T) {
 		require.Equal(t, exitOK, r.code, r.stderr)
 		require.Contains(t, r.stderr, fmt.Sprintf("action=%q target=%q count=", c.action, c.target))
 	}
+
 	require.Regexp(t, `action="migrate down" target="version \d+ to 3"`, in.run(t, "migrate", "down", "--to", "3", "--yes").stderr)
 	require.Contains(t, in.run(t, "migrate", "up").stderr, `action="migrate up" target="version 3 to `)
 	require.NotContains(t, in.run(t, "migrate", "up").stderr, "audit:")

@@ -28,6 +28,7 @@ func TestOutboxListFilters(t *testing.T) {
 	for _, name := range []string{"seq", "state", "topic", "message_id", "due_at", "attempt", "rejections", "last_error", "finished_at"} {
 		require.Contains(t, first, name)
 	}
+
 	require.NotContains(t, first, "payload")
 	require.Contains(t, e.ok(t, "outbox", "list"), "orders-0")
 	require.Equal(t, exitUsage, e.run(t, "outbox", "list", "--older-than", "x").code)
@@ -36,9 +37,11 @@ func TestOutboxListFilters(t *testing.T) {
 func TestD6_OutboxShowsPayloadOnlyOnRequest(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)
+
 	for _, args := range [][]string{{"list"}, {"list", "--json"}, {"show", "1"}, {"show", "1", "--json"}} {
 		require.NotContains(t, e.ok(t, append([]string{"outbox"}, args...)...), "secret body")
 	}
+
 	require.Contains(t, e.ok(t, "outbox", "show", "1", "--payload"), "secret body")
 	require.Equal(t, "secret body", e.json(t, "outbox", "show", "1", "--payload")["payload"])
 	require.Equal(t, exitFailed, e.run(t, "outbox", "show", "77").code)
@@ -60,17 +63,20 @@ func TestOutboxShowsTextThatIsZero(t *testing.T) {
 func TestD6_TextOfRowsIsCleaned(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 1)
+
 	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(`UPDATE outbox_messages SET message_id = $1, last_error = $1, metadata = $2, payload = $3`,
 			"a\x1b[2J\r\n\t\u202eb\u009b", `{"k\u001b":"v\u001b"}`, []byte("x\x1b]0;t\x07\ny"))
 		require.NoError(t, err)
 	})
+
 	for _, args := range [][]string{{"list"}, {"show", "1"}, {"show", "1", "--payload"}} {
 		out := e.ok(t, append([]string{"outbox"}, args...)...)
 		for _, bad := range []string{"\x1b", "\r", "\u202e", "\u009b", "\x07"} {
 			require.NotContains(t, out, bad, "%v", args)
 		}
 	}
+
 	require.Equal(t, 2, strings.Count(e.ok(t, "outbox", "list"), "\n"), "a row is a line")
 }
 
@@ -79,6 +85,7 @@ func TestOutboxRequeueAndDiscard(t *testing.T) {
 	e := migrated(t)
 	e.deadOutbox(t, "orders", 3)
 	e.deadOutbox(t, "bills", 1200) // more than a page
+
 	for _, verb := range []string{"requeue", "discard"} {
 		r := e.run(t, "outbox", verb, "1", "2")
 		require.Equal(t, exitUsage, r.code)
@@ -88,6 +95,7 @@ func TestOutboxRequeueAndDiscard(t *testing.T) {
 		require.Equal(t, exitUsage, e.run(t, "outbox", verb, "--yes", "1", "--all").code, "both")
 		require.Equal(t, exitUsage, e.run(t, "outbox", verb, "--yes", "--topic", "").code, "an empty filter would select everything")
 	}
+
 	require.Len(t, seqs(e.json(t, "outbox", "list", "--topic", "orders", "--state", "dead")), 3)
 
 	require.Equal(t, map[string]any{"asked": 2.0, "changed": 2.0}, e.json(t, "outbox", "requeue", "--yes", "1", "2"))
@@ -110,10 +118,12 @@ func TestA18_Purge(t *testing.T) {
 	e := migrated(t)
 	const old = database.PurgeChunk + 200
 	e.deadOutbox(t, "orders", old+1)
+
 	e.use(t, func(db *database.DB) {
 		_, err := db.Exec(`UPDATE outbox_messages SET finished_at = finished_at - 8 * 86400000000 WHERE seq <= $1`, old)
 		require.NoError(t, err)
 	})
+
 	require.Equal(t, exitUsage, e.run(t, "outbox", "purge", "--yes").code, "nothing was named")
 	r := e.run(t, "outbox", "purge", "--dead", "7d")
 	require.Equal(t, exitUsage, r.code)
@@ -144,6 +154,7 @@ func TestC5_OutboxRetry(t *testing.T) {
 			require.NoError(t, err)
 		}
 	})
+
 	require.Equal(t, map[string]any{"asked": 1.0, "changed": 1.0}, e.json(t, "outbox", "retry", "--all", "--yes"))
 	require.Equal(t, map[string]any{"asked": 0.0, "changed": 0.0}, e.json(t, "outbox", "retry", "--topic", "orders", "--yes"))
 }

@@ -22,6 +22,7 @@ import (
 func TestReferenceCLI(t *testing.T) {
 	root := newRootCommand(&cli.App{}, new(bool))
 	root.InitDefaultCompletionCmd()
+
 	var index, sections []string
 	for _, cmd := range descendants(root) {
 		name := strings.TrimPrefix(cmd.CommandPath(), root.Name()+" ")
@@ -31,9 +32,11 @@ func TestReferenceCLI(t *testing.T) {
 		if cmd.Parent().Name() == "completion" {
 			cmd.Long = "" // Cobra's installation instructions
 		}
+
 		index = append(index, "- "+reference.Link(name)+": "+reference.Inline(cmd.Short))
 		sections = append(append(sections, "## "+name), describeCommand(cmd)...)
 	}
+
 	var page reference.Page
 	page.Add("# Command-line interface (CLI)")
 	page.Add(describeCommand(root)...)
@@ -56,6 +59,7 @@ func describeCommand(cmd *cobra.Command) []string {
 	if cmd.Runnable() && !cmd.HasSubCommands() {
 		usage = cmd.UseLine()
 	}
+
 	var flags []string
 	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
 		// Only pflag knows which defaults the help shows.
@@ -65,6 +69,7 @@ func describeCommand(cmd *cobra.Command) []string {
 			flags = append(flags, "- `"+name+"`: "+reference.Inline(help))
 		}
 	})
+
 	return []string{
 		reference.Code("text", usage), reference.Markdown(cmp.Or(cmd.Long, cmd.Short+"."), 3),
 		strings.Join(flags, "\n"), reference.Code("sh", strings.TrimSpace(strings.ReplaceAll(cmd.Example, "\n  ", "\n"))),
@@ -82,6 +87,7 @@ func describeJSON(t *testing.T) (blocks []string) {
 		if scalar, ok := jsonScalars[name]; ok {
 			return scalar
 		}
+
 		switch e := expr.(type) {
 		case *ast.StarExpr:
 			return describe(pkg, e.X)
@@ -92,25 +98,30 @@ func describeJSON(t *testing.T) (blocks []string) {
 		case *ast.SelectorExpr:
 			return describe(types.ExprString(e.X), e.Sel)
 		}
+
 		matches := func(s reference.Struct) bool { return s.Package == pkg && s.Name == name }
 		if i := slices.IndexFunc(objects, matches); i >= 0 {
 			return reference.Link(objectTitle(objects[i]))
 		}
+
 		for _, file := range reference.Parse(t, "internal/"+pkg+"/*.go", "../../internal/*/"+pkg+"/*.go") {
 			structs := reference.Structs(file)
 			if i := slices.IndexFunc(structs, matches); i >= 0 {
 				objects = append(objects, structs[i])
 				return describe(pkg, expr)
 			}
+
 			for spec := range reference.Specs[*ast.TypeSpec](file) {
 				if spec.Name.Name == name {
 					return describe(pkg, spec.Type)
 				}
 			}
 		}
+
 		require.FailNow(t, "Add the type to jsonScalars", "%s.%s", pkg, name)
 		return ""
 	}
+
 	for i := 0; i < len(objects); i++ { // describe appends to objects
 		object := objects[i]
 		var fields []string
@@ -120,15 +131,19 @@ func describeJSON(t *testing.T) (blocks []string) {
 			if options != "" {
 				kind += ", optional"
 			}
+
 			line := fmt.Sprintf("- `%s` (%s): %s", name, kind, reference.Inline(field.Doc.Text()+field.Comment.Text()))
 			if len(field.Names) == 0 {
 				line = "- The fields of the " + kind
 			}
+
 			fields = append(fields, strings.TrimSuffix(line, ": "))
 		}
+
 		doc := regexp.MustCompile(`^(An? )?`+object.Name).ReplaceAllString(object.Doc, "This")
 		blocks = append(blocks, "### "+objectTitle(object), reference.Markdown(doc, 4), strings.Join(fields, "\n"))
 	}
+
 	return blocks
 }
 

@@ -16,6 +16,7 @@ import (
 // reused stores n "reused-" rows of a message of the consumer billing.
 func (e environment) reused(t *testing.T, id string, n int) {
 	t.Helper()
+
 	from, _ := identity.ReusedRange(id)
 	e.use(t, func(db *database.DB) {
 		for i := range n {
@@ -69,9 +70,11 @@ func TestF5_ErasureReportsMessagesWithAnUnknownTenant(t *testing.T) {
 			require.NoError(t, db.Inbox.Bury(delivery.WithStoreOptions(t.Context(), details), inbox.Dead{Consumer: "billing", MessageID: id, Tenant: tenant, Error: "open breaker"}))
 		}
 	})
+
 	for _, flag := range []string{"--dry-run", "-y", "-y"} {
 		r := e.expect(t, "erase --tenant acme "+flag, exitOK, "not erased: 2 unfinished or dead inbox messages", "Repeat the erasure")
 		require.NotContains(t, r.stderr, "No data matches")
 	}
+
 	require.Equal(t, map[string]any{"messages": 0.0, "canceled": 0.0, "errors": 0.0, "unattributed": 2.0}, e.json(t, "erase", "--tenant", "acme", "-y")["inbox"])
 }

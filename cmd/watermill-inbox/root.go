@@ -32,6 +32,7 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	root.SetIn(app.Stdin)
 	root.SetOut(app.Stdout)
 	root.SetErr(app.Stderr)
+
 	cmd, err := execute(ctx, app, root, args)
 	switch {
 	case err == nil:
@@ -39,11 +40,14 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	case errors.Is(err, cli.ErrReported):
 		return exitFailed
 	}
+
 	err = config.TranslateError(app, cmd, err)
 	_, _ = fmt.Fprintln(app.Stderr, "watermill-inbox: "+app.Secrets.Redact(err.Error()))
+
 	if !started || errors.Is(err, cli.ErrUsage) { // cobra's own errors precede the start of the command
 		return exitUsage
 	}
+
 	return exitFailed
 }
 
@@ -53,18 +57,22 @@ func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []str
 	if err != nil {
 		return root, err
 	}
+
 	loadSettings := root.PersistentPreRunE
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		if err := loadSettings(cmd, args); err != nil {
 			return err
 		}
+
 		for _, s := range selectors {
 			if err := s.Check(ctx, app); err != nil {
 				return err
 			}
 		}
+
 		return nil
 	}
+
 	root.SetArgs(args)
 	return root.ExecuteContextC(ctx)
 }
@@ -73,6 +81,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root := cli.Group("watermill-inbox", "Inspect and manage inbox and outbox messages")
 	root.SilenceUsage = true
 	root.SilenceErrors = true
+
 	version := versionCommand(app)
 	showVersion := root.Flags().Bool("version", false, version.Short)
 	runGroup := root.RunE
@@ -85,6 +94,7 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		}
 		return runGroup(cmd, args)
 	}
+
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		var invalid *pflag.InvalidValueError
 		if errors.As(err, &invalid) {
@@ -95,22 +105,27 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		}
 		return err
 	})
+
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd != version && !*showVersion { // the version must be available even with a broken settings file
 			if err := config.Load(app, cmd); err != nil {
 				return err
 			}
 		}
+
 		if strings.Contains(app.DSN, "://") { // a file name can start or end with a space
 			app.DSN = strings.TrimSpace(app.DSN)
 		}
+
 		app.Secrets.Add(app.DSN)
 		*started = true
 		return nil
 	}
+
 	flags := root.PersistentFlags()
 	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, PostgreSQL's host=... dbname=..., a DSN of Go's MySQL driver, or the path of a SQLite file")
 	flags.StringVar(&app.Names.Schema, "schema", "", "PostgreSQL schema or MySQL database that contains the tables (default: the connection's)")
+
 	for name, table := range map[string]struct {
 		value       *string
 		defaultName string
@@ -124,11 +139,13 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	} {
 		flags.StringVar(table.value, name, table.defaultName, "name of the table for "+table.contents)
 	}
+
 	flags.VisitAll(config.BindEnv)
 	flags.StringVar(&app.ConfigFile, "config", "", "YAML or JSON file whose keys are flag names: dsn, schema, table-... and the flags of forward [$"+cli.EnvName("config")+"]")
 	flags.BoolVar(&app.JSON, "json", false, "print the result as JSON")
 	addCommands(root,
 		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), messages.EraseCommand(app), server.ConsoleCommand(app)},
 		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, currentVersion().Version), version})
+
 	return root
 }

@@ -39,6 +39,7 @@ func TestListsIgnoreCaseOnRequest(t *testing.T) {
 				require.NotContains(t, strings.ToLower(r.stderr), "zo", line)
 			}
 		}
+
 		require.Empty(t, e.run(t, strings.Fields(list)...).stderr, "no search")
 	}
 }
@@ -52,6 +53,7 @@ func TestPromptsNameTheKindOfSearch(t *testing.T) {
 		{"UPDATE outbox_messages SET state = 'forwarded', attempt = 1, last_error = NULL, finished_at = unixepoch() * 1000000", "outbox republish --since 1h"},
 	} {
 		e.exec(t, step.setup)
+
 		for command := range strings.SplitSeq(step.commands, ",") {
 			for _, c := range []struct{ option, kind, selected string }{
 				{"", "exact", "(number 1)"}, {" --ignore-case", "case-insensitive", "(numbers 1, 2)"},

@@ -38,6 +38,7 @@ func TestSearchContinuesAcrossPages(t *testing.T) {
 			require.Equal(t, want, e.listed(t, list+" --payload-contains needle "+flags), "%s %s", list, flags)
 		}
 	}
+
 	require.Contains(t, e.run(t, "inbox", "list", "--payload-contains", "needle", "--limit", "1").stderr, "add --after 2\n")
 }
 
@@ -68,10 +69,12 @@ func TestInboxListsAnyState(t *testing.T) {
 	e.ok(t, "inbox", "cancel", "2", "--yes")
 	e.ok(t, "inbox", "edit", "7", "--metadata", "k=w", "--yes")
 	e.deadInbox(t, "mailing", 1)
+
 	var states []string
 	for _, m := range e.json(t, "inbox", "list", "--state", "any")["messages"].([]any) {
 		states = append(states, m.(map[string]any)["state_name"].(string))
 	}
+
 	require.ElementsMatch(t, strings.Fields("pending canceled running processed retrying blocked edited pending dead"), states)
 }
 
@@ -91,6 +94,7 @@ func TestBulkCommandsChangeOnlyMatches(t *testing.T) {
 			require.Equal(t, exitOK, r.code, r.stderr)
 			require.Contains(t, r.stderr, "--payload-contains=[hidden]")
 			require.NotContains(t, r.stderr, "needle")
+
 			e.use(t, func(db *database.DB) {
 				var changed string
 				require.NoError(t, db.QueryRow(`SELECT group_concat(seq) FROM (SELECT * FROM earlier EXCEPT SELECT * FROM later ORDER BY seq)`).Scan(&changed))
@@ -121,6 +125,7 @@ func TestEmptySearchExplainsItself(t *testing.T) {
 		require.Equal(t, strings.Contains(searched, "dead"), strings.Contains(r.stderr, "--state any"), line)
 		require.NotContains(t, r.stderr, "needle")
 	}
+
 	require.Contains(t, e.run(t, "find", "526").stderr, "inbox list --state any --payload-contains TEXT")
 }
 
@@ -129,12 +134,14 @@ func TestFailedSearchReportsItsPosition(t *testing.T) {
 	for _, table := range []string{"inbox_stored", "outbox_messages"} {
 		e.exec(t, `UPDATE `+table+` SET rejections = 'unreadable' WHERE seq = 1500`)
 	}
+
 	for _, list := range []string{"inbox list", "inbox list --state any", "outbox list"} {
 		r := e.run(t, strings.Fields(list+" --payload-contains needle")...)
 		require.Equal(t, exitFailed, r.code, list)
 		require.Empty(t, r.stdout)
 		require.Contains(t, r.stderr, "matches so far: 2. To continue, add --after 1000\n")
 	}
+
 	require.Contains(t, e.run(t, "inbox", "discard", "--payload-contains", "needle", "--yes").stderr, "nothing was deleted")
 }
 
@@ -147,6 +154,7 @@ func TestInvalidSearchIsAUsageError(t *testing.T) {
 		require.Contains(t, r.stderr, want, line)
 		require.NotContains(t, r.stderr, "needle", line)
 	}
+
 	for _, command := range []string{"inbox list", "outbox list", "inbox discard --all --yes", "outbox discard --topic t --yes", "outbox republish --since 1h --yes"} {
 		for flags, want := range map[string]string{
 			"--payload-contains=":                       "is empty",
@@ -163,6 +171,7 @@ func TestInvalidSearchIsAUsageError(t *testing.T) {
 			rejects(command+" "+flags, want)
 		}
 	}
+
 	for command, want := range map[string]string{
 		"inbox list --state failing": "use --state retrying", "inbox cancel 1": "unknown flag",
 		"inbox replay 1": "cannot be combined", "outbox requeue 1": "cannot be combined", "outbox republish 1": "cannot be combined",

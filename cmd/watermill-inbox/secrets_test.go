@@ -23,6 +23,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 		postgres = "postgres://me:" + password + "@127.0.0.1:1/nowhere"
 		rabbit   = "amqp://me:" + password + "@127.0.0.1:1/"
 	)
+
 	for _, dsn := range []string{
 		postgres, postgres + "?connect_timeout=1&password=" + password, "postgres://me:hunter 2@127.0.0.1:1/x", "postgres://me:hunter%2@[::1/x",
 		"mysql://me:" + password + "@" + hangsUp(t) + "/x", "host=127.0.0.1 port=1 password=" + password,
@@ -37,6 +38,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 				if len(e) == 0 {
 					args = append([]string{"--dsn", dsn}, args...)
 				}
+
 				r := e.run(t, args...)
 				for _, out := range []string{r.stdout, r.stderr} {
 					require.NotContains(t, out, "hunter", "%q", args)
@@ -45,10 +47,12 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 			}
 		}
 	}
+
 	for _, url := range []string{"http://me:hunter@x", "amqp://me:hun/ter@x", "hunter"} {
 		r := environment{"WATERMILL_INBOX_DSN": "x.db", "WATERMILL_INBOX_AMQP_URL": url}.run(t, "forward")
 		require.NotContains(t, r.stderr, "hun")
 	}
+
 	e := environment{"WATERMILL_INBOX_DSN": "x.db", "WATERMILL_INBOX_BATCH": "amqp://me:hunter@x"}
 	r := e.run(t, "forward")
 	require.Equal(t, exitUsage, r.code)
@@ -73,6 +77,7 @@ func TestD6_SecretsAreNeverShown(t *testing.T) {
 func hangsUp(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -84,10 +89,12 @@ func hangsUp(t *testing.T) string {
 			_ = conn.Close()
 		}
 	}()
+
 	t.Cleanup(func() {
 		require.NoError(t, listener.Close())
 		<-ended
 	})
+
 	return listener.Addr().String()
 }
 
@@ -104,6 +111,7 @@ func TestExitCodes(t *testing.T) {
 		require.NotEmpty(t, r.stderr, "%v", args)
 		require.Empty(t, r.stdout, "%v", args)
 	}
+
 	require.Equal(t, exitFailed, environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "none.db")}.run(t, "stats").code)
 	require.Equal(t, exitOK, e.run(t, "--help").code)
 	require.Contains(t, e.ok(t, "completion", "bash"), "watermill-inbox")
@@ -114,11 +122,14 @@ func TestExitCodes(t *testing.T) {
 func TestD6_RedactHidesEveryForm(t *testing.T) {
 	var told secrets.Redactor
 	told.Add("postgres://me:p%20w%2F1@host/x?password=other")
+
 	for _, text := range []string{"p w/1", "p%20w%2F1", "p+w%2F1", "other", "postgres://me:p%20w%2F1@host/x?password=other"} {
 		require.Equal(t, "failed: "+secrets.Placeholder+".", told.Redact("failed: "+text+"."))
 	}
+
 	told.Add("me:hunter2@127.0.0.1:5432/shop") // without its scheme
 	require.Equal(t, "me:"+secrets.Placeholder+"@127.0.0.1:5432/shop is no file", told.Redact("me:hunter2@127.0.0.1:5432/shop is no file"))
+
 	var nothing secrets.Redactor
 	require.Equal(t, "dial amqp://"+secrets.Placeholder+"@host:1/ refused", nothing.Redact("dial amqp://me:pw@host:1/ refused"))
 	require.Equal(t, "host=x password="+secrets.Placeholder+" port=1", nothing.Redact("host=x password='p w' port=1"))
@@ -131,6 +142,7 @@ func TestD6_RedactHidesEveryForm(t *testing.T) {
 	app := &cli.App{Stderr: &log, Secrets: told}
 	logger, err := app.Logger("info")
 	require.NoError(t, err)
+
 	logger.Error("failed for p w/1", errors.New("p w/1"), watermill.LogFields{"text": "p w/1"})
 	require.NotContains(t, log.String(), "p w/1")
 	require.Contains(t, log.String(), secrets.Placeholder)

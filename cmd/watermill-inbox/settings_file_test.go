@@ -17,18 +17,21 @@ import (
 // forwardSettings loads the settings of the forward command and returns those that were set.
 func (e environment) forwardSettings(t *testing.T, args ...string) (map[string]string, error) {
 	t.Helper()
+
 	app := &cli.App{Getenv: func(name string) string { return e[name] }}
 	started := false
 	cmd, _, err := newRootCommand(app, &started).Find([]string{"forward"})
 	require.NoError(t, err)
 	require.NoError(t, cmd.ParseFlags(args))
 	err = config.Load(app, cmd)
+
 	set := map[string]string{}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "config" {
 			set[flag.Name] = flag.Value.String()
 		}
 	})
+
 	return set, err
 }
 
@@ -41,6 +44,7 @@ listen: ":9464"
 // Encoding and formatting changes from editors or copy and paste do not change the settings.
 func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 	want := map[string]string{"dsn": "postgres://app:p$w%40d@db.example/shop", "amqp-url": "amqp://guest:guest@rabbit.example/", "listen": ":9464"}
+
 	wide := func(text string, low, high int) string {
 		units := utf16.Encode([]rune(text))
 		out := make([]byte, 2*len(units))
@@ -50,11 +54,13 @@ func TestSettingsFileMayBeSavedInOtherWays(t *testing.T) {
 		}
 		return string(out)
 	}
+
 	replace := func(old, with string) string {
 		changed := strings.ReplaceAll(sample, old, with)
 		require.NotEqual(t, sample, changed)
 		return changed
 	}
+
 	for name, text := range map[string]string{
 		"as it is":                 sample,
 		"UTF-8 with a mark":        "\ufeff" + sample,
@@ -143,9 +149,11 @@ func TestFaultsOfASettingsFileAreNamed(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		r := environment{}.run(t, "forward", "--config", file)
 		require.Equal(t, exitUsage, r.code, text)
+
 		for _, fault := range faults {
 			require.Contains(t, r.stderr, fault, text)
 		}
+
 		require.NotContains(t, r.stderr, "hunter", text)
 	}
 }
@@ -182,6 +190,7 @@ func TestVariablesMayBeWrapped(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, map[string]string{"dsn": dsn}, got)
 	}
+
 	got, err := environment{"WATERMILL_INBOX_OWNER": `"`}.forwardSettings(t)
 	require.NoError(t, err)
 	require.Equal(t, `"`, got["owner"])
@@ -190,6 +199,7 @@ func TestVariablesMayBeWrapped(t *testing.T) {
 // An unexpanded variable reference is rejected in any source of settings. Other dollar signs are preserved.
 func TestReferencesAreNotTakenForValues(t *testing.T) {
 	t.Chdir(t.TempDir())
+
 	for _, value := range []string{"${DATABASE_URL}", "$DATABASE_URL", "$(DATABASE_URL)", "${DATA}/app.db", "postgres://${HOST}/app", "file:${DATA}.db"} {
 		for _, r := range []result{
 			environment{"WATERMILL_INBOX_DSN": value}.run(t, "migrate", "up"),
@@ -199,6 +209,7 @@ func TestReferencesAreNotTakenForValues(t *testing.T) {
 			require.Contains(t, r.stderr, "set the environment variable WATERMILL_INBOX_DSN to the actual value")
 		}
 	}
+
 	files, err := os.ReadDir(".")
 	require.NoError(t, err)
 	require.Empty(t, files)
@@ -209,6 +220,7 @@ func TestReferencesAreNotTakenForValues(t *testing.T) {
 			if len(e) == 0 {
 				args = []string{"--dsn", value}
 			}
+
 			got, err := e.forwardSettings(t, args...)
 			require.NoError(t, err)
 			require.Equal(t, value, got["dsn"])

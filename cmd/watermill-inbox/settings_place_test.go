@@ -55,26 +55,32 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 		"keep-forwarded":        {"-1h", "is invalid; use a non-negative duration, such as 90m, 36h or 30d"},
 		"keep-dead":             {"7 days", "is invalid; use a non-negative duration"},
 	}
+
 	started := false
 	forward, _, err := newRootCommand(&cli.App{}, &started).Find([]string{"forward"})
 	require.NoError(t, err)
 	file := filepath.Join(t.TempDir(), "app.yaml")
 	database := migrated(t)["WATERMILL_INBOX_DSN"]
 	forward.InheritedFlags() // merges the global flags into forward.Flags
+
 	forward.Flags().VisitAll(func(flag *pflag.Flag) {
 		if flag.Annotations[config.EnvAnnotation] == nil {
 			return
 		}
+
 		c, found := cases[flag.Name]
 		require.True(t, found, "%s has no case", flag.Name)
+
 		delete(cases, flag.Name)
 		if _, bounds, found := strings.Cut(c.fault, number); found {
 			require.Contains(t, flag.Usage, strings.Replace(bounds, "between 1 and", "1 to", 1), "the help of %s", flag.Name)
 		}
+
 		settings := "amqp-url: amqp://127.0.0.1:1/\ndsn: " + database + "\n"
 		if flag.Name == "dsn" || flag.Name == "amqp-url" {
 			settings = strings.ReplaceAll(settings, flag.Name+":", "#")
 		}
+
 		for place, from := range map[string]struct {
 			file string
 			e    environment
@@ -92,6 +98,7 @@ func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 			require.NotRegexp(t, `[A-Z]\w+\.[A-Z]|inbox check`, r.stderr, "the library's own names, or advice that does not help")
 		}
 	})
+
 	require.Empty(t, cases, "these are no settings")
 
 	require.NoError(t, os.WriteFile(file, []byte("batch: 20000\ndsn: "+database+"\namqp-url: amqp://127.0.0.1:1/"), 0o600))
@@ -125,6 +132,7 @@ func TestAddressThatIsTaken(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, other.Close()) }()
+
 	e := migrated(t)
 	e["WATERMILL_INBOX_LISTEN"] = other.Addr().String()
 	r := e.run(t, "forward", "--amqp-url", "amqp://127.0.0.1:1/")

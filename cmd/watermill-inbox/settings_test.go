@@ -19,8 +19,10 @@ func TestSettingsComeFromFlagsVariablesAndAFile(t *testing.T) {
 	e.ok(t, "--config", file, "stats")
 	e["WATERMILL_INBOX_CONFIG"] = file
 	e.ok(t, "stats")
+
 	e["WATERMILL_INBOX_DSN"] = filepath.Join(t.TempDir(), "other.db")
 	require.Equal(t, exitFailed, e.run(t, "stats").code)
+
 	e.ok(t, "stats", "--dsn", database)
 
 	for text, fault := range map[string]string{
@@ -40,11 +42,13 @@ func TestSettingsComeFromFlagsVariablesAndAFile(t *testing.T) {
 func TestFailuresLeadToCheck(t *testing.T) {
 	e := environment{"WATERMILL_INBOX_DSN": filepath.Join(t.TempDir(), "empty.db")}
 	require.NoError(t, os.WriteFile(e["WATERMILL_INBOX_DSN"], nil, 0o600))
+
 	for _, args := range [][]string{{"stats"}, {"inbox", "list"}, {"outbox", "show", "1"}, {"forward", "--amqp-url", "amqp://127.0.0.1:1/"}} {
 		r := e.run(t, args...)
 		require.Equal(t, exitFailed, r.code)
 		require.Contains(t, r.stderr, "run: watermill-inbox check", "%v", args)
 	}
+
 	e["WATERMILL_INBOX_DSN"] = "postgres://127.0.0.1:1/x"
 	require.Contains(t, e.run(t, "migrate", "up").stderr, "run: watermill-inbox check")
 }

@@ -29,12 +29,14 @@ func outboxInEveryState(t *testing.T) environment {
 			require.NoError(t, err)
 		}
 	})
+
 	e.exec(t, `UPDATE outbox_messages SET due_at = due_at + 3600000000 WHERE seq IN (2, 4, 8);
 		UPDATE outbox_messages SET attempt = 1 WHERE seq > 2;
 		UPDATE outbox_messages SET rejections = 1, last_error = 'no route' WHERE seq IN (4, 5, 7);
 		UPDATE outbox_messages SET state = 'leased', lease_owner = 'f', receipt = 'r', lease_until = due_at + 60000000 WHERE seq IN (3, 7);
 		UPDATE outbox_messages SET state = 'dead', finished_at = due_at WHERE seq = 5;
 		UPDATE outbox_messages SET state = 'forwarded', finished_at = due_at WHERE seq = 6`)
+
 	return e
 }
 
@@ -48,6 +50,7 @@ func inboxInEveryState(t *testing.T) environment {
 			_, err := db.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: accepted})
 			require.NoError(t, err)
 		}
+
 		p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "m5"}, UUID: "m5", Topic: "orders", OrderingKey: "k", Error: "timeout"}
 		_, _, err := db.Inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Hour })
 		require.NoError(t, err)
@@ -56,13 +59,16 @@ func inboxInEveryState(t *testing.T) environment {
 		p.Error = ""
 		_, _, err = db.Inbox.Behind(t.Context(), p)
 		require.NoError(t, err)
+
 		_, err = db.Inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "redelivered", Topic: "orders", Error: "timeout"})
 		require.NoError(t, err)
 	})
+
 	e.deadInbox(t, "billing", 1)
 	e.exec(t, `UPDATE inbox_stored SET due_at = due_at + 3600000000 WHERE seq = 2;
 		UPDATE inbox_stored SET state = 'leased', lease_owner = 's', receipt = 'r', lease_until = due_at + 60000000 WHERE seq = 3;
 		UPDATE inbox_stored SET state = 'processed', finished_at = due_at WHERE seq = 4`)
+
 	return e
 }
 
@@ -70,6 +76,7 @@ func TestOutboxUsesStandardStateNames(t *testing.T) {
 	e := outboxInEveryState(t)
 	list := e.ok(t, "outbox", "list")
 	require.NotContains(t, list, "SINCE")
+
 	for i, want := range []struct{ state, time, json string }{
 		{"pending", "due at", "pending"}, {"scheduled", "due at", "pending"}, {"running", "leased until", "leased"},
 		{"retrying", "due at", "pending"}, {"dead", "died at", "dead"}, {"published", "published at", "forwarded"},
@@ -90,8 +97,10 @@ func TestOutboxListAcceptsStandardStateNames(t *testing.T) {
 	} {
 		require.Equal(t, want, seqs(e.json(t, "outbox", "list", "--state", state)), state)
 	}
+
 	require.Equal(t, []string{"7"}, seqs(e.json(t, "outbox", "list", "--state", "retrying", "--after", "4", "--limit", "1")))
 	require.JSONEq(t, `{"messages": []}`, e.ok(t, "outbox", "list", "--state", "retrying", "--topic", "other", "--json"))
+
 	r := e.run(t, "outbox", "list", "--state", "processed")
 	require.Equal(t, exitUsage, r.code)
 	require.Contains(t, r.stderr, "pending, blocked, paused, scheduled, running, retrying, dead, published, canceled, edited or any")
@@ -164,6 +173,7 @@ func TestUnchangedRowsAreReportedWithTheirState(t *testing.T) {
 		require.NotContains(t, r.stderr, "This will", line)
 		require.NotContains(t, r.stdout, "dead message", line)
 	}
+
 	in := environments["inbox"]
 	out := environments["outbox"]
 	require.JSONEq(t, `{"asked": 2, "changed": 0}`, out.run(t, "outbox", "requeue", "6", "3", "6", "--yes", "--json").stdout)
@@ -178,6 +188,7 @@ func TestConfirmationNamesOnlyTheRowsThatWillChange(t *testing.T) {
 	e["USER"] = "alice"
 	r := e.run(t, "outbox", "discard", "2", "5", "9999", "--yes")
 	_, at, _ := strings.Cut(r.stderr, " time=")
+
 	_, err := time.Parse(time.RFC3339+"\n", at)
 	require.NoError(t, err)
 	require.Equal(t, result{exitOK, "1 of 3 messages deleted\n", "Message 2 is scheduled, not dead; it will not be deleted.\n" +
@@ -208,12 +219,14 @@ func TestRowsThatChangeDuringThePrompt(t *testing.T) {
 		e := outboxInEveryState(t)
 		e.exec(t, `UPDATE outbox_messages SET state = 'dead', finished_at = due_at, last_error = 'x' WHERE seq IN (6, 8)`)
 		var stderr bytes.Buffer
+
 		app := &cli.App{Interactive: true, Stdout: io.Discard, Stderr: &stderr, Getenv: func(name string) string { return e[name] }}
 		app.Stdin = lateAnswer(func() {
 			e.exec(t, `UPDATE outbox_messages SET state = 'dead', finished_at = due_at, last_error = 'x' WHERE seq = 2;
 				UPDATE outbox_messages SET state = 'forwarded' WHERE seq = 5;
 				DELETE FROM outbox_messages WHERE seq = 6`)
 		})
+
 		require.Equal(t, c.code, run(t.Context(), app, append([]string{"outbox", "discard"}, c.args...)))
 		require.Contains(t, stderr.String(), c.want)
 		require.Equal(t, "dead", e.json(t, "outbox", "show", "2")["state"], "it died after the prompt, so it was not confirmed")
@@ -226,6 +239,7 @@ func TestReplayExplainsADuplicate(t *testing.T) {
 		for _, id := range []string{"same key", "redelivered", "other"} {
 			require.NoError(t, db.Inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: id, IdempotencyKey: id, Topic: "orders", Error: "x"}))
 		}
+
 		for _, key := range []inbox.Key{{MessageID: "later", IdempotencyKey: "same key"}, {MessageID: "redelivered"}} {
 			key.Consumer = "billing"
 			require.NoError(t, db.UnitOfWork.Do(t.Context(), func(ctx context.Context) error {
@@ -234,6 +248,7 @@ func TestReplayExplainsADuplicate(t *testing.T) {
 			}))
 		}
 	})
+
 	r := e.run(t, "inbox", "replay", "1", "2", "3", "--yes")
 	require.Equal(t, "1 of 3 messages replayed\n", r.stdout)
 	require.Contains(t, r.stderr, "Message 1 is still dead; it was not replayed.\nA dead message cannot be replayed while")
@@ -266,6 +281,7 @@ func TestMissingNumberExplainsRenumbering(t *testing.T) {
 		require.Contains(t, r.stderr, "Message 99 was not found.\n"+renumbered, line)
 		require.Equal(t, 1, strings.Count(r.stderr, renumbered), line)
 	}
+
 	require.NotContains(t, e.run(t, "outbox", "requeue", "1", "--yes").stderr, renumbered, "the message exists")
 }
 
@@ -278,6 +294,7 @@ func TestBlockedAcceptedMessage(t *testing.T) {
 			require.NoError(t, err)
 		}
 	})
+
 	e.exec(t, `UPDATE inbox_stored SET attempt = 1, rejections = 1, last_error = 'timeout', due_at = due_at + 3600000000 WHERE seq = 1`)
 	require.Regexp(t, `RETRYING\+BLOCKED\nbilling +1 +0 +0 +1\n`, e.ok(t, "stats"))
 	require.Equal(t, []string{"1"}, seqs(e.json(t, "inbox", "list", "--state", "waiting")))

@@ -17,6 +17,7 @@ func TestE11_StatsAndEraseOfAThrottledConsumer(t *testing.T) {
 		INSERT INTO inbox_stored_throttles (consumer, limit_name, limited_at) VALUES ('billing', 'running', unixepoch() * 1000000);
 		INSERT INTO inbox_stored_rates VALUES ('billing', 'acme', 1, 1, 1)`)
 	const text, detail = "Throttled by the total concurrency limit", "No message has started under this limit."
+
 	e.expect(t, "stats", exitOK, text+": billing\n", detail)
 	require.Equal(t, []any{map[string]any{
 		"kind": "throttled", "limit": "running", "text": text, "detail": detail, "consumers": []any{"billing"},

@@ -48,16 +48,20 @@ func printVersion(app *cli.App) error {
 	return app.Print(v, func(w io.Writer) {
 		output.Field(w, "version", v.Version)
 		output.Field(w, "library", v.Library)
+
 		if v.Modified {
 			v.Commit += " (with uncommitted changes)"
 		}
+
 		output.Field(w, "commit", v.Commit)
 		output.Field(w, "go", v.Go+" "+v.Platform)
 		output.Field(w, "required schema", fmt.Sprintf("version %d", v.Tables))
+
 		var newest []string
 		for _, d := range dialects {
 			newest = append(newest, fmt.Sprintf("%d on %s", v.Migrations[d.Name], d.Name))
 		}
+
 		output.Field(w, "latest migration", strings.Join(newest, ", "))
 	})
 }
@@ -76,13 +80,17 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 		Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		Tables: dialect.SchemaVersion, Migrations: map[string]int{},
 	}
+
 	for _, d := range dialects {
 		v.Migrations[d.Name] = migration.Latest(d)
 	}
+
 	if info == nil {
 		return v
 	}
+
 	v.Version = cmp.Or(info.Main.Version, v.Version)
+
 	for _, module := range info.Deps {
 		if strings.HasPrefix(info.Main.Path, module.Path+"/") { // the CLI's module is nested in the library's
 			if module.Replace != nil {
@@ -91,6 +99,7 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 			v.Library = cmp.Or(module.Version, "(devel)")
 		}
 	}
+
 	for _, setting := range info.Settings {
 		switch setting.Key {
 		case "vcs.revision":
@@ -99,5 +108,6 @@ func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 			v.Modified = setting.Value == "true"
 		}
 	}
+
 	return v
 }

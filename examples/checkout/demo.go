@@ -12,7 +12,9 @@ func demo(ctx context.Context, s *shop, provider *fakeProvider, out io.Writer) e
 	if _, err := s.db.ExecContext(ctx, `INSERT INTO stock VALUES ('lamp', 5)`); err != nil {
 		return err
 	}
+
 	_, _ = fmt.Fprintln(out, "The shop has 5 lamps at 2500 cents each.")
+
 	for i, scene := range []struct{ card, story string }{
 		{cardGood, "The provider accepts the card."},
 		{cardDeclined, "The provider declines the card."},
@@ -21,18 +23,22 @@ func demo(ctx context.Context, s *shop, provider *fakeProvider, out io.Writer) e
 	} {
 		o := order{ID: fmt.Sprint("order-", i+1), Customer: "customer-1", Item: "lamp", Card: scene.card, Cents: 2500}
 		_, _ = fmt.Fprintf(out, "\n%s: %s\n", o.ID, scene.story)
+
 		if err := s.place(ctx, o); err != nil {
 			return err
 		}
+
 		if o.Card == cardSlow {
 			if err := answerLate(ctx, s, provider, o.ID); err != nil {
 				return err
 			}
 		}
+
 		if err := report(ctx, s, provider, o.ID, out); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -42,9 +48,11 @@ func answerLate(ctx context.Context, s *shop, provider *fakeProvider, id string)
 	if err := poll(ctx, func() (bool, error) { return provider.payment(id).charged > 0, nil }); err != nil {
 		return err
 	}
+
 	if _, err := s.outbox.Reschedule(ctx, topicTimeout, messageID(topicTimeout, id), time.Now()); err != nil {
 		return err
 	}
+
 	return poll(ctx, func() (bool, error) {
 		current, _, err := s.status(ctx, id)
 		return current != pending, err
@@ -58,10 +66,12 @@ func report(ctx context.Context, s *shop, provider *fakeProvider, id string, out
 		if err != nil || !current.final() {
 			return false, err
 		}
+
 		var available int
 		if err := s.db.QueryRowContext(ctx, `SELECT available FROM stock`).Scan(&available); err != nil {
 			return false, err
 		}
+
 		p := provider.payment(id)
 		_, _ = fmt.Fprintf(out, "  %s (%s): charged %d, refunded %d, %d lamps left\n", current, reason, p.charged, p.refunded, available)
 		return true, nil
@@ -73,6 +83,7 @@ func poll(ctx context.Context, done func() (bool, error)) error {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
+
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-ctx.Done():

@@ -39,12 +39,14 @@ func TestStuckQueryListsOldUnfinishedOrders(t *testing.T) {
 	f.place("waiting", cardGood)
 	_, err := f.DB.Exec(`UPDATE orders SET placed_at = datetime(placed_at, '-2 hours')`)
 	require.NoError(t, err)
+
 	f.place("recent", cardGood)
 
 	query := readFile(t, "stuck.sql")
 	rows, err := f.DB.Query(query)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	stuck := map[string]state{}
 	for rows.Next() {
 		var id string
@@ -52,6 +54,7 @@ func TestStuckQueryListsOldUnfinishedOrders(t *testing.T) {
 		require.NoError(t, rows.Scan(&id, &current, new(string)))
 		stuck[id] = current
 	}
+
 	require.NoError(t, rows.Err())
 	require.Equal(t, map[string]state{"abandoned": reversing, "waiting": pending}, stuck)
 

@@ -24,6 +24,7 @@ func (s *shop) addHandlers(r *router.Router, subscriber message.Subscriber, back
 			return msg.Metadata.Get(customerKey), "" // lets erase find stored requests
 		},
 	})
+
 	// No step compensates for the remaining steps, so their retries are unlimited.
 	unlimited := router.Retry{Pauses: backoff, MaxAttempts: -1}
 	leased := router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased, Retry: unlimited})
@@ -42,16 +43,19 @@ func (s *shop) charge(msg *message.Message) ([]*message.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// A paused or replayed request can arrive after the order has ended. The order can also time out
 	// right after this check. Its reversal then refunds or blocks the charge.
 	current, _, err := s.status(msg.Context(), p.Order)
 	if err != nil || current != pending {
 		return nil, err
 	}
+
 	status, err := s.payments.charge(msg.Context(), p.Order, p.Card, p.Cents)
 	if err != nil {
 		return nil, err
 	}
+
 	return message.Messages{encode(topicChargeResult, payload{Order: p.Order, Status: status})}, nil
 }
 
@@ -60,6 +64,7 @@ func (s *shop) onChargeResult(msg *message.Message) error {
 	if err != nil {
 		return err
 	}
+
 	switch p.Status {
 	case statusCharged:
 		return s.decide(msg.Context(), p.Order, confirmed, "paid")
@@ -77,14 +82,17 @@ func (s *shop) onTimeout(msg *message.Message) error {
 	if err != nil {
 		return err
 	}
+
 	current, _, err := s.status(msg.Context(), p.Order)
 	if err != nil || current != pending {
 		return err
 	}
+
 	status, err := s.payments.lookup(msg.Context(), p.Order)
 	if err != nil {
 		return err
 	}
+
 	// A leased handler has no transaction, so it opens one after the remote call.
 	return s.work.Do(msg.Context(), func(ctx context.Context) error {
 		switch status {
@@ -114,10 +122,12 @@ func (s *shop) reverse(msg *message.Message) ([]*message.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	status, err := s.payments.reverse(msg.Context(), p.Order)
 	if err != nil {
 		return nil, err
 	}
+
 	return message.Messages{encode(topicReversalResult, payload{Order: p.Order, Status: status})}, nil
 }
 

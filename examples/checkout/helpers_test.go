@@ -53,8 +53,10 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	request := httptest.NewRequest(r.Method, r.URL.Path, bytes.NewReader(body))
 	request.Header = r.Header
+
 	if r.URL.Path == "/charges" {
 		n.charges++
 	}
@@ -69,6 +71,7 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 	case delayRequest:
 		n.delayed = append(n.delayed, request)
 	}
+
 	return nil, errNetwork
 }
 
@@ -88,6 +91,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
+
 	h := routertest.New(t)
 	_, err := h.DB.Exec(schema)
 	require.NoError(t, err)
@@ -99,6 +103,7 @@ func newFixture(t *testing.T) *fixture {
 		db: h.DB, work: h.Work, inbox: h.Inbox, outbox: h.Outbox,
 		payments: paymentClient{url: "http://provider.test", http: &http.Client{Transport: net}},
 	}
+
 	s.addHandlers(h.Router, h.Subscriber, backoff)
 	return &fixture{Harness: h, t: t, shop: s, net: net}
 }

@@ -41,15 +41,18 @@ func run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", filepath.Join(dir, "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	if err != nil {
 		return err
 	}
 	defer db.Close()
+
 	db.SetMaxOpenConns(4)
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}
+
 	if _, err := db.ExecContext(ctx, schema); err != nil {
 		return err
 	}
@@ -65,9 +68,11 @@ func run(ctx context.Context, out io.Writer) error {
 		db: db, work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work),
 		payments: paymentClient{url: server.URL, http: server.Client()},
 	}
+
 	// GoChannel loses its messages when the process exits. Use a durable broker in production.
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	defer broker.Close()
+
 	r, err := router.New(router.Config{
 		Inbox: s.inbox, Outbox: s.outbox, Publisher: broker, Strict: true,
 		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
@@ -75,20 +80,25 @@ func run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+
 	s.addHandlers(r, broker, []time.Duration{100 * time.Millisecond}) // the demo retries once, quickly
 
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return r.Run(ctx) })
+
 	group.Go(func() error {
 		select {
 		case <-r.Running():
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		if err := demo(ctx, s, provider, out); err != nil {
 			return err
 		}
+
 		return r.Close()
 	})
+
 	return group.Wait()
 }

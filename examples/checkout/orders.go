@@ -69,12 +69,14 @@ func (s *shop) place(ctx context.Context, o order) error {
 	if o.Customer == "" || o.Cents <= 0 {
 		return errors.New("an order needs a customer and a positive amount")
 	}
+
 	return s.work.Do(ctx, func(ctx context.Context) error {
 		inserted, err := exec(ctx, `INSERT INTO orders (id, item, state, reason) VALUES ($1, $2, $3, 'placed') ON CONFLICT DO NOTHING`,
 			o.ID, o.Item, pending)
 		if err != nil || !inserted {
 			return err
 		}
+
 		reserved, err := exec(ctx, `UPDATE stock SET available = available - 1 WHERE item = $1 AND available > 0`, o.Item)
 		if err != nil {
 			return err
@@ -87,6 +89,7 @@ func (s *shop) place(ctx context.Context, o order) error {
 		charge := encode(topicCharge, payload{Order: o.ID, Card: o.Card, Cents: o.Cents})
 		outboxstore.SetIdempotencyKey(charge, o.Customer, "")
 		charge.Metadata.Set(customerKey, o.Customer) // the outbox does not send the tenant to the broker
+
 		if err := s.outbox.Stage(ctx, topicCharge, charge); err != nil {
 			return err
 		}
@@ -104,10 +107,12 @@ func (s *shop) decide(ctx context.Context, id string, to state, reason string) e
 	if err != nil || !moved {
 		return err
 	}
+
 	// Cancel can be too late. The timeout is then delivered, and the guard above ignores it.
 	if _, err := s.outbox.Cancel(ctx, topicTimeout, messageID(topicTimeout, id)); err != nil {
 		return err
 	}
+
 	if to == confirmed {
 		return nil
 	}
@@ -116,6 +121,7 @@ func (s *shop) decide(ctx context.Context, id string, to state, reason string) e
 	if err != nil || to == declined {
 		return err
 	}
+
 	// The charge may have succeeded or may still succeed. The reversal covers both cases.
 	return s.outbox.Stage(ctx, topicReverse, encode(topicReverse, payload{Order: id}))
 }
@@ -149,10 +155,12 @@ func exec(ctx context.Context, query string, args ...any) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+
 	result, err := tx.ExecContext(ctx, query, args...)
 	if err != nil {
 		return false, err
 	}
+
 	rows, err := result.RowsAffected()
 	return rows > 0, err
 }

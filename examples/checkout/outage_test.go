@@ -21,10 +21,12 @@ func TestOverdueTimeoutsKeepTheOutcomeOfWaitingResults(t *testing.T) {
 			} else {
 				f.pause("charge_result")
 			}
+
 			f.pause("timeout")
 			for i := range 10 {
 				f.place(fmt.Sprint("paid-", i), cardGood)
 			}
+
 			f.place("declined", cardDeclined)
 			require.NoError(t, f.Advance(2*paymentTimeout))
 			require.Equal(t, map[state]int{pending: 11}, f.countStates())
@@ -69,12 +71,14 @@ func (f *fixture) countStates() map[state]int {
 	rows, err := f.DB.Query(`SELECT state FROM orders`)
 	require.NoError(f.t, err)
 	defer rows.Close()
+
 	counts := map[state]int{}
 	for rows.Next() {
 		var current state
 		require.NoError(f.t, rows.Scan(&current))
 		counts[current]++
 	}
+
 	require.NoError(f.t, rows.Err())
 	return counts
 }

@@ -52,10 +52,12 @@ func (c paymentClient) reverse(ctx context.Context, key string) (paymentStatus, 
 func (c paymentClient) post(ctx context.Context, path, key string, form url.Values, valid ...paymentStatus) (paymentStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url+path, strings.NewReader(form.Encode()))
 	if err != nil {
 		return "", err
 	}
+
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	request.Header.Set("Idempotency-Key", key)
 
@@ -64,15 +66,19 @@ func (c paymentClient) post(ctx context.Context, path, key string, form url.Valu
 		return "", err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("POST %s: status %d", path, response.StatusCode)
 	}
+
 	var body struct{ Status paymentStatus }
 	if err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&body); err != nil {
 		return "", fmt.Errorf("POST %s: %w", path, err)
 	}
+
 	if !slices.Contains(valid, body.Status) {
 		return "", fmt.Errorf("POST %s: unexpected payment status %q", path, body.Status)
 	}
+
 	return body.Status, nil
 }

@@ -38,6 +38,7 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key := r.Header.Get("Idempotency-Key")
 	card := r.FormValue("card")
 	cents, _ := strconv.Atoi(r.FormValue("cents")) // a reversal has no amount
+
 	if r.URL.Path == "/lookups" {
 		_, _ = fmt.Fprintf(w, `{"status":%q}`, cmp.Or(f.payment(key).status, statusNone))
 		return
@@ -58,6 +59,7 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.status = statusCharged
 		p.charged = cents
 	}
+
 	f.payments[key] = p
 	f.mu.Unlock()
 
@@ -71,6 +73,7 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 	}
+
 	_, _ = fmt.Fprintf(w, `{"status":%q}`, p.status)
 }
 

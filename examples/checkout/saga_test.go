@@ -41,6 +41,7 @@ func TestUnsafeOrderIDIsRejected(t *testing.T) {
 		o := order{ID: id, Customer: "customer-1", Item: "lamp", Card: cardGood, Cents: price}
 		assert.ErrorContains(t, f.shop.place(t.Context(), o), "order ID", "%q", id)
 	}
+
 	require.Zero(t, f.reserved())
 }
 
@@ -100,6 +101,7 @@ func TestTimeoutThatWasNotCanceledInTimeIsIgnored(t *testing.T) {
 	f.pause("charge")
 	f.pause("timeout")
 	f.place("1", cardGood)
+
 	require.NoError(t, f.Advance(paymentTimeout))
 	require.Len(t, f.Published(topicTimeout), 1)
 
@@ -163,6 +165,7 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 	f.place("paid", cardGood)
 	require.NoError(t, f.Advance(0))
 	require.Equal(t, 1, f.net.charges)
+
 	f.pause("reverse")
 	f.placeWithDelayedCharge("late")
 	require.NoError(t, f.Advance(paymentTimeout))
@@ -173,6 +176,7 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 
 	f.place("paid", cardGood)
 	f.place("late", cardGood)
+
 	for _, topic := range topics {
 		published := f.Published(topic)
 		require.NotEmpty(t, published, topic)
@@ -181,6 +185,7 @@ func TestDuplicatesChangeNothing(t *testing.T) {
 			require.NoError(t, f.Deliver(topic, msg, message.NewMessage(watermill.NewULID(), msg.Payload)))
 		}
 	}
+
 	f.expect("paid", confirmed, chargedOnce, 1)
 	f.expect("late", refunded, refundedOnce, 1)
 	require.Equal(t, charges, f.net.charges)

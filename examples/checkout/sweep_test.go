@@ -34,6 +34,7 @@ func TestRandomInterleavingsKeepMoneyAndStockConsistent(t *testing.T) {
 			for _, consumer := range consumers {
 				f.resume(consumer)
 			}
+
 			require.NoError(t, f.Advance(2*paymentTimeout))
 			f.net.flush()
 
@@ -45,6 +46,7 @@ func TestRandomInterleavingsKeepMoneyAndStockConsistent(t *testing.T) {
 				require.Equal(t, want[current], f.net.provider.payment(id), "order %s is %s", id, current)
 				ended[current]++
 			}
+
 			require.Equal(t, ended[confirmed], f.reserved())
 			t.Log(ended)
 		})

@@ -26,22 +26,27 @@ func TestSuggestedErasureLeavesNoPayload(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(30000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	defer db.Close()
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	s, err := newShop(db, watermill.NopLogger{})
 	require.NoError(t, err)
 	require.NoError(t, s.pause(t.Context()))
+
 	for order := range 20 {
 		require.NoError(t, s.place(t.Context(), order))
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	closed := make(chan error, 1)
 	go func() { closed <- s.router.Run(ctx) }()
+
 	assert.Eventually(t, func() bool {
 		var copies int
 		err := db.QueryRow(`SELECT count(*) FROM inbox_stored WHERE tenant_id = '' AND message_id IN
 			(SELECT message_id FROM outbox_messages WHERE tenant_id = 'customer-5')`).Scan(&copies)
 		return err == nil && copies >= 2
 	}, time.Minute, 20*time.Millisecond)
+
 	stop()
 	require.NoError(t, <-closed)
 
@@ -50,6 +55,7 @@ func TestSuggestedErasureLeavesNoPayload(t *testing.T) {
 		return regexp.MustCompile(fmt.Sprintf(`"order":"?\d*[%s][,"]`, digits)).FindAllString(dump(t, db), -1)
 	}
 	require.NotEmpty(t, payloads("5"))
+
 	others := payloads("0-46-9")
 
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: everything, Logger: watermill.NopLogger{}})
@@ -57,6 +63,7 @@ func TestSuggestedErasureLeavesNoPayload(t *testing.T) {
 	request := httptest.NewRequest(http.MethodPost, "/erase", strings.NewReader("tenant=customer-5&typed=erase"))
 	response := httptest.NewRecorder()
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+
 	page.ServeHTTP(response, request)
 	require.Equal(t, http.StatusOK, response.Code)
 	assert.Contains(t, response.Body.String(), "logs and backups")

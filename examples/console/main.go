@@ -30,9 +30,11 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	listen := flag.String("listen", "127.0.0.1:9465", "listen address of the console, which has no login")
 	every := flag.Duration("every", 300*time.Millisecond, "interval between orders")
 	flag.Parse()
+
 	err := run(ctx, *listen, *every, func(address, file string) {
 		fmt.Println("The console is at", address, "(press Ctrl-C to stop)")
 		fmt.Println(`Things to try:
@@ -53,40 +55,50 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(directory)) }()
+
 	file := filepath.Join(directory, "shop.db")
 	db, err := sql.Open("sqlite", "file:"+file+"?_txlock=immediate&_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
+
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}
+
 	// Logging is disabled, because the deliberate failures would flood the terminal.
 	logger := watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError + 1})))
 	s, err := newShop(db, logger)
 	if err != nil {
 		return err
 	}
+
 	if err := s.pause(ctx); err != nil {
 		return err
 	}
+
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: everything})
 	if err != nil {
 		return err
 	}
+
 	listener, err := net.Listen("tcp", listen)
 	if err != nil {
 		return err
 	}
+
 	server := &http.Server{Handler: page, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+
 	closed := make(chan error, 1)
 	go func() { closed <- s.open(ctx, every) }()
 	served("http://"+listener.Addr().String()+"/", file)
+
 	if err = server.Serve(listener); errors.Is(err, http.ErrServerClosed) {
 		err = nil
 	}
+
 	return errors.Join(err, <-closed)
 }
 

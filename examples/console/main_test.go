@@ -18,17 +18,20 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestEveryStateIsThere(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	addresses := make(chan string, 1)
 	ended := make(chan error, 1)
 	go func() {
 		ended <- run(ctx, "127.0.0.1:0", 100*time.Millisecond, func(address, _ string) { addresses <- address })
 	}()
+
 	var address string
 	select {
 	case address = <-addresses:
 	case err := <-ended:
 		require.NoError(t, err)
 	}
+
 	for _, list := range []string{
 		"inbox?state=dead", "inbox?state=retrying", "inbox?state=scheduled", "inbox?state=running", "inbox?state=processed",
 		"outbox?state=dead", "outbox?state=scheduled", "outbox?state=published",
@@ -43,6 +46,7 @@ func TestEveryStateIsThere(t *testing.T) {
 			return strings.Contains(string(page), "<tr data-row>")
 		}, time.Minute, 20*time.Millisecond, list)
 	}
+
 	http.DefaultClient.CloseIdleConnections()
 	cancel()
 	require.NoError(t, <-ended)

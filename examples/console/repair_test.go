@@ -18,6 +18,7 @@ import (
 func TestSuggestedRepairsSucceed(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	var address, file string
 	served := make(chan struct{})
 	ended := make(chan error, 1)
@@ -28,13 +29,16 @@ func TestSuggestedRepairsSucceed(t *testing.T) {
 			close(served)
 		})
 	}()
+
 	select {
 	case <-served:
 	case err := <-ended:
 		require.NoError(t, err)
 	}
+
 	db, err := sql.Open("sqlite", "file:"+file+"?_pragma=busy_timeout(30000)")
 	require.NoError(t, err)
+
 	await := func(want int, rows string) {
 		t.Helper()
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -43,6 +47,7 @@ func TestSuggestedRepairsSucceed(t *testing.T) {
 			require.Equal(t, want, got)
 		}, time.Minute, 20*time.Millisecond, rows)
 	}
+
 	post := func(path string, form url.Values) {
 		t.Helper()
 		response, err := http.PostForm(address+path, form)

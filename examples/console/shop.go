@@ -41,6 +41,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	s := &shop{inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
+
 	var err error
 	s.router, err = router.New(router.Config{
 		UnitOfWork: work, Inbox: s.inbox, Outbox: s.outbox, Publisher: strict{broker}, Strict: true,
@@ -53,6 +54,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.router.AddConsumerHandler("billing", orders, broker, onOrder(func(event orderPlaced) error {
 		switch {
 		case event.Currency != "EUR": // fails until the payload is edited
@@ -62,6 +64,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		}
 		return nil
 	}))
+
 	// To simulate a bug that has since been fixed, the first 20 orders fail once. A replay succeeds.
 	var failed sync.Map
 	s.router.AddConsumerHandler("mailing", orders, broker, onOrder(func(event orderPlaced) error {
@@ -72,8 +75,10 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		}
 		return nil
 	}))
+
 	// This consumer starts paused, so its messages wait in the inbox.
 	s.router.AddConsumerHandler("loyalty", orders, broker, func(*message.Message) error { return nil })
+
 	// Parcels are accepted into the durable inbox. The handler is slow, so it runs under a lease
 	// instead of in a transaction.
 	slow := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased})
@@ -85,6 +90,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 			return msg.Context().Err()
 		}
 	})
+
 	return s, nil
 }
 
@@ -102,10 +108,12 @@ func (s *shop) open(ctx context.Context, every time.Duration) error {
 			return err
 		}
 	}
+
 	closed := make(chan error, 1)
 	go func() { closed <- s.router.Run(ctx) }()
 	tick := time.NewTicker(every)
 	defer tick.Stop()
+
 	for order := firstOrder + startupOrders; ; order++ {
 		select {
 		case err := <-closed:
@@ -126,6 +134,7 @@ func (s *shop) place(ctx context.Context, order int) error {
 	if order%10 == 6 {
 		currency = "EURO" // billing rejects this typo
 	}
+
 	event := func(topic string) outboxstore.Envelope {
 		const payload = `{"order":%d,"total":%d.50,"currency":%q,"customer":{"email":"Buyer%[1]d@Example.com"}}`
 		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, payload, order, 10+order%90, currency))
@@ -133,18 +142,22 @@ func (s *shop) place(ctx context.Context, order int) error {
 		msg.Metadata.Set("correlation_id", fmt.Sprint("order-", order))
 		return outboxstore.Envelope{Topic: topic, Message: msg, Tenant: fmt.Sprint("customer-", order%10), Source: "shop", ContentType: "application/json"}
 	}
+
 	staged := []outboxstore.Envelope{event(orders)}
 	if order%25 == 3 {
 		staged = append(staged, event(invoices))
 	}
+
 	if order%40 == 5 {
 		reminder := event("reminders")
 		reminder.DueAt = time.Now().Add(24 * time.Hour)
 		staged = append(staged, reminder)
 	}
+
 	if _, err := s.outbox.AppendOwn(ctx, staged...); err != nil || order%15 != 1 {
 		return err
 	}
+
 	parcels := []inboxstore.Envelope{{Consumer: "shipping", Envelope: event("parcels")}, {Consumer: "shipping", Envelope: event("parcels")}}
 	parcels[1].DueAt = time.Now().Add(time.Hour)
 	_, err := s.inbox.AcceptOwn(ctx, parcels...)

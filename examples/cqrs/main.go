@@ -49,34 +49,42 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}
+
 	if _, err := db.ExecContext(ctx, `CREATE TABLE effects (name text NOT NULL)`); err != nil {
 		return err
 	}
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	outbox := outboxstore.New(work)
 	broker := newBroker()
+
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker, Strict: true}, nil)
 	if err != nil {
 		return err
 	}
+
 	buses, err := newBuses(outbox.Publisher())
 	if err != nil {
 		return err
 	}
+
 	if err := addHandlers(r, broker, buses, out); err != nil {
 		return err
 	}
 
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
 		return err
 	}
+
 	if err := work.Do(ctx, func(ctx context.Context) error { return buses.commands.Send(ctx, PlaceOrder{"order-1"}) }); err != nil {
 		return err
 	}
+
 	for range 3 { // wait for the command and both events
 		select {
 		case <-broker.handled:
@@ -84,9 +92,11 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 			return err
 		}
 	}
+
 	if err := errors.Join(r.Close(), <-ended); err != nil {
 		return err
 	}
+
 	return report(ctx, db, out)
 }
 
@@ -97,6 +107,7 @@ func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, o
 	if err != nil {
 		return err
 	}
+
 	fails := true
 	return errors.Join(
 		commands.AddHandlers(cqrs.NewCommandHandler("ordering", func(ctx context.Context, c *PlaceOrder) error {
@@ -109,14 +120,17 @@ func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, o
 			if err := write(ctx, e.Order+" is charged"); err != nil {
 				return err
 			}
+
 			if err := buses.events.Publish(ctx, OrderCharged(*e)); err != nil {
 				return err
 			}
+
 			if fails {
 				fails = false
 				_, _ = fmt.Fprintln(out, "Billing fails after writing a charge and an event. Both are rolled back.")
 				return errors.New("the bank is unavailable")
 			}
+
 			_, _ = fmt.Fprintln(out, "Billing is retried and succeeds.")
 			return nil
 		})),
@@ -148,7 +162,9 @@ func report(ctx context.Context, db *sql.DB, out io.Writer) error {
 		return err
 	}
 	defer rows.Close()
+
 	_, _ = fmt.Fprintln(out, "Committed writes:")
+
 	for rows.Next() {
 		var name string
 		var times int
@@ -157,6 +173,7 @@ func report(ctx context.Context, db *sql.DB, out io.Writer) error {
 		}
 		_, _ = fmt.Fprintf(out, "%d × %s\n", times, name)
 	}
+
 	return rows.Err()
 }
 

@@ -33,6 +33,7 @@ func newBuses(outbox message.Publisher) (b buses, err error) {
 	if err != nil {
 		return b, err
 	}
+
 	b.events, err = cqrs.NewEventBusWithConfig(outbox, cqrs.EventBusConfig{
 		GeneratePublishTopic: func(cqrs.GenerateEventPublishTopicParams) (string, error) { return eventsTopic, nil },
 		Marshaler:            marshaler,
@@ -53,6 +54,7 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 		},
 		Marshaler: marshaler,
 	})
+
 	events, err2 := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return eventsTopic, nil },
 		SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
@@ -61,6 +63,7 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 		AckOnUnknownEvent: true, // the topic also carries other event types
 		Marshaler:         marshaler,
 	})
+
 	groups, err3 := cqrs.NewEventGroupProcessorWithConfig(r.Router, cqrs.EventGroupProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.EventGroupProcessorGenerateSubscribeTopicParams) (string, error) { return eventsTopic, nil },
 		SubscriberConstructor: func(cqrs.EventGroupProcessorSubscriberConstructorParams) (message.Subscriber, error) {
@@ -68,5 +71,6 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 		},
 		Marshaler: marshaler,
 	})
+
 	return commands, events, groups, errors.Join(err1, err2, err3)
 }

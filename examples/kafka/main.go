@@ -43,6 +43,7 @@ func main() {
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	addresses := strings.Split(*brokers, ",")
 	if *brokers == "" {
 		cluster, err := kfake.NewCluster(kfake.SeedTopics(4, topic))
@@ -50,9 +51,11 @@ func main() {
 		defer cluster.Close()
 		addresses = cluster.ListenAddrs()
 	}
+
 	publisher, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: addresses}, nil)
 	check(err)
 	defer publisher.Close()
+
 	check(publisher.Ping(ctx))
 	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: addresses, ConsumerGroup: "example_ledger"}, nil)
 	check(err)
@@ -60,9 +63,11 @@ func main() {
 	dir, err := os.MkdirTemp("", "kafka")
 	check(err)
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	check(err)
 	defer db.Close()
+
 	check(migrate.Up(ctx, db, dialect.SQLite))
 	_, err = db.ExecContext(ctx, `CREATE TABLE ledger (account text NOT NULL, amount text NOT NULL)`)
 	check(err)
@@ -71,6 +76,7 @@ func main() {
 	outbox := outboxstore.New(work)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: publisher, Strict: true}, nil)
 	check(err)
+
 	r.AddConsumerHandler("ledger", topic, subscriber, applyDeposit)
 
 	for _, account := range accounts {
@@ -81,6 +87,7 @@ func main() {
 		}
 		check(publisher.Publish(topic, newDeposit(ctx, account, amounts[0])))
 	}
+
 	fmt.Println("Kafka delivers each account's first deposit twice. The ledger has:")
 
 	reported := make(chan error, 1)
@@ -88,6 +95,7 @@ func main() {
 		reported <- report(ctx, db)
 		cancel()
 	}()
+
 	err = r.Run(ctx)
 	cancel()
 	check(errors.Join(err, <-reported))
@@ -120,8 +128,10 @@ func report(ctx context.Context, db *sql.DB) error {
 				return fmt.Errorf("waiting for the deposits: %w", err)
 			}
 		}
+
 		fmt.Printf("%s: %s\n", account, deposits)
 	}
+
 	return nil
 }
 

@@ -48,9 +48,11 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 	b.mu.Lock()
 	queues := b.queues[topic]
 	b.mu.Unlock()
+
 	if len(queues) == 0 {
 		return fmt.Errorf("broker: no queue is bound to topic %q", topic)
 	}
+
 	for _, msg := range messages {
 		for _, q := range queues {
 			if b.dice.roll("twins "+topic, msg.Payload) < twins {
@@ -60,6 +62,7 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -90,6 +93,7 @@ func (s *brokerSubscriber) Subscribe(ctx context.Context, topic string) (<-chan 
 	if topic != s.topic {
 		return nil, fmt.Errorf("broker: the queue of %s is bound to topic %q, not to %q", s.consumer, s.topic, topic)
 	}
+
 	out := make(chan *message.Message)
 	var workers sync.WaitGroup
 	for range s.broker.workers {
@@ -103,10 +107,12 @@ func (s *brokerSubscriber) Subscribe(ctx context.Context, topic string) (<-chan 
 			}
 		})
 	}
+
 	go func() {
 		workers.Wait()
 		close(out)
 	}()
+
 	return out, nil
 }
 
@@ -121,8 +127,10 @@ func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *
 	defer s.broker.open.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	msg := d.msg.Copy()
 	msg.SetContext(ctx)
+
 	select {
 	case out <- msg:
 		s.broker.count.add(s.consumer, delivered)
@@ -130,6 +138,7 @@ func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *
 		s.broker.put(s.queue, d)
 		return
 	}
+
 	select {
 	case <-msg.Acked():
 		if !d.again && s.broker.dice.roll("lost ack "+s.consumer, msg.Payload) < lostAck {

@@ -46,18 +46,22 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 		_, _ = fmt.Fprintf(stderr, "%s: read configuration from stdin: %v\n", role, err)
 		return statusUsage
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	go func() {
 		_, _ = io.Copy(io.Discard, stdin)
 		cancel()
 		time.AfterFunc(overdue, func() { os.Exit(statusBroken) })
 	}()
+
 	err := work(ctx, role, given, stderr, func() { _ = stdout.Close() })
 	if err != nil && !errors.Is(err, context.Canceled) {
 		_, _ = fmt.Fprintf(stderr, "%s: %v\n", role, err)
 		return statusBroken
 	}
+
 	return statusOK
 }
 
@@ -67,16 +71,19 @@ func work(ctx context.Context, role string, given assignment, stderr io.Writer, 
 	if given.Local {
 		connections = localConnections
 	}
+
 	db, err := openPool(given.Driver, given.DSN, connections)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = db.Close() }()
+
 	app := newStack(db, dialects[given.Driver], given.Topics)
 	cfg := config{stderr: stderr}
 	if given.Verbose {
 		cfg.logger = slog.New(slog.NewTextHandler(stderr, nil)).With("process", role)
 	}
+
 	switch role {
 	case producing:
 		ready()
@@ -90,6 +97,7 @@ func work(ctx context.Context, role string, given assignment, stderr io.Writer, 
 	case billing, shipping:
 		return consume(ctx, role, app, given, cfg, ready)
 	}
+
 	return fmt.Errorf("unknown role %q", role)
 }
 
@@ -100,10 +108,12 @@ func forward(ctx context.Context, app stack, given assignment, cfg config, ready
 	if err != nil {
 		return err
 	}
+
 	forwarder, err := outboxstore.NewForwarder(app.outbox, publisher, forwarderConfig())
 	if err != nil {
 		return errors.Join(err, publisher.Close())
 	}
+
 	ready()
 	return errors.Join(forwarder.Run(ctx), publisher.Close())
 }
@@ -114,15 +124,19 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 	count := newFileTally(given.Directory)
 	routerConfig := app.routerConfig(given.Inbox, countingMeters{count: count})
 	routerConfig.EnableAccepted = router.Off // handle only messages from the subscriber below
+
 	r, err := router.New(routerConfig, newLogger(cfg))
 	if err != nil {
 		return err
 	}
+
 	subscriber, err := app.subscriber(role, given, newLogger(cfg))
 	if err != nil {
 		return err
 	}
+
 	app.addConsumer(r, role, counted{subscriber, role, count}, mishaps{dice: newDice(given.Seed), slowAcks: true})
+
 	go func() {
 		select {
 		case <-r.Running():
@@ -130,6 +144,7 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 		case <-ctx.Done():
 		}
 	}()
+
 	return r.Run(ctx)
 }
 

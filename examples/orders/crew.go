@@ -47,17 +47,21 @@ func (c *crew) killOne(at counts) (bool, error) {
 			candidates = append(candidates, i)
 		}
 	}
+
 	if len(candidates) == 0 {
 		return false, nil
 	}
+
 	victim := candidates[c.random.IntN(len(candidates))]
 	if !c.members[victim].kill() {
 		return false, nil // the process exited just before the signal
 	}
+
 	replacement, err := startProcess(c.cfg, c.members[victim].role, c.given)
 	if err != nil {
 		return false, err
 	}
+
 	c.members[victim] = replacement
 	return true, nil
 }
@@ -71,6 +75,7 @@ func (c *crew) hasWork(role string, at counts) bool {
 	case shipping:
 		return at.Shipped < c.cfg.orders
 	}
+
 	return true
 }
 
@@ -90,6 +95,7 @@ func (c *crew) stop() error {
 	for _, member := range c.members {
 		member.finish()
 	}
+
 	var first error
 	for _, member := range c.members {
 		<-member.ended
@@ -97,6 +103,7 @@ func (c *crew) stop() error {
 			first = fmt.Errorf("the %s process did not shut down cleanly: %w\n%s", member.role, member.err, member.log)
 		}
 	}
+
 	c.members = nil
 	return first
 }

@@ -42,10 +42,12 @@ func openPool(driver, dsn string, connections int) (*sqlx.DB, error) {
 	if driver == "mysql" {
 		open = func(_, dsn string) (*sql.DB, error) { return mysqluow.Open(dsn) }
 	}
+
 	plain, err := open(driver, dsn)
 	if err != nil {
 		return nil, err
 	}
+
 	db := sqlx.NewDb(plain, driver)
 	db.SetMaxOpenConns(connections)
 	db.SetMaxIdleConns(connections)
@@ -73,11 +75,13 @@ func createTables(ctx context.Context, db *sqlx.DB, d dialect.Dialect) error {
 	if err := migrate.Up(ctx, db.DB, d); err != nil {
 		return err
 	}
+
 	for table := range strings.SplitSeq(strings.TrimSuffix(tables, ";"), ";") {
 		if _, err := db.ExecContext(ctx, table); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

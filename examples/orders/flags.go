@@ -65,9 +65,11 @@ func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 	case flags.NArg() > 0:
 		return cfg, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
+
 	if cfg.verbose {
 		cfg.logger = slog.New(slog.NewTextHandler(stderr, nil))
 	}
+
 	return cfg, cfg.validate()
 }
 
@@ -82,6 +84,7 @@ func (c *config) validate() error {
 			errs = append(errs, fmt.Errorf("-%s must be at least %d, got %d", f.name, f.least, f.value))
 		}
 	}
+
 	if c.broker && c.real {
 		errs = append(errs, errors.New("-broker and -real cannot be combined; use -broker for an in-memory broker or -real for RabbitMQ"))
 	}
@@ -91,12 +94,14 @@ func (c *config) validate() error {
 	if c.mysql && !c.real {
 		errs = append(errs, errors.New("-mysql requires -real, because the other modes use SQLite"))
 	}
+
 	if c.real {
 		c.databaseDSN, c.amqpURL = os.Getenv(c.databaseVariable()), os.Getenv(amqpVariable)
 		if c.databaseDSN == "" || c.amqpURL == "" {
 			errs = append(errs, fmt.Errorf("-real requires a database and RabbitMQ; set %s and %s, or run `make demo-real` to start both", c.databaseVariable(), amqpVariable))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

@@ -24,16 +24,20 @@ func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) 
 		local: true, driver: "sqlite", dsn: sqliteDSN(filepath.Join(cfg.directory, p.file+".db")),
 		topics: Topics{Placed: "orders_placed", Charged: "orders_charged"}, directory: filepath.Join(cfg.directory, p.file),
 	}
+
 	if err := os.Mkdir(s.directory, 0o700); err != nil {
 		return nil, err
 	}
+
 	if s.db, err = openPool("sqlite", s.dsn, localConnections); err != nil {
 		return nil, err
 	}
+
 	if err := createTables(ctx, s.db, dialect.SQLite); err != nil {
 		_ = s.db.Close()
 		return nil, err
 	}
+
 	return s, nil
 }
 

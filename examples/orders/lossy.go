@@ -22,11 +22,13 @@ func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 	if err != nil {
 		return nil, err
 	}
+
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
 		var lost sync.WaitGroup
 		defer lost.Wait()
+
 		for msg := range in {
 			out <- msg
 			if l.dice.roll("lost ack "+l.consumer, msg.Payload) < lostAck {
@@ -34,6 +36,7 @@ func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 			}
 		}
 	}()
+
 	return out, nil
 }
 
@@ -46,8 +49,10 @@ func again(ctx context.Context, msg *message.Message, out chan<- *message.Messag
 	case <-ctx.Done():
 		return
 	}
+
 	repeated := msg.Copy()
 	repeated.SetContext(ctx)
+
 	select {
 	case out <- repeated:
 	case <-ctx.Done():

@@ -57,6 +57,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\nRun with -h for help.\n", err)
 		return statusUsage
 	}
+
 	printIntro(cfg)
 	results, err := runPasses(ctx, cfg)
 	switch {
@@ -67,13 +68,16 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\n", err)
 		return statusBroken
 	}
+
 	if err := printResults(stdout, cfg, results); err != nil {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\n", err)
 		return statusBroken
 	}
+
 	if !results[len(results)-1].exactlyOnce() {
 		return statusBroken
 	}
+
 	return statusOK
 }
 
@@ -81,15 +85,18 @@ func runPasses(ctx context.Context, cfg config) (results []result, err error) {
 	if cfg.directory, err = os.MkdirTemp(cfg.directory, "orders-"); err != nil {
 		return nil, err
 	}
+
 	if cfg.keep {
 		_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping the data directory %s\n", cfg.directory)
 	} else {
 		defer func() { err = errors.Join(err, os.RemoveAll(cfg.directory)) }()
 	}
+
 	onePass := runProcesses
 	if cfg.broker {
 		onePass = runPass
 	}
+
 	for _, p := range passes {
 		r, err := onePass(ctx, cfg, p)
 		if err != nil {
@@ -97,6 +104,7 @@ func runPasses(ctx context.Context, cfg config) (results []result, err error) {
 		}
 		results = append(results, r)
 	}
+
 	return results, nil
 }
 
@@ -115,18 +123,23 @@ func printIntro(cfg config) {
 func printResults(stdout io.Writer, cfg config, results []result) error {
 	var out strings.Builder
 	out.WriteString("\n")
+
 	if err := printTable(&out, results); err != nil {
 		return err
 	}
+
 	out.WriteString("\n" + columnLegend + "\n")
 	for _, r := range results {
 		out.WriteString(r.conclusion() + "\n")
 	}
+
 	last := results[len(results)-1]
 	out.WriteString("\nTotals of pass " + last.name + ", for scripts:\n")
+
 	if !cfg.broker {
 		_, _ = fmt.Fprintf(&out, "kills=%d\n", last.kills)
 	}
+
 	out.WriteString(last.verdict() + "\n")
 	_, err := io.WriteString(stdout, out.String())
 	return err

@@ -21,15 +21,18 @@ func readSkipped(ctx context.Context, reader *metric.ManualReader, count tally) 
 	if err := reader.Collect(ctx, &all); err != nil {
 		return err
 	}
+
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			if m.Name != skippedCounter {
 				continue
 			}
+
 			sum, ok := m.Data.(metricdata.Sum[int64])
 			if !ok {
 				return fmt.Errorf("%s is %T, not a counter", m.Name, m.Data)
 			}
+
 			for _, point := range sum.DataPoints {
 				consumer, _ := point.Attributes.Value(consumerKey)
 				for range point.Value {
@@ -38,5 +41,6 @@ func readSkipped(ctx context.Context, reader *metric.ManualReader, count tally) 
 			}
 		}
 	}
+
 	return nil
 }

@@ -18,24 +18,29 @@ func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, sto
 	if cfg.metrics == "" {
 		return metric.NewMeterProvider(metric.WithReader(own)), func() {}, nil
 	}
+
 	registry := prometheus.NewRegistry()
 	exported, err := exporter.New(exporter.WithRegisterer(registry))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	listener, err := net.Listen("tcp", cfg.metrics)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	_, _ = fmt.Fprintf(cfg.stderr, "orders: metrics at http://%s/metrics\n", listener.Addr())
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
 		_ = server.Serve(listener) // returns when stop closes the server
 	}()
+
 	return metric.NewMeterProvider(metric.WithReader(own), metric.WithReader(exported)), func() {
 		_ = server.Close()
 		<-served

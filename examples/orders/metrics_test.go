@@ -21,6 +21,7 @@ func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 		require.NoError(t, err)
 		names := regexp.MustCompile(`\bwatermill_inbox_\w+`).FindAllString(string(text), -1)
 		require.Greater(t, len(names), 8, file)
+
 		for _, name := range names {
 			wanted[name] = true
 		}
@@ -28,16 +29,20 @@ func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
+
 	said := &addressee{address: make(chan string, 1)}
+
 	// The orders only keep the program running. The test stops it once all metrics have been scraped.
 	cfg, err := parseFlags([]string{"-broker", "-orders", "3000", "-dir", t.TempDir(), "-metrics", "127.0.0.1:0"}, io.Discard, said)
 	require.NoError(t, err)
+
 	ended := make(chan error, 1)
 	go func() {
 		defer close(said.address)
 		_, err := runPass(ctx, cfg, passes[len(passes)-1])
 		ended <- err
 	}()
+
 	address := <-said.address
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for len(wanted) > 0 && len(ended) == 0 {
@@ -45,6 +50,7 @@ func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 			delete(wanted, name)
 		}
 	}
+
 	interrupt()
 	require.Empty(t, wanted, "never scraped; the program ended by: %v", <-ended)
 }
@@ -56,11 +62,13 @@ func scrape(client *http.Client, address string) (names []string) {
 		return nil
 	}
 	defer answer.Body.Close()
+
 	text, _ := io.ReadAll(answer.Body)
 	for line := range strings.Lines(string(text)) {
 		name, _, _ := strings.Cut(line, "{")
 		names = append(names, name)
 	}
+
 	return names
 }
 

@@ -52,6 +52,7 @@ func TestInboxKeepsEffectsSingleOnRealServers(t *testing.T) {
 		t.Setenv(postgresVariable, servicetest.PostgresDSN(t))
 		requireSingle(t, size(30, 150), size(1, 3), "-real", "-kills", strconv.Itoa(size(1, 6)))
 	})
+
 	t.Run("MySQL", func(t *testing.T) {
 		t.Setenv(mysqlVariable, servicetest.MySQLDSN(t))
 		requireSingle(t, size(30, 150), size(1, 3), "-real", "-mysql", "-kills", strconv.Itoa(size(1, 6)))
@@ -82,6 +83,7 @@ func size(small, large int) int {
 // A run kills too few if the parent process stalls while its children work.
 func requireSingle(t *testing.T, orders, leastKills int, args ...string) (out string) {
 	t.Helper()
+
 	const tries = 3
 	kills := 0
 	for range tries {
@@ -90,6 +92,7 @@ func requireSingle(t *testing.T, orders, leastKills int, args ...string) (out st
 			return out
 		}
 	}
+
 	assert.Fail(t, "too few processes were killed", "%d, each of %d times", kills, tries)
 	return out
 }
@@ -122,14 +125,17 @@ func TestInterruptionEndsCleanly(t *testing.T) {
 	dir := t.TempDir()
 	ctx, cancel := context.WithCancel(t.Context())
 	var stdout bytes.Buffer
+
 	// The first progress line shows that the pass has started.
 	status := run(ctx, []string{"-orders", "100000", "-dir", dir}, &stdout, writerFunc(func(text []byte) {
 		if bytes.HasPrefix(text, []byte("pass ")) {
 			cancel()
 		}
 	}))
+
 	assert.Equal(t, statusInterrupted, status)
 	assert.Empty(t, stdout.String())
+
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	assert.Empty(t, entries)
@@ -138,6 +144,7 @@ func TestInterruptionEndsCleanly(t *testing.T) {
 func TestUsage(t *testing.T) {
 	t.Setenv(postgresVariable, "")
 	t.Setenv(amqpVariable, "")
+
 	for _, c := range []struct {
 		args   []string
 		status int
@@ -172,6 +179,7 @@ func lines(out string) []string { return strings.Split(strings.TrimSpace(out), "
 // verdict parses the name=value pairs in the last line of out.
 func verdict(t *testing.T, out string) map[string]int {
 	t.Helper()
+
 	fields := map[string]int{}
 	for _, field := range strings.Fields(lines(out)[len(lines(out))-1]) {
 		name, value, _ := strings.Cut(field, "=")
@@ -179,6 +187,7 @@ func verdict(t *testing.T, out string) map[string]int {
 		require.NoError(t, err, out)
 		fields[name] = n
 	}
+
 	return fields
 }
 
@@ -188,6 +197,7 @@ var numbers = regexp.MustCompile(`\d+`)
 // was handled, skipped or failed.
 func doubleEffects(t *testing.T, out, pass string) (sum int) {
 	t.Helper()
+
 	found := 0
 	for _, line := range lines(out) {
 		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), pass); ok {
@@ -199,6 +209,7 @@ func doubleEffects(t *testing.T, out, pass string) (sum int) {
 			found++
 		}
 	}
+
 	require.Equal(t, len(consumers), found, out)
 	return sum
 }

@@ -21,6 +21,7 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 		return result{}, err
 	}
 	defer func() { _ = db.Close() }()
+
 	if err := createTables(ctx, db, dialect.SQLite); err != nil {
 		return result{}, err
 	}
@@ -29,19 +30,23 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	dice := newDice(cfg.seed)
 	broker := newBroker(cfg.workers, dice, count)
 	reader := metric.NewManualReader()
+
 	meters, stopServing, err := newMeters(cfg, reader)
 	if err != nil {
 		return result{}, err
 	}
 	defer stopServing()
+
 	app := newStack(db, dialect.SQLite, Topics{Placed: "orders_placed", Charged: "orders_charged"})
 
 	routerConfig := app.routerConfig(p.inbox, meters)
 	routerConfig.Publisher = broker // with a Publisher, the router also runs the outbox forwarder
+
 	r, err := router.New(routerConfig, newLogger(cfg))
 	if err != nil {
 		return result{}, err
 	}
+
 	m := mishaps{dice: dice}
 	app.addConsumer(r, billing, broker.bind(billing, app.topics.Placed), m)
 	app.addConsumer(r, shipping, broker.bind(shipping, app.topics.Charged), m)
@@ -52,12 +57,15 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	group.Go(func() error {
 		return errors.Join(awaitQuiet(groupCtx, cfg, p, db, broker), r.Close())
 	})
+
 	if err := group.Wait(); err != nil {
 		return result{}, err
 	}
+
 	if err := readSkipped(ctx, reader, count); err != nil {
 		return result{}, err
 	}
+
 	c, err := readCounts(ctx, db)
 	return newResult(p.name, count, c, cfg.orders), err
 }
@@ -68,21 +76,26 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 func awaitQuiet(ctx context.Context, cfg config, p pass, db *sqlx.DB, b *broker) error {
 	shown := newProgress(cfg.stderr, p.name, cfg.orders)
 	defer shown.end()
+
 	ticks := time.NewTicker(20 * time.Millisecond)
 	defer ticks.Stop()
+
 	for {
 		select {
 		case <-ticks.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+
 		before, quietBefore := b.quiet()
 		c, err := readCounts(ctx, db)
 		if err != nil {
 			return err
 		}
+
 		after, quietAfter := b.quiet()
 		shown.show(c, "")
+
 		if quietBefore && quietAfter && before == after && c.Orders == cfg.orders && c.Unfinished == 0 {
 			return nil
 		}

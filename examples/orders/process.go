@@ -34,32 +34,39 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &process{role: role, log: &tail{}, working: make(chan struct{}), ended: make(chan struct{})}
 	p.cmd = exec.Command(program, roleFlag, role)
 	p.cmd.Stderr = p.log
 	if cfg.verbose {
 		p.cmd.Stderr = io.MultiWriter(p.log, cfg.stderr)
 	}
+
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
+
 	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
+
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", role, err)
 	}
+
 	// Write the assignment before returning, so that finish cannot close the pipe first. It fits in
 	// the pipe's buffer, so the write does not block. The write fails only if the child has already
 	// exited, and then p.err is more informative.
 	_ = json.NewEncoder(p.stdin).Encode(given)
+
 	go func() {
 		_, _ = io.Copy(io.Discard, stdout)
 		close(p.working)
 		p.err = p.cmd.Wait()
 		close(p.ended)
 	}()
+
 	return p, nil
 }
 

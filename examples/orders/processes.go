@@ -22,6 +22,7 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	if err != nil {
 		return result{}, err
 	}
+
 	defer func() {
 		if cfg.keep && cfg.real {
 			_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping schema %s and topics %s and %s\n", place.schema, place.topics.Placed, place.topics.Charged)
@@ -32,6 +33,7 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	}()
 
 	workers := newCrew(cfg, place.assignment(cfg, p))
+
 	// This deferred call runs first, so the processes stop before their tables and queues are
 	// removed.
 	defer func() { err = errors.Join(err, workers.stop()) }()
@@ -39,6 +41,7 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	if err != nil {
 		return result{}, err
 	}
+
 	c, err := readCounts(ctx, place.db)
 	r = newResult(p.name, newFileTally(place.directory), c, cfg.orders)
 	r.kills = kills
@@ -52,24 +55,29 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 func supervise(ctx context.Context, cfg config, p pass, place *site, workers *crew) (kills int, err error) {
 	shown := newProgress(cfg.stderr, p.name, cfg.orders)
 	defer shown.end()
+
 	plan := killPlan(cfg)
 	for {
 		if err := workers.start(); err != nil {
 			return kills, err
 		}
+
 		stalled, err := watch(ctx, cfg, place, workers, &plan, &kills, shown)
 		if err := errors.Join(err, workers.stop()); err != nil {
 			return kills, err
 		}
+
 		waiting, err := place.waiting()
 		if err != nil {
 			return kills, err
 		}
+
 		c, err := readCounts(ctx, place.db)
 		if stalled {
 			_, _ = fmt.Fprintf(cfg.stderr, "orders: no progress for %s; %d messages are unpublished in the outbox and %d are in consumer queues\n",
 				giveUp, c.Unfinished, waiting)
 		}
+
 		if err != nil || stalled || (waiting == 0 && c.Unfinished == 0) {
 			return kills, err
 		}
@@ -95,6 +103,7 @@ func killPlan(cfg config) []float64 {
 func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]float64, kills *int, shown *progress) (stalled bool, err error) {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
+
 	var last counts
 	moved := time.Now()
 	for {
@@ -103,23 +112,28 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 		case <-ctx.Done():
 			return false, ctx.Err()
 		}
+
 		c, err := readCounts(ctx, place.db)
 		if err != nil {
 			return false, err
 		}
+
 		if c != last {
 			last = c
 			moved = time.Now()
 		}
+
 		shown.show(c, fmt.Sprintf(", kills: %d", *kills))
 		if c.done(cfg.orders) {
 			if waiting, err := place.waiting(); err != nil || waiting == 0 {
 				return false, err
 			}
 		}
+
 		if time.Since(moved) > giveUp {
 			return true, nil
 		}
+
 		if len(*plan) > 0 && c.progress(cfg.orders) >= (*plan)[0] {
 			killed, err := workers.killOne(c)
 			if err != nil {
@@ -129,6 +143,7 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 				*plan, *kills = (*plan)[1:], *kills+1
 			}
 		}
+
 		if err := workers.check(); err != nil {
 			return false, err
 		}

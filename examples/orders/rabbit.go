@@ -46,9 +46,11 @@ func withChannel(url string, fn func(*amqp091.Channel) error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, connection.Close()) }()
+
 	channel, err := connection.Channel()
 	if err != nil {
 		return err
 	}
+
 	return fn(channel)
 }

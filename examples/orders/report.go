@@ -37,6 +37,7 @@ func newResult(name string, t tally, c counts, orders int) result {
 			effects: rows, double: rows - distinct, lost: orders - distinct,
 		}
 	}
+
 	return result{name: name, orders: c.Orders, charged: c.Charged, consumers: []consumerResult{
 		line(billing, c.Charges, c.Charged),
 		line(shipping, c.Shipments, c.Shipped),
@@ -94,5 +95,6 @@ func printTable(out io.Writer, results []result) error {
 			err = errors.Join(err, lineErr)
 		}
 	}
+
 	return err
 }

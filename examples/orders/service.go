@@ -52,17 +52,21 @@ func (s OrderService) Place(ctx context.Context, order Order) error {
 		if err != nil {
 			return err
 		}
+
 		result, err := tx.ExecContext(ctx, insertOrder(tx), order.ID, order.Cents)
 		if err != nil {
 			return err
 		}
+
 		if inserted, err := result.RowsAffected(); err != nil || inserted == 0 {
 			return err
 		}
+
 		placed, err := event(OrderPlaced{OrderID: order.ID, Cents: order.Cents})
 		if err != nil {
 			return err
 		}
+
 		placed.SetContext(ctx)
 		return s.Outbox.Publish(s.Topic, placed)
 	}, uow.Retry(10)) // retry in a new transaction after a deadlock or a busy database
@@ -75,18 +79,22 @@ func Charge(msg *message.Message) ([]*message.Message, error) {
 	if err := json.Unmarshal(msg.Payload, &placed); err != nil {
 		return nil, err
 	}
+
 	tx, err := uow.Tx[*sqlx.Tx](msg.Context())
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := tx.ExecContext(msg.Context(),
 		tx.Rebind(`INSERT INTO charges (order_id, cents) VALUES (?, ?)`), placed.OrderID, placed.Cents); err != nil {
 		return nil, err
 	}
+
 	charged, err := event(OrderCharged{OrderID: placed.OrderID})
 	if err != nil {
 		return nil, err
 	}
+
 	return message.Messages{charged}, nil
 }
 
@@ -96,10 +104,12 @@ func Ship(msg *message.Message) error {
 	if err := json.Unmarshal(msg.Payload, &charged); err != nil {
 		return err
 	}
+
 	tx, err := uow.Tx[*sqlx.Tx](msg.Context())
 	if err != nil {
 		return err
 	}
+
 	_, err = tx.ExecContext(msg.Context(), tx.Rebind(`INSERT INTO shipments (order_id) VALUES (?)`), charged.OrderID)
 	return err
 }

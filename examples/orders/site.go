@@ -34,23 +34,28 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 	if !cfg.real {
 		return newLocalSite(ctx, cfg, p)
 	}
+
 	name := "orders_" + strings.ToLower(rand.Text()[:12]) + "_" + p.file
 	s := &site{
 		driver: "postgres", amqpURL: cfg.amqpURL, schema: name, topics: Topics{Placed: name + "_placed", Charged: name + "_charged"},
 		directory: filepath.Join(cfg.directory, p.file), dsn: withSearchPath(cfg.databaseDSN, name),
 	}
+
 	if cfg.mysql {
 		s.driver = "mysql"
 		if s.dsn, err = withDatabase(cfg.databaseDSN, name); err != nil {
 			return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
 		}
 	}
+
 	if err := os.Mkdir(s.directory, 0o700); err != nil {
 		return nil, err
 	}
+
 	if err := createSchema(ctx, cfg, s.driver, name); err != nil {
 		return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
 	}
+
 	if s.db, err = openPool(s.driver, s.dsn, 2); err != nil {
 		return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
 	}
@@ -59,14 +64,17 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 			_ = s.leave(context.WithoutCancel(ctx)) // may fail for the same reason as the setup
 		}
 	}()
+
 	if err := createTables(ctx, s.db, dialects[s.driver]); err != nil {
 		return nil, err
 	}
+
 	for consumer, topic := range s.queues() {
 		if err := declareQueue(s.amqpURL, consumer, topic); err != nil {
 			return nil, fmt.Errorf("rabbitmq (%s): %w", amqpVariable, err)
 		}
 	}
+
 	return s, nil
 }
 
@@ -99,6 +107,7 @@ func (s *site) waiting() (total int, err error) {
 	if s.local {
 		return s.accepted()
 	}
+
 	err = withChannel(s.amqpURL, func(channel *amqp091.Channel) error {
 		for consumer, topic := range s.queues() {
 			queue, err := channel.QueueDeclarePassive(queueName(consumer)(topic), true, false, false, false, nil)
@@ -118,13 +127,17 @@ func (s *site) leave(ctx context.Context) error {
 	if s.local {
 		return s.db.Close()
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	drop := "DROP SCHEMA IF EXISTS " + s.schema
 	if s.driver == "postgres" {
 		drop += " CASCADE"
 	}
+
 	_, dropErr := s.db.ExecContext(ctx, drop)
+
 	deleteErr := withChannel(s.amqpURL, func(channel *amqp091.Channel) error {
 		for consumer, topic := range s.queues() {
 			if _, err := channel.QueueDelete(queueName(consumer)(topic), false, false, false); err != nil {
@@ -134,8 +147,10 @@ func (s *site) leave(ctx context.Context) error {
 				return err
 			}
 		}
+
 		return nil
 	})
+
 	return errors.Join(dropErr, s.db.Close(), deleteErr)
 }
 

@@ -19,6 +19,7 @@ func (c counted) Subscribe(ctx context.Context, topic string) (<-chan *message.M
 	if err != nil {
 		return nil, err
 	}
+
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
@@ -27,5 +28,6 @@ func (c counted) Subscribe(ctx context.Context, topic string) (<-chan *message.M
 			out <- msg
 		}
 	}()
+
 	return out, nil
 }

@@ -61,6 +61,7 @@ func (f *fileTally) path(consumer, column string) string {
 func (f *fileTally) add(consumer, column string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	path := f.path(consumer, column)
 	file := f.files[path]
 	if file == nil {
@@ -70,6 +71,7 @@ func (f *fileTally) add(consumer, column string) {
 		}
 		f.files[path] = file
 	}
+
 	if _, err := file.Write([]byte{'.'}); err != nil {
 		panic(err)
 	}

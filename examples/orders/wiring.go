@@ -75,18 +75,22 @@ func (s stack) placeOrders(ctx context.Context, n, workers int) error {
 	if err := s.db.SelectContext(ctx, &known, `SELECT id FROM orders`); err != nil {
 		return err
 	}
+
 	placed := make(map[int64]bool, len(known))
 	for _, id := range known {
 		placed[id] = true
 	}
+
 	service := OrderService{Work: s.work, Outbox: s.outbox.Publisher(), Topic: s.topics.Placed}
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(workers)
+
 	for id := int64(1); id <= int64(n) && groupCtx.Err() == nil; id++ {
 		if !placed[id] {
 			group.Go(func() error { return service.Place(groupCtx, Order{ID: id, Cents: 100 + id%900}) })
 		}
 	}
+
 	return errors.Join(group.Wait(), ctx.Err())
 }
 

@@ -29,10 +29,12 @@ func openSQLite(ctx context.Context) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	if err != nil {
 		return nil, err
 	}
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	ambient := uow.Ambient(work)
 	s := &service{work: work, outbox: outboxstore.New(work), db: db, ambient: ambient, close: func() {
@@ -40,6 +42,7 @@ func openSQLite(ctx context.Context) (*service, error) {
 		_ = db.Close()
 		_ = os.RemoveAll(dir)
 	}}
+
 	return s, s.prepare(ctx)
 }
 
@@ -50,17 +53,21 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := "orm_" + strings.ToLower(rand.Text())
 	config.ConnConfig.RuntimeParams["search_path"] = name
 	config.PrepareConn = pgxuow.Guard() // a handler that uses the pool itself gets an error
+
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := pool.Exec(ctx, `CREATE SCHEMA `+name); err != nil {
 		pool.Close()
 		return nil, err
 	}
+
 	db := stdlib.OpenDBFromPool(pool)
 	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
 	s := &service{work: work, outbox: outboxstore.New(work), db: db, pgx: pgxuow.Ambient(work), close: func() {
@@ -68,6 +75,7 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 		_, _ = pool.Exec(context.WithoutCancel(ctx), `DROP SCHEMA `+name+` CASCADE`)
 		pool.Close()
 	}}
+
 	return s, s.prepare(ctx)
 }
 

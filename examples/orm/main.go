@@ -33,17 +33,20 @@ var (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	fmt.Println("Each database library places two orders:\n" +
 		"  1. The first order is sold out. It is rolled back, together with its outbox event.\n" +
 		"  2. The second order commits. Its billing handler fails once after writing a charge, is\n" +
 		"     retried, and succeeds. The event is then delivered again and skipped as a duplicate.\n" +
 		"Expected result: 1 outbox event, 2 handler calls and 1 charge.")
+
 	check(show(ctx, os.Stdout, sqliteWays, openSQLite))
 	dsn := cmp.Or(os.Getenv("POSTGRES_DSN"), os.Getenv("WATERMILL_INBOX_DSN"))
 	if dsn == "" {
 		fmt.Println("\nThe pgx variants need Postgres. To run them, set WATERMILL_INBOX_DSN, such as postgres://localhost/app")
 		return
 	}
+
 	check(show(ctx, os.Stdout, postgresWays, func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) }))
 }
 
@@ -51,6 +54,7 @@ func main() {
 func show(ctx context.Context, out io.Writer, ways []way, open func(context.Context) (*service, error)) error {
 	table := tabwriter.NewWriter(out, 16, 0, 3, ' ', 0)
 	_, _ = fmt.Fprintln(table, "\nlibrary\toutbox events\thandler calls\tcharges")
+
 	for _, way := range ways {
 		r, err := try(ctx, way, open)
 		if err != nil {
@@ -58,6 +62,7 @@ func show(ctx context.Context, out io.Writer, ways []way, open func(context.Cont
 		}
 		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\n", way.name, r.events, r.runs, r.charges)
 	}
+
 	return table.Flush()
 }
 
@@ -67,10 +72,12 @@ func try(ctx context.Context, way way, open func(context.Context) (*service, err
 		return r, err
 	}
 	defer s.close()
+
 	shop, err := way.open(s)
 	if err != nil {
 		return r, err
 	}
+
 	return s.run(ctx, shop)
 }
 

@@ -86,6 +86,7 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	if err != nil {
 		return r, err
 	}
+
 	charged := make(chan bool, 1)
 	service.AddConsumerHandler("billing", topic, broker, func(msg *message.Message) error {
 		r.runs++
@@ -97,8 +98,10 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 		}
 		return uow.AfterCommit(msg.Context(), func() { charged <- true })
 	})
+
 	ended := make(chan error, 1)
 	go func() { ended <- service.Run(ctx) }()
+
 	select {
 	case <-service.Running():
 	case err := <-ended:
@@ -108,21 +111,26 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	if err := shop.place(ctx, soldOut); !errors.Is(err, errSoldOut) {
 		return r, fmt.Errorf("%s: want %w, got %w", soldOut, errSoldOut, err)
 	}
+
 	if err := shop.place(ctx, order); err != nil {
 		return r, err
 	}
+
 	select {
 	case <-charged:
 	case err := <-ended:
 		return r, err
 	}
+
 	// Deliver a duplicate, as a broker does when an ack is lost.
 	if err := broker.Publish(topic, placed(ctx, order)); err != nil {
 		return r, err
 	}
+
 	if err := errors.Join(service.Close(), <-ended); err != nil {
 		return r, err
 	}
+
 	sent, err := s.outbox.List(ctx, outboxstore.Filter{})
 	r.events = len(sent)
 	return r, errors.Join(err, s.db.QueryRowContext(ctx, `SELECT count(*) FROM charges`).Scan(&r.charges))

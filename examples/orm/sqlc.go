@@ -22,14 +22,18 @@ func (s sqlcShop) place(ctx context.Context, order string) error {
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
+
 	if err := queries.New(tx).InsertOrder(ctx, order); err != nil {
 		return err
 	}
+
 	if err := s.work.Join(ctx, tx, func(ctx context.Context) error { return s.send(ctx, order) }); err != nil {
 		return err
 	}
+
 	if err := reserve(order); err != nil {
 		return err
 	}
+
 	return tx.Commit()
 }

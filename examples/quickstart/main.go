@@ -84,15 +84,18 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 	if err != nil {
 		return err
 	}
+
 	r.AddConsumerHandler("billing", "orders_placed", queue("billing"), func(msg *message.Message) error {
 		tx, err := uow.Tx[*sqlx.Tx](msg.Context())
 		if err != nil {
 			return err
 		}
+
 		order, account := string(msg.Payload), msg.Metadata.Get("account")
 		if err := checkAccount(msg.Context(), tx, account); err != nil {
 			return err
 		}
+
 		log.Printf("writing the ledger entry of order %s", order)
 		_, err = tx.ExecContext(msg.Context(), `INSERT INTO ledger (order_id, account) VALUES ($1, $2)`, order, account)
 		return err // nil commits the ledger entry and the inbox row together
@@ -103,15 +106,18 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 		order := *orderFlag
 		account := *accountFlag
 		log.Printf("placing order %s", order)
+
 		err := place(ctx, work, outbox, order, account)
 		if err == nil && *duplicateFlag {
 			// For the demonstration, send the event again, as a forwarder does after a lost confirm.
 			err = publisher.Publish("orders_placed", orderPlaced(ctx, order, account))
 		}
+
 		if ctx.Err() == nil {
 			check(err)
 		}
 	}()
+
 	return r.Run(ctx)
 }
 
@@ -154,13 +160,16 @@ func (q quiet) Handle(ctx context.Context, record slog.Record) error {
 	if record.Level >= slog.LevelWarn {
 		return q.Handler.Handle(ctx, record)
 	}
+
 	fields := map[string]string{}
 	for field := range record.Attrs {
 		fields[field.Key] = field.Value.String()
 	}
+
 	if fields["event"] == "duplicate_skipped" {
 		log.Printf("%s skipped a duplicate of message %s", fields["consumer"], fields["message_uuid"])
 	}
+
 	return nil
 }
 

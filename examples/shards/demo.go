@@ -38,25 +38,30 @@ func demo(ctx context.Context, outage time.Duration) (err error) {
 			return startErr
 		}
 		defer func() { err = errors.Join(err, running.Stop()) }()
+
 		d.shards[name] = running.Server("postgres").URL
 		if name == "b" {
 			d.shardB = running.Server("postgres")
 		}
 	}
+
 	cluster, err := services.StartRabbitMQCluster(ctx, services.RabbitMQOptions{Nodes: 3})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, cluster.Stop()) }()
+
 	d.brokerURL = strings.Join(cluster.URLs(), ",")
 	if err := setup(ctx, d.brokerURL, d.shards, demoTenants); err != nil {
 		return err
 	}
+
 	if d.log, err = os.CreateTemp("", "shards-*.log"); err != nil {
 		return err
 	}
 	defer d.log.Close()
 	defer d.killReplicas()
+
 	fmt.Printf("Starting two replicas, which log to %s. Every order is published twice.\n", d.log.Name())
 	if err := d.restartReplicas(); err != nil {
 		return err
@@ -66,17 +71,21 @@ func demo(ctx context.Context, outage time.Duration) (err error) {
 	load, ctxLoad := errgroup.WithContext(ctx)
 	producing, stopProducing := context.WithCancel(ctxLoad)
 	defer stopProducing()
+
 	load.Go(func() (err error) {
 		orders, err = produce(producing, d.brokerURL, slices.Collect(maps.Keys(demoTenants)))
 		return err
 	})
+
 	load.Go(func() error {
 		defer stopProducing()
 		return d.runOutage(ctxLoad, outage)
 	})
+
 	if err := load.Wait(); err != nil {
 		return err
 	}
+
 	return d.report(ctx, orders)
 }
 
@@ -96,11 +105,13 @@ func (d *deployment) runOutage(ctx context.Context, outage time.Duration) error 
 			return ctx.Err()
 		case <-time.After(step.after):
 		}
+
 		fmt.Printf("  charges: a=%s b=%s\n%s\n", d.progress(ctx, "a"), d.progress(ctx, "b"), step.text)
 		if err := step.action(); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -112,15 +123,18 @@ func (d *deployment) report(ctx context.Context, orders int) error {
 		if err := errors.Join(errA, errB); err != nil {
 			return err
 		}
+
 		double := chargesA + chargesB - ordersA - ordersB
 		lost := orders - ordersA - ordersB
 		if lost > 0 && time.Now().Before(deadline) {
 			continue
 		}
+
 		fmt.Printf("  charges: a=%d b=%d\norders=%d double=%d lost=%d\n", chargesA, chargesB, orders, double, lost)
 		if double != 0 || lost != 0 {
 			return errors.New("not every order was charged exactly once")
 		}
+
 		return nil
 	}
 }
@@ -151,15 +165,19 @@ func (d *deployment) restartReplicas() error {
 	if err != nil {
 		return err
 	}
+
 	for range 2 {
 		cmd := exec.Command(self, "replica")
 		cmd.Env = append(os.Environ(), "AMQP_URL="+d.brokerURL, "SHARDS=a="+d.shards["a"]+" b="+d.shards["b"])
 		cmd.Stderr = d.log
+
 		if err := cmd.Start(); err != nil {
 			return err
 		}
+
 		d.replicas = append(d.replicas, cmd)
 	}
+
 	return nil
 }
 

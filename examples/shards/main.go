@@ -47,6 +47,7 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 	if args[0] != "setup" && args[0] != "replica" {
 		return fmt.Errorf("unknown command %q; use setup or replica, or no command for the demo", args[0])
 	}
+
 	brokerURL := os.Getenv("AMQP_URL")
 	shards, err := pairs(strings.Fields(os.Getenv("SHARDS")))
 	if err != nil {
@@ -55,14 +56,17 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 	if brokerURL == "" || len(shards) == 0 {
 		return errors.New(`set AMQP_URL and SHARDS, such as amqp://node1,amqp://node2 and "a=postgres://db-a/shop b=postgres://db-b/shop"`)
 	}
+
 	if args[0] == "replica" {
 		replica(ctx, brokerURL, shards)
 		return nil
 	}
+
 	tenants, err := pairs(args[1:])
 	if err != nil {
 		return fmt.Errorf("tenants: %w", err)
 	}
+
 	return setup(ctx, brokerURL, shards, tenants)
 }
 
@@ -76,5 +80,6 @@ func pairs(entries []string) (map[string]string, error) {
 		}
 		values[name] = value
 	}
+
 	return values, nil
 }

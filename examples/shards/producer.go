@@ -17,6 +17,7 @@ func produce(ctx context.Context, brokerURL string, tenants []string) (orders in
 	config := amqp.NewDurableQueueConfig(brokerURL) // the topic becomes the routing key
 	config.Exchange.GenerateName = func(string) string { return ordersExchange }
 	config.TopologyBuilder = rabbitmq.ExistingTopology{}
+
 	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: config}, nil)
 	if err != nil {
 		return 0, err
@@ -28,10 +29,13 @@ func produce(ctx context.Context, brokerURL string, tenants []string) (orders in
 		id := fmt.Sprintf("%s-%d", tenant, orders) // unique across shards
 		msg := message.NewMessage(id, []byte(id))
 		msg.Metadata.Set("tenant", tenant)
+
 		if err := publisher.Publish(tenant, msg, msg.Copy()); err != nil {
 			return orders, err
 		}
+
 		orders++
 	}
+
 	return orders, nil
 }

@@ -33,6 +33,7 @@ func replica(ctx context.Context, brokerURL string, shards map[string]string) {
 				if err := serveShard(ctx, brokerURL, name, dsn); err != nil {
 					slog.Error("router stopped", "router", name, "err", err)
 				}
+
 				select {
 				case <-ctx.Done():
 				case <-time.After(restartDelay):
@@ -40,6 +41,7 @@ func replica(ctx context.Context, brokerURL string, shards map[string]string) {
 			}
 		})
 	}
+
 	running.Wait()
 }
 
@@ -50,6 +52,7 @@ func serveShard(ctx context.Context, brokerURL, name, dsn string) error {
 		return err
 	}
 	defer db.Close()
+
 	db.SetMaxOpenConns(20) // the handler processes 16 messages concurrently
 	db.SetMaxIdleConns(20)
 
@@ -60,11 +63,13 @@ func serveShard(ctx context.Context, brokerURL, name, dsn string) error {
 	queues := amqp.NewDurableQueueConfig(brokerURL) // a topic is the name of a queue
 	queues.Queue.Arguments = queueArguments
 	queues.TopologyBuilder = rabbitmq.ExistingTopology{} // setup declares the queues
+
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queues}, brokerLogger)
 	if err != nil {
 		return err
 	}
 	defer subscriber.Close()
+
 	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queues}, brokerLogger)
 	if err != nil {
 		return err
@@ -78,10 +83,12 @@ func serveShard(ctx context.Context, brokerURL, name, dsn string) error {
 	if err != nil {
 		return err
 	}
+
 	orders := router.Configure(subscriber, router.SubscriberConfig{
 		// Record the tenant in each inbox row, so that the rows can move with the tenant.
 		IdempotencyKey: func(msg *message.Message) (tenant, key string) { return msg.Metadata.Get("tenant"), "" },
 	})
+
 	// The handler has the same name on every shard, so that moved inbox rows still match.
 	r.AddHandler("billing", ordersQueue(name), orders, receiptsQueue, nil, charge)
 	return r.Run(ctx)
@@ -93,10 +100,12 @@ func charge(msg *message.Message) ([]*message.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	_, err = tx.ExecContext(msg.Context(), `INSERT INTO charges (tenant, order_id) VALUES ($1, $2)`,
 		msg.Metadata.Get("tenant"), string(msg.Payload))
 	if err != nil {
 		return nil, err
 	}
+
 	return []*message.Message{message.NewMessage("receipt-"+msg.UUID, msg.Payload)}, nil
 }

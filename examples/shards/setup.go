@@ -31,22 +31,27 @@ func setup(ctx context.Context, brokerURL string, shards, tenants map[string]str
 			return fmt.Errorf("tenant %s: shard %q is not in SHARDS", tenant, shard)
 		}
 	}
+
 	firstNode, _, _ := strings.Cut(brokerURL, ",")
 	conn, err := amqp091.Dial(strings.TrimSpace(firstNode))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+
 	channel, err := conn.Channel()
 	if err != nil {
 		return err
 	}
+
 	if err := channel.ExchangeDeclare(ordersExchange, "direct", true, false, false, false, nil); err != nil {
 		return err
 	}
+
 	if _, err := channel.QueueDeclare(receiptsQueue, true, false, false, false, queueArguments); err != nil {
 		return err
 	}
+
 	for name, dsn := range shards {
 		if err := createTables(ctx, dsn); err != nil {
 			return fmt.Errorf("shard %s: %w", name, err)
@@ -55,11 +60,13 @@ func setup(ctx context.Context, brokerURL string, shards, tenants map[string]str
 			return err
 		}
 	}
+
 	for tenant, shard := range tenants {
 		if err := channel.QueueBind(ordersQueue(shard), tenant, ordersExchange, false, nil); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -69,9 +76,11 @@ func createTables(ctx context.Context, dsn string) error {
 		return err
 	}
 	defer db.Close()
+
 	if err := migrate.Up(ctx, db, dialect.Postgres); err != nil {
 		return err
 	}
+
 	// The table has no unique index, so that a duplicate charge would be visible.
 	_, err = db.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS charges (tenant text NOT NULL, order_id text NOT NULL)`)
 	return err

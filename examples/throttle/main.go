@@ -42,11 +42,13 @@ var limits = throttle.Config{
 
 func main() {
 	fmt.Printf("%d replicas charge %d payments. The last belongs to a small tenant. The provider allows %d a second.\n", replicas, payments, providerRate)
+
 	for _, throttled := range []bool{false, true} {
 		p := &provider{}
 		if err := run(p, throttled); err != nil {
 			log.Fatal(err)
 		}
+
 		charged, rejected := p.results()
 		fmt.Printf("throttled=%-5t  %d charged, %d answered with 429; the small tenant was number %d\n",
 			throttled, len(charged), rejected, slices.Index(charged, smallPayment)+1)
@@ -60,6 +62,7 @@ func replica(ctx context.Context, db *sql.DB, url string, throttled bool) error 
 	if err != nil {
 		return err
 	}
+
 	var subscriber message.Subscriber
 	if throttled {
 		subscriber, err = throttle.NewSubscriber(inbox, limits)
@@ -69,6 +72,7 @@ func replica(ctx context.Context, db *sql.DB, url string, throttled bool) error 
 	if err != nil {
 		return err
 	}
+
 	subscriber = router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
 	r.AddConsumerHandler("charge", "charge", subscriber, func(msg *message.Message) error { return charge(msg.Context(), url, msg.UUID) })
 	return r.Run(ctx)
@@ -79,15 +83,18 @@ func charge(ctx context.Context, url, payment string) error {
 	if err != nil {
 		return err
 	}
+
 	request.Header.Set("Idempotency-Key", payment) // a leased handler can run again after a crash
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
+
 	if response.StatusCode != http.StatusOK {
 		return errors.New("the provider answered " + response.Status)
 	}
+
 	return nil
 }
 
@@ -95,19 +102,23 @@ func charge(ctx context.Context, url, payment string) error {
 func run(p *provider, throttled bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	dir, err := os.MkdirTemp("", "throttle")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	if err != nil {
 		return err
 	}
 	defer db.Close()
+
 	if err := prepare(ctx, db); err != nil {
 		return err
 	}
+
 	server := httptest.NewServer(p)
 	defer server.Close()
 
@@ -119,9 +130,11 @@ func run(p *provider, throttled bool) error {
 			errs[i] = replica(ctx, db, server.URL, throttled)
 		})
 	}
+
 	for charged, _ := p.results(); len(charged) < payments && ctx.Err() == nil; charged, _ = p.results() {
 		time.Sleep(50 * time.Millisecond)
 	}
+
 	err = ctx.Err()
 	cancel()
 	running.Wait()
@@ -135,9 +148,11 @@ func prepare(ctx context.Context, db *sql.DB) error {
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}
+
 	if err := migrate.Throttle(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}
+
 	payment := func(tenant, id string) inboxstore.Envelope {
 		return inboxstore.Envelope{Consumer: "charge", Envelope: outboxstore.Envelope{Tenant: tenant, Message: message.NewMessage(id, nil)}}
 	}
@@ -145,6 +160,7 @@ func prepare(ctx context.Context, db *sql.DB) error {
 	for i := 1; i < payments; i++ {
 		all = append(all, payment("large", fmt.Sprint("large-", i)))
 	}
+
 	_, err := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)).AcceptOwn(ctx, append(all, payment("small", smallPayment))...)
 	return err
 }

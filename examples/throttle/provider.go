@@ -20,12 +20,14 @@ const providerRate = 30
 func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.recent = slices.DeleteFunc(p.recent, func(at time.Time) bool { return time.Since(at) >= time.Second })
 	if len(p.recent) >= providerRate {
 		p.rejected++
 		w.WriteHeader(http.StatusTooManyRequests)
 		return
 	}
+
 	p.recent = append(p.recent, time.Now())
 	if key := r.Header.Get("Idempotency-Key"); !slices.Contains(p.charged, key) {
 		p.charged = append(p.charged, key)

@@ -35,6 +35,7 @@ const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or retur
 // record notes and returns the error of a call. The same error can arrive several times.
 func (s *Session) record(err error) error {
 	s.suspectRollback(err)
+
 	switch last := s.failed.Load(); {
 	case err == nil, last != nil && errors.Is(err, last.err):
 	case aborts(err):
@@ -42,6 +43,7 @@ func (s *Session) record(err error) error {
 	case last != nil && dialect.Aborted(err):
 		last.harmed.Store(true)
 	}
+
 	return err
 }
 
@@ -60,14 +62,17 @@ func (s *Session) Explain(err error) error {
 	if s == nil || err == nil {
 		return err
 	}
+
 	cause := s.failed.Load()
 	if cause == nil {
 		return err
 	}
+
 	text := fmt.Sprint(err) // err may be a nil pointer
 	if !dialect.Aborted(err) && !txmark.SaysAborted(text) {
 		return err
 	}
+
 	remedy := "; " + ToleratedRemedy
 	if strings.Contains(text, ToleratedRemedy) { // from uow.OpError
 		remedy = ""

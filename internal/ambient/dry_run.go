@@ -115,10 +115,12 @@ func (o *Observer) Begin(level sql.IsolationLevel) {
 	if o == nil {
 		return
 	}
+
 	// A stricter level is a difference too: a lock no longer lets the next statement see the latest rows.
 	if max(level, sql.LevelReadCommitted) != max(o.unit.Level, sql.LevelReadCommitted) {
 		o.report(logIsolation, nil)
 	}
+
 	o.unit.AfterSuccess(func() {
 		if !o.committed.Load() {
 			o.report(logRollback, nil)

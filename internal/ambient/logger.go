@@ -31,6 +31,7 @@ func (l Logger) once(ctx context.Context, line logline.Advisory, site string, ca
 	if !l.Gate.FirstAt(line.Event + site) {
 		return
 	}
+
 	fields := map[string]any{}
 	if site != "" {
 		fields["call_site"] = site
@@ -41,13 +42,16 @@ func (l Logger) once(ctx context.Context, line logline.Advisory, site string, ca
 	if l.reporter == nil {
 		l.reporter = l.Gate.Reporter()
 	}
+
 	if l.reporter != nil {
 		l.reporter.Report(line, fields)
 		return
 	}
+
 	attrs := []any{"event", line.Event}
 	for name, value := range fields {
 		attrs = append(attrs, name, value)
 	}
+
 	slog.WarnContext(ctx, line.Message, append(attrs, "detail", line.Detail, "remedy", line.Remedy)...)
 }

@@ -65,17 +65,21 @@ func RefusedSince(before uint64) error {
 	if refusals.Load() == before {
 		return nil
 	}
+
 	goroutine := goroutineID()
 	found, ok := enforced.Load(goroutine)
 	if !ok {
 		return nil
 	}
+
 	if nested, _ := introspect.Enclosing(); !nested {
 		enforced.Delete(goroutine)
 	}
+
 	if last := found.(*enforcement); last.number > before {
 		return last.refusal
 	}
+
 	return nil
 }
 

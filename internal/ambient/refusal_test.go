@@ -14,6 +14,7 @@ func TestRefusalLeavesNoRecord(t *testing.T) {
 		_, found := enforced.Load(goroutineID())
 		return found
 	}
+
 	refuse := func(ctx context.Context) error { return Refuse(ErrNoContext).enforce(ctx) }
 	before := Refusals()
 	require.Error(t, refuse(t.Context()))
@@ -25,6 +26,7 @@ func TestRefusalLeavesNoRecord(t *testing.T) {
 		require.NoError(t, RefusedSince(Refusals()), "a later callback is not affected")
 		return nil
 	}))
+
 	require.ErrorIs(t, RefusedSince(before), ErrLostContext, "the outer callback fails too")
 	require.False(t, recorded())
 
@@ -34,5 +36,6 @@ func TestRefusalLeavesNoRecord(t *testing.T) {
 			panic(refuse(ctx))
 		})
 	})
+
 	require.False(t, recorded())
 }

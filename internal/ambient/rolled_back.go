@@ -24,9 +24,11 @@ func (s Scope) checkOpen(ctx context.Context) error {
 	if cause == nil || !s.Tx.OnSQLite() {
 		return nil
 	}
+
 	// BEGIN fails in an open transaction. Otherwise the unit of work rolls back the new transaction.
 	if began := s.Tx.Exec(context.WithoutCancel(ctx), "BEGIN") == nil; !began {
 		return nil
 	}
+
 	return s.Session.fail(fmt.Errorf("uow: the transaction cannot continue, because SQLite rolled it back after an error (%s); return that error", (*cause).Error()), nil)
 }

@@ -73,10 +73,12 @@ func (r Router) reject(ctx context.Context, err error) (Scope, error) {
 	if !refused {
 		return Scope{}, err
 	}
+
 	r.Log.Refusal(ctx, refusal, r.DryRun)
 	if r.DryRun || r.LogOnly {
 		return Scope{}, nil
 	}
+
 	return Scope{}, refusal.enforce(ctx)
 }
 
@@ -110,8 +112,10 @@ func findBypass(ctx context.Context) (Scope, error) {
 	case nil:
 		inUnit, _ = introspect.Enclosing()
 	}
+
 	if inUnit {
 		return Scope{}, Refuse(errOnPool)
 	}
+
 	return Scope{}, nil
 }

@@ -68,6 +68,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 	if !opts.Outermost { // no call waits for it
 		sp.goroutine = goroutineID()
 	}
+
 	err := s.Use(ctx, Read, func() (Reader, error) {
 		err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name)
 		if err == nil {
@@ -78,6 +79,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 	if err != nil {
 		return Scope{}, err
 	}
+
 	return Scope{Session: s.Session, Tx: s.Tx, Savepoint: sp}, nil
 }
 
@@ -96,6 +98,7 @@ func (sp *Savepoint) allows(statement Statement) bool {
 		}
 		sp.marks[statement.name] = sp.foreign
 	}
+
 	return true
 }
 
@@ -116,6 +119,7 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 		return err
 	}
 	defer s.give()
+
 	switch err := s.settle(ctx); {
 	case err != nil:
 		return err
@@ -124,6 +128,7 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return inner != sp && !inner.ended && sp.contains(inner) }):
 		return errLeftOpen
 	}
+
 	return s.record(sp.release(ctx))
 }
 
@@ -134,6 +139,7 @@ func (sp *Savepoint) release(ctx context.Context) error {
 		sp.ended = false
 		return err
 	}
+
 	s.ended = sp.Outermost
 	s.wake()
 	return nil
@@ -145,13 +151,16 @@ func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
 	for keep > 0 && s.open[keep-1].ended {
 		keep--
 	}
+
 	if keep == len(s.open) {
 		return nil
 	}
+
 	err := tx.Exec(ctx, "RELEASE SAVEPOINT "+s.open[keep].name)
 	if err == nil {
 		s.open = s.open[:keep]
 	}
+
 	return err
 }
 
@@ -171,13 +180,16 @@ func (sp *Savepoint) Rollback(ctx context.Context) error {
 func (sp *Savepoint) rollBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
+
 	s := sp.session
 	err := s.yield(ctx)
 	if err == nil && sp.ReadOnly && !sp.wrote && sp.release(ctx) == nil {
 		return nil // there is nothing to undo, so the work beside it can stay
 	}
+
 	s.undone = append(s.undone, sp.drop())
 	defer s.wake()
+
 	sp.ended = true
 	end := slices.Index(s.open, sp) + 1
 	for _, later := range s.open[end:] {
@@ -186,6 +198,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 		}
 		later.ended = true
 	}
+
 	s.open = s.open[:end]
 	if err == nil {
 		err = sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
@@ -194,6 +207,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	if err == nil {
 		err = s.releaseEnded(ctx, sp.tx)
 	}
+
 	switch {
 	case err != nil:
 		return s.fail(err, nil)
@@ -203,6 +217,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 		s.fault = nil
 		s.faultIn = nil
 	}
+
 	return nil
 }
 

@@ -39,23 +39,28 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		if !s.Savepoint.allows(statement) {
 			return nil, session.fail(ErrForeignWrite, nil)
 		}
+
 		// The goroutine that began two transactions has passed them on, and neither has waited for the other.
 		if sp := s.Savepoint; sp != nil && !sp.Callback && sp.foreign > 0 && statement.Kind != Read && sp.goroutine != goroutineID() {
 			return nil, session.fail(errInterleaved, nil)
 		}
+
 		native, err := s.Tx.Native()
 		if err != nil {
 			return nil, err
 		}
+
 		reader, err := fn(native)
 		if err == nil && statement.Kind == Undo {
 			session.recovered()
 		}
+
 		if err != nil && ctx.Err() != nil {
 			// SQLite has rolled back the transaction, and would commit each further statement separately.
 			// The cause is not wrapped, because the unit of work itself was not canceled.
 			_ = session.fail(fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error()), nil)
 		}
+
 		return reader, s.Observe(err)
 	})
 }
@@ -80,20 +85,25 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 		return err
 	}
 	defer session.give()
+
 	if err := s.Tx.Ended(); err != nil {
 		return err
 	}
+
 	if err := session.settle(ctx); err != nil {
 		return err
 	}
+
 	if err := s.checkOpen(ctx); err != nil {
 		return err
 	}
+
 	own := s.Savepoint
 	explicit := own != nil && !own.Callback // the context of a callback outlives its savepoint
 	if explicit && own.ended {
 		return sql.ErrTxDone
 	}
+
 	for _, sp := range session.open {
 		switch {
 		case sp.contains(own):
@@ -102,6 +112,7 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 			sp.foreign++
 		}
 	}
+
 	session.calls++
 	session.reader, err = fn()
 	return session.record(err)
@@ -124,19 +135,24 @@ func (s Scope) enter(ctx context.Context) error {
 		if err := session.take(ctx); err != nil {
 			return err
 		}
+
 		if session.ended || !s.mustWait(&goroutine) {
 			return nil
 		}
+
 		if idleSince == session.calls {
 			defer session.give()
 			return session.fail(errStalled, nil)
 		}
+
 		if session.changed == nil {
 			session.changed = make(chan struct{})
 		}
+
 		changed := session.changed
 		calls := session.calls
 		session.give()
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -158,9 +174,11 @@ func (s Scope) mustWait(goroutine *uint64) bool {
 		case *goroutine == 0:
 			*goroutine = goroutineID()
 		}
+
 		if sp.goroutine != *goroutine {
 			return true
 		}
 	}
+
 	return false
 }

@@ -54,6 +54,7 @@ func (s *Session) take(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	select {
 	case s.turn <- struct{}{}:
 		return nil
@@ -94,13 +95,16 @@ func (s *Session) settle(ctx context.Context) error {
 	if s.ended {
 		return errLate
 	}
+
 	if err := s.yield(ctx); err != nil {
 		return err
 	}
+
 	s.rollBackCanceled(ctx)
 	if s.conflict.Load() != nil {
 		return errConflict
 	}
+
 	return s.fault
 }
 
@@ -119,12 +123,15 @@ func (s *Session) WithConflict(err error) error {
 func (s *Session) Borrow(fn func() error) error {
 	s.turn <- struct{}{}
 	defer s.give()
+
 	if s.ended {
 		return errLate
 	}
+
 	if err := s.yield(context.Background()); err != nil {
 		return err
 	}
+
 	return fn()
 }
 
@@ -134,11 +141,14 @@ func (s *Session) yield(ctx context.Context) error {
 		if err := s.reader.Yield(ctx); err != nil {
 			return err
 		}
+
 		if last := s.failed.Load(); last != before { // its site is that of the next call
 			s.failed.Store(&failure{err: last.err, site: "a query whose rows were still open at " + last.site})
 		}
+
 		s.reader = nil
 	}
+
 	return nil
 }
 
@@ -159,15 +169,19 @@ func (s *Session) Check(last bool) error {
 	if s == nil {
 		return nil
 	}
+
 	s.turn <- struct{}{}
 	defer s.give()
+
 	if s.ended {
 		return nil
 	}
+
 	err := s.settle(noWait)
 	if err == nil && len(s.open) > 0 {
 		err = errLeftOpen
 	}
+
 	s.ended = last
 	s.wake()
 	return err

@@ -35,6 +35,7 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 		scope.Observer = c.begun.Inside(ctx)
 		return scope, nil
 	}
+
 	scope, err := c.db.router.Find(ctx)
 	c.observeConn(ctx, scope)
 	switch {
@@ -51,6 +52,7 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 	if err != nil {
 		c.spoil() // the call may have been meant to free a lock or reset a setting
 	}
+
 	return scope, err
 }
 
@@ -59,11 +61,14 @@ func (c *conn) settleIn(ctx context.Context, scope Scope) error {
 	if err := c.takeSlot(ctx); err != nil {
 		return err
 	}
+
 	c.home = scope
 	c.used = true
+
 	if scope.Session != nil && !c.inUnit && !c.db.router.LogOnly {
 		scope.Tx.Discard() // this *sql.Conn can outlive the transaction, and cannot reset or discard the session then
 	}
+
 	return nil
 }
 
@@ -81,10 +86,12 @@ func (c *conn) observeConn(ctx context.Context, scope Scope) {
 	if !c.db.router.DryRun || c.reported {
 		return
 	}
+
 	c.explicit = c.explicit || introspect.OnSQLConn()
 	if !c.explicit {
 		return
 	}
+
 	if inUnit, _ := introspect.Enclosing(); inUnit || scope.Observer != nil {
 		c.reported = true
 		c.db.router.Log.once(ctx, logConn, introspect.CallSite(), nil)
@@ -132,6 +139,7 @@ func (c *conn) Close() error {
 
 func (c *conn) release() {
 	c.unbind()
+
 	switch {
 	case c.pinned == nil:
 	case c.spoiled:
@@ -139,6 +147,7 @@ func (c *conn) release() {
 	default:
 		_ = c.pinned.Close() // fails only if the connection was discarded
 	}
+
 	c.slot.release()
 	c.checkout = checkout{}
 }

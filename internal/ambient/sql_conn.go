@@ -51,11 +51,14 @@ func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn fun
 		if err != nil && c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
 			c.spoil() // as after a refusal
 		}
+
 		return err
+
 	case c.tx != nil:
 		_, err := fn(c.tx)
 		return err
 	}
+
 	return c.onPool(ctx, func() error {
 		_, err := fn(c.pinned)
 		return err
@@ -72,6 +75,7 @@ func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
 			return err
 		}
 	}
+
 	if err = fn(); errors.Is(err, driver.ErrBadConn) {
 		// database/sql retries, but its new connection is only virtual. After a restart of the server,
 		// the pings discard the pool's stale connections, which would use up those retries.
@@ -82,6 +86,7 @@ func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -90,6 +95,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	if err != nil {
 		return nil, err
 	}
+
 	scope.Observer.Statement(query)
 	err = c.run(ctx, scope, Classify(query, false), func(q querier) (_ Reader, err error) {
 		result, err = q.ExecContext(ctx, query, arguments(args)...)
@@ -103,7 +109,9 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	if err != nil {
 		return nil, err
 	}
+
 	scope.Observer.Statement(query)
+
 	err = c.run(ctx, scope, Classify(query, true), func(q querier) (Reader, error) {
 		source, err := q.QueryContext(ctx, query, arguments(args)...)
 		if err != nil {
@@ -149,6 +157,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	if err != nil {
 		return nil, err
 	}
+
 	level := sql.IsolationLevel(opts.Isolation)
 	if scope.Session == nil {
 		err = c.onPool(ctx, func() (err error) {
@@ -161,6 +170,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	if err != nil {
 		return nil, err
 	}
+
 	c.begun = scope.Observer
 	c.begun.Begin(level)
 	return transaction{c}, nil
@@ -185,11 +195,13 @@ func (t transaction) Commit() error {
 	if tx != nil {
 		return tx.Commit()
 	}
+
 	// database/sql has checked the context. A cancellation during the release would close the connection.
 	err := sp.Release(context.WithoutCancel(sp.Until))
 	if err != nil {
 		_ = sp.Rollback(sp.Until) // an error is the session's fault
 	}
+
 	return err
 }
 

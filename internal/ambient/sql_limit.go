@@ -41,14 +41,17 @@ func (s slot) release() {
 func (l *limit) takeFrom(db *sql.DB) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	n := db.Stats().MaxOpenConnections
 	if n == 0 {
 		return
 	}
+
 	l.statements.resize(n)
 	l.prepares.resize(n)
 	db.SetMaxOpenConns(0)
 	db.SetMaxIdleConns(math.MaxInt)
+
 	// database/sql opens connections for the calls that already wait only when a connection is discarded.
 	go func() {
 		if spare, err := db.Conn(context.Background()); err == nil {
@@ -62,9 +65,11 @@ func (s *semaphore) acquire(ctx context.Context) (slot, error) {
 	if slots == nil || ctx.Value(txmark.Carried{}) != nil { // a unit of work may wait for a detached call too
 		return nil, nil
 	}
+
 	if inUnit, _ := introspect.Enclosing(); inUnit {
 		return nil, nil
 	}
+
 	select {
 	case *slots <- struct{}{}:
 		return *slots, nil

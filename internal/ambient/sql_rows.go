@@ -54,9 +54,11 @@ func (r *rows) read(dest []driver.Value) bool {
 		if len(r.targets) != len(dest) {
 			r.targets = make([]any, len(dest))
 		}
+
 		for i := range dest {
 			r.targets[i] = (*any)(&dest[i])
 		}
+
 		if r.err = r.source.Scan(r.targets...); r.err == nil {
 			return true
 		}
@@ -64,6 +66,7 @@ func (r *rows) read(dest []driver.Value) bool {
 		r.addSet()
 		return false
 	}
+
 	r.err = r.scope.Observe(cmp.Or(r.err, r.source.Err(), r.source.Close()))
 	r.source = nil
 	return false
@@ -73,29 +76,35 @@ func (r *rows) read(dest []driver.Value) bool {
 func (r *rows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for r.source != nil {
 		last := len(r.sets) - 1
 		if r.sets[last].types == nil {
 			r.sets[last].types, _ = r.source.ColumnTypes()
 		}
+
 		if row := make([]driver.Value, len(r.sets[last].names)); r.read(row) {
 			r.sets[last].buffered = append(r.sets[last].buffered, row)
 		}
 	}
+
 	return nil
 }
 
 func (r *rows) Next(dest []driver.Value) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if set := &r.sets[0]; len(set.buffered) > 0 {
 		copy(dest, set.buffered[0])
 		set.buffered[0], set.buffered = nil, set.buffered[1:]
 		return nil
 	}
+
 	if r.streaming() && r.read(dest) {
 		return nil
 	}
+
 	return r.end()
 }
 
@@ -117,12 +126,15 @@ func (r *rows) HasNextResultSet() bool {
 func (r *rows) NextResultSet() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for skipped := make([]driver.Value, len(r.sets[0].names)); r.streaming(); {
 		r.read(skipped)
 	}
+
 	if len(r.sets) == 1 {
 		return r.end()
 	}
+
 	r.sets = r.sets[1:]
 	return nil
 }
@@ -130,12 +142,15 @@ func (r *rows) NextResultSet() error {
 func (r *rows) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	source := r.source
 	r.source = nil
+
 	if source != nil {
 		r.scope.Observer.Abandon()
 		return r.scope.Observe(source.Close())
 	}
+
 	return r.err
 }
 
@@ -149,6 +164,7 @@ func (r *rows) Columns() []string {
 func (r *rows) column(i int) *sql.ColumnType {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	set := &r.sets[0]
 	if set.types == nil && r.streaming() {
 		set.types, _ = r.source.ColumnTypes()
@@ -156,6 +172,7 @@ func (r *rows) column(i int) *sql.ColumnType {
 	if i >= len(set.types) {
 		return new(sql.ColumnType)
 	}
+
 	return set.types[i]
 }
 

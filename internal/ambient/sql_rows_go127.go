@@ -37,15 +37,18 @@ func (r *rows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
 func (r *rows) scanSource(i int, dest any) (streaming bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if !r.streaming() {
 		return false, nil
 	}
+
 	targets := slices.Repeat([]any{skipColumn{}}, len(r.current))
 	targets[i] = dest
 	if err := r.source.Scan(targets...); err != nil {
 		// database/sql adds the column's index and name again.
 		return true, r.scope.Observe(cmp.Or(r.source.Err(), errors.Unwrap(err), err))
 	}
+
 	return true, nil
 }
 
@@ -64,10 +67,12 @@ func (r *rows) scanBuffered(scanCtx driver.ScanContext, i int, dest any) error {
 		return fmt.Errorf("%w; uow: these rows were read into memory for another statement of the unit of work, and the driver "+
 			"cannot decode them there (%w); scan into an sql.Scanner, or close the rows before the next statement starts", err, cause)
 	}
+
 	inner, err := introspect.DriverRows(r.origin)
 	if _, decodes := inner.(driver.RowsColumnScanner); !decodes || r.scope.Session == nil {
 		return convert(err)
 	}
+
 	typeName := r.ColumnTypeDatabaseTypeName(i)
 	return r.scope.Session.Borrow(func() error { // pgx's type map is not safe for concurrent use
 		column, err := introspect.ReadPGXColumn(inner, typeName)

@@ -36,15 +36,18 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 		scope, refusal = c.db.router.Find(ctx)
 		c.observeConn(ctx, scope)
 	}
+
 	defer func() { c.prepared = true }()
 	if (refusal != nil && !c.db.router.DryRun) || c.moves(scope) {
 		return s, nil
 	}
+
 	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
 	if err != nil {
 		_ = s.Close()
 		return nil, scope.Observer.Result(err)
 	}
+
 	return s, nil
 }
 
@@ -52,6 +55,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c := s.conn
 	query := s.shared.query
+
 	if scope.Session == nil && c.pinned == nil && !c.prepared {
 		prepared, err := s.shared.get(ctx, c.db)
 		if err == nil {
@@ -59,6 +63,7 @@ func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn fun
 		}
 		return err
 	}
+
 	return c.run(ctx, scope, statement, func(q querier) (_ Reader, err error) {
 		// A COPY statement of lib/pq holds the rows of one transfer, so it cannot be reused.
 		if word, _ := keyword(query); scope.Session == nil || (c.inTransaction() && strings.EqualFold(word, "COPY")) {
@@ -68,23 +73,29 @@ func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn fun
 				}
 				c.bound = append(c.bound, s)
 			}
+
 			return fn(s.own)
 		}
+
 		session := scope.Session
 		prepared := session.statements[query]
 		if prepared == nil {
 			if prepared, err = s.prepare(ctx, q, scope); err != nil {
 				return nil, err
 			}
+
 			if session.statements == nil {
 				session.statements = map[string]*sql.Stmt{}
 			}
+
 			session.statements[query] = prepared
 		}
+
 		reader, err := fn(prepared)
 		if err != nil {
 			delete(session.statements, query) // StmtContext repeats its error at every call
 		}
+
 		return reader, err
 	})
 }
@@ -103,6 +114,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (resul
 	if err != nil {
 		return nil, err
 	}
+
 	scope.Observer.Statement(s.shared.query)
 	err = s.run(ctx, scope, Classify(s.shared.query, false), func(prepared *sql.Stmt) (_ Reader, err error) {
 		result, err = prepared.ExecContext(ctx, arguments(args)...)
@@ -116,7 +128,9 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 	if err != nil {
 		return nil, err
 	}
+
 	scope.Observer.Statement(s.shared.query)
+
 	err = s.run(ctx, scope, Classify(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
 		source, err := prepared.QueryContext(ctx, arguments(args)...)
 		if err != nil {
@@ -146,12 +160,14 @@ func (s *stmt) closeOwn() error {
 	own := s.own
 	scope := s.conn.savepoint
 	s.own = nil
+
 	if own == nil {
 		return nil
 	}
 	if scope.Session == nil {
 		return own.Close()
 	}
+
 	return scope.Use(context.Background(), Read, func() (Reader, error) { return nil, own.Close() })
 }
 
@@ -179,6 +195,7 @@ type poolStatement struct {
 func (p *poolStatements) acquire(query string) *poolStatement {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	s := p.all[query]
 	if s == nil {
 		s = (&poolStatement{query: query})
@@ -187,6 +204,7 @@ func (p *poolStatements) acquire(query string) *poolStatement {
 		}
 		p.all[query] = s
 	}
+
 	s.users++
 	return s
 }
@@ -194,11 +212,13 @@ func (p *poolStatements) acquire(query string) *poolStatement {
 func (p *poolStatements) release(s *poolStatement) {
 	p.mu.Lock()
 	s.users--
+
 	last := s.users == 0
 	if last {
 		delete(p.all, s.query)
 	}
 	p.mu.Unlock()
+
 	if prepared := s.stmt.Load(); last && prepared != nil {
 		_ = prepared.Close() //nolint:sqlclosecheck // never fails for a statement of a pool
 	}
@@ -208,11 +228,13 @@ func (s *poolStatement) get(ctx context.Context, db *connector) (*sql.Stmt, erro
 	if prepared := s.stmt.Load(); prepared != nil {
 		return prepared, nil
 	}
+
 	slot, err := db.limit.prepares.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer slot.release()
+
 	prepared, err := db.pool.PrepareContext(ctx, s.query)
 	if err != nil {
 		return nil, err
@@ -220,5 +242,6 @@ func (s *poolStatement) get(ctx context.Context, db *connector) (*sql.Stmt, erro
 	if !s.stmt.CompareAndSwap(nil, prepared) {
 		_ = prepared.Close() //nolint:sqlclosecheck // another call was first
 	}
+
 	return s.stmt.Load(), nil
 }

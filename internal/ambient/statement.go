@@ -32,6 +32,7 @@ func Classify(sql string, returnsRows bool) Statement {
 	case !is("SAVEPOINT") && !is("ROLLBACK"):
 		return Statement{Kind: Write}
 	}
+
 	words := strings.Fields(strings.ToUpper(strings.TrimRight(rest, "; \t\r\n")))
 	switch n := len(words); {
 	case n > 0 && is("SAVEPOINT"):
@@ -39,6 +40,7 @@ func Classify(sql string, returnsRows bool) Statement {
 	case n > 1 && (words[0] == "TO" || words[1] == "TO"): // ROLLBACK [WORK] TO [SAVEPOINT] name
 		return Statement{Undo, words[n-1]}
 	}
+
 	return Statement{Kind: Control}
 }
 

@@ -46,10 +46,12 @@ func newGate(fixed bool, stats func() Stats) *Gate {
 		}
 		return s
 	}
+
 	g.size = func() int { return g.stats().Size }
 	if fixed {
 		g.size = sync.OnceValue(g.size)
 	}
+
 	return g
 }
 
@@ -65,21 +67,26 @@ func (g *Gate) Acquire(r *Request) error {
 	if r.gate == nil { // on a retry, other goroutines may be reading the field
 		r.gate = g
 	}
+
 	size := g.size()
 	g.mu.Lock()
 	g.shares.note(r)
+
 	if r.Spare < 0 || (g.shares.waiting == 0 && g.shares.hasRoom(r, size)) {
 		g.admit(r)
 		g.mu.Unlock()
 		return nil
 	}
+
 	ready := make(chan struct{})
 	r.ready = ready
 	g.shares.enqueue(r)
+
 	r.parents = g.parentsOf(r)
 	if len(r.parents) > 0 {
 		r.nested = g.nested.PushBack(r)
 	}
+
 	g.dispatch()
 	g.mu.Unlock()
 	return g.wait(r, ready)
@@ -95,16 +102,20 @@ func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
 			defer context.AfterFunc(member, cancel)()
 		}
 	}
+
 	select {
 	case <-ready:
 		return nil
 	case <-ctx.Done():
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if r.queued == nil { // admitted in the meantime
 		return nil
 	}
+
 	g.dequeue(r)
 	g.dispatch()
 	return ctx.Err()
@@ -115,14 +126,18 @@ func (r *Request) Began() {
 	if r == nil || r.gate == nil {
 		return
 	}
+
 	g := r.gate
 	now := time.Now()
+
 	waits := int64(unread)
 	if !g.fixed {
 		waits = g.stats().Waits
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	r.began = now
 	r.waits = waits
 	g.watch.progress = now
@@ -133,21 +148,27 @@ func (r *Request) Release() {
 	if r == nil || r.gate == nil {
 		return
 	}
+
 	g := r.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if !g.isOpen(r) {
 		return
 	}
+
 	delete(g.open, r)
 	g.shares.hold(r, -1)
+
 	if i := slices.Index(g.excess, r); i >= 0 {
 		g.excess = slices.Delete(g.excess, i, i+1)
 	}
+
 	if !r.began.IsZero() { // giving up the wait for a connection is not progress
 		r.began = time.Time{}
 		g.watch.progress = time.Now()
 	}
+
 	g.dispatch()
 	if len(g.open) == 0 {
 		g.stopWatch()
@@ -172,10 +193,12 @@ func (g *Gate) dispatch() {
 	if g.shares.waiting == 0 {
 		return
 	}
+
 	size := g.size() // it can change at any time, unless the pool is fixed
 	for r := g.shares.next(size); r != nil; r = g.shares.next(size) {
 		g.wake(r)
 	}
+
 	for e := g.nested.Front(); e != nil; e = e.Next() {
 		if r := e.Value.(*Request); g.mayExceed(r) {
 			g.excess = append(g.excess, r)

@@ -81,8 +81,10 @@ func (p *fakePool) request(t *testing.T, request *Request) *pending {
 		}
 		r.err <- err
 	}()
+
 	synctest.Wait()
 	t.Cleanup(r.Release)
+
 	return r
 }
 
@@ -114,13 +116,17 @@ func TestA24_SlotsAreGrantedInOrder(t *testing.T) {
 		b := p.begin(t, canceled, 0)
 		c := p.begin(t, ctx, 0)
 		d := p.begin(t, ctx, 0)
+
 		exempt := p.begin(t, ctx, -1)
 		requireAdmitted(t, "y---y", a, b, c, d, exempt)
+
 		cancel()
 		require.ErrorIs(t, <-b.err, context.Canceled)
+
 		a.Release()
 		a.Release()
 		requireAdmitted(t, "-y-", b, c, d)
+
 		c.Release()
 		requireAdmitted(t, "y", d)
 	})
@@ -134,11 +140,14 @@ func TestA24_LimitFollowsThePoolSize(t *testing.T) {
 		b := p.begin(t, ctx, 0)
 		c := p.begin(t, ctx, 0)
 		p.size.Store(3)
+
 		p.after(checkEvery)
 		requireAdmitted(t, "yy-", a, b, c)
+
 		p.size.Store(2)
 		a.Release()
 		requireAdmitted(t, "-", c)
+
 		b.Release()
 		requireAdmitted(t, "y", c)
 	})
@@ -155,13 +164,17 @@ func TestA24_NestedRequestsExceedTheLimitOneAtATime(t *testing.T) {
 		orphan := p.begin(t, ended, 0)
 		ofA := p.begin(t, a, 0)
 		ofB := p.begin(t, b, 0)
+
 		deeper := p.begin(t, ofA, 0)
 		requireAdmitted(t, "-y-y", orphan, ofA, ofB, deeper)
+
 		deeper.Release()
 		ofA.Release()
 		requireAdmitted(t, "-y", orphan, ofB)
+
 		ofB.Release()
 		requireAdmitted(t, "-", orphan)
+
 		a.Release()
 		requireAdmitted(t, "y", orphan)
 	})
@@ -176,18 +189,22 @@ func TestA24_CancellationLeaksNoSlot(t *testing.T) {
 		all.Go(func() {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Microsecond)
 			defer cancel()
+
 			r := &Request{Context: ctx, Reporter: p}
 			if g.Acquire(r) != nil {
 				return
 			}
 			defer r.Release()
+
 			if open.Add(1) > 2 {
 				exceeded.Add(1)
 			}
+
 			runtime.Gosched()
 			open.Add(-1)
 		})
 	}
+
 	all.Wait()
 	require.Zero(t, exceeded.Load())
 	require.Zero(t, g.shares.slots+len(g.open)+g.shares.waiting)
@@ -242,6 +259,7 @@ func TestGateDoesNotKeepItsPoolAlive(t *testing.T) {
 	first := p.gate()
 	require.Same(t, first, p.gate())
 	require.NotSame(t, p.gate(), newPool(1).gate())
+
 	key := weak.Make(p)
 	require.Eventually(t, func() bool {
 		runtime.GC()
@@ -267,22 +285,27 @@ func TestFixedPoolIsReadOnlyByTheStallCheck(t *testing.T) {
 			p := newPool(2)
 			p.inUse.Store(2)
 			p.waits.Store(7)
+
 			var reads atomic.Int32
 			g := ForFixed(p, func(p *fakePool) Stats {
 				reads.Add(1)
 				return Stats{Size: int(p.size.Load()), InUse: int(p.inUse.Load()), Waits: p.waits.Load()}
 			})
+
 			r := &Request{Context: t.Context(), Reporter: p}
 			defer r.Release()
+
 			for range 3 {
 				r.Release()
 				require.NoError(t, g.Acquire(r))
 				r.Began()
 			}
+
 			require.Equal(t, 1, r.Limit())
 			require.EqualValues(t, 1, reads.Load())
 
 			require.Empty(t, p.after(checkEvery))
+
 			p.waits.Add(waits)
 			require.Len(t, p.after(exhaustedAfter), int(waits), "only a wait during the transaction shows exhaustion")
 		})

@@ -6,11 +6,14 @@ func (g *Gate) Reporter() Reporter {
 	if g == nil {
 		return nil
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	for r := range g.open {
 		return r.Reporter
 	}
+
 	return nil
 }
 

@@ -43,6 +43,7 @@ func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 	if pool == nil {
 		return nil
 	}
+
 	key := weak.Make(pool)
 	gate, loaded := gates.LoadOrStore(key, newGate(fixed, func() Stats {
 		if pool := key.Value(); pool != nil {
@@ -50,9 +51,11 @@ func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 		}
 		return Stats{}
 	}))
+
 	if !loaded {
 		runtime.AddCleanup(pool, gates.Delete, any(key))
 	}
+
 	return gate.(*Gate)
 }
 

@@ -41,6 +41,7 @@ func (s *shares) hold(r *Request, n int) {
 	if r.Spare < 0 {
 		return
 	}
+
 	s.slots += n
 	n += s.held[r.Consumer]
 	if n > 0 {
@@ -76,8 +77,10 @@ func (s *shares) enqueue(r *Request) {
 		queue = list.New()
 		s.queues[r.Consumer] = queue
 	}
+
 	s.waiting++
 	s.arrivals++
+
 	r.arrival, r.queued = s.arrivals, queue.PushBack(r)
 	if r.Urgent {
 		r.arrival = 0
@@ -103,9 +106,11 @@ func (s *shares) next(size int) (best *Request) {
 			best = r
 		}
 	}
+
 	if best == nil || !s.hasRoom(best, size) {
 		return nil
 	}
+
 	return best
 }
 

@@ -24,14 +24,19 @@ func TestA30_FreeSlotGoesToTheConsumerWithTheFewest(t *testing.T) {
 		billing := p.ask(t, "billing", 6)
 		mail := p.ask(t, "mail", 2)
 		stock := p.ask(t, "stock", 1)
+
 		all := slices.Concat(billing, mail, stock)
 		requireAdmitted(t, "yyyy--"+"--"+"-", all...)
+
 		billing[0].Release()
 		requireAdmitted(t, "yyyy--"+"y-"+"-", all...)
+
 		billing[1].Release()
 		requireAdmitted(t, "yyyy--"+"y-"+"y", all...)
+
 		stock[0].Release()
 		requireAdmitted(t, "yyyy--"+"y-"+"y", all...) // both waiting consumers hold a slot, so the last one stays free
+
 		billing[2].Release()
 		requireAdmitted(t, "yyyyy-"+"y-"+"y", all...) // a tie goes to the older request
 	})
@@ -57,8 +62,10 @@ func TestA30_UrgentRequestStaysWithinItsShare(t *testing.T) {
 		p.ask(t, "mail", 1)[0].Release()
 		billing := p.ask(t, "billing", 4)
 		hook := p.request(t, &Request{Context: t.Context(), Consumer: "billing", Urgent: true})
+
 		mail := p.ask(t, "mail", 1)[0]
 		requireAdmitted(t, "--y", billing[3], hook, mail)
+
 		mail.Release()
 		billing[0].Release()
 		requireAdmitted(t, "-y", billing[3], hook)
@@ -79,6 +86,7 @@ func TestA30_NewConsumerBorrowsASpareConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(20)
 		requireAdmitted(t, strings.Repeat("y", 18)+"-", p.ask(t, "billing", 19)...)
+
 		mail := p.ask(t, "mail", 2)
 		requireAdmitted(t, "y--", slices.Concat(mail, p.ask(t, "stock", 1))...)
 
@@ -86,6 +94,7 @@ func TestA30_NewConsumerBorrowsASpareConnection(t *testing.T) {
 		for range 18 {
 			p.begin(t, t.Context(), 2)
 		}
+
 		requireAdmitted(t, "-", p.request(t, &Request{Context: t.Context(), Consumer: "mail", Spare: 2}))
 	})
 }
@@ -99,6 +108,7 @@ func TestA30_RandomRequests(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, uint64(size)))
 			limit := new(Request).limit(size)
 			p.ask(t, "idle", 1)[0].Release()
+
 			var requests []*pending
 			for range 300 {
 				if i := random.IntN(len(requests) + size); i < len(requests) && requests[i].admitted.Load() {
@@ -108,6 +118,7 @@ func TestA30_RandomRequests(t *testing.T) {
 				} else {
 					requests = append(requests, p.request(t, &Request{Context: t.Context(), Consumer: string("aaaabc"[random.IntN(6)]), Urgent: random.IntN(4) == 0}))
 				}
+
 				held := map[string]int{}
 				total := 0
 				for _, r := range requests {
@@ -116,6 +127,7 @@ func TestA30_RandomRequests(t *testing.T) {
 						total++
 					}
 				}
+
 				require.LessOrEqual(t, total, limit)
 				for _, r := range requests {
 					require.Less(t, held[r.Consumer], limit)

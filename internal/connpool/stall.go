@@ -62,10 +62,12 @@ func (g *Gate) check() {
 		g.mu.Unlock()
 		return
 	}
+
 	g.watch.timer.Reset(checkEvery)
 	g.dispatch() // the pool may have grown
 	stall, oldest := g.stall(time.Now())
 	g.mu.Unlock()
+
 	if oldest != nil {
 		oldest.Reporter.ReportStall(stall)
 	}
@@ -80,28 +82,35 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	} else if w.full.IsZero() {
 		w.full = now
 	}
+
 	for r := range g.open {
 		if r.waits == unread {
 			r.waits = s.Pool.Waits
 		}
 	}
+
 	if s.Duration < exhaustedAfter {
 		return s, nil
 	}
+
 	for r := range g.open {
 		if r.began.IsZero() {
 			s.Waiting++
 			continue
 		}
+
 		s.Open++
 		s.Consumers = append(s.Consumers, r.Consumer)
+
 		if oldest == nil || r.began.Before(oldest.began) {
 			oldest = r
 		}
 	}
+
 	if oldest == nil {
 		return s, nil
 	}
+
 	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. Waiters on
 	// a pool of one prove nothing, because background work waits there for any slow handler.
 	waiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
@@ -115,6 +124,7 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	default:
 		return s, nil
 	}
+
 	slices.Sort(s.Consumers)
 	s.Consumers = slices.Compact(s.Consumers)
 	return s, oldest

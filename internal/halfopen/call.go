@@ -40,6 +40,7 @@ func (c *call) observe(s snapshot, held time.Duration) {
 	if s.responded {
 		c.responses++
 	}
+
 	switch {
 	case s.sessions == nil:
 		return
@@ -50,10 +51,12 @@ func (c *call) observe(s snapshot, held time.Duration) {
 	default:
 		c.candidates.retain(s.sessions)
 	}
+
 	c.absentChecks++
 	if len(c.candidates) == 0 {
 		c.emptyChecks++
 	}
+
 	for _, s := range c.candidates {
 		if s.Running || (c.kind == Opaque && !c.besideFault) {
 			c.absentChecks = 0
@@ -72,6 +75,7 @@ func (c *call) halfOpen() bool {
 	case c.candidates == nil:
 		return c.besideFault
 	}
+
 	return c.absentChecks >= 2
 }
 

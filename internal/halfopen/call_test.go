@@ -14,6 +14,7 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 	listing := func(s Sessions) snapshot { return snapshot{responded: true, sessions: s} }
 	idle := listing(Sessions{})
 	busy := listing(Sessions{"a": {time.Second, true, false}})
+
 	unlisted := listing(nil)
 	down := snapshot{}
 	hidden := listing(Sessions{"hidden": {}})
@@ -47,11 +48,13 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 			notReadyAt := never
 			endAt := never
 			c.timeout = max(c.timeout, defaultTimeout())
+
 			for n := 1; n < 100 && endAt == never; n++ {
 				c.waited += Interval
 				if tc.canceled {
 					c.canceledChecks++
 				}
+
 				c.observe(tc.checks[min(n, len(tc.checks))-1], c.waited)
 				if c.failsReadiness() && notReadyAt == never {
 					notReadyAt = n
@@ -60,6 +63,7 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 					endAt = n
 				}
 			}
+
 			require.Equal(t, tc.notReadyAt, notReadyAt)
 			require.Equal(t, tc.endAt, endAt)
 		})

@@ -19,13 +19,16 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 		timedOut := limited.Err() != nil
 		timer.Stop()
 		cancel()
+
 		if err != nil && pastDeadline(ctx) {
 			timeutil.Sleep(ctx, Interval/5) // a dial can time out before the context's timer fires
 		}
+
 		if err == nil || !timedOut {
 			m.starved.Store(nil)
 			return conn, err
 		}
+
 		m.noteStarved(began)
 		if ctx.Err() != nil {
 			return conn, err
@@ -62,15 +65,18 @@ func (m *Monitor) noteStarved(began time.Time) {
 	if since == nil || time.Since(*since) < defaultTimeout() || m.held.Load() > 0 || !m.server.listsTransactions {
 		return
 	}
+
 	go func() {
 		sessions := m.snapshot().sessions
 		if sessions == nil {
 			return
 		}
+
 		busy := false
 		for _, s := range sessions {
 			busy = busy || s.Age >= Interval
 		}
+
 		if busy {
 			m.starved.CompareAndSwap(since, nil)
 		} else {

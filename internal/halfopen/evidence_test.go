@@ -43,10 +43,12 @@ func TestA19_VerdictDoesNotRenewItsEvidence(t *testing.T) {
 				conn := make(waitingConn)
 				w := m.Watch(t.Context(), conn)
 				defer func() { w.Stop(); close(conn) }()
+
 				w.SetKind(test.kind)
 				time.Sleep(time.Second)
 				m.Suspect()
 				fault := time.Now()
+
 				time.Sleep(8 * Interval)
 				require.ErrorIs(t, m.Err(), ErrUnresponsive)
 				require.True(t, w.Closed())

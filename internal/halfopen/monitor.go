@@ -96,9 +96,11 @@ func (m *Monitor) Err() error {
 	if m.blocked.Load() > 0 {
 		return ErrUnresponsive
 	}
+
 	if since := m.starved.Load(); since != nil && since == m.stuck.Load() {
 		return errStarved
 	}
+
 	return nil
 }
 
@@ -108,18 +110,21 @@ func (m *Monitor) Report(kind Kind) {
 	now := time.Now()
 	m.mu.Lock()
 	m.fault = now
+
 	if kind == Instant {
 		m.confirmed = now
 		m.extendedUntil = now
 		go m.pool.CloseEnded()
 	}
 	m.mu.Unlock()
+
 	if m.discarding.CompareAndSwap(false, true) {
 		go func() { // database/sql may be holding the pool's lock in a call on such a connection
 			m.pool.DiscardIdle()
 			m.discarding.Store(false)
 		}()
 	}
+
 	time.Sleep(Interval / 10) // keeps the caller's retry from taking an idle connection first
 }
 

@@ -73,6 +73,7 @@ func listMySQL(query Query) Sessions {
 			return nil
 		}
 	}
+
 	// The list does not identify transactions, so only repeated samples exclude sessions that run short statements.
 	const samples = 20
 	busy := sampleMySQL(query)
@@ -84,6 +85,7 @@ func listMySQL(query Query) Sessions {
 		}
 		busy.retain(next)
 	}
+
 	return busy
 }
 
@@ -99,21 +101,26 @@ func parseSessions(rows []string, err error) Sessions {
 	if err != nil {
 		return nil
 	}
+
 	sessions := Sessions{}
 	for _, row := range rows {
 		fields := strings.Fields(row)
 		if len(fields) < 3 {
 			return nil
 		}
+
 		age, err := time.ParseDuration(fields[0])
 		if err != nil {
 			return nil
 		}
+
 		sessions[fields[1]] = Session{Age: age, Running: fields[2] != "idle", Locked: fields[2] == "locked"}
 	}
+
 	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
 		return nil
 	}
+
 	delete(sessions, "self")
 	return sessions
 }
@@ -141,15 +148,19 @@ func (m *Monitor) snapshot() snapshot {
 	oldest := time.Now().Add(-Interval * 4 / 5) // later than the caller's previous check
 	m.asking.Lock()
 	defer m.asking.Unlock()
+
 	if m.latest.began.After(oldest) {
 		return m.latest
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), Interval)
 	defer cancel()
+
 	m.latest = snapshot{began: time.Now()}
 	result := make(chan snapshot, 1)
 	go func(s snapshot) { // lib/pq may ignore ctx
 		defer func() { _ = recover(); result <- s }() // the application's driver hooks run here
+
 		err := m.pool.Direct(ctx, func(query Query) error {
 			// A pooler accepts connections even if it has no free server connection.
 			_, err := query("SELECT 'ping'")
@@ -159,12 +170,15 @@ func (m *Monitor) snapshot() snapshot {
 			}
 			return err
 		})
+
 		s.responded = s.responded || health.AtConnectionLimit(err) // half-open sessions may use up the limit
 	}(m.latest)
+
 	select {
 	case m.latest = <-result:
 	case <-ctx.Done():
 	}
+
 	return m.latest
 }
 
@@ -173,6 +187,7 @@ func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
 	if m == nil {
 		return false
 	}
+
 	_ = m.pool.Direct(ctx, func(query Query) error {
 		_, err := query("BEGIN") // can wait for a busy pooler
 		if err == nil {
@@ -182,5 +197,6 @@ func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
 		}
 		return err
 	})
+
 	return blocks
 }

@@ -81,13 +81,16 @@ func (w *Watch) Stop() {
 	if w == nil {
 		return
 	}
+
 	w.timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if !w.stopped {
 		w.monitor.starved.Store(nil)
 		w.monitor.held.Add(-1)
 	}
+
 	w.stopped = true
 	if w.stop != nil {
 		w.stop()
@@ -95,6 +98,7 @@ func (w *Watch) Stop() {
 	if w.unregister != nil {
 		w.unregister()
 	}
+
 	// an idle connection can refer to w, and must not retain a delivery
 	w.last = nil
 	w.unregister = nil
@@ -118,11 +122,13 @@ func (w *Watch) Explain(err error) error {
 func (w *Watch) run() {
 	held, stop := context.WithCancel(context.Background())
 	defer stop()
+
 	w.mu.Lock()
 	w.stop = stop
 	w.register()
 	running := !w.stopped
 	w.mu.Unlock()
+
 	for ; running; running = timeutil.Sleep(held, Interval/5) {
 		w.follow(held)
 	}
@@ -137,30 +143,37 @@ func (w *Watch) follow(held context.Context) {
 	c := call{timeout: m.timeout()}
 	blocked := false
 	reported := false
+
 	defer func() {
 		if blocked {
 			m.blocked.Add(-1)
 		}
 	}()
+
 	for timeutil.Sleep(pending, Interval) {
 		if w.ctx.Err() != nil {
 			c.canceledChecks++
 		}
+
 		s := m.snapshot()
 		if pending.Err() != nil {
 			return
 		}
+
 		c.kind, c.besideFault = Kind(w.kind.Load()), m.faultSince(w.began)
 		c.waited, c.timeout = time.Since(began), min(c.timeout, m.timeout())
 		c.observe(s, time.Since(w.began))
+
 		if c.failsReadiness() && !blocked {
 			blocked = true
 			m.blocked.Add(1)
 		}
+
 		if c.isEvidence() && !reported {
 			reported = true
 			m.Report(c.kind)
 		}
+
 		if c.expired() && pending.Err() == nil {
 			if c.canceledChecks == 0 {
 				m.extend(c.timeout, w.began)

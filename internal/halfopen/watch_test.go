@@ -32,8 +32,10 @@ func TestA8_CancellationClosesTheSocketUntilTheWatchStops(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancelCtx := context.WithCancel(t.Context())
 				defer cancelCtx()
+
 				w := new(Monitor).Watch(context.Background(), idleConn{})
 				defer w.Stop()
+
 				do := map[string]func(){
 					wait: func() { time.Sleep(Interval / 2) }, register: func() { w.CloseOnCancel(ctx) }, cancel: cancelCtx, stop: w.Stop,
 				}
@@ -41,6 +43,7 @@ func TestA8_CancellationClosesTheSocketUntilTheWatchStops(t *testing.T) {
 					do[step]()
 					synctest.Wait()
 				}
+
 				require.Equal(t, test.closed, w.Closed())
 			})
 		})

@@ -38,17 +38,20 @@ type coalescer struct {
 func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.flushed == nil {
 		c.pending = map[string]int{}
 		c.flushed = make(chan struct{})
 		c.running.Go(c.run)
 	}
+
 	c.ctx = ctx
 	for _, token := range tokens {
 		if left, known := c.pending[token]; known || len(c.pending) <= maxTokens {
 			c.pending[token] = max(left, times)
 		}
 	}
+
 	return c.flushed
 }
 
@@ -61,6 +64,7 @@ func (c *coalescer) run() {
 		if len(tokens) > maxTokens {
 			tokens = nil
 		}
+
 		c.flush(ctx, tokens)
 		close(flushed)
 		timeutil.Sleep(ctx, pause)
@@ -72,11 +76,13 @@ func (c *coalescer) run() {
 func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(c.pending) == 0 {
 		c.ctx = nil
 		c.flushed = nil
 		return nil, nil, nil
 	}
+
 	for token := range c.pending {
 		tokens = append(tokens, token)
 		c.pending[token]--
@@ -84,6 +90,7 @@ func (c *coalescer) take() (ctx context.Context, tokens []string, flushed chan s
 			delete(c.pending, token)
 		}
 	}
+
 	flushed = c.flushed
 	c.flushed = make(chan struct{})
 	return c.ctx, tokens, flushed

@@ -34,6 +34,7 @@ func FromDriver(conn any) (Conn, error) {
 	case c.Wait != nil:
 		return Conn{PID: c.PID, Exec: execOn(c.Execer), Wait: c.Wait}, nil
 	}
+
 	return fromPQ(c), nil
 }
 
@@ -46,10 +47,13 @@ func (n *Notifier) CheckDriver(ctx context.Context, logger watermill.LoggerAdapt
 	if n == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+
 	result := make(chan error, 1)
 	go func() { result <- n.cfg.Driver.Dedicated(ctx, func(Conn) error { return nil }) }()
+
 	select {
 	case err := <-result:
 		logline.IfUnreadable(logger, err, pollsInstead)
@@ -100,14 +104,17 @@ func readNotification(r io.Reader) (string, error) {
 		if _, err := io.ReadFull(r, header[:]); err != nil {
 			return "", fmt.Errorf("read a notification: %w", err)
 		}
+
 		size := binary.BigEndian.Uint32(header[1:]) - 4
 		if size > maxMessage {
 			return "", fmt.Errorf("read a notification: the server sent a message of %d bytes", size)
 		}
+
 		body := make([]byte, size)
 		if _, err := io.ReadFull(r, body); err != nil {
 			return "", fmt.Errorf("read a notification: %w", err)
 		}
+
 		if header[0] == 'A' && size > 4 { // a process ID, then the channel and the payload, each ending in NUL
 			_, payload, _ := bytes.Cut(body[4:size-1], []byte{0})
 			return string(payload), nil

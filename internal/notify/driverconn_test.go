@@ -41,6 +41,7 @@ func (waiting[Arg, Result]) WaitForNotification(Arg) (*Result, error) { panic("p
 
 func TestC14_ChangedDriverFallsBackToPolling(t *testing.T) {
 	type notification struct{ Payload string }
+
 	for name, c := range map[string]struct {
 		conn  any
 		cause string

@@ -86,9 +86,11 @@ func (l *listener) run(ctx context.Context) {
 			if err := l.listen(ctx, conn); err != nil {
 				return err
 			}
+
 			if interrupted {
 				logResumed.Log(l.logger(), nil)
 			}
+
 			interrupted = false
 			backoff = minBackoff
 			l.wake(nil) // for the rows that were committed while no connection was listening
@@ -110,6 +112,7 @@ func (l *listener) run(ctx context.Context) {
 			interrupted = true
 			logInterrupted.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
 		}
+
 		if !timeutil.Sleep(ctx, backoff/2+rand.N(backoff/2)) {
 			return
 		}
@@ -122,6 +125,7 @@ func (l *listener) run(ctx context.Context) {
 func (l *listener) listen(ctx context.Context, conn Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+
 	direct := int64(1)
 	err := error(nil)
 	if !l.cfg.Direct {
@@ -130,12 +134,14 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 	if err == nil && direct == 0 {
 		return errPooler
 	}
+
 	if err == nil {
 		_, err = conn.Exec(ctx, "LISTEN "+channel)
 	}
 	if refused(err) {
 		return fmt.Errorf("%w on this server: %w", errors.ErrUnsupported, err)
 	}
+
 	return err
 }
 
@@ -143,14 +149,18 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 func (l *listener) receive(ctx context.Context, conn Conn) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	silence := time.AfterFunc(maxSilence, func() { cancel(errSilent) })
 	defer silence.Stop()
+
 	for {
 		payload, err := conn.Wait(waiting)
 		if err != nil {
 			return cmp.Or(context.Cause(waiting), err)
 		}
+
 		silence.Reset(maxSilence)
+
 		if tokens := strings.Fields(payload); len(tokens) == 0 {
 			l.incoming.add(ctx, 1, anyQueue)
 		} else {
@@ -170,6 +180,7 @@ const anyQueue = ""
 func (l *listener) watched(tokens []string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	return slices.DeleteFunc(tokens, func(token string) bool {
 		if queue, report, ok := strings.Cut(token, reportSeparator); ok {
 			for _, w := range l.watchers[queue] {
@@ -186,14 +197,17 @@ func (l *listener) watched(tokens []string) []string {
 func (l *listener) wake(tokens []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, token := range tokens {
 		for _, w := range l.watchers[token] {
 			w.Wake()
 		}
 	}
+
 	if len(tokens) > 0 && !slices.Contains(tokens, anyQueue) {
 		return
 	}
+
 	for _, watchers := range l.watchers {
 		for _, w := range watchers {
 			w.Poll()
@@ -205,6 +219,7 @@ func (l *listener) wake(tokens []string) {
 func (l *listener) logger() watermill.LoggerAdapter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for _, watchers := range l.watchers {
 		for _, w := range watchers {
 			if !logline.Discards(w.Logger) {
@@ -212,5 +227,6 @@ func (l *listener) logger() watermill.LoggerAdapter {
 			}
 		}
 	}
+
 	return watermill.NopLogger{}
 }

@@ -104,10 +104,12 @@ func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	if n == nil || len(queues) == 0 || n.unsupported.Load() {
 		return
 	}
+
 	tokens := make([]string, len(queues))
 	for i, queue := range queues {
 		tokens[i] = n.token(queue)
 	}
+
 	ctx = context.WithoutCancel(ctx)
 	flushed := n.outgoing.add(ctx, 1, tokens...)
 	if limit := n.waitLimit(tokens); limit > 0 {
@@ -119,10 +121,12 @@ func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.awaited == nil {
 		n.waitUntil = time.Now().Add(firstWait)
 		n.awaited = map[string]bool{}
 	}
+
 	left := time.Until(n.waitUntil)
 	for _, token := range tokens {
 		if left > 0 && !n.awaited[token] {
@@ -130,6 +134,7 @@ func (n *Notifier) waitLimit(tokens []string) (limit time.Duration) {
 			limit = left
 		}
 	}
+
 	return limit
 }
 
@@ -142,9 +147,11 @@ func (n *Notifier) AnnounceUnlessLocal(ctx context.Context, queue string, local 
 	if n == nil {
 		return
 	}
+
 	n.mu.RLock()
 	served := n.local[local] > 0
 	n.mu.RUnlock()
+
 	if !served {
 		n.Announce(ctx, queue)
 	}

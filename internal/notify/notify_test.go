@@ -45,6 +45,7 @@ func (s *server) ExecOnPool(_ context.Context, statement string) error {
 
 func (s *server) Dedicated(_ context.Context, use func(Conn) error) error {
 	s.opened.Add(1)
+
 	return use(Conn{
 		Exec: func(ctx context.Context, _ string) (int64, error) {
 			if s.stalled.Swap(false) {

@@ -77,11 +77,13 @@ func (n *Notifier) sendReports(ctx context.Context, reports []string) {
 func (s *Standby) Notified() (claim bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	s.misses++
 	if s.misses > standbyAfter && s.peer && now.After(s.busyUntil) && now.Before(s.skipUntil) {
 		return false
 	}
+
 	s.skipUntil = now.Add(minStandby + rand.N(maxStandby-minStandby))
 	return true
 }
@@ -90,17 +92,21 @@ func (s *Standby) Notified() (claim bool) {
 func (s *Standby) Claimed(busy bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	notified := s.misses > 0
 	s.misses = 0
+
 	if !notified || s.send == nil {
 		return
 	}
+
 	sender := s.id
 	last := &s.reported
 	if busy {
 		sender = busySender
 		last = &s.reportedBusy
 	}
+
 	if time.Since(*last) >= reportEvery {
 		*last = time.Now()
 		s.send(s.group + reportSeparator + sender)
@@ -111,6 +117,7 @@ func (s *Standby) Claimed(busy bool) {
 func (s *Standby) receive(report string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch group, sender, _ := strings.Cut(report, reportSeparator); {
 	case group != s.group:
 	case sender == busySender:

@@ -65,9 +65,11 @@ func TestC14_BusyWatcherEndsTheStandby(t *testing.T) {
 		b := all[1]
 		a.win(false)
 		require.Equal(t, standbyAfter, b.answers())
+
 		a.win(true)
 		a.win(false)
 		require.Equal(t, 100, b.answers())
+
 		time.Sleep(busyFor)
 		require.Equal(t, 1, b.answers())
 	})
@@ -82,13 +84,16 @@ func TestC14_ReportsAreRare(t *testing.T) {
 			defer s.mu.Unlock()
 			return len(s.sent)
 		}
+
 		all[0].Claimed(false)
 		require.Zero(t, sent(), "the claim followed no notification")
+
 		for range 30 {
 			all[0].Notified()
 			all[0].Claimed(false)
 			time.Sleep(reportEvery / 10)
 		}
+
 		require.Equal(t, 3, sent())
 	})
 }

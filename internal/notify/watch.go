@@ -47,16 +47,19 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 	if n == nil {
 		return func() {}
 	}
+
 	key, token := poolKey{n.cfg.Driver.Pool(), n.cfg.Direct}, n.token(w.Queue)
 	n.countLocal(w.Local, 1)
 
 	listeners.Lock()
 	defer listeners.Unlock()
+
 	l, shared := listeners.byPool[key]
 	if !shared {
 		l = newListener(n.cfg)
 		listeners.byPool[key] = l
 	}
+
 	l.add(token, &w)
 	if w.Standby != nil {
 		w.Standby.join(ctx, n, token)
@@ -64,6 +67,7 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 	if !shared {
 		l.start(ctx)
 	}
+
 	return func() {
 		n.countLocal(w.Local, -1)
 		listeners.Lock()
@@ -72,6 +76,7 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 			delete(listeners.byPool, key)
 		}
 		listeners.Unlock()
+
 		if last {
 			l.cancel()
 			timeutil.Sleep(context.Background(), closeWait, l.done)
@@ -83,8 +88,10 @@ func (n *Notifier) countLocal(local <-chan struct{}, delta int) {
 	if local == nil {
 		return
 	}
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.local[local] += delta
 	if n.local[local] == 0 {
 		delete(n.local, local)

@@ -19,10 +19,12 @@ func DropPostgres(admin *sql.DB, name string) error {
 	if _, err := admin.ExecContext(ctx, "ALTER DATABASE "+name+" ALLOW_CONNECTIONS false"); err != nil {
 		return err
 	}
+
 	for deadline := time.Now().Add(time.Minute); ; {
 		if _, err := admin.ExecContext(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1", name); err != nil {
 			return err
 		}
+
 		// Postgres waits 5 s for terminated backends to exit. They can take longer on a slow disk,
 		// so retry while the database is in use.
 		_, err := admin.ExecContext(ctx, "DROP DATABASE "+name)

@@ -35,6 +35,7 @@ func (v Defaults) add(name string, field reflect.Value) {
 	if field.Kind() != reflect.Struct {
 		return
 	}
+
 	for i := range field.NumField() {
 		if field.Type().Field(i).IsExported() {
 			v.add(name+"."+field.Type().Field(i).Name, field.Field(i))
@@ -51,9 +52,11 @@ func FormatDefault(value any) string {
 	case timed:
 		return duration(d)
 	}
+
 	if named, ok := value.(fmt.Stringer); ok && field.Kind() != reflect.Interface && field.Kind() != reflect.Pointer {
 		return named.String()
 	}
+
 	switch {
 	case field.Kind() == reflect.Int:
 		return grouped(field.Int())
@@ -68,6 +71,7 @@ func FormatDefault(value any) string {
 		}
 		return strings.Join(parts, ", ")
 	}
+
 	return fmt.Sprint(value)
 }
 
@@ -82,9 +86,11 @@ func duration(d time.Duration) string {
 			return grouped(int64(d/unit.d)) + " " + unit.name
 		}
 	}
+
 	if d == 0 {
 		return "0"
 	}
+
 	return d.String()
 }
 
@@ -133,14 +139,17 @@ func (v Defaults) CompareReference(t testing.TB, atLeast int) {
 		if !found || strings.HasPrefix(value, "{") { // a struct's fields have separate entries
 			continue
 		}
+
 		text, _, _ = strings.Cut(text, "\n#")
 		if slices.Contains([]string{"none", "false", "0", "Default"}, value) {
 			assert.NotRegexp(t, `Defaults to ([1-9]|true)`, text, "the default of %s is %s", name, value)
 		} else {
 			assert.Regexp(t, `(?i)defaults? to `+regexp.QuoteMeta(value)+`([.,;]?\s\D|\.\s*$)`, units.Replace(text), "correct the comment of %s, and run make docs", name)
 		}
+
 		compared++
 	}
+
 	require.GreaterOrEqual(t, compared, atLeast)
 }
 
@@ -161,6 +170,7 @@ func (v Defaults) CompareTables(t testing.TB) {
 			}
 		}
 	}
+
 	require.NotZero(t, compared, "no table of defaults is found in docs")
 }
 
@@ -174,12 +184,14 @@ func (v Defaults) CompareText(t testing.TB, pattern string) {
 			if strings.Contains(full, ".") { // a bare name can also belong to another package
 				full = v.find(full)
 			}
+
 			if _, known := v[full]; known {
 				v.compare(t, page, full, strings.Join(strings.Fields(m[2]), " "))
 				compared++
 			}
 		}
 	}
+
 	require.NotZero(t, compared, "no default is found in docs/%s", pattern)
 }
 
@@ -196,16 +208,19 @@ func (v Defaults) compare(t testing.TB, page, full, given string) {
 func Pages(t testing.TB, pattern string) map[string]string {
 	root, err := os.Getwd()
 	require.NoError(t, err)
+
 	for docs := filepath.Join("docs", "README.md"); ; root = filepath.Dir(root) {
 		if _, err := os.Stat(filepath.Join(root, docs)); err == nil {
 			break
 		}
 		require.NotEqual(t, root, filepath.Dir(root), "no directory above this one has the manual")
 	}
+
 	found := map[string]string{}
 	for _, directory := range []string{"docs", filepath.Join("docs", "operations")} {
 		names, err := filepath.Glob(filepath.Join(root, directory, pattern))
 		require.NoError(t, err)
+
 		for _, name := range names {
 			text, err := os.ReadFile(name)
 			require.NoError(t, err)
@@ -214,5 +229,6 @@ func Pages(t testing.TB, pattern string) map[string]string {
 			found[page] = string(text)
 		}
 	}
+
 	return found
 }

@@ -29,6 +29,7 @@ func CallEveryMethod(ctx context.Context, value any) (results []CallResult) {
 			results = append(results, r)
 		}
 	}
+
 	return results
 }
 
@@ -43,12 +44,14 @@ func (r *CallResult) call(ctx context.Context, method reflect.Value, plain bool)
 		}
 		args = append(args, argument(ctx, in, plain))
 	}
+
 	out := method.Call(args)
 	for _, result := range out {
 		if open, ok := result.Interface().(io.Closer); ok && !result.IsZero() {
 			defer func() { _ = open.Close() }()
 		}
 	}
+
 	if last := of.NumOut() - 1; last >= 0 && of.Out(last) == reflect.TypeFor[error]() {
 		r.Returns = true
 		r.Err, _ = out[last].Interface().(error)
@@ -79,5 +82,6 @@ func argument(ctx context.Context, of reflect.Type, plain bool) reflect.Value {
 			}
 		}
 	}
+
 	return v
 }

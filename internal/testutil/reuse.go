@@ -21,6 +21,7 @@ func (r *Reuse[T]) Take(t testing.TB, create func() T, reset func(T)) T {
 	} else {
 		db = create()
 	}
+
 	t.Cleanup(func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -28,6 +29,7 @@ func (r *Reuse[T]) Take(t testing.TB, create func() T, reset func(T)) T {
 			r.idle = append(r.idle, db)
 		}
 	})
+
 	return db
 }
 

@@ -20,15 +20,19 @@ const OldPostgres = "Postgres is too old"
 // must work on Postgres 12.
 func NeedsPostgres(t testing.TB, major int, feature string) {
 	t.Helper()
+
 	dsn := os.Getenv(services.PostgresVariable)
 	if dsn == "" {
 		return // no server is configured; the test is skipped when it requests a database
 	}
+
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
 	defer func() { _ = db.Close() }()
+
 	var version int
 	require.NoError(t, db.QueryRowContext(t.Context(), "SHOW server_version_num").Scan(&version))
+
 	if version/10000 < major {
 		t.Skipf("%s: %s needs version %d", OldPostgres, feature, major)
 	}

@@ -31,30 +31,37 @@ type Certificate struct {
 // NewCertificate returns a certificate that is valid only for name, a host name or an IP address.
 func NewCertificate(t testing.TB, name string) Certificate {
 	t.Helper()
+
 	issue := func(template, parent *x509.Certificate, signer ed25519.PrivateKey) (*x509.Certificate, ed25519.PrivateKey) {
 		public, private, err := ed25519.GenerateKey(rand.Reader)
 		require.NoError(t, err)
+
 		if parent == nil {
 			parent = template
 			signer = private
 		}
+
 		template.NotBefore = time.Now().Add(-time.Hour)
 		template.NotAfter = time.Now().Add(time.Hour)
 		der, err := x509.CreateCertificate(rand.Reader, template, parent, public, signer)
 		require.NoError(t, err)
+
 		cert, err := x509.ParseCertificate(der)
 		require.NoError(t, err)
 		return cert, private
 	}
+
 	ca, signer := issue(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "CA of " + name}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}, nil, nil)
+
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}}
 	if ip := net.ParseIP(name); ip != nil {
 		template.IPAddresses = []net.IP{ip}
 	} else {
 		template.DNSNames = []string{name}
 	}
+
 	leaf, private := issue(template, ca, signer)
 	key, err := x509.MarshalPKCS8PrivateKey(private)
 	require.NoError(t, err)
@@ -65,6 +72,7 @@ func NewCertificate(t testing.TB, name string) Certificate {
 		require.NoError(t, os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
 		return path
 	}
+
 	return Certificate{
 		Certificate: tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: private, Leaf: leaf},
 		CAFile:      write("ca.pem", "CERTIFICATE", ca.Raw),
@@ -87,34 +95,41 @@ func CertPool(certificates ...Certificate) *x509.CertPool {
 // certificate. It returns its address on 127.0.0.1 and stops with the test.
 func TLSProxy(t testing.TB, upstream string, server, client Certificate) (address string) {
 	t.Helper()
+
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{
 		Certificates: []tls.Certificate{server.Certificate}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: CertPool(client),
 	})
 	require.NoError(t, err)
+
 	var running sync.WaitGroup
 	t.Cleanup(func() {
 		_ = listener.Close()
 		running.Wait()
 	})
+
 	pipe := func(to, from net.Conn) {
 		defer context.AfterFunc(t.Context(), func() { _ = from.Close() })()
 		_, _ = io.Copy(to, from)
 		_ = to.Close()
 	}
+
 	running.Go(func() {
 		for {
 			front, err := listener.Accept()
 			if err != nil {
 				return
 			}
+
 			back, err := net.Dial("tcp", upstream)
 			if err != nil {
 				_ = front.Close()
 				continue
 			}
+
 			running.Go(func() { pipe(front, back) })
 			running.Go(func() { pipe(back, front) })
 		}
 	})
+
 	return listener.Addr().String()
 }

@@ -23,12 +23,14 @@ func validateBrokers(brokers []string) error {
 	if len(brokers) == 0 {
 		return errors.New("kafka: Brokers is empty; set it to at least one address of the form host:port")
 	}
+
 	for i, address := range brokers {
 		address = strings.TrimSpace(address)
 		if address == "" || strings.ContainsAny(address, ",/@ ") {
 			return fmt.Errorf("kafka: Brokers[%d] is not of the form host:port; give one address per element, and set TLS and SASL in Options", i)
 		}
 	}
+
 	return nil
 }
 
@@ -67,6 +69,7 @@ func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataReq
 		sender   int
 		err      error
 	}
+
 	results := make(chan result, len(brokers))
 	ask := func(i int) {
 		// A slow request outlives the call, because canceling it would close a shared connection.
@@ -76,14 +79,17 @@ func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataReq
 		response, err := brokers[i].Request(ctx, &own)
 		results <- result{response, i, err}
 	}
+
 	order := rand.Perm(len(brokers))
 	go ask(order[0])
+
 	askOthers := sync.OnceFunc(func() {
 		for _, i := range order[1:] {
 			go ask(i)
 		}
 	})
 	defer time.AfterFunc(firstBrokerWait, askOthers).Stop()
+
 	for range brokers {
 		select {
 		case r := <-results:
@@ -96,6 +102,7 @@ func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataReq
 			return nil, 0, cmp.Or(err, ctx.Err())
 		}
 	}
+
 	return nil, 0, err
 }
 

@@ -29,16 +29,19 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer db.Close()
+
 	work := uow.New(uow.SQL(db), dialect.Postgres)
 	inbox := inboxstore.New(work)
 	outbox := outboxstore.New(work)
 
 	brokers := []string{"localhost:9092"}
+
 	publisher, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: brokers}, nil)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer publisher.Close()
+
 	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: brokers, ConsumerGroup: "ledger"}, nil)
 	if err != nil {
 		log.Fatal(err)
@@ -48,6 +51,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	r.AddConsumerHandler("ledger", "deposits", subscriber, func(msg *message.Message) error {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		if err != nil {
@@ -66,6 +70,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	if err := r.Run(ctx); err != nil {
 		log.Fatal(err)
 	}
@@ -83,6 +88,7 @@ func ExampleDefaultMarshaler() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(msg.UUID, string(msg.Payload), msg.Metadata.Get("currency"))
 	// Output: deposit-1 1000 EUR
 }

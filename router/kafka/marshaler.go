@@ -31,12 +31,14 @@ func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record
 	if msg.Metadata[UUIDHeaderKey] != "" {
 		return nil, fmt.Errorf("kafka: the metadata key %s is reserved for the message ID; remove it", UUIDHeaderKey)
 	}
+
 	headers := append(make([]kgo.RecordHeader, 0, len(msg.Metadata)+1), kgo.RecordHeader{Key: UUIDHeaderKey, Value: []byte(msg.UUID)})
 	for key, value := range msg.Metadata {
 		if key != UUIDHeaderKey {
 			headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
 		}
 	}
+
 	return &kgo.Record{Topic: topic, Value: msg.Payload, Headers: headers}, nil
 }
 

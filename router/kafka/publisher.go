@@ -44,25 +44,31 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if err := validateBrokers(cfg.Brokers); err != nil {
 		return nil, err
 	}
+
 	cfg.Timeout = cmp.Or(cfg.Timeout, 10*time.Second)
 	if cfg.Timeout < time.Millisecond {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Timeout must be at least 1ms, got %s; use 0 for the default", cfg.Timeout)
 	}
+
 	if i := slices.Index(cfg.Options, nil); i >= 0 {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Options[%d] is nil; remove it", i)
 	}
+
 	if cfg.Marshaler == nil {
 		cfg.Marshaler = DefaultMarshaler{}
 	}
 	if logger == nil {
 		logger = watermill.NopLogger{}
 	}
+
 	cfg.Brokers = slices.Clone(cfg.Brokers)
 	cfg.Options = slices.Clone(cfg.Options)
+
 	client, err := cfg.newClient(logger)
 	if err != nil {
 		return nil, err
 	}
+
 	return &Publisher{cfg: cfg, logger: logger, client: client, seeds: newSeedChoice(client, cfg.Timeout), topics: map[string]*publishTopic{}}, nil
 }
 
@@ -83,10 +89,12 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
 	}
 	defer p.calls.Done()
+
 	publications := make([]publication, len(messages))
 	for i, msg := range messages {
 		publications[i] = p.marshal(topic, msg)
 	}
+
 	var chains sync.WaitGroup
 	deadline := time.Now().Add(p.cfg.Timeout)
 	for _, first := range chainByKey(publications) {
@@ -97,6 +105,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 			chains.Go(func() { p.finishChain(first) })
 		}
 	}
+
 	chains.Wait()
 	return p.classify(publications)
 }
@@ -107,16 +116,20 @@ func (p *Publisher) Ping(ctx context.Context) error {
 	client := p.client
 	closed := p.closed
 	p.mu.Unlock()
+
 	if closed {
 		return ErrClosed
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout)
 	defer cancel()
+
 	p.seeds.await(ctx)
 	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
 		p.seeds.restore()
 		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
+
 	return nil
 }
 
@@ -142,6 +155,7 @@ func (p *Publisher) Close() error {
 		p.calls.Wait()
 		closeClient()
 	})
+
 	return nil
 }
 
@@ -150,13 +164,16 @@ func (p *Publisher) Close() error {
 func (p *Publisher) replaceClient(old *kgo.Client, cause error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed || p.client != old {
 		return
 	}
+
 	old.Close() // first, because a metrics hook can serve only one client at a time
 	client, err := p.cfg.newClient(p.logger)
 	if err == nil { // NewPublisher has validated the same configuration
 		p.client = client
 	}
+
 	logPublisherRestarted.Log(p.logger, watermill.LogFields{"cause": errors.Join(cause, err)})
 }

@@ -45,14 +45,17 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 		// Without this option, records that have timed out would accumulate during an outage.
 		kgo.AllowIdempotentProduceCancellation(),
 	}, c.Options)
+
 	// Publishers that count different numbers of partitions send a key to different partitions.
 	if fresh := append([]kgo.Opt{kgo.MetadataMaxAge(metadataMaxAge)}, options...); kgo.ValidateOpts(fresh...) == nil {
 		options = fresh // otherwise Options has a higher kgo.MetadataMinAge
 	}
+
 	client, err := kgo.NewClient(options...)
 	if err != nil { // franz-go rejects fewer acknowledgments and transactions in combination with these defaults
 		return nil, fmt.Errorf("kafka: PublisherConfig.Brokers or Options is invalid for an idempotent publisher without transactions: %w", err)
 	}
+
 	var errs []error
 	for _, option := range []struct {
 		name string
@@ -67,10 +70,12 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 			errs = append(errs, fmt.Errorf("kafka: PublisherConfig.Options contains kgo.%s, so %s; remove it", option.name, option.why))
 		}
 	}
+
 	if len(errs) > 0 {
 		client.Close()
 		return nil, errors.Join(errs...)
 	}
+
 	return client, nil
 }
 

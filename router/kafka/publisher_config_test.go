@@ -15,6 +15,7 @@ func TestPublisherLooksForNewPartitionsAsOftenAsASubscriber(t *testing.T) {
 		defer p.Close()
 		return p.client.OptValue(kgo.MetadataMaxAge)
 	}
+
 	require.Equal(t, 30*time.Second, maxAge())
 	require.Equal(t, time.Minute, maxAge(kgo.MetadataMaxAge(time.Minute)))
 	require.Equal(t, 5*time.Minute, maxAge(kgo.MetadataMinAge(time.Minute)))

@@ -29,6 +29,7 @@ func (p *Publisher) classify(publications []publication) []error {
 		defer cancel()
 		return p.Ping(ctx)
 	})
+
 	errs := make([]error, len(publications))
 	for i := range publications {
 		pub := &publications[i]
@@ -53,8 +54,10 @@ func (p *Publisher) classify(publications []publication) []error {
 		default:
 			err = outboxstore.Busy(err)
 		}
+
 		errs[i] = fmt.Errorf("kafka: publishing message %q to topic %q: %w", pub.msg.UUID, pub.record.Topic, err)
 	}
+
 	return errs
 }
 

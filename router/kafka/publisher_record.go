@@ -51,9 +51,11 @@ func (p *Publisher) marshal(topic string, msg *message.Message) publication {
 			pub.err = outboxstore.Rejected(err)
 		}
 	}
+
 	if key := outboxstore.FromMessage(topic, msg).OrderingKey; key != "" && pub.record.Key == nil {
 		pub.record.Key = []byte(key)
 	}
+
 	return pub
 }
 
@@ -70,8 +72,10 @@ func chainByKey(publications []publication) (starts []*publication) {
 				continue
 			}
 		}
+
 		starts = append(starts, pub)
 	}
+
 	return starts
 }
 
@@ -92,18 +96,22 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	if pub.err = cmp.Or(pub.err, pub.msg.Context().Err()); pub.err != nil {
 		return
 	}
+
 	client, topic := p.route(pub.record.Topic)
 	pub.client = client
 	pub.topic = topic
+
 	units := int64(1)
 	if pub.alone {
 		units = math.MaxInt64
 	}
+
 	// Canceling the context of Produce closes a shared connection, so it has only the deadline. The
 	// client checks the record's own context between requests.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
 	p.seeds.await(ctx)
+
 	err := topic.inFlight.Acquire(ctx, units)
 	stop()
 	if err != nil {
@@ -111,11 +119,13 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		pub.err = err
 		return
 	}
+
 	record := pub.record
 	result := make(chan error, 1)
 	record.Context, pub.abandon = context.WithCancel(withPartitionReport(ctx, pub))
 	pub.deadline = deadline
 	pub.result = result
+
 	pub.client.Produce(ctx, &record, func(r *kgo.Record, err error) {
 		if err == nil {
 			topic.stalled.Delete(r.Partition)
@@ -137,6 +147,7 @@ func (p *Publisher) await(pub *publication) {
 		if pub.err == nil || pub.topic == nil {
 			return
 		}
+
 		partition := pub.partition.Load()
 		timedOut = timedOut || time.Until(pub.deadline) <= 0
 		switch gaveUp := timedOut || pub.msg.Context().Err() != nil; {
@@ -147,11 +158,13 @@ func (p *Publisher) await(pub *publication) {
 			pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
 		}
 	}()
+
 	for began := time.Now(); pub.err == nil; {
 		wait := time.Until(pub.deadline)
 		if pub.topic.isStalled(pub.partition.Load()) {
 			wait = min(wait, p.cfg.Timeout/stalledDivisor-time.Since(began))
 		}
+
 		select {
 		case err := <-pub.result:
 			if err == nil || !p.prepareRetry(pub, err) {
@@ -176,22 +189,27 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		shared := !pub.alone
 		pub.alone = true
 		return shared
+
 	case pub.client.Context().Err() != nil: // the client is closed
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return true // an older record of the partition has expired or was abandoned
+
 	case errors.Is(err, kerr.UnknownTopicID):
 		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
 		// Kafka could then discard new records as duplicates.
 		p.replaceClient(pub.client, err)
+
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() == nil:
 		// The client gives up after about a second, but a busy broker needs longer to create a topic.
 		pub.unknown = true
 		return !pub.topic.missing.Load()
+
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && !pub.resent:
 		// The client counts these errors until the partition's next success. After earlier failures, a single
 		// response from before the topic was recreated therefore fails the record.
 		pub.resent = true
 		return true
+
 	default:
 		// The client never repeats a request for a producer ID that Kafka has denied.
 		ctx, cancel := context.WithDeadline(pub.msg.Context(), pub.deadline)
@@ -201,7 +219,9 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		}
 		return false
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	return p.client != pub.client
 }

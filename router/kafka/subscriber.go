@@ -59,9 +59,11 @@ func (c SubscriberConfig) validate() error {
 	if c.InFlight < 0 || c.InFlight > maxInFlight {
 		err = errors.Join(err, fmt.Errorf("kafka: InFlight must be between 1 and %d, got %d; use 0 for the default", maxInFlight, c.InFlight))
 	}
+
 	if i := slices.Index(c.Options, nil); i >= 0 {
 		err = errors.Join(err, fmt.Errorf("kafka: Options[%d] is nil; remove it", i))
 	}
+
 	return err
 }
 
@@ -71,18 +73,22 @@ var atStart = kgo.NewOffset().AtStart()
 func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 	offline, cancel := context.WithCancel(context.Background())
 	cancel()
+
 	client, err := c.idleClient(offline)
 	if err != nil {
 		return values, fmt.Errorf("kafka: Brokers or Options are invalid: %w", err)
 	}
 	defer client.Close()
+
 	if client.OptValue(kgo.ConsumeRegex) == true {
 		return values, errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
 	}
+
 	if client.OptValue(kgo.ConsumeStartOffset) != atStart || client.OptValue(kgo.ConsumeResetOffset) != atStart {
 		return values, errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
 			"remove kgo.ConsumeStartOffset and kgo.ConsumeResetOffset from Options, and set the group's offsets with kafka-consumer-groups --reset-offsets")
 	}
+
 	values.instanceID, _ = client.OptValue(kgo.InstanceID).(string)
 	values.decompressor = client.OptValue(kgo.WithDecompressor).(kgo.Decompressor)
 	values.fetchBytes, values.partitionBytes = client.OptValue(kgo.FetchMaxBytes).(int32), client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
@@ -156,16 +162,19 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	options, err := cfg.inspectOptions()
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.Unmarshaler == nil {
 		cfg.Unmarshaler = DefaultMarshaler{}
 	}
 	if logger == nil {
 		logger = modapi.UnsetLogger()
 	}
+
 	s := &Subscriber{cfg: cfg, logger: logger, options: options, open: &subscriptions{all: map[*subscription]bool{}}}
 	s.self = modapi.Describe(s)
 	return s, nil
@@ -181,19 +190,23 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if err := validateTopic(topic); err != nil {
 		return nil, fmt.Errorf("kafka: subscribe to topic %q: %w", topic, err)
 	}
+
 	q := newSubscription(ctx, s, topic)
 	if !s.open.add(q) {
 		q.cancel()
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
+
 	if err := q.connect(); err != nil {
 		s.open.remove(q)
 		return nil, fmt.Errorf("kafka: subscribe to topic %q: %w", topic, err)
 	}
+
 	go func() {
 		defer s.open.remove(q)
 		q.run()
 	}()
+
 	return q.out, nil
 }
 
@@ -234,13 +247,16 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 	s.open.mu.Lock()
 	closed, all := s.open.closed, slices.Collect(maps.Keys(s.open.all))
 	s.open.mu.Unlock()
+
 	if closed {
 		return ErrClosed
 	}
+
 	if len(all) == 0 {
 		_, err := s.contact(ctx, noTopics())
 		return err
 	}
+
 	var pings errgroup.Group
 	for _, q := range all {
 		pings.Go(func() error {
@@ -254,6 +270,7 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 			return nil
 		})
 	}
+
 	return pings.Wait()
 }
 
@@ -268,20 +285,25 @@ type bootstrap struct {
 func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) (b bootstrap, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+
 	client, err := s.cfg.idleClient(ctx)
 	if err != nil {
 		return b, err
 	}
 	defer client.Close()
+
 	response, sender, err := askAny(ctx, client.SeedBrokers(), request)
 	if err != nil {
 		return b, fmt.Errorf("no broker answers: %w; check Brokers, and the TLS and SASL settings in Options", err)
 	}
+
 	b.seeds = client.OptValue(kgo.SeedBrokers).([]string)
 	b.answering = b.seeds[sender]
+
 	if response.ClusterID != nil {
 		b.cluster = *response.ClusterID
 	}
+
 	return b, nil
 }
 

@@ -59,10 +59,12 @@ func (q *subscription) pollAcks() {
 				return
 			}
 		}
+
 		time.Sleep(ackPoll)
 		for range len(q.polled) {
 			pending = append(pending, <-q.polled)
 		}
+
 		kept := pending[:0]
 		ending := q.ctx.Err() != nil
 		for _, d := range pending {
@@ -77,6 +79,7 @@ func (q *subscription) pollAcks() {
 				kept = append(kept, d)
 			}
 		}
+
 		clear(pending[len(kept):])
 		pending = kept
 	}
@@ -89,14 +92,17 @@ func (q *subscription) awaitAcks(d sent) {
 		acked := q.awaitAck(d)
 		surplus := q.watchers.Add(-1) >= maxWatchers && q.forBatches
 		d.cancel()
+
 		if !acked {
 			q.redeliver(d.record)
 			return
 		}
+
 		q.scheduler.finish(d.record)
 		if surplus {
 			return
 		}
+
 		select {
 		case d = <-q.unacked:
 		case <-q.ended:

@@ -25,10 +25,12 @@ func (q *subscription) decode(fetched *kgo.Record) *record {
 	} else {
 		q.decodeMessage(r, fetched)
 	}
+
 	r.size = len(r.Key) + len(r.uuid) + max(len(r.payload), len(fetched.Value))
 	for _, e := range r.metadata {
 		r.size += len(e.key) + len(e.value)
 	}
+
 	return r
 }
 
@@ -40,6 +42,7 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 	r.Key, r.payload = cloneBoth(fetched.Key, fetched.Value)
 	text := string(fetched.Key) + string(id)
 	r.orderingKey, r.uuid = text[:len(fetched.Key)], text[len(fetched.Key):]
+
 	r.metadata = make([]entry, 0, len(fetched.Headers)-1)
 	for _, h := range fetched.Headers {
 		if h.Key != UUIDHeaderKey {
@@ -65,11 +68,13 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 		msg, _ = DefaultMarshaler{}.Unmarshal(cloneRecord(fetched))
 		msg.UUID = cmp.Or(msg.UUID, r.unreadable.Position)
 	}
+
 	if q.rules.KeyOf != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, r.Record))
 		r.orderingKey = q.rules.KeyOf(msg)
 		r.keyed = err == nil
 	}
+
 	r.setMessage(msg)
 }
 
@@ -89,6 +94,7 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 			msg = nil
 		}
 	}()
+
 	switch msg, err = q.cfg.Unmarshaler.Unmarshal(cloneRecord(r)); {
 	case err != nil:
 		return nil, err
@@ -97,6 +103,7 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 	case msg.UUID == "":
 		q.setID(msg, r)
 	}
+
 	return msg, nil
 }
 
@@ -106,15 +113,19 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 	needed := true
 	replaced := false
 	msg.UUID = recordID(r)
+
 	if q.rules.MessageID != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, describe(r)))
 		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
 	}
+
 	if replaced {
 		msg.UUID = ""
 		return
 	}
+
 	q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+
 	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
 	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
 	// Strict does not reject the record, because a reset of the offsets looks like a switch.
@@ -186,9 +197,11 @@ func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Mes
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
 		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)
 	}
+
 	r := &kgo.Record{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Timestamp: time.UnixMilli(o.Timestamp), Key: o.Key, Value: payload}
 	for _, h := range o.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h[0]), Value: h[1]})
 	}
+
 	return q.unmarshal(r)
 }

@@ -17,6 +17,7 @@ func newIdleSubscription(t *testing.T, u Unmarshaler) (*subscription, *partition
 func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 	type custom struct{ DefaultMarshaler }
 	header := func(key, value string) kgo.RecordHeader { return kgo.RecordHeader{Key: key, Value: []byte(value)} }
+
 	headers := []kgo.RecordHeader{header(UUIDHeaderKey, "old"), header("a", "1"), {Key: "null"}, header("", "x"), header("a", "2"), header(UUIDHeaderKey, "id")}
 	for _, u := range []Unmarshaler{DefaultMarshaler{}, custom{}} {
 		for _, key := range [][]byte{nil, {}, []byte("key")} {
@@ -27,6 +28,7 @@ func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 				q.scheduler.add(p, []*record{q.decode(fetched)}, kgo.EpochOffset{Offset: 8})
 				clear(fetched.Key)
 				clear(fetched.Value)
+
 				var earlier context.Context
 				for range 2 {
 					r := q.scheduler.start()
@@ -35,6 +37,7 @@ func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 					require.Equal(t, value, []byte(msg.Payload))
 					require.EqualValues(t, map[string]string{"a": "2", "null": "", "": "x"}, msg.Metadata)
 					require.Equal(t, string(key), r.orderingKey)
+
 					got, _ := recordIn(msg.Context())
 					require.Equal(t, describe(original), got)
 					require.NoError(t, msg.Context().Err())

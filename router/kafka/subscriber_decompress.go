@@ -30,14 +30,17 @@ type decompressor struct {
 func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.buffered >= maxDecompressedBytes {
 		d.refused = true
 		return nil, errBufferFull
 	}
+
 	batch, err := d.inner.Decompress(src, codec)
 	d.buffered += len(batch)
 	d.in = d.in + int64(len(src))
 	d.out = d.out + int64(len(batch))
+
 	return batch, err
 }
 

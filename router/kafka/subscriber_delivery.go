@@ -50,12 +50,15 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 		Subscriber: s, topic: topic, out: make(chan *message.Message), unacked: make(chan sent), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
 		rules: modapi.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
 	}
+
 	q.keepsUnreadable = modapi.OfferDecoder(ctx, q.decodeAgain)
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
 	q.ctx, q.cancel = context.WithCancel(ctx)
+
 	if s.cfg.InFlight == 0 || s.defaultLimit {
 		modapi.ReportDefaultInFlight(ctx)
 	}
+
 	return q
 }
 
@@ -76,22 +79,27 @@ func (q *subscription) topicRequest() kmsg.MetadataRequest {
 func (q *subscription) run() {
 	defer close(q.out)
 	defer modapi.ObserveLag(q.ctx, q.cfg.MeterProvider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
+
 	if q.forBatches {
 		q.polled = make(chan sent, q.inFlight())
 		q.deliveries.Go(q.pollAcks)
 	}
+
 	q.deliveries.Go(q.dispatch)
+
 	for {
 		q.member.Load().run()
 		if q.ctx.Err() != nil {
 			break
 		}
+
 		// A franz-go client does not follow a topic that is recreated.
 		if err := q.join(q.seeds...); err != nil {
 			logConsumeFailed.Log(q.logger, err, q.fields())
 			break
 		}
 	}
+
 	q.cancel()
 	close(q.ended)
 	q.deliveries.Wait()
@@ -133,6 +141,7 @@ func (q *subscription) send(r *record) {
 		q.deliveries.Go(func() { q.redeliver(r) })
 		return
 	}
+
 	msg, cancel := r.newMessage()
 	select {
 	case q.out <- msg:
@@ -141,6 +150,7 @@ func (q *subscription) send(r *record) {
 	case <-r.partition.stopped:
 	case <-q.ctx.Done():
 	}
+
 	cancel()
 	q.scheduler.fail(r)
 }
@@ -159,10 +169,12 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 		Payload: r.payload, Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
 		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
 	})
+
 	d.msg = *message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))
 	for _, e := range r.metadata {
 		d.msg.Metadata[e.key] = e.value
 	}
+
 	return &d.msg, cancel
 }
 

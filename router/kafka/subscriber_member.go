@@ -73,10 +73,12 @@ func (q *subscription) join(seeds ...string) error {
 	ctx, abort := context.WithCancel(context.Background())
 	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
 	m.decompressor.inner = q.options.decompressor
+
 	options := append([]kgo.Opt{kgo.WithDecompressor(&m.decompressor)}, q.cfg.clientOptions()...)
 	if q.options.instanceID != "" {
 		options = append(options, kgo.InstanceID(q.options.instanceID+"."+q.topic))
 	}
+
 	client, err := kgo.NewClient(append(options,
 		kgo.SeedBrokers(seeds...), kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
@@ -89,10 +91,12 @@ func (q *subscription) join(seeds ...string) error {
 		abort()
 		return err
 	}
+
 	m.step = min(maxStep, client.OptValue(kgo.RebalanceTimeout).(time.Duration)/4)
 	m.client = client
 	close(m.created)
 	q.member.Store(m)
+
 	return nil
 }
 
@@ -105,19 +109,23 @@ func (m *member) run() {
 			m.commit(ctx)
 		}
 	})
+
 	background.Go(func() {
 		_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
 		for wait := commitInterval; sleep(ctx, wait); wait = monitorInterval {
 			m.monitor(ctx)
 		}
 	})
+
 	if m.client.OptValue(kgo.ServerSideBalancer) == true {
 		background.Go(func() { m.keepOffsets(ctx) })
 	}
+
 	m.fetch()
 	cancel()
 	defer m.abort()
 	defer time.AfterFunc(maxStep, m.abort).Stop() // the brokers may be unavailable
+
 	m.release(slices.Collect(maps.Keys(m.assignments())), 0, true)
 	m.client.CloseAllowingRebalance()
 	background.Wait()
@@ -133,9 +141,11 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 	logAssigned.Log(m.logger, m.fields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.joined = true
 	m.groupErr = nil
 	m.topicExisted.Store(true)
+
 	for _, number := range added[m.topic] {
 		one := map[string][]int32{m.topic: {number}}
 		if m.assigned[number] == nil {
@@ -153,11 +163,13 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *kmsg.OffsetFetchResponse) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, topic := range response.Topics {
 		for _, p := range topic.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil { // franz-go would ignore the partition until the next rebalance
 				return fmt.Errorf("read the offset of partition %d: %w", p.Partition, err)
 			}
+
 			if a := m.assigned[p.Partition]; a != nil {
 				a.committed = p.Offset
 				a.resumed = p.Offset >= 0
@@ -168,6 +180,7 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -201,28 +214,37 @@ func (m *member) OnGroupManageError(err error) {
 func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	m.releasing.Lock()
 	defer m.releasing.Unlock()
+
 	released := m.assignments()
 	maps.DeleteFunc(released, func(number int32, _ *assignment) bool { return !slices.Contains(numbers, number) })
+
 	if len(released) == 0 {
 		return
 	}
+
 	for _, a := range released {
 		m.scheduler.stop(a.partition)
 	}
+
 	if grace > 0 && !awaitIdle(m.ctx, released, grace) {
 		logRevocationCanceled.Log(m.logger, m.fields())
 	}
+
 	for _, a := range released {
 		a.cancel()
 	}
+
 	awaitIdle(context.Background(), released, m.step/5)
 	if commit {
 		m.commit(context.Background())
 	}
+
 	m.committing.Lock() // a commit in progress must not continue under the next assignment
 	defer m.committing.Unlock()
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for number := range released {
 		delete(m.assigned, number)
 	}
@@ -231,6 +253,7 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 func awaitIdle(ctx context.Context, stopped map[int32]*assignment, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	for _, a := range stopped {
 		select {
 		case <-a.idle:
@@ -238,5 +261,6 @@ func awaitIdle(ctx context.Context, stopped map[int32]*assignment, timeout time.
 			return false
 		}
 	}
+
 	return true
 }

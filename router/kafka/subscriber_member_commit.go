@@ -50,13 +50,16 @@ func (m *member) isForeign(a *assignment) bool {
 func (m *member) commit(ctx context.Context) {
 	m.committing.Lock()
 	defer m.committing.Unlock()
+
 	if m.deleted.Load() {
 		return
 	}
+
 	err := m.commitPositions(ctx)
 	if ctx.Err() != nil {
 		return
 	}
+
 	m.mu.Lock()
 	if m.commitErr = err; err == nil {
 		m.failedCommits = 0
@@ -64,6 +67,7 @@ func (m *member) commit(ctx context.Context) {
 		m.failedCommits++
 	}
 	m.mu.Unlock()
+
 	if err != nil && m.isNew(logCommitFailed.Event, err) {
 		logCommitFailed.Log(m.logger, err, m.fields())
 	}
@@ -72,27 +76,35 @@ func (m *member) commit(ctx context.Context) {
 func (m *member) commitPositions(ctx context.Context) error {
 	positions := map[int32]kgo.EpochOffset{}
 	m.mu.Lock()
+
 	for number, a := range m.assigned {
 		if position := m.scheduler.position(a.partition); position.Offset >= 0 && position.Offset != a.committed {
 			positions[number] = position
 		}
 	}
+
 	metadata := m.commitMetadata()
 	m.mu.Unlock()
+
 	if len(positions) == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, m.step)
 	defer cancel()
+
 	if err := m.checkTopic(ctx); err != nil || m.deleted.Load() {
 		return err
 	}
+
 	accepted, err := commitOffsets(ctx, m.client, m.topic, positions, func(int32) string { return metadata })
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for _, number := range accepted {
 		m.assigned[number].committed = positions[number].Offset
 	}
+
 	return err
 }
 
@@ -104,25 +116,31 @@ func (m *member) checkTopic(ctx context.Context) error {
 	if !m.withoutTopicIDs.Load() || m.deleted.Load() {
 		return nil
 	}
+
 	id, err := m.findTopic(ctx)
 	if err != nil {
 		return err
 	}
+
 	var committed []int32
 	m.mu.Lock()
 	replaced := id != topicID{} && id != m.listedID
+
 	for number, a := range m.assigned {
 		if a.committed >= 0 {
 			committed = append(committed, number)
 		}
 	}
 	m.mu.Unlock()
+
 	if !replaced { // Kafka deletes a group's offsets with their topic, which is the only sign before version 2.8
 		replaced, err = lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
 	}
+
 	if replaced {
 		m.deleted.Store(true)
 		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicReplaced, m.fields())
 	}
+
 	return err
 }

@@ -41,6 +41,7 @@ type fetched struct {
 func (m *member) poll() (exists bool) {
 	ctx, cancel := context.WithTimeout(m.ctx, modapi.SuspensionTick) // to notice a pause
 	defer cancel()
+
 	var batches []fetched
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
 		for _, topic := range fetch.Topics {
@@ -50,24 +51,29 @@ func (m *member) poll() (exists bool) {
 					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.fields())
 					return false
 				}
+
 				if topic.Topic != m.topic || errors.Is(p.Err, errBufferFull) { // timeouts and errors of the group have no topic
 					continue
 				}
+
 				if a := m.receive(topic.TopicID, &p); a != nil && len(p.Records) > 0 {
 					batches = append(batches, fetched{a, p.Records})
 				}
 			}
 		}
 	}
+
 	m.client.AllowRebalance() // before the application's code runs
 	taken := 0
 	for _, batch := range batches {
 		taken += m.schedule(batch)
 	}
+
 	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
 	if size, ok := m.decompressor.fetchBytes(m.options.fetchBytes); ok {
 		m.client.UpdateFetchMaxBytes(size, min(1+size/4, m.options.partitionBytes)) // as by default, four partitions fit
 	}
+
 	return true
 }
 
@@ -83,24 +89,30 @@ func (m *member) isDeleted(id topicID) bool {
 func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	var truncated *kgo.ErrDataLoss
 	err := p.Err
+
 	m.mu.Lock()
 	m.topicID = cmp.Or(m.topicID, id)
+
 	a := m.assigned[p.Partition]
 	if a != nil && len(p.Records) > 0 {
 		a.end = p.HighWatermark
 		a.backlog = cmp.Or(a.backlog, p.HighWatermark)
+
 		if m.isForeign(a) {
 			m.switched.Store(true)
 		}
+
 		if m.isStale(a.metadata) {
 			err = kerr.OffsetOutOfRange
 			p.Records = nil
 		}
 	}
 	m.mu.Unlock()
+
 	if len(p.Records) > 0 && id == (topicID{}) && !m.withoutTopicIDs.Swap(true) {
 		logBrokerTooOld.Log(m.logger, m.fields())
 	}
+
 	switch {
 	case a == nil && errors.As(err, &truncated):
 		logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))
@@ -118,8 +130,10 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 		err = fmt.Errorf("partition %d: %w", p.Partition, err)
 		m.logFailure(err)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	a.err = err
 	return a
 }
@@ -143,8 +157,10 @@ func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	to := kgo.EpochOffset{Epoch: -1, Offset: offset}
 	m.scheduler.seek(a.partition, to)
 	m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{m.topic: {number: to}})
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	a.metadata = ""
 	a.resumed = false
 	a.committed = -1
@@ -159,6 +175,7 @@ func (m *member) schedule(batch fetched) (size int) {
 		if batch.ctx.Err() != nil { // the unmarshaler can be slow
 			return size
 		}
+
 		if !f.Attrs.IsControl() {
 			r := m.decode(f)
 			r.mayRepeat = f.Offset < batch.backlog
@@ -168,6 +185,7 @@ func (m *member) schedule(batch fetched) (size int) {
 			records = append(records, r)
 		}
 	}
+
 	last := batch.records[len(batch.records)-1]
 	m.scheduler.add(batch.partition, records, kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1})
 	return size

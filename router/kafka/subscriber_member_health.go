@@ -15,24 +15,30 @@ import (
 func (m *member) monitor(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maxStep)
 	defer cancel()
+
 	if _, err := m.findTopic(ctx); err != nil {
 		m.logFailure(err)
 		return
 	}
+
 	if m.withoutTopicIDs.Load() {
 		m.committing.Lock()
 		_ = m.checkTopic(ctx) // the next commit repeats the check, and reports its error
 		m.committing.Unlock()
 	}
+
 	assigned := m.assignments()
 	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), highWatermark)
 	if err != nil {
 		m.logFailure(err)
 	}
+
 	unread := slices.DeleteFunc(slices.Collect(maps.Keys(ends)), func(number int32) bool { return m.scheduler.position(assigned[number].partition).Offset >= 0 })
 	oldest, _ := listOffsets(ctx, m.client, m.topic, unread, oldestOffset) // a failure only overstates the lag
 	var failing []int32
+
 	m.mu.Lock()
+
 	for number, end := range ends {
 		a := assigned[number]
 		a.end = end
@@ -42,9 +48,11 @@ func (m *member) monitor(ctx context.Context) {
 		}
 	}
 	m.mu.Unlock()
+
 	readable, _ := listOffsets(ctx, m.client, m.topic, failing, stableOffset)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for number, end := range readable {
 		if a := assigned[number]; m.distance(a, end) == 0 {
 			a.err = nil // an empty fetch does not show that the partition has recovered
@@ -55,12 +63,14 @@ func (m *member) monitor(ctx context.Context) {
 func (m *member) lag() map[int32]int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	lags := map[int32]int64{}
 	for number, a := range m.assigned {
 		if a.end >= 0 {
 			lags[number] = m.distance(a, a.end)
 		}
 	}
+
 	return lags
 }
 
@@ -77,6 +87,7 @@ func (m *member) ping(ctx context.Context) error {
 	m.mu.Lock()
 	err := m.groupErr
 	joined := m.joined
+
 	for _, a := range m.assigned {
 		err = cmp.Or(err, a.err)
 	}
@@ -84,12 +95,15 @@ func (m *member) ping(ctx context.Context) error {
 		err = fmt.Errorf("the last %d commits of consumer group %q have failed: %w", m.failedCommits, m.cfg.ConsumerGroup, m.commitErr)
 	}
 	m.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
+
 	if _, err = m.findTopic(ctx); err == nil && !joined { // the client does not join while the topic is missing
 		return errNotJoined
 	}
+
 	return err
 }
 

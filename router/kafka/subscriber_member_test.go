@@ -21,13 +21,16 @@ func TestB16_LateTruncationReportSkipsNoRecord(t *testing.T) {
 	m.client, err = s.cfg.idleClient(offline)
 	require.NoError(t, err)
 	defer m.client.Close()
+
 	m.onAssigned(t.Context(), m.client, map[string][]int32{"t": {0}})
 	p := m.assigned[0].partition
 	m.scheduler.seek(p, kgo.EpochOffset{Offset: 5})
+
 	truncate := func(to int64) int64 {
 		m.receive(topicID{}, &kgo.FetchPartition{Err: &kgo.ErrDataLoss{ResetTo: to}})
 		return m.scheduler.position(p).Offset
 	}
+
 	require.EqualValues(t, 5, truncate(9))
 	require.EqualValues(t, 3, truncate(3))
 	require.Equal(t, 2, log.Count("error", "kafka_offset_out_of_range"))

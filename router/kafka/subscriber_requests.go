@@ -17,6 +17,7 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 		m.reseed.Do(func() { _ = m.client.UpdateSeedBrokers(m.seeds...) }) // an earlier client has accepted them
 		return id, fmt.Errorf("no broker answers: %w", err)
 	}
+
 	for _, t := range response.Topics {
 		err = kerr.ErrorForCode(t.ErrorCode)
 		id = t.TopicID
@@ -24,8 +25,10 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 			m.topicExisted.Store(true)
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.listedID = cmp.Or(m.listedID, id)
 	return id, err
 }
@@ -48,8 +51,10 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitio
 	if len(partitions) == 0 {
 		return offsets, nil
 	}
+
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.IsolationLevel = kind.isolation
+
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	for _, number := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -57,10 +62,12 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitio
 		p.Timestamp = kind.timestamp
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
+
 	response, err := request.RequestWith(ctx, client)
 	if response == nil {
 		return offsets, err
 	}
+
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode == 0 {
@@ -70,6 +77,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitio
 			}
 		}
 	}
+
 	return offsets, err
 }
 
@@ -83,11 +91,13 @@ func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positi
 		}
 		return nil
 	})
+
 	client.CommitOffsetsSync(ctx, map[string]map[int32]kgo.EpochOffset{topic: positions},
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failure error) {
 			if err = failure; err != nil {
 				return
 			}
+
 			for _, t := range response.Topics {
 				for _, p := range t.Partitions {
 					if err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode)); p.ErrorCode == 0 {
@@ -96,6 +106,7 @@ func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positi
 				}
 			}
 		})
+
 	return accepted, err
 }
 

@@ -130,12 +130,14 @@ func (s *scheduler) isLow() bool {
 func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if p.isStopped() {
 		return
 	}
 	if len(records) > 0 && records[0].Offset < p.next.Offset {
 		p.rewind(records[0].position)
 	}
+
 	for _, r := range records {
 		s.arrivals++
 		r.partition = p
@@ -144,10 +146,12 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 		p.unfinished.push(r)
 		p.bytes += r.size
 		s.bytes += r.size
+
 		if s.keys.Push(r.orderingKey, &r.inKey) {
 			s.enqueue(r)
 		}
 	}
+
 	p.next = next
 	if !p.full && (p.unfinished.len >= s.maxRecords() || p.bytes >= maxPartitionBytes) {
 		p.full = true
@@ -186,19 +190,23 @@ func (s *scheduler) position(p *partition) kgo.EpochOffset {
 func (s *scheduler) start() *record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for s.canStart() {
 		r := heap.Pop(&s.ready).(*record)
 		if s.isLow() {
 			signal(s.drained)
 		}
+
 		if p := r.partition; p.stalledBy != nil {
 			p.parked = append(p.parked, r)
 			continue
 		}
+
 		r.slot = &slot{scheduler: s, record: r}
 		r.slot.take()
 		return r
 	}
+
 	return nil
 }
 
@@ -206,16 +214,20 @@ func (s *scheduler) start() *record {
 func (s *scheduler) finish(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p := r.partition
 	p.unfinished.remove(r)
 	p.bytes -= r.size
+
 	if !p.isStopped() {
 		s.bytes -= r.size
 	}
+
 	if p.full && p.unfinished.len <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
 		p.full = false
 		p.setFull(false)
 	}
+
 	s.releaseKey(r)
 	s.endDelivery(r)
 }
@@ -258,9 +270,11 @@ func (l *slot) Resume(ctx context.Context) bool {
 func (l *slot) request() (granted <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if slices.Contains(l.resuming, l) { // the parts of a split message share their slot
 		return l.granted
 	}
+
 	l.granted = make(chan struct{})
 	if l.held || l.record.slot != l {
 		close(l.granted)
@@ -268,6 +282,7 @@ func (l *slot) request() (granted <-chan struct{}) {
 		l.resuming = append(l.resuming, l)
 		l.grant()
 	}
+
 	return l.granted
 }
 
@@ -275,10 +290,12 @@ func (l *slot) request() (granted <-chan struct{}) {
 func (l *slot) Stall() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	p := l.record.partition
 	if p.stalledBy != nil || l.record.slot != l || p.isStopped() {
 		return false
 	}
+
 	p.stalledBy = l
 	l.release()
 	return true
@@ -288,23 +305,29 @@ func (l *slot) Stall() bool {
 func (s *scheduler) stop(p *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.bytes -= p.bytes
 	close(p.stopped)
+
 	if p.running == 0 {
 		close(p.idle)
 	}
+
 	if p.full { // franz-go would remember that across assignments
 		p.full = false
 		p.setFull(false)
 	}
+
 	s.ready = slices.DeleteFunc(s.ready, func(r readyRecord) bool { return r.record.partition == p })
 	s.resuming = slices.DeleteFunc(s.resuming, func(l *slot) bool { return l.record.partition == p })
 	heap.Init(&s.ready)
+
 	for r := p.unfinished.oldest; r != nil; r = r.newer {
 		if r.slot == nil {
 			s.releaseKey(r)
 		}
 	}
+
 	signal(s.drained)
 }
 
@@ -335,7 +358,9 @@ func (s *scheduler) endDelivery(r *record) {
 	if i := slices.Index(s.resuming, r.slot); i >= 0 {
 		s.resuming = slices.Delete(s.resuming, i, i+1)
 	}
+
 	r.slot.release()
+
 	if p := r.partition; p.stalledBy == r.slot {
 		for _, parked := range p.parked {
 			s.enqueue(parked)
@@ -343,6 +368,7 @@ func (s *scheduler) endDelivery(r *record) {
 		p.stalledBy = nil
 		p.parked = nil
 	}
+
 	r.slot = nil
 }
 
@@ -356,13 +382,16 @@ func (l *slot) release() {
 	if !l.held {
 		return
 	}
+
 	l.held = false
 	l.running--
+
 	p := l.record.partition
 	p.running--
 	if p.running == 0 && p.isStopped() {
 		close(p.idle)
 	}
+
 	l.grant()
 	l.signalStartable()
 }
@@ -405,11 +434,13 @@ func (l *recordList) remove(r *record) {
 	} else {
 		r.older.newer = r.newer
 	}
+
 	if r.newer == nil {
 		l.newest = r.older
 	} else {
 		r.newer.older = r.older
 	}
+
 	// a retained context must not keep other records in memory
 	r.older = nil
 	r.newer = nil

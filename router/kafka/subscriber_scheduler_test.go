@@ -22,12 +22,14 @@ func addRecord(s *scheduler, p *partition, offset int64, key string, size int) *
 func TestB16_SchedulerMatchesModel(t *testing.T) {
 	const inFlight = 3
 	type state int
+
 	const (
 		waiting state = iota
 		running
 		stalling
 		failed
 	)
+
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		s := newScheduler(inFlight)
@@ -39,11 +41,13 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 		in := func(wanted ...state) []*record {
 			return slices.DeleteFunc(slices.Clone(unfinished), func(r *record) bool { return !slices.Contains(wanted, states[r]) })
 		}
+
 		withAny := func(records []*record, do func(*record)) {
 			if len(records) > 0 {
 				do(records[random.IntN(len(records))])
 			}
 		}
+
 		stalled := func(p *partition) bool {
 			return slices.ContainsFunc(in(stalling), func(r *record) bool { return r.partition == p })
 		}
@@ -56,29 +60,36 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 				if states[r] == waiting && !busy[r.orderingKey] && !stalled(r.partition) && len(in(running)) < inFlight {
 					return r
 				}
+
 				busy[r.orderingKey] = r.orderingKey != ""
 			}
+
 			return nil
 		}
+
 		for range 300 {
 			i := random.IntN(len(partitions))
 			switch op, p := random.IntN(40), partitions[i]; {
 			case op < 10:
 				unfinished = append(unfinished, addRecord(s, p, ends[p], []string{"", "a", "b", "c"}[random.IntN(4)], 1))
 				ends[p]++
+
 			case op < 24:
 				r := next()
 				require.Same(t, r, s.start(), "seed %d", seed)
 				states[r] = running
+
 			case op < 32:
 				withAny(in(running, stalling), func(r *record) {
 					s.finish(r)
 					unfinished = slices.DeleteFunc(unfinished, func(other *record) bool { return other == r })
 				})
+
 			case op < 34:
 				withAny(in(running, stalling), func(r *record) { s.fail(r); states[r] = failed })
 			case op < 37:
 				withAny(in(failed), func(r *record) { s.retry(r); states[r] = waiting })
+
 			case op < 39:
 				withAny(in(running), func(r *record) {
 					first := !stalled(r.partition) && !r.partition.isStopped()
@@ -87,10 +98,12 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 						states[r] = stalling
 					}
 				})
+
 			default:
 				s.stop(p)
 				partitions[i] = assign()
 			}
+
 			for p, want := range ends {
 				if i := slices.IndexFunc(unfinished, func(r *record) bool { return r.partition == p }); i >= 0 {
 					want = unfinished[i].Offset
@@ -107,12 +120,15 @@ func TestB16_YieldedSlotIsRegainedWithinTheLimit(t *testing.T) {
 	for offset, key := range []string{"a", "a", "b", "c"} {
 		addRecord(s, p, int64(offset), key, 1)
 	}
+
 	a := s.start()
 	a.slot.Yield()
 	b := s.start()
 	require.Equal(t, "b", b.orderingKey)
+
 	granted := a.slot.request()
 	require.False(t, a.slot.held)
+
 	s.finish(b)
 	<-granted
 	require.Nil(t, s.start())
@@ -131,10 +147,12 @@ func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
 			require.False(t, full)
 			addRecord(s, p, offset, "a", size)
 		}
+
 		for range limit / 2 {
 			require.True(t, full)
 			s.finish(s.start())
 		}
+
 		require.False(t, full)
 	}
 }
@@ -144,8 +162,10 @@ func TestB16_AllPartitionsShareALimitInBytes(t *testing.T) {
 	p := newPartition(t.Context(), func(bool) {})
 	addRecord(s, p, 0, "a", maxBytes/2)
 	require.True(t, s.needsRecords())
+
 	addRecord(s, newPartition(t.Context(), func(bool) {}), 0, "b", maxBytes/2)
 	require.False(t, s.needsRecords())
+
 	running := s.start()
 	s.stop(p)
 	s.finish(running)
@@ -165,8 +185,10 @@ func TestStoredFormats(t *testing.T) {
 		Topic: "orders", Partition: 2, Offset: 41, Timestamp: time.UnixMilli(1000), Key: []byte("k"), Value: []byte("v"),
 		Headers: []kgo.RecordHeader{{Key: "h", Value: []byte{0xff}}},
 	}
+
 	require.Equal(t, "orders/2/41/0607660e66df8cc5", recordID(r))
 	require.JSONEq(t, `{"topic":"orders","partition":2,"offset":41,"timestamp_ms":1000,"key":"aw==","headers":[["aA==","/w=="]]}`, encodeOriginal(r))
+
 	r.Topic = strings.Repeat("t", 249)
 	r.Partition = 1<<31 - 1
 	r.Offset = 1<<63 - 1

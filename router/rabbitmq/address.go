@@ -31,6 +31,7 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 		if isMalformedList(address) {
 			return nil, errors.New("rabbitmq: Connection.AmqpURI " + listFault)
 		}
+
 		// A custom Dial may interpret a host name such as "a,b" itself.
 		if uri, err := amqp.ParseURI(address); customDial && err == nil && !strings.Contains(uri.Host, ":") {
 			addresses = append(addresses, address)
@@ -38,6 +39,7 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 			addresses = append(addresses, amqpurl.ExpandHosts(address)...)
 		}
 	}
+
 	nodes := make([]node, len(addresses))
 	for i, address := range addresses {
 		uri, err := amqp.ParseURI(address) // err is not reported, because it can quote the password
@@ -48,6 +50,7 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 			}
 			return nil, fmt.Errorf("rabbitmq: Connection.AmqpURI%s %s", position, syntaxFault(address))
 		}
+
 		u, _ := url.Parse(address) // ParseURI has checked the address
 		nodes[i] = node{address: address, uri: uri, hasUser: u.User != nil}
 		switch first := nodes[0].uri; {
@@ -57,6 +60,7 @@ func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 			return nil, fmt.Errorf("rabbitmq: Connection.AmqpURI has different virtual hosts in addresses 1 and %d, so a failover would switch to other queues; use the same virtual host in every address", i+1)
 		}
 	}
+
 	return nodes, nil
 }
 

@@ -41,10 +41,12 @@ func isMalformedList(address string) bool {
 	if parts == nil {
 		return false
 	}
+
 	userInfo := parts[1]
 	rest := parts[3]
 	credentials, after, _ := strings.Cut(userInfo, "@")
 	between, repeated := strings.CutSuffix(after, credentials)
+
 	return (repeated && hostAndSeparator.MatchString(between)) || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
 }
 
@@ -54,13 +56,16 @@ func syntaxFault(address string) string {
 	if parts == nil {
 		return schemeFault
 	}
+
 	host := parts[2]
 	rest := parts[3]
 	_, port, _ := strings.Cut(host[strings.LastIndex(host, "]")+1:], ":")
+
 	// If an @ follows, the supposed port is probably the start of a password that contains a slash.
 	if n, err := strconv.Atoi(port); port != "" && (err != nil || !isPort(n)) && !strings.Contains(rest, "@") {
 		return portFault
 	}
+
 	return encodingFault
 }
 

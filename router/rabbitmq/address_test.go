@@ -37,12 +37,15 @@ func TestAddressLists(t *testing.T) {
 	} {
 		nodes, err := parseNodes(wmamqp.ConnectionConfig{AmqpURI: address})
 		require.NoError(t, err, address)
+
 		var got []string
 		for _, n := range nodes {
 			got = append(got, fmt.Sprint(n.uri.Username, " ", n.uri.Password, " ", n.uri.Host, " ", n.uri.Port, " ", n.uri.Vhost))
 		}
+
 		require.Equal(t, want, got, address)
 	}
+
 	require.Equal(t, queueOf("amqp://u:p@a,b/v", "q"), queueOf("amqp://b/v,amqp://a/v", "q"))
 	require.NotEqual(t, queueOf("amqp://a:1,b:1/v", "q"), queueOf("amqp://c:1,d:1/v", "q"))
 }
@@ -108,5 +111,6 @@ func TestD6_MisplacedPasswordIsRedacted(t *testing.T) {
 		err = node{address: address, uri: uri}.redactError(fmt.Errorf("lookup %s; vhost %s not found", uri.Host, uri.Vhost))
 		require.NotContains(t, err.Error(), "secret")
 	}
+
 	require.Equal(t, "amqp://shop:xxxxx@a:5672/v", redacted("amqp://shop:secret@a:5672/v"))
 }

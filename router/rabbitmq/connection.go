@@ -65,6 +65,7 @@ func newConnection(cfg wmamqp.ConnectionConfig, credentials credentialsFunc, wri
 		cfg: cfg, credentials: credentials, nodes: nodes, clustered: len(nodes) > 1,
 		writeTimeout: writeTimeout, logger: logger, pauses: backoff.NewConstantBackOff(redialAfter),
 	}
+
 	if r := cfg.Reconnect; r != nil {
 		c.pauses = pausesOf(wmamqp.ReconnectConfig{
 			BackoffInitialInterval:     min(max(r.BackoffInitialInterval, redialAfter), slowestRedial),
@@ -73,6 +74,7 @@ func newConnection(cfg wmamqp.ConnectionConfig, credentials credentialsFunc, wri
 			BackoffRandomizationFactor: r.BackoffRandomizationFactor,
 		})
 	}
+
 	c.dialing, c.stopDialing = context.WithCancel(context.Background())
 	return c
 }
@@ -84,10 +86,12 @@ func (c *connection) channel(ctx context.Context) (*amqp.Channel, error) {
 		return nil, err
 	}
 	defer c.bound()()
+
 	channel, err := conn.Channel()
 	if err != nil {
 		return nil, fmt.Errorf("%w: open a channel: %w", ErrConnection, err)
 	}
+
 	return channel, nil
 }
 
@@ -122,10 +126,12 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 		c.mu.Unlock()
 		return nil, ErrClosed
 	}
+
 	if c.conn != nil && !c.conn.IsClosed() {
 		defer c.mu.Unlock()
 		return c.conn, nil
 	}
+
 	a := c.attempt
 	if a == nil || a.over() {
 		a = &attempt{done: make(chan struct{})}
@@ -133,6 +139,7 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 		c.watchers.Go(func() { c.dial(a) })
 	}
 	c.mu.Unlock()
+
 	select {
 	case <-a.done:
 		return a.conn, a.err
@@ -160,28 +167,34 @@ func (c *connection) dial(a *attempt) {
 		a.err = err
 		return
 	}
+
 	c.pauses.Reset()
 	c.mu.Lock()
+
 	if c.closed {
 		c.mu.Unlock()
 		_ = c.disconnect(conn, w)
 		a.err = ErrClosed
 		return
 	}
+
 	c.conn = conn
 	c.wire = w
 	a.conn = conn
 	c.blocked.Store(false)
+
 	// Register both listeners before any caller can use the connection.
 	blockings := conn.NotifyBlocked(make(chan amqp.Blocking, 1))
 	closing := conn.NotifyClose(make(chan *amqp.Error, 1))
 	watched := make(chan struct{})
 	c.watched = watched
+
 	c.watchers.Go(func() {
 		defer close(watched)
 		c.watch(w.broker, blockings, closing)
 	})
 	c.mu.Unlock()
+
 	logConnected.Log(c.logger, watermill.LogFields{"broker": w.broker})
 }
 
@@ -231,6 +244,7 @@ func (c *connection) closeWithin(d time.Duration) (end func()) {
 			_ = w.Close()
 		}
 	})
+
 	return func() { timer.Stop() }
 }
 
@@ -270,6 +284,7 @@ func (c *connection) frame() int {
 func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closing <-chan *amqp.Error) {
 	for b := range blockings {
 		c.blocked.Store(b.Active)
+
 		if b.Active {
 			logBlocked.Log(c.logger, errors.New(b.Reason),
 				watermill.LogFields{"reason": b.Reason, "broker": broker})
@@ -277,17 +292,22 @@ func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closin
 			logUnblocked.Log(c.logger, watermill.LogFields{"broker": broker})
 		}
 	}
+
 	c.blocked.Store(false)
+
 	if err, lost := <-closing; lost {
 		if undecodable(err) {
 			c.lostOverMessage.Add(1)
 		}
+
 		c.mu.Lock()
 		closed := c.closed
 		c.mu.Unlock()
+
 		if closed { // expected: Close cuts an unresponsive connection
 			return
 		}
+
 		logConnectionLost.Log(c.logger, err, watermill.LogFields{"broker": broker})
 	}
 }
@@ -300,12 +320,15 @@ func (c *connection) close() {
 	w := c.wire
 	c.conn = nil
 	c.mu.Unlock()
+
 	c.stopDialing()
+
 	if conn != nil {
 		// The error is harmless: Publish calls have returned, and unacked messages are redelivered.
 		if err := c.disconnect(conn, w); err != nil {
 			logConnectionCloseFailed.Log(c.logger, watermill.LogFields{"reason": err.Error(), "broker": w.broker})
 		}
 	}
+
 	c.watchers.Wait()
 }

@@ -31,12 +31,14 @@ func credentialFaults(c wmamqp.ConnectionConfig, credentials credentialsFunc) []
 	if customSASL || credentials != nil {
 		return nil
 	}
+
 	// Require a user in all addresses or in none. An address without a user would log in as guest,
 	// and that mistake would show only during a failover to its node.
 	nodes, _ := parseNodes(c) // faults reports the error
 	if slices.ContainsFunc(nodes, func(n node) bool { return n.hasUser != nodes[0].hasUser }) {
 		return []error{errors.New("rabbitmq: Connection.AmqpURI has a user in only some of its addresses; repeat <user>:<password>@ in every address, or list the hosts in one URL, as in amqp://<user>:<password>@<host1>:5672,<host2>:5672/")}
 	}
+
 	return nil
 }
 
@@ -49,8 +51,10 @@ func (c *connection) fetchLogin() (*login, error) {
 	if c.credentials == nil {
 		return nil, nil //nolint:nilnil // a nil login selects the credentials in the URL
 	}
+
 	ctx, cancel := context.WithTimeout(c.dialing, credentialsTimeout)
 	defer cancel()
+
 	var l login
 	done := make(chan error, 1)
 	go func() {
@@ -63,6 +67,7 @@ func (c *connection) fetchLogin() (*login, error) {
 		}()
 		l.username, l.password, err = c.credentials(ctx)
 	}()
+
 	select {
 	case err := <-done:
 		return &l, err
@@ -102,6 +107,7 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 	if !c.mayHaveExpired(cause) {
 		return false, nil
 	}
+
 	current, err := c.fetchLogin()
 	if err != nil {
 		return false, credentialsError{err}
@@ -112,6 +118,7 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 	if w.Close() == nil { // log once, although several channels can be denied
 		logAccessDenied.Log(c.logger, watermill.LogFields{"broker": w.broker, "reason": cause.Error()})
 	}
+
 	return true, nil
 }
 

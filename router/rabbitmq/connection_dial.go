@@ -37,6 +37,7 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", ErrConnection, credentialsError{err})
 	}
+
 	ctx, cancel := context.WithCancel(c.dialing)
 	defer cancel()
 
@@ -46,11 +47,13 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 		wire  *wire
 		err   error
 	}
+
 	nodes := c.nodes
 	results := make(chan result)
 	errs := make([]error, len(nodes))
 	roundOver := make(chan struct{})
 	defer close(roundOver)
+
 	for started, failed := 0, 0; failed < len(nodes); {
 		var slow <-chan time.Time
 		if started < len(nodes) {
@@ -65,9 +68,11 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 					}
 				}
 			})
+
 			errs[started], slow = errSlowNode, time.After(nextNodeAfter)
 			started++
 		}
+
 		select {
 		case <-slow:
 		case r := <-results:
@@ -78,14 +83,17 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 				c.nodes = slices.Concat(nodes[r.index+1:], nodes[:r.index+1])
 				return r.conn, r.wire, nil
 			}
+
 			errs[r.index] = nodes[r.index].redactError(r.err)
 			failed++
 		}
 	}
+
 	err = fmt.Errorf("%w at %s: %w", ErrConnection, nodes[0], errs[0])
 	for i := 1; i < len(nodes); i++ {
 		err = fmt.Errorf("%w; at %s: %w", err, nodes[i], errs[i])
 	}
+
 	return nil, nil, err
 }
 
@@ -99,6 +107,7 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no response within %s: %w", timeout, os.ErrDeadlineExceeded))
 		defer cancel()
 	}
+
 	var w *wire
 	stop := func() bool { return true }
 	cfg.Dial = func(network, address string) (conn net.Conn, err error) {
@@ -110,10 +119,12 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 		if err != nil {
 			return nil, err
 		}
+
 		w = &wire{Conn: conn, timeout: c.writeTimeout, broker: n.String(), login: l}
 		stop = context.AfterFunc(ctx, func() { _ = w.Close() })
 		return w, nil
 	}
+
 	conn, err := amqp.DialConfig(l.apply(n), cfg)
 	if !stop() {
 		err = context.Cause(ctx) // the driver would report the closed socket as a wrong password
@@ -121,6 +132,7 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 	if err != nil && w != nil {
 		_ = w.Close() // the driver leaves it open after some errors
 	}
+
 	return conn, w, err
 }
 
@@ -136,6 +148,7 @@ func (c *connection) dialTimeout(n node, customDial bool) time.Duration {
 	case c.clustered:
 		return nodeTimeout
 	}
+
 	return c.writeTimeout
 }
 
@@ -149,6 +162,7 @@ func (c *connection) driverConfig() (cfg amqp.Config) {
 	if cfg.TLSClientConfig == nil {
 		cfg.TLSClientConfig = c.cfg.TLSConfig
 	}
+
 	cfg.TLSClientConfig = cfg.TLSClientConfig.Clone()
 	cfg.Properties = maps.Clone(cfg.Properties)
 	return cfg
@@ -164,16 +178,19 @@ func dialInterruptibly(ctx context.Context, dial func(network, address string) (
 		defer close(returned)
 		conn, err = dial(network, address)
 	}()
+
 	select {
 	case <-returned:
 		return conn, err
 	case <-ctx.Done():
 	}
+
 	go func() {
 		<-returned
 		if err == nil {
 			_ = conn.Close()
 		}
 	}()
+
 	return nil, context.Cause(ctx)
 }

@@ -27,13 +27,16 @@ const maxHeld = 32 << 10
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.holders == 0 && len(w.held) == 0 {
 		return w.send(p)
 	}
+
 	w.held = append(w.held, p...)
 	if w.holders > 0 && len(w.held) < maxHeld {
 		return len(p), nil
 	}
+
 	return len(p), w.flush()
 }
 
@@ -42,6 +45,7 @@ func (w *wire) Write(p []byte) (int, error) {
 func (w *wire) hold() (send func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.holders++
 	return func() {
 		w.mu.Lock()

@@ -61,6 +61,7 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	if m.Transient {
 		p.DeliveryMode = amqp.Transient
 	}
+
 	for key, value := range msg.Metadata {
 		switch {
 		case key == MetadataExpiration && msg.Metadata[middleware.ReasonForPoisonedKey] != "":
@@ -78,6 +79,7 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 			p.Headers[key] = value
 		}
 	}
+
 	for key, from := range substitutes {
 		// If the default for a property is invalid, for example too long, leave the property unset.
 		// The value is still sent as a header under its original metadata key.
@@ -85,13 +87,16 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 			_ = property(&p, key, value)
 		}
 	}
+
 	p.Headers[m.uuidHeader()] = msg.UUID
 	if p.MessageId == "" && len(msg.UUID) <= maxShort {
 		p.MessageId = msg.UUID
 	}
+
 	if err := headersFit(p.Headers); err != nil {
 		return amqp.Publishing{}, err
 	}
+
 	return p, nil
 }
 
@@ -103,12 +108,15 @@ func headersFit(headers amqp.Table) error {
 			return fmt.Errorf("%w: a metadata key has %d bytes, but the limit is %d; shorten the key", ErrInvalid, len(key), maxShort)
 		}
 	}
+
 	if len(headers) > maxKeys {
 		return fmt.Errorf("%w: the message has %d headers, but the Go AMQP driver's limit is %d; move metadata to the payload", ErrInvalid, len(headers), maxKeys)
 	}
+
 	if size := headersSize(headers); size > maxHeaders {
 		return fmt.Errorf("%w: the encoded metadata has %d bytes, but the limit is %d; move metadata to the payload", ErrInvalid, size, maxHeaders)
 	}
+
 	return nil
 }
 
@@ -154,17 +162,21 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		}
 		metadata[key(name)] = text(value)
 	}
+
 	if id == "" {
 		id = readable(d.MessageId)
 	}
+
 	set := func(key, value string) {
 		if value != "" {
 			metadata[key] = readable(value)
 		}
 	}
+
 	if readable(d.MessageId) != id {
 		set(MetadataMessageID, d.MessageId)
 	}
+
 	set(MetadataCorrelationID, d.CorrelationId)
 	set(MetadataContentType, d.ContentType)
 	set(MetadataContentEncoding, d.ContentEncoding)
@@ -175,6 +187,7 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	set(MetadataUserID, d.UserId)
 	set(MetadataExchange, d.Exchange)
 	set(MetadataRoutingKey, d.RoutingKey)
+
 	if d.Priority != 0 {
 		set(MetadataPriority, strconv.Itoa(int(d.Priority)))
 	}
@@ -184,6 +197,7 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	if d.Redelivered {
 		set(MetadataRedelivered, "true")
 	}
+
 	msg.UUID = id
 	return msg, nil
 }

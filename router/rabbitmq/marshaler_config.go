@@ -36,6 +36,7 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 		}
 		return tolerant{Marshaler: m, reader: own}
 	}
+
 	return cfg.Marshaler
 }
 

@@ -110,12 +110,15 @@ func property(p *amqp.Publishing, key, value string) error {
 			}
 			value = strconv.FormatUint(min(ms, maxExpiration), 10)
 		}
+
 		if len(value) > maxShort {
 			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(value), maxShort)
 		}
+
 		*text = value
 		return nil
 	}
+
 	switch key {
 	case MetadataPriority:
 		n, err := strconv.ParseUint(value, 10, 8)
@@ -130,5 +133,6 @@ func property(p *amqp.Publishing, key, value string) error {
 		}
 		p.Timestamp = at
 	}
+
 	return nil // other "amqp." keys, such as MetadataExchange, are not published
 }

@@ -42,6 +42,7 @@ func TestD6_HeadersOfEveryType(t *testing.T) {
 		"x-death":        []any{amqp.Table{"count": int64(2), "queue": "q", "time": noon, "routing-keys": []any{"k"}}},
 		"key\xff\x00end": "clean",
 	}
+
 	msg := unmarshal(t, amqp.Delivery{Headers: headers, MessageId: "id"})
 	for key, want := range map[string]string{
 		"nothing": "", "text": "plain", "bytes": "plain", "binary": "base64:/wA=", "nul": "base64:YQBi", "yes": "true",
@@ -54,6 +55,7 @@ func TestD6_HeadersOfEveryType(t *testing.T) {
 	} {
 		require.Equal(t, want, msg.Metadata[key], key)
 	}
+
 	require.Equal(t, "id", msg.UUID)
 	require.Len(t, msg.Metadata, len(headers))
 }
@@ -66,6 +68,7 @@ func TestA1_IdOfAMessage(t *testing.T) {
 	require.Equal(t, "property", unmarshal(t, amqp.Delivery{MessageId: "property"}).UUID)
 	require.Equal(t, "42", unmarshal(t, amqp.Delivery{Headers: amqp.Table{header: int64(42)}}).UUID)
 	require.Empty(t, unmarshal(t, amqp.Delivery{Body: []byte("x")}).UUID)
+
 	own, err := rabbitmq.Marshaler{UUIDHeader: "own"}.Unmarshal(amqp.Delivery{Headers: amqp.Table{"own": "1", header: "2"}})
 	require.NoError(t, err)
 	require.Equal(t, "1", own.UUID)
@@ -80,6 +83,7 @@ func TestC2_PropertiesInAndOut(t *testing.T) {
 		Expiration: "60000", Priority: 9, Timestamp: noon, UserId: "guest", Exchange: "ex", RoutingKey: "key", Redelivered: true,
 		Headers: amqp.Table{"x-death": []any{}, "x-delivery-count": int64(3), "mine": "yes"}, Body: []byte("body"),
 	}
+
 	msg := unmarshal(t, in)
 	require.True(t, rabbitmq.Redelivered(msg))
 	require.Equal(t, "ex", msg.Metadata[rabbitmq.MetadataExchange])
@@ -89,6 +93,7 @@ func TestC2_PropertiesInAndOut(t *testing.T) {
 
 	out, err := rabbitmq.Marshaler{}.Marshal(msg)
 	require.NoError(t, err)
+
 	require.Equal(t, amqp.Publishing{
 		MessageId: "m", CorrelationId: "c", ContentType: "text/plain", ContentEncoding: "gzip", Type: "t", AppId: "app", ReplyTo: "r",
 		Expiration: "60000", Priority: 9, Timestamp: noon, DeliveryMode: amqp.Persistent, Body: []byte("body"),
@@ -100,6 +105,7 @@ func TestC2_PropertiesInAndOut(t *testing.T) {
 		outboxstore.MetadataContentType: "application/json", outboxstore.MetadataSource: "shop",
 		outboxstore.MetadataOccurredAt: noon.Add(time.Millisecond).Format(time.RFC3339Nano), "name": "orders.Placed",
 	}
+
 	out, err = rabbitmq.Marshaler{Transient: true}.Marshal(msg)
 	require.NoError(t, err)
 	require.Equal(t, "application/json shop orders.Placed id", strings.Join([]string{out.ContentType, out.AppId, out.Type, out.MessageId}, " "))
@@ -115,13 +121,16 @@ func TestD6_ForeignPropertiesAreSentOn(t *testing.T) {
 		MessageId: "m", CorrelationId: strings.Repeat(binary, 80), Timestamp: time.UnixMilli(noon.UnixMilli() * 1000), // the producer sent milliseconds instead of seconds
 		Headers: amqp.Table{"CC": []any{"copy"}, "amqp.priority": "high", "amqp.redelivered": true, "base64": "base64:eA=="},
 	}
+
 	msg := unmarshal(t, in)
 	require.False(t, rabbitmq.Redelivered(msg), "only the broker says that")
+
 	require.Equal(t, message.Metadata{
 		rabbitmq.MetadataCorrelationID: "base64:" + base64.StdEncoding.EncodeToString([]byte(in.CorrelationId)),
 		rabbitmq.MetadataTimestamp:     strconv.FormatInt(noon.UnixMilli(), 10),
 		"header.CC":                    `["copy"]`, "header.amqp.priority": "high", "header.amqp.redelivered": "true", "base64": "base64:eA==",
 	}, msg.Metadata)
+
 	out, err := rabbitmq.Marshaler{}.Marshal(msg)
 	require.NoError(t, err)
 	require.Equal(t, in.CorrelationId, out.CorrelationId, "an answer is found by it")
@@ -152,14 +161,17 @@ func TestC6_InvalidMessagesAreRefused(t *testing.T) {
 		_, err := rabbitmq.Marshaler{}.Marshal(msg)
 		require.ErrorIs(t, err, rabbitmq.ErrInvalid, key)
 		require.Less(t, len(err.Error()), 200)
+
 		if key != long && key != "large" {
 			require.ErrorContains(t, err, key)
 		}
 	}
+
 	many := message.NewMessage("id", nil) // within the outbox's limit, but AMQP adds overhead to each header
 	for i := range outboxstore.MaxMetadata / 4 {
 		many.Metadata.Set(fmt.Sprintf("%04x", i), "")
 	}
+
 	_, err := rabbitmq.Marshaler{}.Marshal(many)
 	require.ErrorIs(t, err, rabbitmq.ErrInvalid)
 }
@@ -178,9 +190,11 @@ func TestD6_RoundTrip(t *testing.T) {
 			Type: word.Draw(t, "type"), ReplyTo: word.Draw(t, "reply-to"), AppId: word.Draw(t, "app-id"), Priority: rapid.Byte().Draw(t, "priority"),
 			Body: rapid.SliceOf(rapid.Byte()).Draw(t, "body"), Headers: amqp.Table{},
 		}
+
 		if rapid.Bool().Draw(t, "has a time") {
 			in.Timestamp = time.Unix(rapid.Int64Range(1, 1<<32).Draw(t, "timestamp"), 0).UTC()
 		}
+
 		for key, v := range rapid.MapOfN(name, value, 0, 5).Draw(t, "headers") {
 			if object, ok := v.(map[string]int32); ok {
 				table := amqp.Table{}
@@ -189,19 +203,25 @@ func TestD6_RoundTrip(t *testing.T) {
 				}
 				v = table
 			}
+
 			in.Headers[key] = v
 		}
+
 		first := unmarshal(t, in)
 		requireText(t, first)
+
 		sent, err := rabbitmq.Marshaler{}.Marshal(first)
 		require.NoError(t, err)
+
 		second := unmarshal(t, amqp.Delivery{
 			MessageId: sent.MessageId, CorrelationId: sent.CorrelationId, ContentType: sent.ContentType, ContentEncoding: sent.ContentEncoding, Type: sent.Type,
 			ReplyTo: sent.ReplyTo, AppId: sent.AppId, Priority: sent.Priority, Timestamp: sent.Timestamp, Headers: sent.Headers, Body: sent.Body,
 		})
+
 		require.Equal(t, first.UUID, second.UUID)
 		require.Equal(t, first.Payload, second.Payload)
 		require.True(t, maps.Equal(first.Metadata, second.Metadata), "%q %q", first.Metadata, second.Metadata)
+
 		if in.MessageId != "" && utf8.ValidString(in.MessageId) && !strings.Contains(in.MessageId, "\x00") {
 			require.Equal(t, in.MessageId, first.UUID)
 		}
@@ -222,16 +242,20 @@ func FuzzD6_Unmarshal(f *testing.F) {
 	f.Add("id", "key", "value", []byte("bytes"), int64(1), 1.5, `{"a":[1,{"b":null}]}`)
 	f.Add("", "x-death", "\x00\xff", []byte{0xff}, int64(-1), math.Inf(-1), `[[[[]]]]`)
 	f.Add("\xff", "amqp.priority", strings.Repeat("\xff", 255), []byte(nil), int64(0), math.NaN(), `"text"`)
+
 	f.Fuzz(func(t *testing.T, id, key, value string, raw []byte, n int64, x float64, nested string) {
 		if max(len(id), len(key)+50, len(value)) > 255 || len(raw)+len(nested) > 10_000 {
 			t.Skip("longer than AMQP allows")
 		}
+
 		var tree any
 		_ = json.Unmarshal([]byte(nested), &tree)
+
 		msg := unmarshal(t, amqp.Delivery{
 			MessageId: id, Type: value, CorrelationId: value, Exchange: key, UserId: value, Redelivered: n%2 == 0,
 			Headers: amqp.Table{key: value, key + "1": raw, key + "2": n, key + "3": x, key + "4": table(tree), wmamqp.DefaultMessageUUIDHeaderKey + key: raw},
 		})
+
 		requireText(t, msg)
 		_, err := rabbitmq.Marshaler{}.Marshal(msg)
 		require.NoError(t, err)

@@ -57,9 +57,11 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	if logger == nil {
 		logger = logline.Unset{}
 	}
+
 	return &Publisher{
 		cfg: cfg, logger: logger, connection: newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
 		places: semaphore.NewWeighted(int64(cfg.MaxInFlight)), opening: make(chan struct{}, 1),
@@ -77,15 +79,18 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	if len(errs) == 1 {
 		return errs[0]
 	}
+
 	failed := PublishError{}
 	for i, err := range errs {
 		if err != nil {
 			failed[i] = err
 		}
 	}
+
 	if len(failed) > 0 {
 		return failed
 	}
+
 	return nil
 }
 
@@ -96,11 +101,13 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 		return slices.Repeat([]error{outboxstore.Unavailable(ErrClosed)}, len(messages))
 	}
 	defer p.inFlight.Done()
+
 	errs := make([]error, len(messages))
 	var waits sync.WaitGroup
 	for at := 0; at < len(messages); {
 		b := p.nextBatch(topic, messages[at:], errs[at:])
 		left := p.send(b)
+
 		at += b.taken - left
 		if at < len(messages) {
 			waits.Go(b.wait) // the next batch may need the slots that this batch holds
@@ -108,6 +115,7 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 			b.wait()
 		}
 	}
+
 	waits.Wait()
 	return errs
 }
@@ -119,22 +127,27 @@ func (p *Publisher) send(b *batch) (left int) {
 	if len(b.publications) == 0 {
 		return 0
 	}
+
 	n := int64(len(b.publications))
 	if p.places.Acquire(b.ctx, n) != nil {
 		return b.fail(b.unconfirmed())
 	}
+
 	b.release = append(b.release, func() { p.places.Release(n) }, p.admit(b))
 	if p.connection.blocked.Load() {
 		return b.fail(outboxstore.Unavailable(ErrBlocked))
 	}
+
 	channel, err := p.open(b)
 	if err != nil {
 		return b.fail(err)
 	}
+
 	b.dropOversized(channel.frame)
 	if len(b.publications) == 0 {
 		return 0
 	}
+
 	// Do not set the mandatory flag for a delayed-message exchange. That plugin returns every
 	// delayed message as unroutable, although it delivers the message later.
 	return channel.publish(b, !p.cfg.AllowUnroutable && p.cfg.Exchange.Type != "x-delayed-message")
@@ -146,34 +159,41 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 	if channel := p.ready(b.exchange); channel != nil {
 		return channel, nil
 	}
+
 	select {
 	case p.opening <- struct{}{}:
 		defer func() { <-p.opening }()
 	case <-b.ctx.Done():
 		return nil, b.unconfirmed()
 	}
+
 	if channel := p.ready(b.exchange); channel != nil {
 		return channel, nil
 	}
+
 	p.mu.Lock()
 	channel := p.channel
 	p.mu.Unlock()
+
 	if channel == nil || channel.IsClosed() {
 		var err error
 		if channel, err = newConfirmChannel(b.ctx, p.connection); err != nil {
 			return nil, outboxstore.Unavailable(err)
 		}
+
 		p.mu.Lock()
 		// the default exchange always exists
 		p.channel = channel
 		p.declared = map[string]bool{"": true}
 		p.mu.Unlock()
 	}
+
 	if b.exchange != "" {
 		if err := p.declare(b); err != nil {
 			return nil, err
 		}
 	}
+
 	return channel, nil
 }
 

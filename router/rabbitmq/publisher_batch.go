@@ -51,30 +51,36 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 	ctx, cancel := context.WithTimeout(messages[0].Context(), p.cfg.ConfirmTimeout)
 	b.ctx = ctx
 	b.release = append(b.release, cancel)
+
 	size := min(len(messages), maxBatch, max(1, p.cfg.MaxInFlight/4))
 	b.publications = make([]*publication, 0, size)
 	for i, msg := range messages {
 		if len(b.publications) == size || msg.Context().Done() != messages[0].Context().Done() {
 			break
 		}
+
 		written, err := p.write(b, msg)
 		if err != nil {
 			results[i] = outboxstore.Rejected(err)
 			b.taken++
 			continue
 		}
+
 		k := returnKey{id: written.MessageId, exchange: b.exchange, key: b.key}
 		suspected := p.suspected(k, len(b.publications) == 0)
 		if suspected && len(b.publications) > 0 {
 			break
 		}
+
 		b.publications = append(b.publications, &publication{returnKey: k, at: i, written: written, result: &results[i]})
 		b.taken++
 		b.exclusive = suspected
+
 		if suspected {
 			break
 		}
 	}
+
 	return b
 }
 
@@ -84,16 +90,20 @@ func (p *Publisher) write(b *batch, msg *message.Message) (amqp.Publishing, erro
 		return amqp.Publishing{}, fmt.Errorf("%w: the exchange name has %d bytes and the routing key has %d, but the limit for each is %d",
 			ErrInvalid, len(b.exchange), len(b.key), maxShort)
 	}
+
 	written, err := p.cfg.Marshaler.Marshal(msg)
 	if err == nil {
 		err = written.Headers.Validate()
 	}
+
 	if _, checked := p.cfg.Marshaler.(Marshaler); err == nil && !checked {
 		err = fits(written)
 	}
+
 	if written.MessageId == "" && len(msg.UUID) <= maxShort {
 		written.MessageId = msg.UUID // identifies the message if the broker returns it
 	}
+
 	return written, err
 }
 
@@ -103,6 +113,7 @@ func (b *batch) dropOversized(frame int) {
 	if frame <= 0 || frame >= maxHeaders+maxTexts { // no limit, or every valid message fits
 		return
 	}
+
 	b.publications = slices.DeleteFunc(b.publications, func(m *publication) bool {
 		size := frameOfHeaders(m.written)
 		if size > frame {
@@ -120,6 +131,7 @@ func (b *batch) wait() {
 	if b.channel == nil {
 		return // the message was not sent
 	}
+
 	// Start with the last message. Its confirmation usually arrives last, so the loop blocks only
 	// once.
 	for _, m := range slices.Backward(b.publications) {
@@ -130,6 +142,7 @@ func (b *batch) wait() {
 			}
 		}
 	}
+
 	<-b.channel.returnsRead
 	for _, m := range b.publications {
 		if m.confirmed != nil {
@@ -146,6 +159,7 @@ func (b *batch) outcome(m *publication) error {
 		b.channel.keepUnawaited(m.confirmed)
 		return b.unconfirmed()
 	}
+
 	switch {
 	case !m.confirmed.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
 		return b.channel.closeError(b, m)
@@ -154,6 +168,7 @@ func (b *batch) outcome(m *publication) error {
 	case b.channel.hasReturned(m):
 		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections", ErrUnroutable, b))
 	}
+
 	return nil
 }
 

@@ -43,14 +43,17 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 		return nil, err
 	}
 	defer conn.bound()()
+
 	if err := channel.Confirm(false); err != nil {
 		_ = channel.Close()
 		return nil, fmt.Errorf("%w: enable publisher confirms: %w", ErrConnection, err)
 	}
+
 	c := &confirmChannel{
 		Channel: channel, wire: conn.current(), frame: conn.frame(), inFlight: map[returnKey]*publication{}, returnsRead: make(chan struct{}),
 		closing: channel.NotifyClose(make(chan *amqp.Error, 1)),
 	}
+
 	c.freed = sync.NewCond(&c.mu)
 	returns := channel.NotifyReturn(make(chan amqp.Return))
 	conn.watchers.Go(func() { c.readReturns(returns) })
@@ -64,16 +67,19 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	b.channel = c
 	left = c.enter(b)
 	defer c.wire.hold()()
+
 	for _, m := range b.publications {
 		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.key, mandatory, false, m.written)
 		if err != nil {
 			// The message was not sent completely, so it cannot have caused the channel to close.
 			*m.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))
 		}
+
 		c.mu.Lock()
 		m.confirmed = confirmed
 		c.mu.Unlock()
 	}
+
 	return left
 }
 
@@ -84,9 +90,11 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 func (c *confirmChannel) enter(b *batch) (left int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for c.inFlight[b.publications[0].returnKey] != nil {
 		c.freed.Wait()
 	}
+
 	for i, m := range b.publications {
 		if c.inFlight[m.returnKey] != nil {
 			left = b.taken - m.at
@@ -95,6 +103,7 @@ func (c *confirmChannel) enter(b *batch) (left int) {
 		}
 		c.inFlight[m.returnKey] = m
 	}
+
 	b.release = append(b.release, func() { c.leave(b.publications) })
 	return left
 }
@@ -115,17 +124,20 @@ func (c *confirmChannel) leave(publications []*publication) {
 // message would then count as published.
 func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 	defer close(c.returnsRead)
+
 	for {
 		select {
 		case r, open := <-returns:
 			if !open {
 				return
 			}
+
 			c.mu.Lock()
 			if m := c.inFlight[returnKey{r.MessageId, r.Exchange, r.RoutingKey}]; m != nil {
 				m.returned = true
 			}
 			c.mu.Unlock()
+
 		case c.returnsRead <- struct{}{}:
 		}
 	}
@@ -153,6 +165,7 @@ func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 func (c *confirmChannel) whyClosed() (unanswered int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.cause == nil {
 		c.cause = whyClosed(c.closing)
 		for _, m := range c.inFlight {
@@ -160,11 +173,13 @@ func (c *confirmChannel) whyClosed() (unanswered int, cause error) {
 				c.unanswered++
 			}
 		}
+
 		for _, confirmed := range c.unawaited {
 			if !confirmed.Acked() {
 				c.unanswered++
 			}
 		}
 	}
+
 	return c.unanswered, c.cause
 }

@@ -67,9 +67,11 @@ func (c PublisherConfig) validate() error {
 	if c.ConfirmTimeout < time.Millisecond {
 		fault("ConfirmTimeout must be at least 1ms, got %s; use 0 for the default", c.ConfirmTimeout)
 	}
+
 	if c.MaxInFlight < 1 || c.MaxInFlight > 65535 {
 		fault("MaxInFlight must be between 1 and 65535, got %d; use 0 for the default", c.MaxInFlight)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -80,12 +82,14 @@ func faults(c wmamqp.Config) (errs []error) {
 	if c.Connection.AmqpConfig != nil {
 		driver = *c.Connection.AmqpConfig
 	}
+
 	switch nodes, err := parseNodes(c.Connection); {
 	case err != nil:
 		errs = append(errs, err)
 	case nodes[0].uri.Scheme == "amqp" && driver.Dial == nil && (c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil):
 		fault("Connection has a TLS configuration, but AmqpURI starts with amqp://, which sends the password and all messages unencrypted; use amqps://, or remove the TLS configuration")
 	}
+
 	if c.Connection.TLSConfig != nil && driver.TLSClientConfig != nil {
 		fault("Connection.TLSConfig and Connection.AmqpConfig.TLSClientConfig are both set; set only one of them")
 	}
@@ -98,5 +102,6 @@ func faults(c wmamqp.Config) (errs []error) {
 	if c.Exchange.GenerateName == nil {
 		fault("Exchange.GenerateName is nil; set it to a function that returns a topic's exchange name (return \"\" for the default exchange)")
 	}
+
 	return errs
 }

@@ -17,15 +17,18 @@ func (p *Publisher) declare(b *batch) error {
 	p.mu.Lock()
 	u := p.unknown[b.exchange]
 	p.mu.Unlock()
+
 	if time.Now().Before(u.until) {
 		return u.err
 	}
+
 	channel, err := p.connection.channel(b.ctx)
 	if err != nil {
 		return outboxstore.Unavailable(err)
 	}
 	defer p.connection.bound()()
 	defer func() { _ = channel.Close() }()
+
 	if err := p.cfg.TopologyBuilder.ExchangeDeclare(channel, b.exchange, p.cfg.Config); err != nil {
 		_, renewalErr := p.connection.renewIfDenied(p.connection.current(), err)
 		err = errors.Join(err, renewalErr)
@@ -37,10 +40,13 @@ func (p *Publisher) declare(b *batch) error {
 				p.unknown[b.exchange] = unknown{busy, time.Now().Add(askUnknownAgain)}
 				p.mu.Unlock()
 			}
+
 			return busy
 		}
+
 		return outboxstore.Unavailable(fmt.Errorf("%w: declare exchange %q: %w", ErrConnection, name, err))
 	}
+
 	p.mu.Lock()
 	p.declared[b.exchange] = true
 	p.mu.Unlock()

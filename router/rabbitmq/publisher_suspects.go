@@ -24,6 +24,7 @@ import (
 func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	unanswered, cause := c.whyClosed()
 	c.renewal.Do(func() { c.renewed, c.renewalErr = b.publisher.connection.renewIfDenied(c.wire, cause) })
+
 	switch {
 	// The broker closed the connection with an error while only this message was unconfirmed. The
 	// cause may be the message or an internal broker error, so leave the error unclassified. The
@@ -35,6 +36,7 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
 	case !refusal(cause):
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
+
 	case isAbout(cause.Error(), m), unanswered == 1:
 		err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.written.Body), b, cause)
 		if c.renewed || c.renewalErr != nil { // the next credentials may be allowed to publish the message
@@ -43,10 +45,13 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 		if b.publisher.connection.mayHaveExpired(cause) {
 			return err // unclassified, so that the forwarder retries the message for hours
 		}
+
 		return outboxstore.Rejected(err)
+
 	case !saysWhich(cause.Error()):
 		b.publisher.suspect(m.returnKey)
 	}
+
 	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of an unconfirmed message, not necessarily this one: %w", ErrConnection, cause))
 }
 
@@ -70,13 +75,16 @@ func isAbout(words string, m *publication) bool {
 	if match := aboutTopic.FindStringSubmatch(words); match != nil {
 		return match[1] == m.key && match[2] == exchange
 	}
+
 	if match := aboutExchange.FindStringSubmatch(words); match != nil {
 		return match[1] == exchange
 	}
+
 	if match := aboutSize.FindStringSubmatch(words); match != nil {
 		limit, err := strconv.Atoi(match[2])
 		return err == nil && len(m.written.Body) > limit
 	}
+
 	return false
 }
 
@@ -122,10 +130,12 @@ func refusal(err error) bool {
 	if !errors.As(err, &said) || !said.Server {
 		return false
 	}
+
 	switch said.Code {
 	case amqp.ContentTooLarge, amqp.AccessRefused, amqp.NotFound, amqp.ResourceLocked, amqp.PreconditionFailed:
 		return true
 	}
+
 	return false
 }
 

@@ -40,15 +40,18 @@ func TestWatermillsSuite(t *testing.T) {
 	pubSubConfig := func(group string) wmamqp.Config {
 		return wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicNameWithSuffix(group))
 	}
+
 	rounds := 1
 	full := os.Getenv("WATERMILL_INBOX_FULL") != ""
 	if full {
 		rounds = 10
 	}
+
 	for round := range rounds {
 		for name, cfg := range map[string]wmamqp.Config{"fan-out": pubSubConfig("test"), "queue": wmamqp.NewDurableQueueConfig(url)} {
 			// Both topologies use the same code, so fan-out runs with hundreds of messages instead of thousands.
 			short := name == "fan-out" && !full
+
 			run := func(test string, fn suiteTest, inFlight int, features tests.Features) {
 				t.Run(fmt.Sprintf("%s/%s/%d", name, test, round), func(t *testing.T) {
 					t.Parallel()
@@ -57,13 +60,16 @@ func TestWatermillsSuite(t *testing.T) {
 					})
 				})
 			}
+
 			for test, fn := range suite {
 				run(test, fn, 0, tests.Features{Persistent: true, ForceShort: short})
 			}
+
 			for test, fn := range suiteInOrder {
 				run(test, fn, 1, tests.Features{Persistent: true, GuaranteedOrder: true, GuaranteedOrderWithSingleSubscriber: true, ForceShort: short})
 			}
 		}
+
 		t.Run(fmt.Sprintf("fan-out/ConsumerGroups/%d", round), func(t *testing.T) {
 			t.Parallel()
 			features := tests.Features{Persistent: true, ConsumerGroups: true}
@@ -79,9 +85,11 @@ func pubSub(t *testing.T, cfg wmamqp.Config, inFlight int) (message.Publisher, m
 	require.NoError(t, err)
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight, CloseTimeout: 100 * time.Millisecond}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	t.Cleanup(func() { // some tests of the suite do not close both
 		require.NoError(t, publisher.Close())
 		require.NoError(t, subscriber.Close())
 	})
+
 	return publisher, subscriber
 }

@@ -53,16 +53,20 @@ type Subscriber struct {
 func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
 	sized := cfg.InFlight != 0 || cfg.Consume.Qos.PrefetchCount > 1
 	cfg.setDefaults()
+
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	if logger == nil {
 		logger = logline.Unset{}
 	}
+
 	s := &Subscriber{
 		cfg: cfg, sized: sized, logger: logger, connection: newSubscriberConnection(cfg, logger),
 		closing: make(chan struct{}), consumers: map[*subscription]consumerState{},
 	}
+
 	s.inherited = transport.Inherit(s.TransportProperties(""))
 	return s, nil
 }
@@ -84,16 +88,19 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	if !s.enter() {
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
+
 	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescue, q.checkConsumers = transport.OfferRescue(ctx), transport.HasOrderingKey(ctx)
+
 	if !s.sized {
 		transport.ReportDefaultInFlight(ctx)
 	}
 	if !q.inOrder() {
 		q.keyOf = transport.OfferKeyOrder(ctx)
 	}
+
 	running := false
 	defer func() { // deferred, because a function in the configuration may panic
 		if !running {
@@ -103,20 +110,24 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 			s.subscriptions.Done()
 		}
 	}()
+
 	q.queue = s.cfg.Queue.GenerateName(topic) // called once, because it may return a new name each time
 	if q.queue == "" {
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q: Queue.GenerateName returned an empty string; return a queue name", topic)
 	}
+
 	policy := transport.PolicyIn(ctx)
 	q.riskLogger = policy.Attach(s.logger)
 	q.warnOfSharedQueue(policy)
 	q.warnOfSettings()
+
 	if policy.Failing() {
 		// The router is about to fail. Prefetched messages would move closer to the delivery limit.
 		running = true
 		go q.idle()
 		return q.out, nil
 	}
+
 	before := q.connection.lostOverMessages()
 	first, err := q.consume(q.ctx)
 	if err != nil && q.connection.lostOverMessages() > before {
@@ -128,8 +139,10 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	if err != nil {
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q, queue %q: %w", topic, q.queue, err)
 	}
+
 	running = true
 	q.report(first, ErrConnection) // first is nil if an undecodable message ended the connection
+
 	go func() {
 		defer s.subscriptions.Done()
 		defer close(q.out)
@@ -138,6 +151,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		defer q.rejoin()
 		q.run(first)
 	}()
+
 	return q.out, nil
 }
 
@@ -145,10 +159,12 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 func (q *subscription) idle() {
 	defer q.subscriber.subscriptions.Done()
 	q.endScan()
+
 	select {
 	case <-q.ctx.Done():
 	case <-q.subscriber.closing:
 	}
+
 	q.rejoin()
 	q.cancel()
 	close(q.out)
@@ -164,11 +180,14 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 		return ErrClosed
 	}
 	defer s.subscriptions.Done()
+
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
+
 	if err := s.declare(ctx, s.connection, topic, s.cfg.Queue.GenerateName(topic)); err != nil {
 		return fmt.Errorf("rabbitmq: declare topic %q: %w", topic, err)
 	}
+
 	return nil
 }
 
@@ -179,15 +198,18 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 	if _, binds := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder); binds && exchange != "" && s.cfg.QueueBind.GenerateRoutingKey == nil {
 		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
 	}
+
 	channel, err := c.channel(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.bound()()
+
 	err = s.buildTopology(channel, topic, queue, exchange)
 	if closed := channel.Close(); err == nil && !errors.Is(closed, amqp.ErrClosed) {
 		err = closed
 	}
+
 	return err
 }
 
@@ -211,16 +233,20 @@ func (s *Subscriber) Close() error {
 		s.closed = true
 		close(s.closing)
 	}
+
 	connections := append([]*connection{s.connection}, s.isolated...)
 	s.mu.Unlock()
+
 	for _, c := range connections {
 		c.stopDialing()
 		defer c.closeWithin(s.cfg.CloseTimeout)()
 	}
+
 	s.subscriptions.Wait()
 	for _, c := range connections {
 		c.close()
 	}
+
 	return nil
 }
 
@@ -299,6 +325,7 @@ func integer(argument any) (n int64, ok bool) {
 	case uint64:
 		return int64(min(v, math.MaxInt64)), true
 	}
+
 	return 0, false
 }
 
@@ -343,12 +370,14 @@ func (q *subscription) run(c *consumer) {
 		q.endScan()
 		c = q.again(delays)
 	}
+
 	for c != nil {
 		began := time.Now()
 		why := c.run()
 		if why == nil {
 			return
 		}
+
 		if errors.Is(why, errSuspended) {
 			c, why = q.consume(q.ctx)
 			if why == nil {
@@ -356,10 +385,12 @@ func (q *subscription) run(c *consumer) {
 				continue
 			}
 		}
+
 		q.report(nil, why)
 		if time.Since(began) > time.Minute {
 			delays.Reset()
 		}
+
 		if undecodable(why) {
 			q.isolate(why)
 		} else {
@@ -371,6 +402,7 @@ func (q *subscription) run(c *consumer) {
 			}
 			logConsumerStopped.Log(s.logger, why, q.fields())
 		}
+
 		// Before consuming again, wait until the router has stored the messages near the delivery
 		// limit. Otherwise, during a database outage, each new consumer would receive them, exceed
 		// the broker's consumer timeout and return them, until the broker drops them.
@@ -386,13 +418,16 @@ func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
 	for q.sleep(delays.NextBackOff()) {
 		c, err := q.consume(q.ctx)
 		q.report(c, err)
+
 		if err == nil {
 			logConsumerResumed.Log(q.subscriber.logger, q.fields())
 			return c
 		}
+
 		if q.ctx.Err() != nil {
 			continue
 		}
+
 		// Reconnect with new credentials at most once per minute. A reconnect interrupts the other
 		// subscriptions on the connection, and Credentials may return a new token on every call.
 		if time.Since(renewed) > time.Minute {
@@ -401,8 +436,10 @@ func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
 				renewed = time.Now()
 			}
 		}
+
 		logConsumeFailed.Log(q.subscriber.logger, err, q.fields())
 	}
+
 	return nil
 }
 

@@ -90,6 +90,7 @@ func (a *acks) run() {
 	defer close(a.over)
 	timer := time.NewTimer(straggle)
 	defer timer.Stop()
+
 	for waits := false; ; { // waits is true while the timer runs for delayed acks
 		late := false
 		select {
@@ -100,10 +101,12 @@ func (a *acks) run() {
 			a.flush(true)
 			return
 		}
+
 		left := a.flush(late)
 		if left && !waits {
 			timer.Reset(straggle)
 		}
+
 		waits = left
 	}
 }
@@ -115,23 +118,28 @@ func (a *acks) run() {
 func (a *acks) flush(late bool) (left bool) {
 	a.sending.Lock()
 	defer a.sending.Unlock()
+
 	upTo, single, left := a.collect(late)
 	if upTo > 0 {
 		_ = a.channel.Ack(upTo, true)
 	}
+
 	for _, tag := range single {
 		_ = a.channel.Ack(tag, false)
 	}
+
 	return left
 }
 
 func (a *acks) collect(late bool) (upTo uint64, single []uint64, left bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	first := uint64(math.MaxUint64)
 	for tag := range a.open {
 		first = min(first, tag)
 	}
+
 	behind := a.ready[:0]
 	for _, tag := range a.ready {
 		if tag < first {
@@ -140,10 +148,12 @@ func (a *acks) collect(late bool) (upTo uint64, single []uint64, left bool) {
 			behind = append(behind, tag)
 		}
 	}
+
 	if late || 2*len(behind) >= a.window {
 		a.ready = nil
 		return upTo, behind, false
 	}
+
 	a.ready = behind
 	return upTo, nil, len(behind) > 0
 }

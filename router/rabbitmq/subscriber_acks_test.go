@@ -34,15 +34,18 @@ func newBroker(n int) *broker {
 func (b *broker) Ack(tag uint64, multiple bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.frames++
 	if !b.outstanding[tag] { // RabbitMQ closes the channel
 		b.wrong = append(b.wrong, tag)
 	}
+
 	for t := range b.outstanding {
 		if t == tag || (multiple && t < tag) {
 			b.take(t, b.acked)
 		}
 	}
+
 	return nil
 }
 
@@ -71,13 +74,16 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 60).Draw(t, "messages")
 		order := rapid.Permutation(tags(n)).Draw(t, "order")
+
 		nacks := map[uint64]bool{}
 		for _, tag := range tags(n) {
 			nacks[tag] = rapid.IntRange(0, 3).Draw(t, "nack") == 0
 		}
+
 		b := newBroker(n)
 		a := newAcks(b, rapid.IntRange(1, 40).Draw(t, "window"))
 		handOver(a, n)
+
 		var all sync.WaitGroup
 		for _, part := range [][]uint64{order[:n/2], order[n/2:]} {
 			all.Go(func() {
@@ -90,12 +96,15 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		a.close()
+
 		for _, tag := range tags(n) {
 			assert.Equal(t, nacks[tag], b.nacked[tag], "nacked %d", tag)
 			assert.Equal(t, !nacks[tag], b.acked[tag], "acked %d", tag)
 		}
+
 		assert.Empty(t, b.wrong)
 		assert.Empty(t, b.outstanding)
 	})
@@ -107,12 +116,14 @@ func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 	b := newBroker(n)
 	a := newAcks(b, 10)
 	handOver(a, n)
+
 	open := map[uint64]bool{3: true, 50: true, 51: true, 100: true}
 	for _, i := range rand.Perm(n) {
 		if tag := uint64(i + 1); !open[tag] {
 			a.ack(tag)
 		}
 	}
+
 	a.close()
 	require.Equal(t, open, b.outstanding)
 	require.Len(t, b.acked, n-len(open))
@@ -124,9 +135,11 @@ func TestAcksAreBatched(t *testing.T) {
 	b := newBroker(1000)
 	a := &acks{channel: b, window: 1000, open: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
 	handOver(a, 1000)
+
 	for _, tag := range tags(1000) {
 		a.ack(tag)
 	}
+
 	require.False(t, a.flush(false))
 	require.Equal(t, 1, b.frames)
 	require.Empty(t, b.outstanding)
@@ -138,15 +151,18 @@ func TestAcksBehindASlowMessageDoNotWaitForEachOther(t *testing.T) {
 		b := newBroker(100)
 		a := newAcks(b, 1000)
 		defer a.close()
+
 		handOver(a, 100)
 		for _, tag := range tags(100)[1:] {
 			a.ack(tag)
 			time.Sleep(straggle / 4)
 		}
+
 		synctest.Wait()
 		b.mu.Lock()
 		meanwhile := len(b.acked)
 		b.mu.Unlock()
+
 		require.GreaterOrEqual(t, meanwhile, 99-5, "each has waited for as long as others came")
 		time.Sleep(straggle)
 		synctest.Wait()

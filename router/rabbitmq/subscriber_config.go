@@ -43,14 +43,17 @@ type SubscriberConfig struct {
 
 func (c *SubscriberConfig) setDefaults() {
 	c.Marshaler = marshalerOf(c.Config)
+
 	if c.InFlight == 0 {
 		c.InFlight = c.Consume.Qos.PrefetchCount
 		if c.InFlight <= 1 {
 			c.InFlight = 16
 		}
 	}
+
 	c.CloseTimeout = cmp.Or(c.CloseTimeout, 5*time.Second)
 	c.TopologyBuilder = cmp.Or[wmamqp.TopologyBuilder](c.TopologyBuilder, &wmamqp.DefaultTopologyBuilder{})
+
 	c.Connection.Reconnect = cmp.Or(c.Connection.Reconnect, &wmamqp.ReconnectConfig{
 		BackoffInitialInterval: 100 * time.Millisecond, BackoffRandomizationFactor: 0.5,
 		BackoffMultiplier: 2, BackoffMaxInterval: 10 * time.Second,
@@ -73,12 +76,15 @@ func (c SubscriberConfig) validate() error {
 	if c.Consume.Qos.PrefetchSize != 0 {
 		fault("Consume.Qos.PrefetchSize must be 0, got %d; RabbitMQ does not support a prefetch limit in bytes", c.Consume.Qos.PrefetchSize)
 	}
+
 	if r := c.Connection.Reconnect; r.BackoffInitialInterval <= 0 || r.BackoffMaxInterval < r.BackoffInitialInterval || r.BackoffMultiplier < 1 {
 		fault("Connection.Reconnect needs a positive BackoffInitialInterval (got %s), a BackoffMultiplier of at least 1 (got %g) and a BackoffMaxInterval of at least the initial interval (got %s)",
 			r.BackoffInitialInterval, r.BackoffMultiplier, r.BackoffMaxInterval)
 	}
+
 	if _, offset := c.Consume.Arguments["x-stream-offset"]; offset || c.Queue.Arguments["x-queue-type"] == "stream" {
 		fault("Queue.Arguments or Consume.Arguments select a stream, which never redelivers, so a failed message would be lost; use a quorum queue")
 	}
+
 	return errors.Join(errs...)
 }

@@ -62,13 +62,16 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 	if err := s.declare(ctx, q.connection, q.topic, q.queue); err != nil {
 		return nil, err
 	}
+
 	q.warnOfCompetingConsumers(ctx)
 	channel, err := q.connection.channel(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &consumer{subscription: q, channel: channel, timeout: q.ownTimeout(), cancelled: make(chan struct{}), gone: make(chan struct{})}
 	c.closing = channel.NotifyClose(make(chan *amqp.Error, 1))
+
 	if c.ready, err = c.countReady(); err == nil {
 		err = c.startUnlessSuspended()
 	}
@@ -76,6 +79,7 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 		_ = channel.Close()
 		return nil, err
 	}
+
 	c.acks = newAcks(channel, cap(q.places))
 	c.halted, c.halt = context.WithCancel(q.ctx)
 	return c, nil
@@ -97,17 +101,21 @@ func (q *subscription) prefetch() int {
 func (c *consumer) start() (err error) {
 	defer c.connection.bound()()
 	cfg := c.subscriber.cfg
+
 	prefetch := c.prefetch()
 	if c.narrow > 0 {
 		prefetch = 1
 	}
+
 	if err := c.channel.Qos(prefetch, cfg.Consume.Qos.PrefetchSize, cfg.Consume.Qos.Global); err != nil {
 		return fmt.Errorf("set the prefetch count: %w", err)
 	}
+
 	c.tag = cfg.Consume.Consumer
 	if c.tag == "" {
 		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
 	}
+
 	c.deliveries, err = c.channel.Consume(c.queue, c.tag, false, cfg.Consume.Exclusive, cfg.Consume.NoLocal, cfg.Consume.NoWait, c.arguments())
 	return err
 }
@@ -121,20 +129,24 @@ func (c *consumer) run() error {
 	if why != nil && c.byKey() {
 		c.awaitRescued() // halting first would drop the rescues that wait in a lane
 	}
+
 	c.halt()
 	if why == nil {
 		c.stop()
 	} else if errors.Is(why, errSuspended) {
 		c.finishRunning()
 	}
+
 	close(c.gone)
 	awaitWatcher()
 	c.handed.Wait()
 	c.acks.close()
 	defer c.connection.bound()()
+
 	if err := c.channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) && why == nil {
 		logChannelCloseFailed.Log(c.subscriber.logger, err, c.fields())
 	}
+
 	return why
 }
 
@@ -145,8 +157,10 @@ func (c *consumer) handOver() error {
 	if !c.scanned && !c.passAll(c.scan()) {
 		return nil
 	}
+
 	idle := time.NewTicker(pauses.Tick)
 	defer idle.Stop()
+
 	for c.suspend() {
 		deliveries := c.deliveries
 		if c.mustClose() && !c.channel.IsClosed() {
@@ -156,6 +170,7 @@ func (c *consumer) handOver() error {
 			}
 			deliveries = nil // closing now would make the broker repeat the messages in flight
 		}
+
 		select {
 		case <-idle.C:
 		case d, open := <-deliveries:
@@ -165,12 +180,14 @@ func (c *consumer) handOver() error {
 				}
 				continue
 			}
+
 			if !open {
 				return c.reason()
 			}
 			if !c.pass(d) {
 				return nil
 			}
+
 			if c.narrow > 0 {
 				c.narrow--
 				if c.narrow == 0 && !c.inOrder() {
@@ -179,12 +196,14 @@ func (c *consumer) handOver() error {
 					}
 				}
 			}
+
 		case <-c.ctx.Done():
 			return nil
 		case <-c.subscriber.closing:
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -198,6 +217,7 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -207,13 +227,16 @@ func (c *consumer) widen() error {
 	if !c.mayCancel() {
 		return errSuspended
 	}
+
 	for _, tag := range c.endConsuming() {
 		c.acks.giveBack(tag)
 	}
+
 	err := c.start()
 	if err != nil && c.channel.IsClosed() {
 		return whyClosed(c.closing)
 	}
+
 	return err
 }
 
@@ -228,6 +251,7 @@ func (c *consumer) reason() error {
 	if !c.channel.IsClosed() {
 		return errCancelled
 	}
+
 	return whyClosed(c.closing)
 }
 
@@ -240,15 +264,18 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		c.refuse(d, err)
 		return true
 	}
+
 	var unread *delivery.Unreadable
 	if err != nil {
 		msg, _ = Marshaler{}.Unmarshal(d) // never fails
 		unread = &delivery.Unreadable{Err: err, Original: original(d)}
 	}
+
 	if c.byKey() {
 		c.enqueue(d, msg, unread)
 		return true
 	}
+
 	p := &passed{msg: msg, tag: d.DeliveryTag, headers: d.Headers}
 	var ctx context.Context
 	ctx, p.cancel = context.WithCancel(c.ctx)
@@ -256,16 +283,19 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	transport.MarkRedelivered(msg, d.Redelivered)
 	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unread, Rescue: rescue}))
 	c.acks.handed(p.tag)
+
 	if rescue {
 		c.handRescue(p)
 		return true
 	}
+
 	c.rescuesWaiting.Wait()
 	if !c.hand(msg) {
 		p.cancel()
 		c.waiting = append(c.waiting, p.tag)
 		return false
 	}
+
 	c.handed.Add(1)
 	go c.await(p)
 	return true
@@ -277,15 +307,19 @@ func (c *consumer) handRescue(p *passed) {
 	c.trackRescue(p.msg)
 	c.handed.Add(1)
 	c.rescuesWaiting.Add(1)
+
 	go func() {
 		sent := c.hand(p.msg)
 		c.rescuesWaiting.Done()
+
 		if sent {
 			c.await(p)
 			return
 		}
+
 		defer c.handed.Done()
 		c.delayRequeue(0)
+
 		if !c.returnsOnClose() {
 			c.acks.giveBack(p.tag)
 		}
@@ -302,6 +336,7 @@ func (c *consumer) hand(msg *message.Message) bool {
 	case <-c.subscriber.closing:
 		return false
 	}
+
 	// Check first: select picks randomly among ready cases, and could deliver a message whose
 	// context is canceled.
 	if c.ctx.Err() == nil {
@@ -312,6 +347,7 @@ func (c *consumer) hand(msg *message.Message) bool {
 		case <-c.subscriber.closing:
 		}
 	}
+
 	<-c.places
 	return false
 }
@@ -321,6 +357,7 @@ func (c *consumer) hand(msg *message.Message) bool {
 func (c *consumer) stop() {
 	s := c.subscriber
 	over := time.After(s.cfg.CloseTimeout)
+
 	// Cancel the consumer before requeuing its prefetched messages. Otherwise the broker would
 	// immediately redeliver them to this consumer, which can count toward the queue's delivery
 	// limit.
@@ -333,15 +370,18 @@ func (c *consumer) stop() {
 			c.acks.giveBack(tag)
 		}
 	}
+
 	close(c.cancelled)
 	c.cancel() // Close must also cancel the handlers' contexts
 	settled := make(chan struct{})
 	go func() { c.handed.Wait(); close(settled) }()
+
 	select {
 	case <-settled:
 		return
 	case <-over:
 	}
+
 	select {
 	case <-settled: // no handler was running, or it returned on cancellation
 	case <-time.After(50 * time.Millisecond):
@@ -370,9 +410,11 @@ func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
 		defer close(cancelled)
 		_ = c.channel.Cancel(c.tag, false)
 	}()
+
 	for d := range c.deliveries {
 		prefetched = append(prefetched, d)
 	}
+
 	<-cancelled
 	return prefetched
 }

@@ -28,10 +28,12 @@ func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 		return false, nil
 	}
 	defer c.connection.bound()()
+
 	queue, err := c.channel.QueueDeclarePassive(c.queue, false, false, false, false, nil)
 	if err != nil {
 		return false, err
 	}
+
 	if c.sole.was && queue.Consumers == 1 {
 		if c.sole.waitUntil.IsZero() {
 			c.sole.waitUntil = time.Now().Add(formerConsumerTimeout)
@@ -40,6 +42,7 @@ func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 			return true, nil
 		}
 	}
+
 	c.sole = soleConsumer{was: queue.Consumers == 0}
 	return false, nil
 }

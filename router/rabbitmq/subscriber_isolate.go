@@ -23,11 +23,13 @@ func undecodable(why error) bool {
 	if !errors.As(why, &said) || said.Server {
 		return false
 	}
+
 	for _, cause := range []error{amqp.ErrSyntax, amqp.ErrFrame, amqp.ErrFrameTooLarge, amqp.ErrUnexpectedFrame} {
 		if strings.Contains(said.Reason, cause.Error()) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -64,9 +66,11 @@ func (q *subscription) isolate(why error) {
 		logQueueBlocked.Log(s.logger, why, q.fields())
 		return
 	}
+
 	logUndecodable.Log(s.logger, why, q.fields())
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.closed {
 		q.connection = newSubscriberConnection(s.cfg, s.logger)
 		s.isolated = append(s.isolated, q.connection)
@@ -80,10 +84,13 @@ func (q *subscription) rejoin() {
 	if q.connection == s.connection {
 		return
 	}
+
 	own := q.connection
 	q.connection = s.connection
 	own.close()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.isolated = slices.DeleteFunc(s.isolated, func(c *connection) bool { return c == own })
 }

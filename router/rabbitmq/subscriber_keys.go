@@ -70,6 +70,7 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delive
 	if c.needsRescue(d) {
 		c.rescueUpTo.Store(max(c.rescueUpTo.Load(), k.tag))
 	}
+
 	// Rescues go first. A later message could take their slots, or crash the process, while they
 	// wait in their lanes.
 	if k.tag <= c.rescueUpTo.Load() {
@@ -80,8 +81,10 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delive
 			c.halt()
 		}
 	}
+
 	c.acks.handed(k.tag)
 	c.handed.Add(1)
+
 	turn, leave := c.lanes.Join(k.key)
 	go func() {
 		// A message leaves its lane unsettled only if the consumer is halted, so that its successors
@@ -121,25 +124,31 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	case <-c.halted.Done():
 		return 0, false
 	}
+
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
+
 	msg, r := c.copyOf(ctx, k)
 	if c.halted.Err() != nil || c.ending() { // select does not prefer this case
 		return 0, false
 	}
+
 	select {
 	case c.out <- msg:
 	case <-c.halted.Done():
 		return 0, false
 	}
+
 	select {
 	case <-msg.Acked():
 		c.acks.ack(k.tag)
+
 	case <-msg.Nacked():
 		if r.givenBack.Load() {
 			return minRedeliveryDelay, true
 		}
 		return nackDelay, c.failed(k)
+
 	case <-c.gone:
 		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
 		c.detach(k)
@@ -149,6 +158,7 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 		case <-c.ctx.Done():
 		}
 	}
+
 	return 0, false
 }
 
@@ -159,6 +169,7 @@ func (c *consumer) failed(k *keyed) (again bool) {
 	cfg := c.subscriber.cfg
 	k.failures++
 	limit, limited := cfg.failureLimit(k.counted > 0)
+
 	exhausted := limited && k.counted+k.failures > limit
 	switch {
 	case cfg.Consume.NoRequeueOnNack, k.unread.Rejected(), exhausted && cfg.hasDeadLetterExchange():
@@ -172,6 +183,7 @@ func (c *consumer) failed(k *keyed) (again bool) {
 	default:
 		return true
 	}
+
 	return false
 }
 
@@ -195,10 +207,12 @@ func (c *consumer) mustStore(k *keyed) bool {
 func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *receipt) {
 	msg := k.template.Copy()
 	msg.Payload = bytes.Clone(msg.Payload)
+
 	if k.nacked { // the router then keeps the message out of shared transactions
 		transport.MarkRedelivered(msg, true)
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
+
 	r := new(receipt)
 	msg.SetContext(r.attach(ctx, delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key, Payload: k.template.Payload}))
 	return msg, r

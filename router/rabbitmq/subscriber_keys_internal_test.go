@@ -18,6 +18,7 @@ func TestB15_MessageIsStoredBeforeTheConsumerTimeout(t *testing.T) {
 		k := &keyed{tag: 1, template: message.NewMessage("m", nil), arrived: time.Now()}
 		msg, _ := c.copyOf(t.Context(), k)
 		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
+
 		k.arrived = k.arrived.Add(-maxLaneWait - time.Second)
 		msg, _ = c.copyOf(t.Context(), k)
 		require.Equal(t, stores, delivery.ReceiptIn(msg.Context()).Rescue)

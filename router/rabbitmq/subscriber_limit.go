@@ -92,12 +92,15 @@ func (q *subscription) warnOfSettings() {
 	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
 		logNoDeadLetterExchange.Log(q.riskLogger, q.fields())
 	}
+
 	if _, configured := s.cfg.deliveryLimit(); !configured && s.cfg.Queue.Arguments["x-queue-type"] == "quorum" && !s.cfg.hasDeadLetterExchange() {
 		logDefaultDeliveryLimit.If(q.rescue == nil || !q.rescue.Planned).Log(q.riskLogger, q.fields())
 	}
+
 	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && (q.inOrder() || q.byKey()) {
 		logUnlimitedReorders.Log(q.riskLogger, q.fields())
 	}
+
 	if retry := s.cfg.Queue.Arguments["x-delayed-retry-type"]; retry != nil && retry != "disabled" && (q.inOrder() || q.byKey()) {
 		logDelayedRetryReorders.Log(q.riskLogger, q.fields())
 	}
@@ -112,9 +115,11 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 	if count == 0 {
 		return false
 	}
+
 	if from := s.cfg.rescueCount(); from == 0 || count < from {
 		return false
 	}
+
 	possible := c.rescue != nil && c.rescue.Possible(c.ctx)
 	if !c.loggedLimit {
 		c.loggedLimit = true
@@ -124,6 +129,7 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 		}
 		line.Log(c.riskLogger, c.fields().Add(watermill.LogFields{"delivery_count": count}))
 	}
+
 	return possible
 }
 
@@ -145,13 +151,16 @@ func (c *consumer) countReady() (int, error) {
 // message that is not a redelivery. Since RabbitMQ 4.3, a redelivery can have a delivery count of 0.
 func (c *consumer) scan() (others []amqp.Delivery) {
 	defer c.endScan()
+
 	for left := c.ready; left > 0 && len(others) < c.prefetch(); {
 		select {
 		case d, open := <-c.deliveries:
 			if !open {
 				return others
 			}
+
 			left--
+
 			if !c.needsRescue(d) {
 				c.acks.handed(d.DeliveryTag) // keeps the acks of later messages from covering it
 				others = append(others, d)
@@ -160,24 +169,29 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 				}
 				continue
 			}
+
 			if c.byKey() { // store the earlier messages too, because d must not overtake them
 				c.rescueUpTo.Store(d.DeliveryTag)
 				c.passAll(others)
 				others = nil
 			}
+
 			if !c.pass(d) {
 				return others
 			}
+
 		case <-time.After(scanTimeout):
 			if !c.awaitRescued() { // otherwise their acks make room for more deliveries
 				return others
 			}
+
 		case <-c.ctx.Done():
 			return others
 		case <-c.subscriber.closing:
 			return others
 		}
 	}
+
 	return others
 }
 
@@ -195,6 +209,7 @@ func (q *subscription) endScan() {
 func (q *subscription) awaitRescued() bool {
 	messages := q.rescuing
 	q.rescuing = nil
+
 	for _, msg := range messages {
 		select {
 		case <-msg.Acked():
@@ -203,6 +218,7 @@ func (q *subscription) awaitRescued() bool {
 		case <-q.subscriber.closing:
 		}
 	}
+
 	return len(messages) > 0
 }
 

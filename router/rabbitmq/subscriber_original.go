@@ -29,11 +29,13 @@ func original(d amqp.Delivery) string {
 	d.Body = nil
 	d.Headers, _ = replace(d.Headers, nil, void{}).(amqp.Table)
 	var written strings.Builder
+
 	text := base64.NewEncoder(base64.StdEncoding, &written)
 	packed := gzip.NewWriter(text) // compressed, because the size of metadata is limited
 	if err := errors.Join(gob.NewEncoder(packed).Encode(d), packed.Close(), text.Close()); err != nil {
 		return "" // a header type is not registered with gob; reread reports the error
 	}
+
 	return written.String()
 }
 
@@ -57,6 +59,7 @@ func replace(in, from, to any) any {
 			return to
 		}
 	}
+
 	return in
 }
 
@@ -73,6 +76,7 @@ func (s *Subscriber) reread(payload []byte, original string) (*message.Message, 
 	if err != nil {
 		return nil, fmt.Errorf("the stored AMQP headers are missing or truncated: %w", err)
 	}
+
 	d.Headers, _ = replace(d.Headers, void{}, nil).(amqp.Table)
 	d.Body = payload
 	return s.cfg.Marshaler.Unmarshal(d)

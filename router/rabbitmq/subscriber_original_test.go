@@ -33,15 +33,18 @@ func TestD6_RereadAsItCame(t *testing.T) {
 		ContentType: "text/plain", MessageId: "m", Timestamp: at, Priority: 3, Exchange: "e", RoutingKey: "k", Redelivered: true, DeliveryTag: 7,
 		Body: []byte("payload"),
 	}
+
 	var seen amqp.Delivery
 	cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1/")
 	cfg.Marshaler = seeing{seen: &seen}
 	s, err := NewSubscriber(SubscriberConfig{Config: cfg}, nil)
 	require.NoError(t, err)
+
 	msg, err := s.reread(came.Body, original(came))
 	require.NoError(t, err)
 	require.Equal(t, "m", msg.UUID)
 	require.Equal(t, came, seen)
+
 	_, err = s.reread(nil, "unknown")
 	require.Error(t, err)
 	require.NoError(t, s.Close())

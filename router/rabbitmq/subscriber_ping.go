@@ -29,9 +29,11 @@ type consumerState struct {
 func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		return false, ErrClosed
 	}
+
 	for q, state := range s.consumers {
 		// Check the channel too: a consumer that waits for a slow handler notices its loss late.
 		if state.channel != nil && state.channel.IsClosed() {
@@ -41,6 +43,7 @@ func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 			return true, fmt.Errorf("rabbitmq: topic %q, queue %q is not being consumed: %w", q.topic, q.queue, state.err)
 		}
 	}
+
 	return len(s.consumers) > 0, nil
 }
 

@@ -53,6 +53,7 @@ type queueUser struct {
 func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 	consumed.Lock()
 	defer consumed.Unlock()
+
 	for ended, other := range consumed.queues {
 		select {
 		case <-ended:
@@ -63,6 +64,7 @@ func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 			}
 		}
 	}
+
 	consumed.queues[done] = u
 	return others
 }
@@ -71,11 +73,14 @@ func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 	own := queueUser{queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue), policy, q.riskLogger, q.fields()}
 	others := own.subscribe(q.ctx.Done())
+
 	q.shared = len(others) > 0
 	if !q.shared {
 		return
 	}
+
 	logQueueShared.Log(own.logger, own.fields)
+
 	// Handlers subscribe in random order, so a handler that accepts the warning must not hide it for an earlier one.
 	// That must not fail the startup of another router.
 	for _, other := range others {
@@ -101,15 +106,18 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 	if !q.checkConsumers || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return
 	}
+
 	q.checkConsumers = false
 	channel, err := q.connection.channel(ctx)
 	if err != nil {
 		return
 	}
+
 	defer func() {
 		defer q.connection.bound()()
 		_ = channel.Close()
 	}()
+
 	for recounts := 0; ; recounts++ {
 		end := q.connection.bound()
 		state, err := channel.QueueDeclarePassive(q.queue, false, false, false, false, nil)
@@ -117,10 +125,12 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 		if err != nil || state.Consumers == 0 {
 			return
 		}
+
 		if q.shared || recounts == consumerRecounts { // a subscription of this process will not disappear
 			transport.LogCompetingConsumers.Log(q.riskLogger, q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}))
 			return
 		}
+
 		if !q.sleep(consumerRecountDelay) {
 			return
 		}

@@ -40,6 +40,7 @@ type passed struct {
 func (c *consumer) await(p *passed) {
 	defer p.cancel()
 	msg := p.msg
+
 	tag := p.tag
 	gone := false
 	back := false
@@ -55,6 +56,7 @@ func (c *consumer) await(p *passed) {
 	case <-c.gone:
 		gone = true
 	}
+
 	if back { // delay in a goroutine, so that the message's slot is freed
 		go func() {
 			defer c.handed.Done()
@@ -66,6 +68,7 @@ func (c *consumer) await(p *passed) {
 	} else {
 		c.handed.Done()
 	}
+
 	if gone {
 		// The channel is closed or CloseTimeout has expired, so the broker redelivers the message.
 		// The handler may still commit, which makes the redelivery a duplicate. The message counts
@@ -77,6 +80,7 @@ func (c *consumer) await(p *passed) {
 		case <-c.ctx.Done():
 		}
 	}
+
 	<-c.places
 }
 
@@ -106,10 +110,12 @@ func (c *consumer) delayRequeue(d time.Duration) {
 		if !c.ending() {
 			return
 		}
+
 		select {
 		case <-c.cancelled:
 		case <-c.gone:
 		}
+
 	case <-c.cancelled:
 	case <-c.gone:
 	}

@@ -16,6 +16,7 @@ func TestA6_A20_GivenBackComesLaterEachTime(t *testing.T) {
 	for count := range int64(20) {
 		total += redeliveryDelay(amqp.Table{"x-delivery-count": count})
 	}
+
 	require.Greater(t, total, time.Hour)
 	for _, count := range []any{int64(1 << 60), int64(-1), "x"} {
 		delay := redeliveryDelay(amqp.Table{"x-delivery-count": count})

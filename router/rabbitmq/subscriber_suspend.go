@@ -59,10 +59,12 @@ func (c *consumer) startUnlessSuspended() error {
 	} else if !wait {
 		return c.start()
 	}
+
 	none := make(chan amqp.Delivery)
 	close(none)
 	c.deliveries = none
 	c.suspended.Store(true)
+
 	return nil
 }
 
@@ -72,13 +74,16 @@ func (c *consumer) suspend() bool {
 	if c.inOrder() || !c.mayCancel() || c.suspended.Load() || !c.suspension.Active() {
 		return true
 	}
+
 	c.suspended.Store(true)
+
 	// At a cancel, a quorum queue takes back the messages that are on their way to the consumer, and
 	// counts a delivery for each. No message is on its way while the prefetch window is full.
 	unacked, release := c.acks.withhold()
 	prefetched := c.receive(c.prefetch() - unacked)
 	prefetched = append(prefetched, c.cancelConsumer()...)
 	release()
+
 	return c.passAll(prefetched)
 }
 
@@ -95,6 +100,7 @@ func (c *consumer) receive(n int) (received []amqp.Delivery) {
 			return received
 		}
 	}
+
 	return received
 }
 
@@ -131,13 +137,16 @@ func (c *consumer) resume() (bool, error) {
 		} else if !wait {
 			break
 		}
+
 		if !c.sleep(pauses.Tick) {
 			return false, nil
 		}
 	}
+
 	if c.channel.IsClosed() {
 		return false, c.reason()
 	}
+
 	c.suspended.Store(false)
 	err := c.start()
 	return err == nil, err

@@ -44,11 +44,13 @@ func (q *subscription) ownTimeout() time.Duration {
 	if !q.timeoutReorders() {
 		return 0
 	}
+
 	for _, arguments := range []amqp.Table{cfg.Consume.Arguments, cfg.Queue.Arguments} {
 		if millis, _ := integer(arguments[timeoutArgument]); millis > 0 {
 			return time.Duration(min(millis, maxTimeoutMillis)) * time.Millisecond
 		}
 	}
+
 	return 0
 }
 
@@ -70,6 +72,7 @@ func (c *consumer) arguments() amqp.Table {
 	if !quorum || !c.timeoutReorders() {
 		return cfg.Consume.Arguments
 	}
+
 	arguments := amqp.Table{}
 	maps.Copy(arguments, cfg.Consume.Arguments)
 	arguments[timeoutArgument] = int32(maxTimeoutMillis)
@@ -82,6 +85,7 @@ func (c *consumer) watchTimeout() (wait func()) {
 	if c.timeout == 0 {
 		return func() {}
 	}
+
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		if c.acks.awaitOverdue(c.timeout, c.gone) {
@@ -90,6 +94,7 @@ func (c *consumer) watchTimeout() (wait func()) {
 			_ = c.channel.Close()
 		}
 	})
+
 	return watching.Wait
 }
 
@@ -98,6 +103,7 @@ func (c *consumer) watchTimeout() (wait func()) {
 func (a *acks) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
 	ticker := time.NewTicker(timeout / timeoutSamples)
 	defer ticker.Stop()
+
 	var history [overdueSamples]uint64 // a ring with the newest tag of each sample
 	for i := 0; ; i = (i + 1) % len(history) {
 		select {
@@ -105,10 +111,12 @@ func (a *acks) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
 		case <-stop:
 			return false
 		}
+
 		oldest, newest := a.openRange()
 		if oldest <= history[i] {
 			return true
 		}
+
 		history[i] = newest
 	}
 }

@@ -37,10 +37,12 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 		s := &Subscriber{}
 		s.cfg.Queue.Arguments = test.queue
 		s.cfg.Consume.Arguments = maps.Clone(test.consume)
+
 		q := &subscription{subscriber: s, connection: &connection{conn: &amqp.Connection{Properties: amqp.Table{"version": test.version}}}}
 		if !test.unkeyed {
 			q.keyOf = func(*message.Message) string { return "key" }
 		}
+
 		c := &consumer{subscription: q, timeout: q.ownTimeout()}
 		assert.Equal(t, test.timeout, c.timeout, name)
 		assert.Equal(t, test.overrides, c.arguments()[timeoutArgument] == int32(maxTimeoutMillis), name)
@@ -55,12 +57,14 @@ func TestB15_OnlyAnOverdueMessageTimesOut(t *testing.T) {
 		overdue := make(chan bool, 1)
 		go func() { overdue <- a.awaitOverdue(30*time.Minute, t.Context().Done()) }()
 		time.Sleep(time.Hour)
+
 		for tag := range uint64(10) {
 			a.handed(tag + 1)
 			a.settle(tag)
 			time.Sleep(25 * time.Minute) // the longest regular wait; see maxLaneWait
 			require.Empty(t, overdue)
 		}
+
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
 		require.Len(t, overdue, 1)
@@ -75,10 +79,12 @@ func TestA23_ScanContinuesPastAnUncountedRedelivery(t *testing.T) {
 		deliveries <- amqp.Delivery{DeliveryTag: 2, Redelivered: true, Headers: amqp.Table{"x-delivery-count": int64(1)}}
 		deliveries <- amqp.Delivery{DeliveryTag: 3}
 		deliveries <- amqp.Delivery{DeliveryTag: 4}
+
 		c := &consumer{
 			subscription: &subscription{subscriber: &Subscriber{}, ctx: t.Context(), places: make(chan struct{}, 4)},
 			deliveries:   deliveries, ready: 4, acks: &acks{open: map[uint64]struct{}{}},
 		}
+
 		require.Len(t, c.scan(), 3)
 	})
 }

@@ -20,10 +20,12 @@ import (
 
 func TestScheduledMessageWaitsForItsTime(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	require.NoError(t, h.Advance(24*time.Hour)) // earlier calls do not shorten a later delay
 	commit(t, h, "timeout", "1", 15*time.Minute)
 	assert.Empty(t, h.Published("timeout"))
+
 	require.NoError(t, h.Advance(14*time.Minute))
 	assert.Empty(t, h.Published("timeout"))
 	require.NoError(t, h.Advance(time.Minute))
@@ -32,6 +34,7 @@ func TestScheduledMessageWaitsForItsTime(t *testing.T) {
 
 func TestAdvanceRunsEverythingInOrder(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Pauses: []time.Duration{25 * time.Minute}}})
 	r := &recorder{failing: "fails"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(m *message.Message) error {
@@ -41,9 +44,11 @@ func TestAdvanceRunsEverythingInOrder(t *testing.T) {
 		}
 		return r.handle(m)
 	})
+
 	commit(t, h, "in", "30", 30*time.Minute)
 	commit(t, h, "in", "10", 10*time.Minute)
 	require.ErrorIs(t, h.Deliver("in", msg("fails")), errDown)
+
 	commit(t, h, "in", "30 too", 30*time.Minute)
 	require.ErrorIs(t, h.Advance(time.Hour), errDown)
 	assert.Equal(t, []string{"fails", "10", "10+10", "fails", "30", "30 too"}, r.runs)
@@ -52,27 +57,32 @@ func TestAdvanceRunsEverythingInOrder(t *testing.T) {
 // A stored retry and a held message follow the same exact schedule.
 func TestBackoffIsExact(t *testing.T) {
 	t.Parallel()
+
 	for _, aside := range []router.Switch{router.On, router.Off} {
 		h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Aside: aside}})
 		r := &recorder{failing: "1"}
 		h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 		require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
+
 		for i, pause := range []time.Duration{2 * time.Second, 10 * time.Second, time.Minute, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour} {
 			require.NoError(t, h.Advance(pause-time.Millisecond))
 			require.Empty(t, h.Dead())
 			require.ErrorIs(t, h.Advance(time.Millisecond), errDown)
 			require.Len(t, r.runs, i+2)
 		}
+
 		require.Len(t, h.Dead(), 1)
 	}
 }
 
 func TestRealTimeDoesNotRunRetries(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, router.Config{Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}}})
 	r := &recorder{failing: "1"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 	require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
+
 	time.Sleep(20 * time.Millisecond) // lets the backoff expire on the database's clock
 	require.NoError(t, h.Deliver("in", msg("2")))
 	assert.Equal(t, []string{"1", "2"}, r.runs)
@@ -84,6 +94,7 @@ func TestRealTimeDoesNotRunRetries(t *testing.T) {
 
 func TestRequestedDelayEndsInADeadMessage(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	runs := 0
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { runs++; return backoff.RetryAfter(3600) })
@@ -97,6 +108,7 @@ func TestRequestedDelayEndsInADeadMessage(t *testing.T) {
 
 func TestFailedMessageBlocksLaterMessages(t *testing.T) {
 	t.Parallel()
+
 	key := func(m *message.Message) string { return m.UUID[:1] }
 	for name, c := range map[string]struct {
 		cfg           router.SubscriberConfig
@@ -108,10 +120,12 @@ func TestFailedMessageBlocksLaterMessages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			h := routertest.New(t, oneTry)
 			r := &recorder{failing: "a1"}
 			h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, c.cfg), r.handle)
 			require.ErrorIs(t, h.Deliver("in", msg("a1"), msg("a2")), errDown)
+
 			require.NoError(t, h.Deliver("in", msg("b1")))
 			assert.Equal(t, c.before, r.runs)
 			require.ErrorIs(t, h.Advance(2*time.Second), errDown)
@@ -138,12 +152,14 @@ func TestNackedMessageIsRedelivered(t *testing.T) {
 
 func TestEndlessNacksWaitForAdvance(t *testing.T) {
 	t.Parallel()
+
 	for ordered, after := range map[router.Switch][]string{router.Off: {"1"}, router.On: {"1", "2"}} {
 		h := routertest.New(t, oneTry)
 		r := &recorder{failing: "1"}
 		h.Router.AddConsumerHandler("h", "in", router.Configure(h.Subscriber, router.SubscriberConfig{EnableInbox: router.Off, Ordered: ordered}), r.handle)
 		require.ErrorIs(t, h.Deliver("in", msg("1"), msg("2")), errDown)
 		assert.Len(t, r.runs, 25+2-len(after))
+
 		*r = recorder{}
 		require.NoError(t, h.Advance(0))
 		assert.Equal(t, after, r.runs)
@@ -152,12 +168,15 @@ func TestEndlessNacksWaitForAdvance(t *testing.T) {
 
 func TestTransientErrorOfAStoredMessage(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, oneTry)
 	result := errDown
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { return result })
 	require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
+
 	result = fmt.Errorf("%w: %w", inbox.ErrInterrupted, context.Canceled)
 	require.ErrorIs(t, h.Advance(10*time.Second), inbox.ErrInterrupted)
+
 	result = nil
 	require.NoError(t, h.Advance(time.Hour))
 	seen, err := h.Inbox.Seen(t.Context(), inbox.Key{Consumer: "h", MessageID: "1"})
@@ -168,6 +187,7 @@ func TestTransientErrorOfAStoredMessage(t *testing.T) {
 // The router holds a message that it cannot store as dead. That backoff follows the clock too.
 func TestBackoffAfterAFailedWrite(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	r := &recorder{failing: "1"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(m *message.Message) error { return middleware.Permanent(r.handle(m)) })

@@ -50,14 +50,17 @@ func (s subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messag
 	if sub.handler == nil {
 		return nil, errors.New("routertest: Harness.Subscriber works only for handlers that the harness starts; add the handler to Harness.Router, and do not call Run or RunHandlers")
 	}
+
 	sub.ctx, sub.cancel = context.WithCancel(ctx)
 	context.AfterFunc(sub.ctx, func() {
 		sub.sending.Lock()
 		defer sub.sending.Unlock()
 		close(sub.out)
 	})
+
 	s.broker.mu.Lock()
 	defer s.broker.mu.Unlock()
+
 	s.broker.subscriptions = append(s.broker.subscriptions, sub)
 	return sub.out, nil
 }
@@ -84,11 +87,14 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	if slices.Contains(messages, nil) {
 		return errors.New("routertest: Publish got a nil message; pass message.NewMessage(id, payload)")
 	}
+
 	p.broker.mu.Lock()
 	defer p.broker.mu.Unlock()
+
 	for _, msg := range messages {
 		p.broker.log = append(p.broker.log, publication{topic, clone(msg)})
 	}
+
 	return nil
 }
 
@@ -145,13 +151,16 @@ func (s *subscription) name() string {
 func (s *subscription) deliver(msg *message.Message) {
 	s.sending.RLock()
 	defer s.sending.RUnlock()
+
 	if s.ctx.Err() != nil {
 		return
 	}
+
 	select {
 	case s.out <- msg:
 	case <-s.ctx.Done():
 	}
+
 	select {
 	case <-msg.Acked():
 	case <-msg.Nacked():

@@ -66,11 +66,13 @@ func (c *clock) next(end int64) int64 {
 			end = min(end, e.due)
 		}
 	}
+
 	for _, at := range c.refills.Range {
 		if at.(int64) > c.now {
 			end = min(end, at.(int64))
 		}
 	}
+
 	return end
 }
 
@@ -101,11 +103,14 @@ func (c *clock) sync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	current := make(map[rowID]entry, len(rows))
 	moved := []row(nil)
+
 	if len(rows) != len(c.rows) {
 		c.changes++
 	}
+
 	for _, r := range rows {
 		e, known := c.rows[r.rowID]
 		if e.row != r {
@@ -114,7 +119,9 @@ func (c *clock) sync(ctx context.Context) error {
 		if !known || e.dueAt != r.dueAt {
 			e.due = c.dueTime(r, now)
 		}
+
 		e.row = r
+
 		switch {
 		case r.leased:
 		case e.due <= c.now && r.dueAt > now:
@@ -122,14 +129,17 @@ func (c *clock) sync(ctx context.Context) error {
 		case e.due > c.now && r.dueAt < now+margin.Microseconds():
 			e.dueAt = now + 2*margin.Microseconds()
 		}
+
 		current[r.rowID] = e
 		if e.row != r {
 			moved = append(moved, e.row)
 		}
 	}
+
 	if err := c.tables.setDue(ctx, moved); err != nil {
 		return err
 	}
+
 	c.rows = current
 	c.synced = now
 	c.backoffs.Clear()
@@ -141,17 +151,22 @@ func (c *clock) dueTime(r row, now int64) int64 {
 	if backoff, ok := c.backoffs.Load(retryID{rowformat.Consumer(r.queue), r.messageID}); ok {
 		return c.after(backoff.(time.Duration))
 	}
+
 	const millisecond, second = 1e3, 1e6
+
 	// The application chose the due time between the last sync and now, so its delay is between
 	// these bounds. SQLite's clock is up to a millisecond behind.
 	least := r.dueAt - now - millisecond
 	most := r.dueAt - c.synced + millisecond
+
 	if least <= 0 {
 		return c.now
 	}
+
 	// Prefer a nearby whole second, so that equal delays stay equal however slowly the test runs.
 	if whole := (least + second - 1) / second * second; whole <= most && whole-least <= whole/10 {
 		return c.now + whole
 	}
+
 	return c.now + least
 }

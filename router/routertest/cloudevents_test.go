@@ -32,10 +32,12 @@ func cloudEventKey(msg *message.Message) (tenant, key string) {
 		source = event.Source
 		id = event.ID
 	}
+
 	// Unmarshal replaces invalid UTF-8 with U+FFFD, which could make different IDs equal.
 	if source == "" || id == "" || strings.ContainsRune(source+id, '\uFFFD') {
 		return "", ""
 	}
+
 	// The quotes keep source and id apart. The hash fits the key's limit of 255 bytes.
 	return "", fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q", source, id)))
 }
@@ -80,6 +82,7 @@ func TestCloudEventsRecipe(t *testing.T) {
 	event := structuredEvent("/shop", "1")
 	binary := binaryEvent("/shop", "1", "{}")
 	long := strings.Repeat("/shop", 200)
+
 	truncated := cloudEvent{payload: strings.TrimSuffix(event.payload, "}")}
 	noID := cloudEvent{payload: `{"specversion":"1.0","source":"/shop"}`}
 	batch := cloudEvent{payload: "[" + event.payload + "]"}
@@ -118,6 +121,7 @@ func TestCloudEventsRecipe(t *testing.T) {
 			return nil
 		})
 	}
+
 	for name, test := range tests {
 		first := test.first.message("first")
 		second := test.second.message("second")
@@ -137,6 +141,7 @@ func TestCloudEventsRecipeKeepsTheKeyOnRetry(t *testing.T) {
 		}
 		return failure
 	})
+
 	require.ErrorIs(t, h.Deliver("events", binaryEvent("/shop", "1", "{}").message("a"), structuredEvent("/shop", "2").message("b")), failure)
 	failure = nil
 	require.NoError(t, h.Advance(time.Minute))

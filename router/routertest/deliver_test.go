@@ -21,6 +21,7 @@ import (
 
 func TestFlowRunsToItsEndInOrder(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	var runs []string
 	h.Router.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -29,6 +30,7 @@ func TestFlowRunsToItsEndInOrder(t *testing.T) {
 			return next(m)
 		}
 	})
+
 	pass := func(m *message.Message) ([]*message.Message, error) { return []*message.Message{m.Copy()}, nil }
 	h.Router.AddHandler("billing", "placed", h.Subscriber, "paid", nil, pass)
 	h.Router.AddHandler("shipping", "paid", router.Parallel(h.Subscriber, 4), "shipped", nil, pass)
@@ -42,12 +44,14 @@ func TestFlowRunsToItsEndInOrder(t *testing.T) {
 
 func TestMessagesAreCopied(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	h.Router.AddHandler("h", "in", h.Subscriber, "out", nil, func(m *message.Message) ([]*message.Message, error) {
 		m.Payload[0] = 'X'
 		m.Metadata["color"] = m.Metadata["color"] + " and blue"
 		return []*message.Message{m}, nil
 	})
+
 	m := msg("abc")
 	m.Metadata["color"] = "red"
 	require.NoError(t, h.Deliver("in", m))
@@ -62,15 +66,18 @@ func TestMessagesAreCopied(t *testing.T) {
 
 func TestMessagesThatTheTestCommits(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	r := &recorder{}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
 
 	commit(t, h, "in", "outbox", 0)
+
 	require.Error(t, h.Work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, publish(ctx, h, "in", "rolled back", 0))
 		return errDown
 	}))
+
 	require.NoError(t, h.Deliver("in", msg("delivered")))
 	commit(t, h, "in", "overdue", -time.Hour)
 	assert.Equal(t, []string{"outbox", "overdue"}, ids(h.Published("in")))
@@ -79,18 +86,21 @@ func TestMessagesThatTheTestCommits(t *testing.T) {
 		_, err := h.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: "in", Message: msg(id), DueAt: due}})
 		require.NoError(t, err)
 	}
+
 	accept("h", "accepted", time.Time{})
 	accept("h", "later", time.Now().Add(time.Hour))
 	accept("no handler", "stays", time.Time{})
 	require.NoError(t, h.Advance(0))
 	accept("h", "old", time.Now().Add(-time.Hour))
 	require.NoError(t, h.Publisher.Publish("in", msg("direct")))
+
 	require.NoError(t, h.Advance(time.Hour))
 	assert.Equal(t, []string{"outbox", "delivered", "overdue", "accepted", "old", "direct", "later"}, r.runs)
 }
 
 func TestErrorsNameTheHandler(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, router.Config{Retry: router.Retry{Interval: time.Hour}})
 	tries := 0
 	h.Router.AddHandler("flaky", "in", h.Subscriber, "out", nil, func(m *message.Message) ([]*message.Message, error) {
@@ -100,6 +110,7 @@ func TestErrorsNameTheHandler(t *testing.T) {
 		}
 		return []*message.Message{m}, nil
 	})
+
 	h.Router.AddConsumerHandler("broken", "out", h.Subscriber, func(*message.Message) error { panic("boom") })
 
 	err := h.Deliver("in", msg("1"))
@@ -110,10 +121,12 @@ func TestErrorsNameTheHandler(t *testing.T) {
 
 func TestReplay(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, router.Config{Service: "shop"})
 	r := &recorder{failing: "1"}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(m *message.Message) error { return middleware.Permanent(r.handle(m)) })
 	require.ErrorIs(t, h.Deliver("in", msg("1")), errDown)
+
 	dead := h.Dead()
 	require.Len(t, dead, 1)
 	assert.Equal(t, "shop/h", dead[0].Consumer)
@@ -135,11 +148,13 @@ func TestDeadLetterTopic(t *testing.T) {
 
 func TestSubscriberSettings(t *testing.T) {
 	t.Parallel()
+
 	for name, cfg := range map[string]router.SubscriberConfig{
 		"default": {}, "Batch": {Batch: 10}, "Leased": {Mode: router.Leased}, "CountBeforeStart": {Retry: router.Retry{CountBeforeStart: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			h := routertest.New(t)
 			r := &recorder{failing: "b"}
 			cfg.IdempotencyKey = func(m *message.Message) (string, string) { return "", strings.ToLower(m.UUID) }
@@ -148,6 +163,7 @@ func TestSubscriberSettings(t *testing.T) {
 			})
 			require.ErrorIs(t, h.Deliver("in", msg("a"), msg("b"), msg("A"), msg("c"), msg("a")), errDown)
 			assert.Equal(t, []string{"a", "c"}, ids(h.Published("out")))
+
 			r.failing = ""
 			require.NoError(t, h.Advance(2*time.Second))
 			assert.Equal(t, []string{"a", "c", "b"}, ids(h.Published("out")))
@@ -157,6 +173,7 @@ func TestSubscriberSettings(t *testing.T) {
 
 func TestBatchHandler(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	var batches []string
 	failing := "bad"
@@ -171,6 +188,7 @@ func TestBatchHandler(t *testing.T) {
 			}
 			return out, nil
 		})
+
 	require.NoError(t, h.Deliver("in", msg("1"), msg("2"), msg("3"), msg("4"), msg("5")))
 	require.NoError(t, h.Deliver("in", msg("1"), msg("6")))
 	assert.Equal(t, []string{"[1 2 3]", "[4 5]", "[6]"}, batches)
@@ -178,6 +196,7 @@ func TestBatchHandler(t *testing.T) {
 	err := h.Deliver("in", msg("bad"), msg("7"))
 	require.ErrorIs(t, err, errDown)
 	assert.NotContains(t, err.Error(), `"7"`)
+
 	failing = ""
 	require.NoError(t, h.Advance(2*time.Second))
 	assert.Equal(t, []string{"1", "2", "3", "4", "5", "6", "7", "bad"}, ids(h.Published("out")))
@@ -185,6 +204,7 @@ func TestBatchHandler(t *testing.T) {
 
 func TestCQRS(t *testing.T) {
 	t.Parallel()
+
 	type placed struct{ ID string }
 	h := routertest.New(t, oneTry)
 	processor, err := cqrs.NewEventProcessorWithConfig(h.Router.Router, cqrs.EventProcessorConfig{
@@ -195,16 +215,19 @@ func TestCQRS(t *testing.T) {
 		Marshaler: cqrs.JSONMarshaler{},
 	})
 	require.NoError(t, err)
+
 	r := &recorder{failing: "1"}
 	require.NoError(t, processor.AddHandlers(cqrs.NewEventHandler("billing", func(ctx context.Context, e *placed) error {
 		require.NoError(t, publish(ctx, h, "charged", e.ID, 0))
 		return r.handle(msg(e.ID))
 	})))
+
 	event, err := cqrs.JSONMarshaler{}.Marshal(&placed{"1"})
 	require.NoError(t, err)
 
 	require.ErrorIs(t, h.Deliver("events", event), errDown)
 	assert.Empty(t, h.Published("charged"))
+
 	r.failing = ""
 	require.NoError(t, h.Advance(time.Minute))
 	require.NoError(t, h.Deliver("events", event))
@@ -214,16 +237,19 @@ func TestCQRS(t *testing.T) {
 
 func TestHandlersCanBeAddedAndStopped(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	first := &recorder{}
 	late := &recorder{}
 	assert.Empty(t, h.Dead())
+
 	handler := h.Router.AddConsumerHandler("first", "in", h.Subscriber, first.handle)
 	require.NoError(t, h.Deliver("in", msg("1")))
 	h.Router.AddConsumerHandler("late", "in", h.Subscriber, late.handle)
 	require.NoError(t, h.Deliver("in", msg("2")))
 	handler.Stop()
 	<-handler.Stopped()
+
 	require.NoError(t, h.Deliver("in", msg("3")))
 	assert.Equal(t, []string{"1", "2"}, first.runs)
 	assert.Equal(t, []string{"2", "3"}, late.runs)

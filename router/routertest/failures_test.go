@@ -33,6 +33,7 @@ func reuse(h *routertest.Harness) router.Config {
 
 func TestMisuseFailsTheTest(t *testing.T) {
 	t.Parallel()
+
 	for want, test := range map[string]func(testing.TB){
 		`no handler subscribes to topic "inn"; add a handler to Router with Harness.Subscriber, or use one of the topics ["in"]`: func(t testing.TB) {
 			_ = withHandler(t).Deliver("inn", msg("1"))
@@ -98,6 +99,7 @@ func TestPackageRegistersNoDriver(t *testing.T) {
 
 func TestEndlessLoopFailsTheTest(t *testing.T) {
 	routertest.SetLimits(t, 5, 10)
+
 	f := runFake(t, func(t testing.TB) {
 		h := routertest.New(t)
 		h.Router.AddHandler("echo", "in", h.Subscriber, "in", nil, func(*message.Message) ([]*message.Message, error) {
@@ -105,6 +107,7 @@ func TestEndlessLoopFailsTheTest(t *testing.T) {
 		})
 		_ = h.Deliver("in", msg("1"))
 	})
+
 	assert.Contains(t, f.fatal, `endless loop: the handlers still produce messages after 5 rounds (last: handler "echo"`)
 
 	f = runFake(t, func(t testing.TB) {
@@ -112,23 +115,28 @@ func TestEndlessLoopFailsTheTest(t *testing.T) {
 		_ = h.Deliver("in", msg("fails"))
 		_ = h.Advance(time.Hour)
 	})
+
 	assert.Contains(t, f.fatal, `more than 10 deliveries (last: handler "h"`)
 }
 
 func TestBlockedHandlerFailsTheTest(t *testing.T) {
 	t.Parallel()
+
 	release := make(chan struct{})
 	defer close(release)
+
 	f := runFake(t, func(t testing.TB) {
 		h := routertest.New(t, router.Config{CloseTimeout: 200 * time.Millisecond})
 		h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(*message.Message) error { <-release; return nil })
 		_ = h.Deliver("in", msg("1"))
 	})
+
 	assert.Contains(t, f.fatal, `handler "h", topic "in", message "1" did not finish within 200ms; check that the handler writes through uow.Tx`)
 }
 
 func TestFatalInAHandlerEndsTheTest(t *testing.T) {
 	t.Parallel()
+
 	for name, cfg := range map[string]router.SubscriberConfig{"default": {}, "Leased": {Mode: router.Leased}, "Batch": {Batch: 10}} {
 		f := runFake(t, func(t testing.TB) {
 			h := routertest.New(t)
@@ -138,6 +146,7 @@ func TestFatalInAHandlerEndsTheTest(t *testing.T) {
 			})
 			_ = h.Deliver("in", msg("1"))
 		})
+
 		assert.Equal(t, `assertion; routertest: the test failed in handler "h", topic "in", message "1"`, f.fatal, name)
 	}
 }
@@ -151,14 +160,17 @@ func TestMessageThatNeverReachesTheHandlerIsAnError(t *testing.T) {
 
 func TestLogsGoToTheTestUntilCleanup(t *testing.T) {
 	t.Parallel()
+
 	var h *routertest.Harness
 	f := runFake(t, func(t testing.TB) {
 		h = withHandler(t)
 		_ = h.Deliver("in", msg("fails"))
 	})
+
 	assert.Empty(t, f.fatal)
 	assert.Contains(t, f.logged(), `event="handler_failed"`)
 	assert.NotContains(t, f.logged(), "WARNING")
+
 	h.Router.Logger().Info("too late", nil)
 	assert.NotContains(t, f.logged(), "too late")
 }

@@ -110,9 +110,11 @@ func runFake(t *testing.T, test func(testing.TB)) *fakeT {
 		defer close(done)
 		test(f)
 	}()
+
 	<-done
 	for _, cleanup := range slices.Backward(f.cleanups) {
 		cleanup()
 	}
+
 	return f
 }

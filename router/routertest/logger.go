@@ -57,12 +57,15 @@ func (l logger) With(fields watermill.LogFields) watermill.LoggerAdapter {
 func (l logger) write(msg string, fields watermill.LogFields) {
 	var line strings.Builder
 	line.WriteString(msg)
+
 	fields = l.fields.Add(fields)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		fmt.Fprintf(&line, " %s=%q", name, fmt.Sprint(fields[name]))
 	}
+
 	l.out.mu.Lock()
 	defer l.out.mu.Unlock()
+
 	if l.out.t != nil {
 		l.out.t.Log(line.String())
 	}

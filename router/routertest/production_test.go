@@ -26,6 +26,7 @@ type unusable struct{ message.Publisher }
 
 func TestOnlyForwardedTopicsArePublished(t *testing.T) {
 	t.Parallel()
+
 	routes := []router.Route{{Topics: []string{"a"}, Publisher: unusable{}}}
 	exceptA := outboxstore.ForwarderConfig{Topics: outboxstore.ExceptTopics("a")}
 	for name, c := range map[string]struct {
@@ -43,6 +44,7 @@ func TestOnlyForwardedTopicsArePublished(t *testing.T) {
 		require.NoError(t, h.Advance(time.Hour))
 		assert.Equal(t, c.want, ids(append(h.Published("a"), h.Published("b")...)), name)
 	}
+
 	assert.Equal(t, unusable{}, routes[0].Publisher, "the caller's routes were changed")
 
 	f := runFake(t, func(t testing.TB) { routertest.New(t, router.Config{Routes: append(routes, routes...)}) })
@@ -51,18 +53,21 @@ func TestOnlyForwardedTopicsArePublished(t *testing.T) {
 
 func TestHandlerWithAPublisherCausesNoWarning(t *testing.T) {
 	t.Parallel()
+
 	f := runFake(t, func(t testing.TB) {
 		h := routertest.New(t)
 		h.Router.AddHandler("h", "in", h.Subscriber, "out", h.Publisher, message.PassthroughHandler)
 		require.NoError(t, h.Deliver("in", msg("1")))
 		require.NoError(t, h.Router.Ready(t.Context()))
 	})
+
 	assert.Empty(t, f.fatal)
 	assert.NotContains(t, f.logged(), "WARNING")
 }
 
 func TestOmittedStoreIsNotAdded(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t, router.Config{Outbox: outboxstore.New(reuse(routertest.New(t)).UnitOfWork)})
 	r := &recorder{}
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, r.handle)
@@ -74,20 +79,24 @@ func TestOmittedStoreIsNotAdded(t *testing.T) {
 		h.Router.AddHandler("h", "in", h.Subscriber, "out", h.Publisher, message.PassthroughHandler)
 		_ = h.Deliver("in", msg("1"))
 	})
+
 	assert.Contains(t, f.fatal, "has a publisher and an inbox but no outbox")
 }
 
 func TestWatermillDelayAppliesOnce(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	h.Router.AddHandler("schedule", "in", h.Subscriber, "due", nil, func(m *message.Message) ([]*message.Message, error) {
 		delay.Message(m, delay.For(time.Hour))
 		return []*message.Message{m}, nil
 	})
+
 	h.Router.AddHandler("forward", "due", h.Subscriber, "out", nil, message.PassthroughHandler)
 	require.NoError(t, h.Deliver("in", msg("1")))
 	require.NoError(t, h.Advance(59*time.Minute))
 	assert.Empty(t, h.Published("due"))
+
 	require.NoError(t, h.Advance(time.Minute))
 	assert.Len(t, h.Published("due"), 1)
 	assert.Len(t, h.Published("out"), 1)
@@ -95,8 +104,10 @@ func TestWatermillDelayAppliesOnce(t *testing.T) {
 
 func TestDeadHookWithWatermillMiddlewares(t *testing.T) {
 	t.Parallel()
+
 	var h *routertest.Harness
 	var attempts []int
+
 	hookErr := context.DeadlineExceeded
 	h = routertest.New(t, router.Config{
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}},
@@ -105,13 +116,16 @@ func TestDeadHookWithWatermillMiddlewares(t *testing.T) {
 			return hookErr
 		},
 	})
+
 	h.Router.AddMiddleware(wmiddleware.CorrelationID, wmiddleware.Timeout(time.Minute), wmiddleware.Retry{MaxRetries: 1}.Middleware)
+
 	h.Router.AddConsumerHandler("h", "in", h.Subscriber, func(m *message.Message) error {
 		n, err := middleware.Attempt(m.Context())
 		assert.NoError(t, err)
 		attempts = append(attempts, n)
 		return errDown
 	})
+
 	m := msg("1")
 	wmiddleware.SetCorrelationID("c", m)
 	require.ErrorIs(t, h.Deliver("in", m), errDown)
@@ -122,6 +136,7 @@ func TestDeadHookWithWatermillMiddlewares(t *testing.T) {
 	hookErr = nil
 	require.ErrorIs(t, h.Advance(time.Minute), errDown)
 	assert.Len(t, h.Dead(), 1)
+
 	refunds := h.Published("refund")
 	require.Len(t, refunds, 1)
 	assert.Equal(t, []int{1, 1, 2, 2, 3, 3}, attempts)

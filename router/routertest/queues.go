@@ -31,8 +31,10 @@ type queue struct {
 func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Context) (int, error)) func(context.Context) error {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
+
 	q := &queue{ctx: ctx, name: name, once: once}
 	qs.all = append(qs.all, q)
+
 	return func(ctx context.Context) error {
 		<-ctx.Done()
 		q.claiming.Lock()

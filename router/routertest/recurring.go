@@ -32,15 +32,19 @@ func (h *Harness) sendTicks() (ran bool, err error) {
 		if s.due > h.clock.now {
 			continue
 		}
+
 		next, err := s.send(h.ctx, time.UnixMicro(h.clock.began+h.clock.now))
 		if err != nil {
 			return ran, fmt.Errorf("cannot append a recurring message: %w", err)
 		}
+
 		s.due = next.UnixMicro() - h.clock.began
 		ran = true
 	}
+
 	if !ran {
 		return false, nil
 	}
+
 	return true, h.sync()
 }

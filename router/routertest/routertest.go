@@ -111,17 +111,21 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 	if len(messages) == 0 || slices.Contains(messages, nil) {
 		h.t.Fatal("routertest: Deliver needs at least one message, and none may be nil; pass message.NewMessage(id, payload)")
 	}
+
 	return h.do(func() error {
 		subscribers := h.broker.subscribers(topic)
 		if len(subscribers) == 0 {
 			return fmt.Errorf("no handler subscribes to topic %q; add a handler to Router with Harness.Subscriber, or use one of the topics %q", topic, h.broker.topics())
 		}
+
 		if err := h.settle(); err != nil { // messages that were committed earlier go first
 			return err
 		}
+
 		for _, msg := range messages {
 			h.enqueue(topic, clone(msg))
 		}
+
 		return h.settle()
 	})
 }
@@ -165,18 +169,22 @@ func (h *Harness) Published(topic string) []*message.Message {
 // [inboxstore.Store.ReplayDead].
 func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
 	h.t.Helper()
+
 	_ = h.do(func() error { // the router logs the handlers' errors
 		if err := h.settle(); err != nil {
 			return err
 		}
+
 		seqs, err := h.newDead()
 		for i := 0; err == nil && i < len(seqs); i++ {
 			var row inboxstore.DeadRow
 			row, err = h.Inbox.ReadDead(h.ctx, seqs[i]) // ListDead omits the payloads
 			dead = append(dead, row)
 		}
+
 		return err
 	})
+
 	return dead
 }
 
@@ -187,6 +195,7 @@ func (h *Harness) newDead() (seqs []int64, err error) {
 		if err != nil || len(page) == 0 {
 			return seqs, err
 		}
+
 		for _, row := range page {
 			filter.After = row.Seq
 			if !h.oldDead[row.Seq] {
@@ -204,6 +213,7 @@ func (h *Harness) do(fn func() error) error {
 		h.t.Fatal("routertest: another Harness method is running; call the methods only from the test's goroutine, and not from a handler")
 	}
 	defer h.calling.Unlock()
+
 	h.call = call{}
 	err := h.start()
 	if err == nil {
@@ -212,5 +222,6 @@ func (h *Harness) do(fn func() error) error {
 	if err != nil {
 		h.t.Fatalf("routertest: %v", err)
 	}
+
 	return h.call.err()
 }

@@ -44,17 +44,21 @@ func (h *Harness) advance(d time.Duration) error {
 	for _, p := range h.backlog {
 		p.nacks = 0
 	}
+
 	for end := h.clock.after(d); ; {
 		if err := h.settle(); err != nil || h.clock.now == end {
 			return err
 		}
+
 		next := h.clock.next(end)
 		for _, s := range h.held {
 			next = min(next, s.due)
 		}
+
 		for _, s := range h.queues.allSchedules() {
 			next = min(next, s.due)
 		}
+
 		if err := h.clock.set(h.ctx, next); err != nil {
 			return err
 		}
@@ -67,6 +71,7 @@ func (h *Harness) settle() error {
 	if err := h.sync(); err != nil {
 		return err
 	}
+
 	for range maxRounds {
 		busy := false
 		for _, phase := range []func() (bool, error){h.resumeHeld, h.sendTicks, h.claimDue, h.deliverBacklog} {
@@ -76,10 +81,12 @@ func (h *Harness) settle() error {
 			}
 			busy = busy || ran
 		}
+
 		if !busy {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("endless loop: the handlers still produce messages after %d rounds (last: %s); check for a handler that publishes to its own topic, directly or through other handlers", maxRounds, h.call.last)
 }
 
@@ -108,11 +115,13 @@ func (h *Harness) resumeHeld() (ran bool, err error) {
 		if i < 0 {
 			return ran, nil
 		}
+
 		s := h.held[i]
 		h.held = slices.Delete(h.held, i, i+1)
 		s.idle = false
 		ran = true
 		close(s.hold.wake)
+
 		if err := h.finish(s); err != nil {
 			return ran, err
 		}
@@ -123,25 +132,30 @@ func (h *Harness) resumeHeld() (ran bool, err error) {
 func (h *Harness) claimDue() (ran bool, err error) {
 	complete := make(chan struct{}) // a stored message is a batch of one
 	close(complete)
+
 	blocked := map[string]bool{} // queues whose due rows wait for their ordering keys or a handler
 	for _, r := range h.clock.due() {
 		if blocked[r.queue] || !h.clock.isDue(r) {
 			continue
 		}
+
 		name := fmt.Sprintf("a stored message of consumer %q", rowformat.Consumer(r.queue))
 		if r.queue == outboxQueue {
 			name = "the outbox forwarder"
 			h.Outbox.WakeUp() // search all due times
 		}
+
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {
 			if err := h.finish(h.begin(q.ctx, name, complete, q.claim)); err != nil {
 				return ran, err
 			}
 		}
+
 		blocked[r.queue] = h.clock.changes == before
 		ran = ran || !blocked[r.queue]
 	}
+
 	return ran, nil
 }
 
@@ -150,11 +164,13 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 	for _, p := range h.broker.take() {
 		h.enqueue(p.topic, elapsed(p.msg))
 	}
+
 	for ; ; ran = true {
 		ready := h.ready()
 		if len(ready) == 0 {
 			return ran, nil
 		}
+
 		steps, err := h.sendBatch(ready)
 		if err == nil {
 			err = h.finish(steps...)
@@ -179,6 +195,7 @@ func (h *Harness) ready() (ready []*pending) {
 			ready = append(ready, p)
 		}
 	}
+
 	return ready
 }
 
@@ -187,6 +204,7 @@ func (h *Harness) ready() (ready []*pending) {
 func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
 	complete := make(chan struct{})
 	defer close(complete)
+
 	for _, p := range ready {
 		s := h.send(p, complete)
 		steps = append(steps, s)
@@ -194,6 +212,7 @@ func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
 			return steps, err
 		}
 	}
+
 	return steps, nil
 }
 
@@ -204,9 +223,11 @@ func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
 		p.sub.deliver(msg)
 		return nil
 	})
+
 	p.running = true
 	s.onDone = func() error {
 		p.running = false
+
 		if isClosed(msg.Acked()) {
 			h.backlog = slices.DeleteFunc(h.backlog, func(other *pending) bool { return other == p })
 		} else if !failed && h.t.Failed() { // t.Fatal ends only the handler's goroutine
@@ -219,7 +240,9 @@ func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
 				h.call.set(id, cmp.Or(h.call.failures[id], fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks)))
 			}
 		}
+
 		return nil
 	}
+
 	return s
 }

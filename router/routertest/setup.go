@@ -43,19 +43,24 @@ import (
 // Routes has publishers, it publishes only the topics of the routes.
 func New(t testing.TB, config ...router.Config) *Harness {
 	t.Helper()
+
 	if len(config) > 1 {
 		t.Fatalf("routertest: New got %d configurations; pass at most 1", len(config))
 	}
+
 	var cfg router.Config
 	if len(config) == 1 {
 		cfg = config[0]
 	}
+
 	h := &Harness{t: t, broker: &broker{}, queues: &queues{}, timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second)}
 	h.Subscriber = subscriber{h.broker}
 	h.Publisher = publisher{h.broker}
+
 	if err := h.setUp(cfg); err != nil {
 		t.Fatalf("routertest: %v", err)
 	}
+
 	return h
 }
 
@@ -66,9 +71,11 @@ func (h *Harness) setUp(cfg router.Config) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ctx = ctx
 	h.t.Cleanup(cancel)
+
 	if err := h.openStores(&cfg); err != nil {
 		return err
 	}
+
 	if _, taken := inUse.LoadOrStore(h.Work, true); taken {
 		return errors.New("another harness is using this unit of work, and they would take each other's messages; give each harness its own database, schema or table names")
 	}
@@ -76,20 +83,25 @@ func (h *Harness) setUp(cfg router.Config) error {
 
 	logger := newLogger(h.t, h.DB != nil)
 	replacePublishers(&cfg, h.Publisher)
+
 	if h.DB != nil { // the temporary database need not be durable
 		cfg.AcceptWarnings = append(slices.Clip(cfg.AcceptWarnings), "database_can_lose_messages")
 	}
+
 	cfg.Accepted.Batch = 1
 	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
+
 	var err error
 	if h.Router, err = router.New(cfg, logger); err != nil {
 		return err
 	}
+
 	h.Router.AddMiddleware(observe)
 	if err := h.readTables(); err != nil {
 		return err
 	}
 	h.t.Cleanup(func() { cancel(); h.stop() })
+
 	return nil
 }
 
@@ -100,10 +112,12 @@ func replacePublishers(cfg *router.Config, publisher message.Publisher) {
 	if cfg.Publisher != nil || (cfg.Outbox != nil && !routed) {
 		cfg.Publisher = publisher
 	}
+
 	cfg.Routes = slices.Clone(cfg.Routes)
 	for i := range cfg.Routes {
 		cfg.Routes[i].Publisher = publisher
 	}
+
 	if cfg.DeadLetter.Topic != "" {
 		cfg.DeadLetter.Publisher = publisher
 	}
@@ -123,22 +137,27 @@ func (h *Harness) openStores(cfg *router.Config) error {
 		}
 		cfg.UnitOfWork = uow.New(uow.SQL(h.DB), dialect.SQLite)
 	}
+
 	h.Work = cfg.UnitOfWork
 	if err := h.Work.Validate(); err != nil {
 		return err
 	}
+
 	if name := h.Work.Dialect().Name; timeSQLOf[name] == (timeSQL{}) {
 		return fmt.Errorf("the dialect %q is not supported; use PostgreSQL, MySQL or SQLite, or leave UnitOfWork, Inbox and Outbox nil for a temporary database", name)
 	}
+
 	// A service that has only one store must not get the other store's guarantees.
 	if cfg.Inbox == nil && cfg.Outbox == nil {
 		cfg.Inbox, cfg.Outbox = inboxstore.New(h.Work), outboxstore.New(h.Work)
 	}
+
 	h.Inbox, _ = unwrap.As[*inboxstore.Store](cmp.Or[router.Inbox](cfg.Inbox, inboxstore.New(h.Work)))
 	h.Outbox, _ = unwrap.As[*outboxstore.Store](cmp.Or[router.Outbox](cfg.Outbox, outboxstore.New(h.Work)))
 	if h.Inbox == nil || h.Outbox == nil {
 		return fmt.Errorf("Config.Inbox and Config.Outbox must be SQL stores, got %T and %T; leave them nil, or give a wrapper an Unwrap method", cfg.Inbox, cfg.Outbox)
 	}
+
 	return nil
 }
 
@@ -148,15 +167,18 @@ func (h *Harness) openSQLite() (err error) {
 	if !slices.Contains(sql.Drivers(), "sqlite") {
 		return errors.New(`no driver named "sqlite" is registered; add import _ "modernc.org/sqlite" to the test, or set Config.UnitOfWork`)
 	}
+
 	path := url.URL{Path: filepath.ToSlash(filepath.Join(h.t.TempDir(), "routertest.db"))}
 	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=synchronous(OFF)&_pragma=journal_mode(WAL)"
 	if h.DB, err = sql.Open("sqlite", "file:"+path.EscapedPath()+options); err != nil {
 		return err
 	}
 	h.t.Cleanup(func() { _ = h.DB.Close() })
+
 	if err := migrate.Up(h.ctx, h.DB, dialect.SQLite); err != nil {
 		return err
 	}
+
 	return migrate.Throttle(h.ctx, h.DB, dialect.SQLite)
 }
 
@@ -165,14 +187,17 @@ func (h *Harness) readTables() error {
 	if err := h.Inbox.Check(h.ctx); err != nil {
 		return err
 	}
+
 	seqs, err := h.newDead()
 	if err != nil {
 		return err
 	}
+
 	h.oldDead = map[int64]bool{}
 	for _, seq := range seqs {
 		h.oldDead[seq] = true
 	}
+
 	h.clock, err = newClock(h.ctx, tables{h.Work})
 	return err
 }
@@ -188,6 +213,7 @@ func (h *Harness) start() error {
 			h.runErr = h.Router.Run(ctx)
 		}()
 	}
+
 	select {
 	case <-h.Router.Running():
 	case <-h.stopped:
@@ -195,6 +221,7 @@ func (h *Harness) start() error {
 		h.stuck = true
 		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
 	}
+
 	var err error
 	switch {
 	case !isClosed(h.stopped):
@@ -207,6 +234,7 @@ func (h *Harness) start() error {
 	if err != nil {
 		return fmt.Errorf("the router did not start: %w", err)
 	}
+
 	return nil
 }
 

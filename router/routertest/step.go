@@ -60,6 +60,7 @@ func (h *Harness) begin(parent context.Context, name string, complete <-chan str
 		name: name, clock: h.clock, complete: complete,
 		batched: make(chan struct{}, 1), holds: make(chan hold, 1), done: make(chan struct{}),
 	}
+
 	ctx, cancel := context.WithCancel(testhook.With[testhook.Step](parent, s))
 	go func() {
 		defer close(s.done)
@@ -67,6 +68,7 @@ func (h *Harness) begin(parent context.Context, name string, complete <-chan str
 		defer context.AfterFunc(h.ctx, cancel)()
 		s.err = fn(ctx)
 	}()
+
 	return s
 }
 
@@ -75,6 +77,7 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	if s.idle {
 		return nil
 	}
+
 	done := false
 	select {
 	case <-earlier:
@@ -88,19 +91,24 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 		h.stuck = true
 		return fmt.Errorf("%s did not finish within %s; check that the handler writes through uow.Tx, because a write on the pool can wait for the handler's own transaction, or raise Config.CloseTimeout if it needs more time\n\n%s", s.name, h.timeout, handlerStacks())
 	}
+
 	s.idle = true
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, r := range s.runs {
 		h.call.record(r)
 	}
+
 	s.runs = nil
+
 	switch {
 	case !done:
 		return nil
 	case s.onDone != nil:
 		return s.onDone()
 	}
+
 	return s.err
 }
 
@@ -117,6 +125,7 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 			}
 			s.mu.Unlock()
 		}
+
 		return next(msg)
 	}
 }

@@ -82,12 +82,15 @@ func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 			all = append(all, r)
 			return err
 		}
+
 		if err := t.query(ctx, conn, "SELECT '', "+columns+" FROM outbox_messages WHERE state IN ('pending', 'leased')", add); err != nil {
 			return err
 		}
+
 		if err := t.query(ctx, conn, "SELECT consumer, "+columns+" FROM inbox_stored WHERE state IN ('accepted', 'leased')", add); err != nil {
 			return err
 		}
+
 		return t.query(ctx, conn, "SELECT "+t.sql().now, func(rows uow.Rows) error { return rows.Scan(&now) })
 	}, uow.ReadOnly())
 	return now, all, err
@@ -98,6 +101,7 @@ func (t tables) setDue(ctx context.Context, rows []row) error {
 	if len(rows) == 0 {
 		return nil
 	}
+
 	return t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
 		for _, r := range rows {
 			update := "UPDATE " + r.table() + " SET due_at = " + t.sql().time + " WHERE seq = " + t.sql().seq
@@ -122,6 +126,7 @@ func (t tables) ageFailures(ctx context.Context, since, by int64) error {
 func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
+
 	err := t.work.Do(ctx, func(ctx context.Context) error {
 		conn, err := t.work.Conn(ctx)
 		if err != nil {
@@ -132,6 +137,7 @@ func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error
 	if err != nil {
 		return fmt.Errorf("cannot access the due times; check that the database is open and that the test has no open transaction: %w", err)
 	}
+
 	return nil
 }
 

@@ -21,6 +21,7 @@ func acceptCases() []benchmark {
 			open: func(t *T) []side { return acceptSides(t, rows) },
 		}
 	}
+
 	return []benchmark{compare("new tables", 0), compare("beside a million rows", 1_000_000)}
 }
 
@@ -34,23 +35,28 @@ func acceptSides(t *T, rows int) []side {
 	if rows > 0 {
 		fillFinished(t, db, t.size(rows))
 	}
+
 	measure := func(name, table string, sender func(context.Context, *pgxpool.Pool) (func(...string) error, error)) side {
 		pool := newPool(t, db.dsn, connections)
 		send, err := sender(t.Context(), pool)
 		require.NoError(t, err)
+
 		return func(t *T) figures {
 			defer pool.Reset() // each round starts without cached plans, and the sides do not add up their connections
 			if rows == 0 {
 				db.empty(t)
 			}
+
 			count := `SELECT count(*) FROM ` + table
 			n := t.size(16_000)
 			before := db.count(t, count)
 			took := parallel(t, workers, n, func(context.Context, int) error { return send(watermill.NewULID()) })
 			require.Equal(t, before+n, db.count(t, count), "stored messages")
+
 			return figures{name: rate(n, took)}
 		}
 	}
+
 	const accepted = `inbox_stored WHERE state = 'accepted'`
 	return []side{
 		measure("ours", accepted, singleInbox.sender),

@@ -33,6 +33,7 @@ func findRivals(ctx context.Context, o options) ([]rival, error) {
 		}
 		rivals = append(rivals, rival{path, strings.Split(string(names), "\n")})
 	}
+
 	return rivals, nil
 }
 
@@ -55,15 +56,18 @@ func measureAgainst(ctx context.Context, b benchmark, s settings, rivals []rival
 	if err != nil {
 		return judge(b, nil, err)
 	}
+
 	programs := []string{self}
 	for _, r := range rivals {
 		if slices.Contains(r.cases, b.name) {
 			programs = append(programs, r.path)
 		}
 	}
+
 	if len(programs) == 1 {
 		return measureCase(ctx, b, s)
 	}
+
 	samples := make([]map[string][]float64, len(programs))
 	for done := 0; done < s.rounds; done += s.turn {
 		for _, i := range s.order.Perm(len(programs)) {
@@ -74,10 +78,12 @@ func measureAgainst(ctx context.Context, b benchmark, s settings, rivals []rival
 			samples[i] = appendSamples(samples[i], found)
 		}
 	}
+
 	r := judge(b, samples[0], nil)
 	for i := 1; i < len(programs); i++ {
 		r.Against = append(r.Against, compareSamples(b, filepath.Base(programs[i]), samples[0], samples[i])...)
 	}
+
 	return r
 }
 
@@ -88,6 +94,7 @@ func takeTurn(ctx context.Context, program, name string, rounds int, s settings)
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	file := filepath.Join(dir, "turn.json")
 	cmd := exec.CommandContext(ctx, program, "-run", "^"+regexp.QuoteMeta(name)+"$", "-json", file,
 		fmt.Sprint("-rounds=", rounds), fmt.Sprint("-scale=", s.scale), fmt.Sprint("-seed=", s.order.Uint64()),
@@ -98,9 +105,11 @@ func takeTurn(ctx context.Context, program, name string, rounds int, s settings)
 	cmd.WaitDelay = 30 * time.Second
 	var log bytes.Buffer
 	cmd.Stderr = &log
+
 	if err := cmd.Run(); err != nil {
 		return nil, fmt.Errorf("%w: %s", err, &log)
 	}
+
 	results, err := readJSON(file)
 	if err != nil {
 		return nil, err
@@ -108,6 +117,7 @@ func takeTurn(ctx context.Context, program, name string, rounds int, s settings)
 	if len(results) != 1 {
 		return nil, errors.New("the program did not report exactly one case")
 	}
+
 	return results[0].Samples, nil
 }
 
@@ -119,6 +129,7 @@ func compareSamples(b benchmark, program string, now, old map[string][]float64) 
 		if missing(l.ours) || (l.baseline != "" && (missing(l.baseline) || len(now[l.baseline]) != len(now[l.ours]))) {
 			continue
 		}
+
 		c := comparison{Program: program, ID: l.id, What: l.what + " (" + l.unit + ")", Ours: spread(divide(now[l.ours], old[l.ours]))}
 		newValues := now[l.ours]
 		oldValues := old[l.ours]
@@ -128,10 +139,12 @@ func compareSamples(b benchmark, program string, now, old map[string][]float64) 
 			c.Ratio = new(spread(divide(newValues, oldValues)))
 			c.Baseline = new(spread(divide(now[l.baseline], old[l.baseline])))
 		}
+
 		c.New = spread(newValues).Median
 		c.Old = spread(oldValues).Median
 		all = append(all, c)
 	}
+
 	return all
 }
 
@@ -147,12 +160,14 @@ func writeComparisons(out io.Writer, results []result) {
 			rows[c.Program] = append(rows[c.Program], c)
 		}
 	}
+
 	cell := func(q *quartiles) string {
 		if q == nil {
 			return "–"
 		}
 		return q.String()
 	}
+
 	for _, program := range programs {
 		_, _ = fmt.Fprintf(out, "\n## Against %s\n\n| case | new | old | ratio, new / old | library, new / old | baseline, new / old |\n|---|---|---|---|---|---|\n", program)
 		for _, c := range rows[program] {

@@ -31,6 +31,7 @@ func backlogCases() []benchmark {
 func durableMemory(t *T, name string, backlog int) side {
 	db := newDatabase(t)
 	pool := newPool(t, db.dsn, 1)
+
 	work := max(1, min(t.size(1500), backlog/2))
 	missing := backlog
 	sent := 0
@@ -41,8 +42,10 @@ func durableMemory(t *T, name string, backlog int) side {
 		c := startChild(t, childJob{Consume: db.dsn, Stored: "inbox", After: work})
 		kilobytes := c.number()
 		c.stop()
+
 		unfinished := db.count(t, countUnfinished)
 		db.requireEffects(t, sent-unfinished)
+
 		missing = backlog - unfinished
 		require.GreaterOrEqual(t, missing, work-connections, "messages handled")
 		return figures{name: float64(kilobytes) / 1024}
@@ -52,6 +55,7 @@ func durableMemory(t *T, name string, backlog int) side {
 func hotKeyMemory(t *T, name string, backlog int) side {
 	q := newQueue(t)
 	db := newDatabase(t)
+
 	work := max(1, min(t.size(800), backlog/2))
 	sent := 0
 	handled := 0
@@ -65,14 +69,17 @@ func hotKeyMemory(t *T, name string, backlog int) side {
 			ids[i] = keyedID(key, sent)
 			sent++
 		}
+
 		q.fill(t, ids)
 		c := startChild(t, childJob{Consume: db.dsn, Queue: q.name, AMQP: t.rabbitmq, Keyed: true, After: work})
 		kilobytes := c.number()
 		c.stop()
 		before := handled
+
 		handled = db.count(t, countEffects)
 		require.GreaterOrEqual(t, handled-before, work-workers, "messages handled")
 		db.requireEffects(t, handled)
+
 		// The broker requeues the messages that were in flight.
 		eventually(t, pollDepth, func() bool { return handled+db.count(t, countUnfinished)+q.depth(t) >= sent })
 		return figures{name: float64(kilobytes) / 1024}

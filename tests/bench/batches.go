@@ -24,6 +24,7 @@ func batchCases() []benchmark {
 			open: func(t *T) []side { return batchSides(t, d) },
 		})
 	}
+
 	return all
 }
 

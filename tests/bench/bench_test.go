@@ -26,17 +26,21 @@ func TestEveryCaseRuns(t *testing.T) {
 	if s.postgres == "" || s.rabbitmq == "" || s.mariadb == "" {
 		t.Skip("no servers: run `make test-release`, which starts them")
 	}
+
 	for _, b := range cases(false) {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel() // the cases share no tables or queues, and spend most of their time waiting
+
 			if strings.HasPrefix(b.name, "F1 ") || strings.HasPrefix(b.name, "F4 ") || strings.HasPrefix(b.name, "S1 ") {
 				testutil.NeedsPostgres(t, 13, "watermill-sql")
 			}
+
 			r := measureCase(t.Context(), b, settings{
 				options: options{rounds: 1, scale: 1, short: true}, servers: s, order: rand.New(rand.NewPCG(1, 1)),
 			})
 			require.Empty(t, r.Error)
 			require.Len(t, r.Lines, len(b.lines)-len(r.Omitted))
+
 			for _, l := range r.Lines {
 				assert.Positive(t, l.Ours, l.What)
 				assert.Positive(t, l.Value.Median, l.What)
@@ -51,11 +55,13 @@ func TestReportHasARowForEachLine(t *testing.T) {
 		{"X", "ratio that is missed", "msg/s", "a", "b", atMost(1.5)},
 		{"X", "figure", "ms", "a", "", target{"<", 1}},
 	}}, map[string][]float64{"a": {20, 4000, 30}, "b": {10, 2000, 10}}, nil)
+
 	failed := judge(benchmark{name: "Y"}, nil, assert.AnError)
 	results := []result{met, failed}
 
 	var out strings.Builder
 	writeReport(&out, facts{{"machine", "one"}}, results, options{})
+
 	for _, said := range []string{
 		"- machine: one",
 		"| X: ratio that is met | 30.0 msg/s | 10.0 msg/s | **2.00** (2.00–2.50) | ≥ 1.5 | met |",
@@ -70,11 +76,13 @@ func TestReportHasARowForEachLine(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, writeJSON(filepath.Join(dir, "x.json"), nil, results))
 	require.NoError(t, drawChart(filepath.Join(dir, "x.svg"), results))
+
 	for name, said := range map[string]string{"x.json": `"median": 2`, "x.svg": "</svg>"} {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		require.NoError(t, err)
 		assert.Contains(t, string(text), said)
 	}
+
 	assert.Error(t, drawChart(filepath.Join(dir, "y.svg"), []result{failed}))
 
 	table := filepath.Join(dir, "table.md")
@@ -104,6 +112,7 @@ func TestFailureOfOneCase(t *testing.T) {
 		}}, s)
 		assert.Contains(t, r.Error, fault.said)
 	}
+
 	assert.Equal(t, 3, cleaned)
 }
 
@@ -113,10 +122,12 @@ func TestFlags(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, 3, o.rounds)
 	assert.True(t, o.match.MatchString("F1"))
+
 	for _, wrong := range [][]string{{"-rounds", "0"}, {"-scale", "0"}, {"-run", "("}, {"-turn", "0"}, {"-from", "x.json"}} {
 		_, err := parse(wrong, &log)
 		require.Error(t, err)
 	}
+
 	err = run(t.Context(), []string{"-run", "no such case"}, &log, &log)
 	require.ErrorContains(t, err, "-list")
 	require.NoError(t, run(t.Context(), []string{"-list"}, &log, &log))

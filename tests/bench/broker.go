@@ -31,13 +31,16 @@ func newQueue(t *T) *queue {
 	q := &queue{name: "bench_" + strings.ToLower(rand.Text()[:16]), conn: conn}
 	q.channel, err = conn.Channel()
 	require.NoError(t, err)
+
 	_, err = q.channel.QueueDeclare(q.name, true, false, false, false, nil)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		_, err := q.channel.QueueDelete(q.name, false, false, false)
 		require.NoError(t, err)
 		require.NoError(t, conn.Close())
 	})
+
 	return q
 }
 
@@ -108,6 +111,7 @@ func (p *pipeline) await(ctx context.Context, n int) error {
 			return errNacked
 		}
 	}
+
 	p.flight = append(p.flight[:0], p.flight[n:]...)
 	return nil
 }
@@ -145,6 +149,7 @@ const pollDepth = 2 * time.Millisecond
 func eventually(t *T, every time.Duration, so func() bool) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
+
 	for !so() {
 		select {
 		case <-tick.C:

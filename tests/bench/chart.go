@@ -25,6 +25,7 @@ func drawChart(path string, results []result) error {
 	if len(lines) == 0 {
 		return errors.New("-chart: no case that was measured is in the chart; it shows ratios of messages a second")
 	}
+
 	p := plot.New()
 	p.Title.Text = "Throughput over the baseline (median, quartiles)"
 	p.X.Scale = plot.LogScale{}
@@ -33,6 +34,7 @@ func drawChart(path string, results []result) error {
 
 	medians := make(plotter.XYs, len(lines))
 	bounds := quartileBars{XYs: medians, XErrors: make(plotter.XErrors, len(lines))}
+
 	labels := make([]string, len(lines))
 	least := 1.0
 	most := 1.0
@@ -44,6 +46,7 @@ func drawChart(path string, results []result) error {
 		least = min(least, l.Value.Low)
 		most = max(most, l.Value.High)
 	}
+
 	p.X.Min = least * 0.9
 	p.X.Max = most * 1.15
 	p.Y.Min = -0.7
@@ -54,16 +57,19 @@ func drawChart(path string, results []result) error {
 	if err != nil {
 		return err
 	}
+
 	even.Color, even.Width = inkEven, vg.Points(1.5)
 	bars, err := plotter.NewXErrorBars(bounds)
 	if err != nil {
 		return err
 	}
+
 	bars.Color, bars.Width, bars.CapWidth = inkOurs, vg.Points(2), vg.Points(6)
 	dots, err := plotter.NewScatter(medians)
 	if err != nil {
 		return err
 	}
+
 	dots.GlyphStyle = draw.GlyphStyle{Color: inkOurs, Radius: vg.Points(4), Shape: draw.CircleGlyph{}}
 	p.Add(even, bars, dots)
 	return p.Save(12*vg.Inch, vg.Length(len(lines))*0.32*vg.Inch+1.2*vg.Inch, path)
@@ -79,6 +85,7 @@ func charted(results []result) []lineResult {
 			}
 		}
 	}
+
 	return lines
 }
 
@@ -99,6 +106,7 @@ func (ratioTicks) Ticks(low, high float64) []plot.Tick {
 			}
 		}
 	}
+
 	slices.SortFunc(ticks, func(a, b plot.Tick) int { return int(math.Copysign(1, a.Value-b.Value)) })
 	return ticks
 }

@@ -51,11 +51,13 @@ func runChild() {
 	if text == "" {
 		return
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin) // returns when the parent closes stdin or is killed
 		stop()
 	}()
+
 	var job childJob
 	err := json.Unmarshal([]byte(text), &job)
 	if err == nil {
@@ -65,6 +67,7 @@ func runChild() {
 		fmt.Fprintln(os.Stderr, "bench, child:", err)
 		os.Exit(1)
 	}
+
 	os.Exit(0)
 }
 
@@ -73,21 +76,25 @@ func (j childJob) do(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	config.MaxConns = workers
 	if j.Stored != "" {
 		config.MaxConns = connections
 	}
+
 	pool, err := pgxpool.NewWithConfig(ctx, config)
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
+
 	switch {
 	case j.Forward != "":
 		return runForwarder(ctx, j.AMQP, outboxstore.New(newWork(pool)), j.count())
 	case j.Stored != "":
 		return remoteQueues[j.Stored].consume(ctx, pool, j.count())
 	}
+
 	return j.runConsumer(ctx, newWork(pool))
 }
 
@@ -110,10 +117,12 @@ func runForwarder(ctx context.Context, url string, store *outboxstore.Store, cou
 	if err != nil {
 		return err
 	}
+
 	f, err := outboxstore.NewForwarder(store, counting{publisher, count}, outboxstore.ForwarderConfig{})
 	if err != nil {
 		return errors.Join(err, publisher.Close())
 	}
+
 	return errors.Join(f.Run(ctx), publisher.Close())
 }
 
@@ -139,19 +148,23 @@ func (j childJob) runConsumer(ctx context.Context, work *uow.UnitOfWork) error {
 	if err != nil {
 		return err
 	}
+
 	r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
 	if err != nil {
 		return err
 	}
+
 	var source message.Subscriber = subscriber
 	if j.Keyed {
 		source = router.Configure(subscriber, router.SubscriberConfig{OrderingKey: keyOf})
 	}
+
 	count := j.count()
 	r.AddConsumerHandler(consumer, j.Queue, source, func(msg *message.Message) error {
 		count()
 		return pgxEffect(msg.Context(), msg.UUID)
 	})
+
 	return r.Run(ctx)
 }
 
@@ -180,12 +193,14 @@ func startChild(t *T, job childJob) *child {
 	require.NoError(t, err)
 	self, err := os.Executable()
 	require.NoError(t, err)
+
 	cmd := exec.CommandContext(t.Context(), self)
 	cmd.Env = append(os.Environ(), childVariable+"="+string(text))
 	cmd.Stderr = os.Stderr
 	cmd.WaitDelay = 10 * time.Second
 	stdin, err := cmd.StdinPipe()
 	require.NoError(t, err)
+
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())

@@ -15,6 +15,7 @@ func TestComparisonSeparatesTheLibraryFromItsBaseline(t *testing.T) {
 		{"X", "figure", "ms", "b", "", target{}},
 		{"X", "unknown to the old program", "msg/s", "c", "b", target{}},
 	}}
+
 	now := map[string][]float64{"a": {10, 20}, "b": {10, 20}, "c": {1, 1}}
 	old := map[string][]float64{"a": {20, 40}, "b": {10, 20}}
 	var out strings.Builder
@@ -30,10 +31,13 @@ func TestKeyOrderDetectsOverlapAndOvertaking(t *testing.T) {
 	enter := func(key, position int) func() { return o.enter(message.NewMessage(keyedID(key, position), nil)) }
 	enter(1, 9)()
 	enter(1, 10)
+
 	enter(2, 5)()
 	require.Zero(t, o.violations)
+
 	enter(1, 11)
 	require.Equal(t, 1, o.violations, "overlap")
+
 	enter(2, 4)
 	require.Equal(t, 2, o.violations, "overtaking")
 }

@@ -35,6 +35,7 @@ func consumingCases() []benchmark {
 			open: func(t *T) []side { return consumingSides(t, d) },
 		})
 	}
+
 	return append(all, benchmark{
 		name: "H3 the README's program",
 		lines: []line{
@@ -84,6 +85,7 @@ func (c *consuming) measureIDs(t *T, ids []string, inbox bool, open func(t *T) r
 	var handled atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			first.Do(func() { began = time.Now() })
@@ -95,23 +97,28 @@ func (c *consuming) measureIDs(t *T, ids []string, inbox bool, open func(t *T) r
 					case <-ctx.Done():
 					}
 				}
+
 				ended = time.Now()
 				cancel()
 			}
+
 			return produced, err
 		}
 	})
+
 	require.NoError(t, r.Run(ctx))
 	require.NoError(t, t.Context().Err())
 	require.EqualValues(t, n, handled.Load(), "messages handled")
 	require.Zero(t, c.queue.depth(t), "messages left")
 	c.db.requireHandled(t, n, inbox)
+
 	return rate(n, ended.Sub(began))
 }
 
 func consumingSides(t *T, d driver) []side {
 	c := openConsuming(t, d)
 	n := t.size(4000)
+
 	deduplicator := func(t *T) message.HandlerMiddleware {
 		known, err := wm.NewMapExpiringKeyRepository(time.Hour)
 		require.NoError(t, err)
@@ -119,6 +126,7 @@ func consumingSides(t *T, d driver) []side {
 			KeyFactory: func(msg *message.Message) (string, error) { return msg.UUID, nil }, Repository: known, Timeout: time.Second,
 		}).Middleware
 	}
+
 	return []side{
 		func(t *T) figures { return figures{"ours": c.measure(t, n, true, c.ours)} },
 		func(t *T) figures { return figures{"shared by 16": c.measure(t, n, true, c.shared(16))} },
@@ -179,12 +187,14 @@ func (c *consuming) stock(subscriptions, prefetch int, s *staging, middlewares .
 		r, err := message.NewRouter(message.RouterConfig{}, nil)
 		require.NoError(t, err)
 		r.AddMiddleware(middlewares...)
+
 		subscriber := stockSubscriber(t, prefetch)
 		for i := range subscriptions {
 			r.AddConsumerHandler(fmt.Sprint(consumer, i), c.queue.name, subscriber, func(msg *message.Message) error {
 				return handle(msg.Context(), msg.UUID)
 			})
 		}
+
 		return r
 	}
 }

@@ -68,6 +68,7 @@ func (c eachCounter) PublishEach(topic string, messages ...*message.Message) []e
 			published++
 		}
 	}
+
 	c.add(published)
 	return errs
 }

@@ -47,6 +47,7 @@ func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 	require.NoError(t, err)
 	_, err = db.Exec("CREATE DATABASE " + name)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		if d.Name == dialect.Postgres.Name {
 			err = testutil.DropPostgres(db, name)
@@ -56,6 +57,7 @@ func createDatabase(t *T, d dialect.Dialect, server string) (name string) {
 		require.NoError(t, err)
 		require.NoError(t, db.Close())
 	})
+
 	return name
 }
 

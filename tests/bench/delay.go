@@ -27,10 +27,12 @@ func newDelayProxy(t *T, server string, delay time.Duration) *delayProxy {
 	address, err := url.Parse(server)
 	require.NoError(t, err)
 	require.NotEmpty(t, address.Port(), "the delay proxy needs a server URL with a host and a port")
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	upstream := address.Host
 	address.Host = listener.Addr().String()
+
 	p := &delayProxy{url: address.String(), delay: delay}
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -41,6 +43,7 @@ func newDelayProxy(t *T, server string, delay time.Duration) *delayProxy {
 			if err != nil {
 				return
 			}
+
 			group.Go(func() {
 				if err := p.serve(ctx, client, upstream); err != nil {
 					t.Errorf("delay proxy: %w", err)
@@ -48,11 +51,13 @@ func newDelayProxy(t *T, server string, delay time.Duration) *delayProxy {
 			})
 		}
 	})
+
 	t.Cleanup(func() {
 		require.NoError(t, listener.Close())
 		cancel()
 		group.Wait()
 	})
+
 	return p
 }
 
@@ -69,12 +74,14 @@ func (p *delayProxy) serve(ctx context.Context, client net.Conn, upstream string
 		data     []byte
 		received time.Time
 	}
+
 	requests := make(chan request, 1024)
 	var group sync.WaitGroup
 	group.Go(func() {
 		_, _ = io.Copy(client, server)
 		_ = client.Close()
 	})
+
 	group.Go(func() {
 		defer close(requests)
 		buffer := make([]byte, 64<<10)
@@ -86,12 +93,14 @@ func (p *delayProxy) serve(ctx context.Context, client net.Conn, upstream string
 			requests <- request{slices.Clone(buffer[:n]), time.Now()}
 		}
 	})
+
 	for r := range requests {
 		time.Sleep(p.delay - time.Since(r.received))
 		p.held.Add(int64(time.Since(r.received)))
 		p.requests.Add(1)
 		_, _ = server.Write(r.data) // after an error, the copy above closes the client
 	}
+
 	_ = server.Close()
 	group.Wait()
 	return nil
@@ -107,12 +116,14 @@ func pingTime(t *T, pool *pgxpool.Pool) float64 {
 	conn, err := pool.Acquire(t.Context())
 	require.NoError(t, err)
 	defer conn.Release()
+
 	took := make([]float64, 21)
 	for i := range took {
 		began := time.Now()
 		require.NoError(t, conn.Ping(t.Context()))
 		took[i] = milliseconds(time.Since(began))
 	}
+
 	return spread(took).Median
 }
 

@@ -50,6 +50,7 @@ func distantSides(t *T) []side {
 			return figures{name: rate(n, took)}
 		}
 	}
+
 	broker := func(name string, workers, n int) side {
 		return func(t *T) figures {
 			q.empty(t)
@@ -61,6 +62,7 @@ func distantSides(t *T) []side {
 			return figures{name: rate(n, took)}
 		}
 	}
+
 	return []side{
 		plain("plain", 0, t.size(4000)), plain("plain, 8", 8, t.size(600)),
 		broker("rabbitmq", 0, t.size(4000)), broker("rabbitmq, 8", 8, t.size(4000)),

@@ -86,11 +86,13 @@ func openSQL(driverName string) func(*T, string, int) access {
 		db, err := sql.Open(driverName, dsn)
 		require.NoError(t, err)
 		keep(t, db, connections)
+
 		prepared := map[string]*sql.Stmt{}
 		for _, text := range []string{insertEffect, bareStaging.text, sameStaging(t).text} {
 			prepared[text], err = db.Prepare(text) //nolint:sqlclosecheck // closed with the pool
 			require.NoError(t, err)
 		}
+
 		a := sqlAccess(db, dialect.Postgres, func(tx *sql.Tx) byHand { return sqlTx{tx, prepared} })
 		a.effects = func(ctx context.Context, ids []string) error {
 			tx, err := uow.Tx[*sql.Tx](ctx)
@@ -99,6 +101,7 @@ func openSQL(driverName string) func(*T, string, int) access {
 			}
 			return err
 		}
+
 		return a
 	}
 }
@@ -127,9 +130,11 @@ func sqlAccess(db *sql.DB, d dialect.Dialect, hand func(*sql.Tx) byHand) access 
 				return err
 			}
 			defer func() { _ = tx.Rollback() }()
+
 			if commit, err := fn(hand(tx)); err != nil || !commit {
 				return err
 			}
+
 			return tx.Commit()
 		},
 	}
@@ -151,6 +156,7 @@ func (s sqlTx) stage(ctx context.Context, st *staging, id string) (bool, error) 
 		err := s.tx.StmtContext(ctx, s.prepared[st.text]).QueryRowContext(ctx, st.args(id)...).Scan(&state, &restored) //nolint:sqlclosecheck // as above
 		return fresh(state), err
 	}
+
 	var res sql.Result
 	var err error
 	if st.prepared {
@@ -161,6 +167,7 @@ func (s sqlTx) stage(ctx context.Context, st *staging, id string) (bool, error) 
 	if err != nil {
 		return false, err
 	}
+
 	n, err := res.RowsAffected()
 	return n == 1, err
 }
@@ -182,10 +189,12 @@ func openPgx(t *T, dsn string, connections int) access {
 			if err != nil {
 				return err
 			}
+
 			if commit, err := fn(pgxTx{tx}); err != nil || !commit {
 				_ = tx.Rollback(ctx)
 				return err
 			}
+
 			return tx.Commit(ctx)
 		},
 	}

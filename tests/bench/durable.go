@@ -30,6 +30,7 @@ func durableCases() []benchmark {
 			{"N1", network + ", durable inbox with SubscriberConfig.Batch at 100 / River", "msg/s", "shared", "river", atLeast(shared)},
 		}
 	}
+
 	return []benchmark{
 		{
 			name:  "N1 beside River, no delay",
@@ -91,14 +92,17 @@ func (d durableInbox) consumeStore(ctx context.Context, store *inboxstore.Store,
 	if err != nil {
 		return err
 	}
+
 	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Consumer: consumer, Workers: d.workers, Batch: max(100, d.workers)})
 	if err != nil {
 		return err
 	}
+
 	r.AddConsumerHandler(consumer, consumer, router.Configure(subscriber, router.SubscriberConfig{Batch: d.batch}), func(msg *message.Message) error {
 		started(msg.UUID)
 		return pgxEffect(msg.Context(), msg.UUID)
 	})
+
 	return r.Run(ctx)
 }
 
@@ -116,10 +120,12 @@ const (
 func sendAll(t *T, q jobQueue, pool *pgxpool.Pool, n int) {
 	send, err := q.sender(t.Context(), pool)
 	require.NoError(t, err)
+
 	ids := make([]string, n)
 	for i := range ids {
 		ids[i] = watermill.NewULID()
 	}
+
 	slices.Sort(ids)
 	for chunk := range slices.Chunk(ids, 500) {
 		require.NoError(t, send(chunk...))
@@ -137,6 +143,7 @@ func background(t *T, run func(context.Context) error) (stop func()) {
 			t.cancel()
 		}
 	}()
+
 	return func() {
 		cancel()
 		<-ended
@@ -156,34 +163,41 @@ func receive[V any](t *T, c <-chan V) (value V) {
 func durableSides(t *T, delay time.Duration) []side {
 	db := newRiverDatabase(t)
 	direct := newPool(t, db.dsn, connections)
+
 	pool := direct
 	var proxy *delayProxy
 	if delay > 0 {
 		proxy = newDelayProxy(t, db.dsn, delay)
 		pool = newPool(t, proxy.url, connections)
 	}
+
 	measure := func(name string, q jobQueue, n int) side {
 		return func(t *T) figures {
 			db.empty(t)
 			sendAll(t, q, direct, n)
 			db.exec(t, `ANALYZE inbox_messages, inbox_stored, river_job`)
+
 			if proxy != nil {
 				proxy.meanDelay()
 			}
+
 			found := figures{name: rate(n, drain(t, db, q, pool, n))}
 			if proxy != nil {
 				found["delay "+name] = proxy.meanDelay()
 			}
+
 			q.requireDone(t, db, n)
 			return found
 		}
 	}
+
 	sides := []side{measure("ours", singleInbox, t.size(3000)), measure("shared", sharedInbox, t.size(8000)), measure("river", tunedRiver, t.size(3000))}
 	if proxy != nil {
 		sides = append(sides, func(t *T) figures {
 			return figures{"ping direct": pingTime(t, direct), "ping delayed": pingTime(t, pool)}
 		})
 	}
+
 	return sides
 }
 
@@ -203,6 +217,7 @@ func drain(t *T, db database, q jobQueue, pool *pgxpool.Pool, n int) time.Durati
 			}
 		})
 	})()
+
 	receive(t, last)
 	eventually(t, pollDepth, func() bool { return db.count(t, countEffects) >= n })
 	return time.Since(<-first)

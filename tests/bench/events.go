@@ -28,12 +28,14 @@ func eventSides(t *T) []side {
 	c.a = libPQ.open(t, c.db.dsn, workers+4) // extra connections for the forwarder
 	events := newQueue(t)
 	publisher := confirmedPublisher(t)
+
 	// returning measures handlers that return an event each, with the forwarder in the same process.
 	returning := func(name string, open func(t *T) message.Subscriber) side {
 		return func(t *T) figures {
 			events.empty(t)
 			service := *c
 			service.published = publisher.reaches(n)
+
 			handled := service.measure(t, n, true, func(t *T) runnable {
 				r, err := router.New(router.Config{
 					UnitOfWork: c.a.work, Inbox: inboxstore.New(c.a.work), Outbox: outboxstore.New(c.a.work), Publisher: publisher,
@@ -44,10 +46,12 @@ func eventSides(t *T) []side {
 				})
 				return r
 			})
+
 			require.Equal(t, n, events.depth(t), "events published")
 			return figures{name: handled}
 		}
 	}
+
 	return []side{
 		func(t *T) figures { return figures{"none": c.measure(t, n, true, c.ours)} },
 		returning("event", func(t *T) message.Subscriber { return router.Parallel(subscriber(t, 0), workers) }),

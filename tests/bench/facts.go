@@ -45,28 +45,34 @@ func gatherFacts(ctx context.Context, s servers, o options) (facts, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range []string{"fsync", "synchronous_commit", "full_page_writes"} {
 		if postgres[name] != "on" {
 			return nil, fmt.Errorf("postgres has %s = %s; the comparison needs it on", name, postgres[name])
 		}
 	}
+
 	maria, err := show(ctx, "mysql", s.mariadb, "CAST(@@global.%s AS CHAR)",
 		"version", "innodb_flush_log_at_trx_commit", "innodb_doublewrite", "log_bin", "innodb_buffer_pool_size", "innodb_log_file_size")
 	if err != nil {
 		return nil, err
 	}
+
 	if flush := maria["innodb_flush_log_at_trx_commit"]; flush != "1" {
 		return nil, fmt.Errorf("mariadb has innodb_flush_log_at_trx_commit = %s; the comparison needs 1", flush)
 	}
+
 	broker, err := amqp.Dial(s.rabbitmq)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = broker.Close() }()
+
 	scale := fmt.Sprint(o.scale)
 	if o.short {
 		scale = "short mode"
 	}
+
 	return facts{
 		{factCommit, programCommit(ctx)},
 		{"machine", fmt.Sprintf("%d cores (%s), shared by the client and the servers; %s/%s", runtime.NumCPU(), processor(), runtime.GOOS, runtime.GOARCH)},
@@ -97,6 +103,7 @@ func show(ctx context.Context, driver, dsn, expression string, names ...string) 
 		return nil, err
 	}
 	defer func() { _ = db.Close() }()
+
 	shown := map[string]string{}
 	for _, name := range names {
 		var value string
@@ -105,6 +112,7 @@ func show(ctx context.Context, driver, dsn, expression string, names ...string) 
 		}
 		shown[name] = value
 	}
+
 	return shown, nil
 }
 
@@ -125,6 +133,7 @@ func versions() string {
 	if info == nil {
 		return ""
 	}
+
 	var text strings.Builder
 	for _, m := range info.Deps {
 		for _, path := range []string{"ThreeDotsLabs/watermill", "ThreeDotsLabs/watermill-amqp/v2", "ThreeDotsLabs/watermill-sql/v3", "lib/pq", "jackc/pgx/v5", "go-sql-driver/mysql", "rabbitmq/amqp091-go", "riverqueue/river", "twmb/franz-go"} {
@@ -133,5 +142,6 @@ func versions() string {
 			}
 		}
 	}
+
 	return text.String()
 }

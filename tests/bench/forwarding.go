@@ -65,6 +65,7 @@ func brokerSides(t *T) []side {
 	loops := newLoops(t)
 	stockCounter := &counter{Publisher: stockPublisher(t, 1)}
 	stock := newStock(o.database, stockCounter)
+
 	// Watermill's forwarder gets fewer messages, which favors it: each poll sorts the backlog
 	n := t.size(20_000)
 	few := t.size(4000)
@@ -75,14 +76,17 @@ func brokerSides(t *T) []side {
 			o.fill(t, q.name, n, 0)
 			took := forward(t, keep)
 			require.Equal(t, n, q.depth(t), "messages published")
+
 			if keep {
 				o.requireForwarded(t, n)
 			} else {
 				o.requireStaged(t, 0)
 			}
+
 			return figures{name: rate(n, took)}
 		}
 	}
+
 	ours := func(t *T, keep bool) time.Duration {
 		return o.forward(t, publisher, forwarderConfig(keep), publisher.reaches(n))
 	}
@@ -118,6 +122,7 @@ func (l loops) run(t *T, o *outbox, keep bool) time.Duration {
 	if keep {
 		writeBack = handKeep
 	}
+
 	return parallel(t, len(l), len(l), func(ctx context.Context, i int) error {
 		return o.handLoop(ctx, fmt.Sprint("receipt-", i), forwardBatch, writeBack, func(ctx context.Context, rows []handRow) error {
 			for _, r := range rows {
@@ -161,10 +166,12 @@ func claimAll(t *T, store *outboxstore.Store, loops int) time.Duration {
 			if err != nil || len(claimed) == 0 {
 				return err
 			}
+
 			leases := make([]outboxstore.Lease, len(claimed))
 			for i, c := range claimed {
 				leases[i] = c.Lease
 			}
+
 			if _, err := store.Complete(ctx, leases, false); err != nil {
 				return err
 			}
@@ -188,6 +195,7 @@ func slowSides(t *T) []side {
 	o := newOutbox(t)
 	n := t.size(20_000)
 	few := t.size(2000)
+
 	ours := func(name string, keys int) side {
 		return func(t *T) figures {
 			o.fill(t, "topic", n, keys)
@@ -198,6 +206,7 @@ func slowSides(t *T) []side {
 			return figures{name: rate(n, took)}
 		}
 	}
+
 	return []side{
 		ours("ours", 0), ours("ours, keys", 500),
 		func(t *T) figures {

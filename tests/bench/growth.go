@@ -21,6 +21,7 @@ func growthCases(full bool) []benchmark {
 	if full {
 		sizes = append(sizes, 10_000_000)
 	}
+
 	var all []benchmark
 	for _, large := range sizes {
 		for _, ids := range []idKind{timeOrdered, random} {
@@ -28,6 +29,7 @@ func growthCases(full bool) []benchmark {
 			if ids == random { // no target, because random IDs spread over the whole index
 				bound = target{}
 			}
+
 			over := fmt.Sprintf(", %s ids, %s / 1,000 rows", ids, number(float64(large)))
 			all = append(all, benchmark{
 				name: fmt.Sprintf("G1 inbox of %s rows, %s ids", number(float64(large)), ids),
@@ -42,6 +44,7 @@ func growthCases(full bool) []benchmark {
 				},
 			})
 		}
+
 		over := fmt.Sprintf(", %s / 1,000 pending and as many published rows", number(float64(large)))
 		all = append(all, benchmark{
 			name: fmt.Sprintf("G1 outbox of %s rows", number(float64(large))),
@@ -58,6 +61,7 @@ func growthCases(full bool) []benchmark {
 			},
 		})
 	}
+
 	return all
 }
 
@@ -109,13 +113,16 @@ func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 	db := newDatabase(t)
 	work := openPgx(t, db.dsn, 1).work
 	store := inboxstore.New(work)
+
 	old := (t.rounds + 2) * purgeChunk
 	db.exec(t, `
 		INSERT INTO inbox_messages (consumer, message_id, recorded_at)
 		SELECT $1, `+ids.expression()+`, now() - CASE WHEN i <= $2::int THEN interval '2 days' ELSE interval '1 hour' END
 		FROM generate_series(1, $2::int + $3::int) AS i`, consumer, old, rows)
+
 	db.exec(t, `VACUUM ANALYZE inbox_messages`)
 	db.exec(t, `CHECKPOINT`)
+
 	begin := func(id string, want inbox.Outcome) error {
 		return work.Do(t.Context(), func(ctx context.Context) error {
 			got, err := store.TryBegin(ctx, inbox.Key{Consumer: consumer, MessageID: id})
@@ -125,6 +132,7 @@ func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 			return err
 		})
 	}
+
 	n := t.size(timed)
 	round := 0
 	known := db.sample(t, n)
@@ -134,6 +142,7 @@ func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 		round++
 		f := figures{}
 		start := db.walPosition(t)
+
 		f["stage "+name] = times(t, n, func(int) error { return begin(ids.fresh(), inbox.Fresh) })
 		f["wal "+name] = float64(db.walPosition(t)-start) / float64(n)
 		f["skip "+name] = times(t, n, func(i int) error { return begin(part[i], inbox.Duplicate) })
@@ -144,6 +153,7 @@ func inboxGrowth(t *T, name string, rows int, ids idKind) side {
 			}
 			return err
 		})
+
 		require.Equal(t, before+n-purgeChunk, db.count(t, `SELECT count(*) FROM inbox_messages`), "rows")
 		return f
 	}
@@ -156,12 +166,14 @@ func (d database) sample(t *T, n int) [][]string {
 	rows, err := d.db.QueryContext(t.Context(), `SELECT message_id FROM inbox_messages WHERE recorded_at > now() - interval '1 day' ORDER BY random() LIMIT $1`, wanted)
 	require.NoError(t, err)
 	defer func() { _ = rows.Close() }()
+
 	var ids []string
 	for rows.Next() {
 		var id string
 		require.NoError(t, rows.Scan(&id))
 		ids = append(ids, id)
 	}
+
 	require.NoError(t, rows.Err())
 	var parts [][]string
 	for part := range slices.Chunk(ids, n) {
@@ -169,6 +181,7 @@ func (d database) sample(t *T, n int) [][]string {
 			parts = append(parts, part)
 		}
 	}
+
 	require.NotEmpty(t, parts, "messages to be skipped")
 	return parts
 }
@@ -188,8 +201,10 @@ func outboxGrowth(t *T, name string, rows int) side {
 		       CASE WHEN i <= $2::int + $3::int THEN 'forwarded' ELSE 'pending' END,
 		       now() - CASE WHEN i <= $2::int THEN interval '2 days' WHEN i <= $2::int + $3::int THEN interval '1 hour' END
 		FROM generate_series(1, $2::int + 2 * $3::int) AS i`, payload, old, rows)
+
 	o.exec(t, `VACUUM ANALYZE outbox_messages`)
 	o.exec(t, `CHECKPOINT`)
+
 	n := t.size(timed)
 	const claims, limit = 8, 100
 	return func(t *T) figures {
@@ -201,6 +216,7 @@ func outboxGrowth(t *T, name string, rows int) side {
 			}
 			return err
 		})
+
 		f["stats "+name] = times(t, 10, func(int) error {
 			stats, err := o.store.Stats(t.Context())
 			if err == nil && stats.Pending < int64(min(rows, outboxstore.StatsLimit)) {
@@ -208,6 +224,7 @@ func outboxGrowth(t *T, name string, rows int) side {
 			}
 			return err
 		})
+
 		var leases []outboxstore.Lease
 		f["claim "+name] = times(t, min(claims, max(1, rows/limit)), func(int) error {
 			claimed, err := o.store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "bench", Limit: min(limit, rows), Lease: time.Hour})
@@ -219,6 +236,7 @@ func outboxGrowth(t *T, name string, rows int) side {
 			}
 			return err
 		})
+
 		f["purge "+name] = times(t, 1, func(int) error {
 			purged, err := o.store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: retention, Chunk: purgeChunk})
 			if err == nil && purged != purgeChunk {
@@ -226,10 +244,12 @@ func outboxGrowth(t *T, name string, rows int) side {
 			}
 			return err
 		})
+
 		// Restore the number of pending rows for the next round.
 		completed, err := o.store.Complete(t.Context(), leases, true)
 		require.NoError(t, err)
 		require.Len(t, leases, completed)
+
 		o.exec(t, `
 			INSERT INTO outbox_messages (topic, message_id, payload, metadata, due_at)
 			SELECT 'topic', gen_random_uuid()::text, $1, '{}', now() FROM generate_series(1, greatest(0, $2::int)) AS i`, payload, len(leases)-n)

@@ -29,6 +29,7 @@ func handlingCases() []benchmark {
 			open: func(t *T) []side { return freshSides(t, d) },
 		})
 	}
+
 	for _, d := range drivers {
 		all = append(all, benchmark{
 			name: "H5 duplicates, " + d.name,
@@ -39,6 +40,7 @@ func handlingCases() []benchmark {
 			open: func(t *T) []side { return duplicateSides(t, d) },
 		})
 	}
+
 	return all
 }
 
@@ -114,6 +116,7 @@ func deliverer(a access) handle {
 		return nil, a.effect(msg.Context(), msg.UUID)
 	})
 	once := middleware.Inbox(inboxstore.New(a.work), middleware.InboxConfig{Consumer: func(*message.Message) string { return consumer }})
+
 	handler = middleware.UnitOfWork(a.work, middleware.UnitOfWorkConfig{})(once(handler))
 	return func(ctx context.Context, id string) error {
 		_, err := handler(message.NewMessageWithContext(ctx, id, payload))

@@ -110,6 +110,7 @@ func (t *T) protect(fn func()) {
 		}()
 		fn()
 	}()
+
 	<-done
 }
 
@@ -126,6 +127,7 @@ const patience = 30 * time.Minute
 func measureCase(ctx context.Context, b benchmark, s settings) result {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	t := &T{settings: s, ctx: ctx, cancel: cancel}
 	rounds := s.rounds
 	warmUp := 1
@@ -133,6 +135,7 @@ func measureCase(ctx context.Context, b benchmark, s settings) result {
 		rounds = 1
 		warmUp = 0
 	}
+
 	samples := map[string][]float64{}
 	t.protect(func() {
 		sides := b.open(t)
@@ -146,17 +149,21 @@ func measureCase(ctx context.Context, b benchmark, s settings) result {
 					return
 				}
 			}
+
 			if round < warmUp {
 				continue
 			}
+
 			for name, value := range found {
 				samples[name] = append(samples[name], value)
 			}
 		}
 	})
+
 	for _, cleanup := range slices.Backward(t.cleanups) {
 		t.protect(cleanup)
 	}
+
 	return judge(b, samples, errors.Join(append(t.errs, ctx.Err())...))
 }
 
@@ -164,9 +171,11 @@ func measureCase(ctx context.Context, b benchmark, s settings) result {
 func parallel(t *T, workers, n int, fn func(ctx context.Context, i int) error) time.Duration {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
+
 	var next atomic.Int64
 	var group sync.WaitGroup
 	began := time.Now()
+
 	for range workers {
 		group.Go(func() {
 			for ctx.Err() == nil {
@@ -174,18 +183,22 @@ func parallel(t *T, workers, n int, fn func(ctx context.Context, i int) error) t
 				if i >= n {
 					return
 				}
+
 				if err := fn(ctx, i); err != nil {
 					cancel(err)
 				}
 			}
 		})
 	}
+
 	group.Wait()
 	took := time.Since(began)
+
 	if err := context.Cause(ctx); err != nil {
 		t.Errorf("%w", err)
 		t.FailNow()
 	}
+
 	return took
 }
 

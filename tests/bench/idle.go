@@ -38,12 +38,14 @@ func idleSides(t *T) []side {
 	admin, err := sql.Open("postgres", t.postgres)
 	require.NoError(t, err)
 	keep(t, admin, 1)
+
 	handlers := 200
 	window := idleWindow
 	if t.short {
 		handlers = 3
 		window = 0
 	}
+
 	databases := map[string]string{"many": startIdleRouter(t, handlers), "one": startIdleRouter(t, 1)}
 	count := func() figures {
 		counts := figures{}
@@ -55,12 +57,15 @@ func idleSides(t *T) []side {
 		}
 		return counts
 	}
+
 	// short mode counts the startup, so that it needs no window
 	before := figures{}
 	since := time.Now()
+
 	if !t.short {
 		time.Sleep(statisticsLag - idleWindow) // the warm-up round covers the rest
 	}
+
 	return []side{func(t *T) figures {
 		time.Sleep(window)
 		var after figures
@@ -68,10 +73,12 @@ func idleSides(t *T) []side {
 			after = count()
 			return after["many"] > 0 && after["one"] > 0
 		})
+
 		found := figures{}
 		for name := range after {
 			found[name] = (after[name] - before[name]) / time.Since(since).Seconds()
 		}
+
 		before = after
 		since = time.Now()
 		return found
@@ -87,13 +94,16 @@ func startIdleRouter(t *T, handlers int) (name string) {
 	store := inboxstore.New(work)
 	r, err := router.New(router.Config{Inbox: store, Outbox: outboxstore.New(work), Publisher: distant(0)}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	for i := range handlers {
 		r.AddConsumerHandler(fmt.Sprint(consumer, i), fmt.Sprint("topic", i), silent{}, func(msg *message.Message) error {
 			return pgxEffect(msg.Context(), msg.UUID)
 		})
 	}
+
 	t.Cleanup(background(t, r.Run))
 	receive(t, r.Running())
+
 	t.Cleanup(func() {
 		// A router that has stopped looking for messages must not appear cheap.
 		db.db.SetMaxIdleConns(1)
@@ -103,6 +113,7 @@ func startIdleRouter(t *T, handlers int) (name string) {
 		eventually(t, 10*time.Millisecond, func() bool { return db.count(t, countEffects) >= handlers })
 		db.requireEffects(t, handlers)
 	})
+
 	return name
 }
 

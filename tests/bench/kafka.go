@@ -79,6 +79,7 @@ func (w kafkaWorkload) sides(t *T) []side {
 	b.db.exec(t, `ALTER TABLE effects ADD seq serial`)
 	b.pool = newPool(t, b.db.dsn, 36)
 	b.fill(t)
+
 	return []side{
 		func(t *T) figures { return b.measure(t, "ours", b.ours) },
 		func(t *T) figures { return b.measure(t, "by hand", b.byHand) },
@@ -101,11 +102,13 @@ func (b *kafkaBench) fill(t *T) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.brokers...))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
+
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: b.topic, NumPartitions: 4, ReplicationFactor: -1}}
 	created, err := create.RequestWith(t.Context(), client)
 	require.NoError(t, err)
 	require.NoError(t, kerr.ErrorForCode(created.Topics[0].ErrorCode))
+
 	t.Cleanup(func() {
 		drop := kmsg.NewPtrDeleteTopicsRequest()
 		drop.TopicNames = []string{b.topic}
@@ -113,10 +116,12 @@ func (b *kafkaBench) fill(t *T) {
 		_, err := drop.RequestWith(context.Background(), client)
 		require.NoError(t, err)
 	})
+
 	keys := 1000
 	if t.short {
 		keys = 4
 	}
+
 	records := make([]*kgo.Record, b.messages)
 	for i := range records {
 		records[i] = &kgo.Record{
@@ -124,6 +129,7 @@ func (b *kafkaBench) fill(t *T) {
 			Headers: []kgo.RecordHeader{{Key: kafka.UUIDHeaderKey, Value: []byte(keyedID(i%keys, i))}},
 		}
 	}
+
 	require.NoError(t, client.ProduceSync(t.Context(), records...).FirstErr())
 }
 
@@ -135,11 +141,13 @@ func (b *kafkaBench) measure(t *T, name string, consume func(ctx context.Context
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
+
 	began := sync.OnceValue(readUsage)
 	allRan := make(chan struct{})
 	var runs atomic.Int64
 	running.Go(func() {
 		defer cancel()
+
 		err := consume(ctx, "bench-"+rand.Text(), func(ctx context.Context, tx pgx.Tx, id string) error {
 			began()
 			time.Sleep(b.handlerTime)
@@ -152,13 +160,16 @@ func (b *kafkaBench) measure(t *T, name string, consume func(ctx context.Context
 			t.Errorf("%w", err)
 		}
 	})
+
 	select {
 	case <-allRan:
 	case <-ctx.Done():
 	}
+
 	for ctx.Err() == nil && b.db.count(t, `SELECT count(*) FROM effects`) < b.messages {
 		time.Sleep(time.Millisecond)
 	}
+
 	before := began()
 	after := readUsage()
 	cancel()
@@ -167,6 +178,7 @@ func (b *kafkaBench) measure(t *T, name string, consume func(ctx context.Context
 	require.Zero(t, b.db.count(t, `
 		SELECT count(*) FROM (SELECT message_id, lag(message_id) OVER (PARTITION BY split_part(message_id, '/', 1) ORDER BY seq) FROM effects) AS e
 		WHERE message_id < lag`), "messages that were overtaken by a later message of their key")
+
 	return figures{
 		name:             rate(b.messages, after.at.Sub(before.at)),
 		name + " allocs": float64(after.allocations-before.allocations) / float64(b.messages),
@@ -179,10 +191,12 @@ func (b *kafkaBench) ours(ctx context.Context, group string, handle kafkaHandler
 	if err != nil {
 		return err
 	}
+
 	sub, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: b.brokers, ConsumerGroup: group, InFlight: b.inFlight}, nil)
 	if err != nil {
 		return err
 	}
+
 	r.AddConsumerHandler(consumer, b.topic, router.Configure(sub, router.SubscriberConfig{Batch: b.batch}), func(msg *message.Message) error {
 		tx, err := uow.Tx[pgx.Tx](msg.Context())
 		if err != nil {
@@ -190,6 +204,7 @@ func (b *kafkaBench) ours(ctx context.Context, group string, handle kafkaHandler
 		}
 		return handle(msg.Context(), tx, msg.UUID)
 	})
+
 	return errors.Join(r.Run(ctx), sub.Close())
 }
 
@@ -200,11 +215,13 @@ func (b *kafkaBench) byHand(ctx context.Context, group string, handle kafkaHandl
 		return err
 	}
 	defer client.Close()
+
 	for {
 		fetches := client.PollRecords(ctx, 2000)
 		if err := fetches.Err(); err != nil {
 			return err
 		}
+
 		shares := make([][]string, b.workers)
 		for record := range fetches.RecordsAll() {
 			key, err := strconv.Atoi(string(record.Key))
@@ -213,15 +230,18 @@ func (b *kafkaBench) byHand(ctx context.Context, group string, handle kafkaHandl
 			}
 			shares[key%b.workers] = append(shares[key%b.workers], string(record.Headers[0].Value))
 		}
+
 		errs := make([]error, b.workers)
 		var working sync.WaitGroup
 		for i, ids := range shares {
 			working.Go(func() { errs[i] = b.handleByHand(context.WithoutCancel(ctx), ids, handle) })
 		}
+
 		working.Wait()
 		if err := errors.Join(errs...); err != nil {
 			return err
 		}
+
 		if err := client.CommitUncommittedOffsets(ctx); err != nil {
 			return err
 		}
@@ -244,5 +264,6 @@ func (b *kafkaBench) handleByHand(ctx context.Context, ids []string, handle kafk
 			return err
 		}
 	}
+
 	return nil
 }

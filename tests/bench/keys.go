@@ -35,10 +35,12 @@ func keyOf(msg *message.Message) string {
 func keySides(t *T) []side {
 	c := &consuming{queue: newQueue(t), db: newDatabase(t)}
 	c.a = pgxNative.open(t, c.db.dsn, connections)
+
 	keys := 1000
 	if t.short {
 		keys = 4
 	}
+
 	measure := func(name string, inFlight, n int) side {
 		return func(t *T) figures {
 			// With random keys, some messages of one key are close enough to be in flight together.
@@ -46,22 +48,27 @@ func keySides(t *T) []side {
 			for i := range ids {
 				ids[i] = keyedID(t.order.IntN(keys), i)
 			}
+
 			order := keyOrder{running: map[string]bool{}, last: map[string]string{}}
 			handled := c.measureIDs(t, ids, true, func(t *T) runnable {
 				r, err := router.New(router.Config{Inbox: inboxstore.New(c.a.work)}, nil)
 				require.NoError(t, err)
+
 				keyed := router.Configure(subscriber(t, inFlight), router.SubscriberConfig{OrderingKey: keyOf})
 				r.AddConsumerHandler(consumer, c.queue.name, keyed, func(msg *message.Message) error {
 					defer order.enter(msg)()
 					time.Sleep(5 * time.Millisecond)
 					return c.a.effect(msg.Context(), msg.UUID)
 				})
+
 				return r
 			})
+
 			require.Zero(t, order.violations, "messages that overtook or overlapped another message of their key")
 			return figures{name: handled}
 		}
 	}
+
 	return []side{measure("parallel", 0, t.size(3000)), measure("serial", 1, t.size(200))}
 }
 
@@ -77,9 +84,11 @@ func (o *keyOrder) enter(msg *message.Message) (leave func()) {
 	key := keyOf(msg)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.running[key] || msg.UUID < o.last[key] {
 		o.violations++
 	}
+
 	o.running[key], o.last[key] = true, msg.UUID
 	return func() {
 		o.mu.Lock()

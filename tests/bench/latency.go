@@ -50,15 +50,18 @@ func latencySide(t *T, name string, n int, pause time.Duration, start func(*T, *
 	q := newQueue(t)
 	deliveries, err := q.channel.Consume(q.name, "", true, true, false, false, nil)
 	require.NoError(t, err)
+
 	if t.short {
 		pause = time.Millisecond
 		n = 3
 	}
+
 	send := func(t *T) time.Duration {
 		id := watermill.NewULID()
 		require.NoError(t, o.work.Do(t.Context(), func(ctx context.Context) error {
 			return o.store.Publisher().Publish(q.name, message.NewMessageWithContext(ctx, id, payload))
 		}))
+
 		committed := time.Now()
 		select {
 		case d := <-deliveries:
@@ -70,16 +73,20 @@ func latencySide(t *T, name string, n int, pause time.Duration, start func(*T, *
 			return 0
 		}
 	}
+
 	return func(t *T) figures {
 		stop := start(t, o)
 		send(t) // wait until the forwarder is running
+
 		var took []float64
 		for range n {
 			time.Sleep(rand.N(pause))
 			took = append(took, float64(send(t).Microseconds())/1000)
 		}
+
 		stop()
 		o.requireForwarded(t, o.count(t, `SELECT count(*) FROM outbox_messages`))
+
 		slices.Sort(took)
 		return figures{name + " p50": quantile(took, 0.5), name + " p99": quantile(took, 0.99)}
 	}

@@ -37,6 +37,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		code = 1
 	}
+
 	stop()
 	os.Exit(code)
 }
@@ -72,26 +73,32 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 	flags.StringVar(&o.json, "json", "", "write every measurement to this file")
 	flags.StringVar(&o.chart, "chart", "", "draw the chart to this file (.svg or .png)")
 	flags.StringVar(&o.table, "table", "", "measure nothing; update the table in this file (-from) or draw its chart (-chart)")
+
 	flags.Func("from", "read the results for -table or -report from this `file` of -json; repeat it to combine runs", func(path string) error {
 		o.from = append(o.from, path)
 		return nil
 	})
+
 	flags.Func("against", "take turns with this benchmark `program` of another commit, and compare; can be repeated", func(path string) error {
 		o.against = append(o.against, path)
 		return nil
 	})
+
 	flags.IntVar(&o.turn, "turn", 2, "rounds per turn with -against; each turn has its own warm-up round")
 	flags.DurationVar(&o.sustained, "sustained", 0, "run the sustained scenario instead of the cases, for this `duration` per side; -run selects sides")
 	flags.IntVar(&o.rate, "rate", 0, "messages per second with -sustained (default half of the measured maximum)")
 	flags.BoolVar(&o.report, "report", false, "measure nothing; print the report of saved sustained runs (-from) and draw their chart (-chart)")
 	flags.BoolVar(&o.list, "list", false, "print the names of the cases and measure nothing")
+
 	if err := flags.Parse(arguments); err != nil {
 		return o, err
 	}
+
 	var err error
 	if o.match, err = regexp.Compile(*match); err != nil {
 		return o, fmt.Errorf("-run: %w", err)
 	}
+
 	if o.rounds < 1 || o.scale <= 0 {
 		return o, fmt.Errorf("-rounds is %d and -scale %g; use at least 1 round and a positive scale", o.rounds, o.scale)
 	}
@@ -101,6 +108,7 @@ func parse(arguments []string, errors io.Writer) (options, error) {
 	if len(o.from) > 0 && o.table == "" && !o.report {
 		return o, fmt.Errorf("-from %s needs -table, the file to update, or -report", o.from[0])
 	}
+
 	return o, validateSustained(o)
 }
 
@@ -115,6 +123,7 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) error {
 	if o.table != "" {
 		return publishResults(o)
 	}
+
 	if o.report {
 		results, err := loadSustained(o)
 		if err != nil {
@@ -122,24 +131,29 @@ func run(ctx context.Context, arguments []string, out, log io.Writer) error {
 		}
 		return presentSustained(out, o.chart, results)
 	}
+
 	if o.sustained > 0 {
 		return runSustained(ctx, o, out, log)
 	}
+
 	var chosen []benchmark
 	for _, b := range cases(o.full) {
 		if o.match.MatchString(b.name) {
 			chosen = append(chosen, b)
 		}
 	}
+
 	if o.list {
 		for _, b := range chosen {
 			_, _ = fmt.Fprintln(out, b.name)
 		}
 		return nil
 	}
+
 	if len(chosen) == 0 {
 		return fmt.Errorf("-run %q matches no case; -list prints their names", o.match)
 	}
+
 	return withServers(ctx, log, func(s servers) error { return measureAll(ctx, o, s, chosen, out, log) })
 }
 
@@ -158,10 +172,12 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 	if err != nil {
 		return err
 	}
+
 	rivals, err := findRivals(ctx, o)
 	if err != nil {
 		return err
 	}
+
 	order := rand.New(rand.NewPCG(o.seed, 0))
 	results := []result{}
 	failed := 0
@@ -169,16 +185,20 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		began := time.Now()
 		r := measureAgainst(ctx, b, settings{options: o, servers: s, order: order}, rivals)
 		if r.Error != "" {
 			failed++
 		}
+
 		_, _ = fmt.Fprintf(log, "bench: %s took %.0fs %s\n", b.name, time.Since(began).Seconds(), r.Error)
 		results = append(results, r)
 	}
+
 	writeReport(out, facts, results, o)
 	writeComparisons(out, results)
+
 	if o.json != "" {
 		err = errors.Join(err, writeJSON(o.json, facts, results))
 	}
@@ -188,6 +208,7 @@ func measureAll(ctx context.Context, o options, s servers, chosen []benchmark, o
 	if failed > 0 {
 		err = errors.Join(err, fmt.Errorf("%d of %d cases failed", failed, len(chosen)))
 	}
+
 	return err
 }
 
@@ -201,5 +222,6 @@ func cases(full bool) []benchmark {
 	} {
 		all = append(all, family...)
 	}
+
 	return all
 }

@@ -48,6 +48,7 @@ func mariaDBCases() []benchmark {
 				m := openHandling(t, mariaDB)
 				p := openHandling(t, libPQ)
 				n := t.size(6000)
+
 				onMaria := m.handled(t, n)
 				onPostgres := p.handled(t, n)
 				return []side{
@@ -87,6 +88,7 @@ func (h *handling) producing(name string) side {
 				return err
 			})
 		})(t)
+
 		h.db.requireStaged(t, n)
 		return f
 	}
@@ -99,10 +101,12 @@ func (h *handling) forwarding(together, claimed string) side {
 		const each = 100
 		calls := t.size(200)
 		h.db.empty(t)
+
 		staging := parallel(t, workers, calls, func(ctx context.Context, _ int) error {
 			_, err := store.AppendOwn(ctx, envelopes(newIDs(each)...)...)
 			return err
 		})
+
 		h.db.requireStaged(t, calls*each)
 		claiming := claimAll(t, store, 2) // on MariaDB, a third loop may find no rows while two are claiming, and exit early
 		h.db.requireStaged(t, 0)

@@ -36,6 +36,7 @@ func forwarderMemory(t *T, name string, backlog int) side {
 	q := newQueue(t)
 	work := min(t.size(memoryWork), backlog/2)
 	o.fill(t, q.name, backlog, 0)
+
 	return func(t *T) figures {
 		c := startChild(t, childJob{Forward: o.dsn, AMQP: t.rabbitmq, After: work})
 		kilobytes := c.number()
@@ -43,6 +44,7 @@ func forwarderMemory(t *T, name string, backlog int) side {
 		forwarded := o.count(t, `SELECT count(*) FROM outbox_messages WHERE state = 'forwarded'`)
 		require.GreaterOrEqual(t, forwarded, work, "rows forwarded")
 		require.Equal(t, q.depth(t), forwarded, "messages published")
+
 		o.exec(t, `UPDATE outbox_messages SET state = 'pending', finished_at = NULL WHERE state = 'forwarded'`)
 		q.empty(t)
 		return figures{name: float64(kilobytes) / 1024}
@@ -54,6 +56,7 @@ func consumerMemory(t *T, name string, backlog int) side {
 	db := newDatabase(t)
 	work := min(t.size(memoryWork), backlog/2)
 	q.fill(t, newIDs(backlog))
+
 	return func(t *T) figures {
 		c := startChild(t, childJob{Consume: db.dsn, Queue: q.name, AMQP: t.rabbitmq, After: work})
 		kilobytes := c.number()
@@ -61,6 +64,7 @@ func consumerMemory(t *T, name string, backlog int) side {
 		handled := db.count(t, `SELECT count(*) FROM effects`)
 		require.GreaterOrEqual(t, handled, work-workers, "messages handled")
 		db.requireHandled(t, handled, true)
+
 		eventually(t, pollDepth, func() bool { return q.depth(t) == backlog-handled }) // in-flight messages are requeued
 		db.empty(t)
 		q.fill(t, newIDs(handled))

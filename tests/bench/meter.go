@@ -32,6 +32,7 @@ func newMeteredPool(t *T, dsn string) (*pgxpool.Pool, *meter) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
+
 	return pool, m
 }
 
@@ -39,7 +40,9 @@ func newMeteredPool(t *T, dsn string) (*pgxpool.Pool, *meter) {
 func (m *meter) reset() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.statements = 0
+
 	for pid := range m.backends {
 		m.backends[pid] = backendCPU(pid, m.database)
 		if m.backends[pid] == 0 {
@@ -52,6 +55,7 @@ func (m *meter) reset() {
 func (m *meter) read() (statements int, cpu time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for pid, before := range m.backends {
 		now := backendCPU(pid, m.database)
 		if now == 0 {
@@ -59,6 +63,7 @@ func (m *meter) read() (statements int, cpu time.Duration) {
 		}
 		cpu += now - before
 	}
+
 	return m.statements, cpu
 }
 

@@ -63,6 +63,7 @@ func TestReportOmitsUnavailableCPUTime(t *testing.T) {
 		{"X", "latency", "ms", "a", "", target{}},
 		{"X", "CPU time", "µs", "a" + serverCPU, "b" + serverCPU, target{}},
 	}}
+
 	for _, cpu := range [][]float64{nil, {1}} {
 		r := judge(b, map[string][]float64{"a": {1, 2}, "a" + serverCPU: cpu, "b" + serverCPU: cpu}, nil)
 		require.Empty(t, r.Error)

@@ -60,15 +60,18 @@ func (o *outbox) forward(t *T, publisher message.Publisher, cfg outboxstore.Forw
 func untilDone(t *T, run func(context.Context) error, done <-chan struct{}) (published, whole time.Duration) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	began := time.Now()
 	go func() { ended <- run(ctx) }()
+
 	select {
 	case <-done:
 	case err := <-ended:
 		t.Errorf("it ended before everything was published: %v", err)
 		t.FailNow()
 	}
+
 	published = time.Since(began)
 	cancel()
 	require.NoError(t, <-ended)
@@ -105,6 +108,7 @@ func (o *outbox) handLoop(ctx context.Context, receipt string, batch int, writeB
 		if err != nil {
 			return err
 		}
+
 		var claimed []handRow
 		var seqs []int64
 		for rows.Next() {
@@ -115,12 +119,15 @@ func (o *outbox) handLoop(ctx context.Context, receipt string, batch int, writeB
 			claimed = append(claimed, r)
 			seqs = append(seqs, r.seq)
 		}
+
 		if rows.Err() != nil || len(claimed) == 0 {
 			return rows.Err()
 		}
+
 		if err := publish(ctx, claimed); err != nil {
 			return err
 		}
+
 		if _, err := o.pool.Exec(ctx, writeBack, seqs, receipt); err != nil {
 			return err
 		}

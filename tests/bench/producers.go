@@ -32,12 +32,14 @@ const sliceSize = 200
 func producerSides(t *T) []side {
 	db := newDatabase(t)
 	db.tables = append(db.tables, "inbox_stored")
+
 	// The listener serves another consumer. Handling the messages would take CPU time from the producers.
 	t.Cleanup(startChild(t, childJob{Consume: db.dsn, Stored: "inbox"}).stop)
 	db.awaitListener(t, 0)
 	pool := newPool(t, db.dsn, connections)
 	on := newWork(pool)
 	off := newWork(pool).WithoutNotifications()
+
 	size := sliceSize
 	pairs := t.size(32)
 	if t.short {
@@ -55,10 +57,12 @@ func producerSides(t *T) []side {
 					took[i] += parallel(t, workers, size, func(ctx context.Context, _ int) error { return produce[i](ctx, watermill.NewULID()) })
 				}
 			}
+
 			verify(t, 2*pairs*size)
 			return figures{name + " on": rate(pairs*size, took[0]), name + " off": rate(pairs*size, took[1])}
 		}
 	}
+
 	return []side{
 		compare("accept", acceptingProducer, func(t *T, n int) { require.Equal(t, n, db.count(t, countUnfinished), "accepted messages") }),
 		compare("append", appendingProducer, func(t *T, n int) {

@@ -31,6 +31,7 @@ func publisherSides(t *T) []side {
 			return figures{name: r}
 		}
 	}
+
 	single := func(p message.Publisher) func(t *T, ids []string) float64 {
 		return func(t *T, ids []string) float64 {
 			return rate(len(ids), parallel(t, 64, len(ids), func(_ context.Context, i int) error {
@@ -38,6 +39,7 @@ func publisherSides(t *T) []side {
 			}))
 		}
 	}
+
 	batches := func(p message.Publisher) func(t *T, ids []string) float64 {
 		return func(t *T, ids []string) float64 {
 			const size = 500
@@ -50,6 +52,7 @@ func publisherSides(t *T) []side {
 			}))
 		}
 	}
+
 	ours := confirmedPublisher(t)
 	window := newPipeline(t, q.conn, 500)
 	bare := func(t *T, ids []string) float64 {
@@ -62,6 +65,7 @@ func publisherSides(t *T) []side {
 			return window.flush(ctx)
 		}))
 	}
+
 	return []side{
 		measure("ours", t.size(20_000), single(ours)),
 		measure("ours, batches", t.size(20_000), batches(ours)),

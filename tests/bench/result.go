@@ -57,6 +57,7 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 		r.Error = err.Error()
 		return r
 	}
+
 	rounds := r.rounds()
 	for _, l := range b.lines {
 		ours := samples[l.ours]
@@ -65,24 +66,29 @@ func judge(b benchmark, samples map[string][]float64, err error) result {
 			r.Omitted = append(r.Omitted, l.id+": "+l.what)
 			continue
 		}
+
 		if len(ours) == 0 || (l.baseline != "" && len(base) != len(ours)) {
 			r.Error = fmt.Sprintf("nothing was measured for %q over %q", l.ours, l.baseline)
 			return r
 		}
+
 		lr := lineResult{ID: l.id, What: l.what, Unit: l.unit, Ours: spread(ours).Median, target: l.target}
 		values := ours
 		if l.baseline != "" {
 			lr.Baseline = spread(base).Median
 			values = divide(ours, base)
 		}
+
 		lr.Value = spread(values)
 		if l.target.op != "" {
 			met := l.target.met(lr.Value.Median)
 			lr.Target = fmt.Sprintf("%s %g", l.target.op, l.target.bound)
 			lr.Met = &met
 		}
+
 		r.Lines = append(r.Lines, lr)
 	}
+
 	return r
 }
 
@@ -132,10 +138,12 @@ func readRun(path string) (savedRun, error) {
 	if err != nil {
 		return savedRun{}, err
 	}
+
 	var saved savedRun
 	if err := json.Unmarshal(text, &saved); err != nil {
 		return savedRun{}, fmt.Errorf("%s: %w", path, err)
 	}
+
 	return saved, nil
 }
 

@@ -77,6 +77,7 @@ func (q riverQueue) worker(pool *pgxpool.Pool, started func(id string)) (*river.
 			return err
 		})
 	}))
+
 	return river.NewClient(riverpgxv5.New(pool), &river.Config{
 		Logger: discardLog, Workers: handlers, FetchCooldown: q.fetchCooldown,
 		Queues: map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: q.maxWorkers}},

@@ -49,6 +49,7 @@ func parseRows(table, list string) ([]tableRow, error) {
 	for _, item := range sourceItem.FindAllStringSubmatch(list, -1) {
 		sources[item[1]] = item[2]
 	}
+
 	var rows []tableRow
 	for text := range strings.SplitSeq(table, "\n") {
 		row := sourcedRow.FindStringSubmatch(text)
@@ -57,6 +58,7 @@ func parseRows(table, list string) ([]tableRow, error) {
 		}
 		rows = append(rows, tableRow{row[1], sources[row[2]]})
 	}
+
 	return rows, nil
 }
 
@@ -71,5 +73,6 @@ func formatRows(rows []tableRow) (table, list string) {
 		}
 		lines = append(lines, fmt.Sprintf("%s %d |", row.cells, numbers[row.source]))
 	}
+
 	return strings.Join(lines, "\n"), strings.Join(items, "\n")
 }

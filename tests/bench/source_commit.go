@@ -16,10 +16,12 @@ func programCommit(ctx context.Context) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		build = info.Settings
 	}
+
 	dir := "."
 	if _, file, _, _ := runtime.Caller(0); filepath.IsAbs(file) { // -trimpath removes the directory
 		dir = filepath.Dir(file)
 	}
+
 	return findCommit(ctx, build, dir)
 }
 
@@ -30,19 +32,23 @@ func findCommit(ctx context.Context, build []debug.BuildSetting, dir string) str
 	for _, s := range build {
 		stamp[s.Key] = s.Value
 	}
+
 	if hash := stamp["vcs.revision"]; hash != "" {
 		return describeCommit(hash, stamp["vcs.modified"] == "true")
 	}
+
 	hash, err := exec.CommandContext(ctx, "git", "-C", dir, "rev-parse", "HEAD").Output()
 	if err != nil {
 		return unknownCommit
 	}
+
 	// Only code counts, so that the output of an earlier run does not mark this run.
 	changes, err := exec.CommandContext(ctx, "git", "-C", dir, "--no-optional-locks", "status", "--porcelain", "--untracked-files=all",
 		"--", ":/*.go", ":/*.sql", ":/*go.mod", ":/go.work").Output()
 	if err != nil {
 		return unknownCommit
 	}
+
 	return describeCommit(string(hash), len(changes) > 0)
 }
 

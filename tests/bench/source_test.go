@@ -20,14 +20,17 @@ func resultsPage(rows, sources string) string {
 // publishRuns runs -table on a page, and returns the page afterward.
 func publishRuns(t *testing.T, page string, runs ...savedRun) (string, error) {
 	t.Helper()
+
 	path := filepath.Join(t.TempDir(), "table.md")
 	require.NoError(t, os.WriteFile(path, []byte(page), 0o600))
+
 	arguments := []string{"-table", path}
 	for _, r := range runs {
 		from := filepath.Join(t.TempDir(), "run.json")
 		require.NoError(t, writeJSON(from, r.Facts, r.Results))
 		arguments = append(arguments, "-from", from)
 	}
+
 	runErr := run(t.Context(), arguments, io.Discard, io.Discard)
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -43,9 +46,11 @@ func oneRound(f facts, measured ...benchmark) savedRun {
 			samples[l.ours] = []float64{1}
 			samples[l.baseline] = []float64{1}
 		}
+
 		delete(samples, "")
 		saved.Results = append(saved.Results, judge(b, samples, nil))
 	}
+
 	return saved
 }
 
@@ -55,11 +60,13 @@ func TestUpdateReplacesAndAppendsRows(t *testing.T) {
 		samples := map[string][]float64{"same p50": {ms}, "same p99": {4}, "other p50": {5}, "other p99": {6}}
 		return savedRun{facts{{factCommit, "new"}, {"machine", "fast"}, {factKafka, "kfake"}, {factRounds, seed}}, []result{judge(b, samples, nil)}}
 	}
+
 	page, err := publishRuns(t, resultsPage(
 		"| F5: not measured | old | 2 |\n| F5: "+b.lines[0].what+" | old | 1 |\n| F5: …: p99 | old | 2 |\n",
 		"1. commit: replaced\n2. commit: old\n    - machine: slow\n",
 	), measure(1, "seed 1"), measure(3, "seed 2"))
 	require.NoError(t, err)
+
 	assert.Equal(t, resultsPage(
 		"| F5: not measured | old | 1 |\n"+
 			"| F5: "+b.lines[0].what+" | 2.00 ms | – | – (1.50–2.50 ms) | 2 |\n"+

@@ -86,6 +86,7 @@ func steadyCase(id, what string, key func(string) string, ours func(*T, steadyRo
 		}
 		return sides
 	}}
+
 	for _, c := range baselines {
 		row := func(what, unit, figure string) line {
 			return line{id, what, unit, "ours" + figure, c.name + figure, target{}}
@@ -96,6 +97,7 @@ func steadyCase(id, what string, key func(string) string, ours func(*T, steadyRo
 			row("…: latency, p50", "ms", " p50"),
 			row("…: latency, p99", "ms", " p99"))
 	}
+
 	return b
 }
 
@@ -110,10 +112,12 @@ func steadySide(t *T, c contender, key func(string) string) side {
 		s := c.open(t, round)
 		stop := background(t, s.run)
 		defer stop()
+
 		round.deliver(t, s, 0, warmUp)
 		meter.reset()
 		latencies := round.deliver(t, s, warmUp, n)
 		statements, cpu := meter.read()
+
 		stop()
 		require.Empty(t, round.arrivals, "duplicate messages")
 		require.Equal(t, warmUp+n, db.count(t, s.finished), "finished messages")
@@ -124,9 +128,11 @@ func steadySide(t *T, c contender, key func(string) string) side {
 			c.name + " p50":        quantile(latencies, 0.5),
 			c.name + " p99":        quantile(latencies, 0.99),
 		}
+
 		if cpu > 0 {
 			found[c.name+serverCPU] = float64(cpu.Microseconds()) / float64(n)
 		}
+
 		return found
 	}
 }
@@ -136,6 +142,7 @@ func steadySide(t *T, c contender, key func(string) string) side {
 func (r steadyRound) deliver(t *T, s service, first, n int) (latencies []float64) {
 	tick := time.NewTicker(steadyInterval)
 	defer tick.Stop()
+
 	sent := map[string]time.Time{}
 	for i := range n {
 		receive(t, tick.C)
@@ -143,17 +150,21 @@ func (r steadyRound) deliver(t *T, s service, first, n int) (latencies []float64
 		sent[id] = time.Now()
 		require.NoError(t, s.send(t.Context(), id))
 	}
+
 	last := map[string]string{}
 	for range n {
 		a := receive(t, r.arrivals)
 		require.NotZero(t, sent[a.id], "message %s is unknown or a duplicate", a.id)
+
 		latencies = append(latencies, a.at.Sub(sent[a.id]).Seconds()*1000)
 		delete(sent, a.id)
+
 		if key := r.key(a.id); key != "" {
 			require.Less(t, last[key], a.id, "order of key %s", key)
 			last[key] = a.id
 		}
 	}
+
 	eventually(t, pollDepth, func() bool { return r.db.count(t, s.finished) >= first+n })
 	slices.Sort(latencies)
 	return latencies

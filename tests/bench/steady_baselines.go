@@ -73,6 +73,7 @@ func handRelay(t *T, round steadyRound, insert handle, deliver func(context.Cont
 		default:
 		}
 	}
+
 	relay := func(tx pgx.Tx) error {
 		rows, _ := tx.Query(t.Context(), relayClaim) // CollectRows returns the error
 		claimed, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (*message.Message, error) {
@@ -82,16 +83,20 @@ func handRelay(t *T, round steadyRound, insert handle, deliver func(context.Cont
 		if err != nil {
 			return err
 		}
+
 		for _, msg := range claimed {
 			if err := deliver(t.Context(), tx, msg); err != nil {
 				return err
 			}
 		}
+
 		if len(claimed) == relayBatch {
 			wake()
 		}
+
 		return nil
 	}
+
 	return service{
 		run: func(ctx context.Context) error {
 			for {
@@ -101,6 +106,7 @@ func handRelay(t *T, round steadyRound, insert handle, deliver func(context.Cont
 				case <-woken:
 				case <-time.After(time.Second):
 				}
+
 				if err := pgx.BeginFunc(t.Context(), round.pool, relay); err != nil {
 					return err
 				}
@@ -132,6 +138,7 @@ func stockEvents(t *T, round steadyRound) service {
 	subscriber := closeOnce{inner, sync.OnceValue(inner.Close)}
 	f, err := forwarder.NewForwarder(subscriber, round.arrivals, logger, forwarder.Config{ForwarderTopic: topic})
 	require.NoError(t, err)
+
 	return service{
 		run: func(ctx context.Context) error {
 			return errors.Join(f.Run(ctx), f.Close(), subscriber.Close(), db.Close())
@@ -142,20 +149,25 @@ func stockEvents(t *T, round steadyRound) service {
 				return err
 			}
 			defer func() { _ = tx.Rollback() }()
+
 			if fresh, err := (sqlTx{tx: tx}).stage(ctx, naiveStaging, id); err != nil || !fresh {
 				return err
 			}
+
 			if _, err := tx.ExecContext(ctx, insertEffect, id); err != nil {
 				return err
 			}
+
 			into, err := wmsql.NewPublisher(tx, wmsql.PublisherConfig{SchemaAdapter: schema}, logger)
 			if err != nil {
 				return err
 			}
+
 			publisher := forwarder.NewPublisher(into, forwarder.PublisherConfig{ForwarderTopic: topic})
 			if err := publisher.Publish("events", message.NewMessage(id, payload)); err != nil {
 				return err
 			}
+
 			return tx.Commit()
 		},
 		finished: `SELECT count(*) FROM watermill_outbox, watermill_offsets_outbox WHERE "offset" <= offset_acked`,
@@ -166,6 +178,7 @@ func stockEvents(t *T, round steadyRound) service {
 func riverAccepted(t *T, round steadyRound) service {
 	client, err := tunedRiver.worker(round.pool, round.arrivals.record)
 	require.NoError(t, err)
+
 	return service{
 		run: func(ctx context.Context) error { return runRiver(ctx, client) },
 		send: func(ctx context.Context, id string) error {

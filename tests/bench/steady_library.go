@@ -30,6 +30,7 @@ func (b localBroker) send(ctx context.Context, id string) error {
 	case b <- msg:
 	case <-ctx.Done():
 	}
+
 	select {
 	case <-msg.Acked():
 		return nil
@@ -45,6 +46,7 @@ func libraryEvents(t *T, round steadyRound) service {
 	work := newWork(round.pool)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: round.arrivals}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	broker := make(localBroker)
 	r.AddHandler(consumer, consumer, router.Configure(broker, router.SubscriberConfig{Ordered: router.Off}), "events", nil, func(msg *message.Message) ([]*message.Message, error) {
 		event := message.NewMessage(msg.UUID, payload)
@@ -53,6 +55,7 @@ func libraryEvents(t *T, round steadyRound) service {
 		}
 		return message.Messages{event}, pgxEffect(msg.Context(), msg.UUID)
 	})
+
 	return service{
 		run:      r.Run,
 		send:     broker.send,

@@ -35,10 +35,12 @@ func (s *stock) fill(t *T, topic string, n int) {
 	if s.topic != "" {
 		s.exec(t, `DROP TABLE "watermill_`+s.topic+`"`)
 	}
+
 	s.rounds++
 	s.topic = fmt.Sprint("outbox_", s.rounds)
 	into, err := wmsql.NewPublisher(s.db, wmsql.PublisherConfig{SchemaAdapter: s.schema(), AutoInitializeSchema: true}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	publisher := forwarder.NewPublisher(into, forwarder.PublisherConfig{ForwarderTopic: s.topic})
 	for n > 0 {
 		var messages []*message.Message
@@ -48,6 +50,7 @@ func (s *stock) fill(t *T, topic string, n int) {
 		require.NoError(t, publisher.Publish(topic, messages...))
 		n -= len(messages)
 	}
+
 	s.exec(t, `ANALYZE "watermill_`+s.topic+`"`)
 }
 
@@ -58,12 +61,14 @@ func (s *stock) forward(t *T, done <-chan struct{}) time.Duration {
 		ConsumerGroup: s.topic,
 	}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	subscriber := closeOnce{inner, sync.OnceValue(inner.Close)}
 	f, err := forwarder.NewForwarder(subscriber, keepOpen{s.publisher}, watermill.NopLogger{}, forwarder.Config{ForwarderTopic: s.topic})
 	require.NoError(t, err)
 	published, _ := untilDone(t, f.Run, done)
 	require.NoError(t, f.Close())
 	require.NoError(t, subscriber.Close())
+
 	return published
 }
 

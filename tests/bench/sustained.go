@@ -74,6 +74,7 @@ func validateSustained(o options) error {
 	case o.table != "" || len(o.against) > 0:
 		return errors.New("-sustained cannot be combined with -table or -against")
 	}
+
 	return nil
 }
 
@@ -85,9 +86,11 @@ func runSustained(ctx context.Context, o options, out, log io.Writer) error {
 		}
 		return nil
 	}
+
 	if len(chosen) == 0 {
 		return fmt.Errorf("-run %q matches no side; -list prints their names", o.match)
 	}
+
 	return withServers(ctx, log, func(s servers) error {
 		return measureSustained(ctx, settings{options: o, servers: s}, chosen, out, log)
 	})
@@ -98,6 +101,7 @@ func measureSustained(ctx context.Context, s settings, chosen []sustainedSide, o
 	if err != nil {
 		return err
 	}
+
 	found = slices.DeleteFunc(found, func(f fact) bool { return slices.Contains([]string{"rounds", "scale", "RabbitMQ", "Kafka"}, f.Name) })
 	maxima := map[string]float64{}
 	var results []sustainedResult
@@ -109,10 +113,12 @@ func measureSustained(ctx context.Context, s settings, chosen []sustainedSide, o
 			r.Maximum = maxima[side.name]
 			failure = runScoped(ctx, s, func(t *T) { sustain(t, side, &r, log) })
 		}
+
 		if failure != nil {
 			r.Error = failure.Error()
 			err = errors.Join(err, fmt.Errorf("%s: %w", side.name, failure))
 		}
+
 		results = append(results, r)
 		if s.json != "" { // after each side, so that an interrupted run retains its results
 			err = errors.Join(err, saveSustained(s.json, results))
@@ -121,6 +127,7 @@ func measureSustained(ctx context.Context, s settings, chosen []sustainedSide, o
 			break
 		}
 	}
+
 	return errors.Join(err, presentSustained(out, s.chart, results))
 }
 
@@ -129,19 +136,23 @@ func chooseRate(ctx context.Context, s settings, side sustainedSide, maxima map[
 	if s.rate > 0 {
 		return s.rate, nil
 	}
+
 	lowest := math.Inf(1)
 	for _, other := range sustainedSides() {
 		if !slices.Contains(side.pacedBy, other.name) {
 			continue
 		}
+
 		if maxima[other.name] == 0 {
 			if err := runScoped(ctx, s, func(t *T) { maxima[other.name] = measureMaximum(t, other) }); err != nil {
 				return 0, fmt.Errorf("measure the maximum rate of %s: %w", other.name, err)
 			}
 			_, _ = fmt.Fprintf(log, "bench: the maximum of %s is %.0f msg/s\n", other.name, maxima[other.name])
 		}
+
 		lowest = min(lowest, maxima[other.name])
 	}
+
 	return max(1, int(lowest/2)), nil
 }
 

@@ -33,17 +33,21 @@ func drawSustained(path string, results []sustainedResult) error {
 	if len(results) == 0 {
 		return errors.New("-chart: no side has finished")
 	}
+
 	for _, r := range results {
 		if r.Duration != results[0].Duration {
 			return fmt.Errorf("-chart: %s ran for %s and %s for %s; use runs of the same duration", results[0].Side, results[0].Duration, r.Side, r.Duration)
 		}
 	}
+
 	const width, height, legendRow = 10 * vg.Inch, 6 * vg.Inch, 0.24 * vg.Inch
 	legendHeight := legendRow*vg.Length(len(results)/2+1) + 8
+
 	canvas, err := draw.NewFormattedCanvas(width, height+legendHeight, strings.TrimPrefix(filepath.Ext(path), "."))
 	if err != nil {
 		return fmt.Errorf("-chart: %w", err)
 	}
+
 	whole := draw.New(canvas)
 	whole.SetColor(color.White)
 	whole.Fill(whole.Path())
@@ -52,6 +56,7 @@ func drawSustained(path string, results []sustainedResult) error {
 		{timePanel("Latency, p99 (ms)", p99Figure, true, results), timePanel("Backlog (messages)", backlogFigure, false, results)},
 		{timePanel("Database CPU per message (µs)", cpuFigure, false, results), timePanel("Tables and indexes (MB)", sizeFigure, false, results)},
 	}
+
 	tiles := draw.Tiles{Rows: 2, Cols: 2, PadX: 24, PadY: 12, PadTop: 8, PadBottom: 10, PadLeft: 8, PadRight: 12}
 	for row, areas := range plot.Align(panels, tiles, draw.Crop(whole, 0, 0, legendHeight, 0)) {
 		for column, area := range areas {
@@ -64,7 +69,9 @@ func drawSustained(path string, results []sustainedResult) error {
 		stroke, dots := sideSeries(i, nil)
 		legends[i%2].Add(fmt.Sprintf("%s (%d msg/s)", r.Title, r.Rate), stroke, dots)
 	}
+
 	legends[len(results)%2].Add("A snapshot is open, as during a backup", snapshotBand{})
+
 	for i, legend := range legends {
 		legend.Top = true
 		legend.Left = true
@@ -76,6 +83,7 @@ func drawSustained(path string, results []sustainedResult) error {
 	if _, err := canvas.WriteTo(&image); err != nil {
 		return err
 	}
+
 	return os.WriteFile(path, image.Bytes(), 0o644)
 }
 
@@ -87,6 +95,7 @@ func timePanel(title string, f periodFigure, logarithmic bool, results []sustain
 	grid.Vertical.Color = nil
 	grid.Horizontal.Color = color.Gray{Y: 0xc8}
 	p.Add(snapshotBand{s}, grid)
+
 	for i, r := range results {
 		var points plotter.XYs
 		for _, interval := range r.Intervals {
@@ -94,29 +103,35 @@ func timePanel(title string, f periodFigure, logarithmic bool, results []sustain
 				points = append(points, plotter.XY{X: (interval.End - s.interval()/2).Minutes(), Y: y})
 			}
 		}
+
 		if len(points) > 0 {
 			p.Add(sideSeries(i, points))
 		}
 	}
+
 	var minutes, decades plot.ConstantTicks
 	for i := range 9 {
 		at := s.eighths(i).Minutes()
 		minutes = append(minutes, plot.Tick{Value: at, Label: fmt.Sprintf("%.3g", at)})
 	}
+
 	p.X.Min = 0
 	p.X.Max = s.Duration.Minutes()
 	p.X.Tick.Marker = minutes
+
 	if !logarithmic || p.Y.Max <= 0 {
 		p.Y.Min = 0
 		p.Y.Max = max(1, p.Y.Max*1.1)
 		p.Y.Tick.Marker = wholeTicks(p.Y.Max)
 		return p
 	}
+
 	low := int(math.Floor(math.Log10(p.Y.Min)))
 	high := int(math.Floor(math.Log10(p.Y.Max))) + 1
 	for e := low; e <= high; e++ {
 		decades = append(decades, plot.Tick{Value: math.Pow10(e), Label: strconv.FormatFloat(math.Pow10(e), 'f', -1, 64)})
 	}
+
 	p.Y.Min, p.Y.Max, p.Y.Scale, p.Y.Tick.Marker = math.Pow10(low), math.Pow10(high), plot.LogScale{}, decades
 	return p
 }

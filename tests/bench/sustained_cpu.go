@@ -21,9 +21,11 @@ func postgresClock(t *T, conn *sql.Conn) serverClock {
 	var pid uint32
 	var name string
 	require.NoError(t, conn.QueryRowContext(t.Context(), `SELECT pg_backend_pid(), current_database()`).Scan(&pid, &name))
+
 	if backendCPU(pid, name) == 0 {
 		return unavailableClock
 	}
+
 	sampler := fmt.Sprint(pid)
 	postmaster := readProcess(sampler).parent
 	return func() time.Duration {
@@ -36,6 +38,7 @@ func postgresClock(t *T, conn *sql.Conn) serverClock {
 					total += p.own
 				}
 			}
+
 			// A child that exits during the scan may be missing from the total.
 			if readProcess(postmaster).reaped == before.reaped {
 				return total
@@ -50,10 +53,12 @@ func mariaClock(t *T, conn *sql.Conn) serverClock {
 	require.NoError(t, conn.QueryRowContext(t.Context(), query).Scan(&file, &thread))
 	text, err := os.ReadFile(file)
 	server := strings.TrimSpace(string(text))
+
 	sampler := server + "/task/" + thread
 	if err != nil || readProcess(sampler).parent == "" {
 		return unavailableClock
 	}
+
 	return func() time.Duration { return readProcess(server).own - readProcess(sampler).own }
 }
 
@@ -75,9 +80,11 @@ func parseProcess(stat string) processTimes {
 	if len(fields) < 15 {
 		return processTimes{}
 	}
+
 	at := func(i int) time.Duration {
 		ticks, _ := strconv.Atoi(fields[i])
 		return time.Duration(ticks) * tick
 	}
+
 	return processTimes{fields[1], at(11) + at(12), at(13) + at(14)}
 }

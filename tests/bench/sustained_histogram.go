@@ -27,11 +27,13 @@ func (h *histogram) quantile(q float64) float64 {
 	for _, n := range h {
 		total += float64(n)
 	}
+
 	for i, n := range h {
 		seen += float64(n)
 		if n > 0 && seen >= q*total {
 			return math.Pow(bucketGrowth, float64(i)+0.5) / 1000
 		}
 	}
+
 	return 0
 }

@@ -59,6 +59,7 @@ func (l *ledger) due(n int) time.Time {
 func (l *ledger) attempt(id string) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	n, known := l.arrived.number(id)
 	switch {
 	case !known:
@@ -73,6 +74,7 @@ func (l *ledger) attempt(id string) (int, error) {
 		l.failed[n] = true
 		return n, errPlannedRetry
 	}
+
 	return n, nil
 }
 
@@ -158,11 +160,14 @@ func (t *tally) verify(what string, expected func(n int) bool) error {
 		default:
 			continue
 		}
+
 		example = ", such as message " + strconv.Itoa(n)
 	}
+
 	if lost+doubled+unexpected == 0 {
 		return nil
 	}
+
 	return fmt.Errorf("%s: %d lost, %d doubled, %d unexpected%s", what, lost, doubled, unexpected, example)
 }
 

@@ -28,6 +28,7 @@ func startSenders(t *T, s sustainedService, l *ledger, pace func(ctx context.Con
 	var next atomic.Int64
 	var group sync.WaitGroup
 	l.start()
+
 	for range senders {
 		group.Go(func() {
 			for sending.Err() == nil {
@@ -35,6 +36,7 @@ func startSenders(t *T, s sustainedService, l *ledger, pace func(ctx context.Con
 				if n >= len(l.failed) {
 					return
 				}
+
 				pace(sending, n)
 				err := s.send(t.Context(), numberedID(n))
 				if err == nil && isDuplicated(n) {
@@ -47,12 +49,14 @@ func startSenders(t *T, s sustainedService, l *ledger, pace func(ctx context.Con
 			}
 		})
 	}
+
 	stop = func() int {
 		cancel()
 		group.Wait()
 		return min(int(next.Load()), len(l.failed))
 	}
 	t.Cleanup(func() { stop() })
+
 	return stop
 }
 
@@ -72,6 +76,7 @@ func measureMaximum(t *T, side sustainedSide) float64 {
 	length := min(t.sustained/4, 10*time.Second)
 	warmUp := length / 5
 	db := side.database(t)
+
 	l := newLedger(int((warmUp+length).Seconds()*rateLimit), 0)
 	s := side.open(t, db, schedule{t.sustained}, l)
 	stop := startSenders(t, s, l, func(ctx context.Context, n int) {
@@ -79,12 +84,14 @@ func measureMaximum(t *T, side sustainedSide) float64 {
 			time.Sleep(2 * time.Millisecond)
 		}
 	})
+
 	receive(t, time.After(warmUp))
 	began := time.Now()
 	before := l.countSettled()
 	receive(t, time.After(length))
 	maximum := rate(l.countSettled()-before, time.Since(began))
 	drainAndVerify(t, db, s, l, stop())
+
 	return maximum
 }
 
@@ -99,12 +106,15 @@ func drainAndVerify(t *T, db database, s sustainedService, l *ledger, sent int) 
 		}
 		return (settled >= sent && db.count(t, s.unfinished) == 0) || time.Since(progressed) > stallTimeout
 	})
+
 	s.stop()
 	assert.Zero(t, db.count(t, s.unfinished), "unfinished rows")
+
 	var events *tally
 	if s.publishes {
 		events = &l.arrived
 	}
+
 	if err := verifyOutcome(sent, tallyRows(t, db, `SELECT message_id FROM effects`, sent), tallyRows(t, db, s.dead, sent), events); err != nil {
 		t.Errorf("%w", err)
 	}
@@ -114,12 +124,14 @@ func tallyRows(t *T, db database, query string, sent int) *tally {
 	rows, err := db.db.QueryContext(t.Context(), query)
 	require.NoError(t, err, query)
 	defer func() { _ = rows.Close() }()
+
 	found := newTally(sent)
 	for rows.Next() {
 		var id string
 		require.NoError(t, rows.Scan(&id))
 		found.add(id)
 	}
+
 	require.NoError(t, rows.Err())
 	return &found
 }

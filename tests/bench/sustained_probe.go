@@ -73,14 +73,17 @@ func newTableProbe(t *T, db database, side sustainedSide) *tableProbe {
 	conn, err := db.db.Conn(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
+
 	for _, statement := range side.engine.setup {
 		_, err := conn.ExecContext(t.Context(), statement)
 		require.NoError(t, err, statement)
 	}
+
 	p := &tableProbe{conn: conn, engine: side.engine, tables: side.tables, cpu: side.engine.clock(t, conn)}
 	for range p.tables {
 		p.cursors = append(p.cursors, p.engine.firstCursor)
 	}
+
 	return p
 }
 
@@ -97,6 +100,7 @@ func (p *tableProbe) sampleUntil(t *T, end time.Time, s schedule) (rows, lag flo
 			break
 		}
 	}
+
 	return live.take(), lag
 }
 
@@ -105,15 +109,18 @@ func (p *tableProbe) oldestAge(t *T) (seconds float64) {
 		if table.state == "" {
 			continue
 		}
+
 		var cursor sql.NullString
 		var age sql.NullFloat64
 		query := fmt.Sprintf(p.engine.oldest, table.name, table.state, table.finishedAt, p.cursors[i])
 		require.NoError(t, p.conn.QueryRowContext(t.Context(), query).Scan(&cursor, &age), query)
+
 		if cursor.Valid {
 			p.cursors[i] = cursor.String
 			seconds = max(seconds, age.Float64)
 		}
 	}
+
 	return seconds
 }
 

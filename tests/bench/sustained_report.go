@@ -57,23 +57,29 @@ func presentSustained(out io.Writer, chart string, results []sustainedResult) er
 				_, _ = fmt.Fprintf(out, "- %s: %s\n", f.Name, f.Value)
 			}
 		}
+
 		writeSideHeader(out, r)
 		for _, p := range r.Intervals {
 			writeInterval(out, p)
 		}
+
 		if r.Error != "" {
 			_, _ = fmt.Fprintf(out, "\n**failed**: %s\n", r.Error)
 			continue
 		}
+
 		writePhases(out, r)
 		passed = append(passed, r)
 	}
+
 	if ours, river := indexOfSide(passed, "durable"), indexOfSide(passed, "river"); ours >= 0 && river >= 0 {
 		writeBesideRiver(out, passed[ours], passed[river])
 	}
+
 	if chart == "" {
 		return nil
 	}
+
 	return drawSustained(chart, passed)
 }
 
@@ -90,16 +96,19 @@ func writeColumns(out io.Writer, names ...string) {
 func writeSideHeader(out io.Writer, r sustainedResult) {
 	_, _ = fmt.Fprintf(out, "\n## %s\n\n%d msg/s for %s, retention %s, snapshot from %s to %s.\n",
 		r.Title, r.Rate, r.Duration, r.retention(), r.eighths(snapshotFrom), r.eighths(snapshotTo))
+
 	if r.Maximum > 0 {
 		_, _ = fmt.Fprintf(out, "The measured maximum is %.0f msg/s.\n", r.Maximum)
 	}
 	if r.Side == "river" && r.purgeInterval() != riverCleanerInterval {
 		_, _ = fmt.Fprintf(out, "River purges every %s, and the other sides every %s.\n", riverCleanerInterval, r.purgeInterval())
 	}
+
 	names := []string{"  until"}
 	for _, f := range periodFigures {
 		names = append(names, f.name)
 	}
+
 	writeColumns(out, names...)
 }
 
@@ -117,6 +126,7 @@ func writePhases(out io.Writer, r sustainedResult) {
 		ratio, verdict := judgeRatio(f.of(r.End), f.of(r.Before), f.recovery)
 		writeCells(out, f.name, f.format(r.Before), f.format(r.During), f.format(r.End), ratio, verdict)
 	}
+
 	_, _ = fmt.Fprintf(out, "\nOf %d messages, none was lost or doubled.\n", r.Sent)
 	if r.Unsent > 0 {
 		_, _ = fmt.Fprintf(out, "The senders ended %d messages behind. The backlog includes those messages, but the latency does not.\n", r.Unsent)
@@ -126,11 +136,14 @@ func writePhases(out io.Writer, r sustainedResult) {
 func writeBesideRiver(out io.Writer, ours, river sustainedResult) {
 	const fewest = 5000 // messages for a meaningful p99
 	_, _ = fmt.Fprintln(out, "\n## Durable inbox / River")
+
 	if ours.Rate != river.Rate || ours.Duration != river.Duration {
 		_, _ = fmt.Fprintln(out, "\nNot compared, because the runs differ in rate or duration.")
 		return
 	}
+
 	writeColumns(out, "figure", "phase", "durable inbox", "River", "ratio", "goal")
+
 	compare := func(f periodFigure, goal target) {
 		row := func(phase string, a, b period) {
 			ratio, verdict := judgeRatio(f.of(a), f.of(b), goal)
@@ -141,11 +154,13 @@ func writeBesideRiver(out io.Writer, ours, river sustainedResult) {
 			}
 			writeCells(out, f.name, phase, f.format(a), f.format(b), ratio, verdict)
 		}
+
 		row("before", ours.Before, river.Before)
 		row("during", ours.During, river.During)
 		row("end", ours.End, river.End)
 		row("overall", ours.Overall, river.Overall)
 	}
+
 	compare(p99Figure, atMost(1))
 	compare(cpuFigure, atMost(0.8))
 }
@@ -160,8 +175,10 @@ func judgeRatio(value, base float64, goal target) (ratio, verdict string) {
 			verdict = "met"
 		}
 	}
+
 	if goal == (target{}) {
 		return ratio, ""
 	}
+
 	return ratio, fmt.Sprintf("%s %g: %s", goal.op, goal.bound, verdict)
 }

@@ -57,6 +57,7 @@ func (r *sustainedResult) summarize(latencies []histogram) {
 			if p.End-r.interval() < r.eighths(from) || p.End > r.eighths(to) {
 				continue
 			}
+
 			merged.merge(&latencies[i])
 			backlog.add(p.Backlog)
 			rows.add(p.LiveRows)
@@ -69,10 +70,12 @@ func (r *sustainedResult) summarize(latencies []histogram) {
 			sum.TableBytes = p.TableBytes
 			sum.PurgeLag = max(sum.PurgeLag, p.PurgeLag)
 		}
+
 		sum.P50, sum.P99 = merged.quantile(0.5), merged.quantile(0.99)
 		sum.Backlog, sum.LiveRows, sum.Heap = backlog.take(), rows.take(), heap.take()
 		return sum
 	}
+
 	r.Before, r.During, r.End, r.Overall = phase(1, snapshotFrom), phase(snapshotFrom, snapshotTo), phase(snapshotTo+1, 8), phase(0, 8)
 }
 
@@ -95,13 +98,16 @@ func loadSustained(o options) (results []sustainedResult, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		var file sustainedFile
 		if err := json.Unmarshal(text, &file); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
+
 		if len(file.Sides) == 0 {
 			return nil, fmt.Errorf("%s has no results of -sustained", path)
 		}
+
 		for _, r := range file.Sides {
 			if i := indexOfSide(results, r.Side); i >= 0 {
 				results[i] = r
@@ -110,9 +116,11 @@ func loadSustained(o options) (results []sustainedResult, err error) {
 			}
 		}
 	}
+
 	if len(results) == 0 {
 		return nil, fmt.Errorf("-run %q matches no side in the files", o.match)
 	}
+
 	return results, nil
 }
 

@@ -32,6 +32,7 @@ func sustain(t *T, side sustainedSide, r *sustainedResult, log io.Writer) {
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel()
+
 	var backlog, heap average
 	group.Go(func() {
 		// The interval is prime, so that the samples do not align with a poll.
@@ -40,6 +41,7 @@ func sustain(t *T, side sustainedSide, r *sustainedResult, log io.Writer) {
 			heap.add(max(0, liveHeap()-harnessHeap))
 		}
 	})
+
 	group.Go(func() {
 		if sleepUntil(ctx, l.began.Add(r.eighths(snapshotFrom))) {
 			t.protect(func() { holdSnapshot(ctx, t, db, side.tables, l.began.Add(r.eighths(snapshotTo))) })
@@ -68,9 +70,11 @@ func sustain(t *T, side sustainedSide, r *sustainedResult, log io.Writer) {
 		before = now
 		writeInterval(log, p)
 	}
+
 	r.Sent = stop()
 	r.Unsent = offered - r.Sent
 	drainAndVerify(t, db, s, l, r.Sent)
+
 	// The messages that arrive after the run can be the slowest, so the last phase includes their latencies.
 	late := l.takeLatencies()
 	latencies[len(latencies)-1].merge(&late)
@@ -89,10 +93,12 @@ func holdSnapshot(ctx context.Context, t *T, db database, tables []purgedTable, 
 	tx, err := db.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead, ReadOnly: true})
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback() }()
+
 	for _, table := range tables {
 		var n int
 		require.NoError(t, tx.QueryRowContext(t.Context(), `SELECT count(*) FROM (SELECT 1 FROM `+table.name+` LIMIT 100) AS s`).Scan(&n))
 	}
+
 	if sleepUntil(ctx, until) {
 		require.NoError(t, tx.Commit(), "the snapshot ended early")
 	}

@@ -73,11 +73,13 @@ func startRouter(t *T, r *router.Router) (stop func()) {
 			t.cancel()
 		}
 	}()
+
 	stop = func() {
 		cancel()
 		<-ended
 	}
 	t.Cleanup(stop)
+
 	receive(t, r.Running())
 	return stop
 }
@@ -92,16 +94,20 @@ func sustainedEvents(d driver) func(*T, database, schedule, *ledger) sustainedSe
 			if err := a.effect(msg.Context(), msg.UUID); err != nil {
 				return nil, err
 			}
+
 			n, err := l.attempt(msg.UUID)
 			if err != nil {
 				return nil, err
 			}
+
 			event := message.NewMessage(msg.UUID, payload)
 			if key := eventKey(n); key != "" {
 				outboxstore.SetOrderingKey(event, key)
 			}
+
 			return message.Messages{event}, nil
 		})
+
 		send := func(ctx context.Context, id string) (err error) {
 			for range 10 { // a broker redelivers a nacked message
 				if err = broker.send(ctx, id); err == nil || ctx.Err() != nil {
@@ -110,6 +116,7 @@ func sustainedEvents(d driver) func(*T, database, schedule, *ledger) sustainedSe
 			}
 			return err
 		}
+
 		return sustainedService{send: send, stop: startRouter(t, r), publishes: true, unfinished: libraryUnfinished, dead: libraryDead}
 	}
 }
@@ -134,9 +141,11 @@ func sustainedDurable(t *T, db database, s schedule, l *ledger) sustainedService
 		Consumer: consumer, Workers: singleInbox.workers, Batch: 100, Logger: unplannedErrors{},
 	})
 	require.NoError(t, err)
+
 	r.AddConsumerHandler(consumer, consumer, subscriber, func(msg *message.Message) error {
 		return handleJob(msg.Context(), l, msg.UUID, pgxEffect)
 	})
+
 	return sustainedService{
 		send: func(ctx context.Context, id string) error { return accept(ctx, store, consumer, id) },
 		stop: startRouter(t, r), unfinished: libraryUnfinished, dead: libraryDead,
@@ -172,18 +181,22 @@ func sustainedRiver(t *T, db database, s schedule, l *ledger) sustainedService {
 		if errors.Is(err, errPlannedDead) {
 			return river.JobCancel(err)
 		}
+
 		return err
 	})})
+
 	client, err := river.NewClient(riverpgxv5.New(pool), &river.Config{
 		Logger: errorLog, Workers: handlers, FetchCooldown: tunedRiver.fetchCooldown,
 		CompletedJobRetentionPeriod: s.retention(),
 		Queues:                      map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: tunedRiver.maxWorkers}},
 	})
 	require.NoError(t, err)
+
 	ctx := context.WithoutCancel(t.Context())
 	require.NoError(t, client.Start(ctx))
 	stop := func() { require.NoError(t, client.Stop(ctx)) }
 	t.Cleanup(stop)
+
 	return sustainedService{
 		send: func(ctx context.Context, id string) error {
 			_, err := client.Insert(ctx, uniqueJob{id, payload}, &river.InsertOpts{UniqueOpts: river.UniqueOpts{ByArgs: true}})

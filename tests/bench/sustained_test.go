@@ -19,9 +19,11 @@ func TestEverySustainedSideRuns(t *testing.T) {
 		options: options{sustained: 2 * time.Second},
 		servers: servers{postgres: os.Getenv(services.PostgresVariable), mariadb: os.Getenv(services.MySQLVariable)},
 	}
+
 	if s.postgres == "" || s.mariadb == "" {
 		t.Skip("no servers: run `make test-release`, which starts them")
 	}
+
 	for _, side := range sustainedSides() {
 		t.Run(side.name, func(t *testing.T) {
 			t.Parallel()
@@ -33,8 +35,10 @@ func TestEverySustainedSideRuns(t *testing.T) {
 			assert.Positive(t, r.Overall.TableBytes)
 		})
 	}
+
 	t.Run("a loss does not hide a double", func(t *testing.T) {
 		t.Parallel()
+
 		side := sustainedSides()[0]
 		side.open = func(t *T, db database, s schedule, l *ledger) sustainedService {
 			service := sustainedEvents(pgxNative)(t, db, s, l)
@@ -45,6 +49,7 @@ func TestEverySustainedSideRuns(t *testing.T) {
 			}
 			return service
 		}
+
 		assert.ErrorContains(t, runScoped(t.Context(), s, func(t *T) { measureMaximum(t, side) }), "effects: 1 lost, 1 doubled")
 	})
 }
@@ -52,6 +57,7 @@ func TestEverySustainedSideRuns(t *testing.T) {
 func TestSustainedVerification(t *testing.T) {
 	const sent, dead = 50, 20
 	type outcome struct{ effects, dead, events tally }
+
 	for want, damage := range map[string]func(*outcome){
 		"effects: 1 lost, 0 doubled":                     func(o *outcome) { o.effects.counts[7] = 0 },
 		"effects: 0 lost, 1 doubled":                     func(o *outcome) { o.effects.add(numberedID(7)) },
@@ -64,12 +70,14 @@ func TestSustainedVerification(t *testing.T) {
 	} {
 		o := outcome{newTally(sent), newTally(sent), newTally(2 * sent)}
 		o.dead.add(numberedID(dead))
+
 		for n := range sent {
 			if n != dead {
 				o.effects.add(numberedID(n))
 				o.events.add(numberedID(n))
 			}
 		}
+
 		require.NoError(t, verifyOutcome(sent, &o.effects, &o.dead, &o.events))
 		damage(&o)
 		assert.ErrorContains(t, verifyOutcome(sent, &o.effects, &o.dead, &o.events), want)
@@ -78,6 +86,7 @@ func TestSustainedVerification(t *testing.T) {
 
 func TestSustainedReportFromFiles(t *testing.T) {
 	dir := t.TempDir()
+
 	save := func(side string, rate int, cpu ...time.Duration) string {
 		r := sustainedResult{Side: side, Title: side, Rate: rate, schedule: schedule{8 * time.Minute}}
 		for i, seconds := range cpu {
@@ -88,12 +97,15 @@ func TestSustainedReportFromFiles(t *testing.T) {
 		require.NoError(t, saveSustained(path, []sustainedResult{r}))
 		return path
 	}
+
 	arguments := []string{
 		"-report", "-chart", filepath.Join(dir, "chart.svg"),
 		"-from", save("durable", 100, 9, 1, 3, 5, 5, 9, 2, 4), "-from", save("river", 100, 4, 4, 4, 4, 4, 4, 4, 4),
 	}
+
 	var out strings.Builder
 	require.NoError(t, run(t.Context(), arguments, &out, io.Discard))
+
 	for _, want := range []string{
 		"| database CPU, µs/msg | 200 | 500 | 300 | 1.50 | ≤ 1.25: **missed** |",
 		"| backlog | 5.0 | 5.0 | 5.0 | 1.00 | ≤ 1.25: met |",
@@ -103,6 +115,7 @@ func TestSustainedReportFromFiles(t *testing.T) {
 	} {
 		assert.Contains(t, out.String(), want)
 	}
+
 	assert.FileExists(t, filepath.Join(dir, "chart.svg"))
 
 	require.NoError(t, run(t.Context(), append(arguments, "-from", save("river", 200, 4)), &out, io.Discard))
@@ -119,9 +132,11 @@ func TestSustainedFlags(t *testing.T) {
 func TestSustainedHistogram(t *testing.T) {
 	var h histogram
 	assert.Zero(t, h.quantile(0.99))
+
 	for i := range 1000 {
 		h.add(time.Duration(i+1) * time.Millisecond)
 	}
+
 	h.add(-time.Second)
 	h.add(24 * time.Hour)
 	assert.InEpsilon(t, 500, h.quantile(0.5), 0.01)

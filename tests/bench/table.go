@@ -13,20 +13,25 @@ import (
 func writeReport(out io.Writer, f facts, results []result, o options) {
 	p := func(format string, args ...any) { _, _ = fmt.Fprintf(out, format+"\n", args...) }
 	p("# Benchmark\n")
+
 	for _, fact := range f {
 		p("- %s: %s", fact.Name, fact.Value)
 	}
+
 	if o.short {
 		p("\nShort mode: one tiny round to see that everything works. The figures mean nothing.")
 	}
+
 	p("\n| case | ours | baseline | ratio (quartiles) | target | verdict |")
 	p("|---|---|---|---|---|---|")
+
 	met := 0
 	missed := 0
 	for _, r := range results {
 		if r.Error != "" {
 			p("| %s | | | | | **failed**: %s |", r.Case, strings.Join(strings.Fields(r.Error), " "))
 		}
+
 		for _, l := range r.Lines {
 			verdict := "stated"
 			if l.Met != nil && *l.Met {
@@ -36,18 +41,23 @@ func writeReport(out io.Writer, f facts, results []result, o options) {
 				verdict = "**missed**"
 				missed++
 			}
+
 			if o.short {
 				verdict = "ran"
 			}
+
 			p("| %s: %s | %s | %s | %s | %s | %s |", l.ID, l.What, l.ours(), l.baseline(), l.ratio(), l.bound(), verdict)
 		}
+
 		for _, row := range r.Omitted {
 			p("| %s | | | | | **omitted**: a PostgreSQL backend was not visible in /proc |", row)
 		}
 	}
+
 	if !o.short {
 		p("\n%d targets met, %d missed.", met, missed)
 	}
+
 	p("\nCounted, not timed, by tests: round trips a message (H6) by TestH6_RoundTrips in tests/e2e/inbox, allocations a message (A1) by")
 	p("TestAllocationsPerMessage in tests/e2e/allocations.")
 }
@@ -107,6 +117,7 @@ func readTable(path string) ([]result, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var r result
 	for _, row := range ratioRow.FindAllStringSubmatch(string(text), -1) {
 		var figures [5]float64
@@ -115,9 +126,11 @@ func readTable(path string) ([]result, error) {
 				return nil, fmt.Errorf("%s: row %q: %w", path, row[2], err)
 			}
 		}
+
 		r.Lines = append(r.Lines, lineResult{
 			ID: row[1], What: row[2], Unit: "msg/s", Ours: figures[0], Baseline: figures[1], Value: quartiles{figures[3], figures[2], figures[4]},
 		})
 	}
+
 	return []result{r}, nil
 }

@@ -51,11 +51,13 @@ func (c throttled) sides(t *T) []side {
 	require.NoError(t, migrate.Throttle(t.Context(), db.db, dialect.Postgres))
 	db.tables = append(db.tables, "inbox_stored", "inbox_stored_throttles", "inbox_stored_rates")
 	producer := inboxstore.New(newWork(newPool(t, db.dsn, 1)))
+
 	var pools [3]*pgxpool.Pool
 	var meters [len(pools)]*meter
 	for i := range pools {
 		pools[i], meters[i] = newMeteredPool(t, db.dsn)
 	}
+
 	// The margins exclude the initial burst and the end of the backlog.
 	margin := t.size(c.ideal)
 	n := t.size(8 * c.ideal)
@@ -63,11 +65,13 @@ func (c throttled) sides(t *T) []side {
 	return []side{func(t *T) figures {
 		db.empty(t)
 		c.fill(t, producer, all)
+
 		starts := make(arrivals, all)
 		for _, pool := range pools {
 			defer pool.Reset()
 			defer background(t, c.replica(t, pool, starts).Run)()
 		}
+
 		await := func(count int) (at time.Time, statements int) {
 			for range count {
 				at = receive(t, starts).at
@@ -78,10 +82,12 @@ func (c throttled) sides(t *T) []side {
 			}
 			return at, statements
 		}
+
 		began, before := await(margin)
 		ended, after := await(n)
 		eventually(t, pollDepth, func() bool { return db.count(t, countEffects) >= all })
 		db.requireHandled(t, all, true)
+
 		return figures{"ours": rate(n, ended.Sub(began)), "ideal": float64(c.ideal), "statements": float64(after-before) / float64(n)}
 	}}
 }
@@ -93,6 +99,7 @@ func (c throttled) fill(t *T, store *inboxstore.Store, n int) {
 			Tenant: strconv.Itoa(i % c.tenants), Message: message.NewMessage(watermill.NewULID(), payload),
 		}}
 	}
+
 	for chunk := range slices.Chunk(envelopes, 1000) {
 		_, err := store.AcceptOwn(t.Context(), chunk...)
 		require.NoError(t, err)
@@ -105,10 +112,12 @@ func (c throttled) replica(t *T, pool *pgxpool.Pool, starts arrivals) *router.Ro
 	require.NoError(t, err)
 	subscriber, err := throttle.NewSubscriber(store, c.cfg)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler(consumer, consumer, subscriber, func(msg *message.Message) error {
 		starts.record(msg.UUID)
 		time.Sleep(c.handling)
 		return pgxEffect(msg.Context(), msg.UUID)
 	})
+
 	return r
 }

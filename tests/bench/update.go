@@ -19,33 +19,41 @@ func poolResults(paths []string, all []benchmark) (savedRun, error) {
 		if err != nil {
 			return savedRun{}, err
 		}
+
 		if commit := saved.Facts.value(factCommit); commit == "" || commit == unknownCommit {
 			return savedRun{}, fmt.Errorf("%s records no commit; run the benchmark again in a Git checkout", path)
 		}
+
 		if i == 0 {
 			pooled.Facts = saved.Facts
 		} else if err := checkSameSource(pooled.Facts, saved.Facts); err != nil {
 			return savedRun{}, fmt.Errorf("cannot pool %s and %s: %w; run -table once for each file", paths[0], path, err)
 		}
+
 		for _, r := range saved.Results {
 			if r.Error == "" {
 				samples[r.Case] = appendSamples(samples[r.Case], r.Samples)
 			}
 		}
 	}
+
 	for _, b := range all {
 		if samples[b.name] == nil {
 			continue
 		}
+
 		r := judge(b, samples[b.name], nil)
 		if r.Error != "" {
 			return savedRun{}, fmt.Errorf("%s: %s", b.name, r.Error)
 		}
+
 		pooled.Results = append(pooled.Results, r)
 	}
+
 	if !slices.ContainsFunc(pooled.Results, func(r result) bool { return strings.HasPrefix(r.Case, "K") }) {
 		pooled.Facts = slices.DeleteFunc(pooled.Facts, func(f fact) bool { return f.Name == factKafka })
 	}
+
 	return pooled, nil
 }
 
@@ -55,18 +63,22 @@ func updateTable(path string, saved savedRun) error {
 	if err != nil {
 		return err
 	}
+
 	before, table, rest, found := cutBlock(string(text), tableHeader)
 	if !found {
 		return fmt.Errorf("%s has no table with the header %q", path, tableHeader)
 	}
+
 	between, sources, after, found := cutBlock(rest, sourcesHeading)
 	if !found {
 		return fmt.Errorf("%s has no heading %q below its table", path, strings.TrimSpace(sourcesHeading))
 	}
+
 	rows, err := parseRows(table, sources)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+
 	table, sources = formatRows(mergeRows(rows, saved))
 	return os.WriteFile(path, []byte(before+table+between+sources+after), 0o644)
 }
@@ -90,11 +102,13 @@ func mergeRows(rows []tableRow, saved savedRun) []tableRow {
 			for at < len(rows) && (replaced[at] || !strings.HasPrefix(rows[at].cells, label)) {
 				at++
 			}
+
 			cells := fmt.Sprintf("%s %s | %s | %s |", label, l.ours(), l.baseline(), l.ratio())
 			rows = slices.Replace(rows, at, min(at+1, len(rows)), tableRow{cells, source})
 			replaced[at] = true
 		}
 	}
+
 	return rows
 }
 
@@ -105,13 +119,16 @@ func publishResults(o options) error {
 		if err != nil {
 			return err
 		}
+
 		if err := updateTable(o.table, pooled); err != nil || o.chart == "" {
 			return err
 		}
 	}
+
 	results, err := readTable(o.table)
 	if err != nil {
 		return err
 	}
+
 	return drawChart(o.chart, results)
 }

@@ -59,14 +59,17 @@ func newRemote(t *T, name string) *remote {
 	} else {
 		r.db = newDatabase(t)
 	}
+
 	var err error
 	r.send, err = remoteQueues[name].sender(t.Context(), newPool(t, r.db.dsn, connections))
 	require.NoError(t, err)
+
 	r.child = startChild(t, childJob{Consume: r.db.dsn, Stored: name, Times: true})
 	t.Cleanup(func() {
 		r.child.stop()
 		remoteQueues[name].requireDone(t, r.db, r.sent)
 	})
+
 	r.latency(t) // waits until the child is running
 	return r
 }
@@ -87,6 +90,7 @@ func idleLatencies(t *T, all []*remote, n int) figures {
 		pause = time.Millisecond
 		n = 1
 	}
+
 	took := map[string][]float64{}
 	for range n {
 		for _, r := range all {
@@ -94,10 +98,12 @@ func idleLatencies(t *T, all []*remote, n int) figures {
 			took[r.name] = append(took[r.name], r.latency(t))
 		}
 	}
+
 	found := figures{}
 	for name, values := range took {
 		found[name] = spread(values).Median
 	}
+
 	return found
 }
 
@@ -111,13 +117,16 @@ func terminatedSides(t *T) []side {
 			r.db.exec(t, `SELECT pg_terminate_backend($1)`, terminated[r])
 			meanwhile[r.name] = r.latency(t)
 		}
+
 		for _, r := range all {
 			r.db.awaitListener(t, terminated[r])
 		}
+
 		found := idleLatencies(t, all, 3)
 		for name, value := range meanwhile {
 			found[name+" meanwhile"] = value
 		}
+
 		return found
 	}}
 }
@@ -132,6 +141,7 @@ func (d database) awaitListener(t *T, except int) (pid int) {
 			WHERE datname = current_database() AND query ILIKE 'LISTEN%' AND pid <> $1`, except).Scan(&pid))
 		return pid != 0
 	})
+
 	return pid
 }
 

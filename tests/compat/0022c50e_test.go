@@ -23,6 +23,7 @@ func TestD3_DatabasesOfRelease0022c50e(t *testing.T) {
 				return db
 			}
 		}
+
 		t.Run(driver+"/backlog", func(t *testing.T) { backlog.Verify(t, uow.New(uow.SQL(restore("backlog")(t)), d), backlog.Current) })
 		t.Run(driver+"/incidents", func(t *testing.T) { incidents.Verify0022c50e(t, d, restore("incidents")) })
 		t.Run(driver+"/throttled", func(t *testing.T) { throttled.Verify(t, d, restore("throttled")) })

@@ -40,6 +40,7 @@ func TestD4_DialectOfRelease20a0752(t *testing.T) {
 		backlog.Fill(t, work)
 		backlog.Verify(t, work, backlog.Current)
 	})
+
 	t.Run("messages of that release", func(t *testing.T) {
 		db := openEmpty(t, "sqlite")
 		backlog.Restore(t, db, d, "testdata/20a0752/sqlite.sql")
@@ -52,9 +53,11 @@ func openEmpty(t *testing.T, driver string) *sql.DB {
 	if driver == "postgres" {
 		dsn = servicetest.PostgresDSN(t)
 	}
+
 	db, err := sql.Open(driver, dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	// Each new connection prepares the statements again.
 	db.SetMaxOpenConns(8)
 	db.SetMaxIdleConns(8)

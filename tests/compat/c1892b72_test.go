@@ -24,6 +24,7 @@ func TestD3_DatabasesOfReleaseC1892b72(t *testing.T) {
 				return db
 			}
 		}
+
 		t.Run(driver+"/backlog", func(t *testing.T) { backlog.Verify(t, uow.New(uow.SQL(restore("backlog")(t)), d), backlog.Current) })
 		t.Run(driver+"/controls", func(t *testing.T) { controls.VerifyD3c424f8(t, d, restore("controls")) })
 		t.Run(driver+"/identities", func(t *testing.T) { identities.Verify(t, d, restore("identities")) })

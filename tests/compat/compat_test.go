@@ -38,11 +38,14 @@ type seen struct{ fake.Publisher }
 // require waits for the given messages and checks that each arrived once, unchanged and in order.
 func (s *seen) require(t *testing.T, want ...string) {
 	t.Helper()
+
 	slices.Sort(want)
 	require.Eventually(t, func() bool { return len(s.IDs()) >= len(want) }, time.Minute, time.Millisecond, "lost=1: %q", s.IDs())
 	require.Equal(t, want, slices.Sorted(slices.Values(s.IDs())))
+
 	inOrder := slices.DeleteFunc(s.IDs(), func(id string) bool { return !strings.Contains(id, "in order") })
 	require.True(t, slices.IsSorted(inOrder), "%q", inOrder)
+
 	for _, msg := range s.Messages() {
 		require.Equal(t, "payload of "+msg.UUID+"\x00\xff", string(msg.Payload))
 		require.Equal(t, "Łukasz 😀", msg.Metadata.Get("customer"))
@@ -55,10 +58,12 @@ func TestD3_DatabasesOfEarlierReleases(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.sql")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
+
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			text, err := os.ReadFile(file)
 			require.NoError(t, err)
+
 			driver := "sqlite"
 			dsn := "file:" + filepath.Join(t.TempDir(), "old.db") + "?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
 			d := dialect.SQLite
@@ -67,9 +72,11 @@ func TestD3_DatabasesOfEarlierReleases(t *testing.T) {
 				dsn = servicetest.PostgresDSN(t)
 				d = dialect.Postgres
 			}
+
 			db, err := sqlx.Open(driver, dsn)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, db.Close()) }()
+
 			_, err = db.Exec(string(text))
 			require.NoError(t, err)
 			upgrade(t, db.DB, d)
@@ -93,24 +100,30 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	published := &seen{}
 	r, err := router.New(router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: published}, nil)
 	require.NoError(t, err)
+
 	broker := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 	defer broker.Close()
+
 	r.AddConsumerHandler("billing", "orders", struct{ message.Subscriber }{broker}, func(msg *message.Message) error { return handled.Publish("", msg) })
 	deliver := func(id string) {
 		msg := message.NewMessage(id, []byte("payload of "+id+"\x00\xff"))
 		msg.Metadata.Set("customer", "Łukasz 😀")
 		require.NoError(t, broker.Publish("orders", msg))
 	}
+
 	for _, id := range []string{"handled", "handled with a key", "accepted, handled", "accepted", "leased", "failed", "new"} {
 		deliver(id)
 	}
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, stopped)
+
 	first := []string{
 		"leased", "failed", "new", // delivered by the broker
 		"accepted, leased", "accepted", "accepted, delayed", "accepted in order 1", "accepted in order 2", "accepted in order 3",
 	}
+
 	sent := []string{"leased", "due", "delayed", "in order 1", "in order 2", "in order 3"}
 	handled.require(t, slices.Clone(first)...)
 	published.require(t, slices.Clone(sent)...)
@@ -118,9 +131,11 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	dead, err := in.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Equal(t, 1, dead.Changed)
+
 	dead, err = out.RequeueAll(t.Context(), outboxstore.Filter{State: outboxstore.Dead})
 	require.NoError(t, err)
 	require.Equal(t, 1, dead.Changed)
+
 	handled.require(t, append(first, "dead")...)
 	published.require(t, append(sent, "dead")...)
 
@@ -130,6 +145,7 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	}})
 	require.NoError(t, err)
 	require.NotEqual(t, inboxstore.Accepted, results[0].Outcome)
+
 	require.NoError(t, r.Close())
 	require.NoError(t, <-stopped)
 }

@@ -31,10 +31,12 @@ func tree(t *testing.T, ending string) map[string]string {
 		case entry.IsDir() || !strings.HasSuffix(path, ending):
 			return nil
 		}
+
 		text, err := os.ReadFile(path)
 		files[path] = string(text)
 		return err
 	}))
+
 	return files
 }
 
@@ -50,6 +52,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 			declared[m[1]] = true
 		}
 	}
+
 	for document, atLeast := range map[string]int{
 		"tests/INDEX.md": 500, "tests/README.md": 1, "CONTRIBUTING.md": 1, "ARCHITECTURE.md": 0, "RELEASING.md": 0, "dialect/README.md": 0,
 	} {
@@ -57,6 +60,7 @@ func TestDocumentsNameTestsThatExist(t *testing.T) {
 		require.NoError(t, err)
 		named := regexp.MustCompile("`((?:Test|Fuzz|Example|[A-D][0-9]+_)[A-Za-z0-9_]*)`").FindAllStringSubmatch(string(text), -1)
 		require.GreaterOrEqual(t, len(named), atLeast, document)
+
 		for _, m := range named {
 			require.True(t, declared[m[1]], "%s names %s", document, m[1])
 		}
@@ -69,18 +73,22 @@ func TestGuaranteesCoverEveryStatement(t *testing.T) {
 	require.NoError(t, err)
 	index, err := os.ReadFile(filepath.Join(root, "tests/INDEX.md"))
 	require.NoError(t, err)
+
 	promises := string(page)
 	tests := string(index)
+
 	numbers := func(text, pattern string) (all []string) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 			all = append(all, m[1])
 		}
 		return all
 	}
+
 	promised := numbers(promises, `(?m)^### ([A-F][0-9]+) `)
 	const heading = `(?m)^### ([A-F][0-9]+ .*)`
 	require.Equal(t, numbers(promises, heading), numbers(tests, heading+"\n\n- `(?:Test|[A-D][0-9])"),
 		"tests/INDEX.md needs each guarantee's heading, followed by a list of tests")
+
 	proved := 0
 	for path, text := range tree(t, "_test.go") {
 		for _, m := range regexp.MustCompile(`(?m)^func (?:Test|Fuzz)((?:[A-F][0-9]+_)+)`).FindAllStringSubmatch(text, -1) {
@@ -90,6 +98,7 @@ func TestGuaranteesCoverEveryStatement(t *testing.T) {
 			}
 		}
 	}
+
 	require.Greater(t, proved, 300)
 }
 
@@ -99,11 +108,13 @@ func TestREADMEShowsTheQuickstart(t *testing.T) {
 	require.NoError(t, err)
 	program, err := os.ReadFile(filepath.Join(root, "examples/quickstart/main.go"))
 	require.NoError(t, err)
+
 	flat := func(text string) string {
 		return regexp.MustCompile(`\s+`).ReplaceAllString(strings.TrimSpace(text), " ")
 	}
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(string(readme), -1)
 	require.GreaterOrEqual(t, len(blocks), 3)
+
 	for _, block := range blocks {
 		require.Contains(t, flat(string(program)), flat(block[1]))
 	}
@@ -116,6 +127,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	for path, text := range documents {
 		headings[path] = anchors(text)
 	}
+
 	for path, text := range documents {
 		text = codeBlock.ReplaceAllString(text, "")
 		for _, m := range regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`).FindAllStringSubmatch(text, -1) {
@@ -123,6 +135,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			if m[1] != "" {
 				target = filepath.Join(filepath.Dir(path), m[1])
 			}
+
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s links to the missing file %s", path, m[1])
 			} else if m[2] != "" && !slices.Contains(headings[target], m[2]) {
@@ -150,11 +163,13 @@ func TestExamplesNameTopicsThatEveryBrokerTakes(t *testing.T) {
 			if ending == ".go" && !strings.Contains(path, "/examples/") && !strings.HasPrefix(filepath.Base(path), "example") {
 				continue
 			}
+
 			for _, m := range named.FindAllStringSubmatch(text, -1) {
 				require.Regexp(t, `^[a-z0-9_-]+$`, m[1], path)
 				found++
 			}
 		}
 	}
+
 	require.Greater(t, found, 15)
 }

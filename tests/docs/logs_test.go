@@ -36,6 +36,7 @@ func productFiles(t *testing.T) map[string]*ast.File {
 		require.NoError(t, err)
 		files[path] = file
 	}
+
 	return files
 }
 
@@ -54,6 +55,7 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 			}
 		}
 	}
+
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		file := files[path]
 		for node := range ast.Preorder(file) {
@@ -61,6 +63,7 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 			if !ok || literal.Type == nil || len(literal.Elts) == 0 {
 				continue
 			}
+
 			level, ok := strings.CutPrefix(types.ExprString(literal.Type), "logline.")
 			if !ok {
 				level, ok = strings.CutPrefix(level, "modapi.Log") // the separate modules use these types
@@ -68,17 +71,21 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 			if (!ok && (file.Name.Name != "logline" || level != "Risk")) || level == "Policy" {
 				continue
 			}
+
 			fields := map[string]string{}
 			for _, element := range literal.Elts {
 				field, ok := element.(*ast.KeyValueExpr)
 				require.True(t, ok, "%s: name the fields of a log line", path)
 				fields[types.ExprString(field.Key)] = evaluate(t, values, file.Name.Name, field.Value)
 			}
+
 			require.Regexp(t, `^[a-z]+(_[a-z]+)+$`, fields["Event"], "%s: Event must be a snake_case string literal", path)
 			require.NotEmpty(t, fields["Message"], "%s: Message must be a string literal", path)
+
 			lines = append(lines, logLine{strings.ToLower(level), fields["Event"], fields["Message"], fields["Detail"], fields["Remedy"], docs[literal], directory(path)})
 		}
 	}
+
 	require.Greater(t, len(lines), 80)
 	slices.SortStableFunc(lines, func(a, b logLine) int { return cmp.Compare(a.directory, b.directory) })
 	return lines
@@ -94,6 +101,7 @@ func evaluate(t *testing.T, values map[string]ast.Expr, pkg string, expr ast.Exp
 	case *ast.Ident:
 		return evaluate(t, values, pkg, values[pkg+"."+e.Name])
 	}
+
 	text, err := strconv.Unquote(types.ExprString(expr))
 	require.NoError(t, err, "package %s: the fields of a log line must be string constants", pkg)
 	return text
@@ -106,18 +114,22 @@ func TestEveryLogLineIsDeclared(t *testing.T) {
 		if file.Name.Name == "logline" {
 			continue
 		}
+
 		for node := range ast.Preorder(file) {
 			call, ok := node.(*ast.CallExpr)
 			if !ok {
 				continue
 			}
+
 			method, ok := call.Fun.(*ast.SelectorExpr)
 			if !ok || types.ExprString(method) == "http.Error" {
 				continue
 			}
+
 			if n, logs := arguments[method.Sel.Name]; logs && n == len(call.Args) {
 				assert.Failf(t, "Log through internal/base/logline", "%s calls %s", path, types.ExprString(method))
 			}
+
 			if (method.Sel.Name == "Log" || method.Sel.Name == "logError") && len(call.Args) == 3 {
 				assert.NotEqual(t, "nil", types.ExprString(call.Args[1]), "%s: %s would log error=<nil>", path, types.ExprString(method))
 			}
@@ -137,6 +149,7 @@ func TestLogEventsAreUnique(t *testing.T) {
 func TestLogPrefixesAreStable(t *testing.T) {
 	text, err := os.ReadFile("testdata/log_prefixes.txt")
 	require.NoError(t, err)
+
 	declared := declaredLogLines(t)
 	free := slices.Clone(declared)
 	for entry := range strings.Lines(string(text)) {
@@ -145,6 +158,7 @@ func TestLogPrefixesAreStable(t *testing.T) {
 		assert.True(t, slices.ContainsFunc(declared, matches), "no %s line starts with %q", level, prefix)
 		free = slices.DeleteFunc(free, matches)
 	}
+
 	require.NotEmpty(t, free)
 	var words []int
 	for _, line := range free {
@@ -152,6 +166,7 @@ func TestLogPrefixesAreStable(t *testing.T) {
 		assert.LessOrEqual(t, n, 8, "%s: move the details of %q into Detail or Remedy", line.event, line.message)
 		words = append(words, n)
 	}
+
 	slices.Sort(words)
 	t.Logf("%d of %d messages have no fixed prefix; their median is %d words", len(free), len(declared), words[len(words)/2])
 }

@@ -56,6 +56,7 @@ func TestGuidesHaveNoReleaseHistory(t *testing.T) {
 		if name != "upgrading.md" && name != "guarantees.md" && name != "formats.md" { // these describe compatibility between releases
 			assert.Empty(t, history.FindAllString(text, -1), "%s: move release history to docs/upgrade-notes.md", name)
 		}
+
 		for _, m := range hash.FindAllStringSubmatch(text, -1) {
 			assert.NotRegexp(t, `\d[a-f]|[a-f]\d`, m[1], "%s cites a commit", name)
 		}
@@ -81,10 +82,12 @@ func TestCommentsCiteNoCommit(t *testing.T) {
 		var s scanner.Scanner
 		file := token.NewFileSet().AddFile(path, -1, len(text))
 		s.Init(file, []byte(text), nil, scanner.ScanComments)
+
 		for pos, kind, comment := s.Scan(); kind != token.EOF; pos, kind, comment = s.Scan() {
 			if kind != token.COMMENT {
 				continue
 			}
+
 			comments++
 			for _, word := range hash.FindAllString(comment, -1) {
 				if strings.ContainsAny(word, "0123456789") && strings.ContainsAny(word, "abcdef") {
@@ -93,12 +96,14 @@ func TestCommentsCiteNoCommit(t *testing.T) {
 			}
 		}
 	}
+
 	require.Greater(t, comments, 1000)
 }
 
 // Comments, errors, log lines and alerts cite the manual by its path in the repository.
 func TestCitedPagesExist(t *testing.T) {
 	pages := manual(t)
+
 	// Other sites have a docs directory too, so a path must be relative or part of this project's URL.
 	citation := regexp.MustCompile(`(?:^|[^\w/]|\.\./|["})]/|watermill-inbox/(?:blob|tree)/\w+/)docs/([\w/.-]*\w)(?:#([\w-]+))?`)
 	cited := 0
@@ -108,6 +113,7 @@ func TestCitedPagesExist(t *testing.T) {
 				if !strings.Contains(line, "docs/") { // much faster than the regular expression
 					continue
 				}
+
 				for _, m := range citation.FindAllStringSubmatch(line, -1) {
 					cited++
 					if _, err := os.Stat(filepath.Join(root, "docs", m[1])); err != nil {
@@ -119,5 +125,6 @@ func TestCitedPagesExist(t *testing.T) {
 			}
 		}
 	}
+
 	require.Greater(t, cited, 30)
 }

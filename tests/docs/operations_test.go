@@ -15,6 +15,7 @@ import (
 func TestAlertsAreInTheRunbook(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "docs/operations/alerts.yml"))
 	require.NoError(t, err)
+
 	var rules struct {
 		Groups []struct {
 			Rules []struct {
@@ -23,6 +24,7 @@ func TestAlertsAreInTheRunbook(t *testing.T) {
 			}
 		}
 	}
+
 	require.NoError(t, yaml.Unmarshal(text, &rules))
 	var alerts []string
 	for _, rule := range rules.Groups[0].Rules {
@@ -32,11 +34,14 @@ func TestAlertsAreInTheRunbook(t *testing.T) {
 		require.Contains(t, []string{"page", "ticket"}, rule.Labels["severity"], rule.Alert)
 		require.Equal(t, "docs/operations/runbook.md#"+strings.ToLower(rule.Alert), rule.Annotations["runbook"])
 	}
+
 	runbook, err := os.ReadFile(filepath.Join(root, "docs/operations/runbook.md"))
 	require.NoError(t, err)
+
 	var parts []string
 	for _, m := range regexp.MustCompile(`(?m)^## (WatermillInbox\w+)$`).FindAllStringSubmatch(string(runbook), -1) {
 		parts = append(parts, m[1])
 	}
+
 	require.Equal(t, alerts, parts)
 }

@@ -24,8 +24,10 @@ func TestRecipesShowTheTestedCode(t *testing.T) {
 		require.NoError(t, err)
 		_, section, _ := strings.Cut(pages[recipe.page], "# "+recipe.heading+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
+
 		blocks := codeBlock.FindAllString(section, -1)
 		require.NotEmpty(t, blocks, recipe.heading)
+
 		for _, block := range blocks {
 			_, code, _ := strings.Cut(strings.Trim(block, "`"), "\n")
 			for excerpt := range strings.SplitSeq(code, ";\n") { // a test can run SQL statements separately

@@ -35,7 +35,9 @@ func TestReferenceSettings(t *testing.T) {
 			paths[file.Name.Name] = path.Join(module, directory(name))
 		}
 	}
+
 	packages := compiled(t, slices.Collect(maps.Values(paths))...)
+
 	// render adds the value to each link to a numeric constant, such as [DefaultLease].
 	link := regexp.MustCompile(`\[(?:([a-z]\w*)\.)?([A-Z]\w*)\]`)
 	render := func(pkg, doc string) string {
@@ -48,6 +50,7 @@ func TestReferenceSettings(t *testing.T) {
 					return value + " (" + text + ")"
 				}
 			}
+
 			return text
 		}), 4)
 	}
@@ -62,6 +65,7 @@ func TestReferenceSettings(t *testing.T) {
 			if inner := elementType(s.Package, field.Type); settings[inner].Name != "" {
 				kind = "[" + kind + "](#" + reference.Anchor(inner) + ")"
 			}
+
 			for _, fieldName := range exportedNames(field) {
 				// A field without a comment can share that of the previous field.
 				if own := field.Doc.Text() + field.Comment.Text(); own != "" || !strings.Contains(doc, fieldName) {
@@ -72,12 +76,14 @@ func TestReferenceSettings(t *testing.T) {
 			}
 		}
 	}
+
 	for _, file := range public {
 		for _, decl := range file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
 			if !ok || f.Recv != nil || !f.Name.IsExported() || f.Type.Results.NumFields() != 1 {
 				continue
 			}
+
 			pkg := file.Name.Name
 			if name := elementType(pkg, f.Type.Results.List[0].Type); strings.HasSuffix(name, "Option") {
 				sections[name] = append(sections[name], "### "+pkg+"."+f.Name.Name, "`"+types.ExprString(f.Type)+"`", render(pkg, f.Doc.Text()))
@@ -90,6 +96,7 @@ func TestReferenceSettings(t *testing.T) {
 		index = append(index, "- "+reference.Link(name))
 		body = append(append(body, "## "+name), sections[name]...)
 	}
+
 	var page reference.Page
 	page.Add("# Settings", "Most services need only "+reference.Link("router.Config")+" and "+reference.Link("router.SubscriberConfig")+".", strings.Join(index, "\n"))
 	page.Add(body...)
@@ -101,12 +108,14 @@ func TestReferenceSettings(t *testing.T) {
 func settingStructs(files []*ast.File) map[string]reference.Struct {
 	all := map[string]reference.Struct{}
 	found := map[string]reference.Struct{}
+
 	for _, s := range reference.Structs(files...) {
 		s.Fields = slices.DeleteFunc(slices.Clone(s.Fields), func(f *ast.Field) bool { return len(exportedNames(f)) == 0 })
 		if ast.IsExported(s.Name) && len(s.Fields) > 0 {
 			all[s.Package+"."+s.Name] = s
 		}
 	}
+
 	var add func(name string)
 	add = func(name string) {
 		if s, ok := all[name]; ok && found[name].Name == "" {
@@ -116,6 +125,7 @@ func settingStructs(files []*ast.File) map[string]reference.Struct {
 			}
 		}
 	}
+
 	typical := regexp.MustCompile(`(Config|Options|Policy|Retention|Marshaler|Envelope)$`)
 	defaults := regexp.MustCompile(`(?i)defaults?\sto`)
 	for name, s := range all {
@@ -125,10 +135,12 @@ func settingStructs(files []*ast.File) map[string]reference.Struct {
 				documented++
 			}
 		}
+
 		if typical.MatchString(name) || 2*documented > len(s.Fields) {
 			add(name)
 		}
 	}
+
 	return found
 }
 
@@ -160,13 +172,16 @@ func number(object types.Object) string {
 	if !ok || c.Val().Kind() != constant.Int {
 		return ""
 	}
+
 	n, _ := constant.Int64Val(c.Val())
 	if c.Type().String() == "time.Duration" {
 		return testutil.FormatDefault(time.Duration(n))
 	}
+
 	if _, plain := c.Type().(*types.Basic); plain {
 		return testutil.FormatDefault(int(n))
 	}
+
 	return ""
 }
 
@@ -181,20 +196,24 @@ func TestReferenceLogEvents(t *testing.T) {
 			index = append(index, "- "+reference.Link(heading))
 			events = append(events, "## "+heading)
 		}
+
 		doc, strict, _ := strings.Cut(line.doc, "Strict: ")
 		level := line.level
 		if level == "advisory" {
 			strict = "No effect, because this is an advisory."
 		}
+
 		if level == "risk" || level == "advisory" {
 			level = "[" + level + "](#strict)"
 			risks = append(risks, strings.TrimSuffix("- "+reference.Link(line.event)+": "+reference.Inline(strict), ": "))
 		}
+
 		events = append(events, "### "+line.event, fmt.Sprintf("`%s` (%s)", line.message, level), reference.Inline(line.detail), reference.Markdown(doc, 4))
 		if line.remedy != "" {
 			events = append(events, "Remedy: "+reference.Inline(line.remedy))
 		}
 	}
+
 	slices.Sort(risks)
 	var page reference.Page
 	page.Add("# Log events", strings.Join(index, "\n"))

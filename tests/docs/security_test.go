@@ -20,6 +20,7 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 		text, _, _ = strings.Cut(text, "\n## ")
 		return regexp.MustCompile(`\w+`).FindAllString(text, -1)
 	}
+
 	described := words("Tables")
 	granted := words("Privileges")
 
@@ -27,6 +28,7 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.MySQL, dialect.SQLite} {
 		files, err := fs.Glob(d.Migrations, "*.sql")
 		require.NoError(t, err)
+
 		var tables []string
 		for _, file := range append(files, "optional/throttle.sql") {
 			script, err := fs.ReadFile(d.Migrations, file)
@@ -35,11 +37,13 @@ func TestSecurityPageNamesEveryTable(t *testing.T) {
 				tables = append(tables, string(m[1]))
 			}
 		}
+
 		require.Greater(t, len(tables), 10, d.Name)
 		for _, table := range tables {
 			assert.Contains(t, described, table, "%s: describe the table in docs/security.md", d.Name)
 			assert.Contains(t, granted, table, "%s: grant privileges on the table in docs/security.md", d.Name)
 		}
+
 		// Package migrate creates these tables itself, and services do not use them.
 		assert.Subset(t, described, []string{d.Names().Version + "_history", d.Names().Version + "_lock"})
 	}

@@ -37,17 +37,21 @@ func TestSnippetsCompile(t *testing.T) {
 		if path == root+"/docs/sagas.md" {
 			continue // TestGuideQuotesTheExample compares its code with examples/checkout
 		}
+
 		for _, at := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatchIndex(text, -1) {
 			if slices.Contains(setups, text[at[2]:at[3]]) {
 				continue // tests/e2e/brokers compiles it, which saves building the broker clients here
 			}
+
 			place := fmt.Sprintf("%s:%d", strings.TrimPrefix(path, root+"/"), 1+strings.Count(text[:at[2]], "\n"))
 			for _, fault := range faults(packages, string(names), imports, place, text[at[2]:at[3]]) {
 				assert.Fail(t, "A snippet does not compile", "%v", fault)
 			}
+
 			checked++
 		}
 	}
+
 	require.Greater(t, checked, 10)
 }
 
@@ -59,11 +63,13 @@ func compiled(t *testing.T, patterns ...string) types.Importer {
 	list.Env = append(os.Environ(), "GOWORK=") // the programs are in separate modules of the workspace
 	out, err := list.Output()
 	require.NoError(t, err)
+
 	files := map[string]string{}
 	for line := range strings.Lines(string(out)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), "=")
 		files[path] = file
 	}
+
 	return importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		if files[path] == "" {
 			return nil, errors.New("no snippet may import this package yet: see TestSnippetsCompile")
@@ -76,8 +82,10 @@ func compiled(t *testing.T, patterns ...string) types.Importer {
 func faults(packages types.Importer, names, imports, place, text string) (found []error) {
 	fset := token.NewFileSet()
 	head := "package names\n" + imports + "\n"
+
 	line := "\n//line " + place + "\n"
 	var snippet *ast.File
+
 	var err error
 	for _, source := range []string{
 		line + text,
@@ -91,6 +99,7 @@ func faults(packages types.Importer, names, imports, place, text string) (found 
 	if err != nil {
 		return []error{err}
 	}
+
 	files := []*ast.File{snippet}
 	if snippet.Name.Name == "names" {
 		known, err := parser.ParseFile(fset, "names.go", names, parser.SkipObjectResolution)
@@ -99,12 +108,14 @@ func faults(packages types.Importer, names, imports, place, text string) (found 
 		}
 		files = append(files, known)
 	}
+
 	config := types.Config{Importer: packages, Error: func(err error) {
 		var fault types.Error
 		if !errors.As(err, &fault) || !fault.Soft {
 			found = append(found, err)
 		}
 	}}
+
 	_, _ = config.Check(snippet.Name.Name, fset, files, nil) // config.Error collects the errors
 	return found
 }

@@ -25,10 +25,12 @@ func TestEveryWarningIsClassified(t *testing.T) {
 			others = append(others, line.event)
 		}
 	}
+
 	harmless, err := os.ReadFile("testdata/harmless_warnings.txt")
 	require.NoError(t, err)
 	assert.ElementsMatch(t, others, strings.Fields(string(harmless)),
 		"declare a warning about an unsafe setup as a logline.Risk or logline.Advisory; list an incident or a hint in testdata/harmless_warnings.txt")
+
 	slices.Sort(risks)
 	assert.Equal(t, risks, logline.RiskEvents, "update internal/base/logline/risk_events.go")
 }
@@ -39,8 +41,10 @@ func TestRejectedSetupsAreRisks(t *testing.T) {
 	for _, line := range declaredLogLines(t) {
 		levels[line.event] = line.level
 	}
+
 	rejected := regexp.MustCompile(`\[[Rr]ejected\]\(reference/log-events\.md#(\w+_\w+)\)`).FindAllStringSubmatch(manual(t)["limits.md"], -1)
 	require.NotEmpty(t, rejected)
+
 	for _, m := range rejected {
 		assert.Equal(t, "risk", levels[m[1]], m[1])
 	}

@@ -15,6 +15,7 @@ func transportSetups(t *testing.T) map[string]string {
 	paths, err := filepath.Glob(filepath.Join(root, "tests/e2e/brokers/setup_*_test.go"))
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, len(paths), 6)
+
 	setups := map[string]string{}
 	for _, path := range paths {
 		source, err := os.ReadFile(path)
@@ -23,6 +24,7 @@ func transportSetups(t *testing.T) map[string]string {
 		require.True(t, found, "%s has no import block", path)
 		setups[path] = code
 	}
+
 	return setups
 }
 

@@ -25,6 +25,7 @@ func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
 			}
 		}
 	}
+
 	for _, state := range []inbox.State{
 		inbox.StateHandled, inbox.StateAccepted, inbox.StateRunning, inbox.StateWaiting, inbox.StateFailing, inbox.StateDead,
 		inbox.StateStaged, inbox.StatePublishing, inbox.StatePublished, inbox.StateEdited,
@@ -51,19 +52,24 @@ func TestTroubleshootingQuotesWhatIsWritten(t *testing.T) {
 			written.WriteString(f.String() + "\n")
 		}
 	}
+
 	all := written.String()
 	page, err := os.ReadFile(filepath.Join(root, "docs/troubleshooting.md"))
 	require.NoError(t, err)
+
 	text := regexp.MustCompile("(?s)```.*?```").ReplaceAllString(string(page), "")
 	quoted := 0
 	for _, m := range regexp.MustCompile("`([A-Za-z]+(?: [^` ]+){2,})`").FindAllStringSubmatch(text, -1) {
 		if regexp.MustCompile(`^(watermill-inbox|inbox|outbox|find) `).MatchString(m[1]) || foreign[m[1]] {
 			continue
 		}
+
 		for _, part := range regexp.MustCompile(`…|[0-9]+`).Split(m[1], -1) {
 			assert.True(t, strings.Contains(all, strings.TrimSpace(part)), "docs/troubleshooting.md quotes %q, which nobody writes", m[1]) //nolint:testifylint // Contains would print the whole source
 		}
+
 		quoted++
 	}
+
 	require.Greater(t, quoted, 30)
 }

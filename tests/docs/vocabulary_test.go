@@ -40,15 +40,18 @@ func TestStandardVocabulary(t *testing.T) {
 		"next try": "retry", "order counts": "ordering matters", "gets through": "processes",
 		"somebody": "the component's name", "nobody": "the component's name",
 	}
+
 	// These texts are interfaces: log prefixes, two stored names, a check name and a Unix user.
 	fixed := []string{"(waits for its next try)", "", "somebody at the operator's page", "",
 		`"time-outs"`, "", "'time-outs'", "", "`time-outs`", "", "`nobody`", ""}
 	prefixes, err := os.ReadFile("testdata/log_prefixes.txt")
 	require.NoError(t, err)
+
 	for entry := range strings.Lines(string(prefixes)) {
 		_, prefix, _ := strings.Cut(strings.TrimSpace(entry), " ")
 		fixed = append(fixed, prefix, "")
 	}
+
 	withoutFixed := strings.NewReplacer(fixed...)
 
 	excluded := regexp.MustCompile(`^\.\./\.\./(tests|internal/testutil/services)/.*\.go$|/(testdata|migrations)/|_test\.go$`)
@@ -58,6 +61,7 @@ func TestStandardVocabulary(t *testing.T) {
 			if excluded.MatchString(filepath.ToSlash(path)) {
 				continue
 			}
+
 			words := " " + separator.ReplaceAllString(strings.ToLower(withoutFixed.Replace(text)), " ") + " "
 			for phrase, term := range standard {
 				if strings.Contains(words, " "+phrase+" ") {

@@ -21,11 +21,13 @@ func TestWayOfAMessageIsInTheCode(t *testing.T) {
 	require.NoError(t, err)
 	_, way, found := strings.Cut(string(text), "## Message flow\n")
 	require.True(t, found)
+
 	way, _, _ = strings.Cut(way, "\n## ")
 
 	figure := regexp.MustCompile("(?s)```text\n.*?```").FindString(way)
 	steps := regexp.MustCompile(`(?m)^\| (\d+) \|.*$`).FindAllStringSubmatch(way, -1)
 	require.Greater(t, len(steps), 10)
+
 	for _, step := range steps {
 		assert.Regexp(t, `\b`+step[1]+` \w`, figure, "the figure lacks a step of the listing")
 		assert.NotEmpty(t, places(".", step[0]), "step %s names no file and function", step[1])
@@ -38,12 +40,14 @@ func TestPathOfAStoredMessageIsInTheCode(t *testing.T) {
 	require.NoError(t, err)
 	_, section, found := strings.Cut(string(text), "\n### A stored message\n")
 	require.True(t, found)
+
 	section, _, _ = strings.Cut(section, "\n#")
 
 	var linked []string
 	for _, place := range places(".", section) {
 		linked = append(linked, place.names...)
 	}
+
 	figure := strings.TrimPrefix(codeBlock.FindString(section), "```text")
 	steps := regexp.MustCompile(`\w+`).FindAllString(figure, -1)
 	require.Greater(t, len(steps), 5)
@@ -57,6 +61,7 @@ func TestLinkedNamesAreDeclared(t *testing.T) {
 		require.NoError(t, err)
 		named := places(path.Dir(page), string(text))
 		require.GreaterOrEqual(t, len(named), atLeast, page)
+
 		for _, place := range named {
 			assert.Subset(t, declarations(t, place.file), place.names, "%s links to %s", page, place.file)
 		}
@@ -87,6 +92,7 @@ func declarations(t *testing.T, file string) (names []string) {
 	if !assert.NoError(t, err) {
 		return nil
 	}
+
 	for _, declaration := range parsed.Decls {
 		switch d := declaration.(type) {
 		case *ast.FuncDecl:
@@ -99,5 +105,6 @@ func declarations(t *testing.T, file string) (names []string) {
 			}
 		}
 	}
+
 	return names
 }

@@ -63,15 +63,19 @@ func TestC3_DialectWithoutKeyMark(t *testing.T) {
 	files := fstest.MapFS{}
 	names, err := fs.Glob(dialect.Postgres.SQL, "*.sql")
 	require.NoError(t, err)
+
 	for _, name := range names {
 		text, err := fs.ReadFile(dialect.Postgres.SQL, name)
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: text}
 	}
+
 	head, claims, found := strings.Cut(string(files["stored.sql"].Data), "-- name: claim_marked")
 	require.True(t, found)
+
 	keyless := regexp.MustCompile(`(?s)-- name: claim_keyless\n.*?;\n`).FindString(claims)
 	require.NotEmpty(t, keyless)
+
 	unmarked := strings.NewReplacer(keyless, keyless, "$13::bigint", "-1", ", (SELECT min(seq) FROM keys)", "", "claimed.*, NULL::bigint", "claimed.*")
 	files["stored.sql"].Data = []byte(head + "-- name: claim_bounded" + unmarked.Replace(claims))
 	own := dialect.Postgres

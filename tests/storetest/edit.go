@@ -24,17 +24,21 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 		require.Len(t, rows, 1)
 		return rows[0].Seq
 	}
+
 	messages, _ := subscribe(t, store, quick())
 	changed, err := store.EditDead(t.Context(), bury(), inbox.Edit{Payload: []byte(`{"rate":1}`), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed)
+
 	msg := receive(t, messages)
 	require.Equal(t, `m {"rate":1} v`, msg.UUID+" "+string(msg.Payload)+" "+msg.Metadata["k"])
+
 	msg.Ack()
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 		return err == nil && found[0].State == inbox.StateHandled
 	}, patience, time.Millisecond)
+
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "processed by consumer billing at T; a redelivery is skipped", "edited for consumer billing by ann at T; the original is #N")
 
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
@@ -42,9 +46,11 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 	row, err := store.ReadEdited(t.Context(), found[1].Seq)
 	require.NoError(t, err)
 	require.Equal(t, "billing {rate} v no rate ann", row.Consumer+" "+string(row.Envelope.Message.Payload)+" "+row.Envelope.Message.Metadata["k"]+" "+row.LastError+" "+row.By)
+
 	n, err := store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond}, 10)
 	require.NoError(t, err)
 	require.LessOrEqual(t, n, int64(1), "that of the message itself")
+
 	_, err = store.ReadEdited(t.Context(), found[1].Seq)
 	require.NoError(t, err, "it is kept for longer than what was handled")
 	_, err = store.ReadEdited(t.Context(), 1<<40)
@@ -54,6 +60,7 @@ func editedMessageGoesAgain(t *testing.T, store FindingInbox) {
 	changed, err = store.EditDead(t.Context(), 1<<40, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 1}, changed)
+
 	for _, faulty := range []inbox.Edit{{By: "ann"}, {Payload: []byte{}}, {Payload: []byte{}, By: "a\nb"}, {Metadata: map[string]string{"k": "\x00"}, By: "ann"}} {
 		_, err = store.EditDead(t.Context(), 1, faulty)
 		require.ErrorContains(t, err, "inbox: ", "%+v", faulty)
@@ -68,19 +75,24 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 		changed, err := store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{Metadata: map[string]string{"by": "hand"}, By: "ann"})
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
+
 		changed, err = store.EditDead(t.Context(), rows[0].Seq, inbox.Edit{Payload: []byte{}, By: "bob"})
 		require.NoError(t, err)
 		require.Zero(t, changed.Changed, "it waits, and is dead no more")
+
 		if text == "first" { // process and purge the message, so that it can become dead again
 			s, err := inboxstore.NewSubscriber(store, quick())
 			require.NoError(t, err)
 			messages, err := s.Subscribe(t.Context(), "auditing")
 			require.NoError(t, err)
+
 			msg := receive(t, messages)
 			require.Equal(t, "first", string(msg.Payload))
 			require.Equal(t, "hand", msg.Metadata["by"])
+
 			msg.Ack()
 			require.NoError(t, s.Close())
+
 			require.Eventually(t, func() bool {
 				_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond}, 10)
 				require.NoError(t, err)
@@ -89,8 +101,10 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 			}, patience, time.Millisecond)
 		}
 	}
+
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
+
 	var as []string
 	for _, f := range found {
 		if f.State == inbox.StateEdited {
@@ -99,6 +113,7 @@ func messageIsEditedTwice(t *testing.T, store FindingInbox) {
 			as = append(as, string(row.Envelope.Message.Payload))
 		}
 	}
+
 	require.ElementsMatch(t, []string{"first", "second"}, as)
 }
 
@@ -111,16 +126,20 @@ func nameThatLooksLikeACopyStays(t *testing.T, store FindingInbox) {
 		}, func(int) time.Duration { return time.Hour })
 		require.NoError(t, err)
 		requireFound(t, store, inbox.Lookup{MessageID: "m", Consumer: name}, "retrying in consumer "+name+" (#N), next attempt due at T; failed once: no rate")
+
 		s, ok := store.(*inboxstore.Store)
 		if !ok {
 			continue
 		}
+
 		changed, err := s.GiveUpAll(t.Context(), inboxstore.DeadFilter{Consumer: name})
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
+
 		dead, err := s.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
 		require.NoError(t, err)
 		require.Len(t, dead, 1)
+
 		names, err := s.StoredConsumers(t.Context())
 		require.NoError(t, err)
 		require.Contains(t, names, "billing (as it was before 2026)")
@@ -132,12 +151,15 @@ func delayedMessageIsPublishedNow(t *testing.T, store FindingOutbox) {
 	later.DueAt = time.Now().Add(time.Hour)
 	results, err := store.AppendOwn(t.Context(), later, envelope("due"))
 	require.NoError(t, err)
+
 	changed, err := store.RetryNow(t.Context(), results[0].Seq, results[1].Seq, 1<<40)
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: 3, Changed: 1}, changed)
+
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 10, Lease: time.Minute})
 	require.NoError(t, err)
 	require.Len(t, claimed, 2)
+
 	changed, err = store.RetryNow(t.Context(), results[0].Seq)
 	require.NoError(t, err)
 	require.Zero(t, changed.Changed, "it is being published")
@@ -148,6 +170,7 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 	e.IdempotencyKey = "business"
 	_, err := store.AppendOwn(t.Context(), e)
 	require.NoError(t, err)
+
 	claim := func() outboxstore.Claimed {
 		t.Helper()
 		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
@@ -155,32 +178,39 @@ func editedMessageIsPublished(t *testing.T, store FindingOutbox) {
 		require.Len(t, claimed, 1)
 		return claimed[0]
 	}
+
 	for _, payload := range []string{"one", "two"} {
 		_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claim().Lease, Error: "too large", Allowed: 1}})
 		require.NoError(t, err)
 		rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Dead})
 		require.NoError(t, err)
+
 		changed, err := store.Edit(t.Context(), rows[0].Seq, inbox.Edit{Payload: []byte(payload), By: "ann"})
 		require.NoError(t, err)
 		require.Equal(t, outboxstore.Changed{Asked: 1, Changed: 1}, changed)
 	}
+
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T",
 		"edited for topic orders by ann at T; the original is #N", "edited for topic orders by ann at T; the original is #N")
 	require.Equal(t, "two", string(claim().Envelope.Message.Payload))
+
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
 	row, err := store.Read(t.Context(), found[1].Seq)
 	require.NoError(t, err)
 	require.Equal(t, "edited orders ann too large payload of m",
 		fmt.Sprint(row.State, " ", row.Envelope.Topic, " ", row.By, " ", row.LastError, " ", string(row.Envelope.Message.Payload)))
+
 	for state, want := range map[outboxstore.State]int{outboxstore.Forwarded: 0, outboxstore.Edited: 2, "": 3} {
 		rows, err := store.List(t.Context(), outboxstore.Filter{State: state})
 		require.NoError(t, err)
 		require.Len(t, rows, want, state)
 	}
+
 	rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Edited, Topic: "orders", Limit: 1})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+
 	changed, err := store.Edit(t.Context(), found[0].Seq, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: 1}, changed, "it is being published")

@@ -22,18 +22,22 @@ func FuzzD6_Envelope(f *testing.F) {
 	f.Add("it's \\ $1 ?", "\u20ac", "", "", "", `"\u0000"`, "\n\t\x7f\u2028", []byte{0, 0xff}, int64(-1))
 	f.Add("t", "a\x00", "\xff", "\xed\xa0\x80", "", "\x00", "\xc1\xbe", []byte(nil), int64(1_700_000_000_123_456))
 	f.Add("\U0010ffff", "\ufffe", "\ufeff", "e\u0301", "\u00e9", "", "", []byte("\\x00"), int64(1<<62))
+
 	var stores []*outboxstore.Store
 	for _, d := range databases {
 		if d.name == "sqlite" || (d.name == "pgx native" && os.Getenv(services.PostgresVariable) != "") {
 			stores = append(stores, outboxstore.New(d.prepare(f)(f)))
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, topic, id, tenant, key, lane, name, text string, payload []byte, occurred int64) {
 		sent := outboxstore.Envelope{
 			Topic: topic, Message: message.NewMessage(id, payload), Tenant: tenant, IdempotencyKey: key, OrderingKey: lane,
 			ContentType: name, Source: text, OccurredAt: time.UnixMicro(occurred).UTC(), DueAt: time.UnixMicro(1).UTC(),
 		}
+
 		sent.Message.Metadata.Set(name, text)
+
 		for _, s := range stores {
 			if _, err := s.AppendOwn(t.Context(), sent); err != nil {
 				named := errors.Is(err, outboxstore.ErrInvalid) || errors.Is(err, inbox.ErrNoMessageID) || errors.Is(err, inbox.ErrInvalidMessageID)
@@ -41,11 +45,14 @@ func FuzzD6_Envelope(f *testing.F) {
 				require.True(t, utf8.ValidString(err.Error()) && len(err.Error()) < 4096, "%q", err)
 				continue
 			}
+
 			claimed, err := s.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "fuzz", Limit: 2, Lease: time.Minute})
 			require.NoError(t, err)
 			require.Len(t, claimed, 1)
+
 			require.NoError(t, claimed[0].Fault)
 			require.Equal(t, sent, withoutContext(claimed[0].Envelope, sent))
+
 			_, err = s.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, false)
 			require.NoError(t, err)
 		}

@@ -25,15 +25,18 @@ func TestF5_EarlierDialectStillFindsAndErases(t *testing.T) {
 		require.Regexp(t, change[0], string(text))
 		files[file] = &fstest.MapFile{Data: regexp.MustCompile(change[0]).ReplaceAll(text, []byte(change[1]))}
 	}
+
 	earlier := dialect.SQLite
 	earlier.SQL = adapted{own: files, FS: dialect.SQLite.SQL}
 	require.Empty(t, earlier.Unknown())
+
 	store := inboxstore.New(database{driver: "sqlite", dialect: earlier}.prepare(t)(t))
 	for id, erasure := range map[string]inbox.Erasure{"a": {Tenant: "acme"}, "b": {MessageID: "b"}} {
 		require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: id, Tenant: "acme", Error: "failed"}))
 		result, err := store.Erase(t.Context(), erasure)
 		require.NoError(t, err)
 		require.Equal(t, 1, result.Canceled)
+
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: id})
 		require.NoError(t, err)
 		require.Len(t, found, 1)

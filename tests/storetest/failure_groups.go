@@ -17,14 +17,17 @@ import (
 // them.
 func summary(t *testing.T, found inbox.Failures, err error) (lines []string) {
 	t.Helper()
+
 	require.NoError(t, err)
 	require.False(t, found.More())
+
 	for _, g := range found.Groups {
 		require.WithinDuration(t, time.Now(), g.First, 2*time.Hour)
 		require.WithinDuration(t, time.Now(), g.Last, 2*time.Hour)
 		require.False(t, g.Last.Before(g.First))
 		lines = append(lines, fmt.Sprintf("%s%s: %s: %d dead, %d failing, last %s", g.Consumer, g.Topic, g.Error, g.Dead, g.Failing, g.MessageID))
 	}
+
 	return lines
 }
 
@@ -37,9 +40,11 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 			runtime.Gosched()
 		}
 	}
+
 	for i := range 3 {
 		die("billing", fmt.Sprint("a", i), fmt.Sprintf("order %d: rate is missing\nat billing.go:17", i))
 	}
+
 	die("billing", "b", "no customer 0198c6d2-70f4-7d1e-9b39-4f0c2f1be5a1")
 	die("mailing", "a0", "order 7: rate is missing")
 	_, _, err := store.Postpone(t.Context(), inbox.Postponed{
@@ -52,13 +57,16 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 		"billing: order #: rate is missing: 3 dead, 1 failing, last c", "mailing: order #: rate is missing: 1 dead, 0 failing, last a0",
 		"billing: no customer #: 1 dead, 0 failing, last b",
 	}, summary(t, found, err))
+
 	require.Equal(t, "order 12: rate is missing", found.Groups[0].LastError)
 	require.Zero(t, found.Groups[0].Seq, "a message that fails is named by its id")
 	require.NotZero(t, found.Groups[1].Seq)
+
 	group := found.Groups[0].Error
 
 	found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Topic: "orders", Group: group})
 	require.Equal(t, []string{"billing: order #: rate is missing: 3 dead, 0 failing, last a2"}, summary(t, found, err))
+
 	found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Age: time.Hour})
 	require.Empty(t, summary(t, found, err))
 
@@ -67,21 +75,27 @@ func failuresOfTheInboxAreGrouped(t *testing.T, store FindingInbox) {
 		require.NoError(t, err)
 		require.Len(t, waiting, 1)
 	}
+
 	failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{Group: "no customer #"})
 	require.NoError(t, err)
 	require.Empty(t, failing)
+
 	rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2})
 	require.NoError(t, err)
 	require.Len(t, rows, 2)
+
 	rows, err = store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group, Limit: 2, After: rows[1].Seq})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+
 	changed, err := store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing", Group: group})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 3}, changed)
+
 	found, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.Equal(t, []string{"billing: order #: rate is missing: 0 dead, 1 failing, last c", "billing: no customer #: 1 dead, 0 failing, last b"},
 		summary(t, found, err), "what is replayed has not failed since")
+
 	_, err = store.FailureGroups(t.Context(), inboxstore.DeadFilter{Group: "\x00"})
 	require.ErrorContains(t, err, "DeadFilter.Group")
 }
@@ -92,44 +106,56 @@ func failuresOfTheOutboxAreGrouped(t *testing.T, store FindingOutbox) {
 		if i == 3 {
 			e.OrderingKey = "k"
 		}
+
 		_, err := store.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
 		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 		require.NoError(t, err)
+
 		_, err = store.Reject(t.Context(), []outboxstore.Rejection{
 			{Lease: claimed[0].Lease, Error: fmt.Sprintf("504 no exchange %d", i), Allowed: 1 + i/2, Delay: 3 * time.Hour},
 		})
 		require.NoError(t, err)
 	}
+
 	_, err := store.AppendOwn(t.Context(), envelope("published"))
 	require.NoError(t, err)
 	claim := outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute}
 	claimed, err := store.Claim(t.Context(), claim)
 	require.NoError(t, err)
+
 	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "504 no exchange 4", Allowed: 2}})
 	require.NoError(t, err)
 	claimed, err = store.Claim(t.Context(), claim)
 	require.NoError(t, err)
+
 	_, err = store.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease}, true)
 	require.NoError(t, err)
 	_, err = store.AppendOwn(t.Context(), envelope("waits"))
 	require.NoError(t, err)
+
 	found, err := store.FailureGroups(t.Context(), outboxstore.Filter{})
 	require.Len(t, summary(t, found, err), 1)
+
 	g := found.Groups[0]
 	require.Equal(t, "orders # no exchange # 2 2", fmt.Sprint(g.Topic, " ", g.Error, " ", g.Dead, " ", g.Failing))
+
 	found, err = store.FailureGroups(t.Context(), outboxstore.Filter{Tenant: "other", OrderingKey: "other"})
 	require.Len(t, summary(t, found, err), 1, "Tenant and OrderingKey are ignored")
+
 	rows, err := store.List(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
 	require.NoError(t, err)
 	require.Len(t, rows, 4, "what is published has not failed")
+
 	changed, err := store.RequeueAll(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
+
 	found, err = store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "orders", Group: g.Error})
 	require.Len(t, summary(t, found, err), 1)
 	require.Equal(t, 0, found.Groups[0].Dead)
 	require.Equal(t, 2, found.Groups[0].Failing, "what is requeued has not been refused since")
+
 	found, err = store.FailureGroups(t.Context(), outboxstore.Filter{Topic: "others"})
 	require.Empty(t, summary(t, found, err))
 }

@@ -101,11 +101,13 @@ func query[T any](ctx context.Context, work *uow.UnitOfWork, statement string) (
 	if err != nil {
 		return nil, err
 	}
+
 	rows, err := conn.Query(ctx, statement)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = rows.Close() }()
+
 	for rows.Next() {
 		var value T
 		if err := rows.Scan(&value); err != nil {
@@ -113,6 +115,7 @@ func query[T any](ctx context.Context, work *uow.UnitOfWork, statement string) (
 		}
 		column = append(column, value)
 	}
+
 	return column, rows.Err()
 }
 
@@ -123,6 +126,7 @@ func (b *bench) effect(ctx context.Context, name string) error {
 	if b.SQL {
 		return b.exec(ctx, fmt.Sprintf(`INSERT INTO storetest_effects (name) VALUES ('%s')`, hex.EncodeToString([]byte(name))))
 	}
+
 	return b.work.AfterEnd(ctx, func(committed bool) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -135,9 +139,11 @@ func (b *bench) effect(ctx context.Context, name string) error {
 // effects returns how many times each effect was committed.
 func (b *bench) effects(t *testing.T) map[string]int {
 	t.Helper()
+
 	b.mu.Lock()
 	names := append([]string(nil), b.done...)
 	b.mu.Unlock()
+
 	if b.SQL {
 		require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
 			coded, err := query[string](ctx, b.work, `SELECT name FROM storetest_effects`)
@@ -149,31 +155,38 @@ func (b *bench) effects(t *testing.T) map[string]int {
 			return err
 		}, uow.At(sql.LevelDefault)))
 	}
+
 	count := map[string]int{}
 	for _, name := range names {
 		count[name]++
 	}
+
 	return count
 }
 
 // requireEffects checks that exactly the named effects were committed, once each.
 func (b *bench) requireEffects(t *testing.T, names ...string) {
 	t.Helper()
+
 	want := map[string]int{}
 	for _, name := range names {
 		want[name] = 1
 	}
+
 	got := b.effects(t)
 	double := 0
 	lost := 0
+
 	for name, n := range got {
 		double += n - want[name]
 	}
+
 	for name := range want {
 		if got[name] == 0 {
 			lost++
 		}
 	}
+
 	require.Equal(t, want, got, "double=%d lost=%d", double, lost)
 }
 
@@ -181,7 +194,9 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 // set. It fails the test if any of the done channels yields a result.
 func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 	t.Helper()
+
 	waits := time.After(moment) // without Features.Waiting, this is the only evidence of blocking
+
 	if b.Waiting != "" {
 		require.Eventually(t, func() bool {
 			var waiting []int
@@ -192,6 +207,7 @@ func requireBlocked[T any](t *testing.T, b *bench, n int, done ...<-chan T) {
 			return assert.NoError(t, err) && len(waiting) == 1 && waiting[0] >= n
 		}, patience, time.Millisecond, "no transaction waits")
 	}
+
 	for _, c := range done {
 		select {
 		case v := <-c:

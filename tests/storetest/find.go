@@ -56,42 +56,52 @@ func Find(t *testing.T, h FindHarness) {
 		in, _ := h.New(t)
 		inboxTellsEveryState(t, in)
 	})
+
 	t.Run("B8_BusinessKeyNamesTheMessageThatCameFirst", func(t *testing.T) {
 		in, _ := h.New(t)
 		businessKeyNamesTheMessageThatCameFirst(t, in)
 	})
+
 	t.Run("B8_SkippedDeliveryNamesTheMessageThatCameFirst", func(t *testing.T) {
 		in, _ := h.New(t)
 		skippedDeliveryNamesTheMessageThatCameFirst(t, in)
 	})
+
 	t.Run("B8_OutboxTellsEveryState", func(t *testing.T) {
 		_, out := h.New(t)
 		outboxTellsEveryState(t, out)
 	})
+
 	t.Run("B9_FailuresOfTheInboxAreGrouped", func(t *testing.T) {
 		in, _ := h.New(t)
 		failuresOfTheInboxAreGrouped(t, in)
 	})
+
 	t.Run("B9_FailuresOfTheOutboxAreGrouped", func(t *testing.T) {
 		_, out := h.New(t)
 		failuresOfTheOutboxAreGrouped(t, out)
 	})
+
 	t.Run("B10_EditedMessageGoesAgain", func(t *testing.T) {
 		in, _ := h.New(t)
 		editedMessageGoesAgain(t, in)
 	})
+
 	t.Run("B10_MessageIsEditedTwice", func(t *testing.T) {
 		in, _ := h.New(t)
 		messageIsEditedTwice(t, in)
 	})
+
 	t.Run("B10_NameThatLooksLikeACopyStays", func(t *testing.T) {
 		in, _ := h.New(t)
 		nameThatLooksLikeACopyStays(t, in)
 	})
+
 	t.Run("B10_EditedMessageIsPublished", func(t *testing.T) {
 		_, out := h.New(t)
 		editedMessageIsPublished(t, out)
 	})
+
 	t.Run("C5_DelayedMessageIsPublishedNow", func(t *testing.T) {
 		_, out := h.New(t)
 		delayedMessageIsPublishedNow(t, out)
@@ -104,8 +114,10 @@ var variable = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ|#\d+`)
 // sequence numbers with N before comparing.
 func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 	t.Helper()
+
 	found, err := store.Find(t.Context(), l)
 	require.NoError(t, err)
+
 	var got []string
 	for _, f := range found {
 		got = append(got, variable.ReplaceAllStringFunc(f.String(), func(text string) string {
@@ -118,6 +130,7 @@ func requireFound(t *testing.T, store Finder, l inbox.Lookup, want ...string) {
 			return "T"
 		}))
 	}
+
 	require.Equal(t, want, got, "%+v", l)
 }
 
@@ -239,6 +252,7 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 	}))
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t"}, "dead in consumer billing (#N) since T; failed 3 times: no rate")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k"})
+
 	for _, id := range []string{"first", "second"} {
 		key.MessageID = id
 		require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
@@ -246,12 +260,14 @@ func businessKeyNamesTheMessageThatCameFirst(t *testing.T, store FindingInbox) {
 			return err
 		}))
 	}
+
 	found, err := store.Find(t.Context(), inbox.Lookup{IdempotencyKey: "k", Tenant: "t"})
 	require.NoError(t, err)
 	require.Len(t, found, 1)
 	require.Equal(t, "first", found[0].MessageID)
 	require.Equal(t, inbox.StateHandled, found[0].State)
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "k", Tenant: "t", Consumer: "other"})
+
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{
 		Consumer: "mailing", MessageID: "first", Tenant: "t", IdempotencyKey: "k", Topic: "orders", Error: "no address", Attempts: 3,
 	}))
@@ -271,13 +287,16 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 		}))
 		return outcome, first
 	}
+
 	outcome, first := begin("handled", "k")
 	require.Equal(t, inbox.Fresh, outcome)
 	require.Zero(t, first)
+
 	e := parcel("accepted")
 	e.IdempotencyKey = "l"
 	_, err := store.AcceptOwn(t.Context(), e)
 	require.NoError(t, err)
+
 	for _, repeat := range []struct {
 		id, key string
 		want    inbox.First
@@ -288,13 +307,16 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 		outcome, first = begin(repeat.id, repeat.key)
 		require.Equal(t, inbox.Duplicate, outcome)
 		require.Equal(t, repeat.want, first)
+
 		ctx, firsts := inbox.WithFirsts(t.Context())
 		seen, err := store.(middleware.Seer).Seen(ctx, inbox.Key{Consumer: consumer, MessageID: repeat.id, IdempotencyKey: repeat.key})
 		require.NoError(t, err)
+
 		if seen { // some drivers cannot read outside a transaction
 			require.Equal(t, repeat.want, firsts.Of(repeat.id))
 		}
 	}
+
 	batch := []struct {
 		key  inbox.Key
 		want string
@@ -303,11 +325,13 @@ func skippedDeliveryNamesTheMessageThatCameFirst(t *testing.T, store FindingInbo
 		{inbox.Key{MessageID: "accepted"}, "accepted"}, {inbox.Key{MessageID: "z", IdempotencyKey: "l"}, "accepted"},
 		{inbox.Key{MessageID: "fresh", IdempotencyKey: "f"}, ""}, {inbox.Key{MessageID: "repeat", IdempotencyKey: "f"}, "fresh"},
 	}
+
 	keys := make([]inbox.Key, len(batch))
 	for i, b := range batch {
 		keys[i] = b.key
 		keys[i].Consumer = consumer
 	}
+
 	require.NoError(t, store.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		ctx, firsts := inbox.WithFirsts(ctx)
 		_, err := store.(middleware.BatchStore).TryBeginBatch(ctx, keys)
@@ -327,6 +351,7 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 		_, err := store.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
 	}
+
 	claim := func(lease time.Duration) outboxstore.Lease {
 		t.Helper()
 		claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: lease})
@@ -334,35 +359,45 @@ func outboxTellsEveryState(t *testing.T, store FindingOutbox) {
 		require.Len(t, claimed, 1)
 		return claimed[0].Lease
 	}
+
 	requireFound(t, store, inbox.Lookup{MessageID: "m"})
 	stage("later", time.Now().Add(time.Hour))
 	requireFound(t, store, inbox.Lookup{MessageID: "later"}, "scheduled in the outbox for topic orders (#N), due at T")
+
 	stage("m", time.Time{})
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "pending in the outbox for topic orders (#N), due since T")
+
 	lease := claim(time.Minute)
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "running in the outbox for topic orders (#N), leased by a forwarder until T")
+
 	_, err := store.Reject(t.Context(), []outboxstore.Rejection{{Lease: lease, Error: "no exchange", Allowed: 2}})
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "retrying in the outbox for topic orders (#N), next attempt due since T; rejected once: no exchange")
+
 	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claim(time.Minute), Error: "no exchange", Allowed: 2}})
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "m"}, "dead in the outbox for topic orders (#N) since T; rejected 2 times: no exchange")
+
 	stage("n", time.Time{})
 	_, err = store.Complete(t.Context(), []outboxstore.Lease{claim(time.Minute)}, true)
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "published to topic orders at T")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "key of n"}, "published to topic orders at T")
 	requireFound(t, store, inbox.Lookup{IdempotencyKey: "key of n", Tenant: "other"})
+
 	_, err = store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "audits", Message: envelope("n").Message})
 	require.NoError(t, err)
 	requireFound(t, store, inbox.Lookup{MessageID: "n"}, "pending in the outbox for topic audits (#N), due since T", "published to topic orders at T")
+
 	claim(time.Millisecond)
 	require.Eventually(t, func() bool {
 		found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "n"})
 		return err == nil && found[0].Now.After(found[0].Until)
 	}, patience, time.Millisecond)
+
 	requireFound(t, store, inbox.Lookup{MessageID: "n"},
 		"running in the outbox for topic audits (#N), but the forwarder's lease expired at T; a forwarder will claim it again", "published to topic orders at T")
+
 	_, err = store.Find(t.Context(), inbox.Lookup{})
 	require.ErrorContains(t, err, "inbox: Lookup")
 }

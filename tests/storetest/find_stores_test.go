@@ -26,6 +26,7 @@ func TestFind(t *testing.T) {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native", "pgbouncer pq"}, d.name) {
 			continue // only differences in statements and privileges matter here
 		}
+
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			open := d.prepare(t)
@@ -35,6 +36,7 @@ func TestFind(t *testing.T) {
 			}})
 		})
 	}
+
 	t.Run("memory", func(t *testing.T) {
 		storetest.Find(t, storetest.FindHarness{New: func(testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {
 			work := uow.NewMemory()
@@ -61,6 +63,7 @@ func (a adapted) Open(name string) (fs.File, error) {
 func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
 	builtIn, err := fs.ReadFile(dialect.SQLite.SQL, "inbox.sql")
 	require.NoError(t, err)
+
 	text := regexp.MustCompile(`(?s)-- name: find_first\n.*?;\n`).ReplaceAllString(string(builtIn), "") // absent from the release that the application copied
 	for old, adapted := range map[string]string{
 		"SELECT ?2, ?3, ?4, ?5 WHERE ?1 IS NOT NULL":                               "SELECT ?2, lower(?3), ?4, ?5 WHERE ?1 IS NOT NULL",
@@ -69,8 +72,10 @@ func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
 		require.Contains(t, text, old)
 		text = strings.ReplaceAll(text, old, adapted)
 	}
+
 	own := dialect.SQLite
 	own.SQL = adapted{own: fstest.MapFS{"inbox.sql": {Data: []byte(text)}}, FS: dialect.SQLite.SQL}
+
 	work := database{driver: "sqlite", dialect: own}.prepare(t)(t)
 	store := inboxstore.New(work)
 	begin := func(id string) (outcome inbox.Outcome) {
@@ -80,8 +85,10 @@ func TestB8_AdaptedDialectIsAskedWhatBeginCollidedWith(t *testing.T) {
 		}))
 		return outcome
 	}
+
 	require.Equal(t, inbox.Fresh, begin("Order-7"))
 	require.Equal(t, inbox.Duplicate, begin("Order-7"), "a redelivery of what is handled is skipped")
+
 	seen, err := store.Seen(t.Context(), inbox.Key{Consumer: "billing", MessageID: "Order-7"})
 	require.NoError(t, err)
 	require.True(t, seen)
@@ -94,14 +101,17 @@ func TestB10_EditedMessagesAreListedByTheirAge(t *testing.T) {
 	require.NoError(t, err)
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
+
 	_, err = store.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "too large", Allowed: 1}})
 	require.NoError(t, err)
 	changed, err := store.Edit(t.Context(), claimed[0].Lease.Seq, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
+
 	rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Edited})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+
 	require.Eventually(t, func() bool {
 		aged, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Edited, Age: time.Microsecond})
 		return err == nil && len(aged) == 1
@@ -116,22 +126,27 @@ func TestB8_FindTellsOfTheTryOfAMessageThatHadDied(t *testing.T) {
 		Key: inbox.Key{Consumer: "billing", MessageID: "m"}, UUID: "m", Topic: "orders", Error: "no rate",
 	}, func(int) time.Duration { return time.Millisecond })
 	require.NoError(t, err)
+
 	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: 10 * time.Millisecond})
 	require.NoError(t, err)
 	messages, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
+
 	var msg *message.Message
 	select {
 	case msg = <-messages:
 	case <-time.After(2 * time.Minute):
 		t.Fatal("nothing came")
 	}
+
 	found, err := store.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 	require.NoError(t, err)
+
 	var said []inbox.State
 	for _, f := range found {
 		said = append(said, f.State)
 	}
+
 	msg.Ack()
 	require.NoError(t, subscriber.Close())
 	require.Contains(t, said, inbox.StateRunning)

@@ -65,6 +65,7 @@ type InboxHarness struct {
 func Inbox(t *testing.T, h InboxHarness) {
 	_, probe := h.New(t)
 	_, batches := probe.(Batcher)
+
 	_, shared := probe.(middleware.SharedStore)
 	_, operated := probe.(DeadLetters)
 	_, forgets := probe.(forgetter)
@@ -127,20 +128,25 @@ func Inbox(t *testing.T, h InboxHarness) {
 		{"D6_TextFromOutsideIsOnlyText", true, hostileText},
 		{"A14_CheckAcceptsMigratedTables", true, check},
 	}
+
 	for _, test := range tests {
 		if !test.when {
 			continue // not t.Skip: the subtest does not apply to this store
 		}
 		t.Run(test.name, func(t *testing.T) { test.run(t, newInboxBench(t, h.New, h.Features)) })
 	}
+
 	if h.Impatient == nil {
 		return
 	}
+
 	t.Run("A6_InFlightAfterTheBound", func(t *testing.T) { inFlight(t, newInboxBench(t, h.Impatient, h.Features)) })
 	t.Run("A6_InFlightAfterTheBoundForADeadRow", func(t *testing.T) { inFlightDead(t, newInboxBench(t, h.Impatient, h.Features)) })
+
 	if operated && !h.Features.SingleWriter {
 		t.Run("B7_ReplayPassesOverWhatIsBeingHandled", func(t *testing.T) { replayPassesOver(t, newInboxBench(t, h.Impatient, h.Features)) })
 	}
+
 	t.Run("A6_JoinedTransactionSurvivesTheBound", func(t *testing.T) { inFlightJoined(t, newInboxBench(t, h.Impatient, h.Features)) })
 }
 
@@ -162,6 +168,7 @@ func (b *inboxBench) requireInvariant(t *testing.T) {
 	if t.Failed() {
 		return // the earlier failure is more informative
 	}
+
 	effects := b.effects(t)
 	for name, n := range effects {
 		require.Equal(t, 1, n, "effects of %q: double=%d", name, n-1)
@@ -169,9 +176,11 @@ func (b *inboxBench) requireInvariant(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, inbox.Duplicate, outcome, "%q has an effect, but no row", name)
 	}
+
 	if b.Rows == "" {
 		return
 	}
+
 	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
 		rows, err := query[int](ctx, b.work, b.Rows)
 		require.Equal(t, []int{len(effects)}, rows, "rows of handled messages, effects")
@@ -193,6 +202,7 @@ func (b *inboxBench) look(key inbox.Key) (outcome inbox.Outcome, err error) {
 	if errors.Is(err, errLook) {
 		err = nil
 	}
+
 	return outcome, err
 }
 
@@ -212,20 +222,24 @@ func (b *inboxBench) deliver(ctx context.Context, key inbox.Key, fn func(ctx con
 		if outcome, err = b.store.TryBegin(ctx, key); err != nil {
 			return err
 		}
+
 		switch outcome {
 		case inbox.InFlight:
 			return inbox.ErrInFlight
 		case inbox.Duplicate:
 			return nil
 		}
+
 		if err := b.effect(ctx, encode(key)); err != nil {
 			return err
 		}
+
 		if fn != nil {
 			if err := fn(ctx); err != nil {
 				return err
 			}
 		}
+
 		return b.store.Complete(ctx, key)
 	}, uow.Retry(retries))
 	return outcome, err

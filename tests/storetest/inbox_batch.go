@@ -27,6 +27,7 @@ func (b *inboxBench) deliverBatch(ctx context.Context, keys []inbox.Key, fn func
 		if outcomes, err = b.store.(Batcher).TryBeginBatch(ctx, keys); err != nil {
 			return err
 		}
+
 		for i, outcome := range outcomes {
 			if outcome == inbox.Fresh {
 				if err := b.effect(ctx, encode(keys[i])); err != nil {
@@ -34,9 +35,11 @@ func (b *inboxBench) deliverBatch(ctx context.Context, keys []inbox.Key, fn func
 				}
 			}
 		}
+
 		if fn != nil {
 			return fn(ctx)
 		}
+
 		return nil
 	}, uow.Retry(retries))
 	return outcomes, err
@@ -96,11 +99,14 @@ func batchText(t *testing.T, b *inboxBench) {
 		id(`'; DROP TABLE inbox_messages; --`), id(`"quoted\"`), id("\\u0061"), id("a"), id("A"), id("a "), id("<&>"), id("\u2028\x7f"), id("\ufffd"), id("%_"),
 		business("key", `"`, `'`), id("null"), id("0"), id("00"), id("1e3"), id("1000"), id("true"),
 	}
+
 	all := make([]inbox.Outcome, len(keys))
 	b.requireBatch(t, keys, all...)
+
 	for i := range all {
 		all[i] = duplicate
 	}
+
 	b.requireBatch(t, keys, all...)
 	for _, key := range keys {
 		b.requireOutcome(t, duplicate, key)
@@ -111,7 +117,9 @@ func batchFaults(t *testing.T, b *inboxBench) {
 	store, other := b.store.(Batcher), id("b")
 	_, err := store.TryBeginBatch(t.Context(), []inbox.Key{id("a")})
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
+
 	other.Consumer = "other"
+
 	for says, keys := range map[string][]inbox.Key{
 		"no ID":         {id("a"), id("")},
 		"two consumers": {id("a"), other},
@@ -135,6 +143,7 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 					n := round*3 + rand.IntN(messages)
 					keys = append(keys, business(fmt.Sprint("m", n), "", fmt.Sprint("k", n/2)))
 				}
+
 				_, err := b.deliverBatch(t.Context(), keys, nil)
 				assert.NoError(t, err)
 				_, err = b.deliver(t.Context(), keys[0], nil)
@@ -142,6 +151,7 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 			}
 		})
 	}
+
 	all.Wait()
 	effects := map[int]int{}
 	for name, times := range b.effects(t) {
@@ -150,6 +160,7 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 		require.NoError(t, err)
 		effects[n/2] += times
 	}
+
 	for key, times := range effects {
 		require.Equal(t, 1, times, "effects of idempotency key %d: double=%d", key, times-1)
 	}
@@ -158,6 +169,7 @@ func batchesAtOnce(t *testing.T, b *inboxBench) {
 // Like TryBegin, TryBeginBatch waits for a concurrent delivery that has locked one of its rows.
 func batchWaits(t *testing.T, b *inboxBench) {
 	first, release := b.hold(t, id("m"))
+
 	second := ask(func() answer {
 		outcomes, err := b.deliverBatch(t.Context(), []inbox.Key{id("a"), id("m"), id("z")}, nil)
 		if err == nil && !slices.Equal(outcomes, []inbox.Outcome{fresh, duplicate, fresh}) {
@@ -165,6 +177,7 @@ func batchWaits(t *testing.T, b *inboxBench) {
 		}
 		return answer{err: err}
 	})
+
 	requireBlocked(t, b.bench, 1, second)
 	release <- nil
 	require.NoError(t, receive(t, first).err)

@@ -19,14 +19,17 @@ func buryBeside(t *testing.T, b *inboxBench) {
 			return answer{err: b.letters().Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: name, Error: "error"})}
 		})
 		requireBlocked(t, b.bench, 1, burial)
+
 		release <- outcome
 		require.ErrorIs(t, receive(t, first).err, outcome)
+
 		if err := receive(t, burial).err; outcome == nil {
 			require.ErrorIs(t, err, inbox.ErrInFlight)
 		} else {
 			require.NoError(t, err)
 		}
 	}
+
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"fails"}, ids)
 }
@@ -37,10 +40,12 @@ func replayPassesOver(t *testing.T, b *inboxBench) {
 	for _, name := range []string{"a", "b", "c"} {
 		b.die(t, "consumer", name, "topic", "error")
 	}
+
 	first, release := b.hold(t, id("b"))
 	changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 3, Changed: 2}, changed)
+
 	release <- nil
 	require.NoError(t, receive(t, first).err)
 }
@@ -54,9 +59,11 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 		again.IdempotencyKey = name
 		b.requireOutcome(t, inbox.Fresh, again)
 	}
+
 	for _, name := range []string{"a", "b", "c"} {
 		b.die(t, "consumer", name, "topic", "error")
 	}
+
 	const limit = 2
 	for calls := 1; ; calls++ {
 		changed, err := b.letters().ReplayAllDead(t.Context(), inboxstore.DeadFilter{Limit: limit})
@@ -66,6 +73,7 @@ func deadReplayedInPages(t *testing.T, b *inboxBench) {
 		}
 		require.Less(t, calls, 10, "it does not come to an end")
 	}
+
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"x", "y"}, ids)
 }
@@ -90,10 +98,13 @@ func deadForgotten(t *testing.T, b *inboxBench) {
 	b.die(t, "consumer", "other", "topic", "error")
 	b.requireOutcome(t, inbox.Fresh, id("m"))
 	requireOnePurged(t, b.store.(Purger), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Hour})
+
 	ids, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"other"}, ids)
+
 	failing, err := b.letters().Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, failing)
+
 	b.forgetEffects(t)
 }

@@ -24,6 +24,7 @@ func forgotten(t *testing.T, b *inboxBench) {
 	b.bury(t, id("dead"))
 	b.bury(t, id("revived"))
 	b.fail(t, "plain", 1)
+
 	for _, key := range append(own, others...) {
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
@@ -32,17 +33,21 @@ func forgotten(t *testing.T, b *inboxBench) {
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skipf("the dialect cannot forget a consumer: %v", err)
 	}
+
 	require.NoError(t, err)
 	require.EqualValues(t, len(own), n)
 
 	dead, _ := b.listDead(t, inboxstore.DeadFilter{})
 	require.Equal(t, []string{"dead"}, dead, "a processed message does not become dead again")
+
 	b.fail(t, "plain", 1)
 	b.forgetEffects(t)
 	own[0].MessageID = "same key"
+
 	for _, key := range own {
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
+
 	b.requireOutcome(t, inbox.Duplicate, keyed)
 	for _, key := range others {
 		b.requireOutcome(t, inbox.Duplicate, key)

@@ -50,12 +50,14 @@ func byteByByte(t *testing.T, b *inboxBench) {
 			return inbox.Key{Consumer: "keys", MessageID: "key " + text, IdempotencyKey: text}
 		},
 	}
+
 	for part, of := range key {
 		for _, text := range alike {
 			outcome, err := b.deliver(t.Context(), of(text), nil)
 			require.NoError(t, err)
 			require.Equal(t, inbox.Fresh, outcome, "%s %+q was taken for another one", part, text)
 		}
+
 		for _, text := range alike {
 			outcome, err := b.deliver(t.Context(), of(text), nil)
 			require.NoError(t, err)
@@ -71,11 +73,13 @@ func longestIds(t *testing.T, b *inboxBench) {
 	one := id(long + "1")
 	other := id(long + "2")
 	require.Len(t, one.MessageID, inbox.MaxID)
+
 	for _, key := range []*inbox.Key{&one, &other} {
 		key.Consumer = long + "c"
 		key.Tenant = long + "t"
 		key.IdempotencyKey = key.MessageID
 	}
+
 	b.requireOutcome(t, inbox.Fresh, one)
 	b.requireOutcome(t, inbox.Fresh, other)
 	b.requireOutcome(t, inbox.Duplicate, one)
@@ -92,9 +96,11 @@ func businessKey(t *testing.T, b *inboxBench) {
 	b.requireOutcome(t, inbox.Fresh, with("5", "", "other"))
 	b.requireOutcome(t, inbox.Duplicate, with("1", "", "another")) // the message ID still deduplicates
 	b.requireOutcome(t, inbox.Duplicate, with("1", "", ""))
+
 	// Messages with an empty idempotency key are not duplicates of each other.
 	b.requireOutcome(t, inbox.Fresh, with("6", "tenant", ""))
 	b.requireOutcome(t, inbox.Fresh, with("7", "tenant", ""))
+
 	another := with("8", "", "k")
 	another.Consumer = "another"
 	b.requireOutcome(t, inbox.Fresh, another)
@@ -120,6 +126,7 @@ func refusedIds(t *testing.T, b *inboxBench) {
 		change(&key)
 		return key
 	}
+
 	tooLong := strings.Repeat("x", inbox.MaxID+1)
 	refused := map[error][]inbox.Key{
 		inbox.ErrNoMessageID:      {id("")},
@@ -135,6 +142,7 @@ func refusedIds(t *testing.T, b *inboxBench) {
 			with(func(k *inbox.Key) { k.IdempotencyKey = "\x00" }),
 		},
 	}
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		for want, keys := range refused {
 			for _, key := range keys {
@@ -142,6 +150,7 @@ func refusedIds(t *testing.T, b *inboxBench) {
 				require.ErrorIs(t, err, want, "%+q", key)
 			}
 		}
+
 		outcome, err := b.store.TryBegin(ctx, id("m"))
 		require.Equal(t, inbox.Fresh, outcome)
 		require.NoError(t, err)
@@ -158,15 +167,18 @@ func hostileText(t *testing.T, b *inboxBench) {
 		b.requireOutcome(t, inbox.Fresh, key)
 		b.requireOutcome(t, inbox.Duplicate, key)
 	}
+
 	burier, ok := b.store.(Burier)
 	if !ok {
 		return
 	}
+
 	bad := strings.Repeat("\x00\xff", 100_000)
 	require.NoError(t, burier.Bury(t.Context(), inbox.Dead{
 		Consumer: "consumer", MessageID: "bad", Topic: bad, Payload: []byte(bad), Error: bad,
 		Metadata: map[string]string{bad: bad, "": "", "\x00": "\xff"},
 	}))
+
 	require.NoError(t, burier.Bury(t.Context(), inbox.Dead{Consumer: "consumer", MessageID: "empty"}))
 	b.requireOutcome(t, inbox.Fresh, id("bad"))
 	b.requireOutcome(t, inbox.Fresh, id("empty"))

@@ -34,12 +34,14 @@ func swallowedError(t *testing.T, b *inboxBench) {
 		require.Error(t, b.exec(ctx, `INSERT INTO storetest_unique (name) VALUES ('taken')`))
 		return nil
 	})
+
 	require.Equal(t, inbox.Fresh, outcome)
 	if !b.AbortsOnError {
 		require.NoError(t, err)
 		b.requireEffects(t, encode(id("m")))
 		return
 	}
+
 	var op *uow.OpError
 	require.ErrorAs(t, err, &op)
 	require.Equal(t, "commit", op.Op)
@@ -53,11 +55,13 @@ func swallowedError(t *testing.T, b *inboxBench) {
 func failedCommit(t *testing.T, b *inboxBench) {
 	b.do(t, `CREATE TABLE storetest_parent (id integer PRIMARY KEY)`)
 	b.do(t, `CREATE TABLE storetest_child (parent integer REFERENCES storetest_parent (id) DEFERRABLE INITIALLY DEFERRED)`)
+
 	hooks := 0
 	outcome, err := b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
 		require.NoError(t, uow.AfterCommit(ctx, func() { hooks++ }))
 		return b.exec(ctx, `INSERT INTO storetest_child (parent) VALUES (1)`)
 	})
+
 	require.Equal(t, inbox.Fresh, outcome)
 	var op *uow.OpError
 	require.ErrorAs(t, err, &op)
@@ -71,22 +75,27 @@ func failedCommit(t *testing.T, b *inboxBench) {
 func noTransaction(t *testing.T, b *inboxBench) {
 	_, err := b.store.TryBegin(t.Context(), id("m"))
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
+
 	// The store does not use the transaction of a different unit of work.
 	require.NoError(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.store.TryBegin(ctx, id("m"))
 		require.ErrorIs(t, err, uow.ErrNoTransaction)
 		return nil
 	}))
+
 	b.requireFresh(t, id("m"))
 }
 
 func processed(t *testing.T, b *inboxBench) {
 	b.requireFresh(t, id("m"))
 	b.requireOutcome(t, inbox.Fresh, id("m"))
+
 	for range 3 {
 		b.requireOutcome(t, inbox.Duplicate, id("m"))
 	}
+
 	b.requireEffects(t, encode(id("m")))
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} { // the transaction sees its own uncommitted row
 			outcome, err := b.store.TryBegin(ctx, id("twice in one transaction"))
@@ -99,10 +108,12 @@ func processed(t *testing.T, b *inboxBench) {
 
 func (b *inboxBench) bury(t *testing.T, key inbox.Key) {
 	t.Helper()
+
 	burier, ok := b.store.(Burier)
 	if !ok {
 		t.Skip("the store keeps no dead messages")
 	}
+
 	require.NoError(t, burier.Bury(t.Context(), inbox.Dead{
 		Consumer: key.Consumer, MessageID: key.MessageID, Topic: "topic", Payload: []byte("{}"),
 		Metadata: map[string]string{"k": "v"}, Error: "broken",
@@ -115,13 +126,16 @@ func dead(t *testing.T, b *inboxBench) {
 	if purger, ok := b.store.(Purger); ok {
 		deadSurvivesFailure(t, b, purger)
 	}
+
 	b.bury(t, id("m"))
 	b.bury(t, id("m"))
+
 	for range 2 { // the message stays dead if the handler fails again
 		outcome, err := b.deliver(t.Context(), id("m"), func(context.Context) error { return errPlanned })
 		require.ErrorIs(t, err, errPlanned)
 		require.Equal(t, inbox.Fresh, outcome)
 	}
+
 	gone, err := b.store.Abandon(t.Context(), id("m"))
 	require.NoError(t, err)
 	require.True(t, gone, "a dead row does not keep the message from being handled")
@@ -178,6 +192,7 @@ func abandoned(t *testing.T, b *inboxBench) {
 			return b.work.Do(ctx, func(context.Context) error { return errPlanned })
 		},
 	}
+
 	for name, fail := range failures {
 		done := make(chan struct{})
 		go func() {
@@ -188,16 +203,20 @@ func abandoned(t *testing.T, b *inboxBench) {
 				t.Errorf("%s: no error", name)
 			}
 		}()
+
 		receive(t, done)
 		gone, err := b.store.Abandon(t.Context(), id(name))
 		require.NoError(t, err)
 		require.True(t, gone, name)
 		b.requireFresh(t, id(name))
+
 		ctx, cancel = context.WithCancel(t.Context())
 	}
+
 	cancel()
 	b.requireEffects(t)
 	b.requireOutcome(t, inbox.Fresh, id("error"))
+
 	gone, err := b.store.Abandon(t.Context(), id("error"))
 	require.NoError(t, err)
 	require.False(t, gone, "the row stands")
@@ -215,14 +234,19 @@ func endsItself(t *testing.T, b *inboxBench) {
 					gone, err := b.store.Abandon(ctx, id(name))
 					return !gone, err
 				}))
+
 				conn, err := b.work.Conn(ctx)
 				require.NoError(t, err)
+
 				if committed {
 					return conn.Commit(ctx)
 				}
+
 				return conn.Rollback(ctx)
 			})
+
 			require.Equal(t, 1, asked)
+
 			if committed {
 				require.NoError(t, err)
 				b.requireOutcome(t, inbox.Duplicate, id(name))
@@ -247,15 +271,18 @@ func joined(t *testing.T, b *inboxBench) {
 			return errors.Join(b.effect(ctx, encode(id("m"))), fail)
 		})
 	}
+
 	err := b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, deliver(ctx, nil))
 		return errPlanned
 	})
 	require.ErrorIs(t, err, errPlanned)
 	b.requireFresh(t, id("m"))
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.ErrorIs(t, deliver(ctx, errPlanned), errPlanned)
 		return deliver(ctx, nil) // the transaction is still usable, and the failed delivery left no row
 	}))
+
 	b.requireOutcome(t, inbox.Duplicate, id("m"))
 }

@@ -32,6 +32,7 @@ func (b *inboxBench) start(t *testing.T, key inbox.Key) <-chan answer {
 // blocks until an error or nil is sent on release, and then returns that value.
 func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, release chan<- error) {
 	t.Helper()
+
 	working := make(chan struct{})
 	result := make(chan error, 1)
 	t.Cleanup(func() {
@@ -40,6 +41,7 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 		default:
 		}
 	})
+
 	first = ask(func() answer {
 		outcome, err := b.deliver(t.Context(), key, func(context.Context) error {
 			close(working)
@@ -47,6 +49,7 @@ func (b *inboxBench) hold(t *testing.T, key inbox.Key) (first <-chan answer, rel
 		})
 		return answer{outcome, err}
 	})
+
 	receive(t, working)
 	return first, result
 }
@@ -90,8 +93,10 @@ func businessKeyRaces(t *testing.T, b *inboxBench) {
 	one.IdempotencyKey = "k"
 	other.IdempotencyKey = "k"
 	first, release := b.hold(t, one)
+
 	second := b.start(t, other)
 	requireBlocked(t, b.bench, 1, second)
+
 	release <- nil
 	require.Equal(t, answer{inbox.Fresh, nil}, receive(t, first))
 	require.Equal(t, answer{inbox.Duplicate, nil}, receive(t, second))
@@ -115,6 +120,7 @@ func manyAtOnce(t *testing.T, b *inboxBench) {
 			})
 		}
 	}
+
 	all.Wait()
 	got := len(b.effects(t))
 	require.Equal(t, messages, got, "lost=%d", messages-got)
@@ -160,10 +166,12 @@ func inFlightJoined(t *testing.T, b *inboxBench) {
 		if b.LockTimeout {
 			require.NoError(t, b.exec(ctx, `SET LOCAL lock_timeout = '1234ms'`))
 		}
+
 		_, err := b.store.TryBegin(ctx, owners)
 		require.NoError(t, err)
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
+
 		err = b.work.Join(uow.Detach(ctx), conn.Native(), func(ctx context.Context) error {
 			outcome, err := b.store.TryBegin(ctx, id("m"))
 			require.NoError(t, err)
@@ -171,11 +179,14 @@ func inFlightJoined(t *testing.T, b *inboxBench) {
 			return inbox.ErrInFlight
 		})
 		require.ErrorIs(t, err, inbox.ErrInFlight)
+
 		if b.LockTimeout {
 			b.requireLockTimeout(t, ctx, "1234ms")
 		}
+
 		return b.effect(ctx, encode(owners))
 	}))
+
 	release <- errPlanned
 	b.requireEffects(t, encode(owners))
 }
@@ -196,18 +207,22 @@ func lockTimeoutUntouched(t *testing.T, b *inboxBench) {
 		if kind.bury {
 			b.bury(t, kind.key)
 		}
+
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, b.exec(ctx, `SET LOCAL lock_timeout = '1234ms'`))
 			outcome, err := b.store.TryBegin(ctx, kind.key)
 			require.NoError(t, err)
 			require.Equal(t, kind.want, outcome)
 			b.requireLockTimeout(t, ctx, "1234ms")
+
 			if outcome == inbox.Duplicate {
 				return nil
 			}
+
 			return b.effect(ctx, encode(kind.key))
 		}))
 	}
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		b.requireLockTimeout(t, ctx, "0") // the setting does not leak into the next transaction
 		return nil
@@ -219,11 +234,13 @@ func uniqueViolation(t *testing.T, b *inboxBench) {
 	insert := func(ctx context.Context) error {
 		return b.exec(ctx, `INSERT INTO storetest_unique (name) VALUES ('taken')`)
 	}
+
 	outcome, err := b.deliver(t.Context(), id("m"), insert)
 	require.Equal(t, inbox.Fresh, outcome)
 	require.Error(t, err, "a duplicate would be acked, and the handler's work lost")
 	require.Equal(t, dialect.Other, b.work.Class(err), "nothing that trying again could fix: %v", err)
 	b.requireFresh(t, id("m"))
+
 	// The handler can also recover from the violation by using a savepoint.
 	outcome, err = b.deliver(t.Context(), id("m"), func(ctx context.Context) error {
 		if b.work.Do(ctx, insert) == nil {
@@ -247,6 +264,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 		}
 		return b.store.TryBegin(ctx, key)
 	}
+
 	check := func(outcome inbox.Outcome, err error) {
 		t.Helper()
 		if b.snapshots() {
@@ -268,6 +286,7 @@ func behindSnapshot(t *testing.T, b *inboxBench) {
 		require.Equal(t, inbox.Duplicate, outcome)
 		return err
 	}, uow.Retry(5)))
+
 	require.Equal(t, b.snapshots(), runs > 1, "runs: %d", runs)
 
 	// A joined transaction cannot be retried here, so the error is returned to its owner.

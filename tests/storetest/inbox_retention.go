@@ -24,6 +24,7 @@ func (b *inboxBench) purger(t *testing.T) Purger {
 // has advanced. The limit counts attempts, so that a slow machine cannot exhaust it.
 func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
 	t.Helper()
+
 	var n int64
 	for attempt := 0; n == 0 && attempt < 100; attempt++ {
 		time.Sleep(time.Duration(attempt) * time.Millisecond)
@@ -31,6 +32,7 @@ func requireOnePurged(t *testing.T, purger Purger, keep inboxstore.Retention) {
 		n, err = purger.Purge(t.Context(), keep, 10)
 		require.NoError(t, err)
 	}
+
 	require.EqualValues(t, 1, n, "rows purged with the retention %+v", keep)
 }
 
@@ -42,14 +44,17 @@ func purge(t *testing.T, b *inboxBench) {
 		key.IdempotencyKey = key.MessageID // the row still counts only once toward the limit
 		b.requireOutcome(t, inbox.Fresh, key)
 	}
+
 	b.bury(t, id("dead"))
 	for _, keep := range []inboxstore.Retention{{}, {Processed: time.Hour, Dead: time.Hour}, {Dead: time.Hour}} {
 		n, err := purger.Purge(t.Context(), keep, limit)
 		require.NoError(t, err)
 		require.Zero(t, n, "%+v", keep)
 	}
+
 	var chunks []int64
 	total := int64(0)
+
 	// The database clock may have millisecond resolution, so the newest row may not have expired
 	// yet.
 	require.Eventually(t, func() bool {
@@ -62,6 +67,7 @@ func purge(t *testing.T, b *inboxBench) {
 		total += n
 		return total >= rows
 	}, patience, time.Millisecond)
+
 	require.Equal(t, int64(rows), total, "in chunks of %v", chunks)
 	n, err := purger.Purge(t.Context(), inboxstore.Retention{Processed: atOnce}, limit)
 	require.NoError(t, err)

@@ -27,6 +27,7 @@ func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 			}
 			b.die(t, consumer, name, "topic", "error")
 		}
+
 		filter := inboxstore.DeadFilter{Consumer: consumer, Limit: limit}
 		var results []inboxstore.Changed
 		for len(results) == 0 || !done(results[len(results)-1]) {
@@ -35,10 +36,12 @@ func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 			results = append(results, changed)
 			require.Less(t, len(results), 10, "the loop does not end")
 		}
+
 		want := []inboxstore.Changed{{Asked: 2, Changed: 2}, {Asked: 2, Changed: 2}, {Asked: 1, Changed: 1, Skipped: 7}}
 		if consumer != "short page" {
 			want = append(want, inboxstore.Changed{Skipped: 7})
 		}
+
 		require.Equal(t, want, results, consumer)
 		ids, seqs := b.listDead(t, inboxstore.DeadFilter{Consumer: consumer})
 		require.Equal(t, reused, ids)
@@ -46,6 +49,7 @@ func bulkReplaySkipsReused(t *testing.T, b *inboxBench) {
 		changed, err := store.ReplayDead(t.Context(), seqs[0])
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.Changed{Asked: 1, Changed: 1}, changed, "a replay by row number")
+
 		changed, err = store.DiscardAllDead(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.Changed{Asked: 6, Changed: 6}, changed, "a discard by filter")

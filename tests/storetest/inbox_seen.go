@@ -33,15 +33,19 @@ func seen(t *testing.T, b *inboxBench) {
 	paid.IdempotencyKey = "order 1"
 	again.IdempotencyKey = "order 1"
 	other.Consumer = "another"
+
 	for range 2 {
 		b.requireSeen(t, false, paid)
 	}
+
 	b.requireOutcome(t, inbox.Fresh, paid)
 	for range 3 {
 		b.requireSeen(t, true, paid)
 	}
+
 	b.requireSeen(t, true, again) // matched by its idempotency key
 	b.requireSeen(t, false, other)
+
 	again.Tenant = "another"
 	b.requireSeen(t, false, again)
 
@@ -55,6 +59,7 @@ func seen(t *testing.T, b *inboxBench) {
 		b.requireOutcome(t, inbox.Fresh, id("dead"))
 		b.requireSeen(t, true, id("dead"))
 	}
+
 	if seer, ok := b.store.(Seer); ok {
 		_, err := seer.Seen(t.Context(), id(""))
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)

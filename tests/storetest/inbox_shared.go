@@ -28,23 +28,28 @@ func sharedTransaction(t *testing.T, b *inboxBench) {
 			return fn(ctx, end)
 		})
 	}
+
 	err := share(func(context.Context, func(context.Context) error) error { return nil })
 	if errors.Is(err, errors.ErrUnsupported) {
 		b.requireFresh(t, keys[0])
 		return
 	}
+
 	require.ErrorContains(t, err, "let the library commit it")
+
 	require.ErrorIs(t, share(func(ctx context.Context, _ func(context.Context) error) error {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
 		require.Error(t, conn.Commit(ctx))
 		return nil
 	}), uow.ErrEnded)
+
 	b.requireEffects(t)
 	require.NoError(t, share(func(ctx context.Context, end func(context.Context) error) error {
 		require.ErrorIs(t, b.work.Do(ctx, func(context.Context) error { return errPlanned }), errPlanned)
 		return end(ctx)
 	}))
+
 	b.requireEffects(t, encode(keys[0]), encode(keys[1]))
 	b.requireOutcome(t, duplicate, keys[1])
 }

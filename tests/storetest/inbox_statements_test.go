@@ -25,6 +25,7 @@ func TestD8_InboxStatementsInEveryMode(t *testing.T) {
 	for _, d := range modes() {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			work := d.prepare(t)(t)
 			s := &inboxStatements{inboxstore.New(work), work, d.dialect.Names().Stored, !d.features.Blind}
 			require.NoError(t, s.Check(t.Context()))
@@ -60,6 +61,7 @@ func hostileKey(id string) inbox.Key {
 
 func (s *inboxStatements) begin(t *testing.T) {
 	t.Helper()
+
 	keys := []inbox.Key{hostileKey("1"), hostileKey("2"), hostileKey("3")}
 	for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} {
 		s.do(t, func(ctx context.Context) error {
@@ -68,6 +70,7 @@ func (s *inboxStatements) begin(t *testing.T) {
 			return err
 		})
 	}
+
 	for _, want := range []inbox.Outcome{inbox.Fresh, inbox.Duplicate} {
 		s.do(t, func(ctx context.Context) error {
 			outcomes, err := s.TryBeginBatch(ctx, keys)
@@ -75,6 +78,7 @@ func (s *inboxStatements) begin(t *testing.T) {
 			return err
 		})
 	}
+
 	var keyless []inbox.Key
 	for _, want := range [][]inbox.Outcome{{inbox.Fresh}, {inbox.Duplicate, inbox.Fresh}} {
 		keyless = append(keyless, inbox.Key{Consumer: hostile, MessageID: hostile + strings.Repeat("k", len(want))})
@@ -84,16 +88,20 @@ func (s *inboxStatements) begin(t *testing.T) {
 			return err
 		})
 	}
+
 	seen, err := s.Seen(t.Context(), keys[2])
 	require.NoError(t, err)
 	require.Equal(t, s.sees, seen)
+
 	other := hostileKey("4") // found by its idempotency key
 	other.IdempotencyKey = keys[0].IdempotencyKey
+
 	s.do(t, func(ctx context.Context) error {
 		outcome, err := s.TryBegin(ctx, other)
 		require.Equal(t, inbox.Duplicate, outcome)
 		return err
 	})
+
 	removed, err := s.Abandon(t.Context(), hostileKey("no"))
 	require.NoError(t, err)
 	require.True(t, removed)
@@ -101,6 +109,7 @@ func (s *inboxStatements) begin(t *testing.T) {
 
 func (s *inboxStatements) leases(t *testing.T) {
 	t.Helper()
+
 	key := hostileKey("leased")
 	take := func(d time.Duration) (lease inbox.Lease) {
 		require.Eventually(t, func() bool { // the previous lease may not have expired yet
@@ -111,19 +120,24 @@ func (s *inboxStatements) leases(t *testing.T) {
 			})
 			return outcome == inbox.Fresh
 		}, time.Minute, 10*time.Millisecond)
+
 		return lease
 	}
+
 	lease := take(time.Minute)
 	s.do(t, func(ctx context.Context) error { return s.RenewLease(ctx, key, lease, time.Hour) })
+
 	s.do(t, func(ctx context.Context) error {
 		outcome, err := s.TryBegin(ctx, key)
 		require.Equal(t, inbox.InFlight, outcome)
 		return err
 	})
+
 	s.do(t, func(ctx context.Context) error { return s.ReleaseLease(ctx, key, lease) })
 	take(inboxstore.MinLease)
 	lease = take(time.Minute)
 	s.do(t, func(ctx context.Context) error { return s.CompleteLease(ctx, key, lease) })
+
 	seen, err := s.Seen(t.Context(), key)
 	require.NoError(t, err)
 	require.Equal(t, s.sees, seen)
@@ -131,19 +145,23 @@ func (s *inboxStatements) leases(t *testing.T) {
 
 func (s *inboxStatements) deadLetters(t *testing.T) {
 	t.Helper()
+
 	ctx := t.Context()
 	fail := func(id string, want int) {
 		attempts, err := s.Fail(ctx, inbox.Failure{Consumer: hostile, MessageID: id, Topic: hostile, Error: hostile})
 		require.NoError(t, err)
 		require.Equal(t, want, attempts)
 	}
+
 	fail(hostile, 1)
 	fail(hostile, 2)
 	require.NoError(t, s.Uncount(ctx, hostile, hostile))
 	fail(hostile, 2)
+
 	failing, err := s.Failing(ctx, inboxstore.DeadFilter{Consumer: hostile, Topic: hostile, Error: "it's", Limit: 10})
 	require.NoError(t, err)
 	require.Len(t, failing, 1)
+
 	require.NoError(t, s.Forget(ctx, hostile, hostile))
 	fail(hostile, 1)
 	require.NoError(t, s.Uncount(ctx, hostile, hostile)) // removes the only attempt
@@ -152,6 +170,7 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 	require.Empty(t, failing)
 
 	filter := inboxstore.DeadFilter{Consumer: hostile, Topic: hostile, Error: "it's", Age: time.Nanosecond, Limit: 10}
+
 	for _, id := range []string{"dead", "dead", "other"} { // the second "dead" replaces the first
 		key := hostileKey(id)
 		require.NoError(t, s.Bury(ctx, inbox.Dead{
@@ -159,16 +178,20 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 			Payload: hostileBytes, Metadata: map[string]string{hostile: hostile}, Error: hostile, Attempts: 3,
 		}))
 	}
+
 	dead, err := s.ListDead(ctx, filter)
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
+
 	row, err := s.ReadDead(ctx, dead[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, hostileBytes, []byte(row.Envelope.Message.Payload))
 	require.Equal(t, hostile, row.Envelope.Message.Metadata.Get(hostile))
+
 	changed, err := s.ReplayDead(ctx, dead[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
+
 	changed, err = s.DiscardAllDead(ctx, filter)
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
@@ -178,25 +201,30 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 // leases, and handles them. One message is nacked first, and one becomes dead.
 func (s *inboxStatements) stored(t *testing.T) {
 	t.Helper()
+
 	consumer := hostile + "stored"
 	rich := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
 		Topic: hostile, Message: message.NewMessage(hostile, hostileBytes), Tenant: hostile, IdempotencyKey: hostile, OrderingKey: hostile,
 		ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
 	}}
+
 	rich.Message.Metadata.Set(hostile, hostile)
 	accepted := []inboxstore.Envelope{rich, rich}
 	for i := range 3 {
 		accepted = append(accepted, accept(consumer, i))
 	}
+
 	for range 2 {
 		results, err := s.AcceptOwn(t.Context(), accepted...)
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.AlreadyAccepted, results[1].Outcome)
 	}
+
 	var many []inboxstore.Envelope
 	for i := range inboxstore.MaxBatch + 1 { // more than one statement
 		many = append(many, accept("many", i))
 	}
+
 	_, err := s.AcceptOwn(t.Context(), many...)
 	require.NoError(t, err)
 	names, err := s.StoredConsumers(t.Context())
@@ -206,18 +234,21 @@ func (s *inboxStatements) stored(t *testing.T) {
 	s.holds(t, consumer)
 	messages, stop := s.subscribe(t, consumer, 10*time.Minute)
 	defer stop()
+
 	nacked := false
 	for handled := 0; handled < 4; {
 		msg := next(t, messages)
 		if msg.UUID == hostile {
 			require.Equal(t, hostileBytes, []byte(msg.Payload))
 			require.Equal(t, hostile, msg.Metadata.Get(hostile))
+
 			if !nacked {
 				nacked = true
 				msg.Nack()
 				continue
 			}
 		}
+
 		handled++
 		if handled == 4 {
 			require.NoError(t, s.Bury(msg.Context(), inbox.Dead{Consumer: consumer, MessageID: msg.UUID, Error: hostile, Attempts: 1}))
@@ -230,8 +261,10 @@ func (s *inboxStatements) stored(t *testing.T) {
 				return err
 			})
 		}
+
 		msg.Ack()
 	}
+
 	require.Eventually(t, func() bool {
 		left, err := s.Stored(t.Context(), consumer)
 		require.NoError(t, err)
@@ -246,10 +279,13 @@ func accept(consumer string, i int) inboxstore.Envelope {
 // holds holds a message until its lease is renewed, and then releases it with the rest of its claim.
 func (s *inboxStatements) holds(t *testing.T, consumer string) {
 	t.Helper()
+
 	messages, stop := s.subscribe(t, consumer, 4*time.Second)
 	defer stop()
+
 	msg := next(t, messages)
 	defer msg.Nack()
+
 	leased := func() (until string) {
 		s.do(t, func(ctx context.Context) error {
 			conn, err := s.work.Conn(ctx)
@@ -260,19 +296,23 @@ func (s *inboxStatements) holds(t *testing.T, consumer string) {
 			require.True(t, rows.Next())
 			return rows.Scan(&until)
 		})
+
 		return until
 	}
+
 	first := leased()
 	require.Eventually(t, func() bool { return leased() > first }, time.Minute, 20*time.Millisecond, "the lease is not renewed")
 }
 
 func (s *inboxStatements) subscribe(t *testing.T, consumer string, lease time.Duration) (messages <-chan *message.Message, stop func()) {
 	t.Helper()
+
 	subscriber, err := inboxstore.NewSubscriber(s.Store, inboxstore.SubscriberConfig{
 		Consumer: consumer, Workers: 1, Lease: lease, MinRetry: time.Millisecond, MaxRetry: time.Millisecond, Poll: 5 * time.Millisecond,
 		CloseTimeout: time.Second,
 	})
 	require.NoError(t, err)
+
 	messages, err = subscriber.Subscribe(t.Context(), "any")
 	require.NoError(t, err)
 	return messages, func() { require.NoError(t, subscriber.Close()) }
@@ -291,6 +331,7 @@ func next(t *testing.T, messages <-chan *message.Message) *message.Message {
 
 func (s *inboxStatements) purges(t *testing.T) {
 	t.Helper()
+
 	removed := int64(0)
 	require.Eventually(t, func() bool {
 		n, err := s.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 3)
@@ -300,27 +341,33 @@ func (s *inboxStatements) purges(t *testing.T) {
 		require.NoError(t, err)
 		return !seen && n == 0
 	}, time.Minute, time.Millisecond)
+
 	require.Positive(t, removed)
 }
 
 // sharedLookup runs find_stored and summarize_stored directly, because the store hides their errors with a fallback.
 func (s *inboxStatements) sharedLookup(t *testing.T) {
 	t.Helper()
+
 	queries, err := s.work.Dialect().Load("retry.sql")
 	require.NoError(t, err)
+
 	if len(queries) == 0 { // the first release has no retry queue
 		return
 	}
+
 	key := hostileKey("lookup")
 	_, _, err = s.Postpone(t.Context(), inbox.Postponed{Key: key, Topic: "t", OrderingKey: hostile + "key"}, func(int) time.Duration { return time.Hour })
 	require.NoError(t, err)
 	list, err := json.Marshal([]string{"absent", hostile + "key", key.MessageID})
 	require.NoError(t, err)
+
 	s.do(t, func(ctx context.Context) error {
 		conn, err := s.work.StoreConn(ctx)
 		require.NoError(t, err)
 		rows, err := conn.Query(ctx, queries["find_stored"], rowformat.RetryQueue(hostile), hostile, string(list), string(list))
 		require.NoError(t, err)
+
 		var found [][2]int
 		require.NoError(t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 			var row [2]int
@@ -328,10 +375,12 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 			found = append(found, row)
 			return err
 		}))
+
 		require.ElementsMatch(t, [][2]int{{2, 0}, {0, 3}}, found)
 
 		rows, err = conn.Query(ctx, queries["summarize_stored"], rowformat.RetryQueue(hostile), hostile)
 		require.NoError(t, err)
+
 		kinds := map[string]int{}
 		require.NoError(t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 			var kind int
@@ -340,6 +389,7 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 			kinds[text] = kind
 			return err
 		}))
+
 		require.Subset(t, kinds, map[string]int{hostile + "key": 1, key.MessageID: 2})
 		return nil
 	})

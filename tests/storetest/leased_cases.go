@@ -23,12 +23,14 @@ func leaseIsTakenOnce(t *testing.T, b *leasedBench) {
 	assert.Greater(t, lease.Left, minute/2)
 	assert.LessOrEqual(t, lease.Left, minute)
 	assert.Empty(t, lease.Receipt)
+
 	for _, other := range []inbox.Key{plainKey("b"), {Consumer: "another", MessageID: "a"}} {
 		b.took(t, other, minute)
 		require.ErrorIs(t, b.renew(other, held, minute), inbox.ErrLeaseLost, "the token belongs to another message")
 		require.ErrorIs(t, b.release(other, held), inbox.ErrLeaseLost)
 		require.ErrorIs(t, b.complete(other, held), inbox.ErrLeaseLost)
 	}
+
 	require.NoError(t, b.complete(plainKey("a"), held))
 }
 
@@ -38,11 +40,13 @@ func processedIsADuplicate(t *testing.T, b *leasedBench) {
 	seen, err := b.Seen(t.Context(), key)
 	require.NoError(t, err)
 	assert.False(t, seen, "a held message is not handled")
+
 	require.NoError(t, b.complete(key, lease))
 	outcome, _ := b.take(t, key, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
 	require.ErrorIs(t, b.release(key, lease), inbox.ErrLeaseLost, "what is handled stays so")
+
 	outcome, _ = b.take(t, key, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 }
@@ -63,6 +67,7 @@ func staleHolderIsRefused(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
 	stale := b.took(t, key, shortLease)
 	current := b.takeOver(t, key)
+
 	for name, change := range map[string]func() error{
 		"complete": func() error {
 			return b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -77,6 +82,7 @@ func staleHolderIsRefused(t *testing.T, b *leasedBench) {
 	} {
 		require.ErrorIs(t, change(), inbox.ErrLeaseLost, name)
 	}
+
 	b.requireEffects(t)
 	require.NoError(t, b.complete(key, current))
 	require.ErrorIs(t, b.complete(key, stale), inbox.ErrLeaseLost)
@@ -100,6 +106,7 @@ func renewedLeaseHolds(t *testing.T, b *leasedBench) {
 	b.took(t, control, shortLease)
 	require.NoError(t, b.renew(renewed, lease, minute))
 	b.takeOver(t, control)
+
 	outcome, found := b.take(t, renewed, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.Greater(t, found.Left, shortLease)
@@ -108,16 +115,19 @@ func renewedLeaseHolds(t *testing.T, b *leasedBench) {
 
 func rolledBackChangeIsNone(t *testing.T, b *leasedBench) {
 	key := plainKey("a")
+
 	undone := func(change func(ctx context.Context) error) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, change(ctx))
 			return errUndo
 		}), errUndo)
 	}
+
 	undone(func(ctx context.Context) error {
 		_, _, err := b.TakeLease(ctx, key, minute)
 		return err
 	})
+
 	lease := b.took(t, key, minute)
 	undone(func(ctx context.Context) error { return b.CompleteLease(ctx, key, lease) })
 	undone(func(ctx context.Context) error { return b.ReleaseLease(ctx, key, lease) })
@@ -128,6 +138,7 @@ func rolledBackChangeIsNone(t *testing.T, b *leasedBench) {
 
 func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 	b.took(t, plainKey("expired"), shortLease)
+
 	for _, key := range []inbox.Key{plainKey("new"), plainKey("expired")} {
 		var fresh atomic.Int32
 		require.Eventually(t, func() bool {
@@ -139,9 +150,11 @@ func ofManyAtOnceOneTakesIt(t *testing.T, b *leasedBench) {
 					}
 				})
 			}
+
 			all.Wait()
 			return fresh.Load() > 0
 		}, patience, 5*time.Millisecond)
+
 		require.EqualValues(t, 1, fresh.Load(), key.MessageID)
 	}
 }
@@ -155,6 +168,7 @@ func leasedBusinessKey(t *testing.T, b *leasedBench) {
 	first.IdempotencyKey = "k"
 	second.Tenant = "t"
 	second.IdempotencyKey = "k"
+
 	unrelated := map[inbox.Key]inbox.Lease{}
 	for _, key := range []inbox.Key{
 		{Consumer: "another", MessageID: "a", Tenant: "t", IdempotencyKey: "k"},
@@ -164,16 +178,20 @@ func leasedBusinessKey(t *testing.T, b *leasedBench) {
 	} {
 		unrelated[key] = b.took(t, key, shortLease)
 	}
+
 	stale := b.took(t, first, shortLease)
 	current := b.takeOver(t, second)
+
 	for key, lease := range unrelated {
 		require.NoError(t, b.renew(key, lease, time.Hour), "the takeover ended the lease of %+v", key)
 	}
+
 	outcome, found := b.take(t, first, minute)
 	require.Equal(t, inbox.InFlight, outcome)
 	require.Greater(t, found.Left, shortLease)
 	require.LessOrEqual(t, found.Left, minute)
 	require.ErrorIs(t, b.complete(first, stale), inbox.ErrLeaseLost)
+
 	require.NoError(t, b.complete(second, current))
 	outcome, _ = b.take(t, first, minute)
 	require.Equal(t, inbox.Duplicate, outcome)
@@ -189,12 +207,15 @@ func transactionalDeliveryOfALeasedMessage(t *testing.T, b *leasedBench) {
 		}, uow.Retry(retries)))
 		return outcome
 	}
+
 	b.took(t, plainKey("held"), minute)
 	require.Equal(t, inbox.InFlight, begin(plainKey("held")))
+
 	b.took(t, plainKey("expired"), shortLease)
 	require.Eventually(t, func() bool { return begin(plainKey("expired")) == inbox.Fresh }, patience, 5*time.Millisecond)
 	require.Equal(t, inbox.Duplicate, begin(plainKey("expired")))
 	require.Equal(t, inbox.Fresh, begin(plainKey("other")))
+
 	outcome, _ := b.take(t, plainKey("other"), minute)
 	require.Equal(t, inbox.Duplicate, outcome)
 }
@@ -205,6 +226,7 @@ func leasedRowsAreNeverPurged(t *testing.T, b *leasedBench) {
 	done := b.took(t, plainKey("b"), minute)
 	require.NoError(t, b.complete(plainKey("b"), done))
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
+
 	n, err := b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 10)
 	require.NoError(t, err)
 	require.Zero(t, n)
@@ -215,6 +237,7 @@ func faultsOfALease(t *testing.T, b *leasedBench) {
 	_, _, err := b.TakeLease(t.Context(), plainKey("a"), minute)
 	require.ErrorIs(t, err, uow.ErrNoTransaction)
 	require.ErrorIs(t, b.CompleteLease(t.Context(), plainKey("a"), inbox.Lease{}), uow.ErrNoTransaction)
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, _, err := b.TakeLease(ctx, plainKey("a"), time.Millisecond)
 		require.ErrorContains(t, err, "at least 100ms")

@@ -20,16 +20,19 @@ func messageOfADeadProcessIsBuried(t *testing.T, b *leasedBench) {
 	dead := inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Payload: []byte("payload"), Error: "error"}
 	lease := b.took(t, key, minute)
 	require.ErrorIs(t, store.Bury(t.Context(), dead), inbox.ErrInFlight)
+
 	require.NoError(t, b.renew(key, lease, shortLease))
 	require.Eventually(t, func() bool {
 		err := store.Bury(t.Context(), dead)
 		require.True(t, err == nil || errors.Is(err, inbox.ErrInFlight), err)
 		return err == nil
 	}, patience, 5*time.Millisecond)
+
 	rows, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
 	require.ErrorIs(t, b.complete(key, lease), inbox.ErrLeaseLost)
+
 	changed, err := store.ReplayDead(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
@@ -46,8 +49,10 @@ func messageOfADeadProcessIsAccepted(t *testing.T, b *leasedBench) {
 		require.NoError(t, err)
 		return results[0].Outcome
 	}
+
 	b.took(t, plainKey("held"), minute)
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("held"))
+
 	b.took(t, plainKey("a"), shortLease)
 	require.Eventually(t, func() bool { return accept("a") == inboxstore.Accepted }, patience, 5*time.Millisecond)
 	require.Equal(t, inboxstore.AlreadyAccepted, accept("a"))
@@ -68,6 +73,7 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 		require.Equal(t, inboxstore.AlreadyAccepted, results[0].Outcome)
 		require.Equal(t, "held", results[0].Envelope.Message.UUID)
 	}
+
 	b.took(t, plainKey("held"), minute)
 	handled := plainKey("handled")
 	open := plainKey("open")
@@ -75,18 +81,22 @@ func heldMessageIsNamedByItsID(t *testing.T, b *leasedBench) {
 	open.IdempotencyKey = "k2"
 	require.NoError(t, b.complete(handled, b.took(t, handled, minute)))
 	accept("k1")
+
 	if b.SingleWriter || b.SingleConnection {
 		return // the rest needs two concurrent transactions
 	}
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		outcome, err := b.TryBegin(ctx, open)
 		require.Equal(t, inbox.Fresh, outcome)
+
 		accept("k2")
 		both := plainKey("held")
 		both.IdempotencyKey = "k2"
 		again, lease := b.take(t, both, minute)
 		require.Equal(t, inbox.InFlight, again)
 		require.Greater(t, lease.Left, minute/2, "as long as the lease holds, not as long as the other transaction")
+
 		return err
 	}))
 }

@@ -19,6 +19,7 @@ func TestLeased(t *testing.T) {
 			}})
 		})
 	}
+
 	// A17: the in-memory store gives the same guarantees.
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()

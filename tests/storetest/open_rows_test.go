@@ -18,6 +18,7 @@ func TestA21_DriversThatMixUpOpenRows(t *testing.T) {
 			db, err := sql.Open(driver, servicetest.PostgresDSN(t))
 			require.NoError(t, err)
 			defer func() { require.NoError(t, db.Close()) }()
+
 			mixes, err := uow.New(uow.SQL(db), dialect.Postgres).MixesRows(t.Context())
 			require.NoError(t, err)
 			require.LessOrEqual(t, db.Stats().OpenConnections, 1)
@@ -25,9 +26,11 @@ func TestA21_DriversThatMixUpOpenRows(t *testing.T) {
 			tx, err := db.Begin()
 			require.NoError(t, err)
 			defer func() { _ = tx.Rollback() }()
+
 			rows, err := tx.Query(`SELECT 1`)
 			require.NoError(t, err)
 			defer func() { _ = rows.Close() }() // the rows must stay open during the next statement
+
 			require.True(t, rows.Next())
 			require.NoError(t, rows.Err())
 			_, err = tx.Exec(`SELECT 1/0`)

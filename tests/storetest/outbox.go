@@ -129,11 +129,13 @@ func Outbox(t *testing.T, h OutboxHarness) {
 		{"D5_RunMayBeStoppedBeforeItStartsAndStartedAgain", true, runMayBeStoppedBeforeItStartsAndStartedAgain},
 		{"D6_MessageArrivesAsItWasSent", true, messageArrivesAsItWasSent},
 	}
+
 	for _, test := range tests {
 		if test.when {
 			t.Run(test.name, func(t *testing.T) { test.run(t, newOutboxBench(t, h.New, h.Features)) })
 		}
 	}
+
 	if h.Impatient != nil {
 		t.Run("B1_WaitForAnOpenTransactionIsBounded", func(t *testing.T) {
 			waitForAnOpenTransactionIsBounded(t, newOutboxBench(t, h.Impatient, h.Features))
@@ -167,6 +169,7 @@ func (b *outboxBench) doTable(t *testing.T, statement string) {
 // countRows returns the number of outbox rows that match the SQL condition.
 func (b *outboxBench) countRows(t *testing.T, where string) (n int) {
 	t.Helper()
+
 	require.NoError(t, b.work.Do(context.Background(), func(ctx context.Context) error {
 		counts, err := query[int](ctx, b.work, "SELECT count(*) FROM "+b.table()+" WHERE "+where)
 		for _, count := range counts {
@@ -174,6 +177,7 @@ func (b *outboxBench) countRows(t *testing.T, where string) (n int) {
 		}
 		return err
 	}))
+
 	return n
 }
 
@@ -212,9 +216,11 @@ func (b *outboxBench) stats(t testing.TB) outboxstore.Stats {
 // kill makes the pending messages with the given IDs dead.
 func (b *outboxBench) kill(t testing.TB, ids ...string) {
 	t.Helper()
+
 	for len(ids) > 0 {
 		claimed := b.claim(t, 100)
 		require.NotEmpty(t, claimed)
+
 		var rejections []outboxstore.Rejection
 		var releases []outboxstore.Release
 		for _, c := range claimed {
@@ -227,10 +233,12 @@ func (b *outboxBench) kill(t testing.TB, ids ...string) {
 					break
 				}
 			}
+
 			if !killed {
 				releases = append(releases, outboxstore.Release{Lease: c.Lease})
 			}
 		}
+
 		_, err := b.Reject(context.Background(), rejections)
 		require.NoError(t, err)
 		_, err = b.Release(context.Background(), releases)

@@ -51,6 +51,7 @@ func savepointTakesItsRowsBack(t *testing.T, b *outboxBench) {
 		}), errUndo)
 		return nil
 	}))
+
 	assert.Equal(t, []string{"kept"}, ids(b.claim(t, 10)))
 }
 
@@ -75,6 +76,7 @@ func resultsComeInTheOrderGiven(t *testing.T, b *outboxBench) {
 		outcomes = append(outcomes, r.Outcome)
 		stored = append(stored, r.Envelope.Message.UUID)
 	}
+
 	yes := outboxstore.Enqueued
 	no := outboxstore.AlreadyEnqueued
 	assert.Equal(t, []outboxstore.Outcome{yes, no, no, yes, yes, yes, no, no}, outcomes)
@@ -99,8 +101,10 @@ func storedEnvelopeIsReturned(t *testing.T, b *outboxBench) {
 	e.DueAt = time.Date(2021, 1, 2, 3, 4, 5, 678901000, time.UTC)
 	e.Message.Metadata = message.Metadata{"html": "<a href=\"x\">&\u2028</a>", "empty": "", "k\"ey": "\\ \n ü"}
 	b.add(t, e)
+
 	again := b.add(t, e)[0]
 	require.Equal(t, outboxstore.AlreadyEnqueued, again.Outcome)
+
 	for _, got := range []outboxstore.Envelope{again.Envelope, b.claim(t, 1)[0].Envelope} {
 		assert.Equal(t, e.Message.Metadata, got.Message.Metadata)
 		assert.Equal(t, e.Message.Payload, got.Message.Payload)
@@ -118,6 +122,7 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 		big := envelope("big")
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
 		big.Message.Metadata = message.Metadata{"k": strings.Repeat("v", outboxstore.MaxMetadata), "bad": "\xff"}
+
 		_, err := b.Append(ctx, envelope("good"), bad, big, envelope(""), outboxstore.Envelope{Topic: "t"})
 		for _, part := range []string{
 			"envelope 1: outboxstore: the envelope is invalid: Topic is empty", "Source contains a NUL byte", "envelope 1: inbox: the message ID is invalid: it has 256 bytes",
@@ -126,12 +131,15 @@ func everyFaultIsNamedAndTheTransactionStaysUsable(t *testing.T, b *outboxBench)
 		} {
 			assert.ErrorContains(t, err, part)
 		}
+
 		assert.ErrorIs(t, err, outboxstore.ErrInvalid)
 		assert.ErrorIs(t, err, inbox.ErrNoMessageID)
 		assert.ErrorIs(t, err, inbox.ErrInvalidMessageID)
+
 		_, err = b.Append(ctx, envelope("fine"))
 		return err
 	}))
+
 	assert.Equal(t, []string{"fine"}, ids(b.claim(t, 10)))
 }
 
@@ -140,17 +148,20 @@ func payloadIsAnyBytesAndIsCopied(t *testing.T, b *outboxBench) {
 	for i := range 256 {
 		every = append(every, byte(i))
 	}
+
 	e := envelope("bytes")
 	e.Message.Payload = bytes.Clone(every)
 	e.Message.Metadata = message.Metadata{"k": "v"}
 	empty := envelope("empty")
 	empty.Message.Payload = nil
+
 	require.NoError(t, b.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.Append(ctx, e, empty)
 		e.Message.Payload[0] = 99
 		e.Message.Metadata["k"] = "changed"
 		return err
 	}))
+
 	claimed := b.claim(t, 10)
 	require.Len(t, claimed, 2)
 	assert.Equal(t, every, []byte(claimed[0].Envelope.Message.Payload))
@@ -165,12 +176,15 @@ func anyNumberInOneCall(t *testing.T, b *outboxBench) {
 		// detector.
 		n = 1_100
 	}
+
 	batch := make([]outboxstore.Envelope, n)
 	for i := range batch {
 		batch[i] = envelope(fmt.Sprintf("id-%d", (i*7919)%n))
 	}
+
 	results := b.add(t, batch...)
 	require.Len(t, results, n)
+
 	for i, r := range results {
 		require.Equal(t, outboxstore.Enqueued, r.Outcome)
 		require.Equal(t, batch[i].Message.UUID, r.Envelope.Message.UUID)
@@ -178,6 +192,7 @@ func anyNumberInOneCall(t *testing.T, b *outboxBench) {
 			require.Greater(t, r.Seq, results[i-1].Seq)
 		}
 	}
+
 	for _, r := range b.add(t, batch...) {
 		require.Equal(t, outboxstore.AlreadyEnqueued, r.Outcome)
 	}
@@ -192,6 +207,7 @@ func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 		rounds = 3
 		n = 50
 	}
+
 	for round := range rounds {
 		var wg sync.WaitGroup
 		fresh := make([]int, 2)
@@ -202,12 +218,14 @@ func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 				if side == 1 {
 					at = n - 1 - i
 				}
+
 				batch[i] = envelope(fmt.Sprintf("%d-%d", round, at))
 				if at%2 == 0 { // same idempotency key, different message ID
 					batch[i] = envelope(fmt.Sprintf("%d-%d-%d", side, round, (at*7919)%1000))
 					batch[i].IdempotencyKey = fmt.Sprintf("%d-%d", round, at)
 				}
 			}
+
 			wg.Go(func() {
 				store := []OutboxStore{b.OutboxStore, b.second}[side]
 				assert.NoError(t, store.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
@@ -221,6 +239,7 @@ func oppositeOrderCannotDeadlock(t *testing.T, b *outboxBench) {
 				}))
 			})
 		}
+
 		wg.Wait()
 		require.Equal(t, n, fresh[0]+fresh[1])
 	}
@@ -246,8 +265,10 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 				return outcome.err
 			})
 		})
+
 		<-staged
 		time.AfterFunc(50*time.Millisecond, func() { close(finish) })
+
 		require.NoError(t, b.second.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 			results, err := b.second.Append(ctx, envelope(id), envelope(id+"+"))
 			require.NoError(t, err)
@@ -256,6 +277,7 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 			_, err = b.second.Append(ctx, envelope(id+"++"))
 			return err
 		}))
+
 		wg.Wait()
 	}
 }
@@ -265,6 +287,7 @@ func duplicateOfAnOpenTransactionWaits(t *testing.T, b *outboxBench) {
 func callersTransactionIsJoined(t *testing.T, b *outboxBench) {
 	store, ok := b.OutboxStore.(TxAppender)
 	require.True(t, ok, "the store cannot join")
+
 	require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
@@ -272,13 +295,16 @@ func callersTransactionIsJoined(t *testing.T, b *outboxBench) {
 		results, err := store.AppendTx(context.Background(), tx, envelope("given"))
 		require.NoError(t, err)
 		assert.Equal(t, outboxstore.Enqueued, results[0].Outcome)
+
 		results, err = b.Append(ctx, envelope("given"), envelope("carried"))
 		require.NoError(t, err)
 		assert.Equal(t, []outboxstore.Outcome{outboxstore.AlreadyEnqueued, outboxstore.Enqueued}, []outboxstore.Outcome{results[0].Outcome, results[1].Outcome})
+
 		_, err = store.AppendTx(context.Background(), tx, envelope("refused"), envelope(""))
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
 		return errUndo
 	}), errUndo)
+
 	require.Empty(t, b.claim(t, 1))
 }
 
@@ -306,8 +332,10 @@ func waitForAnOpenTransactionIsBounded(t *testing.T, b *outboxBench) {
 
 func lockTimeoutOfTheTransactionIsUntouched(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("old"))
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, b.exec(ctx, "SET LOCAL lock_timeout = '1234ms'"))
+
 		for _, id := range []string{"new", "old"} {
 			_, err := b.Append(ctx, envelope(id))
 			require.NoError(t, err)
@@ -315,6 +343,7 @@ func lockTimeoutOfTheTransactionIsUntouched(t *testing.T, b *outboxBench) {
 			require.NoError(t, err)
 			assert.Equal(t, []string{"1234ms"}, timeout)
 		}
+
 		return nil
 	}))
 }

@@ -23,15 +23,18 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 		b.mu.Lock()
 		b.tries++
 		b.mu.Unlock()
+
 		if b.fail != nil {
 			if err := b.fail(topic, msg); err != nil {
 				return err
 			}
 		}
+
 		b.mu.Lock()
 		b.taken = append(b.taken, msg)
 		b.mu.Unlock()
 	}
+
 	return nil
 }
 

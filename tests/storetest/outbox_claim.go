@@ -24,6 +24,7 @@ func claimTakesTheOldestDueFirst(t *testing.T, b *outboxBench) {
 	future := envelope("from a clock ahead")
 	future.OccurredAt = time.Now().Add(time.Hour)
 	b.add(t, envelope("new"), later, old, older, future)
+
 	first := b.claim(t, 2)
 	assert.Equal(t, []string{"older", "old"}, ids(first))
 	assert.Equal(t, []string{"new", "from a clock ahead"}, ids(b.claim(t, 10)))
@@ -39,6 +40,7 @@ func delayedRowComesWhenItIsDue(t *testing.T, b *outboxBench) {
 	e.DueAt = time.Now().Add(200 * time.Millisecond)
 	k.DueAt = e.DueAt
 	b.add(t, e, k, keyed("behind", "k"))
+
 	var got []string
 	within(t, patience, func() bool {
 		claimed := b.claim(t, 10)
@@ -57,12 +59,14 @@ func expiredLeaseIsTakenOverWithAFreshReceipt(t *testing.T, b *outboxBench) {
 	first, err := b.Claim(t.Context(), short)
 	require.NoError(t, err)
 	require.Len(t, first, 3)
+
 	time.Sleep(short.Lease) // the leases expire one by one, and a claim of b alone would block c
 	var second []outboxstore.Claimed
 	within(t, patience, func() bool {
 		second = append(second, b.claim(t, 10)...)
 		return len(second) == 3
 	}, "the rows are claimed again")
+
 	assert.ElementsMatch(t, []string{"a", "b", "c"}, ids(second))
 	assert.Equal(t, 2, second[0].Attempt)
 	assert.NotEqual(t, first[0].Lease.Receipt, second[0].Lease.Receipt)
@@ -80,6 +84,7 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 		n = 150
 		claimers = 2
 	}
+
 	var batch []outboxstore.Envelope
 	for i := range n {
 		e := envelope(fmt.Sprint(i))
@@ -88,6 +93,7 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 		}
 		batch = append(batch, e)
 	}
+
 	b.add(t, batch...)
 	var mu sync.Mutex
 	seen := map[string]int{}
@@ -99,26 +105,32 @@ func manyClaimersNeverShareARow(t *testing.T, b *outboxBench) {
 				mu.Lock()
 				done := len(seen) == n
 				mu.Unlock()
+
 				if done || t.Failed() {
 					return
 				}
+
 				claimed, err := store.Claim(t.Context(), request(10))
 				if !assert.NoError(t, err) {
 					return
 				}
+
 				mu.Lock()
 				for _, c := range claimed {
 					seen[c.Envelope.Message.UUID]++
 				}
 				mu.Unlock()
+
 				_, err = store.Complete(t.Context(), leases(claimed), true)
 				assert.NoError(t, err)
+
 				if len(claimed) == 0 || b.SingleWriter {
 					time.Sleep(5 * time.Millisecond) // let other claimers finish their rows or get the write lock
 				}
 			}
 		})
 	}
+
 	wg.Wait()
 	for id, times := range seen {
 		require.Equal(t, 1, times, id)
@@ -161,25 +173,32 @@ func (b *bench) requireClaimStopsAtAGap(t *testing.T, queue outboxstore.Source, 
 		require.NoError(t, err)
 		return claimed
 	}
+
 	release := func(c outboxstore.Claimed) {
 		_, err := queue.Release(t.Context(), []outboxstore.Release{{Lease: c.Lease}})
 		require.NoError(t, err)
 	}
+
 	for _, id := range []string{"1", "2", "3"} {
 		add(keyed(id, "k"))
 	}
+
 	first := claim(2)
 	require.Equal(t, []string{"1", "2"}, ids(first))
+
 	release(first[0])
 	add(envelope("x"))
 	add(envelope("y"))
 	second := claim(3)
 	require.Equal(t, []string{"1", "x", "y"}, ids(second), "2 is leased, so 3 waits and does not count toward the limit")
+
 	if !b.SQL || b.SingleWriter {
 		return
 	}
+
 	release(second[0])
 	release(first[1])
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := query[int64](ctx, b.work, fmt.Sprintf("SELECT seq FROM %s WHERE seq = %d FOR UPDATE", b.work.Dialect().Rewrite(table), first[1].Lease.Seq))
 		assert.Equal(t, []string{"1"}, ids(claim(10)), "2 is locked, so 3 waits")
@@ -200,14 +219,17 @@ func batchHoldsManyKeysInTurn(t *testing.T, b *outboxBench) {
 	if b.SingleWriter {
 		keys = 200 // SQLite's claim statement has no practical key limit
 	}
+
 	var batch []outboxstore.Envelope
 	for i := range keys {
 		e := keyed(fmt.Sprintf("waits %d", i), fmt.Sprintf("k%05d", i))
 		e.DueAt = time.Now().Add(time.Hour)
 		batch = append(batch, e)
 	}
+
 	b.add(t, append(batch, keyed("due", "z"))...)
 	assert.Equal(t, []string{"due"}, ids(b.claim(t, 10)), "a key behind many that wait is found at once")
+
 	b.add(t, keyed("first", "a"))
 	assert.Equal(t, []string{"first"}, ids(b.claim(t, 10)))
 }
@@ -217,6 +239,7 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 	for i := range 12 {
 		batch = append(batch, keyed(fmt.Sprint(i), string(rune('a'+i%3))))
 	}
+
 	b.add(t, batch...)
 	keys := map[string]bool{}
 	for range 6 {
@@ -226,6 +249,7 @@ func keysTakeTurnsOneByOne(t *testing.T, b *outboxBench) {
 		_, err := b.Complete(t.Context(), leases(claimed), true)
 		require.NoError(t, err)
 	}
+
 	assert.Len(t, keys, 3, "a busy key stops the others")
 }
 
@@ -237,11 +261,13 @@ func rowThatIsCommittedLateIsPublished(t *testing.T, b *outboxBench) {
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond}))
 	late := envelope("late")
 	late.DueAt = time.Now().Add(-time.Hour)
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := b.second.Append(ctx, late)
 		b.add(t, envelope("early"))
 		within(t, patience, func() bool { return p.has("early") }, "an open transaction holds up nobody")
 		return err
 	}))
+
 	within(t, patience, func() bool { return p.has("late") }, "the row is found")
 }

@@ -37,11 +37,13 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 	require.NoError(t, err)
 	newer := regexp.MustCompile(`(?s)-- name: \w+_claims\n.*?;\n`)
 	require.Len(t, newer.FindAll(builtIn, -1), 2)
+
 	parts, err := fs.ReadFile(dialect.SQLite.SQL, "parts.sql")
 	require.NoError(t, err)
 	own := dialect.SQLite
 	planner, err := fs.ReadFile(dialect.SQLite.SQL, "planner.sql")
 	require.NoError(t, err)
+
 	own.SQL = fstest.MapFS{"parts.sql": {Data: parts}, "planner.sql": {Data: planner}, "outbox.sql": {Data: append(newer.ReplaceAll(builtIn, nil), endingByRow...)}}
 	s := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
 	require.NoError(t, s.Check(t.Context()))
@@ -50,15 +52,19 @@ func TestD8_DialectOfTheFirstRelease(t *testing.T) {
 		_, err := s.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "t", Message: message.NewMessage(id, nil)})
 		require.NoError(t, err)
 	}
+
 	claimed, err := s.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 3, Lease: time.Minute})
 	require.NoError(t, err)
 	require.Len(t, claimed, 3)
+
 	n, err := s.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease, claimed[1].Lease}, true)
 	require.NoError(t, err)
 	require.Equal(t, 2, n)
+
 	n, err = s.Complete(t.Context(), []outboxstore.Lease{claimed[2].Lease, claimed[0].Lease}, false)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 	require.Equal(t, 1, n)
+
 	again, err := s.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "t", Message: message.NewMessage("a", nil)},
 		outboxstore.Envelope{Topic: "t", Message: message.NewMessage("c", nil)})
 	require.NoError(t, err)

@@ -21,16 +21,19 @@ func releaseGivesBackAtOnceOrLater(t *testing.T, b *outboxBench) {
 	n, err := b.Release(t.Context(), []outboxstore.Release{{Lease: claimed[0].Lease}, {Lease: claimed[1].Lease, Delay: 300 * time.Millisecond}})
 	require.NoError(t, err)
 	assert.Equal(t, 2, n)
+
 	again := b.claim(t, 10)
 	require.Equal(t, "first", ids(again)[0])
 	assert.Equal(t, 2, again[0].Attempt)
 	assert.Zero(t, again[0].Rejections)
 	assert.NotEqual(t, claimed[0].Lease.Receipt, again[0].Lease.Receipt)
+
 	delayed := again[1:] // on a slow machine, it may already have been claimed with the first message
 	within(t, patience, func() bool { delayed = append(delayed, b.claim(t, 10)...); return len(delayed) > 0 }, "second comes after its delay")
 	assert.GreaterOrEqual(t, time.Since(released), 290*time.Millisecond)
 	require.Equal(t, []string{"second"}, ids(delayed))
 	assert.NotEqual(t, claimed[1].Lease.Receipt, delayed[0].Lease.Receipt)
+
 	_, err = b.Complete(t.Context(), []outboxstore.Lease{claimed[1].Lease}, true)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "the receipt of before the delay is worth nothing")
 }
@@ -41,13 +44,17 @@ func renewKeepsOthersAway(t *testing.T, b *outboxBench) {
 	short.Lease = 100 * time.Millisecond
 	claimed, err := b.Claim(t.Context(), short)
 	require.NoError(t, err)
+
 	n, err := b.Renew(t.Context(), leases(claimed), time.Minute)
 	require.NoError(t, err)
 	assert.Equal(t, 1, n)
+
 	_, err = b.Renew(t.Context(), []outboxstore.Lease{{Seq: claimed[0].Lease.Seq, Receipt: "stale"}}, time.Minute)
 	require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a renewal needs the current lease token")
+
 	time.Sleep(150 * time.Millisecond) // outlast the original lease; there is no event to wait for
 	require.Empty(t, b.claim(t, 1))
+
 	_, err = b.Complete(t.Context(), leases(claimed), true)
 	require.NoError(t, err)
 	_, err = b.Renew(t.Context(), leases(claimed), time.Minute)
@@ -61,11 +68,13 @@ func writeBackOutlivesTheCallersContext(t *testing.T, b *outboxBench) {
 	cancel()
 	_, err := b.Complete(ctx, leases(claimed)[:1], true)
 	require.NoError(t, err)
+
 	_, err = b.Release(ctx, []outboxstore.Release{{Lease: claimed[1].Lease}})
 	require.NoError(t, err)
 	_, err = b.Reject(ctx, []outboxstore.Rejection{{Lease: claimed[2].Lease, Allowed: 2}})
 	require.NoError(t, err)
 	assert.Equal(t, []string{"b", "c"}, ids(b.claim(t, 10)))
+
 	_, err = b.Claim(ctx, request(1))
 	require.ErrorIs(t, err, context.Canceled)
 }
@@ -76,6 +85,7 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 		_, err := b.Release(t.Context(), []outboxstore.Release{{Lease: b.claim(t, 1)[0].Lease}})
 		require.NoError(t, err)
 	}
+
 	for i := range 3 {
 		claimed := b.claim(t, 1)
 		require.Len(t, claimed, 1)
@@ -83,11 +93,13 @@ func rejectionsMakeARowDeadAndClaimsDoNot(t *testing.T, b *outboxBench) {
 		_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "\x00\xff" + strings.Repeat("e", 5000), Allowed: 3}})
 		require.NoError(t, err)
 	}
+
 	require.Empty(t, b.claim(t, 1))
 	stats, err := b.Stats(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, stats)
 	assert.Equal(t, outboxstore.AlreadyEnqueued, b.add(t, envelope("a"))[0].Outcome)
+
 	if b.SQL {
 		assert.Equal(t, 1, b.countRows(t, "state = 'dead' AND rejections = 3 AND attempt = 13 AND length(last_error) BETWEEN 2000 AND 2052"))
 	}
@@ -99,6 +111,7 @@ func heldRejectionKeepsTheLease(t *testing.T, b *outboxBench) {
 	_, err := b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "panic", Allowed: 2, Hold: true}})
 	require.NoError(t, err)
 	require.Empty(t, b.claim(t, 1))
+
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "panic", Allowed: 2, Hold: true}})
 	require.NoError(t, err)
 	stats, err := b.Stats(t.Context())
@@ -111,6 +124,7 @@ func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) 
 	out := b.claim(t, 3)
 	_, err := b.Complete(t.Context(), leases(out)[:2], true)
 	require.NoError(t, err)
+
 	_, err = b.Reject(t.Context(), []outboxstore.Rejection{{Lease: out[2].Lease, Allowed: 1}})
 	require.NoError(t, err)
 	b.add(t, envelope("leased"))
@@ -120,19 +134,24 @@ func purgeTakesOnlyFinishedRowsPastTheirRetention(t *testing.T, b *outboxBench) 
 	n, err := b.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour})
 	require.NoError(t, err)
 	assert.Zero(t, n)
+
 	time.Sleep(10 * time.Millisecond) // let the one-microsecond retention expire
 	n, err = b.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond, Chunk: 1})
 	require.NoError(t, err)
 	assert.Equal(t, int64(1), n, "one chunk")
+
 	n, err = b.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond, Dead: -1})
 	require.NoError(t, err)
 	assert.Equal(t, int64(1), n)
+
 	n, err = b.Purge(t.Context(), outboxstore.PurgePolicy{Dead: time.Microsecond})
 	require.NoError(t, err)
 	assert.Equal(t, int64(1), n)
+
 	stats, err := b.Stats(t.Context())
 	require.NoError(t, err)
 	assert.Positive(t, stats.OldestAge)
+
 	stats.OldestAge = 0
 	assert.Equal(t, outboxstore.Stats{Pending: 1, Leased: 1}, stats)
 	assert.Equal(t, outboxstore.Enqueued, b.add(t, envelope("published 1"))[0].Outcome)
@@ -165,8 +184,10 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		claimed := b.claim(t, 10)
 		forged := claimed[1].Lease
 		forged.Receipt = "forged"
+
 		n, err := b.Complete(t.Context(), []outboxstore.Lease{claimed[0].Lease, forged, {Seq: 999, Receipt: "x"}}, keep)
 		assert.Equal(t, 1, n)
+
 		var lost *outboxstore.LeaseLostError
 		require.ErrorAs(t, err, &lost)
 		require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
@@ -176,13 +197,16 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 
 		_, err = b.Complete(t.Context(), leases(claimed)[:1], keep)
 		require.ErrorIs(t, err, outboxstore.ErrLeaseLost, "a second time is refused")
+
 		n, err = b.Complete(t.Context(), leases(claimed)[1:], keep)
 		require.NoError(t, err)
 		assert.Equal(t, 1, n)
+
 		want := outboxstore.AlreadyEnqueued
 		if !keep {
 			want = outboxstore.Enqueued
 		}
+
 		assert.Equal(t, want, b.add(t, envelope(a))[0].Outcome)
 
 		// All rows of one claim share a lease token. A stale token must be rejected even if the
@@ -195,9 +219,11 @@ func completeTakesOnlyTheCurrentReceipt(t *testing.T, b *outboxBench) {
 		before := b.claim(t, 10)
 		_, err = b.Release(t.Context(), []outboxstore.Release{{Lease: before[0].Lease}})
 		require.NoError(t, err)
+
 		b.add(t, envelope(e))
 		now := b.claim(t, 10)
 		require.Equal(t, []string{c, e}, ids(now))
+
 		n, err = b.Complete(t.Context(), []outboxstore.Lease{before[0].Lease, before[1].Lease, now[1].Lease}, keep)
 		assert.Equal(t, 2, n)
 		require.ErrorAs(t, err, &lost)

@@ -24,9 +24,11 @@ func publisherStagesIntoTheMessagesOwnUnitOfWork(t *testing.T, b *outboxBench) {
 		}
 		return publisher.Publish("topic", messages...)
 	}))
+
 	require.NoError(t, publisher.Close())
 	claimed := b.claim(t, 10)
 	require.Equal(t, []string{"b", "a"}, ids(claimed))
+
 	e := claimed[0].Envelope
 	assert.Equal(t, []string{"topic", "key", "tenant", "key of b", "sales"}, []string{e.Topic, e.OrderingKey, e.Tenant, e.IdempotencyKey, e.Source})
 }
@@ -40,6 +42,7 @@ func publisherRefusesAnotherPayloadUnderTheSameID(t *testing.T, b *outboxBench) 
 		require.ErrorIs(t, err, outboxstore.ErrConflict)
 		return nil
 	}))
+
 	assert.Len(t, b.claim(t, 10), 2)
 }
 
@@ -58,9 +61,11 @@ func commitWakes(t *testing.T, b *outboxBench) {
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
+
 	assert.Empty(t, b.Wake(), "nothing was committed")
 	b.add(t, envelope("a"))
 	assert.Len(t, b.Wake(), 1)
+
 	<-b.Wake()
 	b.add(t, envelope("a"))
 	assert.Empty(t, b.Wake(), "nothing is new")
@@ -70,12 +75,15 @@ func checkNamesTheRemedy(t *testing.T, b *outboxBench) {
 	require.NoError(t, b.Check(t.Context()))
 	b.doTable(t, "ALTER TABLE %s RENAME TO storetest_hidden")
 	require.ErrorContains(t, b.Check(t.Context()), "run the migrations", "the version alone is no proof")
+
 	b.doTable(t, "ALTER TABLE storetest_hidden RENAME TO %s")
 	version := b.work.Dialect().Rewrite("inbox_schema")
 	b.do(t, "UPDATE "+version+" SET version = 99")
 	require.NoError(t, b.Check(t.Context()), "a newer release has migrated, and nothing is missing")
+
 	b.doTable(t, "ALTER TABLE %s RENAME COLUMN source TO storetest_hidden")
 	require.ErrorContains(t, b.Check(t.Context()), "upgrade the library")
+
 	b.doTable(t, "ALTER TABLE %s RENAME COLUMN storetest_hidden TO source")
 	b.do(t, "DELETE FROM "+version)
 	require.ErrorContains(t, b.Check(t.Context()), "run the migrations")

@@ -34,6 +34,7 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("published"), keyed("published in order", "k"))
 	_, err := b.Complete(t.Context(), leases(b.claim(t, 2)), true)
 	require.NoError(t, err)
+
 	b.add(t, envelope("refused"), keyed("refused in order", "l"))
 	b.kill(t, "refused", "refused in order")
 	b.add(t, envelope("held"), keyed("held in order", "m"))
@@ -61,6 +62,7 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 	} {
 		assert.Equal(t, c.want, rowIDs(b.list(t, c.filter)), "%+v", c.filter)
 	}
+
 	within(t, patience, func() bool { return len(b.list(t, outboxstore.Filter{Age: time.Millisecond})) == 7 }, "all but the one that is not due")
 
 	// Pagination returns the same rows.
@@ -73,20 +75,25 @@ func listByEveryField(t *testing.T, b *outboxBench) {
 		}
 		filter.After = rows[len(rows)-1].Seq
 	}
+
 	assert.Equal(t, rowIDs(b.list(t, outboxstore.Filter{})), paged)
 
 	dead := b.list(t, outboxstore.Filter{State: outboxstore.Dead})[1]
 	assert.Equal(t, []any{outboxstore.Dead, 1, 1, "no to refused in order", "l", ""}, []any{dead.State, dead.Attempt, dead.Rejections, dead.LastError, dead.Envelope.OrderingKey, dead.Owner})
 	assert.WithinDuration(t, time.Now(), dead.FinishedAt, time.Minute)
 	assert.Empty(t, dead.Envelope.Message.Payload, "a list has no payloads")
+
 	held := b.list(t, outboxstore.Filter{State: outboxstore.Leased})[0]
 	assert.Equal(t, "test", held.Owner)
 	assert.WithinDuration(t, time.Now().Add(time.Minute), held.LeaseUntil, 30*time.Second)
+
 	full, err := b.Read(t.Context(), dead.Seq)
 	require.NoError(t, err)
 	assert.Equal(t, "payload of refused in order", string(full.Envelope.Message.Payload))
+
 	_, err = b.Read(t.Context(), 1<<40)
 	require.ErrorIs(t, err, outboxstore.ErrNoRow)
+
 	_, err = b.Read(t.Context(), 0)
 	require.ErrorIs(t, err, outboxstore.ErrNoRow)
 
@@ -105,20 +112,25 @@ func requeueAndDiscardTouchDeadRowsOnly(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("held"))
 	held := b.claim(t, 1)
 	b.add(t, envelope("waits"))
+
 	seqs := map[string]int64{}
 	for _, row := range b.list(t, outboxstore.Filter{}) {
 		seqs[row.Envelope.Message.UUID] = row.Seq
 	}
+
 	all := []int64{seqs["published"], seqs["dead 1"], seqs["held"], seqs["waits"], seqs["dead 1"], 1 << 40}
 	changed, err := b.Requeue(t.Context(), all...)
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 5, Changed: 1}, changed)
 	assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1, Dead: 2}, b.stats(t))
+
 	row := b.list(t, outboxstore.Filter{State: outboxstore.Pending, Error: "dead 1"})
 	require.Len(t, row, 1)
 	assert.Equal(t, []any{0, 0, "no to dead 1", time.Time{}}, []any{row[0].Attempt, row[0].Rejections, row[0].LastError, row[0].FinishedAt})
+
 	_, err = b.Read(t.Context(), seqs["dead 1"])
 	require.ErrorIs(t, err, outboxstore.ErrNoRow, "it has a new number")
+
 	n, err := b.Complete(t.Context(), leases(held), true)
 	require.NoError(t, err)
 	assert.Equal(t, 1, n, "a lease is left alone")
@@ -132,10 +144,12 @@ func requeueAndDiscardTouchDeadRowsOnly(t *testing.T, b *outboxBench) {
 	changed, err = b.DiscardAll(t.Context(), outboxstore.Filter{Error: "no to dead 3", Limit: 1})
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 1, Changed: 1}, changed)
+
 	for _, state := range []outboxstore.State{outboxstore.Pending, outboxstore.Forwarded, "none"} {
 		_, err = b.RequeueAll(t.Context(), outboxstore.Filter{State: state})
 		assert.ErrorContains(t, err, "only dead rows", state)
 	}
+
 	changed, err = b.Requeue(t.Context())
 	require.NoError(t, err)
 	assert.Zero(t, changed)
@@ -148,6 +162,7 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 	changed, err := b.RequeueAll(t.Context(), outboxstore.Filter{OrderingKey: "k"})
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
+
 	b.add(t, keyed("4", "k"))
 	var order []string
 	within(t, patience, func() bool {
@@ -159,8 +174,10 @@ func requeuedRowsGoLast(t *testing.T, b *outboxBench) {
 				assert.Equal(t, 1, c.Attempt, "the first claim since it was requeued")
 			}
 		}
+
 		return len(order) == 4
 	}, "all are claimed")
+
 	assert.Equal(t, []string{"3", "1", "2", "4"}, order, "behind what was there when they were requeued, before what came later")
 }
 
@@ -172,23 +189,29 @@ func requeuedRowIsPublished(t *testing.T, b *outboxBench) {
 	for i := range n {
 		batch = append(batch, keyed(fmt.Sprint(i), fmt.Sprint(i%3)))
 	}
+
 	b.add(t, batch...)
 	refusing := &broker{fail: failing(outboxstore.Rejected(errBroker), "0", "1", "17")}
 	f := forwarder(t, b, refusing, outboxstore.ForwarderConfig{MaxRejections: 1})
 	within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return err == nil && refusing.count() == n-3 }, "the others are published")
+
 	dead := b.list(t, outboxstore.Filter{State: outboxstore.Dead})
 	assert.Equal(t, []string{"0", "1", "17"}, rowIDs(dead))
+
 	for _, row := range dead {
 		assert.Equal(t, errBroker.Error(), row.LastError)
 	}
+
 	select {
 	case <-b.Wake():
 	default:
 	}
+
 	p := &broker{}
 	start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Poll: time.Hour}))
 	changed, err := b.RequeueAll(t.Context(), outboxstore.Filter{Topic: "orders"})
 	require.NoError(t, err)
 	assert.Equal(t, outboxstore.Changed{Asked: 3, Changed: 3}, changed)
+
 	within(t, patience, func() bool { return p.count() == 3 && b.stats(t) == outboxstore.Stats{} }, "they are published, and no poll is waited for")
 }

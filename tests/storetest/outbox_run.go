@@ -24,6 +24,7 @@ func start(t testing.TB, f *outboxstore.Forwarder) (stop func() error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- f.Run(ctx) }()
+
 	stop = sync.OnceValue(func() error {
 		cancel()
 		select {
@@ -34,12 +35,14 @@ func start(t testing.TB, f *outboxstore.Forwarder) (stop func() error) {
 		}
 	})
 	t.Cleanup(func() { _ = stop() })
+
 	return stop
 }
 
 func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 	p := &broker{}
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Batch: 50}))
+
 	const n = 500
 	for i := range n / 100 {
 		var batch []outboxstore.Envelope
@@ -50,8 +53,10 @@ func runPublishesUntilItsContextEnds(t *testing.T, b *outboxBench) {
 			}
 			batch = append(batch, e)
 		}
+
 		b.add(t, batch...)
 	}
+
 	within(t, patience, func() bool { return p.count() == n }, "everything is published")
 	require.NoError(t, stop())
 	assert.Equal(t, n, p.attempts())
@@ -84,6 +89,7 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 		keys = 6
 		perKey = 12
 	}
+
 	var mu sync.Mutex
 	busy := map[string]bool{}
 	next := map[string]int{}
@@ -91,23 +97,29 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 	fail := func(_ string, msg *message.Message) error {
 		var key string
 		var n int
+
 		_, err := fmt.Sscanf(msg.UUID, "%3s-%d", &key, &n)
 		if err != nil {
 			return err
 		}
+
 		mu.Lock()
 		if busy[key] {
 			fault = "two rows of a key at a time: " + msg.UUID
 		}
+
 		busy[key] = true
 		if n != next[key] {
 			fault = fmt.Sprintf("%s came while %d was next", msg.UUID, next[key])
 		}
 		mu.Unlock()
+
 		time.Sleep(time.Duration(rand.IntN(500)) * time.Microsecond)
 		mu.Lock()
 		defer mu.Unlock()
+
 		busy[key] = false
+
 		switch rand.IntN(20) {
 		case 0:
 			return outboxstore.Rejected(errBroker)
@@ -116,9 +128,11 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 		case 2:
 			return errBroker
 		}
+
 		next[key]++
 		return nil
 	}
+
 	p := &broker{fail: fail}
 	for i := range 3 {
 		store := []OutboxStore{b.OutboxStore, b.second}[i%2]
@@ -126,6 +140,7 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 			Batch: 30, Workers: 6, PerKey: 7, Poll: 20 * time.Millisecond, MaxRejections: 1000, MaxPause: 5 * time.Millisecond,
 		}))
 	}
+
 	for n := range perKey {
 		var batch []outboxstore.Envelope
 		for k := range keys {
@@ -133,9 +148,11 @@ func keysStayInOrderUnderFailures(t *testing.T, b *outboxBench) {
 		}
 		b.add(t, batch...)
 	}
+
 	within(t, 3*patience, func() bool { return p.count() >= keys*perKey }, "everything is published")
 	mu.Lock()
 	defer mu.Unlock()
+
 	assert.Empty(t, fault)
 	assert.Equal(t, keys*perKey, p.count())
 }
@@ -145,14 +162,17 @@ func stopDrainsAndGivesBack(t *testing.T, b *outboxBench) {
 	for i := range 50 {
 		batch = append(batch, envelope(fmt.Sprint(i)))
 	}
+
 	b.add(t, batch...)
 	begun := make(chan struct{}, 100)
 	release := make(chan struct{})
 	p := &broker{fail: func(string, *message.Message) error { begun <- struct{}{}; <-release; return nil }}
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 3, DrainTimeout: patience}))
+
 	for range 3 {
 		<-begun
 	}
+
 	stopped := ask(stop)
 	within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{Pending: 47, Leased: 3} }, "what waits is given back at once")
 	close(release)
@@ -166,15 +186,18 @@ func publisherThatDoesNotReturnCannotHoldRun(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("stuck"), envelope("fine"))
 	release := make(chan struct{})
 	defer close(release)
+
 	p := &broker{fail: func(_ string, msg *message.Message) error {
 		if msg.UUID == "stuck" {
 			<-release
 		}
 		return nil
 	}}
+
 	log := testlog.New()
 	stop := start(t, forwarder(t, b, p, outboxstore.ForwarderConfig{DrainTimeout: 50 * time.Millisecond, Logger: log}))
 	within(t, patience, func() bool { return p.count() == 1 }, "others go on")
+
 	// Wait for this before stopping, because Run waits only a limited time for the database.
 	within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{Leased: 1} }, "and are recorded")
 	require.NoError(t, stop())
@@ -189,6 +212,7 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 		<-msg.Context().Done()
 		return msg.Context().Err()
 	}}
+
 	for round := 0; ; round++ {
 		id := fmt.Sprint("slow", round)
 		b.add(t, envelope(id))
@@ -196,25 +220,30 @@ func publisherThatHeedsItsContextIsInterruptedWithoutBlame(t *testing.T, b *outb
 		<-begun
 		began := time.Now()
 		err := stop()
+
 		if time.Since(began) > 5*time.Second {
 			continue // Run may have timed out on the database and left the row leased; try again
 		}
+
 		require.NoError(t, err)
 		claimed := b.claim(t, 10)
 		require.Contains(t, ids(claimed), id)
 		assert.Zero(t, claimed[0].Rejections)
+
 		return
 	}
 }
 
 func panicGoesOnInTheCallersGoroutine(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("a"), envelope("bomb"), envelope("b"))
+
 	p := &broker{fail: func(_ string, msg *message.Message) error {
 		if msg.UUID == "bomb" {
 			panic("boom")
 		}
 		return nil
 	}}
+
 	log := testlog.New()
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{Workers: 1, Logger: log})
 	require.PanicsWithValue(t, "boom", func() { _ = f.Run(context.Background()) })
@@ -242,10 +271,12 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 		Lease: lease, PublishTimeout: 2 * lease, DrainTimeout: 50 * time.Millisecond,
 	}))
 	defer func() { close(release); _ = stop() }()
+
 	within(t, patience, func() bool { return source.without.Load() > 0 || source.lost.Load() }, "what waits is renewed, and it no more")
 	if source.lost.Load() || source.with.Load() == 0 {
 		return false
 	}
+
 	var taken []outboxstore.Claimed
 	require.Eventually(t, func() bool {
 		claimed, err := b.second.Claim(context.Background(), request(10))
@@ -253,6 +284,7 @@ func renewedWhilePublishing(t *testing.T, b *outboxBench, lease time.Duration) b
 		taken = append(taken, claimed...)
 		return len(taken) > 0
 	}, patience, lease/10, "the lease ends at last")
+
 	assert.Equal(t, slow, taken[0].Lease.Seq)
 	return true
 }
@@ -273,13 +305,16 @@ func (r *renewals) Renew(ctx context.Context, leases []outboxstore.Lease, lease 
 			counter = &r.with
 		}
 	}
+
 	if len(leases) > 0 {
 		counter.Add(1)
 	}
+
 	n, err := r.Source.Renew(ctx, leases, lease)
 	if errors.Is(err, outboxstore.ErrLeaseLost) {
 		r.lost.Store(true)
 	}
+
 	return n, err
 }
 
@@ -291,6 +326,7 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 		}
 		return nil
 	}}
+
 	log := testlog.New()
 	stop := start(t, forwarder(t, source, p, outboxstore.ForwarderConfig{MaxPause: 50 * time.Millisecond, Poll: 10 * time.Millisecond, Logger: log}))
 	b.add(t, envelope("first"))
@@ -299,8 +335,10 @@ func databaseOutageIsSurvived(t *testing.T, b *outboxBench) {
 	}, "it is noticed")
 	source.down.Store(false)
 	b.add(t, envelope("second"))
+
 	within(t, patience, func() bool { return p.has("second") && b.stats(t) == outboxstore.Stats{} }, "it goes on")
 	assert.True(t, log.Has("info", "can be claimed again"))
+
 	require.NoError(t, stop())
 	assert.Equal(t, 2, p.attempts(), "nothing is published twice: the outcome was kept")
 }
@@ -313,8 +351,10 @@ func runMayBeStoppedBeforeItStartsAndStartedAgain(t *testing.T, b *outboxBench) 
 	require.NoError(t, f.Run(ended))
 	stop := start(t, f)
 	b.add(t, envelope("a"))
+
 	within(t, patience, func() bool { return p.count() == 1 }, "it runs")
 	require.ErrorIs(t, f.Run(ended), outboxstore.ErrRunning)
+
 	require.NoError(t, stop())
 	require.NoError(t, f.Run(ended))
 }
@@ -329,7 +369,9 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 				}
 				return failure
 			}}
+
 			log := testlog.New()
+
 			// End the outage at the first claim after a backoff, when no publish is in progress.
 			// Otherwise one message could fail while another succeeds. That failure would count as
 			// a rejection, and MaxRejections is 1.
@@ -341,18 +383,22 @@ func outageEndsByItself(t *testing.T, b *outboxBench) {
 					up.Store(true)
 				}
 			}}
+
 			f := forwarder(t, source, p, outboxstore.ForwarderConfig{MaxPause: 100 * time.Millisecond, Poll: 50 * time.Millisecond, MaxRejections: 1, Logger: log})
 			start(t, f)
+
 			var batch []outboxstore.Envelope
 			for i := range 200 {
 				batch = append(batch, envelope(fmt.Sprint(name, i)))
 			}
+
 			b.add(t, batch...)
 			within(t, patience, func() bool {
 				return log.Has("error", "event=outbox_broker_unavailable", "times=3") || log.Count("error", "event=outbox_broker_unavailable") >= 3
 			}, "it pauses")
 			assert.Less(t, p.attempts(), 50*log.Count("error", "event=outbox_broker_unavailable"), "probes are few")
 			assert.Zero(t, b.stats(t).Dead)
+
 			ends.Store(true)
 			within(t, patience, func() bool { return p.count() == 200 }, "everything is published")
 			within(t, patience, func() bool { return b.stats(t) == outboxstore.Stats{} }, "and recorded")

@@ -47,9 +47,11 @@ func runOncePublishesOneBatchInOrder(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	assert.Equal(t, 4, n)
 	assert.Equal(t, []string{"c", "k1", "a", "k2"}, p.ids())
+
 	n, err = f.RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, 1, n)
+
 	n, err = f.RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Zero(t, n)
@@ -77,14 +79,17 @@ func messageArrivesAsItWasSent(t *testing.T, b *outboxBench) {
 	b.add(t, rich)
 	p := &broker{}
 	time.Sleep(5 * time.Millisecond) // make sure that rich is due by the database clock too
+
 	_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []string{"plain", "rich"}, p.ids())
 	assert.True(t, p.taken[0].Equals(plain.Message))
+
 	assert.Equal(t, message.Metadata{
 		outboxstore.MetadataSource: "the user's own", outboxstore.MetadataContentType: "text/html",
 		outboxstore.MetadataOccurredAt: "2020-01-02T03:04:05Z",
 	}, p.taken[1].Metadata)
+
 	assert.Equal(t, "billing", outboxstore.FromMessage("", p.taken[1]).Source)
 }
 
@@ -98,9 +103,11 @@ func cancellationStopsBeforeTheNextMessage(t *testing.T, b *outboxBench) {
 		}
 		return nil
 	}}
+
 	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	assert.Equal(t, 2, n)
+
 	claimed := b.claim(t, 10)
 	assert.Equal(t, []string{"c"}, ids(claimed), "a and b are recorded, c is given back at once")
 	assert.Zero(t, claimed[0].Rejections)
@@ -114,9 +121,11 @@ func rejectionSpendsOneAndParksItsKey(t *testing.T, b *outboxBench) {
 	require.NoError(t, err)
 	assert.Equal(t, 2, n)
 	assert.Equal(t, []string{"other", "other key"}, p.ids())
+
 	n, err = f.RunOnce(t.Context())
 	require.NoError(t, err)
 	assert.Zero(t, n, "the key waits for its head")
+
 	within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return err == nil && p.has("behind") }, "the dead row lets its key go on")
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, b.stats(t))
 	assert.Equal(t, 5, p.attempts())
@@ -137,10 +146,12 @@ func outageBesideASuccessSpendsNothing(t *testing.T, b *outboxBench) {
 func unclassifiedFailureIsARejectionOnlyBesideASuccess(t *testing.T, b *outboxBench) {
 	b.add(t, keyed("poison", "k"), keyed("behind", "k"))
 	p := &broker{fail: failing(errBroker, "poison")}
+
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{MaxRejections: 1, MaxPause: time.Millisecond})
 	for range 5 { // while no other message succeeds, it is retried and never becomes dead
 		within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return errors.Is(err, errBroker) }, "it is tried")
 	}
+
 	assert.Equal(t, outboxstore.Stats{Pending: 2}, b.stats(t))
 	i := 0
 	within(t, patience, func() bool {
@@ -150,6 +161,7 @@ func unclassifiedFailureIsARejectionOnlyBesideASuccess(t *testing.T, b *outboxBe
 		require.NoError(t, err)
 		return p.has("behind")
 	}, "judged when both are due at a time")
+
 	assert.Equal(t, outboxstore.Stats{Dead: 1}, b.stats(t))
 }
 
@@ -166,16 +178,19 @@ func undecodableRowDiesAlone(t *testing.T, b *outboxBench) {
 
 func panicGoesOnAfterTheOthersAreWrittenBack(t *testing.T, b *outboxBench) {
 	b.add(t, envelope("done"), keyed("bomb", "k"), keyed("behind", "k"), envelope("rest"))
+
 	p := &broker{fail: func(_ string, msg *message.Message) error {
 		if msg.UUID == "bomb" {
 			panic("boom")
 		}
 		return nil
 	}}
+
 	f := forwarder(t, b, p, outboxstore.ForwarderConfig{})
 	require.PanicsWithValue(t, "boom", func() { _, _ = f.RunOnce(t.Context()) })
 	assert.Equal(t, outboxstore.Stats{Pending: 2, Leased: 1}, b.stats(t))
 	assert.Equal(t, []string{"rest"}, ids(b.claim(t, 10)), "the key is closed until the lease expires")
+
 	if b.SQL {
 		assert.Equal(t, 1, b.countRows(t, "message_id = 'bomb' AND rejections = 1 AND state = 'leased'"))
 		assert.Equal(t, 1, b.countRows(t, "message_id = 'done' AND state = 'forwarded'"))
@@ -188,15 +203,18 @@ func runOnceRenewsBetweenMessages(t *testing.T, b *outboxBench) {
 	for lease := 2 * time.Second; ; lease *= 3 {
 		require.Less(t, lease, 20*time.Second, "a lease was not renewed")
 		b.claim(t, 10) // claim the rows that the previous round released
+
 		for i := range 4 {
 			b.add(t, envelope(fmt.Sprint(i, lease)))
 		}
+
 		stolen := 0
 		p := &broker{fail: func(string, *message.Message) error {
 			time.Sleep(lease/4 + 50*time.Millisecond) // a slow broker: the four messages take longer than one lease
 			stolen += len(b.claim(t, 10))
 			return nil
 		}}
+
 		n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
 		if stolen == 0 && n == 4 {
 			require.NoError(t, err)
@@ -211,6 +229,7 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 		slow := fmt.Sprint("slow ", lease)
 		late := fmt.Sprint("late ", lease)
 		b.add(t, envelope(slow), envelope(late))
+
 		stood := false
 		p := &broker{fail: func(_ string, msg *message.Message) error {
 			if msg.UUID == slow {
@@ -222,12 +241,14 @@ func rowWhoseLeaseRanOutIsNotPublished(t *testing.T, b *outboxBench) {
 			}
 			return nil
 		}}
+
 		_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{Lease: lease}).RunOnce(t.Context())
 		if stood {
 			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
 			assert.Equal(t, []string{slow}, p.ids())
 			return
 		}
+
 		within(t, patience, func() bool {
 			_, err := forwarder(t, b, &broker{}, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 			return err == nil && b.stats(t) == outboxstore.Stats{}
@@ -241,19 +262,24 @@ func outageSpendsNothing(t *testing.T, b *outboxBench) {
 		for i := range 40 {
 			batch = append(batch, envelope(fmt.Sprint(name, i)))
 		}
+
 		b.add(t, batch...)
 		down := &broker{fail: func(string, *message.Message) error { return failure }}
+
 		f := forwarder(t, b, down, outboxstore.ForwarderConfig{MaxPause: time.Millisecond})
 		for range 6 {
 			within(t, patience, func() bool { _, err := f.RunOnce(t.Context()); return errors.Is(err, errBroker) }, "it is tried")
 		}
+
 		assert.LessOrEqual(t, down.attempts(), 100, "not the whole batch is tried")
 		assert.Equal(t, outboxstore.Stats{Pending: 40}, b.stats(t))
+
 		p := &broker{}
 		within(t, patience, func() bool {
 			_, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 			return err == nil && p.count() == 40
 		}, "everything is published")
+
 		for _, row := range b.list(t, outboxstore.Filter{}) {
 			assert.Zero(t, row.Rejections)
 		}
@@ -269,6 +295,7 @@ func nothingIsOpenWhilePublishing(t *testing.T, b *outboxBench) {
 		defer cancel()
 		return b.work.Do(ctx, func(ctx context.Context) error { return b.exec(ctx, "UPDATE "+b.table()+" SET source = 'free'") })
 	}}
+
 	n, err := forwarder(t, b, p, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, 1, n)

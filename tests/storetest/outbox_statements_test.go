@@ -20,6 +20,7 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 	for _, d := range modes() {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			ctx := t.Context()
 			s := outboxstore.New(d.prepare(t)(t))
 			require.NoError(t, s.Check(ctx))
@@ -29,17 +30,20 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				Topic: hostile, Message: message.NewMessage(hostile, payload), Tenant: hostile, IdempotencyKey: hostile, OrderingKey: hostile,
 				ContentType: hostile, Source: hostile, OccurredAt: time.UnixMicro(-1).UTC(), DueAt: time.UnixMicro(1_700_000_000_123_456).UTC(),
 			}
+
 			rich.Message.Metadata.Set(hostile, hostile)
 			batch := []outboxstore.Envelope{rich, rich} // duplicates exercise the "find" statement
 			for i := range 1001 {                       // too many for one statement, which exercises "reserve"
 				batch = append(batch, outboxstore.Envelope{Topic: "t", Message: message.NewMessage(fmt.Sprint(i), nil)})
 			}
+
 			for range 2 {
 				results, err := s.AppendOwn(ctx, batch...)
 				require.NoError(t, err)
 				require.Equal(t, outboxstore.AlreadyEnqueued, results[1].Outcome)
 				require.Equal(t, payload, []byte(results[1].Envelope.Message.Payload))
 			}
+
 			stats, err := s.Stats(ctx)
 			require.NoError(t, err)
 			require.Equal(t, 1002, int(stats.Pending))
@@ -51,6 +55,7 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 				require.Len(t, claimed, n)
 				return claimed
 			}
+
 			selected, err := s.Claim(storage.WithOptions(ctx, storage.Options{Filter: storage.OnlyTopics(hostile)}), outboxstore.ClaimRequest{Owner: hostile, Limit: 5, Lease: time.Minute})
 			if strings.HasSuffix(d.name, "first release") {
 				require.ErrorContains(t, err, "custom SQL dialect")
@@ -63,11 +68,13 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 
 			first := claim(4)
 			require.Equal(t, rich, withoutContext(first[0].Envelope, rich))
+
 			ok := func(n int, err error) {
 				t.Helper()
 				require.NoError(t, err)
 				require.Equal(t, 1, n)
 			}
+
 			lease := func(i int) []outboxstore.Lease { return []outboxstore.Lease{first[i].Lease} }
 			ok(s.Renew(ctx, lease(0), time.Hour))
 			ok(s.Reject(ctx, []outboxstore.Rejection{{Lease: first[0].Lease, Error: hostile, Allowed: 1}}))
@@ -81,20 +88,25 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, dead, 1)
 			require.Equal(t, hostile, dead[0].LastError)
+
 			row, err := s.Read(ctx, dead[0].Seq)
 			require.NoError(t, err)
 			require.Equal(t, payload, []byte(row.Envelope.Message.Payload))
+
 			changed, err := s.Requeue(ctx, dead[0].Seq)
 			require.NoError(t, err)
 			require.Equal(t, 1, changed.Changed)
+
 			for _, c := range claim(1002 - 3) { // one is completed, one removed, one released for later
 				if c.Envelope.Topic == hostile {
 					ok(s.Reject(ctx, []outboxstore.Rejection{{Lease: c.Lease, Error: "no", Allowed: 1}}))
 				}
 			}
+
 			changed, err = s.DiscardAll(ctx, outboxstore.Filter{Topic: hostile})
 			require.NoError(t, err)
 			require.Equal(t, 1, changed.Changed)
+
 			require.Eventually(t, func() bool {
 				n, err := s.Purge(context.Background(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 				require.NoError(t, err)

@@ -15,8 +15,10 @@ func TestOutbox(t *testing.T) {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native"}, d.name) {
 			continue // claims, status updates and admin operations use separate transactions with a fixed isolation level
 		}
+
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			open := d.prepareSuite(t)
 			on := func(wait time.Duration) func(t testing.TB) (store, second storetest.OutboxStore) {
 				return func(t testing.TB) (store, second storetest.OutboxStore) {
@@ -24,15 +26,19 @@ func TestOutbox(t *testing.T) {
 					return outboxstore.New(work, outboxstore.LockWait(storetest.LongWait)), outboxstore.New(work, outboxstore.LockWait(wait))
 				}
 			}
+
 			h := storetest.OutboxHarness{New: on(storetest.LongWait), Features: d.features}
 			if !d.features.SingleWriter {
 				h.Impatient = on(storetest.ShortWait)
 			}
+
 			storetest.Outbox(t, h)
 		})
 	}
+
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()
+
 		storetest.Outbox(t, storetest.OutboxHarness{
 			New: func(testing.TB) (store, second storetest.OutboxStore) {
 				m := outboxstore.NewMemory(uow.NewMemory(), outboxstore.LockWait(storetest.LongWait))

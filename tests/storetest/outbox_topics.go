@@ -25,18 +25,22 @@ func onTopic(topic, id, key string) outboxstore.Envelope {
 // needsFilter skips the test if a custom store or dialect cannot filter by topic.
 func (b *outboxBench) needsFilter(t *testing.T) {
 	t.Helper()
+
 	if _, err := outboxstore.NewForwarder(b.OutboxStore, &broker{}, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")}); err != nil {
 		require.ErrorContains(t, err, "custom SQL dialect")
 		t.Skip("the dialect cannot filter by topic")
 	}
+
 	switch b.OutboxStore.(type) {
 	case *outboxstore.Store, *outboxstore.Memory:
 		return
 	}
+
 	b.add(t, onTopic("probe", "probe", ""))
 	if len(b.claimOnly(t, storage.ExceptTopics("probe"), 1)) > 0 {
 		t.Skip("the store ignores topic filters")
 	}
+
 	_, err := b.Complete(t.Context(), leases(b.claim(t, 1)), false)
 	require.NoError(t, err)
 }
@@ -54,6 +58,7 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 	for _, topic := range topics {
 		b.add(t, onTopic(topic, "unkeyed", ""), onTopic(topic, "keyed", "é "+topic))
 	}
+
 	attempts := map[string]int{}
 	for _, c := range []struct {
 		filter storage.TopicFilter
@@ -72,16 +77,20 @@ func claimSelectsTopics(t *testing.T, b *outboxBench) {
 			got = append(got, row.Envelope.Topic)
 			releases = append(releases, outboxstore.Release{Lease: row.Lease})
 		}
+
 		assert.ElementsMatch(t, slices.Concat(c.want, c.want), got)
 		_, err := b.Release(t.Context(), releases)
 		require.NoError(t, err)
+
 		for _, topic := range c.want {
 			attempts[topic]++
 		}
 	}
+
 	rows, err := b.List(t.Context(), outboxstore.Filter{Limit: 100})
 	require.NoError(t, err)
 	require.Len(t, rows, 2*len(topics))
+
 	for _, row := range rows {
 		assert.Equal(t, attempts[row.Envelope.Topic], row.Attempt, "an excluded row of %q was leased", row.Envelope.Topic)
 	}
@@ -117,11 +126,13 @@ func claimPassesExcludedRows(t *testing.T, b *outboxBench) {
 	for i := range 1010 {
 		excluded = append(excluded, onTopic("a", fmt.Sprint("keyed ", i), fmt.Sprint("key ", i)))
 	}
+
 	for i := range 10 {
 		e := onTopic("a", fmt.Sprint("unkeyed ", i), "")
 		e.OccurredAt = time.Now().Add(-time.Hour)
 		excluded = append(excluded, e)
 	}
+
 	b.add(t, excluded...)
 	b.add(t, onTopic("b", "unkeyed", ""), onTopic("b", "keyed", "z"))
 	assert.Equal(t, []string{"unkeyed", "keyed"}, ids(b.claimOnly(t, storage.OnlyTopics("b"), 2)))
@@ -135,6 +146,7 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
+
 	all := &broker{}
 	topics := []string{"a", "b", "c"}
 	for _, own := range topics {
@@ -145,15 +157,18 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 		require.NoError(t, err)
 		running.Go(func() { assert.NoError(t, f.Run(ctx)) })
 	}
+
 	for round := range 3 { // after the first round, the forwarders have finished their initial claims
 		b.add(t, onTopic("a", fmt.Sprint("a", round), ""), onTopic("b", fmt.Sprint("b", round), ""), onTopic("c", fmt.Sprint("c", round), ""))
 		within(t, patience, func() bool { return all.count() == 3*(round+1) }, "a commit wakes every forwarder")
 	}
+
 	var want []string
 	var batch []outboxstore.Envelope
 	for i := range 9 {
 		want, batch = append(want, fmt.Sprint(i)), append(batch, onTopic(topics[i%3], fmt.Sprint(i), "k"))
 	}
+
 	b.add(t, batch...)
 	within(t, patience, func() bool { return all.count() == 18 }, "the key passes from forwarder to forwarder")
 	assert.Equal(t, want, all.ids()[9:])

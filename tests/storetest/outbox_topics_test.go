@@ -27,6 +27,7 @@ func TestC13_DialectWithoutFilter(t *testing.T) {
 	require.NoError(t, err)
 	_, err = outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("a")})
 	require.ErrorContains(t, err, "claim_topics")
+
 	_, err = router.New(router.Config{
 		Outbox: struct{ router.Outbox }{store}, Routes: []router.Route{{Topics: []string{"a"}, Publisher: publisher}},
 	}, nil)
@@ -65,5 +66,6 @@ func TestC13_TopicsAndKeysStoredAsBlobs(t *testing.T) {
 			('a', 'key', CAST('k' AS BLOB), x'', '{}', 3), ('a', 'empty key', '', x'', '{}', 4)`)
 		return err
 	}))
+
 	require.Equal(t, []string{"topic", "key", "empty key"}, claimExcept(t, outboxstore.New(work), "b", 10))
 }

@@ -58,6 +58,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 	db, err := sqlx.Open("pgx", servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	_, err = db.Exec(tables + partitioning)
 	require.NoError(t, err)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
@@ -65,6 +66,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 	out := outboxstore.New(work)
 	keep := inboxstore.Retention{Processed: day, Stored: day, Dead: day}
 	purge := func(ctx context.Context) (int64, error) { return in.Purge(ctx, keep, rows) }
+
 	changed := func(n outboxstore.Changed, err error) (int64, error) { return int64(n.Changed), err }
 
 	const meant = `n % 2 = 0`
@@ -108,12 +110,14 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 				for n := range rows {
 					all = append(all, inboxstore.Envelope{Consumer: "c", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(n+1), nil)}})
 				}
+
 				results, err := in.AcceptOwn(ctx, all...)
 				for _, r := range results {
 					if r.Outcome == inboxstore.Accepted {
 						accepted++
 					}
 				}
+
 				return accepted, err
 			}, "state = 'a'"},
 	} {
@@ -122,14 +126,17 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 			require.NoError(t, err)
 			_, err = db.Exec(`INSERT INTO `+c.table+` (`+c.columns+`) SELECT `+c.values+` FROM generate_series(1, $1) AS n`, rows)
 			require.NoError(t, err)
+
 			n, err := c.change(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, rows/2, n)
+
 			var wrong int
 			right := meant
 			if c.changed != "" {
 				right = `(` + meant + `) <> (` + c.changed + `)`
 			}
+
 			require.NoError(t, db.Get(&wrong, `SELECT count(*) FROM (SELECT *, message_id::int AS n FROM `+c.table+`) AS left_over WHERE `+right))
 			require.Zero(t, wrong, "rows that were taken for others")
 		})
@@ -172,13 +179,16 @@ func TestA4_A14_ChangesThatTheInboxCannotBear(t *testing.T) {
 			db, err := sqlx.Open("pgx", servicetest.PostgresDSN(t))
 			require.NoError(t, err)
 			defer func() { require.NoError(t, db.Close()) }()
+
 			_, err = db.Exec(tables + c.change)
 			require.NoError(t, err)
+
 			err = inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres)).Check(t.Context())
 			if c.fault == "" {
 				require.NoError(t, err)
 				return
 			}
+
 			require.ErrorContains(t, err, "inbox_messages")
 			require.ErrorContains(t, err, c.fault)
 		})

@@ -31,6 +31,7 @@ SELECT ?2, ?3, ?4, ?5, ?6, unhex(?7), ?8, ?9, ?10, ?11, coalesce(?12, 0) WHERE ?
 ON CONFLICT DO NOTHING
 RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 `
+
 	own := firstRelease(dialect.SQLite, "sqlite")
 	text, err := fs.ReadFile(own.SQL, "outbox.sql")
 	require.NoError(t, err)
@@ -44,11 +45,13 @@ func TestD8_CustomAppendTakesPrecedence(t *testing.T) {
 -- name: append
 SELECT no_such_function(?1, ?2);
 `
+
 	own := dialect.SQLite
 	text, err := fs.ReadFile(own.SQL, "outbox.sql")
 	require.NoError(t, err)
 	own.SQL = adapted{own: fstest.MapFS{"outbox.sql": {Data: append(text, custom...)}}, FS: own.SQL}
 	outbox := outboxstore.New(database{driver: "sqlite", dialect: own}.prepare(t)(t))
+
 	_, err = outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("1", nil)})
 	require.ErrorContains(t, err, "no_such_function")
 }

@@ -27,16 +27,20 @@ func (d database) connect(t testing.TB, dsn string) pool {
 	if d.mode != 0 {
 		return d.connectNative(t, dsn)
 	}
+
 	db, err := sqlx.Open(d.driver, dsn)
 	require.NoError(t, err)
 	db.SetMaxIdleConns(20) // the default closes most connections after each transaction
+
 	if d.features.SingleConnection {
 		db.SetMaxOpenConns(1)
 	}
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	if d.sqlx {
 		return pool{beginner: uow.SQLX(db, d.options...), db: db.DB}
 	}
+
 	return pool{beginner: uow.SQL(db.DB, d.options...), db: db.DB}
 }
 
@@ -44,16 +48,20 @@ func (d database) connectNative(t testing.TB, dsn string) pool {
 	config, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
 	config.ConnConfig.DefaultQueryExecMode = d.mode
+
 	if d.features.SingleConnection {
 		config.MaxConns = 1
 	}
+
 	native, err := pgxpool.NewWithConfig(context.Background(), config)
 	require.NoError(t, err)
+
 	p := pool{beginner: pgxuow.Pool(native), native: native}
 	t.Cleanup(func() {
 		p.requireIdle(t) // Close would wait forever for a leaked connection
 		native.Close()
 	})
+
 	return p
 }
 

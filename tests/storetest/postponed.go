@@ -54,9 +54,11 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	tombstone.Metadata = map[string]string{"Gr\xf6\xdfe": "cp1252", "Gr?e": "clean", "Gr??e": "clean as well"}
 	twin := failed("order 7 anew") // a different message with the same idempotency key
 	twin.Key.Tenant = "t"
+
 	twin.Key.IdempotencyKey = "k"
 	assert.Equal(t, 1, b.postpone(t, t.Context(), p, never))
 	assert.Equal(t, 2, b.postpone(t, t.Context(), p, moment), "the last word counts")
+
 	b.postpone(t, t.Context(), twin, 2*moment)
 
 	messages, _ := subscribe(t, b.StoredStore, quick())
@@ -65,18 +67,22 @@ func failedMessageComesAgainAsItWasDelivered(t *testing.T, b *storedBench) {
 	assert.Equal(t, p.Payload, []byte(msg.Payload))
 	assert.Equal(t, p.Metadata, map[string]string(msg.Metadata))
 	assert.Equal(t, p.Key, keyOf(t, msg))
+
 	b.done(t, msg)
 
 	msg = receive(t, messages)
 	assert.Equal(t, twin.Key, keyOf(t, msg))
+
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	assert.Equal(t, inbox.Duplicate, outcome)
+
 	msg.Ack()
 	b.postpone(t, t.Context(), tombstone, moment)
 	msg = receive(t, messages)
 	assert.Nil(t, []byte(msg.Payload))
 	assert.Equal(t, tombstone.Metadata, map[string]string(msg.Metadata))
+
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "order 7", "tombstone")
@@ -89,11 +95,13 @@ func deliveryBesideAWaitingCopyIsHandled(t *testing.T, b *storedBench) {
 	outcome, err := b.handle(b.second, plainKey("a"), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)
 	outcome, err = b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Duplicate, outcome)
+
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
@@ -109,10 +117,12 @@ func failedAcceptedMessageStaysAccepted(t *testing.T, b *storedBench) {
 		require.Equal(t, n, b.postpone(t, msg.Context(), redelivered(t, msg), moment))
 		msg.Ack()
 	}
+
 	msg := receive(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
+
 	changed := parcel("a")
 	changed.Message.Payload = []byte("changed")
 	again := b.take(t, changed)[0]
@@ -130,15 +140,18 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 		e.OrderingKey = id[:1]
 		all = append(all, e)
 	}
+
 	b.take(t, all...)
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
+
 	var order []string
 	failures := 0
 	deadline := time.Now().Add(patience)
 	for len(order) < len(all) {
 		msg := receive(t, messages)
+
 		// x0 keeps failing until y0 has run, because y0 can start later than two backoffs.
 		if msg.UUID == "x0" && (failures < 2 || (len(order) == 0 && time.Now().Before(deadline))) {
 			failures++
@@ -146,9 +159,11 @@ func laterMessagesOfItsKeyWaitBehindAFailedOne(t *testing.T, b *storedBench) {
 			msg.Ack()
 			continue
 		}
+
 		b.done(t, msg)
 		order = append(order, msg.UUID)
 	}
+
 	assert.Equal(t, []string{"y0", "x0", "x1", "x2"}, order)
 	b.requireStored(t, inboxstore.Stored{})
 }
@@ -163,6 +178,7 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		return kept
 	}
+
 	require.False(t, behind("x0"), "nothing waits")
 	first := failed("x0")
 	first.OrderingKey = "x"
@@ -172,8 +188,10 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 	require.True(t, behind("x1"), "it came again")
 	require.False(t, behind("x0"), "it came again, and is the first")
 	require.False(t, behind("y0"))
+
 	cfg := quick()
 	cfg.Workers = 4
+
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	for _, want := range []string{"x0", "x1", "x2"} {
 		msg := receive(t, messages)
@@ -181,6 +199,7 @@ func deliveriesArePutBehindAFailedOneOfTheirKey(t *testing.T, b *storedBench) {
 		require.True(t, behind("x3"), "while one of them is handled")
 		b.done(t, msg)
 	}
+
 	b.done(t, receive(t, messages))
 	require.Eventually(t, func() bool { return !behind("x4") }, patience, time.Millisecond)
 	b.requireEffects(t, "x0", "x1", "x2", "x3")
@@ -194,17 +213,21 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 		p.OrderingKey = id[:1]
 		return p
 	}
+
 	b.postpone(t, t.Context(), ordered("x0"), never)
 	kept, waits, err := b.postponer().Behind(t.Context(), ordered("x0"))
 	require.NoError(t, err)
 	require.False(t, kept)
 	require.True(t, waits)
+
 	kept, _, err = b.postponer().Behind(t.Context(), ordered("x1"))
 	require.NoError(t, err)
 	require.True(t, kept)
+
 	outcome, err := b.handle(b.second, plainKey("x0"), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	require.NoError(t, b.postponer().Retire(t.Context(), plainKey("x0")))
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	b.done(t, receive(t, messages)) // x1
@@ -212,6 +235,7 @@ func handledMessageLetsItsKeyGoOn(t *testing.T, b *storedBench) {
 	b.postpone(t, t.Context(), ordered("y0"), never)
 	_, err = b.handle(b.second, plainKey("y0"), nil) // as if the process crashed before calling Retire
 	require.NoError(t, err)
+
 	kept, _, err = b.postponer().Behind(t.Context(), ordered("y1"))
 	require.NoError(t, err)
 	require.False(t, kept)
@@ -225,6 +249,7 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 	for n := 1; n < 3; n++ {
 		require.Equal(t, n, b.postpone(t, t.Context(), failed("a"), 0))
 	}
+
 	b.requireStored(t, inboxstore.Stored{})
 	_, _, err := b.postponer().Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: consumer}}, nil)
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
@@ -233,11 +258,14 @@ func countedAndNotKept(t *testing.T, b *storedBench) {
 	stale, _, closeIt := receiveExpiring(t, b.StoredStore, minLease)
 	others, _ := subscribe(t, b.second, quick())
 	msg := receive(t, others)
+
 	_, _, err = b.postponer().Postpone(context.WithoutCancel(stale.Context()), redelivered(t, stale), func(int) time.Duration { return never })
 	require.ErrorIs(t, err, inbox.ErrInFlight)
+
 	outcome, err := b.handle(b.second, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	msg.Ack()
 	stale.Nack()
 	closeIt()
@@ -251,13 +279,16 @@ func interruptedTryCountsForNothing(t *testing.T, b *storedBench) {
 	for range 3 {
 		receive(t, messages).Nack()
 	}
+
 	msg := receive(t, messages)
 	rows := b.waiting(t, inboxstore.DeadFilter{})
 	require.Len(t, rows, 1)
 	assert.Equal(t, "away after 1", fmt.Sprint(rows[0].LastError, " after ", rows[0].Attempts))
+
 	changed, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	require.Zero(t, changed.Changed, "the retry is running")
+
 	b.done(t, msg)
 	closeIt()
 }

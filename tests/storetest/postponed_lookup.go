@@ -36,6 +36,7 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 	for _, text := range []string{"retrying", unusual, longest, "null", "007"} {
 		b.postpone(t, b.routed(t.Context(), delivery.Details{}), failedWithKey(text, text), never)
 	}
+
 	accepted := parcel("accepted")
 	accepted.OrderingKey = "accepted"
 	b.take(t, accepted)
@@ -44,6 +45,7 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 
 	var calls sync.WaitGroup
 	defer calls.Wait()
+
 	check := func(id, orderingKey string, want bool) {
 		calls.Go(func() {
 			ctx := b.routed(t.Context(), delivery.Details{Queueing: delivery.Queueing{KeepIdentical: true}})
@@ -53,6 +55,7 @@ func concurrentDeliveriesFindTheirStoredMessages(t *testing.T, b *storedBench) {
 			assert.Equal(t, want, kept, "ID %q, ordering key %q", id, orderingKey)
 		})
 	}
+
 	for i, text := range []string{"retrying", unusual, longest, "null", "007", "accepted", "dead", "new"} {
 		check(fmt.Sprint("later ", i), text, text != "dead" && text != "new")
 		check(text, "", text != "accepted" && text != "new")
@@ -82,19 +85,23 @@ func recordKeyStaysUnderOneOrderingKey(t *testing.T, b *storedBench) {
 			for _, key := range test.stored {
 				b.postpone(t, t.Context(), failedWithKey(unique(key), unique(key)), never)
 			}
+
 			details := delivery.Details{
 				RecordKeys: delivery.RecordKeys{Record: unique(record), Partition: unique(partition)},
 				Queueing:   delivery.Queueing{KeepIdentical: redelivery},
 			}
+
 			p := failedWithKey(unique("new"), unique(test.own))
 			kept, _, err := b.postponer().Behind(b.routed(t.Context(), details), p)
 			require.NoError(t, err)
 			assert.Equal(t, test.want != "", kept, "%+v", test)
+
 			lane, err := storeapi.InboxOf(b.postponer()).Lanes.Lane(t.Context(), p, details)
 			require.NoError(t, err)
 			assert.Equal(t, unique(cmp.Or(test.want, test.own)), lane.Key, "%+v", test)
 			assert.Equal(t, !kept, lane.Head == "", "%+v", test)
 			assert.Equal(t, test.own == record && test.want == partition, lane.Merged, "%+v", test)
+
 			if kept {
 				require.NoError(t, b.postponer().Retire(t.Context(), plainKey(unique(test.want))))
 				kept, _, err = b.postponer().Behind(t.Context(), failedWithKey(unique("next"), unique(test.want)))

@@ -40,6 +40,7 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 		p.Error = fmt.Sprint("error ", i)
 		b.postpone(t, t.Context(), p, never)
 	}
+
 	b.take(t, parcel("no failure"))
 	other := failed("elsewhere")
 	other.Key.Consumer = "mailing"
@@ -48,14 +49,17 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	require.Len(t, b.waiting(t, inboxstore.DeadFilter{}), 5)
 	require.Len(t, b.waiting(t, inboxstore.DeadFilter{Consumer: consumer}), 4)
 	require.Empty(t, b.waiting(t, inboxstore.DeadFilter{Consumer: consumer, Age: time.Hour}))
+
 	rows := b.waiting(t, inboxstore.DeadFilter{Error: "error 1", Topic: "orders"})
 	require.Len(t, rows, 1)
+
 	row, err := store.ReadWaiting(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	assert.Equal(t, "billing m1 orders 1 error 1 payload of m1", fmt.Sprint(row.Consumer, " ", row.Envelope.Message.UUID, " ", row.Envelope.Topic, " ",
 		row.Attempts, " ", row.LastError, " ", string(row.Envelope.Message.Payload)))
 	assert.WithinDuration(t, time.Now().Add(never), row.Envelope.DueAt, time.Minute)
 	assert.WithinDuration(t, time.Now(), row.FailedAt, time.Minute)
+
 	_, err = store.ReadWaiting(t.Context(), 999)
 	require.ErrorIs(t, err, inboxstore.ErrNoRow)
 
@@ -65,11 +69,13 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	changed, err := store.GiveUp(t.Context(), row.Seq, 999)
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 2, Changed: 1}, changed)
+
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
 	assert.Equal(t, "billing m1 orders 1 error 1", fmt.Sprint(dead[0].Consumer, " ", dead[0].Envelope.Message.UUID, " ", dead[0].Envelope.Topic, " ",
 		dead[0].Attempts, " ", dead[0].LastError))
+
 	changed, err = store.GiveUpAll(t.Context(), inboxstore.DeadFilter{Consumer: "mailing"})
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
@@ -77,12 +83,15 @@ func operatorDecidesAboutWaitingMessages(t *testing.T, b *storedBench) {
 	changed, err = store.RetryAllNow(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(t, err)
 	require.Equal(t, 3, changed.Changed)
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 4 {
 		b.done(t, receive(t, messages))
 	}
+
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
 	b.requireEffects(t, "m0", "m2", "m3", "no failure")
+
 	changed, err = store.RetryNow(t.Context(), row.Seq)
 	require.NoError(t, err)
 	require.Equal(t, 0, changed.Changed)
@@ -97,12 +106,14 @@ func messageWhoseKeyIsBeingHandledIsNotGivenUp(t *testing.T, b *storedBench) {
 		p.Key.IdempotencyKey = "key of " + id
 		b.postpone(t, t.Context(), p, never)
 	}
+
 	other := inbox.Key{Consumer: consumer, MessageID: "other", IdempotencyKey: "key of a"}
 	leases := b.second.(middleware.LeaseStore)
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		_, _, err := leases.TakeLease(ctx, other, time.Minute)
 		return err
 	}))
+
 	changed, err := store.GiveUpAll(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Changed{Asked: 2, Changed: 1}, changed)
@@ -118,15 +129,18 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	e.Source = "shop"
 	e.OccurredAt = time.Date(2026, 1, 2, 3, 4, 5, 6000, time.UTC)
 	b.take(t, e)
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for range 2 {
 		msg := receive(t, messages)
 		b.postpone(t, msg.Context(), redelivered(t, msg), moment)
 		msg.Ack()
 	}
+
 	msg := receive(t, messages)
 	p := redelivered(t, msg)
 	require.True(t, inboxstore.WasAccepted(msg.Context(), p.Key))
+
 	store := b.StoredStore.(waitingLister)
 	said := func(e outboxstore.Envelope) string {
 		return fmt.Sprint(e.Topic, " ", e.ContentType, " ", e.Source, " ", e.OccurredAt.UTC().Format(time.RFC3339Nano))
@@ -136,6 +150,7 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 		Consumer: consumer, MessageID: "a", Topic: "another", Payload: p.Payload, Error: "dead", Attempts: 3,
 	}))
 	msg.Ack()
+
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
@@ -148,6 +163,7 @@ func failedMessageKeepsWhatItsRowSays(t *testing.T, b *storedBench) {
 	msg.Ack()
 	_, err = store.GiveUpAll(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	dead, err = store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
@@ -161,11 +177,13 @@ func purgeTakesCopiesOfHandledMessages(t *testing.T, b *storedBench) {
 	_, err := b.handle(b.second, plainKey("a"), nil)
 	require.NoError(t, err)
 	b.postpone(t, t.Context(), failed("b"), never)
+
 	require.Eventually(t, func() bool { // SQLite's clock has a resolution of one millisecond
 		n, err := b.StoredStore.(purger).Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
 		require.NoError(t, err)
 		return n > 0
 	}, patience, time.Millisecond)
+
 	b.requireStored(t, inboxstore.Stored{Waiting: 1})
 	b.requireEffects(t, "a")
 }
@@ -180,17 +198,21 @@ func messagesBehindAFailedOneAreGivenUp(t *testing.T, b *storedBench) {
 	for _, id := range []string{"x0", "x1", "x2"} {
 		p := failed(id)
 		p.OrderingKey = "x"
+
 		if id == "x0" {
 			b.postpone(t, t.Context(), p, never)
 			continue
 		}
+
 		kept, _, err := b.postponer().Behind(t.Context(), p)
 		require.NoError(t, err)
 		require.True(t, kept)
 	}
+
 	rows := b.waiting(t, inboxstore.DeadFilter{Consumer: consumer})
 	require.Len(t, rows, 3)
 	assert.Contains(t, rows[2].LastError, "waits behind")
+
 	changed, err := b.StoredStore.(waitingLister).GiveUpAll(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	assert.Equal(t, inboxstore.Changed{Asked: 3, Changed: 3}, changed)
@@ -205,16 +227,20 @@ func orderedMessageIsGivenUp(t *testing.T, b *storedBench) {
 		e.OrderingKey = "x"
 		b.take(t, e)
 	}
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)
 	b.postpone(t, msg.Context(), redelivered(t, msg), never)
 	msg.Ack()
+
 	rows := b.waiting(t, inboxstore.DeadFilter{Consumer: consumer})
 	require.Len(t, rows, 1)
+
 	_, err := b.StoredStore.(waitingLister).GiveUp(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	msg = receive(t, messages)
 	require.Equal(t, "x1", msg.UUID)
+
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
 	require.Equal(t, yes, b.take(t, parcel("x0"))[0].Outcome, "its id is free")

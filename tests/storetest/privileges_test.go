@@ -22,10 +22,12 @@ func newRole(t testing.TB, owner string) role {
 	require.NoError(t, err)
 	block := regexp.MustCompile("(?s)```sql\n(GRANT .*?)```").FindSubmatch(documented)
 	require.NotNil(t, block, "docs/security.md shows no GRANT")
+
 	r := role{name: "service_" + strings.ToLower(watermill.NewULID())}
 	r.grants = strings.ReplaceAll(string(block[1]), " TO shop;", " TO "+r.name+";")
 	execute(t, owner, "CREATE ROLE "+r.name+" LOGIN PASSWORD 'service'")
 	t.Cleanup(func() { execute(t, owner, "DROP OWNED BY "+r.name+"; DROP ROLE "+r.name) })
+
 	return r
 }
 

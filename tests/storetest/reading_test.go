@@ -20,6 +20,7 @@ func TestA14_ReadingWaitsForNoWriter(t *testing.T) {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(1)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	in := inboxstore.New(work)
@@ -28,6 +29,7 @@ func TestA14_ReadingWaitsForNoWriter(t *testing.T) {
 	writer, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, writer.Rollback()) }()
+
 	for name, read := range map[string]func(context.Context) error{
 		"check the inbox":  in.Check,
 		"check the outbox": out.Check,

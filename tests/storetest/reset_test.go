@@ -23,6 +23,7 @@ func (d database) sqliteFiles(suite testing.TB, tables string) func(testing.TB) 
 		p := d.connect(suite, "file:"+filepath.Join(suite.TempDir(), "test.db")+
 			"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)&_pragma=foreign_keys(1)&_pragma=synchronous(OFF)")
 		p.run(t, tables)
+
 		return reusable{p, func(t testing.TB) {
 			// Newer tables come first, because they may reference older ones.
 			var script string
@@ -38,16 +39,19 @@ func (d database) postgresSchemas(suite testing.TB, tables string) func(testing.
 	if d.parts {
 		tables += partitioning
 	}
+
 	dsn := servicetest.PostgresDSN(suite)
 	var service role
 	if d.features.Restricted {
 		service = newRole(suite, dsn)
 	}
+
 	created := 0
 	return func(t testing.TB) reusable {
 		created++
 		schema := fmt.Sprint("schema_", created)
 		address := d.parameter(t, dsn, "search_path", schema)
+
 		script := "CREATE SCHEMA " + schema + ";\n" + tables
 		owner := d.connect(suite, address)
 		db := reusable{owner, func(t testing.TB) { owner.run(t, d.resetScript()) }}
@@ -56,6 +60,7 @@ func (d database) postgresSchemas(suite testing.TB, tables string) func(testing.
 		} else {
 			owner.run(t, script)
 		}
+
 		return db
 	}
 }

@@ -112,11 +112,13 @@ func Stored(t *testing.T, h StoredHarness) {
 		{"B7_OrderedMessageIsGivenUp", h.Features.SQL, orderedMessageIsGivenUp},
 		{"B7_MessageWhoseKeyIsBeingHandledIsNotGivenUp", h.Features.SQL, messageWhoseKeyIsBeingHandledIsNotGivenUp},
 	}
+
 	for _, test := range tests {
 		if test.when {
 			t.Run(test.name, func(t *testing.T) { test.run(t, newStoredBench(t, h.New, h.Features)) })
 		}
 	}
+
 	if h.Impatient != nil {
 		t.Run("B1_WaitForAnOpenAcceptIsBounded", func(t *testing.T) {
 			waitForAnOpenAcceptIsBounded(t, newStoredBench(t, h.Impatient, h.Features))
@@ -189,11 +191,13 @@ func subscribe(t testing.TB, store StoredStore, cfg inboxstore.SubscriberConfig)
 // on a slow machine.
 func receiveExpiring(t *testing.T, store StoredStore, lease time.Duration) (msg *message.Message, used time.Duration, closeIt func()) {
 	t.Helper()
+
 	for ; ; lease *= 2 {
 		require.Less(t, lease, patience, "the message is not delivered")
 		cfg := quick()
 		cfg.Lease = lease
 		cfg.HandleTimeout = lease
+
 		messages, closeIt := subscribe(t, store, cfg)
 		select {
 		case msg := <-messages:
@@ -222,11 +226,13 @@ func (b *storedBench) handle(store StoredStore, key inbox.Key, also func(ctx con
 		if outcome, err = store.TryBegin(ctx, key); err != nil || outcome != inbox.Fresh {
 			return err
 		}
+
 		if also != nil {
 			if err := also(ctx); err != nil {
 				return err
 			}
 		}
+
 		return b.effectOn(ctx, store.UnitOfWork(), key.MessageID)
 	}, uow.Retry(retries))
 	return outcome, err

@@ -48,6 +48,7 @@ func acceptedResultsComeInTheOrderGiven(t *testing.T, b *storedBench) {
 	otherConsumer.Consumer = "audit"
 
 	results := b.take(t, parcel("z"), parcel("stored"), sameKey, parcel("a"), otherTenant, otherTopic, otherConsumer, parcel("z"), sameKey)
+
 	stored, outcomes := acceptedIDs(results)
 	assert.Equal(t, []inboxstore.Outcome{yes, no, no, yes, yes, no, yes, no, no}, outcomes)
 	assert.Equal(t, []string{"z", "stored", "stored", "a", "other tenant", "stored", "stored", "z", "stored"}, stored)
@@ -74,10 +75,12 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 	e.Message.Metadata = message.Metadata{"html": "<a href=\"x\">&\u2028</a>", "empty": "", "k\"ey": "\\ \n ü"}
 	e.Message.Payload = []byte{0, 1, 0xff, '\''}
 	b.take(t, e)
+
 	again := b.take(t, e)[0]
 	require.Equal(t, no, again.Outcome)
 	assert.Equal(t, e.Message.Metadata, again.Envelope.Message.Metadata)
 	assert.Equal(t, e.Message.Payload, again.Envelope.Message.Payload)
+
 	again.Envelope.Message = e.Message
 	assert.Equal(t, e, again.Envelope)
 
@@ -95,9 +98,11 @@ func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 	outcome, err := b.handle(b.StoredStore, key, nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	other := parcel("other id")
 	other.Tenant = "t"
 	other.IdempotencyKey = "k"
+
 	for _, r := range b.take(t, parcel("by broker"), other) {
 		assert.Equal(t, no, r.Outcome)
 		assert.Zero(t, r.Seq)
@@ -107,6 +112,7 @@ func handledMessageIsAlreadyAccepted(t *testing.T, b *storedBench) {
 		assert.Equal(t, "t", r.Envelope.Tenant+strings.Repeat("t", 1-len(r.Envelope.Tenant)))
 		assert.Empty(t, r.Envelope.Message.Payload)
 	}
+
 	b.requireStored(t, inboxstore.Stored{})
 }
 
@@ -130,7 +136,9 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 				return outcome.err
 			})
 		})
+
 		<-staged
+
 		answer := ask(func() inboxstore.Outcome {
 			results, err := b.second.AcceptOwn(context.Background(), parcel(id), parcel(id+"+"))
 			if !assert.NoError(t, err) {
@@ -139,9 +147,11 @@ func duplicateOfAnOpenAcceptWaits(t *testing.T, b *storedBench) {
 			assert.Equal(t, yes, results[1].Outcome)
 			return results[0].Outcome
 		})
+
 		requireBlocked(t, b.bench, 1, answer)
 		close(finish)
 		assert.Equal(t, outcome.want, receive(t, answer))
+
 		wg.Wait()
 	}
 }
@@ -172,6 +182,7 @@ func rollbackLeavesNothingAccepted(t *testing.T, b *storedBench) {
 func callersTransactionAccepts(t *testing.T, b *storedBench) {
 	store, ok := b.StoredStore.(TxAcceptor)
 	require.True(t, ok, "the store cannot join")
+
 	require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := b.work.Conn(ctx)
 		require.NoError(t, err)
@@ -179,13 +190,16 @@ func callersTransactionAccepts(t *testing.T, b *storedBench) {
 		results, err := store.AcceptTx(context.Background(), tx, parcel("given"))
 		require.NoError(t, err)
 		assert.Equal(t, yes, results[0].Outcome)
+
 		results, err = b.Accept(ctx, parcel("given"), parcel("carried"))
 		require.NoError(t, err)
 		assert.Equal(t, []inboxstore.Outcome{no, yes}, []inboxstore.Outcome{results[0].Outcome, results[1].Outcome})
+
 		_, err = store.AcceptTx(context.Background(), tx, parcel("refused"), parcel(""))
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
 		return errUndo
 	}), errUndo)
+
 	b.requireStored(t, inboxstore.Stored{})
 }
 
@@ -197,6 +211,7 @@ func ownAcceptWhateverTheContextCarries(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		return errUndo
 	}), errUndo)
+
 	results := b.take(t, parcel("carried"), parcel("own"))
 	_, outcomes := acceptedIDs(results)
 	require.Equal(t, []inboxstore.Outcome{yes, no}, outcomes)
@@ -207,6 +222,7 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 	if b.SingleWriter {
 		n = 2_300 // still needs several statements for each consumer
 	}
+
 	batch := make([]inboxstore.Envelope, n)
 	for i := range batch {
 		batch[i] = parcel(fmt.Sprintf("id-%d", (i*7919)%n))
@@ -214,8 +230,10 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 			batch[i].Consumer = "audit"
 		}
 	}
+
 	results := b.take(t, batch...)
 	require.Len(t, results, n)
+
 	for i, r := range results {
 		require.Equal(t, yes, r.Outcome)
 		require.Equal(t, batch[i].Consumer, r.Envelope.Consumer)
@@ -224,6 +242,7 @@ func anyNumberOfSeveralConsumers(t *testing.T, b *storedBench) {
 			require.Greater(t, r.Seq, results[i-2].Seq, "of one consumer")
 		}
 	}
+
 	for _, r := range b.take(t, batch...) {
 		require.Equal(t, no, r.Outcome)
 	}
@@ -238,6 +257,7 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 		rounds = 3
 		n = 50
 	}
+
 	for round := range rounds {
 		var wg sync.WaitGroup
 		fresh := make([]int, 2)
@@ -248,15 +268,18 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 				if side == 1 {
 					at = n - 1 - i
 				}
+
 				batch[i] = parcel(fmt.Sprintf("%d-%d", round, at))
 				if at%2 == 0 { // same idempotency key, different message ID
 					batch[i] = parcel(fmt.Sprintf("%d-%d-%d", side, round, (at*7919)%1000))
 					batch[i].IdempotencyKey = fmt.Sprintf("%d-%d", round, at)
 				}
+
 				if at%3 == 0 {
 					batch[i].Consumer = "audit"
 				}
 			}
+
 			wg.Go(func() {
 				store := []StoredStore{b.StoredStore, b.second}[side]
 				assert.NoError(t, store.UnitOfWork().Do(context.Background(), func(ctx context.Context) error {
@@ -270,6 +293,7 @@ func oppositeAcceptsCannotDeadlock(t *testing.T, b *storedBench) {
 				}))
 			})
 		}
+
 		wg.Wait()
 		require.Equal(t, n, fresh[0]+fresh[1])
 	}
@@ -281,6 +305,7 @@ func everyFaultIsNamedBeforeAnythingIsWritten(t *testing.T, b *storedBench) {
 		nobody.Consumer = ""
 		long := parcel("b")
 		long.Consumer = strings.Repeat("x", 256)
+
 		_, err := b.Accept(ctx, parcel("good"), nobody, long)
 		require.ErrorIs(t, err, outboxstore.ErrInvalid)
 		assert.ErrorContains(t, err, "envelope 1: outboxstore: the envelope is invalid: Consumer is empty")
@@ -290,12 +315,15 @@ func everyFaultIsNamedBeforeAnythingIsWritten(t *testing.T, b *storedBench) {
 		other.Consumer = "zzz" // sorts last, so it would be written last
 		big := parcel("big")
 		big.Message.Payload = make([]byte, outboxstore.DefaultMaxPayload+1)
+
 		_, err = b.Accept(ctx, parcel("good"), other, big)
 		require.ErrorIs(t, err, inbox.ErrNoMessageID)
 		assert.ErrorContains(t, err, "envelope 1: inbox: the message has no ID")
 		assert.ErrorContains(t, err, "Message.Payload has 1048577 bytes, at most 1048576")
+
 		_, err = b.Accept(ctx, parcel("fine"))
 		return err
 	}))
+
 	b.requireStored(t, inboxstore.Stored{Accepted: 1})
 }

@@ -23,13 +23,16 @@ func deliveryOfAnAcceptedMessageIsSkipped(t *testing.T, b *storedBench) {
 		require.NoError(t, err)
 		require.Equal(t, inbox.Duplicate, outcome)
 	}
+
 	skip()
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)
 	skip()
+
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	skip()
 	msg.Ack()
 	skip()
@@ -46,6 +49,7 @@ func twoStoresOnOneUnitOfWork(t *testing.T, b *storedBench) {
 	outcome, err := b.handle(b.second, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
@@ -83,11 +87,14 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	first.Topic = "webhook"
 	b.take(t, first)
 	messages, closeIt := subscribe(t, b.StoredStore, quick())
+
 	b.bury(t, receive(t, messages))
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
+
 	rows, err := b.StoredStore.(DeadLetters).ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+
 	dead := rows[0].Envelope
 	dead.Message = first.Message
 	require.Equal(t, first.Envelope, dead, "it is kept as it was accepted")
@@ -96,18 +103,24 @@ func buriedMessageIsDeadAndItsIDFree(t *testing.T, b *storedBench) {
 	fixed.Message.Payload = []byte("fixed")
 	fixed.Tenant = "t"
 	fixed.IdempotencyKey = "k"
+
 	result := b.take(t, fixed)[0]
 	require.Equal(t, yes, result.Outcome)
+
 	msg := receive(t, messages)
 	assert.Equal(t, "fixed", string(msg.Payload))
+
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	msg.Ack()
 	closeIt()
+
 	if b.SQL {
 		b.requireStored(t, inboxstore.Stored{})
 	}
+
 	b.requireEffects(t, "a")
 }
 
@@ -119,8 +132,10 @@ func ackOfAFailedMessageIsNoSuccess(t *testing.T, b *storedBench) {
 	msg := receive(t, messages)
 	_, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error { return errUndo })
 	require.ErrorIs(t, err, errUndo)
+
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Dead: 1})
+
 	outcome, err := b.handle(b.second, plainKey("a"), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
@@ -141,15 +156,19 @@ func deadMessageIsKeptAsItCameLast(t *testing.T, b *storedBench) {
 	last := message.Metadata{"content-type": "text/new"}
 	require.NoError(t, b.Bury(t.Context(), inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "orders", Metadata: last, Error: "no use"}))
 	letters := b.StoredStore.(DeadLetters)
+
 	rows, err := letters.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
 	require.Empty(t, rows[0].Envelope.OrderingKey)
+
 	changed, err := letters.ReplayDead(t.Context(), rows[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
+
 	msg := receive(t, messages)
 	require.Equal(t, last, msg.Metadata)
+
 	b.done(t, msg)
 }
 
@@ -159,13 +178,16 @@ func acceptedMessageIsNoCommittedOne(t *testing.T, b *storedBench) {
 	abandoned, err := b.Abandon(t.Context(), plainKey("a"))
 	require.NoError(t, err)
 	require.True(t, abandoned)
+
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)
 	_, err = b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
+
 	abandoned, err = b.Abandon(t.Context(), keyOf(t, msg))
 	require.NoError(t, err)
 	require.False(t, abandoned)
+
 	msg.Ack()
 }
 
@@ -177,6 +199,7 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	handled := receive(t, messages)
 	_, err := b.handle(b.StoredStore, keyOf(t, handled), nil)
 	require.NoError(t, err)
+
 	handled.Ack()
 	held := receive(t, messages)
 	defer held.Nack()
@@ -186,9 +209,11 @@ func acceptedMessagesAreNeverPurged(t *testing.T, b *storedBench) {
 	require.NoError(t, err)
 	assert.Zero(t, n)
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
+
 	n, err = b.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Stored: time.Microsecond, Dead: time.Microsecond}, 10)
 	require.NoError(t, err)
 	assert.Zero(t, n)
+
 	stored, err := b.Stored(t.Context(), consumer)
 	require.NoError(t, err)
 	assert.Equal(t, int64(2), stored.Accepted+stored.Leased)
@@ -201,9 +226,11 @@ func forgottenMessageIsAcceptedAnew(t *testing.T, b *storedBench) {
 	e.IdempotencyKey = "k"
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	b.done(t, receive(t, messages))
 	requireOnePurged(t, b, inboxstore.Retention{Processed: time.Microsecond})
 	require.Equal(t, yes, b.take(t, e)[0].Outcome)
+
 	b.done(t, receive(t, messages))
 	b.requireStored(t, inboxstore.Stored{})
 }
@@ -217,6 +244,7 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 	again := parcel("b")
 	again.IdempotencyKey = "k"
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	msg := receive(t, messages)
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
 		answer := ask(func() []inboxstore.Outcome {
@@ -230,6 +258,7 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 	})
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	msg.Ack()
 	b.requireEffects(t, "a")
 }
@@ -238,30 +267,38 @@ func duplicateOfAMessageThatIsBeingHandledDoesNotWait(t *testing.T, b *storedBen
 // that transaction is open, no other subscriber gets the message, even if the lease has expired.
 func fenceHidesTheRow(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
+
 	handle := func(lease time.Duration) inbox.Outcome {
 		msg, lease, closeIt := receiveExpiring(t, b.StoredStore, lease)
 		defer closeIt()
 		defer msg.Ack()
+
 		outcome, err := b.handle(b.StoredStore, keyOf(t, msg), func(context.Context) error {
 			if b.SingleWriter {
 				return nil // no other subscriber can claim while this transaction is open
 			}
+
 			others, stop := subscribe(t, b.second, quick())
 			defer stop()
+
 			select {
 			case other := <-others:
 				assert.Fail(t, "the message was delivered twice", "%s: double=1", other.UUID)
 				other.Nack()
 			case <-time.After(5 * lease):
 			}
+
 			return nil
 		})
 		require.NoError(t, err)
+
 		return outcome
 	}
+
 	for lease := minLease; handle(lease) != inbox.Fresh; { // on a slow machine, the lease may expire before the handler starts
 		lease *= 4
 	}
+
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
 }
@@ -275,6 +312,7 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	first := receive(t, messages)
 	second := receive(t, messages)
+
 	keys := []inbox.Key{plainKey("broker"), keyOf(t, first), plainKey(second.UUID), keyOf(t, second)}
 	want := []inbox.Outcome{inbox.Fresh, inbox.Fresh, inbox.Duplicate, inbox.Fresh}
 	if store, ok := b.StoredStore.(LeasedStore); ok {
@@ -284,12 +322,14 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 		keys = append(keys, running, running)
 		want = append(want, inbox.InFlight, inbox.InFlight)
 	}
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		outcomes, err := b.TryBeginBatch(ctx, keys)
 		require.NoError(t, err)
 		assert.Equal(t, want, outcomes)
 		return nil
 	}))
+
 	first.Ack()
 	second.Ack()
 	b.requireStored(t, inboxstore.Stored{})
@@ -300,6 +340,7 @@ func fenceInABatch(t *testing.T, b *storedBench) {
 func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 	b.take(t, parcel("a"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	msg := receive(t, messages)
 	for range 2 {
 		_, err := b.handle(b.StoredStore, keyOf(t, msg), func(ctx context.Context) error {
@@ -308,10 +349,12 @@ func failedHandlerLeavesTheMessage(t *testing.T, b *storedBench) {
 		})
 		require.ErrorIs(t, err, errUndo)
 	}
+
 	b.requireStored(t, inboxstore.Stored{Leased: 1})
 	outcome, err := b.handle(b.StoredStore, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
 	b.requireEffects(t, "a")
@@ -324,8 +367,10 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 	if b.SingleWriter {
 		n = 30
 	}
+
 	all := parcels(n)
 	b.take(t, all[:n/2]...)
+
 	var handlers sync.WaitGroup
 	var closers []func()
 	for i := range 4 {
@@ -335,12 +380,14 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 		cfg.Batch = 10
 		messages, closeIt := subscribe(t, store, cfg)
 		closers = append(closers, closeIt)
+
 		for range 2 {
 			handlers.Go(func() {
 				tries := 0
 				for msg := range messages {
 					tries++
 					key, _ := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
+
 					_, err := b.handle(store, key, func(context.Context) error {
 						if tries%7 == 3 {
 							return errUndo
@@ -351,23 +398,29 @@ func manySubscribersHandleEachMessageOnce(t *testing.T, b *storedBench) {
 						msg.Nack()
 						continue
 					}
+
 					msg.Ack()
 				}
 			})
 		}
 	}
+
 	for i := range all { // half of the messages are already accepted, and half are not
 		_, err := b.handle(b.second, plainKey(all[i].Message.UUID), nil)
 		require.NoError(t, err)
 	}
+
 	b.take(t, all...)
 	b.requireStored(t, inboxstore.Stored{})
+
 	for _, closeIt := range closers {
 		closeIt()
 	}
+
 	handlers.Wait()
 	effects := b.effects(t)
 	require.Len(t, effects, n, "lost=%d", n-len(effects))
+
 	for id, times := range effects {
 		require.Equal(t, 1, times, "%s: double=%d", id, times-1)
 	}

@@ -15,8 +15,10 @@ func TestStored(t *testing.T) {
 		if !slices.Contains([]string{"sqlite", "pq other names", "pgx least privileges", "pgx native"}, d.name) {
 			continue // claims and status updates use separate transactions with a fixed isolation level
 		}
+
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			open := d.prepareSuite(t)
 			on := func(wait time.Duration) func(t testing.TB) (store, second storetest.StoredStore) {
 				return func(t testing.TB) (store, second storetest.StoredStore) {
@@ -24,13 +26,16 @@ func TestStored(t *testing.T) {
 					return inboxstore.New(work, inboxstore.LockWait(storetest.LongWait)), inboxstore.New(work, inboxstore.LockWait(wait))
 				}
 			}
+
 			h := storetest.StoredHarness{New: on(storetest.LongWait), Features: d.features}
 			if !d.features.SingleWriter {
 				h.Impatient = on(storetest.ShortWait)
 			}
+
 			storetest.Stored(t, h)
 		})
 	}
+
 	// A17: the in-memory store gives the same guarantees.
 	t.Run("memory", func(t *testing.T) {
 		t.Parallel()

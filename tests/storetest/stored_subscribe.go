@@ -32,18 +32,22 @@ func acceptedMessageIsHandledOnce(t *testing.T, b *storedBench) {
 	e.Message.Metadata = message.Metadata{"k": "v"}
 	b.take(t, e)
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	msg := receive(t, messages)
 	assert.Equal(t, e.Message.Payload, msg.Payload)
 	assert.Equal(t, e.Message.Metadata, msg.Metadata)
+
 	key := keyOf(t, msg)
 	assert.Equal(t, "t", key.Tenant)
 	assert.Equal(t, "k", key.IdempotencyKey)
 	assert.NotContains(t, fmt.Sprintf("%v %+v %#v", key.Claim, key.Claim, msg.Context()), "receipt=", "the receipt is nobody's business")
+
 	if seer, ok := b.StoredStore.(Seer); ok {
 		seen, err := seer.Seen(t.Context(), key)
 		require.NoError(t, err)
 		assert.False(t, seen, "a claimed message is not a duplicate of itself")
 	}
+
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{})
 	assert.Equal(t, no, b.take(t, e)[0].Outcome)
@@ -57,6 +61,7 @@ func ackWithoutAnInboxCompletes(t *testing.T, b *storedBench) {
 	for range 3 {
 		receive(t, messages).Ack()
 	}
+
 	b.requireStored(t, inboxstore.Stored{})
 	outcome, err := b.handle(b.second, plainKey("m-001"), nil)
 	require.NoError(t, err)
@@ -95,12 +100,15 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	cfg.Poll = lease / 10 // on SQLite, constant claims would keep the write lock from the renewals
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
 	first := receive(t, messages) // the second message waits for the only worker
+
 	_, err := b.handle(b.StoredStore, keyOf(t, first), func(context.Context) error { return errUndo })
 	if err != nil {
 		require.ErrorIs(t, err, errUndo)
 	}
+
 	rival := quick()
 	rival.Poll = cfg.Poll
+
 	others, stop := subscribe(t, b.second, rival)
 	select {
 	case other := <-others:
@@ -108,25 +116,30 @@ func holds(t *testing.T, b *storedBench, lease time.Duration) (held bool) {
 	case <-time.After(4 * lease):
 		held = true
 	}
+
 	stop()
 	left := 2
 	if held {
 		outcome, err := b.handle(b.StoredStore, keyOf(t, first), nil)
 		require.NoError(t, err)
+
 		held = outcome == inbox.Fresh
 		if held {
 			first.Ack()
 			left--
 		}
 	}
+
 	if !held {
 		first.Nack()
 	}
+
 	closeIt()
 	messages, closeIt = subscribe(t, b.StoredStore, quick()) // process the remaining messages under a long lease
 	for range left {
 		b.done(t, receive(t, messages))
 	}
+
 	closeIt()
 	b.requireStored(t, inboxstore.Stored{})
 	return held
@@ -144,10 +157,12 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 			all = append(all, e)
 		}
 	}
+
 	b.take(t, all...)
 	cfg := quick()
 	cfg.Workers = 4
 	streams := make([]<-chan *message.Message, 2)
+
 	streams[0], _ = subscribe(t, b.StoredStore, cfg)
 	streams[1], _ = subscribe(t, b.second, cfg)
 	next := map[byte]int{}
@@ -161,17 +176,21 @@ func orderingKeysComeInOrder(t *testing.T, b *storedBench) {
 		case <-time.After(patience):
 			require.FailNow(t, "nothing came")
 		}
+
 		require.Equal(t, fmt.Sprint(next[msg.UUID[0]]), msg.UUID[1:], "of key %c", msg.UUID[0])
 		if tries%5 == 2 {
 			msg.Nack()
 			continue
 		}
+
 		outcome, err := b.handle(store, keyOf(t, msg), nil)
 		require.NoError(t, err)
 		require.Equal(t, inbox.Fresh, outcome)
+
 		next[msg.UUID[0]]++
 		msg.Ack()
 	}
+
 	b.requireStored(t, inboxstore.Stored{})
 }
 
@@ -183,6 +202,7 @@ func oldestDueFirst(t *testing.T, b *storedBench) {
 		e.DueAt = now.Add(-time.Duration(age) * time.Hour)
 		all = append(all, e)
 	}
+
 	b.take(t, all...)
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	for _, want := range []string{"5", "4", "3", "2", "1"} {
@@ -212,11 +232,13 @@ func closeWaitsForHandlersAndGivesBack(t *testing.T, b *storedBench) {
 	messages, closeIt := subscribe(t, b.StoredStore, cfg)
 	msg := receive(t, messages)
 	closed := ask(func() error { closeIt(); return nil })
+
 	within(t, patience, func() bool {
 		stored, err := b.Stored(context.Background(), consumer)
 		require.NoError(t, err)
 		return stored == inboxstore.Stored{Accepted: 4, Leased: 1} || stored.Leased > 1
 	}, "nothing moved")
+
 	require.NoError(t, msg.Context().Err(), "its handler may go on")
 	b.done(t, msg)
 	require.NoError(t, receive(t, closed))
@@ -232,11 +254,13 @@ func consumersHaveQueuesOfTheirOwn(t *testing.T, b *storedBench) {
 	b.take(t, other, parcel("mine"))
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	require.Equal(t, "mine", receive(t, messages).UUID)
+
 	select {
 	case msg := <-messages:
 		require.Fail(t, "another consumer's message", "%s", msg.UUID)
 	case <-time.After(moment):
 	}
+
 	stored, err := b.Stored(t.Context(), "audit")
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
@@ -251,12 +275,15 @@ func delayedMessageComesWhenItIsDue(t *testing.T, b *storedBench) {
 	now.OccurredAt = time.Now() // sets the due time, however long the insert takes
 	b.take(t, late, soon, now)
 	messages, _ := subscribe(t, b.StoredStore, quick())
+
 	msg := receive(t, messages)
 	require.Equal(t, "now", msg.UUID)
+
 	msg.Ack()
 	msg = receive(t, messages)
 	require.Equal(t, "soon", msg.UUID)
 	assert.False(t, time.Now().Before(soon.DueAt))
+
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{Accepted: 1})
 }
@@ -278,6 +305,7 @@ func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 		e.DueAt = time.Now().Add(never)
 		b.take(t, e)
 	}
+
 	retry := failed("retry")
 	retry.OrderingKey = "blocked"
 	b.postpone(t, t.Context(), retry, time.Millisecond)
@@ -286,12 +314,15 @@ func runningRetryBlocksItsKey(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, cfg)
 	running := receive(t, messages)
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET due_at = occurred_at WHERE state = 'accepted'`))
+
 	free := receive(t, messages)
 	require.Equal(t, "free", free.UUID)
+
 	b.done(t, free)
 	stored, err := b.Stored(t.Context(), consumer)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, stored.Accepted, "the blocked message must not be claimed")
+
 	b.done(t, running)
 	b.done(t, receive(t, messages))
 	b.requireStored(t, inboxstore.Stored{})

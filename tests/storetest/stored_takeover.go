@@ -22,6 +22,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	cfg := quick()
 	cfg.Workers = 2
 	messages, _ := subscribe(t, b.StoredStore, cfg)
+
 	msg := receive(t, messages) // arrives after the first lease has expired
 	begin := func(end error, others ...inbox.Key) {
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
@@ -33,6 +34,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 			return end
 		}), end)
 	}
+
 	begin(errUndo)
 
 	// A batch of several rows uses another statement.
@@ -42,6 +44,7 @@ func oldAndNewLeaseInABatch(t *testing.T, b *storedBench) {
 	other := receive(t, messages)
 	begin(nil, keyOf(t, other))
 	other.Ack()
+
 	msg.Ack()
 	b.requireStored(t, inboxstore.Stored{})
 }
@@ -57,12 +60,15 @@ func staleHolderCannotCommit(t *testing.T, b *storedBench) {
 	outcome, err := b.handle(b.StoredStore, keyOf(t, old), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.InFlight, outcome)
+
 	dead := inbox.Dead{Consumer: consumer, MessageID: "a", Error: "stale"}
 	require.ErrorIs(t, b.Bury(context.WithoutCancel(old.Context()), dead), inbox.ErrInFlight)
+
 	old.Nack()
 	outcome, err = b.handle(b.second, keyOf(t, msg), nil)
 	require.NoError(t, err)
 	require.Equal(t, inbox.Fresh, outcome)
+
 	msg.Ack()
 	outcome, err = b.handle(b.StoredStore, keyOf(t, old), nil)
 	require.NoError(t, err)
@@ -78,9 +84,11 @@ func staleLeasedHandlerSendsNothing(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)
 	defer msg.Nack()
+
 	outbox := outboxstore.New(b.work)
 	cfg := middleware.LeasedConfig{Outbox: outbox}
 	cfg.Inbox.Consumer = func(*message.Message) string { return consumer }
+
 	leased := middleware.Leased(b.work, b.StoredStore.(middleware.LeaseStore), cfg)
 	_, err := leased(func(msg *message.Message) ([]*message.Message, error) {
 		b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_messages SET state = 'p'`))
@@ -89,6 +97,7 @@ func staleLeasedHandlerSendsNothing(t *testing.T, b *storedBench) {
 		return nil, outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "out", nil))
 	})(msg)
 	assert.ErrorIs(t, err, inbox.ErrLeaseLost)
+
 	stats, err := outbox.Stats(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, stats.Pending, "double=1")

@@ -20,10 +20,12 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 		e.OrderingKey = "k"
 		b.take(t, e)
 	}
+
 	b.postpone(t, t.Context(), failed("retry"), never)
 	b.postpone(t, t.Context(), failed("redundant"), time.Microsecond)
 	_, err := b.handle(b.StoredStore, plainKey("redundant"), nil)
 	require.NoError(t, err)
+
 	table := b.work.Dialect().Rewrite("inbox_stored")
 	b.do(t, "UPDATE "+table+" SET metadata = 'no JSON' WHERE message_id <> 'behind'")
 	operator := b.StoredStore.(waitingLister)
@@ -33,6 +35,7 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 	messages, _ := subscribe(t, b.StoredStore, quick())
 	msg := receive(t, messages)
 	require.Equal(t, "behind", msg.UUID)
+
 	b.done(t, msg)
 	b.requireStored(t, inboxstore.Stored{Dead: 2})
 
@@ -44,6 +47,7 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 		})
 		return err == nil && slices.Equal(states, []string{"dead", "dead"})
 	}, patience, 10*time.Millisecond, "the dead messages keep their metadata, and the redundant retry is deleted")
+
 	dead, err := operator.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: consumer, Error: "cannot be decoded"})
 	require.NoError(t, err)
 	require.Len(t, dead, 2)
@@ -58,5 +62,6 @@ func undecodableMessageIsDead(t *testing.T, b *storedBench) {
 		require.Equal(t, message.Metadata{"a": "b"}, msg.Metadata)
 		b.done(t, msg)
 	}
+
 	b.requireStored(t, inboxstore.Stored{})
 }

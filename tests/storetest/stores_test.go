@@ -121,6 +121,7 @@ func modes() (ways []database) {
 		{name: "sqlite as in the first release", driver: "sqlite", dialect: firstRelease(dialect.SQLite, "sqlite"), features: sqlite},
 		{name: "pgx as in the first release", driver: "pgx", dialect: firstRelease(dialect.Postgres, "postgres"), features: postgres},
 	}
+
 	known := map[string]bool{}
 	for _, d := range databases {
 		mode := fmt.Sprint(d.driver, d.mode, d.binary, len(d.options), d.pooler, d.dialect.Names())
@@ -129,6 +130,7 @@ func modes() (ways []database) {
 			ways = append(ways, d)
 		}
 	}
+
 	return ways
 }
 
@@ -146,6 +148,7 @@ func (d database) prepareSuite(t testing.TB) func(t testing.TB) *uow.UnitOfWork 
 func (d database) prepare(parent testing.TB) func(t testing.TB) *uow.UnitOfWork {
 	tables, err := migrate.Print(d.dialect)
 	require.NoError(parent, err)
+
 	if d.pooler {
 		// A pooler does not pass on a client's search_path, so all subtests use the schema public.
 		_, through := servicetest.PgBouncerDSN(parent)
@@ -156,10 +159,12 @@ func (d database) prepare(parent testing.TB) func(t testing.TB) *uow.UnitOfWork 
 			return d.open(t, d.parameter(t, through, "connect_timeout", "60"), script)
 		}
 	}
+
 	create := d.sqliteFiles
 	if d.driver != "sqlite" {
 		create = d.postgresSchemas
 	}
+
 	newDatabase := create(parent, tables)
 	var reuse testutil.Reuse[reusable]
 	return func(t testing.TB) *uow.UnitOfWork {
@@ -172,10 +177,12 @@ func (d database) prepare(parent testing.TB) func(t testing.TB) *uow.UnitOfWork 
 func (d database) parameter(t testing.TB, dsn, name, value string) string {
 	address, err := url.Parse(dsn)
 	require.NoError(t, err)
+
 	parameters := address.Query()
 	if d.binary {
 		parameters.Set("binary_parameters", "yes")
 	}
+
 	parameters.Set(name, value)
 	address.RawQuery = parameters.Encode()
 	return address.String()
@@ -199,11 +206,13 @@ func TestUnitOfWork(t *testing.T) {
 		if d.stores {
 			continue
 		}
+
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
 			storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{New: d.prepare(t), Features: d.features})
 		})
 	}
+
 	t.Run("memory", func(t *testing.T) {
 		storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{New: func(testing.TB) *uow.UnitOfWork { return uow.NewMemory() }})
 	})
@@ -213,20 +222,24 @@ func TestInbox(t *testing.T) {
 	for _, d := range suites {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			open := d.prepareSuite(t)
 			harness := storetest.InboxHarness{Features: d.features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
 				work := open(t)
 				return work, inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))
 			}}
+
 			if !d.features.SingleConnection && !d.features.SingleWriter {
 				harness.Impatient = func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
 					work := open(t)
 					return work, inboxstore.New(work, inboxstore.LockWait(storetest.ShortWait))
 				}
 			}
+
 			storetest.Inbox(t, harness)
 		})
 	}
+
 	// A17: the in-memory store gives the same guarantees.
 	t.Run("memory", func(t *testing.T) {
 		storetest.Inbox(t, storetest.InboxHarness{New: func(testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {

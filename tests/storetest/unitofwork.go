@@ -46,11 +46,13 @@ func UnitOfWork(t *testing.T, h UnitOfWorkHarness) {
 		{"C9_AfterCommitWithoutATransactionOfOurs", true, afterNothing},
 		{"D4_NothingIsOpenAfterManyAtOnce", true, manyUnits},
 	}
+
 	for _, test := range tests {
 		if test.when {
 			t.Run(test.name, func(t *testing.T) { test.run(t, newBench(t, h.New(t), h.Features)) })
 		}
 	}
+
 	t.Run("A3_TwoDatabases", func(t *testing.T) {
 		twoDatabases(t, newBench(t, h.New(t), h.Features), newBench(t, h.New(t), h.Features))
 	})

@@ -46,6 +46,7 @@ func rollsBackOnPanic(t *testing.T, b *bench) {
 			})
 		})
 	}
+
 	b.requireEffects(t)
 }
 
@@ -61,6 +62,7 @@ func failureLetPass(t *testing.T, b *bench) {
 		b.requireEffects(t, "m")
 		return
 	}
+
 	require.ErrorContains(t, err, "a statement failed but the callback returned nil")
 	b.requireEffects(t)
 }
@@ -76,6 +78,7 @@ func rollsBackOnGoexit(t *testing.T, b *bench) {
 		})
 		t.Error("Do returned")
 	}()
+
 	receive(t, done)
 	b.requireEffects(t)
 }
@@ -92,13 +95,17 @@ func rollsBackOnContext(t *testing.T, b *bench) {
 			return result
 		})
 		require.ErrorIs(t, err, context.Canceled)
+
 		if result != nil {
 			require.ErrorIs(t, err, result)
 		}
+
 		require.NotErrorIs(t, err, uow.ErrEnded)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	err := b.work.Do(ctx, func(context.Context) error {
 		t.Error("the context had ended before")
 		return nil
@@ -119,6 +126,7 @@ func rollsBackOnContext(t *testing.T, b *bench) {
 		cancel()
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	}
+
 	b.requireEffects(t)
 }
 
@@ -129,16 +137,20 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 	const runs = 100
 	var all sync.WaitGroup
 	const silence = 4 * time.Second // minimum time before Do may report an unknown outcome
+
 	committed := make([]bool, runs)
 	unknown := make([]bool, runs)
 	slots := make(chan struct{}, 4)
 	for i := range runs {
 		slots <- struct{}{}
+
 		all.Go(func() {
 			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(t.Context(), rand.N(4*time.Millisecond))
 			defer cancel()
+
 			start := time.Now()
+
 			err := b.work.Do(ctx, func(ctx context.Context) error {
 				for range 3 {
 					if err := b.work.Do(ctx, func(context.Context) error { return nil }); err != nil {
@@ -147,16 +159,19 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 				}
 				return b.effect(ctx, string(rune('0'+i)))
 			})
+
 			committed[i] = err == nil
 			if err != nil {
 				assert.ErrorIs(t, err, context.DeadlineExceeded)
 			}
+
 			unknown[i] = errors.Is(err, uow.ErrOutcomeUnknown)
 			if unknown[i] {
 				assert.Greater(t, time.Since(start), silence, "%v", err)
 			}
 		})
 	}
+
 	all.Wait()
 	want := map[string]int{}
 	effects := b.effects(t)
@@ -168,6 +183,7 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 			want[name] = 1
 		}
 	}
+
 	require.Equal(t, want, effects)
 }
 
@@ -176,6 +192,7 @@ func contextAtAnyMoment(t *testing.T, b *bench) {
 func contextDuringStatement(t *testing.T, b *bench) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	var start time.Time
 	err := b.work.Do(ctx, func(ctx context.Context) error {
 		require.NoError(t, b.effect(ctx, "m"))
@@ -212,22 +229,28 @@ func functionEnds(t *testing.T, b *bench) {
 				if test.confirm != nil {
 					require.NoError(t, uow.Confirm(ctx, test.confirm))
 				}
+
 				require.NoError(t, b.work.AfterEnd(ctx, func(committed bool) { ended = append(ended, committed) }))
 				conn, err := b.work.Conn(ctx)
 				require.NoError(t, err)
+
 				if test.commit {
 					require.NoError(t, conn.Commit(ctx))
 				} else {
 					require.NoError(t, conn.Rollback(ctx))
 				}
+
 				return test.result
 			})
+
 			for _, want := range test.want {
 				require.ErrorIs(t, err, want)
 			}
+
 			if test.want == nil {
 				require.NoError(t, err)
 			}
+
 			require.Equal(t, []bool{test.committed}, ended)
 		})
 	}
@@ -246,6 +269,7 @@ func askedOutside(t *testing.T, b *bench) {
 		require.NoError(t, err)
 		require.NoError(t, conn.Rollback(ctx))
 		cancel()
+
 		return uow.Confirm(ctx, func(ctx context.Context) (bool, error) {
 			asked = true
 			require.NoError(t, ctx.Err())
@@ -266,8 +290,10 @@ func manyUnits(t *testing.T, b *bench) {
 	for i := range units {
 		all.Go(func() {
 			defer func() { _ = recover() }()
+
 			err := b.work.Do(t.Context(), func(ctx context.Context) error {
 				require.NoError(t, b.effect(ctx, string(rune('A'+i))))
+
 				switch i % 4 {
 				case 1:
 					return errPlanned
@@ -276,11 +302,13 @@ func manyUnits(t *testing.T, b *bench) {
 				case 3:
 					runtime.Goexit()
 				}
+
 				return nil
 			})
 			assert.Equal(t, i%4 != 0, err != nil)
 		})
 	}
+
 	all.Wait()
 	require.Len(t, b.effects(t), units/4)
 }

@@ -17,12 +17,15 @@ func afterCommit(t *testing.T, b *bench) {
 			// Do has released the connection, so this query works even with a pool of one.
 			b.requireEffects(t, "m")
 		}))
+
 		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error {
 			return uow.AfterCommit(ctx, func() { order = append(order, "hook of the inner one") })
 		}))
 		order = append(order, "function")
+
 		return b.effect(ctx, "m")
 	}))
+
 	require.Equal(t, []string{"function", "hook of the inner one", "hook"}, order)
 }
 
@@ -32,12 +35,14 @@ func afterRollback(t *testing.T, b *bench) {
 		require.NoError(t, uow.AfterCommit(ctx, func() { t.Error("it was rolled back") }))
 		require.NoError(t, b.work.AfterEnd(ctx, func(committed bool) { ended = append(ended, committed) }))
 	}
+
 	_ = b.work.Do(t.Context(), func(ctx context.Context) error { register(ctx); return errPlanned })
 	require.Equal(t, []bool{false}, ended)
 	require.Panics(t, func() {
 		_ = b.work.Do(t.Context(), func(ctx context.Context) error { register(ctx); panic("planned") })
 	})
 	require.Equal(t, []bool{false, false}, ended)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	_ = b.work.Do(ctx, func(ctx context.Context) error { register(ctx); cancel(); return nil })
 	require.Equal(t, []bool{false, false, false}, ended)
@@ -53,6 +58,7 @@ func afterSavepoint(t *testing.T, b *bench) {
 			ended = append(ended, name)
 		}))
 	}
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		note(ctx, "before")
 		require.Error(t, b.work.Do(ctx, func(ctx context.Context) error {
@@ -60,24 +66,29 @@ func afterSavepoint(t *testing.T, b *bench) {
 			require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error { note(ctx, "undone with it"); return nil }))
 			return errPlanned
 		}))
+
 		require.Equal(t, []string{"undone with it", "undone"}, ended, "told at once: what it did is gone already")
 		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error { note(ctx, "inner"); return nil }))
 		note(ctx, "after")
 		return nil
 	}))
+
 	require.Equal(t, []string{"undone with it", "undone", "after committed", "inner committed", "before committed"}, ended)
 }
 
 func afterNothing(t *testing.T, b *bench) {
 	never := func() { t.Error("nobody can know when") }
 	require.ErrorIs(t, uow.AfterCommit(t.Context(), never), uow.ErrNoTransaction)
+
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.ErrorIs(t, uow.AfterCommit(uow.Detach(ctx), never), uow.ErrNoTransaction)
 		return nil
 	}))
+
 	if !b.SQL {
 		return
 	}
+
 	require.NoError(t, b.joined(t, nil, func(_ context.Context, join func(func(context.Context) error) error) {
 		require.NoError(t, join(func(ctx context.Context) error {
 			require.ErrorIs(t, uow.AfterCommit(ctx, never), uow.ErrJoined)

@@ -23,19 +23,23 @@ func nested(t *testing.T, b *bench) {
 			})
 		}
 	}
+
 	b.requireRun(t, "inner ok", outer(func(ctx context.Context) error {
 		return b.work.Do(ctx, b.leave("inner", nil))
 	}, nil), nil, "before", "inner", "after")
 	b.requireRun(t, "inner ok, outer fails", outer(func(ctx context.Context) error {
 		return b.work.Do(ctx, b.leave("inner", nil))
 	}, errPlanned), errPlanned)
+
 	b.requireRun(t, "inner error swallowed", outer(func(ctx context.Context) error {
 		require.Equal(t, errPlanned, b.work.Do(ctx, b.leave("inner", errPlanned)))
 		return nil
 	}, nil), nil, "before", "after")
+
 	b.requireRun(t, "inner error returned", outer(func(ctx context.Context) error {
 		return b.work.Do(ctx, b.leave("inner", errPlanned))
 	}, nil), errPlanned)
+
 	b.requireRun(t, "inner panic recovered", outer(func(ctx context.Context) error {
 		require.PanicsWithValue(t, "planned", func() {
 			_ = b.work.Do(ctx, func(ctx context.Context) error {
@@ -45,6 +49,7 @@ func nested(t *testing.T, b *bench) {
 		})
 		return nil
 	}, nil), nil, "before", "after")
+
 	b.requireRun(t, "inner context ends", outer(func(ctx context.Context) error {
 		inner, cancel := context.WithCancel(ctx)
 		err := b.work.Do(inner, func(ctx context.Context) error {
@@ -55,6 +60,7 @@ func nested(t *testing.T, b *bench) {
 		require.ErrorIs(t, err, context.Canceled)
 		return nil
 	}, nil), nil, "before", "after")
+
 	b.requireRun(t, "innermost undone", outer(func(ctx context.Context) error {
 		return b.work.Do(ctx, func(ctx context.Context) error {
 			require.Error(t, b.work.Do(ctx, b.leave("innermost", errPlanned)))
@@ -62,6 +68,7 @@ func nested(t *testing.T, b *bench) {
 			return b.effect(ctx, "inner")
 		})
 	}, nil), nil, "before", "sibling", "inner", "after")
+
 	b.requireRun(t, "innermost kept, inner undone", outer(func(ctx context.Context) error {
 		require.Error(t, b.work.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.work.Do(ctx, b.leave("innermost", nil)))
@@ -75,17 +82,20 @@ func nested(t *testing.T, b *bench) {
 // committed effects.
 func (b *bench) requireRun(t *testing.T, name string, fn func() error, want error, effects ...string) {
 	t.Helper()
+
 	t.Run(name, func(t *testing.T) {
 		if b.SQL {
 			b.do(t, `DELETE FROM storetest_effects`)
 		} else {
 			b.done = nil
 		}
+
 		if err := fn(); want != nil {
 			require.ErrorIs(t, err, want)
 		} else {
 			require.NoError(t, err)
 		}
+
 		b.requireEffects(t, effects...)
 	})
 }
@@ -99,6 +109,7 @@ func nestedStatementFails(t *testing.T, b *bench) {
 		}))
 		return b.effect(ctx, "after") // the transaction is still usable, even on Postgres
 	}))
+
 	b.requireEffects(t, "before", "after")
 }
 
@@ -114,11 +125,13 @@ func lostSavepoint(t *testing.T, b *bench) {
 	err := b.work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, b.effect(ctx, "before"))
 		require.NoError(t, b.mark(ctx))
+
 		inner := b.work.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "inner"))
 			require.NoError(t, b.loseSavepoint(ctx))
 			return errPlanned
 		})
+
 		require.ErrorIs(t, inner, errPlanned)
 		require.ErrorIs(t, inner, uow.ErrRollbackOnly)
 		return nil // ignore the error; Do must still roll back everything
@@ -148,6 +161,7 @@ func joinNeverCommits(t *testing.T, b *bench) {
 		}
 		require.NoError(t, b.effect(ctx, "owner"), "the transaction is still the owner's")
 	}
+
 	require.ErrorIs(t, b.joined(t, errPlanned, work), errPlanned)
 	b.requireEffects(t)
 	require.NoError(t, b.joined(t, nil, work))
@@ -158,17 +172,20 @@ func joinUndoesItsOwn(t *testing.T, b *bench) {
 	require.NoError(t, b.joined(t, nil, func(ctx context.Context, join func(func(context.Context) error) error) {
 		require.NoError(t, b.effect(ctx, "owner"))
 		require.Equal(t, errPlanned, join(b.leave("failed", errPlanned)))
+
 		require.Panics(t, func() {
 			_ = join(func(ctx context.Context) error {
 				require.NoError(t, b.effect(ctx, "panicked"))
 				panic("planned")
 			})
 		})
+
 		require.NoError(t, join(func(ctx context.Context) error {
 			require.Error(t, b.work.Do(ctx, b.leave("nested", errPlanned)), "a Do in a joined transaction is in it")
 			return b.effect(ctx, "joined")
 		}))
 	}))
+
 	b.requireEffects(t, "owner", "joined")
 }
 
@@ -211,6 +228,7 @@ func twoDatabases(t *testing.T, a, b *bench) {
 			require.NoError(t, a.effect(ctx, "a inside b"))
 			return errPlanned
 		}), errPlanned)
+
 		require.NoError(t, b.work.Do(ctx, func(ctx context.Context) error {
 			require.NoError(t, b.effect(ctx, "b"))
 			require.ErrorIs(t, a.work.Do(ctx, a.leave("a nested, undone", errPlanned)), errPlanned)
@@ -220,6 +238,7 @@ func twoDatabases(t *testing.T, a, b *bench) {
 			}))
 			return nil
 		}))
+
 		require.ErrorIs(t, b.work.Do(ctx, func(ctx context.Context) error {
 			conn, err := b.work.Conn(ctx)
 			require.NoError(t, err)
@@ -230,9 +249,11 @@ func twoDatabases(t *testing.T, a, b *bench) {
 				return false, nil
 			})
 		}), uow.ErrEnded)
+
 		b.requireEffects(t, "b") // committed independently of a's transaction
 		return nil
 	}))
+
 	a.requireEffects(t, "a", "a inside b")
 	b.requireEffects(t, "b")
 }

@@ -36,6 +36,7 @@ func TestA29_EntJoinsTheTransaction(t *testing.T) {
 	each(t, func(t *testing.T, b bench) {
 		client := b.ambient(t)
 		require.NoError(t, client.Schema.Create(t.Context()))
+
 		for _, outcome := range []error{errPlanned, nil} {
 			require.Equal(t, outcome, b.work.Do(t.Context(), func(ctx context.Context) error {
 				place(ctx, t, client, "part")
@@ -48,6 +49,7 @@ func TestA29_EntJoinsTheTransaction(t *testing.T) {
 				return outcome
 			}))
 		}
+
 		b.requireOrders(t, "part", "whole")
 		require.Equal(t, 1, client.Order.GetX(t.Context(), "whole").Charges)
 	})

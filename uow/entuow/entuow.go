@@ -118,6 +118,7 @@ func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 	if err := d.validate(); err != nil {
 		return nil, err
 	}
+
 	conn, err := d.work.Conn(ctx)
 	if errors.Is(err, uow.ErrNoTransaction) {
 		if _, other := uow.Tx[any](ctx); !errors.Is(other, uow.ErrNoTransaction) { // writes on ent's pool would not roll back with the other transaction
@@ -125,9 +126,11 @@ func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 		}
 		return nil, nil
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	switch tx := conn.Native().(type) {
 	case *sql.Tx:
 		return tx, nil

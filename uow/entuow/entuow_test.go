@@ -86,18 +86,22 @@ func TestA16_EntWorksInTheTransactionOfItsContext(t *testing.T) {
 			place(ctx, t, b.Client, "rolled back")
 			return errPlanned
 		}), errPlanned)
+
 		b.requireOrders(t, "by itself")
 
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			place(ctx, t, b.Client, "committed")
 			return nil
 		}))
+
 		tx, err := b.db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
+
 		require.NoError(t, b.work.Join(t.Context(), tx, func(ctx context.Context) error {
 			place(ctx, t, b.Client, "joined")
 			return nil
 		}))
+
 		require.NoError(t, tx.Rollback())
 		b.requireOrders(t, "by itself", "committed")
 	})
@@ -143,10 +147,12 @@ func TestA16_StatementsByEntAreInTheTransactionToo(t *testing.T) {
 			_, err := by.(entsql.ExecQuerier).ExecContext(ctx, `INSERT INTO orders (id, charges) VALUES ($1, 0)`, id)
 			return err
 		}
+
 		require.ErrorIs(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, add(ctx, b.drv, "rolled back"))
 			return errPlanned
 		}), errPlanned)
+
 		require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, add(ctx, b.drv, "committed"))
 			tx, err := b.drv.Tx(ctx)
@@ -157,6 +163,7 @@ func TestA16_StatementsByEntAreInTheTransactionToo(t *testing.T) {
 			require.ErrorIs(t, add(ctx, tx, "late"), sql.ErrTxDone)
 			return nil
 		}))
+
 		b.requireOrders(t, "committed")
 	})
 }
@@ -199,6 +206,7 @@ func TestA16_EntsTransactionEndsWithItsContext(t *testing.T) {
 			require.ErrorIs(t, tx.Commit(), context.Canceled)
 			return nil
 		}))
+
 		b.requireOrders(t, "before")
 	})
 }
@@ -212,11 +220,13 @@ func TestA16_LostSavepointOfEntLosesTheTransaction(t *testing.T) {
 			require.NoError(t, err)
 			inner, err := b.Tx(ctx)
 			require.NoError(t, err)
+
 			place(ctx, t, inner.Client(), "inside")
 			require.NoError(t, outer.Commit()) // also releases the inner savepoint
 			require.ErrorIs(t, inner.Rollback(), uow.ErrRollbackOnly)
 			return nil
 		}), uow.ErrEnded)
+
 		b.requireOrders(t)
 	})
 }
@@ -229,6 +239,7 @@ func TestA16_EntIsToldWhatItCannotUse(t *testing.T) {
 		_, err := client.Tx(ctx)
 		return errors.Join(err, client.Order.Create().SetID("1").Exec(ctx))
 	}
+
 	pool := entsql.OpenDB(dialect.SQLite.Name, db)
 	require.ErrorContains(t, add(t.Context(), nil, pool), "uow: no database; pass uow.SQL(db)")
 	require.ErrorContains(t, add(t.Context(), work, nil), "entuow: the ent driver has no *sql.DB; create it with")
@@ -247,6 +258,7 @@ func TestA16_EntIsToldWhatItCannotUse(t *testing.T) {
 		kept = ctx
 		return nil
 	}))
+
 	require.ErrorIs(t, add(kept, work, pool), uow.ErrEnded)
 }
 
@@ -271,14 +283,17 @@ func TestA16_A21_EntsTransactionThatIsLeftBehind(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			if err := loan.End(); err != nil {
 				return err
 			}
+
 			second, loan := uow.Lend(t.Context(), ctx)
 			place(second, t, b.Client, "second")
 			require.ErrorIs(t, left.Rollback(), sql.ErrTxDone)
 			return loan.End()
 		}))
+
 		b.requireOrders(t, "second")
 	})
 }

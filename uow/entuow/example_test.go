@@ -29,10 +29,12 @@ func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+
 		"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=foreign_keys(1)")
 	check(err)
 	defer db.Close()
+
 	ctx := context.Background()
 	check(migrate.Up(ctx, db, dialect.SQLite))
 
@@ -40,6 +42,7 @@ func Example() {
 	outbox := outboxstore.New(work)
 	client := ent.NewClient(ent.Driver(entsql.OpenDB("sqlite3", uow.Ambient(work))))
 	defer client.Close()
+
 	check(client.Schema.Create(ctx))
 
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
@@ -48,6 +51,7 @@ func Example() {
 		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
 	}, nil)
 	check(err)
+
 	runs := 0
 	charged := make(chan bool, 1)
 	r.AddConsumerHandler("billing", "orders_placed", broker, func(msg *message.Message) error {
@@ -60,8 +64,10 @@ func Example() {
 		}
 		return uow.AfterCommit(msg.Context(), func() { charged <- true })
 	})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
@@ -77,6 +83,7 @@ func Example() {
 			return errors.Join(outbox.Publisher().Publish("orders_placed", event), fault)
 		})
 	}
+
 	fmt.Println("order-1:", place("order-1", errors.New("sold out")))
 	fmt.Println("order-2:", place("order-2", nil))
 	<-charged

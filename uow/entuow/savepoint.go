@@ -60,6 +60,7 @@ func (s *savepoint) Commit() error {
 	if s.over || s.left() {
 		return sql.ErrTxDone
 	}
+
 	err := s.ctx.Err()
 	if err == nil {
 		_, err = s.tx.ExecContext(s.ctx, "RELEASE SAVEPOINT "+s.name)
@@ -67,6 +68,7 @@ func (s *savepoint) Commit() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("entuow: release savepoint: %w", err), s.Rollback())
 	}
+
 	s.over = true
 	return nil
 }
@@ -77,9 +79,11 @@ func (s *savepoint) Rollback() error {
 	if s.over || s.left() {
 		return sql.ErrTxDone
 	}
+
 	s.over = true
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), endTimeout)
 	defer cancel()
+
 	_, err := s.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT "+s.name)
 	if err == nil {
 		// Release the savepoint, because rolled-back savepoints would otherwise accumulate.
@@ -89,5 +93,6 @@ func (s *savepoint) Rollback() error {
 		_ = s.tx.Rollback() // if this fails too, the connection is lost and the server rolls back
 		return fmt.Errorf("%w: %w", uow.ErrRollbackOnly, err)
 	}
+
 	return nil
 }

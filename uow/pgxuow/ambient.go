@@ -41,6 +41,7 @@ func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
 		}
 		err = errors.New("pgxuow: Ambient needs a unit of work from pgxuow.Pool; for database/sql, use uow.Ambient")
 	}
+
 	return &DB{router: ambient.Failing(err)}
 }
 
@@ -80,10 +81,12 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 	if scope.Session != nil {
 		return ctx, scoped{scope}, nil
 	}
+
 	ctx = txmark.Separate(ctx) // Guard need not check the call again
 	if observer := scope.Observer; observer != nil {
 		return ctx, observed{db.pool, func(context.Context) *ambient.Observer { return observer }}, nil
 	}
+
 	return ctx, db.pool, err
 }
 
@@ -142,6 +145,7 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if scope.Session == nil {
 		tx, err := db.pool.BeginTx(txmark.Separate(ctx), opts)
 		if err != nil || scope.Observer == nil {
@@ -150,9 +154,11 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 		scope.Observer.Begin(stricterLevels[opts.IsoLevel])
 		return observedTx{observed{tx, scope.Observer.Inside}, enclosing{tx}, scope.Observer}, nil
 	}
+
 	if err := scope.Tx.CheckIsolation(ctx, stricterLevels[opts.IsoLevel]); err != nil {
 		return nil, err
 	}
+
 	return scoped{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
 }
 

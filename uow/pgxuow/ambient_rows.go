@@ -34,15 +34,19 @@ type yieldingRows struct {
 func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.yielded || r.closed {
 		return nil
 	}
+
 	r.current = cloneRow(r.Rows.RawValues())
 	r.yielded = true
 	r.fields = slices.Clone(r.Rows.FieldDescriptions()) // pgx reuses them for the next statement
+
 	for r.Rows.Next() {
 		r.buffered = append(r.buffered, cloneRow(r.Rows.RawValues()))
 	}
+
 	r.observe()
 	return nil
 }
@@ -58,6 +62,7 @@ func cloneRow(row [][]byte) [][]byte {
 func (r *yieldingRows) Next() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch {
 	case !r.yielded:
 		r.closed = !r.Rows.Next()
@@ -69,6 +74,7 @@ func (r *yieldingRows) Next() bool {
 	default:
 		r.current, r.buffered[0], r.buffered = r.buffered[0], nil, r.buffered[1:]
 	}
+
 	return !r.closed
 }
 
@@ -155,6 +161,7 @@ func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (
 	case field.Format == pgx.TextFormatCode:
 		return string(raw), nil
 	}
+
 	return raw, nil
 }
 
@@ -197,14 +204,17 @@ func (r firstRow) Scan(dest ...any) error {
 			return errors.New("cannot scan into *pgtype.DriverBytes from QueryRow")
 		}
 	}
+
 	found := r.rows.Next()
 	if found {
 		_ = r.rows.Scan(dest...) // Err returns the error
 	}
+
 	r.rows.Close()
 	if err := r.rows.Err(); err != nil || found {
 		return err
 	}
+
 	return pgx.ErrNoRows
 }
 

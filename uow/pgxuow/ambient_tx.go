@@ -48,6 +48,7 @@ func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, e
 	if err != nil {
 		return failedRows{err}, err
 	}
+
 	return r, nil
 }
 
@@ -63,6 +64,7 @@ func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 			batch = statement
 		}
 	}
+
 	results := &busyBatch{scope: s.scope}
 	err := s.run(ctx, batch, func(tx pgx.Tx) (ambient.Reader, error) {
 		results.BatchResults = tx.SendBatch(ctx, b)
@@ -71,6 +73,7 @@ func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	if err != nil {
 		return failedBatch{err}
 	}
+
 	return results
 }
 
@@ -79,6 +82,7 @@ func (s scoped) CopyFrom(ctx context.Context, table pgx.Identifier, columns []st
 	var native pgx.Tx
 	copying := new(busy)
 	defer copying.done.Store(true)
+
 	err := s.run(ctx, ambient.Statement{Kind: ambient.Write}, func(tx pgx.Tx) (ambient.Reader, error) {
 		native = tx
 		return copying, nil
@@ -86,6 +90,7 @@ func (s scoped) CopyFrom(ctx context.Context, table pgx.Identifier, columns []st
 	if err != nil {
 		return 0, err
 	}
+
 	n, err := native.CopyFrom(ctx, table, columns, source)
 	return n, s.scope.Observe(err)
 }
@@ -117,10 +122,12 @@ func (s scoped) Commit(ctx context.Context) error {
 	if err != nil {
 		_ = s.Rollback(ctx) // an error is the session's fault
 	}
+
 	var answer *pgconn.PgError
 	if errors.As(err, &answer) && answer.Code == inFailedTransaction {
 		return pgx.ErrTxCommitRollback
 	}
+
 	return mapDone(err)
 }
 

@@ -41,12 +41,14 @@ func (j joined) fault(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	// Match the text, because pgx does not export its "conn busy" error. Asking the connection
 	// whether it is busy would be unsafe: the subscriber that owns the transaction may be using it
 	// concurrently.
 	if strings.HasSuffix(err.Error(), "conn busy") {
 		return fmt.Errorf("%w: %w", errOpenRows, err)
 	}
+
 	return mapEnded(explain(err))
 }
 
@@ -101,10 +103,12 @@ func (o *own) end(ctx context.Context, send func(context.Context) error, openRow
 	if o.pooled == nil {
 		return uow.ErrEnded
 	}
+
 	defer func() { // the pool closes the connection if it is not reusable
 		o.pooled.Release()
 		o.pooled = nil
 	}()
+
 	// The idle status of ReadyForQuery; see
 	// https://www.postgresql.org/docs/current/protocol-message-formats.html
 	const outside = 'I'
@@ -117,6 +121,7 @@ func (o *own) end(ctx context.Context, send func(context.Context) error, openRow
 		o.watch.SetKind(halfopen.Listed)
 		return o.watch.Explain(send(ctx))
 	}
+
 	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release.
 	_ = o.tx.Rollback(ctx)
 	return result
@@ -152,6 +157,7 @@ func (r rows) Scan(dest ...any) error {
 	if len(dest) != len(fields) || len(dest) != len(values) {
 		return r.Rows.Scan(dest...)
 	}
+
 	for i, d := range dest {
 		text, ok := d.(*sqlrows.Text)
 		if !ok || fields[i].DataTypeOID != pgtype.TextOID {
@@ -159,6 +165,7 @@ func (r rows) Scan(dest ...any) error {
 		}
 		text.Set(values[i])
 	}
+
 	return nil
 }
 
@@ -167,14 +174,17 @@ func (r rows) Scan(dest ...any) error {
 func (r rows) Close() error {
 	before := r.Err()
 	r.Rows.Close()
+
 	after := r.Err()
 	if r.batch != nil {
 		if err := r.batch.Close(); after == nil {
 			after = err
 		}
 	}
+
 	if before != nil {
 		return nil
 	}
+
 	return after
 }

@@ -25,12 +25,15 @@ func (b beginner) Overflow() (uow.Beginner, func(), error) {
 	if cfg.ConnConfig.DialFunc == nil { // pgxpool.New2 does not reveal its hooks, which may select the schema
 		return nil, nil, errors.ErrUnsupported
 	}
+
 	cfg.MaxConns = 1
 	cfg.MinConns = 0
 	cfg.MinIdleConns = 0
+
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	return Pool(pool), pool.Close, nil
 }

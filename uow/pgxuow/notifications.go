@@ -26,15 +26,18 @@ func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
 func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) error {
 	cfg := b.pool.Config()              // a copy
 	cfg.ConnConfig.OnNotification = nil // the application's callback would take the notifications
+
 	conn, err := connect(ctx, b.pool, cfg)
 	if err != nil {
 		return err
 	}
+
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		_ = conn.Close(ctx)
 	}()
+
 	listening := notify.Conn{
 		PID: conn.PgConn().PID(),
 		Exec: func(ctx context.Context, statement string) (int64, error) {
@@ -49,9 +52,11 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 			return n.Payload, err
 		},
 	}
+
 	if introspect.HasConnect2OnNotification(cfg.ConnConfig) { // this callback cannot be removed
 		listening.Wait = func(ctx context.Context) (string, error) { return readNotification(ctx, conn.PgConn()) }
 	}
+
 	return use(listening)
 }
 
@@ -59,11 +64,13 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 // After an error, the caller must close conn.
 func readNotification(ctx context.Context, conn *pgconn.PgConn) (string, error) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })()
+
 	for {
 		received, err := conn.Frontend().Receive()
 		if err != nil {
 			return "", cmp.Or(ctx.Err(), err)
 		}
+
 		switch received := received.(type) {
 		case *pgproto3.NotificationResponse:
 			return received.Payload, nil

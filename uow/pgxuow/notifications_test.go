@@ -25,6 +25,7 @@ func TestC14_EveryDriverCanListen(t *testing.T) {
 	pool, err := pgxpool.New(t.Context(), dsn)
 	require.NoError(t, err)
 	defer pool.Close()
+
 	beginners := []uow.Beginner{pgxuow.Pool(pool)}
 	for _, name := range []string{"postgres", "pgx"} {
 		db, err := sql.Open(name, dsn)
@@ -32,6 +33,7 @@ func TestC14_EveryDriverCanListen(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, db.Close()) })
 		beginners = append(beginners, uow.SQL(db))
 	}
+
 	for _, b := range beginners {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		driver := b.(notify.Driver)
@@ -39,6 +41,7 @@ func TestC14_EveryDriverCanListen(t *testing.T) {
 			n, err := conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
 			require.NoError(t, err)
 			require.EqualValues(t, 1, n)
+
 			_, err = conn.Exec(ctx, "LISTEN test")
 			require.NoError(t, err)
 			require.NoError(t, driver.ExecOnPool(ctx, "NOTIFY test, 'hello'"))
@@ -51,6 +54,7 @@ func TestC14_EveryDriverCanListen(t *testing.T) {
 			require.Error(t, err)
 			return nil
 		}))
+
 		cancel()
 	}
 }

@@ -16,6 +16,7 @@ import (
 func TestConstructorsOfPgx514(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	servicetest.PostgresDSN(t) // skips the test if there is no server
 	dir := t.TempDir()
 	for _, name := range []string{"go.mod", "go.sum"} {
@@ -23,6 +24,7 @@ func TestConstructorsOfPgx514(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
+
 	run := func(args ...string) string {
 		cmd := exec.CommandContext(t.Context(), "go", args...)
 		cmd.Env = append(os.Environ(), "GOWORK=off")
@@ -30,6 +32,7 @@ func TestConstructorsOfPgx514(t *testing.T) {
 		require.NoError(t, err, "%s\n%s", cmd, out)
 		return string(out)
 	}
+
 	modfile := "-modfile=" + filepath.Join(dir, "go.mod")
 	run("mod", "edit", modfile, "-require=github.com/jackc/pgx/v5@v5.14.1")
 	out := run("test", modfile, "-mod=mod", "-vet=off", "-count=1", "-v", "./testdata/pgx514")

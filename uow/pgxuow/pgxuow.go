@@ -83,10 +83,12 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 	if err != nil {
 		return nil, err
 	}
+
 	pooled, err := b.acquire(ctx)
 	if err != nil {
 		return nil, refused(ctx, err)
 	}
+
 	pooled.opts = native
 	return reserved{pooled}, nil
 }
@@ -97,12 +99,14 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 	if err != nil {
 		return nil, err
 	}
+
 	conn.watch.SetKind(halfopen.Listed)
 	r, err := conn.Query(conn.last.To(ctx), query, args...)
 	if err != nil {
 		conn.Release()
 		return nil, conn.watch.Explain(explain(err))
 	}
+
 	return rows{Rows: releasingRows{r, conn}}, nil
 }
 
@@ -129,9 +133,11 @@ func options(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	default:
 		return native, fmt.Errorf("pgxuow: isolation level %s is not supported by PostgreSQL", opts.Isolation)
 	}
+
 	if opts.ReadOnly {
 		native.AccessMode = pgx.ReadOnly
 	}
+
 	return native, nil
 }
 

@@ -29,14 +29,17 @@ func open(t *testing.T, connections int) (*pgxpool.Pool, *uow.UnitOfWork) {
 	config, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	config.MaxConns = int32(connections)
+
 	// By default, the pool pings a connection that has been idle for a second, which would hide dead connections from the tests.
 	config.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return false }
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		require.Eventually(t, func() bool { return pool.Stat().AcquiredConns() == 0 }, time.Minute, time.Millisecond, "a connection leaked")
 		pool.Close()
 	})
+
 	_, err = pool.Exec(t.Context(), `CREATE TABLE effects (name text UNIQUE)`)
 	require.NoError(t, err)
 	return pool, uow.New(pgxuow.Pool(pool), dialect.Postgres)
@@ -64,6 +67,7 @@ func stage(ctx context.Context, work *uow.UnitOfWork, query string, dest any, ar
 	if err != nil {
 		return err
 	}
+
 	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		return err
@@ -71,6 +75,7 @@ func stage(ctx context.Context, work *uow.UnitOfWork, query string, dest any, ar
 	if rows.Next() {
 		err = rows.Scan(dest)
 	}
+
 	return errors.Join(err, rows.Err(), rows.Close())
 }
 
@@ -82,21 +87,26 @@ func TestA16_TxIsPgxsOwn(t *testing.T) {
 		require.ErrorContains(t, err, "requested *sql.Tx, but the context carries *pgx.")
 		return insert(ctx, "one")
 	}))
+
 	tx, err := pool.Begin(t.Context())
 	require.NoError(t, err)
+
 	require.NoError(t, work.Join(t.Context(), tx, func(ctx context.Context) error {
 		native, err := uow.Tx[pgx.Tx](ctx)
 		require.NoError(t, err)
 		require.Same(t, tx, native)
 		return insert(ctx, "joined")
 	}))
+
 	require.ErrorIs(t, work.Join(t.Context(), tx, func(ctx context.Context) error {
 		return errors.Join(insert(ctx, "failed"), errPlanned)
 	}), errPlanned)
+
 	nested, err := tx.Begin(t.Context())
 	require.NoError(t, err)
 	require.NoError(t, work.Join(t.Context(), nested, func(ctx context.Context) error { return insert(ctx, "nested") }))
 	require.NoError(t, nested.Commit(t.Context()))
+
 	require.NoError(t, tx.Commit(t.Context()))
 	require.Equal(t, []string{"joined", "nested", "one"}, effects(t, pool))
 	require.ErrorIs(t, work.Join(t.Context(), tx, func(context.Context) error { t.Error("it has ended"); return nil }), uow.ErrEnded)
@@ -126,6 +136,7 @@ func TestA9_TransactionThatTheHandlerEnds(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				_, err := pool.Exec(t.Context(), `DELETE FROM effects`)
 				require.NoError(t, err)
+
 				var kept pgx.Tx
 				asked := false
 				err = work.Do(t.Context(), func(ctx context.Context) error {
@@ -133,13 +144,17 @@ func TestA9_TransactionThatTheHandlerEnds(t *testing.T) {
 						asked = true
 						return test.committed, work.Do(ctx, func(ctx context.Context) error { return insert(ctx, "asked") })
 					}))
+
 					require.NoError(t, insert(ctx, "m"))
 					kept, err = uow.Tx[pgx.Tx](ctx)
 					require.NoError(t, err)
 					require.NoError(t, test.end(ctx, kept))
+
 					return result
 				})
+
 				require.True(t, asked)
+
 				switch {
 				case test.committed:
 					require.Equal(t, result, err)
@@ -148,6 +163,7 @@ func TestA9_TransactionThatTheHandlerEnds(t *testing.T) {
 					require.ErrorIs(t, err, uow.ErrEnded)
 					require.Equal(t, []string{"asked"}, effects(t, pool))
 				}
+
 				_, err = kept.Exec(t.Context(), `INSERT INTO effects VALUES ('late')`)
 				require.ErrorIs(t, err, pgx.ErrTxClosed)
 			})
@@ -182,11 +198,13 @@ func TestA5_RowsThatAreLeftOpen(t *testing.T) {
 			require.True(t, rows.Next())
 			return result
 		})
+
 		if result == nil {
 			require.ErrorContains(t, err, "left rows or batch results open")
 		} else {
 			require.Equal(t, result, err)
 		}
+
 		require.Equal(t, dialect.Other, work.Class(err))
 		require.NotErrorIs(t, err, uow.ErrOutcomeUnknown)
 		require.Empty(t, effects(t, pool))
@@ -198,6 +216,7 @@ func TestA16_RowsThatAreLeftOpenInAJoinedTransaction(t *testing.T) {
 	pool, work := open(t, 1)
 	tx, err := pool.Begin(t.Context())
 	require.NoError(t, err)
+
 	err = work.Join(t.Context(), tx, func(ctx context.Context) error {
 		rows, err := tx.Query(ctx, `SELECT generate_series(1, 100000)`)
 		require.True(t, rows.Next())
@@ -216,6 +235,7 @@ func TestA8_A19_ConnectionThatDies(t *testing.T) {
 		_, err = pool.Exec(ctx, `SELECT pg_terminate_backend($1)`, tx.Conn().PgConn().PID())
 		require.NoError(t, err)
 	}
+
 	err := work.Do(t.Context(), func(ctx context.Context) error {
 		require.NoError(t, insert(ctx, "m"))
 		kill(ctx)
@@ -250,6 +270,7 @@ func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 	admin, err := pgx.ConnectConfig(t.Context(), pool.Config().ConnConfig)
 	require.NoError(t, err)
 	defer admin.Close(t.Context())
+
 	n := 0
 	for _, first := range []func(context.Context) error{
 		func(ctx context.Context) error { return stage(ctx, work, `SELECT $1::int`, &n, 1) },
@@ -258,11 +279,13 @@ func TestA19_ConnectionThatDiedInThePool(t *testing.T) {
 		require.NoError(t, work.Do(t.Context(), first)) // caches the statement on the connection
 		var pid uint32
 		require.NoError(t, pool.QueryRow(t.Context(), `SELECT pg_backend_pid()`).Scan(&pid))
+
 		require.Eventually(t, func() bool {
 			var alive bool
 			err := admin.QueryRow(t.Context(), `SELECT pg_terminate_backend($1)`, pid).Scan(&alive)
 			return err == nil && !alive
 		}, time.Minute, 10*time.Millisecond)
+
 		err := work.Do(t.Context(), first)
 		var op *uow.OpError
 		require.ErrorAs(t, err, &op)
@@ -280,14 +303,17 @@ func TestA3_ErrorBehindTheRowsThatWereRead(t *testing.T) {
 		err := work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
 			require.NoError(t, err)
+
 			if before != "" {
 				_, err = conn.Exec(ctx, before)
 				require.NoError(t, err)
 			}
+
 			rows, err := conn.Query(ctx, `SELECT 1 / ($1::int - g) FROM generate_series(1, 9) AS g`, 5)
 			require.NoError(t, err)
 			require.True(t, rows.Next())
 			require.ErrorContains(t, rows.Close(), "division by zero")
+
 			require.NoError(t, rows.Close(), "it is told once")
 			return errPlanned
 		})
@@ -306,6 +332,7 @@ func TestA5_ContextThatEndsWhileWaitingForAConnection(t *testing.T) {
 		require.Equal(t, dialect.Other, work.Class(err))
 		return insert(ctx, "m")
 	}))
+
 	require.Equal(t, []string{"m"}, effects(t, pool))
 }
 
@@ -362,6 +389,7 @@ func TestA7_IsolationLevelHoldsHoweverTheTransactionOpens(t *testing.T) {
 				}
 				return stage(ctx, leveled, `SELECT current_setting($1)`, &got, "transaction_isolation")
 			}))
+
 			require.Equal(t, fmt.Sprint(level), map[string]string{
 				"read uncommitted": "Read Uncommitted", "read committed": "Read Committed",
 				"repeatable read": "Repeatable Read", "serializable": "Serializable",

@@ -22,15 +22,18 @@ func (b beginner) Ping(ctx context.Context) error {
 			defer func() { _ = conn.Close(ctx) }()
 			return conn.Ping(ctx)
 		}
+
 		if !errors.Is(err, introspect.ErrUnreadable) { // a change in pgx is not an outage
 			return err
 		}
 	}
+
 	conn, err := b.acquire(txmark.Separate(ctx)) // see Guard
 	if err != nil {
 		return err
 	}
 	defer conn.Release()
+
 	conn.watch.SetKind(halfopen.Instant)
 	return conn.watch.Explain(conn.Ping(conn.last.To(ctx)))
 }
@@ -43,14 +46,17 @@ func connect(ctx context.Context, pool *pgxpool.Pool, cfg *pgxpool.Config) (*pgx
 			return nil, err
 		}
 	}
+
 	if cfg.ConnConfig.DialFunc != nil { // ParseConfig always sets it
 		return pgx.ConnectConfig(ctx, cfg.ConnConfig)
 	}
+
 	// New2 leaves the configuration empty. Parsing its connection string would lose its options, which can
 	// select the server and the credentials, and calling pgx.Connect2 would require pgx 5.14.
 	dial, err := introspect.PGXPoolConnect[*pgx.Conn](pool)
 	if err != nil {
 		return nil, err
 	}
+
 	return dial(ctx)
 }

@@ -23,6 +23,7 @@ func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 		r.pooled.Release()
 		return nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
+
 	c := r.pooled.began(tx)
 	if r.pooled.setup != "" {
 		if _, err := c.Exec(ctx, r.pooled.setup); err != nil {
@@ -30,6 +31,7 @@ func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 			return nil, err
 		}
 	}
+
 	return c, nil
 }
 
@@ -59,13 +61,17 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	if !beginsInBatch {
 		return r.beginThenQuery(ctx, query, args...)
 	}
+
 	batch := &pgx.Batch{}
 	any(batch).(batchBeginner).BeginTx(r.pooled.opts)
+
 	if r.pooled.setup != "" {
 		batch.Queue(r.pooled.setup)
 	}
+
 	batch.Queue(query, args...)
 	defer r.pooled.watch.SetKind(r.pooled.watch.SetKind(halfopen.Listed))
+
 	results := r.pooled.SendBatch(r.pooled.batch.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
@@ -75,6 +81,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 		r.pooled.Release()
 		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
+
 	c := r.pooled.began(results.(begun).Tx())
 	if r.pooled.setup != "" {
 		if _, err := results.Exec(); err != nil {
@@ -82,11 +89,13 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 			return c, nil, err
 		}
 	}
+
 	first, err := results.Query()
 	if err != nil {
 		_ = results.Close()
 		return c, nil, err
 	}
+
 	return c, rows{first, results}, nil
 }
 

@@ -93,10 +93,12 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			dsn := servicetest.PostgresDSN(t)
 			network := newLossyNetwork(t)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			work := uow.New(open(t, dsn, network.dial, atCommit(cancel)), dialect.Postgres)
 			result := make(chan error, 1)
 			go func() {
@@ -106,6 +108,7 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 					return err
 				})
 			}()
+
 			select {
 			case err := <-result:
 				require.ErrorIs(t, err, uow.ErrOutcomeUnknown)
@@ -121,8 +124,10 @@ func TestA8_D5_CommitOverASilentConnection(t *testing.T) {
 // A8: a cancel request gives a slow commit a known outcome, so the application's handler must receive the cancellation.
 func TestA8_CommitUsesACustomContextWatcherHandler(t *testing.T) {
 	t.Parallel()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	config, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	config.ConnConfig.Tracer = atCommit(cancel)
@@ -139,6 +144,7 @@ func TestA8_CommitUsesACustomContextWatcherHandler(t *testing.T) {
 		_, err = tx.Exec(ctx, `DECLARE slow CURSOR WITH HOLD FOR SELECT pg_sleep(60)::text`) // runs at COMMIT
 		return err
 	})
+
 	var answer *pgconn.PgError
 	require.ErrorAs(t, err, &answer)
 	require.Equal(t, "57014", answer.Code) // query_canceled

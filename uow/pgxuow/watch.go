@@ -64,6 +64,7 @@ func closesOnCancel(conn *pgx.Conn) bool {
 		}
 		data[key] = closes
 	}
+
 	return closes
 }
 
@@ -112,6 +113,7 @@ func (p watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error)
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	return use(func(statement string) ([]string, error) {
 		rows, _ := conn.Query(ctx, statement, pgx.QueryExecModeExec) // CollectRows returns the error
 		return pgx.CollectRows(rows, pgx.RowTo[string])

@@ -16,6 +16,7 @@ import (
 func TestA16_B6_JoinedHandlerThatOutlastsTheDeadlineFails(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	const deadline = 1500 * time.Millisecond
 	var running sync.WaitGroup
 	for name, slow := range map[string]func(*message.Message){
@@ -27,6 +28,7 @@ func TestA16_B6_JoinedHandlerThatOutlastsTheDeadlineFails(t *testing.T) {
 				s := newSite(t)
 				w := ways["sql"]
 				s.publish(t, standardSchema, "slow", s.id(0))
+
 				log, _ := s.consume(t, w, standardSchema, deadline, func(msg *message.Message) error {
 					tx, err := w.tx(msg.Context())
 					if err == nil {
@@ -37,13 +39,16 @@ func TestA16_B6_JoinedHandlerThatOutlastsTheDeadlineFails(t *testing.T) {
 					}
 					return err
 				})
+
 				s.awaitOffset(t, 2, log)
 				s.requireOnce(t, 1)
+
 				var lastError string
 				require.NoError(t, s.admin.Get(&lastError, `SELECT last_error FROM inbox_stored WHERE state = 'dead' AND message_id = 'slow'`))
 				require.Contains(t, lastError, "ack deadline")
 			})
 		})
 	}
+
 	running.Wait()
 }

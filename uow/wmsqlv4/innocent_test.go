@@ -24,9 +24,11 @@ func TestA16_ConnectionOfAnEndedTransactionIsLeftAlone(t *testing.T) {
 	pool, err := pgxpool.New(t.Context(), s.dsn)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
+
 	background, err := pgxpool.New(t.Context(), s.dsn) // the router's polls must not take the inspected connection
 	require.NoError(t, err)
 	t.Cleanup(background.Close)
+
 	conns := make(chan *pgx.Conn, 1)
 	late := make(chan bool)
 	first := true
@@ -34,22 +36,27 @@ func TestA16_ConnectionOfAnEndedTransactionIsLeftAlone(t *testing.T) {
 		if !first {
 			return nil
 		}
+
 		first = false
 		tx, err := uow.Tx[pgx.Tx](msg.Context())
 		if err != nil {
 			return err
 		}
+
 		conn := tx.Conn()
 		if err := tx.Commit(context.Background()); err != nil {
 			return err
 		}
+
 		conns <- conn
 		<-late
 		return nil
 	})
+
 	conn := <-conns
 	require.Eventually(t, func() bool { return log.Has("error", "Handler goes on although its context has ended") }, wait, time.Millisecond)
 	require.False(t, conn.IsClosed())
+
 	require.NoError(t, conn.Ping(t.Context()))
 	close(late)
 }

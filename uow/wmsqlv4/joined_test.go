@@ -63,23 +63,29 @@ func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
 			for i, trouble := range troubles {
 				t.Run(trouble.name, func(t *testing.T) {
 					t.Parallel()
+
 					s := all
 					s.topic = fmt.Sprint("orders_", i)
 					s.publish(t, standardSchema, s.id(0), s.id(1), s.id(2))
+
 					var runs atomic.Int32
 					log, _ := s.consume(t, w, standardSchema, trouble.deadline, func(msg *message.Message) error {
 						tx, err := w.tx(msg.Context())
 						if err != nil {
 							return err
 						}
+
 						if err = effect(msg, tx); err != nil {
 							return err
 						}
+
 						if msg.UUID == s.id(1) && runs.Add(1) == 1 {
 							return trouble.do(msg.Context(), tx)
 						}
+
 						return nil
 					})
+
 					s.awaitOffset(t, 3, log)
 					s.requireOnce(t, 3)
 					require.Zero(t, log.Count("error", "Joiner")+log.Count("error", "SubscribeBatchSize"), "%s", log)

@@ -36,14 +36,17 @@ func victim(dsn string, w way) {
 			failed[msg.UUID] = true
 			err = errPlanned
 		}
+
 		return err
 	}
+
 	db, beginner, _, err := w.open(dsn)
 	subscriber, unfit := newSubscriber(db, schema{wmsql.DefaultPostgreSQLSchema{SubscribeBatchSize: 7}, standardSchema.OffsetsAdapter}, time.Minute)
 	r, unmade := newRouter(uow.New(beginner, dialect.Postgres), "orders", subscriber, wmsqlv4.Joiner, handler, nil)
 	if err = errors.Join(err, unfit, unmade); err == nil {
 		err = r.Run(context.Background())
 	}
+
 	panic(err)
 }
 
@@ -53,6 +56,7 @@ func TestA16_KilledServicesHaveOneEffect(t *testing.T) {
 	for _, name := range []string{"sqlx", "pgx"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newSite(t)
 			published := 0
 			for i := range messages {
@@ -63,19 +67,23 @@ func TestA16_KilledServicesHaveOneEffect(t *testing.T) {
 				published += len(ids)
 				s.publish(t, standardSchema, ids...)
 			}
+
 			for life := range kills + 1 {
 				service := exec.Command(os.Args[0])
 				service.Env = append(os.Environ(), victimVariable+"="+s.dsn, victimsWay+"="+name)
 				service.Stderr = os.Stderr
 				require.NoError(t, service.Start())
+
 				end := func() {
 					_ = service.Process.Kill()
 					_ = service.Wait()
 				}
+
 				if life == kills {
 					t.Cleanup(end)
 					break
 				}
+
 				// Wait until enough effects are committed and a write transaction is open.
 				require.Eventually(t, func() bool {
 					var enough bool
@@ -83,8 +91,10 @@ func TestA16_KilledServicesHaveOneEffect(t *testing.T) {
 						WHERE datname = current_database() AND backend_xid IS NOT NULL AND pid <> pg_backend_pid())`, life*messages/(kills+1))
 					return err == nil && enough
 				}, wait, time.Millisecond)
+
 				end()
 			}
+
 			s.awaitOffset(t, published, nil)
 			s.requireOnce(t, messages)
 		})

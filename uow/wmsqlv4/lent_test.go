@@ -22,6 +22,7 @@ func TestA16_LateHandlerDoesNotReachThePgxTransaction(t *testing.T) {
 	s := newSite(t)
 	w := ways["pgx"]
 	s.publish(t, standardSchema, s.id(0))
+
 	again := make(chan bool)
 	done := make(chan bool)
 	first := true
@@ -30,38 +31,49 @@ func TestA16_LateHandlerDoesNotReachThePgxTransaction(t *testing.T) {
 		if err != nil {
 			return err
 		}
+
 		if !first {
 			return effect(msg, transaction{exec: func(ctx context.Context, query string, args ...any) error {
 				_, err := tx.Exec(ctx, query, args...)
 				return err
 			}})
 		}
+
 		first = false
 		<-again
 		defer close(done)
+
 		ctx := context.Background()
 		_, err = tx.Exec(ctx, `SELECT 1`)
 		assert.ErrorContains(t, err, "wmsqlv4")
+
 		rows, err := tx.Query(ctx, `SELECT 1`)
 		assert.ErrorContains(t, err, "wmsqlv4")
+
 		_, err = pgx.CollectRows(rows, pgx.RowTo[int])
 		assert.ErrorContains(t, err, "wmsqlv4")
 		assert.ErrorContains(t, tx.QueryRow(ctx, `SELECT 1`).Scan(new(int)), "wmsqlv4")
+
 		batch := &pgx.Batch{}
 		batch.Queue(`SELECT 1`)
 		results := tx.SendBatch(ctx, batch)
 		assert.ErrorContains(t, results.QueryRow().Scan(new(int)), "wmsqlv4")
 		assert.ErrorContains(t, results.Close(), "wmsqlv4")
+
 		_, err = tx.CopyFrom(ctx, pgx.Identifier{"effects"}, []string{"topic"}, pgx.CopyFromRows(nil))
 		assert.ErrorContains(t, err, "wmsqlv4")
+
 		_, err = tx.Prepare(ctx, "late", `SELECT 1`)
 		assert.ErrorContains(t, err, "wmsqlv4")
+
 		_, err = tx.Begin(ctx)
 		assert.ErrorContains(t, err, "wmsqlv4")
 		assert.ErrorContains(t, tx.Commit(ctx), "wmsqlv4")
 		assert.ErrorContains(t, tx.Rollback(ctx), "wmsqlv4")
+
 		return nil
 	})
+
 	assert.Eventually(t, func() bool { return log.Has("error", "Handler goes on although its context has ended") }, wait, time.Millisecond)
 	close(again)
 	<-done
@@ -79,8 +91,10 @@ func TestA16_MiddlewareEndsTheContextOfAJoinedHandler(t *testing.T) {
 			db, beginner, closeDB, err := w.open(s.dsn)
 			require.NoError(t, err)
 			t.Cleanup(closeDB)
+
 			subscriber, err := newSubscriber(db, standardSchema, time.Minute)
 			require.NoError(t, err)
+
 			var end context.CancelFunc
 			first := true
 			log := testlog.New()
@@ -89,14 +103,17 @@ func TestA16_MiddlewareEndsTheContextOfAJoinedHandler(t *testing.T) {
 				if err != nil {
 					return err
 				}
+
 				if err := effect(msg, tx); err != nil || !first {
 					return err
 				}
+
 				first = false
 				end()
 				return msg.Context().Err()
 			}, log)
 			require.NoError(t, err)
+
 			r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 				return func(msg *message.Message) ([]*message.Message, error) {
 					var ctx context.Context
@@ -107,6 +124,7 @@ func TestA16_MiddlewareEndsTheContextOfAJoinedHandler(t *testing.T) {
 					return next(msg)
 				}
 			})
+
 			defer run(t, r)()
 			s.awaitOffset(t, 2, log)
 			s.requireOnce(t, 2)

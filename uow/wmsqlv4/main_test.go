@@ -190,6 +190,7 @@ func run(t *testing.T, r *router.Router) (stop func()) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, stopped)
+
 	ended := false
 	stop = func() {
 		if !ended {
@@ -199,6 +200,7 @@ func run(t *testing.T, r *router.Router) (stop func()) {
 		}
 	}
 	t.Cleanup(stop)
+
 	return stop
 }
 

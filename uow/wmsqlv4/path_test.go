@@ -21,6 +21,7 @@ func TestA16_PathOfAJoinedHandlerMovesNoInboxRow(t *testing.T) {
 			tenant := dialect.Postgres.WithNames(dialect.Names{Schema: "tenant"})
 			require.NoError(t, migrate.Up(t.Context(), s.admin.DB, tenant))
 			s.publish(t, standardSchema, s.id(0), s.id(1))
+
 			log, _ := s.consume(t, w, standardSchema, time.Minute, func(msg *message.Message) error {
 				tx, err := w.tx(msg.Context())
 				if err != nil {
@@ -28,6 +29,7 @@ func TestA16_PathOfAJoinedHandlerMovesNoInboxRow(t *testing.T) {
 				}
 				return tx.exec(msg.Context(), `SET LOCAL search_path TO tenant, public`)
 			})
+
 			s.awaitOffset(t, 2, log)
 			var rows int
 			require.NoError(t, s.admin.Get(&rows, `SELECT count(*) FROM public.inbox_messages`))

@@ -25,6 +25,7 @@ func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	if own == nil {
 		return uow.Joined{}, false
 	}
+
 	tx := &lent{Tx: own, delivery: modapi.DeliveryContext(ctx)}
 	return uow.Joined{
 		Tx: tx,
@@ -69,11 +70,14 @@ func (l *lent) end(why error) error {
 	if err := l.fault(); err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.over != nil {
 		return l.over
 	}
+
 	l.over = why
 	return nil
 }

@@ -25,6 +25,7 @@ func TestA16_PlainRouterEndedWithinAHandler(t *testing.T) {
 		"Close":   func(r *message.Router, _ func()) error { return r.Close() },
 		"context": func(_ *message.Router, cancel func()) error { cancel(); return nil },
 	}
+
 	for _, name := range []string{"sql", "pgx"} {
 		for how, end := range ends {
 			for _, late := range []bool{false, true} {
@@ -32,9 +33,11 @@ func TestA16_PlainRouterEndedWithinAHandler(t *testing.T) {
 					p := plain{site: newSite(t), way: ways[name], end: end, timeout: wait}
 					p.publish(t, standardSchema, p.id(0), p.id(1))
 					entered := make(chan bool, 1)
+
 					if late {
 						p.timeout = time.Millisecond
 					}
+
 					stop := p.run(t, func(handler, router context.Context, log *testlog.Logger) {
 						entered <- true
 						if late {
@@ -43,15 +46,19 @@ func TestA16_PlainRouterEndedWithinAHandler(t *testing.T) {
 						}
 						assert.Eventually(t, func() bool { return router.Err() != nil || log.Has("debug", "Waiting for subscriber to close") }, wait, time.Millisecond)
 					})
+
 					<-entered
 					stop()
+
 					if late {
 						require.Zero(t, p.effects(t))
 					} else {
 						require.Equal(t, 2, p.effects(t))
 					}
+
 					stop = p.run(t, func(context.Context, context.Context, *testlog.Logger) {})
 					require.Eventually(t, func() bool { return p.effects(t) == 4 }, wait, time.Millisecond)
+
 					stop()
 					require.Equal(t, 4, p.effects(t))
 				})
@@ -81,24 +88,30 @@ func (p plain) run(t *testing.T, between func(handler, router context.Context, l
 	work := uow.New(beginner, dialect.Postgres)
 	own, err := newSubscriber(db, standardSchema, time.Minute)
 	require.NoError(t, err)
+
 	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, log)
 	require.NoError(t, err)
 	r.AddMiddleware(middleware.Abandoned, middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Joiner: wmsqlv4.Joiner, Logger: log}),
 		middleware.Inbox(inboxstore.New(work), middleware.InboxConfig{Logger: log}))
+
 	ctx, cancel := context.WithCancel(t.Context())
 	r.AddConsumerHandler("billing", p.topic, middleware.Joinable(own, p.timeout), func(msg *message.Message) error {
 		tx, err := p.tx(msg.Context())
 		if err != nil {
 			return err
 		}
+
 		if err := effect(msg, tx); err != nil {
 			return err
 		}
+
 		between(msg.Context(), ctx, log)
 		return effect(msg, tx)
 	})
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
+
 	return func() {
 		require.NoError(t, p.end(r, cancel))
 		require.NoError(t, <-ended)

@@ -17,8 +17,10 @@ import (
 // Only the subscriber's open transaction shows whether a joined message is processed.
 func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
 	errAudit := errors.New("the audit has failed")
+
 	after := func(fn func(*message.Message) error) message.HandlerMiddleware {
 		return func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -29,6 +31,7 @@ func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 			}
 		}
 	}
+
 	var undone atomic.Bool
 	undoOnce := func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -42,6 +45,7 @@ func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 			return nil, errors.Join(err, execDirectly(msg, "ROLLBACK TO SAVEPOINT audit"), errAudit)
 		}
 	}
+
 	for topic, middlewares := range map[string][]message.HandlerMiddleware{
 		"error":  {after(func(*message.Message) error { return errAudit })},
 		"nack":   {after(func(msg *message.Message) error { msg.Nack(); return nil })},
@@ -55,6 +59,7 @@ func TestA28_JoinedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 			cfg := router.SubscriberConfig{Joiner: wmsqlv4.Joiner, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}}}
 			v.AddConsumerHandler(s.topic, s.topic, router.Configure(v.subscriber, cfg), writeDirectly).AddMiddleware(middlewares...)
 			run(t, v.Router)
+
 			s.awaitOffset(t, 1, v.log)
 			s.requireOnce(t, 1)
 			require.Equal(t, topic == "undone", v.log.Has("debug", "retry_scheduled"), "%s", v.log)

@@ -26,13 +26,16 @@ func TestA16_QueueSchema(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newSite(t)
 			queue := schema{wmsql.PostgreSQLQueueSchema{SubscribeBatchSize: test.batch}, wmsql.PostgreSQLQueueOffsetsAdapter{}}
 			s.publish(t, queue, s.id(0), s.id(1), s.id(2))
+
 			deadline := 2 * time.Second
 			if test.stops {
 				deadline = time.Minute
 			}
+
 			w := ways["pgx"]
 			first := true
 			second := make(chan struct{})
@@ -42,6 +45,7 @@ func TestA16_QueueSchema(t *testing.T) {
 				if err == nil {
 					err = effect(msg, tx)
 				}
+
 				if msg.UUID == s.id(1) && first {
 					first = false
 					close(second)
@@ -50,11 +54,14 @@ func TestA16_QueueSchema(t *testing.T) {
 					case <-closing:
 					}
 				}
+
 				return err
 			}
+
 			log, stop := s.consume(t, w, queue, deadline, handler)
 			<-second
 			require.Equal(t, test.batch != 1, log.Has("error", "WARNING", "SubscribeBatchSize"), "%s", log)
+
 			if test.stops {
 				stopping := log
 				go func() {
@@ -63,13 +70,16 @@ func TestA16_QueueSchema(t *testing.T) {
 						runtime.Gosched()
 					}
 				}()
+
 				stop()
 				log, _ = s.consume(t, w, queue, deadline, handler)
 			}
+
 			require.Eventually(t, func() bool {
 				var left int
 				return s.admin.Get(&left, `SELECT count(*) FROM watermill_orders WHERE NOT acked`) == nil && left == 0
 			}, wait, 5*time.Millisecond, "%s", log)
+
 			s.requireOnce(t, test.want)
 		})
 	}

@@ -25,6 +25,7 @@ func TestA16_JoinerOfAnotherRelease(t *testing.T) {
 	db, beginner, closeDB, err := w.open(s.dsn)
 	require.NoError(t, err)
 	t.Cleanup(closeDB)
+
 	log, _ := s.consumeWith(t, db, beginner, wmsqluow.Joiner, standardSchema, time.Minute, func(msg *message.Message) error {
 		if err := uow.AfterCommit(msg.Context(), func() {}); err != nil {
 			return err // AfterCommit fails in a joined transaction
@@ -35,6 +36,7 @@ func TestA16_JoinerOfAnotherRelease(t *testing.T) {
 		}
 		return effect(msg, tx)
 	})
+
 	s.awaitOffset(t, 2, log)
 	s.requireOnce(t, 2)
 	require.Equal(t, 1, log.Count("error", "Joiner finds no transaction", "watermill-sql/v4/pkg/sql.Subscriber", "billing"), "%s", log)
@@ -50,16 +52,20 @@ func TestA16_JoinerOfAnotherDriver(t *testing.T) {
 			db, _, closeDB, err := ways[test.subscriber].open(s.dsn)
 			require.NoError(t, err)
 			t.Cleanup(closeDB)
+
 			_, beginner, closeWork, err := ways[test.work].open(s.dsn)
 			require.NoError(t, err)
 			t.Cleanup(closeWork)
+
 			log, stop := s.consumeWith(t, db, beginner, wmsqlv4.Joiner, standardSchema, time.Minute, func(*message.Message) error {
 				t.Error("ran")
 				return nil
 			})
+
 			require.Eventually(t, func() bool {
 				return log.Has("error", "use different database drivers", `consumer \"billing\"`, "sql.Subscriber", "uow.SQLX", "pgxuow.Pool")
 			}, wait, time.Millisecond, "%s", log)
+
 			stop()
 			w := ways[test.subscriber]
 			log, _ = s.consume(t, w, standardSchema, time.Minute, func(msg *message.Message) error {
@@ -69,6 +75,7 @@ func TestA16_JoinerOfAnotherDriver(t *testing.T) {
 				}
 				return effect(msg, tx)
 			})
+
 			s.awaitOffset(t, 2, log)
 			s.requireOnce(t, 2)
 		})
@@ -93,27 +100,33 @@ func (v values) BeginTx(ctx context.Context, opts *sql.TxOptions) (wmsql.Tx, err
 func TestA16_JoinerFindsTheTransaction(t *testing.T) {
 	_, found := wmsqlv4.Joiner(t.Context())
 	require.False(t, found, "of another transport")
+
 	for _, name := range []string{"sqlx", "pgx"} {
 		s := newSite(t)
 		s.publish(t, standardSchema, s.id(0))
 		db, _, closeDB, err := ways[name].open(s.dsn)
 		require.NoError(t, err)
+
 		for _, beginner := range []wmsql.Beginner{db, values{db}} {
 			subscriber, err := newSubscriber(beginner, standardSchema, time.Minute)
 			require.NoError(t, err)
 			in, err := subscriber.Subscribe(t.Context(), s.topic)
 			require.NoError(t, err)
+
 			with, found := wmsqlv4.Joiner((<-in).Context())
 			require.True(t, found)
+
 			if name == "pgx" {
 				require.Implements(t, (*pgx.Tx)(nil), with.Tx)
 			} else {
 				require.IsType(t, &sql.Tx{}, with.Tx)
 			}
+
 			require.NoError(t, with.Abandon())
 			require.Error(t, with.Abandon(), "it is over")
 			require.NoError(t, subscriber.Close())
 		}
+
 		closeDB()
 	}
 }

@@ -53,15 +53,18 @@ func (s site) newService(t *testing.T, way string, strict bool) service {
 	db, beginner, closeDB, err := ways[way].open(s.dsn)
 	require.NoError(t, err)
 	t.Cleanup(closeDB)
+
 	v := service{work: uow.New(beginner, dialect.Postgres), log: testlog.New()}
 	v.inbox = inboxstore.New(v.work)
 	v.subscriber, err = newSubscriber(db, standardSchema, time.Minute)
 	require.NoError(t, err)
+
 	cfg := router.Config{Inbox: v.inbox, Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"}}
 	cfg.Retry.Interval = time.Millisecond
 	cfg.Accepted.Poll = 10 * time.Millisecond
 	v.Router, err = router.New(cfg, v.log)
 	require.NoError(t, err)
+
 	return v
 }
 
@@ -74,6 +77,7 @@ func (s site) forTopic(topic string) site {
 // A16: the subscriber's transaction is lost after three messages were handled in it.
 func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
 	for topic, add := range map[string]func(v service, topic string, write message.NoPublishHandlerFunc){
 		"handler": func(v service, topic string, write message.NoPublishHandlerFunc) {
@@ -93,10 +97,12 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 		"decorator": func(v service, topic string, write message.NoPublishHandlerFunc) {
 			type key struct{}
 			txKey := delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
+
 			v.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) {
 				tx, _ := wmsql.TxFromContext(msg.Context())
 				msg.SetContext(context.WithValue(msg.Context(), key{}, tx))
 			}))
+
 			v.AddConsumerHandler(topic, topic, v.subscriber, func(msg *message.Message) error {
 				own := msg.Copy() // only the decorator asks the delivered message for the transaction
 				own.SetContext(context.WithValue(msg.Context(), txKey, msg.Context().Value(key{})))
@@ -105,6 +111,7 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 		},
 		"middleware": func(v service, topic string, write message.NoPublishHandlerFunc) {
 			type key struct{}
+
 			v.AddConsumerHandler(topic, topic, v.subscriber, func(msg *message.Message) error {
 				return msg.Context().Value(key{}).(func() error)()
 			}).AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
@@ -119,6 +126,7 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 		t.Run(topic, func(t *testing.T) {
 			s := shared.forTopic(topic)
 			s.publish(t, standardSchema, s.id(0), s.id(1), s.id(1), s.id(2), s.id(3), s.id(4))
+
 			v := s.newService(t, "sqlx", false)
 			var crashed atomic.Bool
 			add(v, topic, func(msg *message.Message) error {
@@ -127,6 +135,7 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 				}
 				return writeDirectly(msg)
 			})
+
 			run(t, v.Router)
 			s.awaitOffset(t, 6, v.log)
 			s.requireOnce(t, 5)
@@ -137,7 +146,9 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 
 func TestA16_HandlerThatCannotJoinStops(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
+
 	// The handler ignores errors, so only the router can prevent the commit of its inbox row.
 	handle := func(msg *message.Message) error { _ = writeDirectly(msg); return nil }
 	for topic, c := range map[string]struct {
@@ -156,10 +167,12 @@ func TestA16_HandlerThatCannotJoinStops(t *testing.T) {
 		t.Run(topic, func(t *testing.T) {
 			s := shared.forTopic(topic)
 			s.publish(t, standardSchema, s.id(0), s.id(1))
+
 			v := s.newService(t, c.way, c.strict)
 			if c.otherPool {
 				v.subscriber = s.newService(t, c.way, false).subscriber
 			}
+
 			if subscriber := router.Configure(v.subscriber, c.cfg); c.batch {
 				v.AddBatchHandler(topic, topic, subscriber, router.BatchConfig{}, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 					return nil, handle(batch[0])
@@ -167,8 +180,10 @@ func TestA16_HandlerThatCannotJoinStops(t *testing.T) {
 			} else {
 				v.AddConsumerHandler(topic, topic, subscriber, handle)
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
 			defer cancel()
+
 			require.ErrorContains(t, v.Run(ctx), "set Joiner", "%s", v.log)
 			require.NoError(t, ctx.Err(), "the handler did not stop")
 			require.Equal(t, 1, v.log.Count("error", "handler_needs_joiner"), "%s", v.log)
@@ -185,21 +200,25 @@ func TestA16_HandlerThatCannotJoinStops(t *testing.T) {
 
 func TestA16_ChainWithoutJoinerFailsTheDelivery(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0), s.id(1))
 	v := s.newService(t, "sql", false)
 	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: v.inbox})
 	require.NoError(t, err)
+
 	plain := message.NewDefaultRouter(v.log)
 	plain.AddMiddleware(chain...)
 	plain.AddConsumerHandler("billing", s.topic, v.subscriber, writeDirectly)
 	stopped := make(chan error)
 	go func() { stopped <- plain.Run(context.Background()) }()
+
 	// More deliveries than the limit of attempts, which must not apply.
 	assert.Eventually(t, func() bool { return v.log.Count("error", "set Joiner") > middleware.DefaultAttempts }, wait, time.Millisecond)
 	require.NoError(t, plain.Close())
 	require.NoError(t, <-stopped)
 	var rows int
+
 	require.NoError(t, s.admin.Get(&rows, `SELECT (SELECT count(*) FROM inbox_messages) + (SELECT count(*) FROM effects)`))
 	require.Zero(t, rows)
 }
@@ -207,6 +226,7 @@ func TestA16_ChainWithoutJoinerFailsTheDelivery(t *testing.T) {
 // A16: a message from the inbox table does not come from the subscriber.
 func TestA16_StoredMessageHasTheSubscribersKindOfTransaction(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
 	for _, topic := range []string{"sqlx", "pgx"} {
 		t.Run(topic, func(t *testing.T) {
@@ -218,6 +238,7 @@ func TestA16_StoredMessageHasTheSubscribersKindOfTransaction(t *testing.T) {
 					v.work.Do(msg.Context(), func(context.Context) error { return writeDirectly(msg) }, uow.At(sql.LevelRepeatableRead)),
 					uow.AfterCommit(msg.Context(), func() { handled <- nil }))
 			})
+
 			run(t, v.Router)
 			_, err := v.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: topic, Envelope: outboxstore.Envelope{Topic: topic, Message: message.NewMessage(s.id(0), nil)}})
 			require.NoError(t, err)
@@ -229,11 +250,13 @@ func TestA16_StoredMessageHasTheSubscribersKindOfTransaction(t *testing.T) {
 
 func TestA16_JoinedTransactionBelowTheHandlersIsolation(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0), s.id(1))
 	v := s.newService(t, "sql", false)
 	v.AddConsumerHandler("billing", s.topic, router.Configure(v.subscriber, router.SubscriberConfig{Joiner: wmsqlv4.Joiner, Isolation: sql.LevelSerializable}), writeDirectly)
 	run(t, v.Router)
+
 	s.awaitOffset(t, 2, v.log)
 	s.requireOnce(t, 2)
 	require.Equal(t, 1, v.log.Count("error", "isolation_level_ignored", "Repeatable Read", "Serializable"), "%s", v.log)
@@ -243,7 +266,9 @@ func TestA16_JoinedTransactionBelowTheHandlersIsolation(t *testing.T) {
 // as a failure or as the message's only run.
 func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
+
 	start := func(t *testing.T, s site, cfg router.SubscriberConfig, m message.HandlerMiddleware) service {
 		s.publish(t, standardSchema, s.id(0))
 		v := s.newService(t, "sql", false)
@@ -252,6 +277,7 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 		s.awaitOffset(t, 1, v.log)
 		return v
 	}
+
 	t.Run("poison queue", func(t *testing.T) {
 		s := shared.forTopic("poison")
 		var poisoned atomic.Int32
@@ -263,10 +289,12 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 				return nil, nil
 			}
 		})
+
 		s.requireOnce(t, 1)
 		require.Zero(t, poisoned.Load())
 		require.NotContains(t, v.log.String(), "handler_error_swallowed")
 	})
+
 	t.Run("filtered poison queue and claim check", func(t *testing.T) {
 		s := shared.forTopic("claimed")
 		var successes, poisoned atomic.Int32
@@ -281,10 +309,12 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 				return nil, err
 			}
 		})
+
 		s.requireOnce(t, 1)
 		require.EqualValues(t, 1, successes.Load(), "%s", v.log)
 		require.Zero(t, poisoned.Load())
 	})
+
 	t.Run("deduplicator", func(t *testing.T) {
 		s := shared.forTopic("deduplicated")
 		var seen atomic.Bool
@@ -296,6 +326,7 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 				return next(msg)
 			}
 		})
+
 		dead, err := v.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: s.topic})
 		require.NoError(t, err)
 		require.Len(t, dead, 1, "the message is lost\n%s", v.log)
@@ -305,6 +336,7 @@ func TestA16_InterruptedDeliveryAndMiddlewares(t *testing.T) {
 // A16: the margin before the ack deadline does not depend on the deadline that a middleware sets.
 func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
 	for topic, change := range map[string]func(context.Context) (context.Context, context.CancelFunc){
 		"timeout": func(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -317,6 +349,7 @@ func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
 		t.Run(topic, func(t *testing.T) {
 			s := shared.forTopic(topic)
 			s.publish(t, standardSchema, s.id(0))
+
 			v := s.newService(t, "sql", false)
 			var bounded atomic.Bool
 			v.AddConsumerHandler(topic, topic, v.subscriber, func(msg *message.Message) error {
@@ -331,6 +364,7 @@ func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
 					return next(msg)
 				}
 			})
+
 			run(t, v.Router)
 			s.awaitOffset(t, 1, v.log)
 			s.requireOnce(t, 1)
@@ -341,8 +375,10 @@ func TestA16_JoinedHandlerHasTheSubscribersDeadline(t *testing.T) {
 
 func TestA26_DeadHookOfAJoinedHandlerRunsAtTheSubscribersLevel(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0))
+
 	v := s.newService(t, "sql", false)
 	levels := make(chan string, 1)
 	v.AddConsumerHandler("billing", s.topic, router.Configure(v.subscriber, router.SubscriberConfig{
@@ -358,6 +394,7 @@ func TestA26_DeadHookOfAJoinedHandlerRunsAtTheSubscribersLevel(t *testing.T) {
 			return err
 		},
 	}), func(*message.Message) error { return middleware.Permanent(errors.New("declined")) })
+
 	run(t, v.Router)
 	s.awaitOffset(t, 1, v.log)
 	require.Equal(t, "repeatable read", <-levels)

@@ -46,6 +46,7 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 	case wmsql.PgxTx:
 		return native(ctx, tx.Tx)
 	}
+
 	return uow.Joined{Provide: provide}, false
 }
 

@@ -35,8 +35,10 @@ func writeInSession(msg *message.Message) error {
 // A16: the subscriber's transaction is lost after two messages were handled in it.
 func TestA16_TransactionFromAWrapperKeepsEveryWrite(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t)
 	s.publish(t, standardSchema, s.id(0), s.id(1), s.id(2))
+
 	v := s.newService(t, "sql", false)
 	var crashed atomic.Bool
 	v.AddConsumerHandler("billing", s.topic, withSession(t, v.subscriber, func(tx wmsql.Tx) any { return tx }), func(msg *message.Message) error {
@@ -46,6 +48,7 @@ func TestA16_TransactionFromAWrapperKeepsEveryWrite(t *testing.T) {
 		}
 		return writeInSession(msg)
 	})
+
 	run(t, v.Router)
 	s.awaitOffset(t, 3, v.log)
 	s.requireOnce(t, 3)
@@ -60,6 +63,7 @@ type opaque struct {
 // A16: the wrapper passes on a value that the router cannot recognize as the transaction.
 func TestA16_WrapperThatCouldHideTheTransactionIsReported(t *testing.T) {
 	t.Parallel()
+
 	shared := newSite(t)
 	for _, topic := range []string{"visible", "opaque"} {
 		t.Run(topic, func(t *testing.T) {
@@ -74,9 +78,11 @@ func TestA16_WrapperThatCouldHideTheTransactionIsReported(t *testing.T) {
 				v.AddConsumerHandler(topic, topic, router.Configure(subscriber, cfg), writeInSession)
 				return v
 			}
+
 			s.publish(t, standardSchema, s.id(0))
 			ctx, cancel := context.WithTimeout(t.Context(), wait)
 			defer cancel()
+
 			require.ErrorContains(t, build(t, true, router.SubscriberConfig{}).Run(ctx), "watermill_sql_wrapped")
 			require.NoError(t, ctx.Err(), "the handler did not stop")
 			s.requireOnce(t, 0)

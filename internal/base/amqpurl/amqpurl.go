@@ -28,9 +28,11 @@ func Split(list string) []string {
 		}
 		start = match[2]
 	}
+
 	if len(urls) == 0 {
 		return []string{list[start:]}
 	}
+
 	return append(urls, strings.TrimRightFunc(list[start:], isSeparator))
 }
 
@@ -43,9 +45,11 @@ func ExpandHosts(url string) []string {
 			urls = append(urls, parts[1]+host+parts[3])
 		}
 	}
+
 	if len(urls) == 0 {
 		return []string{url}
 	}
+
 	return urls
 }
 

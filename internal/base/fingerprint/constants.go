@@ -26,6 +26,7 @@ var constants = func() []string {
 func slotBeforeConstant(text []byte, i int) slot {
 	before := text[:i]
 	after := text[i+1:]
+
 	n := constantLength(after)
 	switch {
 	case n == 0, i > 0 && !separator(before[i-1]):
@@ -35,6 +36,7 @@ func slotBeforeConstant(text []byte, i int) slot {
 	case startsClause(before), slotAfterKeyword(text, before, nil) != noStatus:
 		return httpError
 	}
+
 	return noStatus
 }
 
@@ -44,13 +46,16 @@ func constantLength(text []byte) int {
 	if len(text) == 0 || text[0] != ' ' {
 		return 0
 	}
+
 	n := 1
 	for n < len(text) && (letter(text[n]) || text[n] == '_' || text[n] == '=') {
 		n++
 	}
+
 	if !slices.Contains(constants, string(text[1:n])) {
 		return 0
 	}
+
 	return n
 }
 

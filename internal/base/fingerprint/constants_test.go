@@ -54,8 +54,10 @@ func TestB9_ConstantsDoNotChangeEarlierGroups(t *testing.T) {
 		{"a@x.co got 404 NOT_FOUND=a", "a@x.co got # NOT_FOUND=a", "##@## got 404 NOT_FOUND=a", "##@## got 404 NOT_FOUND=a"},
 		{`"a must b"@x.co got 404 NOT_FOUND=a`, `"a must b"@x.co got # NOT_FOUND=a`, "##@## got # NOT_FOUND=a", "##@## got # NOT_FOUND=a"},
 	}
+
 	for _, a := range cases {
 		require.Equal(t, a.current, Text(a.message))
+
 		for _, b := range cases {
 			selects := func(group string) bool {
 				return Matches(group, b.message) && strings.Contains(b.message, Literal(group))

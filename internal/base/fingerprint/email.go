@@ -17,6 +17,7 @@ func withoutAddresses(text []byte, codes []code) []byte {
 		if at < 0 {
 			break
 		}
+
 		at += from
 		from = at + 1
 		start := at - localLength(text[done:at])
@@ -24,18 +25,22 @@ func withoutAddresses(text []byte, codes []code) []byte {
 		if start == at || end == from || inURLAuthority(text[:at]) {
 			continue
 		}
+
 		for start > done && end < len(text) && encloses(text[start-1], text[end]) {
 			start = start - 1
 			end = end + 1
 		}
+
 		out = append(append(out, text[done:start]...), address...)
 		moveCodes(codes, len(out)-len(address), end-start, len(address))
 		done = end
 		from = end
 	}
+
 	if out == nil {
 		return text
 	}
+
 	return append(out, text[done:]...)
 }
 
@@ -50,6 +55,7 @@ func localLength(text []byte) int {
 			return 0
 		}
 	}
+
 	start := len(text)
 	for previous := '@'; start > 0; {
 		r, size := utf8.DecodeLastRune(text[:start])
@@ -59,6 +65,7 @@ func localLength(text []byte) int {
 		previous = r
 		start = start - size
 	}
+
 	return len(bytes.TrimLeft(text[start:], "'")) // an opening quote, unlike in o'brien
 }
 
@@ -68,6 +75,7 @@ func domainLength(text []byte) int {
 	if literal := "[#]"; bytes.HasPrefix(text, []byte(literal)) {
 		return len(literal)
 	}
+
 	end := 0
 	for previous := '@'; end < len(text); {
 		r, size := utf8.DecodeRune(text[end:])
@@ -77,10 +85,12 @@ func domainLength(text []byte) int {
 		previous = r
 		end = end + size
 	}
+
 	domain := bytes.TrimRight(text[:end], ".-_")
 	if bytes.IndexByte(domain, '.') <= 0 {
 		return 0
 	}
+
 	return len(domain)
 }
 

@@ -84,6 +84,7 @@ func shorten(message string, pattern []byte) string {
 	if message == "" {
 		return Empty
 	}
+
 	text := string(pattern)
 	if strings.HasSuffix(message, cut) && len(message) > maxCut && len(text) > maxCut {
 		text = text[:maxCut]
@@ -91,6 +92,7 @@ func shorten(message string, pattern []byte) string {
 	if len(text) <= maxText {
 		return text
 	}
+
 	// The checksum distinguishes texts that differ only in the middle.
 	sum := fnv.New32a()
 	_, _ = sum.Write([]byte(text))
@@ -107,6 +109,7 @@ func Literal(text string) string {
 	if text == Empty {
 		return longest
 	}
+
 	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, blank, cut), func(r rune) bool {
 		return r == variable || r == '…' || r == utf8.RuneError
 	}) {
@@ -114,6 +117,7 @@ func Literal(text string) string {
 			longest = part
 		}
 	}
+
 	return longest
 }
 
@@ -127,11 +131,13 @@ func firstLine(text string) string {
 		if said != "" && !heading && !strings.HasPrefix(said, "* ") {
 			break
 		}
+
 		end += len(line)
 		if said != "" {
 			heading = strings.HasSuffix(said, ":")
 		}
 	}
+
 	return strings.TrimSpace(text[:end])
 }
 
@@ -143,6 +149,7 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 		c := text[0]
 		n := 1
 		before := len(out)
+
 		switch {
 		case digit(c) || letter(c):
 			n = wordLength(text)
@@ -152,12 +159,14 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 			} else {
 				out = appendWord(out, text[:n])
 			}
+
 		case c == variable:
 			out = appendVariable(out)
 		case (c == '-' || c == '+') && len(text) > 1 && digit(text[1]) && (len(out) == 0 || strings.IndexByte(" =(:[", out[len(out)-1]) >= 0):
 			// Drop the sign of a number.
 		case visible(c), c == ' ' && len(text) > 1 && visible(text[1]):
 			out = append(out, c)
+
 		default:
 			n = len(text) - len(strings.TrimLeftFunc(text, unicode.IsSpace))
 			switch {
@@ -174,6 +183,7 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 				out = utf8.AppendRune(out, r)
 			}
 		}
+
 		switch last := len(codes) - 1; {
 		case last >= 0 && codes[last].offset == len(out)-1:
 			codes = codes[:last] // the number continues, as in 503.50
@@ -181,9 +191,11 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 			value, _ := strconv.Atoi(text[:n])
 			codes = append(codes, code{before, value})
 		}
+
 		signed = len(out) == before
 		text = text[n:]
 	}
+
 	return out, codes
 }
 
@@ -222,6 +234,7 @@ func valueLength(text string, word int) int {
 		return word
 	case word > 2 && w[0] == '0' && w[1]|0x20 == 'x' && hexadecimal(w[2:]):
 		return word
+
 	case digit(w[0]):
 		unit := strings.TrimLeft(w, "0123456789")
 		switch unit {
@@ -237,6 +250,7 @@ func valueLength(text string, word int) int {
 			}
 		}
 	}
+
 	return 0
 }
 
@@ -262,6 +276,7 @@ func appendWord(out []byte, word string) []byte {
 			turns++
 		}
 	}
+
 	switch {
 	case turns > 1:
 		return appendVariable(out)
@@ -270,6 +285,7 @@ func appendWord(out []byte, word string) []byte {
 	case turns == 1:
 		return appendVariable(append(out, strings.TrimRight(word, "0123456789")...))
 	}
+
 	return append(out, word...)
 }
 

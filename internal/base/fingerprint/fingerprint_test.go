@@ -69,10 +69,12 @@ func TestLiteral(t *testing.T) {
 	require.Equal(t, "* no rate", fingerprint.Literal("# err:  * no rate"))
 	require.Empty(t, fingerprint.Literal("#"))
 	require.Empty(t, fingerprint.Literal(fingerprint.Empty))
+
 	holds := func(message string) bool {
 		text := fingerprint.Text(message)
 		return strings.Contains(message, fingerprint.Literal(text)) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
 	}
+
 	require.NoError(t, quick.Check(func(words []string, numbers []uint16, bytes []byte) bool {
 		message := strings.Join(words, " ")
 		for _, n := range numbers {
@@ -80,6 +82,7 @@ func TestLiteral(t *testing.T) {
 		}
 		return holds(message) && holds(string(bytes))
 	}, nil))
+
 	random := rand.New(rand.NewPCG(22, 1))
 	parts := []string{" ", "\t", "  ", "\n", ":\n", "* ", "-", "+", ".", "…", "#", "�", "\xff", "µs", "é", "17", "0x", "e", "ab", "rate"}
 	for range 20_000 {

@@ -31,28 +31,34 @@ func (g *Groups) Add(f Failure) {
 		g.groups = map[group]*inbox.FailureGroup{}
 		g.texts = map[string]string{}
 	}
+
 	text, known := g.texts[f.Error]
 	if !known {
 		text = Text(f.Error)
 		g.texts[f.Error] = text
 	}
+
 	key := group{f.Consumer, "", text}
 	if f.Consumer == "" {
 		key.topic = f.Topic
 	}
+
 	entry := g.groups[key]
 	if entry == nil {
 		entry = &inbox.FailureGroup{Consumer: f.Consumer, Topic: key.topic, Error: text, First: f.First}
 		g.groups[key] = entry
 	}
+
 	if f.Dead {
 		entry.Dead++
 	} else {
 		entry.Failing++
 	}
+
 	if f.First.Before(entry.First) {
 		entry.First = f.First
 	}
+
 	if !f.Last.Before(entry.Last) {
 		entry.Last = f.Last
 		entry.MessageID = f.MessageID

@@ -27,8 +27,10 @@ func TestB9_StatusCodesSplitGroups(t *testing.T) {
 			require.Contains(t, message, Literal(text))
 			texts[text] = true
 		}
+
 		require.Len(t, texts, 3, format)
 	}
+
 	require.Equal(t, "503 Service Unavailable", Text("503 Service Unavailable"))
 	require.Equal(t, "got ##", Text("got 250"))
 }
@@ -58,6 +60,7 @@ func TestB9_AddressesDoNotSplitGroups(t *testing.T) {
 			require.Equal(t, fmt.Sprintf(format, "##@##"), Text(fmt.Sprintf(format, email)), email)
 		}
 	}
+
 	for message, want := range map[string]string{
 		"550 a@b.co,c@d.co; status 503":     "# ##@##,##@##; status 503",
 		"用户ann@example.com不存在":              "用户##@##不存在",
@@ -86,8 +89,10 @@ func TestB9_EarlierGroupTextsStillSelect(t *testing.T) {
 				got = append(got, message)
 			}
 		}
+
 		require.Equal(t, want, got, group)
 	}
+
 	require.True(t, Matches(Empty, " "))
 }
 
@@ -98,6 +103,7 @@ func TestB9_GroupsSelectOnlyTheirOwnMessages(t *testing.T) {
 		text, _ := withoutValues(message, nil)
 		return shorten(message, text)
 	}
+
 	words := []string{"status ", "got ", "HTTP/", " Not Found", "ann", "@", "@x.co", "<", ">", `"`, " ", " ", ": ", ".", "-", "\t", "é", strings.Repeat("long ", 40)}
 	values := []string{"402", "503", "17", "#", "-503", "503.5", "503-deadbeef", "503ms"}
 	random := rand.New(rand.NewPCG(44, 0))
@@ -111,6 +117,7 @@ func TestB9_GroupsSelectOnlyTheirOwnMessages(t *testing.T) {
 				a, b = a+values[random.IntN(len(values))], b+values[random.IntN(len(values))]
 			}
 		}
+
 		require.Equal(t, Text(a) == Text(b), Matches(Text(a), b), "%q %q", a, b)
 		require.Equal(t, earlier(a) == earlier(b), Matches(earlier(a), b), "%q %q", a, b)
 		require.Contains(t, a, Literal(Text(a)))

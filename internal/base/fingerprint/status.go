@@ -52,23 +52,29 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 		if c != variable {
 			continue
 		}
+
 		s := classify(text, i)
 		if s == noStatus {
 			continue
 		}
+
 		out = append(slices.Grow(out, len(text)-done+2), text[done:i]...)
 		done = i + 1
+
 		start := len(out)
 		if j := slices.IndexFunc(codes, func(c code) bool { return c.offset == start }); j >= 0 && s.accepts(codes[j].value) {
 			out = strconv.AppendInt(out, int64(codes[j].value), 10)
 		} else {
 			out = append(out, otherValue...)
 		}
+
 		moveCodes(codes, start, 1, len(out)-start)
 	}
+
 	if out == nil {
 		return text
 	}
+
 	return append(out, text[done:]...)
 }
 
@@ -79,16 +85,20 @@ func slotAt(text []byte, i int) slot {
 	if (i > 0 && !separator(before[i-1])) || (len(after) > 0 && letter(after[0])) {
 		return noStatus // part of a name, such as cus_# or #rd
 	}
+
 	if s := slotAfterKeyword(text, before, after); s != noStatus {
 		return s
 	}
+
 	if bytes.HasSuffix(before, []byte("HTTP/# ")) {
 		return anyStatus
 	}
+
 	// In "Order 404 Not Found", the number is an ID, so a status line must start a clause.
 	if len(after) > 1 && after[0] == ' ' && 'A' <= after[1] && after[1] <= 'Z' && startsClause(before) && startsWithReason(after[1:]) {
 		return httpError
 	}
+
 	return noStatus
 }
 
@@ -106,6 +116,7 @@ func slotAfterKeyword(text, before, after []byte) slot {
 			word, rest = buf.lastWord(rest)
 		}
 	}
+
 	s := noStatus
 	switch string(word) {
 	case "code":
@@ -136,9 +147,11 @@ func slotAfterKeyword(text, before, after []byte) slot {
 			direct = false
 		}
 	}
+
 	if s == noStatus || (!direct && counts(after)) {
 		return noStatus
 	}
+
 	return s
 }
 
@@ -165,6 +178,7 @@ func comparesValues(text []byte) bool {
 			compares = true
 		}
 	}
+
 	return compares
 }
 
@@ -174,15 +188,18 @@ func counts(after []byte) bool {
 	if len(rest) == 0 || strings.IndexByte(`.,;:!()[]{}<"'\`, rest[0]) >= 0 || bytes.HasPrefix(after, []byte(" - ")) {
 		return false
 	}
+
 	n := 0
 	for n < len(rest) && (letter(rest[n]) || rest[n] == '_') {
 		n++
 	}
+
 	var buf wordBuffer
 	switch string(buf.lower(rest[:n])) {
 	case "from", "for", "after", "on", "at", "in", "while", "when", "with", "and", "but", "because", "instead", "again", "response", "status", "error":
 		return false
 	}
+
 	isField := n < len(rest) && rest[n] == '='
 	return !isField && !startsWithReason(rest)
 }
@@ -226,12 +243,14 @@ func (b *wordBuffer) lower(word []byte) []byte {
 	if len(word) > len(b) {
 		return nil
 	}
+
 	for i, c := range word {
 		if letter(c) {
 			c |= 0x20
 		}
 		b[i] = c
 	}
+
 	return b[:len(word)]
 }
 
@@ -242,9 +261,11 @@ func (b *wordBuffer) lastWord(text []byte) (word, rest []byte) {
 	for end > 0 && separator(text[end-1]) {
 		end--
 	}
+
 	start := end
 	for start > 0 && letter(text[start-1]) {
 		start--
 	}
+
 	return b.lower(text[start:end]), text[:start]
 }

@@ -17,6 +17,7 @@ type AWSPublisher struct {
 func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	defer recoverAs(&err, publisher)
 	t := TypeOf(publisher)
+
 	switch TransportName(publisher) {
 	case "sqs.Publisher":
 		p.Service = "SQS"
@@ -25,6 +26,7 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	default:
 		return p, nil
 	}
+
 	r := read(publisher)
 	found := p
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
@@ -33,13 +35,16 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 			r.fail("its marshaler " + m.Name + " is unknown")
 		}
 	}
+
 	if p.Service == "SQS" {
 		if input := r.kind("config.GenerateSendMessageInput", reflect.Func); input.IsValid() && !input.IsNil() {
 			found.CustomInput = !strings.HasPrefix(runtime.FuncForPC(input.Pointer()).Name(), t.Package+".")
 		}
 	}
+
 	if r.err != nil {
 		return p, r.err
 	}
+
 	return found, nil
 }

@@ -20,11 +20,13 @@ func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 	if found != bun {
 		return nil, nil
 	}
+
 	r := read(inner)
 	config := "conf"
 	if _, missing := r.lookup(config); missing {
 		config = "cfg" // older versions
 	}
+
 	network := r.string(config + ".Network")
 	address := r.string(config + ".Addr")
 	dial := fieldAs[func(context.Context, string, string) (net.Conn, error)](r, config+".Dialer")
@@ -32,8 +34,10 @@ func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 		PID: uint32(r.int("processID")), Secret: uint32(r.int("secretKey")),
 		Dial: func(ctx context.Context) (net.Conn, error) { return dial(ctx, network, address) },
 	}
+
 	if r.err != nil {
 		return nil, r.err
 	}
+
 	return target, nil
 }

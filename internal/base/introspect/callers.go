@@ -33,5 +33,6 @@ func OnSQLConn() bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -36,6 +36,7 @@ func TestChangedContextMayHaveValues(t *testing.T) {
 	})
 	assert.ErrorIs(t, err, ErrUnreadable)
 	defer func(check func() error) { CheckContexts = check }(CheckContexts)
+
 	CheckContexts = func() error { return err }
 	assert.True(t, HasOwnValues(t.Context(), nil))
 }

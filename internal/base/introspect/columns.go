@@ -21,6 +21,7 @@ func IsStandardDestination(dest any) bool {
 	case interface{ ScanIndexType() any }, interface{ ScanBytes([]byte) error }: // pgx's array and buffer types can be byte slices
 		return false
 	}
+
 	t := reflect.TypeOf(dest)
 	for t.Kind() == reflect.Pointer && t.Name() == "" { // a named pointer can point to itself
 		t = t.Elem()
@@ -28,6 +29,7 @@ func IsStandardDestination(dest any) bool {
 			return true
 		}
 	}
+
 	switch t.Kind() {
 	case reflect.Array, reflect.Map:
 		return false
@@ -67,14 +69,18 @@ func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 	for i := 0; i < maxConnWrappers && !IsPGX(inner); i++ {
 		inner = wrappedRows(inner)
 	}
+
 	if !IsPGX(inner) {
 		return PGXColumn{}, fmt.Errorf("%T does not belong to pgx", rows)
 	}
+
 	r := read(inner)
 	conn := fieldAs[any](r, "conn")
+
 	if r.err != nil {
 		return PGXColumn{}, r.err
 	}
+
 	types := callGetter(callGetter(reflect.ValueOf(conn).MethodByName("Conn")).MethodByName("TypeMap"))
 	oid, err := pgxOID(types, typeName)
 	return PGXColumn{types.Interface().(pgxTypeMap), uint32(oid)}, err
@@ -85,19 +91,23 @@ func pgxOID(types reflect.Value, typeName string) (uint64, error) {
 	if oid, err := strconv.ParseUint(typeName, 10, 32); err == nil {
 		return oid, nil
 	}
+
 	var oids []uint64
 	if t := types.MethodByName("TypeForName").Call([]reflect.Value{reflect.ValueOf(strings.ToLower(typeName))})[0]; !t.IsNil() {
 		oids = append(oids, t.Elem().FieldByName("OID").Uint())
 	}
+
 	for name, t := range types.Elem().FieldByName("nameToType").Seq2() { // custom types can have mixed case
 		if strings.EqualFold(name.String(), typeName) {
 			oids = append(oids, t.Elem().FieldByName("OID").Uint())
 		}
 	}
+
 	oids = slices.Compact(oids)
 	if len(oids) != 1 {
 		return 0, fmt.Errorf("pgx has no unique type named %s", typeName)
 	}
+
 	return oids[0], nil
 }
 
@@ -116,6 +126,7 @@ func (c PGXColumn) Scan(value driver.Value, dest any) error {
 	if v := reflect.ValueOf(dest); v.Kind() == reflect.Pointer && v.IsNil() {
 		return errors.New("destination pointer is nil") // the type map would panic
 	}
+
 	const textFormat, binaryFormat, byteaOID = 0, 1, 17
 	switch value := value.(type) {
 	case nil:
@@ -127,9 +138,11 @@ func (c PGXColumn) Scan(value driver.Value, dest any) error {
 			return c.types.Scan(c.oid, textFormat, value, dest)
 		}
 	}
+
 	encoded, err := c.types.Encode(c.oid, binaryFormat, value, []byte{})
 	if err != nil {
 		return err
 	}
+
 	return c.types.Scan(c.oid, binaryFormat, encoded, dest)
 }

@@ -26,14 +26,17 @@ func contextEntries(ctx, ancestor context.Context) iter.Seq2[reflect.Type, any] 
 			if v.CanAddr() && end.CanAddr() && v.Addr().Equal(end.Addr()) {
 				return
 			}
+
 			layout := layoutOf(v.Type())
 			var key any
 			if field := fieldAt(v, layout.key); field.CanAddr() && field.Type() == reflect.TypeFor[any]() {
 				key = *(*any)(field.Addr().UnsafePointer())
 			}
+
 			if !yield(v.Type(), key) {
 				return
 			}
+
 			v = indirect(fieldAt(v, layout.parent))
 		}
 	}
@@ -50,6 +53,7 @@ func layoutOf(t reflect.Type) *contextLayout {
 	if cached, ok := contextLayouts.Load(t); ok {
 		return cached.(*contextLayout)
 	}
+
 	layout := &contextLayout{parent: fieldIndex(t, "Context")}
 	switch t.PkgPath() + "." + t.Name() {
 	case "context.valueCtx":
@@ -57,6 +61,7 @@ func layoutOf(t reflect.Type) *contextLayout {
 	case "context.withoutCancelCtx":
 		layout.parent = fieldIndex(t, "c")
 	}
+
 	contextLayouts.Store(t, layout)
 	return layout
 }
@@ -76,13 +81,16 @@ func checkContexts(withValue func(context.Context, any, any) context.Context) er
 	want := new(int)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(withValue(context.Background(), want, true)))
 	defer cancel()
+
 	ctx, cancel = context.WithTimeout(withValue(ctx, new(int), true), time.Hour)
 	defer cancel()
+
 	for _, key := range contextEntries(ctx, nil) {
 		if key == any(want) {
 			return nil
 		}
 	}
+
 	return unreadable(Type{"context", "Context"}, "its keys cannot be listed")
 }
 
@@ -102,11 +110,13 @@ func CheckValues(ctx, subscription context.Context) error {
 	if key := SQLTxKey(ctx, subscription); key != nil && !isTx(ctx.Value(key)) {
 		return unreadable(TypeOf(key), fmt.Sprintf("its value has type %T", ctx.Value(key)))
 	}
+
 	for _, key := range contextEntries(ctx, subscription) {
 		if isKafkaKey(key) && kafkaNumber(key, ctx.Value(key)) == 0 {
 			return unreadable(TypeOf(key), fmt.Sprintf("the value of key %v has type %T", key, ctx.Value(key)))
 		}
 	}
+
 	return nil
 }
 
@@ -128,6 +138,7 @@ func HasOwnValues(ctx, subscription context.Context) bool {
 		if key != nil {
 			owner = TypeOf(key).Package
 		}
+
 		switch {
 		case key == nil && owner == "context":
 		case isKafkaKey(key):
@@ -138,5 +149,6 @@ func HasOwnValues(ctx, subscription context.Context) bool {
 			return true
 		}
 	}
+
 	return CheckContexts() != nil
 }

@@ -34,10 +34,12 @@ func sqlState(failure error) string {
 	if errors.As(failure, &server) && !IsNil(server) {
 		return server.SQLState()
 	}
+
 	var response interface{ Field(code byte) string } // bun
 	if errors.As(failure, &response) && !IsNil(response) {
 		return response.Field('C')
 	}
+
 	return ""
 }
 
@@ -47,13 +49,16 @@ func sqliteCode(failure error) (code int, cause error) {
 		error
 		Code() int
 	}
+
 	if errors.As(failure, &engine) && !IsNil(engine) {
 		return engine.Code() & primary, engine
 	}
+
 	Within(failure, func(err error) bool {
 		switch t := TypeOf(err); {
 		case declaring(t) == mattn && t.Name == "Error":
 			code = int(read(err).int("Code"))
+
 		case declaring(t) == ncruces:
 			v := reflect.ValueOf(err)
 			if !v.CanUint() { // an *Error instead of a bare code
@@ -63,11 +68,14 @@ func sqliteCode(failure error) (code int, cause error) {
 				code = int(v.Uint() & primary)
 			}
 		}
+
 		if code != 0 {
 			cause = err
 		}
+
 		return code != 0
 	})
+
 	return code, cause
 }
 
@@ -80,9 +88,11 @@ func Within(err error, fn func(error) bool) bool {
 	if fn(err) {
 		return true
 	}
+
 	if many, ok := err.(interface{ Unwrap() []error }); ok {
 		return slices.ContainsFunc(many.Unwrap(), func(one error) bool { return Within(one, fn) })
 	}
+
 	return Within(errors.Unwrap(err), fn)
 }
 
@@ -94,11 +104,13 @@ func mysqlNumber(failure error) (number uint64, err error) {
 		return 0, nil
 	}
 	defer recoverAs(&err, failure)
+
 	t := TypeOf(failure)
 	var field reflect.Value
 	if t.Name == "MySQLError" { // in any package, because forks of the driver have arbitrary import paths
 		field, _ = read(failure).lookup("Number")
 	}
+
 	switch {
 	case field.CanUint() && field.Uint() != 0:
 		return field.Uint(), nil
@@ -110,6 +122,7 @@ func mysqlNumber(failure error) (number uint64, err error) {
 			return number, unreadable(t, "it is not a MySQLError with an unsigned field Number")
 		}
 	}
+
 	if joined, ok := failure.(interface{ Unwrap() []error }); ok {
 		for _, inner := range joined.Unwrap() {
 			if number, err = mysqlNumber(inner); number != 0 || err != nil {
@@ -117,5 +130,6 @@ func mysqlNumber(failure error) (number uint64, err error) {
 			}
 		}
 	}
+
 	return mysqlNumber(errors.Unwrap(failure))
 }

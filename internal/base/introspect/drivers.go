@@ -62,6 +62,7 @@ func declaring(t Type) *Driver {
 	case t.In("mattn/go-sqlite3"):
 		return mattn
 	}
+
 	return otherDriver
 }
 

@@ -57,6 +57,7 @@ func (t Type) In(path string) bool {
 			return false
 		}
 	}
+
 	return path == ""
 }
 

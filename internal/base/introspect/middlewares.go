@@ -39,8 +39,10 @@ func middlewares(router any, handler string) (functions []*runtime.Func, err err
 		r.fail("it has no list of middlewares")
 		return nil, r.err
 	}
+
 	mu.RLock()
 	defer mu.RUnlock()
+
 	for i := range list.Len() {
 		r.root = list.Index(i)
 		fn := r.kind("Handler", reflect.Func)
@@ -50,6 +52,7 @@ func middlewares(router any, handler string) (functions []*runtime.Func, err err
 			functions = append(functions, runtime.FuncForPC(fn.Pointer()))
 		}
 	}
+
 	return functions, r.err
 }
 

@@ -15,6 +15,7 @@ func TestA10_MiddlewaresOfAChangedRouterAreUnreadable(t *testing.T) {
 		middlewares     List
 		middlewaresLock Lock
 	}
+
 	for name, changed := range map[string]any{
 		"no fields":     &struct{}{},
 		"another list":  &router[map[string]int, *sync.RWMutex]{nil, new(sync.RWMutex)},
@@ -24,6 +25,7 @@ func TestA10_MiddlewaresOfAChangedRouterAreUnreadable(t *testing.T) {
 		_, err := introspect.CustomMiddlewares(changed, "billing", message.NewRouter)
 		assert.ErrorIs(t, err, introspect.ErrUnreadable, name)
 	}
+
 	_, err := introspect.CustomMiddlewares(message.NewDefaultRouter(nil), "billing", message.NewRouter)
 	assert.NoError(t, err)
 }

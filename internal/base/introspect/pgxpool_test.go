@@ -13,6 +13,7 @@ func TestChangedPGXPoolIsUnreadable(t *testing.T) {
 	}
 	connect, err := PGXPoolConnect[string](&pool{func(context.Context) (string, error) { return "conn", nil }})
 	require.NoError(t, err)
+
 	conn, err := connect(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, "conn", conn)

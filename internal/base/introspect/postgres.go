@@ -43,11 +43,13 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 	if _, missing := r.lookup(pid); missing {
 		pid = "processID" // older versions
 	}
+
 	c := &PostgresConn{PID: uint32(r.int(pid)), Socket: fieldAs[net.Conn](r, libPQ.socket), Reader: fieldAs[*bufio.Reader](r, "buf")}
 	c.Execer, _ = conn.(driver.ExecerContext)
 	if c.Execer == nil || c.Socket == nil || c.Reader == nil {
 		r.fail("it has no socket, reader or ExecContext method")
 	}
+
 	return c, r.err
 }
 
@@ -58,19 +60,23 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 	if config := r.field("connConfig"); r.err != nil || (config.IsZero() && !closesItsConn(r)) {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
+
 	execer, ok := conn.(driver.ExecerContext)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	if !ok || !native.IsValid() {
 		return nil, unreadable(r.of, "the method Conn or ExecContext has changed")
 	}
+
 	backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn")))
 	if !ok {
 		return nil, unreadable(r.of, "the method PgConn or PID has changed")
 	}
+
 	wait := native.MethodByName("WaitForNotification")
 	if !wait.IsValid() || !returnsNotification(wait.Type()) {
 		return nil, unreadable(r.of, "the method WaitForNotification has changed")
 	}
+
 	return &PostgresConn{Execer: execer, PID: backend.PID(), Wait: func(ctx context.Context) (_ string, err error) {
 		defer recoverAs(&err, conn)
 		results := wait.Call([]reflect.Value{reflect.ValueOf(ctx)})

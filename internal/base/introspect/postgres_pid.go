@@ -16,10 +16,12 @@ func PostgresPID(conn any) (pid uint32, err error) {
 	if !c.Borrowed {
 		return c.PID, nil
 	}
+
 	_, conn = unwrapDriver[driver.Conn](conn)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	if backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn"))); ok {
 		pid = backend.PID()
 	}
+
 	return pid, nil
 }

@@ -25,5 +25,6 @@ func UsesDatabase(publisher any) bool {
 			return true
 		}
 	}
+
 	return matches(reflect.TypeOf(publisher))
 }

@@ -15,6 +15,7 @@ func PublishersDiffer(a, b any, topic string) bool {
 	if TransportName(a) == "gochannel.GoChannel" { // each instance is a broker
 		return !Identical(a, b)
 	}
+
 	first, errFirst := destination(a, topic)
 	second, errSecond := destination(b, topic)
 	return errFirst != nil || errSecond != nil || !slices.Equal(first, second)
@@ -29,22 +30,26 @@ func destination(publisher any, topic string) (settings []string, err error) {
 	if r.of.In(rabbitMQPackage) || r.of.In(nativeKafkaPackage) {
 		config = "cfg"
 	}
+
 	switch {
 	case r.of.Is(amqpPackage, "Publisher"), r.of.Is(rabbitMQPackage, "Publisher"):
 		settings = []string{r.string(config + ".Connection.AmqpURI"), r.string(config + ".Connection.AmqpConfig.Vhost")}
 		if r.of.In(rabbitMQPackage) {
 			settings = append(settings, fmt.Sprint(r.bool(config+".AllowUnroutable")))
 		}
+
 		for _, field := range []string{".Exchange.GenerateName", ".Publish.GenerateRoutingKey"} {
 			if generate := fieldAs[func(string) string](r, config+field); generate != nil {
 				settings = append(settings, generate(topic))
 			}
 		}
+
 	case r.of.Is(kafkaPackage, "Publisher"), r.of.Is(nativeKafkaPackage, "Publisher"):
 		settings = slices.Sorted(slices.Values(fieldAs[[]string](r, config+".Brokers")))
 	default:
 		return nil, nil
 	}
+
 	return append(settings, marshalerSettings(r, config+".Marshaler")), r.err
 }
 
@@ -63,6 +68,7 @@ func marshalerSettings(r *reader, path string) string {
 	case t.Is(amqpPackage, "CorrelatingMarshaler"):
 		settings = append(settings, r.bool(path+".NotPersistentDeliveryMode"))
 	}
+
 	return fmt.Sprintf("%#v", settings)
 }
 

@@ -29,12 +29,15 @@ func (r *reader) lookup(path string) (v reflect.Value, missing bool) {
 		if !v.IsValid() {
 			break
 		}
+
 		index := fieldIndex(v.Type(), name)
 		if index == nil {
 			return reflect.Value{}, true
 		}
+
 		v, _ = v.FieldByIndexErr(index) // a nil embedded pointer yields the zero Value
 	}
+
 	return v, false
 }
 
@@ -92,6 +95,7 @@ func fieldAs[T any](r *reader, path string) (value T) {
 	if !indirect(v).IsValid() {
 		return value
 	}
+
 	ok := v.CanAddr()
 	if ok {
 		value, ok = reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem().Interface().(T)
@@ -99,6 +103,7 @@ func fieldAs[T any](r *reader, path string) (value T) {
 	if !ok {
 		r.fail("its field " + path + " has type " + v.Type().String())
 	}
+
 	return value
 }
 

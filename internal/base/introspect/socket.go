@@ -31,5 +31,6 @@ func InnermostConn(conn net.Conn) net.Conn {
 			}
 		}
 	}
+
 	return conn
 }

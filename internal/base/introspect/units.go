@@ -51,6 +51,7 @@ func Enclosing() (unit, handler bool) {
 	if running.Load() == 0 {
 		return false, false
 	}
+
 	var buffer [128]uintptr
 	for skip, n := 2, len(buffer); n == len(buffer); skip += n {
 		n = runtime.Callers(skip, buffer[:])
@@ -59,6 +60,7 @@ func Enclosing() (unit, handler bool) {
 		}
 		unit = unit || slices.Contains(buffer[:n], unitFrame)
 	}
+
 	return unit, false
 }
 
@@ -94,6 +96,7 @@ func CallSite() string {
 	if end := slices.IndexFunc(callers, func(pc uintptr) bool { return pc == unitFrame || pc == handlerFrame }); end >= 0 {
 		callers = callers[:end]
 	}
+
 	var sites []string
 	frames := runtime.CallersFrames(callers)
 	for more := true; more && len(sites) < most; {
@@ -104,9 +107,11 @@ func CallSite() string {
 			sites = append(sites, fmt.Sprintf("%s:%d", path.Join(path.Base(dir), file), frame.Line))
 		}
 	}
+
 	if len(sites) == 0 {
 		return "an unknown location"
 	}
+
 	return strings.Join(sites, ", called from ")
 }
 

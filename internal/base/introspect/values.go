@@ -30,6 +30,7 @@ func identical(a, b reflect.Value) bool {
 	if !a.IsValid() || !b.IsValid() || a.Type() != b.Type() {
 		return !a.IsValid() && !b.IsValid()
 	}
+
 	same := true
 	switch kind := a.Kind(); kind {
 	case reflect.Func, reflect.Map, reflect.Slice:
@@ -47,5 +48,6 @@ func identical(a, b reflect.Value) bool {
 	default:
 		return a.Equal(b)
 	}
+
 	return same
 }

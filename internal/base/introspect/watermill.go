@@ -54,6 +54,7 @@ func AckDeadline(subscriber any) (time.Duration, error) {
 	if !ok {
 		return 0, nil
 	}
+
 	r := read(subscriber)
 	v := r.kind(field, reflect.Int64)
 	if !v.IsValid() {
@@ -62,6 +63,7 @@ func AckDeadline(subscriber any) (time.Duration, error) {
 	if v.Type() != reflect.TypeFor[time.Duration]() { // the unit is unknown
 		return 0, unreadable(r.of, "its field "+field+" is not a time.Duration")
 	}
+
 	return time.Duration(v.Int()), nil
 }
 
@@ -98,6 +100,7 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 			found = append(found, setting)
 		}
 	}
+
 	switch name := TransportName(v); name {
 	case "amqp.Publisher":
 		add(AMQPNoConfirms, !r.bool("config.Publish.ConfirmDelivery") && !r.bool("config.Publish.Transactional"))
@@ -107,21 +110,26 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 		add(KafkaLeaderAcks, r.int("config.OverwriteSaramaConfig.Producer.RequiredAcks") != kafkaWaitForAll)
 	case "kafka.Subscriber":
 		add(KafkaNewestOffset, r.int("config.OverwriteSaramaConfig.Consumer.Offsets.Initial") == kafkaOffsetNewest)
+
 	case "nats.Publisher", "nats.Subscriber":
 		core := r.bool("config.JetStream.Disabled")
 		conn := "conn.conn"
 		add(NATSCore, core)
+
 		if core {
 			conn = "conn"
 		} else if name == "nats.Subscriber" {
 			add(NATSAutoAck, !hasManualAck(r.kind("config.JetStream.SubscribeOptions", reflect.Slice)))
 		}
+
 		add(NATSReconnectLimit, limitsReconnects(r, conn))
+
 	case "jetstream.Publisher", "jetstream.Subscriber":
 		add(NATSReconnectLimit, limitsReconnects(r, "nc"))
 	case "redisstream.Subscriber":
 		add(RedisNoGroup, r.string("config.ConsumerGroup") == "")
 	}
+
 	return found, errs
 }
 

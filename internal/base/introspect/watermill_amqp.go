@@ -29,10 +29,12 @@ func queueArgument(r *reader, name string) reflect.Value {
 	if !arguments.IsValid() {
 		return arguments
 	}
+
 	if arguments.Type().Key() != reflect.TypeFor[string]() {
 		r.fail("its queue arguments have type " + arguments.Type().String())
 		return reflect.Value{}
 	}
+
 	return indirect(arguments.MapIndex(reflect.ValueOf(name)))
 }
 
@@ -61,6 +63,7 @@ func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
 		method.Type().Out(0).Kind() != reflect.Pointer || !method.Type().Out(0).Implements(reflect.TypeFor[AMQPConn]()) {
 		return nil, unreadable(TypeOf(subscriber), "it has no method Connection that returns a closable connection")
 	}
+
 	return func() AMQPConn {
 		defer func() { _ = recover() }() // the method can be promoted from a nil pointer
 		conn, _ := nonNil[AMQPConn](method.Call(nil)[0])

@@ -67,6 +67,7 @@ func (r *Record) value(number int64) any {
 	case 4:
 		return r.Key
 	}
+
 	return nil
 }
 
@@ -136,6 +137,7 @@ func SaveKafkaValues(ctx context.Context) string {
 	if r := RecordIn(ctx); r != nil {
 		return r.encode()
 	}
+
 	saved := url.Values{}
 	for key, value := range kafkaValues(ctx) {
 		name := strconv.FormatInt(key, 10)
@@ -153,6 +155,7 @@ func SaveKafkaValues(ctx context.Context) string {
 			}
 		}
 	}
+
 	return saved.Encode()
 }
 
@@ -190,10 +193,12 @@ func (c kafkaContext) Value(key any) any {
 		}
 		return r
 	}
+
 	k := reflect.ValueOf(key)
 	if !k.CanInt() || !isKafkaKey(key) {
 		return c.Context.Value(key)
 	}
+
 	return c.value(k.Int())
 }
 
@@ -214,5 +219,6 @@ func (c kafkaContext) value(number int64) any {
 	case "nil":
 		return []byte(nil)
 	}
+
 	return nil
 }

@@ -24,6 +24,7 @@ func SQLTxKey(ctx, ancestor context.Context) (found any) {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -75,9 +76,11 @@ func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 	if !strings.HasSuffix(r.typeAt("config.OffsetsAdapter").Name, "QueueOffsetsAdapter") {
 		return false, r.err
 	}
+
 	if _, missing := r.lookup(size); missing && !r.typeAt("config.SchemaAdapter").In(sqlPackage) { // the application's schema
 		return false, r.err
 	}
+
 	n := r.int(size)
 	return n != 1, r.err
 }

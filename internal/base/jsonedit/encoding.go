@@ -24,6 +24,7 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 		}
 		return text, "The new payload was converted from " + name + " to UTF-8.", nil
 	}
+
 	text = bytes.TrimLeft(data, bom)
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])
@@ -32,9 +33,11 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 		}
 		i += size
 	}
+
 	if len(text) < len(data) {
 		note = "A byte order mark was removed from the new payload."
 	}
+
 	return text, note, nil
 }
 
@@ -54,6 +57,7 @@ func wideEncoding(data []byte) (name string, width int, order binary.ByteOrder) 
 	case len(data) >= 2 && first(uint32(be.Uint16(data))):
 		return "UTF-16BE", 2, be
 	}
+
 	return "", 0, nil
 }
 
@@ -71,10 +75,13 @@ func decodeWide(data []byte, width int, order binary.ByteOrder) (text []byte, ok
 				size = 4
 			}
 		}
+
 		if !utf8.ValidRune(r) {
 			break
 		}
+
 		text, data = utf8.AppendRune(text, r), data[size:]
 	}
+
 	return text, len(data) == 0
 }

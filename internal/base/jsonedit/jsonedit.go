@@ -37,14 +37,17 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 	case !Applies(old):
 		return edited, "The new payload is not valid JSON in UTF-8. Its bytes are used unchanged, because the old payload is not a JSON object or array.", nil
 	}
+
 	text, note, p := decode(edited)
 	if p == nil {
 		p = checkSyntax(text)
 	}
+
 	if p != nil {
 		line, column := position(text[:p.offset])
 		return nil, "", fmt.Errorf("the new payload is not valid JSON: line %d, column %d: %s; %s", line, column, p.cause, p.fix)
 	}
+
 	return text, note, nil
 }
 

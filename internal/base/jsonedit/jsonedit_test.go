@@ -30,8 +30,10 @@ func TestF6_EncodingsAreConverted(t *testing.T) {
 			require.Equal(t, want, string(got))
 			require.Equal(t, wantNote, note)
 		}
+
 		check([]byte(want), "")
 		check([]byte("\ufeff"+want), "A byte order mark was removed from the new payload.")
+
 		for name, order := range map[string]binary.ByteOrder{"LE": binary.LittleEndian, "BE": binary.BigEndian} {
 			for _, text := range []string{want, "\ufeff" + want} {
 				check(encode(t, order, utf16.Encode([]rune(text))), "The new payload was converted from UTF-16"+name+" to UTF-8.")
@@ -105,6 +107,7 @@ func FuzzF6_AcceptedPayloadsAreJSON(f *testing.F) {
 	for _, seed := range []string{"{}", "\xff\xfe{\x00}\x00", "\x00\x00\xfe\xff", "\xef\xbb", "\xff\xfe", "[\"\\u12"} {
 		f.Add([]byte(seed))
 	}
+
 	f.Fuzz(func(t *testing.T, edited []byte) {
 		got, note, err := jsonedit.Prepare(old, edited, false)
 		if err != nil {

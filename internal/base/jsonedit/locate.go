@@ -73,6 +73,7 @@ func (p *parser) advanceTo(in place) {
 
 func (p *parser) value(depth int) bool {
 	p.advanceTo(inValue)
+
 	switch {
 	case depth == maxDepth && p.accept("{["):
 		p.at = p.at - 1
@@ -91,6 +92,7 @@ func (p *parser) value(depth int) bool {
 	case p.accept("n"):
 		return p.acceptEach("u", "l", "l")
 	}
+
 	return p.number()
 }
 
@@ -99,12 +101,14 @@ func (p *parser) list(end string, element func() bool) bool {
 	if p.accept(end) {
 		return true
 	}
+
 	for element() {
 		p.advanceTo(afterValue)
 		if !p.accept(",") {
 			return p.accept(end)
 		}
 	}
+
 	return false
 }
 
@@ -131,6 +135,7 @@ func (p *parser) restOfString() bool {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -141,13 +146,16 @@ func (p *parser) number() bool {
 	if !p.accept("0") && !p.acceptRun(digits) {
 		return false
 	}
+
 	p.in = inNumber
 	if p.accept(".") && !p.acceptRun(digits) {
 		return false
 	}
+
 	if p.accept("eE") {
 		p.accept("+-")
 		return p.acceptRun(digits)
 	}
+
 	return true
 }

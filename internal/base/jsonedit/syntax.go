@@ -16,10 +16,12 @@ func checkSyntax(text []byte) *problem {
 	if len(bytes.Trim(text, space)) == 0 {
 		return &problem{0, "the payload is empty", "supply a JSON value"}
 	}
+
 	at, in := locate(text)
 	if at >= len(text) {
 		return &problem{len(bytes.TrimRight(text, space)), "the JSON ends too early", "add the missing value, closing quote or closing bracket"}
 	}
+
 	return explain(text, at, in)
 }
 
@@ -62,5 +64,6 @@ func explain(text []byte, at int, in place) *problem {
 	case in == inNumber:
 		return &problem{at, unexpected + " in a number", "write numbers like 12, -0.5 or 1e3"}
 	}
+
 	return &problem{at, unexpected, "write an object, an array, a string in double quotes, a number, true, false or null"}
 }

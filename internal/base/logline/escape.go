@@ -26,6 +26,7 @@ func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) wate
 	if !needsEscaping(logger) {
 		return fields
 	}
+
 	safe := fields
 	for name, value := range fields {
 		var text string
@@ -36,11 +37,13 @@ func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) wate
 		default:
 			text = fmt.Sprint(v)
 		}
+
 		if hasControls(text) {
 			safe = maps.Clone(safe)
 			safe[name] = escape(text)
 		}
 	}
+
 	return safe
 }
 
@@ -81,6 +84,7 @@ func escape(text string) string {
 			b.WriteRune(r)
 		}
 	}
+
 	return b.String()
 }
 

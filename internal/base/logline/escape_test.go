@@ -29,11 +29,13 @@ func TestControlsAreEscapedOnce(t *testing.T) {
 		routers.Error("", err, fields)
 		routers.Info("", fields)
 		routers.Debug("", fields)
+
 		routers.Trace("", fields)
 		require.Equal(t, 8, strings.Count(out.String(), "\n"), out.String())
 		require.NotContains(t, out.String(), "\x1b")
 		require.Contains(t, out.String(), `a\nb\x1b\u202e`)
 		require.ErrorIs(t, safeError(logger, err), err)
 	}
+
 	require.Equal(t, id, fields["id"])
 }

@@ -92,6 +92,7 @@ func (l line) with(fields watermill.LogFields) watermill.LogFields {
 	if l.Remedy != "" {
 		all["remedy"] = l.Remedy
 	}
+
 	maps.Copy(all, fields)
 	all["event"] = l.Event
 	return all

@@ -46,12 +46,14 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	events = p.events
 	errs = p.errs
 	p.started = true
 	p.events = nil
 	p.errs = nil
 	slices.Sort(events)
+
 	return slices.Compact(events), errs
 }
 
@@ -81,12 +83,15 @@ func (p *Policy) record(risk Risk, fields watermill.LogFields) {
 	if p == nil {
 		return
 	}
+
 	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.started {
 		return
 	}
+
 	p.events = append(p.events, risk.Event)
 	if p.Strict {
 		p.errs = append(p.errs, risk.describe(fields))

@@ -70,10 +70,12 @@ func Flush(logger watermill.LoggerAdapter) {
 	if r == nil {
 		return
 	}
+
 	r.mu.Lock()
 	groups := r.groups
 	r.groups = nil
 	r.mu.Unlock()
+
 	for _, g := range groups {
 		r.summarize(g)
 	}
@@ -102,6 +104,7 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 	if Discards(logger) {
 		return
 	}
+
 	write := func(fields watermill.LogFields) {
 		plain(logger).Error(message, safeError(logger, err), safeFields(logger, fields))
 	}
@@ -121,22 +124,28 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 	if r == nil {
 		return true
 	}
+
 	key := groupKey{event: event, error: fingerprint.Text(fmt.Sprint(err))}
 	now := time.Now()
 	key.consumer, _ = fields["consumer"].(string)
 	key.topic, _ = fields["topic"].(string)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	g := r.group(key, now)
 	if g.logged < repeatsLogged {
 		g.logged++
 		return true
 	}
+
 	g.count = g.count + 1
 	g.latest = summary
+
 	if g.timer == nil {
 		g.timer = time.AfterFunc(g.until.Sub(now), func() { r.summarize(g) })
 	}
+
 	return false
 }
 
@@ -150,12 +159,15 @@ func (r *repeats) group(key groupKey, now time.Time) *group {
 			key.error = ""
 		}
 	}
+
 	if g := r.groups[key]; g != nil && !ended(key, g) {
 		return g
 	}
+
 	if r.groups == nil {
 		r.groups = map[groupKey]*group{}
 	}
+
 	r.groups[key] = &group{until: now.Add(repeatsPeriod)}
 	return r.groups[key]
 }
@@ -165,14 +177,17 @@ func (r *repeats) summarize(g *group) {
 	r.mu.Lock()
 	count := g.count
 	latest := g.latest
+
 	if g.timer != nil {
 		g.timer.Stop()
 	}
+
 	g.until = time.Now().Add(repeatsPeriod)
 	g.count = 0
 	g.latest = nil
 	g.timer = nil
 	r.mu.Unlock()
+
 	if count > 0 {
 		latest(count)
 	}
@@ -203,6 +218,7 @@ func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error
 	default:
 		return false
 	}
+
 	logAsDebug(logger, message, err, fields)
 	return true
 }

@@ -46,22 +46,29 @@ func TestE12_RepeatsAreSummarized(t *testing.T) {
 				failed.LogRepeating(logger, fmt.Errorf("order %d: %s", i, text), watermill.LogFields{"consumer": consumer})
 			}
 		}
+
 		fail("billing", "timeout", 100)
 		require.Equal(t, [2]int{10, 10}, totals(log))
 		require.EqualValues(t, 90, log.debug.Load())
+
 		fail("billing", "declined", 1)
 		fail("mail", "timeout", 1)
 		require.Equal(t, [2]int{12, 12}, totals(log), "other errors and consumers are not hidden")
+
 		time.Sleep(10 * time.Second)
 		require.Equal(t, [2]int{13, 102}, totals(log))
+
 		fail("billing", "timeout", 100)
 		time.Sleep(10 * time.Second)
 		require.Equal(t, [2]int{14, 202}, totals(log), "a lasting outage logs one line per period")
+
 		time.Sleep(10 * time.Second)
 		fail("billing", "timeout", 15)
 		require.Equal(t, [2]int{24, 212}, totals(log), "a quiet period ends the group")
+
 		logline.Flush(logger)
 		require.Equal(t, [2]int{25, 217}, totals(log))
+
 		time.Sleep(time.Minute)
 		require.Equal(t, [2]int{25, 217}, totals(log))
 	})

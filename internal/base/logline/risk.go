@@ -38,15 +38,18 @@ func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields
 		logger.Info(l.Message, all)
 		return
 	}
+
 	logger = OrDefault(logger)
 	if warn := warnFunc(logger); warn != nil {
 		warn(l.Message, all)
 		return
 	}
+
 	text := "unsafe setup"
 	if cause, ok := all["err"].(string); ok { // Watermill's standard logger overwrites this field
 		text = cause
 	}
+
 	logger.Error(l.Message, errors.New(text), all)
 }
 
@@ -81,16 +84,20 @@ func (l Risk) describe(fields watermill.LogFields) error {
 			subjects = append(subjects, fmt.Sprintf("%s=%q", name, fmt.Sprint(all[name])))
 		}
 	}
+
 	text := "Config.Strict rejects " + l.Event
 	if len(subjects) > 0 {
 		text += " (" + strings.Join(subjects, " ") + ")"
 	}
+
 	text += ": " + strings.TrimPrefix(l.Message, warningPrefix) + "."
 	if detail, ok := all["detail"]; ok {
 		text += fmt.Sprint(" ", detail)
 	}
+
 	if remedy, ok := all["remedy"]; ok {
 		text += fmt.Sprint(" Fix: ", remedy)
 	}
+
 	return errors.New(text)
 }

@@ -32,9 +32,11 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 	}); ok {
 		return l.Warn
 	}
+
 	if inner, _ := introspect.SlogLogger(plain(logger)); inner != nil {
 		return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
 	}
+
 	return nil
 }
 

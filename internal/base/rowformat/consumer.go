@@ -32,6 +32,7 @@ func ResolveConsumer(s Naming) (name, former string) {
 	if s.Service == "" || s.Handler == "" {
 		return cmp.Or(s.Explicit, s.Handler), ""
 	}
+
 	qualified := s.Service + "/" + s.Handler
 	switch {
 	case s.Explicit == "" && !s.NewService:
@@ -39,6 +40,7 @@ func ResolveConsumer(s Naming) (name, former string) {
 	case s.Explicit == s.Handler:
 		return s.Handler, qualified
 	}
+
 	return cmp.Or(s.Explicit, qualified), ""
 }
 

@@ -84,10 +84,12 @@ func OriginalOwner(name string) (owner string, ok bool) {
 	if at < 0 {
 		return name, false
 	}
+
 	number, closed := strings.CutSuffix(name[at+len(OriginalMark+" "):], ")")
 	if !closed || number == "" || strings.Trim(number, "0123456789") != "" {
 		return name, false
 	}
+
 	return name[:at], true
 }
 
@@ -204,9 +206,11 @@ func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 		if _, found := stored[key]; found {
 			continue
 		}
+
 		if msg.Metadata == nil {
 			msg.Metadata = message.Metadata{}
 		}
+
 		msg.Metadata[key] = cmp.Or(msg.Metadata[key], added.Get(key))
 	}
 }
@@ -250,10 +254,12 @@ func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string
 			h.Metadata = append(h.Metadata, [2][]byte{[]byte(key), []byte(value)})
 		}
 	}
+
 	if origin.Broker || origin.Intake != nil || IsRetryQueue(queue) || msg.UUID != id || h.Metadata != nil {
 		encoded, _ := json.Marshal(h) // cannot fail for these types
 		text[headerKey] = string(encoded)
 	}
+
 	return text
 }
 
@@ -265,6 +271,7 @@ func Decode(queue string, msg *message.Message) Origin {
 	if !found {
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
+
 	var h header // escapes to the heap
 	switch {
 	case json.Unmarshal([]byte(encoded), &h) != nil:
@@ -274,29 +281,36 @@ func Decode(queue string, msg *message.Message) Origin {
 	case h.Row != rowName(queue, msg.UUID):
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
+
 	msg.UUID = string(h.UUID)
 	delete(msg.Metadata, headerKey)
+
 	if h.Metadata != nil {
 		exact := make(map[string]string, len(h.Metadata))
 		for _, entry := range h.Metadata {
 			exact[string(entry[0])] = string(entry[1])
 		}
+
 		text := TextMetadata(exact)
 		delete(text, headerKey)
+
 		// The row holds the metadata twice: as text, and as exact bytes in the header. Earlier
 		// releases applied an operator's edit only to the text. If the two differ, apply that edit
 		// to the exact bytes too.
 		if h.Row != "" && !maps.Equal(text, msg.Metadata) {
 			exact = WithBytes(msg.Metadata, exact)
 		}
+
 		msg.Metadata = exact
 	}
+
 	if len(msg.Payload) == 0 { // drivers do not distinguish nil from empty
 		msg.Payload = []byte{}
 		if h.NoPayload {
 			msg.Payload = nil
 		}
 	}
+
 	return h.Origin
 }
 
@@ -345,6 +359,7 @@ func WithBytes(edited, original map[string]string) map[string]string {
 			metadata[key] = value
 		}
 	}
+
 	return metadata
 }
 

@@ -29,10 +29,12 @@ func TestB11_RowFormatRoundTrip(t *testing.T) {
 			for _, origin := range origins {
 				column := rowformat.Encode("billing", "id", want, origin)
 				require.NotContains(t, column, `\u0000`, "Postgres rejects it")
+
 				queue := "billing"
 				if origin.Edited { // a replay moves the row without encoding it again
 					queue = rowformat.RetryQueue(queue)
 				}
+
 				got, gotOrigin := rowformat.Parse(queue, "id", append([]byte{}, want.Payload...), column)
 				require.Equal(t, origin, gotOrigin)
 				require.Equal(t, want.UUID, got.UUID)
@@ -55,6 +57,7 @@ func TestD3_RowFormatsOfRelease20a0752(t *testing.T) {
 	const queue = "billing (waits for its next try)"
 	require.Equal(t, queue, rowformat.RetryQueue("billing"))
 	require.Equal(t, "billing", rowformat.Consumer(queue))
+
 	for header, broker := range map[string]bool{`{"uuid":"dXVpZA=="}`: true, `{"uuid":"dXVpZA==","accepted":true}`: false} {
 		got := &message.Message{UUID: "id", Metadata: message.Metadata{headerKey: header}}
 		require.Equal(t, rowformat.Origin{Broker: broker}, rowformat.Decode(queue, got))

@@ -61,6 +61,7 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 		metric.WithDescription("Unfinished and dead messages, by state. Counting is capped, so a value near or above 10,000 is a lower bound."))
 	oldest, _ := m.Float64ObservableGauge(queue+"oldest_age", metric.WithUnit("s"),
 		metric.WithDescription("How long the oldest unclaimed message has been due, or 0 if no unclaimed message is due. Retries that are due are included."))
+
 	instruments := []metric.Observable{depth, oldest}
 	var paused metric.Int64ObservableGauge
 	if queue == Stored {
@@ -68,8 +69,10 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 			metric.WithDescription("1 if the consumer is paused, and 0 otherwise."))
 		instruments = append(instruments, paused)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: look}
+
 	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {
@@ -77,7 +80,9 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 			if d.Consumer != "" {
 				of = append(of, attribute.String("consumer", d.Consumer))
 			}
+
 			o.ObserveFloat64(oldest, d.OldestAge.Seconds(), m.attributes(of...))
+
 			if paused != nil {
 				var value int64
 				if d.Paused {
@@ -85,12 +90,15 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 				}
 				o.ObserveInt64(paused, value, m.attributes(of...))
 			}
+
 			for state, n := range d.States {
 				o.ObserveInt64(depth, n, m.attributes(append(of[:len(of):len(of)], attribute.String("state", state))...))
 			}
 		}
+
 		return nil
 	}, instruments...)
+
 	return func() {
 		_ = registration.Unregister()
 		cancel()
@@ -117,15 +125,18 @@ type watch struct {
 func (w *watch) depths(ctx context.Context) []Depth {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if w.looking == nil && time.Now().After(w.until) && w.ctx.Err() == nil {
 		w.looking = make(chan struct{})
 		go w.refresh(w.looking)
 	}
+
 	if looking := w.looking; looking != nil && !w.failed {
 		w.mu.Unlock()
 		timeutil.Sleep(ctx, patience, looking)
 		w.mu.Lock()
 	}
+
 	return w.known
 }
 
@@ -136,14 +147,17 @@ func (w *watch) refresh(looking chan struct{}) {
 	depths, err := w.look(ctx)
 	took := time.Since(start)
 	done()
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	good := min(max(lookEvery, lookShare*min(took, w.took)), maxCached)
 	if err != nil {
 		// a stale result would hide the outage
 		depths = nil
 		good = lookEvery
 	}
+
 	w.known = depths
 	w.failed = err != nil
 	w.looking = nil

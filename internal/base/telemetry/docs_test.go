@@ -87,10 +87,12 @@ func TestReferenceMetrics(t *testing.T) {
 
 	var page reference.Page
 	page.Add("# Metrics and spans", "See [operating](../operating.md) for the setup, and the [runbook](../operations/runbook.md) for alerts.")
+
 	page.Add("## Metrics",
 		"The alerts and the dashboard need `go.opentelemetry.io/otel/exporters/prometheus` v0.61 or later, with its default translation strategy. "+
 			"Earlier versions can keep the dots in metric names, and the queries then match nothing.",
 		"| Metric | Type | Unit | Attributes | Description |\n|---|---|---|---|---|\n"+strings.Join(c.lines, "\n"))
+
 	page.Add(reference.Sections(reference.Parse(t, "*.go")...)...)
 	page.Check(t, "../../../docs/reference/metrics.md")
 }

@@ -12,6 +12,7 @@ func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() m
 	m := newMeter(provider, "")
 	gauge, _ := m.Int64ObservableGauge("watermill_inbox.kafka.lag", metric.WithUnit("{record}"),
 		metric.WithDescription("The distance from a partition's oldest unfinished record to its high watermark, so it includes the records behind an open transaction. Only the partition's consumer reports it, so it is absent during an outage or rebalance."))
+
 	registration, err := m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		for partition, records := range lag() {
 			o.ObserveInt64(gauge, records, m.attributes(attribute.String("group", group), attribute.Int("partition", int(partition)), attribute.String("topic", topic)))
@@ -21,5 +22,6 @@ func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() m
 	if err != nil {
 		return func() {}
 	}
+
 	return func() { _ = registration.Unregister() }
 }

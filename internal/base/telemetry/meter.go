@@ -61,10 +61,12 @@ func newMeter(provider metric.MeterProvider, label string) *meter {
 		m.router = []attribute.KeyValue{attribute.String("router", named.name)}
 		provider = named.provider
 	}
+
 	provider = orGlobal(provider)
 	if TypeName(provider) == "global.meterProvider" {
 		m.placeholder = provider
 	}
+
 	return m
 }
 
@@ -103,14 +105,17 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 	if asked, ok := instrument.(interface{ Enabled(context.Context) bool }); ok {
 		return asked.Enabled
 	}
+
 	if m.placeholder != nil {
 		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholder }
 	}
+
 	wanted := true
 	switch instrument.(type) {
 	case noop.Int64Counter, noop.Float64Histogram:
 		wanted = false
 	}
+
 	return func(context.Context) bool { return wanted }
 }
 
@@ -121,8 +126,10 @@ func (m *meter) of(value string) *options {
 	if known, ok := m.known.Load(value); ok {
 		return known.(*options)
 	}
+
 	m.adding.Lock()
 	defer m.adding.Unlock()
+
 	if _, added := m.known.Load(value); !added && value != "" && m.limit > 0 {
 		if m.values == m.limit {
 			value = otherTopics
@@ -130,9 +137,11 @@ func (m *meter) of(value string) *options {
 			m.values++
 		}
 	}
+
 	if known, ok := m.known.Load(value); ok {
 		return known.(*options)
 	}
+
 	set := m.attributes()
 	if value != "" {
 		set = m.attributes(attribute.String(m.label, value))
@@ -140,6 +149,7 @@ func (m *meter) of(value string) *options {
 			counter.Add(context.Background(), 0, set)
 		}
 	}
+
 	created := &options{[]metric.AddOption{set}, []metric.RecordOption{set}}
 	m.known.Store(value, created)
 	return created

@@ -63,6 +63,7 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 	if queue == Outbox {
 		m.limit = maxTopics
 	}
+
 	// describe picks a metric's description. Both queues have the same metrics, but the outbox
 	// delivers to a broker and the inbox to a handler.
 	describe := func(outbox, stored string) string {
@@ -71,6 +72,7 @@ func NewQueue(provider metric.MeterProvider, queue, label string) *Queue {
 		}
 		return outbox
 	}
+
 	return &Queue{
 		meter: m,
 		Published: m.counter(queue+"published", "{message}", describe(

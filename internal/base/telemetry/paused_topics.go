@@ -13,6 +13,7 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	m := newMeter(provider, "")
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
 		metric.WithDescription("1 for each paused topic or topic prefix. Other topics have no value."))
+
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{ctx: ctx, look: func(ctx context.Context) ([]Depth, error) {
 		names, err := list(ctx)
@@ -23,8 +24,10 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 			}
 			topics[name] = 1
 		}
+
 		return []Depth{{States: topics}}, err
 	}}
+
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {
 			for topic, value := range d.States {
@@ -33,6 +36,7 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 		}
 		return nil
 	}, paused)
+
 	return func() {
 		_ = registration.Unregister()
 		cancel()

@@ -78,11 +78,13 @@ func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe
 	if t.off || (t.placeholder != nil && otel.GetTracerProvider() == t.placeholder) {
 		return t.startWithoutProvider(ctx, describe)
 	}
+
 	topic, attributes := describe()
 	options := []trace.SpanStartOption{t.kind, trace.WithAttributes(attributes...)}
 	if producer := trace.SpanContextFromContext(ctx); producer.IsRemote() {
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: producer}))
 	}
+
 	return t.tracer.Start(ctx, t.name(topic), options...)
 }
 
@@ -91,6 +93,7 @@ func (t *Tracer) startWithoutProvider(ctx context.Context, describe func() (stri
 	if now < time.Duration(t.idleUntil.Load()) && !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, unrecorded
 	}
+
 	ctx, span := t.tracer.Start(ctx, t.operation, t.kind)
 	if span.IsRecording() {
 		topic, attributes := describe()
@@ -99,6 +102,7 @@ func (t *Tracer) startWithoutProvider(ctx context.Context, describe func() (stri
 	} else if !span.SpanContext().IsValid() { // a span that a sampler has dropped has an ID
 		t.idleUntil.Store(int64(now + idlePeriod))
 	}
+
 	return ctx, span
 }
 

@@ -33,6 +33,7 @@ func TestC12_SpanIsDescribedUnlessTracingIsOff(t *testing.T) {
 		_, span := NewTracer("process", trace.SpanKindConsumer).Start(t.Context(), nil, func() (string, []attribute.KeyValue) { calls++; return "orders", nil })
 		span.End()
 	}
+
 	defer otel.SetTracerProvider(noop.NewTracerProvider())
 	start(noop.NewTracerProvider())
 	require.Zero(t, calls)

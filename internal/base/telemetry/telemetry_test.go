@@ -24,12 +24,14 @@ const lookTimeout = time.Minute
 func collected(t *testing.T, reader *sdk.ManualReader) map[string]metricdata.Aggregation {
 	var all metricdata.ResourceMetrics
 	require.NoError(t, reader.Collect(t.Context(), &all))
+
 	found := map[string]metricdata.Aggregation{}
 	for _, scope := range all.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			found[m.Name] = m.Data
 		}
 	}
+
 	return found
 }
 
@@ -63,12 +65,15 @@ func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 			}
 			return []Depth{{States: map[string]int64{"pending": pending.Load()}}}, ctx.Err()
 		})
+
 		require.Zero(t, looks.Load(), "nobody has asked")
 		pending.Store(7)
 		require.EqualValues(t, 7, depth(t, reader))
+
 		pending.Store(8)
 		require.EqualValues(t, 7, depth(t, reader))
 		require.EqualValues(t, 1, looks.Load())
+
 		time.Sleep(2 * lookEvery) // advances the fake clock
 		require.EqualValues(t, 8, depth(t, reader))
 
@@ -78,18 +83,22 @@ func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 		start := time.Now()
 		require.EqualValues(t, 8, depth(t, reader), "what was known, while the look is under way")
 		require.Equal(t, patience, time.Since(start))
+
 		time.Sleep(lookTimeout)
 		start = time.Now()
+
 		for range 10 {
 			require.EqualValues(t, -1, depth(t, reader))
 			time.Sleep(lookEvery)
 		}
+
 		require.Equal(t, 10*lookEvery, time.Since(start), "no collection waits any more")
 
 		away.Store(false)
 		hangs.Store(false)
 		time.Sleep(2*lookTimeout + 2*lookEvery)
 		depth(t, reader)
+
 		synctest.Wait()
 		require.EqualValues(t, 8, depth(t, reader), "it is back")
 
@@ -110,6 +119,7 @@ func TestCountersBeginAtZero(t *testing.T) {
 	require.True(t, ok)
 	require.Len(t, dead.DataPoints, 1)
 	require.Zero(t, dead.DataPoints[0].Value)
+
 	metrics.Dead.Add(t.Context(), 1, "billing")
 	require.EqualValues(t, 1, collected(t, reader)["watermill_inbox.dead"].(metricdata.Sum[int64]).DataPoints[0].Value)
 }

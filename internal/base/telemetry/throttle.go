@@ -18,5 +18,6 @@ func NewThrottled(provider metric.MeterProvider, consumer string, limits ...stri
 		series[limit] = m.attributes(attribute.String(m.label, consumer), attribute.String("limit", limit))
 		counter.Add(context.Background(), 0, series[limit])
 	}
+
 	return func(ctx context.Context, limit string) { counter.Add(ctx, 1, series[limit]) }
 }

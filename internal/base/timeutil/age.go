@@ -13,15 +13,18 @@ func ParseAge(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if days, ok := strings.CutSuffix(text, "d"); ok {
 		var n float64
+
 		// Check the range first, because the conversion of an out-of-range float depends on the
 		// CPU.
 		if n, err = strconv.ParseFloat(days, 64); err == nil && !(n >= 0 && n <= 36500) {
 			return 0, errors.New("the number of days must be between 0 and 36500")
 		}
+
 		d = time.Duration(n * float64(24*time.Hour))
 	}
 	if err != nil || d < 0 {
 		return 0, errors.New("the value must be a non-negative duration")
 	}
+
 	return d, nil
 }

@@ -13,6 +13,7 @@ func WithGrace(ctx context.Context, grace time.Duration) (context.Context, conte
 		Sleep(late, grace)
 		cancel()
 	})
+
 	return late, func() {
 		stop()
 		cancel()

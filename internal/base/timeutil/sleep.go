@@ -11,6 +11,7 @@ import (
 func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) bool {
 	var s [2]<-chan struct{}
 	copy(s[:], signals)
+
 	select {
 	case <-time.After(d):
 		return true
@@ -18,6 +19,7 @@ func Sleep(ctx context.Context, d time.Duration, signals ...<-chan struct{}) boo
 	case <-s[0]:
 	case <-s[1]:
 	}
+
 	return false
 }
 

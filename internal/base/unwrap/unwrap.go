@@ -30,5 +30,6 @@ func walk[T any](v T, follow func(T) bool) (layers []T) {
 		}
 		v = inner
 	}
+
 	return layers
 }

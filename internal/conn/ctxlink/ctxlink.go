@@ -64,9 +64,11 @@ func (l *Link) Err() error {
 	if l.done == nil {
 		return nil
 	}
+
 	if parent := l.current(); parent != nil {
 		return parent.Err()
 	}
+
 	select {
 	case <-l.done:
 		return context.Canceled

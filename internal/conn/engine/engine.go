@@ -60,13 +60,16 @@ func Cause(ctx context.Context, d dialect.Dialect, read Reader) string {
 	query := queries["server_version"]
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	var version string
 	if query == "" || read(ctx, query, &version) != nil {
 		return ""
 	}
+
 	if name := Unsupported(version); name != "" {
 		return "the server is " + name + ", which is not supported"
 	}
+
 	return ""
 }
 

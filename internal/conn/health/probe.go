@@ -35,12 +35,15 @@ type Call struct {
 func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) *Call {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if c := p.last; c != nil && !c.finished() && time.Since(c.started) < abandonAfter<<(p.running-1) {
 		return c
 	}
+
 	c := &Call{started: time.Now(), done: make(chan struct{}), err: errors.New("the check called runtime.Goexit")}
 	p.last = c
 	p.running++
+
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	go func() {
 		defer cancel()
@@ -50,6 +53,7 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 		case <-ctx.Done():
 		}
 	}()
+
 	go func() {
 		defer func() {
 			if panicked := recover(); panicked != nil {
@@ -60,8 +64,10 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 			p.running--
 			close(c.done)
 		}()
+
 		c.err = check(ctx)
 	}()
+
 	return c
 }
 

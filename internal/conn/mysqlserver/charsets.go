@@ -21,14 +21,17 @@ func (c Charsets) Problem() (Problem, bool) {
 			wrong = append(wrong, variable+" is "+string(value))
 		}
 	}
+
 	check("character_set_client", c.Client)
 	check("character_set_connection", c.Connection)
+
 	if len(c.Results) > 0 && string(c.Results) != "binary" { // NULL and binary disable the conversion
 		check("character_set_results", c.Results)
 	}
 	if len(wrong) == 0 {
 		return Problem{}, false
 	}
+
 	return Problem{
 		Check: CharsetCheck,
 		Cause: strings.Join(wrong, " and ") + " instead of utf8mb4, so messages can be corrupted or skipped as duplicates",

@@ -38,6 +38,7 @@ func Refuse(words [4]string, query string) error {
 	default:
 		return nil
 	}
+
 	return fmt.Errorf("mysqluow: %s %w: %.60s", words[0], ErrCommits, query)
 }
 
@@ -58,6 +59,7 @@ func FirstWords(query string) (words [4]string) {
 			_, query, _ = strings.Cut(query, "*/")
 		case strings.HasPrefix(query, "--"), strings.HasPrefix(query, "#"):
 			_, query, _ = strings.Cut(query, "\n")
+
 		default:
 			end := strings.IndexFunc(query, func(r rune) bool { return (r < 'A' || r > 'Z') && (r < 'a' || r > 'z') && r != '_' })
 			if end < 0 {
@@ -66,9 +68,11 @@ func FirstWords(query string) (words [4]string) {
 			if end == 0 {
 				return words
 			}
+
 			words[n], query = strings.ToUpper(query[:end]), query[end:]
 			n++
 		}
 	}
+
 	return words
 }

@@ -15,6 +15,7 @@ func TestA5_StatementsThatCommit(t *testing.T) {
 	} {
 		require.Error(t, Refuse(FirstWords(statement), statement), statement)
 	}
+
 	for _, statement := range []string{
 		"", " ", "/* unfinished", "--", "SELECT 1", "(SELECT 1) UNION SELECT 2", "INSERT INTO t VALUES ('TRUNCATE')", "UPDATE t SET n = 1", "CREATE TEMPORARY TABLE t (n INT)",
 		"CREATE OR REPLACE TEMPORARY TABLE t (n INT)", "DROP TEMPORARY TABLE t", "SAVEPOINT s", "ROLLBACK TO SAVEPOINT s", "ROLLBACK WORK TO s", "RELEASE SAVEPOINT s",

@@ -29,6 +29,7 @@ func Read(rows Rows, err error) (Settings, error) {
 		return nil, err
 	}
 	defer func() { _ = rows.Close() }()
+
 	settings := Settings{}
 	for rows.Next() {
 		var name string
@@ -38,6 +39,7 @@ func Read(rows Rows, err error) (Settings, error) {
 		}
 		settings[strings.ToLower(name)] = strings.ToUpper(string(value))
 	}
+
 	return settings, rows.Err()
 }
 
@@ -61,6 +63,7 @@ func (s Settings) Cluster() Cluster {
 	case s["group_replication_single_primary_mode"] == "ON":
 		return SinglePrimary
 	}
+
 	return MultiPrimary
 }
 
@@ -83,12 +86,14 @@ func (s Settings) Problems() (found []Problem) {
 	if s["log_bin"] == "ON" && s["binlog_format"] == "STATEMENT" {
 		found = append(found, StatementLogging)
 	}
+
 	if setting, required := s.staleReads(); setting != "" {
 		cluster := s.Cluster()
 		when := "after a failover"
 		if cluster.MultiWriter() {
 			when = "after a failover or with writes on several nodes"
 		}
+
 		found = append(found, Problem{
 			Check: "cluster",
 			Cause: "this server is a node of a " + string(cluster) + " cluster, and " + setting + " is " + s[setting] + ": " +
@@ -96,6 +101,7 @@ func (s Settings) Problems() (found []Problem) {
 			Remedy: "add " + setting + "=" + required + " to the connection string, or set it on every node",
 		})
 	}
+
 	return found
 }
 
@@ -120,5 +126,6 @@ func (s Settings) staleReads() (setting, required string) {
 			return consistency, "'BEFORE_ON_PRIMARY_FAILOVER'"
 		}
 	}
+
 	return "", ""
 }

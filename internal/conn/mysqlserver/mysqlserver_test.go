@@ -42,6 +42,7 @@ func TestClustersAndRequiredSettings(t *testing.T) {
 			require.Empty(t, problems, c.settings)
 			continue
 		}
+
 		require.Len(t, problems, 1, c.settings)
 		require.Contains(t, problems[0].Remedy, c.remedy)
 	}

@@ -42,7 +42,9 @@ func Read(rows sqlrows.Rows) (f Finding, err error) {
 	if err != nil || len(tables) == 0 {
 		return Finding{}, err
 	}
+
 	f.Cause = fmt.Sprintf("row-level security is active for the role %s on %s, so rows may be hidden", role, strings.Join(tables, ", "))
+
 	// The remedy omits BYPASSRLS, which would also disable the policies of the application's tables.
 	f.Remedy = "revoke access to these tables from any role that must not see all rows, then run as the table owner: " +
 		strings.Join(statements, " ") + " see docs/security.md#row-level-security"

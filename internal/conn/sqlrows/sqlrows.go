@@ -29,10 +29,12 @@ func each(rows Rows, fn func() error) (err error) {
 			err = fn()
 		}
 	}
+
 	// pgx reports a failed Scan again in Err.
 	if rowsErr := rows.Err(); !errors.Is(err, rowsErr) {
 		return errors.Join(err, rowsErr)
 	}
+
 	return err
 }
 

@@ -42,12 +42,15 @@ func TestEachAndFirst(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			check := func(rows numbers, err error) {
 				t.Helper()
+
 				assert.Greater(t, rows.row, rows.n, "the rows are read to the end")
 				assert.Equal(t, 1, rows.closed)
+
 				if tt.errs == nil {
 					assert.NoError(t, err)
 					return
 				}
+
 				assert.EqualError(t, err, errors.Join(tt.errs...).Error())
 				for _, want := range tt.errs {
 					assert.ErrorIs(t, err, want)

@@ -49,6 +49,7 @@ func Count(work *uow.UnitOfWork, name string, kind Kind, n int64) {
 	if !ok {
 		return
 	}
+
 	r := found.(*recorder)
 	if t := r.tallies.of(name); t != nil {
 		t[kind].Add(n)
@@ -96,8 +97,10 @@ func (ts *tallies) of(name string) *tally {
 	if t := known[name]; t != nil || len(known) >= maxNames || inbox.TextFault(name, inbox.MaxID) != "" {
 		return t
 	}
+
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+
 	all := map[string]*tally{name: {}}
 	maps.Copy(all, ts.all()) // keeps the counters that a concurrent call has added
 	ts.byName.Store(&all)

@@ -51,13 +51,16 @@ func (r Reporter) Start() (stop func()) {
 	if sqlrun.New(r.Work, heartbeatFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
 		return func() {}
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	var lag atomic.Int64
 	running.Go(func() { r.run(ctx, &lag) })
+
 	if r.PurgeLag != nil {
 		running.Go(func() { r.measurePurgeLag(ctx, &lag) })
 	}
+
 	return func() {
 		cancel()
 		within(stopGrace, func() error { running.Wait(); return nil })
@@ -68,11 +71,13 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	if !r.Started(ctx) {
 		return
 	}
+
 	table := NewRouters(r.Work)
 	warned := false
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
-	var saved *Report         // the stored report of h.ID
+
+	var saved *Report // the stored report of h.ID
 	var written time.Time
 	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
@@ -81,16 +86,20 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 			h.Consumers = consumers
 			saved = nil
 		}
+
 		if time.Since(written) > Expiry-period {
 			saved = nil // a peer may delete the report together with the expired heartbeat
 		}
+
 		h.PurgeLag = time.Duration(lag.Load())
 		next := h
 		began := time.Now()
 		done := new(progress)
+
 		if report := (&Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}); !report.equal(saved) {
 			next.Report = report
 		}
+
 		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, done) })
 		if err == nil {
 			written = began
@@ -98,15 +107,18 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 		if err == nil && done.reported.Load() {
 			saved = next.Report
 		}
+
 		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
 			wait = period
 			continue
 		}
+
 		// A timeout is retried immediately, because busy handlers may free a connection only briefly.
 		wait = max(0, period-time.Since(began))
 		if done.sent.Load() {
 			h.ID = "" // a transaction on a half-open connection may still lock the row
 		}
+
 		if !warned {
 			warned = true
 			logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})
@@ -151,5 +163,6 @@ func libraryVersion() string {
 			}
 		}
 	}
+
 	return ""
 }

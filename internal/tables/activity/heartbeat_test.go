@@ -78,10 +78,12 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 			f := newFaulty(t)
 			require.NoError(t, migrate.Up(t.Context(), f.db, dialect.SQLite))
 			f.db.SetMaxOpenConns(1)
+
 			defer Reporter{
 				Work: f.work, Started: func(context.Context) bool { return true }, Consumers: func() []string { return nil },
 				PurgeLag: func(context.Context) (time.Duration, error) { return 0, nil }, Logger: watermill.NopLogger{},
 			}.Start()()
+
 			wait(firstHeartbeat)
 			seen := time.Now()
 			for range 20 {
@@ -89,9 +91,11 @@ func TestE11_BusyRouterStaysLive(t *testing.T) {
 				require.NoError(t, err)
 				result, err := conn.ExecContext(t.Context(), `DELETE FROM inbox_schema_routers`)
 				require.NoError(t, err)
+
 				if written, _ := result.RowsAffected(); written > 0 {
 					seen = time.Now()
 				}
+
 				wait(handler)
 				require.NoError(t, conn.Close())
 				require.Less(t, time.Since(seen), Expiry, handler)

@@ -90,15 +90,18 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 	if at := h.failedAt.Load(); at != nil && time.Since(*at) < recordBackoff {
 		return false, nil
 	}
+
 	err := h.attempts.Do(ctx, fn)
 	// A serialization failure on PostgreSQL affects only this transaction, so it needs no backoff.
 	if err != nil && ctx.Err() == nil && dialect.Postgres.Classify(err) != dialect.Retryable {
 		now := time.Now()
 		h.failedAt.Store(&now)
 	}
+
 	if errors.Is(err, uow.ErrRollbackOnly) {
 		return false, err
 	}
+
 	return err == nil, nil
 }
 
@@ -107,10 +110,12 @@ func (h *History) add(ctx context.Context, tx optional.Tx, statement string, arg
 	if _, err := tx.Exec(ctx, h.beforeRecord); err != nil {
 		return err
 	}
+
 	type message struct {
 		Name string `json:"name"`
 		ID   string `json:"id"`
 	}
+
 	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxAttempts), func(scan sqlrun.Scan) (m message, err error) {
 		err = scan(&m.Name, &m.ID)
 		return m, err
@@ -118,6 +123,7 @@ func (h *History) add(ctx context.Context, tx optional.Tx, statement string, arg
 	if err != nil || len(full) == 0 {
 		return err
 	}
+
 	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxAttempts)
 	return err
 }
@@ -132,6 +138,7 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 			return nil, fmt.Errorf("the %s %s", arg[0], fault)
 		}
 	}
+
 	return optional.Query(ctx, h.attempts, "read", []any{string(h.box), name, messageID, maxAttempts}, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
 		var at storage.Time
 		err = scan(&a.Number, &at, &a.Error)
@@ -146,14 +153,17 @@ func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) erro
 	if dead <= 0 {
 		dead = defaultErrorRetention
 	}
+
 	ctx = uow.Detach(ctx)
 	errs := []error{
 		h.purge(ctx, h.attempts, dead, chunk, h.deleteAttempts),
 		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 1),
 	}
+
 	if h.deleteCounts != sqlrun.Skip { // it deletes the counts per minute and per hour separately
 		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 60))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -173,8 +183,10 @@ func (h *History) purge(ctx context.Context, feature *optional.Feature, age time
 		}, uow.At(sql.LevelReadCommitted))
 		return err == nil && deleted > 0 && deleted >= int64(limit)
 	}
+
 	for h.pace.Do(ctx, chunk) {
 		c.From = c.Next
 	}
+
 	return optional.IgnoreUnsupported(err)
 }

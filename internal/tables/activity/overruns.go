@@ -55,10 +55,12 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 	for wait := firstOverrunWrite; timeutil.Sleep(ctx, wait); wait = period {
 		current := Overrun{o.Consumer, o.Seq, time.Since(began)}
 		first := !sent
+
 		err := withDeadline(ctx, period, func(ctx context.Context) error { return t.Write(ctx, id, current, first) })
 		if errors.Is(err, errors.ErrUnsupported) {
 			continue
 		}
+
 		sent = true
 		if err != nil && ctx.Err() == nil {
 			t.warn.Do(func() {
@@ -66,6 +68,7 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 			})
 		}
 	}
+
 	if sent { // after an error, the row expires
 		_ = withDeadline(context.WithoutCancel(ctx), StopTimeout, func(ctx context.Context) error {
 			return t.feature.Exec(ctx, "delete", []any{id}, uow.At(sql.LevelReadCommitted))
@@ -94,12 +97,14 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 		heartbeat Heartbeat
 		overrun   Overrun
 	}
+
 	rows, err := optional.Peek(ctx, t.feature, "read", []any{OverrunsRead, Expiry.Microseconds()}, func(scan sqlrun.Scan) (r row, err error) {
 		var running int64
 		r.heartbeat, err = scanReported(func(dest ...any) error { return scan(append(dest, &r.overrun.Consumer, &r.overrun.Seq, &running)...) })
 		r.overrun.Running = time.Duration(running) * time.Microsecond
 		return r, err
 	})
+
 	for _, r := range rows {
 		if r.overrun.Consumer == "" {
 			heartbeats = append(heartbeats, r.heartbeat)
@@ -107,6 +112,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 			overruns = append(overruns, r.overrun)
 		}
 	}
+
 	slices.SortStableFunc(heartbeats, func(a, b Heartbeat) int { return b.SeenAt.Compare(a.SeenAt) })
 	slices.SortFunc(overruns, func(a, b Overrun) int { return cmp.Or(cmp.Compare(b.Running, a.Running), cmp.Compare(a.Seq, b.Seq)) })
 	return heartbeats, overruns, err

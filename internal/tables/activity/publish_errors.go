@@ -73,6 +73,7 @@ func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 		if err != nil || len(seqs) < page {
 			return optional.IgnoreUnsupported(err)
 		}
+
 		after = seqs[page-1]
 	}
 }
@@ -91,6 +92,7 @@ func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
 func (p *PublishErrors) AddTo(ctx context.Context, found inbox.Failures, limit int, keep func(f fingerprint.Failure, now time.Time) bool) (inbox.Failures, error) {
 	var now storage.Time
 	var examined int
+
 	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, func(scan sqlrun.Scan) (f fingerprint.Failure, err error) {
 		var first, last storage.Time
 		err = scan(&f.Seq, &f.Topic, &f.MessageID, &f.Error, &first, &last, &now, &examined)
@@ -100,12 +102,14 @@ func (p *PublishErrors) AddTo(ctx context.Context, found inbox.Failures, limit i
 	if err != nil {
 		return found, optional.IgnoreUnsupported(err)
 	}
+
 	var groups fingerprint.Groups
 	for _, f := range failures {
 		if keep(f, now.UTC()) {
 			groups.Add(f)
 		}
 	}
+
 	added := inbox.Failures{MoreFailing: examined >= limit}
 	found.Groups = slices.Clone(found.Groups)
 	for _, g := range groups.All() {
@@ -117,6 +121,7 @@ func (p *PublishErrors) AddTo(ctx context.Context, found inbox.Failures, limit i
 			added.Groups = append(added.Groups, g)
 		}
 	}
+
 	return fingerprint.Join(found, added), nil
 }
 
@@ -125,11 +130,14 @@ func merged(a, b inbox.FailureGroup) inbox.FailureGroup {
 	if b.Last.After(a.Last) {
 		a, b = b, a
 	}
+
 	a.Dead = a.Dead + b.Dead
 	a.Failing = a.Failing + b.Failing
 	a.Uncounted = a.Uncounted + b.Uncounted
+
 	if b.First.Before(a.First) {
 		a.First = b.First
 	}
+
 	return a
 }

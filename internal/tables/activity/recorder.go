@@ -67,8 +67,10 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	if sqlrun.New(work, countsFile).Empty() { // an invalid unit of work, a memory store or a custom dialect
 		return func() {}
 	}
+
 	lifecycle.Lock()
 	defer lifecycle.Unlock()
+
 	found, _ := recorders.Load(work)
 	r, _ := found.(*recorder)
 	if r == nil {
@@ -76,10 +78,12 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 		r.ctx, r.cancel = context.WithCancel(context.Background())
 		recorders.Store(work, r)
 	}
+
 	r.users++
 	if r.logger == nil {
 		r.logger = logger
 	}
+
 	return sync.OnceFunc(r.stop)
 }
 
@@ -94,8 +98,10 @@ func (r *recorder) schedule() {
 	if r.scheduled.Load() || r.scheduled.Swap(true) {
 		return
 	}
+
 	lifecycle.Lock()
 	defer lifecycle.Unlock()
+
 	if r.users > 0 {
 		r.ticks.Add(1)
 		r.timer = time.AfterFunc(period, r.tick)
@@ -105,16 +111,19 @@ func (r *recorder) schedule() {
 func (r *recorder) tick() {
 	defer r.ticks.Done()
 	r.scheduled.Store(false)
+
 	err := r.flush(period)
 	if err == nil || r.ctx.Err() != nil {
 		return
 	}
+
 	r.schedule()
 	lifecycle.Lock()
 	logger := r.logger
 	warn := r.logger != nil && !r.warned
 	r.warned = r.warned || warn
 	lifecycle.Unlock()
+
 	if warn {
 		logNotRecorded.Log(logger, watermill.LogFields{"err": err.Error()})
 	}
@@ -125,23 +134,28 @@ func (r *recorder) tick() {
 func (r *recorder) flush(timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.ctx, timeout)
 	defer cancel()
+
 	select {
 	case r.writing <- struct{}{}:
 		defer func() { <-r.writing }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	for name, t := range r.tallies.all() {
 		if counts := t.take(); counts != (Counts{}) {
 			r.unsaved[name] = snapshot{counts.Plus(r.unsaved[name].counts), time.Now()}
 		}
 	}
+
 	if len(r.unsaved) == 0 {
 		return nil
 	}
+
 	if err := r.table.add(ctx, r.unsaved); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
+
 	clear(r.unsaved)
 	return nil
 }
@@ -149,6 +163,7 @@ func (r *recorder) flush(timeout time.Duration) error {
 func (r *recorder) stop() {
 	lifecycle.Lock()
 	r.users--
+
 	last := r.users == 0
 	if last {
 		recorders.Delete(r.work)
@@ -156,6 +171,7 @@ func (r *recorder) stop() {
 			r.ticks.Done()
 		}
 	}
+
 	// A router stops several users in turn. Only the first waits for a database that hangs.
 	write := time.Since(r.stopFailed) > period
 	lifecycle.Unlock()
@@ -165,6 +181,7 @@ func (r *recorder) stop() {
 		r.stopFailed = time.Now()
 		lifecycle.Unlock()
 	}
+
 	if last {
 		r.cancel()
 		within(stopGrace, func() error { r.ticks.Wait(); return nil })

@@ -44,6 +44,7 @@ func newFaulty(t *testing.T) *faulty {
 
 func (f *faulty) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
 	f.begun.Add(1)
+
 	switch {
 	case f.hung.Load():
 		<-ctx.Done()
@@ -51,6 +52,7 @@ func (f *faulty) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error
 	case f.down.Load():
 		return nil, errors.New("connection refused")
 	}
+
 	return f.Beginner.Begin(ctx, opts)
 }
 
@@ -117,9 +119,11 @@ func TestE10_HungDatabaseDoesNotBlockShutdown(t *testing.T) {
 				Count(f.work, "billing", Processed, 1)
 				wait(after)
 				began := time.Now()
+
 				for _, stop := range stops {
 					stop()
 				}
+
 				require.Equal(t, StopTimeout, time.Since(began)) // by the fake clock
 			})
 		})
@@ -131,6 +135,7 @@ func TestE10_NamesAreLimited(t *testing.T) {
 	for i := range maxNames - 1 {
 		all[strconv.Itoa(i)] = &tally{}
 	}
+
 	var ts tallies
 	ts.byName.Store(&all)
 	require.NotNil(t, ts.of("last"))

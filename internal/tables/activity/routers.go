@@ -70,6 +70,7 @@ func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 	if err := scan(append([]any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}, more...)...); err != nil {
 		return h, err
 	}
+
 	h.PurgeLag, h.SeenAt, h.Age = time.Duration(lag)*time.Microsecond, seen.UTC(), max(0, now.UTC().Sub(seen.UTC()))
 	err = json.Unmarshal([]byte(consumers), &h.Consumers)
 	return h, err
@@ -91,9 +92,11 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 	if h.Standalone() && r.LacksReports() {
 		return errors.ErrUnsupported
 	}
+
 	consumers := sqlrun.JSON(append([]string{}, h.Consumers...))
 	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		done.sent.Store(true)
+
 		if h.Report != nil {
 			// A router's heartbeat does not depend on its report, which the next write repeats.
 			err := r.writeReport(ctx, h)
@@ -102,10 +105,12 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 				return err
 			}
 		}
+
 		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds())
 		if err != nil || !prune {
 			return err
 		}
+
 		return r.deleteObsolete(ctx, tx)
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -115,9 +120,11 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 	if err != nil || !slices.ContainsFunc(all, func(h Heartbeat) bool { return !h.Live() }) {
 		return err
 	}
+
 	if all, err = r.ReadWithReports(ctx); err != nil {
 		return err
 	}
+
 	_, obsolete := SplitObsolete(all)
 	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
 		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, Expiry.Microseconds()}, new(string))
@@ -128,6 +135,7 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 			return err
 		}
 	}
+
 	return r.deleteOrphans(ctx)
 }
 
@@ -139,6 +147,7 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 	names := map[string]bool{}
 	consumers := map[string]bool{}
 	expired := 0
+
 	// a router without a report may run a forwarder
 	forwarder := false
 	unreported := map[string]bool{}
@@ -148,19 +157,24 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 			if h.Forwards() {
 				replaced = (replaced || h.Standalone()) && (forwarder || unreported[h.Name])
 			}
+
 			if replaced || h.Age > expiredRetention || expired == maxExpired {
 				obsolete = append(obsolete, h)
 				continue
 			}
+
 			expired++
 		}
+
 		current = append(current, h)
 		names[h.Name] = true
 		forwarder = forwarder || h.Forwards()
 		unreported[h.Name] = unreported[h.Name] || h.Report == nil
+
 		for _, name := range h.Consumers {
 			consumers[name] = true
 		}
 	}
+
 	return current, obsolete
 }

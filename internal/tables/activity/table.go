@@ -28,10 +28,12 @@ func (t *Table) add(ctx context.Context, snapshots map[string]snapshot) error {
 		Dead      int64        `json:"dead"`
 		Age       int64        `json:"age"`
 	}
+
 	entries := make([]entry, 0, len(snapshots))
 	for name, s := range snapshots {
 		entries = append(entries, entry{boxOf(name), name, s.counts[Processed], s.counts[Failed], s.counts[Dead], time.Since(s.at).Microseconds()})
 	}
+
 	// At a stricter level, replicas that update the same rows would abort each other.
 	return t.feature.Exec(ctx, "add", []any{sqlrun.JSON(entries)}, uow.At(sql.LevelReadCommitted))
 }
@@ -64,6 +66,7 @@ func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string
 		counts Counts
 		active storage.Time
 	}
+
 	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, func(scan sqlrun.Scan) (x row, err error) {
 		err = scan(&x.name, &x.ago, &x.counts[Processed], &x.counts[Failed], &x.counts[Dead], &x.active)
 		return x, err
@@ -71,6 +74,7 @@ func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string
 	if err != nil {
 		return nil, err
 	}
+
 	all := map[string]Series{}
 	for _, x := range rows {
 		s := all[x.name]
@@ -83,7 +87,9 @@ func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string
 			i := r.Periods - 1 - max(x.ago, 0) // the database's clock may have been set back
 			s.Periods[i] = s.Periods[i].Plus(x.counts)
 		}
+
 		all[x.name] = s
 	}
+
 	return all, nil
 }

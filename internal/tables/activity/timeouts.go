@@ -56,15 +56,18 @@ func (s timeoutSeries) ended() bool {
 func (t *timeouts) add(consumer string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.series == nil {
 		t.series = map[string]timeoutSeries{}
 	}
+
 	s, known := t.series[consumer]
 	if s.ended() {
 		s = timeoutSeries{}
 	} else {
 		s.gap = max(s.gap, time.Since(s.last))
 	}
+
 	if known || len(t.series) < maxNames {
 		t.series[consumer] = timeoutSeries{s.count + 1, time.Now(), s.gap}
 	}
@@ -73,12 +76,14 @@ func (t *timeouts) add(consumer string) {
 func (t *timeouts) consumers() (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	maps.DeleteFunc(t.series, func(_ string, s timeoutSeries) bool { return s.ended() })
 	for name, s := range t.series {
 		if s.count >= minTimeouts {
 			names = append(names, name)
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }

@@ -72,29 +72,37 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 		}
 		return true
 	}
+
 	if !readSources() {
 		return r
 	}
+
 	if in != nil { // first, because its handlers add messages to the outbox
 		r.Inbox = &Box{}
 		r.eraseInbox(ctx, in, e, sources)
 	}
+
 	if out == nil {
 		return r
 	}
+
 	// A repeated erasure needs the outbox's payloads to recognize the remaining copies.
 	if len(sources) > 0 && r.Err() != nil {
 		r.NotReached = slices.Insert(r.NotReached, 0, "the outbox, until the inbox is erased")
 		return r
 	}
+
 	if !e.DryRun && !readSources() { // messages may have been added while the inbox was erased
 		return r
 	}
+
 	counts, err := out.Erase(ctx, e)
 	r.Outbox = &Box{counts, err}
+
 	if len(sources) > 0 && counts.Messages > 0 && !e.DryRun { // the forwarder may have published more copies
 		r.eraseInbox(ctx, in, e, sources)
 	}
+
 	return r
 }
 
@@ -117,6 +125,7 @@ func notReached(in, out bool, e inbox.Erasure) (places []string) {
 	case !out:
 		places = append(places, "the outbox")
 	}
+
 	switch {
 	case e.Tenant == "":
 	case in && out:
@@ -124,5 +133,6 @@ func notReached(in, out bool, e inbox.Erasure) (places []string) {
 	default:
 		places = append(places, "messages without a tenant")
 	}
+
 	return append(places, "messages that are in the broker or arrive during the erasure", "your own tables, other databases, logs and backups")
 }

@@ -31,6 +31,7 @@ func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 			r.RowSecurity = append(r.RowSecurity, active)
 		}
 	}
+
 	if len(r.RowSecurity) > 0 {
 		r.NotReached = slices.Insert(r.NotReached, 0, "rows that row-level security hides from this role")
 	}

@@ -31,6 +31,7 @@ func Of(stored string) inbox.State {
 	case "forwarded":
 		return inbox.StatePublished
 	}
+
 	return inbox.State(stored)
 }
 
@@ -55,17 +56,21 @@ func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
 			seqs = append(seqs, f.Seq)
 		}
 	}
+
 	if r == nil || len(seqs) == 0 {
 		return nil
 	}
+
 	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
 	if optional.IgnoreUnsupported(err) != nil {
 		return fmt.Errorf("read ordering keys: %w", err)
 	}
+
 	paused, err := r.pauses.Pauses(ctx)
 	if optional.IgnoreUnsupported(err) != nil {
 		return fmt.Errorf("read pauses: %w", err)
 	}
+
 	Explain(found, paused, func(f inbox.Finding) bool { return slices.Contains(blocked, f.Seq) })
 	return nil
 }
@@ -76,6 +81,7 @@ func Explain(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Fin
 		if !isPending(f) {
 			continue
 		}
+
 		found[i].Blocked = blocked(f)
 		found[i].Paused = slices.ContainsFunc(paused, func(p inbox.Pause) bool {
 			return p.Name == f.Consumer || (f.Consumer == "" && storage.OnlyTopics(p.Name).Selects(f.Topic))

@@ -37,13 +37,16 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 	if s.done.Load() && !last {
 		return nil
 	}
+
 	const maxChunk = 1000
 	ctx = uow.Detach(ctx)
 	size := 10 * max(1, min(chunk, maxChunk))
+
 	type mark struct {
 		seq  int64
 		gone bool
 	}
+
 	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, func(scan sqlrun.Scan) (m mark, err error) {
 		err = scan(&m.seq, &m.gone)
 		return m, err
@@ -51,12 +54,14 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 	if err != nil {
 		return IgnoreUnsupported(err)
 	}
+
 	var gone []int64
 	for _, m := range page {
 		if m.gone {
 			gone = append(gone, m.seq)
 		}
 	}
+
 	for seqs := range slices.Chunk(gone, maxChunk) {
 		list := sqlrun.JSON(seqs)
 		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
@@ -70,10 +75,12 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 			return IgnoreUnsupported(err)
 		}
 	}
+
 	var after int64
 	if len(page) == size {
 		after = page[size-1].seq
 	}
+
 	s.after.Store(after)
 	s.done.Store(len(page) < size && !last)
 	return nil

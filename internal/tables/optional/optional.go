@@ -39,6 +39,7 @@ func New(work *uow.UnitOfWork, file string) *Feature {
 		case db.Empty():
 			return sqlrun.Failed(unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)})
 		}
+
 		return db
 	})}
 }
@@ -58,6 +59,7 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	if err := db.Err(); err != nil {
 		return err
 	}
+
 	run := func(ctx context.Context) error {
 		tx := Tx{db}
 		if f.unavailable.Load() {
@@ -67,12 +69,14 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 		}
 		return fn(ctx, tx)
 	}
+
 	switch {
 	case db.Sharing(ctx):
 		return f.classify(run(ctx))
 	case InTransaction(ctx, f.work):
 		return f.classify(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
 	}
+
 	return f.classify(f.work.Do(ctx, db.WithoutScans(run), append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)...))
 }
 
@@ -105,17 +109,20 @@ func query[T any](ctx context.Context, f *Feature, small bool, name string, args
 	if err := db.Err(); err != nil {
 		return nil, err
 	}
+
 	collect := func(scan sqlrun.Scan) error {
 		value, err := convert(scan)
 		all = append(all, value)
 		return err
 	}
+
 	inTransaction := func() error {
 		return f.Do(ctx, func(ctx context.Context, tx Tx) error {
 			all = nil
 			return tx.Each(ctx, name, args, collect)
 		}, uow.ReadOnly())
 	}
+
 	if (!small && db.HasSettings()) || InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = inTransaction()
 	} else {
@@ -124,6 +131,7 @@ func query[T any](ctx context.Context, f *Feature, small bool, name string, args
 	if err != nil {
 		return nil, err
 	}
+
 	return all, nil
 }
 
@@ -154,6 +162,7 @@ func (f *Feature) classify(err error) error {
 		f.unavailable.Store(true)
 		return unavailableError{fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
+
 	return err
 }
 

@@ -24,6 +24,7 @@ func Tables(inbox, outbox, recurring bool) []Table {
 	if recurring {
 		tables = append(tables, Table{"outbox_messages_schedules", "name"}, Table{"outbox_messages_recurring", "name"})
 	}
+
 	return tables
 }
 
@@ -35,6 +36,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 		if err != nil {
 			return err
 		}
+
 		for _, statement := range []string{
 			"SELECT %[2]s FROM %[1]s WHERE false",
 			"INSERT INTO %[1]s SELECT * FROM %[1]s WHERE false",
@@ -49,11 +51,13 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 				return err
 			}
 		}
+
 		return nil
 	}, uow.Retry(sqlrun.Retries))
 	if err != nil && (Denied(err) || (&Feature{work: work}).missing(err)) {
 		return unavailableError{err}
 	}
+
 	return err
 }
 

@@ -88,17 +88,21 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 	if last := c.Last(); valid(last) {
 		return last, nil
 	}
+
 	select {
 	case c.reading <- struct{}{}:
 		defer func() { <-c.reading }()
 	case <-ctx.Done():
 		return c.Last(), ctx.Err()
 	}
+
 	if last := c.Last(); valid(last) {
 		return last, nil
 	}
+
 	ctx, done := c.timeout.Start(ctx)
 	defer done()
+
 	return c.read(ctx)
 }
 
@@ -109,13 +113,16 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return c.Last(), err
 	}
+
 	next.Unsupported = err
 	if now := time.Now(); now.Sub(next.at) > MaxAge/2 {
 		next.graceUntil = now.Add(MaxAge)
 	}
+
 	for _, p := range list {
 		next.Names = append(next.Names, p.Name)
 	}
+
 	return c.publish(next), nil
 }
 
@@ -127,9 +134,11 @@ func (c *Cache) publish(next *Snapshot) *Snapshot {
 		if last.at.After(next.at) {
 			return last
 		}
+
 		for _, name := range next.Names {
 			next.running[name] = last.runningAt(name)
 		}
+
 		if c.last.CompareAndSwap(last, next) {
 			return next
 		}

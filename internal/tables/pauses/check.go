@@ -47,12 +47,15 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 	case c.stalled.Load() == last:
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)
 	defer cancel()
+
 	current, err := c.Current(ctx)
 	if err != nil {
 		c.stalled.Store(last)
 	}
+
 	return current.Has(name)
 }
 

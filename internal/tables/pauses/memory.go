@@ -23,11 +23,13 @@ func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err er
 	p = clean(p)
 	p.Since = time.Now().UTC()
 	changed = !m.has(p.Name)
+
 	m.change(ctx, func() {
 		if i, found := m.search(p.Name); !found {
 			m.list = slices.Insert(m.list, i, p)
 		}
 	})
+
 	return changed, nil
 }
 
@@ -53,12 +55,14 @@ func (m *Memory) Pauses(context.Context) ([]inbox.Pause, error) {
 func (m *Memory) Rename(former, name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.named[name] {
 		return
 	}
 	if m.named == nil {
 		m.named = map[string]bool{}
 	}
+
 	m.named[name] = true
 	from, paused := m.search(former)
 	if to, exists := m.search(name); paused && !exists {
@@ -78,6 +82,7 @@ func (m *Memory) change(ctx context.Context, apply func()) {
 		defer m.mu.Unlock()
 		apply()
 	}
+
 	if uow.AfterCommit(ctx, locked) != nil {
 		locked()
 	}

@@ -49,22 +49,27 @@ func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, 
 		}
 		c.cutoff = now - c.Age.Microseconds()
 	}
+
 	c.Next = c.From
 	err = db.Each(ctx, name, append([]any{c.cutoff, c.Limit, c.From.At}, args...), func(scan func(...any) error) error {
 		var row Cursor
 		if err := scan(append([]any{&row.At, &row.Seq}, dest...)...); err != nil {
 			return err
 		}
+
 		if row.At > c.Next.At || (row.At == c.Next.At && row.Seq > c.Next.Seq) {
 			c.Next = row
 		}
+
 		n++
 		fn(row)
 		return nil
 	})
+
 	if n < int64(c.Limit) {
 		c.Next = Cursor{At: c.cutoff}
 	}
+
 	return n, err
 }
 

@@ -57,12 +57,14 @@ func (l Loop) Run(ctx context.Context) error {
 				return err == nil && n >= int64(l.Chunk)
 			})
 		}
+
 		if err == nil {
 			complete()
 		} else if ctx.Err() == nil {
 			l.Failed(err)
 		}
 	}
+
 	return nil
 }
 
@@ -88,12 +90,15 @@ func (p *Pace) Do(ctx context.Context, chunk func() (more bool)) bool {
 	if p.unlimited {
 		return chunk()
 	}
+
 	p.turn.Lock()
 	defer p.turn.Unlock()
+
 	began := time.Now()
 	more := chunk()
 	if more {
 		timeutil.Throttle(ctx, began)
 	}
+
 	return more
 }

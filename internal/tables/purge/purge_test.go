@@ -46,12 +46,14 @@ func TestA18_SeriesReturnsToTheStartOnlyAtItsEnd(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, n)
 		}
+
 		purge(13)
 		short.rows++
 		purge(10)
 		time.Sleep(rest)
 		purge(11) // a long series does not starve the other kind
 		purge(10)
+
 		purge(5)
 		require.Equal(t, []int64{0, 10, 20, 30, 40, 0}, long.starts)
 		require.Equal(t, []int64{0, 3, 4, 0}, short.starts)
@@ -70,6 +72,7 @@ func TestA18_FailedChunkDoesNotMoveTheCursor(t *testing.T) {
 	kinds := []Kind{f.kind("f")}
 	_, err := s.Purge(t.Context(), kinds, 10)
 	require.NoError(t, err)
+
 	f.err = errDown
 	_, err = s.Purge(t.Context(), kinds, 10)
 	require.ErrorIs(t, err, errDown)
@@ -108,10 +111,12 @@ func TestA18_LagRisesIfThePurgeDoesNotComplete(t *testing.T) {
 					Purged: telemetry.NewPurged(nil).Inbox,
 				}.Run(ctx)
 			}()
+
 			time.Sleep(time.Hour)
 			var all metricdata.ResourceMetrics
 			require.NoError(t, reader.Collect(ctx, &all))
 			require.InDelta(t, c.want.Seconds(), all.ScopeMetrics[0].Metrics[0].Data.(metricdata.Gauge[float64]).DataPoints[0].Value, 1, name)
+
 			cancel()
 			require.NoError(t, <-done)
 		})

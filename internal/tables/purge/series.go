@@ -44,6 +44,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		s.progress = map[string]progress{}
 	}
 	s.mu.Unlock()
+
 	defer func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -54,6 +55,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		Kind
 		Chunk
 	}
+
 	var busy, resting, resumed []task
 	run := func(tasks []task) error {
 		for _, t := range tasks {
@@ -61,7 +63,9 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			if err != nil {
 				return fmt.Errorf("purge %s rows: %w", t.Name, err)
 			}
+
 			total += n
+
 			if t.From != (Cursor{}) {
 				// The cutoff stays, so that newly expired rows cannot prolong the series.
 				t.From = Cursor{}
@@ -69,8 +73,10 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 				resumed = append(resumed, t)
 			}
 		}
+
 		return nil
 	}
+
 	for _, kind := range kinds {
 		p := s.get(kind.Name)
 		switch t := (task{kind, Chunk{Age: kind.Age, Limit: limit, From: p.next}}); {
@@ -81,6 +87,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			busy = append(busy, t)
 		}
 	}
+
 	err = run(busy)
 	if err == nil && total < int64(limit) {
 		err = run(resting)
@@ -90,6 +97,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 	if err == nil && total < int64(limit) {
 		err = run(resumed)
 	}
+
 	return total, err
 }
 
@@ -98,12 +106,15 @@ func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error)
 	if err != nil {
 		return 0, err
 	}
+
 	p := progress{next: c.Next}
 	if n < int64(c.Limit) {
 		p.drained = time.Now()
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.progress[kind.Name] = p
 	return n, nil
 }
@@ -136,6 +147,7 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 	if !db.Has("clock") {
 		return 0, nil
 	}
+
 	err = db.Read(ctx, func(ctx context.Context) error {
 		var now int64
 		lag = 0
@@ -144,11 +156,13 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 			if err != nil || kind.Age <= 0 {
 				continue
 			}
+
 			cutoff := now - kind.Age.Microseconds()
 			oldest := cutoff
 			_, err = db.Row(ctx, db.Choose(kind.Oldest), append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
 			lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
 		}
+
 		return err
 	})
 	return lag, err

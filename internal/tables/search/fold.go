@@ -37,12 +37,15 @@ func (f *folder) fold(text []byte) []byte {
 			if 'A' <= c && c <= 'Z' {
 				c += 'a' - 'A'
 			}
+
 			last = i
 			lastOut = len(out)
 			out = append(out, c)
 			i = i + 1
+
 			continue
 		}
+
 		if r, size := utf8.DecodeRune(text[i:]); r < utf8.RuneError {
 			if entry := f.lookup(r); entry.starts {
 				last = i
@@ -52,15 +55,18 @@ func (f *folder) fold(text []byte) []byte {
 				continue
 			}
 		}
+
 		// The rune may belong to the previous character, so convert that again.
 		for out = out[:lastOut]; last <= i; {
 			folded, size := f.character(text[last:])
 			out = append(out, folded...)
 			last = last + size
 		}
+
 		i = last
 		lastOut = len(out)
 	}
+
 	f.buffer = out
 	return out
 }
@@ -73,6 +79,7 @@ func (f *folder) source(text []byte, start, end int) (from, to int) {
 		if folded <= start {
 			from = to + min(n, start-folded)
 		}
+
 		to = to + n
 		folded = folded + n
 		if folded < end {
@@ -81,6 +88,7 @@ func (f *folder) source(text []byte, start, end int) (from, to int) {
 			folded = folded + len(character)
 		}
 	}
+
 	return from, to
 }
 
@@ -91,6 +99,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 	if r == utf8.RuneError {
 		return string(text[:size]), size
 	}
+
 	for size < len(text) {
 		next, n := utf8.DecodeRune(text[size:])
 		if (next < utf8.RuneError && f.lookup(next).starts) || (next >= utf8.RuneError && startsCharacter(next)) {
@@ -98,6 +107,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 		}
 		size += n
 	}
+
 	folded, found := f.characters[string(text[:size])]
 	if !found {
 		if f.characters == nil || len(f.characters) == maxCached {
@@ -106,6 +116,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 		folded = foldString(string(text[:size]))
 		f.characters[string(text[:size])] = folded
 	}
+
 	return folded, size
 }
 
@@ -114,10 +125,12 @@ func (f *folder) lookup(r rune) *foldedRune {
 	if *page == nil {
 		*page = new([256]foldedRune)
 	}
+
 	entry := &(*page)[r&0xff]
 	if entry.text == "" {
 		*entry = foldedRune{foldString(string(r)), startsCharacter(r)}
 	}
+
 	return entry
 }
 

@@ -25,10 +25,12 @@ func (q Query) Matcher() *Matcher {
 	if strings.HasSuffix(m.key, " ") && strings.HasPrefix(m.value, " ") { // as the CLI prints an entry
 		m.key, m.value = m.key[:len(m.key)-1], m.value[1:]
 	}
+
 	if q.IgnoreCase {
 		m.foldedText = bytes.Clone(m.fold(q.Payload))
 		m.foldedKey, m.foldedValue = bytes.Clone(m.fold(m.key)), bytes.Clone(m.fold(m.value))
 	}
+
 	return m
 }
 
@@ -45,10 +47,12 @@ func (m *Matcher) Entry(msg Message) (entry string) {
 	if m.query.Metadata == "" {
 		return ""
 	}
+
 	entries := msg.entries()
 	if value, found := entries[m.key]; found && value == m.value {
 		return m.key + "=" + value
 	}
+
 	if m.query.IgnoreCase {
 		for key, value := range entries {
 			if bytes.Equal(m.fold(key), m.foldedKey) && bytes.Equal(m.fold(value), m.foldedValue) {
@@ -56,6 +60,7 @@ func (m *Matcher) Entry(msg Message) (entry string) {
 			}
 		}
 	}
+
 	return entry
 }
 
@@ -73,19 +78,23 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 	if m.contains(payload) {
 		return payload, true
 	}
+
 	const syntax = ":,[]{}"
 	if !bytes.ContainsRune(payload, '\\') && !bytes.ContainsAny(m.text, syntax) && !bytes.ContainsAny(m.foldedText, syntax) {
 		return nil, false // no other spelling can match
 	}
+
 	var compact bytes.Buffer
 	if json.Compact(&compact, bytes.TrimPrefix(payload, []byte("\ufeff"))) != nil {
 		return nil, false
 	}
+
 	for _, s := range []spelling{{}, {spaced: true}, {decoded: true}, {spaced: true, decoded: true}} {
 		if other := s.of(compact.Bytes()); m.contains(other) {
 			return other, true
 		}
 	}
+
 	return nil, false
 }
 
@@ -107,6 +116,7 @@ func (m *Matcher) Locate(payload []byte) Match {
 	if !found || len(m.text) == 0 {
 		return Match{}
 	}
+
 	start, whole := occurrence(content, m.text)
 	end := start + len(m.text)
 	if m.query.IgnoreCase {
@@ -115,6 +125,7 @@ func (m *Matcher) Locate(payload []byte) Match {
 			whole = wholeFolded
 		}
 	}
+
 	return Match{Before: content[:start], Text: content[start:end], After: content[end:], WholeWord: whole}
 }
 
@@ -125,6 +136,7 @@ func occurrence(content, text []byte) (offset int, wholeWord bool) {
 		if i < 0 {
 			return bytes.Index(content, text), false
 		}
+
 		start := end + i
 		end = start + len(text)
 		if !splitsWord(content, start) && !splitsWord(content, end) {

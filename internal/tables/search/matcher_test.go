@@ -84,11 +84,13 @@ func TestE13_IgnoreCaseOnlyAddsMatches(t *testing.T) {
 		}
 		return b.String()
 	}
+
 	for range 5000 {
 		q := Query{Payload: text(parts[:len(parts)-3], 3), IgnoreCase: true}
 		if !q.Active() || q.Validate("", "") != nil {
 			continue
 		}
+
 		payload := text(parts, 6) + q.Payload + text(parts, 6)
 		m := q.Matcher().Locate([]byte(payload))
 		require.NotEmpty(t, m.Text, "%q in %q", q.Payload, payload)

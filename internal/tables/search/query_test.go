@@ -33,12 +33,14 @@ func TestE13_MetadataMatchesAWholeEntry(t *testing.T) {
 	for _, queue := range []string{"", "billing"} {
 		m := Message{Metadata: `{"order":"526","token":"YQ==","empty":"","name":"a\u0026ü"}`}
 		m.Queue = queue
+
 		for entry, want := range map[string]bool{
 			"order=526": true, "order = 526": true, "token=YQ==": true, "empty=": true, "name=a&ü": true,
 			"order=52": false, "Order=526": false, "token=526": false, "absent=": false,
 		} {
 			require.Equal(t, want, Query{Metadata: entry}.Matcher().MatchesMetadata(m), entry)
 		}
+
 		for _, m.Metadata = range []string{"", "null", "order=526", "[]"} {
 			require.False(t, Query{Metadata: "order=526"}.Matcher().MatchesMetadata(m))
 		}

@@ -73,6 +73,7 @@ func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, 
 					return
 				}
 			}
+
 			if !yield(batch[seq], nil) {
 				return
 			}
@@ -85,6 +86,7 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 	if err := r.Err(); err != nil {
 		return nil, err
 	}
+
 	batch := make(map[int64]Message, len(seqs))
 	err := r.db.Read(ctx, func(ctx context.Context) error {
 		return r.db.Each(ctx, r.box+"_contents", []any{sqlrun.JSON(seqs), len(seqs), batchBytes}, func(scan sqlrun.Scan) error {

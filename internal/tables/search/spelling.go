@@ -19,7 +19,9 @@ func (s spelling) of(compact []byte) []byte {
 		if token[0] == '"' {
 			token = firstString(compact)
 		}
+
 		compact = compact[len(token):]
+
 		switch {
 		case s.spaced && token[0] == ':':
 			out = append(out, ": "...)
@@ -31,6 +33,7 @@ func (s spelling) of(compact []byte) []byte {
 			out = append(out, token...)
 		}
 	}
+
 	return out
 }
 

@@ -46,14 +46,17 @@ func (r *Runner) Autocommit(ctx context.Context, name, label string, args []any,
 	if !r.Has(name) || !backend.Of(r.work).CanAutocommit(ctx) {
 		return errors.ErrUnsupported
 	}
+
 	query := r.sql[name]
 	if label != "" {
 		query += "\n/* " + label + " */"
 	}
+
 	rows, err := r.work.Look(txmark.Separate(ctx), query, args...)
 	if err != nil {
 		return err
 	}
+
 	return sqlrows.Each(rows, fn)
 }
 

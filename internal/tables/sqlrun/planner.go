@@ -90,9 +90,11 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 	if !r.HasSettings() || !r.Has(name) {
 		return "", nil
 	}
+
 	if _, err := r.work.Conn(ctx); err != nil {
 		return "", err
 	}
+
 	switch large, known := r.planner.size(name); {
 	case large:
 		return "", nil
@@ -100,14 +102,17 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		previous, _, err = r.change(ctx, r.planner.sql["use_indexes"])
 		return previous, err
 	}
+
 	previous, small, err := r.change(ctx, r.sql[name])
 	if err != nil {
 		return "", err
 	}
+
 	valid := recheck
 	if small {
 		valid = recheckSmall
 	}
+
 	r.planner.sizes.Store(name, tableSize{large: !small, until: time.Now().Add(valid)})
 	return previous, nil
 }
@@ -155,23 +160,29 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	if r.planner.sql["has_indexes"] == "" {
 		return false, nil
 	}
+
 	r.planner.mu.Lock()
 	indexed = r.planner.indexed
 	until := r.planner.until
 	r.planner.mu.Unlock()
+
 	if time.Now().Before(until) {
 		return indexed, nil
 	}
+
 	if err := r.plannerRow(ctx, r.planner.sql["has_indexes"], nil, &indexed); err != nil {
 		return false, err
 	}
+
 	r.planner.mu.Lock()
 	defer r.planner.mu.Unlock()
+
 	r.planner.indexed = indexed
 	r.planner.until = time.Now().Add(recheck)
 	if indexed {
 		r.planner.until = time.Now().Add(max(recheck, r.TrustIndexes))
 	}
+
 	return indexed, nil
 }
 
@@ -181,6 +192,7 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 	if r.planner.sql["has_indexes"] == "" {
 		return false
 	}
+
 	var indexed bool
 	err := r.work.Do(uow.Detach(ctx), func(ctx context.Context) (err error) {
 		indexed, err = r.Indexed(ctx)
@@ -197,12 +209,14 @@ func runVariant[T any](ctx context.Context, r *Runner, name string, run func(que
 		if err != nil {
 			return result, err
 		}
+
 		if indexed {
 			if result, err := run(replacement); !r.Dropped(err) {
 				return result, err
 			}
 		}
 	}
+
 	return run(r.sql[name])
 }
 
@@ -215,8 +229,10 @@ func (r *Runner) Dropped(err error) bool {
 	if err == nil || (dialect.MySQLNumber(err) != keyDoesNotExist && !strings.Contains(err.Error(), "no such index")) {
 		return false
 	}
+
 	r.planner.mu.Lock()
 	defer r.planner.mu.Unlock()
+
 	r.planner.indexed = false
 	r.planner.until = time.Now().Add(recheck)
 	return true
@@ -230,9 +246,11 @@ func (r *Runner) plannerRow(ctx context.Context, statement string, args []any, d
 	case !errors.Is(err, uow.ErrNoTransaction):
 		return err
 	}
+
 	rows, err := query(ctx, statement, args...)
 	if err != nil {
 		return err
 	}
+
 	return sqlrows.Each(rows, func(scan sqlrows.Scan) error { return scan(dest...) })
 }

@@ -24,10 +24,12 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 	if r.Sharing(ctx) {
 		return fn(ctx)
 	}
+
 	ctx = uow.Detach(ctx)
 	if !r.HasSettings() {
 		return fn(ctx)
 	}
+
 	var finished, final bool
 	err := r.work.Do(ctx, r.WithoutScans(func(ctx context.Context) error {
 		err := fn(context.WithValue(ctx, sharedKey{}, r.work))
@@ -41,6 +43,7 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 	case final, ctx.Err() != nil:
 		return err
 	}
+
 	return fn(ctx)
 }
 

@@ -44,12 +44,14 @@ func New(work *uow.UnitOfWork, files ...string) *Runner {
 	if r.err != nil {
 		return r
 	}
+
 	r.planner.sql, _ = work.Dialect().Load("planner.sql") // statements work without the file, only slower
 	for _, file := range files {
 		queries, err := work.Dialect().Load(file)
 		maps.Copy(r.sql, queries)
 		r.err = errors.Join(r.err, err)
 	}
+
 	return r
 }
 

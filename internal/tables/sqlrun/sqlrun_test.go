@@ -24,11 +24,14 @@ var errStale = errors.New("the prepared statement is stale")
 // newWork returns a database whose statements read and write one row, or two rows as index variants.
 func newWork(t *testing.T, indexed bool) *uow.UnitOfWork {
 	t.Helper()
+
 	db, err := sql.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=busy_timeout(5000)")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	_, err = db.ExecContext(t.Context(), "CREATE TABLE numbers (n INTEGER)")
 	require.NoError(t, err)
+
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{file: {Data: fmt.Appendf(nil, `
 -- name: has_indexes
@@ -42,12 +45,14 @@ INSERT INTO numbers VALUES (1);
 -- name: write_indexed
 INSERT INTO numbers VALUES (1), (2);
 `, indexed)}}
+
 	d.Classify = func(err error) dialect.Class {
 		if errors.Is(err, errStale) {
 			return dialect.Retryable
 		}
 		return dialect.SQLite.Classify(err)
 	}
+
 	return uow.New(uow.SQL(db), d)
 }
 
@@ -74,15 +79,18 @@ func TestEveryCallSelectsTheIndexVariant(t *testing.T) {
 func TestMissingStatementIsSkipped(t *testing.T) {
 	db := sqlrun.New(newWork(t, false), file)
 	require.Equal(t, "read", db.Choose("missing", "read", "write"))
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // any call of the database would fail
 
 	written, err := db.OwnExec(ctx, db.Choose("missing"))
 	require.NoError(t, err)
 	require.Zero(t, written)
+
 	found, err := db.Row(ctx, db.Choose("missing"), nil)
 	require.NoError(t, err)
 	require.False(t, found)
+
 	_, err = db.LookRow(ctx, db.Choose("missing"), nil)
 	require.ErrorIs(t, err, errors.ErrUnsupported)
 }

@@ -27,10 +27,12 @@ func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string)
 			break
 		}
 	}
+
 	var payload, metadata any
 	if e.Payload != nil {
 		payload = e.Payload
 	}
+
 	if e.Metadata != nil {
 		list, err := json.Marshal(e.Metadata)
 		if err != nil {
@@ -38,6 +40,7 @@ func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string)
 		}
 		metadata = text(string(list))
 	}
+
 	_, err := s.Exec(s.Edit, seq, payload, metadata)
 	return err
 }

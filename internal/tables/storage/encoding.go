@@ -29,6 +29,7 @@ func EscapeASCII(text string) string {
 			out.WriteRune(r)
 			continue
 		}
+
 		for _, unit := range utf16.Encode([]rune{r}) {
 			out.WriteString(`\u`)
 			for shift := 12; shift >= 0; shift -= 4 {
@@ -36,5 +37,6 @@ func EscapeASCII(text string) string {
 			}
 		}
 	}
+
 	return out.String()
 }

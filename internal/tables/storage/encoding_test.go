@@ -21,6 +21,7 @@ func TestD6_EscapedTextMeansTheSame(t *testing.T) {
 		require.NoError(t, err)
 		escaped := storage.EscapeASCII(string(quoted))
 		require.Regexp(t, `\A[\x20-\x7e]*\z`, escaped)
+
 		var back string
 		require.NoError(t, json.Unmarshal([]byte(escaped), &back))
 		require.Equal(t, text, back)

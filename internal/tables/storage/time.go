@@ -34,12 +34,14 @@ func (t *Time) Scan(value any) error {
 	case string:
 		t.t = parse(v)
 	}
+
 	if t.t.Year() < 1 {
 		t.t = time.Time{}
 	}
 	if t.t.After(last) {
 		t.t = last
 	}
+
 	return nil
 }
 
@@ -48,10 +50,12 @@ func parse(text string) time.Time {
 	if us, err := strconv.ParseInt(text, 10, 64); err == nil { // a driver that returns numbers as text
 		return time.UnixMicro(us).UTC()
 	}
+
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02 15:04:05.999999999Z07:00", "2006-01-02 15:04:05.999999999", "2006-01-02T15:04:05.999999999", "2006-01-02 15:04", time.DateOnly} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t.UTC()
 		}
 	}
+
 	return time.Time{}
 }

@@ -38,12 +38,14 @@ func newTopicFilter(only, except []string) TopicFilter {
 			return TopicFilter{limited: true, fault: fault}
 		}
 	}
+
 	only = slices.DeleteFunc(slices.Clone(only), func(pattern string) bool {
 		return slices.ContainsFunc(except, func(excluded string) bool { return covers(excluded, pattern) })
 	})
 	if slices.Contains(only, "*") {
 		return TopicFilter{except: join(except)}
 	}
+
 	return TopicFilter{limited: true, only: join(only), except: join(except)}
 }
 
@@ -57,6 +59,7 @@ func patternFault(pattern string) string {
 	case strings.Contains(name, "*"):
 		return fmt.Sprintf(`has the name %q, but "*" is allowed only at the end; use a prefix, such as "orders.*"`, pattern)
 	}
+
 	return ""
 }
 
@@ -131,5 +134,6 @@ func (f TopicFilter) And(g TopicFilter) TopicFilter {
 			}
 		}
 	}
+
 	return newTopicFilter(only, slices.Concat(exceptF, exceptG))
 }

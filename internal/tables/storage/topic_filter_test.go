@@ -11,12 +11,14 @@ import (
 func TestTopicFilterAnd(t *testing.T) {
 	patterns := []string{"*", "a", "a*", "ab", "ab*", "b"}
 	topics := []string{"a", "ab", "abc", "ac", "b", "bc", "A"}
+
 	filters := []storage.TopicFilter{{}}
 	for _, p := range patterns {
 		for _, q := range patterns {
 			filters = append(filters, storage.OnlyTopics(p, q), storage.ExceptTopics(p, q), storage.OnlyTopics(p).And(storage.ExceptTopics(q)))
 		}
 	}
+
 	for _, f := range filters {
 		for _, g := range filters {
 			both := f.And(g)
@@ -27,6 +29,7 @@ func TestTopicFilterAnd(t *testing.T) {
 				}
 				none = none && !both.Selects(topic)
 			}
+
 			require.Equal(t, none, both.None(), "%+v and %+v", f, g)
 		}
 	}

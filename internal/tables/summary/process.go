@@ -28,21 +28,26 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 				p.Age = h.Age
 				p.Expired = !h.Live() && !lastActive(name).After(h.SeenAt.Add(activity.Expiry))
 			}
+
 			if h.Live() {
 				p.Live++
 			}
+
 			all[name] = p
 		}
 	}
+
 	for _, h := range heartbeats {
 		if !h.Live() || h.Report == nil {
 			continue
 		}
+
 		for _, name := range h.Report.Timeouts {
 			p := all[name] // a heartbeat omits handlers without an inbox
 			all[name] = Process{Live: max(1, p.Live), Age: p.Age, TimingOut: true}
 		}
 	}
+
 	return all
 }
 
@@ -59,14 +64,17 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 		if !h.Forwards() {
 			continue
 		}
+
 		if !seen {
 			seen = true
 			p.Expired = !h.Live() && !unreported && !lastActive.After(h.SeenAt.Add(activity.Expiry))
 			p.Age = h.Age
 		}
+
 		if h.Live() {
 			p.Live++
 		}
 	}
+
 	return p
 }

@@ -60,10 +60,12 @@ func (i Item) Where() string {
 	if i.Outbox {
 		names = append(names, "outbox")
 	}
+
 	names = slices.Concat(names, i.Consumers, i.Routers)
 	if len(names) > named {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:named], ", "), len(names)-named)
 	}
+
 	return strings.Join(names, ", ")
 }
 

@@ -36,6 +36,7 @@ var omitted = map[string]string{
 // forwarded or omitted. alsoOmitted maps further names to reasons.
 func RequireComplete(t *testing.T, forwarded []string, alsoOmitted map[string]string) {
 	t.Helper()
+
 	// The default importer cannot find GOROOT in a binary that was built with -trimpath.
 	pkg, err := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) {
 		file, err := exec.CommandContext(t.Context(), "go", "list", "-export", "-f", "{{.Export}}", path).Output()
@@ -52,6 +53,7 @@ func RequireComplete(t *testing.T, forwarded []string, alsoOmitted map[string]st
 			declared = append(declared, name)
 		}
 	}
+
 	listed := slices.Concat(forwarded, slices.Collect(maps.Keys(omitted)), slices.Collect(maps.Keys(alsoOmitted)))
 	require.ElementsMatch(t, declared, listed, "forward each interface of database/sql/driver, or list it as omitted with a reason")
 }

@@ -35,10 +35,12 @@ func (p *Publisher) Publish(_ string, messages ...*message.Message) error {
 				return err
 			}
 		}
+
 		p.mu.Lock()
 		p.messages = append(p.messages, msg)
 		p.mu.Unlock()
 	}
+
 	return nil
 }
 

@@ -53,6 +53,7 @@ func (q *Queue) Subscribe(ctx context.Context, _ string) (<-chan *message.Messag
 			}
 		})
 	}
+
 	go func() { workers.Wait(); close(out) }()
 	return out, nil
 }
@@ -63,6 +64,7 @@ func (*Queue) Close() error { return nil }
 func (q *Queue) deliverUntilAcked(ctx context.Context, out chan<- *message.Message, id string) {
 	for {
 		q.deliveries.Add(1)
+
 		switch acked, err := Deliver(ctx, out, message.NewMessageWithContext(ctx, id, q.payload(id))); {
 		case err != nil:
 			return
@@ -70,6 +72,7 @@ func (q *Queue) deliverUntilAcked(ctx context.Context, out chan<- *message.Messa
 			q.acks.Add(1)
 			return
 		}
+
 		q.nacks.Add(1)
 	}
 }
@@ -91,6 +94,7 @@ func NewPartition(ids ...string) *Partition {
 		}
 		return []byte("{}")
 	}
+
 	p.Queue.Send(ids...)
 	return p
 }
@@ -105,6 +109,7 @@ func Deliver(ctx context.Context, out chan<- *message.Message, msg *message.Mess
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
+
 	select {
 	case <-msg.Acked():
 		return true, nil

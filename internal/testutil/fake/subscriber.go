@@ -15,6 +15,7 @@ func (s Subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Me
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
 		for {
 			select {
 			case msg := <-s:
@@ -24,6 +25,7 @@ func (s Subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Me
 			}
 		}
 	}()
+
 	return out, nil
 }
 

@@ -38,6 +38,7 @@ func Relay(relay func(msg *message.Message, out chan<- *message.Message)) messag
 			if err != nil {
 				return nil, err
 			}
+
 			out := make(chan *message.Message)
 			go func() {
 				defer close(out)
@@ -45,6 +46,7 @@ func Relay(relay func(msg *message.Message, out chan<- *message.Message)) messag
 					relay(msg, out)
 				}
 			}()
+
 			return out, nil
 		}), nil
 	}
@@ -62,6 +64,7 @@ func Split(parts func(*message.Message) []*message.Message) message.SubscriberDe
 				msg.Nack()
 			}
 		}
+
 		msg.Ack() // has no effect after a nack
 	})
 }

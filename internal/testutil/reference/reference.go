@@ -39,13 +39,16 @@ func (p *Page) Add(blocks ...string) {
 // Check fails the test if the named file differs from the page. With -update, it writes the file.
 func (p *Page) Check(t *testing.T, name string) {
 	t.Helper()
+
 	text := "<!-- Generated from the code by make docs. Do not edit. -->\n\n" + strings.Join(p.blocks, "\n\n") + "\n"
 	if *update {
 		require.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
 		require.NoError(t, os.WriteFile(name, []byte(text), 0o644))
 	}
+
 	committed, err := os.ReadFile(name)
 	require.NoError(t, err, "run make docs")
+
 	if string(committed) != text {
 		t.Errorf("%s is out of date: run make docs", name)
 	}
@@ -56,6 +59,7 @@ func Parse(t *testing.T, patterns ...string) (files []*ast.File) {
 	for _, pattern := range patterns {
 		names, err := filepath.Glob(pattern)
 		require.NoError(t, err)
+
 		for _, name := range names {
 			if !strings.HasSuffix(name, "_test.go") {
 				file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments|parser.SkipObjectResolution)
@@ -64,6 +68,7 @@ func Parse(t *testing.T, patterns ...string) (files []*ast.File) {
 			}
 		}
 	}
+
 	return files
 }
 
@@ -94,10 +99,12 @@ func Specs[S ast.Spec](file *ast.File) iter.Seq2[S, string] {
 			if !ok {
 				continue
 			}
+
 			var doc string
 			if !general.Lparen.IsValid() {
 				doc = general.Doc.Text()
 			}
+
 			for _, spec := range general.Specs {
 				if s, ok := spec.(S); ok && !yield(s, doc) {
 					return
@@ -129,6 +136,7 @@ func Markdown(doc string, level int) string {
 			page.Add(strings.Repeat("#", level) + " " + Inline(source(&comment.Paragraph{Text: b.Text})))
 		case *comment.Code:
 			page.Add(Code("text", b.Text))
+
 		case *comment.List:
 			var items []string
 			for _, item := range b.Items {
@@ -138,11 +146,14 @@ func Markdown(doc string, level int) string {
 				}
 				items = append(items, marker+Inline(source(item.Content...)))
 			}
+
 			page.Add(strings.Join(items, "\n"))
+
 		default:
 			page.Add(Inline(source(b)))
 		}
 	}
+
 	return strings.Join(page.blocks, "\n\n")
 }
 
@@ -164,6 +175,7 @@ func Inline(text string) string {
 		case 'd':
 			return fmt.Sprintf("[%s](../%[1]s)", strings.TrimPrefix(match, "docs/"))
 		}
+
 		return `\` + match
 	})
 }

@@ -21,13 +21,16 @@ func (b binaries) selected() (string, error) {
 	if bin == "" {
 		return "", nil
 	}
+
 	// Each test package runs in its own directory, where a relative path would resolve differently.
 	if !filepath.IsAbs(bin) {
 		return "", fmt.Errorf("services: %s=%s is a relative path: set it to an absolute path, or unset it", b.variable, bin)
 	}
+
 	if err := b.check(bin); err != nil {
 		return "", fmt.Errorf("services: %s=%s: %w; set the variable to the directory of the server's binaries, or unset it", b.variable, bin, err)
 	}
+
 	return bin, nil
 }
 
@@ -38,12 +41,14 @@ func (b binaries) installed() string {
 		_, _ = fmt.Sscanf(filepath.Base(filepath.Dir(bin)), "%d", &major)
 		return major
 	}
+
 	slices.SortStableFunc(debian, func(x, y string) int { return version(y) - version(x) })
 	for _, bin := range append(debian, filepath.SplitList(os.Getenv("PATH"))...) {
 		if filepath.IsAbs(bin) && b.check(bin) == nil {
 			return bin
 		}
 	}
+
 	return ""
 }
 

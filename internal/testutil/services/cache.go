@@ -20,8 +20,10 @@ func CacheDirectory() (string, error) {
 		} else if err != nil {
 			return "", fmt.Errorf("%w; set %s to a directory for the servers", err, CacheVariable)
 		}
+
 		dir = filepath.Join(base, "watermill-inbox", "matrix")
 	}
+
 	dir, err := filepath.Abs(dir)
 	if err == nil {
 		err = os.MkdirAll(dir, 0o755)
@@ -32,6 +34,7 @@ func CacheDirectory() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w; set %s to another directory", err, CacheVariable)
 	}
+
 	return dir, nil
 }
 
@@ -41,6 +44,7 @@ func openToOthers(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		info, err := os.Stat(dir)
 		if err != nil {
@@ -50,5 +54,6 @@ func openToOthers(dir string) error {
 			return fmt.Errorf("the servers run as unprivileged users, who cannot enter %s", dir)
 		}
 	}
+
 	return nil
 }

@@ -36,6 +36,7 @@ func (c *Cluster) Stop() error {
 	if c.dir != nil {
 		err = errors.Join(err, c.dir.remove())
 	}
+
 	c.epmd = nil
 	c.dir = nil
 	return err
@@ -46,19 +47,24 @@ func startCluster(ctx context.Context, k kind, nodes int, form func(context.Cont
 	if nodes < 1 {
 		return nil, fmt.Errorf("services: Nodes is %d; a cluster needs at least 1", nodes)
 	}
+
 	k, err := k.withBinaries(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Cluster{}
 	if c.dir, err = newDirectory(); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	if err := form(ctx, c, k); err != nil {
 		return nil, errors.Join(err, c.Stop())
 	}
+
 	return c, nil
 }
 
@@ -67,18 +73,22 @@ func (k kind) withBinaries(ctx context.Context) (_ kind, err error) {
 	if k.bin, err = k.binaries.selected(); err != nil || k.bin != "" {
 		return k, err
 	}
+
 	if k.download != nil {
 		k.bin, err = k.download(ctx, os.Stderr)
 		return k, err
 	}
+
 	k.bin = k.binaries.installed()
 	if k.bin != "" {
 		return k, nil
 	}
+
 	remedy := "to install them, run `make test-matrix`"
 	if k.debian != "" {
 		remedy = "on Debian or Ubuntu, run `" + installCommand([]string{k.debian}) + "`"
 	}
+
 	return k, fmt.Errorf("services: no binaries for a %s cluster; set %s to their directory or, %s", k.name, k.binaries.variable, remedy)
 }
 

@@ -26,12 +26,15 @@ func (o KafkaOptions) form(ctx context.Context, c *Cluster, k kind) error {
 	if err != nil {
 		return err
 	}
+
 	for _, n := range nodes {
 		c.add(k, n)
 	}
+
 	if err := c.startNodes(ctx); err != nil {
 		return err
 	}
+
 	for _, server := range c.Nodes {
 		err := server.poll(ctx, patience, func(ctx context.Context, address string) error {
 			brokers, err := countKafkaBrokers(ctx, address)
@@ -44,6 +47,7 @@ func (o KafkaOptions) form(ctx context.Context, c *Cluster, k kind) error {
 			return server.failed(err)
 		}
 	}
+
 	return nil
 }
 

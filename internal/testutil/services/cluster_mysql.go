@@ -66,6 +66,7 @@ func (o GaleraOptions) form(ctx context.Context, c *Cluster, k kind) error {
 		if err != nil {
 			return err
 		}
+
 		group := fmt.Sprint("127.0.0.1:", ports[1])
 		n, err := mysqlNode(c.nodeDirectory(i), k.bin, ports[0], append([]string{
 			"--binlog-format=ROW", "--innodb-autoinc-lock-mode=2", "--wsrep-on=ON", "--wsrep-provider=" + galeraProvider(k.bin),
@@ -76,6 +77,7 @@ func (o GaleraOptions) form(ctx context.Context, c *Cluster, k kind) error {
 		if err != nil {
 			return err
 		}
+
 		if i == 0 {
 			seed = group
 		} else {
@@ -85,32 +87,41 @@ func (o GaleraOptions) form(ctx context.Context, c *Cluster, k kind) error {
 			clone.arguments = []string{"-a", filepath.Join(c.nodeDirectory(0), "data"), "data"}
 			n.setup = []command{clone}
 		}
+
 		c.add(k, n)
 	}
+
 	first := c.Nodes[0]
 	if err := first.first(ctx, io.Discard); err != nil {
 		return err
 	}
+
 	if err := first.await(ctx, synced); err != nil {
 		return err
 	}
+
 	if err := first.Stop(); err != nil {
 		return err
 	}
+
 	for _, server := range c.Nodes {
 		if err := server.node.prepare(ctx); err != nil {
 			return server.failed(err)
 		}
 	}
+
 	for _, server := range c.Nodes {
 		if err := server.Start(ctx); err != nil {
 			return err
 		}
+
 		if err := server.await(ctx, synced); err != nil {
 			return err
 		}
+
 		server.node.noRestart = true
 	}
+
 	return nil
 }
 
@@ -135,6 +146,7 @@ func (o GroupReplicationOptions) form(ctx context.Context, c *Cluster, k kind) e
 	if err != nil {
 		return err
 	}
+
 	for i, port := range ports {
 		n, err := mysqlNode(c.nodeDirectory(i), k.bin, port, append([]string{
 			fmt.Sprint("--server-id=", i+1), "--report-host=127.0.0.1", "--gtid-mode=ON", "--enforce-gtid-consistency=ON",
@@ -150,17 +162,21 @@ func (o GroupReplicationOptions) form(ctx context.Context, c *Cluster, k kind) e
 		if err != nil {
 			return err
 		}
+
 		c.add(k, n)
 	}
+
 	if err := c.startNodes(ctx); err != nil {
 		return err
 	}
+
 	for i, server := range c.Nodes {
 		server.node.noRestart = true
 		if err := server.joinGroup(ctx, i == 0); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -175,6 +191,7 @@ func (s *Server) joinGroup(ctx context.Context, bootstrap bool) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = db.ExecContext(ctx, fmt.Sprintf(`
 		SET sql_log_bin = 0;
 		CREATE USER member IDENTIFIED BY 'member';
@@ -184,9 +201,11 @@ func (s *Server) joinGroup(ctx context.Context, bootstrap bool) error {
 		SET GLOBAL group_replication_bootstrap_group = %t;
 		START GROUP_REPLICATION;
 		SET GLOBAL group_replication_bootstrap_group = false`, bootstrap))
+
 	if err = errors.Join(err, db.Close()); err != nil {
 		return s.failed(err)
 	}
+
 	// A primary is online shortly before it becomes writable.
 	return s.await(ctx, `SELECT member_state = 'ONLINE' AND (member_role = 'SECONDARY' OR NOT @@super_read_only)
 		FROM performance_schema.replication_group_members WHERE member_id = @@server_uuid`)
@@ -199,15 +218,18 @@ func (s *Server) await(ctx context.Context, query string) error {
 		return err
 	}
 	defer func() { _ = db.Close() }()
+
 	for {
 		var ready bool
 		err := db.QueryRowContext(ctx, query).Scan(&ready)
+
 		if ready {
 			return nil
 		}
 		if ctx.Err() != nil || s.running[0].ended() {
 			return s.failed(errors.Join(errors.New("it did not join the cluster"), err))
 		}
+
 		time.Sleep(100 * time.Millisecond)
 	}
 }

@@ -31,8 +31,10 @@ func (o RabbitMQOptions) form(ctx context.Context, c *Cluster, k kind) error {
 	if err != nil {
 		return err
 	}
+
 	cookie := rand.Text()
 	var seed string
+
 	// Nodes start one at a time, because concurrent peer discovery can form separate clusters.
 	for i := range o.Nodes {
 		r := rabbitNode{epmdPort: ports[0], amqpPort: ports[1+2*i], distPort: ports[2+2*i], plugins: o.Plugins}
@@ -42,28 +44,35 @@ func (o RabbitMQOptions) form(ctx context.Context, c *Cluster, k kind) error {
 			r.config = fmt.Sprintf("cluster_formation.peer_discovery_backend = classic_config\n"+
 				"cluster_formation.classic_config.nodes.1 = %s\ncluster_formation.classic_config.nodes.2 = %s\n", seed, r.name())
 		}
+
 		if o.Config != nil {
 			r.config += o.Config(i)
 		}
+
 		n, err := r.prepare(c.nodeDirectory(i), k.bin)
 		if err != nil {
 			return err
 		}
+
 		// The cluster owns epmd, so that it survives the loss of any node.
 		epmd := n.run[0]
 		n.run = n.run[1:]
+
 		if i == 0 {
 			if c.epmd, err = epmd.launch(n.log); err != nil {
 				return err
 			}
 		}
+
 		if err := writeCookie(c.nodeDirectory(i), cookie, epmd.account); err != nil {
 			return err
 		}
+
 		if err := c.add(k, n).first(ctx, io.Discard); err != nil {
 			return err
 		}
 	}
+
 	// A node that cannot reach its peers starts alone and still accepts connections.
 	_, err = c.Nodes[0].Ctl(ctx, "await_online_nodes", strconv.Itoa(o.Nodes))
 	return err

@@ -21,13 +21,16 @@ var composeFile []byte
 func composeAnswers(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+
 	version, err := docker(ctx, "info", "--format", "{{.ServerVersion}}")
 	if err != nil || strings.TrimSpace(version) == "" {
 		return errors.New("no Docker engine answers")
 	}
+
 	if _, err := docker(ctx, "compose", "version"); err != nil {
 		return errors.New("the Docker client has no compose plugin")
 	}
+
 	return nil
 }
 
@@ -49,19 +52,23 @@ func composeServer(ctx context.Context, dir string, k kind, behind string) (*Ser
 	if err := os.WriteFile(file, composeFile, 0o644); err != nil {
 		return nil, err
 	}
+
 	path, err := exec.LookPath("docker")
 	if err != nil {
 		return nil, err
 	}
+
 	n, err := composeNode(dir, file, path, k, behind)
 	if err != nil {
 		return nil, err
 	}
+
 	server := &Server{kind: k, node: n, URL: n.url, Control: n.control}
 	if err := n.prepare(ctx); err != nil {
 		said, _ := os.ReadFile(n.log)
 		return nil, errors.Join(fmt.Errorf("%w: %s", err, tail(string(said), 1)), server.last())
 	}
+
 	return server, nil
 }
 
@@ -71,16 +78,19 @@ func composeNode(dir, file, path string, k kind, behind string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	config := filepath.Join(dir, k.name+".conf")
 	if k.config != nil {
 		text, err := k.config(ports[0], behind)
 		if err != nil {
 			return nil, err
 		}
+
 		if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 			return nil, err
 		}
 	}
+
 	project := filepath.Base(dir) + "-" + k.name
 	compose := func(arguments ...string) command {
 		return command{
@@ -91,6 +101,7 @@ func composeNode(dir, file, path string, k kind, behind string) (*node, error) {
 			variables: append(os.Environ(), fmt.Sprintf("%s_PORT=%d", strings.ToUpper(k.name), ports[0]), "CONFIG="+config),
 		}
 	}
+
 	kill := compose("kill", k.name)
 	script := ""
 	if k.containerControl != nil {
@@ -99,10 +110,12 @@ func composeNode(dir, file, path string, k kind, behind string) (*node, error) {
 		for _, name := range []string{"PATH", "HOME", "DOCKER_HOST", "DOCKER_CONFIG", "DOCKER_CONTEXT"} {
 			control.variables = append(control.variables, name+"="+os.Getenv(name))
 		}
+
 		if script, err = writeControl(dir, k.name+"-control", control.script()); err != nil {
 			return nil, err
 		}
 	}
+
 	return &node{
 		url: k.url(ports[0]), control: script, log: filepath.Join(dir, k.name+".log"),
 		setup:    []command{compose("create", k.name)},

@@ -22,15 +22,19 @@ func newDirectory() (*directory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("services: create the data directory: %w; set TMPDIR to a writable directory", err)
 	}
+
 	// The servers run as other users, who must be able to reach their subdirectories.
 	if err := os.Chmod(hidden, 0o711); err != nil {
 		return nil, err
 	}
+
 	lock, err := os.Create(filepath.Join(hidden, "lock"))
 	if err != nil {
 		return nil, err
 	}
+
 	tryLock(lock)
+
 	// Rename the directory only after locking it, so that removeAbandoned cannot find it unlocked.
 	_, unique, _ := strings.Cut(filepath.Base(hidden), "inbox-")
 	path := filepath.Join(os.TempDir(), directoryPattern+unique)
@@ -53,6 +57,7 @@ func removeAbandoned() {
 		if tryLock(lock) {
 			_ = os.RemoveAll(path)
 		}
+
 		_ = lock.Close()
 	}
 }

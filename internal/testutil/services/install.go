@@ -18,18 +18,22 @@ func Install(ctx context.Context, log io.Writer, packages ...string) error {
 	if err := canInstall(); err != nil {
 		return fmt.Errorf("%w; on Debian or Ubuntu, run `%s`", err, installCommand(packages))
 	}
+
 	withdraw, err := forbidStarting()
 	if err != nil {
 		return err
 	}
 	defer withdraw()
+
 	arguments := append([]string{"install", "-y", "--no-install-recommends"}, packages...)
 	_, _ = fmt.Fprintf(log, "services: will run apt-get %s (takes about a minute)\n", strings.Join(arguments, " "))
+
 	// A failed update is not fatal, because the old package lists may suffice.
 	updated := aptGet(ctx, "update")
 	if err := aptGet(ctx, arguments...); err != nil {
 		return errors.Join(updated, err)
 	}
+
 	return nil
 }
 
@@ -59,9 +63,11 @@ func aptGet(ctx context.Context, arguments ...string) error {
 	var printed bytes.Buffer
 	cmd.Stdout = &printed
 	cmd.Stderr = &printed
+
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("apt-get %s: %w: %s", arguments[0], err, tail(printed.String(), 3))
 	}
+
 	return nil
 }
 
@@ -77,6 +83,7 @@ func forbidStarting() (withdraw func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	_, err = file.WriteString(script)
 	return func() { _ = os.Remove(policyFile) }, errors.Join(err, file.Close())
 }

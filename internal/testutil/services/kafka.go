@@ -45,10 +45,12 @@ func (o KafkaOptions) prepare(directory func(node int) string, bin string) ([]*n
 	if err != nil {
 		return nil, err
 	}
+
 	var voters []string
 	for i, port := range controllers {
 		voters = append(voters, fmt.Sprint(i, "@", loopback(port)))
 	}
+
 	clusterID := rand.Text()[:21] + "A" // 16 bytes in base64
 	var nodes []*node
 	for i := range o.Nodes {
@@ -57,12 +59,14 @@ func (o KafkaOptions) prepare(directory func(node int) string, bin string) ([]*n
 		if err != nil {
 			return nil, err
 		}
+
 		addresses := map[string]string{}
 		var listeners []string
 		for j, protocol := range protocols {
 			addresses[protocol] = loopback(ports[j])
 			listeners = append(listeners, protocol+"://"+addresses[protocol])
 		}
+
 		n, err := kafkaNode(directory(i), bin, clusterID, slices.Concat(kafkaProperties(o.Nodes), []string{
 			fmt.Sprint("node.id=", i),
 			"controller.quorum.voters=" + strings.Join(voters, ","),
@@ -72,10 +76,12 @@ func (o KafkaOptions) prepare(directory func(node int) string, bin string) ([]*n
 		if err != nil {
 			return nil, err
 		}
+
 		n.url = addresses["PLAINTEXT"]
 		n.listeners = addresses
 		nodes = append(nodes, n)
 	}
+
 	return nodes, nil
 }
 
@@ -109,17 +115,21 @@ func kafkaNode(dir, bin, clusterID string, properties []string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	user, err := serverAccount("nobody")
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	config := filepath.Join(dir, "server.properties")
 	if err := errors.Join(os.WriteFile(config, []byte(strings.Join(properties, "\n")+"\n"), 0o600), user.chown(config)); err != nil {
 		return nil, err
 	}
+
 	// Kafka's start scripts are bypassed, because they open a JMX port on every interface.
 	run := func(arguments ...string) command {
 		return command{
@@ -137,6 +147,7 @@ func kafkaNode(dir, bin, clusterID string, properties []string) (*node, error) {
 			stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGKILL, deathSignal: syscall.SIGKILL,
 		}
 	}
+
 	return &node{
 		log:   filepath.Join(dir, "server.log"),
 		setup: []command{run("kafka.tools.StorageTool", "format", "--cluster-id", clusterID, "--config", config)},
@@ -152,9 +163,11 @@ func kafkaVersion(log string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	match := loggedKafkaVersion.FindSubmatch(text)
 	if match == nil {
 		return "", fmt.Errorf("%s has no line with the version", log)
 	}
+
 	return string(match[1]), nil
 }

@@ -69,37 +69,47 @@ func InstallKafka(ctx context.Context, log io.Writer, version string) (string, e
 	if !exactVersion.MatchString(version) {
 		return "", fmt.Errorf("services: the Kafka version %q does not have three parts; set %s to a version such as %s", version, kafkaVersionVariable, NewestKafka)
 	}
+
 	cache, err := CacheDirectory()
 	if err != nil {
 		return "", err
 	}
+
 	jars := filepath.Join(cache, "kafka-"+version)
 	if checkKafka(jars) == nil {
 		return jars, nil
 	}
+
 	if _, err := exec.LookPath("mvn"); err != nil {
 		return "", fmt.Errorf("services: Kafka %s is downloaded with Maven, but mvn is not on PATH. On Debian or Ubuntu, run:\n\t%s\n"+
 			"Or set %s to an unpacked Kafka distribution", version, installCommand([]string{"maven", "default-jdk-headless"}), KafkaBinVariable)
 	}
+
 	_, _ = fmt.Fprintf(log, "services: downloading Kafka %s with Maven into %s\n", version, jars)
+
 	// The jars are renamed into place, so that an interrupted or concurrent download leaves no partial directory.
 	work, err := os.MkdirTemp(cache, ".kafka-*")
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = os.RemoveAll(work) }()
+
 	if err := os.WriteFile(filepath.Join(work, "pom.xml"), kafkaPOM, 0o644); err != nil {
 		return "", err
 	}
+
 	// The umask lets the broker's unprivileged user read the jars.
 	maven := exec.CommandContext(ctx, "sh", "-c", `umask 022 && exec mvn "$@"`, "mvn", "--batch-mode", "--quiet", "--strict-checksums",
 		"-Dkafka.version="+version, "-DoutputDirectory=jars", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies")
 	maven.Dir = work
+
 	if out, err := maven.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("services: download Kafka %s with Maven: %w\n%s", version, err, tail(string(out), 20))
 	}
+
 	if err := os.Rename(filepath.Join(work, "jars"), jars); err != nil && checkKafka(jars) != nil {
 		return "", err
 	}
+
 	return jars, nil
 }

@@ -20,8 +20,10 @@ func pingKafka(ctx context.Context, addresses string) (failures error) {
 		if err == nil {
 			err = fmt.Errorf("%s knows no active broker", address)
 		}
+
 		failures = errors.Join(failures, err)
 	}
+
 	return failures
 }
 
@@ -33,9 +35,11 @@ func countKafkaBrokers(ctx context.Context, address string) (int, error) {
 		return 0, err
 	}
 	defer func() { _ = connection.Close() }()
+
 	if err := connection.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return 0, err
 	}
+
 	request := struct {
 		Size           int32
 		Key, Version   int16
@@ -44,10 +48,12 @@ func countKafkaBrokers(ctx context.Context, address string) (int, error) {
 		Topics         int32
 		CreateTopics   bool
 	}{Key: 3, Version: 4, Correlation: 1}
+
 	request.Size = int32(binary.Size(request) - 4)
 	if err := binary.Write(connection, binary.BigEndian, request); err != nil {
 		return 0, err
 	}
+
 	var response struct{ Size, Correlation, Throttle, Brokers int32 }
 	err = binary.Read(connection, binary.BigEndian, &response)
 	if err == nil && response.Correlation != request.Correlation {
@@ -56,5 +62,6 @@ func countKafkaBrokers(ctx context.Context, address string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s does not answer as a Kafka broker without TLS or SASL: %w", address, err)
 	}
+
 	return int(response.Brokers), nil
 }

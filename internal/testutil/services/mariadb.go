@@ -60,22 +60,27 @@ func mysqlVersion(ctx context.Context, dsn string) (string, error) {
 	if address == nil {
 		return "", errors.New("the connection string is not of the form user:password@tcp(host:port)/")
 	}
+
 	connection, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, address[1], address[2])
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = connection.Close() }()
+
 	if err := connection.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return "", err
 	}
+
 	const header, protocol = 4, 10
 	greeting := bufio.NewReader(connection)
 	if _, err := greeting.Discard(header); err != nil {
 		return "", err
 	}
+
 	if version, err := greeting.ReadByte(); err != nil || version != protocol {
 		return "", errors.Join(err, fmt.Errorf("the server greets with protocol %d, not %d", version, protocol))
 	}
+
 	version, err := greeting.ReadString(0)
 	// MariaDB 10 prefixes its version for old replication clients.
 	return strings.TrimPrefix(version, "5.5.5-"), err
@@ -97,10 +102,13 @@ func mysqlNode(dir, bin string, port int, options ...string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	data := "--datadir=" + filepath.Join(dir, "data")
+
 	// Use a separate TMPDIR. At startup, a server deletes all temporary tables in it, which can crash other servers.
 	base := command{directory: dir, account: user, variables: []string{"PATH=" + systemPath, "HOME=" + dir, "TMPDIR=" + dir, "LC_ALL=C.UTF-8"}}
 
@@ -111,10 +119,12 @@ func mysqlNode(dir, bin string, port int, options ...string) (*node, error) {
 
 	server := base
 	server.path = findProgram("mariadbd", bin)
+
 	server.arguments = []string{
 		"--no-defaults", data, "--bind-address=127.0.0.1", fmt.Sprintf("--port=%d", port),
 		"--socket=" + filepath.Join(dir, "server.sock"), "--pid-file=" + filepath.Join(dir, "server.pid"), "--max-connections=500",
 	}
+
 	if server.path == "" { // MySQL initializes its own data directory
 		server.path = filepath.Join(bin, "mysqld")
 		// The X plugin listens on a fixed port, and the default export directory may not exist.
@@ -122,9 +132,11 @@ func mysqlNode(dir, bin string, port int, options ...string) (*node, error) {
 		install.path = server.path
 		install.arguments = []string{"--no-defaults", data, "--initialize-insecure"}
 	}
+
 	server.arguments = append(server.arguments, options...)
 	server.stopSignal = syscall.SIGTERM
 	server.crashSignal = syscall.SIGKILL
 	server.deathSignal = syscall.SIGTERM
+
 	return &node{url: mysqlURL(port), log: filepath.Join(dir, "server.log"), setup: []command{install}, run: []command{server}}, nil
 }

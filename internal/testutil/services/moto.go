@@ -31,6 +31,7 @@ func pingMoto(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
+
 	request.Close = true
 	response, err := (&http.Client{Timeout: time.Minute}).Do(request)
 	if err != nil {
@@ -39,6 +40,7 @@ func pingMoto(ctx context.Context, address string) error {
 	if response.StatusCode != http.StatusOK {
 		err = fmt.Errorf("moto responded with %s", response.Status)
 	}
+
 	return errors.Join(err, response.Body.Close())
 }
 
@@ -53,18 +55,22 @@ func localMoto(dir, bin, _ string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := freePorts(1)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	server := command{
 		path: filepath.Join(bin, "moto_server"), directory: dir, account: user,
 		arguments:  []string{"--host", "127.0.0.1", "--port", fmt.Sprint(ports[0])},
 		variables:  []string{"PATH=" + systemPath, "HOME=" + dir, "LC_ALL=C.UTF-8", "AWS_EC2_METADATA_DISABLED=true"},
 		stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGKILL, deathSignal: syscall.SIGTERM,
 	}
+
 	return &node{url: motoURL(ports[0]), log: filepath.Join(dir, "server.log"), run: []command{server}}, nil
 }

@@ -53,15 +53,18 @@ func pgbouncerConfig(port int, postgres string) (string, error) {
 	if err != nil || server.Host == "" {
 		return "", fmt.Errorf("services: %s is no URL, so PgBouncer cannot stand before it: give it in the form postgres://user:password@host:port/", PostgresVariable)
 	}
+
 	host, serverPort, err := net.SplitHostPort(server.Host)
 	if err != nil {
 		host = server.Hostname()
 		serverPort = "5432"
 	}
+
 	target := fmt.Sprintf("host=%s port=%s user=%s", host, serverPort, server.User.Username())
 	if password, has := server.User.Password(); has {
 		target += " password='" + strings.ReplaceAll(password, "'", "''") + "'"
 	}
+
 	return fmt.Sprintf(`[databases]
 %[3]s = %[1]s dbname=postgres pool_mode=statement
 %[4]s = %[1]s dbname=postgres pool_mode=session
@@ -85,25 +88,31 @@ func localPgBouncer(dir, bin, postgres string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := freePorts(1)
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := pgbouncerConfig(ports[0], postgres)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	config := filepath.Join(dir, "pgbouncer.ini")
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		return nil, err
 	}
+
 	server := command{
 		path: filepath.Join(bin, "pgbouncer"), arguments: []string{config}, directory: dir, account: user,
 		variables:  []string{"PATH=" + systemPath, "HOME=" + dir},
 		stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGKILL, deathSignal: syscall.SIGTERM,
 	}
+
 	return &node{url: postgresURL(ports[0]), log: filepath.Join(dir, "server.log"), run: []command{server}}, nil
 }

@@ -20,11 +20,13 @@ func newPlan(chosen []kind, options Options) (plan, error) {
 	p := plan(slices.Clone(chosen))
 	for i := range p {
 		k := &p[i]
+
 		// The directory is validated even for an external server, because private servers will use it.
 		var err error
 		if k.bin, err = k.binaries.selected(); err != nil {
 			return nil, err
 		}
+
 		if !options.Private || k.name == options.Shared {
 			k.external = os.Getenv(k.variable)
 		}
@@ -32,6 +34,7 @@ func newPlan(chosen []kind, options Options) (plan, error) {
 			return nil, fmt.Errorf("services: moto is not installed automatically: set %s to the directory of moto_server, or run make test-matrix ONLY=brokers", k.binaries.variable)
 		}
 	}
+
 	return p, nil
 }
 
@@ -55,24 +58,30 @@ func (p plan) useLocal(ctx context.Context, noContainers error, options Options)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	if err := p.download(ctx, options.Log); err != nil {
 		return err
 	}
+
 	missing := p.findInstalled()
 	if len(missing) > 0 && (!options.Install || canInstall() != nil) {
 		return missingError(missing)
 	}
+
 	p.announce(options.Log, "its Debian package", fmt.Sprintf(" (no containers: %v)", noContainers))
 	if len(missing) == 0 {
 		return nil
 	}
+
 	if err := Install(ctx, options.Log, packagesOf(missing)...); err != nil {
 		return errors.Join(err, missingError(missing))
 	}
+
 	missing = p.findInstalled()
 	if len(missing) > 0 {
 		return fmt.Errorf("after apt-get succeeded: %w", missingError(missing))
 	}
+
 	return nil
 }
 
@@ -107,8 +116,10 @@ func (p plan) announce(log io.Writer, unresolved, note string) {
 		}
 		sources = append(sources, source)
 	}
+
 	if len(p.unresolved()) == 0 {
 		note += "; nothing to install"
 	}
+
 	_, _ = fmt.Fprintf(log, "services: will %s%s\n", strings.Join(sources, ", "), note)
 }

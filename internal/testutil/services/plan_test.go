@@ -33,6 +33,7 @@ func fakePrograms(t *testing.T, dir, script string, programs ...string) string {
 func TestWrongBinaryDirectoryIsRefused(t *testing.T) {
 	for _, k := range kinds {
 		cleanEnvironment(t)
+
 		for bin, want := range map[string]string{t.TempDir(): "no executable", "/nonexistent": "no executable", "bin": "relative path"} {
 			t.Setenv(k.binaries.variable, bin)
 			for _, private := range []bool{false, true} {
@@ -77,6 +78,7 @@ func TestPlanNamesEachSourceAndPrefersSelectedBinariesToDocker(t *testing.T) {
 	options := Options{Log: &log}
 	p, err := newPlan([]kind{postgres, redis, mariadb}, options)
 	require.NoError(t, err)
+
 	require.NoError(t, p.resolve(t.Context(), options))
 	assert.Equal(t, "services: will use postgres from WATERMILL_INBOX_POSTGRES_DSN, start redis from a container, "+
 		"start mariadb from "+bin+"\n", log.String())
@@ -88,10 +90,12 @@ func TestMissingErrorListsOnlyMissingPackages(t *testing.T) {
 	for i := range p {
 		p[i].binaries.debian = "/nonexistent"
 	}
+
 	sudo := "sudo "
 	if os.Geteuid() == 0 {
 		sudo = ""
 	}
+
 	for _, install := range []bool{false, true} { // PATH has no apt-get
 		require.EqualError(t, p.resolve(t.Context(), Options{Install: install}),
 			"services: not installed: postgres, rabbitmq. On Debian or Ubuntu, run:\n\t"+

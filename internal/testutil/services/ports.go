@@ -30,19 +30,23 @@ func FreePort() (int, error) {
 func freePorts(n int) ([]int, error) {
 	handed.Lock()
 	defer handed.Unlock()
+
 	var found []int
 	for range 1000 {
 		if len(found) == n {
 			return found, nil
 		}
+
 		port := lowestPort + rand.IntN(highestPort-lowestPort)
 		if _, taken := handed.ports[port]; taken {
 			continue
 		}
+
 		held, free := reserve(port)
 		if !free {
 			continue
 		}
+
 		listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {
 			if held != nil {
@@ -50,9 +54,11 @@ func freePorts(n int) ([]int, error) {
 			}
 			continue
 		}
+
 		_ = listener.Close()
 		handed.ports[port] = held
 		found = append(found, port)
 	}
+
 	return nil, fmt.Errorf("services: no %d free ports between %d and %d on 127.0.0.1", n, lowestPort, highestPort)
 }

@@ -57,13 +57,16 @@ func localPostgres(dir, bin, _ string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := freePorts(1)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	data := filepath.Join(dir, "data")
 	base := command{directory: dir, account: user, variables: []string{"PATH=" + systemPath, "HOME=" + dir, "LC_ALL=C.UTF-8"}}
 
@@ -84,10 +87,12 @@ func localPostgres(dir, bin, _ string) (*node, error) {
 	control := base
 	control.path = filepath.Join(bin, "pg_ctl")
 	control.variables = append(control.variables, "PGDATA="+data)
+
 	script, err := writeControl(dir, "pg_ctl", control.script())
 	if err != nil {
 		return nil, err
 	}
+
 	return &node{
 		url: postgresURL(ports[0]), control: script, log: filepath.Join(dir, "server.log"),
 		setup: []command{initdb}, run: []command{server},

@@ -43,14 +43,17 @@ func (c command) finish(ctx context.Context, log string) error {
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-p.done:
 	case <-ctx.Done():
 		return errors.Join(ctx.Err(), p.crash())
 	}
+
 	if p.err != nil {
 		return fmt.Errorf("%s: %w", p, p.err)
 	}
+
 	return nil
 }
 
@@ -67,6 +70,7 @@ func (c command) launch(log string) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &process{command: c, cmd: c.prepare(file), done: make(chan struct{})}
 	started := make(chan error, 1)
 	go func() {
@@ -74,17 +78,21 @@ func (c command) launch(log string) (*process, error) {
 		// keep it alive for the child's lifetime.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
+
 		err := p.cmd.Start()
 		_ = file.Close()
 		started <- err
+
 		if err == nil {
 			p.err = p.cmd.Wait()
 			close(p.done)
 		}
 	}()
+
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("starting %s: %w", c.path, err)
 	}
+
 	return p, nil
 }
 
@@ -123,6 +131,7 @@ func (p *process) crash() error {
 func (p *process) gone() error {
 	insist := time.NewTimer(patience)
 	defer insist.Stop()
+
 	select {
 	case <-p.done:
 	case <-insist.C:
@@ -130,8 +139,10 @@ func (p *process) gone() error {
 		<-p.done
 		return fmt.Errorf("services: %s did not stop within %s and was killed", p, patience)
 	}
+
 	look := time.NewTicker(10 * time.Millisecond)
 	defer look.Stop()
+
 	for groupAlive(p.cmd.Process) {
 		select {
 		case <-look.C:
@@ -140,6 +151,7 @@ func (p *process) gone() error {
 			return fmt.Errorf("services: processes of %s were still there after %s and were killed", p, patience)
 		}
 	}
+
 	return nil
 }
 
@@ -158,9 +170,11 @@ func (c command) script() string {
 	if c.account != nil {
 		words = append(c.account.become(), words...)
 	}
+
 	words = append(append(words, c.path), c.arguments...)
 	for i, word := range words {
 		words[i] = quote(word)
 	}
+
 	return fmt.Sprintf("#!/bin/sh\ncd %s && exec %s \"$@\"\n", quote(c.directory), strings.Join(words, " "))
 }

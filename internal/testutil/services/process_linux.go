@@ -43,6 +43,7 @@ func serverAccount(name string) (*account, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
 	}
+
 	found, err := user.Lookup(name)
 	if err != nil {
 		found, err = user.Lookup("nobody")
@@ -50,14 +51,17 @@ func serverAccount(name string) (*account, error) {
 	if err != nil {
 		return nil, fmt.Errorf("services: root must run this server as another user, and there is no user %q or \"nobody\": %w", name, err)
 	}
+
 	uid, err := strconv.ParseUint(found.Uid, 10, 32)
 	if err != nil {
 		return nil, err
 	}
+
 	gid, err := strconv.ParseUint(found.Gid, 10, 32)
 	if err != nil {
 		return nil, err
 	}
+
 	return &account{uid: uint32(uid), gid: uint32(gid)}, nil
 }
 

@@ -62,11 +62,13 @@ func erlangDirectory(bin string) string {
 	if bin == rabbitScripts {
 		bin = "/usr/bin"
 	}
+
 	for _, dir := range append([]string{bin}, filepath.SplitList(os.Getenv("PATH"))...) {
 		if hasPrograms("erl", "epmd")(dir) == nil {
 			return dir
 		}
 	}
+
 	return ""
 }
 
@@ -92,13 +94,16 @@ func (r rabbitNode) name() string { return fmt.Sprintf("watermill-inbox-%d@local
 func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 	script := filepath.Join(bin, "rabbitmq-server")
 	erlang := erlangDirectory(bin)
+
 	user, err := serverAccount("rabbitmq")
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	config := filepath.Join(dir, "rabbitmq.conf")
 	plugins := filepath.Join(dir, "enabled_plugins")
 	settings := fmt.Sprintf("listeners.tcp.1 = 127.0.0.1:%d\nlog.console.level = warning\n%s\n", r.amqpPort, r.config)
@@ -126,6 +131,7 @@ func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 		"RABBITMQ_CTL_ERL_ARGS=" + erlangArguments,
 		"RUNNING_UNDER_SYSTEMD=true", // makes the script exec the node, so that a killed node is reaped here and not by init
 	}}
+
 	core, err := linkCorePlugins(script, dir)
 	if err != nil {
 		return nil, err
@@ -151,10 +157,12 @@ func (r rabbitNode) prepare(dir, bin string) (*node, error) {
 	control := base
 	control.path = filepath.Join(bin, "rabbitmqctl")
 	control.variables = slices.Clone(base.variables)
+
 	path, err := writeControl(dir, "rabbitmqctl", control.script())
 	if err != nil {
 		return nil, err
 	}
+
 	return &node{
 		url: rabbitURL(r.amqpPort), control: path, log: filepath.Join(dir, "server.log"),
 		run: []command{names, server},
@@ -168,22 +176,27 @@ func linkCorePlugins(script, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	installed, _ := filepath.Glob(filepath.Join(filepath.Dir(script), "..", "plugins", "*"))
 	if !slices.ContainsFunc(installed, func(path string) bool { return strings.HasPrefix(filepath.Base(path), "rabbit-") }) {
 		return "", nil
 	}
+
 	core := filepath.Join(dir, "plugins")
 	if err := os.Mkdir(core, 0o755); err != nil {
 		return "", err
 	}
+
 	for _, path := range installed {
 		name := filepath.Base(path)
 		if strings.HasPrefix(name, "rabbitmq_") && !strings.HasPrefix(name, "rabbitmq_prelaunch") {
 			continue
 		}
+
 		if err := os.Symlink(path, filepath.Join(core, name)); err != nil {
 			return "", err
 		}
 	}
+
 	return core, nil
 }

@@ -36,18 +36,22 @@ func pingRedis(ctx context.Context, address string) error {
 	if err != nil || server.Scheme != "redis" || server.Host == "" {
 		return errors.New("the address is not of the form redis://user:password@host:port")
 	}
+
 	host := server.Host
 	if server.Port() == "" {
 		host = net.JoinHostPort(server.Hostname(), "6379")
 	}
+
 	connection, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", host)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = connection.Close() }()
+
 	if err := connection.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return err
 	}
+
 	commands := [][]string{{"PING"}}
 	if password, has := server.User.Password(); has {
 		login := []string{"AUTH", password}
@@ -56,15 +60,18 @@ func pingRedis(ctx context.Context, address string) error {
 		}
 		commands = append([][]string{login}, commands...)
 	}
+
 	answers := bufio.NewReader(connection)
 	for _, words := range commands {
 		request := fmt.Sprintf("*%d\r\n", len(words))
 		for _, word := range words {
 			request += fmt.Sprintf("$%d\r\n%s\r\n", len(word), word)
 		}
+
 		if _, err := connection.Write([]byte(request)); err != nil {
 			return err
 		}
+
 		answer, err := answers.ReadString('\n')
 		if err != nil {
 			return err
@@ -73,6 +80,7 @@ func pingRedis(ctx context.Context, address string) error {
 			return fmt.Errorf("%s is answered by %s", words[0], strings.TrimSpace(answer))
 		}
 	}
+
 	return nil
 }
 
@@ -83,18 +91,22 @@ func localRedis(dir, bin, _ string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ports, err := freePorts(1)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := user.own(dir); err != nil {
 		return nil, err
 	}
+
 	server := command{
 		path: filepath.Join(bin, "redis-server"), directory: dir, account: user,
 		arguments:  []string{"--bind", "127.0.0.1", "--port", fmt.Sprint(ports[0]), "--dir", dir, "--appendonly", "yes", "--save", ""},
 		variables:  []string{"PATH=" + systemPath, "HOME=" + dir, "LC_ALL=C.UTF-8"},
 		stopSignal: syscall.SIGTERM, crashSignal: syscall.SIGKILL, deathSignal: syscall.SIGTERM,
 	}
+
 	return &node{url: redisURL(ports[0]), log: filepath.Join(dir, "server.log"), run: []command{server}}, nil
 }

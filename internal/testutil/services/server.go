@@ -94,6 +94,7 @@ func (s *Server) Start(ctx context.Context) error {
 	if s.node.noRestart {
 		return fmt.Errorf("services: %s cannot rejoin its cluster; start a new cluster", s.Name())
 	}
+
 	for _, c := range s.node.run {
 		p, err := c.launch(s.node.log)
 		if err != nil {
@@ -101,9 +102,11 @@ func (s *Server) Start(ctx context.Context) error {
 		}
 		s.running = append(s.running, p)
 	}
+
 	if err := s.answers(ctx, patience); err != nil {
 		return s.failed(err)
 	}
+
 	return nil
 }
 
@@ -133,9 +136,11 @@ func (s *Server) suspend(frozen bool) error {
 	if s.kind.bin == "" || len(s.running) == 0 {
 		return fmt.Errorf("services: %s is not running from local binaries, so it cannot be frozen or resumed", s.Name())
 	}
+
 	for _, p := range s.running {
 		suspendGroup(p.cmd.Process, frozen)
 	}
+
 	return nil
 }
 
@@ -143,11 +148,13 @@ func (s *Server) end(how func(*process) error) error {
 	if s.node == nil {
 		return ErrNotOurs
 	}
+
 	var failures []error
 	for i := len(s.running) - 1; i >= 0; i-- {
 		failures = append(failures, how(s.running[i]))
 		s.cpu += s.running[i].cpu()
 	}
+
 	s.running = nil
 	return errors.Join(failures...)
 }
@@ -157,30 +164,37 @@ func (s *Server) Ctl(ctx context.Context, arguments ...string) (string, error) {
 	if s.Control == "" {
 		return "", ErrNotOurs
 	}
+
 	cmd := exec.CommandContext(ctx, s.Control, arguments...)
 	cmd.SysProcAttr = command{}.attributes()
+
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("services: %s %v: %w: %s", s.Control, arguments, err, out)
 	}
+
 	return string(out), nil
 }
 
 // first sets up and starts the server. For an external server, it only waits for a response.
 func (s *Server) first(ctx context.Context, log io.Writer) error {
 	began := time.Now()
+
 	if s.node == nil {
 		if err := s.answers(ctx, 30*time.Second); err != nil {
 			return fmt.Errorf("services: %s is set but the server does not answer; start it or unset the variable: %w", s.kind.variable, err)
 		}
 		return nil
 	}
+
 	if err := s.node.prepare(ctx); err != nil {
 		return s.failed(err)
 	}
+
 	if err := s.Start(ctx); err != nil {
 		return err
 	}
+
 	_, _ = fmt.Fprintf(log, "services: %s at %s after %.1fs\n", s.Name(), s.URL, time.Since(began).Seconds())
 	return nil
 }
@@ -190,15 +204,18 @@ func (s *Server) last() error {
 	if s.node == nil {
 		return nil
 	}
+
 	// The data is about to be deleted, so a local server needs no clean shutdown.
 	stop := s.Kill
 	if s.node.kill != nil {
 		stop = s.Stop // "docker compose kill" may fail for a container that is not running
 	}
+
 	failures := []error{stop()}
 	for _, c := range s.node.teardown {
 		failures = append(failures, c.finish(context.Background(), s.node.log))
 	}
+
 	return errors.Join(failures...)
 }
 
@@ -210,18 +227,22 @@ func (s *Server) answers(ctx context.Context, within time.Duration) error {
 func (s *Server) poll(ctx context.Context, within time.Duration, ready func(ctx context.Context, url string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
+
 	for {
 		err := ready(ctx, s.URL)
 		if err == nil {
 			return nil
 		}
+
 		for _, p := range s.running {
 			if p.ended() {
 				return fmt.Errorf("%s ended by itself (%s)", p, p.cmd.ProcessState)
 			}
 		}
+
 		select {
 		case <-again.C:
 		case <-ctx.Done():
@@ -239,6 +260,7 @@ func (s *Server) failed(err error) error {
 	if s.kind.bin != "" {
 		err = fmt.Errorf("%w (binaries from %s; select others with %s)", err, s.kind.bin, s.kind.binaries.variable)
 	}
+
 	text, _ := os.ReadFile(s.node.log)
 	return fmt.Errorf("services: %s did not start: %w; it printed:\n%s", s.Name(), err, tail(string(text), 20))
 }

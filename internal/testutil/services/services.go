@@ -55,17 +55,21 @@ func Start(ctx context.Context, options Options) (*Running, error) {
 	if options.Log == nil {
 		options.Log = io.Discard
 	}
+
 	chosen, err := choose(options.Only)
 	if err != nil {
 		return nil, err
 	}
+
 	if !options.Private {
 		leaveBroker(options.Log)
 	}
+
 	running := &Running{log: options.Log, logCPU: options.LogCPU}
 	if err := running.start(ctx, chosen, options); err != nil {
 		return nil, errors.Join(err, running.Stop())
 	}
+
 	return running, nil
 }
 
@@ -85,9 +89,11 @@ func (r *Running) start(ctx context.Context, chosen []kind, options Options) err
 	if err != nil {
 		return err
 	}
+
 	if err := p.resolve(ctx, options); err != nil {
 		return err
 	}
+
 	for i := range p {
 		server, err := r.build(ctx, p[i:], options)
 		if err != nil {
@@ -95,6 +101,7 @@ func (r *Running) start(ctx context.Context, chosen []kind, options Options) err
 		}
 		r.servers = append(r.servers, server)
 	}
+
 	return r.startAll(ctx, options.Log)
 }
 
@@ -102,6 +109,7 @@ func (r *Running) start(ctx context.Context, chosen []kind, options Options) err
 func (r *Running) startAll(ctx context.Context, log io.Writer) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var once sync.Once
 	var group sync.WaitGroup
 	starts := map[string]func() error{}
@@ -116,7 +124,9 @@ func (r *Running) startAll(ctx context.Context, log io.Writer) (err error) {
 			}
 			return server.first(ctx, log)
 		})
+
 		starts[server.Name()] = start
+
 		group.Go(func() {
 			if failure := start(); failure != nil {
 				once.Do(func() { err = failure })
@@ -124,6 +134,7 @@ func (r *Running) startAll(ctx context.Context, log io.Writer) (err error) {
 			}
 		})
 	}
+
 	group.Wait()
 	return err
 }
@@ -134,24 +145,29 @@ func (r *Running) build(ctx context.Context, remaining plan, options Options) (_
 	if k.external != "" {
 		return &Server{kind: *k, URL: k.external}, nil
 	}
+
 	if r.dir == nil {
 		if r.dir, err = newDirectory(); err != nil {
 			return nil, err
 		}
 	}
+
 	var behind string
 	if server := r.Server(k.behind); server != nil {
 		behind = server.URL
 	}
+
 	if k.bin == "" {
 		server, reason := composeServer(ctx, r.dir.path, *k, behind)
 		if reason == nil {
 			return server, nil
 		}
+
 		if err := remaining.useLocal(ctx, reason, options); err != nil {
 			return nil, errors.Join(reason, err)
 		}
 	}
+
 	return localServer(r.dir.path, *k, behind)
 }
 
@@ -177,6 +193,7 @@ func (r *Running) Environment() []string {
 			external = append(external, server.Name())
 		}
 	}
+
 	return append(variables, ExternalVariable+"="+strings.Join(external, ","))
 }
 
@@ -187,17 +204,20 @@ func (r *Running) Stop() error {
 	for i, server := range r.servers {
 		group.Go(func() { failures[i] = server.last() })
 	}
+
 	group.Wait()
 	for _, server := range r.servers {
 		if r.logCPU && server.kind.bin != "" && server.cpu > 0 { // a container's CPU time is unknown
 			_, _ = fmt.Fprintf(r.log, "services: %s used %.1f CPU seconds\n", server.Name(), server.cpu.Seconds())
 		}
 	}
+
 	r.servers = nil
 	if r.dir != nil {
 		failures = append(failures, r.dir.remove())
 		r.dir = nil
 	}
+
 	return errors.Join(failures...)
 }
 
@@ -205,6 +225,7 @@ func choose(only []string) ([]kind, error) {
 	if len(only) == 0 {
 		return kinds, nil
 	}
+
 	kinds := append(slices.Clone(kinds), moto, kafka)
 	var chosen []kind
 	for _, name := range only {
@@ -212,12 +233,14 @@ func choose(only []string) ([]kind, error) {
 		if i < 0 {
 			return nil, fmt.Errorf("services: no server is called %q; there are %s", name, strings.Join(names(kinds), ", "))
 		}
+
 		chosen = append(chosen, kinds[i])
 		if behind := kinds[i].behind; behind != "" && !slices.Contains(only, behind) {
 			only = append(only, behind)
 			return choose(only)
 		}
 	}
+
 	slices.SortFunc(chosen, func(a, b kind) int { return slices.Index(names(kinds), a.name) - slices.Index(names(kinds), b.name) })
 	return chosen, nil
 }

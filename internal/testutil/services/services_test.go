@@ -19,6 +19,7 @@ import (
 func TestFreePortsAreDistinctAndCanBeListenedOn(t *testing.T) {
 	ports, err := freePorts(20)
 	require.NoError(t, err)
+
 	seen := map[int]bool{}
 	for _, port := range ports {
 		assert.False(t, seen[port], "port %d twice", port)
@@ -26,6 +27,7 @@ func TestFreePortsAreDistinctAndCanBeListenedOn(t *testing.T) {
 		listener, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 		require.NoError(t, err)
 		require.NoError(t, listener.Close())
+
 		if runtime.GOOS == "linux" {
 			_, free := reserve(port)
 			assert.False(t, free, "another process may take port %d before the server does", port)
@@ -49,11 +51,13 @@ func TestBrokerOfTheCommandLineIsLeftAlone(t *testing.T) {
 	const production = "amqp://guest:secret@127.0.0.1:1/"
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // prevents any server from starting
+
 	for also, used := range map[string]bool{"WATERMILL_INBOX_DSN": false, PostgresVariable: true, ExternalVariable: true} {
 		for _, own := range []string{PostgresVariable, ExternalVariable} {
 			t.Setenv(own, "") // restores the variable after the test
 			require.NoError(t, os.Unsetenv(own))
 		}
+
 		t.Setenv(AMQPVariable, production)
 		t.Setenv(also, "postgres://127.0.0.1:1/")
 		_, err := Start(ctx, Options{Only: []string{"rabbitmq"}})
@@ -98,6 +102,7 @@ func TestAbandonedDirectoriesAreDeletedAndLiveOnesKept(t *testing.T) {
 	removeAbandoned()
 	assert.DirExists(t, live.path)
 	assert.NoDirExists(t, abandoned.path)
+
 	require.NoError(t, live.remove())
 	assert.NoDirExists(t, live.path)
 }
@@ -119,10 +124,12 @@ func TestFailedStartSaysWhatTheServerPrintedAndLeavesNothing(t *testing.T) {
 	}
 	helper := shell("exec sleep 1000")
 	helper.crashSignal = 15
+
 	s := &Server{
 		kind: kind{name: "example", ping: func(context.Context, string) error { return assert.AnError }},
 		node: &node{log: filepath.Join(dir, "log"), run: []command{helper, shell("echo the reason; exit 3")}},
 	}
+
 	err := s.Start(t.Context())
 	require.ErrorContains(t, err, "services: example did not start: sh ended by itself (exit status 3); it printed:\nthe reason")
 	assert.Empty(t, s.running)
@@ -141,9 +148,11 @@ func TestPoolerLeadsToThePostgresItIsGiven(t *testing.T) {
 	require.NoError(t, err)
 	assert.Contains(t, text, "* = host=db.example port=5433 user=me password='it''s'\n")
 	assert.Contains(t, text, "listen_port = 1234\n")
+
 	text, err = pgbouncerConfig(1, "postgres://me@db.example/")
 	require.NoError(t, err)
 	assert.Contains(t, text, "* = host=db.example port=5432 user=me\n")
+
 	_, err = pgbouncerConfig(1, "host=db.example user=me")
 	require.ErrorContains(t, err, PostgresVariable)
 }
@@ -160,6 +169,7 @@ func TestRedisIsAskedAsItsURLSays(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = server.Close() }()
+
 	host := server.Addr().String()
 	for _, c := range []struct{ address, asks, answers, fault string }{
 		{"redis://" + host, "*1\r\n$4\r\nPING\r\n", "+PONG\r\n", ""},
@@ -178,13 +188,16 @@ func TestRedisIsAskedAsItsURLSays(t *testing.T) {
 			asked <- string(text)
 			_ = connection.Close()
 		}()
+
 		err := pingRedis(t.Context(), c.address)
 		if c.fault == "" {
 			require.NoError(t, err, c.address)
 		} else {
 			require.ErrorContains(t, err, c.fault)
 		}
+
 		assert.Equal(t, c.asks, <-asked)
 	}
+
 	require.ErrorContains(t, pingRedis(t.Context(), "localhost:6379"), "redis://user:password@host:port")
 }

@@ -27,6 +27,7 @@ func (s *Server) Version(ctx context.Context) (string, error) {
 	if s.kind.version == nil {
 		return "", fmt.Errorf("services: %s does not report a version", s.Name())
 	}
+
 	return versionNumber(s.kind.version(ctx, s.URL))
 }
 
@@ -76,22 +77,27 @@ func redisVersion(ctx context.Context, address string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	connection, err := (&net.Dialer{}).DialContext(ctx, "tcp", parsed.Host)
 	if err != nil {
 		return "", err
 	}
 	defer func() { _ = connection.Close() }()
+
 	if err := connection.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		return "", err
 	}
+
 	if _, err := connection.Write([]byte("INFO server\r\nQUIT\r\n")); err != nil {
 		return "", err
 	}
+
 	lines := bufio.NewScanner(connection)
 	for lines.Scan() {
 		if version, found := strings.CutPrefix(lines.Text(), "redis_version:"); found {
 			return version, nil
 		}
 	}
+
 	return "", errors.Join(lines.Err(), errors.New("the reply to INFO has no redis_version"))
 }

@@ -32,18 +32,22 @@ func (l *Logger) Has(level string, parts ...string) bool { return l.Count(level,
 func (l *Logger) Count(level string, parts ...string) (n int) {
 	l.sink.mu.Lock()
 	defer l.sink.mu.Unlock()
+
 next:
 	for _, line := range l.sink.lines {
 		if !strings.HasPrefix(line, level+" ") {
 			continue
 		}
+
 		for _, part := range parts {
 			if !strings.Contains(line, part) {
 				continue next
 			}
 		}
+
 		n++
 	}
+
 	return n
 }
 
@@ -59,11 +63,14 @@ func (l *Logger) write(level, msg string, err error, fields watermill.LogFields)
 	if err != nil {
 		line += fmt.Sprintf(" err=%q", fmt.Sprint(err)) // watermill-amqp can pass a nil pointer, whose Error method panics
 	}
+
 	for k, v := range l.fields.Add(fields) {
 		line += fmt.Sprintf(" %s=%v", k, v)
 	}
+
 	l.sink.mu.Lock()
 	defer l.sink.mu.Unlock()
+
 	l.sink.lines = append(l.sink.lines, line)
 }
 

@@ -67,12 +67,14 @@ type Set struct {
 func (s *Set) OfTopic(topic string) *Scan {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.byTopic == nil {
 		s.byTopic = map[string]*Scan{}
 	}
 	if s.byTopic[topic] == nil {
 		s.byTopic[topic] = &Scan{}
 	}
+
 	return s.byTopic[topic]
 }
 
@@ -80,11 +82,13 @@ func (s *Set) OfTopic(topic string) *Scan {
 func (s *Set) OfFilter(filter storage.TopicFilter) *FilterScan {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, scan := range s.filtered {
 		if scan.filter == filter {
 			return scan
 		}
 	}
+
 	scan := &FilterScan{filter: filter, queued: map[string]bool{}}
 	s.filtered = append(s.filtered, scan)
 	return scan

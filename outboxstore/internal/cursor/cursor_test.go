@@ -19,6 +19,7 @@ func TestScan(t *testing.T) {
 	rewind := func(due int64) step { return func(s *scenario) { s.set.Rewind(due) } }
 	byDueTime := func(complete bool) step { return func(s *scenario) { s.scan().SeenByDueTime(nil, complete, s.now) } }
 	sparse := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Sparse) } }
+
 	shortcuts := func(want bool) step { return func(s *scenario) { s.Equal(want, s.scan().Next(s.now).Shortcuts) } }
 	allKeys := func(s *scenario) { s.scan().ScannedKeys(nil, "", "", 0, s.now) }
 	row := Row{Due: 50 * second}
@@ -59,14 +60,17 @@ func TestSlowFullClaims(t *testing.T) {
 			p := s.scan().Next(s.now)
 			s.Equal(wantFull, p.Full)
 			s.Equal(wantFull, p.KeysFrom == NoKeyMark)
+
 			s.now = s.now.Add(took)
 			if p.Full {
 				s.scan().ScannedKeys(nil, "", "", 1000, s.now)
 			}
+
 			s.scan().Seen([]Row{{Due: 50 * second}}, "")
 			s.scan().Finish(p, took, true, s.now)
 		}
 	}
+
 	busyFor := func(seconds int) step {
 		return func(s *scenario) {
 			for range seconds {
@@ -74,6 +78,7 @@ func TestSlowFullClaims(t *testing.T) {
 			}
 		}
 	}
+
 	slow := takes(200*time.Millisecond, true)
 	verySlow := takes(time.Minute, true)
 	rules{
@@ -103,6 +108,7 @@ func TestKeyMark(t *testing.T) {
 	oldest := func(seq int64, rows ...Row) step {
 		return func(s *scenario) { s.scan().ScannedKeys(rows, "", "", seq, s.now) }
 	}
+
 	commits := func(seq int64) step { return func(s *scenario) { s.set.RewindKeys(seq) } }
 	part := func(after, stopped string, seq int64) step {
 		return func(s *scenario) { s.scan().ScannedKeys(nil, after, stopped, seq, s.now) }
@@ -134,10 +140,12 @@ func TestFilterScan(t *testing.T) {
 	}
 	searches := func(want bool) step { return func(s *scenario) { begin(s); s.Equal(want, s.pos.Search, "search") } }
 	examines := func(keys ...string) step { return func(s *scenario) { begin(s); s.ElementsMatch(keys, s.pos.Queued) } }
+
 	finds := func(r FilterResult) step {
 		r.Clock = 100 * second
 		return func(s *scenario) { s.more = s.set.OfFilter(orders).Finish(s.pos, r, s.now) }
 	}
+
 	keysFrom := func(want int64) step { return func(s *scenario) { searches(true)(s); s.Equal(want, s.pos.KeysFrom) } }
 	more := func(want bool) step { return func(s *scenario) { s.Equal(want, s.more, "more") } }
 	queue := func(keys ...string) step { return func(s *scenario) { s.set.Enqueue(keys) } }
@@ -147,10 +155,12 @@ func TestFilterScan(t *testing.T) {
 	const slow = 100 * time.Millisecond
 	slowSearch := finds(FilterResult{SearchTook: slow})
 	slowMarkedSearch := finds(FilterResult{SearchTook: slow, CanMark: true, Oldest: 1000})
+
 	page := make([]string, MaxKeys)
 	for i := range page {
 		page[i] = fmt.Sprint(i)
 	}
+
 	rules{
 		"claims skip the rows that a full claim has read": {full, nothing, more(false), resumes, after(time.Second), full},
 		"a resumed claim advances the scan":               {full, nothing, resumes, finds(FilterResult{Rows: []Row{{Due: 200 * second}}}), from(199 * second)},

@@ -91,25 +91,32 @@ func (s *FilterScan) Encoded(encode func(storage.TopicFilter) string) string {
 func (s *FilterScan) Next(now time.Time) FilterPosition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p := FilterPosition{From: s.mark - markLag.Microseconds(), AfterKey: s.cursor}
 	p.Full = s.mark == 0 || !now.Before(s.fullAt)
 	if p.Full {
 		p.From = beforeAnyDue
 	}
+
 	s.rewound = math.MaxInt64
+
 	// A concurrent Finish may have set searchAt after the caller read now, which is not a cooldown.
 	allowed := !s.cooling || !now.Before(s.searchAt)
+
 	// While the queue has enough work, search only often enough that no key is starved.
 	p.Search = allowed && (len(s.queue) < MaxKeys/2 || now.Sub(s.searchAt) >= FullEvery)
 	if p.Search {
 		p.KeysFrom = s.keys.next(now)
 	}
+
 	n := min(len(s.queue), MaxKeys)
 	p.Queued = s.queue[:n:n]
 	s.queue = s.queue[n:]
+
 	for _, key := range p.Queued {
 		delete(s.queued, key)
 	}
+
 	return p
 }
 
@@ -125,12 +132,14 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 			newest = max(newest, row.Due)
 		}
 	}
+
 	if filled { // the other keys may have rows that did not fit
 		s.Enqueue(slices.DeleteFunc(p.Keys(r.Found), func(key string) bool { return leased[key] }))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	switch {
 	case !p.Full && !filled && s.crowded: // there is now room for the rows that were left
 		s.mark = 0
@@ -146,8 +155,10 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 		s.mark = r.Clock
 		s.crowded = filled
 	}
+
 	s.mark = min(s.mark, s.rewound)
 	s.keys.seen(r.Rows)
+
 	if p.Search {
 		s.cursor = ""
 		s.searchAt = now
@@ -160,6 +171,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 			if marks {
 				s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
 			}
+
 			// A new mark may make the next search cheap, so cool down only if that has failed before.
 			s.slow = slow && (s.slow || !marks || s.keys.seq <= 0)
 			if s.slow {
@@ -168,6 +180,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 			}
 		}
 	}
+
 	return more || len(s.queue) > 0 || (p.Search && (p.AfterKey != "" || s.cursor != ""))
 }
 

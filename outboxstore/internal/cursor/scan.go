@@ -71,6 +71,7 @@ func (s *Scan) next(now time.Time) Position {
 		s.mark = min(s.mark, s.rewound)
 		s.rewound = 0
 	}
+
 	cooling := now.Before(s.coolUntil) && now.Before(s.busyUntil)
 	periodic := s.full.IsZero() || (now.Sub(s.full) >= FullEvery && !cooling)
 	if periodic {
@@ -78,14 +79,17 @@ func (s *Scan) next(now time.Time) Position {
 		s.noShortcuts = false
 		s.keys.expires = now
 	}
+
 	p := Position{
 		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic, periodic: periodic,
 		KeysFrom: s.keys.next(now), Expected: s.found, Keyed: s.keyed, Sparse: now.Before(s.sparseUntil),
 	}
+
 	p.Shortcuts = !periodic && !s.noShortcuts && s.found > 0 && now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
 	if p.Full {
 		p.From = beforeAnyDue
 	}
+
 	return p
 }
 
@@ -96,9 +100,11 @@ func (s *Scan) next(now time.Time) Position {
 func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if found {
 		s.busyUntil = now.Add(FullEvery)
 	}
+
 	if p.periodic {
 		s.coolUntil = now.Add(cooldown(min(took, s.fullTook)))
 		s.fullTook = took
@@ -188,6 +194,7 @@ func (s *Scan) Rewind(due int64) {
 func (s *Scan) advance(rows []Row) {
 	s.found = cmp.Or(len(rows), s.found)
 	s.keys.seen(rows)
+
 	for _, c := range rows {
 		if c.Key == "" {
 			s.mark = max(s.mark, c.Due)

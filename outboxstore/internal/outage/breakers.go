@@ -54,12 +54,14 @@ func NewBreakers(cfg Config) *Breakers {
 func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	t, found := b.topics[topic]
 	if !found {
 		clearIfFull(b.topics, maxTopics)
 		t = &breaker{}
 		b.topics[topic] = t
 	}
+
 	if now.After(t.until) { // while open, results of in-flight calls do not extend the backoff
 		// The topic's deferred rows are claimed again after each backoff, in groups. For a very large
 		// backlog, raise the maximum backoff to the time that all groups take, so that these claims
@@ -71,10 +73,12 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 		t.deferred = 0
 		t.rows.probed(now)
 	}
+
 	log = now.Sub(t.logged) > time.Minute
 	if log {
 		t.logged = now
 	}
+
 	return log
 }
 
@@ -100,16 +104,20 @@ func (b *Breakers) IsOpen(topic string, now time.Time) bool {
 func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	clearIfFull(b.deferred, maxRows)
 	if b.onlyDeferred(row) {
 		b.deferred[row.Seq] = row.Attempt
 	}
+
 	t, found := b.topics[row.Topic]
 	if !found {
 		return 0
 	}
+
 	wait := min(max(t.until.Sub(now), 0)+t.spread(), b.cfg.MaxRetry)
 	t.deferred++
+
 	tried := t.rows.record(row.Seq, failed, now.Add(wait+b.yield))
 	stalled := t.trips > stalledAfter
 	switch {
@@ -123,6 +131,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	case t.several && failed:
 		wait += b.cfg.MinRetry
 	}
+
 	return wait
 }
 

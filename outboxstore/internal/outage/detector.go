@@ -72,14 +72,18 @@ func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.
 		d.firstFailure = failure.First
 		d.failures++
 	}
+
 	tripped = d.failures >= Probes && d.trip()
+
 	// A single failing row must not fail readiness. An unready service may get no more traffic, so
 	// no other row would ever show that the broker is available.
 	d.severalRows = d.severalRows || (d.lastSeq != 0 && d.lastSeq != seq)
 	d.lastSeq = seq
+
 	if d.trips > 0 && d.severalRows {
 		d.failReadiness(err, now)
 	}
+
 	return tripped
 }
 
@@ -99,6 +103,7 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 	if d.down {
 		if d.backoffEnd.IsZero() {
 			steps := d.trips - 1 - d.shortBackoffs
+
 			// If the most recent failure was that row's first, the apparent outage may be just a
 			// series of bad messages. Use the shortest backoff, to reach the rows behind them
 			// quickly.
@@ -107,14 +112,18 @@ func (d *Detector) ClaimDelay(now time.Time) time.Duration {
 				d.firstFailure = false
 				d.shortBackoffs++
 			}
+
 			d.backoffEnd = now.Add(d.cfg.backoff(steps))
 		}
+
 		if wait := d.backoffEnd.Sub(now); wait > 0 {
 			return wait
 		}
+
 		d.down = false
 		d.failures = 0
 	}
+
 	d.backoffEnd = time.Time{}
 	return 0
 }

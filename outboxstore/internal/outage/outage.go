@@ -68,6 +68,7 @@ func Backoff(low, high time.Duration, steps int) time.Duration {
 			d = high
 		}
 	}
+
 	d = min(d, high)
 	return min(high, d-d/5+rand.N(d/5*2+1))
 }

@@ -73,6 +73,7 @@ func TestBackoff(t *testing.T) {
 		for range 100 {
 			got = append(got, Backoff(100, 1000, steps))
 		}
+
 		require.GreaterOrEqual(t, slices.Min(got), want.from, "%d steps", steps)
 		require.LessOrEqual(t, slices.Max(got), want.to, "%d steps", steps)
 		require.Less(t, slices.Min(got), slices.Max(got), "%d steps have no jitter", steps)
@@ -84,15 +85,18 @@ func TestStateIsLimited(t *testing.T) {
 	b := NewBreakers(testConfig)
 	th := NewThrottle(testConfig)
 	th.topics["orders"] = &topicThrottle{first: gate{until: now.Add(time.Second)}}
+
 	for seq := range int64(maxRows + 1) {
 		th.Delay(order(maxRows+1+seq, 1), testWorkers, now)
 	}
+
 	for seq := range int64(maxRows + 1) {
 		row := Row{Seq: seq, Topic: fmt.Sprint(seq), Attempt: 1}
 		b.Open(row.Topic, now)
 		b.Defer(row, true, now)
 		th.Failed(row, now, now)
 	}
+
 	require.LessOrEqual(t, max(len(b.topics), len(th.topics)), maxTopics)
 	require.LessOrEqual(t, max(len(b.deferred), len(th.failed), len(th.untried)), maxRows)
 }

@@ -67,6 +67,7 @@ func (th *Throttle) Published(row Row, now time.Time) {
 			t.mixed = now
 		}
 	}
+
 	delete(th.failed, row.Seq)
 	delete(th.untried, row.Seq)
 	th.successes++
@@ -84,15 +85,18 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 		t = &topicThrottle{}
 		th.topics[row.Topic] = t
 	}
+
 	t.failures = t.failures + 1
 	t.last = now
 	t.cost = now.Sub(started)
 
 	_, seen := th.failed[row.Seq]
+
 	failed, known := th.history(row)
 	if !known {
 		delete(th.healthy, row.Topic)
 	}
+
 	expected := known || (t.failures > Probes && (now.Sub(t.mixed) < healthyFor || th.anyHealthy(now)))
 	switch {
 	case expected && failed:
@@ -100,12 +104,14 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	case expected && !th.reserved(row):
 		t.first.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
 	}
+
 	delete(th.untried, row.Seq)
 	if known {
 		th.failed[row.Seq] = -1 // below any count of successes, so the row stays known
 	} else {
 		th.failed[row.Seq] = th.successes
 	}
+
 	return Failure{Expected: expected, First: !seen}
 }
 
@@ -123,25 +129,31 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 	if !found {
 		return 0, false
 	}
+
 	switch failed, _ := th.history(row); {
 	case failed && t.retry.closed(now):
 		delay = th.cfg.RetryDelay(row)
+
 	case !failed && t.first.closed(now) && !th.reserved(row):
 		clearIfFull(th.untried, maxRows)
+
 		// Schedule the untried rows one after another, spaced so that their publish calls occupy
 		// half of the workers. The schedule reaches at most MaxBackoff ahead, so that publishing
 		// resumes soon after the outage. A row that does not fit is delayed by MaxBackoff, and may
 		// then be delayed again.
 		delay = max(t.reservation.Sub(now), 0) + 2*t.cost/time.Duration(workers)
 		th.untried[row.Seq] = delay < th.cfg.MaxBackoff
+
 		if delay < th.cfg.MaxBackoff {
 			t.reservation = now.Add(delay)
 		} else {
 			delay = th.cfg.MaxBackoff
 		}
+
 	default:
 		return 0, false
 	}
+
 	// Space the due times of delayed rows 1 ms apart, up to MaxRetry ahead. A large backlog that
 	// became due all together would delay other topics.
 	queued := min(max(th.slot.Sub(now), 0)+groupInterval/groupSize, th.cfg.MaxRetry)
@@ -195,19 +207,23 @@ func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff
 	if g.closed(now) {
 		return
 	}
+
 	if started.Sub(g.last) > minBackoff { // occasional failures need no throttling
 		g.fails = 0
 		g.spent = 0
 	}
+
 	g.fails = g.fails + 1
 	g.spent = g.spent + now.Sub(started)
 	g.last = now
+
 	if g.fails < Probes {
 		return
 	}
 	if published > g.published {
 		g.closings = 0
 	}
+
 	// Delay the rows for at least as long as the failed calls took, up to maxBackoff. Slow failures
 	// then leave the workers time for other rows.
 	g.until = now.Add(max(Backoff(minBackoff, maxBackoff, g.closings), min(g.spent, maxBackoff)))

@@ -9,6 +9,7 @@ func TestThrottle(t *testing.T) {
 	const quick = 40 * time.Millisecond
 	mail := Row{Seq: 1000, Topic: "mail", Attempt: 1}
 	rejected := Row{Seq: 1001, Topic: "orders", Attempt: 2, Rejections: 1}
+
 	unexplained := Failure{First: true}
 	explained := Failure{First: true, Expected: true}
 	mayDelay := func(want bool) step { return func(s *scenario) { s.Equal(want, s.throttle.MayDelay("orders")) } }

@@ -65,6 +65,7 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 	if location == nil {
 		location = time.UTC
 	}
+
 	words := strings.Fields(expression)
 	switch text := strings.ToLower(strings.Join(words, " ")); {
 	case text == "@midnight":
@@ -82,28 +83,33 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		return nil, errors.New(`has "?" outside the day fields, because a 6-field expression starts with seconds; ` +
 			`use "*", or convert an EventBridge expression by removing the year and writing weekdays as names`)
 	}
+
 	for i, word := range words {
 		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })
 		if len(words) > 1 && ((i != month && monthName.MatchString(word)) || (i != weekday && weekdayName.MatchString(word))) {
 			return nil, fieldError(i, word)
 		}
 	}
+
 	segments, err := gronx.Segments(strings.Join(words, " "))
 	if err != nil || len(segments) != len(fields) { // gronx takes four digits in the last field for a year
 		return nil, errors.New("must not contain a year; use 5 fields, or 6 with leading seconds")
 	}
+
 	c := &Cron{fields: segments, location: location}
 	c.fields[weekday] = untilSunday.ReplaceAllString(c.fields[weekday], "$1-7")
 	for i := range c.fields {
 		if c.fields[i] == "?" {
 			c.fields[i] = "*"
 		}
+
 		for term := range strings.SplitSeq(c.fields[i], ",") {
 			if !validTerm(i, term) {
 				return nil, fieldError(i, words[i]) // macros are valid, so words has every field
 			}
 		}
 	}
+
 	for n := range 60 {
 		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
 		for field, value := range map[int]int{second: n, minute: n, hour: at.Hour(), month: int(at.Month())} {
@@ -112,9 +118,11 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 			}
 		}
 	}
+
 	if c.Next(time.Now()).IsZero() {
 		return nil, errors.New("never fires; choose a date and time that exist")
 	}
+
 	return c, nil
 }
 
@@ -129,6 +137,7 @@ func validTerm(field int, term string) bool {
 	if parts == nil {
 		return f.special != nil && f.special.MatchString(term)
 	}
+
 	number := func(text string, missing int) int {
 		if text == "" {
 			return missing
@@ -136,6 +145,7 @@ func validTerm(field int, term string) bool {
 		n, _ := strconv.Atoi(text) // an overflow returns the largest int
 		return n
 	}
+
 	from := number(parts[1], f.min)
 	to := number(parts[2], f.max)
 	step := number(parts[3], 1)

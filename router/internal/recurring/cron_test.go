@@ -40,6 +40,7 @@ func TestF4_Ticks(t *testing.T) {
 		require.NoError(t, err, c.cron)
 		tick, err := time.Parse(time.RFC3339, c.after)
 		require.NoError(t, err)
+
 		for want := range strings.FieldsSeq(c.want) {
 			tick = cron.Next(tick)
 			assert.Equal(t, want, tick.In(cron.location).Format("01-02T15:04:05-07"), c.cron)
@@ -88,6 +89,7 @@ func randomField(r *rand.Rand, low, high int) (text string, values map[int]bool)
 			values[v] = true
 		}
 	}
+
 	switch step := 2 + r.IntN(4); r.IntN(5) {
 	case 0, 1:
 		add(low, high, 1)
@@ -96,6 +98,7 @@ func randomField(r *rand.Rand, low, high int) (text string, values map[int]bool)
 		add(low, high, step)
 		return fmt.Sprint("*/", step), values
 	}
+
 	terms := make([]string, 1+r.IntN(3))
 	for i := range terms {
 		from := low + r.IntN(1+r.IntN(high-low+1)) // clocks change in the early hours
@@ -111,8 +114,10 @@ func randomField(r *rand.Rand, low, high int) (text string, values map[int]bool)
 		default:
 			terms[i] = fmt.Sprintf("%d-%d/%d", from, to, step)
 		}
+
 		add(from, to, step)
 	}
+
 	return strings.Join(terms, ","), values
 }
 
@@ -120,16 +125,19 @@ func randomField(r *rand.Rand, low, high int) (text string, values map[int]bool)
 func TestF4_NextMatchesBruteForce(t *testing.T) {
 	r := rand.New(rand.NewPCG(44, 3))
 	compared := 0
+
 	var zones []*time.Location
 	for _, name := range []string{"UTC", "Europe/Berlin", "America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe"} {
 		zones = append(zones, zone(t, name))
 	}
+
 	for range 150 {
 		var text [5]string
 		var values [5]map[int]bool
 		for i, bounds := range [][2]int{{0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 7}} {
 			text[i], values[i] = randomField(r, bounds[0], bounds[1])
 		}
+
 		star := func(i int) bool { return text[i][0] == '*' }
 		matches := func(wall time.Time) bool {
 			if !values[0][wall.Minute()] || !values[1][wall.Hour()] || !values[3][int(wall.Month())] {
@@ -138,15 +146,18 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 			day, weekday := values[2][wall.Day()], values[4][int(wall.Weekday())] || (wall.Weekday() == 0 && values[4][7])
 			return (day && weekday) || (!star(2) && !star(4) && (day || weekday))
 		}
+
 		location := zones[r.IntN(len(zones))]
 		wall := func(t time.Time) time.Time {
 			_, offset := t.In(location).Zone()
 			return t.UTC().Add(time.Duration(offset) * time.Second)
 		}
+
 		around := time.Date(2024+r.IntN(20), 1, r.IntN(365), 0, 0, 0, 0, time.UTC)
 		if _, change := around.In(location).ZoneBounds(); !change.IsZero() {
 			around = change.UTC()
 		}
+
 		from := around.Add(-26 * time.Hour)
 		until := around.Add(26 * time.Hour)
 
@@ -158,6 +169,7 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 				reached = reached.Add(time.Minute)
 				fires = fires || matches(reached)
 			}
+
 			if star(0) || star(1) {
 				fires = matches(wall(at))
 			}
@@ -165,6 +177,7 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 				want = append(want, at)
 			}
 		}
+
 		expression := strings.Join(text[:], " ")
 		cron, err := ParseCron(expression, location)
 		if err != nil {
@@ -172,9 +185,11 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 			require.Empty(t, want, expression)
 			continue
 		}
+
 		require.Equal(t, want, append([]time.Time{}, cron.last(len(want)+1, from, until)...), "%q in %s around %s", expression, location, around)
 		compared += len(want)
 	}
+
 	require.Greater(t, compared, 5000)
 }
 

@@ -30,13 +30,16 @@ func (s *Schedule) definition() definition {
 	for t := probeFrom; t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
 		offsets = fmt.Appendln(offsets, int(s.Cron.offset(t).Seconds()))
 	}
+
 	d := definition{
 		name: s.Name, cron: strings.Join(s.Cron.fields, " "),
 		zone: digest(offsets), topic: digest([]byte(s.Topic)), payload: digest(s.Payload),
 	}
+
 	if s.Service != "" {
 		d.name = s.Service + "/" + s.Name
 	}
+
 	return d
 }
 
@@ -63,11 +66,13 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 	if other == nil || other.values != s.Cron.values {
 		return false
 	}
+
 	for t := probeFrom; other != s.Cron && t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
 		if other.matchesDay(t) != s.Cron.matchesDay(t) {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -85,9 +90,11 @@ func (s *Schedule) follow(previous definition, now time.Time) {
 	if s.hasTicksOf(previous) {
 		return
 	}
+
 	s.own.since = now
 	s.carried = nil
 	logChanged.Log(s.Logger, watermill.LogFields{"previous": previous.cron, "since": now.Format(time.RFC3339)})
+
 	old := s.cronOf(previous)
 	for _, tick := range s.Cron.last(int(grace/time.Second), latest(previous.since, now.Add(-grace)), now) {
 		if old != nil && old.Next(tick.Add(-time.Second)).Equal(tick) {

@@ -17,6 +17,7 @@ const horizonYears = 41
 func (c *Cron) Next(after time.Time) time.Time {
 	fixed := !c.wildcard(minute) && !c.wildcard(hour)
 	limit := after.AddDate(horizonYears, 0, 0)
+
 	// Each iteration searches one period with a constant UTC offset. Wall-clock times are
 	// represented as UTC times.
 	for t := after.UTC().Truncate(time.Second).Add(time.Second); t.Before(limit); {
@@ -26,6 +27,7 @@ func (c *Cron) Next(after time.Time) time.Time {
 		} else if !end.After(t) { // ZoneBounds can end a leap year one day early
 			end = t.Add(time.Hour)
 		}
+
 		offset := c.offset(t)
 		from := t.Add(offset)
 		if fixed && !start.IsZero() {
@@ -35,11 +37,14 @@ func (c *Cron) Next(after time.Time) time.Time {
 				from = reached
 			}
 		}
+
 		if wall, found := c.nextWall(from, end.UTC().Add(offset)); found {
 			return latest(t, wall.Add(-offset))
 		}
+
 		t = end.UTC()
 	}
+
 	return time.Time{}
 }
 
@@ -71,6 +76,7 @@ func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
 			return t, true
 		}
 	}
+
 	return time.Time{}, false
 }
 
@@ -91,9 +97,11 @@ func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
 		for t := c.Next(from); !t.IsZero() && !t.After(until); t = c.Next(t) {
 			found = append(found, t)
 		}
+
 		ticks = slices.Concat(found, ticks)
 		until = from
 	}
+
 	return ticks[max(0, len(ticks)-n):]
 }
 

@@ -38,20 +38,24 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 	if s.own.name == "" {
 		s.own = s.definition()
 	}
+
 	stored, defineErr := s.Store.definitions(ctx, s.Name)
 	if defineErr != nil && !errors.Is(defineErr, errors.ErrUnsupported) {
 		return p, defineErr
 	}
+
 	p.names = []string{s.own.name}
 	if p.now, p.done, err = s.Store.progress(ctx, s.own.name); err != nil {
 		return p, err
 	}
+
 	var aliased time.Time
 	var predecessors []string // these may be other services, so they only give a new name its start
 	for _, d := range stored {
 		if !s.isAlias(d) {
 			continue
 		}
+
 		_, done, err := s.Store.progress(ctx, d.name)
 		switch sameTicks := s.hasTicksOf(d); {
 		case err != nil:
@@ -69,23 +73,28 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 			}
 		}
 	}
+
 	// The definition comes first, so that no replica finds a new progress without it.
 	if defineErr == nil {
 		defineErr = s.define(ctx, stored, p)
 	}
+
 	if defineErr != nil && !errors.Is(defineErr, errors.ErrUnsupported) {
 		return p, defineErr
 	} else if defineErr != nil && !s.running {
 		logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": defineErr.Error()})
 	}
+
 	s.running = true
 	p.names = slices.DeleteFunc(p.names, func(name string) bool { return slices.Contains(predecessors, name) })
+
 	if p.done.IsZero() {
 		p.now, p.done, err = s.start(ctx, p.now, aliased)
 	}
 	if err != nil {
 		return p, err
 	}
+
 	p.done = latest(p.done, aliased)
 	s.carried = slices.DeleteFunc(s.carried, func(tick time.Time) bool { return !tick.After(p.done) })
 	p.done = latest(p.done, s.own.since)
@@ -101,15 +110,19 @@ func (s *Schedule) start(ctx context.Context, now, aliased time.Time) (_, done t
 			return now, done, err
 		}
 	}
+
 	if done.IsZero() || s.NewService {
 		done = now.Truncate(time.Second)
 	}
+
 	if err := s.Store.start(ctx, s.own.name, done); err != nil {
 		return now, done, err
 	}
+
 	if now, done, err = s.Store.progress(ctx, s.own.name); err == nil && done.IsZero() { // another replica may have been first
 		err = errors.New("the schedule's row in outbox_messages_schedules has no valid done_until; delete the row")
 	}
+
 	return now, done, err
 }
 
@@ -127,10 +140,12 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 				previous = &stored[i]
 			}
 		}
+
 		if previous != nil {
 			s.follow(*previous, p.now)
 		}
 	}
+
 	if own >= 0 {
 		d := stored[own]
 		if s.running || d.since.Equal(s.own.since) {
@@ -140,6 +155,7 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 			return nil
 		}
 	}
+
 	return s.Store.define(ctx, s.Name, s.own)
 }
 

@@ -72,6 +72,7 @@ func (t tables) advance(ctx context.Context, names []string, first, last time.Ti
 	if errors.Is(err, errOvertaken) {
 		return false, nil
 	}
+
 	return err == nil, err
 }
 

@@ -80,16 +80,20 @@ func (m memoryStore) advance(ctx context.Context, names []string, first, last ti
 		if slices.ContainsFunc(names, func(name string) bool { return !m.done[name].Before(first) }) {
 			return
 		}
+
 		if err = m.work.Do(ctx, fn); err != nil {
 			return
 		}
+
 		for _, name := range names {
 			m.done[name] = last
 		}
+
 		advanced = true
 	}); lockErr != nil {
 		return false, lockErr
 	}
+
 	return advanced, err
 }
 

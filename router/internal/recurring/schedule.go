@@ -90,15 +90,18 @@ func (s *Schedule) Run(ctx context.Context) {
 			if backoff > 0 {
 				logRecovered.Log(s.Logger, nil)
 			}
+
 			wasAhead := ahead
 			ahead = done.Sub(now) > grace
 			if ahead && !wasAhead {
 				logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
 			}
+
 			backoff = 0
 			timeutil.Sleep(ctx, s.wait(now, done))
 			continue
 		}
+
 		wasUnsupported := unsupported && backoff > 0
 		unsupported = errors.Is(err, errors.ErrUnsupported)
 		switch {
@@ -109,6 +112,7 @@ func (s *Schedule) Run(ctx context.Context) {
 			logged = time.Now()
 			logFailed.Log(s.Logger, err, nil)
 		}
+
 		backoff = min(max(2*backoff, 250*time.Millisecond), maxBackoff)
 		timeutil.Sleep(ctx, backoff)
 	}
@@ -128,12 +132,14 @@ func (s *Schedule) wait(now, done time.Time) time.Duration {
 func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+
 	p, err := s.read(ctx)
 	now = p.now
 	done = p.done
 	if err != nil {
 		return now, done, err
 	}
+
 	read := time.Now()
 	ticks := slices.Concat(s.carried, s.due(now, done))
 	if len(ticks) == 0 {
@@ -145,6 +151,7 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 		}
 		return now.Add(time.Since(read)), done, err
 	}
+
 	first := ticks[0]
 	last := ticks[len(ticks)-1]
 	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
@@ -154,20 +161,25 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 				messages = append(messages, s.Message(ctx, tick))
 			}
 		}
+
 		// Retrying a conflict would block the schedule. Stage has appended the other ticks.
 		err := s.Outbox.Stage(ctx, s.Topic, messages...)
 		if errors.Is(err, outboxstore.ErrConflict) {
 			logConflict.Log(s.Logger, watermill.LogFields{"cause": err.Error()})
 			return nil
 		}
+
 		return err
 	})
+
 	if !advanced { // another replica was first, but it may not have sent the later ticks
 		return now.Add(time.Since(read)), first, err
 	}
+
 	if skipped := s.Cron.Next(done); skipped.Before(first) {
 		logSkipped.Log(s.Logger, watermill.LogFields{"first_skipped": skipped.Format(time.RFC3339), "first_sent": first.Format(time.RFC3339)})
 	}
+
 	return now.Add(time.Since(read)), last, nil
 }
 

@@ -114,5 +114,6 @@ func marshaler(m v3.Marshaler) v2.Marshaler {
 	case *v3.CorrelatingMarshaler:
 		return (*v2.CorrelatingMarshaler)(m)
 	}
+
 	return m
 }

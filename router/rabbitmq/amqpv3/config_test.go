@@ -26,6 +26,7 @@ func TestA14_EveryFieldIsCarried(t *testing.T) {
 	converted := Config(cfg)
 	carried := map[string]any{}
 	back := map[string]any{}
+
 	given := leaves("", reflect.ValueOf(cfg), map[string]any{})
 	require.Equal(t, given, leaves("", reflect.ValueOf(converted), carried), "v3's fields, and v2's")
 	require.Equal(t, given, leaves("", reflect.ValueOf(original(converted)), back), "on the way back")
@@ -81,6 +82,7 @@ func leaves(path string, v reflect.Value, into map[string]any) map[string]any {
 	default:
 		into[path] = v.Interface()
 	}
+
 	return into
 }
 
@@ -102,10 +104,12 @@ func TestA14_Marshalers(t *testing.T) {
 	} {
 		require.Equal(t, test.want, Config(v3.Config{Marshaler: test.v3}).Marshaler)
 	}
+
 	hooked := Config(v3.Config{Marshaler: v3.DefaultMarshaler{PostprocessPublishing: func(p amqp.Publishing) amqp.Publishing {
 		p.AppId = "app"
 		return p
 	}}}).Marshaler
+
 	p, err := hooked.Marshal(message.NewMessage("m", nil))
 	require.NoError(t, err)
 	require.Equal(t, "app", p.AppId)

@@ -38,18 +38,22 @@ func sides(t *testing.T, cfg v3.Config) (theirs, ours side) {
 	var err error
 	theirs.subscriber, err = v3.NewSubscriber(cfg, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	theirs.Publisher, err = v3.NewPublisher(cfg, watermill.NopLogger{})
 	require.NoError(t, err)
 	ours.subscriber, err = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: amqpv3.Config(cfg)}, nil)
 	require.NoError(t, err)
+
 	ours.Publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: amqpv3.Config(cfg)}, nil)
 	require.NoError(t, err)
+
 	for _, s := range []side{theirs, ours} {
 		t.Cleanup(func() {
 			require.NoError(t, s.subscriber.Close())
 			require.NoError(t, s.Publisher.Close())
 		})
 	}
+
 	return theirs, ours
 }
 
@@ -59,12 +63,15 @@ func remove(t *testing.T, url string, queues, exchanges []string) {
 		conn, err := amqp.Dial(url)
 		require.NoError(t, err)
 		defer conn.Close()
+
 		channel, err := conn.Channel()
 		require.NoError(t, err)
+
 		for _, name := range queues {
 			_, err := channel.QueueDelete(name, false, false, false)
 			require.NoError(t, err)
 		}
+
 		for _, name := range exchanges {
 			require.NoError(t, channel.ExchangeDelete(name, false, false))
 		}
@@ -73,6 +80,7 @@ func remove(t *testing.T, url string, queues, exchanges []string) {
 
 func receive(t *testing.T, from <-chan *message.Message) *message.Message {
 	t.Helper()
+
 	select {
 	case msg, open := <-from:
 		require.True(t, open, "closed")
@@ -118,19 +126,23 @@ func TestA13_A14_BesideWatermillAMQPv3(t *testing.T) {
 				cfg, queue, declared := configure(topic)
 				theirs, ours := sides(t, cfg)
 				remove(t, url, []string{queue}, declared)
+
 				order := []side{theirs, ours}
 				if first == "ours" {
 					order = []side{ours, theirs}
 				}
+
 				for _, s := range order {
 					require.NoError(t, s.SubscribeInitialize(topic))
 				}
+
 				for _, way := range []struct{ from, to side }{{theirs, ours}, {ours, theirs}} {
 					sent := message.NewMessage(watermill.NewUUID(), []byte(`{"id":1}`))
 					sent.Metadata.Set("tenant", "blue")
 					require.NoError(t, way.from.Publish(topic, sent))
 					in, err := way.to.Subscribe(t.Context(), topic)
 					require.NoError(t, err)
+
 					got := receive(t, in)
 					require.Equal(t, sent.UUID, got.UUID)
 					require.Equal(t, sent.Payload, got.Payload)
@@ -152,12 +164,14 @@ func TestA13_SeveralTopicsHaveOneQueue(t *testing.T) {
 	require.NoError(t, ours.SubscribeInitialize("orders.*"))
 	in, err := ours.Subscribe(t.Context(), "refunds")
 	require.NoError(t, err)
+
 	for _, topic := range []string{"orders.placed", "refunds"} {
 		require.NoError(t, ours.Publish(topic, message.NewMessage(topic, nil)))
 		got := receive(t, in)
 		require.Equal(t, topic, got.UUID)
 		got.Ack()
 	}
+
 	require.ErrorIs(t, ours.Publish(name, message.NewMessage("m", nil)), rabbitmq.ErrUnroutable)
 }
 
@@ -170,21 +184,26 @@ func TestA4_MarkOfARedelivery(t *testing.T) {
 	remove(t, url, []string{topic}, nil)
 	in, err := ours.Subscribe(t.Context(), topic)
 	require.NoError(t, err)
+
 	marked := message.NewMessage("m", nil)
 	marked.Metadata.Set(v3.MetadataRedeliveredKey, "true")
 	require.NoError(t, theirs.Publish(topic, marked))
 	first := receive(t, in)
 	require.False(t, v3.IsMessageRedelivered(first))
+
 	first.Nack()
 	again := receive(t, in)
 	require.True(t, v3.IsMessageRedelivered(again))
+
 	again.Ack()
 	require.NoError(t, ours.subscriber.Close())
 
 	require.NoError(t, ours.Publish(topic, again.Copy()))
 	in, err = theirs.Subscribe(t.Context(), topic)
 	require.NoError(t, err)
+
 	next := receive(t, in)
 	require.False(t, v3.IsMessageRedelivered(next))
+
 	next.Ack()
 }

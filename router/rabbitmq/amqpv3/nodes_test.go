@@ -20,11 +20,13 @@ func TestAddressListOfV3(t *testing.T) {
 	require.NoError(t, err)
 	node, err := url.Parse(available)
 	require.NoError(t, err)
+
 	node.Host = fmt.Sprintf("127.0.0.1:%d", port)
 	unavailable := node.String()
 	cfg := amqpv3.Config(v3.NewDurableQueueConfig(unavailable + "," + available))
 	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, publisher.Close()) })
+
 	require.NoError(t, publisher.Ping(t.Context()))
 }

@@ -44,6 +44,7 @@ func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
 		UnitOfWork: work, Inbox: lookedInto{inboxstore.NewMemory(work), &looks}, Retry: router.Retry{Tries: 1, MaxAttempts: 5}, // a failed delivery goes back to the broker
 	}, nil)
 	require.NoError(t, err)
+
 	handled := make(chan *message.Message)
 	r.AddConsumerHandler("billing", topic, theirs.subscriber, func(msg *message.Message) error {
 		if runs.Add(1) == 1 {
@@ -52,14 +53,17 @@ func TestA4_SubscriberOfV3OnTheRouter(t *testing.T) {
 		handled <- msg
 		return nil
 	})
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, stopped)
 	require.NoError(t, ours.Publish(topic, message.NewMessage("again", nil)))
 	require.Equal(t, "again", receive(t, handled).UUID)
+
 	require.NoError(t, ours.Publish(topic, message.NewMessage("first", nil)))
 	require.Equal(t, "first", receive(t, handled).UUID)
 	require.EqualValues(t, 1, looks.Load())
+
 	require.NoError(t, r.Close())
 	require.NoError(t, <-stopped)
 }

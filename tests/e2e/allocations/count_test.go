@@ -21,6 +21,7 @@ func mallocs() uint64 {
 // than one allocation above the measured count. Lower it after an improvement, and justify any increase.
 func TestAllocationsPerMessage(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // steadies the size of the batches
+
 	for _, c := range []struct {
 		driver fixture.Driver
 		name   string
@@ -35,6 +36,7 @@ func TestAllocationsPerMessage(t *testing.T) {
 		t.Run(c.driver.Name+"/"+c.name, func(t *testing.T) {
 			s := newService(t, settings{driver: c.driver, subscriber: router.SubscriberConfig{Batch: c.batch}})
 			least := math.Inf(1)
+
 			// Background work, new connections and small batches only add allocations, so the best round counts.
 			for round := 0; round < 50 && (round < 3 || least > c.limit); round++ {
 				messages := s.messages(100)
@@ -42,6 +44,7 @@ func TestAllocationsPerMessage(t *testing.T) {
 				s.deliver(t, messages)
 				least = min(least, float64(mallocs()-before)/float64(len(messages)))
 			}
+
 			t.Logf("%.1f allocations per message", least)
 			require.LessOrEqual(t, least, c.limit)
 		})

@@ -46,18 +46,22 @@ func newService(t *testing.T, with settings) *service {
 	pool := with.driver.Open(t, dsn, 24)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(pool.Work), EnableOutbox: router.Off}, nil)
 	require.NoError(t, err)
+
 	with.subscriber.Ordered = router.Off
 	r.AddMiddleware(with.middlewares...)
+
 	r.AddConsumerHandler("billing", "orders", router.Configure(s.source, with.subscriber), func(msg *message.Message) error {
 		if err := pool.Effect(msg.Context(), "billing", msg.UUID); err != nil || with.inHandler == nil {
 			return err
 		}
 		return with.inHandler(msg)
 	})
+
 	result := make(chan error, 1)
 	go func() { result <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, result)
 	t.Cleanup(func() { require.NoError(t, <-result) })
+
 	return s
 }
 
@@ -79,6 +83,7 @@ func (s *service) deliver(t *testing.T, messages []*message.Message) {
 		for _, msg := range messages[:size] {
 			s.source <- msg
 		}
+
 		for _, msg := range messages[:size] {
 			select {
 			case <-msg.Acked():

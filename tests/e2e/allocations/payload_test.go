@@ -26,6 +26,7 @@ import (
 func TestLargePayloadIsEncodedOnce(t *testing.T) {
 	payload := make([]byte, 1<<20)
 	_, _ = rand.Read(payload)
+
 	_, dsn := fixture.OpenPostgresDSN(t)
 	for name, add := range producers(t, fixture.PgxNative.Open(t, dsn, 4).Work) {
 		for _, n := range []int{1, 2} {
@@ -46,6 +47,7 @@ func leastAllocated(calls int, fn func()) uint64 {
 		runtime.ReadMemStats(&after)
 		bytes = min(bytes, after.TotalAlloc-before.TotalAlloc)
 	}
+
 	return bytes
 }
 
@@ -79,6 +81,7 @@ func producers(t *testing.T, work *uow.UnitOfWork) map[string]func(message.Messa
 		}
 		return outbox.Publisher().Publish("out", messages...)
 	}
+
 	ways := map[string]func(message.Messages){
 		"Append": func(messages message.Messages) {
 			var envelopes []outboxstore.Envelope
@@ -95,6 +98,7 @@ func producers(t *testing.T, work *uow.UnitOfWork) map[string]func(message.Messa
 
 	r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, EnableAccepted: router.Off}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	output := make(chan message.Messages, 1)
 	returns := func(*message.Message) ([]*message.Message, error) { return <-output, nil }
 	publishes := func(msg *message.Message) ([]*message.Message, error) { return nil, publish(msg.Context(), <-output) }
@@ -104,6 +108,7 @@ func producers(t *testing.T, work *uow.UnitOfWork) map[string]func(message.Messa
 	}{"returned": {returns, 0}, "published": {publishes, 0}, "returned with Batch": {returns, 10}, "published with Batch": {publishes, 10}} {
 		in := make(fake.Subscription)
 		r.AddHandler(name, "in", router.Configure(in, router.SubscriberConfig{Batch: h.batch}), "out", nil, h.handle)
+
 		ways[name] = func(messages message.Messages) {
 			msg := message.NewMessage(watermill.NewULID(), nil)
 			output <- messages
@@ -115,16 +120,20 @@ func producers(t *testing.T, work *uow.UnitOfWork) map[string]func(message.Messa
 			}
 		}
 	}
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
+
 	select {
 	case <-r.Running():
 	case err := <-stopped:
 		t.Fatalf("the router did not start: %v", err)
 	}
+
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-stopped)
 	})
+
 	return ways
 }

@@ -30,6 +30,7 @@ func BenchmarkAmbient(b *testing.B) {
 			b.Run("handler", func(b *testing.B) { compare(b, direct.handle, routed.handle) })
 			b.Run("outside", func(b *testing.B) { compare(b, direct.outside, routed.outside) })
 			b.Run("outside read", func(b *testing.B) { compare(b, direct.read, routed.read) })
+
 			b.Run("outside read while busy", func(b *testing.B) { // each call then reads its call stack
 				began := make(chan struct{})
 				go func() {
@@ -39,6 +40,7 @@ func BenchmarkAmbient(b *testing.B) {
 						return nil
 					})
 				}()
+
 				<-began
 				compare(b, direct.read, routed.read)
 			})
@@ -63,14 +65,18 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 			pool, err := pgxpool.NewWithConfig(b.Context(), cfg)
 			require.NoError(b, err)
 			b.Cleanup(pool.Close)
+
 			f.work = uow.New(pgxuow.Pool(pool), f.admin.Dialect)
 			f.native = pool
 		}
+
 		var db pgxDBTX = f.native
 		write = `INSERT INTO charges (order_id) VALUES ($1)`
+
 		if ambient {
 			db = pgxuow.Ambient(f.work)
 		}
+
 		use = func(ctx context.Context, inHandler, writes bool) (err error) {
 			on := db
 			if inHandler && !ambient {
@@ -82,6 +88,7 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 			if err != nil {
 				return err
 			}
+
 			return on.QueryRow(ctx, read).Scan(new(string))
 		}
 	} else {
@@ -89,6 +96,7 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 		if ambient {
 			db = f.sql(b)
 		}
+
 		use = func(ctx context.Context, inHandler, writes bool) (err error) {
 			on := db
 			if inHandler && !ambient {
@@ -100,18 +108,22 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 			if err != nil {
 				return err
 			}
+
 			return on.QueryRowContext(ctx, read).Scan(new(string))
 		}
 	}
+
 	require.NoError(b, use(b.Context(), false, true)) // a row to read
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: inboxstore.New(f.work), InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},
 	})
 	require.NoError(b, err)
+
 	handler := func(msg *message.Message) ([]*message.Message, error) { return nil, use(msg.Context(), true, true) }
 	for _, wrap := range slices.Backward(chain) {
 		handler = wrap(handler)
 	}
+
 	return side{
 		handle: func(ctx context.Context) error {
 			_, err := handler(message.NewMessageWithContext(ctx, watermill.NewULID(), nil))
@@ -131,16 +143,20 @@ func compare(b *testing.B, direct, routed func(context.Context) error) {
 		for turn := range 2 * turns {
 			call := [2]func(context.Context) error{direct, routed}[turn%2]
 			start := time.Now()
+
 			for range callsPerTurn {
 				if err := call(b.Context()); err != nil {
 					b.Fatal(err)
 				}
 			}
+
 			took[turn%2] += time.Since(start)
 		}
+
 		ratios = append(ratios, float64(took[0])/float64(took[1]))
 		total = total + took[0]
 	}
+
 	slices.Sort(ratios)
 	b.ReportMetric(ratios[0], "min-ratio")
 	b.ReportMetric(ratios[len(ratios)/2], "median-ratio")

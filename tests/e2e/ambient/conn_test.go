@@ -36,6 +36,7 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 			return tx.Commit()
 		},
 	}
+
 	onDrivers(t, sqlDrivers[1:], func(t *testing.T, f *fixture) {
 		const refusal = "would move a *sql.Conn"
 		db := f.sql(t)
@@ -49,6 +50,7 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 					return nil
 				})
 			}
+
 			require.NoError(t, call(t.Context(), conn), name)
 			require.ErrorContains(t, inUnit(), refusal, name)
 			require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return call(uow.Detach(ctx), conn) }), name)
@@ -56,14 +58,17 @@ func TestA29_CallThatWouldMoveAConnIsRefused(t *testing.T) {
 
 			conn = must(db.Conn(t.Context()))
 			require.NoError(t, conn.PingContext(t.Context()))
+
 			require.NoError(t, inUnit(), name)
 			require.ErrorContains(t, inUnit(), refusal, name)
 			require.ErrorContains(t, call(t.Context(), conn), refusal, name)
+
 			require.NoError(t, conn.Close())
 
 			conn = must(f.sql(t, logOnly).Conn(t.Context()))
 			require.NoError(t, errors.Join(call(t.Context(), conn), inUnit(), inUnit(), conn.Close()), name)
 		}
+
 		require.Zero(t, f.pool.Stats().InUse)
 	})
 }
@@ -81,26 +86,31 @@ func TestA29_DiscardedConnEndsItsSession(t *testing.T) {
 				return fromSQL(db).exec(ctx, insert("a"))
 			}
 		}
+
 		ended := func() bool { return f.count(t, fmt.Sprint("pg_stat_activity WHERE pid = ", backend)) == 0 }
 		discard := use(func(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) })
 
 		require.NoError(t, discard(t.Context()))
 		require.Eventually(t, ended, patience, tick)
+
 		require.NoError(t, f.work.Do(t.Context(), discard))
 		require.Eventually(t, ended, patience, tick)
 		require.ErrorIs(t, f.work.Do(t.Context(), use(func(conn *sql.Conn) {
 			_, _ = conn.ExecContext(context.Background(), `SELECT pg_advisory_unlock_all()`)
 		})), uow.ErrLostContext)
 		require.Eventually(t, ended, patience, tick, "the refused call could not free its locks")
+
 		require.Error(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			return use(func(conn *sql.Conn) {
 				_, _ = db.ExecContext(ctx, violation)
 				_, _ = conn.ExecContext(ctx, `SELECT pg_advisory_unlock_all()`)
 			})(ctx)
 		}))
+
 		require.Eventually(t, ended, patience, tick, "the aborted transaction could not free its locks")
 		outer := must(db.Conn(t.Context()))
 		defer outer.Close()
+
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			return outer.QueryRowContext(ctx, `SELECT pg_backend_pid()`).Scan(&backend)
 		}))
@@ -128,20 +138,24 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 		limited.SetMaxOpenConns(limit)
 		var requests sync.WaitGroup
 		queue.Send("a")
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", queue, func(msg *message.Message) error {
 				assert.NoError(t, db.exec(msg.Context(), markPaid))
 				for range limit {
 					requests.Go(func() { assert.NoError(t, db.exec(t.Context(), markPaid)) })
 				}
+
 				assert.Eventually(t, func() bool { return f.count(t, blocked) == limit }, patience, tick)
 				assert.NoError(t, db.exec(uow.Detach(msg.Context()), insert("audit")))
 				request, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
+
 				assert.ErrorIs(t, inGoroutine(func() error { return db.exec(request, "SELECT 1") }), context.DeadlineExceeded, "requests are still limited")
 				return db.exec(msg.Context(), markPaid)
 			})
 		})
+
 		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
 		requests.Wait()
 		require.NoError(t, db.exec(t.Context(), markPaid))
@@ -157,12 +171,15 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 		limited = f.sql(t)
 		first := must(limited.Conn(t.Context()))
 		limited.SetMaxOpenConns(1)
+
 		conns := make(chan *sql.Conn)
 		for range 2 {
 			go func() { conns <- must(limited.Conn(context.Background())) }()
 		}
+
 		require.Eventually(t, func() bool { return limited.Stats().WaitCount == 2 }, patience, tick)
 		require.NoError(t, first.Close())
+
 		for _, conn := range []*sql.Conn{<-conns, <-conns} {
 			require.NoError(t, conn.Close())
 		}
@@ -171,11 +188,13 @@ func TestA29_LimitOfTheAmbientDatabaseDoesNotDeadlock(t *testing.T) {
 
 func TestA29_LimitOfTheAmbientDatabaseCoversPingAndPrepare(t *testing.T) {
 	t.Parallel()
+
 	const limit = 2
 	for _, size := range []int{limit, 30} {
 		f := newFixture(t, "postgres", size)
 		db := f.sql(t)
 		db.SetMaxOpenConns(limit)
+
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		var requests sync.WaitGroup
 		for i := range 30 {
@@ -187,6 +206,7 @@ func TestA29_LimitOfTheAmbientDatabaseCoversPingAndPrepare(t *testing.T) {
 				assert.NoError(t, errors.Join(conn.PingContext(ctx), fromSQL(conn).exec(ctx, "SELECT 1"), conn.Close()))
 			})
 		}
+
 		requests.Wait()
 		cancel()
 		require.LessOrEqual(t, f.pool.Stats().OpenConnections, 2*limit)

@@ -47,9 +47,11 @@ func (f *fixture) spoilers(t *testing.T, db database) map[string]func(context.Co
 			_ = conn.Rollback(ctx)
 		},
 	}
+
 	if f.admin.Engine == "postgres" {
 		all["ignored error"] = func(ctx context.Context) { _ = db.exec(ctx, `INSERT INTO charges VALUES (NULL)`) }
 	}
+
 	return all
 }
 
@@ -71,6 +73,7 @@ func quoteErrors(next message.HandlerFunc) message.HandlerFunc {
 
 func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{"plain", "output", "batch handler"} {
 		t.Run(mode, func(t *testing.T) {
 			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
@@ -79,6 +82,7 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 				store := inboxstore.New(f.work)
 				spoilers := f.spoilers(t, db)
 				ids := slices.Sorted(maps.Keys(spoilers))
+
 				var fails atomic.Bool
 				handler := func(msg *message.Message) (produced []*message.Message, err error) {
 					spoilers[msg.UUID](msg.Context())
@@ -90,7 +94,9 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 					}
 					return produced, nil
 				}
+
 				queue.Send(ids...)
+
 				log := f.serve(t, func(r *router.Router) {
 					subscriber := router.Configure(queue, router.SubscriberConfig{OnDead: db.refund})
 					switch mode {
@@ -108,6 +114,7 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 							})
 					}
 				})
+
 				f.await(t, log, deadRows, len(ids))
 				require.Empty(t, f.committed(t), log)
 				require.Equal(t, len(ids), f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
@@ -126,34 +133,43 @@ func TestB14_SuccessInAnUnusableTransactionRunsNoHook(t *testing.T) {
 // Without an ambient database, only the driver's error shows the state of the transaction.
 func TestB14_DriverErrorsOfAnUnusableTransactionRunNoHook(t *testing.T) {
 	t.Parallel()
+
 	for _, driver := range allDrivers[1:] {
 		t.Run(driver, func(t *testing.T) {
 			t.Parallel()
+
 			f := newFixture(t, driver, 8)
 			queue := fake.NewQueue(2, 2)
+
 			sleep := "SELECT pg_sleep(0.3)"
 			if driver == "mariadb" {
 				sleep = "SELECT SLEEP(0.3)"
 			}
+
 			var hooks atomic.Int32
 			queue.Send("open rows", "canceled statement")
+
 			log := f.serve(t, func(r *router.Router) {
 				subscriber := router.Configure(queue, router.SubscriberConfig{
 					Retry:  router.Retry{Tries: 1, MaxAttempts: 1, Pauses: []time.Duration{}},
 					OnDead: func(context.Context, inbox.Dead) error { hooks.Add(1); return nil },
 				})
+
 				r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
 					tx := driverTx(msg.Context())
 					if msg.UUID == "open rows" {
 						_, err := tx.query(msg.Context(), "SELECT 1 UNION SELECT 2")
 						return message.Messages{message.NewMessage(msg.UUID, nil)}, err
 					}
+
 					ctx, cancel := context.WithTimeout(msg.Context(), 30*time.Millisecond)
 					defer cancel()
+
 					_ = tx.exec(ctx, sleep)
 					return nil, nil
 				})
 			})
+
 			require.Eventually(t, func() bool { return queue.Acks() == 2 }, patience, tick)
 			require.NotZero(t, f.count(t, deadRows)) // the cancellation can miss its statement
 			require.Zero(t, hooks.Load(), log)
@@ -174,6 +190,7 @@ func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 		db := f.open(t)
 		queue := fake.NewQueue(1, 2)
 		queue.Send("deferred constraint", "invalid output")
+
 		log := f.serve(t, func(r *router.Router) {
 			subscriber := router.Configure(queue, router.SubscriberConfig{OnDead: db.refund})
 			r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
@@ -185,6 +202,7 @@ func TestB14_RejectedWorkOfASuccessfulHandlerRunsTheHook(t *testing.T) {
 				return nil, nil
 			})
 		})
+
 		f.await(t, log, deadRows, 2)
 		require.Equal(t, []string{"deferred constraint", "invalid output"}, f.committed(t))
 	})
@@ -196,6 +214,7 @@ func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 		db := f.open(t)
 		queue := fake.NewQueue(1, 8)
 		queue.Send("statement", "publish", "nested", "permanent", "quoted", "own error")
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
 				ctx := msg.Context()
@@ -212,9 +231,11 @@ func TestB14_ErrorOfAnAbortedTransactionRunsNoHook(t *testing.T) {
 				case "permanent":
 					err = middleware.Permanent(db.exec(ctx, insert("later")))
 				}
+
 				return fmt.Errorf("charge: %w", err)
 			}).AddMiddleware(quoteErrors)
 		})
+
 		f.await(t, log, deadRows, 6)
 		require.Equal(t, []string{"own error"}, f.committed(t), log)
 		require.Equal(t, 5, f.count(t, deadRows+" AND last_error LIKE '"+hookSkipped+"%'"))
@@ -227,12 +248,15 @@ func TestB6_B14_StatementTimeoutIsOneFailure(t *testing.T) {
 		db := f.open(t)
 		queue := fake.NewQueue(1, 8)
 		var runs atomic.Int32
+
 		slow := func(ctx context.Context) error {
 			ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 			defer cancel()
 			return db.exec(ctx, "SELECT pg_sleep(5)")
 		}
+
 		queue.Send("nested", "plain")
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{OnDead: db.refund}), func(msg *message.Message) error {
 				runs.Add(1)
@@ -242,6 +266,7 @@ func TestB6_B14_StatementTimeoutIsOneFailure(t *testing.T) {
 				return slow(msg.Context())
 			})
 		})
+
 		f.await(t, log, deadRows, 2)
 		require.EqualValues(t, 2*3, runs.Load(), log)
 		require.NotContains(t, log.String(), "database_unavailable")

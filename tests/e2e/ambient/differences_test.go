@@ -60,6 +60,7 @@ func newStage(t *testing.T, driver, mode string) stage {
 	if mode == "dry run" {
 		opts = append(opts, uow.DryRun())
 	}
+
 	if s.native == nil {
 		s.std = s.pool
 		if mode != "pool" {
@@ -68,17 +69,20 @@ func newStage(t *testing.T, driver, mode string) stage {
 		s.database = fromDB(s.std)
 		return s
 	}
+
 	cfg := s.native.Config()
 	cfg.PrepareConn = nil
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
+
 	s.work, s.pgx, s.database = uow.New(pgxuow.Pool(pool), dialect.Postgres), pool, fromPgx(pool)
 	if mode != "pool" {
 		db := pgxuow.Ambient(s.work, opts...)
 		s.database = fromPgx(db)
 		s.pgx = db
 	}
+
 	return s
 }
 
@@ -88,9 +92,11 @@ func (s *stage) around(p *pattern, done chan<- error) message.HandlerMiddleware 
 		return func(msg *message.Message) ([]*message.Message, error) {
 			s.site = ""
 			s.after = func() {}
+
 			if p.before != nil {
 				p.before(msg.Context(), s)
 			}
+
 			_, err := next(msg)
 			s.after()
 			done <- err
@@ -110,6 +116,7 @@ func findings(t *testing.T, log string) string {
 			events = append(events, match[1]+match[2])
 		}
 	}
+
 	slices.Sort(events)
 	return strings.Join(events, " ")
 }
@@ -131,19 +138,23 @@ func runPatterns(t *testing.T, s stage, mode string, table []pattern) {
 		once := router.Configure(queue, router.SubscriberConfig{Retry: router.Retry{Tries: 1, MaxAttempts: 1, Pauses: []time.Duration{}}})
 		r.AddConsumerHandler("billing", "orders", once, func(msg *message.Message) error { return p.run(msg.Context(), &s) }).AddMiddleware(s.around(&p, done))
 	})
+
 	play := func(id, want string) (logged string) {
 		_, err := s.admin.Exec(`DELETE FROM charges`)
 		require.NoError(t, err)
 		start := len(log.String())
 		queue.Send(id)
+
 		err = <-done
 		outcome := s.committed(t)
 		if err != nil {
 			outcome = append(outcome, "failed")
 		}
+
 		assert.Equal(t, want, strings.Join(outcome, " "), "%s: %v", id, err)
 		return log.String()[start:]
 	}
+
 	for _, p = range table {
 		switch {
 		case p.drivers != nil && !slices.Contains(p.drivers, s.driver):
@@ -158,6 +169,7 @@ func runPatterns(t *testing.T, s stage, mode string, table []pattern) {
 			assert.Empty(t, findings(t, play(p.name+", again", p.pool)), p.name)
 		}
 	}
+
 	if mode == "dry run" {
 		require.Equal(t, 1, log.Count("error", "event=dry_run_not_atomic"))
 	} else {
@@ -187,12 +199,14 @@ func TestA29_DryRunLogsInSharedTransactions(t *testing.T) {
 		db := f.open(t, uow.DryRun())
 		queue := fake.NewQueue(4, 8)
 		queue.Send(orders(8)...)
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: 4}), func(msg *message.Message) error {
 				_ = db.exec(msg.Context(), violation)
 				return db.exec(msg.Context(), insert(msg.UUID))
 			})
 		})
+
 		require.Eventually(t, func() bool { return queue.Acks() == 8 }, patience, tick)
 		require.Equal(t, orders(8), f.committed(t))
 		require.Equal(t, "error_tolerated", findings(t, log.String()))

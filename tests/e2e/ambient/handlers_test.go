@@ -36,14 +36,17 @@ func (f *fixture) serve(t *testing.T, add func(*router.Router)) *testlog.Logger 
 		Accepted: inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond},
 	}, log)
 	require.NoError(t, err)
+
 	add(r)
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, ended)
+
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-ended)
 	})
+
 	return log
 }
 
@@ -76,6 +79,7 @@ func failing(charge repository) message.NoPublishHandlerFunc {
 
 func TestA29_HandlersChargeOnce(t *testing.T) {
 	t.Parallel()
+
 	for mode, batch := range map[string]int{"separate": 0, "shared": 8} {
 		t.Run(mode, func(t *testing.T) {
 			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
@@ -86,6 +90,7 @@ func TestA29_HandlersChargeOnce(t *testing.T) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: batch}), failing(f.open(t).save))
 				})
 				require.Eventually(t, func() bool { return queue.Acks() == 2*len(ids) }, patience, tick)
+
 				f.await(t, log, processed, len(ids))
 				require.Equal(t, ids, f.committed(t))
 				require.NotContains(t, log.String(), "context_lost")
@@ -96,23 +101,28 @@ func TestA29_HandlersChargeOnce(t *testing.T) {
 
 func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
 	t.Parallel()
+
 	for _, subscriberOn := range []string{"pool", "ambient"} {
 		t.Run(subscriberOn, func(t *testing.T) {
 			f := newFixture(t, "postgres", 8)
 			db := f.sql(t)
 			ids := orders(6)
 			topic := "orders_" + watermill.NewShortUUID()
+
 			on := f.pool
 			if subscriberOn == "ambient" {
 				on = db
 			}
+
 			subscriber, err := wmsql.NewSubscriber(on, wmsql.SubscriberConfig{
 				SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{},
 				InitializeSchema: true, PollInterval: 10 * time.Millisecond, ResendInterval: time.Millisecond,
 			}, nil)
 			require.NoError(t, err)
+
 			publisher, err := wmsql.NewPublisher(f.pool, wmsql.PublisherConfig{SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}}, nil)
 			require.NoError(t, err)
+
 			var lose, left sync.Once
 			log := f.serve(t, func(r *router.Router) {
 				joined := router.Configure(subscriber, router.SubscriberConfig{Joiner: wmsqluow.Joiner})
@@ -123,6 +133,7 @@ func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
 							assert.ErrorIs(t, plainRepository(db)(context.Background(), "lost"), uow.ErrLostContext)
 						})
 					}
+
 					if order == ids[1] {
 						left.Do(func() { // this run must fail, because it leaves its transaction open
 							tx, err := db.BeginTx(ctx, nil)
@@ -130,12 +141,15 @@ func TestA29_JoinedHandlerChargesOnce(t *testing.T) {
 							assert.NoError(t, fromSQL(tx).exec(ctx, insert("left open")))
 						})
 					}
+
 					return plainRepository(db)(ctx, order)
 				}))
 			})
+
 			for _, id := range append(ids, ids...) {
 				require.NoError(t, publisher.Publish(topic, message.NewMessage(id, []byte("{}"))))
 			}
+
 			f.await(t, log, processed, len(ids))
 			require.Equal(t, ids, f.committed(t))
 		})
@@ -147,6 +161,7 @@ func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
 		db := f.open(t)
 		queue := fake.NewQueue(1, 1)
 		queue.Send("order")
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
 				assert.NoError(t, db.save(msg.Context(), "a"))
@@ -158,6 +173,7 @@ func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
 				return nil
 			})
 		})
+
 		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
 		require.Equal(t, []string{"a", "b"}, f.committed(t), log)
 	})
@@ -166,12 +182,14 @@ func TestA29_LeasedHandlerUsesThePool(t *testing.T) {
 // The failures count as attempts, even if the handler ignores the error.
 func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
 	t.Parallel()
+
 	for mode, batch := range map[string]int{"separate": 0, "shared": 8} {
 		t.Run(mode, func(t *testing.T) {
 			onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
 				db := f.open(t)
 				queue := fake.NewQueue(4, 4)
 				queue.Send("lost", "open", "undone", "correct")
+
 				site := nextLine()
 				lose := func() error { return db.save(context.Background(), "lost") }
 				log := f.serve(t, func(r *router.Router) {
@@ -179,11 +197,14 @@ func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
 					r.AddHandler("billing", "orders", subscriber, "charged", nil, func(msg *message.Message) ([]*message.Message, error) {
 						ctx := msg.Context()
 						output := message.Messages{message.NewMessage(msg.UUID, nil)}
+
 						tx, err := db.begin(ctx)
 						if err != nil {
 							return nil, err
 						}
+
 						_ = db.exec(ctx, insert(msg.UUID))
+
 						switch msg.UUID {
 						case "open":
 							return output, nil
@@ -193,13 +214,16 @@ func TestA29_MisuseEndsInADeadMessage(t *testing.T) {
 						case "lost":
 							_ = lose()
 						}
+
 						return output, tx.commit(ctx)
 					})
 				})
+
 				f.await(t, log, "inbox_stored WHERE state = 'dead'", 3)
 				f.await(t, log, processed, 1)
 				require.Equal(t, []string{"correct"}, f.committed(t))
 				require.Equal(t, 1, f.count(t, "outbox_messages"))
+
 				for _, cause := range []string{site, "is still open", "was not part of it"} {
 					require.Contains(t, log.String(), cause)
 				}
@@ -216,6 +240,7 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 		var once sync.Once
 		var db database
 		queue.Send(orders(3)...)
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", queue, func(msg *message.Message) error {
 				sites[0] = nextLine()
@@ -224,6 +249,7 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 				pool, err := uow.TxOr[sqlDBTX](lost, f.work, f.pool)
 				assert.NoError(t, err)
 				assert.Same(t, f.pool, pool)
+
 				once.Do(func() { db = f.open(t, logOnly) }) // the first two need no ambient database
 				sites[2] = nextLine()
 				assert.NoError(t, db.exec(lost, insert(msg.UUID)))
@@ -233,14 +259,17 @@ func TestA29_LostContextIsLoggedOncePerSite(t *testing.T) {
 					_, err = uow.TxOr[sqlDBTX](ctx, f.work, f.pool)
 					assert.NoError(t, err)
 				}
+
 				outside := make(chan error)
 				go func() { outside <- f.work.Do(lost, func(context.Context) error { return nil }) }()
 				return <-outside
 			})
 		})
+
 		require.Eventually(t, func() bool { return queue.Acks() == 3 }, patience, tick)
 		require.Equal(t, orders(3), f.committed(t))
 		require.Equal(t, len(sites), log.Count("error", "context_lost"), log)
+
 		for _, site := range sites {
 			require.True(t, log.Has("error", "context_lost", site), site)
 		}
@@ -253,6 +282,7 @@ func TestA29_BatchHandlerChargesOnce(t *testing.T) {
 		ids := orders(12)
 		handle := failing(f.open(t).save)
 		queue.Send(append(ids, ids...)...)
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddBatchHandler("billing", "orders", queue, router.BatchConfig{MaxMessages: 4}, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 				for _, msg := range batch {
@@ -263,6 +293,7 @@ func TestA29_BatchHandlerChargesOnce(t *testing.T) {
 				return nil, nil
 			})
 		})
+
 		require.Eventually(t, func() bool { return queue.Acks() == 2*len(ids) }, patience, tick)
 		f.await(t, log, processed, len(ids))
 		require.Equal(t, ids, f.committed(t))
@@ -287,17 +318,20 @@ func TestA26_A29_StricterLevelOfBeginIsRejected(t *testing.T) {
 				return tx.Commit()
 			}
 		}
+
 		for _, level := range []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelSerializable} {
 			t.Run(level.String(), func(t *testing.T) {
 				queue := fake.NewQueue(1, 1)
 				result := make(chan error, 1)
 				queue.Send(level.String())
+
 				f.serve(t, func(r *router.Router) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Isolation: level}), func(msg *message.Message) error {
 						result <- begin(msg.Context())
 						return nil
 					})
 				})
+
 				require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
 				if err := <-result; level == sql.LevelSerializable {
 					require.NoError(t, err)

@@ -38,6 +38,7 @@ const killedOrders = 40
 func TestA29_RepositoriesAreExactUnderKills(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, service := range []string{"plain sqlite", "plain postgres", "plain mariadb", "GORM sqlite", "GORM postgres", "GORM mariadb", "sqlc postgres"} {
 		t.Run(service, func(t *testing.T) {
 			f := &fixture{admin: databases.Borrow(t, strings.Fields(service)[1])}
@@ -50,6 +51,7 @@ func TestA29_RepositoriesAreExactUnderKills(t *testing.T) {
 				require.NoError(t, child.Start())
 				return child, bufio.NewReader(out)
 			}
+
 			for _, writes := range []int{7, 1, 12, 0} {
 				child, out := start(writes)
 				line, err := out.ReadString('\n')
@@ -58,6 +60,7 @@ func TestA29_RepositoriesAreExactUnderKills(t *testing.T) {
 				require.Error(t, child.Wait())
 				require.Equal(t, map[bool]string{false: "written\n", true: "done\n"}[writes == 0], line)
 			}
+
 			require.Equal(t, orders(killedOrders), f.committed(t))
 		})
 	}
@@ -66,17 +69,21 @@ func TestA29_RepositoriesAreExactUnderKills(t *testing.T) {
 func runChild() {
 	settings := strings.SplitN(os.Getenv(childVariable), " ", 4)
 	last, _ := strconv.ParseInt(settings[2], 10, 64)
+
 	work, charge, err := openService(settings[0], settings[1], settings[3])
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Retry: router.Retry{Interval: time.Millisecond}}, watermill.NopLogger{})
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	queue := fake.NewQueue(4, 2*killedOrders)
 	ids := orders(killedOrders)
 	queue.Send(append(ids, ids...)...)
+
 	var writes atomic.Int64
 	r.AddConsumerHandler("billing", "orders", queue, failing(func(ctx context.Context, order string) error {
 		err := charge(ctx, order)
@@ -86,12 +93,14 @@ func runChild() {
 		}
 		return err
 	}))
+
 	go func() { log.Fatal(r.Run(context.Background())) }()
 	for deadline := time.Now().Add(patience); queue.Acks() < 2*killedOrders; time.Sleep(tick) {
 		if time.Now().After(deadline) {
 			log.Fatal("the messages were not handled")
 		}
 	}
+
 	fmt.Println("done")
 	time.Sleep(patience)
 	os.Exit(0)
@@ -103,19 +112,23 @@ func openService(library, engine, dsn string) (*uow.UnitOfWork, repository, erro
 		work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
 		return work, sqlcRepository(pgxuow.Ambient(work)), err
 	}
+
 	open := func(dsn string) (*sql.DB, error) { return sql.Open(engine, dsn) }
 	if engine == "mariadb" {
 		open = mysqluow.Open
 	}
+
 	pool, err := open(dsn)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	pool.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	work := uow.New(uow.SQL(pool), map[string]dialect.Dialect{"sqlite": dialect.SQLite, "postgres": dialect.Postgres, "mariadb": dialect.MySQL}[engine])
 	if library == "plain" {
 		return work, plainRepository(uow.Ambient(work)), nil
 	}
+
 	charge, err := gormRepository(uow.Ambient(work), engine, false)
 	return work, charge, err
 }

@@ -52,6 +52,7 @@ func TestA15_LeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 		var started atomic.Bool
 		finish := make(chan struct{})
 		result := make(chan error, 1)
+
 		handler := middleware.Leased(f.work, store, middleware.LeasedConfig{
 			Lease: func(*message.Message) time.Duration { return time.Second },
 			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},
@@ -63,10 +64,12 @@ func TestA15_LeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 		go func() {
 			_, err := handler(message.NewMessageWithContext(t.Context(), "order", nil))
 			result <- err
 		}()
+
 		require.Eventually(t, started.Load, patience, tick)
 		free := f.fill(t)
 		f.awaitRenewals(t, "inbox_messages")
@@ -85,10 +88,12 @@ func TestB4_StoredLeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Lease: 2 * time.Second})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
+
 		deliveries, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
 		defer (<-deliveries).Ack()
 		defer f.fill(t)()
+
 		f.awaitRenewals(t, "inbox_stored")
 	})
 }

@@ -68,12 +68,14 @@ func newFixture(t testing.TB, driver string, connections int) *fixture {
 	if driver == "pgx" || driver == "pgxpool" {
 		engine = "postgres"
 	}
+
 	f := &fixture{driver: driver, admin: databases.Borrow(t, engine)}
 	if driver == "pgxpool" {
 		f.native = openNative(t, f.admin.DSN, connections)
 		f.work = uow.New(pgxuow.Pool(f.native), dialect.Postgres)
 		return f
 	}
+
 	opened := (&harness.Pool{PostgresDriver: driver, Connections: connections}).Open(t, engine, f.admin.DSN)
 	f.pool, f.work = opened.DB, uow.New(opened.Beginner, opened.Dialect)
 	return f
@@ -152,6 +154,7 @@ func fromDB(db *sql.DB) database {
 		inner.rollback = func(context.Context) error { return tx.Rollback() }
 		return inner, err
 	}
+
 	return d
 }
 
@@ -228,8 +231,10 @@ func (d database) save(ctx context.Context, order string) error {
 		return err
 	}
 	defer func() { _ = tx.rollback(ctx) }()
+
 	if err := tx.exec(ctx, insert(order)); err != nil {
 		return err
 	}
+
 	return tx.commit(ctx)
 }

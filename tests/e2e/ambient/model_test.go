@@ -81,6 +81,7 @@ func (p *program) undo(rolledBack *part) {
 	for _, tx := range slices.Concat(p.open, p.running) {
 		p.mayFail = p.mayFail || tx.number > rolledBack.number
 	}
+
 	for _, w := range p.writes[rolledBack.created:] {
 		if rolledBack.contains(w.owner) {
 			w.undone = true
@@ -114,28 +115,34 @@ func (p *program) step(ctx context.Context, in *part) {
 		p.write(in, false, func(order string) error { return p.db.exec(ctx, insert(order)) })
 	case step == "publish":
 		p.write(in, true, func(order string) error { return publish(ctx, p.outbox, order) })
+
 	case step == "begin":
 		tx, err := p.db.begin(ctx)
 		p.check(err)
 		if err == nil {
 			p.open = append(p.open, p.newPart(in, tx))
 		}
+
 	case step == "write in" && len(p.open) > 0:
 		tx := p.open[rapid.IntRange(0, len(p.open)-1).Draw(p.t, "transaction")]
 		p.write(tx, false, func(order string) error { return tx.tx.exec(ctx, insert(order)) })
 	case step == "end" && len(p.open) > 0:
 		p.end(ctx, p.open[rapid.IntRange(0, len(p.open)-1).Draw(p.t, "transaction")])
+
 	case step == "query":
 		r, err := p.db.query(ctx, selectCharges)
 		p.check(err)
 		if err == nil {
 			p.readers = append(p.readers, reader{r, p.charges()})
 		}
+
 	case step == "read" && len(p.readers) > 0:
 		p.read()
+
 	case step == "do" && (in == nil || in.parent == nil):
 		nested := p.newPart(in, database{})
 		fails := rapid.Bool().Draw(p.t, "fails")
+
 		err := p.work.Do(ctx, func(ctx context.Context) error {
 			p.running = append(p.running, nested)
 			defer func() { p.running = p.running[:len(p.running)-1] }()
@@ -148,6 +155,7 @@ func (p *program) step(ctx context.Context, in *part) {
 		if err != nil {
 			p.undo(nested)
 		}
+
 		if !errors.Is(err, errInjected) {
 			p.check(err)
 		}
@@ -156,6 +164,7 @@ func (p *program) step(ctx context.Context, in *part) {
 
 func (p *program) end(ctx context.Context, tx *part) {
 	p.open = slices.DeleteFunc(p.open, func(other *part) bool { return other == tx })
+
 	if rapid.IntRange(0, 2).Draw(p.t, "commits") > 0 {
 		err := tx.tx.commit(ctx)
 		p.check(err)
@@ -164,6 +173,7 @@ func (p *program) end(ctx context.Context, tx *part) {
 		}
 		return
 	}
+
 	p.undo(tx)
 	p.check(tx.tx.rollback(ctx))
 }
@@ -194,9 +204,11 @@ func TestA29_OverlappingTransactionsMatchModel(t *testing.T) {
 				return nil
 			})
 			p.check(err)
+
 			if err != nil {
 				p.writes = nil
 			}
+
 			require.Equal(rt, p.charges(), f.committed(rt))
 			messages := slices.DeleteFunc(p.writes, func(w *write) bool { return w.undone || !w.message })
 			require.Len(rt, messages, f.count(rt, "outbox_messages"))

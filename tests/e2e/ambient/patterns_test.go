@@ -149,10 +149,12 @@ var patterns = []pattern{
 	{name: "tolerated cancellation", drivers: []string{"pgx"}, pool: "a", ambient: "failed", events: "canceled", run: func(ctx context.Context, s *stage) error {
 		short, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		go func() {
 			defer cancel()
 			assert.Eventually(s.t, func() bool { return s.count(s.t, sleeping) > 0 }, patience, tick)
 		}()
+
 		s.site = nextLine()
 		_ = s.exec(short, `SELECT pg_sleep(60)`)
 		assert.Eventually(s.t, func() bool { return s.count(s.t, sleeping) == 0 }, patience, tick)

@@ -156,32 +156,40 @@ func TestA29_PublishWithoutTheContextIsLogged(t *testing.T) {
 func runPublishings(t *testing.T, s stage, mode string) {
 	out := captureDefaultLog(t)
 	outbox := outboxstore.New(s.work)
+
 	p := publishers{work: s.work, outbox: outbox, plain: outbox.Publisher(), auto: outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})}
 	delivery, cancel := context.WithCancel(t.Context())
 	require.NoError(t, s.work.Do(delivery, func(ctx context.Context) error {
 		p.ended = ctx //nolint:fatcontext // it must outlive its transaction
 		return nil
 	}))
+
 	cancel()
+
 	for _, way := range publishings {
 		want := map[string]string{"dry run": way.dryRun, "ambient": way.ambient}[mode]
 		if s.driver == "sqlite" && strings.HasPrefix(want, "a") { // a separate commit would wait for the only writer
 			continue
 		}
+
 		for _, first := range []bool{true, false} {
 			require.NoError(t, s.admin.Clear())
 			out.Reset()
+
 			var err error
 			require.Equal(t, errInjected, s.work.Do(t.Context(), func(ctx context.Context) error {
 				p.site = ""
 				err = way.run(ctx, &p)
 				return errInjected
 			}), way.name)
+
 			outcome := s.events(t)
 			if err != nil {
 				outcome = append(outcome, "failed")
 			}
+
 			assert.Equal(t, want, strings.Join(outcome, " "), "%s: %v", way.name, err)
+
 			if first && p.site != "" {
 				assert.Equal(t, "context_lost", findings(t, out.String()), way.name)
 				assert.Contains(t, out.String(), p.site, way.name)
@@ -203,18 +211,22 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 				ids := orders(4)
 				s.pool.SetMaxOpenConns(4)
 				events := outboxstore.New(s.work).Publisher(outboxstore.PublisherConfig{AutoCommit: true})
+
 				site := nextLine()
 				publish := func(id string) { _ = events.Publish("events", lostEvent(id)) }
 				handle := func(msg *message.Message) error {
 					publish(msg.UUID)
 					return s.exec(msg.Context(), insert(msg.UUID))
 				}
+
 				queue.Send(ids...)
+
 				routerLog := s.serve(t, func(r *router.Router) {
 					if kind != "batch" {
 						r.AddConsumerHandler("billing", "orders", router.Configure(queue, cfg), handle)
 						return
 					}
+
 					r.AddBatchHandler("billing", "orders", queue, router.BatchConfig{MaxMessages: 4}, func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
 						for _, msg := range batch {
 							err = cmp.Or(err, handle(msg))
@@ -222,13 +234,16 @@ func TestA29_HandlerThatPublishesWithoutTheContext(t *testing.T) {
 						return nil, err
 					})
 				})
+
 				require.Eventually(t, func() bool { return queue.Acks() == len(ids) }, patience, tick)
 				require.Equal(t, ids, s.committed(t))
 				require.Equal(t, map[string][]string{"dry run": ids}[mode], s.events(t))
+
 				logged := routerLog.String()
 				if kind == "leased" { // no handler has a transaction
 					logged += out.String()
 				}
+
 				require.Equal(t, "context_lost", findings(t, logged))
 				require.Contains(t, logged, site)
 			})
@@ -247,12 +262,14 @@ func TestA29_IdempotentHandlerLosesNoEventInADryRun(t *testing.T) {
 		for _, mode := range modes[1:] {
 			t.Run(kind+"/"+mode, func(t *testing.T) {
 				t.Parallel()
+
 				s := newStage(t, "pgx", mode)
 				queue := fake.NewQueue(4, 4)
 				ids := orders(4)
 				events := s.guidePublisher()
 				var failed sync.Map
 				queue.Send(ids...)
+
 				log := s.serve(t, func(r *router.Router) {
 					r.AddConsumerHandler("billing", "orders", router.Configure(queue, cfg), func(msg *message.Message) error {
 						ctx := msg.Context()
@@ -261,13 +278,16 @@ func TestA29_IdempotentHandlerLosesNoEventInADryRun(t *testing.T) {
 						if err != nil || charged {
 							return err
 						}
+
 						err = errors.Join(s.exec(ctx, insert(msg.UUID)), events.Publish("events", event(ctx, msg.UUID)))
 						if _, again := failed.LoadOrStore(msg.UUID, true); !again {
 							return errInjected
 						}
+
 						return err
 					})
 				})
+
 				s.await(t, log, processed, len(ids))
 				require.Equal(t, ids, s.committed(t))
 				require.Equal(t, ids, s.events(t))
@@ -288,6 +308,7 @@ func TestA29_DryRunPublishesFromGoroutines(t *testing.T) {
 			published := make(chan struct{}, len(ids))
 			delivery, cancel := context.WithCancel(t.Context())
 			out.Reset()
+
 			err := s.work.Do(delivery, func(ctx context.Context) error {
 				for i, id := range ids {
 					all.Go(func() {
@@ -298,6 +319,7 @@ func TestA29_DryRunPublishesFromGoroutines(t *testing.T) {
 						published <- struct{}{}
 					})
 				}
+
 				<-published
 				return nil
 			})
@@ -317,11 +339,13 @@ func TestA29_InboxPublisherWithOwnLogsALostContext(t *testing.T) {
 		site := nextLine()
 		publish := func() error { return events.Publish("events", lostEvent("lost")) }
 		queue.Send("order")
+
 		log := f.serve(t, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", queue, func(msg *message.Message) error {
 				return errors.Join(publish(), events.Publish("events", event(uow.Detach(msg.Context()), "detached")))
 			})
 		})
+
 		require.Eventually(t, func() bool { return queue.Acks() == 1 }, patience, tick)
 		require.Equal(t, []string{"detached", "lost"}, f.events(t))
 		require.Equal(t, "context_lost", findings(t, log.String()))
@@ -347,8 +371,10 @@ func TestA29_InboxPublisherWithOwnCallsAcceptFirst(t *testing.T) {
 // The callback holds the pool's only connection, so the separate transaction never begins.
 func TestA29_DryRunPublishEndsAfterItsContext(t *testing.T) {
 	t.Parallel()
+
 	s := newStage(t, "pgx", "dry run")
 	s.pool.SetMaxOpenConns(1)
+
 	err := s.work.Do(t.Context(), func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		cancel()

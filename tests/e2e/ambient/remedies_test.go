@@ -18,6 +18,7 @@ import (
 
 func TestA29_LocksOfTheGuidePayOnce(t *testing.T) {
 	t.Parallel()
+
 	for remedy, lock := range map[string]string{
 		"row":         `SELECT 1 FROM charges WHERE order_id = 'wallet' FOR UPDATE`,
 		"transaction": `SELECT pg_advisory_xact_lock(hashtext('wallet'))`,
@@ -30,6 +31,7 @@ func TestA29_LocksOfTheGuidePayOnce(t *testing.T) {
 					queue := fake.NewQueue(4, 4)
 					require.NoError(t, s.exec(t.Context(), insert("wallet")))
 					queue.Send(orders(4)...)
+
 					log := s.serve(t, func(r *router.Router) {
 						handler := r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Batch: batch}), func(msg *message.Message) error {
 							defer time.Sleep(30 * time.Millisecond) // a lock that ends early lets the others in
@@ -37,10 +39,12 @@ func TestA29_LocksOfTheGuidePayOnce(t *testing.T) {
 							tx := must(s.begin(ctx))
 							return errors.Join(tx.exec(ctx, lock), tx.payOnce(ctx), tx.commit(ctx))
 						})
+
 						if remedy == "middleware" {
 							handler.AddMiddleware(locking(new(sync.Mutex)))
 						}
 					})
+
 					s.await(t, log, processed, 4)
 					require.Equal(t, []string{"payout", "wallet"}, s.committed(t))
 				})
@@ -75,6 +79,7 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 				return err
 			},
 		}
+
 		for cause, fail := range failures {
 			for name, next := range map[string]step{
 				"return":      func(context.Context) error { return nil },
@@ -89,6 +94,7 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 					require.NotContains(t, fmt.Sprint(err), cause, "code that matches the text would tolerate this error too")
 					return err
 				}
+
 				for _, run := range []step{ignore, func(ctx context.Context) error { return f.work.Do(ctx, ignore) }} {
 					err := f.work.Do(t.Context(), run)
 					for _, part := range []string{cause, site, "ON CONFLICT", "nested work.Do"} {
@@ -112,11 +118,13 @@ func TestA29_IgnoredErrorIsNamedWithItsRemedy(t *testing.T) {
 			_ = db.exec(ctx, insert("cleanup"))
 			return errInjected
 		}))
+
 		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			r := must(db.query(ctx, failsInThirdRow))
 			defer func() { _ = r.close() }()
 			return db.exec(ctx, insert("a"))
 		}), "a query whose rows were still open at ")
+
 		if f.pool != nil {
 			tx := must(f.pool.Begin())
 			defer func() { _ = tx.Rollback() }()

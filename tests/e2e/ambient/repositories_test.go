@@ -44,9 +44,11 @@ func plainRepository(db *sql.DB) repository {
 			return err
 		}
 		defer func() { _ = tx.Rollback() }()
+
 		if _, err := tx.Exec(insert(order)); err != nil {
 			return err
 		}
+
 		return tx.Commit()
 	}
 }
@@ -111,23 +113,28 @@ func TestA29_LibrariesJoinTheTransaction(t *testing.T) {
 		engine := f.admin.Engine
 		unprepared, err := gormRepository(db, engine, false)
 		require.NoError(t, err)
+
 		prepared, err := gormRepository(db, engine, true)
 		require.NoError(t, err)
+
 		for name, charge := range map[string]repository{
 			"plain": plainRepository(db), "sqlx": sqlxRepository(sqlx.NewDb(db, f.driver)), "bun": bunRepository(db, engine),
 			"GORM": unprepared, "GORM, prepared": prepared,
 		} {
 			require.NoError(t, f.admin.Clear())
+
 			for _, outcome := range []error{errInjected, nil} {
 				require.Equal(t, outcome, f.work.Do(t.Context(), func(ctx context.Context) error {
 					require.NoError(t, charge(ctx, "a"), name)
 					return outcome
 				}), name)
 			}
+
 			site := nextLine()
 			err := f.work.Do(t.Context(), func(context.Context) error { return charge(context.Background(), "lost") })
 			require.ErrorIs(t, err, uow.ErrLostContext, name)
 			require.Regexp(t, `^ambient/repositories_test.go:\d+, called from `+site+`: `, err.Error(), "the library's frames are left out")
+
 			require.NoError(t, charge(t.Context(), "b"), name)
 			require.Equal(t, []string{"a", "b"}, f.committed(t), name)
 		}
@@ -141,6 +148,7 @@ func TestA29_OtelsqlTracesThePool(t *testing.T) {
 		pool, err := otelsql.Open(f.driver, f.admin.DSN, otelsql.WithTracerProvider(provider))
 		require.NoError(t, err)
 		defer pool.Close()
+
 		f.work = uow.New(uow.SQL(pool), f.admin.Dialect)
 		charge := sqlxRepository(sqlx.NewDb(f.sql(t), f.driver))
 
@@ -151,6 +159,7 @@ func TestA29_OtelsqlTracesThePool(t *testing.T) {
 			require.NoError(t, charge(ctx, "a"))
 			return errInjected
 		}), errInjected)
+
 		require.Empty(t, f.committed(t))
 		var children []string
 		for _, span := range spans.Ended() {
@@ -158,6 +167,7 @@ func TestA29_OtelsqlTracesThePool(t *testing.T) {
 				children = append(children, span.Name())
 			}
 		}
+
 		require.Subset(t, children, []string{"sql.conn.exec", "sql.conn.query"})
 	})
 }
@@ -167,8 +177,10 @@ func TestA29_AbortedTransactionFailsWithBunsDriver(t *testing.T) {
 	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
 		pool := sql.OpenDB(pgdriver.NewConnector(pgdriver.WithDSN(f.admin.DSN)))
 		defer pool.Close()
+
 		f.work = uow.New(uow.SQL(pool), f.admin.Dialect)
 		db := f.open(t)
+
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			require.NoError(t, driverTx(ctx).exec(ctx, insert("a")))
 			_, err := driverTx(ctx).query(ctx, selectCharges) // the commit closes the rows
@@ -181,6 +193,7 @@ func TestA29_AbortedTransactionFailsWithBunsDriver(t *testing.T) {
 		})
 		require.ErrorContains(t, err, "not-null constraint")
 		require.True(t, dialect.Aborted(err))
+
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return db.save(ctx, "b") }))
 		require.Equal(t, []string{"a", "b"}, f.committed(t))
 		require.Zero(t, pool.Stats().InUse)

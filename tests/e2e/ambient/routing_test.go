@@ -19,12 +19,14 @@ var errInjected = errors.New("injected failure")
 
 func TestA29_CallsJoinTheTransactionOnItsConnection(t *testing.T) {
 	t.Parallel()
+
 	for _, driver := range allDrivers {
 		t.Run(driver, func(t *testing.T) {
 			f := newFixture(t, driver, 1)
 			db := f.open(t)
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
+
 			// The second unit of work shares the pool.
 			for _, work := range []*uow.UnitOfWork{f.work, f.work.WithoutNotifications()} {
 				require.ErrorIs(t, work.Do(ctx, func(ctx context.Context) error {
@@ -36,6 +38,7 @@ func TestA29_CallsJoinTheTransactionOnItsConnection(t *testing.T) {
 					return errInjected
 				}), errInjected)
 			}
+
 			require.Empty(t, f.committed(t))
 
 			require.NoError(t, f.work.Do(ctx, func(ctx context.Context) error { return db.save(ctx, "c") }))
@@ -60,18 +63,22 @@ func TestA29_LostContextIsRefusedWithItsCallSite(t *testing.T) {
 	onDrivers(t, allDrivers, func(t *testing.T, f *fixture) {
 		db := f.open(t)
 		lost := context.Background()
+
 		refused := func(site string, call func() error) {
 			t.Helper()
+
 			var ignored error
 			failure := f.work.Do(t.Context(), func(ctx context.Context) error {
 				ignored = call()
 				return db.exec(ctx, insert("half"))
 			})
+
 			for _, err := range []error{ignored, failure} {
 				require.ErrorIs(t, err, uow.ErrLostContext)
 				require.ErrorContains(t, err, site)
 			}
 		}
+
 		site := nextLine()
 		refused(site, func() error { return db.exec(lost, insert("a")) })
 		site = nextLine()
@@ -80,10 +87,12 @@ func TestA29_LostContextIsRefusedWithItsCallSite(t *testing.T) {
 		refused(site, func() error { _, err := db.list(lost); return err })
 		site = nextLine()
 		refused(site, func() error { return deep(300, func() error { return db.exec(lost, insert("a")) }) })
+
 		if f.driver != "sqlite" { // the second transaction would wait for the first
 			site = nextLine()
 			refused(site, func() error { return f.work.Do(lost, func(ctx context.Context) error { return db.save(ctx, "a") }) })
 		}
+
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return db.save(ctx, "b") }))
 		require.Equal(t, []string{"b"}, f.committed(t))
 	})
@@ -107,6 +116,7 @@ func TestA29_DetachCommitsSeparately(t *testing.T) {
 			require.NoError(t, f.work.Do(detached, func(ctx context.Context) error { return db.exec(ctx, insert("c")) }))
 			return errInjected
 		}), errInjected)
+
 		require.Equal(t, []string{"a", "b", "c"}, f.committed(t))
 	})
 }
@@ -120,6 +130,7 @@ func TestA29_EndedAndForeignTransactionsAreRefused(t *testing.T) {
 				require.NoError(t, db.exec(context.Background(), insert("after")))
 			})
 		}))
+
 		require.ErrorIs(t, uow.NewMemory().Do(t.Context(), func(ctx context.Context) error { return db.exec(ctx, insert("other")) }), uow.ErrNoTransaction)
 		require.Equal(t, []string{"after"}, f.committed(t))
 	})
@@ -127,10 +138,12 @@ func TestA29_EndedAndForeignTransactionsAreRefused(t *testing.T) {
 
 func TestA29_WrongSetupNamesTheFix(t *testing.T) {
 	t.Parallel()
+
 	std := newFixture(t, "postgres", 1)
 	native := newFixture(t, "pgxpool", 1)
 	require.ErrorContains(t, native.sql(t).Ping(), "use pgxuow.Ambient")
 	require.ErrorContains(t, (&fixture{}).sql(t).Ping(), "no database")
+
 	_, err := pgxuow.Ambient(std.work).Begin(t.Context())
 	require.ErrorContains(t, err, "use uow.Ambient")
 	require.ErrorContains(t, pgxuow.Ambient(nil).QueryRow(t.Context(), "SELECT 1").Scan(), "no database")
@@ -139,6 +152,7 @@ func TestA29_WrongSetupNamesTheFix(t *testing.T) {
 
 func TestA29_GuardRefusesThePool(t *testing.T) {
 	t.Parallel()
+
 	f := newFixture(t, "pgxpool", 4)
 	pool := fromPgx(f.native)
 	require.ErrorIs(t, f.work.Do(t.Context(), func(ctx context.Context) error {
@@ -155,15 +169,18 @@ func TestA29_GuardRefusesThePool(t *testing.T) {
 			_, err = inboxstore.New(f.work).Find(ctx, inboxstore.Lookup{MessageID: "a"})
 			require.NoError(t, err)
 		}
+
 		require.ErrorIs(t, inGoroutine(func() error { return pool.exec(ctx, insert("lost")) }), uow.ErrLostContext)
 		return pool.exec(uow.Detach(ctx), insert("a"))
 	}), uow.ErrLostContext)
+
 	require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := pgxuow.Guard(uow.DryRun())(ctx, nil)
 		require.NoError(t, err)
 		_, err = pgxuow.Guard(logOnly)(ctx, nil)
 		return errors.Join(err, pgxuow.Pool(f.native).(notify.Driver).ExecOnPool(ctx, "SELECT 1"))
 	}))
+
 	require.NoError(t, pool.exec(t.Context(), insert("b")))
 	require.Equal(t, []string{"a", "b"}, f.committed(t))
 }

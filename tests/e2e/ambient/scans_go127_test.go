@@ -57,18 +57,23 @@ func scanDestinations() []any {
 // interrupt between Next and Scan.
 func scanAll(t *testing.T, rows *sql.Rows, interrupt func()) (results []string) {
 	defer rows.Close()
+
 	for rows.Next() {
 		interrupt()
+
 		for _, dest := range scanDestinations() {
 			var first, last int
 			err := rows.Scan(&first, dest, &last)
 			value, _ := json.Marshal(dest)
+
 			if dynamic, ok := dest.(*any); ok {
 				dest = *dynamic
 			}
+
 			results = append(results, fmt.Sprint(reflect.TypeOf(dest), first, last, " ", string(value), " ", err))
 		}
 	}
+
 	require.NoError(t, rows.Err())
 	return results
 }
@@ -79,12 +84,14 @@ func TestA29_ScansAreThoseOfThePool(t *testing.T) {
 		if f.driver != "pgx" { // pgx chooses a random codec for NULL if the destination does not match the column's type
 			values = append(values, `NULL`)
 		}
+
 		if f.driver == "pgx" || f.driver == "postgres" {
 			values = append(values, `ARRAY['a', 'b,"c']`, `ARRAY[1, 2]`, `ARRAY[1, NULL]`, `ARRAY[[1], [2]]`, `'{}'::text[]`,
 				`'{"net": 7}'::jsonb`, `'["a"]'::json`, `NULL::jsonb`, `int4range(1, 5)`, `'10.0.0.0/8'::cidr`, `md5('')::uuid`,
 				`'\x00ff'::bytea`, `''::bytea`, `true`, `0.1::float4`, `'2020-01-02 03:04:05Z'::timestamptz`, `'1 hour'::interval`,
 				`ARRAY['pg_class'::regclass]`) // pgx does not know the last type
 		}
+
 		db := f.sql(t)
 		for _, value := range values {
 			query := `SELECT 1, ` + value + `, 2 UNION ALL SELECT 3, ` + value + `, 4`
@@ -95,16 +102,20 @@ func TestA29_ScansAreThoseOfThePool(t *testing.T) {
 						require.NoError(t, err)
 						return scanAll(t, rows, interrupt)
 					}
+
 					stmt, err := db.PrepareContext(ctx, query)
 					require.NoError(t, err)
 					defer stmt.Close()
+
 					rows, err := stmt.QueryContext(ctx)
 					require.NoError(t, err)
 					return scanAll(t, rows, interrupt)
 				}
+
 				want := scan(t.Context(), f.pool, func() {})
 				require.Len(t, want, 2*len(scanDestinations()))
 				assert.Equal(t, want, scan(t.Context(), db, func() {}), "%s outside", value)
+
 				require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 					assert.Equal(t, want, scan(ctx, db, func() {}), "%s streamed", value)
 					assert.Equal(t, want, scan(ctx, db, func() { require.NoError(t, db.PingContext(ctx)) }), "%s buffered", value)
@@ -120,6 +131,7 @@ func TestA29_ConcurrentScansIntoSlices(t *testing.T) {
 	onDrivers(t, []string{"pgx"}, func(t *testing.T, f *fixture) {
 		cfg, err := pgx.ParseConfig(f.admin.DSN)
 		require.NoError(t, err)
+
 		pool := otelsql.OpenDB(stdlib.GetConnector(*cfg, stdlib.OptionAfterConnect(func(ctx context.Context, conn *pgx.Conn) error {
 			custom, err := conn.LoadType(ctx, "charges")
 			if err == nil {
@@ -129,6 +141,7 @@ func TestA29_ConcurrentScansIntoSlices(t *testing.T) {
 			return err
 		})))
 		defer pool.Close()
+
 		f.work = uow.New(uow.SQL(pool), f.admin.Dialect)
 		db := f.sql(t)
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
@@ -139,18 +152,21 @@ func TestA29_ConcurrentScansIntoSlices(t *testing.T) {
 					if i%10 == 0 { // these rows are always buffered
 						assert.NoError(t, db.PingContext(ctx))
 					}
+
 					var numbers []int
 					var charge struct{ Order string }
 					null := []string{"stale"}
 					if err := row.Scan(&numbers, &charge, &null); err != nil {
 						return err
 					}
+
 					assert.Equal(t, []int{i}, numbers)
 					assert.Equal(t, "a", charge.Order)
 					assert.Nil(t, null)
 					return nil
 				})
 			}
+
 			return group.Wait()
 		}))
 	})
@@ -189,6 +205,7 @@ func TestA29_BufferedScanOfAnUnknownDriverNamesTheFix(t *testing.T) {
 		require.NoError(t, err)
 		pool := sql.OpenDB(opaqueConnector{stdlib.GetConnector(*cfg)})
 		defer pool.Close()
+
 		f.work = uow.New(uow.SQL(pool), f.admin.Dialect)
 		db := f.sql(t)
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
@@ -198,9 +215,11 @@ func TestA29_BufferedScanOfAnUnknownDriverNamesTheFix(t *testing.T) {
 			streamed := query()
 			var direct, scanned []string
 			assert.NoError(t, streamed.Scan(&direct))
+
 			assert.NoError(t, withScanner.Scan(pgtype.NewMap().SQLScanner(&scanned)))
 			assert.Equal(t, [][]string{{"a"}, {"a"}}, [][]string{direct, scanned})
 			assert.Regexp(t, "read into memory .* scan into an sql.Scanner, or close the rows", buffered.Scan(new([]string)))
+
 			return nil
 		}))
 	})

@@ -31,6 +31,7 @@ func TestA29_ReadOnlyRollbackKeepsOtherWork(t *testing.T) {
 			require.NoError(t, uow.AfterCommit(ctx, func() { called = true }))
 			return reader.Rollback()
 		}))
+
 		require.Equal(t, []string{"a"}, f.committed(t))
 		require.True(t, called)
 	})
@@ -42,12 +43,14 @@ func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 		db := f.open(t)
 		runs := 0
 		require.NoError(t, db.exec(t.Context(), insert("a")))
+
 		update := func(ctx context.Context) error {
 			tx, err := db.begin(ctx)
 			if err != nil {
 				return err
 			}
 			defer func() { _ = tx.rollback(ctx) }()
+
 			r, err := tx.query(ctx, `UPDATE charges SET order_id = order_id || 'c' RETURNING order_id`)
 			if err == nil {
 				_, err = r.rest()
@@ -55,15 +58,19 @@ func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 			if err != nil {
 				return err
 			}
+
 			return tx.commit(ctx)
 		}
+
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			_, err := db.list(ctx)
 			require.NoError(t, err)
+
 			runs++
 			if runs == 1 {
 				require.NoError(t, db.exec(uow.Detach(ctx), `UPDATE charges SET order_id = 'b'`))
 			}
+
 			for tries := 1; ; tries++ { // the repository's own retry loop
 				if err = update(ctx); f.work.Class(err) != dialect.Retryable {
 					return err
@@ -71,6 +78,7 @@ func TestA29_SerializationFailureRestartsTheUnitOfWork(t *testing.T) {
 				require.Equal(t, 1, tries)
 			}
 		}, uow.At(sql.LevelRepeatableRead), uow.Retry(1)))
+
 		require.Equal(t, []string{"bc"}, f.committed(t))
 	})
 }
@@ -80,20 +88,25 @@ func TestA29_WritesWhileRowsAreOpen(t *testing.T) {
 		db := f.open(t)
 		outbox := outboxstore.New(f.work)
 		require.NoError(t, db.exec(t.Context(), insert("a")+", ('b'), ('c')"))
+
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			r, err := db.query(ctx, selectCharges)
 			require.NoError(t, err)
+
 			for order := ""; r.next(); {
 				require.NoError(t, db.exec(ctx, `UPDATE charges SET order_id = 'x' WHERE order_id = 'none'`))
 				require.NoError(t, r.scan(&order), "the current row survives")
 				require.NoError(t, publish(ctx, outbox, order))
 				require.NoError(t, db.exec(ctx, insert(order+"2")))
 			}
+
 			require.NoError(t, r.close())
 			r, err = db.query(ctx, selectCharges) // still open at the commit
 			t.Cleanup(func() { _ = r.close() })
+
 			return err
 		}))
+
 		require.Equal(t, []string{"a", "a2", "b", "b2", "c", "c2"}, f.committed(t))
 	})
 }
@@ -139,11 +152,14 @@ func TestA29_MisuseCommitsNothing(t *testing.T) {
 					"sqlite":  `INSERT INTO charges WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n`,
 					"mariadb": `DO SLEEP(2)`,
 				}[f.driver]
+
 				if slow == "" {
 					slow = `SELECT pg_sleep(30)`
 				}
+
 				short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 				defer cancel()
+
 				require.Error(t, db.exec(short, slow))
 				require.Error(t, db.exec(ctx, insert("b")))
 			},
@@ -200,25 +216,30 @@ func TestA29_SavepointsEndAsTransactionsDo(t *testing.T) {
 func TestA29_JoinKeepsItsSavepointAndItsConflict(t *testing.T) {
 	onDrivers(t, []string{"postgres"}, func(t *testing.T, f *fixture) {
 		db := f.open(t)
+
 		join := func(fn func(context.Context) error) error {
 			tx, err := f.pool.BeginTx(t.Context(), nil)
 			require.NoError(t, err)
 			defer func() { _ = tx.Rollback() }()
 			return f.work.Join(t.Context(), tx, fn)
 		}
+
 		require.NoError(t, join(func(ctx context.Context) error {
 			conn, err := f.work.Conn(ctx)
 			require.NoError(t, err)
 			_, err = conn.Exec(t.Context(), insert("a"))
 			require.NoError(t, err)
+
 			require.Equal(t, errInjected, f.work.Do(ctx, func(ctx context.Context) error {
 				return uow.NewMemory().Do(ctx, func(ctx context.Context) error {
 					_, err := uow.TxOr[sqlDBTX](ctx, f.work, f.pool)
 					return cmp.Or(err, errInjected)
 				})
 			}))
+
 			return nil
 		}))
+
 		require.Equal(t, dialect.Retryable, f.work.Class(join(func(ctx context.Context) error {
 			require.Error(t, db.exec(ctx, `DO $$ BEGIN RAISE serialization_failure; END $$`))
 			return db.exec(ctx, insert("a"))
@@ -231,6 +252,7 @@ func TestA29_CallbackOfARollbackCanUseTheTransaction(t *testing.T) {
 		db := f.open(t)
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
+
 		require.NoError(t, f.work.Do(ctx, func(outer context.Context) error {
 			require.ErrorIs(t, f.work.Do(outer, func(ctx context.Context) error {
 				require.NoError(t, f.work.AfterEnd(ctx, func(bool) { require.NoError(t, db.exec(outer, insert("a"))) }))
@@ -238,6 +260,7 @@ func TestA29_CallbackOfARollbackCanUseTheTransaction(t *testing.T) {
 			}), errInjected)
 			return nil
 		}))
+
 		require.Equal(t, []string{"a"}, f.committed(t))
 	})
 }

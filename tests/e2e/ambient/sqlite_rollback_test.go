@@ -31,6 +31,7 @@ func TestA29_NoWriteCommitsAfterSQLiteRollsBack(t *testing.T) {
 			require.Error(t, db.exec(ctx, violation)) // undoes only the statement
 			return db.exec(ctx, insert("c"))
 		}))
+
 		require.Equal(t, []string{"c"}, f.committed(t))
 	})
 }

@@ -24,27 +24,34 @@ func TestD5_CloseWhileConnecting(t *testing.T) {
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = mute.Close() })
+
 	cfg := wmamqp.NewDurableQueueConfig("amqp://user:word@" + mute.Addr().String() + "/")
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: time.Hour}, nil)
 	require.NoError(t, err)
+
 	accept := func() {
 		conn, err := mute.Accept()
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	published := make(chan error, 1)
 	go func() { published <- p.Publish("t", message.NewMessageWithContext(ctx, "m", nil)) }()
 	accept()
+
 	cancel()
 	requireUnavailable(t, receive(t, published), rabbitmq.ErrConnection)
+
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, nil)
 	require.NoError(t, err)
+
 	subscribed := make(chan error, 1)
 	go func() {
 		_, err := s.Subscribe(t.Context(), "t")
 		subscribed <- err
 	}()
+
 	accept()
 
 	began := time.Now()
@@ -52,6 +59,7 @@ func TestD5_CloseWhileConnecting(t *testing.T) {
 	go func() { closed <- p.Close() }()
 	go func() { closed <- s.Close() }()
 	require.NoError(t, receive(t, closed))
+
 	require.NoError(t, receive(t, closed))
 	require.ErrorIs(t, receive(t, subscribed), rabbitmq.ErrConnection)
 	require.Less(t, time.Since(began), 25*time.Second, "a try to connect may take 30 s")
@@ -64,6 +72,7 @@ func TestD5_CloseOnAFrozenBroker(t *testing.T) {
 	cfg.Connection.AmqpConfig = &amqp.Config{Heartbeat: time.Hour}
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: 2 * time.Second, AllowUnroutable: true}, nil)
 	require.NoError(t, err)
+
 	published(t, p, "nowhere")
 	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
 	closed := make(chan error, 1)
@@ -102,17 +111,21 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 			declare(t, channel, queue)
 			p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: timeout}, nil)
 			require.NoError(t, err)
+
 			s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, CloseTimeout: timeout}, nil)
 			require.NoError(t, err)
 			in, err := s.Subscribe(t.Context(), queue)
 			require.NoError(t, err)
+
 			for range 3 {
 				published(t, p, queue)
 			}
+
 			receive(t, in) // left unacked, as if its handler were still running
 			hurt(t, proxy, p)
 			lost := make(chan error, 1)
 			go func() { lost <- p.Publish(queue, message.NewMessage("m", nil)) }()
+
 			for _, closed := range []func() error{p.Close, s.Close} {
 				began := time.Now()
 				require.NoError(t, closed())
@@ -120,6 +133,7 @@ func TestD5_CloseWithinItsTimeout(t *testing.T) {
 				t.Log(took)
 				require.Less(t, took, 10*timeout, "it waits for an answer")
 			}
+
 			require.Error(t, receive(t, lost))
 		})
 	}
@@ -135,13 +149,16 @@ func TestD5_CloseWhileTheApplicationDials(t *testing.T) {
 		<-end
 		return nil, errors.New("planned")
 	}}
+
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: time.Second}, nil)
 	require.NoError(t, err)
 	failed := make(chan error, 1)
 	go func() { failed <- p.Publish("t", message.NewMessage("m", nil)) }()
 	<-dialing
+
 	require.NoError(t, p.Close())
 	require.ErrorIs(t, receive(t, failed), rabbitmq.ErrConnection)
+
 	close(end)
 }
 
@@ -159,11 +176,13 @@ func TestD5_CloseOnADeafBroker(t *testing.T) {
 			p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: 2 * time.Second, AllowUnroutable: true}, log)
 			require.NoError(t, err)
 			require.Eventually(t, func() bool { return connected(p) == nil }, wait, time.Millisecond)
+
 			deaf.Store(true)
 			published := make(chan error, 1)
 			closed := make(chan error, 1)
 			go func() { published <- p.Publish("elsewhere", message.NewMessage("m", nil)) }()
 			require.ErrorIs(t, receive(t, published), outboxstore.ErrUnavailable)
+
 			go func() { closed <- p.Close() }()
 			require.NoError(t, receive(t, closed))
 			require.True(t, log.Has("info", "has not answered in time", "waited=2s"), "%s", log)

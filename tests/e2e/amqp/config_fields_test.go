@@ -90,10 +90,12 @@ var fates = map[string]fate{
 // or the driver adds a field.
 func TestA14_EveryFieldOfTheConfiguration(t *testing.T) {
 	require.ElementsMatch(t, fields("", reflect.TypeFor[wmamqp.Config]()), slices.Collect(maps.Keys(fates)))
+
 	for name, field := range fates {
 		if field.refuse == nil {
 			continue
 		}
+
 		cfg := wmamqp.NewDurablePubSubConfig("amqp://127.0.0.1:1/", wmamqp.GenerateQueueNameTopicName)
 		cfg.Connection.Reconnect = wmamqp.DefaultReconnectConfig()
 		cfg.Connection.AmqpConfig = &amqp.Config{}
@@ -102,11 +104,13 @@ func TestA14_EveryFieldOfTheConfiguration(t *testing.T) {
 		require.NoError(t, publisher, name)
 		require.NoError(t, subscriber, name)
 		field.refuse(&cfg)
+
 		_, publisher = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, nil)
 		_, subscriber = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, nil)
 		if publisher == nil {
 			publisher = subscriber
 		}
+
 		require.ErrorContains(t, publisher, strings.Split(name, ".")[0], name)
 	}
 }
@@ -119,12 +123,14 @@ func fields(of string, t reflect.Type) (names []string) {
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
+
 		if inner.Kind() == reflect.Struct && inner != reflect.TypeFor[tls.Config]() && inner != reflect.TypeFor[amqp.Recovery]() {
 			names = append(names, fields(of+field.Name+".", inner)...)
 		} else {
 			names = append(names, of+field.Name)
 		}
 	}
+
 	return names
 }
 
@@ -134,13 +140,16 @@ func TestA14_ConnectionSettings(t *testing.T) {
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = mute.Close() })
+
 	cfg := wmamqp.NewDurableQueueConfig("amqp://" + mute.Addr().String() + "/?connection_timeout=50")
 	cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: time.Hour, BackoffMultiplier: 1, BackoffMaxInterval: time.Hour}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: time.Hour})
 	requireUnavailable(t, p.Publish("t", message.NewMessage("m", nil)), rabbitmq.ErrConnection)
+
 	_, err = mute.Accept()
 	require.NoError(t, err)
 	const tries = 3
+
 	knocked := make(chan struct{}, 1000)
 	go func() {
 		for {
@@ -150,12 +159,14 @@ func TestA14_ConnectionSettings(t *testing.T) {
 			knocked <- struct{}{}
 		}
 	}()
+
 	calls := 0
 	for len(knocked) < tries {
 		calls++
 		requireUnavailable(t, p.Publish("t", message.NewMessage("m", nil)), rabbitmq.ErrConnection)
 		time.Sleep(time.Millisecond)
 	}
+
 	require.Greater(t, calls, 100, "a call that comes during the pause has the answer of the last try")
 }
 
@@ -186,10 +197,12 @@ func TestUniqueQueueNames(t *testing.T) {
 	cfg.Queue.Durable = false
 	channel := bare(t, url)
 	t.Cleanup(func() { _ = channel.ExchangeDelete(name, false, false) })
+
 	first, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), name)
 	require.NoError(t, err)
 	second, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), name)
 	require.NoError(t, err)
+
 	published(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}), name)
 	receive(t, first).Ack()
 	receive(t, second).Ack()

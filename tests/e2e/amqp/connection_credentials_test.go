@@ -28,6 +28,7 @@ func TestC6_CredentialsAreFetchedForEachConnection(t *testing.T) {
 	declare(t, bare(t, direct), queue)
 	proxy, through := proxytest.NewURL(t, direct)
 	u := parseURL(t, through)
+
 	valid, _ := u.User.Password()
 	user := u.User.Username()
 	var calls atomic.Int32
@@ -35,11 +36,13 @@ func TestC6_CredentialsAreFetchedForEachConnection(t *testing.T) {
 		calls.Add(1)
 		return user, valid, nil
 	}
+
 	cfg := wmamqp.NewDurableQueueConfig("amqp://outdated:outdated@" + u.Host + u.Path)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, Credentials: credentials})
 	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, Credentials: credentials}).Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 	require.NoError(t, p.Ping(t.Context()))
+
 	require.NoError(t, p.Ping(t.Context()))
 	require.EqualValues(t, 2, calls.Load())
 
@@ -70,8 +73,10 @@ func TestC6_DeniedPublisherReconnectsOnlyWithNewCredentials(t *testing.T) {
 	channel := bare(t, url)
 	require.NoError(t, channel.ExchangeDeclare(internal, "fanout", true, false, true, false, nil)) // denies publishing
 	t.Cleanup(func() { _ = channel.ExchangeDelete(internal, false, false) })
+
 	cfg := wmamqp.NewDurablePubSubConfig(url, nil)
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+
 	var rotated, sealed atomic.Bool
 	login := rotatingLogin(t, url, &rotated)
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, Credentials: func(ctx context.Context) (string, string, error) {
@@ -82,15 +87,18 @@ func TestC6_DeniedPublisherReconnectsOnlyWithNewCredentials(t *testing.T) {
 	}}, log)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, p.Close()) }()
+
 	publish := func() error { return p.Publish(internal, message.NewMessage("m", nil)) }
 
 	denied := publish()
 	require.ErrorIs(t, denied, rabbitmq.ErrRefused)
 	require.NotErrorIs(t, denied, outboxstore.ErrRejected, "the token may have expired")
+
 	sealed.Store(true)
 	err = publish()
 	require.ErrorIs(t, err, outboxstore.ErrBusy)
 	require.ErrorContains(t, err, "is sealed")
+
 	require.NoError(t, p.Ping(t.Context()), "the connection is still open")
 	require.False(t, log.Has("info", "rabbitmq_access_denied"))
 
@@ -98,6 +106,7 @@ func TestC6_DeniedPublisherReconnectsOnlyWithNewCredentials(t *testing.T) {
 	rotated.Store(true)
 	require.ErrorIs(t, publish(), outboxstore.ErrBusy)
 	require.True(t, log.Has("info", "rabbitmq_access_denied"))
+
 	require.Eventually(t, func() bool { // the new credentials are denied too
 		err := publish()
 		return errors.Is(err, rabbitmq.ErrRefused) && !errors.Is(err, outboxstore.ErrBusy)
@@ -112,6 +121,7 @@ func TestC6_DeniedSubscriberWaitsForNewCredentials(t *testing.T) {
 	var denials atomic.Int32
 	cfg := wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicName)
 	cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: 10 * time.Millisecond, BackoffMaxInterval: 10 * time.Millisecond, BackoffMultiplier: 1}
+
 	cfg.Exchange.GenerateName = func(string) string {
 		if denied.Load() {
 			denials.Add(1)
@@ -119,9 +129,11 @@ func TestC6_DeniedSubscriberWaitsForNewCredentials(t *testing.T) {
 		}
 		return "amq.fanout"
 	}
+
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, Credentials: rotatingLogin(t, url, &rotated)}, log)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
+
 	_, err = s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 
@@ -149,6 +161,7 @@ func TestC6_FailingCredentialsAreAnOutage(t *testing.T) {
 			p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, Credentials: func(context.Context) (string, string, error) {
 				return "shop", "hunter", fail(t.Context().Done())
 			}})
+
 			err := p.Publish("t", message.NewMessage("m", nil))
 			requireUnavailable(t, err, rabbitmq.ErrConnection)
 			require.ErrorContains(t, err, want)
@@ -171,6 +184,7 @@ func TestD5_CloseCancelsCredentials(t *testing.T) {
 			return "", "", ctx.Err()
 		},
 	})
+
 	failed := make(chan error, 1)
 	go func() { failed <- s.SubscribeInitialize("t") }()
 	<-called

@@ -41,6 +41,7 @@ func TestC5_FailoverToTheNextNode(t *testing.T) {
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Close()) })
+
 	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
 	require.NoError(t, err)
 	require.NoError(t, p.Ping(t.Context()), "one call tries every node")
@@ -68,12 +69,15 @@ func TestC6_RoundOfDeadAndFrozenNodes(t *testing.T) {
 			conn, _ := net.Pipe() // the other end never reads
 			return conn, nil
 		}}
+
 		err := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish("t", message.NewMessage("m", nil))
 		requireUnavailable(t, err, rabbitmq.ErrConnection)
 		require.Equal(t, 10*time.Second, time.Since(start))
+
 		for _, want := range []string{"dead:1 after 0s", "frozen:2 after 0s", "dead:3 after 1s", "dead:4 after 1s"} {
 			require.Equal(t, want, <-dials)
 		}
+
 		require.ErrorContains(t, err, "amqp://shop:xxxxx@frozen:2/: no response within 10s")
 		require.ErrorContains(t, err, "amqp://shop:xxxxx@dead:4/: "+net.ErrClosed.Error())
 		require.NotContains(t, err.Error(), "secret")
@@ -95,6 +99,7 @@ func TestTLSServerNameFollowsTheNode(t *testing.T) {
 	a := testutil.NewCertificate(t, "a")
 	b := testutil.NewCertificate(t, "b")
 	client := testutil.NewCertificate(t, "shop")
+
 	proxyOfB := testutil.TLSProxy(t, u.Host, b, client)
 	connect := func(hosts string, config *tls.Config) error {
 		cfg := wmamqp.NewDurableQueueConfig(fmt.Sprintf("amqps://%s@%s%s", u.User, hosts, u.Path))
@@ -102,13 +107,16 @@ func TestTLSServerNameFollowsTheNode(t *testing.T) {
 		cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, _ string) (net.Conn, error) { return net.Dial(network, proxyOfB) }}
 		return newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Ping(t.Context())
 	}
+
 	config := &tls.Config{RootCAs: testutil.CertPool(a, b), Certificates: []tls.Certificate{client.Certificate}}
 	require.NoError(t, connect("a:1,b:1", config))
 	require.Empty(t, config.ServerName, "the caller's configuration is not modified")
+
 	err := connect("a:1,c:1", config)
 	require.ErrorContains(t, err, "valid for b, not a")
 	require.ErrorContains(t, err, "valid for b, not c")
 	require.ErrorIs(t, connect("a:1,b:1", &tls.Config{RootCAs: config.RootCAs}), rabbitmq.ErrConnection, "no client certificate")
+
 	config.ServerName = "b"
 	require.NoError(t, connect("a:1,c:1", config), "an explicit name applies to every node")
 }

@@ -29,11 +29,13 @@ func TestMessagesOfACallShareWrites(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	name := topic()
 	declare(t, channel, name)
+
 	var writes atomic.Int64
 	cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return counted{conn, &writes}, err
 	}}
+
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	require.NoError(t, p.Publish(name, messages(1)...))
 	before := writes.Load()
@@ -45,6 +47,7 @@ func TestMessagesOfACallShareWrites(t *testing.T) {
 	repeated := messages(5)
 	repeated = slices.Concat(repeated, repeated[2:], repeated)
 	require.NoError(t, p.Publish(name, repeated...))
+
 	for _, msg := range repeated {
 		d, found, err := channel.Get(name, true)
 		require.NoError(t, err)

@@ -21,6 +21,7 @@ func newDeaf(t testing.TB, address string) (deaf *atomic.Bool, through string) {
 	require.NoError(t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	deaf = new(atomic.Bool)
 	host := u.Host
 	var serving sync.WaitGroup
@@ -33,10 +34,12 @@ func newDeaf(t testing.TB, address string) (deaf *atomic.Bool, through string) {
 			serving.Go(func() { between(client, host, deaf) })
 		}
 	})
+
 	t.Cleanup(func() {
 		require.NoError(t, listener.Close())
 		serving.Wait()
 	})
+
 	u.Host = listener.Addr().String()
 	return deaf, u.String()
 }
@@ -48,10 +51,12 @@ func between(client net.Conn, host string, deaf *atomic.Bool) {
 		_ = client.Close()
 		return
 	}
+
 	said := listen(broker)
 	heard := listen(client)
 	beat := time.NewTicker(time.Millisecond)
 	defer beat.Stop()
+
 	for open := true; open && err == nil; {
 		var frames []byte
 		to := client
@@ -65,10 +70,12 @@ func between(client net.Conn, host string, deaf *atomic.Bool) {
 			}
 			continue
 		}
+
 		if !deaf.Load() {
 			_, err = to.Write(frames)
 		}
 	}
+
 	for conn, rest := range map[net.Conn]<-chan []byte{client: heard, broker: said} {
 		_ = conn.Close()
 		for range rest { // drain, so that the reading goroutine exits
@@ -80,6 +87,7 @@ func listen(conn net.Conn) <-chan []byte {
 	frames := make(chan []byte)
 	go func() {
 		defer close(frames)
+
 		for {
 			buffer := make([]byte, 4096)
 			n, err := conn.Read(buffer)
@@ -89,5 +97,6 @@ func listen(conn net.Conn) <-chan []byte {
 			frames <- buffer[:n]
 		}
 	}()
+
 	return frames
 }

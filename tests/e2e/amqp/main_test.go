@@ -69,6 +69,7 @@ func ready(t testing.TB, channel *amqp.Channel, name string) int {
 
 func receive[T any](t testing.TB, from <-chan T) T {
 	t.Helper()
+
 	select {
 	case v, open := <-from:
 		require.True(t, open, "closed")

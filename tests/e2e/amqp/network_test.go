@@ -38,14 +38,17 @@ func TestC6_ConnectionCut(t *testing.T) {
 			proxy.Hurt(t, "timeout", test.stream, map[string]any{"timeout": 0}) // drops all data
 			result := make(chan error, 1)
 			go func() { result <- p.Publish(queue, message.NewMessage("second", nil)) }()
+
 			if test.has > 0 {
 				require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
 			}
+
 			select {
 			case err := <-result:
 				require.Fail(t, "it was not confirmed", "%v", err)
 			case <-time.After(20 * time.Millisecond): // Publish is still waiting
 			}
+
 			proxy.Cut()
 			requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
 			requireUnavailable(t, p.Publish(queue, message.NewMessage("third", nil)), rabbitmq.ErrConnection)
@@ -81,6 +84,7 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 	published(t, p, queue)
 
 	end := alarm(t, server)
+
 	require.Eventually(t, func() bool {
 		// RabbitMQ reports that a connection is blocked only after its next publish.
 		err := p.Publish(queue, message.NewMessage("m", nil))
@@ -89,6 +93,7 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 		}
 		return errors.Is(err, rabbitmq.ErrBlocked)
 	}, wait, time.Millisecond)
+
 	require.ErrorIs(t, p.Ping(t.Context()), rabbitmq.ErrBlocked)
 	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
 	require.NoError(t, err)
@@ -96,6 +101,7 @@ func TestC6_BlockedBrokerIsAnOutage(t *testing.T) {
 
 	end()
 	require.Eventually(t, func() bool { return p.Ping(t.Context()) == nil }, wait, 10*time.Millisecond)
+
 	published(t, p, queue)
 }
 

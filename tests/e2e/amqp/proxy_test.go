@@ -18,10 +18,12 @@ func TestProxyOfAServerThatIsGoneLeaksNothing(t *testing.T) {
 	_, through := proxytest.NewURL(t, "tcp://"+server.Addr().String())
 	client, err := net.Dial("tcp", strings.TrimPrefix(through, "tcp://"))
 	require.NoError(t, err)
+
 	connection, err := server.Accept()
 	require.NoError(t, err)
 	require.NoError(t, connection.Close())
 	require.NoError(t, server.Close())
+
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
@@ -29,6 +31,7 @@ func TestProxyOfAServerThatIsGoneLeaksNothing(t *testing.T) {
 			_, err = client.Write(make([]byte, 1<<16))
 		}
 	}()
+
 	require.NoError(t, client.SetWriteDeadline(time.Now().Add(time.Second)))
 	<-sent
 	require.NoError(t, client.Close())

@@ -30,6 +30,7 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 	name := topic()
 	declare(t, channel, name)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+
 	err := p.Publish("nowhere_"+name, message.NewMessage("m", nil))
 	requireRejected(t, err, rabbitmq.ErrUnroutable)
 	require.ErrorContains(t, err, `exchange "", routing key "nowhere_`+name+`"`)
@@ -43,6 +44,7 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 			to = "nowhere_" + name
 			want = rabbitmq.ErrUnroutable
 		}
+
 		all.Go(func() {
 			// Routable and unroutable messages share IDs, so a return cannot be matched by ID alone.
 			if err := p.Publish(to, message.NewMessage(fmt.Sprint("m", i/6), nil)); !errors.Is(err, want) {
@@ -50,11 +52,14 @@ func TestC6_UnroutableIsARejection(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	close(failed)
+
 	for f := range failed {
 		require.Fail(t, f)
 	}
+
 	require.Equal(t, 133, ready(t, channel, name))
 
 	lax := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, AllowUnroutable: true})
@@ -69,12 +74,14 @@ func TestC6_MissingExchangeIsARejection(t *testing.T) {
 	name := topic()
 	declare(t, channel, name)
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+
 	cfg.Exchange.GenerateName = func(topic string) string {
 		if strings.HasPrefix(topic, "test_") {
 			return ""
 		}
 		return topic
 	}
+
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	err := p.Publish("missing", message.NewMessage("m", nil))
 	requireRejected(t, err, rabbitmq.ErrRefused)
@@ -92,13 +99,16 @@ func TestC6_MissingExchangeIsARejection(t *testing.T) {
 				if errors.Is(err, outboxstore.ErrRejected) {
 					rejected++
 				}
+
 				return
 			}
+
 			for { // retry, as the forwarder does
 				err := p.Publish(name, message.NewMessage(fmt.Sprint("good", i), nil))
 				if err == nil {
 					return
 				}
+
 				if !errors.Is(err, outboxstore.ErrUnavailable) {
 					mu.Lock()
 					defer mu.Unlock()
@@ -107,6 +117,7 @@ func TestC6_MissingExchangeIsARejection(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	require.GreaterOrEqual(t, ready(t, channel, name), 90, "one of the other messages is missing")
 	require.Positive(t, rejected)
@@ -131,9 +142,11 @@ func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	name := topic()
 	declare(t, channel, name)
+
 	// The broker rejects a user-id that differs from the connection's user.
 	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+
 	var all sync.WaitGroup
 	forged := make(chan error, 1)
 	others := make(chan error, 30)
@@ -142,6 +155,7 @@ func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 		if i == 7 {
 			id = "forged"
 		}
+
 		all.Go(func() {
 			for {
 				err := p.Publish(name, message.NewMessage(id, nil))
@@ -153,12 +167,15 @@ func TestC6_UnexplainedRefusalFindsTheGuilty(t *testing.T) {
 				default:
 					others <- err
 				}
+
 				return
 			}
 		})
 	}
+
 	all.Wait()
 	requireRejected(t, receive(t, forged), rabbitmq.ErrRefused)
+
 	for range cap(others) {
 		require.NoError(t, receive(t, others))
 	}
@@ -185,6 +202,7 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 	_, err := channel.QueueDeclare(name, true, false, false, false, amqp.Table{"x-max-length": int64(1), "x-overflow": "reject-publish"})
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
+
 	declare(t, channel, other)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	require.NoError(t, p.Publish(name, message.NewMessage("0", nil)))
@@ -204,14 +222,17 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 		}
 		return nil
 	}))
+
 	log := testlog.New()
 	f, err := outboxstore.NewForwarder(out, p, outboxstore.ForwarderConfig{MaxRejections: 1, MinRetry: time.Millisecond, MaxRetry: 5 * time.Millisecond, Poll: time.Millisecond, Logger: log})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- f.Run(ctx) }()
 	require.Eventually(t, func() bool { return ready(t, channel, other) == 5 }, wait, time.Millisecond)
+
 	for range 6 { // each Get makes room for the next message
 		require.Eventually(t, func() bool {
 			_, there, err := channel.Get(name, true)
@@ -219,11 +240,13 @@ func TestC6_FullQueueIsNobodysFault(t *testing.T) {
 			return there
 		}, wait, time.Millisecond)
 	}
+
 	require.Eventually(t, func() bool {
 		stats, err := out.Stats(t.Context())
 		require.NoError(t, err)
 		return stats == outboxstore.Stats{}
 	}, wait, time.Millisecond)
+
 	cancel()
 	require.NoError(t, receive(t, stopped))
 	require.Equal(t, 1, log.Count("error", "event=outbox_topic_busy", name), "%s", log)
@@ -236,8 +259,10 @@ func TestC6_DelayingExchangeReturnsWhatItTakes(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	require.NoError(t, channel.ExchangeDeclare(name, "fanout", true, false, false, false, nil)) // no queue is bound
 	t.Cleanup(func() { _ = channel.ExchangeDelete(name, false, false) })
+
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 	requireRejected(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(name, message.NewMessage("m", nil)), rabbitmq.ErrUnroutable)
+
 	cfg.Exchange.Type = "x-delayed-message"
 	require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(name, message.NewMessage("m", nil)))
 }
@@ -250,6 +275,7 @@ func TestC6_ExchangeOfAnUnknownType(t *testing.T) {
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Close()) })
+
 	to := topic()
 	for range 5 {
 		err := p.Publish(to, message.NewMessage("m", nil))
@@ -258,6 +284,7 @@ func TestC6_ExchangeOfAnUnknownType(t *testing.T) {
 		require.ErrorIs(t, err, rabbitmq.ErrRefused)
 		require.ErrorContains(t, err, "x-nowhere")
 	}
+
 	// RabbitMQ 3 closes the connection after the declaration. RabbitMQ 4.2 closes only the channel.
 	require.Contains(t, []int{1, 2}, log.Count("info", "Connected"), "the publisher reconnects at most once")
 }
@@ -270,11 +297,13 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 	declare(t, channel, name)
 	cfg.Connection.AmqpConfig = &amqp.Config{FrameSize: 8192}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+
 	long := func(n int) *message.Message {
 		msg := message.NewMessage("m", nil)
 		msg.Metadata.Set("long", strings.Repeat("x", n))
 		return msg
 	}
+
 	taken := 0
 	longest := 0
 	for n := 7900; n < 8200; n++ { // a range, because the frame's overhead is not known exactly
@@ -284,15 +313,19 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 			longest = n
 			continue
 		}
+
 		requireRejected(t, err, rabbitmq.ErrInvalid)
 		require.ErrorContains(t, err, "limit is 8192")
 	}
+
 	require.Positive(t, taken)
 	require.Less(t, longest, 8192)
+
 	batch := []*message.Message{long(1), long(20 << 10), long(1)}
 	errs := p.PublishEach(name, batch...)
 	require.NoError(t, errs[0])
 	requireRejected(t, errs[1], rabbitmq.ErrInvalid)
+
 	require.NoError(t, errs[2])
 	require.Equal(t, taken+2, ready(t, channel, name))
 
@@ -300,6 +333,7 @@ func TestC6_HeadersBeyondTheFrame(t *testing.T) {
 	for i := range 8192 { // the ID adds one more header
 		many.Metadata.Set(fmt.Sprint(i), "")
 	}
+
 	requireRejected(t, p.Publish(name, many), rabbitmq.ErrInvalid)
 }
 
@@ -310,6 +344,7 @@ func TestC6_SharedConnectionConfiguration(t *testing.T) {
 	name := topic()
 	declare(t, channel, name)
 	cfg.Connection.AmqpConfig = &amqp.Config{Properties: amqp.Table{"connection_name": "billing"}}
+
 	var all sync.WaitGroup
 	for range 12 {
 		all.Go(func() {
@@ -322,6 +357,7 @@ func TestC6_SharedConnectionConfiguration(t *testing.T) {
 			}
 		})
 	}
+
 	all.Wait()
 	require.Equal(t, amqp.Table{"connection_name": "billing"}, cfg.Connection.AmqpConfig.Properties)
 }
@@ -332,16 +368,19 @@ func TestC6_InvalidMessageOfAnotherMarshaler(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	name := topic()
 	declare(t, channel, name)
+
 	cfg.Marshaler = wmamqp.DefaultMarshaler{PostprocessPublishing: func(p amqp.Publishing) amqp.Publishing {
 		p.CorrelationId, _ = p.Headers["order"].(string)
 		return p
 	}}
+
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	for key, value := range map[string]string{strings.Repeat("x", 256): "", "order": strings.Repeat("x", 256), "large": strings.Repeat("x", 130<<10)} {
 		msg := message.NewMessage("m", nil)
 		msg.Metadata.Set(key, value)
 		requireRejected(t, p.Publish(name, msg), rabbitmq.ErrInvalid)
 	}
+
 	require.NoError(t, p.Publish(name, message.NewMessage("good", nil)))
 }
 
@@ -374,7 +413,9 @@ func TestC6_LargestMetadataIsTaken(t *testing.T) {
 	} {
 		msg.Metadata.Set(property, strings.Repeat("p", 255))
 	}
+
 	msg.Metadata.Set("large", "")
+
 	free := func() int { // bytes available for the value
 		n := 0
 		for ; ; n += 256 {
@@ -384,6 +425,7 @@ func TestC6_LargestMetadataIsTaken(t *testing.T) {
 			}
 		}
 	}()
+
 	require.Greater(t, free, 100<<10)
 	msg.Metadata.Set("large", strings.Repeat("x", free))
 	require.NoError(t, p.Publish("nowhere", msg))

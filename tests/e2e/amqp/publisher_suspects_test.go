@@ -73,11 +73,13 @@ func (p *tapped) underWay(t *testing.T, ctx context.Context, to, id string, more
 	mark := []byte(watermill.NewULID())
 	all := append([]*message.Message{message.NewMessageWithContext(ctx, id, mark)}, more...)
 	go func() { result <- p.Publish(to, all...) }()
+
 	require.Eventually(t, func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return bytes.Contains(p.sent.Bytes(), mark)
 	}, wait, time.Millisecond)
+
 	require.Empty(t, result, "the answer was held back")
 	return result
 }
@@ -96,10 +98,12 @@ func TestC6_LateReturnsHurtNobody(t *testing.T) {
 	proxy, through := proxytest.NewURL(t, servicetest.AMQPURL(t))
 	p := newTapped(t, rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(through), MaxInFlight: 1})
 	requireRejected(t, p.Publish("nowhere", message.NewMessage("first", nil)), rabbitmq.ErrUnroutable)
+
 	hold(t, proxy)
 	for i := range 3 {
 		p.unawaited(t, "nowhere", fmt.Sprint("late", i))
 	}
+
 	proxy.Heal()
 	for i := range 3 {
 		requireRejected(t, p.Publish("nowhere", message.NewMessage(fmt.Sprint("after", i), nil)), rabbitmq.ErrUnroutable)
@@ -113,18 +117,21 @@ func TestC6_MessageThatEndsTheConnection(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	name := topic()
 	declare(t, channel, name)
+
 	cfg.Marshaler = wmamqp.DefaultMarshaler{PostprocessPublishing: func(p amqp.Publishing) amqp.Publishing {
 		if string(p.Body) == "bad" {
 			p.Headers["x"] = math.NaN()
 		}
 		return p
 	}}
+
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 	published(t, p, name)
 	err := p.Publish(name, message.NewMessage("bad", []byte("bad")))
 	require.ErrorIs(t, err, rabbitmq.ErrConnection)
 	require.NotErrorIs(t, err, outboxstore.ErrUnavailable)
 	require.NotErrorIs(t, err, outboxstore.ErrRejected, "the broker may be at fault")
+
 	published(t, p, name)
 }
 
@@ -142,6 +149,7 @@ func TestC6_AbandonedGuiltyMessage(t *testing.T) {
 	hold(t, proxy)
 	p.unawaited(t, name, "forged")
 	other := p.underWay(t, t.Context(), name, "other")
+
 	proxy.Heal()
 	requireUnavailable(t, receive(t, other), rabbitmq.ErrConnection)
 	require.NoError(t, p.Publish(name, message.NewMessage("other", nil)))
@@ -167,6 +175,7 @@ func TestC6_TopicPermissionIsOfTheRoutingKey(t *testing.T) {
 	hold(t, proxy)
 	bad := p.underWay(t, t.Context(), "bad", "m")
 	good := p.underWay(t, t.Context(), "good", "m")
+
 	proxy.Heal()
 	requireRejected(t, receive(t, bad), rabbitmq.ErrRefused)
 	requireUnavailable(t, receive(t, good), rabbitmq.ErrConnection)
@@ -180,6 +189,7 @@ func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 	declare(t, channel, name)
 	cfg.Marshaler = forging{rabbitmq.Marshaler{}}
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	var sent, rejected atomic.Int64
@@ -195,6 +205,7 @@ func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 			}
 		})
 	}
+
 	var err error
 	for range 5 {
 		if err = p.Publish(name, message.NewMessage("forged", nil)); errors.Is(err, outboxstore.ErrRejected) {
@@ -203,6 +214,7 @@ func TestC6_GuiltyIsFoundUnderLoad(t *testing.T) {
 		before := sent.Load() // retry after many other messages, as the forwarder would
 		require.Eventually(t, func() bool { return sent.Load() > before+500 }, wait, time.Millisecond)
 	}
+
 	cancel()
 	all.Wait()
 	requireRejected(t, err, rabbitmq.ErrRefused)
@@ -217,14 +229,17 @@ func TestC6_FrozenBroker(t *testing.T) {
 	cfg.Connection.AmqpConfig = &amqp.Config{Heartbeat: time.Hour}
 	p, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, ConfirmTimeout: time.Second, AllowUnroutable: true}, nil)
 	require.NoError(t, err)
+
 	exchange := topic()
 	channel := bare(t, servicetest.AMQPURL(t))
 	t.Cleanup(func() { _ = channel.ExchangeDelete(exchange, false, false) })
+
 	published(t, p, exchange)
 	proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
 	result := make(chan error, 2)
 	go func() { result <- p.Publish(topic(), message.NewMessage("m", nil)) }()
 	requireUnavailable(t, receive(t, result), rabbitmq.ErrConnection)
+
 	go func() { result <- p.Close() }()
 	require.NoError(t, receive(t, result))
 }

@@ -40,8 +40,10 @@ func TestC5_PublishedMessagesAreInTheQueue(t *testing.T) {
 	declare(t, channel, name)
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, MaxInFlight: 7})
 	require.NoError(t, p.Publish(name))
+
 	require.NoError(t, p.Publish(name, messages(100)...))
 	require.Equal(t, 100, ready(t, channel, name))
+
 	for i := range 100 {
 		d, found, err := channel.Get(name, true)
 		require.NoError(t, err)
@@ -58,14 +60,17 @@ func TestC5_ConcurrentCallers(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	name := topic()
 	declare(t, channel, name)
+
 	p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg, MaxInFlight: 10})
 	errs := make(chan error, 50)
 	for range cap(errs) {
 		go func() { errs <- p.Publish(name, messages(20)...) }()
 	}
+
 	for range cap(errs) {
 		require.NoError(t, receive(t, errs))
 	}
+
 	require.Equal(t, 20*cap(errs), ready(t, channel, name))
 }
 
@@ -79,6 +84,7 @@ func TestC5_PartialSuccess(t *testing.T) {
 	batch := messages(5)
 	batch[1].Metadata.Set(rabbitmq.MetadataPriority, "high")
 	batch[3].Metadata.Set(rabbitmq.MetadataTimestamp, "late")
+
 	var failed rabbitmq.PublishError
 	require.ErrorAs(t, p.Publish(name, batch...), &failed)
 	require.Len(t, failed, 2)
@@ -93,9 +99,11 @@ func TestC5_PartialSuccess(t *testing.T) {
 func TestD5_PublisherCloses(t *testing.T) {
 	p := newTapped(t, rabbitmq.PublisherConfig{Config: queueConfig(t), ConfirmTimeout: wait, MaxInFlight: 1})
 	requireRejected(t, p.Publish("nowhere", message.NewMessage("first", nil)), rabbitmq.ErrUnroutable)
+
 	p.reads.Lock()
 	resume := sync.OnceFunc(p.reads.Unlock)
 	defer resume()
+
 	inFlight := p.underWay(t, t.Context(), "nowhere", "sent", message.NewMessage("waits for a slot", nil))
 	var all sync.WaitGroup
 	for range 10 {
@@ -107,16 +115,20 @@ func TestD5_PublisherCloses(t *testing.T) {
 			}
 		})
 	}
+
 	for range 3 {
 		all.Go(func() { require.NoError(t, p.Close()) })
 	}
+
 	require.Eventually(t, func() bool { // until Close has begun
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		return errors.Is(p.Publish("nowhere", message.NewMessageWithContext(ctx, "m", nil)), rabbitmq.ErrClosed)
 	}, wait, time.Millisecond)
+
 	resume()
 	requireRejected(t, receive(t, inFlight), rabbitmq.ErrUnroutable) // the broker's response, not a closed connection
+
 	all.Wait()
 	requireUnavailable(t, p.Publish("nowhere", message.NewMessage("m", nil)), rabbitmq.ErrClosed)
 	require.Equal(t, "rabbitmq.Publisher", p.String())
@@ -128,15 +140,18 @@ func TestD4_ConfigurationFaults(t *testing.T) {
 		Config:         wmamqp.Config{Publish: wmamqp.PublishConfig{Transactional: true, Immediate: true}},
 		ConfirmTimeout: -1, MaxInFlight: 65536,
 	}, nil)
+
 	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Publish.GenerateRoutingKey", "Publish.Transactional", "Publish.Immediate",
 		"ConfirmTimeout must be at least 1ms, got -1ns", "MaxInFlight must be between 1 and 65535, got 65536"} {
 		require.ErrorContains(t, err, fault)
 	}
+
 	_, err = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{
 		InFlight: -1, CloseTimeout: -time.Second, Config: wmamqp.Config{Connection: wmamqp.ConnectionConfig{
 			Reconnect: &wmamqp.ReconnectConfig{}, AmqpConfig: &amqp.Config{Recovery: &amqp.Recovery{}},
 		}},
 	}, watermill.NopLogger{})
+
 	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Queue.GenerateName", "InFlight must be between 1 and 65535, got -1", "CloseTimeout must not be negative, got -1s", "Connection.Reconnect", "Connection.AmqpConfig.Recovery"} {
 		require.ErrorContains(t, err, fault)
 	}

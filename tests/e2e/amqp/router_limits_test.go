@@ -21,6 +21,7 @@ import (
 // A20: watermill-amqp with NoRequeueOnNack loses no message of a backlog at shutdown.
 func TestA20_ShutdownKeepsTheBacklogOfWatermillAMQP(t *testing.T) {
 	t.Parallel()
+
 	const count = 200
 	cfg := queueConfig(t)
 	name := topic()
@@ -31,8 +32,10 @@ func TestA20_ShutdownKeepsTheBacklogOfWatermillAMQP(t *testing.T) {
 	cfg.Consume.NoRequeueOnNack = true
 	subscriber, err := wmamqp.NewSubscriber(cfg, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	r, err := router.New(router.Config{Inbox: store}, nil)
 	require.NoError(t, err)
+
 	var handled atomic.Int64
 	r.AddConsumerHandler("billing", name, router.Parallel(subscriber, 4), func(*message.Message) error {
 		if handled.Add(1) == 10 {
@@ -41,6 +44,7 @@ func TestA20_ShutdownKeepsTheBacklogOfWatermillAMQP(t *testing.T) {
 		time.Sleep(5 * time.Millisecond)
 		return nil
 	})
+
 	require.NoError(t, r.Run(t.Context()))
 	stored, err := store.Stored(t.Context(), "billing")
 	require.NoError(t, err)
@@ -52,15 +56,18 @@ func TestB6_RetriesShareAnExplicitInFlight(t *testing.T) {
 	for name, c := range map[string]struct{ inFlight, want int }{"explicit": {2, 2}, "default": {0, 16 + 8}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := queueConfig(t)
 			queue := topic()
 			declare(t, bare(t, cfg.Connection.AmqpURI), queue)
 			require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: cfg}).Publish(queue, messages(40)...))
+
 			var (
 				failed                  sync.Map
 				failures, running, done atomic.Int64
 				exceeded                atomic.Bool
 			)
+
 			full := make(chan struct{})
 			fill := sync.OnceFunc(func() { time.AfterFunc(100*time.Millisecond, func() { close(full) }) })
 			runRouter(t, func(r *router.Router) {
@@ -68,21 +75,26 @@ func TestB6_RetriesShareAnExplicitInFlight(t *testing.T) {
 					if _, again := failed.LoadOrStore(msg.UUID, true); !again && failures.Add(1) <= 10 {
 						return errors.New("unavailable")
 					}
+
 					switch n := int(running.Add(1)); {
 					case n > c.want:
 						exceeded.Store(true)
 					case n == c.want:
 						fill()
 					}
+
 					defer done.Add(1)
 					defer running.Add(-1)
+
 					select {
 					case <-full:
 					case <-t.Context().Done():
 					}
+
 					return nil
 				})
 			})
+
 			require.Eventually(t, func() bool { return done.Load() == 40 }, wait, 5*time.Millisecond)
 			require.False(t, exceeded.Load())
 		})

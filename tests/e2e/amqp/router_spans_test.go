@@ -26,6 +26,7 @@ func TestC12_SpansNameTheBrokerInsideAWrapper(t *testing.T) {
 	spans := tracetest.NewSpanRecorder()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)))
 	defer otel.SetTracerProvider(noop.NewTracerProvider())
+
 	cfg := queueConfig(t)
 	queue := topic()
 	work := uow.NewMemory()
@@ -37,12 +38,15 @@ func TestC12_SpansNameTheBrokerInsideAWrapper(t *testing.T) {
 	subscriber := struct{ message.Subscriber }{newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})}
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outbox, Publisher: publisher}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", queue, subscriber, func(*message.Message) error { return nil })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
 	require.Eventually(t, func() bool { return len(spans.Ended()) >= 2 }, wait, time.Millisecond)
+
 	require.NoError(t, r.Close())
 	require.NoError(t, receive(t, ended))
+
 	for _, span := range spans.Ended() {
 		require.Contains(t, span.Attributes(), attribute.String("messaging.system", "rabbitmq"), span.Name())
 	}

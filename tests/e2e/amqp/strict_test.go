@@ -30,6 +30,7 @@ var unprotected = router.SubscriberConfig{EnableInbox: router.Off}
 func startupError(t *testing.T, r *router.Router) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
+
 	select {
 	case err := <-stopped:
 		require.Error(t, err)
@@ -63,15 +64,18 @@ func TestA27_DefaultDeliveryLimitNeedsTheInbox(t *testing.T) {
 		for _, embedded := range []bool{false, true} {
 			cfg, queue := quorumConfig(t)
 			r := strictRouter(t, "inbox_off_for_broker", "retry_pauses_ignored")
+
 			s := message.Subscriber(newSubscriber(t, cfg))
 			if !c.protected {
 				s = router.Configure(s, c.cfg)
 			}
+
 			if embedded {
 				addCommandHandler(t, r, queue, s, ignore)
 			} else {
 				r.AddConsumerHandler("mail", queue, s, ignore)
 			}
+
 			if err := startupError(t, r); c.protected {
 				require.NoError(t, err, name)
 			} else {
@@ -88,6 +92,7 @@ func TestSubscriberAcceptsAWarningAboutItsQueue(t *testing.T) {
 	r := strictRouter(t, "inbox_off_for_broker")
 	r.AddConsumerHandler("report", report, router.Configure(newSubscriber(t, cfg), accepts), ignore)
 	r.AddConsumerHandler("payment", payment, router.Configure(newSubscriber(t, cfg), unprotected), ignore)
+
 	err := startupError(t, r)
 	require.ErrorContains(t, err, `rabbitmq_default_delivery_limit (queue="`+payment)
 	require.NotContains(t, err.Error(), report)
@@ -102,9 +107,11 @@ func TestEveryHandlerMustAcceptASharedQueue(t *testing.T) {
 		r.AddConsumerHandler("second", queue, router.Configure(newSubscriber(t, cfg), second), ignore)
 		return startupError(t, r)
 	}
+
 	for range 20 { // Watermill starts the handlers in random order
 		require.ErrorContains(t, start(router.SubscriberConfig{}), "rabbitmq_queue_shared")
 	}
+
 	require.NoError(t, start(accepts))
 }
 
@@ -114,8 +121,10 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	queue := topic()
 	channel := bare(t, cfg.Connection.AmqpURI)
 	declare(t, channel, queue)
+
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "1"}))
 	require.Eventually(t, func() bool { return ready(t, channel, queue) == 1 }, wait, 5*time.Millisecond)
+
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}
 	ctx, cancel := context.WithTimeout(t.Context(), wait)
@@ -127,6 +136,7 @@ func TestStrictRejectsAQueueWithoutConsumingIt(t *testing.T) {
 	err := r.Run(ctx)
 	require.ErrorContains(t, err, "rabbitmq_default_delivery_limit")
 	require.ErrorContains(t, err, "rabbitmq_queue_shared")
+
 	delivery, found, err := channel.Get(queue, true)
 	require.NoError(t, err)
 	require.True(t, found)
@@ -145,6 +155,7 @@ func TestStrictRetriesFromTheInboxIfTheOrderingKeyChanges(t *testing.T) {
 	r := strictRouter(t)
 	handled := make(chan bool, 1)
 	r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.Metadata.Set("key", "a") }))
+
 	var failure error
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -155,12 +166,14 @@ func TestStrictRetriesFromTheInboxIfTheOrderingKeyChanges(t *testing.T) {
 			return produced, err
 		}
 	})
+
 	cfg := router.SubscriberConfig{OrderingKey: func(msg *message.Message) string { return msg.Metadata.Get("key") }}
 	r.AddConsumerHandler("billing", q.name, router.Configure(newSubscriber(t, q.cfg), cfg), func(*message.Message) error { handled <- true; return nil })
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
 	receive(t, handled)
 	require.NoError(t, r.Close())
+
 	require.NoError(t, receive(t, stopped))
 	require.ErrorContains(t, failure, "Config.Strict rejects ordering_key_changed")
 }

@@ -32,6 +32,7 @@ func (a advisedSubscriber) startupLog(t *testing.T, queue string) *testlog.Logge
 	log := testlog.New()
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), Strict: true}, log)
 	require.NoError(t, err)
+
 	var s message.Subscriber
 	if a.watermill {
 		s, err = wmamqp.NewSubscriber(a.cfg, log)
@@ -39,6 +40,7 @@ func (a advisedSubscriber) startupLog(t *testing.T, queue string) *testlog.Logge
 		s, err = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: a.cfg}, log)
 	}
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", queue, router.Configure(router.Parallel(s, max(a.parallel, 1)), a.settings), ignore)
 	require.NoError(t, startupError(t, r))
 	return log
@@ -95,10 +97,12 @@ func TestOrderingKeyWithCompetingConsumersOnlyWarns(t *testing.T) {
 			_, err := channel.QueueDeclare(queue, true, false, false, false, c.arguments)
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 			if c.rival {
 				_, err = channel.Consume(queue, "", false, false, false, false, nil)
 				require.NoError(t, err)
 			}
+
 			log := a.startupLog(t, queue)
 			require.Equal(t, c.warned, log.Has("error", "event=rabbitmq_competing_consumers"), log)
 		})
@@ -126,8 +130,10 @@ func TestFormerConsumerIsNoCompetitor(t *testing.T) {
 	declare(t, channel, queue)
 	_, err := channel.Consume(queue, "former", false, false, false, false, nil)
 	require.NoError(t, err)
+
 	var counts atomic.Int32
 	a.cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+
 	a.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(t.Context(), network, address)
 		return declareSpy{conn, func() {
@@ -136,5 +142,6 @@ func TestFormerConsumerIsNoCompetitor(t *testing.T) {
 			}
 		}}, err
 	}}
+
 	require.NotContains(t, a.startupLog(t, queue).String(), "event=rabbitmq_competing_consumers")
 }

@@ -30,15 +30,19 @@ func TestA4_UnreadableMessageAtTheStart(t *testing.T) {
 	for _, queue := range queues {
 		declare(t, channel, queue)
 	}
+
 	poison(t, channel, queues[0])
+
 	for range 5 {
 		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, nil)
 		require.NoError(t, err)
+
 		var in <-chan *message.Message
 		for _, queue := range queues {
 			in, err = s.Subscribe(t.Context(), queue)
 			require.NoError(t, err)
 		}
+
 		fill(t, channel, queues[2], 1)
 		receive(t, in).Ack()
 		require.NoError(t, s.Close())
@@ -55,11 +59,13 @@ func TestA4_UnreadableMessageSparesItsNeighbours(t *testing.T) {
 	_, err := channel.QueueDeclare(queue, true, false, false, false, cfg.Queue.Arguments)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 	poison(t, channel, queue)
 	const n = 100
 	fill(t, channel, queue, n)
 	in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	handled := map[string]bool{}
 	for len(handled) < n {
 		msg := receive(t, in)
@@ -81,6 +87,7 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
+
 	unread, err := s.Subscribe(t.Context(), unreadable)
 	require.NoError(t, err)
 	in, err := s.Subscribe(t.Context(), healthy)
@@ -96,14 +103,17 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 		receive(t, in).Ack()
 		require.Eventually(t, func() bool { return i < 19 || log.Count("error", "at the head of this queue", unreadable) > losses }, wait, time.Millisecond)
 	}
+
 	require.False(t, log.Has("error", "has stopped", healthy), "%s", log)
 
 	_, err = channel.QueuePurge(unreadable, false)
 	require.NoError(t, err)
+
 	require.Eventually(t, func() bool { // the purge removes the message only between two deliveries
 		_, err = channel.QueuePurge(unreadable, false)
 		require.NoError(t, err)
 		fill(t, channel, unreadable, 1)
+
 		select {
 		case msg := <-unread:
 			msg.Ack()
@@ -117,6 +127,7 @@ func TestA4_UnreadableMessageHoldsUpItsQueueAlone(t *testing.T) {
 		fill(t, channel, unreadable, 2)
 		first := receive(t, unread)
 		defer first.Ack()
+
 		select {
 		case second := <-unread:
 			second.Ack()

@@ -26,17 +26,21 @@ func TestB15_FailingMessageReachesTheDeadLetterExchange(t *testing.T) {
 			dead := topic()
 			q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2), "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
 			declare(t, q.channel, dead)
+
 			if c.hidden {
 				q.cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 				q.cfg.Queue.Arguments = nil
 				q.cfg.DeliveryLimit = 2
 			}
+
 			q.noInbox = true
 			_, in := q.subscribe()
 			q.publish(c.id)
+
 			for range c.runs {
 				q.expect(in, c.id).Nack()
 			}
+
 			require.Eventually(t, func() bool { return ready(t, q.channel, dead) == 1 }, wait, 5*time.Millisecond)
 			q.publish("a1")
 			q.expect(in, "a1").Ack()
@@ -67,6 +71,7 @@ func TestB15_RescuesPrecedeLaterMessages(t *testing.T) {
 	q.awaitReady(1)
 	active.GiveBack(running)
 	require.NoError(t, active.Close())
+
 	for _, id := range ids {
 		msg := q.expect(in, id)
 		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
@@ -75,6 +80,7 @@ func TestB15_RescuesPrecedeLaterMessages(t *testing.T) {
 		}
 		msg.Ack()
 	}
+
 	q.expect(in, "b0").Ack()
 }
 
@@ -86,6 +92,7 @@ func TestB15_InterruptionsDoNotExhaustTheDefaultLimit(t *testing.T) {
 			ids := series("a", 8)
 			proxy := q.useProxy()
 			q.publish(ids...)
+
 			s, in := q.subscribe()
 			var msg *message.Message
 			for round := 0; ; round++ {
@@ -93,8 +100,10 @@ func TestB15_InterruptionsDoNotExhaustTheDefaultLimit(t *testing.T) {
 				if delivery.ReceiptIn(msg.Context()).Rescue {
 					break
 				}
+
 				require.Less(t, round, 20)
 				q.awaitReady(0)
+
 				switch interruption {
 				case "restart":
 					s.GiveBack(msg)
@@ -113,6 +122,7 @@ func TestB15_InterruptionsDoNotExhaustTheDefaultLimit(t *testing.T) {
 					q.paused.Store(false)
 				}
 			}
+
 			msg.Ack()
 			for _, id := range ids[1:] {
 				q.expect(in, id).Ack()
@@ -129,16 +139,20 @@ func TestB15_WaitingMessagesDoNotStartAfterALostChannel(t *testing.T) {
 	q.publish("a0", "a1", "b0")
 	running := []*message.Message{receive(t, in), receive(t, in)} // b0 shows that a1 is in its lane
 	proxy.Cut()
+
 	q.awaitReady(3)
 	require.Eventually(t, func() bool { return s.Ping(t.Context()) != nil }, wait, time.Millisecond)
+
 	_, err := q.channel.QueuePurge(q.name, false)
 	require.NoError(t, err)
 	proxy.Restore(t)
 	q.publish("a2")
 	q.awaitReady(0)
+
 	for _, msg := range running {
 		msg.Ack()
 	}
+
 	q.expect(in, "a2").Ack()
 }
 
@@ -150,14 +164,17 @@ func TestB15_CompetingConsumerResumesAfterAReconnect(t *testing.T) {
 	q.cfg.Connection.AmqpURI = direct
 	q.subscribe()
 	q.subscribe()
+
 	consumers := func(n int) func() bool {
 		return func() bool {
 			queue, err := q.channel.QueueDeclarePassive(q.name, true, false, false, false, nil)
 			return err == nil && queue.Consumers == n
 		}
 	}
+
 	proxy.Cut()
 	require.Eventually(t, consumers(2), wait, 5*time.Millisecond)
+
 	proxy.Restore(t)
 	require.Eventually(t, consumers(3), wait, 5*time.Millisecond)
 	require.Eventually(t, func() bool { return s.Ping(t.Context()) == nil }, wait, 5*time.Millisecond)

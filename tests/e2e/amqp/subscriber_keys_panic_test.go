@@ -21,12 +21,14 @@ func TestB15_PanicInOrderingKeyKeepsTheQueueOrder(t *testing.T) {
 			q.publish(sent...)
 			r := strictRouter(t)
 			handled := make(chan string, len(sent))
+
 			cfg := router.SubscriberConfig{OrderingKey: func(msg *message.Message) string {
 				if strings.HasSuffix(msg.UUID, "!") {
 					panic("no tenant")
 				}
 				return keyOfID(msg)
 			}}
+
 			var failed atomic.Bool
 			r.AddConsumerHandler("billing", q.name, router.Configure(newSubscriber(t, q.cfg), cfg), func(msg *message.Message) error {
 				if msg.UUID == sent[0] {
@@ -38,10 +40,12 @@ func TestB15_PanicInOrderingKeyKeepsTheQueueOrder(t *testing.T) {
 				handled <- msg.UUID
 				return nil
 			})
+
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
 			got := []string{receive(t, handled), receive(t, handled), receive(t, handled)}
 			require.NoError(t, r.Close())
+
 			require.NoError(t, receive(t, stopped))
 			require.Equal(t, sent, got)
 		})

@@ -35,10 +35,12 @@ func runRouterOn(t *testing.T, store *inboxstore.Memory, add func(*router.Router
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}, MaxAttempts: -1},
 	}, log)
 	require.NoError(t, err)
+
 	add(r)
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, receive(t, stopped)) })
+
 	return log
 }
 
@@ -77,19 +79,24 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 			keys := []string{"a", "b", "c", "d"}
 			q.cfg.InFlight = 8
 			cfg.OrderingKey = keyOfID
+
 			for _, key := range keys {
 				q.publish(series(key, 6)...)
 			}
+
 			var (
 				mu     sync.Mutex
 				failed = map[string]bool{}
 				ran    = map[string][]string{}
 			)
+
 			handle := func(msg *message.Message) error {
 				mu.Lock()
 				defer mu.Unlock()
+
 				key := keyOfID(msg)
 				ran[key] = append(ran[key], msg.UUID)
+
 				switch {
 				case msg.UUID == "a3":
 					return middleware.Permanent(errors.New("invalid"))
@@ -100,22 +107,27 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 					}
 					return errors.New("unavailable")
 				}
+
 				return nil
 			}
+
 			log := runRouter(t, func(r *router.Router) {
 				var s message.Subscriber = newSubscriber(t, q.cfg)
 				if name == "wrapped" {
 					s, _ = message.MessageTransformSubscriberDecorator(func(*message.Message) {})(s)
 				}
+
 				s = router.Configure(s, cfg)
 				if name == "cqrs" {
 					addCommandHandler(t, r, q.name, s, handle)
 					return
 				}
+
 				if name != "batch handler" {
 					r.AddConsumerHandler("billing", q.name, s, handle)
 					return
 				}
+
 				r.AddBatchHandler("billing", q.name, s, router.BatchConfig{MaxMessages: 4}, func(_ context.Context, all []*message.Message) ([]*message.Message, error) {
 					errs := middleware.BatchError{}
 					for i, msg := range all {
@@ -123,22 +135,28 @@ func TestB15_FailuresKeepTheOrderOfEachKey(t *testing.T) {
 							errs[i] = err
 						}
 					}
+
 					if len(errs) > 0 {
 						return nil, errs
 					}
+
 					return nil, nil
 				})
 			})
+
 			require.Eventually(t, func() bool {
 				mu.Lock()
 				defer mu.Unlock()
 				return !slices.ContainsFunc(keys, func(key string) bool { return !slices.Contains(ran[key], key+"5") })
 			}, wait, 5*time.Millisecond)
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			for _, key := range keys { // a message can run repeatedly, but not after its successor
 				require.Equal(t, series(key, 6), slices.Compact(slices.Clone(ran[key])))
 			}
+
 			require.True(t, log.Has("info", "Handler plan", "by_key"), log)
 			require.False(t, log.Has("info", "WARNING") || log.Has("error", "WARNING"), log)
 		})
@@ -149,6 +167,7 @@ func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
 	q := newKeyedQueue(t, nil)
 	store := inboxstore.NewMemory(uow.NewMemory())
 	ids := series("a", 40)
+
 	var failed sync.Map
 	handled := make(chan string, 2*len(ids))
 	for range 2 {
@@ -163,11 +182,13 @@ func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
 			})
 		})
 	}
+
 	q.publish(ids...)
 	var got []string
 	for range ids {
 		got = append(got, receive(t, handled))
 	}
+
 	require.ElementsMatch(t, ids, got)
 }
 
@@ -175,6 +196,7 @@ func TestB15_CompetingReplicasHandleEachMessageOnce(t *testing.T) {
 func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 	q := newKeyedQueue(t, nil)
 	proxy := q.useProxy()
+
 	ran := make(chan string, 8)
 	result := make(chan error, 1)
 	runRouter(t, func(r *router.Router) {
@@ -184,6 +206,7 @@ func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 			if string(msg.Payload) != "a0" {
 				return nil
 			}
+
 			select {
 			case err := <-result:
 				return err
@@ -192,12 +215,15 @@ func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 			}
 		})
 	})
+
 	q.publish("a0", "a1")
 	require.NoError(t, q.channel.Publish("", q.name, true, false, amqp.Publishing{MessageId: "a0", Body: []byte("corrected")}))
 	q.publish("b0")
 	require.ElementsMatch(t, []string{"a0", "b0"}, []string{receive(t, ran), receive(t, ran)})
+
 	proxy.Cut()
 	require.Eventually(t, func() bool { return ready(t, q.channel, q.name) >= 3 }, wait, 5*time.Millisecond)
+
 	proxy.Restore(t)
 	q.awaitReady(0)
 	result <- middleware.Permanent(errors.New("invalid"))
@@ -208,6 +234,7 @@ func TestB15_RedeliveredDeadMessageRunsOnlyIfChanged(t *testing.T) {
 func TestB15_KeyFromADecoratorIsWarnedOf(t *testing.T) {
 	q := newKeyedQueue(t, nil)
 	q.publish("a0")
+
 	handled := make(chan struct{})
 	log := runRouter(t, func(r *router.Router) {
 		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.Metadata.Set("key", "a") }))
@@ -217,6 +244,7 @@ func TestB15_KeyFromADecoratorIsWarnedOf(t *testing.T) {
 			return nil
 		})
 	})
+
 	receive(t, handled)
 	require.True(t, log.Has("error", "WARNING: ordering key changed"), log)
 }

@@ -39,12 +39,14 @@ type keyedQueue struct {
 func newKeyedQueue(t *testing.T, arguments amqp.Table) *keyedQueue {
 	testutil.Extended(t)
 	t.Parallel()
+
 	q := &keyedQueue{T: t, cfg: rabbitmq.SubscriberConfig{Config: queueConfig(t), InFlight: 2}, name: topic(), logger: watermill.NopLogger{}}
 	q.channel = bare(t, q.cfg.Connection.AmqpURI)
 	q.cfg.Queue.Arguments = arguments
 	_, err := q.channel.QueueDeclare(q.name, true, false, false, false, arguments)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = q.channel.QueueDelete(q.name, false, false, false) })
+
 	require.NoError(t, q.channel.Confirm(false))
 	return q
 }
@@ -63,6 +65,7 @@ func (q *keyedQueue) publish(ids ...string) {
 		require.NoError(q, err)
 		confirms = append(confirms, c)
 	}
+
 	for _, c := range confirms {
 		require.True(q, c.Wait())
 	}
@@ -72,6 +75,7 @@ func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message)
 	s, err := rabbitmq.NewSubscriber(q.cfg, q.logger)
 	require.NoError(q, err)
 	q.Cleanup(func() { require.NoError(q, s.Close()) })
+
 	in, err := s.Subscribe(transport.WithHandshake(q.Context(), &transport.Handshake{
 		OnDecoder:    func(transport.Decoder) bool { return false },
 		OnKeyOrder:   func() transport.KeyFunc { return keyOfID },
@@ -81,6 +85,7 @@ func (q *keyedQueue) subscribe() (*rabbitmq.Subscriber, <-chan *message.Message)
 		},
 	}), q.name)
 	require.NoError(q, err)
+
 	return s, in
 }
 
@@ -155,6 +160,7 @@ func TestB15_HandoverKeepsTheOrder(t *testing.T) {
 			q := newKeyedQueue(t, arguments)
 			ids := series("a", 20)
 			q.publish(ids...)
+
 			active, in := q.subscribe()
 			for i := range 3 {
 				standby, next := q.subscribe()
@@ -168,15 +174,18 @@ func TestB15_HandoverKeepsTheOrder(t *testing.T) {
 			running := q.expect(in, ids[3])
 			q.paused.Store(true)
 			active.GiveBack(running)
+
 			go func() { // the router gives back messages during the pause
 				for msg := range in {
 					active.GiveBack(msg)
 				}
 			}()
+
 			q.awaitReady(len(ids) - 3)
 			require.NoError(t, active.Close())
 			_, resumed := q.subscribe()
 			q.paused.Store(false)
+
 			for _, id := range ids[3:] {
 				q.expect(resumed, id).Ack()
 			}
@@ -217,18 +226,22 @@ func TestB15_ReconnectWaitsForTheFormerConsumer(t *testing.T) {
 		}
 		return conn, err
 	}}
+
 	q.cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: 20 * time.Millisecond, BackoffMaxInterval: 20 * time.Millisecond, BackoffMultiplier: 1}
 	ids := series("a", 12)
 	q.publish(ids...)
 	s, in := q.subscribe()
 	running := q.expect(in, "a0")
+
 	require.Eventually(t, func() bool {
 		_ = first.Load().Close()                              // repeated, because the driver extends the deadline
 		return dials.Load() > 1 && s.Ping(t.Context()) == nil // the subscription is ready while it waits
 	}, wait, 5*time.Millisecond)
+
 	running.Nack()
 	require.Equal(t, len(ids)-4*q.cfg.InFlight, ready(t, q.channel, q.name))
 	require.NoError(t, first.Load().Conn.Close())
+
 	for _, id := range ids {
 		q.expect(in, id).Ack()
 	}
@@ -244,16 +257,20 @@ func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 	proxy.Cut()
 	q.awaitReady(3)
 	proxy.Restore(t)
+
 	for _, msg := range first {
 		s.GiveBack(msg)
 	}
+
 	rescued := []*message.Message{receive(t, in), receive(t, in)}
 	proxy.Cut()
 	q.awaitReady(3)
+
 	for _, msg := range rescued {
 		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		msg.Ack()
 	}
+
 	q.expect(in, "a1").Ack()
 }
 
@@ -261,6 +278,7 @@ func TestB15_RescueContinuesAfterALostChannel(t *testing.T) {
 func TestB15_RescueKeepsTheOrder(t *testing.T) {
 	q := newKeyedQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(4)})
 	q.publish("a0", "a1", "a2")
+
 	url := q.cfg.Connection.AmqpURI
 	take := func() *amqp.Channel {
 		channel := bare(t, url)
@@ -269,6 +287,7 @@ func TestB15_RescueKeepsTheOrder(t *testing.T) {
 		require.True(t, found)
 		return channel
 	}
+
 	first := take()
 	crash(t, url, q.name, 1)
 	second := take()

@@ -25,6 +25,7 @@ func quorum(t *testing.T, cfg *wmamqp.Config, limit int) (channel *amqp.Channel,
 // counts fetches n messages from a queue and returns their delivery counts.
 func counts(t *testing.T, channel *amqp.Channel, queue string, n int) (all []int64) {
 	t.Helper()
+
 	require.Eventually(t, func() bool {
 		d, there, err := channel.Get(queue, false)
 		require.NoError(t, err)
@@ -34,6 +35,7 @@ func counts(t *testing.T, channel *amqp.Channel, queue string, n int) (all []int
 		}
 		return len(all) == n
 	}, wait, time.Millisecond, "%d of %d are left", len(all), n)
+
 	return all
 }
 
@@ -46,18 +48,22 @@ func TestA20_RestartsSpendTheLimitOnceEach(t *testing.T) {
 			cfg := queueConfig(t)
 			channel, queue := quorum(t, &cfg, 20)
 			fill(t, channel, queue, messages)
+
 			for range restarts {
 				s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: 16}, nil)
 				require.NoError(t, err)
 				in, err := s.Subscribe(t.Context(), queue)
 				require.NoError(t, err)
 				require.Eventually(t, func() bool { return ready(t, channel, queue) == messages-32 }, wait, time.Millisecond)
+
 				if begun {
 					s.GiveBack(receive(t, in))
 				}
+
 				require.NoError(t, s.Close())
 				require.Eventually(t, func() bool { return ready(t, channel, queue) == messages }, wait, time.Millisecond)
 			}
+
 			for _, count := range counts(t, channel, queue, messages) {
 				require.LessOrEqual(t, count, int64(restarts))
 			}
@@ -81,9 +87,11 @@ func TestA4_RedeliveriesWithMarshalersOfWatermill(t *testing.T) {
 			_, queue := quorum(t, &cfg, 20)
 			in, err := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}).Subscribe(t.Context(), queue)
 			require.NoError(t, err)
+
 			p := newPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
 			sent := message.NewMessage("order-1", []byte("{}"))
 			sent.Metadata.Set("trace", "1")
+
 			for range 2 { // the second round republishes the received message
 				require.NoError(t, p.Publish(queue, sent))
 				receive(t, in).Nack()
@@ -93,6 +101,7 @@ func TestA4_RedeliveriesWithMarshalersOfWatermill(t *testing.T) {
 				require.Equal(t, "1", again.Metadata["trace"])
 				require.Equal(t, "1", again.Metadata["x-delivery-count"])
 				require.True(t, rabbitmq.Redelivered(again))
+
 				again.Ack()
 				sent = again.Copy()
 			}

@@ -24,25 +24,31 @@ func TestOneAtATimeKeepsTheOrder(t *testing.T) {
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 1})
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	receive(t, in).Nack()
 
 	slow := receive(t, in)
 	require.Equal(t, "m0", slow.UUID, "it was put back")
+
 	proxy.Cut()
 	require.Eventually(t, func() bool { return ready(t, channel, queue) == 4 }, wait, time.Millisecond)
+
 	proxy.Restore(t)
 	require.Eventually(t, func() bool { return ready(t, channel, queue) == 3 }, wait, time.Millisecond, "it is delivered again")
+
 	select {
 	case msg := <-in:
 		require.Fail(t, "two at a time", msg.UUID)
 	case <-time.After(50 * time.Millisecond):
 	}
+
 	slow.Ack()
 	for _, id := range []string{"m0", "m1", "m2", "m3"} {
 		msg := receive(t, in)
 		require.Equal(t, id, msg.UUID)
 		msg.Ack()
 	}
+
 	require.NoError(t, s.Close())
 	drained(t, channel, queue)
 }

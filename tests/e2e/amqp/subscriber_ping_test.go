@@ -26,14 +26,17 @@ func TestA25_SubscriberPingFollowsTheConnection(t *testing.T) {
 	declare(t, bare(t, url), queue)
 	proxy, through := proxytest.NewURL(t, url)
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 2})
+
 	proxy.Cut()
 	require.ErrorIs(t, s.Ping(t.Context()), rabbitmq.ErrConnection, "without subscriptions, Ping connects")
+
 	proxy.Restore(t)
 	awaitPing(t, s, true)
 
 	require.NoError(t, newPublisher(t, rabbitmq.PublisherConfig{Config: queueConfig(t)}).Publish(queue, messages(4)...))
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	receive(t, in) // the consumer now waits to deliver the next message
 	require.NoError(t, s.Ping(t.Context()))
 	proxy.Cut()
@@ -45,6 +48,7 @@ func TestA25_SubscriberPingFollowsTheConnection(t *testing.T) {
 			msg.Ack()
 		}
 	}()
+
 	proxy.Restore(t)
 	awaitPing(t, s, true)
 	require.NoError(t, s.Close())
@@ -60,8 +64,10 @@ func TestA25_SubscriberPingNeedsEveryQueue(t *testing.T) {
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	_, err := s.Subscribe(ctx, queue)
 	require.NoError(t, err)
+
 	remove := func() {
 		_, err := channel.QueueDelete(queue, false, false, false)
 		require.NoError(t, err)

@@ -37,9 +37,11 @@ func TestA23_PrefetchedMessagesAreRescuedAfterALostChannel(t *testing.T) {
 	ctx, _ := asRouter(t.Context(), true)
 	in, err := s.Subscribe(ctx, q.name)
 	require.NoError(t, err)
+
 	for range ids {
 		receive(t, taken)
 	}
+
 	proxy.Cut()
 	require.Eventually(t, func() bool { return s.Ping(t.Context()) != nil }, wait, time.Millisecond)
 
@@ -50,5 +52,6 @@ func TestA23_PrefetchedMessagesAreRescuedAfterALostChannel(t *testing.T) {
 		rescued = append(rescued, msg.UUID)
 		msg.Ack()
 	}
+
 	require.ElementsMatch(t, ids, rescued)
 }

@@ -22,11 +22,13 @@ func crash(t *testing.T, url, queue string, n int) {
 	channel := bare(t, url)
 	watcher := bare(t, url)
 	before := ready(t, watcher, queue)
+
 	for range n {
 		_, found, err := channel.Get(queue, false)
 		require.NoError(t, err)
 		require.True(t, found)
 	}
+
 	require.NoError(t, channel.Close())
 	require.Eventually(t, func() bool { return ready(t, watcher, queue) == before }, wait, time.Millisecond)
 }
@@ -50,12 +52,15 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	fill(t, channel, queue, 4)
 	first, _, err := channel.Get(queue, false)
 	require.NoError(t, err)
+
 	second := bare(t, cfg.Connection.AmqpURI)
 	crash(t, cfg.Connection.AmqpURI, queue, 2)
+
 	for range 2 { // m1 and m2 are returned a second time, after m0 is returned once
 		_, _, err = second.Get(queue, false)
 		require.NoError(t, err)
 	}
+
 	require.NoError(t, first.Reject(true))
 	require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
 	require.NoError(t, second.Close())
@@ -65,19 +70,23 @@ func TestA23_MessagesNearTheLimitAreRescued(t *testing.T) {
 	ctx, done := asRouter(t.Context(), true)
 	in, err := s.Subscribe(ctx, queue)
 	require.NoError(t, err)
+
 	rescued := []*message.Message{receive(t, in), receive(t, in)}
 	for _, msg := range rescued {
 		require.Contains(t, []string{"m1", "m2"}, msg.UUID)
 		require.True(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		msg.Ack()
 	}
+
 	<-done
+
 	for _, id := range []string{"m0", "m3"} {
 		msg := receive(t, in)
 		require.Equal(t, id, msg.UUID)
 		require.False(t, delivery.ReceiptIn(msg.Context()).Rescue)
 		s.GiveBack(msg)
 	}
+
 	require.NoError(t, s.Close())
 	require.Eventually(t, func() bool { return ready(t, channel, queue) == 2 }, wait, time.Millisecond)
 }
@@ -101,17 +110,21 @@ func TestA23_RescueSettings(t *testing.T) {
 			fill(t, channel, queue, 1)
 			crash(t, cfg.Connection.AmqpURI, queue, 1)
 			cfg.TopologyBuilder = (rabbitmq.ExistingTopology{})
+
 			if c.exchange {
 				cfg.Queue.Arguments["x-dead-letter-exchange"] = "dead"
 			}
+
 			s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, DeliveryLimit: c.limit}, log)
 			require.NoError(t, err)
 			ctx, done := asRouter(t.Context(), !c.noInbox)
 			in, err := s.Subscribe(ctx, queue)
 			require.NoError(t, err)
+
 			msg := receive(t, in)
 			require.Equal(t, c.rescued, delivery.ReceiptIn(msg.Context()).Rescue)
 			require.Equal(t, c.warned, log.Has("error", "WARNING: the broker may soon drop messages"))
+
 			msg.Ack()
 			<-done
 			require.NoError(t, s.Close())
@@ -124,6 +137,7 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 	channel := bare(t, queueConfig(t).Connection.AmqpURI)
 	queue := topic()
 	declare(t, channel, queue)
+
 	for i, c := range []struct {
 		arguments amqp.Table
 		inFlight  int
@@ -146,10 +160,12 @@ func TestA23_UnsafeQueueArgumentsAreWarnedOf(t *testing.T) {
 		cfg.Queue.Arguments = c.arguments
 		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: c.inFlight}, log)
 		require.NoError(t, err)
+
 		handshake := &transport.Handshake{OnDecoder: func(transport.Decoder) bool { return false }}
 		if c.inFlight == keyed {
 			handshake.OnKeyOrder = func() transport.KeyFunc { return func(*message.Message) string { return "key" } }
 		}
+
 		_, err = s.Subscribe(transport.WithHandshake(t.Context(), handshake), queue)
 		require.NoError(t, err)
 		require.NoError(t, s.Close())
@@ -168,19 +184,24 @@ func TestB13_CleanStopOfASingleActiveConsumerKeepsTheOrder(t *testing.T) {
 			if kind == "classic" {
 				delete(cfg.Queue.Arguments, "x-delivery-limit")
 			}
+
 			channel := bare(t, cfg.Connection.AmqpURI)
 			queue := topic()
 			active, in := subscribeInOrder(t, cfg, queue)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 			fill(t, channel, queue, stops+2)
+
 			for i := range stops {
 				standby, next := subscribeInOrder(t, cfg, queue)
 				msg := receive(t, in)
 				require.Equal(t, fmt.Sprint("m", i), msg.UUID)
+
 				msg.Ack()
 				if i%2 == 0 { // otherwise the next message is only prefetched
 					active.GiveBack(receive(t, in))
 				}
+
 				require.NoError(t, active.Close())
 				active = standby
 				in = next

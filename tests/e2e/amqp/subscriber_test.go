@@ -42,6 +42,7 @@ func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 	channel := bare(t, cfg.Connection.AmqpURI)
 	prefetch := cfg
 	prefetch.Consume.Qos.PrefetchCount = 3
+
 	unset := rabbitmq.SubscriberConfig{Config: cfg}
 	for name, c := range map[string]struct {
 		subscriber message.Subscriber
@@ -60,23 +61,28 @@ func TestA4_WindowIsFullAndNoMore(t *testing.T) {
 			fill(t, channel, queue, 50)
 			in, err := c.subscriber.Subscribe(t.Context(), queue)
 			require.NoError(t, err)
+
 			var flying []*message.Message
 			for range c.inFlight {
 				flying = append(flying, receive(t, in))
 			}
+
 			select {
 			case msg := <-in:
 				require.Fail(t, "more than the window", msg.UUID)
 			case <-time.After(20 * time.Millisecond):
 			}
+
 			// An unacked first message does not block the rest of the queue.
 			first := flying[0]
 			for _, msg := range flying[1:] {
 				msg.Ack()
 			}
+
 			for range 50 - c.inFlight {
 				receive(t, in).Ack()
 			}
+
 			first.Ack()
 			require.NoError(t, c.subscriber.Close())
 			drained(t, channel, queue)
@@ -108,6 +114,7 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 				s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 5, CloseTimeout: test.closeTimeout})
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				in, err := s.Subscribe(ctx, queue)
 				require.NoError(t, err)
 				first := receive(t, in)
@@ -116,11 +123,14 @@ func TestA20_ClosingSubscriber(t *testing.T) {
 				<-first.Context().Done()
 				<-second.Context().Done()
 				test.settle(first, second)
+
 				for msg := range in {
 					require.Fail(t, "handed over after the end", msg.UUID)
 				}
+
 				require.NoError(t, s.Close())
 				require.Equal(t, test.left, ready(t, channel, queue))
+
 				_, err = s.Subscribe(t.Context(), queue)
 				require.ErrorIs(t, err, rabbitmq.ErrClosed)
 				require.ErrorIs(t, s.SubscribeInitialize(queue), rabbitmq.ErrClosed)
@@ -138,19 +148,24 @@ func TestA11_CancelledConsumerIsNoMessage(t *testing.T) {
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	for range 3 {
 		_, err = channel.QueueDelete(queue, false, false, false)
 		require.NoError(t, err)
+
 		require.Eventually(t, func() bool {
 			c := bare(t, cfg.Connection.AmqpURI) // a missing queue closes the channel
 			_, err := c.QueueDeclarePassive(queue, true, false, false, false, nil)
 			return err == nil
 		}, wait, 10*time.Millisecond)
+
 		fill(t, bare(t, cfg.Connection.AmqpURI), queue, 1)
 		msg := receive(t, in)
 		require.Equal(t, "m0", msg.UUID)
+
 		msg.Ack()
 	}
+
 	_, _ = channel.QueueDelete(queue, false, false, false)
 }
 
@@ -166,10 +181,13 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(through), InFlight: 3})
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	late := receive(t, in)
 	require.False(t, s.Redelivered(late))
+
 	proxy.Cut()
 	proxy.Restore(t)
+
 	again := map[string]bool{}
 	for len(again) == 0 { // a redelivery proves that the old channel has been replaced
 		if msg := receive(t, in); s.Redelivered(msg) {
@@ -179,9 +197,11 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 			msg.Nack()
 		}
 	}
+
 	require.NoError(t, late.Context().Err(), "its handler may finish")
 	late.Ack()
 	<-late.Context().Done()
+
 	for len(again) < 3 {
 		msg := receive(t, in)
 		if s.Redelivered(msg) {
@@ -189,6 +209,7 @@ func TestA19_SubscriberReconnects(t *testing.T) {
 		}
 		msg.Ack()
 	}
+
 	require.NoError(t, s.Close())
 	drained(t, channel, queue)
 }
@@ -204,8 +225,10 @@ func TestD6_MarshalerThatFails(t *testing.T) {
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	in, err := s.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	msg := receive(t, in)
 	require.Equal(t, "m1", msg.UUID)
+
 	msg.Ack()
 	require.NoError(t, s.Close())
 	drained(t, channel, queue)
@@ -228,6 +251,7 @@ func TestA14_SubscribeFailsAtTheStart(t *testing.T) {
 	_, err := channel.QueueDeclare(queue, false, true, false, false, nil) // conflicts with the configuration
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 	s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	_, err = s.Subscribe(t.Context(), queue)
 	require.ErrorContains(t, err, `topic "`+queue+`", queue "`+queue+`"`)
@@ -253,13 +277,16 @@ func TestNackRequeuesOrDeadLetters(t *testing.T) {
 		s := newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 		in, err := s.Subscribe(t.Context(), queue)
 		require.NoError(t, err)
+
 		s.GiveBack(receive(t, in))
 		receive(t, in).Nack()
+
 		if !noRequeue {
 			msg := receive(t, in)
 			require.True(t, rabbitmq.Redelivered(msg))
 			msg.Ack()
 		}
+
 		require.NoError(t, s.Close())
 		drained(t, channel, queue)
 	}

@@ -29,6 +29,7 @@ func TestB15_ConsumerTimeoutReturnsAllMessagesInOrder(t *testing.T) {
 		conn, err := amqp.DefaultDial(wait)(network, address)
 		return version43{conn}, err
 	}}
+
 	log := testlog.New()
 	q.logger = log
 	q.cfg.Consume.Arguments = amqp.Table{"x-consumer-timeout": 1000}
@@ -40,9 +41,11 @@ func TestB15_ConsumerTimeoutReturnsAllMessagesInOrder(t *testing.T) {
 	q.publish(ids[0])
 	slow := q.expect(active, ids[0])
 	q.publish(ids[1:]...)
+
 	for _, id := range ids {
 		q.expect(standby, id).Ack()
 	}
+
 	slow.Ack()
 	require.Eventually(t, func() bool { return log.Has("info", "rabbitmq_consumer_resumed") }, wait, wait/1000)
 	require.True(t, log.Has("error", "almost the consumer timeout"), log.String())

@@ -49,13 +49,16 @@ func unreading(t *testing.T, with func(*router.Config)) (send func(n int), broke
 	with(&settings)
 	r, err := router.New(settings, log)
 	require.NoError(t, err)
+
 	wrapped := struct{ message.Subscriber }{newSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 1})} // applications often wrap subscribers
 	r.AddConsumerHandler("h", queue, wrapped, func(msg *message.Message) error {
 		handled <- fmt.Sprintf("%s %s", msg.UUID, msg.Payload)
 		return nil
 	})
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
+
 	return func(n int) { fill(t, channel, queue, n) }, broken, handled, log, func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-ended)
@@ -72,19 +75,23 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 	broken.Store(true)
 	send(2)
 	require.Equal(t, "m1 opened: {}", receive(t, handled))
+
 	dead := func() []inboxstore.DeadRow {
 		dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "h"})
 		require.NoError(t, err)
 		return dead
 	}
+
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
 
 	replay := func() {
 		_, err := store.ReplayDead(t.Context(), dead()[0].Seq)
 		require.NoError(t, err)
 	}
+
 	replay() // the marshaler is still broken
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
+
 	broken.Store(false)
 	replay()
 	require.Equal(t, "m0 opened: {}", receive(t, handled))
@@ -92,13 +99,16 @@ func TestA11_B7_UnreadableMessageIsKept(t *testing.T) {
 	broken.Store(true)
 	send(1) // again
 	require.Eventually(t, func() bool { return len(dead()) == 1 }, wait, time.Millisecond, "%s", log)
+
 	broken.Store(false)
 	replay()
+
 	require.Eventually(t, func() bool {
 		stored, err := store.Stored(t.Context(), "h")
 		require.NoError(t, err)
 		return stored == inboxstore.Stored{}
 	}, wait, time.Millisecond, "%s", log)
+
 	stop()
 }
 

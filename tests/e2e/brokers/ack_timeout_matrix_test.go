@@ -15,6 +15,7 @@ import (
 // On a slow database, the broker redelivers a timed-out message before its failure is recorded.
 func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		timeout := ackTimeout
 		if name == "nats" {
@@ -22,8 +23,10 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 			// half of it, a redelivery can run the handler during the backoff; see docs/limits.md#retries.
 			timeout = 10 * time.Second
 		}
+
 		start := func(t *testing.T, retry router.Retry) *service {
 			s := newService(t, name, transports[name].start(t), timeout, 4)
+
 			// The delay exceeds the second that the router reserves at most for the ack.
 			_, err := s.db.Exec(`CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(1.2); RETURN NULL; END';
 				CREATE TRIGGER delay BEFORE INSERT ON inbox_failures EXECUTE FUNCTION delay()`)
@@ -32,14 +35,17 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 			s.config.Retry = retry
 			s.start()
 			s.stage("", "slow")
+
 			return s
 		}
+
 		t.Run("without backoff", func(t *testing.T) {
 			s := start(t, router.Retry{MaxAttempts: 3})
 			s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
 			s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
 			assert.Equal(t, 3, s.runsOf("slow"))
 		})
+
 		t.Run("with backoff", func(t *testing.T) {
 			s := start(t, router.Retry{Pauses: []time.Duration{time.Hour}})
 			s.await("a redelivery during the backoff", func() bool {
@@ -47,6 +53,7 @@ func TestB6_AckTimeoutIsCountedOnASlowDatabase(t *testing.T) {
 			})
 			assert.Equal(t, 1, s.runsOf("slow"))
 		})
+
 		t.Run("with backoff and a second replica", func(t *testing.T) {
 			s := start(t, router.Retry{Pauses: []time.Duration{time.Hour}})
 			s.start()

@@ -64,6 +64,7 @@ func (l lateReconnector) Debug(line string, fields watermill.LogFields) {
 
 func TestAMQPSetupLeavesNoConnection(t *testing.T) {
 	t.Parallel()
+
 	s := subscription{address: servicetest.AMQPURL(t), group: billing}
 	for range 10 { // without the guard, each round leaks with a probability of one half
 		log := testlog.New()

@@ -39,6 +39,7 @@ func onRabbitMQ[S interface {
 			require.NoError(t, err)
 			require.NoError(t, subscriber.SubscribeInitialize(s.topic))
 			require.NoError(t, subscriber.Close())
+
 			t.Cleanup(func() {
 				channel, done := amqpChannel(t, s.address)
 				defer done()
@@ -60,6 +61,7 @@ func startPrivateRabbitMQ(t *testing.T) broker {
 			"application:set_env(rabbit, channel_tick_interval, 250), application:set_env(rabbit, consumer_timeout, %d).", timeout.Milliseconds()))
 		require.NoError(t, err, out)
 	}
+
 	return b
 }
 

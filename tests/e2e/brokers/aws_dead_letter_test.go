@@ -18,17 +18,20 @@ import (
 
 func TestDeadLetterThatSQSWouldAlterStaysInTheInbox(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
 	cfg := router.Config{Inbox: inboxstore.New(s.work()), EnableInbox: router.On, Retry: router.Retry{Tries: 1, MaxAttempts: 2}}
 	cfg.DeadLetter.Topic, cfg.DeadLetter.Publisher = s.topic, defaultSQSPublisher(t, s)
 	r, err := router.New(cfg, s.log)
 	require.NoError(t, err)
+
 	source := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, quiet)
 	require.NoError(t, source.Publish("orders", withPayload("\x20\xc8\x21")))
 	r.AddConsumerHandler(billing, "orders", source, func(*message.Message) error { return errPlanned })
 	var running sync.WaitGroup
 	running.Go(func() { assert.NoError(t, r.Run(t.Context())) })
 	t.Cleanup(running.Wait)
+
 	s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
 	assert.Zero(t, s.left(t, s.subscription))
 	assert.True(t, s.log.Has("error", "the payload is not valid UTF-8"))

@@ -39,11 +39,13 @@ func forwardOnce(t *testing.T, publisher message.Publisher, logger watermill.Log
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return store.Stage(ctx, topic, msg) }))
 	f, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{Logger: logger, MaxRejections: 1})
 	require.NoError(t, err)
+
 	_, err = f.RunOnce(t.Context())
 	require.NoError(t, err)
 	rows, err := store.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)
 	require.Len(t, rows, 1)
+
 	return rows[0]
 }
 
@@ -63,10 +65,12 @@ func withPayload(text string) *message.Message { return message.NewMessage("id",
 
 func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), time.Minute, 1)
 		publisher, err := s.publisher(s.address, quiet)
 		require.NoError(t, err)
+
 		publishers := []message.Publisher{publisher, batchingPublisher{publisher}}
 		if name == "sqs" {
 			plain := defaultSQSPublisher(t, s)
@@ -74,6 +78,7 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 			require.NoError(t, err)
 			publishers = append(publishers, plain, measured)
 		}
+
 		rejects := func(msg *message.Message, cause string) {
 			for _, publisher := range publishers {
 				row := forwardOnce(t, publisher, quiet, s.topic, msg)
@@ -81,16 +86,19 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 				assert.Contains(t, row.LastError, cause)
 			}
 		}
+
 		rejects(withPayload("\x20\xc8\x21"), "UTF-8")
 		rejects(withPayload(""), "empty") // as in a schedule without a payload
 		rejects(withMetadata(1, ""), "key-1")
 		rejects(withPayload("\x08\x01"), "the payload")
 		rejects(withPayload("a\uffff"), "the payload")
 		rejects(withMetadata(1, "\x1b[0m"), "key-1")
+
 		room := 8
 		if name == "sqs_fifo" { // the group takes an attribute
 			room--
 		}
+
 		rejects(withMetadata(room+1, "value"), "need 11 attributes, but SQS allows 10")
 		named := withPayload("{}")
 		named.Metadata.Set("a b", "value")
@@ -100,12 +108,14 @@ func TestAWSMessageArrivesUnchangedOrIsRejected(t *testing.T) {
 		valid := withMetadata(room, "é")
 		valid.Payload = []byte("a\t\r\n<&é\ufffd😀")
 		require.Equal(t, outboxstore.Forwarded, forwardOnce(t, publisher, strictLogger(), s.topic, valid).State)
+
 		s.staged++
 		s.before = func(msg *message.Message) error {
 			assert.Equal(t, valid.Payload, msg.Payload)
 			assert.Subset(t, msg.Metadata, valid.Metadata)
 			return nil
 		}
+
 		s.start()
 		s.finish()
 	}, "sqs", "sqs_fifo", "sns")
@@ -128,6 +138,7 @@ func (p batchingPublisher) PublishEach(topic string, messages ...*message.Messag
 
 func TestAWSLimitsApplyToPublishEach(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
 	work := uow.NewMemory()
 	store := outboxstore.NewMemory(work)
@@ -136,14 +147,17 @@ func TestAWSLimitsApplyToPublishEach(t *testing.T) {
 	}))
 	f, err := outboxstore.NewForwarder(store, batchingPublisher{defaultSQSPublisher(t, s)}, outboxstore.ForwarderConfig{Logger: strictLogger(), MaxRejections: 1})
 	require.NoError(t, err)
+
 	var running sync.WaitGroup
 	running.Go(func() { assert.NoError(t, f.Run(t.Context())) })
 	t.Cleanup(running.Wait)
+
 	s.await("both results", func() bool {
 		rows, err := store.List(t.Context(), outboxstore.Filter{})
 		require.NoError(t, err)
 		return !slices.ContainsFunc(rows, func(r outboxstore.Row) bool { return r.State != outboxstore.Dead && r.State != outboxstore.Forwarded })
 	})
+
 	assert.Equal(t, 1, s.left(t, s.subscription))
 }
 
@@ -193,6 +207,7 @@ func hexInput(_ context.Context, url wmsqs.QueueURL, msg *types.Message) (*sqs.S
 
 func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 	t.Parallel()
+
 	cfg := motoConfig(servicetest.MotoURL(t))
 	name := watermill.NewULID()
 	require.NoError(t, createSQSQueue(t.Context(), cfg, name, time.Minute))
@@ -201,18 +216,22 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 		Name: aws.String(name + ".fifo"), Attributes: map[string]string{"FifoTopic": "true", "ContentBasedDeduplication": "true"},
 	})
 	require.NoError(t, err)
+
 	toSNS, err := newSNSPublisher(cfg, motoAccount, quiet)
 	require.NoError(t, err)
 	toSNS = toSNS.(rawPublisher).Publisher
 	assert.Equal(t, outboxstore.Dead, forwardOnce(t, toSNS, quiet, name, withPayload("\xc8")).State)
+
 	toSQS := func(marshaler wmsqs.Marshaler, input wmsqs.GenerateSendMessageInputFunc) message.Publisher {
 		publisher, err := wmsqs.NewPublisher(wmsqs.PublisherConfig{AWSConfig: cfg, Marshaler: marshaler, GenerateSendMessageInput: input}, quiet)
 		require.NoError(t, err)
 		return publisher
 	}
+
 	binary := withPayload("\xc8")
 	grouped := withMetadata(8, "value")
 	grouped.Metadata.Set(wmsns.MessageGroupIdMetadataField, "group")
+
 	for _, c := range []struct {
 		publisher    message.Publisher
 		msg          *message.Message
@@ -229,6 +248,7 @@ func TestAWSMessageThatMayArriveIsRejectedOnlyUnderStrict(t *testing.T) {
 		assert.True(t, log.Has("error", c.event), c.event)
 		assert.Contains(t, forwardOnce(t, c.publisher, strictLogger(), c.topic, c.msg).LastError, c.event)
 	}
+
 	for _, marshaler := range []wmsqs.Marshaler{nil, sqsMarshaler{}} {
 		assert.Contains(t, forwardOnce(t, toSQS(marshaler, nil), strictLogger(), name+".fifo", withPayload("{}")).LastError, "aws_deduplication_id_missing")
 	}

@@ -45,6 +45,7 @@ func init() {
 		left:     func(t *testing.T, s subscription) int { return leftInSQS(t, s.address, s.topic) },
 		classify: classifyAWS, noFanOut: true,
 	}
+
 	transports["sqs"] = standard
 
 	fifo := standard
@@ -53,6 +54,7 @@ func init() {
 	fifo.publisher = func(address string, logger watermill.LoggerAdapter) (message.Publisher, error) {
 		return newFIFOPublisher(motoConfig(address), logger)
 	}
+
 	transports["sqs_fifo"] = fifo
 
 	transports["sns"] = transport{
@@ -100,8 +102,10 @@ func shortenPolls(stack *middleware.Stack) error {
 		if !ok {
 			return next.HandleInitialize(ctx, in)
 		}
+
 		receive.WaitTimeSeconds = 0
 		stored, _ := pollLocks.LoadOrStore(*receive.QueueUrl, make(chan struct{}, 1))
+
 		lock, _ := stored.(chan struct{})
 		select {
 		case lock <- struct{}{}:
@@ -109,12 +113,15 @@ func shortenPolls(stack *middleware.Stack) error {
 		case <-ctx.Done():
 			return middleware.InitializeOutput{}, middleware.Metadata{}, ctx.Err()
 		}
+
 		out, metadata, err := next.HandleInitialize(ctx, in)
 		if result, ok := out.Result.(*sqs.ReceiveMessageOutput); ok && len(result.Messages) == 0 {
 			time.Sleep(200 * time.Millisecond)
 		}
+
 		return out, metadata, err
 	}
+
 	return stack.Initialize.Add(middleware.InitializeMiddlewareFunc("shortenPolls", shorten), middleware.Before)
 }
 
@@ -128,10 +135,12 @@ func leftInSQS(t *testing.T, address, queue string) (n int) {
 		QueueUrl: queueURL(address, queue), AttributeNames: names,
 	})
 	require.NoError(t, err)
+
 	for _, name := range names {
 		count, err := strconv.Atoi(out.Attributes[string(name)])
 		require.NoError(t, err)
 		n += count
 	}
+
 	return n
 }

@@ -18,16 +18,19 @@ import (
 
 func TestFailingMessagesDoNotBlockACloudQueue(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), time.Hour, 1)
 		s.concurrent = true // omits router.Parallel
 		s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}
+
 		s.before = func(msg *message.Message) error {
 			if strings.HasPrefix(msg.UUID, "bad") {
 				return errPlanned
 			}
 			return nil
 		}
+
 		s.publish("bad-1", "bad-2", "good-1", "good-2")
 		s.start()
 		s.awaitHandled(2)
@@ -38,18 +41,22 @@ func TestFailingMessagesDoNotBlockACloudQueue(t *testing.T) {
 
 func TestFIFOQueueKeepsMessagesWithEqualPayloads(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "sqs_fifo", transports["sqs_fifo"].start(t), time.Minute, 1)
 	s.topic = "by_content_" + s.topic
 	_, err := sqs.NewFromConfig(motoConfig(s.address)).CreateQueue(t.Context(), &sqs.CreateQueueInput{
 		QueueName: &s.topic, Attributes: map[string]string{"FifoQueue": "true", "ContentBasedDeduplication": "true"},
 	})
 	require.NoError(t, err)
+
 	for _, id := range numbered("tick", 3) {
 		s.stageTo(s.topic, "key", message.NewMessage(id, []byte("{}")))
 		s.staged++
 	}
+
 	s.forwardAll()
 	require.Equal(t, 3, s.left(t, s.subscription))
+
 	s.start()
 	s.finish()
 }
@@ -59,8 +66,10 @@ func (s *service) forwardAll() {
 	publisher, err := s.publisher(s.address, quiet)
 	require.NoError(s.t, err)
 	defer func() { require.NoError(s.t, publisher.Close()) }()
+
 	f, err := outboxstore.NewForwarder(outboxstore.New(s.work()), publisher, s.forwarder)
 	require.NoError(s.t, err)
+
 	s.await("an empty outbox", func() bool {
 		_, err := f.RunOnce(s.t.Context())
 		require.NoError(s.t, err)
@@ -70,11 +79,13 @@ func (s *service) forwardAll() {
 
 func TestParallelFIFOQueueWarnsOnlyIfItCanLoseTheOrder(t *testing.T) {
 	t.Parallel()
+
 	for _, documented := range []bool{true, false} {
 		s := newService(t, "sqs_fifo", transports["sqs_fifo"].start(t), ackTimeout, 3)
 		if !documented {
 			s.ordering = router.SubscriberConfig{}
 		}
+
 		s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Second}}
 		ids := numbered("order", 6)
 		s.before = func(msg *message.Message) error {
@@ -83,11 +94,13 @@ func TestParallelFIFOQueueWarnsOnlyIfItCanLoseTheOrder(t *testing.T) {
 			}
 			return nil
 		}
+
 		s.stage("order", ids...)
 		s.start()
 		s.finish()
 		assert.False(t, s.log.Has("error", "event=ordered_subscriber_concurrent"))
 		assert.Equal(t, !documented, s.log.Has("error", "event=ordering_unknown"))
+
 		if documented {
 			assert.Equal(t, ids, s.handled(""))
 		}
@@ -97,10 +110,12 @@ func TestParallelFIFOQueueWarnsOnlyIfItCanLoseTheOrder(t *testing.T) {
 // Several subscriptions would share one receiver, which fails all but the first.
 func TestParallelSubscribesToPubSubOnce(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "pubsub", startPstest(t), time.Minute, 8)
 	s.concurrent = false // adds router.Parallel
 	s.start()
 	s.stage("", numbered("order", 10)...)
+
 	s.finish()
 	assert.Equal(t, 1, s.log.Count("info", "Subscribing to Google Cloud PubSub topic"))
 	assert.False(t, s.log.Has("error", "Receiving messages failed"))
@@ -109,21 +124,25 @@ func TestParallelSubscribesToPubSubOnce(t *testing.T) {
 
 func TestC6_OversizedCloudMessageFailsAlone(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), time.Minute, 1)
 		s.forwarder.MaxRejections = 1
+
 		big := withMetadata(1, strings.Repeat("x", 2000)) // too much for Pub/Sub
 		key := ""                                         // its client batches by key
 		if name != "pubsub" {
 			big.Payload = []byte(strings.Repeat("x", 300<<10))
 			key = "order"
 		}
+
 		if strings.HasPrefix(name, "sqs") {
 			_, err := sqs.NewFromConfig(motoConfig(s.address)).SetQueueAttributes(t.Context(), &sqs.SetQueueAttributesInput{
 				QueueUrl: queueURL(s.address, s.topic), Attributes: map[string]string{"MaximumMessageSize": "262144"},
 			})
 			require.NoError(t, err)
 		}
+
 		s.stageTo(s.topic, key, big)
 		s.stage(key, numbered("order", 10)...)
 		s.start()
@@ -134,22 +153,26 @@ func TestC6_OversizedCloudMessageFailsAlone(t *testing.T) {
 
 func TestC6_CloudSetupsClassifyPublishErrors(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		b := transports[name].startPrivate(t)
 		s := newService(t, name, b, time.Minute, 1)
 		publisher, err := s.publisher(s.address, quiet)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, publisher.Close()) }()
+
 		expect := func(class error, topic string, size int) {
 			err := publisher.Publish(topic, withPayload(strings.Repeat("x", size)))
 			require.Error(t, err)
 			assert.ErrorIs(t, s.classify(err), class, "%v", err)
 		}
+
 		expect(outboxstore.ErrBusy, "missing", 1)
 		if name == "pubsub" {
 			expect(outboxstore.ErrRejected, s.topic, 11<<20)
 			return
 		}
+
 		expect(outboxstore.ErrRejected, s.topic, 1<<20+1)
 		b.stop()
 		expect(outboxstore.ErrUnavailable, s.topic, 1)

@@ -34,14 +34,17 @@ func consume(r run) error {
 	if err != nil {
 		return err
 	}
+
 	db.SetMaxIdleConns(16)
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.New(work)
 	transport := transports[r.Transport]
+
 	publisher, err := transport.publisher(r.Address, logger)
 	if err != nil {
 		return err
 	}
+
 	consumers, err := router.New(router.Config{
 		UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: publisher,
 		Retry: router.Retry{Tries: 1},
@@ -59,15 +62,19 @@ func consume(r run) error {
 		if err != nil {
 			return err
 		}
+
 		if _, err := tx.ExecContext(msg.Context(), `INSERT INTO effects SELECT $1, $2::json #>> '{}'`, consumer, string(msg.Payload)); err != nil {
 			return err
 		}
+
 		fmt.Println(consumer) // tells the parent that it may kill this process now
 		if rand.IntN(10) == 0 {
 			return errPlanned
 		}
+
 		return nil
 	}
+
 	subscriptions := r.subscriptions()
 	for i, c := range []struct {
 		cfg    router.SubscriberConfig
@@ -96,5 +103,6 @@ func consume(r run) error {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		stop()
 	}()
+
 	return errors.Join(consumers.Run(ctx), publisher.Close(), db.Close())
 }

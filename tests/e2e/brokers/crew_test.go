@@ -56,6 +56,7 @@ func startCrew(t *testing.T, r run, processes, every, most int, afterKill func()
 			}
 		})
 	}
+
 	t.Cleanup(func() { c.end((*process).kill) })
 	return c
 }
@@ -67,34 +68,43 @@ func (c *crew) work() (again bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	p.cmd.Env = append(os.Environ(), runVariable+"="+string(given))
 	p.cmd.Stderr = &p.stderr
+
 	stdin, err := p.cmd.StdinPipe()
 	if err != nil {
 		return false, err
 	}
+
 	p.stdin = stdin
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return false, err
 	}
+
 	c.mu.Lock()
 	if c.stopping {
 		c.mu.Unlock()
 		return false, nil
 	}
+
 	err = p.cmd.Start()
 	c.running[p] = true
 	c.mu.Unlock()
+
 	if err != nil {
 		return false, err
 	}
+
 	for signs := bufio.NewScanner(stdout); signs.Scan(); {
 		c.sign(p)
 	}
+
 	err = p.cmd.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	delete(c.running, p)
 	said := p.stderr.String()
 	switch {
@@ -108,6 +118,7 @@ func (c *crew) work() (again bool, err error) {
 	case err != nil || !c.stopping:
 		return false, fmt.Errorf("a process ended by itself (%s) and said:\n%s", p.cmd.ProcessState, said)
 	}
+
 	return false, nil
 }
 

@@ -44,9 +44,11 @@ func outlastRejections(s *service, id string, healthy func(id string)) {
 		publisher, err := newPublisher(address, logger)
 		return failureCounter{publisher, id, &failures}, err
 	}
+
 	s.forwarder.MinRetry = 50 * time.Millisecond
 	s.forwarder.MaxRetry = 200 * time.Millisecond
 	s.start()
+
 	sent := 0
 	s.await("ten failed publishes", func() bool {
 		sent++
@@ -74,17 +76,21 @@ func (c failureCounter) Publish(topic string, messages ...*message.Message) erro
 
 func TestC6_C7_KafkaPartitionOutageKeepsTheOrder(t *testing.T) {
 	t.Parallel()
+
 	cluster, b := startKfake(t)
 	s := newService(t, "kafka", b, time.Minute, 1)
 	require.NotEqual(t, partitionOf(t, "a"), partitionOf(t, "b"))
+
 	fault := cluster.Fault(kfake.Fault{
 		Keys: []kmsg.Key{kmsg.Produce}, Topic: s.topic, Partitions: []int32{partitionOf(t, "a")}, Err: kerr.NotEnoughReplicas, Count: -1,
 	})
 	ids := numbered("order", 3)
 	s.stage("a", ids...)
+
 	outlastRejections(s, ids[0], func(id string) { s.stage("b", id) })
 	assert.NotEmpty(t, s.handled("healthy"), "the other partition continues")
 	assert.Empty(t, s.handled("order"))
+
 	fault.Remove()
 	s.finish()
 	assert.Equal(t, ids, s.handled("order"))
@@ -92,21 +98,25 @@ func TestC6_C7_KafkaPartitionOutageKeepsTheOrder(t *testing.T) {
 
 func TestC6_C7_FullNATSStreamKeepsTheOrder(t *testing.T) {
 	t.Parallel()
+
 	for name, classify := range map[string]func(error) error{"classified": classifyNATS, "unclassified": nil} {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t, "nats", startNATS(t), time.Minute, 1)
 			s.forwarder.Classifier = outboxstore.ClassifierFunc(classify)
 			js := jetStream(t, s.address)
 			require.NoError(t, createNATSConsumer(js, "healthy", billing, time.Minute, 1))
+
 			limit := func(messages int64) {
 				_, err := js.UpdateStream(&nats.StreamConfig{Name: s.topic, Subjects: []string{s.topic}, MaxMsgs: messages, Discard: nats.DiscardNew})
 				require.NoError(t, err)
 			}
+
 			limit(1)
 			ids := numbered("order", 4)
 			s.stage("a", ids...)
 			outlastRejections(s, ids[1], func(id string) { s.stageTo("healthy", "", message.NewMessage(id, nil)) })
 			assert.Equal(t, classify != nil, s.log.Has("error", "outbox_topic_busy"))
+
 			limit(-1)
 			s.finish()
 			assert.Equal(t, ids, s.handled("order"))
@@ -117,6 +127,7 @@ func TestC6_C7_FullNATSStreamKeepsTheOrder(t *testing.T) {
 // The classifiers of the setups must recognize the errors that the real clients return.
 func TestC6_SetupsClassifyPublishErrors(t *testing.T) {
 	t.Parallel()
+
 	class := func(s *service, topic string, size int) error {
 		publisher, err := s.publisher(s.address, quiet)
 		require.NoError(t, err)
@@ -125,9 +136,11 @@ func TestC6_SetupsClassifyPublishErrors(t *testing.T) {
 		require.Error(t, err)
 		return s.classify(err)
 	}
+
 	cluster, b := startKfake(t)
 	s := newService(t, "kafka", b, time.Minute, 1)
 	assert.ErrorIs(t, class(s, s.topic, 2<<20), outboxstore.ErrRejected)
+
 	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.MessageTooLarge})
 	assert.ErrorIs(t, class(s, s.topic, 1), outboxstore.ErrRejected)
 

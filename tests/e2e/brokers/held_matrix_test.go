@@ -31,6 +31,7 @@ func (s *service) failUntilFixed(id string) (fix func()) {
 		}
 		return nil
 	}
+
 	return func() {
 		fixed.Store(true)
 		s.retryUntilHandled(id)
@@ -72,8 +73,10 @@ func rebalanceAroundAFailure(t *testing.T, event string) {
 	s := newService(t, "kafka", b, time.Minute, 1)
 	group := kafkaGroup(s.subscription)
 	require.NotEqual(t, partitionOf(t, "a"), partitionOf(t, "b"))
+
 	blocked := numbered("blocked", 3)
 	fix := s.failUntilFixed(blocked[0])
+
 	awaitGroup := func(members int, after int32) (epoch int32) {
 		s.await("a stable group", func() bool {
 			info := cluster.GroupInfo(group)
@@ -83,25 +86,30 @@ func rebalanceAroundAFailure(t *testing.T, event string) {
 			epoch = info.Epoch
 			return info.State == "Stable" && len(info.Members) == members && epoch > after
 		})
+
 		return epoch
 	}
 
 	members := 1
 	s.start()
+
 	if event == "a replica leaves" {
 		s.start()
 		members = 2
 	}
+
 	epoch := awaitGroup(members, 0)
 	s.stage("a", blocked[0])
 	s.stage("b", "healthy-1")
 	s.awaitHandled(1)
+
 	// After three deliveries, the backoff is one minute.
 	s.await("three failed deliveries", func() bool { return s.runsOf(blocked[0]) >= 9 })
 	s.stage("a", blocked[1:]...)
 	s.await("a blocked message", func() bool { return s.stored(`state <> 'processed'`) >= 2 })
 
 	began := time.Now()
+
 	switch event {
 	case "a replica joins":
 		s.start()
@@ -112,11 +120,13 @@ func rebalanceAroundAFailure(t *testing.T, event string) {
 	default:
 		cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Heartbeat}, TopLevel: true, Err: kerr.RebalanceInProgress})
 	}
+
 	awaitGroup(members, epoch)
 	healthy := numbered("healthy", 20)
 	s.stage("b", healthy[1:]...)
 	s.awaitHandled(len(healthy))
 	took := time.Since(began)
+
 	t.Logf("the healthy partition had resumed %s after the event", took.Round(time.Second/10))
 	assert.Less(t, took, 30*time.Second)
 	assert.Empty(t, s.handled("blocked"))
@@ -130,6 +140,7 @@ func rebalanceAroundAFailure(t *testing.T, event string) {
 // A backoff that is much longer than the ack timeout must hold on every replica and across restarts.
 func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), ackTimeout, 1)
 		s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour, time.Hour}, Aside: router.Off}
@@ -139,15 +150,18 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 		s.start()
 		s.stage("order", ids[0])
 		s.await("the failure", func() bool { return s.stored(`state <> 'processed'`) == 1 })
+
 		restart := func() {
 			time.Sleep(2 * ackTimeout)
 			s.stopAll()
 			s.start()
 			s.start()
 		}
+
 		for _, id := range ids[1:] {
 			restart()
 			s.stage("order", id)
+
 			restartOnce := sync.OnceFunc(restart)
 			s.await("the blocked message "+id, func() bool {
 				missing := s.staged - s.stored(`state <> 'processed'`)
@@ -159,8 +173,10 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 				return missing == 0
 			})
 		}
+
 		assert.Equal(t, 1, s.runsOf(ids[0]), "handler runs during the backoff")
 		assert.Empty(t, s.handled(""))
+
 		fix()
 		s.finish()
 		assert.Equal(t, ids, s.handled(""))
@@ -171,11 +187,13 @@ func TestB6_BackoffOutlastsAckTimeoutsAndRestarts(t *testing.T) {
 // the backoff. Those runs must not count as attempts: six of them would make the message dead.
 func TestB6_UnacknowledgedSQLMessageKeepsItsAttempts(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "sql", transports["sql"].start(t), ackTimeout, 1)
 	s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour, time.Hour}}
 	ids := numbered("order", 3)
 	s.failUntilFixed(ids[0])
 	s.stage("order", ids...)
+
 	for range 3 {
 		before := s.earlyRedeliveries()
 		s.start()
@@ -183,6 +201,7 @@ func TestB6_UnacknowledgedSQLMessageKeepsItsAttempts(t *testing.T) {
 		s.await("two early redeliveries", func() bool { return s.earlyRedeliveries() >= before+2 })
 		s.stopAll()
 	}
+
 	assert.LessOrEqual(t, s.runsOf(ids[0]), len(s.stops), "each process runs the handler at most once")
 	assert.Empty(t, s.handled(""))
 	assert.Zero(t, s.stored(`state = 'dead'`))
@@ -206,6 +225,7 @@ func takes(d time.Duration) func(*message.Message) error {
 // These subscribers cancel the handler's context at the ack timeout, so the handler cannot succeed.
 func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		timeout := ackTimeout
 		if name == "nats" {
@@ -213,6 +233,7 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 			// acks, see TestB6_AckTimeoutIsCountedOnASlowDatabase.
 			timeout = 10 * time.Second
 		}
+
 		for _, replicas := range []int{1, 2} {
 			start := func(t *testing.T, retry router.Retry) *service {
 				s := newService(t, name, transports[name].start(t), timeout, 4)
@@ -224,6 +245,7 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 				s.stage("", "slow")
 				return s
 			}
+
 			t.Run(fmt.Sprintf("without backoff, %d replicas", replicas), func(t *testing.T) {
 				s := start(t, router.Retry{MaxAttempts: 3})
 				s.await("a dead message", func() bool { return s.stored(`state = 'dead'`) == 1 })
@@ -233,6 +255,7 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 					assert.Equal(t, 3, s.runsOf("slow"))
 				}
 			})
+
 			t.Run(fmt.Sprintf("with backoff, %d replicas", replicas), func(t *testing.T) {
 				s := start(t, router.Retry{Pauses: []time.Duration{time.Hour, time.Hour, time.Hour}})
 				if name == "sql" { // the message stays unacknowledged
@@ -241,9 +264,11 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 					assert.Zero(t, s.stored(`state = 'dead'`))
 					return
 				}
+
 				s.await("a retrying message", func() bool { return s.stored(`state <> 'processed'`) == 1 })
 				s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
 				assert.Equal(t, 1, s.runsOf("slow"), "handler runs during the backoff")
+
 				s.retryUntilHandled("slow") // a retry from the inbox has no ack timeout
 				s.finish()
 			})
@@ -255,6 +280,7 @@ func TestB6_HandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 // that the timeout caused are skipped.
 func TestA6_HandlerThatOutlastsTheAckTimeoutRunsOnce(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), ackTimeout, 4)
 		s.before = alwaysSlow
@@ -263,6 +289,7 @@ func TestA6_HandlerThatOutlastsTheAckTimeoutRunsOnce(t *testing.T) {
 		s.stage("", "slow")
 		s.await("the slow handler", func() bool { return s.runsOf("slow") > 0 })
 		s.start()
+
 		s.finish()
 		assert.Equal(t, 1, s.runsOf("slow"))
 	}, "kafka", "redis")

@@ -35,8 +35,10 @@ func recordOf(msg *message.Message) record {
 // handler must see the same context values as a consumer that reads them directly from Kafka.
 func TestB12_KafkaRetryKeepsTheContextValues(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "kafka", startKafka(t), time.Second, 1)
 	s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}
+
 	var fixed atomic.Bool
 	var seen sync.Map
 	s.before = func(msg *message.Message) error {
@@ -46,6 +48,7 @@ func TestB12_KafkaRetryKeepsTheContextValues(t *testing.T) {
 		seen.Store(msg.UUID, recordOf(msg))
 		return nil
 	}
+
 	ids := []string{"first", "failing", "blocked"}
 	s.stage("customer-7", ids...)
 	stop := s.start()
@@ -56,6 +59,7 @@ func TestB12_KafkaRetryKeepsTheContextValues(t *testing.T) {
 	fixed.Store(true)
 	_, err := inboxstore.New(s.work()).RetryAllNow(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	s.start()
 	s.finish()
 
@@ -64,8 +68,10 @@ func TestB12_KafkaRetryKeepsTheContextValues(t *testing.T) {
 	subscriber, err := s.subscribe(direct, quiet)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, subscriber.Close()) }()
+
 	messages, err := subscriber.Subscribe(t.Context(), s.topic)
 	require.NoError(t, err)
+
 	for range ids {
 		select {
 		case msg := <-messages:

@@ -64,15 +64,18 @@ func removeMembers(cluster *kfake.Cluster, group string) error {
 	if info == nil {
 		return nil
 	}
+
 	coordinator := sarama.NewBroker(cluster.ListenAddrs()[0])
 	if err := coordinator.Open(kafka.DefaultSaramaSubscriberConfig()); err != nil {
 		return err
 	}
+
 	var errs []error
 	for _, member := range info.Members {
 		_, err := coordinator.LeaveGroup(&sarama.LeaveGroupRequest{GroupId: group, MemberId: member.MemberID})
 		errs = append(errs, err)
 	}
+
 	return errors.Join(append(errs, coordinator.Close())...)
 }
 
@@ -86,17 +89,21 @@ func startPrivateKafka(t *testing.T) broker {
 			restart: func() { require.NoError(t, node.Start(t.Context())) },
 		}
 	}
+
 	port, err := services.FreePort()
 	require.NoError(t, err)
+
 	dir := t.TempDir()
 	var cluster *kfake.Cluster
 	start := func() {
 		cluster, err = kfake.NewCluster(kfake.Ports(port), kfake.DataDir(dir))
 		require.NoError(t, err)
 	}
+
 	start()
 	stop := func() { cluster.Close() }
 	t.Cleanup(stop)
+
 	return broker{address: cluster.ListenAddrs()[0], stop: stop, restart: start}
 }
 
@@ -112,13 +119,16 @@ func prepareKafka(t *testing.T, s subscription) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(s.address, ",")...))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
+
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &s.topic}}
 	response, err := request.RequestWith(t.Context(), client)
 	require.NoError(t, err)
+
 	if response.Topics[0].ErrorCode == 0 {
 		return
 	}
+
 	topic := &kafkatest.Topic{Name: s.topic, Partitions: kafkaPartitions, Client: client}
 	topic.Create(t)
 	t.Cleanup(func() { topic.Delete(t) })
@@ -127,10 +137,12 @@ func prepareKafka(t *testing.T, s subscription) {
 func leftInKafka(t *testing.T, s subscription) (left int) {
 	client, admin := kafkaAdmin(t, s.address)
 	defer func() { require.NoError(t, admin.Close()) }()
+
 	partitions, err := client.Partitions(s.topic)
 	require.NoError(t, err)
 	committed, err := admin.ListConsumerGroupOffsets(kafkaGroup(s), map[string][]int32{s.topic: partitions})
 	require.NoError(t, err)
+
 	for _, partition := range partitions {
 		end, err := client.GetOffset(s.topic, partition, sarama.OffsetNewest)
 		require.NoError(t, err)
@@ -139,5 +151,6 @@ func leftInKafka(t *testing.T, s subscription) (left int) {
 			left -= int(block.Offset)
 		}
 	}
+
 	return left
 }

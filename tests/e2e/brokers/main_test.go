@@ -28,8 +28,10 @@ func TestMain(m *testing.M) {
 			goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
 			goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
 		)
+
 		return
 	}
+
 	var r run
 	err := json.Unmarshal([]byte(given), &r)
 	if err == nil {

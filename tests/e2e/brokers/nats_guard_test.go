@@ -48,23 +48,28 @@ func (g *natsGuard) Subscribe(ctx context.Context, topic string) (<-chan *messag
 		g.shut()
 		cancel()
 	})
+
 	in, err := g.Subscriber.Subscribe(delayed, topic)
 	if err != nil {
 		return nil, err
 	}
+
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
 		for msg := range in {
 			if g.ending.Err() != nil {
 				continue // watermill-nats discards these messages too
 			}
+
 			select {
 			case out <- msg:
 			case <-g.ending.Done():
 			}
 		}
 	}()
+
 	return out, nil
 }
 

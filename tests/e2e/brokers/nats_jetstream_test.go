@@ -17,12 +17,14 @@ import (
 // package nats does.
 func TestB6_JetStreamHandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 	t.Parallel()
+
 	b := startNATS(t)
 	connection := natsConnection(t, b.address)
 	s := newService(t, "nats", b, time.Second, 1)
 	s.group = "watermill__" + s.topic // the subscriber's default name for its pull consumer
 	_, err := jetStream(t, s.address).AddConsumer(s.topic, &nats.ConsumerConfig{Durable: s.group, AckPolicy: nats.AckExplicitPolicy, AckWait: s.ackTimeout})
 	require.NoError(t, err)
+
 	s.subscriber = func(s subscription, logger watermill.LoggerAdapter) (message.Subscriber, error) {
 		return guardNATS(logger, func(logger watermill.LoggerAdapter) (message.Subscriber, error) {
 			return wmjetstream.NewSubscriber(wmjetstream.SubscriberConfig{
@@ -30,14 +32,17 @@ func TestB6_JetStreamHandlerThatOutlastsTheAckTimeoutIsCounted(t *testing.T) {
 			})
 		})
 	}
+
 	s.config.Retry = router.Retry{MaxAttempts: 2}
 	s.before = func(msg *message.Message) error {
 		<-msg.Context().Done()
 		return msg.Context().Err()
 	}
+
 	s.start()
 	s.stage("", "slow")
 	s.await("a dead message or too many runs", func() bool { return s.stored(`state = 'dead'`) == 1 || s.runsOf("slow") > 2 })
 	require.Equal(t, 2, s.runsOf("slow"))
+
 	s.await("an empty broker", func() bool { return s.left(t, s.subscription) == 0 })
 }

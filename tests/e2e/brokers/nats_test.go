@@ -21,6 +21,7 @@ func init() {
 func startNATS(t *testing.T) broker {
 	port, err := services.FreePort()
 	require.NoError(t, err)
+
 	dir := t.TempDir()
 	var s *server.Server
 	start := func() {
@@ -29,12 +30,15 @@ func startNATS(t *testing.T) broker {
 		s.Start()
 		require.True(t, s.ReadyForConnections(patience))
 	}
+
 	stop := func() {
 		s.Shutdown()
 		s.WaitForShutdown()
 	}
+
 	start()
 	t.Cleanup(stop)
+
 	return broker{address: s.ClientURL(), stop: stop, restart: start}
 }
 

@@ -56,25 +56,31 @@ func TestProbesReadTheNewestWatermillModules(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
+
 	run := func(t *testing.T, command string, args ...string) string {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{command, "-modfile=" + filepath.Join(dir, "go.mod")}, args...)...)
 		var stderr strings.Builder
 		cmd.Env = append(os.Environ(), "GOWORK=off")
 		cmd.Dir = ".."
 		cmd.Stderr = &stderr
+
 		out, err := cmd.Output()
 		if module, ok := strings.CutSuffix(args[0], "@upgrade"); ok && err != nil && strings.Contains(stderr.String(), path.Base(module)+"/@v/list: 403") {
 			t.Skip(testutil.NoVersionList + module + ", so only its version in go.mod is tested")
 		}
+
 		require.NoError(t, err, "%s\n%s%s", cmd, out, &stderr)
 		return string(out)
 	}
+
 	upgraded := 0
 	for module := range strings.FieldsSeq(run(t, "list", append([]string{"-m", "-f={{.Path}}"}, upgradedModules...)...)) {
 		t.Run(module, func(t *testing.T) { run(t, "get", module+"@upgrade"); upgraded++ })
 	}
+
 	require.Positive(t, upgraded, "the module proxy lists no releases")
 	t.Log(run(t, "list", append([]string{"-mod=mod", "-m"}, upgradedModules...)...))
+
 	for pkg, names := range probeTests {
 		out := run(t, "test", "-mod=mod", "-tags=matrix", "-vet=off", "-count=1", "-v", "-run=^("+strings.Join(names, "|")+")$", pkg)
 		for _, name := range names {

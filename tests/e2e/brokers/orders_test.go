@@ -62,17 +62,21 @@ func exactlyOnce(t *testing.T, name string) {
 		orders = 400
 		kills = 6
 	}
+
 	broker := transports[name].start(t)
 	processes := 2
 	dsn, db := newDatabase(t)
 	r := run{Transport: name, Address: broker.address, DSN: dsn, Name: strings.ToLower(watermill.NewULID())}
+
 	consumers := r.subscriptions()
 	for _, c := range consumers {
 		transports[name].prepare(t, c)
 	}
+
 	afterKill := func() error { return nil }
 	if broker.forget != nil {
 		processes = 1 // forget cannot tell the members of two processes apart
+
 		afterKill = func() (err error) {
 			for _, c := range consumers {
 				err = errors.Join(err, broker.forget(c))
@@ -80,33 +84,41 @@ func exactlyOnce(t *testing.T, name string) {
 			return err
 		}
 	}
+
 	missing := func() string {
 		for _, c := range consumers {
 			if n := len(distinct(effects(t, db, c.group))); n < orders {
 				return fmt.Sprintf("%s: lost=%d, it has handled %d orders", c.group, orders-n, n)
 			}
 		}
+
 		// Check in the direction that messages move (outbox, broker, inbox), so that none is missed.
 		if n := unforwarded(t, db); n > 0 {
 			return fmt.Sprintf("the outbox has %d messages", n)
 		}
+
 		for _, c := range consumers {
 			if n := transports[name].left(t, c); n > 0 {
 				return fmt.Sprintf("the broker has %d messages for %s", n, c.group)
 			}
 		}
+
 		var waiting int
 		require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM inbox_stored WHERE state <> 'processed'`))
+
 		if waiting > 0 {
 			return fmt.Sprintf("%d messages wait in the inbox", waiting)
 		}
+
 		return ""
 	}
+
 	// Spread the kills over the run. Each order causes at least three handler calls.
 	killed := startCrew(t, r, processes, 3*orders/(kills+1), kills, afterKill)
 	again := place(t, r, db, orders)
 	await(t, killed, missing)
 	killed.stop(t)
+
 	for missing() != "" { // shutdown may have returned in-flight messages to the broker
 		crew := startCrew(t, r, processes, 0, 0, afterKill)
 		await(t, crew, missing)
@@ -121,10 +133,12 @@ func exactlyOnce(t *testing.T, name string) {
 		double = double + len(all) - once
 		lost = lost + orders - once
 	}
+
 	without := effects(t, db, careless)
 	spared := len(without) - len(distinct(without))
 	result := fmt.Sprintf("%d orders, %d published again, %d kills: double=%d lost=%d; %d double effects without the inbox",
 		orders, again, killed.kills, double, lost, spared)
+
 	t.Log(result)
 	assert.True(t, double == 0 && lost == 0, result)
 	assert.Equal(t, kills, killed.kills)
@@ -136,6 +150,7 @@ func exactlyOnce(t *testing.T, name string) {
 func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 	publisher, err := transports[r.Transport].publisher(r.Address, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.New(work)
 	topics := slices.Compact([]string{r.placed(), r.copied()})
@@ -146,14 +161,18 @@ func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 			if err != nil {
 				return err
 			}
+
 			if _, err := tx.ExecContext(ctx, `INSERT INTO orders VALUES ($1)`, id); err != nil {
 				return err
 			}
+
 			for _, topic := range topics {
 				err = errors.Join(err, outbox.Publisher().Publish(topic, message.NewMessageWithContext(ctx, id, payload(id))))
 			}
+
 			return err
 		}))
+
 		if i%5 == 0 {
 			for _, topic := range topics {
 				require.NoError(t, publisher.Publish(topic, message.NewMessage(id, payload(id))))
@@ -161,6 +180,7 @@ func place(t *testing.T, r run, db *sqlx.DB, orders int) (again int) {
 			again++
 		}
 	}
+
 	require.NoError(t, publisher.Close())
 	return again
 }
@@ -189,8 +209,10 @@ func unforwarded(t *testing.T, db *sqlx.DB) int64 {
 // await waits until missing returns "". It fails the test if the result stays the same for longer than patience.
 func await(t *testing.T, c *crew, missing func() string) {
 	t.Helper()
+
 	look := time.NewTicker(100 * time.Millisecond)
 	defer look.Stop()
+
 	last := ""
 	since := time.Now()
 	for what := missing(); what != ""; what = missing() {
@@ -198,10 +220,12 @@ func await(t *testing.T, c *crew, missing func() string) {
 			last = what
 			since = time.Now()
 		}
+
 		if time.Since(since) > patience {
 			c.end((*process).kill)
 			require.FailNow(t, "the orders are not done", "for %s %s; the processes said:\n%s", patience, what, c.said)
 		}
+
 		select {
 		case <-look.C:
 		case err := <-c.broken:

@@ -18,9 +18,11 @@ import (
 func TestF1_TransportsOutlastAPause(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	const ackTimeout = 2 * time.Second
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	running.Go(func() {
 		t.Run("sql with a Joiner", func(t *testing.T) {
 			s := newService(t, "sql", transports["sql"].start(t), ackTimeout, 2)
@@ -31,6 +33,7 @@ func TestF1_TransportsOutlastAPause(t *testing.T) {
 			outlastPause(t, s)
 		})
 	})
+
 	onTransports(t, func(t *testing.T, name string) {
 		outlastPause(t, newService(t, name, transports[name].start(t), ackTimeout, 2))
 	})
@@ -60,16 +63,20 @@ func outlastPause(t *testing.T, s *service) {
 	stop()
 	s.start()
 	time.Sleep(s.ackTimeout)
+
 	for _, id := range ids {
 		require.Zero(t, s.runsOf(id), "a handler started during the pause")
 	}
+
 	s.db.MustExec(`DELETE FROM inbox_schema_pauses`)
+
 	s.await("the effects", func() bool {
 		var dead []string
 		require.NoError(t, s.db.Select(&dead, `SELECT message_id || ': ' || last_error FROM inbox_stored WHERE state = 'dead'`))
 		require.Empty(t, dead)
 		return len(s.handled("")) >= len(ids)
 	})
+
 	s.finish()
 	if s.ordered || s.ordering.Ordered == router.On {
 		assert.Equal(t, ids, s.handled(""))

@@ -30,6 +30,7 @@ const pubSubProject = "test"
 
 func init() {
 	view.Stop() // the client imports OpenCensus, whose worker would count as a leak
+
 	for name, ordered := range map[string]bool{"pubsub": false, "pubsub_ordered": true} {
 		transports[name] = transport{
 			start: startPstest, startPrivate: startPstest, classify: classifyPubSub, left: leftInPstest,
@@ -76,6 +77,7 @@ func (f *fakePubSub) React(request any) (handled bool, response any, err error) 
 		for _, id := range request.AckIds {
 			f.acked.Store([2]string{request.Subscription, id}, true)
 		}
+
 	case *pubsubpb.PublishRequest:
 		for _, msg := range request.Messages {
 			for _, value := range msg.Attributes {
@@ -85,6 +87,7 @@ func (f *fakePubSub) React(request any) (handled bool, response any, err error) 
 			}
 		}
 	}
+
 	return false, nil, nil
 }
 
@@ -94,10 +97,12 @@ func startPstest(t *testing.T) broker {
 	f.Server = pstest.NewServerWithAddress("127.0.0.1:0",
 		pstest.ServerReactorOption{FuncName: "Acknowledge", Reactor: f}, pstest.ServerReactorOption{FuncName: "Publish", Reactor: f})
 	t.Cleanup(func() { assert.NoError(t, f.Close()) })
+
 	proxy, url := proxytest.NewURL(t, "grpc://"+f.Addr)
 	address := strings.TrimPrefix(url, "grpc://")
 	fakePubSubs.Store(address, f)
 	t.Cleanup(func() { fakePubSubs.Delete(address) })
+
 	return broker{address: address, stop: proxy.Cut, restart: func() { proxy.Restore(t) }}
 }
 
@@ -105,6 +110,7 @@ func leftInPstest(t *testing.T, s subscription) (n int) {
 	stored, _ := fakePubSubs.Load(s.address)
 	f, ok := stored.(*fakePubSub)
 	require.True(t, ok)
+
 	const project = "projects/" + pubSubProject
 	for _, msg := range f.Messages() {
 		_, acked := f.acked.Load([2]string{project + "/subscriptions/" + s.topic + "-" + s.group, msg.ID})
@@ -112,5 +118,6 @@ func leftInPstest(t *testing.T, s subscription) (n int) {
 			n++
 		}
 	}
+
 	return n
 }

@@ -20,9 +20,11 @@ func TestShutdownWithASharedRedisClient(t *testing.T) {
 	require.NoError(t, err)
 	publisher, err := redisstream.NewPublisher(redisstream.PublisherConfig{Client: client}, s.log)
 	require.NoError(t, err)
+
 	work := s.work()
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Forwarder: s.forwarder}, s.log)
 	require.NoError(t, err)
+
 	for group, handle := range map[string]message.HandlerFunc{
 		billing: func(msg *message.Message) ([]*message.Message, error) { return nil, s.handle(0, msg) },
 		"audit": func(*message.Message) ([]*message.Message, error) { return nil, nil },
@@ -31,14 +33,17 @@ func TestShutdownWithASharedRedisClient(t *testing.T) {
 		require.NoError(t, err)
 		r.AddHandler(group, s.topic, subscriber, "unused", publisher, handle)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 
 	s.stage("", "order")
 	s.awaitHandled(1)
 	cancel()
+
 	require.NoError(t, <-ended)
 	require.True(t, s.log.Has("error", "subscriber_close_failed", "client is closed"), s.recentLog())
 }

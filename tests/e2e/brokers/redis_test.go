@@ -18,6 +18,7 @@ import (
 
 func init() {
 	logging.Disable() // go-redis prints every failed dial of an outage
+
 	transports["redis"] = transport{
 		start:        func(t *testing.T) broker { return broker{address: servicetest.RedisURL(t)} },
 		startPrivate: startPrivateRedis,

@@ -20,11 +20,13 @@ const ackTimeout = 3 * time.Second
 // The scenarios of a transport run one after another, because they share its private broker.
 func TestA5_A19_C6_TransportsSurviveFaults(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		b := transports[name].startPrivate(t)
 		if b.setAckTimeout != nil {
 			b.setAckTimeout(ackTimeout)
 		}
+
 		for _, scenario := range []struct {
 			name string
 			run  func(*service, broker)
@@ -67,11 +69,13 @@ func slowHandler(s *service, b broker) {
 		}
 		return nil
 	}
+
 	s.start()
 	s.stage("", append([]string{"slow"}, numbered("before", 20)...)...)
 	s.await("the slow handler", func() bool { return s.runsOf("slow") > 0 })
 	s.start()
 	s.stage("", numbered("after", 20)...)
+
 	if b.setAckTimeout != nil {
 		s.await("RabbitMQ's consumer timeout", func() bool {
 			return s.log.Has("error", "PRECONDITION_FAILED") || s.log.Has("error", "channel/connection is not open")
@@ -86,17 +90,21 @@ func brokerOutage(s *service, b broker) {
 	if s.name == "nats" {
 		outage = 140 * time.Second // by default, the client gives up after 60 attempts, two seconds apart
 	}
+
 	if s.name == "rabbitmq" || s.name == "amqp" {
 		// RabbitMQ 4.2.5 cannot recover a quorum queue that was declared just before a SIGKILL. It
 		// logs "name_not_registered", and the queue stops answering.
 		time.Sleep(10 * time.Second)
 	}
+
 	s.forwarder.MinRetry = 100 * time.Millisecond
 	s.forwarder.MaxRetry = time.Second
+
 	s.before = func(*message.Message) error {
 		time.Sleep(50 * time.Millisecond) // keeps messages in flight when the broker stops
 		return nil
 	}
+
 	s.start()
 	s.start()
 	s.stage("", numbered("before", 60)...)
@@ -104,8 +112,10 @@ func brokerOutage(s *service, b broker) {
 
 	b.stop()
 	s.stage("", numbered("during", 20)...)
+
 	time.Sleep(outage)
 	assert.Empty(s.t, s.handled("during"))
+
 	b.restart()
 	restarted := time.Now()
 	s.awaitHandled(s.staged)
@@ -130,6 +140,7 @@ func TestA20_TransportsSurviveCleanStops(t *testing.T) {
 
 func TestB11_C7_TransportsKeepTheOrderAfterAFailure(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		var cfg router.SubscriberConfig
 		if name == "nats" || name == "redis" || name == "amqp" { // as in docs/transports.md
@@ -140,6 +151,7 @@ func TestB11_C7_TransportsKeepTheOrderAfterAFailure(t *testing.T) {
 			orderAfterAFailure(t, name, router.SubscriberConfig{OrderingKey: func(*message.Message) string { return "order" }})
 		})
 	}, "amqp", "kafka", "kafka_native", "nats", "rabbitmq", "redis", "sql")
+
 	// These setups include an OrderingKey. The other cloud setups have no order.
 	onTransports(t, func(t *testing.T, name string) { orderAfterAFailure(t, name, router.SubscriberConfig{}) }, "sqs_fifo", "pubsub_ordered")
 }

@@ -35,6 +35,7 @@ func cleanStops(t *testing.T, name string) {
 		time.Sleep(50 * time.Millisecond) // keeps messages in flight during the stop
 		return nil
 	}
+
 	stop := s.start()
 	for i := range stops {
 		next := s.start()
@@ -43,6 +44,7 @@ func cleanStops(t *testing.T, name string) {
 		stop()
 		stop = next
 	}
+
 	s.finish()
 	assert.Zero(t, s.log.Count("info", "WARNING")+s.log.Count("error", "WARNING")-s.log.Count("error", "event=startup_warnings")-
 		s.log.Count("error", "event=database_can_lose_messages")-s.log.Count("error", "subscriptions share this queue"),
@@ -54,6 +56,7 @@ func orderAfterAFailure(t *testing.T, name string, cfg router.SubscriberConfig) 
 	s := newService(t, name, transports[name].start(t), 10*time.Second, 1)
 	s.config = cfg
 	s.config.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{100 * time.Millisecond}, MaxAttempts: 10}
+
 	ids := numbered("order", 12)
 	s.before = func(msg *message.Message) error {
 		if msg.UUID == ids[0] && s.runsOf(msg.UUID) <= 2 {
@@ -61,6 +64,7 @@ func orderAfterAFailure(t *testing.T, name string, cfg router.SubscriberConfig) 
 		}
 		return nil
 	}
+
 	s.stage("order", ids...)
 	s.start()
 	s.finish()

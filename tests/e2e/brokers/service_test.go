@@ -55,16 +55,19 @@ func newService(t *testing.T, name string, b broker, ackTimeout time.Duration, i
 		},
 		before: func(*message.Message) error { return nil },
 	}
+
 	s.topic += s.suffix
 	s.forwarder = outboxstore.ForwarderConfig{Poll: 100 * time.Millisecond, Lease: 5 * time.Second, MaxPause: time.Second, Classifier: outboxstore.ClassifierFunc(s.classify)}
 	s.dsn, s.db = newDatabase(t)
 	s.prepare(t, s.subscription)
+
 	t.Cleanup(func() {
 		s.stopAll()
 		if t.Failed() {
 			t.Log(s.recentLog())
 		}
 	})
+
 	return s
 }
 
@@ -74,12 +77,15 @@ func newDatabase(t *testing.T) (dsn string, db *sqlx.DB) {
 	db, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.Postgres))
+
 	// This server is never stopped, so commits need not wait for the disk.
 	_, err = db.Exec(`CREATE TABLE orders (id text PRIMARY KEY);
 		CREATE TABLE effects (consumer text NOT NULL, order_id text NOT NULL, seq bigserial);
 		DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET synchronous_commit = off', current_database()); END $$`)
 	require.NoError(t, err)
+
 	return dsn, db
 }
 
@@ -90,14 +96,17 @@ func (s *service) start() (stop func()) {
 	db.SetMaxIdleConns(16)
 	publisher, err := s.publisher(s.address, s.log)
 	require.NoError(s.t, err)
+
 	subscriber, err := s.subscribe(s.subscription, s.log)
 	require.NoError(s.t, err)
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Strict: s.strict,
 		Forwarder: s.forwarder, Accepted: inboxstore.SubscriberConfig{Poll: 100 * time.Millisecond},
 	}, s.log)
 	require.NoError(s.t, err)
+
 	replica := len(s.stops)
 	r.AddConsumerHandler(billing, s.topic, s.configure(subscriber, s.config), func(msg *message.Message) error {
 		return s.handle(replica, msg)
@@ -110,18 +119,21 @@ func (s *service) start() (stop func()) {
 		assert.NoError(s.t, r.Run(ctx))
 		assert.Error(s.t, ctx.Err(), "the router stopped by itself")
 	}()
+
 	stop = sync.OnceFunc(func() {
 		cancel()
 		<-done
 		assert.NoError(s.t, publisher.Close())
 		assert.NoError(s.t, db.Close())
 	})
+
 	s.stops = append(s.stops, stop)
 	select {
 	case <-r.Running():
 	case <-done:
 		s.t.FailNow()
 	}
+
 	return stop
 }
 
@@ -137,13 +149,16 @@ func (s *service) handle(replica int, msg *message.Message) error {
 	s.mu.Lock()
 	s.runs[msg.UUID] = append(s.runs[msg.UUID], replica)
 	s.mu.Unlock()
+
 	if err := s.before(msg); err != nil {
 		return err
 	}
+
 	tx, err := uow.Tx[sqlx.ExecerContext](msg.Context()) // a Joiner provides a *sql.Tx
 	if err != nil {
 		return err
 	}
+
 	_, err = tx.ExecContext(msg.Context(), `INSERT INTO effects VALUES ($1, $2)`, billing, msg.UUID)
 	return err
 }

@@ -48,15 +48,20 @@ var (
 
 func TestUnsafePublishersCauseWarnings(t *testing.T) {
 	t.Parallel()
+
 	url := startNATS(t).address
 	cluster, _ := startKfake(t)
+
 	expect := func(want ...string) func(message.Publisher, error) {
 		return func(publisher message.Publisher, err error) {
 			t.Helper()
+
 			require.NoError(t, err)
 			defer func() { require.NoError(t, publisher.Close()) }()
+
 			wrapped, err := message.MessageTransformPublisherDecorator(func(*message.Message) {})(publisher)
 			require.NoError(t, err)
+
 			outbox := outboxstore.NewMemory(uow.NewMemory())
 			for _, p := range []message.Publisher{publisher, wrapped} {
 				forwarding := testlog.New()
@@ -64,10 +69,12 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 				deadLettering := testlog.New()
 				_, err = outboxstore.NewForwarder(outbox, p, outboxstore.ForwarderConfig{Logger: forwarding})
 				require.NoError(t, err)
+
 				_, err = router.New(router.Config{Outbox: outbox, Publisher: p}, routing)
 				require.NoError(t, err)
 				_, err = router.New(router.Config{Outbox: outbox, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: p}}, deadLettering)
 				require.NoError(t, err)
+
 				for _, log := range []*testlog.Logger{forwarding, routing, deadLettering} {
 					assert.Equal(t, len(want), log.Count("error", "WARNING"), log.String())
 					for _, event := range want {
@@ -83,6 +90,7 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 		cfg.Producer.RequiredAcks = acks
 		expect(want...)(kafka.NewPublisher(kafka.PublisherConfig{Brokers: cluster.ListenAddrs(), Marshaler: kafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg}, quiet))
 	}
+
 	expect(unsafeAcks)(kafka.NewPublisher(kafka.PublisherConfig{Brokers: cluster.ListenAddrs(), Marshaler: kafka.DefaultMarshaler{}}, quiet))
 
 	core := wmnats.JetStreamConfig{Disabled: true}
@@ -110,12 +118,16 @@ func TestUnsafePublishersCauseWarnings(t *testing.T) {
 
 func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 	t.Parallel()
+
 	url := startNATS(t).address
+
 	expect := func(want ...string) func(message.Subscriber, error) {
 		return func(subscriber message.Subscriber, err error) {
 			t.Helper()
+
 			require.NoError(t, err)
 			defer func() { require.NoError(t, subscriber.Close()) }()
+
 			for _, s := range []message.Subscriber{subscriber, struct{ message.Subscriber }{subscriber}} {
 				var events []string
 				for _, line := range inspect.Inspect("orders", 5, s).Warnings {
@@ -125,6 +137,7 @@ func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 			}
 		}
 	}
+
 	onJetStream := func(options ...nats.SubOpt) (message.Subscriber, error) {
 		return wmnats.NewSubscriber(wmnats.SubscriberConfig{URL: url, NatsOptions: unlimited, JetStream: wmnats.JetStreamConfig{SubscribeOptions: options}}, quiet)
 	}
@@ -152,21 +165,25 @@ func TestUnsafeSubscribersCauseWarnings(t *testing.T) {
 	expect(newestOffset)(kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: cluster.ListenAddrs(), Unmarshaler: kafka.DefaultMarshaler{}, ConsumerGroup: billing}, quiet))
 	options, err := redis.ParseURL(servicetest.RedisURL(t))
 	require.NoError(t, err)
+
 	expect()(newRedisSubscriber(*options, billing, time.Minute, quiet))
 	expect(noGroup)(redisstream.NewSubscriber(redisstream.SubscriberConfig{Client: redis.NewClient(options)}, quiet))
 }
 
 func TestRouterLogsTheWarningsOfASubscriber(t *testing.T) {
 	t.Parallel()
+
 	url := startNATS(t).address
 	log := testlog.New()
 	subscriber, err := wmnats.NewSubscriber(wmnats.SubscriberConfig{URL: url, JetStream: wmnats.JetStreamConfig{AutoProvision: true}}, quiet)
 	require.NoError(t, err)
+
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory())}, log)
 	require.NoError(t, err)
 	r.AddConsumerHandler(billing, "orders", subscriber, func(*message.Message) error { return nil })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	go func() {
 		select {
 		case <-r.Running():
@@ -174,6 +191,7 @@ func TestRouterLogsTheWarningsOfASubscriber(t *testing.T) {
 		case <-ctx.Done():
 		}
 	}()
+
 	require.NoError(t, r.Run(ctx))
 	assert.Equal(t, 1, log.Count("error", noManualAck, billing), log.String())
 }

@@ -43,6 +43,7 @@ func newKafkaSubscriber(brokers []string, group string, ackTimeout time.Duration
 	cfg := kafka.DefaultSaramaSubscriberConfig()
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest // by default, a new group skips existing messages
 	cfg.Consumer.Group.Rebalance.Timeout = ackTimeout
+
 	return kafka.NewSubscriber(kafka.SubscriberConfig{
 		Brokers:               brokers,
 		ConsumerGroup:         group, // Kafka stores the offsets under this name, so never change it

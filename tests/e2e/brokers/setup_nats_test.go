@@ -30,6 +30,7 @@ func createNATSConsumer(js nats.JetStreamContext, topic, group string, ackTimeou
 	if _, err := js.AddStream(&nats.StreamConfig{Name: topic, Subjects: []string{topic}}); err != nil {
 		return err
 	}
+
 	_, err := js.AddConsumer(topic, &nats.ConsumerConfig{
 		Durable:        group,
 		DeliverGroup:   group,
@@ -71,5 +72,6 @@ func classifyNATS(err error) error {
 	case errors.Is(err, notStored), errors.Is(err, nats.ErrNoStreamResponse): // the stream is full or missing
 		return outboxstore.ErrBusy
 	}
+
 	return nil
 }

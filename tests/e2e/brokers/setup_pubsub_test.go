@@ -36,6 +36,7 @@ func createPubSubSubscription(ctx context.Context, client *pubsub.Client, topic,
 	if err != nil && status.Code(err) != codes.AlreadyExists {
 		return err
 	}
+
 	_, err = client.SubscriptionAdminClient.CreateSubscription(ctx, &pubsubpb.Subscription{
 		Name:                  project + "/subscriptions/" + topic + "-" + group,
 		Topic:                 project + "/topics/" + topic,
@@ -45,12 +46,14 @@ func createPubSubSubscription(ctx context.Context, client *pubsub.Client, topic,
 	if status.Code(err) == codes.AlreadyExists {
 		return nil
 	}
+
 	return err
 }
 
 func newPubSubPublisher(project string, logger watermill.LoggerAdapter, options ...option.ClientOption) (message.Publisher, error) {
 	settings := pubsub.DefaultPublishSettings
 	settings.CountThreshold = 1 // in a batch, an invalid message also fails the others
+
 	return googlecloud.NewPublisher(googlecloud.PublisherConfig{
 		ProjectID:                 project,
 		ClientOptions:             options,
@@ -96,6 +99,7 @@ func pubSubConfig(ordered bool) router.SubscriberConfig {
 	if !ordered {
 		return router.SubscriberConfig{Ordered: router.Off}
 	}
+
 	return router.SubscriberConfig{
 		Ordered: router.On,
 		OrderingKey: func(msg *message.Message) string {

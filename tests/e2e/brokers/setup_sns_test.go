@@ -25,13 +25,16 @@ func createSNSSubscription(ctx context.Context, cfg aws.Config, account, topic, 
 	if _, err := sns.NewFromConfig(cfg).CreateTopic(ctx, &sns.CreateTopicInput{Name: &topic}); err != nil {
 		return err
 	}
+
 	if err := createSQSQueue(ctx, cfg, topic+"-"+group, ackTimeout); err != nil {
 		return err
 	}
+
 	subscriber, err := newSNSSubscriber(cfg, account, group, watermill.NopLogger{})
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(subscriber.SubscribeInitializeWithContext(ctx, topic), subscriber.Close())
 }
 
@@ -40,10 +43,12 @@ func newSNSPublisher(cfg aws.Config, account string, logger watermill.LoggerAdap
 	if err != nil {
 		return nil, err
 	}
+
 	publisher, err := wmsns.NewPublisher(wmsns.PublisherConfig{AWSConfig: cfg, TopicResolver: topics, DoNotCreateTopicIfNotExists: true}, logger)
 	if err != nil {
 		return nil, err
 	}
+
 	return rawPublisher{publisher}, nil
 }
 
@@ -64,6 +69,7 @@ func newSNSSubscriber(cfg aws.Config, account, group string, logger watermill.Lo
 	if err != nil {
 		return nil, err
 	}
+
 	return wmsns.NewSubscriber(wmsns.SubscriberConfig{
 		AWSConfig:                  cfg,
 		TopicResolver:              topics,

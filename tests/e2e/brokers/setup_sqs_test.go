@@ -40,9 +40,11 @@ func createSQSQueue(ctx context.Context, cfg aws.Config, name string, ackTimeout
 		"VisibilityTimeout":      strconv.Itoa(int(ackTimeout.Seconds())),
 		"MessageRetentionPeriod": "1209600", // 14 days; by default, SQS deletes a message after 4
 	}
+
 	if strings.HasSuffix(name, ".fifo") {
 		attributes["FifoQueue"] = "true"
 	}
+
 	_, err := sqs.NewFromConfig(cfg).CreateQueue(ctx, &sqs.CreateQueueInput{QueueName: &name, Attributes: attributes})
 	return err
 }
@@ -68,6 +70,7 @@ func checkSQSLimits(msg *message.Message) error {
 	if n := len(msg.Metadata) + 1; n > 10 {
 		return outboxstore.Rejected(fmt.Errorf("the ID and the metadata need %d attributes, but SQS allows 10; remove metadata", n))
 	}
+
 	texts := map[string]string{"the payload": string(msg.Payload), "the message ID": msg.UUID}
 	for key, value := range msg.Metadata {
 		if !sqsName.MatchString(key) {
@@ -75,11 +78,13 @@ func checkSQSLimits(msg *message.Message) error {
 		}
 		texts[fmt.Sprintf("the metadata entry %q", key)] = value
 	}
+
 	for field, text := range texts {
 		if !utf8.ValidString(text) || !sqsText.MatchString(text) {
 			return outboxstore.Rejected(fmt.Errorf("%s must be non-empty UTF-8 without control characters; encode it", field))
 		}
 	}
+
 	return nil
 }
 
@@ -98,11 +103,13 @@ func classifyAWS(err error) error {
 			return outboxstore.ErrBusy
 		}
 	}
+
 	switch {
 	case errors.As(err, new(*smithyhttp.RequestSendError)):
 		return outboxstore.ErrUnavailable
 	case strings.HasSuffix(err.Error(), "doesn't exist"): // the publisher did not find the queue
 		return outboxstore.ErrBusy
 	}
+
 	return nil
 }

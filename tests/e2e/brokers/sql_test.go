@@ -44,12 +44,15 @@ func sqlPool(address string) *sql.DB {
 	if err != nil {
 		panic(err)
 	}
+
 	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(16)
+
 	pool, existed := sqlPools.LoadOrStore(address, db)
 	if existed {
 		_ = db.Close()
 	}
+
 	return pool.(*sql.DB)
 }
 

@@ -18,6 +18,7 @@ import (
 
 func TestDocumentedSetupsStartUnderStrict(t *testing.T) {
 	t.Parallel()
+
 	onTransports(t, func(t *testing.T, name string) {
 		s := newService(t, name, transports[name].start(t), time.Minute, 4)
 		_, err := s.db.Exec(`DO $$ BEGIN EXECUTE format('ALTER DATABASE %I RESET synchronous_commit', current_database()); END $$`)
@@ -32,21 +33,25 @@ func TestDocumentedSetupsStartUnderStrict(t *testing.T) {
 // This subscriber acks the messages that it holds at shutdown, so the router must not subscribe.
 func TestStrictDoesNotSubscribeWithAnUnsafeSubscriber(t *testing.T) {
 	t.Parallel()
+
 	url := startNATS(t).address
 	subscriber, err := wmnats.NewSubscriber(wmnats.SubscriberConfig{URL: url, JetStream: wmnats.JetStreamConfig{AutoProvision: true}}, quiet)
 	require.NoError(t, err)
 	publisher, err := wmnats.NewPublisher(wmnats.PublisherConfig{URL: url, JetStream: wmnats.JetStreamConfig{Disabled: true}}, quiet)
 	require.NoError(t, err)
 	defer publisher.Close()
+
 	work := uow.NewMemory()
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(work), Outbox: outboxstore.NewMemory(work), Publisher: publisher, Strict: true}, nil)
 	require.NoError(t, err)
 	r.Router.AddNoPublisherHandler(billing, "orders", subscriber, func(*message.Message) error { return nil })
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	err = r.Run(ctx)
 	require.ErrorContains(t, err, noManualAck+` (consumer="billing"`)
 	require.ErrorContains(t, err, `nats_jetstream_disabled (publisher="outbox")`)
+
 	_, err = jetStream(t, url).StreamInfo("orders")
 	require.ErrorIs(t, err, nats.ErrStreamNotFound, "Subscribe creates the stream")
 }

@@ -83,6 +83,7 @@ func (tr transport) configure(subscriber message.Subscriber, cfg router.Subscrib
 			cfg.Retry.Pauses = []time.Duration{100 * time.Millisecond}
 		}
 	}
+
 	return router.Configure(subscriber, cfg)
 }
 
@@ -94,9 +95,11 @@ func onTransports(t *testing.T, scenario func(t *testing.T, name string), names 
 			names = append(names, name)
 		}
 	}
+
 	var running sync.WaitGroup
 	for _, name := range names {
 		running.Go(func() { t.Run(name, func(t *testing.T) { scenario(t, name) }) })
 	}
+
 	running.Wait()
 }

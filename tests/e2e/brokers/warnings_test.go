@@ -23,6 +23,7 @@ import (
 
 func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {
 	t.Parallel()
+
 	address := startNATS(t).address
 	subscribe := func() (*wmnats.Subscriber, <-chan *message.Message) {
 		subscriber, err := wmnats.NewSubscriber(wmnats.SubscriberConfig{
@@ -33,11 +34,13 @@ func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {
 		require.NoError(t, err)
 		return subscriber, messages
 	}
+
 	first, messages := subscribe()
 	publisher, err := newNATSPublisher(address, watermill.NopLogger{})
 	require.NoError(t, err)
 	require.NoError(t, publisher.Publish("orders_placed", message.NewMessage("handled", nil)))
 	require.NoError(t, publisher.Close())
+
 	(<-messages).Ack()
 	require.Eventually(t, func() bool {
 		return leftInNATS(t, subscription{address: address, topic: "orders_placed", group: billing}) == 0
@@ -45,18 +48,22 @@ func TestWarning_NATSDeletesTheConsumerThatASubscriptionHasMade(t *testing.T) {
 
 	second, _ := subscribe() // simulates another process that keeps running
 	require.NoError(t, first.Close())
+
 	js := jetStream(t, address)
 	require.Eventually(t, func() bool {
 		_, err := js.ConsumerInfo("orders_placed", billing)
 		return err != nil
 	}, patience, 10*time.Millisecond)
+
 	_, err = js.ConsumerInfo("orders_placed", billing)
 	require.ErrorIs(t, err, nats.ErrConsumerNotFound, "the second process gets nothing any more")
 	require.NoError(t, second.Close())
 
 	third, messages := subscribe()
+
 	again := <-messages
 	assert.Equal(t, "handled", again.UUID, "the stream begins anew")
+
 	again.Ack()
 	require.NoError(t, third.Close())
 }
@@ -73,10 +80,12 @@ func TestWarning_NATSStreamsHaveNoDotInTheirName(t *testing.T) {
 
 func TestWarning_RedisClientIsClosedWithItsFirstOwner(t *testing.T) {
 	t.Parallel()
+
 	client, err := redisClient(servicetest.RedisURL(t))
 	require.NoError(t, err)
 	publisher, err := redisstream.NewPublisher(redisstream.PublisherConfig{Client: client}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	subscriber, err := redisstream.NewSubscriber(redisstream.SubscriberConfig{Client: client}, watermill.NopLogger{})
 	require.NoError(t, err)
 	require.NoError(t, publisher.Close())
@@ -85,44 +94,54 @@ func TestWarning_RedisClientIsClosedWithItsFirstOwner(t *testing.T) {
 
 func TestWarning_RedisSubscriptionEndsWithAForeignMessage(t *testing.T) {
 	t.Parallel()
+
 	client, err := redisClient(servicetest.RedisURL(t)) // the subscriber closes it
 	require.NoError(t, err)
 	topic := "foreign_" + watermill.NewULID()
 	require.NoError(t, client.XAdd(t.Context(), &redis.XAddArgs{Stream: topic, Values: map[string]any{"id": "1"}}).Err())
 	subscriber, err := redisstream.NewSubscriber(redisstream.SubscriberConfig{Client: client, ConsumerGroup: billing}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	messages, err := subscriber.Subscribe(t.Context(), topic)
 	require.NoError(t, err)
 	_, open := <-messages
 	assert.False(t, open)
+
 	require.NoError(t, client.Del(t.Context(), topic).Err())
 	require.NoError(t, subscriber.Close())
 }
 
 func TestWarning_SQLQueueLosesWhatItHasReadBehindAMessageThatIsNotAcked(t *testing.T) {
 	t.Parallel()
+
 	db, err := sql.Open("postgres", servicetest.PostgresDSN(t))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	schema := wmsql.PostgreSQLQueueSchema{}
 	deadline := 100 * time.Millisecond
 	publisher, err := wmsql.NewPublisher(wmsql.BeginnerFromStdSQL(db), wmsql.PublisherConfig{SchemaAdapter: schema, AutoInitializeSchema: true}, nil)
 	require.NoError(t, err)
+
 	for _, id := range []string{"handled", "in work", "unseen"} {
 		require.NoError(t, publisher.Publish("orders_placed", message.NewMessage(id, []byte("{}"))))
 	}
+
 	subscriber, err := wmsql.NewSubscriber(wmsql.BeginnerFromStdSQL(db), wmsql.SubscriberConfig{
 		SchemaAdapter: schema, OffsetsAdapter: wmsql.PostgreSQLQueueOffsetsAdapter{}, AckDeadline: &deadline,
 	}, nil)
 	require.NoError(t, err)
+
 	messages, err := subscriber.Subscribe(t.Context(), "orders_placed")
 	require.NoError(t, err)
 	(<-messages).Ack()
 	assert.Equal(t, "in work", (<-messages).UUID)
+
 	require.Eventually(t, func() bool {
 		var unacked int
 		require.NoError(t, db.QueryRow(`SELECT count(*) FROM watermill_orders_placed WHERE NOT acked`).Scan(&unacked))
 		return unacked == 0
 	}, patience, 10*time.Millisecond)
+
 	require.NoError(t, subscriber.Close())
 }

@@ -31,9 +31,11 @@ var chromium = sync.OnceValues(func() (path string, err error) {
 			return path, nil
 		}
 	}
+
 	if err = services.Install(context.Background(), os.Stderr, "chromium", "fonts-dejavu-core"); err != nil {
 		return "", err
 	}
+
 	return exec.LookPath("chromium")
 })
 
@@ -54,17 +56,20 @@ var browser = sync.OnceValues(func() (context.Context, error) {
 	if err != nil {
 		return nil, fmt.Errorf("install chromium: apt-get install chromium: %w", err)
 	}
+
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(patience),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true)) // avoid traffic to other hosts
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // the sandbox does not work as root
 	}
+
 	allocator, closeAll := chromedp.NewExecAllocator(context.Background(), options...)
 	ctx, closeTab := chromedp.NewContext(allocator)
 	closeBrowser = func() {
 		closeTab()
 		closeAll()
 	}
+
 	return ctx, chromedp.Do(ctx)
 })
 
@@ -88,12 +93,14 @@ func (p *person) another() *person { return tab(p.t, p.ctx, p.url) }
 func tab(t *testing.T, from context.Context, url string) *person {
 	ctx, closeTab := chromedp.NewContext(from)
 	t.Cleanup(closeTab)
+
 	p := &person{t: t, ctx: ctx, url: url, dialogs: &atomic.Int32{}}
 	require.NoError(t, chromedp.Listen(ctx, func(event any) {
 		if _, opened := event.(*page.EventJavascriptDialogOpening); opened {
 			p.dialogs.Add(1)
 		}
 	}))
+
 	return p
 }
 
@@ -134,6 +141,7 @@ func (p *person) open(path string) {
 // show a database timeout.
 func (p *person) openUntil(path string, parts ...string) (text string) {
 	p.t.Helper()
+
 	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
 		p.open(path)
 		text = p.text()
@@ -141,6 +149,7 @@ func (p *person) openUntil(path string, parts ...string) (text string) {
 			return text
 		}
 	}
+
 	require.Fail(p.t, "the page does not come to it", "%q: %s", parts, text)
 	return text
 }
@@ -185,15 +194,18 @@ func press(keys string) chromedp.Action[chromedp.Void] {
 			events := kb.Encode(key) // key down, an optional character event, key up
 			down := events[0]
 			up := events[len(events)-1]
+
 			if len(events) > 2 {
 				down.Text = events[1].Text
 			}
+
 			for _, event := range []*input.DispatchKeyEventParams{down, up} {
 				if _, err := cdp.Call(ctx, t, input.DispatchKeyEvent, *event); err != nil {
 					return err
 				}
 			}
 		}
+
 		return nil
 	})
 }

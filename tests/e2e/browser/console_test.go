@@ -45,7 +45,9 @@ func newSite(t *testing.T) *site {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)&_pragma=synchronous(off)")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+
 	for _, kind := range []struct {
 		n    int
 		text string
@@ -56,20 +58,24 @@ func newSite(t *testing.T) *site {
 			       'dead', 3, %s, CAST(unixepoch('subsec') * 1000000 AS INTEGER) - i * 600000000 FROM n`, kind.n, kind.n, kind.text))
 		require.NoError(t, err)
 	}
+
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	s := &site{db: db, inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
 	require.NoError(t, s.inbox.Bury(t.Context(), inbox.Dead{
 		Consumer: script, MessageID: script, Topic: script, Payload: []byte("</textarea>" + script), Metadata: map[string]string{script: script},
 		Error: script, Attempts: 1, Tenant: script, IdempotencyKey: script,
 	}))
+
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := s.inbox.TryBegin(ctx, inbox.Key{Consumer: "mailing", MessageID: "handled"})
 		return err
 	}))
+
 	_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'timeout');
 		INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, finished_at) VALUES (9000, 'billing', 'orders', 'timeout', x'', '{}', 'processed', 1);
 		INSERT INTO inbox_stored_marks (seq, canceled_at, erased_at) VALUES (9000, 1, 1)`)
 	require.NoError(t, err)
+
 	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Timeout: patience, Access: func(*http.Request) console.Access {
 		access := console.Operator
 		if s.readOnly.Load() {
@@ -79,13 +85,16 @@ func newSite(t *testing.T) *site {
 		return access
 	}})
 	require.NoError(t, err)
+
 	mux := http.NewServeMux()
 	mux.Handle("/messages/", http.StripPrefix("/messages", page))
+
 	server := httptest.NewServer(mux)
 	t.Cleanup(func() {
 		server.CloseClientConnections()
 		server.Close()
 	})
+
 	s.url = server.URL + "/messages/"
 	return s
 }
@@ -154,13 +163,16 @@ func TestE3_ReadersChangeNothing(t *testing.T) {
 	p.open("inbox")
 	s.readOnly.Store(true)
 	p.do(chromedp.Click(chromedp.CSS("input[name=seq]")))
+
 	p.click("Replay: selected") // the page was loaded before the user became read-only
 	require.Contains(t, p.text(), "Permission denied")
+
 	for _, path := range []string{"", "failures", "inbox", "inbox/1"} {
 		p.open(path)
 		require.Empty(t, ask[[]string](p, `[...document.querySelectorAll("main button, main a.button")].map(b => b.textContent).filter(t => /Replay|Discard|Requeue|Download/.test(t))`), path)
 		require.NotContains(t, p.text(), `{"order"`, path)
 	}
+
 	rows, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 1, After: 499})
 	require.NoError(t, err)
 	require.Len(t, rows, 1, "nothing was changed")
@@ -184,11 +196,14 @@ func TestE8_Keys(t *testing.T) {
 	p := start(t, s.url)
 	p.open("")
 	p.leave(press("g"), press("i"))
+
 	p.do(press("j"), press("j"), press("x"))
 	require.Equal(t, 1, ask[int](p, `[...document.querySelectorAll("input[name=seq]")].findIndex(t => t.checked)`))
+
 	p.do(press("?"), chromedp.WaitVisible(chromedp.CSS("#keys")), press(kb.Escape), chromedp.WaitNotVisible(chromedp.CSS("#keys")), ready("body:not(:has(:focus))"))
 	p.leave(press(kb.Enter))
 	require.Contains(t, p.text(), "Edit and replay")
+
 	p.leave(press("/"), press("handled"+kb.Enter))
 	require.Contains(t, p.text(), "processed by consumer mailing at ")
 }
@@ -212,13 +227,16 @@ func TestE2_RefreshSendsNoChangeAgain(t *testing.T) {
 	p.open("inbox")
 	p.do(chromedp.Click(chromedp.CSS("input[name=seq]")))
 	s.readOnly.Store(true)
+
 	p.click("Replay: selected")
 	require.Contains(t, p.text(), "Permission denied")
+
 	s.readOnly.Store(false)
 	if ask[string](p, `document.getElementById("refresh").value`) != "0" { // auto-refresh is on, so wait for it
 		ask[string](p, `document.body.dataset.left = "yes"`)
 		p.do(ready("body:not([data-left]) " + scripted))
 	}
+
 	rows, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 1, After: 499})
 	require.NoError(t, err)
 	require.Len(t, rows, 1, "nobody has clicked: %s", p.text())
@@ -232,15 +250,19 @@ func TestE8_EnterReplaysNothing(t *testing.T) {
 	p.open("inbox")
 	p.do(chromedp.Click(chromedp.CSS("tbody tr:nth-child(2) input[name=seq]")))
 	p.leave(press("j"), press(kb.Enter)) // the shortcuts for "next row" and "open row"
+
 	total := 0
 	for after := int64(0); ; {
 		rows, err := s.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Limit: 1000, After: after})
 		require.NoError(t, err)
 		total += len(rows)
+
 		if len(rows) < 1000 {
 			break
 		}
+
 		after = rows[len(rows)-1].Seq
 	}
+
 	require.Equal(t, 500, total, "nobody has clicked Replay: %s", p.text())
 }

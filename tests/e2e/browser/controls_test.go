@@ -56,11 +56,14 @@ func TestF1_F2_OperatorPausesAndResumes(t *testing.T) {
 	p := start(t, s.url)
 	p.open("")
 	p.clickAt(`//a[@aria-label="Pause billing"]`)
+
 	p.submit("reason", "outage")
 	require.Contains(t, p.text(), "Consumer “billing” is paused.")
+
 	p.fits("paused")
 	p.click("Back to the overview")
 	require.Regexp(t, `billing paused\s+by ann since .* UTC: outage`, p.text())
+
 	p.submit("name", "orders.*")
 	require.Equal(t, []string{"billing/ann/outage", "orders.*/ann/"}, s.pauses(t))
 
@@ -69,6 +72,7 @@ func TestF1_F2_OperatorPausesAndResumes(t *testing.T) {
 		p.clickAt(`//button[@aria-label="Resume ` + name + `"]`)
 		require.Contains(t, p.text(), "was resumed")
 	}
+
 	require.Empty(t, s.pauses(t))
 }
 
@@ -77,8 +81,10 @@ func TestF3_F5_OperatorCancelsReschedulesAndErases(t *testing.T) {
 	s.addWaiting(t)
 	p := start(t, s.url)
 	p.open("outbox/1")
+
 	p.submit("due", "2099-01-31 16:30")
 	require.Contains(t, p.text(), "with a time zone, such as")
+
 	p.fits("reschedule")
 	p.do(chromedp.Focus(chromedp.CSS("input[name=due]")), press(kb.End))
 	p.submit("due", " +02:00")
@@ -91,6 +97,7 @@ func TestF3_F5_OperatorCancelsReschedulesAndErases(t *testing.T) {
 	p.fits("cancel")
 	_, err := s.outbox.Cancel(t.Context(), "orders.timeouts", "timeout-2")
 	require.NoError(t, err)
+
 	p.answer()
 	require.Regexp(t, `1 of 2 messages canceled.\s+Message 2 was not canceled: it is already canceled.`, p.text())
 	require.Equal(t, inbox.StateCanceled, s.outgoing(t, "timeout-1").State)
@@ -98,11 +105,14 @@ func TestF3_F5_OperatorCancelsReschedulesAndErases(t *testing.T) {
 	p.clickAt(`//header//a[.="Erase"]`)
 	p.submit("tenant", "acme")
 	require.Regexp(t, `Outbox\s+3\s+1\s+0`, p.text())
+
 	p.fits("erase-confirm")
 	p.submit("typed", "yes")
 	require.False(t, s.outgoing(t, "timeout-3").Erased)
+
 	p.submit("typed", "erase")
 	require.Contains(t, p.text(), "was erased.")
+
 	p.fits("erase-done")
 	p.open("outbox/3")
 	require.Contains(t, p.text(), "of this message were erased")
@@ -114,10 +124,13 @@ func TestF6_OperatorFixesInvalidJSON(t *testing.T) {
 	p := start(t, s.url)
 	p.open("inbox/17")
 	ask[string](p, `document.querySelector("textarea[name=payload]").value = '{"order":17,}'`)
+
 	p.click("Save and replay")
 	require.Contains(t, p.text(), "line 1, column 12")
+
 	p.fits("edit")
 	require.Equal(t, `{"order":17}`, ask[string](p, `{ const field = document.querySelector("textarea[name=payload]"); field.value = field.value.replace(",}", "}") }`))
+
 	p.click("Save and replay")
 	require.Contains(t, p.text(), "was edited and replayed")
 }
@@ -128,6 +141,7 @@ func TestE8_ControlsWorkWithoutScript(t *testing.T) {
 	p := start(t, s.url)
 	_, err := chromedp.Call(p.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	require.NoError(t, err)
+
 	p.do(chromedp.Navigate(s.url+"outbox/1"), chromedp.Click(chromedp.CSS(`form[action$="dry-run"] button`)),
 		chromedp.SendKeys(chromedp.CSS("input[name=typed]"), "erase"+kb.Enter), ready("[role=status]"))
 	require.True(t, s.outgoing(t, "timeout-1").Erased)
@@ -139,9 +153,11 @@ func TestE3_ReadersSeePausesButHaveNoControls(t *testing.T) {
 	s.addWaiting(t)
 	_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing", By: "ann", Reason: "outage"})
 	require.NoError(t, err)
+
 	_, err = s.outbox.Pause(t.Context(), inbox.Pause{Name: "orders.*", By: "ann", Reason: "outage"})
 	require.NoError(t, err)
 	s.readOnly.Store(true)
+
 	p := start(t, s.url)
 	for _, path := range []string{"", "inbox", "outbox?state=scheduled", "outbox/1"} {
 		p.open(path)
@@ -152,6 +168,7 @@ func TestE3_ReadersSeePausesButHaveNoControls(t *testing.T) {
 	}
 
 	before := s.outgoing(t, "timeout-1")
+
 	for path, form := range map[string]string{
 		"inbox/pause": "name=mailing", "inbox/resume": "name=billing", "outbox/pause": "name=*", "outbox/resume": "name=orders.*",
 		"outbox/1/reschedule": "due=now", "change": "box=outbox&action=cancel&state=scheduled&seq=1&count=1",
@@ -162,9 +179,11 @@ func TestE3_ReadersSeePausesButHaveNoControls(t *testing.T) {
 		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		response, err := http.DefaultClient.Do(request)
 		require.NoError(t, err)
+
 		require.NoError(t, response.Body.Close())
 		require.Equal(t, http.StatusForbidden, response.StatusCode, path)
 	}
+
 	after := s.outgoing(t, "timeout-1")
 	after.Now = before.Now
 	require.Equal(t, before, after)

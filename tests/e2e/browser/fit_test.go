@@ -22,9 +22,11 @@ func (p *person) fits(name string) {
 	for _, width := range []int64{360, 1280} {
 		p.do(chromedp.EmulateViewport(width, 800))
 		require.LessOrEqual(p.t, ask[int64](p, `document.documentElement.scrollWidth`), width, "%s at %d", name, width)
+
 		if directory == "" {
 			continue // the color scheme does not affect the layout
 		}
+
 		for _, scheme := range []string{"light", "dark"} {
 			_, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 				Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
@@ -43,8 +45,10 @@ func TestE8_EveryPageFits(t *testing.T) {
 	long := strings.Repeat("x", 200)
 	_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing", By: script, Reason: long})
 	require.NoError(t, err)
+
 	_, err = s.outbox.Pause(t.Context(), inbox.Pause{Name: long, By: "ann", Reason: script})
 	require.NoError(t, err)
+
 	p := start(t, s.url)
 	for name, path := range map[string]string{
 		"now": "", "failures": "failures", "inbox": "inbox", "message": "inbox/17", "script": "inbox/500", "outbox": "outbox?state=scheduled", "find": "find?id=handled",

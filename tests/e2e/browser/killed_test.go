@@ -37,16 +37,20 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 	if !isService {
 		dsn = servicetest.PostgresDSN(t)
 	}
+
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
 	defer db.Close()
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	work := uow.New(uow.SQL(db), dialect.Postgres)
+
 	store := inboxstore.New(work)
 	if isService {
 		runFailingService(t, store)
 		return
 	}
+
 	service := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
 	service.Env = append(os.Environ(), variable+"="+dsn)
 	service.Stdout = os.Stderr
@@ -57,22 +61,27 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 	require.NoError(t, err)
 	server := httptest.NewServer(page)
 	defer server.Close()
+
 	p := start(t, server.URL+"/")
 	p.open("")
+
 	await := func(text string) {
 		for deadline := time.Now().Add(patience); !strings.Contains(p.text(), text); p.leave(chromedp.Sleep(0)) {
 			require.True(t, time.Now().Before(deadline), text)
 		}
 	}
+
 	await("1 live")
 	p.firstScreenShows("healthy", "Nothing needs attention")
 
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "tickets/" + manyConsumers()[26], Envelope: outboxstore.Envelope{Topic: "tickets", Message: message.NewMessage("m", nil)}})
 	require.NoError(t, err)
+
 	require.Eventually(t, func() (ready bool) {
 		err := db.QueryRow(`SELECT EXISTS (SELECT FROM inbox_failures, inbox_schema_routers WHERE seen_at > now() - interval '300 ms')`).Scan(&ready)
 		return err == nil && ready
 	}, patience, 50*time.Millisecond)
+
 	require.NoError(t, service.Process.Kill())
 	killed := time.Now()
 	await("No live process")

@@ -25,6 +25,7 @@ func (p *person) lines(text string) int {
 func TestE8_OnlyLongNamesWrap(t *testing.T) {
 	s := newSite(t)
 	const consumer, topic = "send-confirmation", "orders_placed"
+
 	ulid := watermill.NewULID()
 	uuid := watermill.NewUUID()
 	long := strings.Repeat("x", 200)
@@ -37,6 +38,7 @@ func TestE8_OnlyLongNamesWrap(t *testing.T) {
 		dead.Error = strings.Repeat("the mail server is unavailable ", 6)
 		require.NoError(t, s.inbox.Bury(t.Context(), dead))
 	}
+
 	p := start(t, s.url)
 	for name, page := range map[string]struct {
 		path  string
@@ -48,9 +50,11 @@ func TestE8_OnlyLongNamesWrap(t *testing.T) {
 	} {
 		p.do(chromedp.EmulateViewport(1280, 800))
 		p.openUntil(page.path+consumer, "mail server")
+
 		for _, text := range page.names {
 			assert.Equal(t, 1, p.lines(text), "%s: %s", name, text)
 		}
+
 		p.openUntil(page.path+long, "mail server")
 		p.fits("long-" + name)
 	}
@@ -62,6 +66,7 @@ func TestE8_ListIsCompactOnAPhone(t *testing.T) {
 	require.NoError(t, err)
 	p := start(t, s.url)
 	p.do(chromedp.EmulateViewport(360, 800))
+
 	p.open("inbox?consumer=billing")
 	require.Equal(t, 50, ask[int](p, `document.querySelectorAll("[data-row]").length`))
 	assert.Less(t, ask[int](p, `document.documentElement.scrollHeight`), 7000)
@@ -71,13 +76,16 @@ func TestE8_ListIsCompactOnAPhone(t *testing.T) {
 // A click that misses its row must not land on Discard.
 func TestE8_DiscardHasItsOwnColumn(t *testing.T) {
 	s := newSite(t)
+
 	// One group gains a third button, and a new group has only that button.
 	for _, text := range []string{"order 1: rate is missing", "printer is offline"} {
 		_, err := s.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: text, Topic: "orders", Error: text})
 		require.NoError(t, err)
 	}
+
 	p := start(t, s.url)
 	p.do(chromedp.EmulateViewport(1280, 800))
+
 	for _, path := range []string{"", "failures"} {
 		require.Contains(t, p.openUntil(path, "Retry now"), "Discard")
 		assert.Empty(t, ask[[]string](p, `{

@@ -50,6 +50,7 @@ func TestE8_FoldCopyEditAndReload(t *testing.T) {
 	for _, id := range []string{"scripted", "plain"} {
 		require.NoError(t, s.inbox.Bury(t.Context(), inbox.Dead{Consumer: "billing", Topic: "orders", MessageID: id, Error: "no rate", Payload: []byte(nestedOrder)}))
 	}
+
 	p := start(t, s.url)
 	p.open("find?id=scripted")
 	p.click("Details")
@@ -57,6 +58,7 @@ func TestE8_FoldCopyEditAndReload(t *testing.T) {
 		return ask[string](p, `getSelection().selectAllChildren(document.querySelector(".payload")); getSelection().toString()`)
 	}
 	require.Equal(t, nestedOrder, selected()) //nolint:testifylint // JSONEq ignores key order and rounds large numbers
+
 	p.do(chromedp.Click(`//summary[contains(., "items")]`), ready(".payload details:not([open])"))
 	require.NotContains(t, see(p, chromedp.Text(chromedp.CSS(".payload"))), "price")
 	require.True(t, json.Valid([]byte(selected())))
@@ -70,13 +72,16 @@ func TestE8_FoldCopyEditAndReload(t *testing.T) {
 		require.Equal(t, "Copy payload", ask[string](p, `document.activeElement.textContent`))
 		require.Equal(t, nestedOrder, p.pasted(), setup) //nolint:testifylint // JSONEq ignores key order and rounds large numbers
 	}
+
 	ask[bool](p, `document.execCommand = () => false; true`)
 	require.Contains(t, p.copied("Copy payload"), "Copying failed.")
+
 	p.fits("folded")
 
 	ask[string](p, `document.querySelector("textarea[name=payload]").value = "[526]"`)
 	p.click("Save and replay")
 	require.Contains(t, p.text(), "Message scripted was edited and replayed.")
+
 	p.leave(chromedp.Reload())
 	require.Contains(t, p.text(), "scripted pending")
 	require.Contains(t, p.text(), "[\n  526\n]")
@@ -86,11 +91,15 @@ func TestE8_FoldCopyEditAndReload(t *testing.T) {
 	page := ask[string](p, `document.querySelector(".findings a").href`)
 	_, err := chromedp.Call(p.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	require.NoError(t, err)
+
 	p.do(chromedp.Navigate(page), chromedp.Click(`//summary[contains(., "items")]`), ready(".payload details:not([open])"))
 	require.NotContains(t, p.text(), "Copy")
+
 	p.do(chromedp.SendKeys(chromedp.CSS("textarea[name=payload]"), kb.Enter), chromedp.Click(chromedp.CSS(".edit button")), ready("[role=status]"))
 	require.Contains(t, p.text(), "Message plain was edited and replayed.")
+
 	p.do(chromedp.Reload(), ready(".findings .s-pending"))
 	require.Contains(t, p.text(), "This request changed nothing.")
+
 	p.fits("edit-reloaded")
 }

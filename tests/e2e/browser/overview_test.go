@@ -30,18 +30,21 @@ func manyConsumers() (names []string) {
 // firstScreenShows checks that the summary or the failure groups show each text without scrolling.
 func (p *person) firstScreenShows(name string, texts ...string) {
 	p.t.Helper()
+
 	for width, height := range map[int64]int64{360: 640, 1280: 720} {
 		p.do(chromedp.EmulateViewport(width, height))
 		if directory := os.Getenv("WATERMILL_INBOX_SCREENSHOTS"); directory != "" {
 			file := filepath.Join(directory, fmt.Sprintf("%s-%d-first.png", name, width))
 			require.NoError(p.t, os.WriteFile(file, see(p, chromedp.CaptureScreenshot()), 0o600))
 		}
+
 		visible := ask[string](p, `[...document.querySelectorAll(".summary li, .wide")]
 			.filter(e => e.getBoundingClientRect().bottom <= innerHeight).map(e => e.innerText).join()`)
 		for _, text := range texts {
 			require.Contains(p.t, visible, text, "at %d px", width)
 		}
 	}
+
 	p.fits(name)
 }
 
@@ -58,6 +61,7 @@ func TestE11_FirstScreenShowsTheIncident(t *testing.T) {
 	require.NoError(t, routers.Write(t.Context(), activity.Heartbeat{ID: "b", Host: "web-1", Consumers: []string{"billing"}, PurgeLag: 2 * time.Hour}, false))
 	_, err = s.inbox.Pause(t.Context(), inbox.Pause{Name: consumers[3]})
 	require.NoError(t, err)
+
 	_, err = s.inbox.Fail(t.Context(), inbox.Failure{Consumer: consumers[26], MessageID: "m", Topic: "tickets", Error: "printer is offline"})
 	require.NoError(t, err)
 
@@ -77,15 +81,18 @@ func TestE11_OverviewOfALargeIncident(t *testing.T) {
 	s := newSite(t)
 	work := s.inbox.UnitOfWork()
 	consumers := append(manyConsumers()[:18], "billing", "mailing")
+
 	_, err := s.db.Exec(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 24000)
 		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, rejections, last_error, due_at, finished_at)
 		SELECT 'billing', 'orders', 'incident-' || i, x'', '{}', iif(i % 2, 'dead', 'accepted'), i % 2, iif(i % 2, 'payment service is unavailable', NULL),
 		       (unixepoch() - 900) * 1000000, iif(i % 2, unixepoch() * 1000000, NULL) FROM n`)
 	require.NoError(t, err)
+
 	stop := activity.Start(work, nil)
 	for _, name := range consumers {
 		activity.Count(work, name, activity.Processed, 41_000)
 	}
+
 	activity.Count(work, "billing", activity.Failed, 200_000)
 	activity.Count(work, "billing", activity.Dead, 12_000)
 	stop()
@@ -93,6 +100,7 @@ func TestE11_OverviewOfALargeIncident(t *testing.T) {
 	require.NoError(t, activity.NewRouters(work).Write(t.Context(), activity.Heartbeat{ID: "a", Name: "shop", Host: "web-1", Consumers: consumers, Report: report}, false))
 	_, err = s.outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)
+
 	f, err := outboxstore.NewForwarder(s.outbox, unreachable{}, outboxstore.ForwarderConfig{Logger: watermill.NopLogger{}})
 	require.NoError(t, err)
 	_, err = f.RunOnce(t.Context())

@@ -21,19 +21,23 @@ func TestE2_FindAndRepairAnOrder(t *testing.T) {
 	path := func() string { return strings.TrimPrefix(ask[string](p, `location.href`), s.url) }
 	p.open("failures")
 	p.leave(chromedp.SendKeys(chromedp.CSS("header input"), "526"+kb.Enter))
+
 	p.click("Search inbox payloads")
 	require.Equal(t, 1, ask[int](p, `document.querySelectorAll("[data-row]").length`))
+
 	p.fits("search")
 	p.leave(chromedp.Click(chromedp.CSS("a.open")))
 	linked := path()
 	bare, _, _ := strings.Cut(linked, "?")
 	p.open(bare)
+
 	completed := path()
 	require.Contains(t, completed, "id=wanted")
 
 	ask[string](p, `{ const field = document.querySelector("textarea[name=payload]"); field.value = field.value.replace("EURO", "EUR") }`)
 	p.click("Save and replay")
 	require.Contains(t, p.text(), "Message wanted was edited and replayed.")
+
 	for _, earlier := range []string{linked, completed} {
 		p.open(earlier)
 		require.Contains(t, p.text(), "wanted pending")
@@ -47,17 +51,20 @@ func TestE2_ReloadDoesNotRepeatAnAction(t *testing.T) {
 	for _, id := range []string{"replayed", "discarded"} {
 		require.NoError(t, s.inbox.Bury(t.Context(), inbox.Dead{Consumer: "reloading", Topic: "orders", MessageID: id, Error: "no rate"}))
 	}
+
 	p := start(t, s.url)
 	p.open("find?id=replayed")
 	p.click("Details")
 	p.click("Replay")
 	require.Contains(t, p.text(), "1 of 1 message replayed.")
+
 	p.leave(chromedp.Reload())
 	require.Contains(t, p.text(), "pending for consumer reloading")
 
 	p.open("confirm?box=inbox&action=discard&all=1&consumer=reloading")
 	p.answer()
 	require.Contains(t, p.text(), "1 of 1 message discarded.")
+
 	p.leave(chromedp.Reload())
 	require.Contains(t, p.text(), "No message matches.")
 }

@@ -26,6 +26,7 @@ type cliFinding struct {
 // and never prints the password.
 func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, roleDSN := fixture.RestrictedRole(t, db, dsn)
@@ -63,20 +64,25 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 			if c.lazyDSN != nil {
 				c.dsn = c.lazyDSN(t)
 			}
+
 			code, stdout, stderr := tool.on(c.dsn).run(t, append([]string{"check", "--json"}, c.args...)...)
 			require.Equal(t, 1, code, "%s%s", stdout, stderr)
+
 			var report struct {
 				OK       bool
 				Findings []cliFinding
 			}
+
 			require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
 			require.False(t, report.OK)
+
 			var failed []cliFinding
 			for _, f := range report.Findings {
 				if !f.OK {
 					failed = append(failed, f)
 				}
 			}
+
 			require.Len(t, failed, 1, stdout)
 			require.Equal(t, c.check, failed[0].Check, stdout)
 			require.Contains(t, failed[0].Cause, c.cause)
@@ -89,18 +95,22 @@ func TestA14_CLICheckNamesCauseAndRemedy(t *testing.T) {
 // The grants that the check command recommends are sufficient.
 func TestA14_CLICheckRecommendsGrantsThatSuffice(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, roleDSN := fixture.RestrictedRole(t, db, dsn)
 	_, stdout, _ := tool.on(roleDSN).run(t, "check", "--json")
 	var report struct{ Findings []cliFinding }
 	require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
+
 	_, grants, found := strings.Cut(report.Findings[len(report.Findings)-1].Remedy, ": ")
 	require.True(t, found, stdout)
+
 	_, err := db.Exec(strings.ReplaceAll(grants, "<role>", role))
 	require.NoError(t, err, grants)
 	code, stdout, stderr := tool.on(roleDSN).run(t, "check")
 	require.Zero(t, code, "%s%s", stdout, stderr)
+
 	outbox := fixture.NewOutbox(fixture.OpenPlain(t, roleDSN))
 	_, err = outbox.AppendOwn(t.Context(), fixture.Entry("", 1))
 	require.NoError(t, err)
@@ -109,8 +119,10 @@ func TestA14_CLICheckRecommendsGrantsThatSuffice(t *testing.T) {
 // D3: checks, migrations, lists and changes work through a pooler in transaction mode.
 func TestD8_CLICheckThroughPgBouncer(t *testing.T) {
 	t.Parallel()
+
 	direct, through := servicetest.PgBouncerDSN(t)
 	fixture.OpenPostgres(t, direct)
+
 	for _, args := range [][]string{
 		{"check"}, {"migrate", "down", "--to", "1", "--yes"}, {"migrate", "up"}, {"stats"}, {"inbox", "list"}, {"outbox", "purge", "--dead", "7d", "--yes"},
 	} {
@@ -125,6 +137,7 @@ func wrongPassword(t *testing.T) (dsn string) {
 	db := fixture.OpenPlain(t, dsn)
 	var file string
 	require.NoError(t, db.Get(&file, `SHOW hba_file`))
+
 	for _, statement := range []string{
 		`CREATE ROLE careful LOGIN PASSWORD 'right'`,
 		`COPY (VALUES ('host all postgres all trust'), ('host all all all scram-sha-256')) TO '` + file + `'`,
@@ -133,6 +146,7 @@ func wrongPassword(t *testing.T) (dsn string) {
 		_, err := db.Exec(statement)
 		require.NoError(t, err, statement)
 	}
+
 	dsn = fixture.WithUser(t, dsn, url.UserPassword("careful", "hunter2"))
 	require.Eventually(t, func() bool { // the reload is asynchronous
 		probe, err := sqlx.Open("postgres", dsn)
@@ -140,17 +154,20 @@ func wrongPassword(t *testing.T) (dsn string) {
 		defer probe.Close()
 		return probe.Ping() != nil
 	}, fixture.Timeout, 20*time.Millisecond)
+
 	return dsn
 }
 
 // A14: the check command warns about risky settings but exits with code 0, because they may be intentional.
 func TestA14_CLICheckWarns(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, _ := fixture.RestrictedRole(t, db, dsn)
 	_, err := db.Exec(`CREATE SCHEMA other; CREATE TABLE other.outbox_messages (LIKE outbox_messages)`)
 	require.NoError(t, err)
+
 	for name, c := range map[string]struct{ dsn, cause, remedy string }{
 		"access":              {dsn, role + " may read messages", "FROM " + role},
 		"search path":         {fixture.WithParameter(t, dsn, "search_path", "public,other"), "public and other", "--schema"},
@@ -163,16 +180,20 @@ func TestA14_CLICheckWarns(t *testing.T) {
 				fixture.OpenPostgres(t, pooled)
 				c.dsn = through
 			}
+
 			code, stdout, stderr := tool.on(c.dsn).run(t, "check", "--json")
 			require.Zero(t, code, "%s%s", stdout, stderr)
+
 			var report struct{ Findings []cliFinding }
 			require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
+
 			var found []cliFinding
 			for _, f := range report.Findings {
 				if f.Warning && f.Check == name {
 					found = append(found, f)
 				}
 			}
+
 			require.Len(t, found, 1, "%s: %s", name, stdout)
 			require.Contains(t, found[0].Cause, c.cause)
 			require.Contains(t, found[0].Remedy, c.remedy)

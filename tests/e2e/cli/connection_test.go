@@ -15,6 +15,7 @@ import (
 
 func TestCLIAcceptsTheServicesConnectionString(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
 	works := func(t *testing.T, dsn string, commands ...string) {
 		for _, command := range commands {
@@ -22,6 +23,7 @@ func TestCLIAcceptsTheServicesConnectionString(t *testing.T) {
 			assert.Zero(t, code, "%s: %s: %s%s", dsn, command, stdout, stderr)
 		}
 	}
+
 	advises := func(t *testing.T, foreign string, advice map[string]string) {
 		for dsn, want := range advice {
 			code, stdout, stderr := tool.on(dsn).run(t, "check")
@@ -30,6 +32,7 @@ func TestCLIAcceptsTheServicesConnectionString(t *testing.T) {
 			assert.NotContains(t, stdout+stderr, foreign, dsn)
 		}
 	}
+
 	t.Run("postgres", func(t *testing.T) {
 		dsn := servicetest.PostgresDSN(t)
 		u, err := url.Parse(dsn)
@@ -37,6 +40,7 @@ func TestCLIAcceptsTheServicesConnectionString(t *testing.T) {
 		password, _ := u.User.Password()
 		keywords := fmt.Sprintf("host=%s port = %s user=%s password='%s' dbname=%s", u.Hostname(), u.Port(), u.User.Username(), password, u.Path[1:])
 		works(t, dsn+"&pool_max_conns=20", "migrate up", "check", "stats", "failures", "inbox list", "outbox list", "inbox pause billing -y", "erase --tenant acme -y")
+
 		for _, dsn := range []string{
 			dsn + "&default_query_exec_mode=simple_protocol&statement_cache_capacity=0",
 			strings.Replace(dsn, u.Host, u.Host+","+u.Host, 1),
@@ -45,6 +49,7 @@ func TestCLIAcceptsTheServicesConnectionString(t *testing.T) {
 		} {
 			works(t, dsn, "check")
 		}
+
 		advises(t, "tls=", map[string]string{
 			dsn + "&schema=public":                             "remove that parameter",
 			dsn + "&pool_max_conns=many":                       "invalid pool_max_conns",
@@ -53,6 +58,7 @@ func TestCLIAcceptsTheServicesConnectionString(t *testing.T) {
 			keywords + " sslmode=verify-full pool_max_conns=2": "sslrootcert",
 		})
 	})
+
 	t.Run("mysql", func(t *testing.T) {
 		dsn, _, _ := strings.Cut(servicetest.MySQLDSN(t), "?")
 		works(t, dsn+"?parseTime=true&loc=Local&charset=utf8mb4&multiStatements=true&tls=preferred", "migrate up", "check", "stats")

@@ -16,28 +16,33 @@ import (
 // that remedy is enough.
 func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, roleDSN := fixture.RestrictedRole(t, db, dsn)
 	tool := buildCLI(t)
 	owner := tool.on(dsn)
 	service := tool.on(roleDSN)
+
 	run := func(tool cli, want int, line string) string {
 		t.Helper()
 		code, stdout, stderr := tool.run(t, strings.Fields(line)...)
 		require.Equal(t, want, code, "%s: %s%s", line, stdout, stderr)
 		return stderr + stdout
 	}
+
 	exec := func(statements string) {
 		t.Helper()
 		_, err := db.Exec(strings.ReplaceAll(statements, "<role>", role))
 		require.NoError(t, err, statements)
 	}
+
 	grants := func(output string) string {
 		t.Helper()
 		require.Contains(t, output, "GRANT")
 		line, _, _ := strings.Cut(output[strings.Index(output, "GRANT"):], "\n")
 		return line
 	}
+
 	require.Contains(t, grants(run(service, 1, "check")), "inbox_schema_pauses")
 	run(owner, 0, "migrate down --to 2 --yes")
 	exec(grants(run(service, 1, "check"))) // fails if it names a missing table
@@ -48,13 +53,16 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	require.NotContains(t, run(owner, 0, "migrate up"), "skipped")
 	require.Contains(t, run(service, 1, "outbox pause orders --yes"), "watermill-inbox check")
 	require.Contains(t, run(service, 0, "stats"), "Pauses are not shown")
+
 	exec(grants(run(service, 0, "check")))
 	require.Regexp(t, `ok +operator controls`, run(service, 0, "check"))
 
 	require.NotContains(t, run(service, 0, "check"), "throttl")
+
 	run(owner, 0, "migrate throttle")
 	exec(grants(run(service, 0, "check")))
 	require.Regexp(t, `ok +throttling`, run(service, 0, "check"))
+
 	run(service, 0, "migrate throttle") // a repeated run needs no CREATE privilege
 	exec(`REVOKE ALL ON inbox_failures, inbox_stored_rates FROM <role>`)
 	exec(grants(run(service, 1, "check")))
@@ -64,6 +72,7 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, run(service, 0, "outbox pause Orders --yes"), `Did you mean "orders"?`)
 	require.Contains(t, run(service, 0, "inbox pause billing --yes"), "has no messages for this consumer")
+
 	run(service, 0, "outbox cancel --id message-1 --yes")
 	exec(`UPDATE outbox_messages SET state = 'forwarded', attempt = 1, finished_at = now() WHERE message_id = 'message-2';
 		INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata) VALUES ('billing', 'stored', 'orders', '', '{}')`)
@@ -75,16 +84,20 @@ func TestF7_CLILeadsFromMigration2ToTheControls(t *testing.T) {
 // F2, E10: forward obeys the pause of a topic, and records its activity.
 func TestF2_CLIForwardObeysAPause(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	tool := buildCLI(t).on(dsn, "WATERMILL_INBOX_AMQP_URL="+servicetest.AMQPURL(t), "WATERMILL_INBOX_LISTEN=127.0.0.1:0")
 	paused := fixture.QueueName()
 	tool.json(t, new(any), "outbox", "pause", paused, "--yes")
+
 	for _, topic := range []string{paused, fixture.QueueName()} {
 		_, err := db.Exec(sqlProducer, topic, 1, 1)
 		require.NoError(t, err)
 	}
+
 	f := startForward(t, tool, "--allow-unroutable", "--poll", "20ms")
 	require.Eventually(t, func() bool { return forwarded(t, db) > 0 }, fixture.Timeout, 20*time.Millisecond)
+
 	var state string
 	require.NoError(t, db.Get(&state, `SELECT state FROM outbox_messages WHERE topic = $1`, paused))
 	require.Equal(t, "pending", state, "the later message of the other topic overtook it")
@@ -94,6 +107,7 @@ func TestF2_CLIForwardObeysAPause(t *testing.T) {
 	require.NoError(t, f.cmd.Process.Signal(syscall.SIGTERM))
 	f.end()
 	var published int
+
 	require.NoError(t, db.Get(&published, `SELECT coalesce(sum(processed), 0) FROM inbox_schema_activity WHERE box = 'outbox' AND minutes = 60`))
 	require.Equal(t, 2, published)
 }

@@ -20,12 +20,14 @@ func TestC1_DocumentedInsertsMakeRows(t *testing.T) {
 	require.NoError(t, err)
 	statements := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
 	require.Len(t, statements, 3) // the third is that of MySQL, which tests/e2e/mysql runs
+
 	for _, database := range fixture.Databases {
 		t.Run(database.Name, func(t *testing.T) {
 			statement := map[string]string{"postgres": statements[0][1], "sqlite": statements[1][1]}[database.Name]
 			db := database.Open(t)
 			_, err := db.Exec(statement)
 			require.NoError(t, err)
+
 			broker := &fake.Publisher{}
 			f, err := outboxstore.NewForwarder(outboxstore.New(uow.New(uow.SQLX(db), database.Dialect)), broker, outboxstore.ForwarderConfig{})
 			require.NoError(t, err)

@@ -23,7 +23,9 @@ import (
 // startup and the check command warn about them and give the remedy. The service still runs.
 func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
+
 	postgres := func(setup string, parameter ...string) func(*testing.T) (string, string, dialect.Dialect) {
 		return func(t *testing.T) (driver, dsn string, d dialect.Dialect) {
 			db, dsn := fixture.OpenPostgresDSN(t)
@@ -35,11 +37,13 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 			return "postgres", dsn, dialect.Postgres
 		}
 	}
+
 	sqlite := func(pragmas string) func(*testing.T) (string, string, dialect.Dialect) {
 		return func(t *testing.T) (driver, dsn string, d dialect.Dialect) {
 			return "sqlite", "file:" + filepath.Join(t.TempDir(), "test.db") + "?_txlock=immediate&_pragma=busy_timeout(5000)" + pragmas, dialect.SQLite
 		}
 	}
+
 	const wal = "&_pragma=journal_mode(WAL)"
 	for name, c := range map[string]struct {
 		open          func(*testing.T) (string, string, dialect.Dialect)
@@ -66,16 +70,19 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 			db, err := sqlx.Open(driver, dsn)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, db.Close()) }()
+
 			require.NoError(t, migrate.Up(t.Context(), db.DB, d))
 			logger := watermill.NewCaptureLogger()
 			work := uow.New(uow.SQLX(db), d)
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, logger)
 			require.NoError(t, err)
+
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
 			testutil.AwaitRunning(t, r, stopped)
 			require.NoError(t, r.Close())
 			require.NoError(t, <-stopped)
+
 			var logged []string
 			for _, line := range logger.Captured()[watermill.ErrorLogLevel] {
 				if line.Msg == "WARNING: the database can lose messages" {
@@ -85,19 +92,23 @@ func TestA3_CommitsThatAreNotDurable(t *testing.T) {
 
 			code, stdout, stderr := tool.on(dsn).run(t, "check", "--json")
 			require.Zero(t, code, "%s%s", stdout, stderr)
+
 			var report struct{ Findings []cliFinding }
 			require.NoError(t, json.Unmarshal([]byte(stdout), &report), stdout)
+
 			var shown []string
 			for _, f := range report.Findings {
 				if f.Warning {
 					shown = append(shown, f.Cause+"; "+f.Remedy)
 				}
 			}
+
 			require.Equal(t, logged, shown)
 			if c.cause == "" {
 				require.Empty(t, logged)
 				return
 			}
+
 			require.Len(t, logged, 1)
 			require.Contains(t, logged[0], c.cause)
 			require.Contains(t, logged[0], c.remedy)

@@ -30,6 +30,7 @@ FROM generate_series($2::int, $3::int) AS n`
 // SIGTERM stops it gracefully.
 func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	url := servicetest.AMQPURL(t)
 	queue := fixture.QueueName()
@@ -37,14 +38,18 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 	tool := buildCLI(t).on(dsn, "WATERMILL_INBOX_AMQP_URL="+url, "WATERMILL_INBOX_LISTEN=127.0.0.1:0", "WATERMILL_INBOX_POLL=20ms")
 
 	const messages = 3000
+
 	produce := func(from, to int) {
 		_, err := db.Exec(sqlProducer, queue, from, to)
 		require.NoError(t, err)
 	}
+
 	produce(1, messages/2)
+
 	for kills := 1; kills <= 3; kills++ {
 		f := startForward(t, tool, "--lease", "1s", "--workers", "4")
 		require.Eventually(t, func() bool { return forwarded(t, db) >= kills*100 }, fixture.Timeout, 10*time.Millisecond)
@@ -52,9 +57,11 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 		f.end()
 		produce(messages/2+(kills-1)*messages/6+1, messages/2+kills*messages/6)
 	}
+
 	f := startForward(t, tool, "--lease", "1s")
 	fixture.RequireForwarded(t, fixture.NewOutbox(db))
 	requireServes(t, f.address)
+
 	require.NoError(t, f.cmd.Process.Signal(syscall.SIGTERM))
 	f.end()
 	require.Zero(t, f.cmd.ProcessState.ExitCode(), "a graceful end")
@@ -62,6 +69,7 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig(url)})
 	got, err := subscriber.Subscribe(t.Context(), queue)
 	require.NoError(t, err)
+
 	seen := map[string]bool{}
 	for len(seen) < messages {
 		var msg *message.Message
@@ -70,8 +78,10 @@ func TestC5_CLIForwardsWhatOnlySQLInserted(t *testing.T) {
 		case <-time.After(fixture.Timeout):
 			require.FailNow(t, "messages are missing", "%d of %d came: lost=%d", len(seen), messages, messages-len(seen))
 		}
+
 		require.Equal(t, "counted", msg.Metadata.Get("type"))
 		require.Equal(t, `{"n":`+strings.TrimPrefix(msg.UUID, "message-")+`}`, string(msg.Payload))
+
 		seen[msg.UUID] = true
 		msg.Ack()
 	}
@@ -96,6 +106,7 @@ func startForward(t *testing.T, tool cli, args ...string) *forwardProcess {
 	output, err := cmd.StderrPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
+
 	f := &forwardProcess{cmd: cmd, drained: make(chan struct{})}
 	lines := bufio.NewScanner(output)
 	for f.address == "" && lines.Scan() {
@@ -103,11 +114,13 @@ func startForward(t *testing.T, tool cli, args ...string) *forwardProcess {
 		require.NoError(t, json.Unmarshal(lines.Bytes(), &entry), lines.Text())
 		f.address = entry.Address
 	}
+
 	require.NotEmpty(t, f.address, "it ended at its start")
 	go func() {
 		defer close(f.drained)
 		_, _ = io.Copy(io.Discard, output)
 	}()
+
 	return f
 }
 
@@ -137,8 +150,10 @@ func requireServes(t *testing.T, address string) {
 			return err == nil && answer.StatusCode == http.StatusOK && strings.Contains(string(body), text)
 		}, fixture.Timeout, 20*time.Millisecond, "%s %s", path, text)
 	}
+
 	serves("/healthz", "")
 	serves("/readyz", "")
+
 	for _, name := range []string{"watermill_inbox_outbox_published_total", "watermill_inbox_outbox_depth", "watermill_inbox_outbox_oldest_age_seconds"} {
 		serves("/metrics", name)
 	}

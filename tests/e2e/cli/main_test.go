@@ -34,11 +34,14 @@ var buildOnce = sync.OnceValues(func() (path string, err error) {
 	if buildDir, err = os.MkdirTemp("", "watermill-inbox-cli"); err != nil {
 		return "", err
 	}
+
 	path = filepath.Join(buildDir, "watermill-inbox")
+
 	// Unlike "go build", "go run" caches the linked executable.
 	if out, err := exec.Command("go", "run", "-exec", "cp", "../../../cmd/watermill-inbox", path).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}
+
 	return path, nil
 })
 
@@ -70,15 +73,18 @@ func (c cli) command(t *testing.T, args ...string) *exec.Cmd {
 // run runs the CLI without a terminal and waits for it to exit.
 func (c cli) run(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
+
 	var out, failures bytes.Buffer
 	cmd := c.command(t, args...)
 	cmd.Stdout = &out
 	cmd.Stderr = &failures
+
 	err := cmd.Run()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		require.NoError(t, err)
 	}
+
 	return cmd.ProcessState.ExitCode(), out.String(), failures.String()
 }
 

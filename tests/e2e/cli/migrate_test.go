@@ -19,9 +19,11 @@ import (
 // commands then report the missing index.
 func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	_, err := db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'order')`)
 	require.NoError(t, err)
+
 	tool := buildCLI(t).on(dsn)
 	missing := func() []string {
 		t.Helper()
@@ -33,11 +35,13 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 		require.True(t, status.Current)
 		return status.MissingIndexes
 	}
+
 	require.Empty(t, missing())
 	code, _, stderr := tool.run(t, "migrate", "down", "--to", "1")
 	require.Equal(t, 2, code)
 	require.Contains(t, stderr, "No messages will be deleted")
 	require.Empty(t, missing(), "nobody has said yes")
+
 	code, _, stderr = tool.run(t, "migrate", "down", "--to", "0", "--yes")
 	require.Equal(t, 2, code)
 	require.Contains(t, stderr, "1 or more")
@@ -49,6 +53,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 		require.Contains(t, stdout, "the migrations after number 1 are not applied")
 		require.Contains(t, stdout, "\n"+statement, "a statement has its own line, so it can be copied")
 	}
+
 	fixture.RequireRows(t, db, "inbox_messages", 1)
 	require.NoError(t, inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres)).Check(t.Context()))
 	code, stdout, stderr := tool.run(t, "check")
@@ -61,6 +66,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	code, stdout, stderr = tool.on(roleDSN).run(t, "migrate", "status")
 	require.Zero(t, code, "%s%s: the service's own role need not read goose's table", stdout, stderr)
 	require.Contains(t, stdout, statement)
+
 	_, err = db.Exec(`GRANT ALL ON ALL TABLES IN SCHEMA public TO ` + role)
 	require.NoError(t, err)
 	code, stdout, stderr = tool.on(roleDSN).run(t, "migrate", "up")
@@ -68,12 +74,14 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 	require.Contains(t, stderr, "must be owner")
 	require.Contains(t, missing(), statement)
 	require.Contains(t, strings.Join(missing(), "\n"), "ON outbox_messages", "the indexes of migration 5")
+
 	for range 2 {
 		code, stdout, stderr := tool.run(t, "migrate", "up")
 		require.Zero(t, code, stderr)
 		require.Equal(t, "The schema is up to date. All migrations are applied (latest: 9).\n", stdout)
 		require.Empty(t, missing())
 	}
+
 	_, _, stderr = tool.run(t, "migrate", "down", "--to", "9", "--yes")
 	require.Contains(t, stderr, "Nothing to roll back")
 }
@@ -81,6 +89,7 @@ func TestD3_CLITakesBackOneMigration(t *testing.T) {
 // D3: the CLI does not migrate tables that another tool created, but prints the SQL for that tool to run.
 func TestD3_CLIOnTablesOfAnotherTool(t *testing.T) {
 	t.Parallel()
+
 	for name, dsn := range map[string]string{"postgres": servicetest.PostgresDSN(t), "sqlite": "file:" + filepath.Join(t.TempDir(), "test.db")} {
 		t.Run(name, func(t *testing.T) {
 			driver := name
@@ -88,19 +97,25 @@ func TestD3_CLIOnTablesOfAnotherTool(t *testing.T) {
 			db, err := sqlx.Open(driver, dsn)
 			require.NoError(t, err)
 			defer db.Close()
+
 			code, text, stderr := tool.run(t, "migrate", "print", "--dialect", name)
 			require.Zero(t, code, stderr)
+
 			_, err = db.Exec(text)
 			require.NoError(t, err)
+
 			for _, arguments := range [][]string{{"up"}, {"down", "--yes"}, {"down", "--to", "1", "--yes"}} {
 				code, stdout, stderr := tool.run(t, append([]string{"migrate"}, arguments...)...)
 				require.Equal(t, 1, code, "%s%s", stdout, stderr)
 				require.Contains(t, stderr, "if another tool created them")
 			}
+
 			code, _, stderr = tool.run(t, "migrate", "status")
 			require.Zero(t, code, stderr)
+
 			code, text, stderr = tool.run(t, "migrate", "print", "--dialect", name, "--after", "1")
 			require.Zero(t, code, stderr)
+
 			_, err = db.Exec(text)
 			require.NoError(t, err, "it may run twice")
 		})

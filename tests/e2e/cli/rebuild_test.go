@@ -46,8 +46,10 @@ func (p projection) runUntil(offset int64, want inboxstore.Stored, failures map[
 	db := uow.Ambient(p.store.UnitOfWork())
 	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: p.topic.Brokers, ConsumerGroup: p.topic.Name}, nil)
 	require.NoError(t, err)
+
 	r, err := router.New(router.Config{Inbox: p.store, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}, nil)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("timeline", p.topic.Name, subscriber, func(msg *message.Message) error {
 		if err := failures[string(msg.Payload)]; err != nil {
 			return err
@@ -55,13 +57,16 @@ func (p projection) runUntil(offset int64, want inboxstore.Stored, failures map[
 		_, err := db.ExecContext(msg.Context(), "INSERT INTO timeline (event) VALUES ($1)", string(msg.Payload))
 		return err
 	})
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, stopped)
+
 	require.Eventually(t, func() bool {
 		stored, err := p.store.Stored(t.Context(), "timeline")
 		return err == nil && stored == want && p.topic.Committed(t, p.topic.Name) == offset
 	}, fixture.Timeout, 20*time.Millisecond)
+
 	require.NoError(t, errors.Join(r.Close(), <-stopped, subscriber.Close(), db.Close()))
 	p.db.MustExec("DELETE FROM inbox_schema_routers") // saves the wait for the heartbeat to expire
 }
@@ -80,24 +85,29 @@ func (p projection) events() (events []string) {
 
 func TestF9_AdviceOfForgetRebuildsFromKafka(t *testing.T) {
 	t.Parallel()
+
 	p := newProjection(t)
 	events := []string{"processed", "dead", "retrying", "blocked"}
 	for _, event := range events {
 		p.topic.Produce(t, kgo.KeyStringRecord("order-1", event))
 	}
+
 	bug := errors.New("unknown event")
 	p.runUntil(4, inboxstore.Stored{Dead: 1, Waiting: 2}, map[string]error{"dead": middleware.Permanent(bug), "retrying": bug})
 
 	advice := regexp.MustCompile("(?m)^  watermill-inbox (.+)").FindAllStringSubmatch(p.confirm("inbox forget timeline"), -1)
 	require.NotEmpty(t, advice)
+
 	for _, command := range advice {
 		p.confirm(command[1])
 	}
+
 	rewind := kmsg.NewPtrDeleteGroupsRequest() // a new group starts at the oldest offset
 	rewind.Groups = []string{p.topic.Name}
 	response, err := rewind.RequestWith(t.Context(), p.topic.Client)
 	require.NoError(t, err)
 	require.Zero(t, response.Groups[0].ErrorCode)
+
 	p.db.MustExec("DELETE FROM timeline")
 	p.runUntil(4, inboxstore.Stored{}, nil)
 	require.Equal(t, events, p.events())
@@ -105,19 +115,23 @@ func TestF9_AdviceOfForgetRebuildsFromKafka(t *testing.T) {
 
 func TestF9_AdviceOfForgetRebuildsFromAcceptedMessages(t *testing.T) {
 	t.Parallel()
+
 	p := newProjection(t)
 	accept := func(event string) {
 		e := outboxstore.Envelope{Topic: p.topic.Name, OrderingKey: "order-1", Message: message.NewMessage(event, []byte(event))}
 		_, err := p.store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "timeline", Envelope: e})
 		require.NoError(t, err)
 	}
+
 	accept("placed")
 	p.runUntil(0, inboxstore.Stored{}, nil)
 	accept("paid")
 
 	require.Contains(t, p.confirm("inbox forget timeline"), "let the consumer finish them")
+
 	p.runUntil(0, inboxstore.Stored{}, nil)
 	require.NotContains(t, p.confirm("inbox forget timeline"), "WARNING")
+
 	accept("placed")
 	accept("paid")
 	p.db.MustExec("DELETE FROM timeline")

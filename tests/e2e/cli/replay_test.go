@@ -25,6 +25,7 @@ import (
 // B7: the CLI lists and replays a dead message while the service runs, and the message is handled once.
 func TestB7_CLIReplaysADeadLetter(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
 	for name, open := range map[string]func(t *testing.T) (*sqlx.DB, dialect.Dialect, string){
 		"postgres": func(t *testing.T) (*sqlx.DB, dialect.Dialect, string) {

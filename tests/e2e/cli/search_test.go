@@ -18,6 +18,7 @@ import (
 
 func TestE13_CLISearchesLiteralText(t *testing.T) {
 	t.Parallel()
+
 	tool := buildCLI(t)
 	for driver, c := range map[string]struct {
 		dialect dialect.Dialect
@@ -52,6 +53,7 @@ func searchLiteralText(t *testing.T, tool cli, work *uow.UnitOfWork) {
 		_, err := outboxstore.New(work).AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: msg})
 		require.NoError(t, err)
 	}
+
 	requireOnly := func(id string, args ...string) {
 		t.Helper()
 		var list struct{ Messages []map[string]any }
@@ -59,10 +61,12 @@ func searchLiteralText(t *testing.T, tool cli, work *uow.UnitOfWork) {
 		require.Len(t, list.Messages, 1, args)
 		require.Equal(t, id, list.Messages[0]["message_id"], args)
 	}
+
 	for id, text := range texts {
 		requireOnly(id, "inbox", "list", "--state", "any", "--payload-contains", text)
 		requireOnly(id, "outbox", "list", "--metadata", "note="+text)
 	}
+
 	requireOnly("umlaut", "outbox", "list", "--payload-contains", "ü")
 	tool.json(t, new(any), "inbox", "replay", "--metadata", "note=a%b", "--yes")
 	requireOnly("percent", "inbox", "list", "--state", "pending")

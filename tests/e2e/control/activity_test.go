@@ -34,6 +34,7 @@ func init() { activity.StopTimeout = 20 * time.Second }
 func activityTotals(t *testing.T, s stores, box optional.Box, r activity.Range) map[string]activity.Counts {
 	all, err := activity.NewTable(s.work).Read(t.Context(), box, r)
 	require.NoError(t, err)
+
 	totals := map[string]activity.Counts{}
 	for name, series := range all {
 		require.False(t, series.LastActive.IsZero())
@@ -43,6 +44,7 @@ func activityTotals(t *testing.T, s stores, box optional.Box, r activity.Range) 
 		}
 		totals[name] = total
 	}
+
 	return totals
 }
 
@@ -88,19 +90,23 @@ func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 		in := s.inbox.(*inboxstore.Store)
 		r, err := router.New(router.Config{UnitOfWork: s.work, Inbox: in, EnableInbox: router.On}, nil)
 		require.NoError(t, err)
+
 		r.AddConsumerHandler("plain", "orders", router.Configure(broker, router.SubscriberConfig{Batch: 1}), failIfBad)
 		r.AddConsumerHandler("shared", "orders", router.Configure(broker, router.SubscriberConfig{Batch: 8}), failIfBad)
 		r.AddConsumerHandler("leased", "orders", router.Configure(broker, router.SubscriberConfig{Mode: router.Leased}), failIfBad)
+
 		r.AddBatchHandler("batch", "orders", broker, router.BatchConfig{}, func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
 			for _, msg := range batch {
 				err = errors.Join(err, failIfBad(msg))
 			}
 			return nil, err
 		})
+
 		for _, id := range []string{"stored", "undecodable"} {
 			_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "plain", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)}})
 			require.NoError(t, err)
 		}
+
 		_, err = s.db.Exec(`UPDATE inbox_stored SET metadata = '[]' WHERE message_id = 'undecodable'`)
 		require.NoError(t, err)
 		stop := historyRun(t, r)
@@ -108,6 +114,7 @@ func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 		for _, id := range []string{"a", "b", "c", "a"} {
 			require.NoError(t, broker.Publish("orders", message.NewMessage(id, nil)))
 		}
+
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			for id, consumers := range map[string]int{"a": 4, "b": 4, "c": 4, "stored": 1} {
 				found, err := in.Find(t.Context(), inbox.Lookup{MessageID: id})
@@ -115,6 +122,7 @@ func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 				require.Len(c, slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.State != inbox.StateHandled }), consumers)
 			}
 		}, time.Minute, 50*time.Millisecond)
+
 		require.NoError(t, broker.Publish("orders", message.NewMessage("bad", nil)))
 		historyAwait(t, s, 4+1, `SELECT count(*) FROM inbox_stored WHERE state = 'dead'`)
 		stop()
@@ -133,6 +141,7 @@ func TestE10_ChainIsCountedWhileObserved(t *testing.T) {
 		require.NoError(t, err)
 		r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 		require.NoError(t, err)
+
 		r.AddMiddleware(chain...)
 		r.AddConsumerHandler("billing", "orders", broker, failIfBad)
 		stopObserving := s.inbox.Observe(nil, nil)
@@ -140,6 +149,7 @@ func TestE10_ChainIsCountedWhileObserved(t *testing.T) {
 		require.NoError(t, broker.Publish("orders", message.NewMessage("good", nil), message.NewMessage("bad", nil)))
 		historyAwait(t, s, 2, `SELECT (SELECT count(*) FROM inbox_messages) + (SELECT count(*) FROM inbox_stored)`)
 		stop()
+
 		stopObserving()
 		require.Equal(t, map[string]activity.Counts{"billing": {1, 1, 1}}, activityTotals(t, s, optional.Inbox, activity.Hour))
 	}, "sqlite")
@@ -152,20 +162,24 @@ func TestE10_ForwarderIsCounted(t *testing.T) {
 			_, err := out.AppendOwn(t.Context(), outboxstore.Envelope{Topic: topic, Message: message.NewMessage(fmt.Sprint(i), nil)})
 			require.NoError(t, err)
 		}
+
 		publisher := fake.PublisherFunc(func(topic string, _ ...*message.Message) error {
 			if topic == "invoices" {
 				return outboxstore.Rejected(errors.New("no exchange"))
 			}
 			return nil
 		})
+
 		f, err := outboxstore.NewForwarder(out, publisher, outboxstore.ForwarderConfig{MaxRejections: 1})
 		require.NoError(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		done := make(chan error, 1)
 		go func() { done <- f.Run(ctx) }()
 		historyAwait(t, s, 3, `SELECT count(*) FROM outbox_messages WHERE state IN ('forwarded', 'dead')`)
 		cancel()
+
 		require.NoError(t, <-done)
 		require.Equal(t, map[string]activity.Counts{"": {2, 1, 1}}, activityTotals(t, s, optional.Outbox, activity.Hour))
 		require.Empty(t, activityTotals(t, s, optional.Inbox, activity.Hour))
@@ -179,6 +193,7 @@ func TestE10_ReplicasAddUp(t *testing.T) {
 		for _, name := range []string{"a", "A", "a ", "żółw/\"1\"", strings.Repeat("n", inbox.MaxID)} {
 			want[name] = activity.Counts{replicas, 0, 0}
 		}
+
 		var running sync.WaitGroup
 		for range replicas {
 			running.Go(func() {
@@ -189,6 +204,7 @@ func TestE10_ReplicasAddUp(t *testing.T) {
 				}
 			})
 		}
+
 		running.Wait()
 		require.Equal(t, want, activityTotals(t, s, optional.Inbox, activity.Hour))
 	})
@@ -216,18 +232,21 @@ func TestE10_PurgeKeepsTheLastActivity(t *testing.T) {
 			stop()
 			historyAge(t, s, "inbox_schema_activity", days, "minute_at", "active_at")
 		}
+
 		count(1, "idle", "busy", "")
 		count(2, "idle", "busy", "") // 8 days ago
 		count(6, "busy")
 		count(0, "busy")
 		_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{}, 1)
 		require.NoError(t, err)
+
 		historyAwait(t, s, 2*(1+2+2), `SELECT count(*) FROM inbox_schema_activity`)
 		_, err = s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{})
 		require.NoError(t, err)
 		historyAwait(t, s, 2*(1+2+1), `SELECT count(*) FROM inbox_schema_activity`)
 
 		require.Equal(t, map[string]activity.Counts{"idle": {}, "busy": {1, 0, 0}}, activityTotals(t, s, optional.Inbox, activity.Day))
+
 		all, err := activity.NewTable(s.work).Read(t.Context(), optional.Inbox, activity.Hour)
 		require.NoError(t, err)
 		require.WithinDuration(t, time.Now().Add(-8*24*time.Hour), all["idle"].LastActive, time.Hour)

@@ -44,12 +44,15 @@ func attemptsReject(t *testing.T, s stores, cause string) (rejections []outboxst
 	claimed, err := s.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 10, Lease: time.Hour})
 	require.NoError(t, err)
 	require.NotEmpty(t, claimed)
+
 	for _, c := range claimed {
 		rejections = append(rejections, outboxstore.Rejection{Lease: c.Lease, Error: cause, Allowed: 100})
 	}
+
 	n, err := s.outbox.Reject(t.Context(), rejections)
 	require.NoError(t, err)
 	require.Len(t, claimed, n)
+
 	s.outbox.(*outboxstore.Store).WakeUp()
 	return rejections
 }
@@ -70,6 +73,7 @@ func TestE10_EachFailedDeliveryIsRecordedOnce(t *testing.T) {
 		in := s.inbox.(*inboxstore.Store)
 		r, err := router.New(router.Config{UnitOfWork: s.work, Inbox: in, EnableInbox: router.On}, nil)
 		require.NoError(t, err)
+
 		pauses := []time.Duration{time.Millisecond, time.Millisecond}
 		retries := map[string]router.Retry{
 			"redelivered": {Tries: 1, MaxAttempts: 3, Aside: router.Off},
@@ -77,6 +81,7 @@ func TestE10_EachFailedDeliveryIsRecordedOnce(t *testing.T) {
 			"precounted":  {Tries: 1, Pauses: pauses, Aside: router.On, CountBeforeStart: true},
 			"permanent":   {Tries: 1, Permanent: func(error) bool { return true }, CountBeforeStart: true},
 		}
+
 		for name, retry := range retries {
 			cfg := router.SubscriberConfig{Retry: retry, IdempotencyKey: func(m *message.Message) (string, string) { return "acme", m.UUID }}
 			r.AddConsumerHandler(name, "orders", router.Configure(broker, cfg), func(msg *message.Message) error {
@@ -87,17 +92,20 @@ func TestE10_EachFailedDeliveryIsRecordedOnce(t *testing.T) {
 				return errors.Join(fmt.Errorf("failure %d", n), err)
 			})
 		}
+
 		stop := historyRun(t, r)
 		require.NoError(t, broker.Publish("orders", message.NewMessage("good", nil), message.NewMessage("m", nil)))
 		historyAwait(t, s, 4, `SELECT count(*) FROM inbox_stored WHERE state = 'dead'`)
 		_, err = in.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "permanent"})
 		require.NoError(t, err)
+
 		historyAwait(t, s, 4, `SELECT count(*) FROM inbox_stored WHERE state = 'dead'`)
 		stop()
 
 		for _, name := range []string{"redelivered", "delayed", "precounted"} {
 			require.Equal(t, []string{"3 failure 3", "2 failure 2", "1 failure 1"}, attemptTexts(t, in, name, "m"), name)
 		}
+
 		require.Equal(t, []string{"1 failure 1", "1 failure 1"}, attemptTexts(t, in, "permanent", "m"))
 		historyAwait(t, s, 0, `SELECT count(*) FROM inbox_schema_attempts WHERE tenant_id <> 'acme' OR message_id <> 'm'`)
 	})
@@ -107,19 +115,23 @@ func TestE10_AttemptsAreBounded(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		attemptsAppend(t, s, "m")
 		attemptsAppend(t, s, "é")
+
 		var want []string
 		for i := 1; i <= 12; i++ {
 			attemptsFail(t, s, "m", fmt.Sprint("error ", i))
 			attemptsReject(t, s, fmt.Sprint("error ", i))
 			want = append([]string{fmt.Sprint(i, " error ", i)}, want...)
 		}
+
 		require.Equal(t, want[:10], attemptTexts(t, s.inbox, "billing", "m"))
 		require.Equal(t, want[:10], attemptTexts(t, s.outbox, "orders", "m"))
+
 		historyAwait(t, s, 30, `SELECT count(*) FROM inbox_schema_attempts`)
 		historyAwait(t, s, 20, `SELECT count(*) FROM inbox_schema_attempts WHERE tenant_id = 'acme'`)
 
 		attemptsFail(t, s, "long", "\x00"+strings.Repeat("x", 1<<16))
 		require.Equal(t, []string{"1 ?" + strings.Repeat("x", 2047) + "…"}, attemptTexts(t, s.inbox, "billing", "long"))
+
 		_, err := s.inbox.(attemptsReader).Attempts(t.Context(), "billing", "")
 		require.ErrorContains(t, err, "the message ID is empty")
 
@@ -128,12 +140,14 @@ func TestE10_AttemptsAreBounded(t *testing.T) {
 			require.NoError(t, err)
 			historyAwait(t, s, left, `SELECT count(*) FROM inbox_schema_attempts`)
 		}
+
 		historyAge(t, s, "inbox_schema_attempts", 2, "failed_at")
 		purge(0, 31)
 		purge(24*time.Hour, 20)
 		historyAge(t, s, "inbox_schema_attempts", 29, "failed_at")
 		_, err = s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{})
 		require.NoError(t, err)
+
 		historyAwait(t, s, 0, `SELECT count(*) FROM inbox_schema_attempts`)
 	})
 }
@@ -151,22 +165,27 @@ func TestE10_NoAttemptAfterALostLease(t *testing.T) {
 		subscriber, err := inboxstore.NewSubscriber(in, inboxstore.SubscriberConfig{})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
+
 		messages, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
 		msg := <-messages
 		defer msg.Nack()
+
 		fail := func(cause string) {
 			_, err := in.Fail(msg.Context(), inbox.Failure{Consumer: "billing", MessageID: "m", Error: cause})
 			require.NoError(t, err)
 		}
+
 		fail("held")
 		_, err = s.db.Exec(`UPDATE inbox_stored SET receipt = 'another'`)
 		require.NoError(t, err)
 		fail("lost")
+
 		key := inbox.Key{Consumer: "billing", MessageID: "m"}
 		for _, wait := range []time.Duration{0, time.Hour} {
 			_, _, err = in.Postpone(msg.Context(), inbox.Postponed{Key: key, Error: "lost"}, func(int) time.Duration { return wait })
 		}
+
 		require.ErrorIs(t, err, inbox.ErrInFlight)
 		require.ErrorIs(t, in.Bury(msg.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Error: "lost", Attempts: 4}), inbox.ErrInFlight)
 		require.Equal(t, []string{"1 held"}, attemptTexts(t, in, "billing", "m"))
@@ -175,6 +194,7 @@ func TestE10_NoAttemptAfterALostLease(t *testing.T) {
 
 func TestE10_ConcurrentFailuresAreAllRecorded(t *testing.T) {
 	testutil.Extended(t)
+
 	onEngines(t, func(t *testing.T, s stores) {
 		for _, level := range []sql.IsolationLevel{sql.LevelRepeatableRead, sql.LevelSerializable} {
 			s.inbox = inboxstore.New(s.work.WithIsolation(level))
@@ -186,6 +206,7 @@ func TestE10_ConcurrentFailuresAreAllRecorded(t *testing.T) {
 					}
 				})
 			}
+
 			running.Wait()
 			for i := range 6 {
 				require.Equal(t, "15 error", attemptTexts(t, s.inbox, "billing", fmt.Sprint(level, i))[0])
@@ -196,6 +217,7 @@ func TestE10_ConcurrentFailuresAreAllRecorded(t *testing.T) {
 
 func TestE10_SerializableRetriesAreAllRecorded(t *testing.T) {
 	testutil.Extended(t)
+
 	onEngines(t, func(t *testing.T, s stores) {
 		in := inboxstore.New(s.work.WithIsolation(sql.LevelSerializable))
 		var running sync.WaitGroup
@@ -210,6 +232,7 @@ func TestE10_SerializableRetriesAreAllRecorded(t *testing.T) {
 				}
 			})
 		}
+
 		running.Wait()
 		var stored, recorded int
 		require.NoError(t, s.db.QueryRow(`SELECT count(*), (SELECT count(*) FROM inbox_schema_attempts) FROM inbox_stored`).Scan(&stored, &recorded))
@@ -232,6 +255,7 @@ func TestE10_LockedHistoryDoesNotBlockAFailure(t *testing.T) {
 
 func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
 	t.Parallel()
+
 	d := unmigrated(t, "sqlite")
 	s := storesOf(d)
 	attemptsFail(t, s, "m", "error")
@@ -242,6 +266,7 @@ func TestF7_FailuresAreStoredWithoutTheHistory(t *testing.T) {
 	_, inErr := s.inbox.Purge(t.Context(), inboxstore.Retention{}, 10)
 	_, outErr := s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{})
 	require.NoError(t, errors.Join(inErr, outErr))
+
 	for _, store := range []any{s.inbox, s.outbox} {
 		_, err := store.(attemptsReader).Attempts(t.Context(), "billing", "m")
 		require.ErrorIs(t, err, errors.ErrUnsupported)

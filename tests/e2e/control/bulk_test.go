@@ -67,20 +67,26 @@ func (f bulkFixture) lines(query string) (lines []string) {
 	rows, err := f.db.Query(query)
 	require.NoError(f.t, err)
 	defer rows.Close()
+
 	columns, err := rows.Columns()
 	require.NoError(f.t, err)
+
 	for rows.Next() {
 		dest := make([]any, len(columns))
 		texts := make([]string, len(columns))
+
 		for i := range dest {
 			dest[i] = new(sql.NullString)
 		}
+
 		require.NoError(f.t, rows.Scan(dest...))
 		for i := range dest {
 			texts[i] = dest[i].(*sql.NullString).String
 		}
+
 		lines = append(lines, strings.Join(texts, " "))
 	}
+
 	require.NoError(f.t, rows.Err())
 	return lines
 }
@@ -103,6 +109,7 @@ func (f bulkFixture) addRandom(random *rand.Rand, n int) {
 			Consumer: pick("billing", "mail"), MessageID: fmt.Sprint("m-", random.IntN(n/2)), Tenant: pick("", "acme"),
 			IdempotencyKey: pick("", "shared", fmt.Sprint("k-", random.IntN(n/8))),
 		}
+
 		orderingKey := pick("", "a", "b")
 		row := fmt.Sprintf(" WHERE message_id = '%s' AND state = 'accepted'", key.MessageID)
 		switch event := random.IntN(20); {
@@ -110,6 +117,7 @@ func (f bulkFixture) addRandom(random *rand.Rand, n int) {
 			f.postpone(key, orderingKey, rowformat.Origin{KeyConfirmed: event < 7, Invalid: pick("", "", "no ID")})
 		case event < 14:
 			f.accept(key, orderingKey)
+
 		case event < 16:
 			require.NoError(f.t, f.work.Do(f.t.Context(), func(ctx context.Context) error {
 				if event == 14 {
@@ -119,6 +127,7 @@ func (f bulkFixture) addRandom(random *rand.Rand, n int) {
 				_, _, err := f.store.TakeLease(ctx, key, time.Hour)
 				return err
 			}))
+
 		case event == 16:
 			err := f.store.Bury(f.t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Error: "dead"})
 			require.True(f.t, err == nil || errors.Is(err, inbox.ErrInFlight), err)
@@ -138,30 +147,37 @@ func TestB7_PageHasTheResultOfItsSingleMessages(t *testing.T) {
 			for _, table := range []string{"inbox_stored", "inbox_messages", "inbox_failures"} {
 				f.exec("DELETE FROM " + table)
 			}
+
 			random := rand.New(rand.NewPCG(seed, 0))
 			f.postpone(inbox.Key{Consumer: "other", MessageID: "first"}, "", rowformat.Origin{})
+
 			for _, operation := range []bulkOperation{f.store.GiveUp, f.store.ReplayDead, f.store.GiveUp, f.store.ReplayDead} {
 				_, err := f.store.Fail(t.Context(), inbox.Failure{Consumer: "other", MessageID: "unstored"})
 				require.NoError(t, err)
 				f.addRandom(random, 64)
 				changed := apply(operation)
 				require.Positive(t, changed)
+
 				states = append(states, []string{fmt.Sprint(changed)},
 					f.lines(`SELECT consumer, message_id, state, tenant_id, idempotency_key, ordering_key, metadata, last_error, attempt, rejections, receipt FROM inbox_stored ORDER BY seq`),
 					f.lines(`SELECT consumer, message_id, state, tenant_id, idempotency_key FROM inbox_messages ORDER BY consumer, message_id`),
 					f.lines(`SELECT consumer, message_id, attempts FROM inbox_failures ORDER BY consumer, message_id`))
 			}
+
 			return states
 		}
+
 		change := func(operation bulkOperation, seqs ...int64) int {
 			changed, err := operation(t.Context(), seqs...)
 			require.NoError(t, err)
 			return changed.Changed
 		}
+
 		seeds := []uint64{2}
 		if os.Getenv("WATERMILL_INBOX_FULL") != "" {
 			seeds = []uint64{0, 1, 2, 3, 4, 5, 6, 7}
 		}
+
 		for _, seed := range seeds {
 			singly := run(seed, func(operation bulkOperation) (n int) {
 				for _, seq := range f.seqs() {
@@ -169,6 +185,7 @@ func TestB7_PageHasTheResultOfItsSingleMessages(t *testing.T) {
 				}
 				return n
 			})
+
 			require.Equal(t, singly, run(seed, func(operation bulkOperation) int { return change(operation, f.seqs()...) }), "seed %d", seed)
 		}
 	})
@@ -214,6 +231,7 @@ func TestB7_PageTakesFewStatements(t *testing.T) {
 				f.postpone(key, "a", rowformat.Origin{KeyConfirmed: true})
 			}
 		}
+
 		order := f.lines("SELECT consumer, message_id FROM inbox_stored ORDER BY seq")
 		counter := &statementCounter{Beginner: uow.SQL(s.db)}
 		store := inboxstore.New(uow.New(counter, s.work.Dialect()))
@@ -224,6 +242,7 @@ func TestB7_PageTakesFewStatements(t *testing.T) {
 			require.Equal(t, inboxstore.Changed{Asked: n, Changed: n}, changed)
 			require.Less(t, counter.n.Load(), int64(25))
 		}
+
 		require.Equal(t, order, f.lines("SELECT consumer, message_id FROM inbox_stored ORDER BY seq"))
 	})
 }
@@ -235,10 +254,12 @@ func TestB7_GiveUpOfAPageBesideADelivery(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			d := databases.Borrow(t, engine)
 			f := newBulkFixture(t, storesOf(d))
+
 			waiting := map[string]string{
 				"postgres": "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'",
 				"mariadb":  "SELECT 1 FROM information_schema.processlist WHERE db = database() AND info LIKE 'INSERT INTO %'",
 			}[engine]
+
 			for _, c := range []struct {
 				name, delivered string
 				result          error
@@ -257,10 +278,12 @@ func TestB7_GiveUpOfAPageBesideADelivery(t *testing.T) {
 					}
 					store = inboxstore.New(f.work, inboxstore.LockWait(10*time.Millisecond))
 				}
+
 				require.NoError(t, d.Clear())
 				for id, key := range map[string]string{"a": "a", "b": "shared", "c": "shared", "d": ""} {
 					f.postpone(inbox.Key{Consumer: "billing", MessageID: id, IdempotencyKey: key}, "", rowformat.Origin{KeyConfirmed: true})
 				}
+
 				seqs := f.seqs()
 				done := make(chan error, 1)
 				err := f.work.Do(t.Context(), func(ctx context.Context) error {
@@ -274,6 +297,7 @@ func TestB7_GiveUpOfAPageBesideADelivery(t *testing.T) {
 					return c.result
 				})
 				require.ErrorIs(t, err, c.result)
+
 				require.NoError(t, <-done, c.name)
 				require.Equal(t, c.dead, f.lines("SELECT message_id FROM inbox_stored WHERE state = 'dead' ORDER BY message_id"), c.name)
 				require.Empty(t, f.lines("SELECT message_id FROM inbox_messages WHERE state = 'p' AND message_id <> '"+c.delivered+"'"), c.name)

@@ -24,12 +24,14 @@ func TestF3_CancelAtTheInFlightLimitIsNoFailure(t *testing.T) {
 		log := watermill.NewCaptureLogger()
 		r, err := router.New(router.Config{Inbox: s.inbox}, log)
 		require.NoError(t, err)
+
 		var started startLog
 		r.AddConsumerHandler(f.consumer, "orders", limitedBroker{broker}, func(msg *message.Message) error {
 			started.add(msg.UUID)
 			time.Sleep(5 * time.Second)
 			return nil
 		})
+
 		cancelRunRouter(t, r)
 		broker.Send("busy")
 		time.Sleep(time.Second)
@@ -37,6 +39,7 @@ func TestF3_CancelAtTheInFlightLimitIsNoFailure(t *testing.T) {
 		f.accept("next", "account", 0)
 		time.Sleep(time.Second)
 		f.cancel(t.Context(), "canceled", true, inbox.StateCanceled)
+
 		f.awaitState("next", inbox.StateHandled)
 		require.Equal(t, []string{"busy", "next"}, started.get())
 		require.Empty(t, log.Captured()[watermill.ErrorLogLevel])

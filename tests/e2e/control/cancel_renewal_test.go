@@ -70,6 +70,7 @@ func (f inboxFixture) claimUnstarted(id string) outboxstore.Lease {
 func (f inboxFixture) aroundUnclaim(fn func(run func())) inboxFixture {
 	first := true
 	f.t.Cleanup(func() { assert.False(f.t, first, "no statement has tried to end the claim") })
+
 	f.store = inboxstore.New(uow.New(stepHooks{Beginner: uow.SQL(f.db), exec: func(query string, run func()) {
 		if !first || !strings.Contains(query, "(lease_owner, ") {
 			run()
@@ -78,6 +79,7 @@ func (f inboxFixture) aroundUnclaim(fn func(run func())) inboxFixture {
 		first = false
 		fn(run)
 	}}, f.work.Dialect()), inboxstore.LockWait(time.Minute))
+
 	return f
 }
 
@@ -95,11 +97,13 @@ func (f inboxFixture) duringWrite(write func(*outboxstore.Store) (int, error)) i
 			}))
 			assert.NoError(f.t, err)
 		})
+
 		select {
 		case <-locked:
 		case <-time.After(time.Minute):
 			f.t.Error("the write has not reached its commit")
 		}
+
 		run()
 		close(skipped)
 		writer.Wait()
@@ -150,15 +154,18 @@ func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
 		f.store = inboxstore.New(s.work, inboxstore.LockWait(time.Hour))
 		queries, err := s.work.Dialect().Queries("fence.sql")
 		require.NoError(t, err)
+
 		for _, fence := range []string{"fence", "fence_one"} {
 			if queries[fence] == "" {
 				continue
 			}
+
 			l := f.claimUnstarted(fence)
 			args := []any{l.Seq, l.Receipt}
 			if fence == "fence" {
 				args = []any{fmt.Sprintf(`[{"seq": %d, "receipt": %q}]`, l.Seq, l.Receipt)}
 			}
+
 			require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 				require.NoError(t, eachRow(ctx, s, queries[fence], args, func(uow.Rows) error { return nil }))
 				ctx, cancel := context.WithTimeout(uow.Detach(ctx), 30*time.Second)

@@ -39,17 +39,21 @@ func cancelInHandlers(t *testing.T, s stores) {
 		if err := errors.Join(inErr, outErr); err != nil {
 			return err
 		}
+
 		assert.True(t, in.InTime && out.InTime, "%s: %+v %+v", id, in, out)
 		if id == "shared bad" || id == "batch bad" {
 			return middleware.Permanent(errors.New("declined"))
 		}
+
 		return nil
 	}
+
 	want := map[string]bool{"shared good": true, "shared bad": false, "batch good": true, "batch bad": false, "hook": true}
 	for id := range want {
 		f.accept(id, "", time.Hour)
 		o.add(outboxPersonal(id, f.tenant, f.secret))
 	}
+
 	r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off, Retry: router.Retry{Tries: 1}}, nil)
 	require.NoError(t, err)
 	shared := make(fake.Subscription)
@@ -57,6 +61,7 @@ func cancelInHandlers(t *testing.T, s stores) {
 	r.AddConsumerHandler("shared", "paid", router.Configure(shared, router.SubscriberConfig{
 		Batch: 2, OnDead: func(ctx context.Context, _ inbox.Dead) error { return cancel(ctx, "hook") },
 	}), func(msg *message.Message) error { return cancel(msg.Context(), msg.UUID) })
+
 	r.AddBatchHandler("batch", "paid", batch, router.BatchConfig{MaxMessages: 2, Wait: time.Second},
 		func(ctx context.Context, messages []*message.Message) (_ []*message.Message, err error) {
 			for _, msg := range messages {
@@ -64,9 +69,11 @@ func cancelInHandlers(t *testing.T, s stores) {
 			}
 			return nil, err
 		})
+
 	cancelRunRouter(t, r)
 	deliverAcked(t, shared, message.NewMessage("shared good", nil), message.NewMessage("shared bad", nil))
 	deliverAcked(t, batch, message.NewMessage("batch good", nil), message.NewMessage("batch bad", nil))
+
 	for id, canceled := range want {
 		require.Equal(t, canceled, f.find(id)[0].State == inbox.StateCanceled, id)
 		require.Equal(t, canceled, o.find(id)[0].State == inbox.StateCanceled, id)
@@ -89,23 +96,27 @@ func TestF3_CancelInHandlers(t *testing.T) {
 func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for name, mode := range map[string]pgx.QueryExecMode{"direct": pgx.QueryExecModeCacheStatement, "pgbouncer": pgx.QueryExecModeExec} {
 		t.Run(name, func(t *testing.T) {
 			direct, through := servicetest.PgBouncerDSN(t)
 			if name == "direct" {
 				through = direct
 			}
+
 			d := dialect.Postgres.WithNames(dialect.Names{Inbox: "in", Stored: "kept", Failures: "failed", Outbox: "out", Version: "version"})
 			db, err := sql.Open("postgres", direct)
 			require.NoError(t, err)
 			require.NoError(t, errors.Join(migrate.Up(t.Context(), db, d), db.Close()))
 			config, err := pgxpool.ParseConfig(through)
 			require.NoError(t, err)
+
 			config.MaxConns = 8
 			config.ConnConfig.DefaultQueryExecMode = mode
 			pool, err := pgxpool.NewWithConfig(t.Context(), config)
 			require.NoError(t, err)
 			t.Cleanup(pool.Close)
+
 			work := uow.New(pgxuow.Pool(pool), d)
 			s := stores{work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
 			cancelInHandlers(t, s)
@@ -113,12 +124,15 @@ func TestF3_F5_PgxAndCustomTableNames(t *testing.T) {
 			f := newInboxFixture(t, s)
 			o := newOutboxRig(t, s)
 			f.postpone("retrying", "")
+
 			f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 6, Canceled: 3, Errors: 2})
 			require.Equal(t, inbox.EraseResult{Messages: 5, Canceled: 2}, o.erase(inbox.Erasure{Tenant: f.tenant}))
+
 			_, err = f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Microsecond, Processed: time.Microsecond}, 100)
 			require.NoError(t, err)
 			_, err = o.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 			require.NoError(t, err)
+
 			var marks int
 			require.NoError(t, pool.QueryRow(t.Context(), `SELECT count(*) FROM (TABLE "kept_marks" UNION ALL TABLE "out_marks") AS k`).Scan(&marks))
 			require.Zero(t, marks)

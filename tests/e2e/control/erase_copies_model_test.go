@@ -48,6 +48,7 @@ func (m *copiesModel) verdict(tenant string, in *modelMessage) string {
 	}):
 		return "listed"
 	}
+
 	return "unchanged"
 }
 
@@ -56,6 +57,7 @@ func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		random := rand.New(rand.NewPCG(1, 2))
 		verdicts := map[string]int{}
+
 		pick := func(values ...string) string { return values[random.IntN(len(values))] }
 		f := newInboxFixture(t, s)
 		o := newOutboxRig(t, s)
@@ -77,6 +79,7 @@ func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
 				}
 			}
 		}
+
 		require.Len(t, verdicts, 4, "the sequences must cover every verdict")
 	})
 }
@@ -85,6 +88,7 @@ func (m *copiesModel) receive(f inboxFixture, in *modelMessage, state string) {
 	f.consumer = in.consumer
 	f.tenant = in.tenant
 	f.secret = in.payload
+
 	in.topic = "orders"
 	switch state {
 	case "accepted":
@@ -95,6 +99,7 @@ func (m *copiesModel) receive(f inboxFixture, in *modelMessage, state string) {
 	default:
 		f.bury(in.id)
 	}
+
 	var err error
 	switch state {
 	case "edited":
@@ -103,6 +108,7 @@ func (m *copiesModel) receive(f inboxFixture, in *modelMessage, state string) {
 		_, err = f.store.Cancel(f.t.Context(), in.consumer, in.id)
 	}
 	require.NoError(f.t, err)
+
 	m.inbox = append(m.inbox, in)
 }
 
@@ -117,21 +123,26 @@ func (m *copiesModel) erase(f inboxFixture, tenant string, verdicts map[string]i
 			listed = append(listed, erasure.Message{Consumer: in.consumer, MessageID: in.id})
 		}
 	}
+
 	predicted := storeapi.Erase(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant, DryRun: true})
 	result := storeapi.Erase(f.t.Context(), f.store, f.outbox.(erasure.Store), inbox.Erasure{Tenant: tenant})
 	require.NoError(f.t, result.Err())
 	require.Equal(f.t, predicted, result)
 	require.ElementsMatch(f.t, listed, result.Unverified)
+
 	for _, out := range m.outbox {
 		out.erased = out.erased || out.tenant == tenant
 		payloads := f.count(fmt.Sprintf("outbox_messages WHERE topic = '%s' AND message_id = '%s' AND length(payload) > 0", out.topic, out.id))
 		require.Equal(f.t, out.erased, payloads == 0, "%+v", out)
 	}
+
 	for _, in := range m.inbox {
 		payloads := f.count(fmt.Sprintf("inbox_stored WHERE (consumer = '%s' OR consumer LIKE '%[1]s (%%') AND message_id = '%s' AND length(payload) > 0", in.consumer, in.id))
 		require.Equal(f.t, in.erased, payloads == 0, "%+v", in)
+
 		f.consumer = in.consumer
 		f.tenant = in.tenant
+
 		if in.erased {
 			require.Equal(f.t, inbox.Duplicate, f.redeliver(in.id), "%+v", in)
 		}

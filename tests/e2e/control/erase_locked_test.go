@@ -27,12 +27,15 @@ func TestF5_ErasureReportsALockedMessageOutsideItsSnapshot(t *testing.T) {
 				running := make(chan struct{})
 				locked := make(chan struct{})
 				f.accept("closed", "", 0)
+
 				results := eraseAfter(f, func(context.Context) {
 					close(running)
 					<-locked
 				})
+
 				<-running
 				f.accept(id, "", time.Hour)
+
 				require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 					_, err := f.store.Reschedule(ctx, f.consumer, id, time.Now().Add(time.Hour))
 					close(locked)
@@ -53,6 +56,7 @@ func TestF5_ErasureAfterARescheduleExcludesARedelivery(t *testing.T) {
 				release := make(chan struct{})
 				outcome := make(chan inbox.Outcome, 1)
 				f.postpone("order", "")
+
 				redeliver := func() {
 					go func() {
 						result, _ := f.deliver(t.Context(), f.key("order"), func(context.Context) error {
@@ -63,6 +67,7 @@ func TestF5_ErasureAfterARescheduleExcludesARedelivery(t *testing.T) {
 					}()
 					synctest.Wait()
 				}
+
 				err := s.work.Do(t.Context(), func(ctx context.Context) error {
 					f.reschedule(ctx, "order", time.Now().Add(time.Hour), true, inbox.StateWaiting)
 					if first {
@@ -73,11 +78,13 @@ func TestF5_ErasureAfterARescheduleExcludesARedelivery(t *testing.T) {
 					_, err := f.store.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
 					return err
 				})
+
 				close(release)
 				if first {
 					require.ErrorIs(t, err, inbox.ErrInFlight)
 					return
 				}
+
 				require.NoError(t, err)
 				require.Equal(t, inbox.Duplicate, <-outcome)
 				require.True(t, f.finding("order", inbox.StateCanceled).Erased)

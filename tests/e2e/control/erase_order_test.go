@@ -20,6 +20,7 @@ import (
 func eraseWhileLocked(t *testing.T, s stores, lock func(context.Context), erase func() error, reached func() bool) {
 	var erasing sync.WaitGroup
 	defer erasing.Wait()
+
 	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 		lock(ctx)
 		erasing.Go(func() { assert.NoError(t, erase()) })
@@ -40,11 +41,13 @@ func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 		if s.db != nil {
 			s.inbox = inboxstore.New(s.work, inboxstore.LockWait(time.Minute))
 		}
+
 		f := newInboxFixture(t, s)
 		f.accept("first", "account", time.Hour)
 		other := f
 		other.tenant = "other"
 		other.secret = "public"
+
 		var envelopes []inboxstore.Envelope
 		for i := range later {
 			envelopes = append(envelopes, f.envelope(strconv.Itoa(i), "account", time.Time{}))
@@ -52,8 +55,10 @@ func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 				envelopes = append(envelopes, other.envelope("other "+strconv.Itoa(j), "", time.Time{}))
 			}
 		}
+
 		_, err := f.store.AcceptOwn(t.Context(), envelopes...)
 		require.NoError(t, err)
+
 		eraseWhileLocked(t, s, func(ctx context.Context) {
 			f.reschedule(ctx, "first", time.Now().Add(time.Hour), true, inbox.StateAccepted)
 		}, func() error {
@@ -67,8 +72,10 @@ func TestF5_ErasureCancelsLaterMessagesFirst(t *testing.T) {
 			}
 			return true
 		})
+
 		f.finding("first", inbox.StateCanceled)
 	}
+
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres", "mariadb")
 }
@@ -78,19 +85,23 @@ func TestF5_OutboxErasureCancelsLaterMessagesFirst(t *testing.T) {
 		const last = 200 // the first message of a second batch
 		s.outbox = outboxstore.New(s.work, outboxstore.LockWait(time.Minute))
 		o := newOutboxRig(t, s)
+
 		var envelopes []outboxstore.Envelope
 		for i := range last + 1 {
 			e := outboxPersonal(strconv.Itoa(i), "acme", "secret")
 			e.OrderingKey = "account"
 			envelopes = append(envelopes, e)
 		}
+
 		o.add(envelopes...)
+
 		eraseWhileLocked(t, s, func(ctx context.Context) {
 			require.True(t, o.reschedule(ctx, "0", time.Now().Add(time.Hour)).InTime)
 		}, func() error {
 			_, err := o.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
 			return err
 		}, func() bool { return o.find(strconv.Itoa(last))[0].Erased })
+
 		require.True(t, o.find("0")[0].Erased)
 	}, "postgres", "mariadb")
 }
@@ -100,6 +111,7 @@ func TestF3_F5_ErasureFollowsAChangeInItsTransaction(t *testing.T) {
 		f := newInboxFixture(t, s)
 		f.accept("canceled", "", time.Hour)
 		f.accept("rescheduled", "", time.Hour)
+
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 			f.reschedule(ctx, "canceled", time.Now(), true, inbox.StateAccepted)
 			f.cancel(ctx, "canceled", true, inbox.StateCanceled)
@@ -108,9 +120,11 @@ func TestF3_F5_ErasureFollowsAChangeInItsTransaction(t *testing.T) {
 			assert.Equal(t, inbox.EraseResult{Messages: 2, Canceled: 1}, result)
 			return err
 		}))
+
 		assert.True(t, f.finding("canceled", inbox.StateCanceled).Erased)
 		assert.True(t, f.finding("rescheduled", inbox.StateCanceled).Erased)
 	}
+
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "sqlite")
 }

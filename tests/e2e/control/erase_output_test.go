@@ -23,6 +23,7 @@ func TestF5_ErasureIncludesOutputWithAnInheritedTenant(t *testing.T) {
 			erasure.Store
 			Append(context.Context, ...outboxstore.Envelope) ([]outboxstore.Result, error)
 		})
+
 		handle := middleware.UnitOfWork(s.work, middleware.UnitOfWorkConfig{})(middleware.Inbox(f.store, middleware.InboxConfig{
 			Consumer:       func(*message.Message) string { return "shop" },
 			IdempotencyKey: func(msg *message.Message) (tenant, key string) { return msg.UUID, "" },
@@ -35,6 +36,7 @@ func TestF5_ErasureIncludesOutputWithAnInheritedTenant(t *testing.T) {
 			_, err := f.store.Accept(msg.Context(), inboxstore.Envelope{Consumer: "jobs", Envelope: job})
 			return nil, err
 		}))
+
 		f.tenant = "" // the broker does not transmit the tenant
 		for _, tenant := range []string{"acme", "other"} {
 			_, err := handle(message.NewMessageWithContext(t.Context(), tenant, nil))
@@ -45,6 +47,7 @@ func TestF5_ErasureIncludesOutputWithAnInheritedTenant(t *testing.T) {
 		r := storeapi.Erase(t.Context(), f.store, outbox, inbox.Erasure{Tenant: "acme"})
 		require.NoError(t, r.Err())
 		require.Empty(t, r.Unverified)
+
 		for table, others := range map[string]int{"inbox_stored": 2, "outbox_messages": 1} {
 			require.Zero(t, f.count(table+" WHERE length(payload) > 0 AND message_id LIKE 'acme%'"), table)
 			require.Equal(t, others, f.count(table+" WHERE length(payload) > 0"), table)

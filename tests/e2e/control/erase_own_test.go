@@ -25,6 +25,7 @@ func startEraser(f inboxFixture, before func()) (yielded func() bool) {
 	var stopped atomic.Bool
 	r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 	require.NoError(f.t, err)
+
 	outbox := newOutboxRig(f.t, f.stores)
 	r.AddConsumerHandler(f.consumer, "orders", make(fake.Subscription), func(msg *message.Message) error {
 		before()
@@ -35,6 +36,7 @@ func startEraser(f inboxFixture, before func()) (yielded func() bool) {
 		_, outboxErr := outbox.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
 		return errors.Join(inboxErr, outboxErr)
 	})
+
 	cancelRunRouter(f.t, r)
 	return stopped.Load
 }
@@ -54,25 +56,32 @@ func TestF5_D4_HandlerErasesItsTenantOnOneConnection(t *testing.T) {
 
 func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
 	testutil.Extended(t)
+
 	onEngines(t, func(t *testing.T, s stores) {
 		const handlers = 8
 		defer s.db.SetMaxOpenConns(s.db.Stats().MaxOpenConnections)
+
 		s.db.SetMaxOpenConns(2 * handlers)
 		s.inbox = inboxstore.New(s.work, inboxstore.LockWait(2*time.Second))
+
 		f := newInboxFixture(t, s)
 		for i := range handlers {
 			f.accept(strconv.Itoa(i), "", 0)
 		}
+
 		var runs atomic.Int32
 		var locked sync.WaitGroup
 		locked.Add(handlers)
+
 		yielded := startEraser(f, func() {
 			if runs.Add(1) <= handlers {
 				locked.Done()
 			}
 			locked.Wait()
 		})
+
 		pauseAwait(t, "an erasure that yields", yielded)
+
 		pauseAwait(t, "one processed message, and the others canceled", func() bool {
 			states := map[inbox.State]int{}
 			for i := range handlers {
@@ -80,6 +89,7 @@ func TestF5_ConcurrentHandlersEraseOneTenant(t *testing.T) {
 			}
 			return states[inbox.StateHandled] == 1 && states[inbox.StateCanceled] == handlers-1
 		})
+
 		require.Empty(t, f.dump(f.secret))
 	}, "postgres")
 }

@@ -22,9 +22,11 @@ import (
 // deliverAcked sends the messages, and requires that all are acked.
 func deliverAcked(t *testing.T, b fake.Subscription, messages ...*message.Message) {
 	t.Helper()
+
 	for _, msg := range messages {
 		b <- msg
 	}
+
 	for _, msg := range messages {
 		select {
 		case <-msg.Acked():
@@ -51,6 +53,7 @@ func cancelRunRouter(t *testing.T, r *router.Router) {
 func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *atomic.Int64) {
 	r, err := router.New(router.Config{Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 	require.NoError(f.t, err)
+
 	failure := func(msg *message.Message) error {
 		err := errors.New(string(msg.Payload))
 		if strings.Contains(msg.Metadata["steps"], "retry") {
@@ -58,6 +61,7 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 		}
 		return middleware.Permanent(err)
 	}
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			if strings.Contains(msg.Metadata["steps"], "early") {
@@ -69,6 +73,7 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 			return next(msg)
 		}
 	})
+
 	broker := make(fake.Subscription)
 	calls = new(atomic.Int64)
 	r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, router.SubscriberConfig{
@@ -79,7 +84,9 @@ func eraseRouter(f inboxFixture) (send func(tenant, id, steps string), calls *at
 		calls.Add(1)
 		return failure(msg)
 	})
+
 	cancelRunRouter(f.t, r)
+
 	return func(tenant, id, steps string) {
 		f.t.Helper()
 		msg := message.NewMessage(id, []byte("secret of "+tenant))
@@ -92,13 +99,16 @@ func TestF5_InboxEraseBehindARouter(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
+
 		send, calls := eraseRouter(f)
 		messages := [][2]string{{"dead", ""}, {"retrying", "retry"}, {"early", "early"}, {strings.Repeat("x", 300), ""}}
 		for _, m := range messages {
 			send("acme", m[0], m[1])
 		}
+
 		send("ACME", "other case", "")
 		send("acme ", "other length", "")
+
 		for range 2 {
 			var seq int64
 			require.NoError(t, s.db.QueryRowContext(ctx, "SELECT seq FROM inbox_stored WHERE message_id = 'dead' AND state = 'dead'").Scan(&seq))
@@ -108,15 +118,18 @@ func TestF5_InboxEraseBehindARouter(t *testing.T) {
 				return f.count("inbox_stored WHERE message_id = 'dead' AND state = 'dead'") == 1
 			}, time.Minute, 10*time.Millisecond)
 		}
+
 		others := append(f.dump("secret of ACME"), f.dump("other length")...)
 
 		result, err := f.store.Erase(ctx, inbox.Erasure{Tenant: "acme"})
 		require.NoError(t, err)
 		require.Equal(t, []int{6, 4}, []int{result.Messages, result.Canceled})
+
 		before := calls.Load()
 		for _, m := range messages {
 			send("acme", m[0], m[1])
 		}
+
 		require.Equal(t, before, calls.Load())
 		require.Equal(t, f.dump("secret of acme "), f.dump("secret of acme"))
 		require.Equal(t, others, append(f.dump("secret of ACME"), f.dump("other length")...))
@@ -131,9 +144,11 @@ func TestF5_InboxEraseWithChangedIDs(t *testing.T) {
 		send, calls := eraseRouter(f)
 		send("acme", "shared", "id=1")
 		send("acme", "shared", "early")
+
 		dead, err := f.store.ListDead(ctx, inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Len(t, dead, 2)
+
 		send("globex", "shared", "id=2")
 		others := f.dump("globex")
 
@@ -141,6 +156,7 @@ func TestF5_InboxEraseWithChangedIDs(t *testing.T) {
 			_, err := f.store.Erase(ctx, inbox.Erasure{MessageID: row.Envelope.Message.UUID})
 			require.NoError(t, err)
 		}
+
 		require.Empty(t, f.dump("secret of acme"))
 		send("acme", "shared", "id=1")
 		send("acme", "shared", "early")

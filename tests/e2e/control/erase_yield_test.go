@@ -23,6 +23,7 @@ func eraseAfter(f inboxFixture, before func(context.Context)) <-chan error {
 		Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}},
 	}, nil)
 	require.NoError(f.t, err)
+
 	results := make(chan error, 100)
 	r.AddConsumerHandler(f.consumer, "orders", make(fake.Subscription), func(msg *message.Message) error {
 		before(msg.Context())
@@ -30,6 +31,7 @@ func eraseAfter(f inboxFixture, before func(context.Context)) <-chan error {
 		results <- err
 		return err
 	})
+
 	cancelRunRouter(f.t, r)
 	return results
 }
@@ -45,13 +47,16 @@ func TestF5_HandlerDoesNotYieldToItsOwnLocks(t *testing.T) {
 				for _, id := range locked {
 					f.accept(id, "", time.Hour)
 				}
+
 				f.accept("closed", "", 0)
+
 				require.NoError(t, <-eraseAfter(f, func(ctx context.Context) {
 					for _, id := range locked {
 						_, err := f.store.Cancel(ctx, f.consumer, id)
 						assert.NoError(t, err)
 					}
 				}))
+
 				f.awaitState("closed", inbox.StateHandled)
 				require.Empty(t, f.dump(f.secret))
 			}, "postgres") // MariaDB waits for the connection's timeout
@@ -66,17 +71,22 @@ func TestF5_ConcurrentHandlersEraseOneTenantInMemory(t *testing.T) {
 		for i := range handlers {
 			f.accept(strconv.Itoa(i), "", 0)
 		}
+
 		var locked sync.WaitGroup
 		locked.Add(handlers)
+
 		results := eraseAfter(f, func(context.Context) {
 			locked.Done()
 			locked.Wait()
 		})
+
 		for range handlers - 1 {
 			require.ErrorIs(t, <-results, inbox.ErrInFlight)
 		}
+
 		require.NoError(t, <-results)
 		f.awaitState("0", inbox.StateHandled)
+
 		for i := 1; i < handlers; i++ {
 			require.True(t, f.finding(strconv.Itoa(i), inbox.StateCanceled).Erased)
 		}

@@ -43,13 +43,16 @@ func TestB9_CurrentAndEarlierGroupTextsSelectTheirMessages(t *testing.T) {
 			_, _, err := in.Postpone(ctx, inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "r" + id}, UUID: "r" + id, Topic: "orders", Error: text},
 				func(int) time.Duration { return time.Hour })
 			require.NoError(t, err)
+
 			_, err = out.AppendOwn(ctx, outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)})
 			require.NoError(t, err)
 			claimed, err := out.Claim(ctx, outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Minute})
 			require.NoError(t, err)
+
 			_, err = out.Reject(ctx, []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
 			require.NoError(t, err)
 		}
+
 		for group, want := range map[string]struct{ groups, messages int }{
 			"":                      {4, 5},
 			"provider answered 402": {1, 1},
@@ -62,9 +65,11 @@ func TestB9_CurrentAndEarlierGroupTextsSelectTheirMessages(t *testing.T) {
 			found, err := in.FailureGroups(ctx, inboxstore.DeadFilter{Group: group})
 			require.NoError(t, err)
 			require.Len(t, found.Groups, want.groups, group)
+
 			dead, err := in.ListDead(ctx, inboxstore.DeadFilter{Group: group})
 			require.NoError(t, err)
 			require.Len(t, dead, want.messages, group)
+
 			failing, err := in.Failing(ctx, inboxstore.DeadFilter{Group: group})
 			require.NoError(t, err)
 			require.Len(t, failing, want.messages, group)
@@ -72,6 +77,7 @@ func TestB9_CurrentAndEarlierGroupTextsSelectTheirMessages(t *testing.T) {
 			found, err = out.FailureGroups(ctx, outboxstore.Filter{Group: group})
 			require.NoError(t, err)
 			require.Len(t, found.Groups, want.groups, group)
+
 			rows, err := out.List(ctx, outboxstore.Filter{Group: group})
 			require.NoError(t, err)
 			require.Len(t, rows, want.messages, group)

@@ -40,10 +40,12 @@ func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
 		}
 		f.bury("was-dead")
 		f.postpone("was-retrying", "")
+
 		erased := []inbox.Key{
 			key("by-id", "", ""), f.key("was-dead"), f.key("was-retrying"),
 			key("keyed", "globex", "order-1"), key(`keyless "é"`, "globex", ""),
 		}
+
 		others := []inbox.Key{key("no-tenant", "", ""), key("other-tenant", "Globex", "order-1")}
 		f.requireOutcome(inbox.Fresh, append(others, erased...)...)
 
@@ -56,19 +58,23 @@ func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
 			require.NoError(t, err)
 			require.Zero(t, result, "no data was stored")
 		}
+
 		for _, id := range []string{"was-dead", "was-retrying"} {
 			_, err := f.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
 			require.NoError(t, err)
 		}
+
 		f.purge(inboxstore.Retention{Processed: time.Hour, Stored: time.Microsecond, Dead: time.Microsecond})
 
 		f.forget(int64(len(others)))
 		f.requireOutcome(inbox.Fresh, others...)
 		f.requireOutcome(inbox.Duplicate, append(erased, key("same-key", "globex", "order-1"))...)
+
 		for _, key := range erased {
 			require.Len(t, f.find(key.MessageID), 1)
 			require.True(t, f.finding(key.MessageID, inbox.StateHandled).Erased, key.MessageID)
 		}
+
 		again := f.accept("by-id", "", 0)
 		require.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
 		require.False(t, again.Conflict)
@@ -77,6 +83,7 @@ func TestF9_ErasedMessagesThatWereNeverStoredStaySkipped(t *testing.T) {
 		if s.db != nil {
 			require.Zero(t, f.count("inbox_stored")+f.count("inbox_stored_marks"), "the marks expire with the inbox rows")
 		}
+
 		f.requireOutcome(inbox.Fresh, erased...)
 		f.forget(int64(len(erased)))
 	})
@@ -86,17 +93,20 @@ func TestF9_ConcurrentErasuresMarkEveryPageOnce(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
+
 		const messages = 700 // more than a page
 		var keys []inbox.Key
 		for i, id := range pauseIDs(messages) {
 			keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: id, Tenant: fmt.Sprint("tenant-", i%2), IdempotencyKey: id})
 		}
+
 		require.NoError(t, f.work.Do(ctx, func(ctx context.Context) (err error) {
 			for from := 0; from < len(keys) && err == nil; from += inboxstore.MaxBatch {
 				_, err = s.inbox.(*inboxstore.Store).TryBeginBatch(ctx, keys[from:min(len(keys), from+inboxstore.MaxBatch)])
 			}
 			return err
 		}))
+
 		done := make(chan error, 3)
 		for range cap(done) {
 			go func() {
@@ -104,9 +114,11 @@ func TestF9_ConcurrentErasuresMarkEveryPageOnce(t *testing.T) {
 				done <- err
 			}()
 		}
+
 		for range cap(done) {
 			require.NoError(t, <-done)
 		}
+
 		require.Equal(t, []int{messages / 2, messages / 2}, []int{f.count("inbox_stored"), f.count("inbox_stored_marks")})
 		f.forget(messages / 2)
 	})
@@ -124,10 +136,12 @@ func TestF9_MessageThatErasedItselfStaysSkipped(t *testing.T) {
 					return err
 				})
 			})
+
 			broker.Send(f.consumer)
 			pauseAwait(t, "the ack", func() bool { return broker.Acks() == 1 })
 			r.stop()
 			f.pauseEarlier()
+
 			f.forget(0)
 			require.True(t, f.finding(f.consumer, inbox.StateHandled).Erased)
 		}
@@ -140,6 +154,7 @@ func TestF9_ProcessedCopyOfAnErasedOutboxMessageStaysSkipped(t *testing.T) {
 		ctx := t.Context()
 		out := s.outbox.(*outboxstore.Store)
 		copied := inbox.Key{Consumer: f.consumer, MessageID: "0f8fad5b-d9cb-469f-a165-70867728950e"}
+
 		shared := inbox.Key{Consumer: f.consumer, MessageID: "7c9e6679-7425-40de-944b-e07fc1f90ae7"}
 		serial := inbox.Key{Consumer: f.consumer, MessageID: "42"} // may come from another producer
 		outgoing := func(topic, id, tenant string) outboxstore.Envelope {
@@ -150,11 +165,13 @@ func TestF9_ProcessedCopyOfAnErasedOutboxMessageStaysSkipped(t *testing.T) {
 				outgoing("orders", shared.MessageID, "acme"), outgoing("refunds", shared.MessageID, "globex"))
 			return err
 		}))
+
 		f.requireOutcome(inbox.Fresh, copied, shared, serial)
 
 		result := storeapi.Erase(ctx, s.inbox.(*inboxstore.Store), out, inbox.Erasure{Tenant: "acme"})
 		require.NoError(t, result.Err())
 		require.Zero(t, result.Inbox.EraseResult)
+
 		f.forget(2)
 		f.requireOutcome(inbox.Duplicate, copied)
 	})

@@ -46,10 +46,12 @@ func (p *projection) add(ctx context.Context, id string) error {
 			p.ids = append(p.ids, id)
 		})
 	}
+
 	tx, err := uow.Tx[*sql.Tx](ctx)
 	if err == nil {
 		_, err = tx.ExecContext(ctx, "INSERT INTO projection VALUES ('"+id+"')")
 	}
+
 	return err
 }
 
@@ -57,19 +59,24 @@ func (p *projection) add(ctx context.Context, id string) error {
 func (p *projection) take() (ids []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	ids = p.ids
 	p.ids = nil
+
 	if p.db == nil {
 		return ids
 	}
+
 	rows, err := p.db.Query("SELECT id FROM projection")
 	require.NoError(p.t, err)
 	defer rows.Close()
+
 	for rows.Next() {
 		var id string
 		require.NoError(p.t, rows.Scan(&id))
 		ids = append(ids, id)
 	}
+
 	require.NoError(p.t, rows.Err())
 	p.exec("DELETE FROM projection")
 	return ids
@@ -83,6 +90,7 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 		f.consumer = "shop/timeline"
 		var mails pauseRuns
 		events := pauseIDs(5)
+
 		brokers := []*pauseBroker{newPauseBroker(1), newPauseBroker(1)}
 		r := startPauseRouterWith(t, router.Config{Inbox: s.inbox, Outbox: s.outbox, Publisher: output, Service: "shop"}, func(r *router.Router) {
 			r.AddHandler("timeline", "posts", brokers[0], "updates", nil, func(msg *message.Message) ([]*message.Message, error) {
@@ -90,6 +98,7 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 			})
 			r.AddConsumerHandler("mail", "posts", brokers[1], mails.handle)
 		})
+
 		replay := func() {
 			for _, broker := range brokers {
 				want := broker.Acks() + 2*len(events)
@@ -102,6 +111,7 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 
 		replay()
 		require.ElementsMatch(t, events, view.take())
+
 		replay()
 		require.Empty(t, view.take(), "the inbox skips the whole log")
 
@@ -110,9 +120,11 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 		f.forget(5)
 		_, err := s.inbox.Resume(t.Context(), f.consumer)
 		require.NoError(t, err)
+
 		replay()
 		require.ElementsMatch(t, events, view.take())
 		require.Equal(t, events, mails.list())
+
 		if s.db != nil {
 			require.Equal(t, len(events), f.count("outbox_messages"), "the outbox skips an ID that it retains")
 		}
@@ -121,6 +133,7 @@ func TestF9_ProjectionIsRebuilt(t *testing.T) {
 		if s.db != nil {
 			f.exec("DELETE FROM inbox_schema_routers") // a slow test has written a heartbeat
 		}
+
 		f.forget(5)
 	})
 }

@@ -69,11 +69,13 @@ func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
+
 		messages, stop := f.subscribe()
 		for _, id := range []string{"accepted", "erased-later"} {
 			f.accept(id, "", 0)
 			f.process(messages, id)
 		}
+
 		f.bury("edited")
 		_, err := f.store.EditDead(ctx, f.finding("edited", inbox.StateDead).Seq, inbox.Edit{Payload: []byte("{}"), By: "alice"})
 		require.NoError(t, err)
@@ -88,13 +90,16 @@ func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 		f.fail("failing")
 		f.bury("dead")
 		f.bury("erased")
+
 		for _, id := range []string{"canceled", "canceled-retry"} {
 			f.cancel(ctx, id, true, inbox.StateCanceled)
 		}
+
 		for _, id := range []string{"erased", "erased-later", "edited"} {
 			_, err := f.store.Erase(ctx, inbox.Erasure{MessageID: id})
 			require.NoError(t, err)
 		}
+
 		states := func() (all []inbox.Finding) {
 			for _, id := range []string{"pending", "retrying", "failing", "dead", "canceled", "canceled-retry", "erased", "erased-later", "edited"} {
 				for _, found := range f.find(id) {
@@ -104,6 +109,7 @@ func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 			}
 			return all
 		}
+
 		before := states()
 
 		f.forget(2)
@@ -116,9 +122,11 @@ func TestF9_ForgetChangesOnlyProcessedMessages(t *testing.T) {
 		_, err = f.store.Purge(ctx, inboxstore.Retention{Stored: time.Microsecond}, 100)
 		require.NoError(t, err)
 		f.forget(0) // the marks outlast the payloads
+
 		for _, id := range []string{"pending", "canceled", "canceled-retry", "erased", "erased-later", "edited"} {
 			require.Equal(t, inbox.Duplicate, f.redeliver(id), id)
 		}
+
 		sameKey := f.key("canceled")
 		sameKey.MessageID = "other"
 		outcome, err := f.deliver(ctx, sameKey, nil)
@@ -131,14 +139,17 @@ func TestF9_ForgetRejectsInvalidArguments(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.redeliver("a")
+
 		require.ErrorContains(t, f.work.Do(t.Context(), func(ctx context.Context) error {
 			_, err := forgetProcessed(ctx, s, f.consumer, nil)
 			return err
 		}), "carries a transaction")
+
 		for name, text := range map[string]string{"": "is empty", "(dead hook)/billing": "dead hooks"} {
 			_, err := forgetProcessed(t.Context(), s, name, nil)
 			require.ErrorContains(t, err, text)
 		}
+
 		f.forget(1)
 	})
 }
@@ -150,9 +161,11 @@ func TestF9_ForgetWaitsForANewPause(t *testing.T) {
 		pauseBilling(t, s)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
+
 		n, err := forgetProcessed(ctx, s, f.consumer, nil)
 		require.Error(t, err)
 		require.Zero(t, n)
+
 		f.agePauses(4700 * time.Millisecond)
 		f.forget(1)
 	})
@@ -168,6 +181,7 @@ func TestF9_ForgetWaitsForARunningHandler(t *testing.T) {
 			_, err := f.deliver(t.Context(), f.key("slow"), func(context.Context) error { close(started); <-release; return nil })
 			handled <- err
 		}()
+
 		<-started
 		time.AfterFunc(200*time.Millisecond, func() { close(release) })
 		f.forget(1)
@@ -183,6 +197,7 @@ func TestF9_ForgetFailsWhileAMessageIsLeased(t *testing.T) {
 			_, lease, err = f.store.TakeLease(ctx, f.key("leased"), time.Hour)
 			return err
 		}))
+
 		f.forgetFails(0, inbox.ErrInFlight, "has not finished")
 		require.NoError(t, f.work.Do(t.Context(), func(ctx context.Context) error { return f.store.CompleteLease(ctx, f.key("leased"), lease) }))
 		f.forget(1)
@@ -191,9 +206,11 @@ func TestF9_ForgetFailsWhileAMessageIsLeased(t *testing.T) {
 		messages, _ := f.subscribe()
 		msg := f.receive(messages, "claimed")
 		f.forgetFails(0, inbox.ErrInFlight, "has not finished")
+
 		outcome, err := f.handle(msg, nil)
 		require.NoError(t, err)
 		require.Equal(t, inbox.Fresh, outcome)
+
 		f.forget(1)
 	})
 }
@@ -202,19 +219,23 @@ func TestF9_ForgetStopsIfTheConsumerStarts(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		ctx := t.Context()
+
 		const chunk = 1000
 		var keys []inbox.Key
 		for _, id := range pauseIDs(3*chunk + 1) {
 			keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: id})
 		}
+
 		require.NoError(t, f.work.Do(ctx, func(ctx context.Context) (err error) {
 			for from := 0; from < len(keys) && err == nil; from += inboxstore.MaxBatch {
 				_, err = s.inbox.(*inboxstore.Store).TryBeginBatch(ctx, keys[from:min(len(keys), from+inboxstore.MaxBatch)])
 			}
 			return err
 		}))
+
 		interrupt := func(want int64, text string, during func()) {
 			t.Helper()
+
 			var reported int64
 			n, err := forgetProcessed(ctx, s, f.consumer, func(n int64) {
 				if reported == 0 {
@@ -233,6 +254,7 @@ func TestF9_ForgetStopsIfTheConsumerStarts(t *testing.T) {
 		interrupt(chunk, "resumed", func() { pauseEnd(t, s) })
 		f.pauseEarlier()
 		interrupt(chunk+1, "has processed a message", func() { f.redeliver("0") }) // an earlier release ignores the pause
+
 		f.forget(1)
 		require.Zero(t, f.count("inbox_messages"))
 	})
@@ -251,6 +273,7 @@ func TestF9_ForgetReportsTheRecordsOfAFormerName(t *testing.T) {
 		time.Sleep(2 * time.Millisecond) // SQLite's clock has millisecond resolution
 		_, err := store.NameConsumer(ctx, current.consumer, former.consumer)
 		require.NoError(t, err)
+
 		current.redeliver("new")
 		seen := func(id string) bool {
 			seen, err := store.SeenFormerly(ctx, current.key(id), former.consumer)
@@ -263,6 +286,7 @@ func TestF9_ForgetReportsTheRecordsOfAFormerName(t *testing.T) {
 		current.pauseEarlier()
 		current.forgetFails(1, nil, `if "billing" is its former name`)
 		require.True(t, seen("old"))
+
 		former.forget(1)
 		require.False(t, seen("old"))
 		require.True(t, seen("canceled"))

@@ -32,10 +32,12 @@ func TestB7_GiveUpOfSeveralPagesUnblocksNoneOfItsMessages(t *testing.T) {
 		for _, id := range []string{"first", "second"} {
 			f.postpone(inbox.Key{Consumer: "billing", MessageID: id}, "account", rowformat.Origin{})
 		}
+
 		seqs := f.seqs()
 		for unused := range int64(inboxstore.MaxPage - 1) { // the first page ends between the two messages
 			seqs = append(seqs, -1-unused)
 		}
+
 		var dead [][]string
 		observe := func() {
 			dead = append(dead, f.lines("SELECT message_id FROM inbox_stored WHERE state = 'dead' ORDER BY message_id"))
@@ -45,6 +47,7 @@ func TestB7_GiveUpOfSeveralPagesUnblocksNoneOfItsMessages(t *testing.T) {
 		changed, err := store.GiveUp(t.Context(), seqs...)
 		require.NoError(t, err)
 		require.Equal(t, 2, changed.Changed)
+
 		observe()
 		require.Equal(t, [][]string{nil, {"second"}, {"first", "second"}}, slices.CompactFunc(dead, slices.Equal))
 	})

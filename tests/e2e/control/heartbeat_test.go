@@ -31,6 +31,7 @@ func TestE11_ObsoleteHeartbeatsAreDeleted(t *testing.T) {
 		write("recovered", false, "billing")
 		write("locked", false, "billing")
 		historyAge(t, s, "inbox_schema_routers", 1, "seen_at")
+
 		want := map[string]bool{"killed": false, "recovered": true}
 		if s.work.Dialect().Name != dialect.SQLite.Name {
 			tx, err := s.db.BeginTx(t.Context(), nil)
@@ -40,14 +41,17 @@ func TestE11_ObsoleteHeartbeatsAreDeleted(t *testing.T) {
 			require.NoError(t, err)
 			want["locked"] = false
 		}
+
 		write("recovered", true, "billing")
 
 		all, err := table.Read(t.Context())
 		require.NoError(t, err)
+
 		live := map[string]bool{}
 		for _, h := range all {
 			live[h.ID] = h.Live()
 		}
+
 		require.Equal(t, want, live)
 	})
 }
@@ -55,13 +59,16 @@ func TestE11_ObsoleteHeartbeatsAreDeleted(t *testing.T) {
 // The role has the tables and privileges of the previous release, and gains the new table while it runs.
 func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			d := databases.Fresh(t, engine)
 			dsn, grantNew := optionalRole(t, d)
 			grantNew(optionalAll)
 			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 5))
+
 			work := optionalWork(t, d, dsn)
 			log := testlog.New()
 			start := func() (stop func()) {
@@ -71,17 +78,22 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
 				return historyRun(t, r)
 			}
+
 			table := activity.NewRouters(work)
 			require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
+
 			start()()
 			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
+
 			if engine == "postgres" { // MariaDB retains the privileges on a dropped table
 				require.ErrorIs(t, table.Write(t.Context(), activity.Heartbeat{}, true), errors.ErrUnsupported)
 			}
+
 			start()
 			grantNew(optionalAll)
 			var all []activity.Heartbeat
 			require.Eventually(t, func() bool { all, _ = table.Read(t.Context()); return len(all) > 0 }, time.Minute, 200*time.Millisecond)
+
 			host, err := os.Hostname()
 			require.NoError(t, err)
 			require.Equal(t, []any{"shop/eu", host, []string{"shop/billing"}}, []any{all[0].Name, all[0].Host, all[0].Consumers})
@@ -91,17 +103,20 @@ func TestE11_StrictRouterRunsWithoutHeartbeats(t *testing.T) {
 
 func TestE11_HeartbeatHasThePurgeLag(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
 		s := storesOf(databases.Fresh(t, "sqlite"))
 		_, err := s.db.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('billing', 'old')`)
 		require.NoError(t, err)
+
 		historyAge(t, s, "inbox_messages", 10, "recorded_at")
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, Retention: router.Retention{Processed: 7 * day, Every: day}}, testlog.New())
 		require.NoError(t, err)
 		r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
 		historyRun(t, r)
 		time.Sleep(5*time.Minute + 10*time.Second)
+
 		all, err := activity.NewRouters(s.work).Read(t.Context())
 		require.NoError(t, err)
 		require.Len(t, all, 1)

@@ -31,12 +31,15 @@ func TestF3_InboxCancelInEveryState(t *testing.T) {
 		f.bury("dead")
 		f.fail("failing")
 		f.postpone("leased", "")
+
 		require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
 			_, _, err := f.store.TakeLease(ctx, f.key("leased"), time.Hour)
 			return err
 		}))
+
 		f.postpone("redundant", "")
 		f.redeliver("redundant")
+
 		for id, state := range map[string]inbox.State{
 			"processed": inbox.StateHandled, "running": inbox.StateRunning, "dead": inbox.StateDead, "failing": inbox.StateFailing,
 			"leased": inbox.StateRunning, "redundant": inbox.StateHandled, "unknown": "",
@@ -44,27 +47,32 @@ func TestF3_InboxCancelInEveryState(t *testing.T) {
 			f.cancel(ctx, id, false, state)
 			f.reschedule(ctx, id, time.Now(), false, state)
 		}
+
 		outcome, err := f.handle(running, func(ctx context.Context) error {
 			f.cancel(ctx, "running", false, inbox.StateHandled)
 			return nil
 		})
 		require.NoError(t, err)
 		require.Equal(t, inbox.Fresh, outcome)
+
 		stop()
 
 		f.accept("pending", "", 0)
 		f.accept("scheduled", "", time.Hour)
 		f.postpone("retrying", "")
+
 		for _, id := range []string{"pending", "scheduled", "retrying"} {
 			f.cancel(ctx, id, true, inbox.StateCanceled)
 			f.cancel(ctx, id, true, inbox.StateCanceled)
 			f.reschedule(ctx, id, time.Now(), false, inbox.StateCanceled)
 			require.False(t, f.finding(id, inbox.StateCanceled).Erased)
 			require.Equal(t, inbox.Duplicate, f.redeliver(id))
+
 			again := f.accept(id, "", 0)
 			require.Equal(t, inboxstore.AlreadyAccepted, again.Outcome)
 			require.False(t, again.Conflict)
 		}
+
 		failing, err := f.store.Failing(ctx, inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.Len(t, failing, 2, "only failing and leased keep their failure counts")
@@ -77,23 +85,28 @@ func TestF3_InboxChangeFollowsItsTransaction(t *testing.T) {
 		messages, _ := f.subscribe()
 		f.accept("scheduled", "", time.Hour)
 		f.postpone("retrying", "")
+
 		later := time.Now().Add(48 * time.Hour).Truncate(time.Second)
 		for _, outcome := range []error{errors.New("roll back"), nil} {
 			require.True(t, f.finding("scheduled", inbox.StateAccepted).At.Before(later))
 			require.Equal(t, 1, f.finding("retrying", inbox.StateWaiting).Attempts)
+
 			require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 				_, err := f.store.Accept(ctx, f.envelope("new", "", time.Time{}), f.envelope("moved", "", time.Time{}))
 				require.NoError(t, err)
 				f.reschedule(ctx, "moved", later.Add(time.Hour), true, inbox.StateAccepted)
 				f.reschedule(ctx, "moved", later, true, inbox.StateAccepted)
 				f.reschedule(ctx, "scheduled", later, true, inbox.StateAccepted)
+
 				for _, id := range []string{"new", "retrying", "retrying"} {
 					f.cancel(ctx, id, true, inbox.StateCanceled)
 				}
+
 				f.reschedule(ctx, "new", later, false, inbox.StateCanceled)
 				return outcome
 			}), outcome)
 		}
+
 		f.accept("last", "", 0)
 		f.process(messages, "last")
 		f.finding("new", inbox.StateCanceled)
@@ -107,20 +120,24 @@ func TestF3_InboxCancelInJoinedTransaction(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.postpone("timeout", "")
+
 		for _, commit := range []bool{false, true} {
 			f.finding("timeout", inbox.StateWaiting)
 			tx, err := s.db.BeginTx(t.Context(), nil)
 			require.NoError(t, err)
+
 			require.NoError(t, s.work.Join(t.Context(), tx, func(ctx context.Context) error {
 				f.cancel(ctx, "timeout", true, inbox.StateCanceled)
 				return nil
 			}))
+
 			if commit {
 				require.NoError(t, tx.Commit())
 			} else {
 				require.NoError(t, tx.Rollback())
 			}
 		}
+
 		f.finding("timeout", inbox.StateCanceled)
 	})
 }
@@ -161,6 +178,7 @@ func TestF3_RescheduleToNowIsDueImmediately(t *testing.T) {
 			later.DueAt = time.Now().Add(time.Hour)
 			o.add(later)
 			require.True(t, o.reschedule(t.Context(), id, time.Now()).InTime)
+
 			o.claim(id)
 
 			f.accept(id, "", time.Hour)
@@ -172,9 +190,11 @@ func TestF3_RescheduleToNowIsDueImmediately(t *testing.T) {
 
 func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 	testutil.Extended(t)
+
 	run := func(t *testing.T, s stores) {
 		const rounds = 32 // on each store
 		f := newInboxFixture(t, s)
+
 		messages, stop := f.subscribe()
 		handled := make(chan string, rounds)
 		var handler sync.WaitGroup
@@ -185,6 +205,7 @@ func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 				}
 			}
 		})
+
 		canceled := 0
 		for i := range rounds {
 			id := fmt.Sprint("race-", i)
@@ -194,13 +215,16 @@ func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 				f.postpone(id, "")
 				f.reschedule(t.Context(), id, time.Unix(1, 0), true, inbox.StateWaiting)
 			}
+
 			time.Sleep(time.Duration(i%8/2) * 500 * time.Microsecond) // varies the winner
 			result, err := f.store.Cancel(t.Context(), f.consumer, id)
 			require.NoError(t, err)
+
 			if result.InTime {
 				canceled++
 				continue
 			}
+
 			select {
 			case got := <-handled:
 				require.Equal(t, id, got)
@@ -208,13 +232,17 @@ func TestF3_InboxCancelRacesTheSubscriber(t *testing.T) {
 				require.FailNow(t, "neither canceled nor handled", "%s: %+v", id, result)
 			}
 		}
+
 		f.accept("last", "", 0)
 		require.Equal(t, "last", <-handled)
+
 		stop()
 		handler.Wait()
 		require.Empty(t, handled)
+
 		t.Logf("canceled %d of %d", canceled, rounds)
 	}
+
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres", "mariadb") // SQLite has no concurrent writers
 }
@@ -225,6 +253,7 @@ func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
 		if s.db != nil {
 			f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
 		}
+
 		f.postpone("retrying", "")
 		_, err := f.deliver(t.Context(), f.key("retrying"), func(ctx context.Context) error {
 			f.cancel(uow.Detach(ctx), "retrying", false, inbox.StateRunning)
@@ -237,14 +266,17 @@ func TestF3_InboxCancelWaitsForOtherTransactions(t *testing.T) {
 			f.cancel(ctx, "retrying", true, inbox.StateCanceled)
 			_, err := f.store.Reschedule(uow.Detach(ctx), f.consumer, "retrying", time.Now())
 			require.ErrorContains(t, err, "inboxstore: reschedule:")
+
 			if conn, _ := s.work.Conn(ctx); s.db != nil {
 				n, err := conn.Exec(ctx, "SELECT WHERE current_setting('lock_timeout') = '0'")
 				require.NoError(t, err)
 				require.EqualValues(t, 1, n, "the caller's lock timeout must be restored")
 			}
+
 			return nil
 		}))
 	}
+
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres") // the other databases wait for the connection's timeout
 }
@@ -263,6 +295,7 @@ func TestF3_F5_InboxFormerNames(t *testing.T) {
 		store := s.inbox.(*inboxstore.Store)
 		_, err := inboxstore.New(s.work).NameConsumer(ctx, renamed.consumer, old.consumer)
 		require.NoError(t, err)
+
 		requireSkipped := func(id string, want bool) {
 			seen, err := store.SeenFormerly(ctx, renamed.key(id), old.consumer)
 			require.NoError(t, err)
@@ -273,6 +306,7 @@ func TestF3_F5_InboxFormerNames(t *testing.T) {
 		renamed.cancel(ctx, "processed", false, inbox.StateHandled)
 		old.cancel(ctx, "pending", true, inbox.StateCanceled)
 		requireSkipped("pending", true)
+
 		old.postpone("other service", "")
 		old.cancel(ctx, "other service", true, inbox.StateCanceled)
 		requireSkipped("other service", false)
@@ -281,6 +315,7 @@ func TestF3_F5_InboxFormerNames(t *testing.T) {
 		result, err := store.Erase(ctx, inbox.Erasure{MessageID: "dead", Consumer: renamed.consumer, DryRun: true})
 		require.NoError(t, err)
 		assert.Zero(t, result)
+
 		old.erase(inbox.Erasure{MessageID: "dead"}, inbox.EraseResult{Messages: 1, Canceled: 1, Errors: 1})
 		require.True(t, old.finding("dead", inbox.StateCanceled).Erased)
 		requireSkipped("dead", true)
@@ -298,10 +333,12 @@ func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
 			f.accept(id, "", 0)
 			f.cancel(t.Context(), id, true, inbox.StateCanceled)
 		}
+
 		f.exec("DELETE FROM inbox_stored WHERE message_id = 'old'")
 		_, err := f.store.Purge(t.Context(), inboxstore.Retention{Stored: time.Hour}, 10)
 		require.NoError(t, err)
 		require.Equal(t, 1, f.count("inbox_stored_marks"))
+
 		f.finding("recent", inbox.StateCanceled)
 
 		time.Sleep(2 * time.Millisecond)
@@ -314,6 +351,7 @@ func TestF3_InboxPurgeDeletesMarks(t *testing.T) {
 			f.accept(id, "", 0)
 			f.cancel(t.Context(), id, true, inbox.StateCanceled)
 		}
+
 		f.exec("DELETE FROM inbox_stored WHERE message_id <> 'last'")
 		f.exec("UPDATE inbox_messages SET consumer = 'audit' WHERE message_id = 'last'")
 		time.Sleep(2 * time.Millisecond)
@@ -330,11 +368,14 @@ func TestF3_F5_InboxInvalidArguments(t *testing.T) {
 		_, err := store.Cancel(ctx, "", strings.Repeat("x", 256))
 		require.ErrorContains(t, err, "consumer name is empty")
 		require.ErrorContains(t, err, "255")
+
 		_, err = store.Reschedule(ctx, "billing", "", time.Time{})
 		require.ErrorContains(t, err, "message ID is empty")
 		require.ErrorContains(t, err, "due time is zero")
+
 		_, err = store.Reschedule(ctx, "billing", "m", time.Now().AddDate(9000, 0, 0))
 		require.ErrorContains(t, err, "9999")
+
 		_, err = store.Erase(ctx, inbox.Erasure{Consumer: "billing"})
 		require.ErrorContains(t, err, "neither MessageID nor Tenant")
 	})
@@ -344,22 +385,26 @@ func TestF7_InboxCancelAndEraseNeedTheMigration(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			d := unmigrated(t, engine)
 			f := newInboxFixture(t, storesOf(d))
 			ctx := t.Context()
 			messages, _ := f.subscribe()
 			f.accept("processed", "", 0)
 			f.process(messages, "processed")
+
 			require.NoError(t, f.work.Do(ctx, func(ctx context.Context) error {
 				_, err := f.store.Cancel(ctx, f.consumer, "processed")
 				require.ErrorIs(t, err, errors.ErrUnsupported)
 				_, err = f.store.Accept(ctx, f.envelope("scheduled", "", time.Now().Add(time.Hour)))
 				return err
 			}))
+
 			for _, e := range []inbox.Erasure{{Tenant: f.tenant}, {Tenant: "nobody"}, {MessageID: "scheduled"}} {
 				_, err := f.store.Erase(ctx, e)
 				require.ErrorIs(t, err, errors.ErrUnsupported)
 			}
+
 			f.fail("processed")
 			f.finding("processed", inbox.StateHandled)
 			_, err := f.store.Purge(ctx, inboxstore.Retention{Stored: time.Hour}, 10)

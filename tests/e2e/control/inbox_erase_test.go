@@ -30,9 +30,11 @@ func (f inboxFixture) dump(text string) (lines []string) {
 	if f.db == nil {
 		return nil
 	}
+
 	for _, table := range tables {
 		lines = append(lines, f.dumpTable(table)...)
 	}
+
 	slices.Sort(lines)
 	return slices.DeleteFunc(lines, func(line string) bool {
 		return !strings.Contains(line, text) && !strings.Contains(strings.ToLower(line), hex.EncodeToString([]byte(text)))
@@ -43,17 +45,21 @@ func (f inboxFixture) dumpTable(table string) (lines []string) {
 	rows, err := f.db.QueryContext(f.t.Context(), "SELECT * FROM "+table)
 	require.NoError(f.t, err)
 	defer rows.Close()
+
 	columns, err := rows.Columns()
 	require.NoError(f.t, err)
+
 	for rows.Next() {
 		values := make([]sql.NullString, len(columns))
 		dest := make([]any, len(columns))
 		for i := range values {
 			dest[i] = &values[i]
 		}
+
 		require.NoError(f.t, rows.Scan(dest...))
 		lines = append(lines, fmt.Sprint(table, values))
 	}
+
 	require.NoError(f.t, rows.Err())
 	return lines
 }
@@ -115,6 +121,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 	other.consumer = f.consumer
 	other.accept("globex-neighbor", "", time.Hour)
 	kept := f.dump(other.tenant)
+
 	all := f.dump("")
 	require.Equal(t, s.db != nil, len(f.dump(f.secret)) > 0)
 
@@ -125,6 +132,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 			erasures = append(erasures, inbox.Erasure{MessageID: id})
 		}
 	}
+
 	eraseAll := func(dryRun bool) (sum inbox.EraseResult) {
 		for _, e := range erasures {
 			e.DryRun = dryRun
@@ -134,6 +142,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 		}
 		return sum
 	}
+
 	want := inbox.EraseResult{Messages: 9, Canceled: 5, Errors: f.errorCount(2, "name = 'billing'")}
 	require.Equal(t, want, eraseAll(true))
 	require.Equal(t, all, f.dump(""), "a dry run changes nothing")
@@ -147,6 +156,7 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 		require.False(t, again.Conflict, id)
 		require.NotContains(t, fmt.Sprintf("%+v %s %+v", again, again.Envelope.Message.Payload, f.find(id)), f.secret)
 	}
+
 	for _, state := range []string{"pending", "scheduled", "retrying", "dead", "canceled"} {
 		require.True(t, f.finding("acme-"+state, inbox.StateCanceled).Erased, state)
 		resent := f.key("acme-" + state)
@@ -155,19 +165,23 @@ func inboxEraseEveryState(t *testing.T, s stores, byID bool) {
 		require.NoError(t, err)
 		require.Equal(t, state != "dead", outcome == inbox.Duplicate, "the idempotency key of %s", state)
 	}
+
 	require.True(t, f.finding("acme-processed", inbox.StateHandled).Erased)
 	found := f.find("acme-edited")
 	original := found[slices.IndexFunc(found, func(f inbox.Finding) bool { return f.State == inbox.StateEdited })]
 	require.True(t, original.Erased)
+
 	row, err := f.store.ReadEdited(ctx, original.Seq)
 	require.NoError(t, err)
 	require.Equal(t, "Zoë", row.By)
 	require.Empty(t, string(row.Envelope.Message.Payload)+row.Envelope.Message.Metadata.Get("email")+row.LastError)
+
 	dead, err := f.store.ListDead(ctx, inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, dead, 1, "only the other tenant's message is dead")
 	require.Empty(t, f.dump(f.secret))
 	require.Equal(t, kept, f.dump(other.tenant))
+
 	other.finding("globex-neighbor", inbox.StateAccepted)
 }
 
@@ -211,6 +225,7 @@ func TestF5_InboxEraseByTenantReadsEveryPage(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.accept("early", "", 0)
+
 		// The 625 rows of another consumer fill more than the first page of each scan.
 		const digits = "(SELECT 0 AS n UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4)"
 		const n, numbers = "a.n * 125 + b.n * 25 + c.n * 5 + d.n", " FROM " + digits + " AS a, " + digits + " AS b, " + digits + " AS c, " + digits + " AS d"
@@ -239,6 +254,7 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 		broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 		require.NoError(t, err)
+
 		erased := make(chan inbox.EraseResult, 100)
 		results := map[string]error{"succeeds": nil, "fails": errors.New(f.secret), "permanent": middleware.Permanent(errors.New(f.secret))}
 		r.AddConsumerHandler(f.consumer, "orders", router.Configure(broker, router.SubscriberConfig{Mode: router.Leased, Retry: router.Retry{Tries: 1}}), func(msg *message.Message) error {
@@ -247,29 +263,36 @@ func TestF5_InboxEraseDuringTheHandler(t *testing.T) {
 			_, outcome, _ := strings.Cut(msg.UUID, " ")
 			return errors.Join(err, results[outcome])
 		})
+
 		ended := make(chan error)
 		go func() { ended <- r.Run(t.Context()) }()
 		testutil.AwaitRunning(t, r, ended)
+
 		for outcome := range results {
 			f.accept("accepted "+outcome, "", 0)
 			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, <-erased)
 			require.NoError(t, broker.Publish("orders", message.NewMessage("broker "+outcome, []byte(f.secret))))
 			require.Equal(t, inbox.EraseResult{Messages: 1, Canceled: 1}, <-erased)
 		}
+
 		require.NoError(t, r.Close())
 		require.NoError(t, <-ended)
 		require.Empty(t, erased, "an erased message must not be retried")
+
 		for outcome := range results {
 			require.True(t, f.finding("accepted "+outcome, inbox.StateCanceled).Erased)
 			require.True(t, f.finding("broker "+outcome, inbox.StateCanceled).Erased)
 		}
+
 		require.Empty(t, f.dump(f.secret))
 	}
+
 	t.Run("memory", func(t *testing.T) { // a fake clock cannot advance while Watermill's Close holds its mutex
 		t.Parallel()
 		work := uow.NewMemory()
 		run(t, stores{work: work, inbox: inboxstore.NewMemory(work)})
 	})
+
 	onSQL(t, run)
 }
 
@@ -279,9 +302,11 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 		if s.db != nil {
 			f.store = inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
 		}
+
 		messages, _ := f.subscribe()
 		f.accept("running", "", 0)
 		f.accept("scheduled", "", time.Hour)
+
 		_, err := f.handle(f.receive(messages, "running"), func(ctx context.Context) error {
 			f.cancel(uow.Detach(ctx), "running", false, inbox.StateRunning)
 			result, err := f.store.Erase(t.Context(), inbox.Erasure{Tenant: f.tenant})
@@ -290,9 +315,11 @@ func TestF5_InboxEraseReportsLockedMessages(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err)
+
 		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Messages: 1})
 		require.True(t, f.finding("running", inbox.StateHandled).Erased)
 	}
+
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres") // the other databases wait for the connection's timeout
 }
@@ -308,6 +335,7 @@ func TestF5_InboxEraseKeepsAMessageOfUnknownTenant(t *testing.T) {
 		f.exec("DELETE FROM inbox_stored") // as a discard would
 		_, _, err := f.store.Postpone(t.Context(), inbox.Postponed{Key: globex.key("reused"), Error: globex.secret}, func(int) time.Duration { return 0 })
 		require.NoError(t, err)
+
 		f.erase(inbox.Erasure{Tenant: f.tenant}, inbox.EraseResult{Errors: 2})
 		require.Empty(t, f.dump(f.secret))
 		require.Equal(t, inbox.Fresh, globex.redeliver("reused"))

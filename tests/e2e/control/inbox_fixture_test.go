@@ -129,6 +129,7 @@ func (f inboxFixture) subscribe() (messages <-chan *message.Message, stop func()
 
 func (f inboxFixture) receive(messages <-chan *message.Message, id string) *message.Message {
 	f.t.Helper()
+
 	select {
 	case msg := <-messages:
 		require.Equal(f.t, id, msg.UUID)

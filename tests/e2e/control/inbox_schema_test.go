@@ -21,6 +21,7 @@ import (
 // The tenant's schema lacks migration 3, so its search_path finds the marks of another inbox.
 func TestF7_InboxLeavesTheMarksOfAnotherSchemaAlone(t *testing.T) {
 	t.Parallel()
+
 	s := storesOf(databases.Fresh(t, "postgres"))
 	ctx := t.Context()
 	var home string
@@ -28,9 +29,11 @@ func TestF7_InboxLeavesTheMarksOfAnotherSchemaAlone(t *testing.T) {
 	tenant := home + "_tenant"
 	outboxExec(t, s.db, "CREATE SCHEMA "+tenant)
 	defer outboxExec(t, s.db, "DROP SCHEMA "+tenant+" CASCADE")
+
 	for _, table := range []string{"inbox_messages", "inbox_stored"} {
 		outboxExec(t, s.db, "CREATE TABLE "+tenant+"."+table+" (LIKE "+table+" INCLUDING ALL)")
 	}
+
 	dsn, err := url.Parse(s.dsn)
 	require.NoError(t, err)
 	query := dsn.Query()
@@ -46,6 +49,7 @@ func TestF7_InboxLeavesTheMarksOfAnotherSchemaAlone(t *testing.T) {
 		_, err := store.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Envelope: envelope})
 		require.NoError(t, err)
 	}
+
 	accept(own, "a")
 	_, err = own.Cancel(ctx, "billing", "a")
 	require.NoError(t, err)
@@ -56,6 +60,7 @@ func TestF7_InboxLeavesTheMarksOfAnotherSchemaAlone(t *testing.T) {
 	accept(other, "b")
 	_, err = other.Cancel(ctx, "billing", "b")
 	assert.ErrorIs(t, err, errors.ErrUnsupported)
+
 	_, err = other.Erase(ctx, inbox.Erasure{MessageID: "b"})
 	assert.ErrorIs(t, err, errors.ErrUnsupported)
 }

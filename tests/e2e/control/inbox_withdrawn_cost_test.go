@@ -31,6 +31,7 @@ func TestF3_StartAndPurgeUseIndexesOnSQLite(t *testing.T) {
 		for _, c := range withdrawalStatements {
 			queries, err := s.work.Dialect().Queries(c.file)
 			require.NoError(t, err)
+
 			var plan string
 			require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 				return eachRow(ctx, s, "EXPLAIN QUERY PLAN "+queries[c.name], c.args, func(rows uow.Rows) error {
@@ -40,6 +41,7 @@ func TestF3_StartAndPurgeUseIndexesOnSQLite(t *testing.T) {
 					return err
 				})
 			}))
+
 			require.Contains(t, plan, "SEARCH", c.name)
 			require.NotRegexp(t, `SCAN (o|k|m|inbox_\w+)\b|TEMP B-TREE|\((state|consumer)=\?\)`, plan, c.name)
 		}
@@ -55,6 +57,7 @@ func TestF3_StartAndPurgeReadFewRowsOnMariaDB(t *testing.T) {
 			FROM (SELECT 1 + a.d + 8 * b.d + 64 * c.d + 512 * e.d AS i FROM %[1]s AS a, %[1]s AS b, %[1]s AS c, %[1]s AS e) AS numbers`, digits))
 		f.exec("INSERT INTO inbox_stored_marks (seq, canceled_at) SELECT seq, 1 FROM inbox_stored")
 		f.exec("INSERT INTO inbox_messages (consumer, message_id) SELECT consumer, message_id FROM inbox_stored")
+
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 			reads := func() (total int) {
 				const status = "SHOW SESSION STATUS WHERE variable_name LIKE 'Handler_read%' OR variable_name = 'Handler_icp_attempts'"
@@ -66,6 +69,7 @@ func TestF3_StartAndPurgeReadFewRowsOnMariaDB(t *testing.T) {
 				}))
 				return total
 			}
+
 			for _, c := range withdrawalStatements {
 				queries, err := s.work.Dialect().Queries(c.file)
 				require.NoError(t, err)
@@ -73,6 +77,7 @@ func TestF3_StartAndPurgeReadFewRowsOnMariaDB(t *testing.T) {
 				require.NoError(t, eachRow(ctx, s, queries[c.name], c.args, func(uow.Rows) error { return nil }), c.name)
 				require.Less(t, reads()-before, 200, c.name)
 			}
+
 			return nil
 		}))
 	}, "mariadb")
@@ -83,15 +88,18 @@ func eachRow(ctx context.Context, s stores, query string, args []any, scan func(
 	if err != nil {
 		return err
 	}
+
 	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
+
 	for rows.Next() {
 		if err := scan(rows); err != nil {
 			return err
 		}
 	}
+
 	return rows.Err()
 }

@@ -44,6 +44,7 @@ func (f inboxFixture) awaitState(id string, state inbox.State) {
 func (f inboxFixture) purgeAll(keep inboxstore.Retention) {
 	f.t.Helper()
 	time.Sleep(2 * time.Millisecond) // SQLite's clock counts milliseconds
+
 	for range 20 {
 		n, err := f.store.Purge(f.t.Context(), keep, 2)
 		require.NoError(f.t, err)
@@ -51,6 +52,7 @@ func (f inboxFixture) purgeAll(keep inboxstore.Retention) {
 			return
 		}
 	}
+
 	require.FailNow(f.t, "the purge does not finish")
 }
 
@@ -63,20 +65,24 @@ func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 		f.bury("dead")
 		f.cancel(ctx, "accepted", true, inbox.StateCanceled)
 		f.cancel(ctx, "retrying", true, inbox.StateCanceled)
+
 		messages, stop := f.subscribe()
 		for _, id := range []string{"erased", "processed"} {
 			f.accept(id, "", 0)
 			f.process(messages, id)
 		}
+
 		stop()
 		for _, id := range []string{"dead", "erased"} {
 			_, err := f.store.Erase(ctx, inbox.Erasure{MessageID: id})
 			require.NoError(t, err)
 		}
+
 		canceledAt := f.finding("accepted", inbox.StateCanceled).At
 
 		f.purgeAll(inboxstore.Retention{Stored: time.Microsecond, Processed: time.Hour, Dead: time.Microsecond})
 		require.Empty(t, f.dump(f.secret))
+
 		for id, erased := range map[string]bool{"accepted": false, "retrying": false, "dead": true} {
 			require.Equal(t, erased, f.finding(id, inbox.StateCanceled).Erased, id)
 			f.cancel(ctx, id, true, inbox.StateCanceled)
@@ -86,6 +92,7 @@ func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 			require.False(t, again.Conflict, id)
 			require.Empty(t, again.Envelope.Message.Payload)
 		}
+
 		require.Equal(t, canceledAt, f.finding("accepted", inbox.StateCanceled).At)
 		require.NotContains(t, f.finding("accepted", inbox.StateCanceled).String(), "#")
 		require.True(t, f.finding("erased", inbox.StateHandled).Erased)
@@ -95,10 +102,12 @@ func TestF3_F5_MarksLastAsLongAsTheInboxRow(t *testing.T) {
 			require.Equal(t, 4, f.count("inbox_stored"))
 			f.exec("DELETE FROM inbox_messages WHERE message_id = 'dead'")
 		}
+
 		f.purgeAll(inboxstore.Retention{Processed: time.Microsecond})
 		for _, id := range []string{"accepted", "retrying", "dead", "erased"} {
 			require.Empty(t, f.find(id), id)
 		}
+
 		if s.db != nil {
 			require.Zero(t, f.count("inbox_stored")+f.count("inbox_stored_marks"))
 		}
@@ -110,10 +119,12 @@ func TestF5_ErasingADeadMessageLeavesItsKeyFree(t *testing.T) {
 		f := newInboxFixture(t, s)
 		f.bury("wrong")
 		f.postpone("retrying", "")
+
 		for id, want := range map[string]inbox.Outcome{"wrong": inbox.Fresh, "retrying": inbox.Duplicate} {
 			_, err := f.store.Erase(t.Context(), inbox.Erasure{MessageID: id})
 			require.NoError(t, err)
 			require.Equal(t, inbox.Duplicate, f.redeliver(id))
+
 			correction := f.key(id)
 			correction.MessageID += " corrected"
 			outcome, err := f.deliver(t.Context(), correction, nil)
@@ -132,6 +143,7 @@ func withdrawClaimed(f inboxFixture, holding <-chan struct{}, release func(), st
 	f.awaitState("first", inbox.StateHandled)
 	f.accept("busy", "", 0)
 	<-holding
+
 	var ids []string
 	for _, id := range []string{"canceled", "moved", "erased"} {
 		f.accept(id, "", 0)
@@ -139,22 +151,27 @@ func withdrawClaimed(f inboxFixture, holding <-chan struct{}, release func(), st
 		f.reschedule(ctx, id+" retry", time.Now(), true, inbox.StateWaiting)
 		ids = append(ids, id, id+" retry")
 	}
+
 	for _, id := range ids {
 		f.awaitState(id, inbox.StateRunning)
 	}
+
 	later := time.Now().Add(time.Hour)
 	f.reschedule(ctx, "moved", later, true, inbox.StateAccepted)
 	f.reschedule(ctx, "moved retry", later, true, inbox.StateWaiting)
+
 	for _, suffix := range []string{"", " retry"} {
 		f.cancel(ctx, "canceled"+suffix, true, inbox.StateCanceled)
 		result, err := f.store.Erase(ctx, inbox.Erasure{MessageID: "erased" + suffix})
 		require.NoError(t, err)
 		require.Equal(t, 1, result.Canceled)
 	}
+
 	release()
 	f.accept("last", "", 0)
 	f.postpone("last retry", "")
 	f.reschedule(ctx, "last retry", time.Now(), true, inbox.StateWaiting)
+
 	f.awaitState("last", inbox.StateHandled)
 	require.Eventually(t, func() bool { return len(started()) >= 4 }, time.Minute, 5*time.Millisecond)
 	require.ElementsMatch(t, []string{"first", "busy", "last", "last retry"}, started())
@@ -191,16 +208,20 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 				released := make(chan struct{})
 				release := sync.OnceFunc(func() { close(released) })
 				defer release()
+
 				// SQLite's only writer would block the test, so the worker waits before its transaction.
 				inHandler := mode != "transactional" || s.work.Dialect().Name != "sqlite3"
+
 				hold := func(msg *message.Message) {
 					if msg.UUID == "busy" {
 						close(holding)
 						<-released
 					}
 				}
+
 				handle := func(msg *message.Message) error {
 					started.add(msg.UUID)
+
 					if inHandler {
 						if msg.UUID == "busy" {
 							result, err := f.store.Cancel(t.Context(), f.consumer, "busy")
@@ -209,15 +230,19 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 						}
 						hold(msg)
 					}
+
 					return nil
 				}
+
 				subscriber, err := inboxstore.NewSubscriber(f.store, inboxstore.SubscriberConfig{Workers: 1, Poll: 50 * time.Millisecond})
 				require.NoError(t, err)
+
 				if mode == "no middleware" {
 					messages, err := subscriber.Subscribe(t.Context(), f.consumer)
 					require.NoError(t, err)
 					var reader sync.WaitGroup
 					t.Cleanup(func() { assert.NoError(t, subscriber.Close()); reader.Wait() })
+
 					reader.Go(func() {
 						for msg := range messages {
 							_ = handle(msg)
@@ -227,6 +252,7 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 				} else {
 					r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 					require.NoError(t, err)
+
 					r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 						return func(msg *message.Message) ([]*message.Message, error) {
 							if !inHandler {
@@ -235,13 +261,16 @@ func TestF3_F5_ClaimedMessagesCanBeWithdrawn(t *testing.T) {
 							return next(msg)
 						}
 					})
+
 					var cfg router.SubscriberConfig
 					if mode == "leased" {
 						cfg.Mode = router.Leased
 					}
+
 					r.AddConsumerHandler(f.consumer, f.consumer, router.Configure(subscriber, cfg), handle)
 					cancelRunRouter(t, r)
 				}
+
 				withdrawClaimed(f, holding, release, started.get)
 			})
 		})
@@ -270,6 +299,7 @@ func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
 			Retry: router.Retry{Tries: 3, Interval: time.Millisecond},
 		}, nil)
 		require.NoError(t, err)
+
 		var started startLog
 		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(fake.Subscription), router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
 			started.add(msg.UUID)
@@ -279,10 +309,12 @@ func TestF5_ErasureEndsTheImmediateRetriesOfALeasedHandler(t *testing.T) {
 			_, err := f.store.Erase(t.Context(), inbox.Erasure{MessageID: msg.UUID})
 			return errors.Join(err, errors.New("declined"))
 		})
+
 		cancelRunRouter(t, r)
 		f.accept("erased", "", 0)
 		f.awaitState("erased", inbox.StateCanceled)
 		f.accept("last", "", 0)
+
 		f.awaitState("last", inbox.StateHandled)
 		require.Equal(t, []string{"erased", "last"}, started.get())
 	})
@@ -309,6 +341,7 @@ func newCloser(f inboxFixture, mode string) closer {
 		assert.NoError(t, err, tenant)
 		return err
 	}
+
 	var failed atomic.Bool
 	handle := func(ctx context.Context, id string) error {
 		switch {
@@ -319,12 +352,14 @@ func newCloser(f inboxFixture, mode string) closer {
 		}
 		return c.eraseIn(ctx, id)
 	}
+
 	r, err := router.New(router.Config{
 		Inbox: f.inbox, EnableInbox: router.On, EnableOutbox: router.Off,
 		Retry:  router.Retry{Tries: 1, Aside: router.On, Pauses: []time.Duration{time.Millisecond}},
 		OnDead: func(ctx context.Context, d inbox.Dead) error { return c.eraseIn(ctx, d.Tenant) },
 	}, nil)
 	require.NoError(t, err)
+
 	cfg := router.SubscriberConfig{IdempotencyKey: func(msg *message.Message) (string, string) { return msg.UUID, "" }}
 	switch mode {
 	case "leased":
@@ -332,6 +367,7 @@ func newCloser(f inboxFixture, mode string) closer {
 	case "shared":
 		cfg.Batch = 4
 	}
+
 	if source := router.Configure(c.broker, cfg); mode == "batch" {
 		r.AddBatchHandler(f.consumer, "orders", source, router.BatchConfig{MaxMessages: 4, Wait: 20 * time.Millisecond},
 			func(ctx context.Context, messages []*message.Message) (_ []*message.Message, err error) {
@@ -344,6 +380,7 @@ func newCloser(f inboxFixture, mode string) closer {
 	} else {
 		r.AddConsumerHandler(f.consumer, "orders", source, func(msg *message.Message) error { return handle(msg.Context(), msg.UUID) })
 	}
+
 	cancelRunRouter(t, r)
 	return c
 }
@@ -364,37 +401,45 @@ func TestF5_HandlerErasesItsOwnTenant(t *testing.T) {
 				o := newOutboxRig(t, s)
 				accepted := []string{"accepted 1", "accepted 2", "accepted 3", "accepted dead"}
 				sent := []string{"first", "retry", "broker dead"}
+
 				tenants := append(accepted[:4:4], sent...)
 				for _, tenant := range tenants {
 					f := c.of(tenant)
 					f.accept("reminder of "+tenant, "", time.Hour)
 					o.add(outboxPersonal("mail to "+tenant, tenant, f.secret))
 				}
+
 				var together []inboxstore.Envelope
 				for _, tenant := range accepted {
 					together = append(together, c.of(tenant).envelope(tenant, "", time.Time{}))
 				}
+
 				_, err := c.store.AcceptOwn(t.Context(), together[:3]...)
 				require.NoError(t, err)
 				c.awaitState("accepted 3", inbox.StateHandled)
 				_, err = c.store.AcceptOwn(t.Context(), together[3])
 				require.NoError(t, err)
+
 				for _, tenant := range sent {
 					deliverAcked(t, c.broker, message.NewMessage(tenant, []byte(c.of(tenant).secret)))
 				}
+
 				for _, tenant := range tenants {
 					state := inbox.StateHandled
 					if strings.Contains(tenant, "dead") {
 						state = inbox.StateCanceled
 					}
+
 					c.awaitState(tenant, state)
 					if tenant != "first" && tenant != "retry" { // these have no stored row
 						// The memory store erases a handler's own message just after the commit.
 						require.Eventually(t, func() bool { return c.finding(tenant, state).Erased }, time.Minute, time.Millisecond, tenant)
 					}
+
 					require.True(t, c.finding("reminder of "+tenant, inbox.StateCanceled).Erased, tenant)
 					require.True(t, o.find("mail to " + tenant)[0].Erased, tenant)
 				}
+
 				require.Empty(t, c.dump("secret of"))
 			})
 		})
@@ -406,6 +451,7 @@ func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
 		f := newInboxFixture(t, s)
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 		require.NoError(t, err)
+
 		var closing atomic.Value // the transaction that erases
 		r.AddConsumerHandler(f.consumer, "orders", router.Configure(make(fake.Subscription), router.SubscriberConfig{Batch: 8}), func(msg *message.Message) error {
 			conn, err := s.work.Conn(msg.Context())
@@ -414,17 +460,21 @@ func TestF5_SharedTransactionStartsNoHandlerAfterAnErasure(t *testing.T) {
 				assert.False(t, shared, "%s started after the erasure", msg.UUID)
 				return err
 			}
+
 			closing.Store(conn)
 			_, err = f.store.Erase(msg.Context(), inbox.Erasure{Tenant: f.tenant})
 			return err
 		})
+
 		cancelRunRouter(t, r)
 		f.accept("first", "", 0)
 		f.awaitState("first", inbox.StateHandled)
+
 		var envelopes []inboxstore.Envelope
 		for i := range 8 {
 			envelopes = append(envelopes, f.envelope(fmt.Sprint(i), "", time.Time{}))
 		}
+
 		_, err = f.store.AcceptOwn(t.Context(), envelopes...)
 		require.NoError(t, err)
 		f.awaitState("2", inbox.StateHandled)
@@ -438,6 +488,7 @@ func TestF5_EraseAfterACancelInTheSameTransaction(t *testing.T) {
 		o := newOutboxRig(t, s)
 		f.accept("timeout", "", time.Hour)
 		o.add(outboxPersonal("timeout", f.tenant, f.secret))
+
 		in := inboxstore.New(s.work, inboxstore.LockWait(50*time.Millisecond))
 		out := outboxstore.New(s.work, outboxstore.LockWait(50*time.Millisecond))
 		require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
@@ -446,12 +497,15 @@ func TestF5_EraseAfterACancelInTheSameTransaction(t *testing.T) {
 			received, inErr := in.Erase(ctx, inbox.Erasure{Tenant: f.tenant})
 			sent, outErr := out.Erase(ctx, inbox.Erasure{MessageID: "timeout"})
 			assert.Equal(t, []inbox.EraseResult{{Messages: 1}, {Messages: 1}}, []inbox.EraseResult{received, sent})
+
 			if conn, _ := s.work.Conn(ctx); s.work.Dialect().Name == "postgres" {
 				n, _ := conn.Exec(ctx, "SELECT WHERE current_setting('lock_timeout') = '0'")
 				assert.EqualValues(t, 1, n, "the caller's lock timeout must be restored")
 			}
+
 			return errors.Join(cancelErr, inErr, outErr)
 		}))
+
 		require.Empty(t, f.dump(f.secret))
 	}, "sqlite", "postgres") // MariaDB waits for the connection's timeout
 }

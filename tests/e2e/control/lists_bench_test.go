@@ -31,6 +31,7 @@ func BenchmarkPages(b *testing.B) {
 		rows, err = strconv.Atoi(text)
 		require.NoError(b, err)
 	}
+
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		b.Run(engine, func(b *testing.B) {
 			d := databases.Fresh(b, engine)
@@ -80,10 +81,12 @@ func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (state
 	add := func(format string, args ...any) { statements = append(statements, fmt.Sprintf(format, args...)) }
 	n := rows / len(kinds)
 	series := l.series(n)
+
 	payload := `'{"text":"` + strings.Repeat("0", 200) + `"}'`
 	if l.engine == "sqlite" {
 		payload = "CAST(" + payload + " AS BLOB)"
 	}
+
 	past := l.time(l.now.Add(-time.Hour), time.Hour/time.Duration(n))
 	future := l.time(l.now.Add(24*time.Hour), time.Hour/time.Duration(n))
 	for k, kind := range kinds {
@@ -92,25 +95,30 @@ func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (state
 		finished := "NULL"
 		column := ""
 		queue := ""
+
 		if kind.later {
 			due = future
 		}
 		if kind.state != "accepted" && kind.state != "pending" {
 			finished = past
 		}
+
 		if kind.queue != "" {
 			column = ", consumer"
 			queue = ", " + kind.queue
 		}
+
 		add(`INSERT INTO %s (seq, topic, message_id, payload, metadata, state, due_at, finished_at, last_error, rejections%s)
 			SELECT %d + i, 'orders', %s, %s, '{}', '%s', %s, %s, %s, %d%s FROM %s`,
 			table, column, k*n, id, payload, kind.state, due, finished, cmp.Or(kind.failure, "NULL"), kind.rejections, queue, series)
+
 		if table == "outbox_messages" && l.engine == "mariadb" {
 			add(`INSERT INTO outbox_messages_ids SELECT CONCAT('iorders', 0x00, %s), %d + i FROM %s`, id, k*n, series)
 		}
 		if kind.state == "processed" || kind.state == "forwarded" {
 			add(`INSERT INTO %s_marks (seq, canceled_at) SELECT %d + i, %s FROM %s WHERE i %% 10 = 0`, table, k*n, past, series)
 		}
+
 		switch kind.id {
 		case "processed":
 			add(`INSERT INTO inbox_messages (consumer, message_id, recorded_at) SELECT %s, %s, %s FROM %s`, l.consumer(), id, past, series)
@@ -119,6 +127,7 @@ func (l listsLoader) messages(table string, rows int, kinds ...listsKind) (state
 				SELECT %s, %s, 'orders', 2, concat('service ', i, ' is unavailable'), %[3]s, %[3]s FROM %s`, l.consumer(), id, past, series)
 		}
 	}
+
 	return statements
 }
 
@@ -145,12 +154,14 @@ func listsFill(t testing.TB, d *harness.Database, rows int, now time.Time) {
 	for i := range l.consumers {
 		names = append(names, fmt.Sprint("consumer-", i))
 	}
+
 	in := l.messages("inbox_stored", rows,
 		listsKind{id: "accepted", queue: l.consumer(), state: "accepted"},
 		listsKind{id: "dead", queue: l.consumer(), state: "dead", failure: "concat('order ', i, ': rate is missing')", rejections: 3},
 		listsKind{id: "failing", queue: "concat(" + l.consumer() + ", ' (waits for its next try)')", state: "accepted", failure: "'no server'", rejections: 2, later: true},
 		listsKind{id: "processed", queue: l.consumer(), state: "processed"},
 		listsKind{id: "scheduled", queue: l.consumer(), state: "accepted", later: true})
+
 	out := l.messages("outbox_messages", rows,
 		listsKind{id: "forwarded", state: "forwarded"},
 		listsKind{id: "pending", state: "pending"},
@@ -163,6 +174,7 @@ func listsFill(t testing.TB, d *harness.Database, rows int, now time.Time) {
 		analyze = "ANALYZE TABLE outbox_messages_ids, " + strings.Join(tables, ", ")
 		prefix = "SET STATEMENT check_constraint_checks = 0 FOR "
 	}
+
 	var loading sync.WaitGroup
 	for _, statements := range [][]string{in, slices.Concat(out, l.activity("inbox", names...), l.activity("outbox", ""))} {
 		loading.Go(func() {
@@ -172,6 +184,7 @@ func listsFill(t testing.TB, d *harness.Database, rows int, now time.Time) {
 			}
 		})
 	}
+
 	loading.Wait()
 	_, err := d.ExecContext(t.Context(), analyze)
 	require.NoError(t, err)
@@ -185,6 +198,7 @@ func listsMeasure(b *testing.B, d *harness.Database, now time.Time) {
 	redacting := newListsSite(b, s, func(cfg *console.Config) {
 		cfg.Payload = func(_ string, msg *message.Message) string { return strings.ReplaceAll(string(msg.Payload), "0", "*") }
 	})
+
 	// The range lies in the middle of each state's rows, so reaching it requires a seek.
 	middle := url.Values{"from": {now.Add(-45 * time.Minute).Format(time.RFC3339)}, "to": {now.Add(-30 * time.Minute).Format(time.RFC3339)}}.Encode()
 	for _, page := range [][2]string{
@@ -229,23 +243,28 @@ func listsMeasure(b *testing.B, d *harness.Database, now time.Time) {
 		if strings.HasSuffix(page[0], "redacted") {
 			site = redacting
 		}
+
 		b.Run(page[0], func(b *testing.B) {
 			late := 0
 			for b.Loop() {
 				b.StopTimer()
+
 				// Any action clears the cache, even if its message does not exist.
 				site.send(b, "change", url.Values{"box": {"inbox"}, "action": {"replay"}, "seq": {"999999999999"}})
 				if strings.HasPrefix(page[0], "overview") { // actions do not clear the cached activity
 					site = newListsSite(b, s, nil)
 				}
+
 				b.StartTimer()
 				if status, text := site.send(b, page[1], nil); status != http.StatusOK || strings.Contains(text, "did not respond") {
 					late++
 				}
+
 				b.StopTimer()
 				site.send(b, "", nil) // waits for the counts that a list has left running
 				b.StartTimer()
 			}
+
 			b.ReportMetric(float64(late)/float64(b.N), "late/op")
 		})
 	}

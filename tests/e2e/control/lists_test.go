@@ -34,9 +34,11 @@ func newListsSite(t testing.TB, s stores, configure func(*console.Config)) lists
 		Inbox: inboxstore.New(s.work), Outbox: outboxstore.New(s.work), Logger: watermill.NopLogger{}, Timeout: time.Minute,
 		Access: func(*http.Request) console.Access { return console.Operator },
 	}
+
 	if configure != nil {
 		configure(&cfg)
 	}
+
 	handler, err := console.New(cfg)
 	require.NoError(t, err)
 	return listsSite{handler}
@@ -97,17 +99,21 @@ func TestF3_F5_ConsoleLabelsCanceledAndErasedMessages(t *testing.T) {
 		ctx := t.Context()
 		in := inboxstore.New(s.work)
 		out := outboxstore.New(s.work)
+
 		for _, id := range []string{"done", "erased"} {
 			listsStore(t, s, id, "secret", time.Now().Add(-time.Minute))
 		}
+
 		listsFinishAll(t, s)
 		listsStore(t, s, "dead", "secret", time.Now().Add(-time.Minute))
 		listsExec(t, s, `UPDATE outbox_messages SET state = 'dead', finished_at = due_at, last_error = 'secret' WHERE message_id = 'dead'`,
 			`UPDATE inbox_stored SET state = 'dead', finished_at = due_at, last_error = 'secret' WHERE message_id = 'dead'`,
 			`DELETE FROM inbox_messages WHERE message_id = 'dead'`)
+
 		for _, id := range []string{"canceled", "both", "unfinished"} {
 			listsStore(t, s, id, "secret", time.Now().Add(time.Hour))
 		}
+
 		for _, id := range []string{"canceled", "both"} {
 			require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error {
 				_, err1 := in.Cancel(ctx, "billing", id)
@@ -115,15 +121,18 @@ func TestF3_F5_ConsoleLabelsCanceledAndErasedMessages(t *testing.T) {
 				return errors.Join(err1, err2)
 			}))
 		}
+
 		for _, id := range []string{"erased", "dead", "both", "unfinished"} {
 			_, err1 := in.Erase(ctx, inbox.Erasure{MessageID: id})
 			_, err2 := out.Erase(ctx, inbox.Erasure{MessageID: id})
 			require.NoError(t, errors.Join(err1, err2))
 		}
+
 		site := newListsSite(t, s, nil)
 		for _, box := range []struct{ name, table, state string }{{"inbox", "inbox_stored", "processed"}, {"outbox", "outbox_messages", "published"}} {
 			require.ElementsMatch(t, []string{"done", "erased  erased", "canceled canceled", "both canceled erased", "unfinished canceled erased", "dead canceled erased"},
 				site.find(t, box.name+"?state="+box.state, listsLabels), box.name)
+
 			for id, want := range map[string]string{"done": box.state, "canceled": "canceled", "erased": "erased", "dead": "canceled erased"} {
 				var seq string
 				require.NoError(t, s.db.QueryRowContext(ctx, `SELECT seq FROM `+box.table+` WHERE message_id = '`+id+`'`).Scan(&seq))
@@ -140,6 +149,7 @@ func TestF3_F5_ConsoleIgnoresTheMarksOfDeletedRows(t *testing.T) {
 		listsStore(t, s, "older", "{}", time.Now().Add(-time.Hour))
 		listsStore(t, s, "empty", "", time.Time{})
 		listsFinishAll(t, s)
+
 		site := newListsSite(t, s, nil)
 		for table, path := range map[string]string{"inbox_stored": "inbox?state=processed", "outbox_messages": "outbox?state=published"} {
 			listsExec(t, s, `UPDATE `+table+` SET metadata = '{}', source = 'shop'`, fmt.Sprintf(`INSERT INTO %[1]s_marks (seq, canceled_at, erased_at)
@@ -153,15 +163,18 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			d := unmigrated(t, engine)
 			s := storesOf(d)
 			log := testlog.New()
 			listsStore(t, s, "a", "{}", time.Time{})
 			listsFinishAll(t, s)
+
 			site := newListsSite(t, s, func(cfg *console.Config) { cfg.Logger = log })
 			for _, path := range []string{"inbox?state=processed", "outbox?state=published", "outbox?state=published"} {
 				require.Equal(t, []string{"a"}, site.find(t, path, listsLabels))
 			}
+
 			require.Empty(t, log.String())
 
 			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
@@ -173,11 +186,13 @@ func TestF7_ConsoleListsWorkWithoutMarks(t *testing.T) {
 
 func TestF7_ConsoleIgnoresTheMarksOfAnotherSchema(t *testing.T) {
 	t.Parallel()
+
 	d := databases.Fresh(t, "postgres")
 	d.SetMaxOpenConns(1)
 	s := storesOf(d)
 	listsStore(t, s, "a", "{}", time.Time{})
 	listsFinishAll(t, s)
+
 	// Temporary tables come first in the search path.
 	listsExec(t, s, `INSERT INTO outbox_messages_marks (seq, canceled_at) SELECT seq, due_at FROM outbox_messages`,
 		`CREATE TEMPORARY TABLE outbox_messages AS TABLE outbox_messages`)
@@ -189,12 +204,14 @@ func TestE4_ListsPreviewPayloads(t *testing.T) {
 		for i, payload := range []string{"{\n  \"name\": \"<Zoë>\u202e\"\n}", "\x08\x01\x00", "x" + strings.Repeat("é", 20_000), ""} {
 			listsStore(t, s, fmt.Sprint(i), payload, time.Time{})
 		}
+
 		plain := newListsSite(t, s, nil)
 		redacting := newListsSite(t, s, func(cfg *console.Config) {
 			cfg.Payload = func(topic string, msg *message.Message) string {
 				return fmt.Sprintln(topic, msg.UUID, msg.Metadata, len(msg.Payload))
 			}
 		})
+
 		const previews = `class="preview"[^>]*>([^<]*)<`
 		for _, path := range []string{"inbox?state=pending", "outbox?state=pending"} {
 			require.Equal(t, []string{"{ \"name\": \"<Zoë>\ufffd\" }", "Binary data, 3 bytes", "x" + strings.Repeat("é", 159) + "…"}, plain.find(t, path, previews))
@@ -246,6 +263,7 @@ func TestB8_FindByKeySearchesTheWholeRetryQueue(t *testing.T) {
 			SELECT 'billing (waits for its next try)', 'orders', id, id, CASE WHEN id = 'ordered' THEN 'k' END, '', '{}', 1
 			FROM unnest(ARRAY['free', 'ordered', 'leased']) AS id`,
 			`UPDATE inbox_stored SET state = 'leased', receipt = 'r', lease_owner = 'o', lease_until = now() WHERE message_id = 'leased'`)
+
 		for _, key := range []string{"free", "ordered", "leased"} {
 			found, err := inboxstore.New(s.work).Find(t.Context(), inbox.Lookup{IdempotencyKey: key})
 			require.NoError(t, err)

@@ -62,6 +62,7 @@ func startOptionalService(t *testing.T, owner *harness.Database, work *uow.UnitO
 			return nil
 		}},
 	}
+
 	r, err := router.New(router.Config{
 		Inbox: s.inbox, Outbox: s.outbox, Publisher: s.output, EnableInbox: router.On,
 		Retry:         router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, Aside: router.On},
@@ -71,6 +72,7 @@ func startOptionalService(t *testing.T, owner *harness.Database, work *uow.UnitO
 		MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(s.metrics)),
 	}, s.log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error {
 		if strings.HasPrefix(msg.UUID, "bad") {
 			return errors.New("bad order")
@@ -78,6 +80,7 @@ func startOptionalService(t *testing.T, owner *harness.Database, work *uow.UnitO
 		invoice := message.NewMessage(msg.UUID, nil)
 		return errors.Join(s.outbox.Stage(msg.Context(), "invoices", invoice), s.outbox.Stage(msg.Context(), "invoices", invoice))
 	})
+
 	s.stop = historyRun(t, r)
 	return s
 }
@@ -102,15 +105,18 @@ func (s *optionalService) requireWorking() {
 	bad := fmt.Sprint("bad", s.rounds)
 	require.NoError(t, s.input.Publish("orders", message.NewMessage(good, nil), message.NewMessage(bad, nil)))
 	topicAppend(t, s.stores, "invoices", "", bad)
+
 	s.await(func() bool {
 		return slices.Contains(s.output.IDs(), good) && s.count(`SELECT count(*) FROM inbox_stored WHERE state = 'dead'`) == s.rounds &&
 			s.count(`SELECT count(*) FROM outbox_messages WHERE state = 'dead'`) == s.rounds
 	})
+
 	_, findErr := s.inbox.(*inboxstore.Store).Find(ctx, inbox.Lookup{MessageID: good})
 	_, listErr := s.outbox.(*outboxstore.Store).List(ctx, outboxstore.Filter{State: outboxstore.Forwarded})
 	_, inErr := s.inbox.Purge(ctx, inboxstore.Retention{Processed: time.Hour, Stored: time.Hour}, 10)
 	_, outErr := s.outbox.Purge(ctx, outboxstore.PurgePolicy{Forwarded: time.Hour})
 	require.NoError(t, errors.Join(findErr, listErr, inErr, outErr))
+
 	s.await(func() bool {
 		var data metricdata.ResourceMetrics
 		require.NoError(t, s.metrics.Collect(ctx, &data))
@@ -126,6 +132,7 @@ func (s *optionalService) requireControls() {
 		time.Sleep(500 * time.Millisecond) // the history backs off after a failed write
 		return s.count(`SELECT count(DISTINCT box) FROM inbox_schema_attempts`) == 2
 	})
+
 	topicPause(s.t, s.stores, "invoices")
 	s.await(func() bool {
 		return s.log.Has("info", "outbox_topic_paused") && s.count(`SELECT count(*) FROM outbox_messages WHERE topic = 'beats'`) > 0
@@ -152,15 +159,19 @@ func optionalRole(t *testing.T, d *harness.Database) (dsn string, grantNew func(
 		_, err := d.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	grant := func(privileges string, tables ...string) {
 		for _, table := range tables {
 			exec(d.Dialect.Rewrite("GRANT " + privileges + " ON " + table + " TO " + role))
 		}
 	}
+
 	exec("CREATE USER " + role)
 	t.Cleanup(func() { exec("DROP USER " + role) })
+
 	grant(optionalAll, tables[:4]...)
 	grant("SELECT", "inbox_schema")
+
 	if d.Engine == "mariadb" {
 		grant(optionalAll, "outbox_messages_ids", "outbox_messages_numbers", "inbox_stored_numbers")
 		cfg, err := mysql.ParseDSN(d.DSN)
@@ -174,12 +185,14 @@ func optionalRole(t *testing.T, d *harness.Database) (dsn string, grantNew func(
 		if named := d.Dialect.Names().Schema; named != "" {
 			schema = named
 		}
+
 		grant("USAGE", "SCHEMA "+schema, "ALL SEQUENCES IN SCHEMA "+schema)
 		address, err := url.Parse(d.DSN)
 		require.NoError(t, err)
 		address.User = url.User(role)
 		dsn = address.String()
 	}
+
 	return dsn, func(privileges string) { grant(privileges, tables[4:]...) }
 }
 
@@ -199,6 +212,7 @@ func optionalGainsPrivileges(s *optionalService, grantNew func(string)) {
 
 func TestF7_ServiceWithoutPrivileges(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			if engine != "postgres" {
@@ -215,6 +229,7 @@ func TestF7_ServiceWithoutPrivileges(t *testing.T) {
 func TestF7_ServiceWithPgxAndCustomNames(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	d := databases.Open(t, "postgres", harness.NewDSN(t, "postgres"))
 	d.Dialect = dialect.Postgres.WithNames(dialect.Names{Schema: "shop", Inbox: "seen", Outbox: "sent", Version: "version"})
 	_, err := d.Exec("CREATE SCHEMA shop")
@@ -224,15 +239,18 @@ func TestF7_ServiceWithPgxAndCustomNames(t *testing.T) {
 	pool, err := pgxpool.New(context.Background(), dsn)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
+
 	optionalGainsPrivileges(startOptionalService(t, d, uow.New(pgxuow.Pool(pool), d.Dialect)), grantNew)
 }
 
 func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, engine := range []string{"sqlite", "postgres", "mariadb", "pgbouncer"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			var d *harness.Database
 			var work *uow.UnitOfWork
 			if engine == "pgbouncer" {
@@ -242,15 +260,18 @@ func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
 				db, err := sql.Open("postgres", through+"&binary_parameters=yes")
 				require.NoError(t, err)
 				t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 				work = uow.New(uow.SQL(db, uow.Unprepared()), d.Dialect)
 			} else {
 				d = databases.Fresh(t, engine)
 				work = optionalWork(t, d, d.DSN)
 			}
+
 			s := startOptionalService(t, d, work)
 			s.requireWorking()
 			require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 2))
 			s.requireWorking()
+
 			s.await(func() bool { return s.log.Has("error", "recurring_unavailable") })
 			require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 			s.requireControls()
@@ -261,29 +282,36 @@ func TestF7_MigrationIsRevertedWhileTheServiceRuns(t *testing.T) {
 // A custom dialect that overrides only some files inherits the new files from a built-in dialect.
 func TestF7_ServiceWithACustomDialect(t *testing.T) {
 	t.Parallel()
+
 	t.Run("parts.sql of an earlier release", func(t *testing.T) {
 		testutil.Extended(t)
 		t.Parallel()
+
 		d := unmigrated(t, "postgres")
 		files := fstest.MapFS{}
 		names, err := fs.Glob(d.Dialect.SQL, "*.sql")
 		require.NoError(t, err)
+
 		for _, name := range names {
 			text, err := fs.ReadFile(d.Dialect.SQL, name)
 			require.NoError(t, err)
 			files[name] = &fstest.MapFile{Data: regexp.MustCompile(`-- part: readable\n.*`).ReplaceAll(text, nil)}
 		}
+
 		d.Dialect.SQL = files
 		s := startOptionalService(t, d, storesOf(d).work)
 		s.requireWorking()
 		s.requireQuiet()
 	})
+
 	for _, engine := range []string{"sqlite", "postgres"} {
 		t.Run("Classify without Missing on "+engine, func(t *testing.T) {
 			if engine != "sqlite" {
 				testutil.Extended(t)
 			}
+
 			t.Parallel()
+
 			d := unmigrated(t, engine)
 			d.Dialect.Classify = func(error) dialect.Class { return dialect.Other }
 			s := startOptionalService(t, d, storesOf(d).work)

@@ -15,6 +15,7 @@ func TestF1_PausedBacklogOvertakesANackedMessage(t *testing.T) {
 		a := newOrderApp(t, s)
 		a.failing.Store("nacked")
 		pauseBilling(t, s)
+
 		startPauseRouter(t, s, func(r *router.Router) {
 			cfg := router.SubscriberConfig{Ordered: router.Off, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}}
 			r.AddConsumerHandler("billing", "orders", router.Configure(shortHold{a.broker}, cfg), func(msg *message.Message) error {
@@ -25,9 +26,11 @@ func TestF1_PausedBacklogOvertakesANackedMessage(t *testing.T) {
 				return a.handle(msg)
 			})
 		})
+
 		a.awaitStored(3, "nacked", "a", "b")
 		pauseEnd(t, s)
 		require.Equal(t, []string{"a", "b"}, a.await(t, 2))
+
 		a.heal("nacked")
 		require.Equal(t, []string{"a", "b", "nacked"}, a.await(t, 3))
 	})

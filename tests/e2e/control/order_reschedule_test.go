@@ -17,12 +17,15 @@ func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *te
 		a := newOrderApp(t, s)
 		started := make(chan struct{})
 		proceed := make(chan struct{})
+
 		var envelopes []inboxstore.Envelope
 		for _, id := range []string{"running", "claimed"} {
 			envelopes = append(envelopes, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "a"}})
 		}
+
 		_, err := a.store.AcceptOwn(t.Context(), envelopes...)
 		require.NoError(t, err)
+
 		startPauseRouter(t, s, func(r *router.Router) {
 			cfg := router.SubscriberConfig{Mode: router.Leased, OrderingKey: func(*message.Message) string { return "a" }}
 			r.AddConsumerHandler("billing", "orders", router.Configure(shortHold{a.broker}, cfg), func(msg *message.Message) error {
@@ -36,6 +39,7 @@ func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *te
 				return a.handle(msg)
 			})
 		})
+
 		<-started
 		a.reschedule("claimed", time.Hour)
 		close(proceed)
@@ -53,8 +57,10 @@ func TestF1_F3_DuplicateDoesNotStartARescheduledMessage(t *testing.T) {
 		a.reschedule("a2", time.Hour)
 		a.heal("a1")
 		a.await(t, 1)
+
 		a.broker.Send("a2", "b1")
 		require.Equal(t, []string{"a1", "b1"}, a.await(t, 2))
+
 		a.reschedule("a2", 0)
 		require.Equal(t, []string{"a1", "b1", "a2"}, a.await(t, 3))
 	})

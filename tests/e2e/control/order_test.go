@@ -77,6 +77,7 @@ func (a *orderApp) start(mode string) (stop func()) {
 		subscriber = concurrentBroker{shortHold{a.broker}}
 		cfg.OrderingKey = func(msg *message.Message) string { return msg.UUID[:1] }
 	}
+
 	return startPauseRouter(a.t, a.s, func(r *router.Router) {
 		r.AddConsumerHandler("billing", "orders", router.Configure(subscriber, cfg), a.handle)
 	}).stop
@@ -129,6 +130,7 @@ func TestF1_PauseKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 		pauseBilling(t, s)
 		a.awaitStored(3, ids[9:12]...)
 		pauseEnd(t, s)
+
 		a.broker.Send(ids[12:]...)
 		require.Equal(t, ids, a.await(t, len(ids)))
 	})
@@ -143,8 +145,10 @@ func TestF1_PausedBacklogOvertakesFailedAndRescheduledMessages(t *testing.T) {
 		a.awaitStored(5, "a0", "failed", "b0", "later", "c")
 		a.reschedule("later", time.Hour)
 		pauseEnd(t, s)
+
 		a.broker.Send("d")
 		require.Equal(t, []string{"a0", "b0", "c", "d"}, a.await(t, 4))
+
 		a.heal("failed")
 		require.Equal(t, "failed", a.await(t, 5)[4])
 	})
@@ -156,10 +160,12 @@ func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 		ids := pauseIDs(12)
 		chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.inbox, Policy: middleware.RetryPolicy{Aside: true}})
 		require.NoError(t, err)
+
 		stored, err := inboxstore.NewSubscriber(a.store, inboxstore.SubscriberConfig{Consumer: "billing"})
 		require.NoError(t, err)
 		r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 		require.NoError(t, err)
+
 		r.AddMiddleware(chain...)
 		r.AddNoPublisherHandler("billing", "orders", a.broker, a.handle)
 		r.AddNoPublisherHandler("billing retries", "orders", stored, a.handle)
@@ -167,6 +173,7 @@ func TestF1_ChainKeepsTheOrderOfASerialSubscriber(t *testing.T) {
 		go func() { assert.NoError(t, r.Run(t.Context())) }()
 		a.awaitStored(6, ids[:6]...)
 		pauseEnd(t, s)
+
 		a.broker.Send(ids[6:]...)
 		require.Equal(t, ids, a.await(t, len(ids)))
 	})
@@ -183,10 +190,12 @@ func TestF1_PauseDoesNotUseUpTheGracePeriod(t *testing.T) {
 				return &backoff.RetryAfterError{Duration: 24 * time.Hour}
 			})
 		})
+
 		// failAgain retries the message, and reports whether that made it dead.
 		failAgain := func() (dead bool) {
 			before := runs.Load()
 			a.reschedule("a", 0)
+
 			pauseAwait(t, "the result of the retry", func() bool {
 				if runs.Load() == before {
 					return false
@@ -195,17 +204,21 @@ func TestF1_PauseDoesNotUseUpTheGracePeriod(t *testing.T) {
 				dead = result.State == inbox.StateDead
 				return err == nil && (result.InTime || dead)
 			})
+
 			return dead
 		}
+
 		a.awaitStored(1, "a")
 		orderElapse(t, s, 40*time.Minute)
 		pauseBilling(t, s)
 		orderElapse(t, s, 3*time.Hour)
 		pauseEnd(t, s)
+
 		failing, err := a.store.Failing(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		require.False(t, failing[0].FirstFailedAt.After(failing[0].LastFailedAt))
 		require.False(t, failAgain(), "20 minutes of the grace period are left")
+
 		orderElapse(t, s, 30*time.Minute)
 		require.True(t, failAgain(), "the time before the pause still counts")
 	})
@@ -217,10 +230,12 @@ func orderElapse(t *testing.T, s stores, d time.Duration) {
 		time.Sleep(d)
 		return
 	}
+
 	by := strconv.FormatInt(d.Microseconds(), 10)
 	if s.work.Dialect().Name == dialect.Postgres.Name {
 		by += " * interval '1 microsecond'"
 	}
+
 	for _, update := range []string{
 		"UPDATE inbox_failures SET first_failed_at = first_failed_at - " + by + ", last_failed_at = last_failed_at - " + by,
 		"UPDATE inbox_schema_pauses SET paused_at = paused_at - " + by,
@@ -249,6 +264,7 @@ func TestB13_B15_SwitchingOrderingSettingsKeepsEachKeysOrder(t *testing.T) {
 				a.awaitStored(6, "a4")
 				a.heal("a1")
 				a.broker.Send("b2")
+
 				ofKey := func(key string) []string {
 					return slices.DeleteFunc(a.await(t, 7), func(id string) bool { return id[:1] != key })
 				}
@@ -266,6 +282,7 @@ func (a *orderApp) awaitReplayBlocked() {
 		time.Sleep(time.Minute) // on the fake clock
 		return
 	}
+
 	pauseAwait(a.t, "the merged keys", func() bool {
 		var rows, keys int
 		const unclaimed = "SELECT count(*), count(DISTINCT ordering_key) FROM inbox_stored WHERE state = 'accepted'"
@@ -290,6 +307,7 @@ func TestB13_B15_ReplayAfterASwitchWaitsForItsKey(t *testing.T) {
 				a.awaitStored(1, "a2")
 				_, err := a.store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 				require.NoError(t, err)
+
 				a.awaitReplayBlocked()
 				a.heal("a2")
 				require.Equal(t, []string{"a2", "a1"}, a.await(t, 2))
@@ -307,8 +325,10 @@ func TestB15_KeysRunInParallelAgainAfterASwitch(t *testing.T) {
 		stop()
 		a.start("parallel keys")
 		a.awaitStored(2, "a2")
+
 		a.heal("a1")
 		require.Equal(t, []string{"a1", "a2"}, a.await(t, 2))
+
 		pauseAwait(t, "the empty retry queue", func() bool { return pauseStored(t, s).Waiting == 0 })
 		a.failing.Store("a3")
 		a.broker.Send("a3", "b1")
@@ -354,8 +374,10 @@ func TestB11_FailedOrRescheduledMessagesKeepTheirPosition(t *testing.T) {
 		a.awaitStored(4, "b1", "b2")
 		a.reschedule("b1", time.Hour)
 		a.heal("a accepted")
+
 		pauseEnd(t, s)
 		require.Equal(t, []string{"a accepted", "a1"}, a.await(t, 2))
+
 		a.reschedule("b1", 0)
 		require.Equal(t, []string{"b1", "b2"}, a.await(t, 4)[2:])
 	})

@@ -24,17 +24,21 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 		if !cheap && os.Getenv("WATERMILL_INBOX_FULL") == "" {
 			races = 100
 		}
+
 		o := newOutboxRig(t, s)
+
 		broker := &outboxBroker{answer: func(id string, earlier int) error {
 			if i, _ := strconv.Atoi(id); i%10 == 0 && earlier == 0 {
 				return errors.New("timeout") // although the message has reached the broker
 			}
 			return nil
 		}}
+
 		var forwarders, cancelers sync.WaitGroup
 		running, stop := context.WithCancel(t.Context())
 		defer forwarders.Wait()
 		defer stop()
+
 		for range 2 {
 			f, err := outboxstore.NewForwarder(o.outboxOps, broker, outboxstore.ForwarderConfig{
 				Poll: 20 * time.Millisecond, MinRetry: 2 * time.Millisecond, MaxPause: 5 * time.Millisecond,
@@ -50,17 +54,22 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 			if i%3 == 0 {
 				e.OrderingKey = fmt.Sprint("key-", i%2)
 			}
+
 			rollBack := i%7 == 0
 			if i%50 == 1 && !rollBack { // some cancels must win, and some must lose
 				e.DueAt = time.Now().Add(time.Hour)
 			}
+
 			if _, err := o.AppendOwn(t.Context(), e); err != nil {
 				return err
 			}
+
 			if i%50 == 0 {
 				assert.Eventually(t, func() bool { return broker.count(id) > 0 }, time.Minute, time.Millisecond)
 			}
+
 			time.Sleep(time.Duration(i%11) * 300 * time.Microsecond)
+
 			return s.work.Do(t.Context(), func(ctx context.Context) error {
 				result, err := o.Cancel(ctx, "orders", id)
 				if err == nil && rollBack {
@@ -70,6 +79,7 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 				return err
 			})
 		}
+
 		for worker := range 4 {
 			cancelers.Go(func() {
 				for i := worker; i < races; i += 4 {
@@ -79,11 +89,13 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 				}
 			})
 		}
+
 		cancelers.Wait()
 		require.Eventually(t, func() bool {
 			stats, err := o.Stats(t.Context())
 			return err == nil && stats.Pending+stats.Leased == 0
 		}, time.Minute, 10*time.Millisecond)
+
 		stop()
 		forwarders.Wait()
 
@@ -97,6 +109,7 @@ func TestF3_OutboxCancelRacesTheForwarders(t *testing.T) {
 				require.True(t, i%10 != 0 || n > 1, "message %d was lost after a failed publish", i)
 			}
 		}
+
 		t.Logf("%d of %d cancels were in time", inTime, races)
 		require.Contains(t, canceled, true)
 		require.False(t, canceled[50], "that message had reached the broker")

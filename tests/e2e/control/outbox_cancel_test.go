@@ -23,27 +23,33 @@ func TestF3_OutboxCancel(t *testing.T) {
 		lane := outboxKeyed("order-1", "timeout", "next")
 		lane[0].DueAt, lane[0].Tenant, lane[0].IdempotencyKey = time.Now().Add(time.Hour), "acme", "key"
 		seq := o.add(lane...)
+
 		o.claim()
 		require.Equal(t, outboxCanceled, o.cancel(ctx, "timeout"))
 		require.Equal(t, outboxCanceled, o.cancel(ctx, "timeout"))
 		require.Equal(t, inbox.ChangeResult{State: inbox.StateCanceled}, o.reschedule(ctx, "timeout", time.Now()))
 		require.Zero(t, o.cancel(ctx, "unknown"))
+
 		o.claim("next")
 
 		require.Equal(t, inbox.StateCanceled, o.find("timeout")[0].State)
+
 		row := o.read(seq)
 		require.Equal(t, []any{outboxstore.Forwarded, true, false}, []any{row.State, row.Canceled, row.Erased})
+
 		rows, err := o.List(ctx, outboxstore.Filter{})
 		require.NoError(t, err)
 		require.Equal(t, []bool{true, false}, []bool{rows[0].Canceled, rows[1].Canceled})
 
 		sameKey := message.NewMessage("other", []byte("payload"))
 		outboxstore.SetIdempotencyKey(sameKey, "acme", "key")
+
 		for _, msg := range []*message.Message{lane[0].Message, sameKey} {
 			err := s.work.Do(ctx, func(ctx context.Context) error { return o.Stage(ctx, "orders", msg) })
 			require.ErrorIs(t, err, outboxstore.ErrConflict)
 			require.ErrorContains(t, err, "was canceled; use a new ID")
 		}
+
 		results, err := o.AppendOwn(ctx, lane[0], lane[1], lane[0])
 		require.NoError(t, err)
 		require.Equal(t, []bool{true, false, true}, []bool{results[0].Conflict, results[1].Conflict, results[2].Conflict})
@@ -58,6 +64,7 @@ func TestF3_OutboxTooLateOnceTried(t *testing.T) {
 		o.running(outboxEnvelope("running"))
 		o.rejected(outboxEnvelope("retrying"), "timeout", 5)
 		o.rejected(outboxEnvelope("dead"), "timeout", 1)
+
 		// A forwarder of an earlier release does not say whether it has tried to publish a row.
 		_, err := o.Release(ctx, []outboxstore.Release{{Lease: o.running(outboxEnvelope("released")), Delay: time.Hour}})
 		require.NoError(t, err)
@@ -65,6 +72,7 @@ func TestF3_OutboxTooLateOnceTried(t *testing.T) {
 		require.NoError(t, err)
 
 		before := outboxDump(t, s)
+
 		for id, state := range map[string]inbox.State{
 			"published": inbox.StatePublished, "running": inbox.StatePublishing, "retrying": inbox.StateStaged,
 			"dead": inbox.StateDead, "released": inbox.StateStaged, "requeued": inbox.StateStaged,
@@ -72,6 +80,7 @@ func TestF3_OutboxTooLateOnceTried(t *testing.T) {
 			require.Equal(t, inbox.ChangeResult{State: state}, o.cancel(ctx, id), id)
 			require.Equal(t, inbox.ChangeResult{State: state}, o.reschedule(ctx, id, time.Now()), id)
 		}
+
 		require.ElementsMatch(t, before, outboxDump(t, s))
 	})
 }
@@ -84,6 +93,7 @@ func TestF3_OutboxReleasedWithoutPublishStaysCancelable(t *testing.T) {
 		broker := &outboxBroker{answer: func(string, int) error { return outboxstore.Busy(errors.New("the queue is full")) }}
 		f, err := outboxstore.NewForwarder(o.outboxOps, broker, outboxstore.ForwarderConfig{})
 		require.NoError(t, err)
+
 		_, _ = f.RunOnce(ctx)
 		require.Equal(t, map[string]int{"tried": 1}, broker.reached)
 		require.False(t, o.cancel(ctx, "tried").InTime)
@@ -97,6 +107,7 @@ func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
 		o := newOutboxRig(t, s)
 		later := time.Now().Add(time.Hour)
 		o.add(outboxEnvelope("a"), outboxEnvelope("b"))
+
 		require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 			require.Equal(t, outboxCanceled, o.cancel(ctx, "a"))
 			require.Equal(t, outboxRescheduled, o.reschedule(ctx, "b", later))
@@ -111,12 +122,15 @@ func TestF3_OutboxChangesFollowTheTransaction(t *testing.T) {
 			require.ErrorIs(t, o.Stage(ctx, "orders", outboxEnvelope("canceled").Message), outboxstore.ErrConflict)
 			require.Equal(t, outboxRescheduled, o.reschedule(ctx, "kept", later))
 			require.Equal(t, outboxRescheduled, o.reschedule(ctx, "kept", time.Now().Add(-time.Hour)))
+
 			require.ErrorIs(t, s.work.Do(ctx, func(ctx context.Context) error {
 				require.Equal(t, outboxCanceled, o.cancel(ctx, "kept"))
 				return errOutboxRollback
 			}), errOutboxRollback)
+
 			return nil
 		}))
+
 		o.claim("a", "b", "kept")
 	})
 }
@@ -127,16 +141,20 @@ func TestF3_OutboxBufferedMessages(t *testing.T) {
 		later := time.Now().Add(time.Hour).Truncate(time.Second)
 		o.published(outboxEnvelope("published"))
 		o.add(outboxEnvelope("stored"))
+
 		ctx, stage := o.Collect(t.Context())
 		for _, id := range []string{"canceled", "later", "kept", "published", "stored"} {
 			require.NoError(t, o.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, []byte("payload"))))
 		}
+
 		for _, id := range []string{"canceled", "canceled", "stored"} {
 			require.Equal(t, outboxCanceled, o.cancel(ctx, id))
 		}
+
 		require.False(t, o.reschedule(ctx, "canceled", later).InTime)
 		require.Equal(t, outboxRescheduled, o.reschedule(ctx, "later", later))
 		require.Equal(t, inbox.ChangeResult{State: inbox.StatePublished}, o.cancel(ctx, "published"))
+
 		require.ErrorIs(t, s.work.Do(ctx, func(ctx context.Context) error {
 			require.Equal(t, outboxCanceled, o.cancel(ctx, "kept"))
 			return errOutboxRollback
@@ -150,6 +168,7 @@ func TestF3_OutboxBufferedMessages(t *testing.T) {
 		ctx, stage = o.Collect(t.Context())
 		require.NoError(t, o.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "raced", []byte("payload"))))
 		require.Equal(t, outboxCanceled, o.cancel(ctx, "raced"))
+
 		o.published(outboxEnvelope("raced"))
 		require.ErrorContains(t, s.work.Do(ctx, stage), "its state is already published")
 	})
@@ -195,10 +214,13 @@ func TestF3_OutboxInvalidArguments(t *testing.T) {
 		_, err := o.Cancel(ctx, "", strings.Repeat("x", 256))
 		require.ErrorContains(t, err, "the topic is empty")
 		require.ErrorContains(t, err, "the message ID ")
+
 		_, err = o.Reschedule(ctx, "orders", "a", time.Time{})
 		require.ErrorContains(t, err, "the due time is zero")
+
 		_, err = o.Reschedule(ctx, "orders", "a", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC))
 		require.ErrorContains(t, err, "years 1 to 9999")
+
 		_, err = o.Erase(ctx, inbox.Erasure{Topic: "orders"})
 		require.ErrorContains(t, err, "neither MessageID nor Tenant")
 	})
@@ -206,16 +228,19 @@ func TestF3_OutboxInvalidArguments(t *testing.T) {
 
 func TestF3_OutboxInTheTestHarness(t *testing.T) {
 	t.Parallel()
+
 	h := routertest.New(t)
 	h.Router.AddNoPublisherHandler("checkout", "placed", h.Subscriber, func(msg *message.Message) error {
 		timeout := message.NewMessage("timeout-"+msg.UUID, nil)
 		outboxstore.SetDueAt(timeout, time.Now().Add(time.Hour))
 		return h.Outbox.Stage(msg.Context(), "timeouts", timeout)
 	})
+
 	h.Router.AddNoPublisherHandler("payment", "paid", h.Subscriber, func(msg *message.Message) error {
 		_, err := h.Outbox.Cancel(msg.Context(), "timeouts", "timeout-"+msg.UUID)
 		return err
 	})
+
 	require.NoError(t, h.Deliver("placed", message.NewMessage("1", nil), message.NewMessage("2", nil)))
 	require.NoError(t, h.Deliver("paid", message.NewMessage("1", nil)))
 	require.NoError(t, h.Advance(2*time.Hour))

@@ -37,6 +37,7 @@ func (o outboxRig) erase(e inbox.Erasure) inbox.EraseResult {
 		results[i], err = o.Erase(o.t.Context(), e)
 		require.NoError(o.t, err)
 	}
+
 	require.Equal(o.t, results[0], results[1], "the dry run")
 	require.Zero(o.t, results[2], "the second run")
 	return results[1]
@@ -48,21 +49,26 @@ func outboxDump(t *testing.T, s stores) (lines []string) {
 		o := newOutboxRig(t, s)
 		rows, err := o.List(t.Context(), outboxstore.Filter{})
 		require.NoError(t, err)
+
 		for _, row := range rows {
 			row = o.read(row.Seq)
 			msg := row.Envelope.Message
 			row.Envelope.Message = nil
 			lines = append(lines, fmt.Sprint(row, msg.UUID, string(msg.Payload), msg.Metadata))
 		}
+
 		return lines
 	}
+
 	all := tables
 	if s.work.Dialect().Name == dialect.MySQL.Name {
 		all = append([]string{"outbox_messages_ids", "outbox_messages_numbers"}, all...)
 	}
+
 	for _, table := range all {
 		lines = append(lines, outboxDumpTable(t, s.db, table)...)
 	}
+
 	return lines
 }
 
@@ -70,17 +76,21 @@ func outboxDumpTable(t *testing.T, db *sql.DB, table string) (lines []string) {
 	rows, err := db.QueryContext(t.Context(), "SELECT * FROM "+table)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, rows.Close()) }()
+
 	columns, err := rows.Columns()
 	require.NoError(t, err)
+
 	for rows.Next() {
 		values := make([]sql.NullString, len(columns))
 		dest := make([]any, len(columns))
 		for i := range dest {
 			dest[i] = &values[i]
 		}
+
 		require.NoError(t, rows.Scan(dest...))
 		lines = append(lines, fmt.Sprint(table, values))
 	}
+
 	require.NoError(t, rows.Err())
 	return lines
 }
@@ -121,6 +131,7 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 		edited := o.rejected(personal("edited"), failure, 1)
 		_, err := o.Edit(ctx, edited, inbox.Edit{Payload: []byte("edited " + outboxMarker), By: "operator"})
 		require.NoError(t, err)
+
 		scheduled := personal("scheduled")
 		behind := outboxEnvelope("behind")
 		scheduled.DueAt = time.Now().Add(time.Hour)
@@ -131,6 +142,7 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 		pending := message.NewMessage("pending", []byte(outboxMarker))
 		outboxstore.SetIdempotencyKey(pending, "acme", "") // a tenant without a key
 		require.NoError(t, s.work.Do(ctx, func(ctx context.Context) error { return o.Stage(ctx, "orders", pending) }))
+
 		attempts := 0
 		if s.db != nil {
 			outboxAttempt(t, s, "outbox", "mail", "purged", "acme", outboxMarker)
@@ -138,10 +150,12 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 			outboxAttempt(t, s, "inbox", "mail", "purged", "acme", "untouched")
 			attempts = outboxCount(t, s.db, "inbox_schema_attempts WHERE box = 'outbox' AND tenant_id = 'acme'")
 		}
+
 		before := outboxDump(t, s)
 		require.Len(t, outboxLinesWith(before, outboxMarker), 9+attempts)
 
 		require.Equal(t, inbox.EraseResult{Messages: 9, Canceled: 6, Errors: attempts}, o.erase(inbox.Erasure{Tenant: "acme"}))
+
 		after := outboxDump(t, s)
 		require.Empty(t, outboxLinesWith(after, outboxMarker))
 		require.ElementsMatch(t, outboxLinesWith(before, "untouched"), outboxLinesWith(after, "untouched"))
@@ -149,18 +163,23 @@ func TestF5_OutboxEraseTenant(t *testing.T) {
 		o.claim("behind")
 		_, err = o.Complete(ctx, []outboxstore.Lease{lease}, true)
 		require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
+
 		changed, err := o.Requeue(ctx, dead)
 		require.NoError(t, err)
 		require.Zero(t, changed.Changed)
+
 		for id, inTime := range map[string]bool{
 			"pending": true, "scheduled": true, "canceled": true, "running": false, "retrying": false, "dead": false, "edited": false,
 		} {
 			require.Equal(t, inbox.ChangeResult{InTime: inTime, State: inbox.StateCanceled}, o.cancel(ctx, id), id)
 		}
+
 		original := o.find("edited")[1]
 		require.Equal(t, []any{inbox.StateEdited, "operator", true}, []any{original.State, original.By, original.Erased})
+
 		f := o.find("published")[0]
 		require.Equal(t, []any{inbox.StatePublished, "acme", "key", true}, []any{f.State, f.Tenant, f.IdempotencyKey, f.Erased})
+
 		row := o.read(f.Seq)
 		require.Equal(t, []bool{false, true}, []bool{row.Canceled, row.Erased})
 
@@ -182,19 +201,24 @@ func TestF5_OutboxEraseByID(t *testing.T) {
 			_, err = o.Complete(t.Context(), []outboxstore.Lease{o.claim("a")[0].Lease}, true)
 			require.NoError(t, err)
 		}
+
 		audit := outboxPersonal("a", "", outboxMarker)
 		audit.Topic = "audit"
 		o.add(audit, outboxPersonal("b", "acme", "untouched"))
+
 		if s.db != nil {
 			outboxAttempt(t, s, "outbox", "mail", "a", "", outboxMarker)
 			outboxAttempt(t, s, "outbox", "mail", "b", "", "untouched")
 		}
+
 		untouched := outboxLinesWith(outboxDump(t, s), "untouched")
 
 		require.Zero(t, o.erase(inbox.Erasure{MessageID: "a", Tenant: "other"}))
+
 		for _, topic := range topics {
 			require.Equal(t, 2, o.erase(inbox.Erasure{MessageID: "a", Topic: topic}).Messages)
 		}
+
 		require.Equal(t, 1, o.erase(inbox.Erasure{MessageID: "a"}).Canceled)
 		require.Empty(t, outboxLinesWith(outboxDump(t, s), outboxMarker))
 		require.ElementsMatch(t, untouched, outboxLinesWith(outboxDump(t, s), "untouched"))
@@ -211,6 +235,7 @@ func TestF5_OutboxEraseFollowsARequeuedRow(t *testing.T) {
 		requeue, err := s.db.BeginTx(ctx, nil)
 		require.NoError(t, err)
 		defer func() { _ = requeue.Rollback() }()
+
 		var backend int
 		require.NoError(t, requeue.QueryRowContext(ctx, `UPDATE outbox_messages SET seq = DEFAULT, state = 'pending', finished_at = NULL RETURNING pg_backend_pid()`).Scan(&backend))
 		outboxExec(t, s.db, `INSERT INTO outbox_messages (topic, message_id, tenant_id, payload, metadata, due_at)
@@ -222,9 +247,11 @@ func TestF5_OutboxEraseFollowsARequeuedRow(t *testing.T) {
 			assert.NoError(t, err)
 			erased <- result
 		}()
+
 		require.Eventually(t, func() bool {
 			return outboxCount(t, s.db, fmt.Sprintf("pg_stat_activity WHERE %d = ANY (pg_blocking_pids(pid))", backend)) > 0
 		}, time.Minute, 5*time.Millisecond)
+
 		require.NoError(t, requeue.Commit())
 		require.Equal(t, 301, (<-erased).Messages)
 		require.Zero(t, outboxCount(t, s.db, "outbox_messages WHERE (tenant_id = 'acme') <> (payload = '')"))

@@ -78,10 +78,12 @@ func (o outboxRig) claim(ids ...string) []outboxstore.Claimed {
 	o.t.Helper()
 	claimed, err := o.Claim(o.t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour})
 	require.NoError(o.t, err)
+
 	var got []string
 	for _, c := range claimed {
 		got = append(got, c.Envelope.Message.UUID)
 	}
+
 	require.Equal(o.t, ids, got)
 	return claimed
 }
@@ -135,6 +137,7 @@ func (b *outboxBroker) Publish(_ string, messages ...*message.Message) error {
 	if b.reached == nil {
 		b.reached = map[string]int{}
 	}
+
 	earlier := b.reached[id]
 	b.reached[id]++
 	b.mu.Unlock()

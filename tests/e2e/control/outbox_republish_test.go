@@ -14,34 +14,43 @@ func TestF8_RepublishSendsOnlyPublishedMessages(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
+
 		for _, e := range outboxKeyed("k", "first", "erased", "second") {
 			o.published(e)
 		}
+
 		o.add(outboxEnvelope("canceled"))
 		require.Equal(t, outboxCanceled, o.cancel(ctx, "canceled"))
+
 		o.rejected(outboxEnvelope("dead"), "no route", 1)
 		o.rejected(outboxEnvelope("erased while retrying"), "no route", 5)
+
 		for _, id := range []string{"erased", "erased while retrying"} {
 			_, err := o.Erase(ctx, inbox.Erasure{MessageID: id})
 			require.NoError(t, err)
 		}
+
 		_, err := o.Edit(ctx, o.rejected(outboxEnvelope("edited"), "no route", 1), inbox.Edit{By: "alice", Payload: []byte("new")})
 		require.NoError(t, err)
 		o.claim("edited")
 
 		rows, err := o.List(ctx, outboxstore.Filter{})
 		require.NoError(t, err)
+
 		var seqs []int64
 		for _, row := range rows {
 			seqs = append(seqs, row.Seq)
 		}
+
 		changed, err := s.outbox.(*outboxstore.Store).Republish(ctx, seqs...)
 		require.NoError(t, err)
 		require.Equal(t, outboxstore.Changed{Asked: 8, Changed: 2}, changed)
 		require.False(t, o.cancel(ctx, "first").InTime, "the broker has received it before")
+
 		claimed, err := o.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 10, PerKey: 10, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, 2)
+
 		for i, e := range outboxKeyed("k", "first", "second") {
 			require.True(t, e.Message.Equals(claimed[i].Envelope.Message))
 		}
@@ -57,17 +66,21 @@ func TestF8_RepublishSeesAnErasureThatItWaitedFor(t *testing.T) {
 		var changed outboxstore.Changed
 		erasure, err := s.db.BeginTx(t.Context(), nil) // Erase would commit immediately
 		require.NoError(t, err)
+
 		_, err = erasure.Exec("INSERT INTO outbox_messages_marks (seq, erased_at) SELECT seq, now() FROM outbox_messages FOR UPDATE")
 		require.NoError(t, err)
+
 		go func() {
 			var err error
 			changed, err = s.outbox.(*outboxstore.Store).Republish(t.Context(), seq)
 			done <- err
 		}()
+
 		require.Eventually(t, func() (waits bool) {
 			const query = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 			return s.db.QueryRow(query).Scan(&waits) == nil && waits
 		}, time.Minute, 10*time.Millisecond)
+
 		require.NoError(t, erasure.Commit())
 		require.NoError(t, <-done)
 		require.Zero(t, changed.Changed)
@@ -85,12 +98,15 @@ func TestF8_RepublishKeepsThePositionInTheOrderingKey(t *testing.T) {
 		o.add(messages[2])
 		_, err := outboxstore.New(s.work).Republish(t.Context(), o.find("created")[0].Seq) // as in another process
 		require.NoError(t, err)
+
 		claimed, err := o.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, PerKey: 10, Lease: time.Hour})
 		require.NoError(t, err)
+
 		var ids []string
 		for _, c := range claimed {
 			ids = append(ids, c.Envelope.Message.UUID)
 		}
+
 		require.Equal(t, []string{"created", "paid"}, ids)
 	})
 }
@@ -103,14 +119,17 @@ func TestF8_RepublishedRowIsClaimedBehindTheScanPosition(t *testing.T) {
 		messages[1].DueAt = time.Now().Add(time.Hour)
 		o.published(messages[0])
 		o.add(messages[1])
+
 		forwarder := outboxstore.New(s.work)
 		claims := func() bool {
 			claimed, err := forwarder.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, PerKey: 10, Lease: time.Hour})
 			return err == nil && len(claimed) == 1 && claimed[0].Envelope.Message.UUID == "created"
 		}
+
 		for range 3 {
 			require.False(t, claims())
 		}
+
 		_, err := outboxstore.New(s.work).Republish(t.Context(), o.find("created")[0].Seq)
 		require.NoError(t, err)
 		require.Eventually(t, claims, time.Minute, 20*time.Millisecond)
@@ -121,28 +140,35 @@ func TestF8_RepublishRespectsLeases(t *testing.T) {
 	onSQL(t, func(t *testing.T, s stores) {
 		o := newOutboxRig(t, s)
 		store := outboxstore.New(s.work)
+
 		for _, e := range outboxKeyed("k", "created", "paid", "shipped") {
 			o.add(e)
 		}
+
 		claim := func(limit int, want ...string) (leases []outboxstore.Lease) {
 			claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: limit, Lease: time.Hour})
 			require.NoError(t, err)
+
 			var ids []string
 			for _, c := range claimed {
 				ids = append(ids, c.Envelope.Message.UUID)
 				leases = append(leases, c.Lease)
 			}
+
 			require.Equal(t, want, ids)
 			return leases
 		}
+
 		complete := func(leases ...outboxstore.Lease) error {
 			_, err := store.Complete(t.Context(), leases, true)
 			return err
 		}
+
 		first := claim(2, "created", "paid")
 		require.NoError(t, complete(first[0]))
 		_, err := store.Republish(t.Context(), first[0].Seq)
 		require.NoError(t, err)
+
 		again := claim(10, "created")
 		require.ErrorAs(t, complete(first[0]), new(*outboxstore.LeaseLostError))
 		require.NoError(t, complete(first[1]))

@@ -26,21 +26,26 @@ func startHung(t *testing.T, s stores) (release func()) {
 	released := make(chan struct{})
 	_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("job-1", nil)}})
 	require.NoError(t, err)
+
 	_, _, err = store.Postpone(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "job-2"}, UUID: "job-2", Topic: "orders", Error: "down"},
 		func(int) time.Duration { return time.Millisecond })
 	require.NoError(t, err)
 	r, err := router.New(router.Config{Inbox: store}, log)
 	require.NoError(t, err)
+
 	stored, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Consumer: "billing", HandleTimeout: time.Second, Logger: log})
 	require.NoError(t, err)
+
 	var cfg router.SubscriberConfig
 	if s.work.Dialect().Name == dialect.SQLite.Name { // a transaction would block the report
 		cfg.Mode = router.Leased
 	}
+
 	r.AddConsumerHandler("billing", "orders", router.Configure(stored, cfg), func(*message.Message) error { <-released; return nil })
 	historyRun(t, r)
 	release = sync.OnceFunc(func() { close(released) })
 	t.Cleanup(release)
+
 	topicEventually(t, func() bool {
 		return log.Has("error", "handle_timeout_exceeded", "job-1") && log.Has("error", "handle_timeout_exceeded", "job-2")
 	})
@@ -53,10 +58,12 @@ func TestE11_HungHandlersAreNamed(t *testing.T) {
 		topicEventually(t, func() bool { return outboxCount(t, s.db, "inbox_stored_overruns") == 2 })
 		item := summaryItems(t, s, summary.LongRunning)[0]
 		require.Equal(t, "2 messages running longer than HandleTimeout: billing", item.Text+": "+item.Where())
+
 		for _, id := range []string{"job-1 (#", "job-2 (#"} {
 			require.Contains(t, item.Detail, id)
 			require.Contains(t, summaryPage(t, s, "/"), id)
 		}
+
 		release()
 		topicEventually(t, func() bool { return len(summaryItems(t, s, summary.LongRunning)) == 0 })
 	})
@@ -69,10 +76,13 @@ func TestE11_OverrunsOfACrashedProcessExpire(t *testing.T) {
 		}
 		want := []summary.Item{{Kind: summary.LongRunning, Text: "1 message running longer than HandleTimeout", Consumers: []string{"billing"}, Detail: "#7 for 2 d"}}
 		write("crashed")
+
 		write("live")
 		require.Equal(t, want, summaryItems(t, s, summary.LongRunning))
+
 		historyAge(t, s, "inbox_stored_overruns", 1, "seen_at")
 		require.Empty(t, summaryItems(t, s, summary.LongRunning))
+
 		write("live")
 		require.Equal(t, want, summaryItems(t, s, summary.LongRunning))
 		require.Equal(t, 1, outboxCount(t, s.db, "inbox_stored_overruns"))

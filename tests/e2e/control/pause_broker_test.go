@@ -107,6 +107,7 @@ func startPauseRouter(t *testing.T, s stores, add func(*router.Router)) pauseRou
 
 func startPauseRouterWith(t *testing.T, cfg router.Config, add func(*router.Router)) pauseRouter {
 	t.Helper()
+
 	logs := watermill.NewCaptureLogger()
 	r, err := router.New(cfg, logs)
 	require.NoError(t, err)
@@ -114,11 +115,13 @@ func startPauseRouterWith(t *testing.T, cfg router.Config, add func(*router.Rout
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, result)
+
 	stop := sync.OnceFunc(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-result)
 	})
 	t.Cleanup(stop)
+
 	return pauseRouter{r, logs, stop}
 }
 

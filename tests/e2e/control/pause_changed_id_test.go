@@ -21,8 +21,10 @@ import (
 // slash, until a middleware has run. "x" and "x/2" therefore share the delivered ID "x".
 func startChangedID(t *testing.T, s stores, probe bool, handle message.NoPublishHandlerFunc, inner ...message.HandlerMiddleware) *pauseBroker {
 	t.Helper()
+
 	type decoded struct{}
 	broker := newPauseBroker(1)
+
 	cfg := router.SubscriberConfig{
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Minute}}, ProbeMiddlewares: probe,
 		MessageID: func(msg *message.Message) string {
@@ -33,6 +35,7 @@ func startChangedID(t *testing.T, s stores, probe bool, handle message.NoPublish
 			return id
 		},
 	}
+
 	startPauseRouter(t, s, func(r *router.Router) {
 		r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -43,6 +46,7 @@ func startChangedID(t *testing.T, s stores, probe bool, handle message.NoPublish
 		r.AddMiddleware(inner...)
 		r.AddConsumerHandler("billing", "orders", router.Configure(broker, cfg), handle)
 	})
+
 	return broker
 }
 
@@ -61,9 +65,11 @@ func TestF1_ChangedIDIsNoDuplicateOfAProcessedMessage(t *testing.T) {
 				broker := startChangedID(t, s, probe, runs.handle)
 				broker.sendAndAwaitAcks(t, "x")
 				pauseBilling(t, s)
+
 				broker.sendAndAwaitAcks(t, "x/2", "x", "x/3", "x/2")
 				require.EqualValues(t, rows, pauseStored(t, s).Waiting)
 				require.Equal(t, []string{"x"}, runs.list())
+
 				pauseEnd(t, s)
 				require.Equal(t, []string{"x", "x/2", "x/3"}, runs.await(t, 3))
 			})
@@ -91,6 +97,7 @@ func TestF1_ChangedIDIsNoDuplicateOfAWithdrawnMessage(t *testing.T) {
 				require.NoError(t, withdraw(t.Context(), s))
 				broker.sendAndAwaitAcks(t, "x", "x/2")
 				pauseEnd(t, s)
+
 				time.Sleep(time.Minute)
 				require.Equal(t, []string{"x/2"}, runs.list())
 			})
@@ -108,10 +115,12 @@ func TestF1_ChangedIDDoesNotReplaceAStoredMessage(t *testing.T) {
 			}
 			return runs.handle(msg)
 		})
+
 		broker.sendAndAwaitAcks(t, "y/1", "x")
 		pauseBilling(t, s)
 		broker.sendAndAwaitAcks(t, "x/2", "x/3")
 		pauseEnd(t, s)
+
 		time.Sleep(5 * time.Minute)
 		require.ElementsMatch(t, []string{"y/1", "x", "x/2", "x/3"}, runs.list())
 	})
@@ -129,12 +138,15 @@ func TestF1_PossibleDuplicateIsHeldIfAMiddlewareFails(t *testing.T) {
 				return next(msg)
 			}
 		})
+
 		broker.sendAndAwaitAcks(t, "x")
 		pauseBilling(t, s)
 		broken.Store(true)
 		broker.Send("x/2")
+
 		time.Sleep(time.Minute)
 		require.Equal(t, 1, broker.Acks())
+
 		broken.Store(false)
 		pauseEnd(t, s)
 		require.Equal(t, []string{"x", "x/2"}, runs.await(t, 2))
@@ -159,6 +171,7 @@ func TestF1_IdempotencyKeyOfAStoredMessageFollowsTheMiddlewares(t *testing.T) {
 			})
 			r.AddConsumerHandler("billing", "orders", router.Configure(broker, cfg), runs.handle)
 		})
+
 		broker.sendAndAwaitAcks(t, "a")
 		pauseBilling(t, s)
 		broker.sendAndAwaitAcks(t, "b/1", "c/1", "d", "e/2")

@@ -26,6 +26,7 @@ func TestF1_HandlersOfEveryKindObeyAPause(t *testing.T) {
 		subscriber message.Subscriber
 		handle     message.NoPublishHandlerFunc
 	}
+
 	for name, add := range map[string]func(*testing.T, setup){
 		"leased": func(_ *testing.T, s setup) {
 			s.AddConsumerHandler("billing", "orders", router.Configure(s.subscriber, router.SubscriberConfig{Mode: router.Leased, EnableInbox: router.On}), s.handle)
@@ -51,31 +52,37 @@ func TestF1_HandlersOfEveryKindObeyAPause(t *testing.T) {
 			if name == "leased" && when == "held" {
 				continue // leased mode needs the inbox
 			}
+
 			t.Run(name+", "+when, func(t *testing.T) {
 				inMemory(t, func(t *testing.T, s stores) {
 					var runs pauseRuns
 					channel := gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
 					subscriber := router.Configure(channel, router.SubscriberConfig{EnableInbox: enable})
 					pauseBilling(t, s)
+
 					r := startPauseRouter(t, s, func(r *router.Router) {
 						r.AddConsumerHandler("shipping", "parcels", newPauseBroker(1), runs.handle)
 						if when != "stored, late" {
 							add(t, setup{r, subscriber, runs.handle})
 						}
 					})
+
 					if when == "stored, late" {
 						add(t, setup{r.Router, subscriber, runs.handle})
 						require.NoError(t, r.RunHandlers(t.Context()))
 					}
+
 					ids := pauseIDs(3)
 					for _, id := range ids {
 						msg, err := cqrs.JSONMarshaler{NewUUID: func() string { return id }}.Marshal(pauseOrder{id})
 						require.NoError(t, err)
 						require.NoError(t, channel.Publish("orders", msg))
 					}
+
 					time.Sleep(25 * time.Second)
 					require.Empty(t, runs.list())
 					require.Equal(t, when != "held", pauseStored(t, s).Waiting == 3)
+
 					pauseEnd(t, s)
 					time.Sleep(5 * time.Second)
 					require.ElementsMatch(t, ids, runs.list())
@@ -97,11 +104,13 @@ func TestF1_MessagesStoredDuringAPauseCanBeCanceledAndErased(t *testing.T) {
 		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 4 })
 		_, err := store.Cancel(t.Context(), "billing", "canceled")
 		require.NoError(t, err)
+
 		_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "erased"})
 		require.NoError(t, err)
 		broker.Send("canceled", "erased")
 		pauseAwait(t, "the redeliveries' acks", func() bool { return broker.Acks() == 6 })
 		require.EqualValues(t, 2, pauseStored(t, s).Waiting)
+
 		pauseEnd(t, s)
 		broker.Send("canceled", "erased", "c")
 		require.Equal(t, []string{"a", "b", "c"}, runs.await(t, 3))
@@ -121,10 +130,12 @@ func TestF1_RenamedConsumerSkipsItsDuplicatesAfterAPause(t *testing.T) {
 
 		_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "shop/billing"})
 		require.NoError(t, err)
+
 		startPauseRouterWith(t, router.Config{Inbox: s.inbox, Service: "shop"}, add)
 		broker.Send("a", "b")
 		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 3 })
 		require.Equal(t, []string{"a"}, runs.list())
+
 		_, err = s.inbox.Resume(t.Context(), "shop/billing")
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b"}, runs.await(t, 2))
@@ -160,6 +171,7 @@ func TestF1_HandlersContinueIfThePollFails(t *testing.T) {
 					return runs.handle(msg)
 				})
 			})
+
 			broker.Send(pauseIDs(40)...)
 			time.Sleep(11*time.Second + time.Millisecond) // 10 s of work, and at most 250 ms of waiting per 3 s
 			require.Len(t, runs.list(), 40)

@@ -31,14 +31,17 @@ func TestF1_PausedMessagesAreStoredAndKeepTheirOrder(t *testing.T) {
 		ids := pauseIDs(6)
 		pauseBilling(t, s)
 		orders.Send(ids[:4]...)
+
 		r := startPauseRouter(t, s, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", orders, billing.handle)
 			r.AddConsumerHandler("shipping", "parcels", parcels, shipping.handle)
 		})
+
 		pauseAwait(t, "the acks", func() bool { return orders.Acks() == 4 })
 		parcels.Send("parcel")
 		shipping.await(t, 1)
 		require.Empty(t, billing.list())
+
 		require.NoError(t, r.Ready(t.Context()))
 
 		pauseEnd(t, s)
@@ -58,6 +61,7 @@ func TestF1_RedeliveryOfAProcessedMessageIsAcked(t *testing.T) {
 		runs.await(t, 1)
 		pauseBilling(t, s)
 		broker.Send("a")
+
 		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 2 })
 		require.Zero(t, pauseStored(t, s))
 	})
@@ -80,6 +84,7 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 				broker := newPauseBroker(4)
 				ids := pauseIDs(4)
 				paused := make(chan struct{})
+
 				record := func(msg *message.Message) error {
 					assert.Equal(t, msg.UUID+"!", string(msg.Payload), "the middleware's change applies once")
 					if name != "inbox off" && name != "batch handler" {
@@ -87,24 +92,29 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 					}
 					return runs.handle(msg)
 				}
+
 				r := startPauseRouter(t, s, func(r *router.Router) {
 					r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 						return func(msg *message.Message) ([]*message.Message, error) {
 							<-paused
 							msg.Payload = append(msg.Payload, '!')
+
 							produced, err := next(msg)
 							if err == nil {
 								assert.Contains(t, runs.list(), msg.UUID, "the middleware saw a false success")
 							} else if assert.ErrorIs(t, err, inbox.ErrInterrupted) {
 								failures.Add(1)
 							}
+
 							return produced, err
 						}
 					})
+
 					if name != "batch handler" {
 						r.AddConsumerHandler("billing", "orders", router.Configure(broker, cfg), record)
 						return
 					}
+
 					r.AddBatchHandler("billing", "orders", broker, router.BatchConfig{MaxMessages: 4, Wait: time.Second},
 						func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
 							for _, msg := range batch {
@@ -113,13 +123,16 @@ func TestF1_DeliveryUnderWayDoesNotStartItsHandler(t *testing.T) {
 							return nil, err
 						})
 				})
+
 				broker.Send(ids...)
 				time.Sleep(time.Second)
 				pauseBilling(t, s)
 				time.Sleep(5 * time.Second)
 				close(paused)
+
 				time.Sleep(time.Minute)
 				require.Empty(t, runs.list())
+
 				if name == "inbox off" {
 					require.Zero(t, broker.Acks())
 					require.Equal(t, 4*4, broker.Nacks(), "one nack per half ack deadline")
@@ -163,6 +176,7 @@ func TestF1_OutdatedPausesAreReadInTheTransaction(t *testing.T) {
 			})
 			r.AddConsumerHandler("billing", "orders", broker, runs.handle)
 		})
+
 		broker.Send("a", "b")
 		pauseAwait(t, "the acks", func() bool { return broker.Acks() == 2 })
 		require.NotContains(t, runs.list(), "b")
@@ -185,9 +199,11 @@ func TestF1_PauseStopsImmediateRetries(t *testing.T) {
 				return errors.New("the payment service is down")
 			})
 		})
+
 		broker.Send("a")
 		time.Sleep(time.Minute)
 		require.Len(t, runs.list(), 1)
+
 		pauseEnd(t, s)
 		runs.await(t, 2)
 		require.Zero(t, pauseStored(t, s).Dead)
@@ -203,6 +219,7 @@ func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
 			})
 			require.NoError(t, err)
 		}
+
 		var runs pauseRuns
 		startPauseRouter(t, s, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", newPauseBroker(2), func(msg *message.Message) (err error) {
@@ -213,9 +230,11 @@ func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
 				return errors.Join(err, runs.handle(msg))
 			})
 		})
+
 		runs.await(t, 2)
 		pauseAwait(t, "the release", func() bool { return pauseStored(t, s) == inboxstore.Stored{Accepted: 3} })
 		require.Equal(t, ids[:2], runs.list())
+
 		pauseEnd(t, s)
 		require.Equal(t, ids, runs.await(t, len(ids)))
 	})
@@ -243,16 +262,19 @@ func TestF1_PauseNeedsNoQueryPerMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, s stores) {
 		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
 		s.inbox = remote
+
 		var runs pauseRuns
 		broker := newPauseBroker(4)
 		startPauseRouter(t, s, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "orders", broker, runs.handle)
 			r.AddConsumerHandler("shipping", "parcels", newPauseBroker(1), runs.handle)
 		})
+
 		for _, id := range pauseIDs(110) {
 			broker.Send(id)
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		require.Len(t, runs.list(), 110)
 		require.EqualValues(t, 6, remote.queries.Load(), "one at startup, and one per 2 s")
 	})
@@ -271,9 +293,11 @@ func TestF1_NoHandlerStartsWhilePausesCannotBeRead(t *testing.T) {
 		broker.Send("a")
 		time.Sleep(time.Minute)
 		remote.broken.Store(false)
+
 		time.Sleep(time.Minute)
 		require.Empty(t, runs.list())
 		require.Equal(t, 1, broker.Acks())
+
 		remote.paused.Store(false)
 		time.Sleep(5 * time.Second)
 		require.Equal(t, []string{"a"}, runs.list())
@@ -291,6 +315,7 @@ func TestF1_ShutdownDoesNotWaitForAHeldMessage(t *testing.T) {
 		broker.Send("a")
 		time.Sleep(time.Second)
 		began := time.Now()
+
 		r.stop()
 		require.Less(t, time.Since(began), time.Second, "on the fake clock")
 		require.Empty(t, runs.list())
@@ -304,12 +329,14 @@ func startPauseChain(t *testing.T, s stores, subscriber message.Subscriber, topi
 	require.NoError(t, err)
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	r.AddMiddleware(chain...)
 	r.AddNoPublisherHandler("billing", topic, subscriber, handle)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { assert.NoError(t, r.Run(ctx)) })
 	t.Cleanup(func() { cancel(); running.Wait() })
+
 	testutil.AwaitRunning(t, r, nil)
 }
 
@@ -325,8 +352,10 @@ func TestF1_ChainObeysAPause(t *testing.T) {
 		remote.paused.Store(true)
 		time.Sleep(5 * time.Second)
 		broker.Send("b", "c")
+
 		time.Sleep(time.Minute)
 		require.Equal(t, []string{"a"}, runs.list())
+
 		remote.paused.Store(false)
 		time.Sleep(5 * time.Second)
 		require.Equal(t, []string{"a", "b", "c"}, runs.list())
@@ -341,8 +370,10 @@ func TestF1_RoutertestDeliversAfterTheResume(t *testing.T) {
 		_, err := h.Inbox.Pause(t.Context(), inbox.Pause{Name: "billing"})
 		require.NoError(t, err)
 		require.NoError(t, h.Deliver("orders", message.NewMessage("a", nil), message.NewMessage("b", nil)))
+
 		require.NoError(t, h.Advance(time.Hour))
 		require.Empty(t, runs.list())
+
 		_, err = h.Inbox.Resume(t.Context(), "billing")
 		require.NoError(t, err)
 		require.NoError(t, h.Advance(0))
@@ -352,6 +383,7 @@ func TestF1_RoutertestDeliversAfterTheResume(t *testing.T) {
 
 func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
 	t.Parallel()
+
 	d := unmigrated(t, "sqlite")
 	s := storesOf(d)
 	broker := newPauseBroker(1)
@@ -364,6 +396,7 @@ func TestF7_RouterObeysPausesAfterTheMigration(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), d.DB, d.Dialect))
 	pauseBilling(t, storesOf(d))
 	broker.Send("b")
+
 	pauseAwait(t, "the acks", func() bool { return broker.Acks() == 2 })
 	require.Equal(t, []string{"a"}, runs.list())
 	require.Equal(t, 1, r.logged("consumer_pauses_unavailable"))

@@ -24,15 +24,18 @@ func TestF1_UnknownSubscriberGetsNoNacks(t *testing.T) {
 				broker := newPauseBroker(1)
 				ids := pauseIDs(3)
 				pauseBilling(t, s)
+
 				if subscriber := fake.SubscriberFunc(broker.Subscribe); name == "chain" {
 					startPauseChain(t, s, subscriber, "orders", middleware.RetryPolicy{}, runs.handle)
 				} else {
 					startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", "orders", subscriber, runs.handle) })
 				}
+
 				broker.Send(ids...)
 				time.Sleep(time.Minute)
 				require.Empty(t, runs.list())
 				require.Zero(t, broker.Nacks())
+
 				pauseEnd(t, s)
 				require.Equal(t, ids, runs.await(t, len(ids)))
 			})
@@ -51,13 +54,16 @@ func TestF1_ShutdownStoresAMessageThatANackWouldDiscard(t *testing.T) {
 						r.AddConsumerHandler("billing", "orders", router.Configure(pauseDiscarding{broker.Subscribe}, cfg), runs.handle)
 					})
 				}
+
 				pauseBilling(t, s)
 				r := start(cfg)
 				broker.Send("a")
 				time.Sleep(30 * time.Second)
+
 				r.stop()
 				require.Zero(t, broker.Nacks())
 				require.Equal(t, 1, r.logged("paused_message_stored_at_shutdown"))
+
 				pauseEnd(t, s)
 				start(router.SubscriberConfig{})
 				require.Equal(t, []string{"a"}, runs.await(t, 1))

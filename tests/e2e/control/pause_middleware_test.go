@@ -57,6 +57,7 @@ func TestF1_AdmittedDeliveryStartsWithinTheBound(t *testing.T) {
 			}), pauseInside(t, s, 2*time.Second))
 			r.AddConsumerHandler("billing", "orders", broker, runs.handle)
 		})
+
 		broker.Send("a", "b")
 		time.Sleep(time.Minute)
 		require.Equal(t, []string{"a"}, runs.list())
@@ -67,6 +68,7 @@ func TestF1_AdmittedDeliveryStartsWithinTheBound(t *testing.T) {
 func TestF1_StoppedMessageIsKeptWhateverAMiddlewareDoes(t *testing.T) {
 	poison, err := wmmiddleware.PoisonQueue(gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{}), "poison")
 	require.NoError(t, err)
+
 	for name, react := range map[string]message.HandlerMiddleware{
 		"swallow":   pauseOnError(func(*message.Message, error) error { return nil }),
 		"ack":       pauseOnError(func(msg *message.Message, _ error) error { msg.Ack(); return nil }),
@@ -95,9 +97,11 @@ func TestF1_StoppedMessageIsKeptWhateverAMiddlewareDoes(t *testing.T) {
 							return runs.handle(msg)
 						})
 					})
+
 					broker.Send("a")
 					time.Sleep(12 * time.Second)
 					require.Empty(t, runs.list())
+
 					pauseEnd(t, s)
 					time.Sleep(10 * time.Second)
 					require.Equal(t, []string{"a"}, runs.list())
@@ -114,6 +118,7 @@ func TestF1_HeldMessageStaysOutOfTheMiddlewaresDuringAnOutage(t *testing.T) {
 		remote := &pauseRemote{Memory: s.inbox.(*inboxstore.Memory)}
 		s.inbox = remote
 		remote.paused.Store(true)
+
 		var runs pauseRuns
 		var entered atomic.Int64
 		broker := newPauseBroker(1)
@@ -123,10 +128,12 @@ func TestF1_HeldMessageStaysOutOfTheMiddlewaresDuringAnOutage(t *testing.T) {
 			})
 			r.AddConsumerHandler("billing", "orders", router.Configure(broker, router.SubscriberConfig{EnableInbox: router.Off}), runs.handle)
 		})
+
 		broker.Send("a")
 		remote.broken.Store(true)
 		time.Sleep(20 * time.Second)
 		require.Zero(t, entered.Load())
+
 		remote.paused.Store(false)
 		remote.broken.Store(false)
 		runs.await(t, 1)

@@ -38,18 +38,22 @@ func newPauseQueue(t *testing.T, arguments amqp.Table) *pauseQueue {
 	q.cfg.Queue.Arguments = arguments
 	conn, err := amqp.Dial(url)
 	require.NoError(t, err)
+
 	q.channel, err = conn.Channel()
 	require.NoError(t, err)
 	_, err = q.channel.QueueDeclare(q.name, true, false, false, false, arguments)
 	require.NoError(t, err)
+
 	q.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: q.cfg}, nil)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		_, err := q.channel.QueueDelete(q.name, false, false, false)
 		assert.NoError(t, err)
 		assert.NoError(t, q.publisher.Close())
 		assert.NoError(t, conn.Close())
 	})
+
 	return q
 }
 
@@ -75,17 +79,21 @@ func (q *pauseQueue) state(t *testing.T) amqp.Queue {
 func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	d := databases.Fresh(t, "postgres")
 	q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
+
 	exec := func(statement string) time.Time {
 		_, err := d.ExecContext(t.Context(), statement)
 		require.NoError(t, err)
 		return time.Now()
 	}
+
 	count := func(query string) (n int64) {
 		require.NoError(t, d.QueryRowContext(t.Context(), query).Scan(&n))
 		return n
 	}
+
 	exec("CREATE TABLE charges (id text NOT NULL)")
 	var lastStart atomic.Pointer[time.Time]
 	replica := func() pauseRouter {
@@ -102,6 +110,7 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 			})
 		})
 	}
+
 	replicas := []pauseRouter{replica(), replica(), replica()}
 	q.send(t, pauseIDs(200)...)
 	sent := int64(200)
@@ -109,12 +118,14 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	var producer sync.WaitGroup
 	stopProducer := func() { done.Store(true); producer.Wait() }
 	defer stopProducer()
+
 	producer.Go(func() {
 		for ; !done.Load(); sent++ {
 			q.send(t, strconv.FormatInt(sent, 10))
 			time.Sleep(50 * time.Millisecond)
 		}
 	})
+
 	pauseAwait(t, "the first charges", func() bool { return count("SELECT count(*) FROM charges") > 20 })
 
 	// SQL bypasses the shortcut with which a process applies its own pause immediately.
@@ -123,16 +134,20 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 	replicas[0].stop()
 	replicas[0] = replica()
 	time.Sleep(2 * time.Second)
+
 	pauseAwait(t, "the consumers to be canceled", func() bool { return q.state(t).Consumers == 0 })
 	require.NotZero(t, q.state(t).Messages, "the backlog stays in the queue")
+
 	for _, r := range replicas {
 		require.NoError(t, r.Live())
 		require.NoError(t, r.Ready(t.Context()))
 	}
+
 	stopProducer()
 	require.Less(t, lastStart.Load().Sub(paused), 5*time.Second, "a handler started during the pause")
 
 	exec("DELETE FROM inbox_schema_pauses")
+
 	defer func() {
 		if t.Failed() {
 			t.Logf("sent %d, charged %d, queue %+v, inbox %+v", sent, count("SELECT count(DISTINCT id) FROM charges"), q.state(t), pauseStored(t, storesOf(d)))
@@ -141,11 +156,14 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 			}
 		}
 	}()
+
 	pauseAwait(t, "lost=0", func() bool { return count("SELECT count(DISTINCT id) FROM charges") == sent })
 	pauseAwait(t, "all replicas to consume", func() bool { return q.state(t).Consumers == 3 })
+
 	for _, r := range replicas {
 		r.stop()
 	}
+
 	require.Equal(t, sent, count("SELECT count(*) FROM charges"), "double=0")
 	require.Zero(t, pauseStored(t, storesOf(d)))
 	require.Zero(t, count("SELECT count(*) FROM inbox_failures"))
@@ -154,29 +172,35 @@ func TestF1_ThreeReplicasUnderLoad(t *testing.T) {
 func TestF1_SingleActiveConsumerKeepsItsOrder(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for name, enable := range map[string]router.Switch{"inbox on": router.On, "inbox off": router.Off} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			d := databases.Borrow(t, "postgres")
 			q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-single-active-consumer": true})
 			var runs pauseRuns
 			s := storesOf(d)
 			ids := pauseIDs(12)
+
 			for range 2 {
 				startPauseRouter(t, storesOf(d), func(r *router.Router) {
 					r.AddConsumerHandler("billing", q.name, router.Configure(q.subscriber(t, 1), router.SubscriberConfig{EnableInbox: enable}), runs.handle)
 				})
 			}
+
 			q.send(t, ids[:3]...)
 			runs.await(t, 3)
 			pauseBilling(t, s)
 			q.send(t, ids[3:]...)
+
 			if enable == router.On { // each replica stores one message
 				pauseAwait(t, "the consumers to be canceled", func() bool { return q.state(t).Consumers == 0 })
 				require.GreaterOrEqual(t, q.state(t).Messages, len(ids)-3-2)
 			} else {
 				pauseAwait(t, "a held message", func() bool { return q.state(t).Messages == len(ids)-3-1 })
 			}
+
 			require.Equal(t, ids[:3], runs.list())
 			pauseEnd(t, s)
 			require.Equal(t, ids, runs.await(t, len(ids)))
@@ -187,9 +211,11 @@ func TestF1_SingleActiveConsumerKeepsItsOrder(t *testing.T) {
 func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, name := range []string{"package rabbitmq", "watermill-amqp"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := storesOf(databases.Borrow(t, "postgres"))
 			q := newPauseQueue(t, amqp.Table{"x-message-ttl": int64(600_000)})
 			var subscriber message.Subscriber = q.subscriber(t, 2)
@@ -198,13 +224,16 @@ func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
 				subscriber, err = wmamqp.NewSubscriber(q.cfg, watermill.NopLogger{})
 				require.NoError(t, err)
 			}
+
 			var runs pauseRuns
 			ids := pauseIDs(10)
 			pauseBilling(t, s)
 			startPauseRouter(t, s, func(r *router.Router) { r.AddConsumerHandler("billing", q.name, subscriber, runs.handle) })
 			q.send(t, ids...)
+
 			pauseAwait(t, "the stored messages", func() bool { return pauseStored(t, s).Waiting == int64(len(ids)) })
 			require.Empty(t, runs.list())
+
 			pauseEnd(t, s)
 			require.ElementsMatch(t, ids, runs.await(t, len(ids)))
 		})
@@ -215,9 +244,11 @@ func TestF1_BacklogMovesToTheInboxIfTheSubscriberCannotStop(t *testing.T) {
 func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, inFlight := range []int{1, 2} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
+
 			s := storesOf(databases.Borrow(t, "postgres"))
 			q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 			q.cfg.Consume.NoRequeueOnNack = true
@@ -227,12 +258,15 @@ func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 			pauseBilling(t, s)
 			q.send(t, ids...)
 			startPauseChain(t, s, subscriber, q.name, middleware.RetryPolicy{Hold: 100 * time.Millisecond}, runs.handle)
+
 			pauseAwait(t, "the returned messages", func() bool {
 				state := q.state(t)
 				return state.Consumers == 0 && state.Messages == len(ids)
 			})
+
 			require.NoError(t, subscriber.Ping(t.Context()))
 			require.Empty(t, runs.list())
+
 			pauseEnd(t, s)
 			if got := runs.await(t, len(ids)); inFlight == 1 {
 				require.Equal(t, ids, got)
@@ -246,9 +280,11 @@ func TestF1_ChainReturnsAHeldMessageAndStopsConsuming(t *testing.T) {
 func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, inFlight := range []int{1, 3} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
+
 			s := storesOf(databases.Borrow(t, "postgres"))
 			q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(2)})
 			var conn atomic.Pointer[net.Conn]
@@ -257,34 +293,40 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 				conn.Store(&c)
 				return c, err
 			}}
+
 			var runs pauseRuns
 			ids := pauseIDs(60)
 			pauseBilling(t, s)
 			q.send(t, ids...)
+
 			r := startPauseRouter(t, s, func(r *router.Router) {
 				r.AddConsumerHandler("billing", q.name, q.subscriber(t, inFlight), func(msg *message.Message) error {
 					time.Sleep(50 * time.Millisecond) // keeps a backlog during the short pauses
 					return runs.handle(msg)
 				})
 			})
+
 			for range 3 { // more than the delivery limit
 				lost := conn.Load()
 				require.NoError(t, (*lost).Close())
 				pauseAwait(t, "the reconnect", func() bool { return conn.Load() != lost && r.Ready(t.Context()) == nil })
 				require.Equal(t, amqp.Queue{Name: q.name, Messages: len(ids)}, q.state(t))
 			}
+
 			for i := range 10 {
 				pauseEnd(t, s)
 				runs.await(t, min(len(runs.list())+1, len(ids)))
 				pauseBilling(t, s)
 				time.Sleep(time.Duration(i) * 40 * time.Millisecond)
 			}
+
 			pauseEnd(t, s)
 			if got := runs.await(t, len(ids)); inFlight == 1 {
 				require.Equal(t, ids, got)
 			} else {
 				require.ElementsMatch(t, ids, got)
 			}
+
 			require.NoError(t, r.Ready(t.Context()))
 		})
 	}
@@ -295,12 +337,15 @@ func TestF1_SubscriberSurvivesReconnectsAndShortPauses(t *testing.T) {
 func TestF1_SuspendingUnderLoadReturnsNoMessage(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	s := storesOf(databases.Borrow(t, "postgres"))
 	q := newPauseQueue(t, amqp.Table{"x-queue-type": "quorum"})
+
 	var batch []*message.Message
 	for _, id := range pauseIDs(600) {
 		batch = append(batch, message.NewMessage(id, nil))
 	}
+
 	require.NoError(t, q.publisher.Publish(q.name, batch...))
 	var runs, redelivered atomic.Int64
 	subscriber := q.subscriber(t, 8)
@@ -313,12 +358,14 @@ func TestF1_SuspendingUnderLoadReturnsNoMessage(t *testing.T) {
 			return nil
 		})
 	})
+
 	for i := range int64(3) {
 		pauseAwait(t, "some runs", func() bool { return runs.Load() > 100*i+50 })
 		pauseBilling(t, s)
 		pauseAwait(t, "the consumer to be canceled", func() bool { return q.state(t).Consumers == 0 })
 		pauseEnd(t, s)
 	}
+
 	pauseAwait(t, "lost=0", func() bool { return runs.Load() >= int64(len(batch)) })
 	require.Zero(t, redelivered.Load())
 }

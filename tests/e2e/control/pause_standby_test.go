@@ -20,12 +20,15 @@ import (
 func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, inFlight := range []int{1, 2} {
 		t.Run("in flight "+strconv.Itoa(inFlight), func(t *testing.T) {
 			t.Parallel()
+
 			q := newPauseQueue(t, amqp.Table{"x-queue-type": "classic", "x-single-active-consumer": true})
 			s := storesOf(databases.Borrow(t, "postgres"))
 			ids := pauseIDs(30)
+
 			var runs pauseRuns
 			start := func(consumer string) {
 				startPauseRouter(t, s, func(r *router.Router) {
@@ -35,6 +38,7 @@ func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 					})
 				})
 			}
+
 			start("billing")
 			start("standby") // is not paused, so it is certain to take over
 			unconfirmed, err := wmamqp.NewPublisher(q.cfg, watermill.NopLogger{})
@@ -47,10 +51,12 @@ func TestF1_ClassicQueueWithAStandbySurvivesAPause(t *testing.T) {
 					pauseBilling(t, s)
 				}
 			}
+
 			pauseAwait(t, "the standby to take over", func() bool { return q.state(t).Consumers == 1 })
 			for _, id := range ids[20:] {
 				require.NoError(t, unconfirmed.Publish(q.name, message.NewMessage(id, nil)))
 			}
+
 			pauseEnd(t, s)
 			require.ElementsMatch(t, ids, runs.await(t, len(ids)))
 		})

@@ -32,6 +32,7 @@ func TestF1_PausesAreStored(t *testing.T) {
 				require.NoError(t, err)
 				require.True(t, changed)
 			}
+
 			changed, err := store.Pause(ctx, inbox.Pause{Name: "billing", Reason: "again"})
 			require.NoError(t, err)
 			require.False(t, changed)
@@ -48,6 +49,7 @@ func TestF1_PausesAreStored(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, wasPaused, changed)
 			}
+
 			require.Equal(t, []string{"billing"}, pausedNames(t, store))
 		}
 	})
@@ -57,6 +59,7 @@ func TestF1_PauseFollowsItsTransaction(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		for _, outcome := range []error{errors.New("roll back"), nil} {
 			require.Empty(t, pausedNames(t, s.inbox))
+
 			require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 				if _, err := s.inbox.Pause(ctx, inbox.Pause{Name: "billing"}); err != nil {
 					return err
@@ -64,6 +67,7 @@ func TestF1_PauseFollowsItsTransaction(t *testing.T) {
 				return outcome
 			}), outcome)
 		}
+
 		require.Equal(t, []string{"billing"}, pausedNames(t, s.inbox))
 	})
 }

@@ -63,6 +63,7 @@ func TestF4_ChangingServiceRepeatsNoTick(t *testing.T) {
 		other := router.Recurring{Name: "job", Cron: "@yearly", Topic: "other"}
 		require.Zero(t, d.run("", job, d.current("job")))
 		require.Zero(t, d.run("other", other, d.current("other/job")))
+
 		d.outage()
 		require.Equal(t, 3, d.run("shop", job, d.current("shop/job")))
 		require.True(t, d.current("job")(), "an earlier release reads only this row after a rollback")
@@ -81,6 +82,7 @@ func TestF4_ChangedExpressionIsDetectedAfterAnOutage(t *testing.T) {
 		job := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs"}
 		d.run("", job, d.current("job"))
 		d.outage()
+
 		job.Cron = "0 0 1 jan *"
 		require.Equal(t, 1, d.run("", job, d.current("job")), "another spelling is not a change")
 
@@ -104,6 +106,7 @@ func TestF4_RollbackOfServiceAndExpressionRepeatsNoTick(t *testing.T) {
 		stop()
 		_, err := s.outbox.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Second, Dead: time.Hour})
 		require.NoError(t, err)
+
 		r.runFor(time.Minute, old)
 		require.Equal(t, "01:00 02:00 03:00", r.times("15:04"))
 	})
@@ -118,10 +121,12 @@ func TestF4_ServiceDoesNotAdvanceAScheduleWithOtherTimes(t *testing.T) {
 		stopEarly := r.start("shop", early)
 		time.Sleep(time.Minute)
 		defer r.start("store", late)()
+
 		time.Sleep(time.Hour)
 		stopEarly()
 		time.Sleep(3 * time.Hour)
 		defer r.start("shop", early)()
+
 		time.Sleep(time.Minute)
 		require.Contains(t, r.times("15:04"), "02:00")
 	})
@@ -134,6 +139,7 @@ func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 	elsewhere := daily
 	later.Cron = "0 2 * * *"
 	elsewhere.Location = time.FixedZone("", -3600)
+
 	for name, c := range map[string]struct {
 		service  string
 		schedule router.Recurring
@@ -143,15 +149,18 @@ func TestF4_ChangedScheduleDoesNotCatchUp(t *testing.T) {
 				r := newRecurringReplicas(t, s)
 				r.runFor(90*time.Minute, daily)
 				time.Sleep(810 * time.Minute)
+
 				for _, d := range []time.Duration{time.Second, 12 * time.Hour} { // a second start must not catch up either
 					stop := r.start(c.service, c.schedule)
 					time.Sleep(d)
 					stop()
 				}
+
 				if c.service == "" { // with other times and another name, the schedule could be another service's
 					time.Sleep(24 * time.Hour)
 					r.runFor(time.Second, daily) // a rollback
 				}
+
 				require.Equal(t, "1 01:00 2 02:00", r.times("2 15:04"))
 			})
 		})
@@ -172,6 +181,7 @@ func TestF4_ReplicasWithTwoExpressionsSendEachTickOnce(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		stopOld()
 		time.Sleep(40 * time.Minute)
+
 		r.runFor(time.Second, old) // the canary has not cost the old expression its missed ticks
 		require.Equal(t, "00:20 00:40 01:00 01:20 01:30 01:40 02:00 02:20", r.times("15:04"))
 		require.Equal(t, 1, r.log.Count("info", "recurring_expression_changed"), r.log)
@@ -192,9 +202,11 @@ func TestF4_ServicesWithTheSameTicksAreWarned(t *testing.T) {
 
 func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := databases.Fresh(t, engine)
 			require.NoError(t, migrate.BackTo(t.Context(), db.DB, db.Dialect, 3))
 			s := storesOf(db)
@@ -202,6 +214,7 @@ func TestF4_F7_TicksAreSentWithoutMigration4(t *testing.T) {
 			d.start("", router.Recurring{Name: "job", Cron: "* * * * * *", Topic: "jobs"})
 			awaitPublished(t, &d.broker, 1)
 			require.NoError(t, migrate.Up(t.Context(), db.DB, db.Dialect))
+
 			topicEventually(t, d.has("outbox_messages_recurring", "since IS NULL"))
 			require.Equal(t, 1, d.log.Count("error", "recurring_definitions_unavailable"), d.log)
 		})
@@ -213,10 +226,12 @@ func TestF4_DefinitionsAreFoundByIndex(t *testing.T) {
 		const table = "outbox_messages_recurring"
 		renameCostExec(t, d, `INSERT INTO `+table+` (schedule, name, cron, zone_hash, topic_hash, payload_hash)
 			SELECT i, i, '', '', '', '' FROM `+renameCostNumbers())
+
 		if d.Engine == "sqlite" {
 			renameCostRequireSearch(t, d, "recurring_definitions.sql", "definitions", "job")
 			return
 		}
+
 		before := renameCostRead(t, d, table)
 		s := storesOf(d)
 		r := recurringDeployments{newRecurringReplicas(t, s), s}

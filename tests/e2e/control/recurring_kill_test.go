@@ -27,23 +27,29 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 		recurringReplica(t, dsn)
 		return
 	}
+
 	testutil.Extended(t)
 	t.Parallel()
+
 	d := databases.Fresh(t, "postgres")
 	_, err := d.Exec("CREATE TABLE effects (tick timestamptz NOT NULL)") // without a key, to show duplicates
 	require.NoError(t, err)
+
 	effects := func() (ticks []time.Time) {
 		rows, err := d.Query("SELECT tick FROM effects ORDER BY tick")
 		require.NoError(t, err)
 		defer rows.Close()
+
 		for rows.Next() {
 			var tick time.Time
 			require.NoError(t, rows.Scan(&tick))
 			ticks = append(ticks, tick.UTC())
 		}
+
 		require.NoError(t, rows.Err())
 		return ticks
 	}
+
 	start := func() (kill func()) {
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), recurringReplicaDSN+"="+d.DSN)
@@ -52,17 +58,20 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 		_, err := cmd.StdinPipe()
 		require.NoError(t, err)
 		require.NoError(t, cmd.Start())
+
 		return func() {
 			require.NoError(t, cmd.Process.Kill())
 			require.EqualError(t, cmd.Wait(), "signal: killed")
 		}
 	}
+
 	kills := []func(){start(), start(), start()}
 	defer func() {
 		for _, kill := range kills {
 			kill()
 		}
 	}()
+
 	topicEventually(t, func() bool { return len(effects()) > 0 })
 
 	random := rand.New(rand.NewPCG(44, 3))
@@ -71,12 +80,14 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 		// Kill just after a tick, while it is being appended, published or handled.
 		tick := time.Now().Truncate(time.Second).Add(time.Second)
 		time.Sleep(time.Until(tick) + time.Duration(random.IntN(40_000))*time.Microsecond)
+
 		for _, i := range random.Perm(3)[:1+random.IntN(3)] {
 			kills[i]()
 			kills[i] = start()
 			killed++
 		}
 	}
+
 	end := time.Now().Truncate(time.Second)
 	var ticks []time.Time
 	topicEventually(t, func() bool {
@@ -86,17 +97,21 @@ func TestF4_KilledReplicasProduceOneEffectPerTick(t *testing.T) {
 		ticks = effects()
 		return !unfinished
 	})
+
 	for ticks[len(ticks)-1].After(end) { // later ticks may still be in progress
 		ticks = ticks[:len(ticks)-1]
 	}
+
 	recurringRequireEverySecond(t, ticks)
 	require.True(t, ticks[len(ticks)-1].Equal(end), "the last tick is missing")
+
 	t.Logf("%d ticks, %d kills", len(ticks), killed)
 }
 
 // recurringReplica runs a replica until it is killed or its parent exits.
 func recurringReplica(t *testing.T, dsn string) {
 	s := storesOf(databases.Open(t, "postgres", dsn))
+
 	// Publish waits for the ack, so a message survives a kill in the outbox.
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, watermill.NopLogger{})
 	r, err := router.New(router.Config{
@@ -104,6 +119,7 @@ func recurringReplica(t *testing.T, dsn string) {
 		Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
 	}, nil)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("count", "beats", broker, func(msg *message.Message) error {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		if err != nil {
@@ -113,7 +129,9 @@ func recurringReplica(t *testing.T, dsn string) {
 		_, err = tx.ExecContext(msg.Context(), "INSERT INTO effects SELECT $1 FROM pg_sleep(0.01)", tick)
 		return err
 	})
+
 	topicRun(t, r.Run)
+
 	// GoChannel drops messages until the handler has subscribed, so the forwarder starts later.
 	forwarder := topicForwarder(t, s.outbox, broker, outboxstore.ForwarderConfig{Lease: time.Second, Poll: 100 * time.Millisecond, DeleteForwarded: true})
 	testutil.AwaitRunning(t, r, nil)

@@ -90,20 +90,24 @@ func TestF4_ReplicasSendEachTickOnce(t *testing.T) {
 		r := newRecurringReplicas(t, s)
 		began := time.Now()
 		r.outbox = recurringFlaky{s.outbox, &atomic.Bool{}}
+
 		var stops []func()
 		for _, payload := range []string{"old", "old", "new"} {
 			stops = append(stops, r.start("", router.Recurring{
 				Name: " beat ", Cron: "* * * * * *", Topic: "beats", Payload: []byte(payload), Metadata: message.Metadata{"kind": "test"},
 			}))
 		}
+
 		awaitPublished(t, &r.broker, 3)
 		for _, stop := range stops {
 			stop()
 		}
+
 		_, err := topicForwarder(t, s.outbox, &r.broker, outboxstore.ForwarderConfig{}).RunOnce(t.Context())
 		require.NoError(t, err)
 		recurringRequireEverySecond(t, r.ticks())
 		require.True(t, r.ticks()[0].After(began), "a new schedule has no past ticks")
+
 		msg := r.broker.Messages()[0]
 		require.Contains(t, []string{"old", "new"}, string(msg.Payload))
 		require.Subset(t, msg.Metadata, message.Metadata{"kind": "test", "watermill-inbox-schedule": "beat"})
@@ -161,18 +165,22 @@ func TestF4_ServicesHaveSeparateProgress(t *testing.T) {
 			require.NoError(t, s.db.QueryRow("SELECT count(*) FROM outbox_messages_schedules").Scan(&n))
 			return n
 		}
+
 		yearly := router.Recurring{Name: "job", Cron: "@yearly", Topic: "jobs"}
 		stop := r.start("", yearly)
 		topicEventually(t, func() bool { return count() == 1 })
 		stop()
+
 		// Both services continue from the progress without a service name, which has missed a tick.
 		_, err := s.db.Exec("UPDATE outbox_messages_schedules SET done_until = " +
 			map[bool]string{true: "'2001-01-01'", false: "978307200000000"}[s.work.Dialect().Name == "postgres"])
 		require.NoError(t, err)
+
 		for _, service := range []string{"billing", "shipping"} {
 			yearly.Topic = service
 			r.start(service, yearly)
 		}
+
 		awaitPublished(t, &r.broker, 2)
 		require.Equal(t, "01-01 01-01", r.times("01-02"))
 		require.Equal(t, 3, count())
@@ -190,6 +198,7 @@ func TestF4_ConflictIsLoggedAndDoesNotBlockTheSchedule(t *testing.T) {
 		stop()
 		r.runFor(time.Second, schedule)
 		topicResume(t, s, "jobs")
+
 		r.runFor(time.Minute, schedule)
 		require.Equal(t, "00:01 00:02 00:03 00:04", r.times("15:04"))
 		require.Equal(t, 1, r.log.Count("info", "recurring_tick_conflict"), r.log)
@@ -215,8 +224,10 @@ func TestF4_InvalidSchedulesAreRejected(t *testing.T) {
 			_, err := router.New(router.Config{Outbox: s.outbox, Recurring: schedules}, nil)
 			require.ErrorContains(t, err, want)
 		}
+
 		_, err := router.New(router.Config{Inbox: s.inbox, Recurring: []router.Recurring{{Name: "a", Cron: "@daily", Topic: "a"}}}, nil)
 		require.ErrorContains(t, err, "Recurring is set, but Outbox is nil")
+
 		_, isTick := router.Tick(message.NewMessage("1", nil))
 		require.False(t, isTick)
 	})

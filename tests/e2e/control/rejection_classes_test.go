@@ -70,16 +70,19 @@ func (r *classRig) attempt(times int, result func() error) {
 	r.result = result
 	want := r.calls + times
 	deadline := time.Now().Add(time.Minute)
+
 	// A claim can start after the row, which only the next full scan then finds.
 	for r.calls < want && r.bad().State != inbox.StateDead {
 		require.True(r.o.t, time.Now().Before(deadline), "the message is not claimed")
 		r.o.add(outboxEnvelope(rand.Text())) // shows that the broker is available
 		forwarder, err := outboxstore.NewForwarder(r, r, r.config)
 		require.NoError(r.o.t, err)
+
 		func() {
 			defer func() { require.Contains(r.o.t, []any{nil, "bug"}, recover()) }()
 			_, err = forwarder.RunOnce(r.o.t.Context())
 		}()
+
 		require.NoError(r.o.t, err)
 	}
 }
@@ -157,6 +160,7 @@ func TestC6_FailuresWithoutAClassCountTowardTheLimit(t *testing.T) {
 			r.requireDeadAfter(2, isTooLarge)
 		})
 	})
+
 	t.Run("rebuilt by a wrapper", func(t *testing.T) {
 		inMemory(t, func(t *testing.T, s stores) {
 			r := newClassRig(t, s)
@@ -165,6 +169,7 @@ func TestC6_FailuresWithoutAClassCountTowardTheLimit(t *testing.T) {
 			r.requireDeadAfter(2, isTooLarge)
 		})
 	})
+
 	t.Run("reset and rejected by an earlier release", func(t *testing.T) {
 		onEngines(t, func(t *testing.T, s stores) {
 			r := newClassRig(t, s)

@@ -45,12 +45,14 @@ func renameCostRequireSearch(t *testing.T, d *harness.Database, file, name strin
 	rows, err := d.Query("EXPLAIN QUERY PLAN "+queries[name], args...)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	var plan string
 	for rows.Next() {
 		var step string
 		require.NoError(t, rows.Scan(new(int), new(int), new(int), &step))
 		plan += step + "\n"
 	}
+
 	require.NoError(t, rows.Err())
 	require.Contains(t, plan, "SEARCH")
 	require.NotRegexp(t, `SCAN (inbox|outbox|n\b)|TEMP B-TREE|recorded_at`, plan)
@@ -59,6 +61,7 @@ func renameCostRequireSearch(t *testing.T, d *harness.Database, file, name strin
 // renameCostDatabases runs a test on a new database of each engine, with one connection.
 func renameCostDatabases(t *testing.T, run func(*testing.T, *harness.Database)) {
 	t.Parallel()
+
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
@@ -84,20 +87,24 @@ func TestA6_NamingAConsumerDoesNotScanTheInbox(t *testing.T) {
 			require.NoError(t, err)
 			return kept
 		}
+
 		fill := func(consumer string) {
 			renameCostExec(t, d, `INSERT INTO inbox_messages (consumer, message_id) SELECT '`+consumer+`', i FROM `+renameCostNumbers())
 		}
+
 		check := func() {
 			if d.Engine == "sqlite" {
 				renameCostRequireSearch(t, d, "consumer.sql", "has_former", "shop/shared", "marker", "shared")
 				return
 			}
+
 			for _, former := range strings.Fields("purged old shared") {
 				before := renameCostRead(t, d, "inbox_messages")
 				name(former)
 				require.Less(t, renameCostRead(t, d, "inbox_messages")-before, 100, former)
 			}
 		}
+
 		require.False(t, name("shared"))
 		fill("old")
 		renameCostAnalyze(t, d, "inbox_messages")
@@ -105,10 +112,12 @@ func TestA6_NamingAConsumerDoesNotScanTheInbox(t *testing.T) {
 		check()
 		renameCostAnalyze(t, d, "inbox_messages")
 		check()
+
 		if d.Engine == "postgres" {
 			renameCostExec(t, d, `SET plan_cache_mode = force_generic_plan`)
 			check()
 		}
+
 		require.True(t, name("old"))
 		require.False(t, name("purged"))
 	})

@@ -25,14 +25,17 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 				r.AddConsumerHandler("shipping", "parcels", newPauseBroker(1), runs.handle)
 			})
 		}
+
 		_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: "billing", By: "alice", Reason: "the provider is down"})
 		require.NoError(t, err)
 		broker.Send("a")
 		r := start(router.Config{Service: "shop"})
+
 		pauseAwait(t, "the ack", func() bool { return broker.Acks() == 1 })
 		require.Empty(t, runs.list())
 		require.Equal(t, 1, r.logged("former_consumer_paused"))
 		require.Equal(t, []string{"billing", "shop/billing"}, pausedNames(t, s.inbox))
+
 		list, err := s.inbox.Pauses(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, []string{"alice", "the provider is down"}, []string{list[1].By, list[1].Reason})
@@ -40,6 +43,7 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 		changed, err := s.inbox.Resume(t.Context(), "shop/billing")
 		require.NoError(t, err)
 		require.True(t, changed)
+
 		runs.await(t, 1)
 		r.stop()
 
@@ -51,6 +55,7 @@ func TestF1_AddingServiceKeepsAPause(t *testing.T) {
 			runs.await(t, 2+i)
 			r.stop()
 		}
+
 		require.Equal(t, []string{"billing"}, pausedNames(t, s.inbox))
 	})
 }
@@ -63,6 +68,7 @@ func TestF1_AddingServiceKeepsAPauseDuringStartup(t *testing.T) {
 			channel := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 			require.NoError(t, channel.Publish("orders", message.NewMessage("a", nil)))
 			pauseBilling(t, s)
+
 			startPauseRouterWith(t, router.Config{Inbox: s.inbox, Service: "shop", EnableInbox: enabled}, func(r *router.Router) {
 				r.AddConsumerHandler("billing", "orders", channel, runs.handle)
 				for _, name := range pauseIDs(10) { // Watermill starts the handlers in random order
@@ -70,8 +76,10 @@ func TestF1_AddingServiceKeepsAPauseDuringStartup(t *testing.T) {
 					r.AddConsumerHandler(name, name, slow, runs.handle)
 				}
 			})
+
 			time.Sleep(time.Minute)
 			require.Empty(t, runs.list())
+
 			_, err := s.inbox.Resume(t.Context(), "shop/billing")
 			require.NoError(t, err)
 			runs.await(t, 1)

@@ -111,17 +111,20 @@ func TestF5_ErasureIncludesReusedRowsBeyondTheLimitOfFind(t *testing.T) {
 func TestF5_ErasureCountsMessagesWithAnUnknownTenant(t *testing.T) {
 	cancelOnStores(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
+
 		fromBroker := func(id string, confirmed bool) context.Context {
 			details := delivery.Details{UUID: id}
 			details.Broker = true
 			details.KeyConfirmed = confirmed
 			return delivery.WithStoreOptions(t.Context(), details)
 		}
+
 		retry := func(key inbox.Key, confirmed bool) {
 			_, _, err := f.store.Postpone(fromBroker(key.MessageID, confirmed), inbox.Postponed{Key: key, UUID: key.MessageID, Topic: "orders", Error: "open breaker"},
 				func(int) time.Duration { return time.Hour })
 			require.NoError(t, err)
 		}
+
 		retry(inbox.Key{Consumer: "billing", MessageID: "unknown"}, false)
 		retry(inbox.Key{Consumer: "audit", MessageID: "unknown"}, false)
 		require.NoError(t, f.store.Bury(fromBroker("dead", false), inbox.Dead{Consumer: "billing", MessageID: "dead", Topic: "orders", Error: "open breaker"}))

@@ -24,6 +24,7 @@ func storePaused(t *testing.T, s stores, mode string) (second func() inbox.Findi
 	pauseBilling(t, s)
 	a.awaitStored(2, ids[1:]...)
 	stop()
+
 	finder := s.inbox.(interface {
 		Find(context.Context, inbox.Lookup) ([]inbox.Finding, error)
 	})
@@ -44,6 +45,7 @@ func TestPausedBacklogIsNotBlocked(t *testing.T) {
 			assert.False(t, f.Blocked, state)
 			assert.NotContains(t, f.String(), "ordering key")
 		}
+
 		check("paused")
 		pauseEnd(t, s)
 		check("pending")
@@ -52,10 +54,12 @@ func TestPausedBacklogIsNotBlocked(t *testing.T) {
 		if !isSQL {
 			return
 		}
+
 		seq := second().Seq
 		row, err := store.ReadWaiting(t.Context(), seq)
 		require.NoError(t, err)
 		assert.Empty(t, row.LastError)
+
 		rows, err := store.ListWaiting(t.Context(), inboxstore.DeadFilter{Group: fingerprint.Empty})
 		require.NoError(t, err)
 		assert.Empty(t, rows, "a message that has not failed is in no error group")

@@ -28,10 +28,13 @@ func TestFindNamesBlockedAndPausedMessages(t *testing.T) {
 		f.accept("keyless", "", 0)
 		f.postpone("failed", "b")
 		f.accept("behind", "b", 0)
+
 		want := map[string]string{"first": "pending", "second": "blocked", "later": "scheduled", "keyless": "pending", "failed": "retrying", "behind": "blocked"}
 		requireStateNames(t, f.find, want)
+
 		f.cancel(t.Context(), "first", true, inbox.StateCanceled)
 		requireStateNames(t, f.find, map[string]string{"first": "canceled", "second": "pending"})
+
 		_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: f.consumer})
 		require.NoError(t, err)
 		requireStateNames(t, f.find, map[string]string{"second": "paused", "behind": "paused", "later": "scheduled", "failed": "retrying"})
@@ -39,6 +42,7 @@ func TestFindNamesBlockedAndPausedMessages(t *testing.T) {
 		o := newOutboxRig(t, s)
 		o.add(outboxKeyed("k", "first", "second")...)
 		requireStateNames(t, o.find, map[string]string{"first": "pending", "second": "blocked"})
+
 		_, err = s.outbox.Pause(t.Context(), inbox.Pause{Name: "ord*"})
 		require.NoError(t, err)
 		requireStateNames(t, o.find, map[string]string{"first": "paused", "second": "paused"})

@@ -28,9 +28,11 @@ func strictConfig(work *uow.UnitOfWork) router.Config {
 
 func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			d := databases.Fresh(t, engine)
 			dsn, grantNew := optionalRole(t, d)
 			for _, privilege := range []string{"SELECT", "INSERT", "UPDATE", "DELETE"} {
@@ -47,20 +49,25 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 				cfg.Strict = false
 				r, newErr := router.New(cfg, log)
 				require.NoError(t, newErr)
+
 				r.AddConsumerHandler("billing", "orders", historyBroker(t), func(*message.Message) error { return nil })
 				historyRun(t, r)()
 				require.True(t, log.Has("error", "event=startup_warnings", "control_tables_unusable"), log)
+
 				minor := slices.Index(tables, "inbox_schema_routers")
 				for _, table := range tables[minor:] {
 					require.NotContains(t, err.Error(), table, "a router works without the tables of migration 6 and later")
 				}
+
 				for _, table := range tables[4:minor] {
 					require.ErrorContains(t, err, table)
 					require.Equal(t, 1, log.Count("error", "event=control_tables_unusable", table), log)
 					require.GreaterOrEqual(t, strings.Count(err.Error(), table), 2, "the list and the causes name each table: %v", err)
 				}
+
 				grantNew(privilege)
 			}
+
 			r, err := router.New(strictConfig(optionalWork(t, d, dsn)), nil)
 			require.NoError(t, err)
 			historyRun(t, r)()
@@ -70,9 +77,11 @@ func TestStrictNeedsEveryPrivilegeOnTheControlTables(t *testing.T) {
 
 func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range []string{"postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			cfg := strictConfig(storesOf(databases.Borrow(t, engine)).work)
 			r, err := router.New(cfg, nil)
 			require.NoError(t, err)
@@ -80,23 +89,28 @@ func TestStrictKeepsAMessageWithAReusedID(t *testing.T) {
 			handled := make(chan string, 10)
 			r.AddConsumerHandler("billing", "orders", broker, func(msg *message.Message) error { handled <- string(msg.Payload); return nil })
 			stop := historyRun(t, r)
+
 			publish := func() {
 				for _, payload := range []string{"1", "2", "2", "1"} {
 					require.NoError(t, broker.Publish("orders", message.NewMessage("id", []byte(payload))))
 				}
 			}
+
 			publish()
 			store := cfg.Inbox.(*inboxstore.Store)
 			dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "shop/billing"})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)
+
 			_, err = store.ReplayDead(t.Context(), dead[0].Seq)
 			require.NoError(t, err)
 			require.Eventually(t, func() bool { return len(handled) == 2 }, time.Minute, 10*time.Millisecond)
+
 			publish()
 			stop()
 			require.Equal(t, []string{"1", "2"}, []string{<-handled, <-handled})
 			require.Empty(t, handled)
+
 			dead, err = store.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
 			require.Empty(t, dead)

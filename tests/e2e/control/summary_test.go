@@ -42,12 +42,14 @@ func summaryConsole(t *testing.T, s stores) *summary.Console {
 func summaryItems(t *testing.T, s stores, kind summary.Kind) (found []summary.Item) {
 	items, err := summaryConsole(t, s).Summary(t.Context(), nil)
 	require.NoError(t, err)
+
 	for _, item := range items {
 		require.NotEqual(t, summary.Incomplete, item.Kind, item.Text)
 		if item.Kind == kind {
 			found = append(found, item)
 		}
 	}
+
 	return found
 }
 
@@ -100,6 +102,7 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 					require.NoError(t, err)
 					return found.Groups
 				}
+
 				summaryAppend(t, s, "orders", "m", "")
 				var repaired atomic.Bool
 				summaryRun(t, summaryForwarder(t, s, func() error {
@@ -108,6 +111,7 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 					}
 					return failure
 				}))
+
 				topicEventually(t, func() bool {
 					all := groups(outboxstore.Filter{})
 					return len(all) == 1 && all[0].Last.After(all[0].First)
@@ -115,11 +119,14 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 
 				g := groups(outboxstore.Filter{Topic: "orders", Group: cause.Error(), Error: "partition"})[0]
 				require.Equal(t, []any{1, 1, "m", cause.Error()}, []any{g.Failing, g.Uncounted, g.MessageID, g.LastError})
+
 				for _, other := range []outboxstore.Filter{{Topic: "other"}, {Error: "other"}, {Group: "other"}, {Age: time.Hour}} {
 					require.Empty(t, groups(other), other)
 				}
+
 				want := summary.Item{Kind: summary.PublishFailing, Text: "Publishing is failing for at least 1 message", Outbox: true, Detail: cause.Error()}
 				require.Equal(t, []summary.Item{want}, summaryItems(t, s, summary.PublishFailing))
+
 				for _, path := range []string{"/failures", "/failures?from=1h"} {
 					page := summaryPage(t, s, path)
 					require.Contains(t, page, cause.Error(), path)
@@ -129,6 +136,7 @@ func TestE11_PublishErrorsAreReported(t *testing.T) {
 				repaired.Store(true)
 				topicEventually(t, func() bool { return len(groups(outboxstore.Filter{})) == 0 })
 				require.Empty(t, summaryItems(t, s, summary.PublishFailing))
+
 				_, err := store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour})
 				require.NoError(t, err)
 				require.Zero(t, outboxCount(t, s.db, "outbox_messages_errors"))
@@ -171,16 +179,19 @@ func TestE11_PauseIsNotABacklog(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			d := databases.Fresh(t, engine)
 			s := storesOf(d)
 			_, err := inboxstore.New(s.work).AcceptOwn(t.Context(), inboxstore.Envelope{
 				Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)},
 			})
 			require.NoError(t, err)
+
 			historyAge(t, s, "inbox_stored", 3, "due_at")
 			summaryAppend(t, s, "reports.daily", "plain", "")
 			summaryAppend(t, s, "reports.daily", "first", "key")
 			summaryAppend(t, s, "orders", "blocked", "key")
+
 			historyAge(t, s, "outbox_messages", 2, "due_at")
 			require.Equal(t, "outbox, billing", summaryItems(t, s, summary.OldBacklog)[0].Where())
 
@@ -188,17 +199,20 @@ func TestE11_PauseIsNotABacklog(t *testing.T) {
 			require.NoError(t, err)
 			_, err = s.outbox.Pause(t.Context(), inbox.Pause{Name: "reports.*"})
 			require.NoError(t, err)
+
 			for i, key := range []string{"", "other", "", "other"} {
 				if i == 2 { // without the indexes
 					require.NoError(t, migrate.BackTo(t.Context(), d.DB, d.Dialect, 4))
 					s = storesOf(d)
 				}
+
 				require.Empty(t, summaryItems(t, s, summary.OldBacklog), i)
 				require.NotContains(t, summaryPage(t, s, "/"), " alert", i)
 
 				summaryAppend(t, s, "orders", fmt.Sprint("late-", i), key)
 				historyAge(t, s, "outbox_messages", 1, "due_at")
 				require.Equal(t, []summary.Item{{Kind: summary.OldBacklog, Text: "Backlog up to 1 d old", Outbox: true}}, summaryItems(t, s, summary.OldBacklog), i)
+
 				_, err = s.db.Exec(`DELETE FROM outbox_messages WHERE message_id LIKE 'late-%'`)
 				require.NoError(t, err)
 			}
@@ -247,38 +261,45 @@ func TestE11_StoppedForwarderIsReported(t *testing.T) {
 
 func TestE11_ForwardersWriteHeartbeats(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		s := storesOf(databases.Fresh(t, "sqlite"))
 		publish := summaryBroker(func() error { return nil })
 		const oneLive = `Outbox</a></th>\s*<td[^>]*><span[^>]*>1 live`
+
 		kill := func(stop func()) {
 			stop()
 			historyAge(t, s, "inbox_schema_routers", 1, "seen_at")
 			require.Contains(t, summaryItems(t, s, summary.NoLiveProcess),
 				summary.Item{Kind: summary.NoLiveProcess, Text: "No live forwarder seen; last heartbeat 1 d ago", Outbox: true})
 		}
+
 		r, err := router.New(router.Config{Outbox: s.outbox, Publisher: publish}, testlog.New())
 		require.NoError(t, err)
 		stop := historyRun(t, r)
 		time.Sleep(10 * time.Second)
 		require.Regexp(t, oneLive, summaryPage(t, s, "/"))
+
 		kill(stop)
 
 		stop = summaryRun(t, summaryForwarder(t, s, publish))
 		time.Sleep(10 * time.Second)
 		require.Regexp(t, oneLive, summaryPage(t, s, "/"))
 		require.NotContains(t, summaryPage(t, s, "/"), "No live forwarder")
+
 		kill(stop)
 	})
 }
 
 func TestE11_TimeoutsBeforeTheHandlerAreReported(t *testing.T) {
 	t.Parallel()
+
 	synctest.Test(t, func(t *testing.T) {
 		s := storesOf(databases.Fresh(t, "sqlite"))
 		broker := historyBroker(t)
 		r, err := router.New(router.Config{Inbox: s.inbox, EnableInbox: router.On}, testlog.New())
 		require.NoError(t, err)
+
 		var slow atomic.Int64 // the number of deliveries that still wait too long
 		r.AddMiddleware(wmmiddleware.Timeout(time.Second), func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) ([]*message.Message, error) {
@@ -288,13 +309,16 @@ func TestE11_TimeoutsBeforeTheHandlerAreReported(t *testing.T) {
 				return next(msg)
 			}
 		})
+
 		r.AddConsumerHandler("billing", "orders", broker, func(*message.Message) error { return nil })
 		historyRun(t, r)
+
 		deliver := func(id string, timeouts int64) {
 			slow.Store(timeouts)
 			require.NoError(t, broker.Publish("orders", message.NewMessage(id, nil)))
 			time.Sleep(20 * time.Second)
 		}
+
 		deliver("once", 1)
 		require.Empty(t, summaryItems(t, s, summary.TimingOut))
 
@@ -328,16 +352,20 @@ func TestF5_EraseDeletesThePublishErrorOfADiscardedMessage(t *testing.T) {
 			historyAge(t, s, "outbox_messages", 1, "due_at")
 			_, _ = summaryForwarder(t, s, func() error { return err }).RunOnce(t.Context())
 		}
+
 		summaryAppend(t, s, "orders", "m", "")
 		fail(errors.New("no mailbox for ann@example.com"))
+
 		for range 6 {
 			fail(outboxstore.Rejected(errors.New("rejected")))
 		}
+
 		var seq int64
 		require.NoError(t, s.db.QueryRow(`SELECT seq FROM outbox_messages WHERE state = 'dead'`).Scan(&seq))
 		_, err := store.Discard(t.Context(), seq)
 		require.NoError(t, err)
 		require.Equal(t, 1, outboxCount(t, s.db, "outbox_messages_errors"))
+
 		_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "m"})
 		require.NoError(t, err)
 		require.Zero(t, outboxCount(t, s.db, "outbox_messages_errors"))

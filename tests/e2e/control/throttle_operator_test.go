@@ -44,10 +44,12 @@ func TestE11_ThrottledConsumerIsNotStuck(t *testing.T) {
 			f.exec(fmt.Sprintf("UPDATE inbox_stored_throttles SET limit_name = '%s', limited_at = %d, started_at = %d WHERE consumer = 'billing'",
 				limit, time.Now().Add(-ago).UnixMicro(), time.Now().Add(-90*time.Minute).UnixMicro()))
 		}
+
 		audit := f
 		audit.consumer = "audit"
 		audit.accept("stuck", "", 0)
 		f.bury("dead")
+
 		reach("rate", 0)
 		require.Empty(t, summaryItems(t, s, summary.Throttled), "billing has no pending message")
 
@@ -56,6 +58,7 @@ func TestE11_ThrottledConsumerIsNotStuck(t *testing.T) {
 		require.NoError(t, activity.NewRouters(s.work).Write(t.Context(), activity.Heartbeat{ID: "a", Consumers: []string{"billing"}}, false))
 		historyAge(t, s, "inbox_schema_routers", 1, "seen_at")
 		historyAge(t, s, "inbox_stored", 1, "due_at")
+
 		for _, want := range []summary.Item{
 			{Limit: "rate", Text: "Throttled by the total rate limit"},
 			{Limit: "tenant_rate", Text: "Throttled by a tenant’s rate limit"},
@@ -67,8 +70,10 @@ func TestE11_ThrottledConsumerIsNotStuck(t *testing.T) {
 			want.Consumers = []string{"billing"}
 			require.Equal(t, []summary.Item{want}, summaryItems(t, s, summary.Throttled))
 		}
+
 		require.Regexp(t, `(?s)total concurrency limit.*started 1 h ago.*billing</a> <span class="state">throttled<`, summaryPage(t, s, "/"))
 		require.Equal(t, []string{"audit"}, summaryItems(t, s, summary.OldBacklog)[0].Consumers)
+
 		for _, kind := range []summary.Kind{summary.Dead, summary.Retrying, summary.NoLiveProcess} {
 			require.Len(t, summaryItems(t, s, kind), 1, kind)
 		}
@@ -102,6 +107,7 @@ func TestEraseRemovesATenantFromTheThrottleTables(t *testing.T) {
 			require.Equal(t, step.left, f.count("inbox_stored_rates WHERE tenant_id = 'acme'"), step)
 			require.Equal(t, step.left, f.count("inbox_stored_throttles WHERE last_tenant = 'acme'"), step)
 		}
+
 		require.Equal(t, 1, f.count("inbox_stored_rates"))
 		require.Equal(t, 1, f.count("inbox_stored_throttles WHERE last_tenant = 'Acme'"))
 		require.Equal(t, 3, f.count("inbox_stored_throttles WHERE used = 2"), "the total rates remain")
@@ -110,6 +116,7 @@ func TestEraseRemovesATenantFromTheThrottleTables(t *testing.T) {
 			_, err := f.store.Erase(ctx, inbox.Erasure{Tenant: "Acme"})
 			return err
 		}))
+
 		require.Zero(t, f.count("inbox_stored_rates"))
 	})
 }
@@ -119,6 +126,7 @@ func TestEraseWaitsForAThrottledClaim(t *testing.T) {
 		if s.work.Dialect().Name == dialect.SQLite.Name {
 			return // it has one writer
 		}
+
 		f := throttledFixture(t, s)
 		claim, err := s.db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
@@ -134,6 +142,7 @@ func TestEraseWaitsForAThrottledClaim(t *testing.T) {
 			_, err := f.store.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
 			erased <- err
 		}()
+
 		_, err = claim.Exec("UPDATE inbox_stored_rates SET used = 2 WHERE consumer = 'mailing' AND tenant_id = 'acme'")
 		require.NoError(t, err)
 		require.NoError(t, claim.Commit())

@@ -106,6 +106,7 @@ func TestF2_RunOnceSkipsPausedTopics(t *testing.T) {
 	onAllStores(t, func(t *testing.T, s stores) {
 		topicAppend(t, s, "orders.eu", "", topicIDs("order", 30)...)
 		topicPause(t, s, "orders.*")
+
 		for i, source := range []outboxstore.Source{s.outbox, &topicOpaque{Source: s.outbox}} {
 			topicAppend(t, s, "mail", "", fmt.Sprint(i))
 			broker := &fake.Publisher{}
@@ -113,9 +114,11 @@ func TestF2_RunOnceSkipsPausedTopics(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []string{fmt.Sprint(i)}, broker.IDs(), "the first claim must pass the paused backlog")
 		}
+
 		f := topicForwarder(t, &topicOpaque{Source: s.outbox}, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 		topicAppend(t, s, "mail", "", "last")
 		topicPause(t, s, "*")
+
 		for _, step := range []struct {
 			published int
 			resume    string
@@ -137,27 +140,33 @@ func TestF2_ClaimedRowsAreReleasedWithoutAnAttempt(t *testing.T) {
 		publishing := make(chan struct{})
 		proceed := make(chan struct{})
 		log := testlog.New()
+
 		var calls atomic.Int32
 		broker := &fake.Publisher{Before: func(*message.Message) error {
 			if calls.Add(1) > 1 {
 				return nil
 			}
+
 			close(publishing)
 			select {
 			case <-proceed:
 			case <-t.Context().Done():
 			}
+
 			return outboxstore.Rejected(errors.New("rejected")) // releases the rest of the key again
 		}}
+
 		stop := topicRun(t, topicForwarder(t, s.outbox, broker, outboxstore.ForwarderConfig{
 			Workers: 1, Poll: time.Hour, MinRetry: time.Hour, MaxRetry: time.Hour, MaxRejections: 1, Logger: log,
 		}).Run)
 		<-publishing
 		topicPause(t, s, "orders")
 		topicEventually(t, func() bool { return len(topicPending(t, s)) == 3 })
+
 		for _, row := range topicPending(t, s) {
 			require.Zero(t, row.Attempt+row.Rejections, row.Envelope.Message.UUID)
 		}
+
 		close(proceed)
 		topicAppend(t, s, "mail", "", "other")
 		awaitPublished(t, broker, 1)
@@ -185,12 +194,14 @@ type topicRemote struct {
 func (r *topicRemote) Pauses(context.Context) ([]inbox.Pause, error) {
 	r.queries.Add(1)
 	time.Sleep(r.latency)
+
 	switch {
 	case r.failing.Load():
 		return nil, errors.New("connection refused")
 	case r.paused.Load():
 		return []inbox.Pause{{Name: "orders"}}, nil
 	}
+
 	return nil, nil
 }
 
@@ -201,17 +212,20 @@ func TestF2_PauseAndResumeTakeEffectWithinFiveSeconds(t *testing.T) {
 				const total = 600
 				topicAppend(t, s, "orders", "", topicIDs("order", total)...)
 				source := &topicRemote{Source: s.outbox}
+
 				broker := &fake.Publisher{Before: func(*message.Message) error { time.Sleep(30 * time.Millisecond); return nil }}
 				var publisher message.Publisher = broker
 				if name == "groups" {
 					publisher = topicGroupBroker{broker}
 				}
+
 				topicRun(t, topicForwarder(t, source, publisher, outboxstore.ForwarderConfig{Workers: 1, Poll: time.Hour, Batch: 400}).Run)
 				time.Sleep(time.Second)
 				source.paused.Store(true)
 				source.failing.Store(name == "unreadable")
 				time.Sleep(5 * time.Second)
 				published := broker.Count()
+
 				time.Sleep(time.Minute)
 				require.Len(t, broker.Messages(), published)
 				require.Len(t, topicPending(t, s), total-published)
@@ -220,6 +234,7 @@ func TestF2_PauseAndResumeTakeEffectWithinFiveSeconds(t *testing.T) {
 				source.failing.Store(false)
 				time.Sleep(5*time.Second + 50*time.Millisecond)
 				require.Greater(t, broker.Count(), published)
+
 				awaitPublished(t, broker, total)
 				require.ElementsMatch(t, topicIDs("order", total), broker.IDs())
 				require.Less(t, source.queries.Load(), int32(total/5))
@@ -244,20 +259,24 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 		broker := &fake.Publisher{}
 		reader := sdkmetric.NewManualReader()
 		topicPause(t, s, "orders.eu")
+
 		for _, topic := range []string{"orders.eu", "orders.us", "mail"} {
 			topicAppend(t, s, topic, "", topic)
 		}
+
 		r, err := router.New(router.Config{
 			Outbox: s.outbox, Publisher: broker, Routes: []router.Route{{Topics: []string{"orders.*"}, Publisher: broker}},
 			MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader)),
 		}, nil)
 		require.NoError(t, err)
+
 		stop := topicRun(t, r.Run)
 		time.Sleep(time.Minute)
 		require.ElementsMatch(t, []string{"orders.us", "mail"}, broker.IDs())
 
 		var data metricdata.ResourceMetrics
 		require.NoError(t, reader.Collect(t.Context(), &data))
+
 		paused := map[string]int64{}
 		for _, m := range data.ScopeMetrics[0].Metrics {
 			if m.Name == "watermill_inbox.outbox.paused" {
@@ -267,6 +286,7 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 				}
 			}
 		}
+
 		require.Equal(t, map[string]int64{"orders.eu": 1}, paused)
 		began := time.Now() // the clock is fake
 		stop()
@@ -276,6 +296,7 @@ func TestF2_RoutesObeyPausesAndTheGaugeShowsThem(t *testing.T) {
 
 func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	t.Parallel()
+
 	d := unmigrated(t, "sqlite")
 	s := storesOf(d)
 	broker := &fake.Publisher{}
@@ -284,6 +305,7 @@ func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 		Outbox: s.outbox, Publisher: broker, Recurring: []router.Recurring{{Name: "beat", Cron: "* * * * * *", Topic: "beats"}},
 	}, log)
 	require.NoError(t, err)
+
 	topicRun(t, r.Run)
 	topicAppend(t, s, "orders", "", "before")
 	awaitPublished(t, broker, 1)
@@ -293,6 +315,7 @@ func TestF7_ForwarderAndSchedulesWithoutTheMigration(t *testing.T) {
 	topicPause(t, s, "orders")
 	topicAppend(t, s, "orders", "", "after")
 	awaitPublished(t, broker, 2)
+
 	_, isTick := router.Tick(broker.Messages()[1])
 	require.True(t, isTick)
 	require.NotContains(t, broker.IDs(), "after")

@@ -77,6 +77,7 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 	for _, d := range []database{postgres, sqlite, mysql} {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			r := newReport(t, d)
 			for _, c := range conditions {
 				// MySQL takes statistics when it creates a table.
@@ -88,11 +89,13 @@ func TestC3_EveryStatementCostsOnlyItsJob(t *testing.T) {
 					r.runOn(t, on, c.name, func(f *fixture) { measure(f, c, r) })
 				}
 			}
+
 			if d.name == postgres.name {
 				for _, c := range cheapScans {
 					r.run(t, c.name, func(f *fixture) { planAtEachSize(f, c, r) })
 				}
 			}
+
 			r.run(t, "without_indexes", withoutIndexes)
 		})
 	}

@@ -74,11 +74,14 @@ func migrated(t *testing.T, db *sql.DB, d dialect.Dialect) *sql.DB {
 func openPostgres(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error)) {
 	db := migrated(t, must(sql.Open("pgx", dsn)), dialect.Postgres)
 	must(db.Exec("SET synchronous_commit = off; SET plan_cache_mode = force_generic_plan"))
+
 	for _, table := range tables {
 		must(db.Exec("ALTER TABLE " + table + " SET (autovacuum_enabled = false)"))
 	}
+
 	var relations string
 	check(db.QueryRow("SELECT array_agg(oid)::text FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'i')").Scan(&relations))
+
 	query := "SELECT sum(pg_stat_get_xact_tuples_returned(r))::bigint, sum(pg_stat_get_xact_blocks_fetched(r))::bigint FROM unnest('" + relations + "'::oid[]) AS r"
 	return db, func(tx *sql.Tx) (c cost, err error) {
 		err = tx.QueryRow(query).Scan(&c.rows, &c.buffers)
@@ -93,22 +96,26 @@ func openMySQL(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error)) 
 	for _, table := range append([]string{"outbox_messages_ids"}, tables...) {
 		must(db.Exec("ALTER TABLE " + table + " STATS_AUTO_RECALC = 0"))
 	}
+
 	return db, func(tx *sql.Tx) (c cost, err error) {
 		rows, err := tx.Query("SHOW SESSION STATUS LIKE 'Handler%'")
 		if err != nil {
 			return c, err
 		}
 		defer rows.Close()
+
 		for rows.Next() {
 			var name string
 			var n int64
 			if err := rows.Scan(&name, &n); err != nil {
 				return c, err
 			}
+
 			if strings.HasPrefix(name, "Handler_read") || name == "Handler_icp_attempts" {
 				c.rows += n
 			}
 		}
+
 		return c, rows.Err()
 	}
 }
@@ -145,6 +152,7 @@ func openSQLite(t *testing.T, dsn string) (*sql.DB, func(*sql.Tx) (cost, error))
 	counter := new(sqliteCounter)
 	tls := libc.NewTLS()
 	t.Cleanup(tls.Close)
+
 	return db, func(tx *sql.Tx) (cost, error) {
 		conn := reflect.ValueOf(tx).Elem().FieldByName("dc").Elem().FieldByName("ci").Elem()
 		handle := uintptr(conn.Elem().FieldByName("db").Uint())

@@ -95,6 +95,7 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 	topic := quote(o.topic)
 	due := f.time(k.due)
 	finished := k.state == "done" || k.state == "dead"
+
 	add := func(table string, columns map[string]string) {
 		var names, values []string
 		for name, value := range columns {
@@ -111,34 +112,40 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			"topic": topic, "message_id": id, "idempotency_key": key, "payload": "payload", "metadata": "'{}'", "due_at": due,
 			"ordering_key": cmp.Or(strings.ReplaceAll(k.orderingKey, "KEY", quote(prefix)), "NULL"), "state": quote(cmp.Or(map[string]string{"open": box.open, "done": box.done}[k.state], k.state)),
 		}
+
 		switch {
 		case box.name == "inbox" && k.retryQueue:
 			row["consumer"] = quote(retryQueue(o.consumer))
 		case box.name == "inbox":
 			row["consumer"] = consumer
 		}
+
 		if finished {
 			row["finished_at"] = due
 		}
 		if k.state == "leased" {
 			row["lease_owner"], row["receipt"], row["lease_until"] = "'other'", "'token'", f.time(k.leaseEnd)
 		}
+
 		if k.failed {
 			row["last_error"] = "'status 503'"
 			row["attempt"] = "1"
 			row["rejections"] = "1"
 		}
+
 		last := f.lastSeq(box.table)
 		if f.name == mysql.name {
 			block := must(must(f.db.Exec("INSERT INTO " + box.table + "_numbers () VALUES ()")).LastInsertId())
 			row["seq"], row["lane"] = fmt.Sprintf("%d + i", block<<20), row["ordering_key"]
 		}
+
 		add(box.table, row)
 		added := fmt.Sprintf("FROM %s WHERE seq > %d", box.table, last)
 		if f.name == mysql.name && box.name == "outbox" {
 			f.exec("INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq " + added +
 				" UNION ALL SELECT CONCAT('k', 0x00, idempotency_key), seq " + added)
 		}
+
 		if k.marked && box.name == "outbox" && !f.reverted { // the purge sweeps counts as it sweeps marks
 			f.exec("INSERT INTO outbox_messages_unclassified (seq, failures) SELECT seq, 1 " + added)
 		}
@@ -148,6 +155,7 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 		if k.marked {
 			f.exec("INSERT INTO " + box.table + "_marks (seq, canceled_at) SELECT seq, finished_at " + added)
 		}
+
 		if k.failed {
 			add("inbox_schema_attempts", map[string]string{
 				"box": quote(box.name), "name": box.owner, "message_id": id, "failed_at": f.failedAt(k), "attempt": "1", "tenant_id": "''", "error_text": "'status 503'",
@@ -160,23 +168,27 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			"consumer": consumer, "message_id": id, "topic": topic, "attempts": "1", "last_error": "'status 503'", "first_failed_at": f.failedAt(k), "last_failed_at": f.failedAt(k),
 		})
 	}
+
 	if k.state != "dead" && !k.retryQueue {
 		row := map[string]string{"consumer": consumer, "message_id": id, "idempotency_key": key, "state": "'a'", "recorded_at": f.time(past)}
 		if finished {
 			row["state"] = "'p'"
 			row["recorded_at"] = due
 		}
+
 		add("inbox_messages", row)
 		if f.name == mysql.name {
 			add("inbox_messages", map[string]string{"consumer": consumer, "message_id": "CONCAT(0x00, 0x00, " + key + ")", "state": "'k'", "owner": id})
 		}
 	}
+
 	if k.name == "processed" { // the tables that hold no messages grow too
 		for _, box := range []string{"'inbox'", "'outbox'"} {
 			add("inbox_schema_activity", map[string]string{
 				"box": box, "name": consumer, "minutes": "1", "minute_at": f.time("-7200 - i * 60"), "active_at": f.time("-7200 - i * 60"), "processed": "1", "failed": "0", "dead": "0",
 			})
 		}
+
 		add("outbox_messages_schedules", map[string]string{"name": id, "done_until": due})
 		add("outbox_messages_recurring", map[string]string{"schedule": id, "name": id, "cron": "'@daily'", "zone_hash": "''", "topic_hash": "''", "payload_hash": "''"})
 	}
@@ -195,10 +207,12 @@ func (f *fixture) createNumbers(n int) {
 	if f.name == postgres.name {
 		binary = "bytea"
 	}
+
 	rows := make([]string, n)
 	for i := range rows {
 		rows[i] = fmt.Sprintf("(%d, '%020[1]d', '{}')", i+1)
 	}
+
 	f.exec("CREATE TABLE numbers (i integer PRIMARY KEY, padded varchar(20), payload " + binary + ")")
 	f.exec("INSERT INTO numbers VALUES " + strings.Join(rows, ", "))
 }

@@ -51,6 +51,7 @@ func newFixture(t *testing.T, d database) *fixture {
 	f.meter = &meter{Beginner: uow.SQL(db), count: count, limits: limits, costs: costs{}}
 	f.work = uow.New(f.meter, withLabels)
 	f.createNumbers(large)
+
 	return f
 }
 
@@ -66,19 +67,23 @@ type operation struct {
 func (f *fixture) run(operations []operation) costs {
 	f.in, f.out = inboxstore.New(f.work), outboxstore.New(f.work)
 	f.queues = outboxstore.NewQueue(f.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: subject.consumer})
+
 	for _, o := range operations {
 		func() {
 			ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 			defer cancel()
+
 			f.meter.start(o.name, cancel)
 			defer func() {
 				if failure := recover(); failure != nil {
 					f.t.Errorf("%s: %s", o.name, strings.ReplaceAll(fmt.Sprint(failure), "\n", "; "))
 				}
 			}()
+
 			o.run(ctx, f)
 		}()
 	}
+
 	return f.meter.take()
 }
 
@@ -105,6 +110,7 @@ func (f *fixture) statement(ctx context.Context, statement string, args ...any) 
 	if f.features[file] == nil {
 		f.features[file] = optional.New(f.work, file)
 	}
+
 	check(f.features[file].Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if !tx.Has(name) {
 			return nil

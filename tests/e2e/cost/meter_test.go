@@ -34,6 +34,7 @@ func labeled(d dialect.Dialect) (_ dialect.Dialect, statements []string) {
 			statements = append(statements, file+" "+name)
 		}
 	}
+
 	d.SQL = files
 	slices.Sort(statements)
 	return d, statements
@@ -86,9 +87,11 @@ func (m *meter) take() costs {
 func (m *meter) record(statement string, c cost) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if c.rows >= runaway {
 		m.abort()
 	}
+
 	if u := (use{statement, m.operation}); u.operation != "" {
 		if statement == "fence.sql fence_one_restoring" { // it replaces fence_one in small tables, so the two are compared
 			m.costs[u] = cost{}
@@ -112,10 +115,12 @@ func (m *meter) Look(ctx context.Context, query string, args ...any) (uow.Rows, 
 	if err != nil {
 		return nil, err
 	}
+
 	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		return nil, errors.Join(err, conn.Rollback(ctx))
 	}
+
 	return &closingRows{Rows: rows, closed: sync.OnceValue(func() error { return conn.Commit(ctx) })}, nil
 }
 
@@ -139,9 +144,11 @@ func (c *meteredConn) next(statement string) {
 			return
 		}
 	}
+
 	if c.current != "" {
 		c.meter.record(c.current, cost{now.rows - c.before.rows, now.buffers - c.before.buffers})
 	}
+
 	c.current = statement
 	c.before = now
 }
@@ -153,16 +160,19 @@ func (c *meteredConn) prepare(query string, args []any) (string, []any) {
 	} else if strings.HasPrefix(query, "EXPLAIN ") { // optional.Table.Check has no SQL file
 		c.next("privilege check")
 	}
+
 	limits := c.meter.limits[strings.TrimSuffix(c.current, sqlrun.IndexedSuffix)]
 	if limits == nil {
 		return query, args
 	}
+
 	args = slices.Clone(args)
 	for i, arg := range args {
 		if n, ok := arg.(int); ok && slices.Contains(limits, n) {
 			args[i] = loweredLimit
 		}
 	}
+
 	return lowerLimits(c.current, query, limits), args
 }
 
@@ -175,12 +185,14 @@ func lowerLimits(statement, query string, limits []int) string {
 	if cached, ok := lowered.Load(key); ok {
 		return cached.(string)
 	}
+
 	query = number.ReplaceAllStringFunc(query, func(text string) string {
 		if n, _ := strconv.Atoi(text); slices.Contains(limits, n) {
 			return strconv.Itoa(loweredLimit)
 		}
 		return text
 	})
+
 	lowered.Store(key, query)
 	return query
 }

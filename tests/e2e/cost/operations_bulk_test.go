@@ -13,19 +13,23 @@ var bulkOperations = []operation{
 		ids := []string{e.Message.UUID}
 		must(f.in.AcceptOwn(ctx, e))
 		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) { f.postpone(ctx, keys[0], "") })
+
 		for _, orderingKey := range []string{"", f.id()} {
 			key := f.key()
 			f.postpone(ctx, key, orderingKey) // a direct call confirms the idempotency key
 			ids = append(ids, key.MessageID)
 		}
+
 		seqs := func(state inbox.State) (seqs []int64) {
 			for _, id := range ids {
 				seqs = append(seqs, f.seq(ctx, id, state))
 			}
 			return seqs
 		}
+
 		equal(len(ids), must(f.in.GiveUp(ctx, seqs(inbox.StateWaiting)...)).Changed)
 		equal(len(ids), must(f.in.ReplayDead(ctx, seqs(inbox.StateDead)...)).Changed)
+
 		for _, id := range ids {
 			equal(true, must(f.in.Cancel(ctx, subject.consumer, id)).InTime)
 		}

@@ -24,19 +24,23 @@ var inboxOperations = []operation{
 		plain := inbox.Key{Consumer: subject.consumer, MessageID: f.id()}
 		sameKey := keyed
 		sameKey.MessageID = f.id()
+
 		f.transaction(ctx, func(ctx context.Context) {
 			for _, key := range []inbox.Key{keyed, plain} {
 				equal(inbox.Fresh, must(f.in.TryBegin(ctx, key)))
 				equal(inbox.Duplicate, must(f.in.TryBegin(ctx, key)))
 			}
+
 			equal(inbox.Duplicate, must(f.in.TryBegin(ctx, sameKey)))
 			equal(inbox.Duplicate, must(f.in.TryBeginBatch(ctx, []inbox.Key{sameKey, plain, f.key()}))[0])
 			equal(inbox.Duplicate, must(f.in.TryBeginBatch(ctx, []inbox.Key{plain, {Consumer: subject.consumer, MessageID: f.id()}}))[0])
+
 			if _, end, err := f.in.TryBeginShared(ctx, []inbox.Key{f.key(), f.key()}); !errors.Is(err, errors.ErrUnsupported) {
 				check(err)
 				check(end(ctx))
 			}
 		})
+
 		equal(true, must(f.in.Seen(ctx, keyed)))
 		equal(false, must(f.in.Abandon(ctx, plain)))
 	}},
@@ -51,6 +55,7 @@ var inboxOperations = []operation{
 		key := f.key()
 		f.exec("INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until) VALUES (" +
 			quote(key.Consumer) + ", " + quote(key.MessageID) + ", 'l', 'expired', " + f.time("-60") + ")")
+
 		f.transaction(ctx, func(ctx context.Context) {
 			take := func(want inbox.Outcome) inbox.Lease {
 				outcome, lease, err := f.in.TakeLease(ctx, key, time.Hour)
@@ -58,6 +63,7 @@ var inboxOperations = []operation{
 				equal(want, outcome)
 				return lease
 			}
+
 			check(f.in.ReleaseLease(ctx, key, take(inbox.Fresh)))
 			lease := take(inbox.Fresh)
 			take(inbox.InFlight)
@@ -70,13 +76,16 @@ var inboxOperations = []operation{
 		for range 2 {
 			must(f.in.Fail(ctx, failure))
 		}
+
 		must(f.in.Fail(delivery.WithStoreOptions(ctx, delivery.Details{Grace: time.Hour}), failure))
 		f.transaction(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), func(ctx context.Context) {
 			equal(2, must(f.in.Find(ctx, inbox.Lookup{Consumer: failure.Consumer, MessageID: failure.MessageID}))[0].Attempts)
 		})
+
 		for range 2 {
 			check(f.in.Uncount(ctx, failure.Consumer, failure.MessageID))
 		}
+
 		check(f.in.Forget(ctx, failure.Consumer, failure.MessageID))
 	}},
 	{"inbox: accept and handle", func(ctx context.Context, f *fixture) {
@@ -88,6 +97,7 @@ var inboxOperations = []operation{
 			equal(inboxstore.AlreadyAccepted, must(f.in.Accept(ctx, a))[0].Outcome)
 			equal(inboxstore.AlreadyAccepted, must(f.in.Accept(ctx, a, b, c))[0].Outcome)
 		})
+
 		f.deliver(ctx, 3, func(ctx context.Context, keys []inbox.Key) {
 			f.transaction(ctx, func(ctx context.Context) {
 				equal(inbox.Fresh, must(f.in.TryBegin(ctx, keys[0])))
@@ -122,10 +132,12 @@ var inboxOperations = []operation{
 		opts := delivery.IntakeOptions{Target: e.Consumer, MayBeHooked: true, HoldsRow: true, Intake: rowformat.Intake{Consumer: "intake", MessageID: f.id(), IdempotencyKey: f.id()}}
 		seq := must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Seq
 		equal(inboxstore.AlreadyAccepted, must(f.in.AcceptOwn(delivery.WithStoreOptions(ctx, opts), e))[0].Outcome)
+
 		f.deliver(ctx, 1, func(ctx context.Context, keys []inbox.Key) {
 			check(keys[0].Claim.(delivery.IntakeClaim).Return(ctx, func() error { return nil }))
 			check(f.in.Bury(ctx, dead(keys[0])))
 		})
+
 		equal(1, must(f.in.ReplayDead(ctx, seq)).Changed)
 		equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
 	}},
@@ -167,6 +179,7 @@ var inboxOperations = []operation{
 		f.postpone(fromBroker(ctx), first, orderingKey)
 		kept, _, err := f.in.Behind(fromBroker(ctx), postponed(second, orderingKey))
 		check(err)
+
 		equal(true, kept)
 		check(f.in.Retire(ctx, second))
 		check(f.in.Retire(ctx, first))
@@ -190,6 +203,7 @@ var inboxOperations = []operation{
 		for range page {
 			keys, ids = append(keys, f.id()), append(ids, f.id())
 		}
+
 		query := must(f.work.Dialect().Load("retry.sql"))["find_stored"]
 		rows := must(f.work.Look(ctx, query, retryQueue(subject.consumer), subject.consumer, string(must(json.Marshal(keys))), string(must(json.Marshal(ids)))))
 		check(sqlrows.Each(rows, func(scan sqlrows.Scan) error {
@@ -209,10 +223,12 @@ var inboxOperations = []operation{
 	{"inbox: reschedule, cancel, find and erase", func(ctx context.Context, f *fixture) {
 		e := f.accepted()
 		must(f.in.AcceptOwn(ctx, e))
+
 		f.transaction(ctx, func(ctx context.Context) {
 			equal(true, must(f.in.Reschedule(ctx, e.Consumer, e.Message.UUID, time.Now().Add(time.Hour))).InTime)
 			equal(true, must(f.in.Cancel(ctx, e.Consumer, e.Message.UUID)).InTime)
 		})
+
 		equal(1, len(must(f.in.Find(ctx, inbox.Lookup{IdempotencyKey: e.IdempotencyKey, Latest: page}))))
 		key := f.key()
 		f.postpone(fromBroker(ctx), key, "")
@@ -292,6 +308,7 @@ func (f *fixture) seq(ctx context.Context, id string, state inbox.State) (seq in
 func (f *fixture) deliver(ctx context.Context, n int, handle func(context.Context, []inbox.Key)) {
 	subscriber := must(inboxstore.NewSubscriber(f.in, inboxstore.SubscriberConfig{Consumer: subject.consumer, Workers: n, Batch: page, Poll: time.Hour}))
 	defer subscriber.Close()
+
 	deliveries := must(subscriber.Subscribe(ctx, subject.topic))
 	messages := make([]*message.Message, n)
 	keys := make([]inbox.Key, n)
@@ -301,6 +318,7 @@ func (f *fixture) deliver(ctx context.Context, n int, handle func(context.Contex
 		defer messages[i].Ack()
 		keys[i], _ = inbox.KeyFrom(messages[i].Context(), subject.consumer, messages[i].UUID)
 	}
+
 	handle(messages[0].Context(), keys)
 }
 

@@ -29,6 +29,7 @@ var otherOperations = []operation{
 			f.statement(ctx, "console.sql "+box+"_previews", list, 100, 1000, true)
 			f.statement(ctx, "console_marks.sql "+box+"_marks", list)
 		}
+
 		f.statement(ctx, "console_marks.sql handled_marks", fmt.Sprintf(`[{"consumer": %q, "id": %q}]`, subject.consumer, f.id()))
 		f.statement(ctx, "console.sql outbox_next_topic", idle.topic)
 	}},
@@ -68,14 +69,17 @@ var otherOperations = []operation{
 		f.statement(ctx, "attempts.sql trim", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
 		f.statement(ctx, "inbox_erase.sql delete_tenant_attempts", subject.consumer, id, "")
 		f.statement(ctx, "inbox_erase.sql payload", 1)
+
 		for _, statement := range []string{"inbox_cancel.sql strip", "inbox_cancel.sql purge_stripped", "inbox_cancel.sql purge", "outbox_cancel.sql purge"} {
 			f.statement(ctx, statement, "[-1, -2]")
 		}
+
 		f.statement(ctx, "inbox_cancel.sql unclaim", 1, rowformat.ClaimedSuffix)
 		for _, file := range []string{"outbox.sql", "stored.sql"} {
 			f.statement(ctx, file+" reserve", page)
 			f.statement(ctx, file+" behind")
 		}
+
 		f.statement(ctx, "outbox_cancel.sql find_latest", subject.topic, id)
 		f.statement(ctx, "outbox.sql last_number")
 		f.statement(ctx, "outbox.sql unmodified")

@@ -19,6 +19,7 @@ var outboxOperations = []operation{
 			equal(outboxstore.AlreadyEnqueued, must(f.out.Append(ctx, a))[0].Outcome)
 			equal(outboxstore.AlreadyEnqueued, must(f.out.Append(ctx, a, b, c))[0].Outcome)
 		})
+
 		leases := claim(ctx, f.out, 3)
 		equal(3, must(f.out.Renew(ctx, leases, time.Hour)))
 		equal(1, must(f.out.Release(ctx, []outboxstore.Release{{Lease: leases[0]}})))
@@ -61,6 +62,7 @@ var outboxOperations = []operation{
 			equal(outboxstore.Dead, must(f.out.Read(ctx, lease.Seq)).State)
 			return lease.Seq
 		}
+
 		must(f.out.AppendOwn(ctx, f.envelope()))
 		equal(1, must(f.out.Requeue(ctx, bury())).Changed)
 		equal(1, must(f.out.Edit(ctx, bury(), inbox.Edit{Payload: []byte("[]"), By: "test"})).Changed)
@@ -69,11 +71,13 @@ var outboxOperations = []operation{
 	{"outbox: reschedule, cancel, find and erase", func(ctx context.Context, f *fixture) {
 		e := f.envelope()
 		must(f.out.AppendOwn(ctx, e))
+
 		f.transaction(ctx, func(ctx context.Context) {
 			equal(true, must(f.out.Reschedule(ctx, e.Topic, e.Message.UUID, time.Now().Add(time.Hour))).InTime)
 			equal(true, must(f.out.Cancel(ctx, e.Topic, e.Message.UUID)).InTime)
 			equal(inbox.StateCanceled, must(f.out.Cancel(ctx, e.Topic, e.Message.UUID)).State)
 		})
+
 		equal(1, len(must(f.out.Find(ctx, inbox.Lookup{MessageID: e.Message.UUID}))))
 		equal(1, len(must(f.out.Find(ctx, inbox.Lookup{IdempotencyKey: e.IdempotencyKey}))))
 		e = f.envelope()

@@ -97,6 +97,7 @@ func listInConsole(ctx context.Context, f *fixture, o owner) {
 		f.statement(ctx, finished, box.done, box.consumer, o.topic, "", 0, last, 0, page)
 		f.statement(ctx, finished, "dead", box.consumer, o.topic, "", 0, last, 0, page)
 	}
+
 	f.statement(ctx, "console.sql inbox_failed", o.consumer, o.topic, "", 0, last, "", "", page)
 	f.statement(ctx, "console.sql inbox_handled", o.consumer, last, "", "", page)
 }

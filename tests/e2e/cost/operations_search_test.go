@@ -21,9 +21,11 @@ func searchPages(box optional.Box, table string) func(context.Context, *fixture)
 	return func(ctx context.Context, f *fixture) {
 		var first int64
 		check(f.db.QueryRow("SELECT coalesce(min(seq), 0) FROM " + table).Scan(&first))
+
 		for _, before := range []int64{math.MaxInt64, first + page} {
 			f.statement(ctx, "search.sql "+string(box)+"_newest", before, page)
 		}
+
 		f.statement(ctx, "search.sql clock")
 		last := f.lastSeq(table)
 		for m, err := range search.NewReader(f.work, box).Messages(ctx, []int64{last, last + 1, first}) {
@@ -38,6 +40,7 @@ func TestC3_ListSeeksAmongEqualFinishTimes(t *testing.T) {
 	for _, d := range []database{postgres, sqlite, mysql} {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newFixture(t, d)
 			measure := func(consumer string, rows int) costs {
 				f.insertShape(queueShape{tenant: "''", orderingKey: "NULL", due: past, processed: true}, consumer, rows)
@@ -46,6 +49,7 @@ func TestC3_ListSeeksAmongEqualFinishTimes(t *testing.T) {
 					f.statement(ctx, "console.sql inbox_finished", "processed", "", "", "", 0, 0, page+1, page)
 				}}})
 			}
+
 			r := newReport(t, d)
 			r.unfinished++ // the general test checks the coverage
 			r.compare(t, "no_statistics", measure("few", small), measure("many", large))

@@ -20,9 +20,11 @@ var shortcutOperations = []operation{
 			check(out.Run(ctx, "claimable", anyTime, noMark))
 			check(stored.Run(ctx, "claimable", anyTime, noMark, subject.consumer))
 			check(stored.Run(ctx, "claimable", anyTime, noMark, idle.consumer))
+
 			if f.name != postgres.name {
 				return
 			}
+
 			a := f.accepted()
 			e := f.envelope()
 			a.Consumer, e.OrderingKey = idle.consumer, f.id()
@@ -48,12 +50,14 @@ func completeWith(statements ...string) func(context.Context, *fixture) {
 		if f.name != postgres.name {
 			return
 		}
+
 		out := sqlrun.New(f.work, "outbox.sql")
 		for _, statement := range statements {
 			rolledBack(ctx, f, func(ctx context.Context) {
 				conn := must(f.work.StoreConn(ctx))
 				must(conn.Exec(ctx, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at, state, receipt, lease_owner, lease_until)
 					VALUES (-1, 'leased', 'leased', '', '{}', now(), 'leased', 'token', 'test', now())`))
+
 				query := out.Text(statement)
 				large := strings.HasSuffix(statement, "_large")
 				if large {

@@ -24,6 +24,7 @@ var summaryOperations = []operation{
 		if f.reverted {
 			return
 		}
+
 		routers := activity.NewRouters(f.work)
 		id := f.id()
 		check(routers.Write(ctx, activity.Heartbeat{ID: id, Report: &activity.Report{Forwards: true}}, false))
@@ -36,11 +37,13 @@ var summaryOperations = []operation{
 		if f.reverted {
 			return
 		}
+
 		table := activity.NewOverruns(f.work)
 		id := f.id()
 		check(table.Write(ctx, id, activity.Overrun{Consumer: "billing", Seq: 1, Running: time.Hour}, true))
 		_, overruns, err := table.Read(ctx)
 		check(err)
+
 		must(table.MessageID(ctx, overruns[0].Seq))
 		f.statement(ctx, "overruns.sql delete", id)
 	}},
@@ -48,6 +51,7 @@ var summaryOperations = []operation{
 		if f.reverted {
 			return
 		}
+
 		table := activity.NewPublishErrors(f.work)
 		e := f.envelope()
 		check(table.Record(ctx, []activity.PublishError{{Seq: must(f.out.AppendOwn(ctx, e))[0].Seq, Error: "no broker"}}))

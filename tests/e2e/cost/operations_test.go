@@ -78,6 +78,7 @@ func claim(ctx context.Context, queue *outboxstore.Store, n int) (leases []outbo
 			leases = append(leases, c.Lease)
 		}
 	}
+
 	equal(n, len(leases))
 	return leases
 }

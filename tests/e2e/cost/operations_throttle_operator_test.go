@@ -30,6 +30,7 @@ var throttleOperatorOperations = []operation{
 		if !f.throttled {
 			return
 		}
+
 		tenant := f.id()
 		f.exec("INSERT INTO inbox_stored_rates VALUES (" + quote(subject.consumer) + ", " + quote(tenant) + ", 1, 1, 1)")
 		f.statement(ctx, "throttle_operator.sql limited", 30_000_000)

@@ -41,12 +41,15 @@ func planAtEachSize(f *fixture, c condition, r *report) {
 		f.exec("DISCARD PLANS")
 		return f.run(inHandlers)
 	}
+
 	bySize := map[int]costs{}
 	for size := small / 2; size < large; size += size / 3 {
 		bySize[size] = plan(size)
 	}
+
 	f.exec("RESET random_page_cost; RESET seq_page_cost")
 	f.exec(f.analyze)
+
 	// The other sizes were measured without a vacuum, so their index-only scans read the table too. The
 	// number of pages that such a scan can skip now depends on the server's other transactions.
 	f.exec("SET enable_indexonlyscan = off")

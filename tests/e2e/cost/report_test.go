@@ -67,6 +67,7 @@ func (r *report) runOn(t *testing.T, d database, name string, fn func(*fixture))
 func (r *report) compare(t *testing.T, condition string, before, after costs) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	var lines []string
 	for u, c := range after {
 		g := growth{u, condition, before[u], c}
@@ -76,6 +77,7 @@ func (r *report) compare(t *testing.T, condition string, before, after costs) {
 		}
 		lines = append(lines, g.String())
 	}
+
 	slices.Sort(lines)
 	if *printCosts {
 		t.Log("\n" + strings.Join(lines, "\n"))
@@ -86,6 +88,7 @@ func (r *report) compare(t *testing.T, condition string, before, after costs) {
 func (r *report) problems() (lines []string) {
 	reasons := maps.Clone(commonReasons)
 	maps.Copy(reasons, r.reasons)
+
 	unused := maps.Clone(reasons)
 	hasReason := func(keys ...string) bool {
 		i := slices.IndexFunc(keys, func(key string) bool { return reasons[key] != "" })
@@ -101,9 +104,11 @@ func (r *report) problems() (lines []string) {
 			unexplained[g.statement] = append(unexplained[g.statement], g)
 		}
 	}
+
 	for _, growths := range unexplained {
 		lines = append(lines, summary(growths))
 	}
+
 	if r.unfinished == 0 {
 		_, statements := labeled(r.dialect)
 		for _, statement := range statements {
@@ -112,10 +117,12 @@ func (r *report) problems() (lines []string) {
 				lines = append(lines, statement+": no operation runs it; add an operation or a reason")
 			}
 		}
+
 		for key := range unused {
 			lines = append(lines, key+": the reason is outdated; delete it")
 		}
 	}
+
 	slices.Sort(lines)
 	return lines
 }
@@ -132,9 +139,11 @@ func summary(growths []growth) string {
 			others = append(others, "["+g.operation+"]")
 		}
 	}
+
 	if len(others) == 0 {
 		return worst.String()
 	}
+
 	slices.Sort(others)
 	return worst.String() + "; also " + strings.Join(slices.Compact(others), " ")
 }

@@ -33,6 +33,7 @@ func requireFlat(f *fixture, kinds []kind, operations []operation, part string) 
 	f.grow(kinds, 2*small, subject) // more keys than a claim scans before it counts the due rows
 	before := f.run(operations)
 	f.grow(kinds, large, subject)
+
 	measured := 0
 	for u, after := range f.run(operations) {
 		if strings.Contains(u.statement, part) {
@@ -42,6 +43,7 @@ func requireFlat(f *fixture, kinds []kind, operations []operation, part string) 
 			}
 		}
 	}
+
 	if measured < len(operations) {
 		f.t.Errorf("only %d statements named %q ran in %d operations", measured, part, len(operations))
 	}

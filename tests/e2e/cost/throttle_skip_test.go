@@ -21,10 +21,13 @@ func TestThrottledClaimsOmitNoTenantOrKey(t *testing.T) {
 	for i := range small {
 		names = append(names, fmt.Sprint("n", i))
 	}
+
 	slices.Sort(names)
+
 	for _, d := range []database{postgres, sqlite, mysql} {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newFixture(t, withThrottleTables(d))
 			for _, name := range slices.Backward(names) {
 				literal := quote(strings.ReplaceAll(name, "'", "''"))
@@ -34,10 +37,12 @@ func TestThrottledClaimsOmitNoTenantOrKey(t *testing.T) {
 				f.insertShape(queueShape{tenant: literal, orderingKey: "NULL", due: past}, "tenants", 2)
 				f.insertShape(queueShape{tenant: "'a'", orderingKey: literal, due: past}, "keys", 2)
 			}
+
 			settings := []string{"SELECT 1", f.analyze}
 			if d.name == mysql.name {
 				settings = append(settings, "SET optimizer_switch = 'mrr=on,mrr_cost_based=off'")
 			}
+
 			for _, setting := range settings {
 				f.exec(setting)
 				db := sqlrun.New(f.work, "throttle.sql")
@@ -58,9 +63,11 @@ func allTenants(ctx context.Context, db *sqlrun.Runner) (all []string) {
 			err = scan(append([]any{&name, new(bool)}, markColumns...)...)
 			return name, err
 		}))
+
 		if len(names) < searched {
 			return append(all, names...)
 		}
+
 		all, from = append(all, names[:searched-1]...), names[searched-1]
 	}
 }
@@ -74,16 +81,20 @@ func allKeys(ctx context.Context, db *sqlrun.Runner) (all []string) {
 			var key string
 			var position int
 			err := scan(new(int64), &ready, &key, &position)
+
 			if ready && (position > 0 || !slices.Contains(all, key)) { // each page repeats position 0
 				all = append(all, key)
 			}
+
 			if position == searched {
 				after = key
 				more = true
 			}
+
 			return err
 		}))
 	}
+
 	slices.Sort(all)
 	return all
 }

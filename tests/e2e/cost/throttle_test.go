@@ -77,9 +77,11 @@ func TestC3_ThrottledClaimsCostOnlyTheirJob(t *testing.T) {
 	for _, d := range []database{postgres, sqlite, mysql} {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()
+
 			f := newFixture(t, withThrottleTables(d))
 			analyze := map[string]string{postgres.name: "VACUUM ANALYZE inbox_stored, inbox_stored_rates, inbox_stored_throttles",
 				mysql.name: "ANALYZE TABLE inbox_stored, inbox_stored_rates, inbox_stored_throttles", sqlite.name: "ANALYZE"}[d.name]
+
 			for _, table := range throttledTables {
 				switch d.name {
 				case postgres.name:
@@ -96,8 +98,10 @@ func TestC3_ThrottledClaimsCostOnlyTheirJob(t *testing.T) {
 					t.Errorf("the counters show no work for %v", u)
 				}
 			}
+
 			r := newReport(t, d)
 			r.unfinished++ // the general test checks the coverage
+
 			compare := func(condition string, shapes ...queueShape) {
 				r.compare(t, condition, before, f.run(throttledClaims(shapes...)))
 			}
@@ -121,6 +125,7 @@ func TestC3_ThrottledClaimsCostOnlyTheirJob(t *testing.T) {
 				staleRows = []int{0, 1}
 				staleShapes = queueShapes
 			}
+
 			for _, rows := range staleRows {
 				f.clearQueues()
 				f.insertShape(queueShapes[0], "other", rows)
@@ -129,6 +134,7 @@ func TestC3_ThrottledClaimsCostOnlyTheirJob(t *testing.T) {
 				f.fillQueues(*throttledRows, queueShapes...)
 				compareAll(fmt.Sprintf("statistics_of_%d_rows", rows))
 			}
+
 			for i, s := range staleShapes {
 				f.clearQueues()
 				f.fillQueues(*throttledRows, s)
@@ -181,20 +187,24 @@ func (f *fixture) insertShape(s queueShape, consumer string, n int) {
 		"consumer": quote(consumer), "topic": "'orders'", "message_id": "CONCAT('" + f.id() + "-', i)", "payload": "payload", "metadata": "'{}'",
 		"tenant_id": s.tenant, "ordering_key": s.orderingKey, "due_at": f.time(s.due),
 	}
+
 	if f.name == mysql.name {
 		block := must(must(f.db.Exec("INSERT INTO inbox_stored_numbers () VALUES ()")).LastInsertId())
 		row["seq"] = fmt.Sprintf("%d + i", block<<20)
 		row["lane"] = s.orderingKey
 	}
+
 	if s.processed {
 		row["state"], row["finished_at"] = "'processed'", row["due_at"]
 		delete(row, "lane")
 	}
+
 	var values []string
 	names := slices.Collect(maps.Keys(row))
 	for _, name := range names {
 		values = append(values, row[name])
 	}
+
 	f.exec(fmt.Sprintf("INSERT INTO inbox_stored (%s) SELECT %s %s ORDER BY i", strings.Join(names, ", "), strings.Join(values, ", "), source))
 	if s.tenant == eachRow || n == 1 {
 		f.exec(fmt.Sprintf("INSERT INTO inbox_stored_rates SELECT %s, %s, 1, 1, CASE WHEN %s < 0 THEN 1 ELSE 9000000000000000 END %s", quote(consumer), s.tenant, s.due, source))
@@ -224,28 +234,35 @@ func claimShortQueue(ctx context.Context, f *fixture) {
 func claimThrottled(ctx context.Context, f *fixture, consumer string) (result searchResult) {
 	db := sqlrun.New(f.work, "throttle.sql")
 	now := time.Now().UnixMicro()
+
 	rollback := errors.New("roll back")
 	err := db.OwnPlain(ctx, func(ctx context.Context) error {
 		count := func(statement string, args ...any) int {
 			return len(must(sqlrun.All(ctx, db, statement, args, func(sqlrun.Scan) (bool, error) { return true, nil })))
 		}
+
 		// search returns the first column of all results, and of those that can start.
 		search := func(statement string, args ...any) (all, ready []string) {
 			name, args, markColumns := harness.ThrottleSearch(f.dialect, statement, append([]any{consumer, now}, args...)...)
 			check(db.Each(ctx, name, args, func(scan sqlrun.Scan) error {
 				var value string
 				var canStart bool
+
 				columns := append([]any{&value, &canStart}, markColumns...)
 				if statement == "heads" {
 					columns = append(columns, new(string), new(int))
 				}
+
 				err := scan(columns...)
 				all = append(all, value)
+
 				if canStart {
 					ready = append(ready, value)
 				}
+
 				return err
 			}))
+
 			return all, ready
 		}
 
@@ -270,15 +287,18 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 		seqs := "[" + strings.Join(oldest, ",") + "]"
 		equal(2, count("lease", consumer, now, seqs, "accepted", "test", "token", now-1))
 		equal(2, count("leases", consumer, now))
+
 		if db.Has("leases_marked") {
 			equal(2, count("leases_marked", consumer, now, seqs, now-2))
 		}
+
 		equal(2, count("lease", consumer, now, seqs, "leased", "test", "token", now+1))
 
 		var rates []map[string]any
 		for _, tenant := range tenants {
 			rates = append(rates, map[string]any{"tenant": tenant, "used": 1.5, "expires": now})
 		}
+
 		must(db.Exec(ctx, "save_rates", consumer, now, sqlrun.JSON(rates)))
 		equal(len(tenants), count("rates", consumer, sqlrun.JSON(tenants)))
 		equal(1, must(db.Exec(ctx, "save", consumer, 1.5, now, 1, "z", "rate", now)))
@@ -287,5 +307,6 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 	if !errors.Is(err, rollback) {
 		check(err)
 	}
+
 	return result
 }

@@ -20,12 +20,14 @@ func (c inCompany) Subscribe(ctx context.Context, topic string) (<-chan *message
 	if err != nil {
 		return nil, err
 	}
+
 	company := func(does func()) *message.Message {
 		return message.NewMessageWithContext(context.WithValue(ctx, companyKey{}, does), watermill.NewUUID(), []byte("{}"))
 	}
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
 		for msg := range in {
 			begun := make(chan struct{})
 			handedOn := make(chan struct{})
@@ -37,6 +39,7 @@ func (c inCompany) Subscribe(ctx context.Context, topic string) (<-chan *message
 				case <-ctx.Done():
 					m.Nack()
 				}
+
 				if i == 0 {
 					select {
 					case <-begun:
@@ -44,8 +47,10 @@ func (c inCompany) Subscribe(ctx context.Context, topic string) (<-chan *message
 					}
 				}
 			}
+
 			close(handedOn)
 		}
 	}()
+
 	return out, nil
 }

@@ -45,7 +45,9 @@ func (f *fault) at(point string) error {
 	if point != f.point || f.later.Load() || !f.fired.CompareAndSwap(false, true) {
 		return nil
 	}
+
 	fmt.Println("fired")
+
 	switch f.kind {
 	case "crash":
 		_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
@@ -57,6 +59,7 @@ func (f *fault) at(point string) error {
 	case "context end":
 		f.stop()
 	}
+
 	return nil
 }
 
@@ -75,17 +78,20 @@ func (f *fault) losesClaim() bool {
 func pointProcess() int {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
+
 	f := &fault{point: os.Getenv(pointVariable), kind: os.Getenv(kindVariable), stop: stop}
 	db, err := sql.Open(os.Getenv(driverVariable), os.Getenv(dsnVariable))
 	if err != nil {
 		fmt.Println(err)
 		return 1
 	}
+
 	db.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	d := dialect.Postgres
 	if os.Getenv(driverVariable) == "sqlite" {
 		d = dialect.SQLite
 	}
+
 	p := &program{db: db, work: uow.New(faultyBeginner{uow.SQL(db), f}, d), fault: f}
 	r, err := variants[os.Getenv(variantVariable)](p)
 	if err == nil {
@@ -97,6 +103,7 @@ func pointProcess() int {
 		fmt.Println(err)
 		return 1
 	}
+
 	return 0
 }
 
@@ -121,13 +128,16 @@ func (p *program) library(change func(*router.Config)) (runnable, error) {
 		},
 		CloseTimeout: time.Minute,
 	}
+
 	if change != nil {
 		change(&cfg)
 	}
+
 	r, err := router.New(cfg, watermill.NewStdLogger(false, false))
 	if err == nil {
 		r.AddHandler("consumer", "in", p.broker(), "out", nil, p.unlessAway(handle(p.fault)))
 	}
+
 	return r, err
 }
 
@@ -161,9 +171,11 @@ func (p *program) broker() message.Subscriber {
 			p.finish()
 		}
 	}}
+
 	if p.around != nil {
 		return p.around(broker)
 	}
+
 	return broker
 }
 
@@ -174,13 +186,16 @@ func handle(f *fault) message.HandlerFunc {
 			does()
 			return nil, nil
 		}
+
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		if err != nil {
 			return nil, err
 		}
+
 		if _, err := tx.ExecContext(msg.Context(), `INSERT INTO effects (id) VALUES ('m')`); err != nil {
 			return nil, err
 		}
+
 		return []*message.Message{message.NewMessage("answer", nil)}, f.at("after handler")
 	}
 }
@@ -195,6 +210,7 @@ func forwarded(ctx context.Context, db *sql.DB) bool {
 		}
 		time.Sleep(time.Millisecond)
 	}
+
 	return false
 }
 
@@ -211,6 +227,7 @@ func (b *redelivering) Subscribe(ctx context.Context, _ string) (<-chan *message
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
 		for acks := 0; acks < 2; {
 			msg := message.NewMessageWithContext(context.WithValue(ctx, delivering{}, true), "m", []byte("{}"))
 			select {
@@ -218,6 +235,7 @@ func (b *redelivering) Subscribe(ctx context.Context, _ string) (<-chan *message
 			case <-ctx.Done():
 				return
 			}
+
 			select {
 			case <-msg.Acked():
 				acks++
@@ -225,8 +243,10 @@ func (b *redelivering) Subscribe(ctx context.Context, _ string) (<-chan *message
 			case <-msg.Nacked():
 			}
 		}
+
 		b.done(ctx)
 	}()
+
 	return out, nil
 }
 
@@ -242,22 +262,27 @@ func (b faultyBeginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn
 	if ctx.Value(delivering{}) == nil {
 		return b.Beginner.Begin(ctx, opts)
 	}
+
 	if err := b.fault.at("before begin"); err != nil {
 		return nil, err
 	}
+
 	conn, err := b.Beginner.Begin(ctx, opts)
 	if err != nil {
 		return nil, err
 	}
+
 	failed := true
 	defer func() { // like a real driver, release the connection after an error or panic
 		if failed {
 			_ = conn.Rollback(context.WithoutCancel(ctx))
 		}
 	}()
+
 	if err := b.fault.at("after begin"); err != nil {
 		return nil, err
 	}
+
 	failed = false
 	return &faultyConn{Conn: conn, fault: b.fault}, nil
 }
@@ -274,6 +299,7 @@ func (c *faultyConn) Query(ctx context.Context, query string, args ...any) (uow.
 	if err != nil || c.staged {
 		return rows, err
 	}
+
 	c.staged = true
 	failed := true
 	defer func() {
@@ -281,9 +307,11 @@ func (c *faultyConn) Query(ctx context.Context, query string, args ...any) (uow.
 			_ = rows.Close()
 		}
 	}()
+
 	if err := c.fault.at("after stage"); err != nil {
 		return nil, err
 	}
+
 	failed = false
 	return rows, nil
 }
@@ -309,18 +337,21 @@ func (s faultySource) Claim(ctx context.Context, request outboxstore.ClaimReques
 	if err := s.fault.at("before claim"); err != nil {
 		return nil, err
 	}
+
 	if s.fault.crashesElsewhere() {
 		return nil, nil // keep the forwarder idle, so that the crash cannot interrupt it at a random step
 	}
 	if s.fault.losesClaim() {
 		request.Lease = time.Second // the test waits for this lost lease to expire; other leases must outlast a slow machine
 	}
+
 	rows, err := s.Store.Claim(ctx, request)
 	if err == nil && len(rows) > 0 {
 		if err := s.fault.at("after claim"); err != nil {
 			return nil, err
 		}
 	}
+
 	return rows, err
 }
 
@@ -345,11 +376,13 @@ func (p *faultyPublisher) Publish(_ string, messages ...*message.Message) error 
 	if err := p.fault.at("before publish"); err != nil {
 		return err
 	}
+
 	for _, msg := range messages {
 		if _, err := p.db.ExecContext(context.Background(), `INSERT INTO published (id) VALUES ('`+msg.UUID+`')`); err != nil {
 			return err
 		}
 	}
+
 	return p.fault.at("after publish")
 }
 

@@ -41,6 +41,7 @@ func TestA3_A5_A8_C5_EveryStepFailsInEveryWay(t *testing.T) {
 					if meaningless[point+", "+kind] || (name == "SQLite" && kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "") {
 						continue
 					}
+
 					t.Run(point+", "+kind, func(t *testing.T) {
 						t.Parallel()
 						db := prepare(t)
@@ -65,6 +66,7 @@ func everyStepFails(t *testing.T, variant string) {
 			if meaningless[point+", "+kind] || (kind != "crash" && os.Getenv("WATERMILL_INBOX_FULL") == "") {
 				continue
 			}
+
 			t.Run(point+", "+kind, func(t *testing.T) {
 				t.Parallel()
 				db := postgresDatabase(t)
@@ -105,22 +107,27 @@ func (db pointDatabase) expireLeases(t *testing.T) {
 // try runs a process with the fault, restarts it if it did not finish, and returns the violated guarantees.
 func (db pointDatabase) try(t *testing.T, point, kind, variant string) []string {
 	t.Helper()
+
 	out := db.process(t, point, kind, variant)
 	require.Contains(t, out, "fired", "the step was not reached")
+
 	if !strings.Contains(out, "drained") {
 		if kind == "crash" || kind == "panic" {
 			db.expireLeases(t) // the dead process may have held leases
 		}
 		require.Contains(t, db.process(t, "none", "none", variant), "drained")
 	}
+
 	return db.violations(t, point, kind)
 }
 
 // process runs pointProcess in a child process until it exits or crashes, and returns its output.
 func (db pointDatabase) process(t *testing.T, point, kind, variant string) string {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), pointVariable+"="+point, kindVariable+"="+kind, variantVariable+"="+variant, driverVariable+"="+db.Engine, dsnVariable+"="+db.DSN)
 	var out bytes.Buffer
@@ -128,24 +135,29 @@ func (db pointDatabase) process(t *testing.T, point, kind, variant string) strin
 	cmd.Stderr = &out
 	err := cmd.Run()
 	require.NoError(t, ctx.Err(), "the process hangs: %s", &out)
+
 	if kind == "crash" {
 		require.ErrorContains(t, err, "killed", "%s", &out)
 	}
+
 	return out.String()
 }
 
 // violations checks the final state of the database and returns the violated guarantees.
 func (db pointDatabase) violations(t *testing.T, point, kind string) (broken []string) {
 	t.Helper()
+
 	count := func(query string) (n int) {
 		require.NoError(t, db.QueryRowContext(t.Context(), query).Scan(&n))
 		return n
 	}
+
 	check := func(violated bool, name string) {
 		if violated {
 			broken = append(broken, name)
 		}
 	}
+
 	effects := count(`SELECT count(*) FROM effects`)
 	check(effects == 0, "effect lost")
 	check(effects > 1, "effect doubled")
@@ -153,6 +165,7 @@ func (db pointDatabase) violations(t *testing.T, point, kind string) (broken []s
 	check(count(`SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`) > 0, "outbox row left")
 	published := count(`SELECT count(*) FROM published`)
 	check(published == 0, "answer lost")
+
 	// A failure between publishing and completing a row causes a duplicate. A graceful shutdown must not, because the
 	// forwarder finishes its current rows.
 	between := point == "after publish" || point == "before complete"

@@ -53,6 +53,7 @@ func busyRouter(t *testing.T, b uow.Beginner, d dialect.Dialect) (r *router.Rout
 	require.NoError(t, err)
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	entered := make(chan struct{})
+
 	finish := make(chan struct{})
 	enter := sync.OnceFunc(func() { close(entered) })
 	r.AddConsumerHandler("slow", "orders", broker, func(msg *message.Message) error {
@@ -63,9 +64,11 @@ func busyRouter(t *testing.T, b uow.Beginner, d dialect.Dialect) (r *router.Rout
 		<-finish
 		return nil
 	})
+
 	run(t, r)
 	release = sync.OnceFunc(func() { close(finish) })
 	t.Cleanup(release)
+
 	require.NoError(t, broker.Publish("orders", message.NewMessage("1", []byte("{}"))))
 	receive(t, entered)
 	return r, release
@@ -80,6 +83,7 @@ func requireSteady(t *testing.T, r *router.Router) {
 
 func TestA25_BusyPoolIsReady(t *testing.T) {
 	t.Parallel()
+
 	routers := map[string]func(t *testing.T) (uow.Beginner, dialect.Dialect){
 		"mysql": func(t *testing.T) (uow.Beginner, dialect.Dialect) {
 			db, err := mysqluow.Open(servicetest.MySQLDSN(t))
@@ -94,18 +98,21 @@ func TestA25_BusyPoolIsReady(t *testing.T) {
 			_, err := admin.Exec("CREATE ROLE " + role + " LOGIN PASSWORD 'test' CONNECTION LIMIT 1")
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = admin.Exec("DROP ROLE " + role) })
+
 			limited, err := url.Parse(dsn)
 			require.NoError(t, err)
 			limited.User = url.UserPassword(role, "test")
 			return poolOfOne(open(t, "postgres", limited.String())), dialect.Postgres
 		},
 	}
+
 	for _, journal := range []string{"WAL", "DELETE"} {
 		routers["sqlite "+journal] = func(t *testing.T) (uow.Beginner, dialect.Dialect) {
 			options := "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(" + journal + ")"
 			return poolOfOne(open(t, "sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+options)), dialect.SQLite
 		}
 	}
+
 	for name, database := range routers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -14,6 +14,7 @@ import (
 
 func TestA20_DefaultCloseTimeoutIsOneDeadline(t *testing.T) {
 	t.Parallel()
+
 	for name, connect := range transports {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

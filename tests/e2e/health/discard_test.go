@@ -42,6 +42,7 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 	for _, cause := range []string{"unavailable database", "stuck handler", "paused without an inbox", "canceled startup"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
+
 			dsn := servicetest.PostgresDSN(t)
 			queue := "discard_" + watermill.NewULID()
 			db := open(t, "postgres", dsn)
@@ -56,12 +57,15 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 			require.NoError(t, subscriber.SubscribeInitialize(queue))
 			publisher, err := wmamqp.NewPublisher(cfg, watermill.NopLogger{})
 			require.NoError(t, err)
+
 			channel, err := publisher.Connection().Channel()
 			require.NoError(t, err)
+
 			defer func() {
 				_, err := channel.QueueDelete(queue, false, false, false)
 				require.NoError(t, errors.Join(err, publisher.Close()))
 			}()
+
 			ready := func() int {
 				state, _ := channel.QueueDeclarePassive(queue, true, false, false, false, nil)
 				return state.Messages
@@ -73,29 +77,37 @@ func TestA20_NoRequeueOnNackDiscardsNothingAtShutdown(t *testing.T) {
 				_, err = store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 				require.NoError(t, err)
 			}
+
 			r, err := router.New(routerCfg, nil)
 			require.NoError(t, err)
 			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
+
 			stuck := make(chan struct{})
 			source := message.Subscriber(subscriber)
 			defer close(stuck)
+
 			if cause == "canceled startup" {
 				source = slowSubscriber{subscriber, ctx.Done()}
 			}
+
 			r.AddConsumerHandler("billing", queue, source, func(*message.Message) error {
 				<-stuck
 				return errors.New("too late")
 			})
+
 			ended := make(chan error, 1)
 			go func() { ended <- r.Run(ctx) }()
+
 			if cause == "unavailable database" {
 				receive(t, r.Running())
 				require.NoError(t, db.Close())
 			}
+
 			for i := range sent {
 				require.NoError(t, publisher.Publish(queue, message.NewMessage(strconv.Itoa(i), []byte("payment"))))
 			}
+
 			require.Eventually(t, func() bool { return ready() < sent }, wait, 10*time.Millisecond)
 			cancel()
 			_ = receive(t, ended)

@@ -28,6 +28,7 @@ import (
 // A20: two goroutines close the connection at once. Neither may let a nack through before it is closed.
 func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		handlers int
 		late     bool // the router receives the message after it has canceled the subscription
@@ -37,19 +38,24 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			q := newDiscardingQueue(t)
 			closing, beginClosing := context.WithCancel(t.Context())
 			defer beginClosing()
+
 			q.cfg.Connection.AmqpConfig = &amqp.Config{Dial: func(network, address string) (net.Conn, error) {
 				conn, err := (&net.Dialer{}).DialContext(context.Background(), network, address)
 				return slowClosingConn{conn, beginClosing}, err
 			}}
+
 			canceled, noteCanceled := context.WithCancel(t.Context())
 			defer noteCanceled()
+
 			arrived := make(chan struct{}, 100) // the broker can redeliver after a reconnect
 			if c.late {
 				q.onDelivery(func() { arrived <- struct{}{}; <-canceled.Done() })
 			}
+
 			subscriber := newReconnectingSubscriber(t, q.cfg)
 			source := hookedSubscriber{Subscriber: subscriber, subscribe: func(ctx context.Context, topic string) (<-chan *message.Message, error) {
 				context.AfterFunc(ctx, noteCanceled)
@@ -59,6 +65,7 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 			// Without an inbox, as without a database, the router cannot store an interrupted message.
 			r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), EnableInbox: router.Off, CloseTimeout: 2 * time.Second}, watermill.NopLogger{})
 			require.NoError(t, err)
+
 			for i := range c.handlers {
 				r.AddConsumerHandler("billing"+strconv.Itoa(i), q.name, source, func(msg *message.Message) error {
 					arrived <- struct{}{}
@@ -69,13 +76,16 @@ func TestA20_ConcurrentDisconnectsDiscardNothing(t *testing.T) {
 					return msg.Context().Err()
 				})
 			}
+
 			ended := make(chan error, 1)
 			go func() { ended <- r.Run(context.Background()) }()
 			receive(t, r.Running())
 			q.publish(t, c.handlers)
+
 			for range c.handlers {
 				receive(t, arrived)
 			}
+
 			require.NoError(t, r.Close())
 			_ = receive(t, ended)
 			q.requireReady(t, c.handlers)
@@ -101,12 +111,15 @@ func (c slowClosingConn) SetDeadline(deadline time.Time) error {
 // prefer a delivery to the canceled context, and its Close nacks that delivery.
 func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
 	t.Parallel()
+
 	q := newDiscardingQueue(t)
 	q.publish(t, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	consuming, redelivered := context.WithCancel(t.Context())
 	defer redelivered()
+
 	closing := make(chan struct{})
 	var deliveries atomic.Int64
 	q.onDelivery(func() {
@@ -117,6 +130,7 @@ func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
 		redelivered()
 		<-closing
 	})
+
 	subscriber := newReconnectingSubscriber(t, q.cfg)
 	source := hookedSubscriber{
 		Subscriber: subscriber,
@@ -127,6 +141,7 @@ func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
 		},
 		beforeClose: sync.OnceFunc(func() { time.AfterFunc(100*time.Millisecond, func() { close(closing) }) }),
 	}
+
 	// The logger delays the shutdown, as a running handler or a forwarder would.
 	logger := infoHook{hook: func(line string) {
 		if line == "All messages processed" {
@@ -136,6 +151,7 @@ func TestA20_DeliveryAfterAReconnectIsNotDiscardedByClose(t *testing.T) {
 			}
 		}
 	}}
+
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), CloseTimeout: 8 * time.Second}, logger)
 	require.NoError(t, err)
 	r.AddConsumerHandler("billing", q.name, source, func(*message.Message) error { return nil })
@@ -157,12 +173,15 @@ func newDiscardingQueue(t *testing.T) *discardingQueue {
 	q.cfg.Consume.NoRequeueOnNack = true
 	conn, err := amqp.Dial(q.cfg.Connection.AmqpURI)
 	require.NoError(t, err)
+
 	q.channel, err = conn.Channel()
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		_, err := q.channel.QueueDelete(q.name, false, false, false)
 		require.NoError(t, errors.Join(err, conn.Close()))
 	})
+
 	_, err = q.channel.QueueDeclare(q.name, true, false, false, false, nil)
 	require.NoError(t, err)
 	return q

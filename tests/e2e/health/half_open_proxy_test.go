@@ -29,6 +29,7 @@ type halfOpenProxy struct {
 func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &halfOpenProxy{address: listener.Addr().String(), close: func() { cancel(); _ = listener.Close() }}
 	go func() {
@@ -37,15 +38,18 @@ func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
 			if err != nil {
 				return
 			}
+
 			server, err := net.Dial("tcp", upstream)
 			if err != nil {
 				_ = client.Close()
 				continue
 			}
+
 			context.AfterFunc(ctx, func() {
 				_ = client.Close()
 				_ = server.Close()
 			})
+
 			p.mu.Lock()
 			p.servers = append(p.servers, server)
 			go p.forward(client, server, p.generation.Load())
@@ -53,6 +57,7 @@ func newHalfOpenProxy(t *testing.T, upstream string) *halfOpenProxy {
 			p.mu.Unlock()
 		}
 	}()
+
 	return p
 }
 
@@ -62,12 +67,14 @@ func (p *halfOpenProxy) forward(from, to net.Conn, generation int64) {
 		if p.silent.Load() || p.generation.Load() != generation || bytes.Contains(buffer[:n], []byte(swallowed)) {
 			return
 		}
+
 		if bytes.HasPrefix(buffer[:n], []byte(cancelRequest)) {
 			sendCancelRequest(to.RemoteAddr().String(), buffer[:n])
 			_ = from.Close()
 			_ = to.Close()
 			return
 		}
+
 		if _, failed := to.Write(buffer[:n]); err != nil || failed != nil {
 			_ = to.Close()
 			return

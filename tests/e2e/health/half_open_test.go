@@ -40,17 +40,20 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 	if driver == "pgxpool" {
 		poolSize = 10 // pgxpool frees the slot of an unresponsive connection only after 15 s
 	}
+
 	s := newService(t, driver, poolSize)
 	require.NoError(t, s.exec(t.Context(), "CREATE TABLE effects (id varchar(20))"))
 	s.fill(t, poolSize)
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	published, err := broker.Subscribe(t.Context(), "done")
 	require.NoError(t, err)
+
 	r, err := router.New(router.Config{
 		Inbox: s.inbox, Outbox: outboxstore.New(s.work), Publisher: broker, Retry: router.Retry{Tries: 1, MaxAttempts: 1},
 		Accepted: inboxstore.SubscriberConfig{Lease: lease, Poll: time.Second}, Forwarder: outboxstore.ForwarderConfig{Lease: lease},
 	}, nil)
 	require.NoError(t, err)
+
 	entered := make(chan struct{})
 	abandoned := make(chan struct{})
 	stopAt := func(id string, msg *message.Message) {
@@ -62,6 +65,7 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 			}
 		}
 	}
+
 	subscriber := router.Configure(broker, router.SubscriberConfig{EnableInbox: router.On, EnableOutbox: router.On, EnableAccepted: router.On})
 	r.AddHandler("jobs", "jobs", subscriber, "done", broker, func(msg *message.Message) ([]*message.Message, error) {
 		stopAt("statement", msg)
@@ -69,11 +73,14 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 			return s.exec(ctx, "INSERT INTO effects VALUES ('"+msg.UUID+"')")
 		})
 		stopAt("commit", msg)
+
 		if msg.UUID != "later" {
 			return nil, err
 		}
+
 		return []*message.Message{message.NewMessage("output", []byte("{}"))}, err
 	})
+
 	run(t, r)
 	s.accept(t, "statement")
 	receive(t, entered)
@@ -84,10 +91,12 @@ func recoverFromHalfOpen(t *testing.T, driver string) {
 	s.proxy.abandon(true)
 	close(abandoned)
 	s.accept(t, "later")
+
 	if driver != "pq" { // there, the calls can end as soon as the fault is found
 		awaitNotReady(t, r, "stopped responding")
 		t.Logf("readiness failed after %s", time.Since(began))
 	}
+
 	require.NoError(t, r.Live())
 	receive(t, published).Ack()
 	t.Logf("a new message was handled and published after %s", time.Since(began))
@@ -106,6 +115,7 @@ func TestA19_HalfOpenConnectionsOfAnIdleSubscriber(t *testing.T) {
 		s.fill(t, 8)
 		subscriber, err := inboxstore.NewSubscriber(s.inbox, inboxstore.SubscriberConfig{Lease: lease, Workers: 2})
 		require.NoError(t, err)
+
 		messages, err := subscriber.Subscribe(t.Context(), "jobs")
 		require.NoError(t, err)
 		s.accept(t, "before")
@@ -114,11 +124,13 @@ func TestA19_HalfOpenConnectionsOfAnIdleSubscriber(t *testing.T) {
 		began := time.Now()
 		s.proxy.abandon(true)
 		s.accept(t, "after")
+
 		for id := ""; id != "after"; { // without the inbox middleware, a message can be delivered twice
 			msg := receive(t, messages)
 			id = msg.UUID
 			msg.Ack()
 		}
+
 		t.Logf("the subscriber resumed after %s", time.Since(began))
 		before.Ack()
 		require.NoError(t, subscriber.Close())
@@ -131,14 +143,17 @@ func TestA19_HalfOpenConnectionsUnderLoad(t *testing.T) {
 		const messages, poolSize = 60, 8 // PgBouncer has 8 server connections
 		s := newService(t, driver, poolSize)
 		require.NoError(t, s.exec(t.Context(), "CREATE TABLE effects (id varchar(20))"))
+
 		for i := range messages {
 			s.accept(t, strconv.Itoa(i))
 		}
+
 		s.fill(t, poolSize)
 		r, err := router.New(router.Config{Inbox: s.inbox}, nil)
 		require.NoError(t, err)
 		stored, err := inboxstore.NewSubscriber(s.inbox, inboxstore.SubscriberConfig{Workers: 6, Lease: lease})
 		require.NoError(t, err)
+
 		var handled atomic.Int64
 		abandoned := make(chan time.Time, 1)
 		resumed := make(chan time.Time, 1)
@@ -152,9 +167,11 @@ func TestA19_HalfOpenConnectionsUnderLoad(t *testing.T) {
 			}
 			return s.exec(msg.Context(), "INSERT INTO effects VALUES ('"+msg.UUID+"')")
 		})
+
 		run(t, r)
 		began := receive(t, abandoned)
 		require.Eventually(t, func() bool { return len(resumed) > 0 || r.Ready(t.Context()) != nil }, wait, halfopen.Interval/5)
+
 		t.Logf("readiness failed or work resumed after %s", time.Since(began))
 		t.Logf("work resumed after %s", receive(t, resumed).Sub(began))
 		s.awaitCount(t, "SELECT count(DISTINCT id) FROM effects", messages)
@@ -176,6 +193,7 @@ func TestA19_HalfOpenCommitHasAnUnknownOutcome(t *testing.T) {
 	eachDriver(t, func(t *testing.T, driver string) {
 		s := newService(t, driver, 4)
 		s.fill(t, 4)
+
 		err := inBackground(t, func() error {
 			return s.work.Do(t.Context(), func(ctx context.Context) error {
 				defer s.proxy.abandon(true)
@@ -211,6 +229,7 @@ func (s *service) look(ctx context.Context) error {
 // lib/pq keeps the connection of an abandoned query, which must never be the last connection.
 func TestA19_HalfOpenPreparedQuery(t *testing.T) {
 	t.Parallel()
+
 	for _, poolSize := range []int{1, 2} {
 		s := newService(t, "pq", poolSize)
 		require.NoError(t, s.look(t.Context()))
@@ -224,9 +243,11 @@ func TestA19_HalfOpenPreparedQuery(t *testing.T) {
 // lib/pq ignores the cancellation while it waits for the server.
 func TestA19_CancellationInterruptsAHalfOpenConnection(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "pq", 2)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	require.ErrorIs(t, inBackground(t, func() error {
 		return s.work.Do(ctx, func(context.Context) error {
 			s.proxy.silent.Store(true)
@@ -237,6 +258,7 @@ func TestA19_CancellationInterruptsAHalfOpenConnection(t *testing.T) {
 
 	ctx, cancel = context.WithTimeout(t.Context(), halfopen.Interval)
 	defer cancel()
+
 	require.ErrorIs(t, inBackground(t, func() error { return s.work.Ping(ctx) }), context.DeadlineExceeded, "the handshake gets no response")
 	s.proxy.silent.Store(false)
 	require.NoError(t, s.exec(t.Context(), "SELECT 1"))
@@ -245,19 +267,23 @@ func TestA19_CancellationInterruptsAHalfOpenConnection(t *testing.T) {
 // lib/pq waits for the server while it closes the cached statements of an expired connection.
 func TestA19_ExpiredHalfOpenConnectionsLeaveThePool(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, "pq", 2)
 	db := backend.Of(s.work).StandardPool()
 	require.NoError(t, s.look(t.Context()))
 	require.NoError(t, s.work.Do(t.Context(), s.look)) // prepares it on the other connection
 	s.proxy.abandon(true)
+
 	db.SetConnMaxLifetime(time.Millisecond)
 	require.Eventually(t, func() bool { return db.Stats().Idle == 0 }, wait, 10*time.Millisecond)
+
 	require.NoError(t, inBackground(t, func() error { return s.exec(t.Context(), "SELECT 1") }))
 	require.Eventually(t, func() bool { return db.Stats().InUse == 0 }, wait, 10*time.Millisecond)
 }
 
 func TestA19_DirectCommitReleasesTheConnection(t *testing.T) {
 	t.Parallel()
+
 	for _, driver := range []string{"pq", "pgx", "mysql"} {
 		s := newService(t, driver, 1)
 		require.ErrorIs(t, s.work.Do(t.Context(), func(ctx context.Context) error {

@@ -29,15 +29,18 @@ func open(t *testing.T, driver, dsn string) *sql.DB {
 func run(t *testing.T, r *router.Router) {
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
+
 	select {
 	case <-r.Running():
 	case err := <-result:
 		require.NoError(t, err, "the router did not start")
 	}
+
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-result)
 	})
+
 	awaitReady(t, r)
 }
 

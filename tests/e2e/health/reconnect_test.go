@@ -29,11 +29,13 @@ func newReconnectingSubscriber(t *testing.T, cfg wmamqp.Config) *wmamqp.Subscrib
 	log := testlog.New()
 	subscriber, err := wmamqp.NewSubscriber(cfg, log)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		require.Eventually(t, subscriber.Closed, wait, 10*time.Millisecond, "the router did not close the subscriber")
 		require.Eventually(t, func() bool { return log.Has("debug", "Stopping handleConnectionClose") }, wait, 10*time.Millisecond)
 		_ = subscriber.Connection().Close() // usually closed already
 	})
+
 	return subscriber
 }
 
@@ -41,9 +43,11 @@ func newReconnectingSubscriber(t *testing.T, cfg wmamqp.Config) *wmamqp.Subscrib
 // watermill-amqp then reconnects, here so slowly that the subscriber is closed first.
 func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 	t.Parallel()
+
 	cfg := wmamqp.NewNonDurableQueueConfig(servicetest.AMQPURL(t))
 	cfg.Consume.NoRequeueOnNack = true
 	cfg.Queue.Exclusive = true
+
 	var dials atomic.Int32
 	redialing := make(chan struct{})
 	proceed := make(chan struct{})
@@ -54,17 +58,21 @@ func TestD5_ConnectionThatTheShutdownProvokesIsClosed(t *testing.T) {
 		}
 		return (&net.Dialer{}).DialContext(context.Background(), network, address)
 	}}
+
 	subscriber := newReconnectingSubscriber(t, cfg)
 	first := subscriber.Connection()
 
 	r, err := router.New(router.Config{Inbox: inboxstore.NewMemory(uow.NewMemory()), CloseTimeout: 4 * wait}, nil)
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	r.AddConsumerHandler("billing", "reconnect_"+watermill.NewULID(), interrupted{subscriber, cancel, redialing}, func(*message.Message) error { return nil })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 	require.Eventually(t, subscriber.Closed, wait, time.Millisecond)
+
 	close(proceed)
 
 	require.NoError(t, receive(t, ended))

@@ -46,6 +46,7 @@ var transports = map[string]func(t *testing.T, cfg wmamqp.Config) (message.Subsc
 // outage. There is no traffic during the outages.
 func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 	t.Parallel()
+
 	postgres := servicetest.PrivatePostgres(t)
 	broker := servicetest.PrivateRabbitMQ(t)
 	cfg := wmamqp.NewDurableQueueConfig(broker.URL)
@@ -58,6 +59,7 @@ func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 		require.NoError(t, err)
 		dsn, err := url.Parse(postgres.URL)
 		require.NoError(t, err)
+
 		dsn.Path = name
 		db := open(t, "postgres", dsn.String())
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
@@ -69,15 +71,19 @@ func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 		handled := make(chan string, 10)
 		producer, err := router.New(router.Config{Outbox: outbox, Publisher: publisher}, nil)
 		require.NoError(t, err)
+
 		consumer, err := router.New(router.Config{Inbox: inboxstore.New(work)}, nil)
 		require.NoError(t, err)
+
 		consumer.AddConsumerHandler("billing", name, subscriber, func(msg *message.Message) error {
 			handled <- msg.UUID
 			return nil
 		})
+
 		run(t, consumer)
 		run(t, producer)
 		routers = append(routers, consumer, producer)
+
 		roundTrips = append(roundTrips, func(id string) {
 			// The pool can still hold connections that the restart has closed.
 			require.EventuallyWithT(t, func(c *assert.CollectT) {
@@ -91,8 +97,10 @@ func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 
 	var watching sync.WaitGroup
 	defer watching.Wait()
+
 	finished := make(chan struct{})
 	defer close(finished)
+
 	for _, r := range routers {
 		watching.Go(func() {
 			for assert.NoError(t, r.Live()) {
@@ -110,14 +118,17 @@ func TestA25_ReadinessAcrossRestarts(t *testing.T) {
 		for _, r := range routers {
 			awaitNotReady(t, r, cause)
 		}
+
 		require.NoError(t, server.Start(t.Context()))
 		for _, r := range routers {
 			awaitReady(t, r)
 		}
+
 		for _, roundTrip := range roundTrips {
 			roundTrip("after " + server.Name())
 		}
 	}
+
 	restart(postgres, "the database is unavailable")
 	restart(broker, "a broker is unavailable")
 }

@@ -73,27 +73,32 @@ func createMySQLUser(t *testing.T, admin *sql.DB, database string) {
 func newService(t *testing.T, driver string, poolSize int) *service {
 	s := &service{}
 	d := dialect.Postgres
+
 	limited := func(db *sql.DB, opts ...uow.SQLOption) uow.Beginner {
 		db.SetMaxOpenConns(poolSize)
 		db.SetMaxIdleConns(poolSize)
 		return uow.SQL(db, opts...)
 	}
+
 	proxied := func(dsn string) string {
 		address, err := url.Parse(dsn)
 		require.NoError(t, err)
 		s.admin, s.proxy = open(t, "postgres", dsn), newHalfOpenProxy(t, address.Host)
 		return strings.Replace(dsn, address.Host, s.proxy.address, 1)
 	}
+
 	var b uow.Beginner
 	switch driver {
 	case "pq":
 		b = limited(open(t, "postgres", proxied(premigrated.PostgresDSN(t))))
 	case "pgx":
 		b = limited(open(t, "pgx", proxied(premigrated.PostgresDSN(t))))
+
 	case "pgbouncer":
 		direct, through := servicetest.PrivatePgBouncerDSN(t)
 		b = limited(open(t, "postgres", proxied(through)+"&binary_parameters=yes"), uow.Unprepared())
 		s.admin = open(t, "postgres", direct)
+
 	case "pgxpool":
 		cfg, err := pgxpool.ParseConfig(proxied(premigrated.PostgresDSN(t)))
 		require.NoError(t, err)
@@ -101,7 +106,9 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		s.native, err = pgxpool.NewWithConfig(t.Context(), cfg)
 		require.NoError(t, err)
 		t.Cleanup(s.native.Close)
+
 		b = pgxuow.Pool(s.native)
+
 	case "mysql":
 		dsn := servicetest.MySQLDSN(t)
 		cfg, err := mysql.ParseDSN(dsn)
@@ -113,10 +120,12 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		cfg.Passwd = mysqlPassword
 		b = limited(openMySQL(t, cfg.FormatDSN()))
 	}
+
 	t.Cleanup(s.proxy.close)                        // before the pool, which waits for its connections
 	if driver == "pgbouncer" || driver == "mysql" { // the others are copies of a migrated database
 		require.NoError(t, migrate.Up(t.Context(), s.admin, d))
 	}
+
 	s.work = uow.New(b, d)
 	s.inbox, s.producer = inboxstore.New(s.work), inboxstore.New(uow.New(uow.SQL(s.admin), d).WithoutNotifications())
 	return s

@@ -13,6 +13,7 @@ import (
 // The plans read only the lists of sessions, databases and roles, so the cost cannot depend on the messages.
 func TestC3_ListOfSessionsReadsNoMessages(t *testing.T) {
 	t.Parallel()
+
 	table := regexp.MustCompile(`"(?:Relation Name|table_name)": "(\w+)"`)
 	for driver, c := range map[string]struct {
 		server  halfopen.Server
@@ -34,10 +35,12 @@ func TestC3_ListOfSessionsReadsNoMessages(t *testing.T) {
 				}
 				return nil, nil
 			}
+
 			c.server.List(explain)
 			if driver == "pq" {
 				_, _ = explain(halfopen.PostgresProcesses)
 			}
+
 			require.NotEmpty(t, tables)
 			require.Subset(t, []string{"pg_database", "pg_authid", "PROCESSLIST"}, tables)
 		})

@@ -41,9 +41,11 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 		r.AddConsumerHandler("jobs", "jobs", router.Configure(stored, router.SubscriberConfig{Mode: mode}), handle)
 		return r
 	}
+
 	for i := range accepted {
 		s.accept(t, strconv.Itoa(i))
 	}
+
 	started := make(chan context.Context, accepted+1)
 	block := func(msg *message.Message) error {
 		started <- msg.Context()
@@ -53,11 +55,13 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 		}
 		return context.Canceled
 	}
+
 	r := worker(block)
 	topic := "orders-" + watermill.NewShortUUID()
 	r.AddConsumerHandler("orders", topic, broker, block)
 	run(t, r)
 	require.NoError(t, publisher.Publish(topic, message.NewMessage("order", []byte("{}"))))
+
 	var running []context.Context
 	for range workers + 1 {
 		running = append(running, receive(t, started))
@@ -66,13 +70,16 @@ func closeWithRunningHandlers(t *testing.T, mode router.Mode, ofRouter, ofInbox 
 	began := time.Now()
 	require.NoError(t, r.Close())
 	t.Logf("Close returned after %s", time.Since(began))
+
 	for _, ctx := range running {
 		require.Error(t, ctx.Err())
 	}
+
 	run(t, worker(func(msg *message.Message) error {
 		started <- msg.Context()
 		return nil
 	}))
+
 	for range accepted { // although each message has only one attempt
 		receive(t, started)
 	}
@@ -99,11 +106,13 @@ func (s *committingSubscriber) Close() error {
 // After Handler.Stop, the router cancels the subscription as soon as the last message is acked.
 func TestA20_JoinableCommitsAnAckBeforeTheInterrupt(t *testing.T) {
 	t.Parallel()
+
 	for range 1000 {
 		ctx, cancel := context.WithCancel(t.Context())
 		subscriber := middleware.Joinable(&committingSubscriber{}, time.Hour)
 		messages, err := subscriber.Subscribe(transport.WithHandshake(ctx, &transport.Handshake{Interrupt: func() context.Context { return ctx }}), "orders")
 		require.NoError(t, err)
+
 		runtime.Gosched() // a blocked sender often resumes only after the cancellation
 		receive(t, messages).Ack()
 		cancel()

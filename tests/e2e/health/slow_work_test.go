@@ -28,6 +28,7 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 	eachDriver(t, func(t *testing.T, driver string) {
 		s := newService(t, driver, 4)
 		slow := 9 * halfopen.Interval
+
 		sleep := "SELECT pg_sleep(%f)"
 		slowCommit := "INSERT INTO slow VALUES (1)"
 		setup := `CREATE TABLE slow (n int);
@@ -38,8 +39,10 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 			slowCommit = "CALL slow()"
 			setup = "CREATE PROCEDURE slow() BEGIN DECLARE n int DEFAULT 0; WHILE n < 50 DO DO SLEEP(%f / 50); SET n = n + 1; END WHILE; END"
 		}
+
 		_, err := s.admin.Exec(fmt.Sprintf(setup, slow.Seconds()))
 		require.NoError(t, err)
+
 		var running sync.WaitGroup
 		began := make(chan struct{}, 1)
 		for _, work := range []func(context.Context) error{
@@ -61,21 +64,26 @@ func TestA19_SlowWorkKeepsItsConnection(t *testing.T) {
 					return work(ctx)
 				}))
 			})
+
 			receive(t, began)
 		}
+
 		running.Wait()
 	})
 }
 
 func TestA19_SlowProcedureOfAnotherUserKeepsItsConnection(t *testing.T) {
 	t.Parallel()
+
 	dsn := servicetest.MySQLDSN(t)
 	admin := openMySQL(t, dsn)
 	cfg, err := mysql.ParseDSN(dsn)
 	require.NoError(t, err)
+
 	cfg.User = watermill.NewShortUUID()
 	cfg.Passwd = "secret"
 	t.Cleanup(func() { _, _ = admin.Exec("DROP USER '" + cfg.User + "'") })
+
 	for _, statement := range []string{
 		fmt.Sprintf("CREATE USER '%s' IDENTIFIED BY '%s'", cfg.User, cfg.Passwd),
 		fmt.Sprintf("GRANT EXECUTE ON `%s`.* TO '%s'", cfg.DBName, cfg.User),
@@ -84,6 +92,7 @@ func TestA19_SlowProcedureOfAnotherUserKeepsItsConnection(t *testing.T) {
 		_, err := admin.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	s := &service{work: uow.New(uow.SQL(openMySQL(t, cfg.FormatDSN())), dialect.MySQL)}
 	require.NoError(t, s.exec(t.Context(), "CALL slow()"))
 }
@@ -100,15 +109,19 @@ func (c slowWriter) Write(b []byte) (int, error) {
 
 func TestA19_BackgroundReadIsNotAnOverdueCall(t *testing.T) {
 	t.Parallel()
+
 	cfg, err := pgxpool.ParseConfig(servicetest.PostgresDSN(t))
 	require.NoError(t, err)
+
 	cfg.ConnConfig.DialFunc = func(_ context.Context, network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return slowWriter{conn}, err
 	}
+
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	defer pool.Close()
+
 	s := &service{work: uow.New(pgxuow.Pool(pool), dialect.Postgres)}
 	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
 		defer time.Sleep(9 * halfopen.Interval)

@@ -67,6 +67,7 @@ func TestA5_RefusedStatementsAccuseNobody(t *testing.T) {
 			direct, dsn := fixture.OpenPostgresDSN(t)
 			_, err := direct.Exec(`ALTER TABLE effects ADD CHECK (message_id <> '` + fixture.ID(poison) + `')`)
 			require.NoError(t, err)
+
 			db := a.Open(t, dsn, 1)
 			handler := middleware.Batch(db.Work, inboxstore.New(db.Work), middleware.BatchConfig{
 				MaxMessages: messages, Wait: fixture.Timeout,
@@ -78,21 +79,27 @@ func TestA5_RefusedStatementsAccuseNobody(t *testing.T) {
 						failed[i] = err
 					}
 				}
+
 				if len(failed) > 0 {
 					return nil, failed
 				}
+
 				return nil, nil
 			})
+
 			errs := make([]error, messages)
 			var all sync.WaitGroup
 			for i := range messages {
 				all.Go(func() { _, errs[i] = handler(fixture.Delivery(t.Context(), i)) })
 			}
+
 			all.Wait()
 			require.ErrorContains(t, errs[poison], "check constraint")
+
 			for _, err := range slices.Delete(errs, poison, poison+1) {
 				require.NoError(t, err)
 			}
+
 			require.Equal(t, messages-1, fixture.Effects(t, direct, "racer"))
 		})
 	}

@@ -29,6 +29,7 @@ type Transfer struct{ ID string }
 // writes and outgoing messages are still rolled back. Any other failed command is retried.
 func TestA3_A12_CommandThatFails(t *testing.T) {
 	t.Parallel()
+
 	for _, d := range fixture.Databases {
 		for _, how := range []string{"reply", "reply, leased", "reply, outbox off", "swallowed", "comes again"} {
 			t.Run(d.Name+", "+how, func(t *testing.T) {
@@ -38,11 +39,13 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 				inbox := inboxstore.New(work)
 				broker := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 				defer broker.Close()
+
 				r, err := router.New(router.Config{
 					UnitOfWork: work, Inbox: inbox, Outbox: outbox, Publisher: broker, EnableInbox: router.On, EnableOutbox: router.On,
 					Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}},
 				}, testlog.New())
 				require.NoError(t, err)
+
 				commands := cqrs.CommandProcessorConfig{
 					GenerateSubscribeTopic: func(cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return "transfers", nil },
 					SubscriberConstructor: func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) {
@@ -57,13 +60,16 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 					},
 					Marshaler: cqrs.JSONMarshaler{}, AckCommandHandlingErrors: how == "swallowed",
 				}
+
 				if how == "swallowed" {
 					commands.OnHandle = func(p cqrs.CommandProcessorOnHandleParams) error {
 						return work.Do(p.Message.Context(), func(ctx context.Context) error { return p.Handler.Handle(ctx, p.Command) })
 					}
 				}
+
 				processor, err := cqrs.NewCommandProcessorWithConfig(r.Router, commands)
 				require.NoError(t, err)
+
 				calls := 0
 				transfer := func(ctx context.Context, cmd *Transfer) (struct{}, error) {
 					calls++
@@ -72,17 +78,21 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 							return struct{}{}, err
 						}
 					}
+
 					event := message.NewMessageWithContext(ctx, "event", nil)
 					if err := outbox.Publisher().Publish("events", event); err != nil || cmd.ID == "good" || (how == "comes again" && calls > 1) {
 						return struct{}{}, err
 					}
+
 					return struct{}{}, fixture.ErrPlanned
 				}
+
 				handler := cqrs.NewCommandHandler("bank", func(ctx context.Context, cmd *Transfer) error { _, err := transfer(ctx, cmd); return err })
 				asks := strings.HasPrefix(how, "reply")
 				if asks {
 					handler = requestreply.NewCommandHandlerWithResult[Transfer, struct{}]("bank", replies(t, outbox.Publisher(), broker), transfer)
 				}
+
 				require.NoError(t, processor.AddHandlers(handler))
 				stopped := make(chan error, 1)
 				go func() { stopped <- r.Run(t.Context()) }()
@@ -90,14 +100,18 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 
 				command, err := commands.Marshaler.Marshal(&Transfer{ID: "bad"})
 				require.NoError(t, err)
+
 				command.Metadata.Set(requestreply.OperationIDMetadataKey, "operation")
 				require.NoError(t, broker.Publish("transfers", command))
+
 				require.Eventually(t, func() (handled bool) {
 					require.NoError(t, db.Get(&handled, `SELECT count(*) = 1 FROM inbox_messages WHERE consumer = 'bank' AND state = 'p'`))
 					return handled
 				}, fixture.Timeout, time.Millisecond)
+
 				events := 0
 				require.NoError(t, db.Get(&events, `SELECT count(*) FROM outbox_messages WHERE topic = 'events'`))
+
 				if how == "comes again" {
 					assert.Equal(t, 2, calls)
 					assert.Equal(t, 1, fixture.Effects(t, db, "bank"))
@@ -107,6 +121,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 					assert.Zero(t, fixture.Effects(t, db, "bank"), "it has failed")
 					assert.Zero(t, events)
 				}
+
 				if asks {
 					out, err := broker.Subscribe(t.Context(), "replies")
 					require.NoError(t, err)
@@ -114,6 +129,7 @@ func TestA3_A12_CommandThatFails(t *testing.T) {
 					reply.Ack()
 					assert.Equal(t, "1", reply.Metadata.Get(requestreply.HasErrorMetadataKey))
 				}
+
 				require.NoError(t, r.Close())
 				require.NoError(t, <-stopped)
 			})
@@ -130,5 +146,6 @@ func replies(t *testing.T, publisher message.Publisher, subscriber message.Subsc
 		AckCommandErrors:       true,
 	}, requestreply.BackendPubsubJSONMarshaler[struct{}]{})
 	require.NoError(t, err)
+
 	return backend
 }

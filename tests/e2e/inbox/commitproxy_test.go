@@ -43,9 +43,11 @@ func newCommitProxy(t *testing.T, dsn string, admin *sql.DB) (*commitProxy, stri
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	p := &commitProxy{listener: l, server: u.Host, admin: admin, open: map[net.Conn]bool{}}
 	p.wait.Go(p.accept)
 	t.Cleanup(p.close)
+
 	u.Host = l.Addr().String()
 	return p, u.String()
 }
@@ -56,11 +58,13 @@ func (p *commitProxy) accept() {
 		if err != nil {
 			return
 		}
+
 		server, err := net.Dial("tcp", p.server)
 		if err != nil {
 			client.Close()
 			continue
 		}
+
 		link := &proxyLink{proxy: p, client: client, server: server}
 		p.track(client, server)
 		p.wait.Go(link.toServer)
@@ -107,11 +111,13 @@ func (l *proxyLink) terminate(m moment) {
 
 func (l *proxyLink) toServer() {
 	defer l.cut()
+
 	for started := false; ; started = true {
 		frame, err := readFrame(l.client, started)
 		if err != nil {
 			return
 		}
+
 		if started && frame[0] == 'Q' && strings.HasPrefix(strings.ToUpper(string(frame[5:])), "COMMIT") {
 			switch m := moment(l.proxy.next.Swap(int32(never))); m {
 			case before:
@@ -121,6 +127,7 @@ func (l *proxyLink) toServer() {
 				l.kill.Store(int32(m))
 			}
 		}
+
 		if _, err := l.server.Write(frame); err != nil {
 			return
 		}
@@ -129,6 +136,7 @@ func (l *proxyLink) toServer() {
 
 func (l *proxyLink) toClient() {
 	defer l.cut()
+
 	for {
 		frame, err := readFrame(l.server, true)
 		if err != nil {
@@ -137,14 +145,17 @@ func (l *proxyLink) toClient() {
 		if frame[0] == 'K' {
 			l.pid.Store(int32(binary.BigEndian.Uint32(frame[5:9])))
 		}
+
 		committed := frame[0] == 'C' && strings.HasPrefix(string(frame[5:]), "COMMIT")
 		if committed && moment(l.kill.Load()) == during {
 			l.terminate(during)
 			return
 		}
+
 		if _, err := l.client.Write(frame); err != nil {
 			return
 		}
+
 		// The client's COMMIT returns only after 'Z' (ReadyForQuery).
 		if frame[0] == 'Z' && moment(l.kill.Load()) == after {
 			l.terminate(after)
@@ -160,9 +171,11 @@ func readFrame(from io.Reader, typed bool) ([]byte, error) {
 	if typed {
 		head = head[:5]
 	}
+
 	if _, err := io.ReadFull(from, head); err != nil {
 		return nil, err
 	}
+
 	body := int(binary.BigEndian.Uint32(head[len(head)-4:])) - 4
 	frame := append(head, make([]byte, body)...)
 	_, err := io.ReadFull(from, frame[len(head):])

@@ -36,6 +36,7 @@ func eventProcessor(t *testing.T, r *router.Router, broker message.Subscriber) *
 		Marshaler: cqrs.JSONMarshaler{},
 	})
 	require.NoError(t, err)
+
 	return processor
 }
 
@@ -43,6 +44,7 @@ func eventProcessor(t *testing.T, r *router.Router, broker message.Subscriber) *
 // outbox, graceful shutdown and startup checks.
 func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 	t.Parallel()
+
 	for _, d := range fixture.Databases {
 		t.Run(d.Name, func(t *testing.T) {
 			db := d.Open(t)
@@ -50,6 +52,7 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			outbox := outboxstore.New(work)
 			broker := fixture.Twice{GoChannel: gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)}
 			defer broker.Close()
+
 			log := testlog.New()
 			r, err := router.New(router.Config{
 				UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker,
@@ -67,12 +70,15 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 					if err := record(ctx, "billing", e.ID); err != nil {
 						return err
 					}
+
 					if err := bus.Publish(ctx, OrderCharged(*e)); err != nil {
 						return err
 					}
+
 					if failures.Add(1) == 1 {
 						return fixture.ErrPlanned // rolls back the charge and the event; the retry writes each once
 					}
+
 					return nil
 				}),
 				cqrs.NewEventHandler("shipping", func(ctx context.Context, e *OrderCharged) error {
@@ -87,12 +93,14 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
 			testutil.AwaitRunning(t, r, stopped)
+
 			place := func(id string) {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error { return bus.Publish(ctx, OrderPlaced{ID: id}) }, uow.Retry(100)))
 			}
 			for i := range 20 {
 				place(fixture.ID(i))
 			}
+
 			require.Eventually(t, func() bool { return fixture.Effects(t, db, "shipping") == 20 }, fixture.Timeout, 10*time.Millisecond)
 
 			// A running handler can finish and commit during shutdown.
@@ -103,11 +111,13 @@ func TestA12_CQRSOnTheEmbeddedRouter(t *testing.T) {
 			require.Eventually(t, func() bool {
 				return log.Has("info", "Closing router")
 			}, fixture.Timeout, time.Millisecond)
+
 			close(finish)
 			require.NoError(t, <-closed)
 			require.NoError(t, <-stopped)
 			require.Equal(t, 21, fixture.Effects(t, db, "billing"))
 			require.Equal(t, 21, fixture.Effects(t, db, "shipping"))
+
 			testutil.RequireIdle(t, db)
 		})
 	}
@@ -130,6 +140,7 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 			db := d.Open(t)
 			_, err := db.Exec(`UPDATE inbox_schema SET version = 0`)
 			require.NoError(t, err)
+
 			work := uow.New(uow.SQLX(db), d.Dialect)
 			start := func(handlers ...cqrs.EventHandler) error {
 				r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
@@ -137,20 +148,25 @@ func TestA14_MissingTablesFailTheStart(t *testing.T) {
 				require.NoError(t, eventProcessor(t, r, gochannel.NewGoChannel(gochannel.Config{}, nil)).AddHandlers(handlers...))
 				return r.Run(t.Context())
 			}
+
 			billing := cqrs.NewEventHandler("billing", func(context.Context, *OrderPlaced) error { return nil })
 			require.ErrorContains(t, start(billing), "the tables are at version 0")
 			require.ErrorContains(t, start(), "the tables are at version 0, but this release requires version 1; run the migrations")
+
 			_, err = db.Exec(`UPDATE inbox_schema SET version = 99`)
 			require.NoError(t, err)
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
 			require.NoError(t, err)
+
 			ended := make(chan error, 1)
 			go func() { ended <- r.Run(t.Context()) }()
+
 			select {
 			case <-r.Running(): // as the previous release must during a rolling deployment
 			case err := <-ended:
 				require.FailNow(t, "refused on newer tables", "%v", err)
 			}
+
 			require.NoError(t, r.Close())
 			require.NoError(t, <-ended)
 			_, err = db.Exec(`DROP TABLE inbox_schema`)

@@ -86,8 +86,10 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 			if n%3 != i && os.Getenv("WATERMILL_INBOX_FULL") == "" { // each driver gets some of the cases
 				continue
 			}
+
 			t.Run(driver.Name+"/"+c.name, func(t *testing.T) {
 				t.Parallel()
+
 				_, dsn := fixture.OpenPostgresDSN(t)
 				pool := driver.Open(t, dsn, 4)
 				broker := &payloadTracker{in: make(chan *message.Message)}
@@ -97,40 +99,50 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 					Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
 				}, nil)
 				require.NoError(t, err)
+
 				r.AddHandler("billing", "orders", router.Configure(broker, router.SubscriberConfig{Batch: c.batch}), "events", nil,
 					func(msg *message.Message) ([]*message.Message, error) {
 						d := delivery.In(msg.Context())
 						broker.track(msg.Payload)
 						broker.track(d.Original.Payload)
+
 						if err := pool.Effect(msg.Context(), "billing", msg.UUID); err != nil {
 							return nil, err
 						}
+
 						if c.dies || (c.fails && !d.IsRetry()) {
 							return nil, fixture.ErrPlanned
 						}
 						if c.silent {
 							return nil, uow.AfterCommit(msg.Context(), func() { broker.finished.Add(1) })
 						}
+
 						return message.Messages{broker.message("out-" + msg.UUID)}, nil
 					})
+
 				for i := 0; c.stored && i < messages; i++ {
 					_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: broker.message(fmt.Sprint(i))}})
 					require.NoError(t, err)
 				}
+
 				done := make(chan error, 1)
 				go func() { done <- r.Run(context.Background()) }()
 				testutil.AwaitRunning(t, r, done)
+
 				defer func() {
 					require.NoError(t, r.Close())
 					require.NoError(t, <-done)
 				}()
+
 				for i := 0; !c.stored && i < messages; i++ {
 					broker.in <- broker.message(fmt.Sprint(i))
 				}
+
 				require.Eventually(t, func() bool {
 					counts, err := store.Stored(t.Context(), "billing")
 					return err == nil && counts.Dead+broker.finished.Load() == messages
 				}, fixture.Timeout, 20*time.Millisecond)
+
 				require.Eventually(t, func() bool { return broker.retained() == 0 }, fixture.Timeout, 200*time.Millisecond)
 			})
 		}

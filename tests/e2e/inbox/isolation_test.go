@@ -52,10 +52,12 @@ func newTally(t *testing.T, database string) tally {
 		d = dialect.MySQL
 		require.NoError(t, migrate.Up(t.Context(), db, d))
 	}
+
 	c.db.SetMaxOpenConns(4)
 	c.work = uow.New(uow.SQLX(c.db), d)
 	c.db.MustExec(`CREATE TABLE tally (n int)`)
 	c.db.MustExec(`INSERT INTO tally VALUES (0)`)
+
 	return c
 }
 
@@ -65,10 +67,12 @@ func (c tally) add(ctx context.Context, more int) error {
 		if err != nil {
 			return err
 		}
+
 		var n int
 		if err := tx.GetContext(ctx, &n, `SELECT n FROM tally`); err != nil {
 			return err
 		}
+
 		_, err = tx.ExecContext(ctx, tx.Rebind(`UPDATE tally SET n = ?`), n+more)
 		return err
 	}, uow.At(sql.LevelSerializable))
@@ -88,10 +92,12 @@ func (c tally) start(t *testing.T, cfg router.Config, mode string, level sql.Iso
 	cfg.AcceptWarnings = append(cfg.AcceptWarnings, "database_can_lose_messages")
 	r, err := router.New(cfg, log)
 	require.NoError(t, err)
+
 	settings := router.SubscriberConfig{EnableInbox: router.On, Isolation: level}
 	if mode == "shared" {
 		settings.Batch = 3
 	}
+
 	if mode == "batch" {
 		r.AddBatchHandler("count", "orders", router.Configure(broker, settings), router.BatchConfig{MaxMessages: 3}, func(ctx context.Context, batch []*message.Message) ([]*message.Message, error) {
 			return nil, c.add(ctx, len(batch))
@@ -99,10 +105,12 @@ func (c tally) start(t *testing.T, cfg router.Config, mode string, level sql.Iso
 	} else {
 		r.AddConsumerHandler("count", "orders", router.Configure(broker, settings), func(msg *message.Message) error { return c.add(msg.Context(), 1) })
 	}
+
 	running(t, r)
 	for i := range 2 * n {
 		require.NoError(t, broker.Publish("orders", message.NewMessage(fixture.ID(i/2), nil)))
 	}
+
 	return log
 }
 
@@ -110,6 +118,7 @@ const processedRows = `SELECT count(*) FROM inbox_messages WHERE state = 'p'`
 
 func TestA26_HandlerRunsAtItsIsolationLevel(t *testing.T) {
 	t.Parallel()
+
 	const n = 12
 	for _, name := range []string{"postgres/transactional", "postgres/shared", "postgres/batch", "mysql/transactional", "mysql/shared", "mysql/batch", "sqlite/transactional"} {
 		t.Run(name, func(t *testing.T) {
@@ -126,6 +135,7 @@ func TestA26_HandlerRunsAtItsIsolationLevel(t *testing.T) {
 
 func TestA26_StricterNestedLevelIsLoggedOnce(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"postgres/transactional", "postgres/shared", "postgres/batch", "mysql/transactional"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -153,19 +163,23 @@ func TestA26_StrictKeepsTheMessageOfAStricterNestedLevel(t *testing.T) {
 func TestA26_StricterNestedLevelOutsideAHandler(t *testing.T) {
 	var logged bytes.Buffer
 	defer slog.SetDefault(slog.Default())
+
 	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
 	c := newTally(t, "postgres")
 	add := func(ctx context.Context) error { return c.add(ctx, 1) }
 	require.NoError(t, c.work.Do(t.Context(), add, uow.At(sql.LevelSerializable)))
 	require.Empty(t, logged.String())
+
 	for range 2 {
 		require.NoError(t, c.work.Do(t.Context(), add))
 	}
+
 	require.Equal(t, 1, strings.Count(logged.String(), "event=isolation_level_ignored"), logged.String())
 }
 
 func TestA26_InvalidIsolationLevel(t *testing.T) {
 	t.Parallel()
+
 	store := inboxstore.NewMemory(uow.NewMemory())
 	for problem, cfg := range map[string]router.SubscriberConfig{
 		"Isolation must be sql.LevelReadCommitted": {Isolation: sql.LevelLinearizable},
@@ -176,6 +190,7 @@ func TestA26_InvalidIsolationLevel(t *testing.T) {
 		r.AddConsumerHandler("count", "orders", router.Configure(gochannel.NewGoChannel(gochannel.Config{}, nil), cfg), func(*message.Message) error { return nil })
 		require.ErrorContains(t, r.Run(t.Context()), problem)
 	}
+
 	onMySQL := middleware.ChainConfig{Inbox: inboxstore.New(newTally(t, "mysql").work)}
 	onMySQL.Transaction.Isolation = sql.LevelRepeatableRead
 	require.ErrorContains(t, onMySQL.Validate(), "Transaction.Isolation cannot be Repeatable Read on MySQL")
@@ -184,10 +199,12 @@ func TestA26_InvalidIsolationLevel(t *testing.T) {
 // A stored message's lease is renewed while its handler runs, and its dead hook shares the handler's code.
 func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 	t.Parallel()
+
 	const n = 8
 	for _, name := range []string{"postgres/transactional", "postgres/shared", "mysql/transactional", "mysql/shared"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			database, mode, _ := strings.Cut(name, "/")
 			c := newTally(t, database)
 			log := testlog.New()
@@ -199,10 +216,12 @@ func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 				OnDead:   func(ctx context.Context, _ inbox.Dead) error { return c.add(ctx, 100) },
 			}, log)
 			require.NoError(t, err)
+
 			settings := router.SubscriberConfig{EnableInbox: router.On, EnableOutbox: router.On, Isolation: sql.LevelSerializable}
 			if mode == "shared" {
 				settings.Batch = 3
 			}
+
 			r.AddHandler("count", "orders", router.Configure(broker, settings), "counted", broker, func(msg *message.Message) ([]*message.Message, error) {
 				switch attempt, _ := middleware.Attempt(msg.Context()); {
 				case msg.UUID < fixture.ID(2):
@@ -212,14 +231,17 @@ func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 				case msg.UUID == fixture.ID(2):
 					time.Sleep(800 * time.Millisecond)
 				}
+
 				out := message.NewMessage("out-"+msg.UUID, nil)
 				outboxstore.SetOrderingKey(out, "key")
 				return message.Messages{out}, c.add(msg.Context(), 1)
 			})
+
 			running(t, r)
 			for i := range n {
 				require.NoError(t, broker.Publish("orders", message.NewMessage(fixture.ID(i), nil)))
 			}
+
 			require.Eventually(t, func() bool { return c.query(t, processedRows) == n }, 4*fixture.Timeout, 50*time.Millisecond, "%s", log)
 			require.False(t, log.Has("error", "isolation_level_ignored"), "%s", log)
 			require.Equal(t, 200+n-2, c.query(t, `SELECT n FROM tally`), "%s", log)
@@ -230,15 +252,18 @@ func TestA26_RetriesOutputAndDeadHook(t *testing.T) {
 
 func TestA26_StricterNestedLevelInADeadHookIsLogged(t *testing.T) {
 	t.Parallel()
+
 	c := newTally(t, "postgres")
 	log := testlog.New()
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(c.work), OnDead: func(ctx context.Context, _ inbox.Dead) error { return c.add(ctx, 1) }}, log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("count", "orders", router.Configure(broker, router.SubscriberConfig{EnableInbox: router.On}), func(*message.Message) error {
 		return middleware.Permanent(errors.New("planned"))
 	})
 	running(t, r)
+
 	require.NoError(t, broker.Publish("orders", message.NewMessage(fixture.ID(0), nil)))
 	require.Eventually(t, func() bool { return c.query(t, `SELECT n FROM tally`) == 1 }, fixture.Timeout, 10*time.Millisecond, "%s", log)
 	require.Equal(t, 1, log.Count("error", "isolation_level_ignored"), "%s", log)

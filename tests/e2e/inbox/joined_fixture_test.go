@@ -52,10 +52,12 @@ func (s *joinedSite) publish(t *testing.T, n int) {
 		SchemaAdapter: wmsql.DefaultPostgreSQLSchema{}, AutoInitializeSchema: true,
 	}, nil)
 	require.NoError(t, err)
+
 	var messages []*message.Message
 	for i := range n {
 		messages = append(messages, fixture.Delivery(t.Context(), i))
 	}
+
 	require.NoError(t, publisher.Publish("orders", messages...))
 }
 
@@ -75,10 +77,12 @@ func (s *joinedSite) run(t *testing.T, cfg router.Config, add func(r *router.Rou
 	if cfg.UnitOfWork == nil {
 		cfg.UnitOfWork = work
 	}
+
 	cfg.Inbox = inboxstore.New(cfg.UnitOfWork)
 	cfg.Retry.Interval = time.Millisecond
 	r, err := router.New(cfg, s.log)
 	require.NoError(t, err)
+
 	add(r, router.Configure(s.subscriber(t), router.SubscriberConfig{Joiner: wmsqluow.Joiner, EnableAccepted: router.Off}))
 	running(t, r)
 }
@@ -94,12 +98,15 @@ func (s *joinedSite) handlerOn(transaction func(*message.Message) (*sql.Tx, erro
 		if err != nil {
 			return err
 		}
+
 		if _, err = tx.ExecContext(msg.Context(), fixture.InsertOneEffect, "joined", msg.UUID); err != nil {
 			return err
 		}
+
 		if msg.UUID == fixture.ID(1) && s.runs.Add(1) == 1 {
 			return trouble(msg.Context(), tx)
 		}
+
 		return nil
 	}
 }

@@ -33,8 +33,10 @@ func writeToSubscribersTx(msg *message.Message) (*sql.Tx, error) {
 // A16: the transaction of a v3 subscriber is lost after three messages were handled in it.
 func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 	t.Parallel()
+
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 5)
+
 	var crashed atomic.Bool
 	s.run(t, router.Config{}, func(r *router.Router, _ message.Subscriber) {
 		r.AddConsumerHandler("joined", "orders", s.subscriber(t), func(msg *message.Message) error {
@@ -45,6 +47,7 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 			return err
 		})
 	})
+
 	s.awaitOffset(t, 5)
 	fixture.RequireOnce(t, s.db, "joined", 5)
 	require.Equal(t, 1, s.log.Count("error", "joiner_missing"), "%s", s.log)
@@ -53,8 +56,10 @@ func TestA16_HandlerWithoutJoinerKeepsEveryWrite(t *testing.T) {
 // A16: a handler that ignores the subscriber's transaction commits before the subscriber does.
 func TestA16_HandlerThatIgnoresTheSubscribersTransactionIsNotJoined(t *testing.T) {
 	t.Parallel()
+
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 2)
+
 	committed := make(chan int, 2)
 	s.run(t, router.Config{}, func(r *router.Router, _ message.Subscriber) {
 		r.AddConsumerHandler("own", "orders", s.subscriber(t), func(msg *message.Message) error {
@@ -62,6 +67,7 @@ func TestA16_HandlerThatIgnoresTheSubscribersTransactionIsNotJoined(t *testing.T
 			return fixture.Effect(msg, "own")
 		})
 	})
+
 	s.awaitOffset(t, 2)
 	require.Equal(t, []int{0, 1}, []int{<-committed, <-committed})
 	require.NotContains(t, s.log.String(), "Joiner")
@@ -86,6 +92,7 @@ func (s *joinedSite) runStored(t *testing.T, cfg router.SubscriberConfig) {
 	_, err := inboxstore.New(uow.New(uow.SQLX(s.db), dialect.Postgres)).AcceptOwn(t.Context(),
 		inboxstore.Envelope{Consumer: "joined", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(fixture.ID(0), nil)}})
 	require.NoError(t, err)
+
 	s.run(t, router.Config{}, func(r *router.Router, _ message.Subscriber) {
 		r.AddConsumerHandler("joined", "orders", router.Configure(s.subscriber(t), cfg), func(msg *message.Message) error {
 			_, err := writeToSubscribersTx(msg)

@@ -26,6 +26,7 @@ func TestA7_A16_SerializationFailureInAJoinedTransaction(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.db.MustExec(`CREATE TABLE stock (n int); INSERT INTO stock VALUES (0)`)
 	s.publish(t, 3)
+
 	s.run(t, router.Config{}, func(r *router.Router, joining message.Subscriber) {
 		r.AddConsumerHandler("joined", "orders", joining, s.handler(func(ctx context.Context, tx *sql.Tx) error {
 			s.db.MustExec(`UPDATE stock SET n = n + 1`) // after the snapshot of tx
@@ -34,6 +35,7 @@ func TestA7_A16_SerializationFailureInAJoinedTransaction(t *testing.T) {
 			return err
 		}))
 	})
+
 	s.awaitOffset(t, 3)
 	fixture.RequireOnce(t, s.db, "joined", 3)
 	require.EqualValues(t, 2, s.runs.Load())
@@ -49,6 +51,7 @@ func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 	work := uow.New(uow.SQLX(s.db), dialect.Postgres)
 	cfg := router.Config{UnitOfWork: work, Outbox: outboxstore.New(work), Publisher: out}
 	cfg.Forwarder.Poll = 10 * time.Millisecond
+
 	handle := s.handler(func(context.Context, *sql.Tx) error { return fixture.ErrPlanned })
 	s.run(t, cfg, func(r *router.Router, joining message.Subscriber) {
 		r.AddHandler("joined", "orders", joining, "done", out, func(msg *message.Message) ([]*message.Message, error) {
@@ -57,6 +60,7 @@ func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 			return message.Messages{message.NewMessage("done-"+msg.UUID, nil)}, err
 		})
 	})
+
 	s.awaitOffset(t, 3)
 	fixture.RequireOnce(t, s.db, "joined", 3)
 	require.Eventually(t, func() bool { return out.Count() >= 3 }, fixture.Timeout, 5*time.Millisecond)
@@ -67,6 +71,7 @@ func TestA16_C9_JoinedOutputIsForwardedByPolling(t *testing.T) {
 func TestA16_WithoutJoinerNothingIsJoined(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 1)
+
 	var own *sql.Tx
 	s.run(t, router.Config{}, func(r *router.Router, _ message.Subscriber) {
 		subscriber := router.Configure(s.subscriber(t), router.SubscriberConfig{EnableAccepted: router.Off})
@@ -78,6 +83,7 @@ func TestA16_WithoutJoinerNothingIsJoined(t *testing.T) {
 			return fixture.Effect(msg, "joined")
 		})
 	})
+
 	s.awaitOffset(t, 1)
 	fixture.RequireOnce(t, s.db, "joined", 1)
 	require.ErrorIs(t, own.Rollback(), sql.ErrTxDone)
@@ -89,6 +95,7 @@ func TestA16_TxNamesTheTypeCarried(t *testing.T) {
 	tx, err := db.Begin()
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tx.Rollback()) }()
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	require.NoError(t, work.Join(t.Context(), tx, func(ctx context.Context) error {
 		_, err := uow.Tx[*sqlx.Tx](ctx)
@@ -102,6 +109,7 @@ func TestA16_TxNamesTheTypeCarried(t *testing.T) {
 // together with the offset.
 func TestA20_A16_JoinedHandlersCommitAtTheClose(t *testing.T) {
 	t.Parallel()
+
 	for name, end := range map[string]func(*router.Router, context.CancelFunc){
 		"Close":        func(r *router.Router, _ context.CancelFunc) { go r.Close() },
 		"context ends": func(_ *router.Router, cancel context.CancelFunc) { cancel() },
@@ -112,16 +120,19 @@ func TestA20_A16_JoinedHandlersCommitAtTheClose(t *testing.T) {
 			work := uow.New(uow.SQLX(s.db), dialect.Postgres)
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, s.log)
 			require.NoError(t, err)
+
 			ctx, cancel := context.WithCancel(t.Context())
 			handle := s.handler(func(context.Context, *sql.Tx) error {
 				end(r, cancel)
 				require.Eventually(t, func() bool { return s.log.Has("info", "Closing router") }, fixture.Timeout, time.Millisecond)
 				return nil
 			})
+
 			joining := router.Configure(s.subscriber(t), router.SubscriberConfig{Joiner: wmsqluow.Joiner, EnableAccepted: router.Off})
 			r.AddConsumerHandler("joined", "orders", joining, handle)
 			require.NoError(t, r.Run(ctx))
 			require.Equal(t, 2, fixture.Effects(t, s.db, "joined"))
+
 			s.awaitOffset(t, 2)
 		})
 	}

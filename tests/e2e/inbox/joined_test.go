@@ -76,6 +76,7 @@ var joinedTroubles = []joinedTrouble{
 // one effect. The handler is never retried in an aborted transaction.
 func TestA16_JoinedHandlerHasOneEffect(t *testing.T) {
 	t.Parallel()
+
 	for _, trouble := range joinedTroubles {
 		t.Run(trouble.name, func(t *testing.T) {
 			fresh, log := joinedWith(t, trouble)
@@ -97,11 +98,14 @@ func joinedWith(t *testing.T, trouble joinedTrouble) (fresh bool, log *testlog.L
 		r.AddConsumerHandler("joined", "orders", joining, s.handler(trouble.do))
 	})
 	s.awaitOffset(t, 3)
+
 	fixture.RequireOnce(t, s.db, "joined", 3)
 	require.Equal(t, 3, fixture.Effects(t, s.db, "joined"))
+
 	if trouble.deadline == time.Minute {
 		require.EqualValues(t, 2, s.runs.Load(), "runs for the message in trouble")
 	}
+
 	return s.log.Has("info", "joined transaction", "in a new transaction") || s.log.Has("error", "event=handler_ignores_cancellation"), s.log
 }
 
@@ -112,6 +116,7 @@ func TestA16_WithoutJoiningFailedRunsLeaveTheirWrites(t *testing.T) {
 		if trouble.name != "fails" && trouble.name != "waits until its context ends" {
 			continue
 		}
+
 		t.Run(trouble.name, func(t *testing.T) {
 			s := newJoinedSite(t, trouble.deadline)
 			s.publish(t, 3)
@@ -127,6 +132,7 @@ func TestA16_WithoutJoiningFailedRunsLeaveTheirWrites(t *testing.T) {
 func TestA16_WithoutJoiningADeadTransactionIsDeliveredInto(t *testing.T) {
 	s := newJoinedSite(t, time.Second)
 	s.publish(t, 3)
+
 	refused := 0
 	s.runPlain(t, func(ctx context.Context, tx *sql.Tx) error {
 		_, err := tx.ExecContext(ctx, `INSERT INTO no_such_table VALUES (1)`)
@@ -137,6 +143,7 @@ func TestA16_WithoutJoiningADeadTransactionIsDeliveredInto(t *testing.T) {
 		}
 		return err
 	})
+
 	s.awaitOffset(t, 3)
 	require.Equal(t, 10, refused, "each further statement failed")
 }
@@ -148,14 +155,17 @@ func TestA9_A16_HandlerCommitsTheJoinedTransaction(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newJoinedSite(t, time.Minute)
 			s.publish(t, 3)
+
 			s.run(t, router.Config{}, func(r *router.Router, joining message.Subscriber) {
 				r.AddConsumerHandler("joined", "orders", joining, s.handler(func(_ context.Context, tx *sql.Tx) error {
 					return errors.Join(tx.Commit(), result)
 				}))
 			})
+
 			s.awaitOffset(t, 3)
 			fixture.RequireOnce(t, s.db, "joined", 3)
 			require.EqualValues(t, 1, s.runs.Load())
+
 			if result == nil {
 				require.True(t, s.log.Has("info", "WARNING: the handler committed the transaction itself", fixture.ID(1)), "%s", s.log)
 			} else {
@@ -169,12 +179,14 @@ func TestA9_A16_HandlerCommitsTheJoinedTransaction(t *testing.T) {
 func TestA16_HandlerCommitsTheJoinedTransactionBySQL(t *testing.T) {
 	s := newJoinedSite(t, time.Minute)
 	s.publish(t, 3)
+
 	s.run(t, router.Config{}, func(r *router.Router, joining message.Subscriber) {
 		r.AddConsumerHandler("joined", "orders", joining, s.handler(func(ctx context.Context, tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, `COMMIT`)
 			return err
 		}))
 	})
+
 	s.awaitOffset(t, 3)
 	fixture.RequireOnce(t, s.db, "joined", 3)
 	require.EqualValues(t, 1, s.runs.Load())

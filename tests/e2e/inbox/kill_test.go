@@ -37,10 +37,12 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 
 	var mu sync.Mutex
 	next := 0
+
 	// take returns the next message number, and arms the proxy for a moment that needs more kills.
 	take := func() (i int, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		missing := false
 		for _, m := range []moment{before, during, after} {
 			if proxy.killed[m].Load() < kills {
@@ -50,11 +52,14 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 				}
 			}
 		}
+
 		if missing {
 			next++
 		}
+
 		return next - 1, missing
 	}
+
 	var all sync.WaitGroup
 	for range workers {
 		all.Go(func() {
@@ -63,6 +68,7 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 				if !more {
 					return
 				}
+
 				for deliveries := 0; deliveries < 2; {
 					if _, err := handler(fixture.Delivery(t.Context(), i)); err == nil {
 						deliveries++
@@ -71,6 +77,7 @@ func connectionKilledAroundCommit(t *testing.T, a fixture.Driver, way arrangemen
 			}
 		})
 	}
+
 	all.Wait()
 	t.Logf("%d messages; killed before COMMIT %d, during %d, after %d", next,
 		proxy.killed[before].Load(), proxy.killed[during].Load(), proxy.killed[after].Load())

@@ -39,10 +39,12 @@ const (
 // complete the message, its output is not sent, and its redelivery is skipped.
 func TestA15_StoppedHolderIsRefused(t *testing.T) {
 	t.Parallel()
+
 	if os.Getenv(holderDSN) != "" {
 		holderProcess(t)
 		return
 	}
+
 	for name, late := range map[string]bool{"while the other one works": false, "when the other one is done": true} {
 		t.Run(name, func(t *testing.T) {
 			db, dsn := fixture.OpenPostgresDSN(t)
@@ -53,6 +55,7 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 
 			second := startHolder(t, "second", dsn)
 			second.await(t, "begun")
+
 			goOn := func() {
 				if !late {
 					first.say(t, "finish") // the handler succeeds as soon as the process resumes
@@ -60,22 +63,28 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 				require.NoError(t, first.cmd.Process.Signal(syscall.SIGCONT))
 				first.await(t, "result refused")
 			}
+
 			if !late {
 				goOn()
 			}
+
 			second.say(t, "finish")
 			second.await(t, "result <nil>")
+
 			if late {
 				goOn()
 			}
+
 			first.say(t, "nack")
 			first.await(t, "result <nil>") // the redelivery skips the handler
 			first.stop(t)
 			second.stop(t)
 
 			var sent []string
+
 			require.NoError(t, db.Select(&sent, `SELECT message_id FROM outbox_messages ORDER BY seq`))
 			require.Equal(t, []string{"second published", "second returned"}, sent)
+
 			var states []string
 			require.NoError(t, db.Select(&states, `SELECT message_id || ' ' || state::text FROM inbox_messages`))
 			require.Equal(t, []string{fixture.ID(0) + " p"}, states)
@@ -88,6 +97,7 @@ func TestA15_StoppedHolderIsRefused(t *testing.T) {
 // suspended during a renewal still locks the row.
 func endLease(t *testing.T, db *sqlx.DB) {
 	t.Helper()
+
 	require.Eventually(t, func() bool {
 		// Filter in a materialized CTE. In a single WHERE clause, pg_terminate_backend could run before the database
 		// filter and kill other tests' transactions.
@@ -98,6 +108,7 @@ func endLease(t *testing.T, db *sqlx.DB) {
 			SELECT count(*) FROM transactions WHERE CASE state WHEN 'idle in transaction' THEN pg_terminate_backend(pid) ELSE true END`)
 		return err == nil && open == 0
 	}, fixture.Timeout, 10*time.Millisecond)
+
 	result, err := db.Exec(`UPDATE inbox_messages SET lease_until = clock_timestamp() - interval '1 second' WHERE state = 'l'`)
 	require.NoError(t, err)
 	n, err := result.RowsAffected()
@@ -115,16 +126,19 @@ type holder struct {
 
 func startHolder(t *testing.T, name, dsn string) *holder {
 	t.Helper()
+
 	h := &holder{cmd: exec.Command(os.Args[0], "-test.run=^TestA15_StoppedHolderIsRefused$", "-test.v")}
 	h.cmd.Env = append(os.Environ(), holderDSN+"="+dsn, holderName+"="+name)
 	var err error
 	h.stdin, err = h.cmd.StdinPipe()
 	require.NoError(t, err)
+
 	stdout, err := h.cmd.StdoutPipe()
 	require.NoError(t, err)
 	h.lines = bufio.NewScanner(stdout)
 	require.NoError(t, h.cmd.Start())
 	t.Cleanup(func() { _ = h.cmd.Process.Kill() })
+
 	return h
 }
 
@@ -163,6 +177,7 @@ func holderProcess(t *testing.T) {
 	if name == "first" {
 		lease = 5 * time.Second // frequent renewals detect the lost lease quickly
 	}
+
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, os.Getenv(holderDSN))), dialect.Postgres)
 	outbox := outboxstore.New(work)
 	log := testlog.New()
@@ -180,6 +195,7 @@ func holderProcess(t *testing.T) {
 		}
 		close(over)
 	}()
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := next(msg)
@@ -192,22 +208,27 @@ func holderProcess(t *testing.T) {
 			} else {
 				fmt.Println("result", err)
 			}
+
 			return produced, err
 		}
 	})
+
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	subscriber := router.Configure(broker, router.SubscriberConfig{Mode: router.Leased, Lease: lease, EnableAccepted: router.Off})
 	r.AddHandler("remote", "orders", subscriber, "done", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		if err := outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), name+" published", nil)); err != nil {
 			return nil, err
 		}
+
 		fmt.Println("begun")
 		select {
 		case <-finish:
 		case <-msg.Context().Done():
 		}
+
 		return message.Messages{message.NewMessage(name+" returned", nil)}, nil
 	})
+
 	running(t, r)
 	require.NoError(t, broker.Publish("orders", fixture.Delivery(context.Background(), 0)))
 	<-over

@@ -24,13 +24,16 @@ import (
 // output is sent only after it succeeds.
 func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 	t.Parallel() // the test spends most of its time waiting
+
 	for _, database := range fixture.Databases {
 		t.Run(database.Name, func(t *testing.T) {
 			t.Parallel()
+
 			db := database.Open(t)
 			const lease = 12 * time.Second // long enough to survive a stall on a busy machine
 			takes := time.Duration(fixture.Size(14, 40)) * time.Second
 			var runs, inFlight atomic.Int32
+
 			sent := &fake.Publisher{}
 			begun := make(chan struct{})
 			deliveries := [2]*gochannel.GoChannel{}
@@ -43,23 +46,28 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 				log := testlog.New()
 				r, err := router.New(cfg, log)
 				require.NoError(t, err)
+
 				subscriber := router.Configure(deliveries[i], router.SubscriberConfig{Mode: router.Leased, Lease: lease, EnableAccepted: router.Off})
 				r.AddHandler("remote", "orders", subscriber, "done", sent, func(msg *message.Message) ([]*message.Message, error) {
 					runs.Add(1)
 					close(begun) // a second call panics here, after runs has counted it
 					_, err := uow.Tx[*sql.Tx](msg.Context())
 					require.ErrorIs(t, err, uow.ErrNoTransaction)
+
 					if err := outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "published", nil)); err != nil {
 						return nil, err
 					}
+
 					select {
 					case <-time.After(takes): // simulates a slow remote service
 					case <-msg.Context().Done():
 						return nil, msg.Context().Err()
 					}
+
 					require.Zero(t, sent.Count(), "nothing is sent before the success")
 					return message.Messages{message.NewMessage("returned", nil)}, nil
 				})
+
 				r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(msg *message.Message) ([]*message.Message, error) {
 						produced, err := next(msg)
@@ -69,8 +77,10 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 						return produced, err
 					}
 				})
+
 				running(t, r)
 			}
+
 			require.NoError(t, deliveries[0].Publish("orders", fixture.Delivery(context.Background(), 0)))
 			<-begun
 			require.NoError(t, deliveries[1].Publish("orders", fixture.Delivery(context.Background(), 0)))
@@ -78,6 +88,7 @@ func TestA15_HandlerThatOutlastsItsLeaseRunsOnce(t *testing.T) {
 			require.ElementsMatch(t, []string{"published", "returned"}, sent.IDs())
 			require.EqualValues(t, 1, runs.Load())
 			require.Positive(t, inFlight.Load(), "the other process was put off")
+
 			var state string
 			require.NoError(t, db.Get(&state, `SELECT state FROM inbox_messages`))
 			require.Equal(t, "p", state)

@@ -20,6 +20,7 @@ import (
 // share a single connection.
 func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 	t.Parallel()
+
 	const messages = 100
 	for _, d := range fixture.Databases {
 		t.Run(d.Name, func(t *testing.T) {
@@ -29,6 +30,7 @@ func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 			outbox := outboxstore.New(work)
 			broker := fixture.Twice{GoChannel: gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)}
 			defer broker.Close()
+
 			r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker}, nil)
 			require.NoError(t, err)
 			source := struct{ message.Subscriber }{broker}
@@ -39,11 +41,13 @@ func TestD4_PoolOfOneRunsTheWholePath(t *testing.T) {
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
 			testutil.AwaitRunning(t, r, stopped)
+
 			for i := range messages {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 					return outbox.Publisher().Publish("in", fixture.Delivery(ctx, i))
 				}))
 			}
+
 			fixture.AwaitEffects(t, db, "second", messages)
 			require.NoError(t, r.Close())
 			require.NoError(t, <-stopped)

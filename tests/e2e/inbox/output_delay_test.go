@@ -24,9 +24,11 @@ func TestC5_DelayInAContextIsStored(t *testing.T) {
 	later := delay.WithContext(t.Context(), delay.For(time.Hour))
 	stored, err := inboxstore.NewPublisher(inboxstore.New(work), inboxstore.PublisherConfig{Own: true})
 	require.NoError(t, err)
+
 	for _, publisher := range []message.Publisher{outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}), stored} {
 		require.NoError(t, publisher.Publish("t", message.NewMessageWithContext(later, "later", nil), message.NewMessage("now", nil)))
 	}
+
 	_, err = outbox.AppendOwn(later, outboxstore.Envelope{Topic: "t", Message: message.NewMessage("appended", nil)})
 	require.NoError(t, err)
 
@@ -39,6 +41,7 @@ func TestC5_DelayInAContextIsStored(t *testing.T) {
 
 func TestA21_C5_DelayedOutputIsInsertedTogether(t *testing.T) {
 	admin, dsn := fixture.OpenPostgresDSN(t)
+
 	// The bubble's clock starts in 2000, so the server's year tells a message without a delay.
 	until := func(ctx context.Context, year int) context.Context {
 		return delay.WithContext(ctx, delay.Until(time.Date(year, time.June, 1, 0, 0, 0, 0, time.UTC)))
@@ -47,6 +50,7 @@ func TestA21_C5_DelayedOutputIsInsertedTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := fixture.PQPrepared.Open(t, dsn, 1)
 		db.Work.Forwards()
+
 		f := &outputFixture{t: t, admin: admin, routed: routed, db: db, outbox: outboxstore.New(db.Work)}
 		require.Empty(t, f.handler(func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "later" {
@@ -54,8 +58,10 @@ func TestA21_C5_DelayedOutputIsInsertedTogether(t *testing.T) {
 			}
 			return returnsEvent(msg)
 		})("a later b"))
+
 		require.Equal(t, "3", f.inserts())
 		require.Equal(t, "now 2100 now", f.column(`SELECT CASE WHEN due_at <= now() THEN 'now' ELSE to_char(due_at, 'YYYY') END FROM outbox_messages ORDER BY seq`))
+
 		time.Sleep(time.Minute) // lets the notification goroutine exit
 	})
 }

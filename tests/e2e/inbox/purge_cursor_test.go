@@ -59,9 +59,11 @@ func newPurgeBench(t *testing.T, db *sql.DB, d dialect.Dialect) *purgeBench {
 // onEveryDatabase calls fn once per database. Each call of fresh empties the tables and returns new stores.
 func onEveryDatabase(t *testing.T, fn func(t *testing.T, fresh func() *purgeBench)) {
 	t.Parallel()
+
 	run := func(name string, d dialect.Dialect, open func(*testing.T) *sql.DB) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			db := open(t)
 			fn(t, func() *purgeBench {
 				b := newPurgeBench(t, db, d)
@@ -72,9 +74,11 @@ func onEveryDatabase(t *testing.T, fn func(t *testing.T, fresh func() *purgeBenc
 			})
 		})
 	}
+
 	for _, d := range fixture.Databases {
 		run(d.Name, d.Dialect, func(t *testing.T) *sql.DB { return d.Open(t).DB })
 	}
+
 	run("mysql", dialect.MySQL, func(t *testing.T) *sql.DB {
 		db, err := mysqluow.Open(servicetest.MySQLDSN(t))
 		require.NoError(t, err)
@@ -112,6 +116,7 @@ func (b *purgeBench) add(kind purgeKind, first, last int, age, step time.Duratio
 		}
 		rows = append(rows, "("+strings.NewReplacer("NULL", "NULL", "N", fmt.Sprintf("'%d'", n), "AT", text).Replace(kind.values)+")")
 	}
+
 	b.exec(fmt.Sprintf("INSERT INTO %s (%s) VALUES %s", kind.table, kind.columns, strings.Join(rows, ", ")))
 }
 
@@ -132,6 +137,7 @@ func (b *purgeBench) purge(kind purgeKind, limit int) (n int64) {
 		n, err = b.in.Purge(b.t.Context(), inboxstore.Retention{Processed: time.Hour, Stored: time.Hour, Dead: time.Hour}, limit)
 	}
 	require.NoError(b.t, err)
+
 	return n
 }
 
@@ -148,10 +154,12 @@ func (b *purgeBench) lag(kind purgeKind) time.Duration {
 	if kind.table == "outbox_messages" {
 		store = b.out
 	}
+
 	probe := storeapi.InboxOf(store).PurgeLag
 	if probe == nil {
 		probe = storeapi.OutboxOf(store).PurgeLag
 	}
+
 	lag, err := probe.For(purge.Retention{Processed: time.Hour, Stored: time.Hour, Forwarded: time.Hour, Dead: time.Hour})(b.t.Context())
 	require.NoError(b.t, err)
 	return lag.Round(time.Hour)
@@ -165,9 +173,11 @@ func TestA18_C11_PurgeDeletesRowsBehindItsCursor(t *testing.T) {
 				b.add(kind, 11, 18, 2*time.Hour, step)
 				b.add(kind, 20, 20, 0, 0)
 				require.EqualValues(t, 3, b.purge(kind, 3), kind.name)
+
 				b.add(kind, 1, 4, 3*time.Hour, step) // backdated, or committed late
 				require.EqualValues(t, 3, b.purge(kind, 3), kind.name)
 				require.EqualValues(t, 3, b.purge(kind, 3), "%s: the limit also covers the rows behind the cursor", kind.name)
+
 				b.drain(kind, 3)
 				require.EqualValues(t, 1, b.rows(kind), kind.name)
 			}
@@ -181,6 +191,7 @@ func TestA18_PurgeReturnsToProtectedAndLockedRows(t *testing.T) {
 		kind := purgeKinds[0]
 		b.add(kind, 1, 12, 2*time.Hour, time.Second)
 		b.protect(1, 2)
+
 		unlock := func() error { return nil }
 		if b.dialect.Name != dialect.SQLite.Name {
 			tx, err := b.db.Begin()
@@ -190,11 +201,13 @@ func TestA18_PurgeReturnsToProtectedAndLockedRows(t *testing.T) {
 			require.NoError(t, err)
 			unlock = tx.Rollback
 		}
+
 		require.EqualValues(t, 3, b.purge(kind, 3))
 		require.NoError(t, unlock())
 		b.exec("DELETE FROM inbox_stored WHERE seq = 1")
 		require.EqualValues(t, 3, b.purge(kind, 3))
 		require.EqualValues(t, 1, b.number("SELECT count(*) FROM inbox_messages WHERE message_id = '1'"), "the chunk starts at the cursor")
+
 		b.drain(kind, 3)
 		require.EqualValues(t, 1, b.rows(kind))
 		require.EqualValues(t, 2, b.number("SELECT message_id FROM inbox_messages"))
@@ -210,6 +223,7 @@ func TestA18_PurgeWorksWithoutIndexes(t *testing.T) {
 			require.NoError(t, migrate.BackTo(t.Context(), b.db, b.dialect, version))
 			b.add(kind, 1, 9, 3*time.Hour, time.Second)
 			b.protect(1, 2)
+
 			b.drain(kind, 3)
 			require.EqualValues(t, 2, b.rows(kind))
 			require.Zero(t, b.lag(kind))
@@ -222,15 +236,19 @@ func TestA18_C11_PurgeLagIsThatOfTheOldestDeletableRow(t *testing.T) {
 		for _, kind := range purgeKinds {
 			b := fresh()
 			b.add(kind, 10, 10, 0, 0)
+
 			if kind.name == "processed" {
 				b.add(kind, 7, 8, 50*time.Hour, 0)
 				b.protect(7, 8)
 			}
+
 			require.Zero(t, b.lag(kind), kind.name)
 			b.add(kind, 1, 2, 10*time.Hour, 3*time.Hour)
 			require.Equal(t, 6*time.Hour, b.lag(kind), kind.name)
+
 			b.purge(kind, 1)
 			require.Equal(t, 3*time.Hour, b.lag(kind), kind.name)
+
 			b.drain(kind, 1)
 			require.Zero(t, b.lag(kind), kind.name)
 		}
@@ -248,6 +266,7 @@ func TestA18_C11_PurgeLagIsALowerBoundWithoutIndexes(t *testing.T) {
 		b.add(keyed, 1, 1, 50*time.Hour, 0)
 		b.protect(1, 1)
 		b.add(keyed, 2, 2, 10*time.Hour, 0)
+
 		b.add(keyless, 3, 3, 4*time.Hour, 0)
 		require.Contains(t, []time.Duration{3 * time.Hour, 9 * time.Hour}, b.lag(keyed))
 
@@ -261,6 +280,7 @@ func TestA18_C11_PurgeLagIsALowerBoundWithoutIndexes(t *testing.T) {
 
 func TestA18_C11_RouterReportsPurgeLag(t *testing.T) {
 	t.Parallel()
+
 	b := newPurgeBench(t, fixture.OpenSQLite(t).DB, dialect.SQLite)
 	b.add(purgeKinds[0], 1, 1, (7*24+2)*time.Hour, 0)
 	b.add(purgeKinds[4], 1, 1, (24+3)*time.Hour, 0)
@@ -268,6 +288,7 @@ func TestA18_C11_RouterReportsPurgeLag(t *testing.T) {
 	type wrapper struct{ router.Inbox }
 	r, err := router.New(router.Config{Inbox: wrapper{b.in}, Outbox: b.out, MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))}, nil)
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
@@ -276,6 +297,7 @@ func TestA18_C11_RouterReportsPurgeLag(t *testing.T) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		var all metricdata.ResourceMetrics
 		require.NoError(t, reader.Collect(ctx, &all))
+
 		hours := map[string]int{}
 		for _, scope := range all.ScopeMetrics {
 			for _, m := range scope.Metrics {
@@ -284,6 +306,7 @@ func TestA18_C11_RouterReportsPurgeLag(t *testing.T) {
 				}
 			}
 		}
+
 		require.Equal(t, map[string]int{"watermill_inbox.purge_lag": 2, "watermill_inbox.outbox.purge_lag": 3}, hours)
 	}, time.Minute, 10*time.Millisecond)
 }

@@ -35,6 +35,7 @@ func raceAt(t *testing.T, a fixture.Driver, level sql.IsolationLevel, way arrang
 	const copies, inParallel, pool = 4, 6, 8
 	messages := fixture.Size(50, 200)
 	direct, dsn := fixture.OpenPostgresDSN(t)
+
 	db := a.Open(t, dsn, pool)
 	work := db.Work.WithIsolation(level)
 
@@ -46,12 +47,15 @@ func raceAt(t *testing.T, a fixture.Driver, level sql.IsolationLevel, way arrang
 				break
 			}
 		}
+
 		if err := db.Effect(msg.Context(), "racer", msg.UUID); err != nil {
 			return err
 		}
+
 		if runs[i].Add(1) == 1 && i%5 == 0 {
 			return fixture.ErrPlanned // the effect must be rolled back
 		}
+
 		return nil
 	})
 
@@ -59,6 +63,7 @@ func raceAt(t *testing.T, a fixture.Driver, level sql.IsolationLevel, way arrang
 	var all sync.WaitGroup
 	for i := range messages {
 		slots <- struct{}{}
+
 		all.Go(func() {
 			defer func() { <-slots }()
 			var group sync.WaitGroup
@@ -67,11 +72,13 @@ func raceAt(t *testing.T, a fixture.Driver, level sql.IsolationLevel, way arrang
 			}
 			group.Wait()
 		})
+
 		// Deliveries that wait for each other must not exhaust the pool.
 		ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
 		assert.NoError(t, work.Ping(ctx))
 		cancel()
 	}
+
 	all.Wait()
 	fixture.RequireOnce(t, direct, "racer", messages)
 	require.Zero(t, db.InUse())

@@ -38,9 +38,11 @@ func newWire(t *testing.T, dsn string) (*wire, string) {
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	w := &wire{listener: l, server: u.Host}
 	w.wait.Go(w.accept)
 	t.Cleanup(w.close)
+
 	u.Host = l.Addr().String()
 	return w, u.String()
 }
@@ -51,14 +53,17 @@ func (w *wire) accept() {
 		if err != nil {
 			return
 		}
+
 		server, err := net.Dial("tcp", w.server)
 		if err != nil {
 			client.Close()
 			continue
 		}
+
 		w.mu.Lock()
 		w.open = append(w.open, client, server)
 		w.mu.Unlock()
+
 		w.wait.Go(func() { w.count(client, server) })
 		w.wait.Go(func() {
 			_, _ = io.Copy(client, server)
@@ -69,17 +74,21 @@ func (w *wire) accept() {
 
 func (w *wire) count(client, server net.Conn) {
 	defer server.Close()
+
 	for started := false; ; started = true {
 		frame, err := readFrame(client, started)
 		if err != nil {
 			return
 		}
+
 		const query, sync, flush = 'Q', 'S', 'H'
+
 		// No message waits for a notification, which is sent in the background after the commit.
 		background := bytes.Contains(frame, []byte("NOTIFY watermill_inbox"))
 		if started && !background && (frame[0] == query || frame[0] == sync || frame[0] == flush) {
 			w.asked.Add(1)
 		}
+
 		if _, err := server.Write(frame); err != nil {
 			return
 		}
@@ -102,6 +111,7 @@ func TestH6_RoundTrips(t *testing.T) {
 	// A failed handler costs one round trip besides ROLLBACK, because the middleware checks whether the database is
 	// available. The last column is 0 for drivers on which Seen runs no query.
 	type counts [7]int64
+
 	tests := []struct {
 		fixture.Driver
 		want counts
@@ -114,10 +124,12 @@ func TestH6_RoundTrips(t *testing.T) {
 		{fixture.PQUnprepared, counts{4, 6, 4, 7, 8, 8, 0}},
 		{fixture.PQBinary, counts{3, 4, 3, 5, 5, 5, 0}},
 	}
+
 	table := []string{
 		"| driver | plain transaction | fresh message | duplicate | handler fails | 1 outgoing | 10 outgoing | redelivered duplicate |",
 		"|---|---|---|---|---|---|---|---|",
 	}
+
 	for _, test := range tests {
 		t.Run(test.Name, func(t *testing.T) {
 			_, dsn := fixture.OpenPostgresDSN(t)
@@ -131,10 +143,12 @@ func TestH6_RoundTrips(t *testing.T) {
 					got[i] = wire.asked.Load() - before
 				}
 			}
+
 			table = append(table, "| "+test.Name+" | "+strings.Trim(strings.ReplaceAll(fmt.Sprint(got), " ", " | "), "[]")+" |")
 			require.Equal(t, test.want, got)
 		})
 	}
+
 	t.Log("\n" + strings.Join(table, "\n"))
 }
 
@@ -148,15 +162,19 @@ func roundTripCases(t *testing.T, db fixture.Pool) []func() {
 		if err := db.Effect(msg.Context(), consumer, msg.UUID); err != nil {
 			return err
 		}
+
 		if fails {
 			return fixture.ErrPlanned
 		}
+
 		var sent []*message.Message
 		for i := range outgoing {
 			sent = append(sent, message.NewMessage(fmt.Sprint(msg.UUID, "-", i), []byte(`{}`)))
 		}
+
 		return outbox.Stage(msg.Context(), "out", sent...)
 	})
+
 	deliver := func(failing bool, sending int) func() {
 		return func() {
 			number++
@@ -169,6 +187,7 @@ func roundTripCases(t *testing.T, db fixture.Pool) []func() {
 			}
 		}
 	}
+
 	fresh := deliver(false, 0)
 	return []func(){
 		func() {

@@ -49,10 +49,12 @@ func routedContext(t *testing.T) context.Context {
 	seen := make(chan context.Context, 1)
 	in <- message.NewMessage("a", nil)
 	close(in)
+
 	r.AddHandler("racer", "in", in, "out", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		seen <- context.WithoutCancel(msg.Context())
 		return nil, nil
 	})
+
 	require.NoError(t, r.Run(t.Context()))
 	return <-seen
 }
@@ -63,6 +65,7 @@ func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[str
 	var open chan struct{}
 	identity := racer
 	identity.IdempotencyKey = f.tenants
+
 	handle := middleware.Shared(f.db.Work, inboxstore.New(f.db.Work), middleware.SharedConfig{Inbox: identity, Outbox: cmp.Or[middleware.Stager](f.stager, f.outbox)})(
 		func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "gate" {
@@ -72,9 +75,11 @@ func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[str
 			f.runs++
 			return fn(msg)
 		})
+
 	return func(ids string) map[string]error {
 		f.runs = 0
 		open = make(chan struct{})
+
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		failed := map[string]error{}
@@ -83,7 +88,9 @@ func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[str
 			if id[0] == 'c' {
 				msg.Metadata.Set(deliveries.CorrelationKey, id)
 			}
+
 			msg.SetContext(&deliveries.Delivery{Context: f.routed, Message: msg, Original: deliveries.Capture(msg)})
+
 			all.Go(func() {
 				if _, err := handle(msg); err != nil && id != "gate" {
 					mu.Lock()
@@ -91,8 +98,10 @@ func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[str
 					failed[id] = err
 				}
 			})
+
 			synctest.Wait()
 		}
+
 		close(open)
 		all.Wait()
 		return failed
@@ -236,6 +245,7 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 				}
 				return nil, err
 			})("c1 c2"))
+
 			require.Equal(t, outboxstore.AlreadyEnqueued, outcome)
 			require.Equal(t, "c1", f.column(`SELECT metadata::json->>'correlation_id' FROM outbox_messages`))
 		},
@@ -250,6 +260,7 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 				}
 				return message.Messages{message.NewMessage(fmt.Sprint(msg.UUID, f.runs), nil)}, nil
 			})("a b d"))
+
 			require.Equal(t, "a3 d4 b5", f.stored())
 		},
 		"wrapped outbox": func(t *testing.T, f *outputFixture) {
@@ -278,6 +289,7 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 			require.Equal(t, "b d e", f.stored())
 		},
 	}
+
 	admin, dsn := fixture.OpenPostgresDSN(t)
 	routed := routedContext(t)
 	for name, run := range cases {
@@ -304,6 +316,7 @@ func tenantOutput(change, undo, column string) func(*testing.T, *outputFixture) 
 			}
 			return returnsEvent(msg)
 		})
+
 		require.Empty(t, deliver("x y"))
 		require.Equal(t, "2", f.inserts())
 
@@ -329,6 +342,7 @@ func rolledBackOutput(n int) func(*testing.T, *outputFixture) {
 			}
 			return events, f.exec(msg.Context(), `ROLLBACK`)
 		})("a b"))
+
 		require.Equal(t, "a b", f.column(`SELECT left(message_id, 1) FROM outbox_messages ORDER BY 1 LIMIT 5`))
 	}
 }
@@ -342,6 +356,7 @@ func badOutput(event *message.Message, want error) func(*testing.T, *outputFixtu
 			}
 			return returnsEvent(msg)
 		})("a bad b")
+
 		require.Len(t, failed, 1)
 		require.ErrorIs(t, failed["bad"], want)
 		require.Equal(t, "a b", f.stored())
@@ -360,6 +375,7 @@ func ownOutput(write func(context.Context, *outputFixture) error, want string) f
 			}
 			return returnsKeyedEvent(msg)
 		})
+
 		require.Empty(t, deliver("a b d"))
 		require.Equal(t, want, f.stored())
 

@@ -27,6 +27,7 @@ func TestF5_OutputThatIsInsertedTogetherKeepsItsTenants(t *testing.T) {
 		})("a b d"))
 		require.Equal(t, "3", f.inserts())
 		require.Equal(t, "a:A b: d:D", f.column(`SELECT message_id || ':' || tenant_id FROM outbox_messages ORDER BY seq`))
+
 		time.Sleep(time.Minute) // lets the notification goroutine exit
 	})
 }

@@ -24,10 +24,12 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 		_, err := direct.Exec(`CREATE SCHEMA ` + tenant + `; CREATE TABLE ` + tenant + `.outbox_messages (LIKE outbox_messages INCLUDING ALL)`)
 		require.NoError(t, err)
 	}
+
 	db := fixture.PQPrepared.Open(t, dsn, 8)
 	r, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
 	r.AddMiddleware(middleware.Shared(db.Work, inboxstore.New(db.Work), middleware.SharedConfig{Outbox: outboxstore.New(db.Work)}))
+
 	in := make(fake.ManualSubscription)
 	r.AddHandler("h", "in", in, "out", &fake.Publisher{}, func(msg *message.Message) ([]*message.Message, error) {
 		conn, err := db.Work.Conn(msg.Context())
@@ -36,9 +38,11 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 		}
 		return []*message.Message{message.NewMessage("of "+msg.UUID, []byte("{}"))}, err
 	})
+
 	ran := make(chan error, 1)
 	go func() { ran <- r.Run(t.Context()) }()
 	testutil.AwaitRunning(t, r, ran)
+
 	want := map[string][]string{}
 	var sent []*message.Message
 	for i := range 60 { // most of them share a transaction
@@ -49,6 +53,7 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 		sent = append(sent, msg)
 		in <- msg
 	}
+
 	for _, msg := range sent {
 		select {
 		case <-msg.Acked():
@@ -56,9 +61,11 @@ func TestC1_A21_OutputOfEachTenant(t *testing.T) {
 			t.Fatal(msg.UUID, " was nacked")
 		}
 	}
+
 	close(in)
 	require.NoError(t, r.Close())
 	require.NoError(t, <-ran)
+
 	for tenant, ids := range want {
 		var got []string
 		require.NoError(t, direct.Select(&got, `SELECT message_id FROM `+tenant+`.outbox_messages ORDER BY 1`))

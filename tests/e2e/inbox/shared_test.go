@@ -31,6 +31,7 @@ func TestA7_A21_SharedTransactionsThatWaitForOneAnother(t *testing.T) {
 	direct, dsn := fixture.OpenPostgresDSN(t)
 	_, err := direct.Exec(`CREATE TABLE counters AS SELECT i, 0 AS n FROM generate_series(1, $1::int) AS i`, counters)
 	require.NoError(t, err)
+
 	db := fixture.PQPrepared.Open(t, fixture.WithParameter(t, dsn, "deadlock_timeout", "20ms"), 8)
 	handler := onceSharing(db.Work, middleware.UnitOfWorkConfig{}, func(msg *message.Message) error {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
@@ -42,6 +43,7 @@ func TestA7_A21_SharedTransactionsThatWaitForOneAnother(t *testing.T) {
 		}
 		return db.Effect(msg.Context(), "racer", msg.UUID)
 	})
+
 	var all sync.WaitGroup
 	slots := make(chan struct{}, 40)
 	for i := range messages {
@@ -52,6 +54,7 @@ func TestA7_A21_SharedTransactionsThatWaitForOneAnother(t *testing.T) {
 			assert.NoError(t, err)
 		})
 	}
+
 	all.Wait()
 	fixture.RequireOnce(t, direct, "racer", messages)
 	var sum int
@@ -67,6 +70,7 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 			direct, dsn := fixture.OpenPostgresDSN(t)
 			db := a.Open(t, dsn, 6)
 			log := testlog.New()
+
 			inbox := middleware.InboxConfig{Consumer: racer.Consumer, Logger: log}
 			handler := middleware.Recover(middleware.Shared(db.Work, inboxstore.New(db.Work), middleware.SharedConfig{Inbox: inbox})(
 				func(msg *message.Message) ([]*message.Message, error) {
@@ -79,6 +83,7 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 					}
 					return nil, db.Effect(msg.Context(), "racer", msg.UUID)
 				}))
+
 			// Repeat until the messages share a transaction, which may not happen on a busy machine.
 			good := 0
 			for round := 0; log.Count("info", "A message has failed in a transaction that it shared", fmt.Sprintf("overlooks %d", round-1)) == 0; round++ {
@@ -90,13 +95,16 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 						name = fixture.ID(good)
 						good++
 					}
+
 					all.Go(func() {
 						_, err := handler(message.NewMessageWithContext(context.WithoutCancel(t.Context()), name, nil))
 						assert.Equal(t, i == 5, err != nil, "%s: %v", name, err)
 					})
 				}
+
 				all.Wait()
 			}
+
 			fixture.RequireOnce(t, direct, "racer", good)
 		})
 	}
@@ -110,8 +118,10 @@ func TestA7_A21_CopyElsewhereIsWaitedForByItself(t *testing.T) {
 	other, err := direct.Begin()
 	require.NoError(t, err)
 	defer func() { require.NoError(t, other.Rollback()) }()
+
 	_, err = other.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('racer', 'a')`)
 	require.NoError(t, err)
+
 	err = db.Work.Do(t.Context(), func(ctx context.Context) error {
 		_, _, err := store.TryBeginShared(ctx, []inbox.Key{{Consumer: "racer", MessageID: "a"}, {Consumer: "racer", MessageID: "b"}})
 		return err
@@ -130,13 +140,16 @@ func TestA7_A21_CopyElsewhereAccusesNobody(t *testing.T) {
 	log := testlog.New()
 	other, err := direct.Begin()
 	require.NoError(t, err)
+
 	_, err = other.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES ('racer', 'held')`)
 	require.NoError(t, err)
+
 	store := plainStore{inboxstore.New(db.Work, inboxstore.LockWait(10*time.Millisecond))}
 	handler := middleware.Shared(db.Work, store, middleware.SharedConfig{Inbox: middleware.InboxConfig{Consumer: racer.Consumer, Logger: log}})(
 		func(msg *message.Message) ([]*message.Message, error) {
 			return nil, db.Effect(msg.Context(), "racer", msg.UUID)
 		})
+
 	good := 0
 	for round := 0; log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=held") == 0; round++ {
 		require.Less(t, round, 1000)
@@ -147,13 +160,16 @@ func TestA7_A21_CopyElsewhereAccusesNobody(t *testing.T) {
 				name = fixture.ID(good)
 				good++
 			}
+
 			all.Go(func() {
 				_, err := handler(message.NewMessageWithContext(context.WithoutCancel(t.Context()), name, nil))
 				assert.Equal(t, i == 5, err != nil, "%s: %v", name, err)
 			})
 		}
+
 		all.Wait()
 	}
+
 	require.NoError(t, other.Rollback())
 	fixture.RequireOnce(t, direct, "racer", good)
 	require.Zero(t, log.Count("info", "event=shared_transactions_suspended"), log)

@@ -32,8 +32,10 @@ func TestH6_StatementsWithoutABacklog(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+
 			db, dsn := fixture.OpenPostgresDSN(t)
 			wire, dsn := newWire(t, dsn)
+
 			pool := fixture.PgxStdlibExec.Open(t, dsn, 8)
 			var send func(n int)
 			if c.accepted {
@@ -41,7 +43,9 @@ func TestH6_StatementsWithoutABacklog(t *testing.T) {
 			} else {
 				send = startPublishing(t, pool, c.key)
 			}
+
 			n := 0
+
 			// Periodic work adds statements to some messages, so expect waits for a series without it.
 			expect := func(want int64) {
 				var counts []int64
@@ -50,13 +54,16 @@ func TestH6_StatementsWithoutABacklog(t *testing.T) {
 					before := wire.asked.Load()
 					n++
 					send(n)
+
 					require.Eventually(t, func() (finished bool) {
 						err := db.Get(&finished, `SELECT (SELECT count(finished_at) FROM outbox_messages) + (SELECT count(finished_at) FROM inbox_stored) = $1`, n)
 						return err == nil && finished && pool.InUse() == 0
 					}, fixture.Timeout, 5*time.Millisecond)
+
 					counts = append(counts, wire.asked.Load()-before)
 				}
 			}
+
 			expect(c.small)
 			db.MustExec(`INSERT INTO inbox_messages (consumer, message_id) SELECT 'other', i FROM generate_series(1, 3000) AS i;
 				INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata) SELECT 'other', '', i, '', '{}' FROM generate_series(1, 3000) AS i;
@@ -82,10 +89,12 @@ func startAccepting(t *testing.T, pool fixture.Pool) (send func(n int)) {
 	require.NoError(t, err)
 	r, err := router.New(router.Config{Inbox: store, Outbox: outboxstore.New(pool.Work), Publisher: &fake.Publisher{}}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "billing", sub, func(msg *message.Message) error { return pool.Effect(msg.Context(), "billing", msg.UUID) })
 	done := make(chan error, 1)
 	go func() { done <- r.Run(t.Context()) }()
 	t.Cleanup(func() { require.NoError(t, <-done) })
+
 	return func(n int) {
 		_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: fixture.Entry("", n)})
 		require.NoError(t, err)
@@ -96,6 +105,7 @@ func TestH6_ClaimTakesTwoRoundTripsWithPgx(t *testing.T) {
 	for _, driver := range []fixture.Driver{fixture.PgxNative, fixture.PgxNativeExec} {
 		db, dsn := fixture.OpenPostgresDSN(t)
 		db.MustExec(`ALTER TABLE outbox_messages ADD CHECK (state <> 'leased' OR current_setting('enable_seqscan') = 'off')`)
+
 		wire, dsn := newWire(t, dsn)
 		outbox := outboxstore.New(driver.Open(t, dsn, 1).Work)
 		var counts []int64
@@ -106,8 +116,10 @@ func TestH6_ClaimTakesTwoRoundTripsWithPgx(t *testing.T) {
 			claimed, err := outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour})
 			require.NoError(t, err)
 			require.Len(t, claimed, 1)
+
 			counts = append(counts, wire.asked.Load()-before)
 		}
+
 		require.EqualValues(t, 2, slices.Min(counts), driver.Name)
 	}
 }
@@ -120,6 +132,7 @@ func TestH6_FailedClaimReleasesItsConnection(t *testing.T) {
 	request := outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour}
 	_, err := outbox.Claim(t.Context(), request)
 	require.NoError(t, err)
+
 	db.MustExec(`DROP TABLE outbox_messages`)
 	for range 2 { // the first failure discards the prepared statement
 		_, err = outbox.Claim(t.Context(), request)

@@ -20,8 +20,10 @@ type suiteTest = func(*testing.T, tests.TestContext, tests.PubSubConstructor)
 // skipped ones: the publisher chooses a topic's consumers, and there is no server to restart.
 func TestB4_DurableInboxIsAWatermillTransport(t *testing.T) {
 	t.Parallel()
+
 	db := fixture.OpenSQLite(t)
 	db.SetMaxOpenConns(4) // SQLite has one writer at a time, and waiting in the pool is fair
+
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
 	run := func(name string, fn suiteTest, workers int, features tests.Features) {
 		features.ForceShort = !fixture.Full()
@@ -31,6 +33,7 @@ func TestB4_DurableInboxIsAWatermillTransport(t *testing.T) {
 			})
 		})
 	}
+
 	for name, fn := range map[string]suiteTest{
 		"PublishSubscribe": tests.TestPublishSubscribe, "ConcurrentSubscribe": tests.TestConcurrentSubscribe,
 		"ConcurrentSubscribeMultipleTopics": tests.TestConcurrentSubscribeMultipleTopics, "ResendOnError": tests.TestResendOnError,
@@ -40,6 +43,7 @@ func TestB4_DurableInboxIsAWatermillTransport(t *testing.T) {
 	} {
 		run(name, fn, 8, tests.Features{Persistent: true})
 	}
+
 	inOrder := tests.Features{Persistent: true, GuaranteedOrder: true, GuaranteedOrderWithSingleSubscriber: true}
 	run("PublishSubscribeInOrder", tests.TestPublishSubscribeInOrder, 1, inOrder)
 	run("NoAck", tests.TestNoAck, 1, inOrder)

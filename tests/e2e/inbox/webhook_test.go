@@ -35,11 +35,13 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 		webhookProcess(t, dsn)
 		return
 	}
+
 	path := t.TempDir() + "/test.db"
 	dsn := "file:" + path + "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)&_pragma=synchronous(OFF)"
 	db, err := sqlx.Open("sqlite", dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	fixture.Prepare(t, db, dialect.SQLite)
 
 	cmd := exec.Command(os.Args[0], "-test.run=^TestB1_B4_WebhookAcceptedByAProcessThatIsKilled$")
@@ -47,12 +49,14 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 	stdin, err := cmd.StdinPipe() // the process exits when stdin is closed, so it cannot outlive the test
 	require.NoError(t, err)
 	defer func() { _ = stdin.Close() }()
+
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
 	address := make([]byte, 256)
 	n, err := stdout.Read(address)
 	require.NoError(t, err)
+
 	url := strings.TrimSpace(string(address[:n]))
 
 	var answers sync.Map
@@ -61,15 +65,18 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 		assert.Equal(t, http.StatusOK, status, body)
 		answers.Store(i, body)
 	}
+
 	var together sync.WaitGroup
 	for i := range 3 {
 		together.Go(func() { post(i) })
 	}
+
 	together.Wait()
 	post(3)
 	post(4)
 	require.NoError(t, cmd.Process.Kill())
 	require.Error(t, cmd.Wait())
+
 	http.DefaultClient.CloseIdleConnections()
 	accepted := 0
 	answers.Range(func(_, body any) bool {
@@ -78,13 +85,16 @@ func TestB1_B4_WebhookAcceptedByAProcessThatIsKilled(t *testing.T) {
 		}
 		return true
 	})
+
 	require.Equal(t, 1, accepted, "of five answers")
 	require.Zero(t, fixture.Effects(t, db, "payments"), "it was killed before anything was handled")
 
 	stop := handleAccepted(t, db, dialect.SQLite, "payments", nil)
 	require.Eventually(t, func() bool { return fixture.Effects(t, db, "payments") > 0 }, fixture.Timeout, time.Millisecond)
+
 	stop()
 	require.Equal(t, 1, fixture.Effects(t, db, "payments"))
+
 	var states []string
 	require.NoError(t, db.Select(&states, `SELECT state FROM inbox_stored`))
 	require.Equal(t, []string{"processed"}, states)
@@ -105,6 +115,7 @@ func webhookProcess(t *testing.T, dsn string) {
 // only from the durable inbox.
 func handleAccepted(t *testing.T, db *sqlx.DB, d dialect.Dialect, consumer string, subscriber message.Subscriber) (stop func()) {
 	t.Helper()
+
 	work := uow.New(uow.SQLX(db), d)
 	store := inboxstore.New(work)
 	if subscriber == nil {
@@ -112,14 +123,17 @@ func handleAccepted(t *testing.T, db *sqlx.DB, d dialect.Dialect, consumer strin
 		require.NoError(t, err)
 		subscriber = own
 	}
+
 	r, err := router.New(router.Config{
 		UnitOfWork: work, Inbox: store, Accepted: inboxstore.SubscriberConfig{Poll: 20 * time.Millisecond},
 	}, nil)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler(consumer, "events", subscriber, func(msg *message.Message) error { return fixture.Effect(msg, consumer) })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, ended)
+
 	return sync.OnceFunc(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-ended)

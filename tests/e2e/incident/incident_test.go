@@ -38,25 +38,31 @@ func TestA30_B7_E12_OneDependencyFails(t *testing.T) {
 	s.dependency.Store(hangs)
 	published := make(chan error, 1)
 	go func() { published <- s.publishBilling(*messages) }()
+
 	s.measure(t, "calls hang", func() {
 		elapsed := time.After(*phase)
 		s.requireProgressDuringHang(t)
 		<-elapsed
 	})
+
 	sentBefore := s.sent.Load()
 	handledBefore := s.handled.Load()
 	s.dependency.Store(fails)
+
 	s.measure(t, "calls fail", func() {
 		require.NoError(t, <-published)
 		s.await(t, *messages, "SELECT count(*) FROM inbox_stored")
 	})
+
 	// On a saturated machine, the other consumers cannot keep up with their producers, but must keep up with billing.
 	demand := min(s.sent.Load()-sentBefore, int64(*messages))
 	require.GreaterOrEqual(t, s.handled.Load()-handledBefore, demand/2, "messages of the other consumers while calls fail")
+
 	t.Logf("dead: %d, retrying: %d", s.count(t, "SELECT count(*) FROM inbox_stored WHERE state = 'dead'"), s.count(t, "SELECT count(*) FROM inbox_stored WHERE state <> 'dead'"))
 	time.Sleep(*phase / 3) // for a look at the console
 
 	s.dependency.Store(works)
+
 	link := newSlowLink(t, s.dsn, 20*time.Millisecond)
 	s.measure(t, "replay", func() {
 		for _, command := range []string{"retry", "replay"} {
@@ -65,14 +71,17 @@ func TestA30_B7_E12_OneDependencyFails(t *testing.T) {
 			t.Logf("%s: %d round trips so far", command, link.trips.Load())
 		}
 	})
+
 	require.LessOrEqual(t, int(link.trips.Load()), 200+*messages/50)
 	s.measure(t, "recovery", func() { s.await(t, 0, "SELECT count(*) FROM inbox_stored") })
 
 	sent := stopOthers() + *messages
 	s.await(t, sent, "SELECT count(*) FROM effects")
+
 	s.stop()
 	require.Equal(t, sent, s.count(t, "SELECT count(*) FROM effects"))
 	require.Equal(t, sent, s.count(t, "SELECT count(DISTINCT (consumer, id)) FROM effects"))
+
 	t.Logf("%d messages took effect once; log: %d lines, %d bytes, of which dead messages: %d lines, %d bytes; peak heap: %d MiB",
 		sent, s.log.lines.Load(), s.log.bytes.Load(), s.log.deadLines.Load(), s.log.deadBytes.Load(), s.peakHeap.Load()>>20)
 	require.EqualValues(t, *messages/2, s.log.deadLines.Load())

@@ -26,20 +26,24 @@ func newSlowLink(t *testing.T, dsn string, delay time.Duration) *slowLink {
 	require.NoError(t, err)
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	upstream := address.Host
 	address.Host = listener.Addr().String()
 	l := &slowLink{dsn: address.String(), delay: delay}
+
 	var running sync.WaitGroup
 	t.Cleanup(func() {
 		assert.NoError(t, listener.Close())
 		running.Wait()
 	})
+
 	running.Go(func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
 			server, err := new(net.Dialer).DialContext(t.Context(), "tcp", upstream)
 			if !assert.NoError(t, err) {
 				return
 			}
+
 			var awaited atomic.Bool // the client has written since the last response
 			running.Go(func() {
 				relay(server, client, func() {
@@ -49,9 +53,11 @@ func newSlowLink(t *testing.T, dsn string, delay time.Duration) *slowLink {
 					}
 				})
 			})
+
 			running.Go(func() { relay(client, server, func() { awaited.Store(false) }) })
 		}
 	})
+
 	return l
 }
 

@@ -81,28 +81,34 @@ func startService(t *testing.T) *service {
 
 	logger := watermill.NewStdLoggerWithOut(&s.log, false, false)
 	broker := amqp.NewDurableQueueConfig(servicetest.AMQPURL(t))
+
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.New(uow.New(uow.SQL(openPool(t, s.dsn, poolSize)), dialect.Postgres)),
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Hour}}, Strict: true,
 	}, logger)
 	require.NoError(t, err)
+
 	for i := range consumers {
 		subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: broker}, logger)
 		require.NoError(t, err)
 		r.AddConsumerHandler(consumerName(i), s.prefix+consumerName(i), subscriber, s.handler(consumerName(i)))
 	}
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
 	s.stop = sync.OnceFunc(func() { assert.NoError(t, errors.Join(r.Close(), <-ended)) })
+
 	select {
 	case <-r.Running():
 	case err := <-ended:
 		require.FailNow(t, "the router has stopped", "%v", err)
 	}
+
 	t.Cleanup(s.stop)
 	s.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: broker}, watermill.NopLogger{})
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, s.publisher.Close()) })
+
 	return s
 }
 
@@ -121,9 +127,11 @@ func (s *service) handler(consumer string) message.NoPublishHandlerFunc {
 		if err != nil {
 			return err
 		}
+
 		if _, err := tx.ExecContext(msg.Context(), "INSERT INTO effects VALUES ($1, $2)", consumer, msg.UUID); err != nil {
 			return err
 		}
+
 		if consumer == "billing" {
 			return s.charge(msg.UUID)
 		}
@@ -131,6 +139,7 @@ func (s *service) handler(consumer string) message.NoPublishHandlerFunc {
 			s.overlaps.Add(1)
 		}
 		defer s.running.Add(-1)
+
 		time.Sleep(callTime)
 		return uow.AfterCommit(msg.Context(), func() { s.handled.Add(1) })
 	}
@@ -146,10 +155,12 @@ func (s *service) charge(id string) error {
 		time.Sleep(*phase / 2)
 		<-s.mayTimeOut
 	}
+
 	err := fmt.Errorf("charge order %s: %w", id, errUnavailable)
 	if n, _ := strconv.Atoi(id); n%2 == 0 {
 		return middleware.Permanent(err)
 	}
+
 	return err
 }
 
@@ -163,10 +174,12 @@ func (s *service) publishBilling(n int) error {
 		for i := first; i < min(n, first+100); i++ {
 			batch = append(batch, order(i))
 		}
+
 		if err := s.publisher.Publish(s.prefix+"billing", batch...); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -185,12 +198,14 @@ func (s *service) loadOthers(t *testing.T) (stop func() int) {
 			}
 		})
 	}
+
 	stop = func() int {
 		cancel()
 		producers.Wait()
 		return int(s.sent.Load())
 	}
 	t.Cleanup(func() { stop() })
+
 	return stop
 }
 
@@ -198,6 +213,7 @@ func (s *service) loadOthers(t *testing.T) (stop func() int) {
 func (s *service) measure(t *testing.T, name string, run func()) {
 	began := time.Now()
 	before := s.handled.Load()
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var sampler sync.WaitGroup
 	var perSecond []int64
@@ -208,17 +224,20 @@ func (s *service) measure(t *testing.T, name string, run func()) {
 			time.Sleep(20 * time.Millisecond)
 			metrics.Read(heap)
 			s.peakHeap.Store(max(s.peakHeap.Load(), heap[0].Value.Uint64()))
+
 			if now := s.handled.Load(); time.Since(began) >= time.Duration(len(perSecond)+1)*time.Second {
 				perSecond = append(perSecond, now-last)
 				last = now
 			}
 		}
 	})
+
 	func() {
 		defer sampler.Wait()
 		defer cancel()
 		run()
 	}()
+
 	rate := float64(s.handled.Load()-before) / time.Since(began).Seconds()
 	t.Logf("%s: %s, %.0f messages/s of the other consumers, %d in the slowest second", name, time.Since(began).Round(time.Second), rate, slices.Min(append(perSecond, int64(rate))))
 }

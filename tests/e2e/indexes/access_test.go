@@ -15,6 +15,7 @@ import (
 // If this test fails after a migration has added a table, add it to own_table in database.sql.
 func TestAccessCheckCoversEveryTable(t *testing.T) {
 	t.Parallel()
+
 	for _, names := range []dialect.Names{{}, {Schema: "app", Inbox: "taken", Stored: "order", Version: "v"}} {
 		db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 		d := dialect.Postgres.WithNames(names)
@@ -23,10 +24,12 @@ func TestAccessCheckCoversEveryTable(t *testing.T) {
 		require.NoError(t, migrate.Throttle(t.Context(), db, d))
 		queries, err := d.Queries("database.sql")
 		require.NoError(t, err)
+
 		remedy := func() (remedy string, err error) {
 			err = db.QueryRow(`SELECT remedy FROM (` + queries["notices"] + `) AS n(name, cause, remedy) WHERE name = 'access'`).Scan(&remedy)
 			return remedy, err
 		}
+
 		for _, grant := range []string{
 			`SELECT 1`, // the default privileges
 			`GRANT SELECT (payload) ON outbox_messages TO PUBLIC`,
@@ -40,6 +43,7 @@ func TestAccessCheckCoversEveryTable(t *testing.T) {
 			require.Equal(t, "unrelated", read(t, db, `SELECT string_agg(relname, ', ') FROM pg_class
 				WHERE relnamespace IN ('public'::regnamespace, 'app'::regnamespace) AND relkind IN ('r', 'p')
 				  AND (has_table_privilege('public', oid, 'SELECT') OR has_any_column_privilege('public', oid, 'SELECT'))`), grant)
+
 			_, err = remedy()
 			require.ErrorIs(t, err, sql.ErrNoRows)
 		}

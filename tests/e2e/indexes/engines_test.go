@@ -28,12 +28,14 @@ import (
 func edited(t *testing.T, tree fs.FS, file, text, replacement string) fs.FS {
 	names, err := fs.Glob(tree, "*.sql")
 	require.NoError(t, err)
+
 	files := fstest.MapFS{}
 	for _, name := range names {
 		data, err := fs.ReadFile(tree, name)
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: data}
 	}
+
 	require.Contains(t, string(files[file].Data), text)
 	files[file].Data = []byte(strings.Replace(string(files[file].Data), text, replacement, 1))
 	return files
@@ -62,26 +64,31 @@ func readCommitted(db *sql.DB, d dialect.Dialect) *uow.UnitOfWork {
 // engineWarnings starts and stops a strict router, and returns the fields of its warnings about the engine.
 func engineWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []watermill.LogFields) {
 	t.Helper()
+
 	logger := watermill.NewCaptureLogger()
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.New(readCommitted(db, d)), Strict: true,
 		AcceptWarnings: []string{"database_can_lose_messages"}, // the test servers are not durable
 	}, logger)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "orders", gochannel.NewGoChannel(gochannel.Config{}, nil), func(*message.Message) error { return nil })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 	testutil.AwaitRunning(t, r, ended)
 	cancel()
 	require.NoError(t, <-ended)
+
 	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {
 		require.NotEqual(t, "database_settings_check_failed", line.Fields["event"])
 		if line.Fields["check"] == "engine" {
 			warnings = append(warnings, line.Fields)
 		}
 	}
+
 	return warnings
 }
 

@@ -81,9 +81,11 @@ func TestD3_EveryIndexOfTheFileIsBuiltAndChecked(t *testing.T) {
 		case "mysql":
 			names.Schema = read(t, open(t, driver, servicetest.MySQLDSN(t), 1), `SELECT DATABASE()`)
 		}
+
 		d := base.dialect.WithNames(names)
 		require.False(t, hasIndexes(t, db, d), "there are no tables")
 		require.Empty(t, missing(t, db, d))
+
 		require.NoError(t, migrate.Up(t.Context(), db, d))
 		require.NoError(t, migrate.Up(t.Context(), db, base.dialect))
 		requireIndexed(t, db, d, true)
@@ -92,14 +94,18 @@ func TestD3_EveryIndexOfTheFileIsBuiltAndChecked(t *testing.T) {
 		for _, statement := range up {
 			m := regexp.MustCompile(`^\s*CREATE INDEX (?:IF NOT EXISTS )?(\S+) ON (\S+)`).FindStringSubmatch(statement)
 			require.NotNil(t, m, "Up runs only the CREATE INDEX statements of this file: %s", statement)
+
 			execute(t, db, `DROP INDEX `+map[string]string{"sqlite": m[1], "pq": "app." + m[1], "mysql": m[1] + " ON " + m[2]}[base.name])
 			require.False(t, hasIndexes(t, db, d), m[1])
+
 			statements := missing(t, db, d)
 			require.Len(t, statements, 1)
 			require.NotContains(t, statements[0], "\n")
+
 			execute(t, db, statements[0])
 			requireIndexed(t, db, d, true)
 		}
+
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
 		require.Len(t, missing(t, db, d), len(up), "only the indexes of migration 5 are dropped")
 		requireIndexed(t, db, base.dialect, true)
@@ -115,6 +121,7 @@ func TestD3_LargeOutboxIsIndexedLater(t *testing.T) {
 		upTo4(t, db, d.dialect)
 		execute(t, db, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) SELECT n, 'orders', n, `+
 			map[string]string{"sqlite": `'', '{}', 0`, "pq": `repeat('x', 900)::bytea, '{}', now()`, "mysql": `'', '{}', 0`}[d.name]+` FROM `+rows)
+
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		requireIndexed(t, db, d.dialect, false)
 		require.NotContains(t, strings.Join(missing(t, db, d.dialect), "\n"), "inbox_stored", "the small table is indexed")
@@ -124,6 +131,7 @@ func TestD3_LargeOutboxIsIndexedLater(t *testing.T) {
 			pool := open(t, driver, dsn, 1)
 			all.Go(func() { assert.NoError(t, migrate.BuildIndexes(t.Context(), pool, d.dialect)) })
 		}
+
 		all.Wait()
 		requireIndexed(t, db, d.dialect, true)
 	})
@@ -138,6 +146,7 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 		db := open(t, driver, dsn, 1)
 		service := open(t, driver, dsn, 2)
 		const insert = `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) VALUES (%[1]d, 'orders', '%[1]d', '', '{}', %s)`
+
 		due := "now()"
 		waiting := func() bool { return waits(t, service) }
 		if d.name == "mysql" {
@@ -147,15 +156,18 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 			}
 			execute(t, db, `SET SESSION lock_wait_timeout = 77`)
 		}
+
 		upTo4(t, db, d.dialect)
 		slow, err := service.Begin()
 		require.NoError(t, err)
 		defer func() { _ = slow.Rollback() }()
+
 		execute(t, slow, fmt.Sprintf(insert, 1, due))
 
 		require.NoError(t, migrate.Up(t.Context(), db, d.dialect))
 		require.Equal(t, "9", read(t, db, `SELECT max(version_id) FROM inbox_schema_history`))
 		requireIndexed(t, db, d.dialect, false)
+
 		if d.name == "mysql" {
 			require.Equal(t, "77", read(t, db, `SELECT @@lock_wait_timeout`), "the connection's setting is restored")
 		}
@@ -164,6 +176,7 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 		built := make(chan error, 1)
 		go func() { built <- migrate.BuildIndexes(ctx, db, d.dialect) }()
 		require.Eventually(t, waiting, time.Minute, 5*time.Millisecond)
+
 		execute(t, service, fmt.Sprintf(insert, 2, due))
 		interrupt()
 		require.Error(t, <-built)
@@ -179,19 +192,23 @@ func TestD3_IndexesBesideAnOpenWriter(t *testing.T) {
 // tool can then apply and revert the file in a transaction.
 func TestD3_IndexesOfAPartitionedOutbox(t *testing.T) {
 	t.Parallel()
+
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	d := dialect.Postgres.WithNames(dialect.Names{Schema: "app"})
 	execute(t, db, `CREATE SCHEMA app`)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	require.NoError(t, migrate.Up(t.Context(), db, d))
+
 	execute(t, db, `ALTER TABLE app.outbox_messages RENAME TO former;
 		CREATE TABLE app.outbox_messages (LIKE app.former INCLUDING DEFAULTS) PARTITION BY LIST (topic);
 		CREATE TABLE app.orders PARTITION OF app.outbox_messages FOR VALUES IN ('orders');
 		CREATE TABLE app.rest PARTITION OF app.outbox_messages DEFAULT PARTITION BY LIST (tenant_id);
 		CREATE TABLE app.acme PARTITION OF app.rest FOR VALUES IN ('acme')`)
+
 	requireIndexed(t, db, d, false)
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	requireIndexed(t, db, d, true)
+
 	execute(t, db, `DROP TABLE app.former; CREATE TABLE app.later PARTITION OF app.rest DEFAULT`)
 	requireIndexed(t, db, d, false)
 	require.NoError(t, migrate.BuildIndexes(t.Context(), db, d))
@@ -206,6 +223,7 @@ func TestD3_IndexesOfAPartitionedOutbox(t *testing.T) {
 		execute(t, db, `BEGIN;`+strings.Join(up, ";")+`; COMMIT`)
 		execute(t, db, `CREATE TABLE IF NOT EXISTS app.last PARTITION OF app.outbox_messages FOR VALUES IN ('last')`)
 		requireIndexed(t, db, d, true)
+
 		revert()
 		require.Equal(t, "0", read(t, db, indexes))
 		require.Len(t, missing(t, db, d), len(up)+3*strings.Count(strings.Join(up, ""), `ON "app"."outbox_messages"`))
@@ -216,10 +234,12 @@ func TestD3_IndexesOfAPartitionedOutbox(t *testing.T) {
 // D3: has_indexes ignores a table that the service cannot see, and does not wait for a locked table.
 func TestD3_IndexesOfAServiceWithoutAnOutbox(t *testing.T) {
 	t.Parallel()
+
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 2)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	execute(t, db, `CREATE SCHEMA other; ALTER TABLE outbox_messages SET SCHEMA other`)
 	requireIndexed(t, db, dialect.Postgres, true)
+
 	tx, err := db.Begin()
 	require.NoError(t, err)
 	execute(t, tx, `LOCK TABLE inbox_stored`)

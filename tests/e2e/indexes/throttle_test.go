@@ -19,15 +19,18 @@ import (
 // requireThrottle checks that all of the throttle tables and indexes exist, or that none does.
 func requireThrottle(t *testing.T, db *sql.DB, d dialect.Dialect, want bool) {
 	t.Helper()
+
 	catalog := map[string]string{
 		dialect.SQLite.Name:   `SELECT name FROM sqlite_master`,
 		dialect.Postgres.Name: `SELECT relname AS name FROM pg_class JOIN pg_index ON indexrelid = oid WHERE indisvalid`,
 		dialect.MySQL.Name: `SELECT index_name AS name FROM information_schema.statistics
 			WHERE table_schema = COALESCE(NULLIF('` + d.Names().Schema + `', ''), DATABASE())`,
 	}[d.Name]
+
 	for _, suffix := range []string{"_tenant_due", "_tenant_key", "_rates_expiry"} {
 		require.Equal(t, want, read(t, db, `SELECT count(*) FROM (`+catalog+`) AS c WHERE name = '`+d.Names().Stored+suffix+`'`) != "0", suffix)
 	}
+
 	for _, table := range []string{"inbox_stored_throttles", "inbox_stored_rates"} {
 		err := db.QueryRow(d.Rewrite(`SELECT count(*) FROM ` + table)).Scan(new(int))
 		require.Equal(t, want, err == nil, "%s: %v", table, err)
@@ -39,6 +42,7 @@ func TestThrottleIsOptInAndSafeToRepeat(t *testing.T) {
 		driver, dsn := base.locate(t)
 		db := open(t, driver, dsn, 1)
 		ctx := t.Context()
+
 		names := dialect.Names{Stored: strings.Repeat("s", 40), Version: "v"}
 		switch base.name {
 		case "pq":
@@ -47,11 +51,13 @@ func TestThrottleIsOptInAndSafeToRepeat(t *testing.T) {
 		case "mysql":
 			names.Schema = read(t, open(t, driver, servicetest.MySQLDSN(t), 1), `SELECT DATABASE()`)
 		}
+
 		d := base.dialect.WithNames(names)
 		require.ErrorContains(t, migrate.Throttle(ctx, db, d), "first call migrate.Up")
 		require.NoError(t, migrate.Up(ctx, db, d))
 		require.NoError(t, migrate.BuildIndexes(ctx, db, d))
 		requireThrottle(t, db, d, false)
+
 		script, err := migrate.Print(d)
 		require.NoError(t, err)
 		require.NotContains(t, script, "_throttles")
@@ -62,6 +68,7 @@ func TestThrottleIsOptInAndSafeToRepeat(t *testing.T) {
 			pool := open(t, driver, dsn, 1)
 			all.Go(func() { assert.NoError(t, migrate.Throttle(ctx, pool, d)) })
 		}
+
 		all.Wait()
 		requireThrottle(t, db, d, true)
 		requireIndexed(t, db, d, true)
@@ -86,9 +93,11 @@ func TestThrottleIgnoresTransactionsOnOtherTables(t *testing.T) {
 		slow, err := db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
 		require.NoError(t, err)
 		defer func() { _ = slow.Rollback() }()
+
 		execute(t, slow, `DELETE FROM outbox_messages WHERE seq = 1`)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		require.NoError(t, migrate.Throttle(ctx, db, d.dialect))
 		requireThrottle(t, db, d.dialect, true)
 	})
@@ -96,21 +105,25 @@ func TestThrottleIgnoresTransactionsOnOtherTables(t *testing.T) {
 
 func TestThrottleBuildsOnlineAndResumes(t *testing.T) {
 	t.Parallel()
+
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 3)
 	d := dialect.Postgres
 	require.NoError(t, migrate.Up(t.Context(), db, d))
 	slow, err := db.Begin()
 	require.NoError(t, err)
 	defer func() { _ = slow.Rollback() }()
+
 	execute(t, slow, `DELETE FROM inbox_stored`)
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	built := make(chan error, 1)
 	go func() { built <- migrate.Throttle(ctx, db, d) }()
 	require.Eventually(t, func() bool { return waits(t, db) }, time.Minute, 5*time.Millisecond)
+
 	execute(t, db, `DELETE FROM inbox_stored`) // writes are not blocked
 	interrupt()
 	require.ErrorContains(t, <-built, "invalid index")
+
 	require.NoError(t, slow.Commit())
 	require.NoError(t, migrate.Throttle(t.Context(), db, d))
 	requireThrottle(t, db, d, true)
@@ -118,6 +131,7 @@ func TestThrottleBuildsOnlineAndResumes(t *testing.T) {
 
 func TestThrottleIndexesEveryPartition(t *testing.T) {
 	t.Parallel()
+
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	d := dialect.Postgres
 	require.NoError(t, migrate.Up(t.Context(), db, d))
@@ -125,8 +139,10 @@ func TestThrottleIndexesEveryPartition(t *testing.T) {
 		CREATE TABLE inbox_stored (LIKE former INCLUDING DEFAULTS) PARTITION BY LIST (consumer);
 		CREATE TABLE billing PARTITION OF inbox_stored FOR VALUES IN ('billing')`)
 	const indexed = `SELECT string_agg(tablename, ' ' ORDER BY tablename) FROM pg_indexes WHERE indexname ~ '_tenant_(due|key)'`
+
 	require.NoError(t, migrate.Throttle(t.Context(), db, d))
 	require.Equal(t, "billing billing", read(t, db, indexed))
+
 	execute(t, db, `CREATE TABLE later PARTITION OF inbox_stored DEFAULT`)
 	require.NoError(t, migrate.BuildIndexes(t.Context(), db, d))
 	require.Equal(t, "billing billing later later", read(t, db, indexed))
@@ -134,19 +150,24 @@ func TestThrottleIndexesEveryPartition(t *testing.T) {
 
 func TestThrottleLeavesOtherOwnersTablesUnchanged(t *testing.T) {
 	t.Parallel()
+
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	ctx := t.Context()
 	d := dialect.Postgres.WithNames(dialect.Names{Stored: "shipping"})
 	require.NoError(t, migrate.Up(ctx, db, d))
+
 	execute(t, db, `CREATE TABLE shipping_rates (price integer)`)
 	require.ErrorContains(t, migrate.Throttle(ctx, db, d), "another table has the name public.shipping_rates")
+
 	require.NoError(t, migrate.Down(ctx, db, d))
 	execute(t, db, `DROP TABLE shipping_rates`) // fails if Down has dropped it
 
 	const newer = `INSERT INTO inbox_schema_history (version_id, is_applied) VALUES (1000, true)`
 	require.NoError(t, migrate.Up(ctx, db, d))
+
 	execute(t, db, newer)
 	require.ErrorContains(t, migrate.Throttle(ctx, db, d), "a newer release")
+
 	execute(t, db, `DELETE FROM inbox_schema_history WHERE version_id = 1000`)
 	require.NoError(t, migrate.Throttle(ctx, db, d))
 	execute(t, db, newer)

@@ -72,11 +72,14 @@ func awaitQuery(t *testing.T, admin *sql.DB, built <-chan error, condition strin
 
 func TestD3_BuildOutlastsTheSessionsTimeouts(t *testing.T) {
 	t.Parallel()
+
 	for name, openPool := range postgresPools {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			dsn := servicetest.PostgresDSN(t)
 			admin := lackingAnIndex(t, dsn, `statement_timeout = '2s'`)
+
 			db := openPool(t, dsn+"&lock_timeout=50")
 			if read(t, db, `SELECT count(*) FROM pg_settings WHERE name = 'transaction_timeout'`) != "0" {
 				execute(t, db, `SET transaction_timeout = '2s'`)
@@ -84,11 +87,13 @@ func TestD3_BuildOutlastsTheSessionsTimeouts(t *testing.T) {
 			if name == "pgx" {
 				execute(t, db, `SET lock_timeout = 70`)
 			}
+
 			before := read(t, db, timeouts)
 			backup := report(t, admin, `SELECT count(*) FROM outbox_messages`)
 			built := build(t.Context(), db, dialect.Postgres)
 			awaitQuery(t, admin, built, `state = 'active' AND query LIKE 'CREATE INDEX%' AND query_start < now() - interval '2.2 s'`)
 			require.NoError(t, backup.Commit())
+
 			require.NoError(t, <-built)
 			requireIndexed(t, admin, dialect.Postgres, true)
 			require.Equal(t, before, read(t, db, timeouts))
@@ -98,9 +103,11 @@ func TestD3_BuildOutlastsTheSessionsTimeouts(t *testing.T) {
 
 func TestD3_InterruptedBuildLeavesNoInvalidIndex(t *testing.T) {
 	t.Parallel()
+
 	for name, openPool := range postgresPools {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			dsn := servicetest.PostgresDSN(t)
 			admin := lackingAnIndex(t, dsn, `statement_timeout = '1min'`)
 			db := openPool(t, dsn)
@@ -109,6 +116,7 @@ func TestD3_InterruptedBuildLeavesNoInvalidIndex(t *testing.T) {
 			ctx, interrupt := context.WithCancel(t.Context())
 			built := build(ctx, db, dialect.Postgres)
 			awaitQuery(t, admin, built, `query LIKE 'CREATE INDEX%' AND wait_event_type = 'Lock'`)
+
 			interrupt()
 			require.Error(t, <-built)
 			require.Equal(t, "0", read(t, admin, invalidIndexes))
@@ -120,6 +128,7 @@ func TestD3_InterruptedBuildLeavesNoInvalidIndex(t *testing.T) {
 // D8: a pooler's server connections keep their timeouts, so the build is retried after the transaction.
 func TestD8_BuildBehindAPoolerWaitsForTransactions(t *testing.T) {
 	t.Parallel()
+
 	direct, through := servicetest.PgBouncerDSN(t)
 	admin := lackingAnIndex(t, direct, `lock_timeout = '100ms'`)
 	db := open(t, "postgres", through, 1)
@@ -127,8 +136,10 @@ func TestD8_BuildBehindAPoolerWaitsForTransactions(t *testing.T) {
 	before := read(t, other, timeouts)
 	backup := report(t, admin, `SELECT count(*) FROM outbox_messages`)
 	built := build(t.Context(), db, dialect.Postgres)
+
 	awaitQuery(t, admin, built, `query LIKE '%virtualtransaction IN%'`)
 	require.Equal(t, before, read(t, other, timeouts))
+
 	require.NoError(t, backup.Commit())
 	require.NoError(t, <-built)
 	requireIndexed(t, admin, dialect.Postgres, true)
@@ -137,33 +148,41 @@ func TestD8_BuildBehindAPoolerWaitsForTransactions(t *testing.T) {
 
 func TestD8_SlowBuildBehindAPoolerNamesTheRemedy(t *testing.T) {
 	t.Parallel()
+
 	direct, through := servicetest.PgBouncerDSN(t)
 	admin := lackingAnIndex(t, direct, `statement_timeout = '1s'`)
 	execute(t, admin, `CREATE FUNCTION linger() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(1.1); END $$;
 		CREATE EVENT TRIGGER linger ON ddl_command_end WHEN TAG IN ('CREATE INDEX') EXECUTE FUNCTION linger()`)
+
 	err := migrate.BuildIndexes(t.Context(), open(t, "postgres", through, 1), dialect.Postgres)
 	require.ErrorContains(t, err, "connect directly to the server, and add statement_timeout=0 to the connection string")
 	require.Equal(t, "0", read(t, admin, invalidIndexes))
+
 	require.NoError(t, migrate.BuildIndexes(t.Context(), open(t, "postgres", direct+"&statement_timeout=0", 1), dialect.Postgres))
 	requireIndexed(t, admin, dialect.Postgres, true)
 }
 
 func TestD3_MySQLBuildOutlastsTheSessionsTimeouts(t *testing.T) {
 	t.Parallel()
+
 	for _, setting := range []string{"max_statement_time=0.5", "readTimeout=500ms"} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
+
 			dsn := servicetest.MySQLDSN(t)
 			admin := open(t, "mysql", dsn, 2)
 			if !strings.Contains(read(t, admin, `SELECT VERSION()`), "MariaDB") {
 				t.Skip("this test needs MariaDB")
 			}
+
 			require.NoError(t, migrate.Up(t.Context(), admin, dialect.MySQL))
 			execute(t, admin, `DROP INDEX inbox_stored_failed ON inbox_stored`)
+
 			separator := "?"
 			if strings.Contains(dsn, "?") {
 				separator = "&"
 			}
+
 			db := open(t, "mysql", dsn+separator+setting, 1)
 			const settings = `SELECT CONCAT(@@max_statement_time, ' ', @@lock_wait_timeout)`
 			before := read(t, db, settings)
@@ -174,13 +193,16 @@ func TestD3_MySQLBuildOutlastsTheSessionsTimeouts(t *testing.T) {
 			require.Eventually(t, func() bool {
 				return len(built) > 0 || read(t, admin, `SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND info LIKE 'CREATE INDEX%' AND time_ms > 600`) != "0"
 			}, time.Minute, 5*time.Millisecond)
+
 			require.NoError(t, backup.Commit())
+
 			if err := <-built; err != nil && strings.HasPrefix(setting, "readTimeout") { // the server may abort a lock wait without a client
 				require.ErrorContains(t, err, "readTimeout, remove it")
 			} else {
 				require.NoError(t, err)
 				requireIndexed(t, admin, dialect.MySQL, true)
 			}
+
 			require.Equal(t, before, read(t, db, settings))
 		})
 	}

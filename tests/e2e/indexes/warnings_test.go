@@ -21,26 +21,31 @@ import (
 // indexWarnings starts and stops a router, and returns the fields of its warnings about indexes.
 func indexWarnings(t *testing.T, db *sql.DB, d dialect.Dialect) (warnings []watermill.LogFields) {
 	t.Helper()
+
 	logger := watermill.NewCaptureLogger()
 	work := uow.New(uow.SQL(db), d)
 	if d.Name == dialect.MySQL.Name {
 		work = work.WithIsolation(sql.LevelReadCommitted)
 	}
+
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work)}, logger)
 	require.NoError(t, err)
 	r.AddConsumerHandler("billing", "orders", gochannel.NewGoChannel(gochannel.Config{}, nil), func(*message.Message) error { return nil })
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx) }()
 	testutil.AwaitRunning(t, r, ended)
 	cancel()
 	require.NoError(t, <-ended)
+
 	for _, line := range append(logger.Captured()[watermill.InfoLogLevel], logger.Captured()[watermill.ErrorLogLevel]...) {
 		if line.Fields["event"] == "indexes_missing" || line.Fields["check"] == "keys" {
 			warnings = append(warnings, line.Fields)
 		}
 	}
+
 	return warnings
 }
 

@@ -41,14 +41,17 @@ func installFromClone(t *testing.T, remote string) {
 // shellBlock returns the only sh code block of a page that contains part.
 func shellBlock(t *testing.T, page, part string) string {
 	t.Helper()
+
 	text, err := os.ReadFile(filepath.Join(root, page))
 	require.NoError(t, err)
+
 	var found []string
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
 		if strings.Contains(m[1], part) {
 			found = append(found, m[1])
 		}
 	}
+
 	require.Len(t, found, 1, "sh blocks of %s that contain %q", page, part)
 	return found[0]
 }

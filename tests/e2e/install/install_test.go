@@ -37,6 +37,7 @@ func TestInstall(t *testing.T) {
 	testutil.Extended(t)
 	remote := repository.New(t, root)
 	t.Run("Clone", func(t *testing.T) { installFromClone(t, remote) })
+
 	t.Run("Untagged", func(t *testing.T) {
 		commit := repository.Run(t, remote, "git", "rev-parse", "main")
 		from := source{environ(t, remote), "main", `v0\.0\.0-\d{14}-` + commit[:12]}
@@ -44,6 +45,7 @@ func TestInstall(t *testing.T) {
 		t.Run("GetRaisesOnlyWhatIsLinked", from.getRaisesOnlyWhatIsLinked)
 		t.Run("AdaptersAddTheLibrary", from.adaptersAddTheLibrary)
 	})
+
 	t.Run("Released", func(t *testing.T) {
 		repository.Run(t, repository.Clone(t, remote), ".ci/release", release)
 		// A newer library shows that the modules get the version they require, not the latest.
@@ -66,6 +68,7 @@ type source struct {
 func environ(t *testing.T, remote string) []string {
 	config := filepath.Join(t.TempDir(), "gitconfig")
 	repository.Run(t, remote, "git", "config", "--file", config, "url.file://"+remote+".insteadOf", "https://"+library)
+
 	private := path.Dir(library)
 	return slices.Concat(repository.Environ(), moduleCache(t), []string{
 		"GIT_CONFIG_GLOBAL=" + config, "GOWORK=off",
@@ -99,6 +102,7 @@ func (s service) getAdapters() {
 	for _, module := range adapters {
 		args = append(args, module+"@"+s.version)
 	}
+
 	s.run("go", args...)
 	versions := s.requirements()
 	for _, module := range append([]string{library}, adapters...) {
@@ -130,10 +134,12 @@ func (s service) requirements() map[string]string {
 		Require []struct{ Path, Version string }
 	}
 	require.NoError(s.t, json.Unmarshal([]byte(s.run("go", "mod", "edit", "-json")), &file))
+
 	versions := map[string]string{}
 	for _, r := range file.Require {
 		versions[r.Path] = r.Version
 	}
+
 	return versions
 }
 
@@ -143,8 +149,10 @@ func (from source) getRaisesOnlyWhatIsLinked(t *testing.T) {
 		"github.com/spf13/cobra@v1.8.0", "github.com/prometheus/client_golang@v1.20.2", "github.com/lib/pq@v1.10.9",
 		"go.opentelemetry.io/otel/sdk@v1.28.0", "github.com/rabbitmq/amqp091-go@v1.16.0",
 	}
+
 	s := from.newService(t, own...)
 	s.run("go", "get", library+"@"+s.version)
+
 	versions := s.requirements()
 	for _, module := range own {
 		path, version, _ := strings.Cut(module, "@")

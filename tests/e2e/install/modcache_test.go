@@ -28,11 +28,13 @@ func moduleCache(t *testing.T) []string {
 		require.NoError(t, os.MkdirAll(filepath.Dir(link), 0o755))
 		require.NoError(t, os.Symlink(target, link))
 	}
+
 	link("cache/download/sumdb")
 	for prefix := range thirdParties(t) {
 		link(prefix)
 		link("cache/download/" + prefix)
 	}
+
 	// The go command's package index is keyed by directory, so every run would index all modules again.
 	return []string{"GOMODCACHE=" + dir, "GODEBUG=goindex=0"}
 }
@@ -49,6 +51,7 @@ func thirdParties(t *testing.T) map[string]bool {
 			found[strings.ToLower(upper.ReplaceAllString(match[1], "!$0"))] = true
 		}
 	}
+
 	delete(found, path.Dir(library))
 	return found
 }

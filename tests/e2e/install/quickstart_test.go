@@ -99,21 +99,25 @@ func (s service) start(args ...string) process {
 	log, err := os.Create(filepath.Join(s.t.TempDir(), "log"))
 	require.NoError(s.t, err)
 	defer log.Close()
+
 	cmd := s.command("./service", args...)
 	cmd.Stdout = log
 	cmd.Stderr = log
 	require.NoError(s.t, cmd.Start())
+
 	p := process{t: s.t, log: log.Name()}
 	p.stop = func() {
 		require.NoError(s.t, cmd.Process.Signal(syscall.SIGTERM))
 		require.NoError(s.t, cmd.Wait())
 	}
+
 	s.t.Cleanup(func() {
 		_ = cmd.Wait() // after a failure, the test's context has killed the process
 		if s.t.Failed() {
 			s.t.Logf("output with %v:\n%s", args, strings.Join(p.lines(), "\n"))
 		}
 	})
+
 	return p
 }
 

@@ -72,20 +72,24 @@ func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 			a.running = a.running - 1
 			a.active = time.Now()
 		})
+
 		e := a.eventOf(msg.Payload)
 		time.Sleep(e.latency) // lets concurrent deliveries overtake each other
+
 		switch a.Middleware {
 		case "tenant":
 			msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, e.tenant))
 		case "id":
 			msg.UUID = e.id
 		}
+
 		output, err := next(msg)
 		if err == nil {
 			a.record(call{event: e, kind: deliveryEnd})
 		} else if errors.Is(err, inbox.ErrInFlight) {
 			a.locked(func() { a.busyUntil = time.Now().Add(10 * time.Second) })
 		}
+
 		return output, err
 	}
 }
@@ -99,21 +103,25 @@ func (a *application) tenantAndKey(msg *message.Message) (tenant, key string) {
 	if a.IdempotencyKey {
 		key = e.key
 	}
+
 	return tenant, key
 }
 
 func (a *application) record(c call) (n int, failed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	c.position = a.position
 	c.round = a.round
 	c.paused = a.paused
+
 	if c.kind == handlerRun {
 		if _, began := a.faultBegan[c.fault]; !began {
 			a.faultBegan[c.fault] = a.round
 		}
 		c.failed = a.round < a.faultBegan[c.fault]+c.fault.rounds
 	}
+
 	a.calls = append(a.calls, c)
 	return len(a.calls) - 1, c.failed
 }
@@ -131,6 +139,7 @@ func (a *application) commit(ctx context.Context, n int) error {
 func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	e := a.eventOf(msg.Payload)
 	tenant, _ := a.tenantAndKey(msg)
+
 	n, failed := a.record(call{event: e, seenTenant: tenant})
 	switch {
 	case !failed:
@@ -140,6 +149,7 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	case *e.fault == throttled:
 		return nil, backoff.RetryAfter(int(retryDelay.Seconds()))
 	}
+
 	return nil, errors.New("unavailable")
 }
 

@@ -48,21 +48,26 @@ func (q *queue) len() int {
 func (q *queue) take(inFlight int, keyOf transport.KeyFunc) (*entry, string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if count(q.entries, func(e *entry) bool { return e.unacked }) >= inFlight {
 		return nil, ""
 	}
+
 	busy := map[string]bool{}
 	for _, e := range q.entries {
 		key := ""
 		if keyOf != nil {
 			key = keyOf(e.msg)
 		}
+
 		if !e.unacked && !busy[key] {
 			e.unacked = true
 			return e, key
 		}
+
 		busy[key] = key != ""
 	}
+
 	return nil, ""
 }
 
@@ -96,6 +101,7 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 		var deliveries sync.WaitGroup
 		defer close(out)
 		defer deliveries.Wait()
+
 		for ctx.Err() == nil {
 			var recheck <-chan time.Time
 			if suspension.Active() {
@@ -104,16 +110,20 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 				msg := e.msg.Copy()
 				transport.MarkRedelivered(msg, e.redelivered)
 				msg.SetContext(ctx)
+
 				if keyOf != nil {
 					msg.SetContext(delivery.WithReceipt(ctx, delivery.Receipt{Keyed: true, OrderingKey: key}))
 				}
+
 				select {
 				case out <- msg:
 				case <-ctx.Done():
 				}
+
 				deliveries.Go(func() { s.settle(ctx, e, msg) })
 				continue
 			}
+
 			select {
 			case <-s.queue.changed:
 			case <-recheck:
@@ -121,6 +131,7 @@ func (s *subscriber) consume(ctx context.Context, inFlight int, keyOf transport.
 			}
 		}
 	})
+
 	return out
 }
 
@@ -131,6 +142,7 @@ func (s *subscriber) settle(ctx context.Context, e *entry, msg *message.Message)
 		time.Sleep(100 * time.Millisecond)
 	case <-ctx.Done():
 	}
+
 	s.queue.update(func() {
 		select {
 		case <-msg.Acked():

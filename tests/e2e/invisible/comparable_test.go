@@ -14,16 +14,19 @@ func (r *run) needsHandlers(s step) bool {
 	if s.op == wait { // the delayed handlers must run in their own round
 		return r.delayedFrom < r.position || !r.roundCanBePaused()
 	}
+
 	// The inbox knows nothing about the broker's backlog, so Accept would overtake it and an operator would miss it.
 	if (s.accept || !s.delivers()) && r.queue.len() > 0 {
 		return true
 	}
+
 	e := s.events[0]
 	delayed := func(matches func(call) bool) bool {
 		return slices.ContainsFunc(r.plain.app.calls, func(c call) bool {
 			return r.delayedFrom <= c.position && c.position < r.position && matches(c)
 		})
 	}
+
 	samePayment := func(c call) bool { return c.payment == e.payment }
 	sameOrder := func(c call) bool { return r.shareOrder(c.event, e) }
 
@@ -54,6 +57,7 @@ func (r *run) needsHandlers(s step) bool {
 		// The duplicate spends an attempt if it reaches the handler, but not if it joins the waiting message.
 		return *e.fault != healthy && !r.survives(e)
 	}
+
 	// The other steps read the state of the message or change its position among the messages of its key.
 	return delayed(func(c call) bool { return samePayment(c) || sameOrder(c) })
 }
@@ -97,6 +101,7 @@ func (s *sequence) orders(p *payment) (names []string) {
 		if !step.delivers() || step.invisible() || !slices.ContainsFunc(step.events, func(e *event) bool { return e.payment == p }) {
 			continue
 		}
+
 		switch {
 		case s.OrderingKey:
 			names = append(names, "account "+p.account)
@@ -106,6 +111,7 @@ func (s *sequence) orders(p *payment) (names []string) {
 			names = append(names, "")
 		}
 	}
+
 	return names
 }
 

@@ -59,7 +59,9 @@ func startBubble(t *testing.T, e engine) func(job func(*database)) {
 			}
 		})
 	}()
+
 	t.Cleanup(func() { close(jobs); <-ended })
+
 	return func(job func(*database)) {
 		select {
 		case jobs <- job:
@@ -76,9 +78,11 @@ func openDatabase(t *testing.T, e engine, dsn string) *database {
 	require.NoError(t, err)
 	db.Database = harness.Wrap(t, e.name, dsn, pool)
 	db.LimitConnections(20)
+
 	if e.name != "sqlite" {
 		db.SetMaxOpenConns(0) // a run must not wait for a connection
 	}
+
 	db.Migrate(t, "CREATE TABLE commits (n integer)")
 	return db
 }
@@ -109,8 +113,10 @@ func openPostgres(dsn string, c *clock) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.RuntimeParams["search_path"] = "public,pg_catalog"
 	cfg.RuntimeParams["synchronous_commit"] = "off"
+
 	setClock := func(ctx context.Context, conn *pgx.Conn) error {
 		now := c.now().Format(time.RFC3339Nano)
 		session := conn.PgConn().CustomData()
@@ -121,12 +127,14 @@ func openPostgres(dsn string, c *clock) (*sql.DB, error) {
 		_, err := conn.Exec(context.WithoutCancel(ctx), "SET test.now = '"+now+"'")
 		return err
 	}
+
 	pool := stdlib.OpenDB(*cfg, stdlib.OptionAfterConnect(setClock), stdlib.OptionResetSession(setClock),
 		stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
 	for _, name := range []string{"now", "clock_timestamp"} {
 		_, createErr := pool.Exec("CREATE FUNCTION " + name + "() RETURNS timestamptz STABLE LANGUAGE sql AS $$SELECT current_setting('test.now')::timestamptz$$")
 		err = errors.Join(err, createErr)
 	}
+
 	return pool, err
 }
 
@@ -135,11 +143,13 @@ func openMariaDB(dsn string, c *clock) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.InterpolateParams = true
 	connector, err := mysql.NewConnector(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	return sql.OpenDB(mysqluow.Connector(clockConnector{connector, c})), nil
 }
 

@@ -52,16 +52,20 @@ func differences(db *database, s *sequence) (found []string) {
 	if plain.err != nil {
 		return []string{"plain run: " + plain.err.Error()}
 	}
+
 	disturbed := execute(db, s, plain)
 	if disturbed.err != nil {
 		return []string{"disturbed run: " + disturbed.err.Error()}
 	}
+
 	subjects := maps.Clone(plain.results)
 	maps.Copy(subjects, disturbed.results)
+
 	for _, subject := range slices.Sorted(maps.Keys(subjects)) {
 		if a, b := plain.results[subject], disturbed.results[subject]; !slices.Equal(a, b) {
 			found = append(found, fmt.Sprintf("%s: plain %q, disturbed %q", subject, a, b))
 		}
 	}
+
 	return found
 }

@@ -48,16 +48,19 @@ func startProcess(app *application, q *queue, d deployment) (*process, error) {
 		Forwarder: outboxstore.ForwarderConfig{Poll: time.Minute},
 		Retention: router.Retention{Every: round},
 	}
+
 	if app.OnDead {
 		cfg.OnDead = app.onDead
 	}
 	if app.Recurring {
 		cfg.Recurring = []router.Recurring{{Name: "report", Cron: "50 * * * *", Topic: "reports", CatchUp: 1000}}
 	}
+
 	r, err := router.New(cfg, planLogger{process: p})
 	if err != nil {
 		return nil, err
 	}
+
 	r.AddMiddleware(app.middleware)
 
 	name := handlerName
@@ -69,6 +72,7 @@ func startProcess(app *application, q *queue, d deployment) (*process, error) {
 			return nil, err
 		}
 	}
+
 	source = router.Configure(source, subscriberConfig(app, d))
 	if app.Mode == "batch" {
 		r.AddBatchHandler(name, topic, source, router.BatchConfig{MaxMessages: 4, PublishTopic: "receipts"}, app.handleBatch)
@@ -79,6 +83,7 @@ func startProcess(app *application, q *queue, d deployment) (*process, error) {
 	done := make(chan error, 1)
 	go func() { done <- r.Run(context.Background()) }()
 	p.stop = sync.OnceValue(func() error { return errors.Join(r.Close(), <-done) })
+
 	select {
 	case <-r.Running():
 		time.Sleep(time.Microsecond) // the schedule starts before the clock can jump
@@ -95,10 +100,12 @@ func newSubscriber(c config, q *queue, d deployment) message.Subscriber {
 	case "log":
 		return &subscriber{name: "sql.Subscriber", queue: q}
 	}
+
 	r := rabbit{subscriber: &subscriber{name: "rabbitmq.Subscriber", queue: q}, inFlight: 1, suspends: c.Suspends}
 	if c.Subscriber == "unordered" || d.parallel {
 		r.inFlight = 4
 	}
+
 	return r
 }
 
@@ -109,24 +116,28 @@ func subscriberConfig(app *application, d deployment) (cfg router.SubscriberConf
 	if app.IdempotencyKey || app.Middleware != "nothing" {
 		cfg.IdempotencyKey = app.tenantAndKey
 	}
+
 	switch app.Mode {
 	case "shared":
 		cfg.Batch = 4
 	case "leased":
 		cfg.Mode = router.Leased
 	}
+
 	if app.Subscriber == "inbox" {
 		return cfg
 	}
 	if d.fixedConsumer {
 		cfg.Consumer = handlerName
 	}
+
 	if app.OrderingKey {
 		cfg.OrderingKey = func(msg *message.Message) string { return app.eventOf(msg.Payload).account }
 	} else if app.Subscriber == "ordered" && d.parallel {
 		// Without OrderingKey, a failed message blocks the topic. Parallel keys do the same only if there is one key.
 		cfg.OrderingKey = func(*message.Message) string { return "customer" }
 	}
+
 	return cfg
 }
 

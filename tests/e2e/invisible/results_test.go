@@ -25,19 +25,23 @@ func (r *run) collect() {
 	if i := slices.IndexFunc(r.app.calls, func(c call) bool { return c.paused && c.kind == handlerRun }); i >= 0 {
 		r.check(fmt.Errorf("the handler of %s started during a pause, after step %d", r.app.calls[i].id, r.app.calls[i].position))
 	}
+
 	var commits []int
 	r.check(sqlx.NewDb(r.db.DB, r.db.Engine).Select(&commits, "SELECT n FROM commits ORDER BY n"))
+
 	for _, n := range commits {
 		c := r.app.calls[n]
 		if c.kind == hookRun {
 			r.add("hook commits of "+c.name, fmt.Sprint("round ", c.round))
 			continue
 		}
+
 		r.add("effects of "+c.name, fmt.Sprintf("round %d, tenant %s", c.round, c.seenTenant))
 		if order := r.comparedOrder(c.payment); order != "" {
 			r.add("order of "+order, c.name)
 		}
 	}
+
 	waits := count(r.steps, func(s step) bool { return s.op == wait })
 	for _, msg := range r.app.published {
 		// A pause makes a run last longer, so only the hours of the wait steps are compared.
@@ -47,8 +51,10 @@ func (r *run) collect() {
 			r.add("published ticks", age.String())
 		}
 	}
+
 	dead, err := r.inbox.ListDead(r.ctx, inboxstore.DeadFilter{})
 	r.check(err)
+
 	for _, row := range dead {
 		id := row.Envelope.Message.UUID
 		if r.hasDoubtfulCopies() {
@@ -58,9 +64,11 @@ func (r *run) collect() {
 			r.add("dead messages", id)
 		}
 	}
+
 	for _, subject := range []string{"published receipts", "published ticks", "dead messages"} {
 		slices.Sort(r.results[subject])
 	}
+
 	for _, e := range r.events {
 		r.results["final state of "+e.name] = r.states(e.payment)
 	}
@@ -113,9 +121,11 @@ func (r *run) states(p *payment) (states []string) {
 			case !isFinished(state) && r.attemptsComparable(e):
 				state += fmt.Sprintf(" after %d attempts", f.Attempts)
 			}
+
 			states = append(states, state)
 		}
 	}
+
 	slices.Sort(states)
 	return slices.Compact(states)
 }

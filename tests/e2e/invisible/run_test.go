@@ -44,16 +44,20 @@ func execute(db *database, s *sequence, plain *run) *run {
 		app:   &application{sequence: s, db: db, faultBegan: map[*fault]int{}},
 		queue: &queue{changed: make(chan struct{}, 1)}, results: map[string][]string{},
 	}
+
 	if plain != nil {
 		r.app.faultBegan = plain.app.faultBegan
 	}
+
 	r.check(db.reset())
 	r.began = db.now()
 	r.restart()
+
 	if r.process == nil {
 		return r
 	}
 	defer func() { r.check(r.stop()) }()
+
 	for i, step := range s.steps {
 		switch {
 		case r.err != nil:
@@ -68,6 +72,7 @@ func execute(db *database, s *sequence, plain *run) *run {
 			r.disturb(step)
 		}
 	}
+
 	r.finish()
 	return r
 }
@@ -101,15 +106,18 @@ func (r *run) settle() {
 			r.check(errors.New("the system does not become idle"))
 			r.quiet = 0
 		}
+
 		if r.queue.len() > 0 && !r.paused {
 			r.app.touch()
 		}
+
 		r.app.locked(func() {
 			if r.app.running == 0 && time.Now().After(r.app.busyUntil) && time.Since(r.app.active) >= r.quiet {
 				r.quiet = 0
 			}
 		})
 	}
+
 	r.catchingUp = false
 }
 
@@ -122,6 +130,7 @@ func (r *run) apply(s step) {
 			r.pause()
 		}
 	}
+
 	switch {
 	case s.op == wait:
 		r.nextRound()
@@ -150,10 +159,13 @@ func (r *run) deliver(s step) {
 	for _, e := range s.events {
 		msg := message.NewMessage(e.id, []byte(e.id))
 		msg.Metadata.Set("sent_at", "0")
+
 		if r.plain != nil && s.op != send {
 			msg.Metadata.Set("sent_at", fmt.Sprint(r.position))
 		}
+
 		r.expect(immediately)
+
 		if !s.accept {
 			if r.Middleware == "id" {
 				msg.UUID = e.brokerID
@@ -161,6 +173,7 @@ func (r *run) deliver(s step) {
 			r.queue.add(msg)
 			continue
 		}
+
 		envelope := outboxstore.Envelope{Topic: topic, Message: msg, Tenant: e.tenant}
 		if r.IdempotencyKey {
 			envelope.IdempotencyKey = e.key
@@ -171,8 +184,10 @@ func (r *run) deliver(s step) {
 		if s.due != "" && s.due != "now" {
 			envelope.DueAt = r.dueTime(s.due)
 		}
+
 		results, err := r.inbox.AcceptOwn(r.ctx, inboxstore.Envelope{Consumer: r.rowConsumer(), Envelope: envelope})
 		r.check(err)
+
 		if err == nil && s.op != resend {
 			r.report(s, results[0].Outcome)
 		}
@@ -204,7 +219,9 @@ func (r *run) operate(s step) {
 		erased  inbox.EraseResult
 		err     error
 	)
+
 	copies := r.doubtfulCopies()
+
 	switch s.op {
 	case find:
 		r.report(s, r.states(e.payment))
@@ -222,7 +239,9 @@ func (r *run) operate(s step) {
 	case discard:
 		changed, err = r.inbox.DiscardDead(r.ctx, r.deadRows(e)...)
 	}
+
 	r.check(err)
+
 	switch {
 	case (s.op == replay || s.op == discard) && r.hasDoubtfulCopies():
 		r.report(s, min(changed.Changed, 1))
@@ -235,6 +254,7 @@ func (r *run) operate(s step) {
 	default:
 		r.report(s, result.InTime, stateName(result.State))
 	}
+
 	r.expect(byPolling)
 }
 
@@ -245,11 +265,13 @@ func (r *run) disturb(s step) {
 	} else {
 		r.settle()
 	}
+
 	switch s.op {
 	case pause:
 		r.pause()
 	case resume:
 		r.resume()
+
 	case purge:
 		r.awaitTicks()
 		const long = 10_000 * round
@@ -257,10 +279,12 @@ func (r *run) disturb(s step) {
 		r.check(err)
 		_, err = r.outbox.Purge(r.ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond, Dead: long})
 		r.check(err)
+
 	case resend: // a duplicate of an unfinished or dead message is visible, because it can run the handler
 		if r.isSettled(s.events[0]) {
 			r.deliver(s)
 		}
+
 	case setService:
 		// The router cannot move stored messages, which may belong to another service. Its warning asks to keep the name.
 		r.check(r.stop())
@@ -268,8 +292,10 @@ func (r *run) disturb(s step) {
 			pending, dead := r.backlog()
 			r.deployment.fixedConsumer = r.deployment.fixedConsumer || pending+dead > 0
 		}
+
 		r.deployment.service = s.service
 		r.restart()
+
 	case switchKeys:
 		r.deployment.parallel = !r.deployment.parallel
 		r.restart()
@@ -284,8 +310,10 @@ func (r *run) restart() {
 		time.Sleep(10 * time.Millisecond) // the new process writes later timestamps
 		r.expect(byPolling)
 	}
+
 	p, err := startProcess(r.app, r.queue, r.deployment)
 	r.check(err)
+
 	if err == nil {
 		r.process = p
 	}
@@ -295,7 +323,9 @@ func (r *run) pause() {
 	if r.paused {
 		return
 	}
+
 	r.paused = true
+
 	switch {
 	case r.catchingUp: // the handlers that the previous pause delayed may still be waiting
 	case r.quiet > 0:
@@ -303,6 +333,7 @@ func (r *run) pause() {
 	default:
 		r.delayedFrom = r.position
 	}
+
 	_, err := r.inbox.Pause(r.ctx, inbox.Pause{Name: r.consumer})
 	r.check(err)
 	time.Sleep(5 * time.Second) // the limit of guarantee F1
@@ -313,15 +344,18 @@ func (r *run) resume() {
 	if !r.paused {
 		return
 	}
+
 	r.paused = false
 	r.catchingUp = true
 	r.app.locked(func() { r.app.paused = false })
 	pauses, err := r.inbox.Pauses(r.ctx)
 	r.check(err)
+
 	for _, p := range pauses {
 		_, err = r.inbox.Resume(r.ctx, p.Name)
 		r.check(err)
 	}
+
 	r.expect(byPolling)
 }
 
@@ -330,16 +364,20 @@ func (r *run) finish() {
 	r.resume()
 	r.settle()
 	r.moveTo(len(r.steps))
+
 	for before := -1; r.err == nil; {
 		calls := 0
 		r.app.locked(func() { calls = len(r.app.calls) })
+
 		if pending, _ := r.backlog(); pending == 0 || calls == before { // a message can be due never
 			break
 		}
+
 		before = calls
 		r.nextRound()
 		r.settle()
 	}
+
 	r.awaitTicks()
 	r.check(r.stop())
 	r.collect()

@@ -105,6 +105,7 @@ func (s step) String() string {
 			words = append(words, fmt.Sprintf("(%s, tenant %s, account %s, %s)", e.name, e.tenant, e.account, e.fault.name))
 		}
 	}
+
 	if s.accept {
 		words = append(words, "with Accept")
 	}
@@ -117,6 +118,7 @@ func (s step) String() string {
 	if s.early {
 		words = append(words, "early")
 	}
+
 	return strings.Join(words, " ")
 }
 
@@ -135,6 +137,7 @@ func (s *sequence) String() string {
 			text += fmt.Sprintf("%3d %s\n", i, step)
 		}
 	}
+
 	return text
 }
 
@@ -161,11 +164,13 @@ func drawSequence(t *rapid.T) *sequence {
 		OnDead:     coin(), IdempotencyKey: coin(), FixedConsumer: coin(),
 		Recurring: pick(t, false, false, false, true),
 	}}
+
 	s.OrderingKey = s.OrderingKey && s.Subscriber != "unordered"
 	s.FixedConsumer = s.FixedConsumer || s.Subscriber == "inbox"
 	t.Repeat(map[string]func(*rapid.T){"step": func(t *rapid.T) {
 		s.steps = append(s.steps, s.drawStep(t, pick(t, slices.Concat(visible, invisible)...)))
 	}})
+
 	return s
 }
 
@@ -180,20 +185,25 @@ func (s *sequence) drawStep(t *rapid.T, op string) step {
 			f := pick(t, healthy, healthy, healthy, declined, declined, outage, outage, longOutage, throttled)
 			next.events = append(next.events, s.addEvent(t, p, &f))
 		}
+
 	case pause, resume, restart, purge, switchKeys, setService:
 		if op == switchKeys && s.Subscriber != "ordered" {
 			next.op = restart
 		}
+
 		next.early = pick(t, false, false, true)
+
 		// Only adding Config.Service is invisible to a consumer that it renames. Any other rename is a new consumer.
 		next.service = "shop"
 		if op == setService && s.FixedConsumer {
 			next.service = pick(t, "shop", "", "store")
 		}
+
 	default:
 		if len(s.events) == 0 {
 			return s.drawStep(t, send)
 		}
+
 		e := s.events[len(s.events)-1-rapid.IntRange(0, len(s.events)-1).Draw(t, "age")]
 		switch {
 		case op != reissue && op != correct:
@@ -206,12 +216,15 @@ func (s *sequence) drawStep(t *rapid.T, op string) step {
 			next.op = reissue
 			e = s.addEvent(t, e.payment, e.messages[len(e.messages)-1].fault)
 		}
+
 		next.events = []*event{e}
 	}
+
 	next.accept = next.delivers() && (s.Subscriber == "inbox" || pick(t, false, false, false, true))
 	if op == reschedule || (op == send && next.accept) {
 		next.due = pick(t, "now", "now", "before the retries", "after the retries", "never")
 	}
+
 	return next
 }
 

@@ -36,6 +36,7 @@ func (s slowPostponer) Postpone(ctx context.Context, p inbox.Postponed, backoff 
 // A middleware that runs the parts of a message concurrently can return at the first error.
 func TestB16_LatePartDoesNotHideAFailure(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	s.Produce(t, keyed("a0"), keyed("a1"), keyed("a2"))
 	store := slowPostponer{s.store, make(chan func(), 1)}
@@ -44,6 +45,7 @@ func TestB16_LatePartDoesNotHideAFailure(t *testing.T) {
 	cfg.Retry.Pauses = []time.Duration{time.Hour}
 	r, err := router.New(cfg, s.log)
 	require.NoError(t, err)
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(m *message.Message) ([]*message.Message, error) {
 			if m.UUID == "a1" && len(store.pending) == 0 {
@@ -53,6 +55,7 @@ func TestB16_LatePartDoesNotHideAFailure(t *testing.T) {
 			return next(m)
 		}
 	})
+
 	r.AddConsumerHandler("c", s.Name, s.native(), func(m *message.Message) error {
 		switch m.UUID {
 		case "a0":
@@ -62,10 +65,12 @@ func TestB16_LatePartDoesNotHideAFailure(t *testing.T) {
 		}
 		return nil
 	})
+
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, result)
 	t.Cleanup(func() { require.NoError(t, r.Close()) })
+
 	s.awaitCommitted(3)
 	require.Equal(t, inboxstore.Stored{Waiting: 2}, s.stored())
 }
@@ -78,18 +83,23 @@ func TestB16_ChainKeepsARedeliveredRecordDead(t *testing.T) {
 
 func redeliverDeadToChain(t *testing.T, application ...message.HandlerMiddleware) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	runs := 0
+
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: s.store, InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }, Logger: s.log},
 		Application: application,
 	})
 	require.NoError(t, err)
+
 	handle := pipeline.Wrap(func(*message.Message) ([]*message.Message, error) {
 		runs++
 		return nil, middleware.Permanent(fixture.ErrPlanned)
 	}, chain)
+
 	s.send("b1", "a1")
+
 	for range 2 {
 		subscriber := s.native()
 		messages := s.subscribe(subscriber)
@@ -97,18 +107,22 @@ func redeliverDeadToChain(t *testing.T, application ...message.HandlerMiddleware
 		msg := expect(t, messages, "a1")
 		_, err := handle(msg)
 		require.NoError(t, err)
+
 		msg.Ack()
 		require.NoError(t, subscriber.Close())
 	}
+
 	require.Equal(t, 1, runs)
 }
 
 func TestSubscriberAppliesMaxDecompressBatchBytes(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.New(t, 1))
 	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.ProducerBatchCompression(kgo.Lz4Compression()))
 	require.NoError(t, err)
 	defer producer.Close()
+
 	require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: s.Name, Value: make([]byte, 500_000)}).FirstErr())
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxDecompressBatchBytes(100_000)}})
 	messages := s.subscribe(subscriber)
@@ -120,26 +134,32 @@ func TestSubscriberAppliesMaxDecompressBatchBytes(t *testing.T) {
 			return s.log.Has("error", "kafka_consume_failed") && subscriber.Ping(t.Context()) != nil
 		}
 	})
+
 	require.ErrorIs(t, subscriber.Ping(t.Context()), kgo.ErrMaxDecompress)
 }
 
 func TestB16_FetchesShrinkForCompressedRecords(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.NewFake(t, 1))
 	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.ProducerBatchCompression(kgo.Lz4Compression()))
 	require.NoError(t, err)
 	defer producer.Close()
+
 	for range 20 {
 		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: s.Name, Value: make([]byte, 500_000)}).FirstErr())
 	}
+
 	var shrunk atomic.Bool
 	s.Fake.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
 		shrunk.Store(request.(*kmsg.FetchRequest).MaxBytes < 1<<20)
 		return nil, nil, false
 	})
+
 	messages := s.subscribe(s.native())
 	for range 20 {
 		receive(t, messages).Ack()
 	}
+
 	s.await(shrunk.Load)
 }

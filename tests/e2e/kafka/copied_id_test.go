@@ -28,12 +28,14 @@ func streamsID(msg *message.Message) string {
 
 func TestB16_MessageIDSeparatesRecordsWithACopiedID(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	derived := func(key, value string) *kgo.Record {
 		return &kgo.Record{Key: []byte(key), Value: []byte(value), Headers: keyed("order").Headers}
 	}
 	withoutID := func() *kgo.Record { return &kgo.Record{Key: []byte("c"), Value: []byte("apples")} }
 	s.Produce(t, derived("a", "apples"), derived("a", "pears"), derived("b", "apples"), withoutID(), withoutID(), derived("d", "plums"))
+
 	var failed atomic.Bool
 	s.run(router.Configure(s.native(), router.SubscriberConfig{MessageID: streamsID}), func(msg *message.Message) error {
 		if string(msg.Payload) == "plums" && !failed.Swap(true) {
@@ -41,10 +43,12 @@ func TestB16_MessageIDSeparatesRecordsWithACopiedID(t *testing.T) {
 		}
 		return nil
 	})
+
 	s.awaitCommitted(6)
 	s.await(func() bool { s.retryNow(); return len(s.awaitProcessed(5)) == 6 })
 	s.Produce(t, derived("a", "pears"), derived("d", "plums"))
 	s.awaitCommitted(8)
+
 	s.awaitStored(inboxstore.Stored{})
 	require.Len(t, s.awaitProcessed(6), 6, "identical records are duplicates, also of a retry")
 }

@@ -40,15 +40,18 @@ func (s *service) runChain(subscriber message.Subscriber, id func(*message.Messa
 	require.NoError(s.t, err)
 	r, err := message.NewRouter(message.RouterConfig{}, s.log)
 	require.NoError(s.t, err)
+
 	r.AddConsumerHandler("c", s.Name, subscriber, s.recording(succeed)).AddMiddleware(chain...)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(s.t.Context()) }()
 	receive(s.t, r.Running())
+
 	return func() { require.NoError(s.t, errors.Join(r.Close(), <-result, subscriber.Close())) }
 }
 
 func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
 	t.Parallel()
+
 	type replica func(*service, message.Subscriber) (stop func())
 	routerWith := func(id func(*message.Message) string) replica {
 		return func(s *service, subscriber message.Subscriber) func() { return s.run(withID(subscriber, id), succeed) }
@@ -68,7 +71,9 @@ func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newService(t, kafkatest.New(t, 1))
+
 			// Each replica gets a duplicate of the previous replica's event, and a new event.
 			for i, subscriber := range []func() message.Subscriber{s.watermill, s.native, s.watermill} {
 				s.Produce(t, foreign(strconv.Itoa(i)), foreign(strconv.Itoa(i+1)))
@@ -83,19 +88,23 @@ func TestB16_FallbackIDSurvivesTheSwitch(t *testing.T) {
 
 func TestB16_RandomFallbackIDIsReplaced(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	s.Produce(t, foreign("1"))
+
 	for range 2 {
 		stop := s.run(withID(s.native(), func(m *message.Message) string { return cmp.Or(m.UUID, watermill.NewULID()) }), succeed)
 		s.awaitCommitted(1)
 		stop()
 		s.commit(0)
 	}
+
 	require.Len(t, s.awaitProcessed(0), 1)
 }
 
 func TestB16_ConstantFallbackIDIsReplaced(t *testing.T) {
 	t.Parallel()
+
 	for name, fallback := range map[string]func(*message.Message) string{
 		"topic": func(m *message.Message) string { return message.SubscribeTopicFromCtx(m.Context()) },
 		"partition": func(m *message.Message) string {
@@ -117,6 +126,7 @@ func TestB16_ConstantFallbackIDIsReplaced(t *testing.T) {
 // The same function and records mean one event if the header is an event's ID, and two if it is a tenant's.
 func TestB16_AmbiguousIDIsReported(t *testing.T) {
 	t.Parallel()
+
 	id := func(m *message.Message) string { return m.Metadata["ce_id"] + m.UUID }
 	start := func(t *testing.T, strict bool) (*service, func()) {
 		t.Parallel()
@@ -125,11 +135,13 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		subscriber := withID(s.native(), id)
 		return s, s.start(router.Config{Strict: strict}, func(r *router.Router) { r.AddConsumerHandler("c", s.Name, subscriber, s.recording(succeed)) })
 	}
+
 	t.Run("warning", func(t *testing.T) {
 		s, _ := start(t, false)
 		s.awaitProcessed(2)
 		require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
 	})
+
 	t.Run("Chain", func(t *testing.T) {
 		t.Parallel()
 		s := newService(t, kafkatest.New(t, 1))
@@ -138,6 +150,7 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		s.awaitProcessed(1)
 		require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
 	})
+
 	t.Run("Strict", func(t *testing.T) {
 		s, stop := start(t, true)
 		s.awaitStored(inboxstore.Stored{Dead: 2})
@@ -145,6 +158,7 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		s.commit(0)
 		stop = s.run(withID(s.native(), id), succeed)
 		s.awaitCommitted(2)
+
 		stop()
 		require.Equal(t, inboxstore.Stored{Dead: 2}, s.stored())
 		require.Empty(t, s.awaitProcessed(0))
@@ -152,11 +166,13 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 		s.run(withID(s.watermill(), fallbackID), succeed)
 		dead, err := s.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "c"})
 		require.NoError(t, err)
+
 		for _, d := range dead {
 			require.Contains(t, d.LastError, "kafka_id_ambiguous")
 			_, err = s.store.ReplayDead(t.Context(), d.Seq)
 			require.NoError(t, err)
 		}
+
 		s.awaitStored(inboxstore.Stored{})
 		require.Len(t, s.awaitProcessed(0), 1)
 	})
@@ -165,11 +181,14 @@ func TestB16_AmbiguousIDIsReported(t *testing.T) {
 // Under Strict, an ambiguous record has no message ID, so a pause must not store or skip it under one.
 func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 	t.Parallel()
+
 	id := func(m *message.Message) string { return m.Metadata["ce_id"] + m.UUID }
 	for name, strict := range map[string]bool{"warning": false, "Strict": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newService(t, kafkatest.New(t, 1))
+
 			// A paused subscriber delivers nothing, so each replica is paused after its first delivery has begun.
 			startAndPause := func() (stop func()) {
 				paused := make(chan error, 1)
@@ -177,17 +196,21 @@ func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 					_, err := s.store.Pause(t.Context(), inbox.Pause{Name: "c"})
 					paused <- err
 				})
+
 				stop = s.start(router.Config{Strict: strict}, func(r *router.Router) {
 					r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(func(*message.Message) { pause() }))
 					r.AddConsumerHandler("c", s.Name, withID(s.native(), id), s.recording(succeed))
 				})
+
 				require.NoError(t, receive(t, paused))
 				return stop
 			}
+
 			resume := func() {
 				_, err := s.store.Resume(t.Context(), "c")
 				require.NoError(t, err)
 			}
+
 			requireUntouched := func(records int64) {
 				s.await(func() bool { return s.lag() == records })
 				require.Empty(t, s.awaitProcessed(0))
@@ -197,6 +220,7 @@ func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 			s.Produce(t, foreign("1"), foreign("1"))
 			stop := startAndPause()
 			requireUntouched(2)
+
 			stop()
 			require.LessOrEqual(t, s.Committed(t, s.Name), int64(0))
 
@@ -207,17 +231,21 @@ func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 
 			resume()
 			s.awaitCommitted(3)
+
 			if strict {
 				require.Equal(t, inboxstore.Stored{Dead: 3}, s.stored())
 				require.Empty(t, s.awaitProcessed(0))
 				return
 			}
+
 			require.Zero(t, s.stored())
 			processed := s.awaitProcessed(3)
 			require.Len(t, processed, 3)
+
 			for offset, uuid := range processed {
 				require.Contains(t, uuid, "/0/"+strconv.Itoa(offset)+"/")
 			}
+
 			require.Equal(t, 1, s.log.Count("error", "kafka_id_ambiguous"), s.log)
 		})
 	}
@@ -225,6 +253,7 @@ func TestB16_AmbiguousIDSurvivesAPause(t *testing.T) {
 
 func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
 	t.Parallel()
+
 	fillIn := func(m *message.Message) { m.UUID = fallbackID(m) }
 	for name, c := range map[string]struct {
 		first    func(*service) message.Subscriber
@@ -238,6 +267,7 @@ func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newService(t, kafkatest.NewFake(t, 1))
 			for i, subscriber := range []func(*service) message.Subscriber{c.first, (*service).native} {
 				s.Produce(t, foreign(strconv.Itoa(2*i)), foreign(strconv.Itoa(2*i+1)))
@@ -245,9 +275,11 @@ func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
 					r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(fillIn))
 					r.AddConsumerHandler("c", s.Name, withID(subscriber(s), c.id), s.recording(succeed))
 				})
+
 				s.awaitCommitted(int64(2*i + 2))
 				stop()
 			}
+
 			require.Equal(t, c.warnings, s.log.Count("error", "kafka_ids_changed"), s.log)
 		})
 	}
@@ -255,6 +287,7 @@ func TestB16_DerivedIDsAreReportedAfterASwitch(t *testing.T) {
 
 func TestB16_SwitchIsReportedOnceDespiteRestarts(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.NewFake(t, 1))
 	for i, step := range []struct {
 		subscriber func() message.Subscriber
@@ -272,8 +305,10 @@ func TestB16_SwitchIsReportedOnceDespiteRestarts(t *testing.T) {
 // The processed ID may be only the first part of a split message, so the delivery cannot be skipped.
 func TestB16_DuplicateThatStrictRejectsDoesNotBlockItsPartition(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	var hooks atomic.Int32
+
 	onDead := func(context.Context, inbox.Dead) error { hooks.Add(1); return nil }
 	run := func(strict bool, early error) (stop func()) {
 		return s.start(router.Config{Strict: strict, OnDead: onDead}, func(r *router.Router) {
@@ -286,15 +321,18 @@ func TestB16_DuplicateThatStrictRejectsDoesNotBlockItsPartition(t *testing.T) {
 					return next(m)
 				}
 			})
+
 			r.AddConsumerHandler("c", s.Name, s.watermill(), s.recording(succeed))
 		})
 	}
+
 	for i, strict := range []bool{false, true} {
 		s.Produce(t, foreign("1"))
 		stop := run(strict, nil)
 		s.awaitCommitted(int64(i + 1))
 		stop()
 	}
+
 	dead, err := s.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "c"})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
@@ -310,6 +348,7 @@ func TestB16_DuplicateThatStrictRejectsDoesNotBlockItsPartition(t *testing.T) {
 
 func TestB16_StoredMessagesKeepTheirFallbackIDsAfterARollback(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	run := func(subscriber message.Subscriber, result error) (stop func()) {
 		return s.start(router.Config{Strict: true}, func(r *router.Router) {
@@ -318,6 +357,7 @@ func TestB16_StoredMessagesKeepTheirFallbackIDsAfterARollback(t *testing.T) {
 			r.AddConsumerHandler("c", s.Name, withID(subscriber, id), s.recording(func(*message.Message) error { return result }))
 		})
 	}
+
 	s.Produce(t, foreign("1"), foreign("2"))
 	stop := run(s.native(), fixture.ErrPlanned)
 	s.awaitCommitted(2)
@@ -326,6 +366,7 @@ func TestB16_StoredMessagesKeepTheirFallbackIDsAfterARollback(t *testing.T) {
 	s.retryNow()
 	s.awaitStored(inboxstore.Stored{})
 	s.Produce(t, foreign("1"), foreign("2"))
+
 	s.awaitCommitted(4)
 	require.Len(t, s.awaitProcessed(0), 2)
 }

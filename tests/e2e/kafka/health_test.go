@@ -42,13 +42,16 @@ func withSilentSeeds(t *testing.T, topic *kafkatest.Topic) *kafkatest.Topic {
 // The timeout is so long that the test fails if any step waits for a silent address.
 func TestB16_SilentSeedsDelayNeitherStartupNorReadiness(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, withSilentSeeds(t, kafkatest.New(t, 1)))
 	s.send("a1")
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.RequestTimeoutOverhead(10 * time.Minute)}})
 	ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
 	defer cancel()
+
 	require.NoError(t, subscriber.Ping(ctx))
 	expect(t, s.subscribe(subscriber), "a1").Ack()
+
 	for range 5 {
 		require.NoError(t, subscriber.Ping(ctx))
 	}
@@ -57,6 +60,7 @@ func TestB16_SilentSeedsDelayNeitherStartupNorReadiness(t *testing.T) {
 // Each client starts with only the seed that answers. The cluster then moves to the other address.
 func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
 	t.Parallel()
+
 	port, err := services.FreePort()
 	require.NoError(t, err)
 	first := kafkatest.NewFake(t, 1)
@@ -70,6 +74,7 @@ func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
 	first.Fake.Close()
 	second := kafkatest.NewFake(t, 1, kfake.Ports(port), kfake.SeedTopics(1, first.Name))
 	s.await(func() bool { return p.Publish(second.Name, pubMessages("1")...) == nil })
+
 	s.await(func() bool {
 		_ = subscriber.Ping(t.Context()) // notices the outage sooner than the subscriber's own checks
 		group := second.Fake.GroupInfo(s.Name)
@@ -79,8 +84,10 @@ func TestB16_C15_ClientsReturnToTheOtherSeeds(t *testing.T) {
 
 func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.NewFake(t, 1))
 	joining := make(chan struct{})
+
 	admit := make(chan struct{})
 	noteJoin := sync.OnceFunc(func() { close(joining) }) // a control stays active while it sleeps
 	s.Fake.ControlKey(kmsg.JoinGroup.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
@@ -89,12 +96,14 @@ func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
 		s.Fake.SleepControl(func() { <-admit })
 		return nil, nil, false
 	})
+
 	first := s.subscriber(kafka.SubscriberConfig{})
 	s.subscribe(first)
 	receive(t, joining)
 	err := first.Ping(t.Context())
 	close(admit)
 	require.ErrorContains(t, err, "has not joined its consumer group")
+
 	s.awaitReady(first)
 
 	spare := s.subscriber(kafka.SubscriberConfig{}) // either member gets no partition
@@ -105,6 +114,7 @@ func TestB16_ReadinessWaitsForTheFirstAssignment(t *testing.T) {
 
 func TestReadinessNamesAMismatchOfBalancers(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.New(t, 1))
 	eager := s.subscriber(kafka.SubscriberConfig{})
 	s.subscribe(eager)
@@ -118,13 +128,16 @@ func TestReadinessNamesAMismatchOfBalancers(t *testing.T) {
 
 func TestB16_ReadinessFailsWhileCommitsKeepFailing(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.NewFake(t, 1))
 	fault := s.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.OffsetMetadataTooLarge, Count: -1})
 	s.send("a1")
 	subscriber := s.subscriber(kafka.SubscriberConfig{})
 	expect(t, s.subscribe(subscriber), "a1").Ack()
+
 	s.await(func() bool { return errors.Is(subscriber.Ping(t.Context()), kerr.OffsetMetadataTooLarge) })
 	require.Greater(t, fault.Hits(), 1, "a single failure is tolerated")
+
 	fault.Remove()
 	s.awaitReady(subscriber)
 	require.EqualValues(t, 1, s.Committed(t, s.Name))
@@ -132,19 +145,24 @@ func TestB16_ReadinessFailsWhileCommitsKeepFailing(t *testing.T) {
 
 func TestB16_LagIncludesTheRecordsBehindAnOpenTransaction(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	producer, err := kgo.NewClient(kgo.SeedBrokers(s.Brokers...), kgo.DefaultProduceTopic(s.Name),
 		kgo.TransactionalID(s.Name), kgo.TransactionTimeout(10*time.Minute))
 	require.NoError(t, err)
 	defer producer.Close()
+
 	s.send("a1")
 	require.NoError(t, producer.BeginTransaction())
 	require.NoError(t, producer.ProduceSync(t.Context(), keyed("open")).FirstErr())
 	s.send("b1", "b2")
+
 	s.run(s.native(), succeed)
 	require.Equal(t, []string{"a1"}, s.awaitProcessed(1))
+
 	s.await(func() bool { return s.lag() == 3 })
 	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
 	require.Equal(t, []string{"a1", "b1", "b2"}, s.awaitProcessed(3))
+
 	s.await(func() bool { return s.lag() == 0 })
 }

@@ -62,10 +62,12 @@ func assertRecord(t *testing.T, want *kgo.Record, msg *message.Message) {
 
 func TestB18_IntakeKeepsRecordsThroughRetryAndReplay(t *testing.T) {
 	t.Parallel()
+
 	for name, subscriber := range intakeSubscribers {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t, kafkatest.New(t, 2))
 			fixed := new(atomic.Bool)
+
 			keys := map[byte][]byte{'a': {0, 0xff}, 'b': {0, 0xfe}, 'c': {0, 0xfd}} // equal if sanitized as text
 			values := map[byte][]byte{'1': nil, '2': {}, '3': {0xff, 0}}
 			records := map[string]*kgo.Record{}
@@ -76,30 +78,37 @@ func TestB18_IntakeKeepsRecordsThroughRetryAndReplay(t *testing.T) {
 				records[id] = r
 				s.Produce(t, r)
 			}
+
 			s.runThrottled(subscriber(s), orderByRecordKey, func(msg *message.Message) error {
 				assertRecord(t, records[msg.UUID], msg)
 				if name == "watermill-kafka" {
 					key, _ := wmkafka.MessageKeyFromCtx(msg.Context())
 					assert.Equal(t, records[msg.UUID].Key, key, msg.UUID)
 				}
+
 				if msg.UUID == "c1" && !fixed.Load() {
 					return middleware.Permanent(fixture.ErrPlanned)
 				}
+
 				return failUntil(fixed)(msg)
 			})
+
 			s.awaitProcessed(2) // a new cluster rejects offset queries until the group has a coordinator
 			s.awaitCommitted(6)
+
 			filter := inboxstore.DeadFilter{Consumer: "c"}
 			s.await(func() bool {
 				retrying, _ := s.store.ListWaiting(t.Context(), filter)
 				dead, _ := s.store.ListDead(t.Context(), filter)
 				return len(retrying) > 0 && len(dead) > 0
 			})
+
 			require.Equal(t, []string{"b1", "b2"}, s.awaitProcessed(2))
 
 			fixed.Store(true)
 			s.retryNow()
 			s.awaitProcessed(5)
+
 			_, err := s.store.ReplayAllDead(t.Context(), filter)
 			require.NoError(t, err)
 			require.Equal(t, []string{"b1", "b2", "a1", "a2", "a3", "c1"}, s.awaitProcessed(6))
@@ -110,6 +119,7 @@ func TestB18_IntakeKeepsRecordsThroughRetryAndReplay(t *testing.T) {
 
 func TestB18_IntakeWithoutOrderingKeyWarnsOnce(t *testing.T) {
 	t.Parallel()
+
 	for name, subscriber := range intakeSubscribers {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t, kafkatest.New(t, 1))
@@ -123,6 +133,7 @@ func TestB18_IntakeWithoutOrderingKeyWarnsOnce(t *testing.T) {
 
 func TestB18_RedeliveredDeadRecordStaysDeadBehindAnIntake(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	s.send("a1")
 	stop := s.runThrottled(s.native(), orderByRecordKey, func(*message.Message) error { return middleware.Permanent(fixture.ErrPlanned) })
@@ -133,6 +144,7 @@ func TestB18_RedeliveredDeadRecordStaysDeadBehindAnIntake(t *testing.T) {
 	requeued := keyed("a1")
 	requeued.Headers = append(requeued.Headers, kgo.RecordHeader{Key: "topic_poisoned", Value: []byte(s.Name)})
 	s.Produce(t, requeued)
+
 	s.restartThrottled(s.native(), orderByRecordKey, succeed)
 	require.Equal(t, []string{"a2", "a1"}, s.awaitProcessed(2))
 }

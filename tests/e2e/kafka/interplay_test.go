@@ -48,16 +48,19 @@ func (s *service) rebalance() {
 
 func TestB16_FailureFromWatermillKafkaLeavesTheBacklogInKafka(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 2))
 	fixed := new(atomic.Bool)
 	s.send("a1")
 	stop := s.run(s.watermill(), failUntil(fixed))
 	s.awaitStored(inboxstore.Stored{Waiting: 1})
 	stop()
+
 	var records []*kgo.Record
 	for i := range 300 {
 		records = append(records, &kgo.Record{Key: fmt.Append(nil, i)})
 	}
+
 	s.Produce(t, records...)
 	s.run(s.native(), failUntil(fixed))
 	s.passOtherPartition()
@@ -66,9 +69,11 @@ func TestB16_FailureFromWatermillKafkaLeavesTheBacklogInKafka(t *testing.T) {
 
 func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
 	t.Parallel()
+
 	for name, orderingKey := range map[string]func(*message.Message) string{"default": nil, "OrderingKey": func(m *message.Message) string { return m.UUID }} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newService(t, kafkatest.New(t, 1))
 			cfg := router.SubscriberConfig{OrderingKey: orderingKey}
 			keyless := keyed("b1")
@@ -79,6 +84,7 @@ func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
 			stop()
 			s.commit(0) // as if an earlier record of another key were unfinished
 			s.run(router.Configure(s.watermill(), cfg), succeed)
+
 			s.awaitCommitted(2)
 			require.Empty(t, s.awaitProcessed(0))
 		})
@@ -87,15 +93,18 @@ func TestB16_DeadMessageStaysDeadAfterARollback(t *testing.T) {
 
 func TestB16_DeadMessageRunsIfItIsPublishedAgain(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	failed := new(atomic.Bool)
 	s.send("a1")
+
 	s.run(router.Configure(s.native(), router.SubscriberConfig{Ordered: router.On}), func(*message.Message) error {
 		if !failed.Swap(true) {
 			return middleware.Permanent(fixture.ErrPlanned)
 		}
 		return nil
 	})
+
 	s.awaitStored(inboxstore.Stored{Dead: 1})
 	s.send("a1", "a2")
 	require.Equal(t, "a1", s.awaitProcessed(1)[0])
@@ -113,14 +122,17 @@ func withTenant(t *testing.T, s message.Subscriber) message.Subscriber {
 
 func TestB16_HeldFailuresDoNotBlockOtherPartitions(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 2))
 	s.send(strings.Split("abcdefghijklmnop", "")...)
+
 	s.run(struct{ message.Subscriber }{withTenant(t, s.native())}, func(m *message.Message) error {
 		if m.UUID != "z1" {
 			return fixture.ErrPlanned
 		}
 		return nil
 	})
+
 	s.await(func() bool { return s.log.Count("debug", "next_try_in") == 16 })
 	other := keyed("z1")
 	other.Partition = 1
@@ -130,6 +142,7 @@ func TestB16_HeldFailuresDoNotBlockOtherPartitions(t *testing.T) {
 
 func TestB16_BlockedMessageKeepsItsWrappersValues(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 2))
 	fixed := new(atomic.Bool)
 	s.send("a1")
@@ -138,8 +151,10 @@ func TestB16_BlockedMessageKeepsItsWrappersValues(t *testing.T) {
 	stop()
 	s.send("a2")
 	s.run(struct{ message.Subscriber }{withTenant(t, s.native())}, failUntil(fixed))
+
 	s.passOtherPartition()
 	require.EqualValues(t, 1, s.stored().Waiting, "a2 is stored without its tenant")
+
 	fixed.Store(true)
 	s.retryNow()
 	require.Equal(t, []string{"z1", "a1", "a2"}, s.awaitProcessed(3))
@@ -159,8 +174,10 @@ func (f *flaky) Unmarshal(r *kgo.Record) (*message.Message, error) {
 
 func TestB16_LateDecodingDoesNotFailOtherMessages(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	letters := new(fake.Publisher)
+
 	failed := new(atomic.Bool)
 	nackOnce := fake.Relay(func(m *message.Message, out chan<- *message.Message) {
 		if failed.Swap(true) {
@@ -169,6 +186,7 @@ func TestB16_LateDecodingDoesNotFailOtherMessages(t *testing.T) {
 			m.Nack() // as after a failure to store the dead message
 		}
 	})
+
 	subscriber, err := nackOnce(s.subscriber(kafka.SubscriberConfig{Unmarshaler: new(flaky)}))
 	require.NoError(t, err)
 	s.send("a1")
@@ -177,12 +195,14 @@ func TestB16_LateDecodingDoesNotFailOtherMessages(t *testing.T) {
 	})
 	s.awaitCommitted(1)
 	s.send("b1")
+
 	s.awaitCommitted(2)
 	require.Contains(t, s.awaitProcessed(0), "b1", "dead letters: %v", letters.IDs())
 }
 
 func TestB16_FailedOffsetFetchIsRetried(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.NewFake(t, 1))
 	s.Fake.ControlKey(kmsg.OffsetFetch.Int16(), func(request kmsg.Request) (kmsg.Response, error, bool) {
 		response := request.ResponseKind().(*kmsg.OffsetFetchResponse)
@@ -191,6 +211,7 @@ func TestB16_FailedOffsetFetchIsRetried(t *testing.T) {
 		}}}}
 		return response, nil, true
 	})
+
 	subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(kversion.V3_9_0())}})
 	s.run(subscriber, succeed)
 	s.await(func() bool { return s.lag() == 0 })
@@ -200,12 +221,15 @@ func TestB16_FailedOffsetFetchIsRetried(t *testing.T) {
 
 func TestB16_BacklogIsNotProbed(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	s.send("a1", "a2", "a3")
+
 	s.start(router.Config{}, func(r *router.Router) {
 		r.AddMiddleware(changeID, (&wm.Deduplicator{Repository: new(seenKeys)}).Middleware)
 		r.AddConsumerHandler("c", s.Name, s.native(), s.recording(succeed))
 	})
+
 	s.awaitCommitted(3)
 	require.Len(t, s.awaitProcessed(0), 3, "stored: %+v", s.stored())
 }
@@ -219,12 +243,14 @@ func (k *seenKeys) IsDuplicate(_ context.Context, key string) (bool, error) {
 
 func TestB16_RevocationCountsNoAttempt(t *testing.T) {
 	t.Parallel()
+
 	for _, mode := range []string{"default", "shared", "leased", "batch"} {
 		t.Run(mode, func(t *testing.T) {
 			s := newService(t, kafkatest.NewFake(t, 1))
 			started := new(atomic.Bool)
 			s.send("a1", "a2", "b1", "c1")
 			subscriber := s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.RebalanceTimeout(2 * time.Second)}})
+
 			handle := func(ctx context.Context, messages []*message.Message) error {
 				if !started.Swap(true) {
 					<-ctx.Done()
@@ -235,6 +261,7 @@ func TestB16_RevocationCountsNoAttempt(t *testing.T) {
 				}
 				return nil
 			}
+
 			s.start(router.Config{Strict: true, CloseTimeout: 2 * time.Second}, func(r *router.Router) {
 				if mode == "batch" {
 					r.AddBatchHandler("c", s.Name, subscriber, router.BatchConfig{}, func(ctx context.Context, m []*message.Message) ([]*message.Message, error) {
@@ -245,6 +272,7 @@ func TestB16_RevocationCountsNoAttempt(t *testing.T) {
 				cfg := map[string]router.SubscriberConfig{"shared": {Batch: 10}, "leased": {Mode: router.Leased}}[mode]
 				r.AddConsumerHandler("c", s.Name, router.Configure(subscriber, cfg), func(m *message.Message) error { return handle(m.Context(), []*message.Message{m}) })
 			})
+
 			s.await(started.Load)
 			s.rebalance()
 			s.awaitProcessed(4)
@@ -255,15 +283,18 @@ func TestB16_RevocationCountsNoAttempt(t *testing.T) {
 
 func TestB16_RetryKeepsTheValuesOfATransformDecorator(t *testing.T) {
 	t.Parallel()
+
 	for name, subscriber := range map[string]func(*service) message.Subscriber{"watermill": (*service).watermill, "native": (*service).native} {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t, kafkatest.New(t, 1))
 			tenants := make(chan any, 2)
 			s.send("a1")
+
 			s.run(router.Configure(withTenant(t, subscriber(s)), router.SubscriberConfig{Retry: router.Retry{Pauses: []time.Duration{100 * time.Millisecond}}}), func(m *message.Message) error {
 				tenants <- m.Context().Value(tenantKey{})
 				return fixture.ErrPlanned
 			})
+
 			require.NotNil(t, receive(t, tenants))
 			require.NotNil(t, receive(t, tenants), "the retry has no tenant")
 		})
@@ -288,9 +319,11 @@ func (s ownContext) Subscribe(_ context.Context, topic string) (<-chan *message.
 
 func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
 	defer cancel()
+
 	r := s.newRouter(router.Config{})
 	subscriber := s.native()
 	r.AddConsumerHandler("billing", s.Name, subscriber, succeed)
@@ -305,6 +338,7 @@ func TestB16_UnsafeSetupFailsAtStartup(t *testing.T) {
 
 func TestB16_DeadMessageWithAChangedIDStaysDead(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	run := func(handle message.NoPublishHandlerFunc) (stop func()) {
 		return s.start(router.Config{}, func(r *router.Router) {
@@ -312,12 +346,14 @@ func TestB16_DeadMessageWithAChangedIDStaysDead(t *testing.T) {
 			r.AddConsumerHandler("c", s.Name, s.native(), s.recording(handle))
 		})
 	}
+
 	s.send("a1")
 	stop := run(func(*message.Message) error { return middleware.Permanent(fixture.ErrPlanned) })
 	s.awaitStored(inboxstore.Stored{Dead: 1})
 	stop()
 	s.commit(0)
 	s.send("a2")
+
 	run(succeed)
 	require.Equal(t, []string{"event-a2"}, s.awaitProcessed(1))
 	require.Equal(t, inboxstore.Stored{Dead: 1}, s.stored())
@@ -332,14 +368,17 @@ func changeID(next message.HandlerFunc) message.HandlerFunc {
 
 func TestB16_ChainKeepsTheOrderOfAKey(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: s.store, InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }, Logger: s.log},
 		Retry: middleware.RetryConfig{Tries: 1}, Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Hour}},
 	})
 	require.NoError(t, err)
+
 	handle := pipeline.Wrap(func(m *message.Message) ([]*message.Message, error) { return nil, failUntil(new(atomic.Bool))(m) }, chain)
 	s.send("a1", "a2")
+
 	messages := s.subscribe(s.native())
 	for range 2 {
 		msg := receive(t, messages)
@@ -347,24 +386,29 @@ func TestB16_ChainKeepsTheOrderOfAKey(t *testing.T) {
 		require.NoError(t, err)
 		msg.Ack()
 	}
+
 	require.Equal(t, inboxstore.Stored{Waiting: 2}, s.stored())
 }
 
 // Most of these records are answered by a summary, until more are blocked than a summary lists.
 func TestB16_BacklogWaitsForAFailureInItsMiddle(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	var records []*kgo.Record
 	for i := range 200 {
 		records = append(records, keyed(fmt.Sprint("a", i)), keyed(fmt.Sprint("b", i)), keyed(fmt.Sprint("c", i)))
 	}
+
 	s.Produce(t, records...)
+
 	s.run(s.native(), func(m *message.Message) error {
 		if m.UUID == "a60" || m.UUID == "b180" {
 			return fixture.ErrPlanned
 		}
 		return nil
 	})
+
 	s.awaitCommitted(600)
 	require.Equal(t, inboxstore.Stored{Waiting: 140 + 20}, s.stored())
 }

@@ -107,9 +107,11 @@ func (s *service) newRouter(cfg router.Config) *router.Router {
 	cfg.EnableOutbox = router.Off
 	cfg.AcceptWarnings = []string{"database_can_lose_messages"}
 	cfg.Retry.Tries = 1
+
 	if cfg.DeadLetter.Topic == "" {
 		cfg.Retry.Pauses = []time.Duration{time.Hour}
 	}
+
 	r, err := router.New(cfg, s.log)
 	require.NoError(s.t, err)
 	return r
@@ -122,11 +124,13 @@ func (s *service) start(cfg router.Config, add func(*router.Router)) (stop func(
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
+
 	stop = sync.OnceFunc(func() {
 		assert.NoError(s.t, r.Close())
 		assert.NoError(s.t, <-result)
 	})
 	s.t.Cleanup(stop)
+
 	return stop
 }
 
@@ -183,6 +187,7 @@ func (s *service) retryNow() {
 func (s *service) lag() int64 {
 	var collected metricdata.ResourceMetrics
 	require.NoError(s.t, s.reader.Collect(s.t.Context(), &collected))
+
 	for _, scope := range collected.ScopeMetrics {
 		for _, m := range scope.Metrics {
 			if m.Name == "watermill_inbox.kafka.lag" {
@@ -190,6 +195,7 @@ func (s *service) lag() int64 {
 			}
 		}
 	}
+
 	return -1
 }
 

@@ -26,6 +26,7 @@ func panicsFor(ids string) func(*message.Message) string {
 
 func TestB16_PanicInOrderingKeyKeepsTheRecordsOrder(t *testing.T) {
 	t.Parallel()
+
 	byKey := []string{"b1", "a1", "a2"}
 	byPartition := []string{"a1", "a2", "b1"}
 	for name, c := range map[string]struct {
@@ -46,6 +47,7 @@ func TestB16_PanicInOrderingKeyKeepsTheRecordsOrder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t, kafkatest.New(t, 1))
 			fixed := new(atomic.Bool)
+
 			var records []*kgo.Record
 			for _, id := range byPartition {
 				record := keyed(id)
@@ -54,12 +56,15 @@ func TestB16_PanicInOrderingKeyKeepsTheRecordsOrder(t *testing.T) {
 				}
 				records = append(records, record)
 			}
+
 			s.Produce(t, records...)
 			s.run(router.Configure(c.subscriber(s), router.SubscriberConfig{OrderingKey: panicsFor(c.panics), Ordered: c.ordered}), failUntil(fixed))
 			s.awaitStored(inboxstore.Stored{Waiting: c.waiting})
+
 			if c.want[0] == "b1" {
 				s.awaitProcessed(1)
 			}
+
 			fixed.Store(true)
 			s.retryNow()
 			require.Equal(t, c.want, s.awaitProcessed(3))

@@ -24,18 +24,22 @@ func (c pubUnbuffered) OnProduceRecordUnbuffered(*kgo.Record, error) { c <- stru
 // key's value in a compacted topic.
 func TestC15_FailedMessageIsNotRetriedInTheBackground(t *testing.T) {
 	t.Parallel()
+
 	for _, cause := range []string{"stalled", "canceled"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
+
 			topic := kafkatest.NewFake(t, 1)
 			unbuffered := make(pubUnbuffered, 100)
 			p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: pubTimeout, Options: []kgo.Opt{kgo.WithHooks(unbuffered)}})
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: -1, When: func(kmsg.Request) bool {
 				cancel()
 				return true
 			}})
+
 			msg := pubMessages("a/1")[0]
 			if cause == "canceled" {
 				msg.SetContext(ctx)
@@ -43,6 +47,7 @@ func TestC15_FailedMessageIsNotRetriedInTheBackground(t *testing.T) {
 				require.Error(t, p.Publish(topic.Name, msg))
 				receive(t, unbuffered)
 			}
+
 			require.Error(t, p.Publish(topic.Name, msg))
 			sent := fault.Hits()
 			receive(t, unbuffered)
@@ -53,14 +58,17 @@ func TestC15_FailedMessageIsNotRetriedInTheBackground(t *testing.T) {
 
 func TestC15_StalledPartitionRecoversDespiteSlowResponses(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: pubTimeout})
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: -1})
 	require.Error(t, p.Publish(topic.Name, pubMessages("a/1")...))
+
 	topic.Fake.ControlKey(kmsg.Produce.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 		topic.Fake.SleepControl(func() { time.Sleep(pubTimeout / 10) }) // longer than a stalled partition's wait
 		return nil, nil, false
 	})
+
 	fault.Remove()
 	pubRetry(t, p, topic, "a/1", "a/2")
 	pubRequireOrder(t, topic, "a/1", "a/2")

@@ -15,6 +15,7 @@ import (
 // Strict rejects a handler's own publisher only if it differs from the outbox's.
 func TestA27_KafkaPublishersDifferByTheirBrokers(t *testing.T) {
 	t.Parallel()
+
 	first := kafkatest.NewFake(t, 1)
 	second := kafkatest.NewFake(t, 1)
 	for name, open := range map[string]func(*kafkatest.Topic) message.Publisher{

@@ -58,13 +58,16 @@ func pubRead(t *testing.T, topic *kafkatest.Topic, n int) (records []*kgo.Record
 	client, err := kgo.NewClient(kgo.SeedBrokers(topic.Brokers...), kgo.ConsumeTopics(topic.Name), kgo.FetchMaxWait(50*time.Millisecond))
 	require.NoError(t, err)
 	defer client.Close()
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	for len(records) < n {
 		fetches := client.PollFetches(ctx)
 		require.NoError(t, fetches.Err())
 		records = append(records, fetches.Records()...)
 	}
+
 	return records
 }
 
@@ -86,12 +89,14 @@ func (f pubMarshaler) Marshal(_ string, msg *message.Message) (*kgo.Record, erro
 
 func TestC15_KeysGoToThePartitionsOfWatermillKafka(t *testing.T) {
 	t.Parallel()
+
 	for _, partitions := range []int32{1, 2, 3, 7, 12, 16, 50} {
 		topic := kafkatest.New(t, partitions)
 		var ids []string
 		for i := range 500 {
 			ids = append(ids, fmt.Sprintf("%s%d/", strings.Repeat("é\xff", i%9), i*int(partitions)))
 		}
+
 		require.NoError(t, pubOpen(t, topic, kafka.PublisherConfig{}).Publish(topic.Name, pubMessages(ids...)...))
 		reference := wmkafka.DefaultSaramaSyncPublisherConfig().Producer.Partitioner(topic.Name)
 		for _, r := range pubRead(t, topic, len(ids)) {
@@ -105,15 +110,18 @@ func TestC15_KeysGoToThePartitionsOfWatermillKafka(t *testing.T) {
 
 func TestC15_RecordsEqualThoseOfWatermillKafka(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.New(t, 1)
 	reference, err := wmkafka.NewPublisher(wmkafka.PublisherConfig{Brokers: topic.Brokers, Marshaler: wmkafka.DefaultMarshaler{}}, nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, reference.Close()) }()
+
 	messages := pubMessages("tombstone", "empty", "large")
 	messages[0].Payload, messages[1].Payload, messages[2].Payload = nil, []byte{}, make([]byte, 1<<20-1000)
 	messages[0].Metadata = message.Metadata{"binary": "\x00\xff", "empty": ""}
 	require.NoError(t, reference.Publish(topic.Name, messages...))
 	require.NoError(t, pubOpen(t, topic, kafka.PublisherConfig{}).Publish(topic.Name, messages...))
+
 	records := pubRead(t, topic, 6)
 	for i, got := range records[3:] {
 		assert.Equal(t, records[i].Key, got.Key)
@@ -136,16 +144,19 @@ func TestPublisherSpreadsMessagesWithoutAKey(t *testing.T) {
 
 func TestPublisherUsesACustomMarshaler(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.New(t, 1)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Marshaler: pubMarshaler(func(msg *message.Message) (*kgo.Record, error) {
 		records := map[string]*kgo.Record{"a/own": {Key: []byte("own")}, "a/none": {}, "b/next": {}}
 		errs := map[string]error{"b/invalid": assert.AnError, "registry": outboxstore.Unavailable(assert.AnError)}
 		return records[msg.UUID], errs[msg.UUID]
 	})})
+
 	errs := p.PublishEach(topic.Name, pubMessages("b/invalid", "b/next", "registry", "nil", "a/own", "a/none")...)
 	for i, want := range []error{outboxstore.ErrRejected, outboxstore.ErrBusy, outboxstore.ErrUnavailable, outboxstore.ErrRejected, nil, nil} {
 		require.ErrorIs(t, errs[i], want, i)
 	}
+
 	require.NotErrorIs(t, errs[2], outboxstore.ErrRejected)
 	records := pubRead(t, topic, 2)
 	assert.Equal(t, "own", string(records[0].Key))
@@ -154,6 +165,7 @@ func TestPublisherUsesACustomMarshaler(t *testing.T) {
 
 func TestC15_InvalidPublisherInputFailsQuickly(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	for want, cfg := range map[string]kafka.PublisherConfig{
 		"Timeout must be":            {Timeout: 10},
@@ -168,8 +180,10 @@ func TestC15_InvalidPublisherInputFailsQuickly(t *testing.T) {
 		_, err := kafka.NewPublisher(cfg, nil)
 		require.ErrorContains(t, err, want)
 	}
+
 	_, err := kafka.NewPublisher(kafka.PublisherConfig{}, nil)
 	require.ErrorContains(t, err, "Brokers is empty")
+
 	p := pubOpen(t, topic, kafka.PublisherConfig{})
 	for _, name := range []string{"", "a b", strings.Repeat("a", 250)} {
 		require.ErrorIs(t, p.Publish(name, pubMessages("1")...), outboxstore.ErrRejected)
@@ -178,18 +192,22 @@ func TestC15_InvalidPublisherInputFailsQuickly(t *testing.T) {
 
 func TestC15_RetryAfterAnAppendAddsNoDuplicate(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicasAfterAppend, When: func(r kmsg.Request) bool {
 		return r.(*kmsg.ProduceRequest).Acks == -1
 	}})
+
 	require.NoError(t, pubOpen(t, topic, kafka.PublisherConfig{}).Publish(topic.Name, pubMessages("a/1", "a/2")...))
 	assert.Equal(t, 1, fault.Hits())
 	assert.GreaterOrEqual(t, pubRead(t, topic, 1)[0].ProducerID, int64(0))
+
 	pubRequire(t, topic, "a/1", "a/2")
 }
 
 func TestC15_OversizedRecordFailsOnlyItsKey(t *testing.T) {
 	t.Parallel()
+
 	for _, size := range []int{5000, 2 << 20} { // above the broker's limit, and above the client's
 		topic := kafkatest.NewFake(t, 1, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "4000"}))
 		p := pubOpen(t, topic, kafka.PublisherConfig{})
@@ -207,6 +225,7 @@ func TestC15_OversizedRecordFailsOnlyItsKey(t *testing.T) {
 				}
 			})
 		}
+
 		calls.Wait()
 		pubRequire(t, topic, want...)
 	}
@@ -214,19 +233,24 @@ func TestC15_OversizedRecordFailsOnlyItsKey(t *testing.T) {
 
 func TestC15_UnavailablePartitionFailsOnlyItsMessages(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 2)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: pubTimeout})
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.NotEnoughReplicas, Count: -1})
+
 	errs := p.PublishEach(topic.Name, pubMessages("a/1", "b/1", "a/2", "b/2")...)
 	for i, want := range []error{outboxstore.ErrBusy, nil, outboxstore.ErrBusy, nil} {
 		require.ErrorIs(t, errs[i], want, i)
 	}
+
 	// The next message fails before the full timeout, which its context would not outlast.
 	ctx, cancel := context.WithTimeout(t.Context(), pubTimeout)
 	defer cancel()
+
 	retry := pubMessages("a/1")[0]
 	retry.SetContext(ctx)
 	require.ErrorContains(t, p.Publish(topic.Name, retry), "replicas of partition 0")
+
 	fault.Remove()
 	pubRetry(t, p, topic, "a/1", "a/2")
 	pubRequireOrder(t, topic, "a/1", "a/2")
@@ -272,6 +296,7 @@ func TestC15_RecordAfterAnUnacknowledgedAppendIsStored(t *testing.T) {
 
 func TestC15_ForwarderSurvivesAnUnavailablePartition(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 2)
 	store := outboxstore.New(uow.New(uow.SQLX(fixture.OpenSQLite(t)), dialect.SQLite))
 	add := func(ids ...string) {
@@ -280,14 +305,17 @@ func TestC15_ForwarderSurvivesAnUnavailablePartition(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: 300 * time.Millisecond})
 	pubRetry(t, p, topic, "b/0") // loads the topic's partitions
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Partitions: []int32{0}, Err: kerr.NotEnoughReplicas, Count: -1})
 	add("a/1", "a/2", "a/3")
+
 	fixture.StartForwarder(t, store, p,
 		// A backoff of the whole topic would last for MinRetry.
 		outboxstore.ForwarderConfig{MaxRejections: 1, MinRetry: time.Hour, MaxRetry: time.Hour, MaxPause: 50 * time.Millisecond, Poll: 20 * time.Millisecond})
 	require.Eventually(t, func() bool { return fault.Hits() > 3 }, time.Minute, 10*time.Millisecond)
+
 	add("b/1", "b/2")
 	pubRead(t, topic, 3)
 	fault.Remove()
@@ -297,6 +325,7 @@ func TestC15_ForwarderSurvivesAnUnavailablePartition(t *testing.T) {
 
 func TestC15_CallsEndDuringAnOutage(t *testing.T) {
 	t.Parallel()
+
 	for name, begin := range map[string]func(*kfake.Cluster){
 		"stopped": (*kfake.Cluster).Close,
 		"hanging": func(c *kfake.Cluster) {
@@ -308,14 +337,17 @@ func TestC15_CallsEndDuringAnOutage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			topic := kafkatest.NewFake(t, 1)
 			p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: 200 * time.Millisecond})
 			require.Eventually(t, func() bool {
 				return errors.Join(p.Ping(t.Context()), p.Publish(topic.Name, pubMessages("1")...)) == nil
 			}, time.Minute, 10*time.Millisecond)
+
 			begin(topic.Fake)
 			require.ErrorIs(t, p.Publish(topic.Name, pubMessages("a/1", "a/2", "3")...), outboxstore.ErrUnavailable)
 			require.ErrorContains(t, p.Ping(t.Context()), "no broker is available")
+
 			require.NoError(t, p.Close())
 			require.ErrorIs(t, p.Publish(topic.Name, pubMessages("4")...), kafka.ErrClosed)
 			require.ErrorIs(t, p.Ping(t.Context()), kafka.ErrClosed)
@@ -325,38 +357,47 @@ func TestC15_CallsEndDuringAnOutage(t *testing.T) {
 
 func TestC15_CancellationAndCloseLetOtherMessagesFinish(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: time.Minute})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	fault := topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: -1})
 	messages := pubMessages("b/1", "a/1", "a/2")
 	messages[0].SetContext(ctx)
 	var errs []error
 	var calls sync.WaitGroup
+
 	calls.Go(func() { errs = p.PublishEach(topic.Name, messages...) })
 	require.Eventually(t, func() bool { return fault.Hits() > 0 }, time.Minute, time.Millisecond)
+
 	cancel()
 	calls.Go(func() { assert.NoError(t, p.Close()) })
 	require.Eventually(t, func() bool { return errors.Is(p.Ping(t.Context()), kafka.ErrClosed) }, time.Minute, time.Millisecond)
+
 	fault.Remove()
 	calls.Wait()
 	require.ErrorIs(t, errs[0], context.Canceled)
+
 	require.NoError(t, errors.Join(errs[1:]...))
 	pubRequireOrder(t, topic, "a/1", "a/2")
 }
 
 func TestC15_PublisherRecoversWhenATopicIsRecreated(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 4)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond)}})
 	ids := []string{"a/1", "a/2", "b/1", "c/1", "d/1"}
 	require.NoError(t, p.Publish(topic.Name, pubMessages(ids...)...))
+
 	for _, publishWhileMissing := range []bool{false, true} {
 		topic.Delete(t)
 		if publishWhileMissing {
 			require.ErrorIs(t, p.Publish(topic.Name, pubMessages("missing")...), outboxstore.ErrBusy)
 		}
+
 		topic.Partitions--
 		topic.Create(t)
 		require.NoError(t, p.Publish(topic.Name, pubMessages(ids...)...))
@@ -368,11 +409,13 @@ func TestC15_PublisherRecoversWhenATopicIsRecreated(t *testing.T) {
 // arrive after the topic has returned.
 func TestC15_OneUnknownTopicErrorDoesNotFailAMessage(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.UnknownTopicRetries(1)}})
 	unknown := kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.UnknownTopicOrPartition, Count: -1}
 	fault := topic.Fake.Fault(unknown)
 	require.ErrorIs(t, p.Publish(topic.Name, pubMessages("missing")...), kerr.UnknownTopicOrPartition)
+
 	fault.Remove()
 
 	unknown.Count = 1
@@ -394,6 +437,7 @@ func TestC15_ResendAfterAnUnknownTopicErrorKeepsTheOrder(t *testing.T) {
 
 func TestC15_PublisherRecoversWhenAPermissionIsGranted(t *testing.T) {
 	t.Parallel()
+
 	for key, denial := range map[kmsg.Key]*kerr.Error{
 		kmsg.InitProducerID: kerr.ClusterAuthorizationFailed, kmsg.Metadata: kerr.TopicAuthorizationFailed, kmsg.Produce: kerr.TopicAuthorizationFailed,
 	} {
@@ -403,6 +447,7 @@ func TestC15_PublisherRecoversWhenAPermissionIsGranted(t *testing.T) {
 		err := p.Publish(topic.Name, pubMessages("1")...)
 		require.ErrorIs(t, err, denial, key.Name())
 		require.NotErrorIs(t, err, outboxstore.ErrRejected)
+
 		fault.Remove()
 		require.NoError(t, p.Publish(topic.Name, pubMessages("2")...), key.Name())
 		pubRequire(t, topic, "2")

@@ -16,12 +16,14 @@ import (
 
 func TestC15_OnlyANilPayloadInTheOutboxBecomesATombstone(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.New(t, 1)
 	store := outboxstore.New(uow.New(uow.SQLX(fixture.OpenSQLite(t)), dialect.SQLite))
 	messages := pubMessages("a/tombstone", "a/empty")
 	messages[0].Payload, messages[1].Payload = nil, []byte{}
 	_, err := store.AppendOwn(t.Context(), outboxstore.FromMessage(topic.Name, messages[0]), outboxstore.FromMessage(topic.Name, messages[1]))
 	require.NoError(t, err)
+
 	fixture.StartForwarder(t, store, pubOpen(t, topic, kafka.PublisherConfig{}), outboxstore.ForwarderConfig{})
 	records := pubRead(t, topic, 2)
 	assert.Nil(t, records[0].Value)

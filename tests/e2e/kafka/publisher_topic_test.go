@@ -32,27 +32,33 @@ func TestC15_FirstPublishWaitsForANewTopic(t *testing.T) {
 // Otherwise the messages of a missing topic would occupy a forwarder's workers.
 func TestC15_OnlyTheFirstPublishWaitsForAMissingTopic(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	unbuffered := make(pubUnbuffered, 10_000)
 	topic.Delete(t)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: time.Hour, Options: []kgo.Opt{kgo.MetadataMinAge(10 * time.Millisecond), kgo.WithHooks(unbuffered)}})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	results := make(chan error, 1)
 	publish := func(ctx context.Context) {
 		msg := pubMessages("missing")[0]
 		msg.SetContext(ctx)
 		results <- p.Publish(topic.Name, msg)
 	}
+
 	go publish(ctx)
 	receive(t, unbuffered)
 	receive(t, unbuffered) // the record was sent again
 	cancel()
+
 	err := receive(t, results)
 	require.ErrorIs(t, err, kerr.UnknownTopicOrPartition)
 	require.ErrorIs(t, err, outboxstore.ErrBusy)
+
 	go publish(t.Context())
 	require.ErrorIs(t, receive(t, results), kerr.UnknownTopicOrPartition)
+
 	topic.Create(t)
 	pubRetry(t, p, topic, "a/1")
 	pubRequireOrder(t, topic, "a/1")
@@ -69,6 +75,7 @@ func TestC15_SilentSeedsDoNotFailAPublish(t *testing.T) {
 
 func TestC15_PublisherOutlivesTheSeedThatItChose(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	a := proxytest.New(t, topic.Brokers[0])
 	b := proxytest.New(t, topic.Brokers[0])
@@ -82,18 +89,23 @@ func TestC15_PublisherOutlivesTheSeedThatItChose(t *testing.T) {
 
 func TestC15_PartitionDoesNotStayStalledAfterAnOutage(t *testing.T) {
 	t.Parallel()
+
 	const timeout = 400 * time.Millisecond
 	topic := kafkatest.NewFake(t, 1)
 	p := pubOpen(t, topic, kafka.PublisherConfig{Timeout: timeout})
 	pubRetry(t, p, topic, "a/0")
+
 	topic.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.NotEnoughReplicas, Count: -1})
 	require.EventuallyWithT(t, func(t *assert.CollectT) { // a slow ping looks like an outage
 		assert.ErrorContains(t, p.Publish(topic.Name, pubMessages("a/1")...), "replicas of partition 0, and the producer's quota")
 	}, fixture.Timeout, 10*time.Millisecond)
+
 	time.Sleep(5 * timeout)
+
 	// The mark would end the wait after a fortieth of the timeout, before the context expires.
 	ctx, cancel := context.WithTimeout(t.Context(), timeout/2)
 	defer cancel()
+
 	msg := pubMessages("a/1")[0]
 	msg.SetContext(ctx)
 	require.Error(t, p.Publish(topic.Name, msg))
@@ -113,8 +125,10 @@ func TestC15_CompactedTopicNamesTheMissingKey(t *testing.T) {
 
 func TestPublisherLogsAQuota(t *testing.T) {
 	t.Parallel()
+
 	topic := kafkatest.NewFake(t, 1)
 	log := testlog.New()
+
 	topic.Fake.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		topic.Fake.KeepControl()
 		produced, response := r.(*kmsg.ProduceRequest).Topics[0], r.ResponseKind().(*kmsg.ProduceResponse)
@@ -122,9 +136,11 @@ func TestPublisherLogsAQuota(t *testing.T) {
 		response.Topics = []kmsg.ProduceResponseTopic{{Topic: produced.Topic, TopicID: produced.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{kmsg.NewProduceResponseTopicPartition()}}}
 		return response, nil, true
 	})
+
 	p, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: topic.Brokers, Timeout: fixture.Timeout}, log)
 	require.NoError(t, err)
 	defer p.Close()
+
 	require.NoError(t, p.Publish(topic.Name, pubMessages("a/1", "a/2", "a/3")...))
 	require.Equal(t, 1, log.Count("info", "kafka_publisher_throttled"), "%s", log)
 }

@@ -83,12 +83,14 @@ func (s *observedService) seed(commit partitionCommit) {
 
 	request := kmsg.NewPtrOffsetCommitRequest()
 	request.Group = s.Name
+
 	request.Topics = []kmsg.OffsetCommitRequestTopic{{
 		Topic: s.Name,
 		Partitions: []kmsg.OffsetCommitRequestTopicPartition{
 			{Partition: commit.partition, Offset: commit.offset, LeaderEpoch: commit.leaderEpoch, Metadata: &commit.metadata},
 		},
 	}}
+
 	response, err := request.RequestWith(s.t.Context(), s.Client)
 	require.NoError(s.t, err)
 	require.Zero(s.t, response.Topics[0].Partitions[0].ErrorCode)
@@ -235,6 +237,7 @@ func TestB16_RecommitSkipsAPartitionThatIsLostMeanwhile(t *testing.T) {
 
 func TestB16_RecommitDoesNotRestoreADeletedOffset(t *testing.T) {
 	t.Parallel()
+
 	s := newObservedService(t, 1)
 	s.seed(partitionCommit{offset: 1, metadata: "another client"})
 	s.subscribe(s.kip848Subscriber())
@@ -253,8 +256,10 @@ func TestB16_RecommitDoesNotRestoreADeletedOffset(t *testing.T) {
 				Partitions: []kmsg.OffsetFetchResponseGroupTopicPartition{{Offset: -1, LeaderEpoch: -1}},
 			}},
 		}}
+
 		return response, nil, true
 	})
+
 	beforeDeletion := s.commitsOf(0)
 	awaitRecommitInterval(t)
 

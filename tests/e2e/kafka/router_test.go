@@ -33,6 +33,7 @@ func failUntil(fixed *atomic.Bool) message.NoPublishHandlerFunc {
 
 func TestB16_FailedMessageBlocksOnlyItsKey(t *testing.T) {
 	t.Parallel()
+
 	configure := func(cfg router.SubscriberConfig) func(message.Subscriber) message.Subscriber {
 		return func(s message.Subscriber) message.Subscriber { return router.Configure(s, cfg) }
 	}
@@ -64,6 +65,7 @@ func TestB16_FailedMessageBlocksOnlyItsKey(t *testing.T) {
 			fixed.Store(true)
 			s.retryNow()
 			ids := s.awaitProcessed(3)
+
 			s.awaitStored(inboxstore.Stored{})
 			require.Equal(t, c.want, ids)
 		})
@@ -72,6 +74,7 @@ func TestB16_FailedMessageBlocksOnlyItsKey(t *testing.T) {
 
 func TestB16_MessageWithoutItsRecordIsNotOvertaken(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	subscriber, err := message.MessageTransformSubscriberDecorator(func(msg *message.Message) { msg.SetContext(context.Background()) })(s.native())
 	require.NoError(t, err)
@@ -80,6 +83,7 @@ func TestB16_MessageWithoutItsRecordIsNotOvertaken(t *testing.T) {
 	s.await(func() bool { return s.log.Has("debug", "next_try_in") })
 	s.send("b1")
 	s.awaitProcessed(1)
+
 	stop()
 	require.Equal(t, []string{"b1"}, s.awaitProcessed(1))
 	require.Zero(t, s.Committed(t, s.Name))
@@ -87,6 +91,7 @@ func TestB16_MessageWithoutItsRecordIsNotOvertaken(t *testing.T) {
 
 func TestB16_SwitchingSubscribersKeepsTheOrderOfStoredMessages(t *testing.T) {
 	t.Parallel()
+
 	for name, order := range map[string][2]func(*service) message.Subscriber{
 		"from watermill-kafka": {(*service).watermill, (*service).native},
 		"to watermill-kafka":   {(*service).native, (*service).watermill},
@@ -107,6 +112,7 @@ func TestB16_SwitchingSubscribersKeepsTheOrderOfStoredMessages(t *testing.T) {
 			s.Produce(t, other, keyed("a3"))
 			s.awaitProcessed(1)
 			fixed.Store(true)
+
 			s.retryNow()
 			require.Equal(t, []string{"b1", "a1", "a2", "a3"}, s.awaitProcessed(4))
 		})
@@ -115,6 +121,7 @@ func TestB16_SwitchingSubscribersKeepsTheOrderOfStoredMessages(t *testing.T) {
 
 func TestB16_RedeliveredDeadMessageStaysDead(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	s.send("a1")
 	s.Produce(t, &kgo.Record{Value: []byte("no key and no ID")})
@@ -124,16 +131,19 @@ func TestB16_RedeliveredDeadMessageStaysDead(t *testing.T) {
 	s.commit(0)
 	s.send("a2")
 	s.run(s.native(), succeed)
+
 	s.awaitCommitted(3)
 	require.Equal(t, []string{"a2"}, s.awaitProcessed(1))
 }
 
 func TestB16_RetryHasTheRecordUnchanged(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	const binary = "\x00\xff"
 	headers := []kgo.RecordHeader{{Key: "h", Value: []byte(binary)}}
 	s.Produce(t, &kgo.Record{Key: []byte(binary), Headers: headers}, &kgo.Record{Value: []byte{}}, &kgo.Record{})
+
 	seen := make(chan string, 6)
 	s.run(s.native(), func(msg *message.Message) error {
 		key, _ := kafka.MessageKeyFromCtx(msg.Context())
@@ -141,8 +151,10 @@ func TestB16_RetryHasTheRecordUnchanged(t *testing.T) {
 		seen <- fmt.Sprintf("%d %x %t %x", offset, key, msg.Payload == nil, msg.Metadata)
 		return fixture.ErrPlanned
 	})
+
 	want := []string{"0 00ff true map[68:00ff]", "1  false map[]", "2  true map[]"}
 	require.ElementsMatch(t, want, []string{receive(t, seen), receive(t, seen), receive(t, seen)})
+
 	s.awaitStored(inboxstore.Stored{Waiting: 3})
 	s.retryNow()
 	require.ElementsMatch(t, want, []string{receive(t, seen), receive(t, seen), receive(t, seen)})
@@ -160,6 +172,7 @@ func (b *brittle) Unmarshal(r *kgo.Record) (*message.Message, error) {
 
 func TestA11_B16_UndecodableRecordIsDeadOnce(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	unmarshaler := new(brittle)
 	cfg := kafka.SubscriberConfig{Unmarshaler: unmarshaler}
@@ -169,16 +182,19 @@ func TestA11_B16_UndecodableRecordIsDeadOnce(t *testing.T) {
 	stop()
 	s.commit(0)
 	s.send("a3")
+
 	s.run(s.subscriber(cfg), func(msg *message.Message) error {
 		if key, _ := kafka.MessageKeyFromCtx(msg.Context()); string(key) != "a" {
 			return fmt.Errorf("the key is %q", key)
 		}
 		return nil
 	})
+
 	s.awaitProcessed(2)
 	dead, err := s.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "c"})
 	require.NoError(t, err)
 	require.Len(t, dead, 1)
+
 	unmarshaler.fixed.Store(true)
 	_, err = s.store.ReplayDead(t.Context(), dead[0].Seq)
 	require.NoError(t, err)
@@ -187,12 +203,15 @@ func TestA11_B16_UndecodableRecordIsDeadOnce(t *testing.T) {
 
 func TestB16_UndecodableRecordWaitsWithoutARouter(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.New(t, 1))
 	unmarshaler := new(brittle)
 	s.send("a1", "a2", "b1")
 	messages := s.subscribe(s.subscriber(kafka.SubscriberConfig{Unmarshaler: unmarshaler}))
+
 	expect(t, messages, "b1").Ack()
 	require.True(t, s.log.Has("error", "kafka_unmarshal_failed"))
+
 	unmarshaler.fixed.Store(true)
 	expect(t, messages, "a1").Ack()
 	expect(t, messages, "a2").Ack()
@@ -204,18 +223,22 @@ func (c *fetchCounter) OnFetchRecordBuffered(*kgo.Record) { c.Add(1) }
 
 func TestB16_PausedConsumerStaysInTheGroupAndReportsItsLag(t *testing.T) {
 	t.Parallel()
+
 	s := newService(t, kafkatest.New(t, 1))
 	fetched := new(fetchCounter)
 	_, err := s.store.Pause(t.Context(), inbox.Pause{Name: "c"})
 	require.NoError(t, err)
+
 	s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.WithHooks(fetched)}}), succeed)
 	s.await(func() bool { return s.lag() == 0 })
 	s.send("a1", "a2")
 	s.await(func() bool { return s.lag() == 2 })
 	require.Zero(t, fetched.Load())
+
 	_, err = s.store.Resume(t.Context(), "c")
 	require.NoError(t, err)
 	require.Equal(t, []string{"a1", "a2"}, s.awaitProcessed(2))
+
 	s.await(func() bool { return s.lag() == 0 })
 	require.Equal(t, 1, s.log.Count("info", "kafka_partitions_assigned"))
 }

@@ -17,12 +17,15 @@ import (
 // The departure of the idle subscription would start a rebalance, which cancels the running handler.
 func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 	t.Parallel()
+
 	for _, name := range []string{"one subscriber", "two subscribers", "watermill-kafka"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newService(t, kafkatest.New(t, 1))
 			other := s.secondTopic()
 			busy := s.native()
+
 			idle := busy
 			switch name {
 			case "two subscribers":
@@ -30,6 +33,7 @@ func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 			case "watermill-kafka":
 				idle = s.watermill()
 			}
+
 			running := make(chan *message.Message, 10)
 			release := make(chan struct{})
 			stop := s.start(router.Config{CloseTimeout: time.Minute}, func(r *router.Router) {
@@ -40,13 +44,16 @@ func TestA20_KafkaSubscriptionsLeaveTheirGroupTogether(t *testing.T) {
 					return msg.Context().Err()
 				}))
 			})
+
 			s.await(func() bool { return s.stableMembers() == 2 })
 			s.send("a1")
 			receive(t, running)
 
 			stopped := make(chan struct{})
+
 			go func() { defer close(stopped); stop() }()
 			assert.Never(t, func() bool { return s.stableMembers() != 2 }, time.Second, 50*time.Millisecond)
+
 			close(release)
 			receive(t, stopped)
 			require.Equal(t, []string{"a1"}, s.processed)

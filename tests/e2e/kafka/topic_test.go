@@ -20,8 +20,10 @@ import (
 
 func TestB16_SubscriberCreatesAMissingTopicButNotADeletedTopic(t *testing.T) {
 	t.Parallel()
+
 	s := withoutInbox(t, kafkatest.NewFake(t, 2, kfake.AllowAutoTopicCreation()))
 	s.Delete(t)
+
 	// The first request cannot create the topic, as when too few brokers have started.
 	var requests atomic.Int64
 	s.Fake.ControlKey(kmsg.Metadata.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
@@ -30,6 +32,7 @@ func TestB16_SubscriberCreatesAMissingTopicButNotADeletedTopic(t *testing.T) {
 		}
 		return nil, nil, false
 	})
+
 	subscriber := s.subscriber(kafka.SubscriberConfig{})
 	messages := s.subscribe(subscriber)
 	s.awaitReady(subscriber)
@@ -39,8 +42,10 @@ func TestB16_SubscriberCreatesAMissingTopicButNotADeletedTopic(t *testing.T) {
 
 	s.Delete(t)
 	before := requests.Load()
+
 	s.await(func() bool { return requests.Load() >= before+5 })
 	require.ErrorIs(t, subscriber.Ping(t.Context()), kerr.UnknownTopicOrPartition)
+
 	s.Create(t) // fails if the topic exists
 	s.send("b1")
 	expect(t, messages, "b1").Ack()
@@ -50,6 +55,7 @@ func TestB16_SubscriberCreatesAMissingTopicButNotADeletedTopic(t *testing.T) {
 // These brokers serve fetches by the topic's name, so fetching continues at the old offset in the new topic.
 func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 	t.Parallel()
+
 	for name, c := range map[string]struct {
 		versions    *kversion.Versions
 		records     int
@@ -62,12 +68,14 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			s := newService(t, kafkatest.NewFake(t, 1))
 			fault := s.Fake.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.OffsetMetadataTooLarge, Count: -1})
 			s.send("a1", "a2")
 			s.run(s.subscriber(kafka.SubscriberConfig{Options: []kgo.Opt{kgo.MaxVersions(c.versions)}}), succeed)
 			s.awaitProcessed(2)
 			s.await(func() bool { return fault.Hits() > 0 })
+
 			if !c.uncommitted {
 				fault.Remove()
 				s.awaitCommitted(2)
@@ -82,13 +90,16 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 				s.Fake.SleepControl(func() { <-recreated })
 				return nil, nil, false
 			})
+
 			receive(t, fetching)
 			s.Delete(t)
 			s.Create(t)
+
 			want := []string{"a1", "a2"}
 			for i := range c.records {
 				want = append(want, fmt.Sprint("b", i))
 			}
+
 			s.send(want[2:]...)
 			close(recreated)
 			s.await(func() bool {
@@ -96,6 +107,7 @@ func TestB16_RecreatedTopicIsReadWholeOnAnOldBroker(t *testing.T) {
 			})
 			require.True(t, s.log.Has("error", "kafka_topic_deleted"), "%s", s.log)
 			require.Equal(t, 1, s.log.Count("info", "kafka_broker_too_old"))
+
 			fault.Remove()
 			s.awaitCommitted(int64(c.records))
 		})

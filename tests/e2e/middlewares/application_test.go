@@ -46,10 +46,12 @@ func (a *application) newMessage(id string, order int, quirk string) *message.Me
 	key := "order-" + strconv.Itoa(order/2)
 	msg := message.NewMessage(id, []byte(tenant+" "+key))
 	msg.Metadata = message.Metadata{"order": strconv.Itoa(order), "id": id, "tenant": tenant, "key": key, "quirk": quirk}
+
 	if a.has("claim check") {
 		a.blobs.Store(id, msg.Payload)
 		msg.Payload = []byte("blob-" + id)
 	}
+
 	return msg
 }
 
@@ -75,16 +77,20 @@ func (a *application) handle(msg *message.Message) error {
 	ctx := msg.Context()
 	a.record(started, msg.Metadata, "")
 	a.runOf(msg).handlerStarted = true
+
 	tenant, _ := ctx.Value(tenantKey{}).(string)
 	if string(msg.Payload) != msg.Metadata["tenant"]+" "+msg.Metadata["key"] || (a.has("tenant") && tenant != msg.Metadata["tenant"]) {
 		a.record(wrongInput, msg.Metadata, fmt.Sprintf("payload %q, tenant %q", msg.Payload, tenant))
 	}
+
 	if err := a.callProvider(ctx); err != nil {
 		return err
 	}
+
 	if a.hasQuirk(msg, "declined") {
 		return errDeclined
 	}
+
 	return uow.AfterCommit(ctx, func() { a.record(charged, msg.Metadata, "") })
 }
 
@@ -92,6 +98,7 @@ func (a *application) callProvider(ctx context.Context) error {
 	if a.mayWait {
 		time.Sleep(handlerTime)
 	}
+
 	switch failure, _ := a.failure.Load().(string); {
 	case failure == "":
 		return nil
@@ -104,6 +111,7 @@ func (a *application) callProvider(ctx context.Context) error {
 		case <-time.After(timeout + time.Second):
 		}
 	}
+
 	return errProvider
 }
 

@@ -47,12 +47,14 @@ func (q *queue) len() int {
 func (q *queue) take() *entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for _, e := range q.entries[:min(q.inFlight, len(q.entries))] {
 		if !e.unacked {
 			e.unacked = true
 			return e
 		}
 	}
+
 	return nil
 }
 
@@ -68,6 +70,7 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	out := make(chan *message.Message)
 	s.active.Go(func() {
 		defer close(out)
+
 		for ctx.Err() == nil {
 			e := s.take()
 			if e == nil {
@@ -77,15 +80,19 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 				}
 				continue
 			}
+
 			msg := e.msg.Copy()
 			msg.SetContext(ctx)
+
 			select {
 			case out <- msg:
 			case <-ctx.Done():
 			}
+
 			s.active.Go(func() { s.settle(ctx, e, msg) })
 		}
 	})
+
 	return out, nil
 }
 
@@ -96,6 +103,7 @@ func (s *subscriber) settle(ctx context.Context, e *entry, msg *message.Message)
 		time.Sleep(time.Second)
 	case <-ctx.Done():
 	}
+
 	s.update(func() {
 		select {
 		case <-msg.Acked():

@@ -40,6 +40,7 @@ func TestA28_MiddlewaresSeeOnlyTheTruth(t *testing.T) {
 			}
 		}
 	})
+
 	t.Run("sqlite", func(t *testing.T) {
 		dir := t.TempDir()
 		checkSequences(t, 10, func(t *rapid.T, o *outage) store { return openSQLite(t, o, dir) })
@@ -51,6 +52,7 @@ func checkSequences(t *testing.T, sequences int, open func(*rapid.T, *outage) st
 	if testing.Short() { // rapid then divides by this factor
 		sequences *= 5
 	}
+
 	setRapidDefault(t, "nofailfile", true)
 	defaultSeed := setRapidDefault(t, "seed", 7)
 	defaultRun = setRapidDefault(t, "checks", sequences) && defaultSeed
@@ -68,6 +70,7 @@ func checkSequences(t *testing.T, sequences int, open func(*rapid.T, *outage) st
 				}
 				t.Fatal(strings.Join(rules, "; ")) // without times, which vary between runs
 			}
+
 			for _, situation := range situations {
 				if situation.reached(s, h) {
 					reached[situation.name]++
@@ -75,6 +78,7 @@ func checkSequences(t *testing.T, sequences int, open func(*rapid.T, *outage) st
 			}
 		})
 	})
+
 	return reached, defaultRun
 }
 

@@ -46,12 +46,14 @@ func (r *recorder) outermost(next message.HandlerFunc) message.HandlerFunc {
 		r.record(entered, msg.Metadata, "")
 		current := &run{}
 		r.runs.Store(msg, current)
+
 		defer func() {
 			if value := recover(); value != nil {
 				r.record(failed, msg.Metadata, "panic")
 				panic(value)
 			}
 		}()
+
 		produced, err := next(msg)
 		switch {
 		case err == nil:
@@ -62,6 +64,7 @@ func (r *recorder) outermost(next message.HandlerFunc) message.HandlerFunc {
 		default:
 			r.record(rejected, msg.Metadata, err.Error())
 		}
+
 		return produced, err
 	}
 }
@@ -74,6 +77,7 @@ func (r *recorder) outside(name string) message.HandlerMiddleware {
 			seen := noSuccess
 			current.inner = noSuccess
 			defer func() { current.inner = seen }()
+
 			produced, err := next(msg)
 			switch {
 			case err != nil:
@@ -89,6 +93,7 @@ func (r *recorder) outside(name string) message.HandlerMiddleware {
 				seen = success
 				r.record(succeeded, msg.Metadata, "")
 			}
+
 			return produced, err
 		}
 	}
@@ -100,6 +105,7 @@ func (r *recorder) innermost(next message.HandlerFunc) message.HandlerFunc {
 		current := r.runOf(msg)
 		ctx := msg.Context()
 		current.passed = true
+
 		current.handlerStarted = false
 		produced, err := next(msg)
 		switch {
@@ -111,6 +117,7 @@ func (r *recorder) innermost(next message.HandlerFunc) message.HandlerFunc {
 		default:
 			r.record(aborted, msg.Metadata, err.Error())
 		}
+
 		return produced, err
 	}
 }

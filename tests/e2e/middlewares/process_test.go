@@ -37,15 +37,19 @@ type runner interface {
 func startProcess(app *application, s store, q *queue) (stop func() error, err error) {
 	build := newRouter
 	source := &subscriber{queue: q}
+
 	if app.Chain {
 		build = newChain
 	}
+
 	r, err := build(app, s, source)
 	if err != nil {
 		return nil, err
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- r.Run(context.Background()) }()
+
 	select {
 	case <-r.Running():
 		time.Sleep(time.Millisecond) // the startup checks finish
@@ -61,13 +65,16 @@ func newRouter(app *application, s store, source message.Subscriber) (runner, er
 		Retry:          router.Retry{Tries: app.Tries, Pauses: backoff},
 		AcceptWarnings: []string{"database_can_lose_messages"}, // SQLite runs without fsync
 	}
+
 	if app.OnDead {
 		cfg.OnDead = app.refund
 	}
+
 	r, err := router.New(cfg, watermill.NopLogger{})
 	if err != nil {
 		return nil, err
 	}
+
 	settings := router.SubscriberConfig{IdempotencyKey: app.idempotencyKey(), Ordered: router.On}
 	switch app.Ordering {
 	case "none":
@@ -75,6 +82,7 @@ func newRouter(app *application, s store, source message.Subscriber) (runner, er
 	case "key":
 		settings.OrderingKey = func(msg *message.Message) string { return msg.Metadata["tenant"] }
 	}
+
 	r.AddMiddleware(app.observedStack()...)
 	r.AddConsumerHandler(consumer, topic, router.Configure(source, settings), app.handle)
 	return r, nil
@@ -87,25 +95,30 @@ func newChain(app *application, s store, source message.Subscriber) (runner, err
 		Retry:  middleware.RetryConfig{Tries: app.Tries},
 		Policy: middleware.RetryPolicy{Pauses: backoff, Aside: app.Ordering != "topic"},
 	}
+
 	if app.Ordering == "key" {
 		cfg.Policy.OrderingKey = "customer"
 	}
 	if app.OnDead {
 		cfg.OnDead = app.refund
 	}
+
 	chain, chainErr := middleware.Chain(cfg)
 	stored, storedErr := inboxstore.NewSubscriber(s, inboxstore.SubscriberConfig{Consumer: consumer, Poll: poll})
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	if err = errors.Join(chainErr, storedErr, err); err != nil {
 		return nil, err
 	}
+
 	p := &plainRouter{Router: r}
 	r.AddMiddleware(p.count)
 	r.AddMiddleware(chain...)
+
 	p.handlers = []*message.Handler{
 		r.AddConsumerHandler(consumer, topic, source, app.handle),
 		r.AddConsumerHandler(consumer+"_stored", topic, stored, app.handle),
 	}
+
 	r.AddConsumerHandler("idle", topic, &subscriber{queue: &queue{}}, app.handle) // the router closes after its last handler
 	return p, nil
 }

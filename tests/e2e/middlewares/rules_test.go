@@ -5,17 +5,20 @@ func violations(s sequence, h history) map[string]event {
 	found := map[string]event{}
 	charges := h.of(charged)
 	drops := h.of(dropped)
+
 	// A message that has passed the middlewares has not only waited. They may mistake its next run for a duplicate.
 	failures := h.of(failed, rejected, stopped)
 	if s.Strict {
 		failures = h.of(failed, rejected, stopped, swallowed)
 	}
+
 	for _, e := range h {
 		require := func(holds bool, rule string) {
 			if _, known := found[rule]; !holds && !known {
 				found[rule] = e
 			}
 		}
+
 		processed := charges.sameOrder(e).until(e).exists()
 		switch e.kind {
 		case entered:
@@ -48,5 +51,6 @@ func violations(s sequence, h history) map[string]event {
 			require(!sent || charges.sameOrder(e).exists() || drops.sameID(e).exists(), "a message must be charged or dropped in the end")
 		}
 	}
+
 	return found
 }

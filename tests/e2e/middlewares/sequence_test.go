@@ -73,15 +73,18 @@ var sequenceGenerator = rapid.Custom(func(t *rapid.T) sequence {
 		OnDead:   pick(t, false, true, true),
 		Tries:    pick(t, 1, 2),
 	}
+
 	c.Strict = !c.Chain && pick(t, false, true)
 	for _, name := range rapid.Permutation(middlewareNames).Draw(t, "stack") {
 		if (name == "tenant" && c.Key == "context") || (name == "claim check" && c.Key == "payload") || pick(t, false, true) {
 			c.Stack = append(c.Stack, name)
 		}
 	}
+
 	ops := slices.Concat([]operation{send, pause, send, providerDown}, drawResends(t, c),
 		[]operation{wait, resume, send, restart, providerUp, storeDown, storeUp})
 	steps := rapid.Custom(func(t *rapid.T) step { return drawStep(t, ops) })
+
 	// Rapid prefers short slices, so a sequence has two.
 	prefix := rapid.SliceOfN(steps, 0, 8).Draw(t, "steps")
 	return sequence{config: c, steps: append(prefix, rapid.SliceOfN(steps, 1, 16).Draw(t, "steps")...)}
@@ -102,6 +105,7 @@ func drawResends(t *rapid.T, c config) []operation {
 	case c.has("claim check"):
 		return []operation{pick(t, resend, resendNewID)}
 	}
+
 	return []operation{resend, resendNewID}
 }
 
@@ -119,6 +123,7 @@ func drawStep(t *rapid.T, ops []operation) step {
 	case wait:
 		s.duration = pick(t, retryDelay*3/2, 4*retryDelay)
 	}
+
 	return s
 }
 

@@ -61,6 +61,7 @@ func (a *application) newMiddleware(name string) message.HandlerMiddleware {
 	case "claim check":
 		return a.claimCheck
 	}
+
 	panic("unknown middleware " + name)
 }
 
@@ -87,6 +88,7 @@ func (a *application) audit(next message.HandlerFunc) message.HandlerFunc {
 			a.record(unaudited, msg.Metadata, "")
 			return nil, errAudit
 		}
+
 		a.record(audited, msg.Metadata, "")
 		return produced, nil
 	}
@@ -110,11 +112,13 @@ func (a *application) claimCheck(next message.HandlerFunc) message.HandlerFunc {
 			a.record(blobMissing, msg.Metadata, "")
 			return nil, errors.New("no such blob")
 		}
+
 		msg.Payload = blob.(message.Payload)
 		produced, err := next(msg)
 		if err == nil {
 			a.blobs.Delete(msg.UUID)
 		}
+
 		return produced, err
 	}
 }

@@ -43,6 +43,7 @@ func openSQLite(t *rapid.T, o *outage, dir string) store {
 		"&_pragma=locking_mode(exclusive)&_pragma=journal_mode(WAL)&_pragma=synchronous(off)")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, errors.Join(db.Close(), os.Remove(file.Name()))) })
+
 	db.SetMaxOpenConns(1) // the busy handler would sleep in real time
 	require.NoError(t, migrate.Up(context.Background(), db, dialect.SQLite))
 	return inboxstore.New(o.wrap(uow.SQL(db), dialect.SQLite))
@@ -66,12 +67,14 @@ type outage struct {
 func (o *outage) wrap(b uow.Beginner, d dialect.Dialect) *uow.UnitOfWork {
 	classify := d.Classify
 	o.Beginner = b
+
 	d.Classify = func(err error) dialect.Class {
 		if errors.Is(err, errStoreDown) {
 			return dialect.Infrastructure
 		}
 		return classify(err)
 	}
+
 	return uow.New(o, d)
 }
 

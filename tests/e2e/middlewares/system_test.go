@@ -34,16 +34,20 @@ func execute(t *rapid.T, seq sequence, open func(*rapid.T, *outage) store) histo
 		t: t, ctx: context.Background(), app: &application{config: seq.config, recorder: &recorder{began: time.Now()}},
 		queue: &queue{inFlight: 1, changed: make(chan struct{}, 1)}, seenDead: map[string]bool{},
 	}
+
 	if seq.Ordering == "none" {
 		s.queue.inFlight = 4
 	}
+
 	s.store = open(t, &s.outage)
 	_, s.app.mayWait = s.store.(*inboxstore.Memory)
 	s.start()
 	defer func() { require.NoError(t, s.stop()) }()
+
 	for _, step := range seq.steps {
 		s.apply(step)
 	}
+
 	s.finish()
 	return s.app.history()
 }
@@ -73,6 +77,7 @@ func (s *system) apply(step step) {
 		s.setStore(storeUp) // the router does not start without its database
 		s.start()
 	}
+
 	time.Sleep(step.duration)
 	if !s.outage.down.Load() {
 		s.listDead()
@@ -82,10 +87,12 @@ func (s *system) apply(step step) {
 func (s *system) send(step step) {
 	s.sent++
 	id := fmt.Sprint("m", s.sent)
+
 	order := len(s.orders)
 	if order == 0 {
 		step.op = send
 	}
+
 	if step.op == send {
 		s.orders = append(s.orders, s.app.newMessage(id, order, step.quirk))
 	} else {
@@ -94,6 +101,7 @@ func (s *system) send(step step) {
 			s.orders[order] = s.app.newMessage(id, order, s.orders[order].Metadata["quirk"])
 		}
 	}
+
 	msg := s.orders[order].Copy()
 	msg.Metadata.Set("sent_at", time.Now().Format(time.RFC3339Nano))
 	s.app.record(stepBegan, msg.Metadata, string(step.op))
@@ -111,6 +119,7 @@ func (s *system) setPaused(op operation) {
 	if s.paused == (op == pause) {
 		return
 	}
+
 	s.setStore(storeUp)
 	var err error
 	s.paused = op == pause
@@ -128,12 +137,14 @@ func (s *system) setPaused(op operation) {
 func (s *system) listDead() []inboxstore.DeadRow {
 	rows, err := s.store.ListDead(s.ctx, inboxstore.DeadFilter{Consumer: consumer})
 	require.NoError(s.t, err)
+
 	for _, row := range rows {
 		if death := fmt.Sprint(row.Seq, row.DiedAt); !s.seenDead[death] {
 			s.seenDead[death] = true
 			s.app.recordAt(row.DiedAt, died, row.Envelope.Message.Metadata, row.LastError)
 		}
 	}
+
 	return rows
 }
 
@@ -145,6 +156,7 @@ func (s *system) finish() {
 	s.app.record(stepBegan, nil, "recovery")
 	s.app.failure.Store("")
 	s.app.recovered.Store(true)
+
 	for _, row := range s.listDead() {
 		time.Sleep(breakerTimeout + time.Second) // the breaker then lets one message pass
 		s.app.record(stepBegan, nil, "replay of "+row.Envelope.Message.UUID)
@@ -161,9 +173,11 @@ func (s *system) drain() {
 		stored, err := s.store.Stored(s.ctx, consumer)
 		require.NoError(s.t, err)
 		s.listDead()
+
 		if unacked == 0 && stored.Accepted+stored.Leased+stored.Waiting == 0 {
 			return
 		}
+
 		if time.Now().After(deadline) {
 			h := s.app.history()
 			s.t.Logf("%d unacked, stored %+v, end of the history:\n%s", unacked, stored, h[max(0, len(h)-20):])

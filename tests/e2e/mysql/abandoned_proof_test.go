@@ -58,11 +58,13 @@ func TestAbandonedSessionIsKilledOnlyWithProof(t *testing.T) {
 	direct := func(_ *testing.T, socket net.Conn) (net.Conn, error) {
 		return socket, nil
 	}
+
 	rewriting := func(from, to string) wrapper {
 		return func(_ *testing.T, socket net.Conn) (net.Conn, error) {
 			return rewritingConn{Conn: socket, from: from, to: to}, nil
 		}
 	}
+
 	unresponsive := func(t *testing.T, socket net.Conn) (net.Conn, error) {
 		client, server := net.Pipe()
 		t.Cleanup(func() { _ = server.Close() })

@@ -59,8 +59,10 @@ func directDSN(t *testing.T) string {
 // openWithDialer opens a pool of one connection with [mysqluow.Connector]. Each new socket passes through wrap.
 func openWithDialer(t *testing.T, dsn string, wrap func(context.Context, net.Conn) (net.Conn, error)) *sql.DB {
 	t.Helper()
+
 	config, err := mysql.ParseDSN(dsn)
 	require.NoError(t, err)
+
 	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		socket, err := new(net.Dialer).DialContext(ctx, network, address)
 		if err != nil {
@@ -74,6 +76,7 @@ func openWithDialer(t *testing.T, dsn string, wrap func(context.Context, net.Con
 	db := sql.OpenDB(mysqluow.Connector(connector))
 	db.SetMaxOpenConns(1)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	return db
 }
 

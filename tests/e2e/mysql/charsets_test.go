@@ -24,6 +24,7 @@ func TestD6_PoolSetsEveryCharacterSet(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	tables := way{dialect: dialect.MySQL}
 	tables.createTables(t, openOne(t, dsn))
+
 	for _, setting := range []string{
 		"collation_connection=utf8_unicode_ci", "character_set_connection=latin1", "character_set_connection=binary", "character_set_connection=utf16",
 		"character_set_results=utf8", "character_set_results=NULL", "character_set_results=utf16", "character_set_client=ascii",
@@ -46,9 +47,11 @@ func TestD6_PoolSetsEveryCharacterSet(t *testing.T) {
 // requireEveryByte checks keys, payloads and metadata that a conversion would change.
 func requireEveryByte(t *testing.T, work *uow.UnitOfWork) {
 	t.Helper()
+
 	ctx := t.Context()
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)
+
 	require.NoError(t, work.Do(ctx, func(ctx context.Context) error {
 		for id, key := range map[string]string{"1": "👍", "2": "🎉"} {
 			outcome, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: id, IdempotencyKey: key})
@@ -64,6 +67,7 @@ func requireEveryByte(t *testing.T, work *uow.UnitOfWork) {
 	waiting, err := in.ListWaiting(ctx, inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, waiting, 1)
+
 	retry, err := in.ReadWaiting(ctx, waiting[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, payload, string(retry.Envelope.Message.Payload))
@@ -72,6 +76,7 @@ func requireEveryByte(t *testing.T, work *uow.UnitOfWork) {
 	e.Message.Metadata.Set("city", text)
 	appended, err := out.AppendOwn(ctx, e)
 	require.NoError(t, err)
+
 	row, err := out.Read(ctx, appended[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, text, row.Envelope.Message.Metadata["city"])
@@ -83,6 +88,7 @@ func TestA27_WrongCharacterSetIsLoggedAndStarts(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	tables := way{dialect: dialect.MySQL}
 	tables.createTables(t, openOne(t, dsn))
+
 	for setting, cause := range map[string]string{
 		"charset=utf8mb4":                                             "",
 		"character_set_results=NULL":                                  "",
@@ -98,14 +104,17 @@ func TestA27_WrongCharacterSetIsLoggedAndStarts(t *testing.T) {
 			work := uow.New(uow.SQL(db), dialect.MySQL).WithIsolation(sql.LevelReadCommitted)
 			r, err := router.New(router.Config{Inbox: inboxstore.New(work), Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, log)
 			require.NoError(t, err)
+
 			r.AddConsumerHandler("billing", "orders", router.Configure(fake.NewQueue(1, 1), router.SubscriberConfig{Ordered: router.Off}),
 				func(*message.Message) error { return nil })
 			ended := make(chan error, 1)
 			go func() { ended <- r.Run(t.Context()) }()
 			require.Eventually(t, func() bool { return len(ended) > 0 || r.Ready(t.Context()) == nil }, time.Minute, 10*time.Millisecond)
+
 			require.NoError(t, r.Close())
 			require.NoError(t, <-ended)
 			require.Equal(t, cause != "", log.Has("error", "database_character_set_unsafe", cause, "charset=utf8mb4"), log)
+
 			if cause == "" {
 				requireEveryByte(t, work)
 			}

@@ -19,6 +19,7 @@ import (
 func TestA5_A7_A19_ClusterErrors(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	execute(t, openOne(t, dsn), `CREATE TABLE written (n INT)`)
+
 	for _, c := range []struct {
 		number int
 		text   string
@@ -35,6 +36,7 @@ func TestA5_A7_A19_ClusterErrors(t *testing.T) {
 		t.Run(fmt.Sprint(c.number), func(t *testing.T) {
 			db := openPool(t, dsn, 2)
 			before := connectionIDs(t, db)
+
 			work := uow.New(uow.SQL(db), dialect.MySQL)
 			err := work.Do(t.Context(), func(ctx context.Context) error {
 				tx, err := uow.Tx[*sql.Tx](ctx)
@@ -46,12 +48,14 @@ func TestA5_A7_A19_ClusterErrors(t *testing.T) {
 				return nil
 			})
 			require.Equal(t, c.class, work.Class(err), "%v", err)
+
 			kept := 0
 			for id := range connectionIDs(t, db) {
 				if before[id] {
 					kept++
 				}
 			}
+
 			require.Equal(t, c.open, kept)
 			require.Zero(t, count(t, db, `SELECT COUNT(*) FROM written`))
 		})
@@ -69,5 +73,6 @@ func connectionIDs(t *testing.T, db *sql.DB) map[int]bool {
 		require.NoError(t, conn.QueryRowContext(t.Context(), `SELECT CONNECTION_ID()`).Scan(&id))
 		ids[id] = true
 	}
+
 	return ids
 }

@@ -23,6 +23,7 @@ func TestD3_DatabasesOfRelease0d2bfa7c(t *testing.T) {
 		db := restorer("backlog")(t)
 		backlog.Verify(t, uow.New(uow.SQL(db), d), backlog.Current)
 	})
+
 	t.Run("throttled", func(t *testing.T) {
 		throttled.Verify(t, d, restorer("throttled"))
 	})

@@ -39,6 +39,7 @@ func restoreDump(t *testing.T, release string) *sql.DB {
 	loader, err := sql.Open("mysql", dsn+"?multiStatements=true")
 	require.NoError(t, err)
 	defer loader.Close()
+
 	dump, err := os.ReadFile("../../compat/testdata/" + release + "/mariadb.sql")
 	require.NoError(t, err)
 	portable := filepath.Join(t.TempDir(), "dump.sql")
@@ -48,6 +49,7 @@ func restoreDump(t *testing.T, release string) *sql.DB {
 	db, err := mysqluow.Open(dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
+
 	db.SetMaxIdleConns(16) // the default closes most connections after each transaction
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	return db

@@ -81,15 +81,18 @@ func ids(page string) (found []string) {
 // every creates a message in each inbox and outbox state, with and without an ordering key where the state allows one.
 func (p page) every(t *testing.T) {
 	t.Helper()
+
 	for i := range 3 {
 		d := died(fmt.Sprint("dead-", i), "")
 		d.Error = fmt.Sprintf("order %d: rate is missing", i)
 		require.NoError(t, p.inbox.Bury(t.Context(), d))
 	}
+
 	_, err := p.inbox.Fail(t.Context(), inbox.Failure{Consumer: "mailing", MessageID: "failing", Topic: "orders", Error: "no server"})
 	require.NoError(t, err)
 	_, _, err = p.inbox.Postpone(t.Context(), failed("mailing", "retried", "x"), hour)
 	require.NoError(t, err)
+
 	for _, key := range []string{"", "-keyed"} {
 		for id, due := range map[string]time.Time{"accepted": {}, "later": time.Now().Add(2 * time.Hour)} {
 			e := accepted(id + key)
@@ -97,6 +100,7 @@ func (p page) every(t *testing.T) {
 			e.DueAt = due
 			_, err = p.inbox.AcceptOwn(t.Context(), e)
 			require.NoError(t, err)
+
 			staged := order(map[string]string{"accepted": "staged", "later": "tomorrow"}[id] + key)
 			staged.OrderingKey = key + id
 			staged.DueAt = due
@@ -104,10 +108,12 @@ func (p page) every(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
+
 	require.NoError(t, p.work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := p.inbox.TryBegin(ctx, inbox.Key{Consumer: "auditing", MessageID: "handled", IdempotencyKey: "invoice"})
 		return err
 	}))
+
 	queue := outboxstore.NewQueue(p.work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: "shipping"})
 	for _, key := range []string{"", "-keyed"} {
 		e := accepted("running" + key)
@@ -115,22 +121,27 @@ func (p page) every(t *testing.T) {
 		e.OrderingKey = key
 		_, err = p.inbox.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
+
 		claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "worker", Limit: 1, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, 1)
 	}
+
 	for _, id := range []string{"refused", "published", "held", "held-keyed"} {
 		e := order(id)
 		e.DueAt = time.Now().Add(-time.Hour) // so that it is claimed before the pending messages
+
 		if strings.HasSuffix(id, "-keyed") {
 			e.OrderingKey = id
 		}
+
 		_, err = p.outbox.AppendOwn(t.Context(), e)
 		require.NoError(t, err)
 		claimed, err := p.outbox.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "forwarder", Limit: 1, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, 1)
 		require.Equal(t, id, claimed[0].Envelope.Message.UUID)
+
 		switch id {
 		case "refused":
 			_, err = p.outbox.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
@@ -146,7 +157,9 @@ func TestE1_PageListsEveryState(t *testing.T) {
 	onEachPage(t, func(t *testing.T, p page) {
 		require.Contains(t, p.get(t, ""), "No dead or retrying messages")
 		require.Contains(t, p.get(t, "inbox?state=waiting"), "No message is in this state")
+
 		p.every(t)
+
 		for path, want := range map[string][]string{
 			"inbox": {"dead-2", "dead-1", "dead-0"}, "inbox?state=dead&consumer=mailing": nil, "inbox?state=dead&error=order+1": {"dead-1"},
 			"inbox?state=dead&group=" + url.QueryEscape("order #: rate is missing"): {"dead-2", "dead-1", "dead-0"}, "inbox?state=dead&group=x": nil,
@@ -163,11 +176,13 @@ func TestE1_PageListsEveryState(t *testing.T) {
 		} {
 			require.ElementsMatch(t, want, ids(p.get(t, path)), path)
 		}
+
 		require.Contains(t, p.get(t, "failures?consumer=mailing"), "no server")
 		require.NotContains(t, p.get(t, "failures?consumer=mailing"), "rate is missing")
 		require.Contains(t, p.get(t, "find?id=handled"), "processed</span> by consumer auditing at ")
 		require.Contains(t, p.get(t, "find?key=invoice"), "processed</span> by consumer auditing at ")
 		require.Contains(t, p.get(t, "find?id=unknown"), "No record of this message was found")
+
 		for path, part := range map[string]string{"inbox?state=waiting": "payload of accepted", "outbox?state=waiting": "staged"} {
 			detail := regexp.MustCompile(`href="\./((?:in|out)box/\d+\?[^"]+)"`).FindStringSubmatch(p.get(t, path))
 			require.NotNil(t, detail, p.get(t, path))
@@ -195,6 +210,7 @@ func TestE1_PageCountsEveryState(t *testing.T) {
 // counts returns the rows of the overview's backlog table as text.
 func (p page) counts(t *testing.T) (counts []string) {
 	t.Helper()
+
 	_, backlog, _ := strings.Cut(strings.ReplaceAll(p.get(t, ""), "Pause …", ""), `id="backlog"`)
 	_, rows, _ := strings.Cut(backlog, "<tbody>")
 	rows, _, _ = strings.Cut(rows, "</tbody>")
@@ -204,6 +220,7 @@ func (p page) counts(t *testing.T) (counts []string) {
 			counts = append(counts, ago.ReplaceAllString(row, "T"))
 		}
 	}
+
 	return counts
 }
 
@@ -229,6 +246,7 @@ var next = regexp.MustCompile(`rel="next" href="\./([^"]+)"`)
 // all returns the message IDs from all pages of a list, and checks that none is repeated.
 func (p page) all(t *testing.T, list string) (found []string) {
 	t.Helper()
+
 	seen := map[string]bool{}
 	for path := list; path != ""; {
 		shown := p.get(t, path)
@@ -237,17 +255,20 @@ func (p page) all(t *testing.T, list string) (found []string) {
 			seen[id] = true
 			found = append(found, id)
 		}
+
 		path = ""
 		if more := next.FindStringSubmatch(shown); more != nil {
 			path = html.UnescapeString(more[1])
 		}
 	}
+
 	return found
 }
 
 // change executes raw SQL, to set up rows that the stores would not write.
 func (p page) change(t *testing.T, statements ...string) {
 	t.Helper()
+
 	require.NoError(t, p.work.Do(t.Context(), func(ctx context.Context) error {
 		conn, err := p.work.StoreConn(ctx)
 		require.NoError(t, err)
@@ -273,23 +294,29 @@ func TestE1_PagesFollowEachOther(t *testing.T) {
 			staged := order(id)
 			waits.Consumer = consumers[i%3]
 			waits.Topic = `it's "a" \topic`
+
 			if i%4 == 0 {
 				waits.OrderingKey = id
 				staged.OrderingKey = id
 			}
+
 			_, err := p.inbox.AcceptOwn(t.Context(), waits)
 			require.NoError(t, err)
 			_, err = p.outbox.AppendOwn(t.Context(), staged)
 			require.NoError(t, err)
+
 			_, err = p.inbox.Fail(t.Context(), inbox.Failure{Consumer: consumers[i%3], MessageID: "failing-" + id, Topic: "orders", Error: "no server"})
 			require.NoError(t, err)
+
 			require.NoError(t, p.work.Do(t.Context(), func(ctx context.Context) error {
 				_, err := p.inbox.TryBegin(ctx, inbox.Key{Consumer: consumers[i%3], MessageID: "handled-" + id})
 				return err
 			}))
 		}
+
 		p.change(t, `UPDATE inbox_stored SET finished_at = 7 WHERE state = 'dead'`, `UPDATE inbox_stored SET due_at = 7`, `UPDATE outbox_messages SET due_at = 7`,
 			`UPDATE inbox_failures SET last_failed_at = 7`, `UPDATE inbox_messages SET recorded_at = `+micros+` - 3600000000`)
+
 		for list, want := range map[string]int{
 			"inbox": 120, "inbox?group=error+%23": 120, "outbox?state=waiting": 120, "inbox?state=waiting": 120,
 			"inbox?state=waiting&consumer=" + url.QueryEscape(consumers[1]): 40, "inbox?state=waiting&topic=" + url.QueryEscape(`it's "a" \topic`): 120,
@@ -311,6 +338,7 @@ func TestE1_ConsumerFilterTakesAnyName(t *testing.T) {
 			_, _, err := p.inbox.Postpone(t.Context(), failed, func(int) time.Duration { return time.Hour })
 			require.NoError(t, err)
 		}
+
 		for i, consumer := range consumers {
 			rows, err := p.inbox.ListWaiting(t.Context(), inboxstore.DeadFilter{Consumer: consumer})
 			require.NoError(t, err, consumer)
@@ -328,6 +356,7 @@ func TestE1_PageLooksBehindOtherMessages(t *testing.T) {
 			earlier = micros + " - 3600000000"
 			later   = micros + " + 3600000000 + i"
 		)
+
 		row := fmt.Sprintf(`IF(i = %d, 'last', 'orders'), IF(i = %d, 'wanted', CONCAT('other-', i))`, n, n)
 		for at, kind := range []struct{ inbox, outbox, due, finished, lease string }{
 			{"accepted", "pending", earlier + " + i", "NULL", "NULL"}, {"accepted", "pending", later, "NULL", "NULL"}, {"leased", "leased", earlier + " + i", "NULL", "1"},
@@ -338,8 +367,10 @@ func TestE1_PageLooksBehindOtherMessages(t *testing.T) {
 			p.change(t, `INSERT INTO inbox_stored (consumer, `+columns+`) SELECT 'billing', `+fmt.Sprintf(values, kind.inbox),
 				`INSERT INTO outbox_messages (`+columns+`) SELECT `+fmt.Sprintf(values, kind.outbox))
 		}
+
 		p.change(t, `INSERT INTO inbox_messages (consumer, message_id, recorded_at) SELECT `+row+`, `+earlier+` - i FROM `+numbers(n),
 			`INSERT INTO inbox_failures (consumer, topic, message_id, attempts, last_error, last_failed_at) SELECT 'mailing', `+row+`, 1, 'no server', `+earlier+` - i FROM `+numbers(n))
+
 		for box, states := range map[string][]string{
 			"inbox": {"dead", "failing", "waiting", "delayed", "running", "handled"}, "outbox": {"dead", "waiting", "delayed", "running", "published"},
 		} {
@@ -348,6 +379,7 @@ func TestE1_PageLooksBehindOtherMessages(t *testing.T) {
 				if state == "handled" {
 					by = "consumer"
 				}
+
 				list := box + "?state=" + state + "&" + by + "="
 				require.Equal(t, []string{"wanted"}, p.all(t, list+"last"), list)
 				require.Empty(t, p.all(t, list+"none"), list)
@@ -366,6 +398,7 @@ func TestE2_E5_PageChangesMessages(t *testing.T) {
 		} {
 			require.Contains(t, p.post(t, "change", url.Values{"box": {change.box}, "action": {change.action}, "all": {"1"}}), change.done, change)
 		}
+
 		rows, err := p.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Error: "order 1"})
 		require.NoError(t, err)
 		require.Len(t, rows, 1)

@@ -17,8 +17,10 @@ import (
 
 func TestB11_CopiesAreFoundWithoutReadingOtherMessages(t *testing.T) {
 	t.Parallel()
+
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 	for _, statement := range []string{
 		fmt.Sprintf(`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, state, finished_at, last_error)
 			SELECT i, 'billing', 'orders', i, '', '{}', IF(i <= 20, 'dead', 'processed'), %s, 'failed' FROM %s`, micros, numbers(10_000)),
@@ -27,11 +29,13 @@ func TestB11_CopiesAreFoundWithoutReadingOtherMessages(t *testing.T) {
 		_, err := db.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.MySQL))
 	reader{db}.atMost(t, 500, "purge", func() error {
 		_, err := store.Purge(t.Context(), inboxstore.Retention{Processed: time.Hour}, 100)
 		return err
 	})
+
 	reader{db}.atMost(t, 1000, "erase", func() error {
 		_, err := store.Erase(t.Context(), inbox.Erasure{MessageID: "7"})
 		return err

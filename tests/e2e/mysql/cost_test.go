@@ -41,6 +41,7 @@ func numbers(n int) string {
 		}
 		from += fmt.Sprintf("%s AS d%d", digit, place)
 	}
+
 	return fmt.Sprintf("(SELECT i FROM (SELECT %s AS i FROM %s) AS all_of_them WHERE i <= %d) AS s", sum, from, n)
 }
 
@@ -54,15 +55,18 @@ type reader struct {
 
 func (r reader) total(t *testing.T) (n int) {
 	t.Helper()
+
 	rows, err := r.db.Query(`SHOW SESSION STATUS WHERE variable_name LIKE 'Handler_read%' OR variable_name = 'Handler_icp_attempts'`)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	for rows.Next() {
 		var name string
 		var value int
 		require.NoError(t, rows.Scan(&name, &value))
 		n += value
 	}
+
 	require.NoError(t, rows.Err())
 	return n
 }
@@ -82,9 +86,11 @@ func (r reader) atMost(t *testing.T, rows int, name string, operation func() err
 // statement runs a statement, which may read so many rows, and returns the given column of its result.
 func (r reader) statement(t *testing.T, rows int, statement string, column int, args ...any) (values []string) {
 	t.Helper()
+
 	file, name, _ := strings.Cut(statement, " ")
 	queries, err := dialect.MySQL.Load(file)
 	require.NoError(t, err)
+
 	work := uow.New(uow.SQL(r.db), dialect.MySQL)
 	undo := errors.New("undo")
 	r.atMost(t, rows, statement, func() error {
@@ -93,24 +99,29 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 			require.NoError(t, err)
 			result, err := conn.Query(ctx, queries[name], args...)
 			require.NoError(t, err, statement)
+
 			for result.Next() {
 				var value sql.NullString
 				dest := make([]any, resultColumns[name]+strings.Count(queries[name], "AS lease_expired"))
 				for i := range dest {
 					dest[i] = new(any)
 				}
+
 				dest[column] = &value
 				require.NoError(t, result.Scan(dest...))
 				values = append(values, value.String)
 			}
+
 			require.NoError(t, errors.Join(result.Err(), result.Close()))
 			return undo
 		})
 		if errors.Is(err, undo) {
 			return nil
 		}
+
 		return err
 	})
+
 	return values
 }
 
@@ -125,16 +136,19 @@ var resultColumns = map[string]int{
 func backlogs(t *testing.T) reader {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 	const (
 		columns = "seq, message_id, topic, ordering_key, lane, due_at, payload, metadata"
 		key     = "CASE WHEN i <= 3000 THEN CONCAT('s', i) WHEN i <= 6000 THEN CONCAT('a', i % 3) ELSE 'z' END"
 	)
+
 	values := "i, i, IF(i BETWEEN 3001 AND 6000, 'paused', 'orders'), " + key + ", " + key +
 		", CASE WHEN i <= 3000 THEN 4e15 WHEN i <= 6000 THEN 1 ELSE 2 END, '', '{}' FROM " + numbers(6001)
 	execute(t, db, `ALTER TABLE inbox_stored STATS_AUTO_RECALC = 0`, `ALTER TABLE outbox_messages STATS_AUTO_RECALC = 0`,
 		`ANALYZE TABLE inbox_stored, outbox_messages`,
 		`INSERT INTO outbox_messages (`+columns+`) SELECT `+values,
 		`INSERT INTO inbox_stored (consumer, `+columns+`) SELECT 'billing', `+values)
+
 	return reader{db}
 }
 
@@ -187,16 +201,19 @@ func TestB8_BatchOfDuplicatesReadsLittle(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	work := uow.New(uow.SQL(db), dialect.MySQL)
 	store := inboxstore.New(work)
+
 	keys := make([]inbox.Key, 500)
 	for i := range keys {
 		keys[i] = inbox.Key{Consumer: "billing", MessageID: fmt.Sprint(i)}
 	}
+
 	begin := func() error {
 		return work.Do(t.Context(), func(ctx context.Context) error {
 			_, err := store.TryBeginBatch(ctx, keys)
 			return err
 		})
 	}
+
 	require.NoError(t, begin())
 	reader{db}.atMost(t, 2800, "a batch of duplicates", begin)
 }

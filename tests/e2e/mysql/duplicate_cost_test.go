@@ -17,6 +17,7 @@ import (
 func TestA1_DuplicateWithoutAKeyNeedsNoTemporaryTable(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 	work := uow.New(uow.SQL(db), dialect.MySQL)
 	store := inboxstore.New(work)
 	key := inbox.Key{Consumer: "billing", MessageID: "m", Tenant: "acme"}
@@ -27,10 +28,12 @@ func TestA1_DuplicateWithoutAKeyNeedsNoTemporaryTable(t *testing.T) {
 			return err
 		}))
 	}
+
 	created := func() (n int) {
 		require.NoError(t, db.QueryRow(`SHOW SESSION STATUS LIKE 'Created_tmp_tables'`).Scan(new(string), &n))
 		return n
 	}
+
 	begin(inbox.Fresh)
 
 	// SHOW STATUS may create a temporary table itself

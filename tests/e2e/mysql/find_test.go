@@ -26,6 +26,7 @@ func longest(end string) string {
 func TestB8_LongestNames(t *testing.T) {
 	_, work, in := openInbox(t, "")
 	out := outboxstore.New(work)
+
 	id := longest("1")
 	key := longest("k")
 	tenant := longest("t")
@@ -36,19 +37,23 @@ func TestB8_LongestNames(t *testing.T) {
 		_, err := out.AppendOwn(t.Context(), outboxstore.Envelope{Topic: longest(end), Message: message.NewMessage(id, []byte("x"))})
 		require.NoError(t, err)
 	}
+
 	for _, l := range []inbox.Lookup{{MessageID: id}, {Tenant: tenant, IdempotencyKey: key}} {
 		found, err := in.Find(t.Context(), l)
 		require.NoError(t, err)
 		require.Len(t, found, 2)
+
 		for i, end := range []string{"1", "2"} {
 			require.Equal(t, []string{longest(end), longest(end), longest(end), id, tenant, key},
 				[]string{found[i].Consumer, found[i].Topic, found[i].LastError, found[i].MessageID, found[i].Tenant, found[i].IdempotencyKey})
 		}
 	}
+
 	found, err := out.Find(t.Context(), inbox.Lookup{MessageID: id})
 	require.NoError(t, err)
 	require.Len(t, found, 2)
 	require.Equal(t, []string{longest("1"), longest("2")}, []string{found[0].Topic, found[1].Topic})
+
 	found, err = out.Find(t.Context(), inbox.Lookup{MessageID: longest("2")})
 	require.NoError(t, err)
 	require.Empty(t, found)
@@ -60,10 +65,12 @@ func TestB8_KeyThatNoMessageHolds(t *testing.T) {
 	for _, id := range []string{"first", "second", "third"} {
 		require.NoError(t, in.Bury(t.Context(), died(id, "key of "+id)))
 	}
+
 	waits := failed("mailing", "waits", "x")
 	waits.Key.IdempotencyKey = "key of waits"
 	_, _, err := in.Postpone(t.Context(), waits, hour)
 	require.NoError(t, err)
+
 	find := func(latest int) (ids []string) {
 		for _, id := range []string{"first", "second", "third", "waits"} {
 			found, err := in.Find(t.Context(), inbox.Lookup{IdempotencyKey: "key of " + id, Latest: latest})
@@ -74,10 +81,12 @@ func TestB8_KeyThatNoMessageHolds(t *testing.T) {
 		}
 		return ids
 	}
+
 	require.Equal(t, []string{"first", "second", "third", "waits"}, find(1))
 
 	require.NoError(t, migrate.BackTo(t.Context(), db, dialect.MySQL, 4))
 	in = inboxstore.New(work)
+
 	for latest, known := range map[int][]string{0: {"first", "second", "third", "waits"}, 2: {"second", "third", "waits"}, 1: {"third", "waits"}} {
 		require.Equal(t, known, find(latest), "the latest %d", latest)
 	}
@@ -91,6 +100,7 @@ func TestB8_MessageBehindManyTopics(t *testing.T) {
 		`INSERT INTO outbox_messages_ids SELECT CONCAT('i', topic, 0x00, message_id), seq FROM outbox_messages`)
 	_, err := out.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "zebras", Message: message.NewMessage("m", nil), IdempotencyKey: "k"})
 	require.NoError(t, err)
+
 	for _, l := range []inbox.Lookup{{MessageID: "m"}, {IdempotencyKey: "k"}, {MessageID: "2999"}} {
 		found, err := out.Find(t.Context(), l)
 		require.NoError(t, err)
@@ -105,6 +115,7 @@ func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 	for i := range 256 {
 		every = append(every, byte(i))
 	}
+
 	for name, set := range map[string]string{"": "", "other quotes": "?sql_mode=%27ANSI,TRADITIONAL,NO_BACKSLASH_ESCAPES%27", "found rows": "?clientFoundRows=true"} {
 		t.Run(name, func(t *testing.T) {
 			_, work, in := openInbox(t, set)
@@ -115,12 +126,15 @@ func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 			require.NoError(t, in.Bury(t.Context(), dead))
 			rows, err := in.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
+
 			changed, err := in.EditDead(t.Context(), rows[0].Seq, edit)
 			require.NoError(t, err)
 			require.Equal(t, 1, changed.Changed)
+
 			found, err := in.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 			require.NoError(t, err)
 			require.Len(t, found, 2)
+
 			for _, f := range found {
 				if f.State == inbox.StateEdited {
 					was, err := in.ReadEdited(t.Context(), f.Seq)
@@ -128,6 +142,7 @@ func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 					require.Equal(t, every, []byte(was.Envelope.Message.Payload))
 				}
 			}
+
 			queue := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql", Scope: "billing"})
 			claimed, err := queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
 			require.NoError(t, err)
@@ -141,16 +156,19 @@ func TestB10_EditedMessageOfAnyBytes(t *testing.T) {
 				claimed, err = out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
 				require.NoError(t, err)
 				require.Len(t, claimed, 1)
+
 				_, err = out.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: "no exchange", Allowed: 1}})
 				require.NoError(t, err)
 				changed, err := out.Edit(t.Context(), claimed[0].Lease.Seq, edit)
 				require.NoError(t, err)
 				require.Equal(t, 1, changed.Changed)
+
 				claimed, err = out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
 				require.NoError(t, err)
 				require.Len(t, claimed, 1)
 				require.Equal(t, edit.Payload, []byte(claimed[0].Envelope.Message.Payload))
 			}
+
 			found, err = out.Find(t.Context(), inbox.Lookup{MessageID: "m"})
 			require.NoError(t, err)
 			require.Len(t, found, 4)

@@ -28,10 +28,12 @@ func TestC5_D6_ProducerInAnotherLanguage(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	tx, err := db.Begin()
 	require.NoError(t, err)
+
 	for statement := range strings.SplitSeq(strings.TrimSpace(block[1]), ";\n") {
 		_, err := tx.Exec(statement)
 		require.NoError(t, err, statement)
 	}
+
 	require.NoError(t, tx.Commit())
 
 	store := outboxstore.New(uow.New(uow.SQL(db), dialect.MySQL))
@@ -39,9 +41,11 @@ func TestC5_D6_ProducerInAnotherLanguage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.AlreadyEnqueued, results[0].Outcome)
 	require.False(t, results[0].Conflict)
+
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Minute})
 	require.NoError(t, err)
 	require.Len(t, claimed, 1)
+
 	require.NoError(t, claimed[0].Fault)
 	require.JSONEq(t, `{"order":1}`, string(claimed[0].Envelope.Message.Payload))
 }

@@ -43,6 +43,7 @@ func handled(db *sql.DB, handle func(tx *sql.Tx, msg *message.Message) error) fu
 		}
 		return nil, handle(tx, msg)
 	}))
+
 	return func(id string) error {
 		_, err := handler(message.NewMessage(id, nil))
 		return err
@@ -55,6 +56,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	execute(t, db, `CREATE TABLE report (n INT)`, `CREATE TABLE charges (n INT)`)
+
 	empty := `TRUNCATE TABLE report`
 	deliver := handled(db, func(tx *sql.Tx, _ *message.Message) error {
 		if _, err := tx.Exec(`INSERT INTO charges VALUES (1)`); err != nil {
@@ -63,8 +65,10 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 		_, err := tx.Exec(empty)
 		return err
 	})
+
 	require.ErrorContains(t, deliver("m"), "TRUNCATE would implicitly commit the unit of work")
 	require.Zero(t, count(t, db, `SELECT COUNT(*) FROM charges`))
+
 	empty = `DELETE FROM report`
 	require.NoError(t, deliver("m"))
 	require.NoError(t, deliver("m"))
@@ -79,6 +83,7 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 		}
 		return assert.AnError
 	}), assert.AnError)
+
 	require.Zero(t, count(t, db, `SELECT COUNT(*) FROM made`))
 
 	require.ErrorIs(t, uow.New(uow.SQL(db), dialect.MySQL).Do(t.Context(), func(ctx context.Context) error {
@@ -90,11 +95,13 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 		require.NoError(t, err)
 		return assert.AnError
 	}), assert.AnError)
+
 	require.Zero(t, count(t, db, `SELECT COUNT(*) FROM made`))
 
 	prepared, err := db.Prepare(`TRUNCATE TABLE report`)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, prepared.Close()) }()
+
 	require.ErrorContains(t, handled(db, func(tx *sql.Tx, _ *message.Message) error {
 		own := tx.Stmt(prepared)
 		defer func() { _ = own.Close() }()
@@ -104,12 +111,14 @@ func TestA5_HandlerThatEmptiesATable(t *testing.T) {
 
 	owned, err := db.Begin()
 	require.NoError(t, err)
+
 	require.ErrorContains(t, uow.New(uow.SQL(db), dialect.MySQL).Join(t.Context(), owned, func(ctx context.Context) error {
 		tx, err := uow.Tx[*sql.Tx](ctx)
 		require.NoError(t, err)
 		_, err = tx.Exec(`TRUNCATE TABLE report`)
 		return err
 	}), "TRUNCATE would implicitly commit")
+
 	require.NoError(t, owned.Rollback())
 
 	tx, err := db.Begin() // DDL is allowed outside a unit of work, as migration tools require
@@ -125,31 +134,38 @@ func TestA5_DeadlockWhereRowsAreClosed(t *testing.T) {
 	db := openOne(t, dsn)
 	other := openOne(t, dsn)
 	execute(t, other, `CREATE TABLE written (n INT)`, `CREATE TABLE locked (id INT PRIMARY KEY, pad MEDIUMTEXT)`)
+
 	for id := range 60 {
 		_, err := other.Exec(`INSERT INTO locked VALUES (?, ?)`, id, strings.Repeat("x", 200_000)) // larger than the socket buffers in total
 		require.NoError(t, err)
 	}
+
 	err := uow.New(uow.SQL(db), dialect.MySQL).Do(t.Context(), func(ctx context.Context) error {
 		mine, err := uow.Tx[*sql.Tx](ctx)
 		require.NoError(t, err)
 		_, err = mine.Exec(`INSERT INTO written VALUES (1)`)
 		require.NoError(t, err)
+
 		theirs, err := other.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
 		_, err = theirs.Exec(`UPDATE locked SET pad = 'theirs' WHERE id >= 50`)
 		require.NoError(t, err)
+
 		done := make(chan error, 1)
 		func() {
 			rows, err := mine.Query(`SELECT id, pad FROM locked FOR UPDATE`)
 			require.NoError(t, err)
 			defer func() { _ = rows.Close() }()
+
 			require.True(t, rows.Next())
 			require.NoError(t, rows.Err())
+
 			go func() { // only the row that was read is certain to be locked already
 				_, err := theirs.Exec(`UPDATE locked SET pad = 'theirs' WHERE id = 0`)
 				done <- err
 			}()
 		}()
+
 		require.NoError(t, <-done)
 		require.NoError(t, theirs.Rollback())
 		_, _ = mine.Exec(`INSERT INTO written VALUES (2)`)
@@ -164,6 +180,7 @@ func TestA19_HandlerThatWritesWhileItReads(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	execute(t, db, `CREATE TABLE orders (id INT)`, `INSERT INTO orders VALUES (1), (2), (3)`)
+
 	runs := 0
 	deliver := handled(db, func(tx *sql.Tx, _ *message.Message) error {
 		runs++
@@ -172,13 +189,16 @@ func TestA19_HandlerThatWritesWhileItReads(t *testing.T) {
 			return err
 		}
 		defer func() { _ = rows.Close() }()
+
 		for rows.Next() {
 			if _, err := tx.Exec(`UPDATE orders SET id = id + 10`); err != nil {
 				return err
 			}
 		}
+
 		return rows.Err()
 	})
+
 	require.ErrorContains(t, deliver("m"), "the rows of another query are open")
 	require.Equal(t, 1, runs)
 }
@@ -192,8 +212,10 @@ func TestA7_HandlerWaitsForARow(t *testing.T) {
 	execute(t, other, `CREATE TABLE stock (n INT)`, `INSERT INTO stock VALUES (5)`)
 	holder, err := other.Begin()
 	require.NoError(t, err)
+
 	_, err = holder.Exec(`UPDATE stock SET n = n`)
 	require.NoError(t, err)
+
 	runs := 0
 	require.NoError(t, handled(db, func(tx *sql.Tx, _ *message.Message) error {
 		runs++
@@ -203,6 +225,7 @@ func TestA7_HandlerWaitsForARow(t *testing.T) {
 		_, err := tx.Exec(`UPDATE stock SET n = n - 1`)
 		return err
 	})("m"))
+
 	require.Equal(t, 2, runs)
 	require.Equal(t, 4, count(t, other, `SELECT n FROM stock`))
 }
@@ -217,10 +240,12 @@ func TestD4_D6_CharacterSets(t *testing.T) {
 		t.Run(parameters, func(t *testing.T) {
 			db := openOne(t, servicetest.MySQLDSN(t)+parameters)
 			require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 			if garbled {
 				require.ErrorContains(t, check(t, db, dialect.MySQL), "the connection character set is latin1")
 				return
 			}
+
 			require.NoError(t, check(t, db, dialect.MySQL))
 			work := uow.New(uow.SQL(db), dialect.MySQL)
 			const text = "Zoë 😀"
@@ -229,9 +254,11 @@ func TestD4_D6_CharacterSets(t *testing.T) {
 			out := outboxstore.New(work)
 			_, err := out.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "orders", Message: msg}, outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("2", nil)})
 			require.NoError(t, err)
+
 			claimed, err := out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Minute})
 			require.NoError(t, err)
 			require.Len(t, claimed, 1)
+
 			found := claimed[0].Envelope.Message
 			require.Equal(t, []string{text, text, text}, []string{found.UUID, found.Metadata.Get("name"), string(found.Payload)})
 			require.NoError(t, inboxstore.New(work).Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: text, Topic: "orders", Metadata: map[string]string{"name": text}, Error: "no"}))
@@ -247,8 +274,10 @@ func TestB4_GreatMessageIsKept(t *testing.T) {
 	size := count(t, db, `SELECT @@max_allowed_packet`) - 1<<16
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.MySQL))
 	dead := inbox.Dead{Consumer: "billing", MessageID: "m", Topic: "orders", Payload: []byte(strings.Repeat("\\", size)), Error: "no"}
+
 	require.NoError(t, store.Bury(t.Context(), dead))
 	require.Equal(t, size, count(t, db, `SELECT LENGTH(payload) FROM inbox_stored`))
+
 	dead.MessageID = "greater"
 	dead.Payload = make([]byte, 3*size)
 	err := store.Bury(t.Context(), dead)

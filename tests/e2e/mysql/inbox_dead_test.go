@@ -99,18 +99,22 @@ func TestInboxA6_OthersDoNotWaitForADeadMessageThatComesAgain(t *testing.T) {
 				_, err := store.AcceptOwn(t.Context(), accepted(id))
 				require.NoError(t, err)
 			}
+
 			require.NoError(t, store.Bury(t.Context(), died("m5", "")))
+
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				again := accepted("m5")
 				again.OrderingKey = ordering
 				_, err := store.Accept(ctx, again)
 				require.NoError(t, err)
+
 				for _, id := range []string{"m0", "m2", "m4", "m45", "m51", "m6", "m8", "x"} {
 					_, err := store.AcceptOwn(t.Context(), accepted(id))
 					require.NoError(t, err, id)
 					_, _, err = store.Postpone(t.Context(), failed("billing", "failed-"+id, "x"), hour)
 					require.NoError(t, err, id)
 				}
+
 				return nil
 			}))
 		})
@@ -124,9 +128,11 @@ func TestInboxB6_CopiesOfOneMessageAtOnce(t *testing.T) {
 	first.OrderingKey = "account-1"
 	_, _, err := store.Postpone(t.Context(), first, hour)
 	require.NoError(t, err)
+
 	for i := range 20 {
 		second := failed("billing", string(rune('a'+i)), "x")
 		second.OrderingKey = "account-1"
+
 		atOnce(t, 6, func(n int) error {
 			if n%2 == 0 {
 				_, _, err := store.Postpone(t.Context(), second, hour)
@@ -136,5 +142,6 @@ func TestInboxB6_CopiesOfOneMessageAtOnce(t *testing.T) {
 			return err
 		})
 	}
+
 	require.Equal(t, 21, count(t, db, `SELECT COUNT(*) FROM inbox_stored`))
 }

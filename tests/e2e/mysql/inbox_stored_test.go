@@ -19,6 +19,7 @@ import (
 // atOnce runs n operations concurrently, starting them together.
 func atOnce(t *testing.T, n int, operation func(n int) error) {
 	t.Helper()
+
 	start := make(chan struct{})
 	var running sync.WaitGroup
 	for i := range n {
@@ -27,6 +28,7 @@ func atOnce(t *testing.T, n int, operation func(n int) error) {
 			assert.NoError(t, operation(i))
 		})
 	}
+
 	close(start)
 	running.Wait()
 }
@@ -69,6 +71,7 @@ func TestInboxA15_TakeOverByTwo(t *testing.T) {
 			const messages = 50
 			execute(t, db, `INSERT INTO inbox_messages (consumer, message_id, idempotency_key, state, receipt, lease_until) SELECT 'billing', CONCAT('m', i), CONCAT('k', i), 'l', 'r', 1 FROM `+numbers(messages),
 				`INSERT INTO inbox_messages (consumer, message_id, state, owner) SELECT 'billing', CONCAT(0x00, 0x00, 'k', i), 'k', CONCAT('m', i) FROM `+numbers(messages))
+
 			for n := range messages {
 				var taken atomic.Int32
 				atOnce(t, 2, func(delivery int) error {
@@ -80,6 +83,7 @@ func TestInboxA15_TakeOverByTwo(t *testing.T) {
 						return err
 					}, uow.Retry(10))
 				})
+
 				require.EqualValues(t, 1, taken.Load())
 			}
 		})
@@ -105,6 +109,7 @@ func TestInboxA6_PairsTakeTheRowsInOneOrder(t *testing.T) {
 			return err
 		},
 	}
+
 	for n := range 600 {
 		atOnce(t, 2, func(i int) error {
 			return work.Do(t.Context(), func(ctx context.Context) error { return ways[(n+i)%3](ctx, n) })

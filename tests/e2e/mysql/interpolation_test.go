@@ -39,6 +39,7 @@ func TestApplicationArguments(t *testing.T) {
 
 	cfg, err := mysql.ParseDSN(dsn + "?interpolateParams=true&innodb_lock_wait_timeout=5")
 	require.NoError(t, err)
+
 	connector, err := mysql.NewConnector(cfg)
 	require.NoError(t, err)
 	wrapped := sql.OpenDB(mysqluow.Connector(connector))
@@ -63,6 +64,7 @@ func TestApplicationArguments(t *testing.T) {
 			}
 			require.Equal(t, c.prepared, prepares(t, c.db, query("a")))
 			require.Equal(t, c.prepared, prepares(t, c.db, query([]byte("a"))))
+
 			if c.prepared == 0 {
 				requireBinary(t, c.db)
 			}
@@ -77,15 +79,18 @@ func TestApplicationArguments(t *testing.T) {
 				require.NoError(t, err)
 				require.Empty(t, warnings)
 			}))
+
 			if !c.json {
 				return
 			}
+
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				tx, err := uow.Tx[*sql.Tx](ctx)
 				require.NoError(t, err)
 				_, err = tx.ExecContext(ctx, `INSERT INTO orders VALUES (?, ?, 'a;b');`, []byte(`{"by": "`+name+`"}`), []byte{0xff, 0, '\''})
 				return err
 			}))
+
 			var raw []byte
 			require.NoError(t, c.db.QueryRow(`SELECT raw FROM orders WHERE JSON_CONTAINS(body, ?)`, []byte(`{"by": "`+name+`"}`)).Scan(&raw))
 			require.Equal(t, []byte{0xff, 0, '\''}, raw)
@@ -96,6 +101,7 @@ func TestApplicationArguments(t *testing.T) {
 	_, err = openOne(t, dsn+"?multiStatements=true").Exec(`INSERT INTO orders VALUES (?, ?, 'multi'); DO 1`, document, document)
 	require.NoError(t, err)
 	var raw []byte
+
 	require.NoError(t, admin.QueryRow(`SELECT raw FROM orders WHERE note = 'multi'`).Scan(&raw))
 	require.Equal(t, document, raw)
 }
@@ -103,6 +109,7 @@ func TestApplicationArguments(t *testing.T) {
 // requireBinary checks that bytes other than JSON stay binary, even next to a JSON argument.
 func requireBinary(t *testing.T, db *sql.DB) {
 	t.Helper()
+
 	for _, arg := range [][]byte{{0xff, 0xfe}, {'"', 0xff, '"'}, []byte("é"), {}} {
 		var got []byte
 		var equal bool

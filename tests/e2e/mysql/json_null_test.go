@@ -40,12 +40,14 @@ func TestA14_ServerThatReadsJSONNullAsTextIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	connector, err := mysql.NewConnector(cfg)
 	require.NoError(t, err)
+
 	check := func(c driver.Connector) error {
 		db := sql.OpenDB(c)
 		defer func() { require.NoError(t, db.Close()) }()
 		work := uow.New(uow.SQL(db), dialect.MySQL).WithIsolation(sql.LevelReadCommitted)
 		return work.CheckSchema(t.Context(), "SELECT 1", "SELECT 1 FROM DUAL WHERE false")
 	}
+
 	require.NoError(t, check(connector))
 	require.ErrorContains(t, check(nullAsText{connector}), "upgrade to MySQL 8.0.21")
 }

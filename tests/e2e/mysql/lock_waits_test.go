@@ -47,16 +47,19 @@ func logLockWaits(t *testing.T, db *sql.DB) *lockWaitLog {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+
 		for {
 			select {
 			case <-t.Context().Done():
 				return
 			case <-time.After(300 * time.Millisecond): // the server refreshes innodb_trx only after 100 ms without a read
 			}
+
 			var waits []string
 			if err := sqlx.NewDb(db, "mysql").Select(&waits, lockWaits); err != nil {
 				waits = append(waits, "read lock waits: "+err.Error())
 			}
+
 			seen.add(waits)
 		}
 	}()
@@ -69,5 +72,6 @@ func logLockWaits(t *testing.T, db *sql.DB) *lockWaitLog {
 			}
 		}
 	})
+
 	return seen
 }

@@ -78,17 +78,21 @@ func (w way) connect(t testing.TB, dsn, bound string, setUp func(testing.TB, *sq
 	db, err := mysqluow.Open(dsn + "?innodb_lock_wait_timeout=" + bound + w.set)
 	require.NoError(t, err)
 	db.SetMaxIdleConns(20) // the default closes most connections after each transaction
+
 	if w.features.SingleConnection {
 		db.SetMaxOpenConns(1)
 	}
+
 	t.Cleanup(func() {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
+
 	setUp(t, db)
 	if w.sqlx {
 		return uow.New(uow.SQLX(sqlx.NewDb(db, "mysql")), w.dialect)
 	}
+
 	return uow.New(uow.SQL(db), w.dialect)
 }
 
@@ -138,10 +142,12 @@ func TestInbox(t *testing.T) {
 					return work, inboxstore.New(work)
 				}
 			}
+
 			h := storetest.InboxHarness{Features: w.features, New: on(long)}
 			if !w.features.SingleConnection {
 				h.Impatient = on(short)
 			}
+
 			storetest.Inbox(t, h)
 		})
 	}
@@ -164,6 +170,7 @@ func TestOutbox(t *testing.T) {
 		if w.features.SingleConnection {
 			continue // claims, status updates and admin operations use separate transactions
 		}
+
 		t.Run(w.name, func(t *testing.T) {
 			open := w.suite(t)
 			on := func(bound string) func(t testing.TB) (store, second storetest.OutboxStore) {
@@ -182,6 +189,7 @@ func TestStored(t *testing.T) {
 		if w.features.SingleConnection {
 			continue
 		}
+
 		t.Run(w.name, func(t *testing.T) {
 			open := w.suite(t)
 			on := func(bound string) func(t testing.TB) (store, second storetest.StoredStore) {
@@ -200,6 +208,7 @@ func TestFind(t *testing.T) {
 		if w.features.SingleConnection {
 			continue
 		}
+
 		t.Run(w.name, func(t *testing.T) {
 			open := w.suite(t)
 			storetest.Find(t, storetest.FindHarness{New: func(t testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {

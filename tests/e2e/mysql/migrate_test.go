@@ -66,19 +66,24 @@ func TestD3_UpTwiceAndDown(t *testing.T) {
 		d := dialect.MySQL.WithNames(names)
 		db := openOne(t, dsn)
 		require.ErrorContains(t, check(t, db, d), "run the migrations")
+
 		for range 2 {
 			require.NoError(t, migrate.Up(t.Context(), db, d))
 			require.NoError(t, check(t, db, d))
 		}
+
 		version, err := migrate.Version(t.Context(), db, d)
 		require.NoError(t, err)
 		require.EqualValues(t, 9, version)
 		require.True(t, indexed(t, db, d))
+
 		require.NoError(t, migrate.BackTo(t.Context(), db, d, 1))
 		require.False(t, indexed(t, db, d))
+
 		for range 2 {
 			require.NoError(t, migrate.Down(t.Context(), db, d))
 		}
+
 		require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()`), "nothing but goose's own is left")
 		_, err = db.Exec("DROP TABLE " + d.Rewrite("inbox_schema_history"))
 		require.NoError(t, err)
@@ -91,6 +96,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 	db := openOne(t, dsn)
 	var schema string
 	require.NoError(t, db.QueryRow(`SELECT DATABASE()`).Scan(&schema))
+
 	var all sync.WaitGroup
 	for range 4 {
 		here := openOne(t, dsn)
@@ -100,6 +106,7 @@ func TestD3_ManyAtOnce(t *testing.T) {
 			assert.NoError(t, migrate.Up(t.Context(), there, dialect.MySQL.WithNames(dialect.Names{Schema: schema})))
 		})
 	}
+
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
 	require.Equal(t, 10, count(t, db, `SELECT COUNT(*) FROM inbox_schema_history`))
@@ -110,6 +117,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	interrupted, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
+
 	var all sync.WaitGroup
 	for i := range 8 {
 		db := openOne(t, dsn)
@@ -121,10 +129,12 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 			}
 		})
 	}
+
 	db := openOne(t, dsn)
 	for count(t, db, `SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()`) == 0 {
 		runtime.Gosched()
 	}
+
 	interrupt()
 	all.Wait()
 	require.NoError(t, check(t, db, dialect.MySQL))
@@ -135,6 +145,7 @@ func TestD3_SomeOfManyAreInterrupted(t *testing.T) {
 func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 	for _, interruption := range [][]string{
 		{`DELETE FROM inbox_schema_history WHERE version_id >= 3`, `DROP TABLE outbox_messages_marks`},
 		{`DELETE FROM inbox_schema_history WHERE version_id >= 1`, `DROP TABLE outbox_messages`},
@@ -144,6 +155,7 @@ func TestD3_InterruptedMigrationIsRepeated(t *testing.T) {
 			_, err := db.Exec(statement)
 			require.NoError(t, err)
 		}
+
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 		require.NoError(t, check(t, db, dialect.MySQL))
 		require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_schema`))
@@ -157,8 +169,10 @@ func TestD3_WaitingOutlastsTheReadTimeout(t *testing.T) {
 	other := openOne(t, dsn)
 	_, err := other.Exec(`DO GET_LOCK(SHA2(CONCAT('watermill-inbox ', DATABASE(), ' ', 'inbox_schema'), 224), 0)`)
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
+
 	db := openOne(t, dsn+"?readTimeout=900ms")
 	require.ErrorIs(t, migrate.Up(ctx, db, dialect.MySQL), context.DeadlineExceeded)
 	require.Zero(t, count(t, other, `SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()`))
@@ -170,17 +184,21 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	owner := openOne(t, dsn)
 	cfg, err := mysql.ParseDSN(dsn)
 	require.NoError(t, err)
+
 	nameless := cfg.Clone()
 	nameless.DBName = ""
+
 	user := "`" + cfg.DBName + "`@`%`"
 	for _, statement := range []string{"CREATE USER " + user, "GRANT SELECT, INSERT, UPDATE, DELETE ON `" + cfg.DBName + "`.* TO " + user} {
 		_, err := owner.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	defer func() {
 		_, err := owner.Exec("DROP USER " + user)
 		require.NoError(t, err)
 	}()
+
 	cfg.User = cfg.DBName
 	cfg.Passwd = ""
 	restricted := openOne(t, cfg.FormatDSN())
@@ -188,10 +206,12 @@ func TestD3_RefusalsNameTheRemedy(t *testing.T) {
 	require.ErrorContains(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
 	require.ErrorContains(t, migrate.Up(t.Context(), openOne(t, nameless.FormatDSN()), dialect.MySQL), "after the slash in the connection string")
 	require.ErrorContains(t, migrate.Up(t.Context(), owner, dialect.MySQL.WithNames(dialect.Names{Schema: "nowhere"})), "create the database first")
+
 	require.NoError(t, migrate.Up(t.Context(), owner, dialect.MySQL))
 	require.NoError(t, migrate.BackTo(t.Context(), owner, dialect.MySQL, 1))
 	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL), "the tables of migration 3 are optional")
 	require.Equal(t, 2, count(t, owner, `SELECT MAX(version_id) FROM inbox_schema_history`))
+
 	require.NoError(t, migrate.Up(t.Context(), restricted, dialect.MySQL))
 	require.ErrorContains(t, migrate.Down(t.Context(), restricted, dialect.MySQL), "migrate as a user with the required privileges")
 }
@@ -212,8 +232,10 @@ func TestD3_OtherDatabase(t *testing.T) {
 	require.NoError(t, db.QueryRow(`SELECT DATABASE()`).Scan(&schema))
 	elsewhere := openOne(t, servicetest.MySQLDSN(t))
 	d := dialect.MySQL.WithNames(dialect.Names{Schema: schema})
+
 	require.NoError(t, migrate.Up(t.Context(), elsewhere, d))
 	require.True(t, indexed(t, elsewhere, d))
+
 	require.NoError(t, check(t, elsewhere, d))
 	require.NoError(t, check(t, db, dialect.MySQL))
 	require.Zero(t, count(t, elsewhere, `SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = DATABASE()`))

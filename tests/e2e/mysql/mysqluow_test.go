@@ -46,6 +46,7 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	own := openOne(t, dsn)
 	require.NoError(t, migrate.Up(t.Context(), own, dialect.MySQL))
+
 	checks := func(work *uow.UnitOfWork) (names []string) {
 		warnings, err := work.Warnings(t.Context())
 		require.NoError(t, err)
@@ -55,22 +56,27 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 		slices.Sort(names)
 		return names
 	}
+
 	require.Empty(t, checks(uow.New(uow.SQL(own), dialect.MySQL)))
 
 	plain := unguarded(t, dsn, "")
 	require.ErrorContains(t, check(t, plain, dialect.MySQL), "REPEATABLE-READ, but the library requires READ COMMITTED on MySQL and MariaDB; open the pool with mysqluow.Open")
 	require.ErrorContains(t, check(t, plain, dialect.MySQL), "lowers the lock timeout")
+
 	work := uow.New(uow.SQL(plain), dialect.MySQL)
 	require.Equal(t, []string{"deadlocks", "lock wait", "prepared statements"}, checks(work))
+
 	variable := "transaction_isolation"
 	if count(t, own, `SELECT VERSION() LIKE '%MariaDB%'`) == 1 {
 		variable = "tx_isolation" // the only name before MariaDB 11.1
 	}
+
 	require.NoError(t, check(t, unguarded(t, dsn, "?"+variable+"='READ-COMMITTED'"), dialect.MySQL))
 
 	at := func(level sql.IsolationLevel) error {
 		return work.WithIsolation(level).CheckSchema(t.Context(), `SELECT MAX(version) FROM inbox_schema`, `SELECT 1 FROM DUAL WHERE false`)
 	}
+
 	require.NoError(t, at(sql.LevelReadCommitted))
 	require.ErrorContains(t, at(sql.LevelSerializable), "Serializable")
 }
@@ -79,23 +85,28 @@ func TestD4_PoolsOfTheUsersOwn(t *testing.T) {
 // transaction is then rolled back.
 func deadlock(t *testing.T, ctx context.Context, work *uow.UnitOfWork, other *sql.DB) error {
 	t.Helper()
+
 	mine, err := uow.Tx[*sql.Tx](ctx)
 	require.NoError(t, err)
 	theirs, err := other.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
+
 	_, err = mine.Exec(`UPDATE locked SET n = n + 1 WHERE id = 1`)
 	require.NoError(t, err)
 	_, err = theirs.Exec(`UPDATE locked FORCE INDEX (PRIMARY) SET n = n + 1 WHERE id >= 2`) // more rows, because the server rolls back the smaller transaction
 	require.NoError(t, err)
+
 	done := make(chan error, 1)
 	go func() {
 		_, err := theirs.Exec(`UPDATE locked SET n = n + 1 WHERE id = 1`)
 		done <- err
 	}()
+
 	_, err = mine.Exec(`UPDATE locked SET n = n + 1 WHERE id = 2`)
 	require.NoError(t, <-done)
 	require.NoError(t, theirs.Rollback())
 	require.Equal(t, dialect.Retryable, work.Class(err), "%v", err)
+
 	return err
 }
 
@@ -119,12 +130,14 @@ func TestA5_HandlerThatSwallowsADeadlock(t *testing.T) {
 				_, err := other.Exec(statement)
 				require.NoError(t, err)
 			}
+
 			work := uow.New(uow.SQL(c.db), dialect.MySQL)
 			write := func(ctx context.Context, how func(tx *sql.Tx) error) error {
 				tx, err := uow.Tx[*sql.Tx](ctx)
 				require.NoError(t, err)
 				return how(tx)
 			}
+
 			errOther := assert.AnError
 			err := work.Do(t.Context(), func(ctx context.Context) error {
 				_ = deadlock(t, ctx, work, other)
@@ -145,11 +158,13 @@ func TestA5_HandlerThatSwallowsADeadlock(t *testing.T) {
 func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db := openOne(t, dsn)
+
 	other := openOne(t, dsn)
 	for _, statement := range []string{`CREATE TABLE locked (id INT PRIMARY KEY, n INT)`, `INSERT INTO locked VALUES (1, 0), (2, 0), (3, 0), (4, 0)`} {
 		_, err := other.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	work := uow.New(uow.SQL(db), dialect.MySQL)
 	ways := map[string]func(ctx context.Context, tx *sql.Tx) error{
 		"exec": func(ctx context.Context, tx *sql.Tx) error {
@@ -170,6 +185,7 @@ func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 			return work.Do(ctx, func(context.Context) error { return nil })
 		},
 	}
+
 	for name, way := range ways {
 		t.Run(name, func(t *testing.T) {
 			err := work.Do(t.Context(), func(ctx context.Context) error {
@@ -181,12 +197,14 @@ func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 			})
 			require.ErrorIs(t, err, mysqluow.ErrRolledBack)
 			require.Equal(t, dialect.Retryable, work.Class(err), "the message is handled anew")
+
 			require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 				tx, err := uow.Tx[*sql.Tx](ctx)
 				require.NoError(t, err)
 				_, err = tx.ExecContext(ctx, `UPDATE locked SET n = 0`)
 				return err
 			}))
+
 			require.Zero(t, count(t, other, `SELECT COUNT(*) FROM locked WHERE n <> 0 OR id > 4`))
 		})
 	}
@@ -197,11 +215,13 @@ func TestA5_NothingGoesOnAfterADeadlock(t *testing.T) {
 func TestPreparedStatementsAndColumns(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	db := openOne(t, dsn)
+
 	other := openOne(t, dsn)
 	for _, statement := range []string{`CREATE TABLE locked (id INT PRIMARY KEY, n INT)`, `INSERT INTO locked VALUES (1, 0), (2, 0), (3, 0), (4, 0)`} {
 		_, err := other.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	work := uow.New(uow.SQL(db), dialect.MySQL)
 	require.ErrorIs(t, work.Do(t.Context(), func(ctx context.Context) error {
 		tx, err := uow.Tx[*sql.Tx](ctx)
@@ -209,13 +229,16 @@ func TestPreparedStatementsAndColumns(t *testing.T) {
 		insert, err := tx.Prepare(`INSERT INTO locked VALUES (?, 0)`)
 		require.NoError(t, err)
 		defer insert.Close()
+
 		_, err = insert.Exec(0)
 		require.NoError(t, err)
 		_ = deadlock(t, ctx, work, other)
 		_, err = insert.Exec(6)
 		require.ErrorIs(t, err, mysqluow.ErrRolledBack)
+
 		return nil
 	}), mysqluow.ErrRolledBack)
+
 	require.Equal(t, 4, count(t, other, `SELECT COUNT(*) FROM locked`))
 
 	conn, err := db.Conn(t.Context())
@@ -225,6 +248,7 @@ func TestPreparedStatementsAndColumns(t *testing.T) {
 	rows, err := db.Query(`SELECT id FROM locked WHERE id > ?`, 1)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	types, err := rows.ColumnTypes()
 	require.NoError(t, err)
 	require.Equal(t, "INT", types[0].DatabaseTypeName())
@@ -236,17 +260,21 @@ func TestPreparedStatementsAndColumns(t *testing.T) {
 func TestA19_ConnectionToAReplicaIsNotKept(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	work := uow.New(uow.SQL(db), dialect.MySQL)
+
 	for _, statement := range []string{`CREATE TABLE written (n INT)`, `SET SESSION TRANSACTION READ ONLY`} {
 		_, err := db.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	before := count(t, db, `SELECT CONNECTION_ID()`)
+
 	write := func(ctx context.Context) error {
 		tx, err := uow.Tx[*sql.Tx](ctx)
 		require.NoError(t, err)
 		_, err = tx.ExecContext(ctx, `INSERT INTO written VALUES (1)`)
 		return err
 	}
+
 	err := work.Do(t.Context(), write)
 	require.Equal(t, dialect.Infrastructure, work.Class(err), "%v", err)
 	require.NoError(t, work.Do(t.Context(), write))
@@ -260,11 +288,13 @@ func TestA27_LongLockTimeoutOnlyWarns(t *testing.T) {
 	log := testlog.New()
 	r, err := router.New(router.Config{Inbox: inboxstore.New(uow.New(uow.SQL(db), dialect.MySQL)), Strict: true}, log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "orders", router.Configure(fake.NewQueue(1, 1), router.SubscriberConfig{Ordered: router.Off}),
 		func(*message.Message) error { return nil })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
 	require.Eventually(t, func() bool { return len(ended) > 0 || r.Ready(t.Context()) == nil }, time.Minute, 10*time.Millisecond)
+
 	require.NoError(t, r.Close())
 	require.NoError(t, <-ended)
 	require.True(t, log.Has("error", "database_setting_disrupts_delivery", "innodb_lock_wait_timeout is 50"), log)

@@ -17,6 +17,7 @@ import (
 func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 	const rows, topicKey = 2000, "(topic orders)"
 	serial := rowformat.RetryQueue("serial")
 	keyed := rowformat.RetryQueue("keyed")
@@ -25,6 +26,7 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 			SELECT %d + i, '%s', %[3]s, %[3]s, 'orders', i, 'x', '{}', %s + IF(i = 1, 0, 86400000000) FROM %s`, i*rows, queue[0], queue[1], micros, numbers(rows)))
 		require.NoError(t, err)
 	}
+
 	_, err := db.Exec(`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error)
 		SELECT IF(i <= 5, 'billing', 'other'), i, 'orders', 1, '' FROM ` + numbers(rows))
 	require.NoError(t, err)
@@ -46,6 +48,7 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 	} {
 		queries, err := dialect.MySQL.Queries(s.file)
 		require.NoError(t, err)
+
 		reader{db}.atMost(t, 300, s.name, func() error {
 			return work.Do(t.Context(), func(ctx context.Context) error {
 				conn, err := work.StoreConn(ctx)

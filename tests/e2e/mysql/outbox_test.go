@@ -37,17 +37,20 @@ func TestC1_StagingLeavesLastInsertID(t *testing.T) {
 	db := openOne(t, servicetest.MySQLDSN(t))
 	work, out := outboxOf(t, db, dialect.MySQL)
 	execute(t, db, `CREATE TABLE shop (id BIGINT AUTO_INCREMENT PRIMARY KEY) AUTO_INCREMENT = 500`)
+
 	for _, batch := range [][]outboxstore.Envelope{{order("1")}, {order("2"), order("3")}} {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			tx, err := uow.Tx[*sql.Tx](ctx)
 			require.NoError(t, err)
 			_, err = tx.Exec(`INSERT INTO shop () VALUES ()`)
 			require.NoError(t, err)
+
 			_, err = out.Append(ctx, batch...)
 			require.NoError(t, err)
 			var last, newest int
 			require.NoError(t, tx.QueryRow(`SELECT LAST_INSERT_ID(), (SELECT MAX(id) FROM shop)`).Scan(&last, &newest))
 			require.Equal(t, newest, last)
+
 			return nil
 		}))
 	}
@@ -70,6 +73,7 @@ func TestC7_ClaimsAtTheSameTime(t *testing.T) {
 	db := openPool(t, servicetest.MySQLDSN(t), 8)
 	_, out := outboxOf(t, db, dialect.MySQL)
 	execute(t, db, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) SELECT i, 'orders', i, 'x', '{}', i FROM `+numbers(5000), `ANALYZE TABLE outbox_messages`)
+
 	for range 5 {
 		var claims sync.WaitGroup
 		var claimed atomic.Int32
@@ -80,6 +84,7 @@ func TestC7_ClaimsAtTheSameTime(t *testing.T) {
 				claimed.Add(int32(len(rows)))
 			})
 		}
+
 		claims.Wait()
 		require.EqualValues(t, 800, claimed.Load())
 	}
@@ -94,11 +99,13 @@ func TestC3_C7_CostOfABacklog(t *testing.T) {
 			_, out := outboxOf(t, db, dialect.MySQL)
 			execute(t, db, fmt.Sprintf(`INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, ordering_key, lane, due_at)
 				SELECT i, 'orders', i, 'x', '{}', i %% %d, i %% %d, i FROM %s`, keys, keys, numbers(backlog)), `ANALYZE TABLE outbox_messages`)
+
 			reader{db}.atMost(t, 100_000, "claim 200", func() error {
 				rows, err := out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 200, PerKey: 200, Lease: time.Minute})
 				require.Len(t, rows, 200)
 				return err
 			})
+
 			_, err := out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 5000, PerKey: 5000, Lease: time.Minute})
 			require.NoError(t, err, "the servers bound a recursion")
 		})
@@ -112,9 +119,11 @@ func TestC7_D6_OddRows(t *testing.T) {
 	_, out := outboxOf(t, db, dialect.MySQL)
 	execute(t, db, `INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, ordering_key, lane, due_at)
 		VALUES (1, 'orders', 'a', 'x', '{}', '', '', 0), (2, 'orders', 'b', 'x', '{}', NULL, NULL, -9223372036854775808)`)
+
 	stats, err := out.Stats(t.Context())
 	require.NoError(t, err)
 	require.EqualValues(t, 2, stats.Pending)
+
 	rows, err := out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 5, Lease: time.Minute})
 	require.NoError(t, err)
 	require.Len(t, rows, 2)

@@ -46,11 +46,13 @@ func TestA14_PartitioningKeepsDeduplicationOrFailsAtStartup(t *testing.T) {
 // iterations by default, and a partitioned table does not return the consumers in order.
 func TestB8_FindSearchesEveryConsumer(t *testing.T) {
 	t.Parallel()
+
 	db := openOne(t, servicetest.MySQLDSN(t))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	execute(t, db, `INSERT INTO inbox_messages (consumer, message_id) SELECT CONCAT('c', i), 'm' FROM `+numbers(1100),
 		`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata) SELECT i, CONCAT('d', i), '', i, '', '{}' FROM `+numbers(1100))
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.MySQL))
+
 	consumers, err := store.StoredConsumers(t.Context())
 	require.NoError(t, err)
 	require.Len(t, consumers, 1100)

@@ -36,6 +36,7 @@ func TestD3_MigrateBehindProxyThatRejectsShowVariables(t *testing.T) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 		return withoutShow{conn, &rejected}, err
 	})
+
 	db := openOne(t, strings.Replace(servicetest.MySQLDSN(t), "@tcp(", "@noshow(", 1))
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	require.NoError(t, migrate.Down(t.Context(), db, dialect.MySQL))

@@ -62,27 +62,34 @@ func testQuotedTopics(t *testing.T, out *outboxstore.Store) {
 	ctx := t.Context()
 	publisher := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	defer publisher.Close()
+
 	// forward returns the topics of the messages that remain pending.
 	forward := func(cfg outboxstore.ForwarderConfig) (topics []string) {
 		forwarder, err := outboxstore.NewForwarder(out, publisher, cfg)
 		require.NoError(t, err)
 		_, err = forwarder.RunOnce(ctx)
 		require.NoError(t, err)
+
 		pending, err := out.List(ctx, outboxstore.Filter{State: outboxstore.Pending})
 		require.NoError(t, err)
+
 		for _, row := range pending {
 			topics = append(topics, row.Envelope.Topic)
 		}
+
 		return topics
 	}
+
 	for _, name := range quotedNames {
 		for _, topic := range quotedNames {
 			_, err := out.AppendOwn(ctx, outboxstore.Envelope{Topic: topic, Message: message.NewMessage(name, nil)})
 			require.NoError(t, err)
 		}
+
 		_, err := out.Pause(ctx, inbox.Pause{Name: name, By: name})
 		require.NoError(t, err)
 		require.Equal(t, []string{name}, forward(outboxstore.ForwarderConfig{}))
+
 		_, err = out.Resume(ctx, name)
 		require.NoError(t, err)
 		require.Empty(t, forward(outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics(name)}))

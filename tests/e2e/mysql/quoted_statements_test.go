@@ -23,15 +23,18 @@ import (
 // arguments are names, so it passes quotes in each. TestD6_QuotedNamesSelectTheirMessages checks results.
 func TestD6_NoStatementParsesItsArguments(t *testing.T) {
 	t.Parallel()
+
 	db := openOne(t, servicetest.MySQLDSN(t)+"?sql_mode=NO_BACKSLASH_ESCAPES")
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	require.NoError(t, migrate.Throttle(t.Context(), db, dialect.MySQL))
 	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
+
 	for _, file := range files {
 		queries, err := dialect.MySQL.Queries(file)
 		require.NoError(t, err)
+
 		for name, query := range queries {
 			steps, err := dialect.MySQL.Steps(query)
 			require.NoError(t, err)
@@ -51,12 +54,14 @@ func runWithQuotes(t *testing.T, db *sql.DB, step dialect.Step) error {
 	tx, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tx.Rollback()) }()
+
 	fixed := fixedArguments(step)
 	for n, quoted := range slices.Compact(slices.Sorted(slices.Values(step.Args))) {
 		others := []any{1, 0, ""}
 		if n == 0 {
 			others = append(others, quotedArgument)
 		}
+
 		for _, other := range others {
 			args := make([]any, len(step.Args))
 			for i, number := range step.Args {
@@ -69,11 +74,13 @@ func runWithQuotes(t *testing.T, db *sql.DB, step dialect.Step) error {
 					args[i] = other
 				}
 			}
+
 			if _, err := tx.Exec(step.Text, args...); err != nil && !slices.Contains(constraintErrors, dialect.MySQLNumber(err)) {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -101,5 +108,6 @@ func fixedArguments(step dialect.Step) map[int]any {
 			fixed[number] = quotedArgument
 		}
 	}
+
 	return fixed
 }

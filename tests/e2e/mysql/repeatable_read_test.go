@@ -106,6 +106,7 @@ func accept(v variant, want inboxstore.Outcome) step {
 		for _, e := range v(id) {
 			list = append(list, inboxstore.Envelope{Consumer: "billing", Envelope: e})
 		}
+
 		require.NoError(s, s.work.Do(ctx, func(ctx context.Context) error {
 			results, err := s.in.Accept(ctx, list...)
 			if err == nil {
@@ -134,6 +135,7 @@ func tryBegin(v variant, want inbox.Outcome) step {
 		for _, e := range v(id) {
 			keys = append(keys, inbox.Key{Consumer: "billing", MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
 		}
+
 		outcomes := make([]inbox.Outcome, 1)
 		require.NoError(s, s.work.Do(ctx, func(ctx context.Context) (err error) {
 			if len(keys) == 1 {
@@ -143,6 +145,7 @@ func tryBegin(v variant, want inbox.Outcome) step {
 			}
 			return err
 		}))
+
 		require.Equal(s, want, outcomes[0], id)
 	}
 }
@@ -200,16 +203,19 @@ func failUnlessPageEndIsLocked(log *lockWaitLog) step {
 				bury(ctx, s, id)
 				return
 			}
+
 			require.Equal(s, dialect.LockTimeout, s.work.Class(err), "postpone %s: %v", id, err)
 
 			waits := log.all()[earlierWaits:]
 			for _, wait := range waits {
 				require.Regexp(s, failuresPageEnd, wait, "postpone %s", id)
 			}
+
 			if len(waits) > 0 {
 				return
 			}
 		}
+
 		s.Fatalf("postpone %s: timed out on an unknown lock", id)
 	}
 }
@@ -283,6 +289,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 			execute(s.T, s.db, `DELETE FROM inbox_stored WHERE consumer = 'billing' AND message_id = '`+id+`'`)
 		}
 	)
+
 	cases := []struct {
 		name        string
 		early       step // commits before the snapshot
@@ -342,6 +349,7 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 		{name: "resume after a late pause", late: pause, do: resume(true)},
 		{name: "resume without a pause", do: resume(false), gap: true},
 	}
+
 	// unrelated inserts into every table, as producers, workers and operators do.
 	producers := steps(stored, cancelIn, staged, cancelOut)
 	unrelated := steps(postpone, bury, producers, pause)
@@ -349,29 +357,37 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 	for _, rows := range []int{0, size(1000, 50000)} {
 		t.Run(fmt.Sprint(rows, " rows"), func(t *testing.T) {
 			t.Parallel()
+
 			db := openPool(t, servicetest.MySQLDSN(t)+"?innodb_lock_wait_timeout=1", 8)
 			require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 			if rows > 0 {
 				fillTables(t, db, rows)
 			}
+
 			mariaDB := count(t, db, `SELECT VERSION() LIKE '%MariaDB%'`) == 1
 			for n, c := range cases {
 				if (c.slow && rows > 0) || (c.mariaDBOnly && !mariaDB) {
 					continue
 				}
+
 				t.Run(c.name, func(t *testing.T) {
 					if rows == 0 {
 						way{dialect: dialect.MySQL}.resetTables(t, db)
 					}
+
 					waits := logLockWaits(t, db)
 					s := newService(t, db)
+
 					// No other ID sorts between the IDs of a case, so they share every gap.
 					id := func(last string) string { return fmt.Sprintf("m%02d-%s", n, last) }
 					ids := []string{id("3"), id("4")}
+
 					others := unrelated
 					if c.gap {
 						others = producers
 					}
+
 					// A table with one page cannot split. There, a lock on the page's end is an ordinary gap lock.
 					if c.pageSplit && rows > 0 {
 						others = steps(failUnlessPageEndIsLocked(waits), producers, pause)
@@ -379,26 +395,33 @@ func TestA16_RepeatableReadLocksOnlyItsMessages(t *testing.T) {
 					if c.slow {
 						ids = ids[:1]
 					}
+
 					for _, id := range ids {
 						s.run(nil, c.early, id)
 					}
+
 					var txs []*sql.Tx
 					for range ids {
 						txs = append(txs, s.begin())
 					}
+
 					for _, id := range ids {
 						s.run(nil, c.late, id)
 					}
+
 					for i, id := range ids {
 						s.run(txs[i], c.do, id)
 					}
+
 					for _, last := range []string{"2", "4-z"} {
 						s.run(nil, others, id(last))
 					}
+
 					for i, id := range ids {
 						require.NoError(t, txs[i].Commit())
 						require.Equal(t, c.rows, count(t, db, `SELECT COUNT(*) FROM inbox_stored WHERE message_id = '`+id+`'`))
 					}
+
 					dead, err := s.in.ListDead(t.Context(), inboxstore.DeadFilter{})
 					require.NoError(t, err)
 					require.Empty(t, dead)
@@ -425,6 +448,7 @@ func fillTables(t *testing.T, db *sql.DB, rows int) {
 func TestB2_UnitsOfWorkAtRepeatableReadDoNotWait(t *testing.T) {
 	db := unguarded(t, servicetest.MySQLDSN(t), "?innodb_lock_wait_timeout=1")
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
+
 	s := newService(t, db)
 	stored := accept(plain, inboxstore.Accepted)
 	require.NoError(t, s.work.Do(t.Context(), func(ctx context.Context) error {
@@ -433,6 +457,7 @@ func TestB2_UnitsOfWorkAtRepeatableReadDoNotWait(t *testing.T) {
 		stored(ctx, s, "m3")
 		return nil
 	}))
+
 	require.Equal(t, 3, count(t, db, `SELECT COUNT(*) FROM inbox_stored`))
 }
 
@@ -441,16 +466,20 @@ func TestB1_C1_DuplicateAfterTheSnapshotIsAConflict(t *testing.T) {
 	s := newService(t, db)
 	tx := s.begin()
 	s.run(nil, steps(accept(keyed, inboxstore.Accepted), enqueue(keyed, outboxstore.Enqueued)), "m")
+
 	for _, v := range []variant{plain, resent, batch(plain), batch(resent)} {
 		var list []inboxstore.Envelope
 		for _, e := range v("m") {
 			list = append(list, inboxstore.Envelope{Consumer: "billing", Envelope: e})
 		}
+
 		_, err := s.in.AcceptTx(t.Context(), tx, list...)
 		require.Equal(t, dialect.Retryable, s.work.Class(err), "%v", err)
+
 		_, err = s.out.AppendTx(t.Context(), tx, v("m")...)
 		require.ErrorContains(t, err, "outboxstore: append")
 	}
+
 	require.NoError(t, tx.Commit())
 	require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_stored`))
 	require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM outbox_messages`))
@@ -467,13 +496,16 @@ func TestB1_LateDeadRowDoesNotAffectItsSuccessor(t *testing.T) {
 		tx := s.begin()
 		s.run(nil, bury, id)
 		old = number(`message_id = '` + id + `'`)
+
 		// Only the dead rows of accepted messages are replayed in the main queue.
 		execute(t, db, fmt.Sprintf(`UPDATE inbox_stored SET metadata = '{}' WHERE seq = %d`, old))
 		s.run(tx, accept(keyed, inboxstore.Accepted), id)
 		require.NoError(t, tx.Commit())
 		s.run(nil, accept(keyed, inboxstore.AlreadyAccepted), id)
+
 		return old, number(`state = 'accepted' AND message_id = '` + id + `'`)
 	}
+
 	replay := func(want int, seqs ...int64) {
 		changed, err := s.in.ReplayDead(t.Context(), seqs...)
 		require.NoError(t, err)
@@ -485,24 +517,29 @@ func TestB1_LateDeadRowDoesNotAffectItsSuccessor(t *testing.T) {
 	require.NoError(t, err)
 	messages, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
+
 	msg := <-messages
 	require.NoError(t, s.in.Bury(msg.Context(), inbox.Dead{Consumer: "billing", MessageID: "failed", Error: "declined"}))
 	msg.Ack()
 	require.NoError(t, subscriber.Close())
 	require.Equal(t, 1, count(t, db, `SELECT COUNT(*) FROM inbox_stored`))
+
 	_, err = s.in.DiscardDead(t.Context(), successor)
 	require.NoError(t, err)
 
 	_, successor = supersede("canceled")
+
 	for range 2 {
 		s.run(nil, change("inbox.Cancel", inbox.StateCanceled), "canceled")
 	}
+
 	require.Equal(t, successor, number(`message_id = 'canceled'`))
 
 	old, successor := supersede("replayed")
 	replay(0, old)
 	execute(t, db, `DELETE FROM inbox_messages WHERE consumer = 'billing' AND (message_id = 'replayed' OR owner = 'replayed')`,
 		fmt.Sprintf(`UPDATE inbox_stored SET state = 'dead', last_error = 'x', lane = NULL, finished_at = due_at + 1 WHERE seq = %d`, successor))
+
 	replay(1, old, successor)
 	require.Equal(t, old, number(`state = 'dead'`))
 
@@ -518,10 +555,12 @@ func TestB1_LateDeadRowDoesNotAffectItsSuccessor(t *testing.T) {
 func (s service) commitWhenBlocked(do step, id, pattern string, statements ...string) {
 	tx, err := s.db.Begin()
 	require.NoError(s, err)
+
 	for _, statement := range statements {
 		_, err = tx.Exec(statement)
 		require.NoError(s, err)
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		const query = `SELECT COUNT(*) FROM information_schema.processlist WHERE db = DATABASE() AND id <> CONNECTION_ID() AND info LIKE ?`
@@ -531,6 +570,7 @@ func (s service) commitWhenBlocked(do step, id, pattern string, statements ...st
 		}
 		done <- errors.Join(err, tx.Commit())
 	}()
+
 	s.run(nil, do, id)
 	require.NoError(s, <-done)
 }
@@ -560,6 +600,7 @@ func TestResumeExtendsEachGracePeriodOnce(t *testing.T) {
 		s.run(nil, pause, "billing")
 		execute(t, db, `UPDATE inbox_schema_pauses SET paused_at = paused_at - 3600e6 WHERE box = 'inbox'`,
 			`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, first_failed_at) SELECT 'billing', i, '', 1, 'x', 0 FROM `+numbers(rows))
+
 		s.run(nil, resume(true), "billing")
 		require.Equal(t, rows, count(t, db, `SELECT COUNT(*) FROM inbox_failures WHERE first_failed_at BETWEEN 3600e6 AND 7000e6`))
 	}

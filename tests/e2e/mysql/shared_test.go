@@ -26,6 +26,7 @@ func TestA5_A21_NeighboursOfAMessageThatSwallowsADeadlock(t *testing.T) {
 	dsn := servicetest.MySQLDSN(t)
 	other := openPool(t, dsn, 3)
 	require.NoError(t, migrate.Up(t.Context(), other, dialect.MySQL))
+
 	for _, statement := range []string{
 		`CREATE TABLE effects (id VARCHAR(99))`, `CREATE TABLE locked (id INT PRIMARY KEY, n INT)`,
 		`INSERT INTO locked SELECT i, 0 FROM ` + numbers(1000), // more rows than the handlers write, so that their transaction is the victim
@@ -33,6 +34,7 @@ func TestA5_A21_NeighboursOfAMessageThatSwallowsADeadlock(t *testing.T) {
 		_, err := other.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	const failed, none = "A message has failed in a transaction that it shared", "WARNING: messages share no transaction, because nothing guards"
 	for name, c := range map[string]struct {
 		db     *sql.DB
@@ -52,31 +54,39 @@ func TestA5_A21_NeighboursOfAMessageThatSwallowsADeadlock(t *testing.T) {
 					if err != nil {
 						return nil, err
 					}
+
 					if msg.Metadata.Get("swallows") != "" && c.shares && deadlocks.Add(1) == 1 {
 						_ = deadlock(t, msg.Context(), work, other)
 						return nil, nil
 					}
+
 					_, err = tx.Exec(`INSERT INTO effects VALUES (?)`, name+msg.UUID)
 					return nil, err
 				})
+
 			sent := 0
 			for round := 0; log.Count("info", c.line) == 0; round++ {
 				require.Less(t, round, 1000)
 				deadlocks.Store(0)
+
 				var all sync.WaitGroup
 				for i := range 10 {
 					msg := message.NewMessageWithContext(t.Context(), fmt.Sprint(sent), nil)
 					sent++
+
 					if i == 5 {
 						msg.Metadata.Set("swallows", "yes")
 					}
+
 					all.Go(func() {
 						_, err := handler(msg)
 						assert.NoError(t, err)
 					})
 				}
+
 				all.Wait()
 			}
+
 			require.Equal(t, sent, count(t, other, `SELECT COUNT(DISTINCT id) FROM effects WHERE id LIKE '`+name+`%'`))
 			require.Equal(t, sent, count(t, other, `SELECT COUNT(*) FROM effects WHERE id LIKE '`+name+`%'`))
 			require.Equal(t, sent, count(t, other, `SELECT COUNT(*) FROM inbox_messages WHERE consumer = '`+name+`'`))

@@ -26,11 +26,13 @@ func (w way) suite(parent *testing.T) func(t testing.TB, bound string) *uow.Unit
 func (w way) resetTables(t testing.TB, db *sql.DB) {
 	var tables string
 	require.NoError(t, db.QueryRow(`SELECT GROUP_CONCAT(table_name) FROM information_schema.tables WHERE table_schema = DATABASE()`).Scan(&tables))
+
 	for table := range strings.SplitSeq(tables, ",") {
 		statement := "DELETE FROM "
 		if strings.HasPrefix(table, "storetest") {
 			statement = "DROP TABLE "
 		}
+
 		if table != w.dialect.Names().Version {
 			_, err := db.Exec(statement + table)
 			require.NoError(t, err)

@@ -29,6 +29,7 @@ func leaseNew(t *testing.T, store *outboxstore.Store, e outboxstore.Envelope) ou
 
 func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 	t.Parallel()
+
 	for _, keep := range []bool{true, false} {
 		db, _ := fixture.OpenPostgresDSN(t)
 		db.SetMaxOpenConns(1) // plans and counters belong to a connection
@@ -36,6 +37,7 @@ func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 		work := uow.New(uow.SQLX(db), dialect.Postgres)
 		store := outboxstore.New(work)
 		other := outboxstore.New(work)
+
 		n := 0
 		forward := func(store *outboxstore.Store) {
 			for range 10 { // the sixth execution caches a plan
@@ -45,6 +47,7 @@ func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 				require.Equal(t, 1, changed)
 			}
 		}
+
 		const rows = 20_000
 		for range 2 {
 			db.MustExec(`TRUNCATE outbox_messages`)
@@ -55,9 +58,11 @@ func TestC3_CompletionKeepsNoTableScan(t *testing.T) {
 			forward(store)
 			forward(other) // shares the connection, but has not seen the small table
 		}
+
 		var scanned, labels int
 		require.NoError(t, db.Get(&labels, `SELECT count(*) FROM pg_prepared_statements WHERE statement LIKE '%*/'`))
 		require.Equal(t, 3, labels, "statements for a large table")
+
 		require.NoError(t, db.Get(&scanned, `SELECT pg_stat_get_tuples_returned(oid) + pg_stat_get_xact_tuples_returned(oid)
 			FROM pg_class WHERE oid = 'outbox_messages'::regclass`))
 		require.Less(t, scanned, rows, "rows that table scans have read")
@@ -95,6 +100,7 @@ func TestC3_ClaimsCauseNoSerializationFailure(t *testing.T) {
 
 func TestC4_FailedCompletionIsRepeatedInATransaction(t *testing.T) {
 	t.Parallel()
+
 	const allowed = `(%sstate <> 'forwarded' OR current_setting('enable_seqscan') = 'off')`
 	for _, failure := range []string{
 		`ALTER TABLE outbox_messages ADD CHECK ` + fmt.Sprintf(allowed, ""),
@@ -109,12 +115,14 @@ func TestC4_FailedCompletionIsRepeatedInATransaction(t *testing.T) {
 		n, err := store.Complete(t.Context(), []outboxstore.Lease{leaseNew(t, store, fixture.Entry("", 1))}, true)
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
+
 		fixture.RequireRows(t, db, "outbox_messages WHERE state = 'forwarded'", 1)
 	}
 }
 
 func TestC4_CompletionPassesAFullPool(t *testing.T) {
 	t.Parallel()
+
 	db, _ := fixture.OpenPostgresDSN(t)
 	db.SetMaxOpenConns(1)
 	store := fixture.NewOutbox(db)
@@ -122,6 +130,7 @@ func TestC4_CompletionPassesAFullPool(t *testing.T) {
 	conn, err := db.Conn(t.Context())
 	require.NoError(t, err)
 	defer func() { _ = conn.Close() }()
+
 	n, err := store.Complete(connpool.ForLease(t.Context(), time.Second), []outboxstore.Lease{lease}, true)
 	require.NoError(t, err)
 	require.Equal(t, 1, n)

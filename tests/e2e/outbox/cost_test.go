@@ -32,6 +32,7 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 			SELECT %[3]s'topic', i, 'x', '{}', now(), 'dead', 'e', now() FROM generate_series(1, %[4]d) AS i`, c.table, c.columns, c.values, dead))
 		require.NoError(t, err)
 	}
+
 	_, err := db.Exec(`INSERT INTO inbox_messages (state, consumer, message_id) SELECT 'a', consumer, message_id FROM inbox_stored`)
 	require.NoError(t, err)
 	var numbers string
@@ -50,11 +51,13 @@ func TestClaimsArePlannedOnce(t *testing.T) {
 	testutil.NeedsPostgres(t, 14, "counting plans")
 	db, _ := fixture.OpenPostgresDSN(t)
 	db.SetMaxOpenConns(1)
+
 	s := outboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))
 	for range 10 {
 		_, err := s.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Minute})
 		require.NoError(t, err)
 	}
+
 	var planned []int // number of executions that were planned individually
 	require.NoError(t, db.Select(&planned, `SELECT custom_plans FROM pg_prepared_statements WHERE statement LIKE '%claimed AS%'`))
 	require.Equal(t, []int{0}, planned)
@@ -69,6 +72,7 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	open, err := db.Beginx()
 	require.NoError(t, err)
 	defer func() { _ = open.Rollback() }()
+
 	_, err = open.Exec(`INSERT INTO effects (consumer, message_id) VALUES ('open', 'open')`)
 	require.NoError(t, err)
 	_, err = db.Exec(`ALTER TABLE outbox_messages SET (autovacuum_enabled = false)`) // autovacuum could remove nothing, and would run ANALYZE unpredictably
@@ -79,32 +83,40 @@ func TestC8_OpenTransactionDelaysNothing(t *testing.T) {
 	broker := &fake.Publisher{}
 	source := &marking{Source: store}
 	stop := fixture.StartForwarder(t, source, broker, outboxstore.ForwarderConfig{})
+
 	pass := func(n int) {
 		t.Helper()
+
 		published := broker.Count()
 		var batch []outboxstore.Envelope
 		for i := range n {
 			batch = append(batch, fixture.Entry("", published+i))
 		}
+
 		_, err := store.AppendOwn(t.Context(), batch...)
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { return broker.Count() == published+n }, fixture.Timeout, time.Millisecond, "forwarding stands still")
 	}
+
 	for range n / 1000 {
 		pass(1000)
 	}
+
 	time.Sleep(1100 * time.Millisecond) // the mark lags one second behind the newest claimed row
 	pass(1)
 	fixture.RequireForwarded(t, store)
 	_, err = db.Exec(`ANALYZE outbox_messages`)
 	require.NoError(t, err)
+
 	// Compare the forwarder's usual claim, which starts at the mark, with the full claim that it runs once a second.
 	mark := source.newest.Load() - time.Second.Microseconds()
 	near := fixture.Explain(t, db, queries["claim_marked"], "o", "r", 60_000_000, 200, 50, "", 1000, mark, false, 16<<20, math.MinInt64).Buffers
 	full := fixture.Explain(t, db, queries["claim_marked"], "o", "r", 60_000_000, 200, 50, "", 1000, int64(-1)<<56, true, 16<<20, math.MinInt64).Buffers
 	stop()
+
 	t.Logf("a claim by the mark reads %.0f buffers, one from the beginning %.0f", near, full)
 	require.Less(t, 2*near, full, "a claim steps over what was forwarded")
+
 	require.NoError(t, open.Commit())
 	require.Len(t, broker.IDs(), n+1)
 }

@@ -23,10 +23,12 @@ func TestC2_NilAndEmptyPayloadsStayDistinct(t *testing.T) {
 	t.Run("SQLite", func(t *testing.T) {
 		emptyPayloadsStayDistinct(t, uow.New(uow.SQLX(fixture.OpenSQLite(t)), dialect.SQLite))
 	})
+
 	t.Run("PostgreSQL", func(t *testing.T) {
 		db, _ := fixture.OpenPostgresDSN(t)
 		emptyPayloadsStayDistinct(t, uow.New(uow.SQLX(db), dialect.Postgres))
 	})
+
 	t.Run("MySQL", func(t *testing.T) {
 		db, err := sql.Open("mysql", servicetest.MySQLDSN(t))
 		require.NoError(t, err)
@@ -39,6 +41,7 @@ func TestC2_NilAndEmptyPayloadsStayDistinct(t *testing.T) {
 func emptyPayloadsStayDistinct(t *testing.T, work *uow.UnitOfWork) {
 	ctx := t.Context()
 	store := outboxstore.New(work)
+
 	// claim checks the payload of the only due row, and makes the row dead.
 	claim := func(want []byte, step string) (seq int64) {
 		rows, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Minute})
@@ -50,16 +53,19 @@ func emptyPayloadsStayDistinct(t *testing.T, work *uow.UnitOfWork) {
 		require.NoError(t, err)
 		return rows[0].Lease.Seq
 	}
+
 	for topic, payload := range map[string][]byte{"nil": nil, "empty": {}, "text": []byte("text")} {
 		later := message.NewMessage("later", payload)
 		delay.Message(later, delay.For(time.Hour))
 		_, err := store.AppendOwn(ctx, outboxstore.FromMessage(topic, message.NewMessage("now", payload)), outboxstore.FromMessage(topic, later))
 		require.NoError(t, err)
+
 		claim(payload, "appended")
 		_, err = store.Reschedule(ctx, topic, "later", time.Now().Add(-time.Hour))
 		require.NoError(t, err)
 		_, err = store.Edit(ctx, claim(payload, "rescheduled"), outboxstore.Edit{By: "test", Metadata: map[string]string{"k": "v"}})
 		require.NoError(t, err)
+
 		_, err = store.Edit(ctx, claim(payload, "metadata edited"), outboxstore.Edit{By: "test", Payload: []byte{}})
 		require.NoError(t, err)
 		claim([]byte{}, "payload edited")

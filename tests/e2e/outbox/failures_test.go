@@ -26,6 +26,7 @@ var errBroker = errors.New("the broker says no")
 // messages are published in order per key.
 func TestC6_OutageUnderLoad(t *testing.T) {
 	t.Parallel()
+
 	const perKey = 20
 	pauses := fixture.Size(12, 8) // about two minutes in a full run, at up to 30 s each
 	for name, failure := range map[string]error{"typed": outboxstore.Unavailable(errBroker), "unclassified": errBroker} {
@@ -33,6 +34,7 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
 			store := fixture.NewOutbox(db)
 			keys := orderingKeys(fixture.Size(60, 500))
+
 			var down atomic.Bool
 			var attempts atomic.Int64
 			broker := &fake.Publisher{Before: func(*message.Message) error {
@@ -42,6 +44,7 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 				}
 				return nil
 			}}
+
 			log := testlog.New()
 			source := &counting{Source: store, down: &down}
 			fixture.StartForwarder(t, source, broker, outboxstore.ForwarderConfig{
@@ -51,21 +54,26 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			fixture.RequireForwarded(t, store) // a late success would tell the forwarder that the broker is up
 
 			down.Store(true)
+
 			for n := range perKey { // the second half is enqueued after the forwarder detects the outage
 				if n == perKey/2 {
 					require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") > 0 }, fixture.Timeout, time.Millisecond)
 				}
+
 				var batch []outboxstore.Envelope
 				for _, key := range keys {
 					batch = append(batch, fixture.Entry(key, n))
 				}
+
 				_, err := store.AppendOwn(t.Context(), batch...)
 				require.NoError(t, err)
 			}
+
 			begun := log.Count("error", "event=outbox_broker_unavailable")
 			before := source.calls.Load()
 			tries := attempts.Load()
 			require.Eventually(t, func() bool { return log.Count("error", "event=outbox_broker_unavailable") >= begun+pauses }, time.Duration(fixture.Size(3, 20))*fixture.Timeout, time.Millisecond)
+
 			// Each probe makes three store calls: a claim that finds rows, an empty claim and a status update. Lease
 			// renewals add one call every 15 s.
 			calls := source.calls.Load() - before
@@ -79,15 +87,19 @@ func TestC6_OutageUnderLoad(t *testing.T) {
 			fixture.RequireForwarded(t, store)
 			repeated := requireOrder(t, withKey(broker.IDs()), keys, perKey)
 			require.Empty(t, repeated)
+
 			for after := int64(0); ; {
 				rows, err := store.List(t.Context(), outboxstore.Filter{After: after, Limit: outboxstore.MaxPage})
 				require.NoError(t, err)
+
 				if len(rows) == 0 {
 					break
 				}
+
 				for _, row := range rows {
 					require.Zero(t, row.Rejections, row.Envelope.Message.UUID)
 				}
+
 				after = rows[len(rows)-1].Seq
 			}
 		})
@@ -142,12 +154,14 @@ func (c *counting) Reject(ctx context.Context, r []outboxstore.Rejection) (int, 
 func TestC5_C6_PoisonAmongMany(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	const perKey = 100
 	for name, failure := range map[string]error{"typed": outboxstore.Rejected(errBroker), "unclassified": errBroker} {
 		t.Run(name, func(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
 			store := fixture.NewOutbox(db)
 			keys := orderingKeys(100)
+
 			poison := []string{keys[7] + "/0", "/poison"}
 			var healed atomic.Bool
 			broker := &fake.Publisher{Before: func(msg *message.Message) error {
@@ -156,28 +170,34 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 				}
 				return nil
 			}}
+
 			free := fixture.Entry("", 0)
 			free.Message.UUID = "/poison"
 			_, err := store.AppendOwn(t.Context(), free)
 			require.NoError(t, err)
+
 			appendEntries(t, store, keys, perKey)
 			fixture.StartForwarder(t, store, broker, outboxstore.ForwarderConfig{
 				MinRetry: 50 * time.Millisecond, MaxRetry: 200 * time.Millisecond, Poll: 50 * time.Millisecond, MaxPause: 100 * time.Millisecond,
 				MaxRejections: 5,
 			})
+
 			// Keep adding messages, because an unclassified error counts as a rejection only if other messages succeed.
 			more := 0
 			require.Eventually(t, func() bool {
 				stats, err := store.Stats(t.Context())
 				require.NoError(t, err)
+
 				if stats.Dead == 2 {
 					return true
 				}
+
 				_, err = store.AppendOwn(t.Context(), fixture.Entry("more", more))
 				require.NoError(t, err)
 				more++
 				return false
 			}, 4*fixture.Timeout, 50*time.Millisecond)
+
 			require.Eventually(t, func() bool {
 				stats, err := store.Stats(t.Context())
 				require.NoError(t, err)
@@ -187,20 +207,24 @@ func TestC5_C6_PoisonAmongMany(t *testing.T) {
 			rows, err := store.List(t.Context(), outboxstore.Filter{State: outboxstore.Dead})
 			require.NoError(t, err)
 			require.Len(t, rows, 2)
+
 			for i, id := range []string{"/poison", keys[7] + "/0"} {
 				require.Equal(t, id, rows[i].Envelope.Message.UUID)
 				require.Equal(t, id+": "+errBroker.Error(), rows[i].LastError)
 				require.Equal(t, 5, rows[i].Rejections)
 			}
+
 			require.Equal(t, len(keys)*perKey-1+more, broker.Count(), "all the others, once each")
 
 			healed.Store(true)
 			changed, err := store.RequeueAll(t.Context(), outboxstore.Filter{Error: errBroker.Error()})
 			require.NoError(t, err)
 			require.Equal(t, outboxstore.Changed{Asked: 2, Changed: 2}, changed)
+
 			fixture.RequireForwarded(t, store)
 			sights := broker.IDs()
 			require.ElementsMatch(t, poison, sights[len(sights)-2:])
+
 			// Every key was published in order, without duplicates. The rejected key continued without its first message.
 			require.Empty(t, requireOrder(t, slices.Concat(poison[:1], withKey(sights[:len(sights)-2])), keys, perKey))
 		})

@@ -19,6 +19,7 @@ import (
 // messages before it, after it or in its ordering key, or break List and Stats.
 func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 	t.Parallel()
+
 	const never = "never" // stands for due_at values that never become due; such a row has a separate key
 	values := map[string]map[string][]string{
 		"postgres": {
@@ -37,12 +38,14 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 			"ordering_key": {`''`, `x'00'`}, "content_type": {`''`, `1`}, "source": {`x'ff'`}, "topic": {`1`},
 		},
 	}
+
 	for _, d := range fixture.Databases {
 		t.Run(d.Name, func(t *testing.T) {
 			db := d.Open(t)
 			store := outboxstore.New(uow.New(uow.SQLX(db), d.Dialect))
 			broker := &fake.Publisher{}
 			stop := fixture.StartForwarder(t, store, broker, outboxstore.ForwarderConfig{Poll: 10 * time.Millisecond, MaxRejections: 1})
+
 			published := func(id string) func() bool {
 				return func() bool {
 					for _, seen := range broker.IDs() {
@@ -53,6 +56,7 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 					return false
 				}
 			}
+
 			n := 0
 			for column, all := range values[d.Name] {
 				for _, value := range all {
@@ -62,22 +66,28 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 						if fixture.Size(1, 2) == 1 { // a quick run alternates between the keys
 							key = keys[n%2]
 						}
+
 						foreign := fmt.Sprint("foreign-", n)
 						before := fixture.Entry("key", -n)
 						_, err := store.AppendOwn(t.Context(), before)
 						require.NoError(t, err)
+
 						insertForeign(t, db, d.Dialect, foreign, column, value, key)
 						require.Eventually(t, published(before.Message.UUID), fixture.Timeout, time.Millisecond, "%s = %s blocks an earlier message", column, value)
+
 						for _, ours := range []outboxstore.Envelope{fixture.Entry("", n), fixture.Entry("key", n), fixture.Entry("key "+foreign, 1_000_000+n)} {
 							_, err := store.AppendOwn(t.Context(), ours)
 							require.NoError(t, err)
 							require.Eventually(t, published(ours.Message.UUID), fixture.Timeout, time.Millisecond, "%s = %s holds up others", column, value)
 						}
+
 						rows, err := store.List(t.Context(), outboxstore.Filter{})
 						require.NoError(t, err, "%s = %s", column, value)
 						require.NotEmpty(t, rows)
+
 						_, err = store.Stats(t.Context())
 						require.NoError(t, err, "%s = %s", column, value)
+
 						if column != never {
 							require.Eventually(t, func() bool {
 								var state string
@@ -88,6 +98,7 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 					}
 				}
 			}
+
 			stop()
 		})
 	}
@@ -96,20 +107,24 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 // insertForeign writes a row as docs/formats.md shows, with one value of its own.
 func insertForeign(t *testing.T, db *sqlx.DB, d dialect.Dialect, id, column, value, key string) {
 	t.Helper()
+
 	row := map[string]string{"topic": `'orders'`, "message_id": `'` + id + `'`, "payload": `'x'`, "metadata": `'{}'`, "ordering_key": key, "due_at": `now()`}
 	if d.Name == dialect.SQLite.Name {
 		row["due_at"] = `CAST(unixepoch('subsec') * 1000000 AS INTEGER)`
 	}
+
 	if column == "never" {
 		column = "due_at"
 		row["ordering_key"] = `'late ` + id + `'`
 	}
+
 	row[column] = value
 	var names, values string
 	for name, value := range row {
 		names = names + ", " + name
 		values = values + ", " + value
 	}
+
 	_, err := db.Exec(`INSERT INTO outbox_messages (` + names[2:] + `) VALUES (` + values[2:] + `)`)
 	require.NoError(t, err, "%s = %s", column, value)
 }
@@ -119,16 +134,20 @@ func insertForeign(t *testing.T, db *sqlx.DB, d dialect.Dialect, id, column, val
 func TestC5_C7_DatedRowAmongOthers(t *testing.T) {
 	db := fixture.OpenSQLite(t)
 	store := outboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
+
 	for name, key := range map[string]string{"dated": `NULL`, "dated with a key": `'key'`} {
 		insertForeign(t, db, dialect.SQLite, name, "due_at", `datetime('now', '-1 hour')`, key)
 	}
+
 	for n := range 10 {
 		_, err := store.AppendOwn(t.Context(), fixture.Entry("", n))
 		require.NoError(t, err)
 	}
+
 	claimed, err := store.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 2, Lease: time.Minute})
 	require.NoError(t, err)
 	require.Len(t, claimed, 2)
+
 	for _, c := range claimed {
 		require.Contains(t, c.Envelope.Message.UUID, "dated")
 	}

@@ -96,6 +96,7 @@ func onKeyedQueues(t *testing.T, names []string, test func(*testing.T, *keyedQue
 				q.column = ", consumer"
 				q.value = ", 'c'"
 			}
+
 			test(t, q)
 		})
 	}
@@ -140,6 +141,7 @@ func (q *keyedQueue) pass() (ids []string) {
 func (q *keyedQueue) search() []string {
 	statements, err := dialect.Postgres.Load("outbox.sql")
 	require.NoError(q.t, err)
+
 	for end := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		q.queries = nil
 		if ids := q.pass(); q.filter.All() || slices.Contains(q.queries, statements["claimable_keys_marked_indexed"]) {
@@ -174,6 +176,7 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 		report, err := q.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead, ReadOnly: true})
 		require.NoError(t, err)
 		defer func() { _ = report.Rollback() }()
+
 		_, err = report.Exec(`SELECT 1`)
 		require.NoError(t, err)
 		const retained = 6000
@@ -185,6 +188,7 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 			require.Equal(t, []string{id + "1"}, q.await(1))
 			return q.buffers
 		}
+
 		q.WakeUp()
 		limit := min(cost("full")/2, retained/10)
 		requireCheap := func(id string) {
@@ -194,6 +198,7 @@ func TestC8_KeyedClaimsSkipRowsThatASnapshotRetains(t *testing.T) {
 			}
 			require.Less(t, least, limit, "buffers of a claim")
 		}
+
 		requireCheap("marked")
 
 		// Statistics that show no unfinished rows must not lead to another plan.
@@ -209,6 +214,7 @@ func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
 		report, err := q.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead, ReadOnly: true})
 		require.NoError(t, err)
 		defer func() { _ = report.Rollback() }()
+
 		_, err = report.Exec(`SELECT 1`)
 		require.NoError(t, err)
 		const retained, limit = 6000, 600
@@ -223,6 +229,7 @@ func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
 			require.Len(t, q.await(1), 1)
 			least = min(least, q.buffers)
 		}
+
 		require.Less(t, least, limit, "buffers of a claim")
 		statements, err := dialect.Postgres.Load(map[string]string{"inbox_stored": "stored.sql", "outbox_messages": "outbox.sql"}[q.table])
 		require.NoError(t, err)
@@ -249,6 +256,7 @@ func TestC3_WakeUpFindsRowsBelowTheKeyMark(t *testing.T) {
 		late, err := q.db.Beginx()
 		require.NoError(t, err)
 		defer func() { _ = late.Rollback() }()
+
 		q.insert(late, "late", "'key'", 1)
 		q.advance("old", "'key'", 300)
 		require.NoError(t, late.Commit())
@@ -261,6 +269,7 @@ func TestC3_WakeUpFindsRowsBelowTheKeyMark(t *testing.T) {
 			q.advance("more", "'key'", 300)
 			return err
 		}))
+
 		require.Equal(t, []string{"key/0"}, q.pass())
 	})
 }
@@ -299,6 +308,7 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 					}
 					return q.buffers
 				}
+
 				// The minimum excludes the buffers of planning, which the server repeats after a cache invalidation.
 				marked := math.MaxInt
 				unmarked := math.MaxInt
@@ -307,6 +317,7 @@ func TestC8_KeyedClaimsDoNotReadTheBacklogOfAKey(t *testing.T) {
 					unmarked = min(unmarked, cost())
 					marked = min(marked, cost())
 				}
+
 				require.Less(t, marked, unmarked+40, "buffers of a claim")
 			})
 		})

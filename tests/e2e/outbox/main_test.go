@@ -18,12 +18,14 @@ func TestMain(m *testing.M) { servicetest.VerifyTestMain(m) }
 // appendEntries appends rows 0 to perKey-1 for each key, interleaving the keys.
 func appendEntries(t testing.TB, store *outboxstore.Store, keys []string, perKey int) {
 	t.Helper()
+
 	var batch []outboxstore.Envelope
 	for n := range perKey {
 		for _, key := range keys {
 			batch = append(batch, fixture.Entry(key, n))
 		}
 	}
+
 	_, err := store.AppendOwn(context.Background(), batch...)
 	require.NoError(t, err)
 }
@@ -40,6 +42,7 @@ func orderingKeys(n int) []string {
 // IDs of repeated messages.
 func requireOrder(t *testing.T, sights []string, keys []string, perKey int) (repeated []string) {
 	t.Helper()
+
 	next := make(map[string]int, len(keys))
 	seen := make(map[string]bool, len(sights))
 	for _, id := range sights {
@@ -47,7 +50,9 @@ func requireOrder(t *testing.T, sights []string, keys []string, perKey int) (rep
 			repeated = append(repeated, id)
 			continue
 		}
+
 		seen[id] = true
+
 		for i := len(id) - 1; ; i-- {
 			if id[i] == '/' {
 				require.Equal(t, fmt.Sprint(next[id[:i]]), id[i+1:], "of %s", id[:i])
@@ -56,8 +61,10 @@ func requireOrder(t *testing.T, sights []string, keys []string, perKey int) (rep
 			}
 		}
 	}
+
 	for _, key := range keys {
 		require.Equal(t, perKey, next[key], "messages of %s: lost=%d", key, perKey-next[key])
 	}
+
 	return repeated
 }

@@ -29,6 +29,7 @@ func (m *model) some(t *rapid.T) (leases []outboxstore.Lease, current []*modelRo
 	if len(m.leases) == 0 {
 		t.Skip("nothing was claimed")
 	}
+
 	recent := m.leases[max(0, len(m.leases)-15):]
 	leases = distinct(rapid.SliceOfN(rapid.SampledFrom(recent), 1, 8).Draw(t, "leases"), func(l outboxstore.Lease) int64 { return l.Seq })
 	for _, l := range leases {
@@ -38,6 +39,7 @@ func (m *model) some(t *rapid.T) (leases []outboxstore.Lease, current []*modelRo
 			}
 		}
 	}
+
 	return leases, current
 }
 
@@ -58,6 +60,7 @@ func (m *model) complete(t *rapid.T) {
 	keep := rapid.Bool().Draw(t, "keep")
 	n, err := m.store.Complete(context.Background(), leases, keep)
 	requireChanged(t, leases, current, n, err)
+
 	for _, row := range current {
 		row.state = outboxstore.Forwarded
 		if !keep {
@@ -77,8 +80,10 @@ func (m *model) release(t *rapid.T) {
 		}
 		releases = append(releases, r)
 	}
+
 	n, err := m.store.Release(context.Background(), releases)
 	requireChanged(t, leases, current, n, err)
+
 	for _, row := range current {
 		row.state = outboxstore.Pending
 		row.due = !later
@@ -93,11 +98,14 @@ func (m *model) reject(t *rapid.T) {
 	for _, l := range leases {
 		rejections = append(rejections, outboxstore.Rejection{Lease: l, Error: fmt.Sprint("no to ", l.Seq), Allowed: allowed, Hold: hold, Delay: time.Hour})
 	}
+
 	n, err := m.store.Reject(context.Background(), rejections)
 	requireChanged(t, leases, current, n, err)
+
 	for _, row := range current {
 		row.rejections++
 		row.lastError = fmt.Sprint("no to ", row.seq)
+
 		switch {
 		case row.rejections >= allowed:
 			row.state = outboxstore.Dead
@@ -138,6 +146,7 @@ func (m *model) pick(t *rapid.T) (seqs []int64, dead []*modelRow) {
 	if len(m.rows) == 0 {
 		t.Skip("there is nothing")
 	}
+
 	rows := distinct(rapid.SliceOf(rapid.SampledFrom(m.ordered())).Draw(t, "rows"), func(r *modelRow) int64 { return r.seq })
 	for _, row := range rows {
 		seqs = append(seqs, row.seq)
@@ -145,6 +154,7 @@ func (m *model) pick(t *rapid.T) (seqs []int64, dead []*modelRow) {
 			dead = append(dead, row)
 		}
 	}
+
 	return seqs, dead
 }
 
@@ -164,16 +174,20 @@ func (m *model) edit(t *rapid.T) {
 		lease := outboxstore.Lease{Seq: row.seq, Receipt: row.receipt}
 		_, err := m.store.Reject(context.Background(), []outboxstore.Rejection{{Lease: lease, Error: row.lastError, Allowed: 1}})
 		require.NoError(t, err)
+
 		edit := outboxstore.Edit{By: "model", Payload: rapid.SampledFrom(modelPayloads).Draw(t, "payload")}
 		if edit.Payload == nil || rapid.Bool().Draw(t, "metadata") {
 			edit.Metadata = map[string]string{"edited": "yes"}
 		}
+
 		changed, err := m.store.Edit(context.Background(), row.seq, edit)
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
+
 		if edit.Payload != nil {
 			row.payload = edit.Payload
 		}
+
 		m.sql(t, "DELETE FROM %s WHERE message_id = $1 AND topic <> $2", row.id, row.topic) // the original's retention ends
 		m.requeued(t, []*modelRow{row})
 	}
@@ -185,6 +199,7 @@ func (m *model) republish(t *rapid.T) {
 	changed, err := m.store.Republish(context.Background(), seqs...)
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.Changed{Asked: len(seqs), Changed: len(published)}, changed)
+
 	for _, row := range published {
 		row.state = outboxstore.Pending
 		row.due = true
@@ -213,6 +228,7 @@ func (m *model) requeued(t *rapid.T, dead []*modelRow) {
 	rows, err := m.store.List(context.Background(), outboxstore.Filter{After: last, Limit: outboxstore.MaxPage})
 	require.NoError(t, err)
 	require.Len(t, rows, len(dead))
+
 	for i, row := range dead {
 		require.Equal(t, row.id, rows[i].Envelope.Message.UUID)
 		row.seq = rows[i].Seq
@@ -237,16 +253,19 @@ func (m *model) discard(t *rapid.T) {
 func (m *model) purge(t *rapid.T) {
 	state := rapid.SampledFrom([]outboxstore.State{outboxstore.Forwarded, outboxstore.Dead}).Draw(t, "state")
 	policy := outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour, Chunk: 100}
+
 	// Select by ID, because sequence numbers differ in the replay of a failure.
 	m.sql(t, "UPDATE %s SET finished_at = %p WHERE state = $1 AND substr(message_id, 3) < '5'", string(state))
 	n, err := m.store.Purge(context.Background(), policy)
 	require.NoError(t, err)
+
 	for id, row := range m.rows {
 		if row.state == state && id[2:] < "5" {
 			delete(m.rows, id)
 			n--
 		}
 	}
+
 	require.Zero(t, n)
 }
 
@@ -255,19 +274,23 @@ func (m *model) exit(t *rapid.T) {
 	for range 3 * 61 { // enough rounds even if each claim returns one row
 		m.expire(t)
 		m.pass(t)
+
 		if dead := slices.DeleteFunc(m.ordered(), func(r *modelRow) bool { return r.state != outboxstore.Dead }); len(dead) > 0 {
 			changed, err := m.store.RequeueAll(context.Background(), outboxstore.Filter{Limit: outboxstore.MaxPage})
 			require.NoError(t, err)
 			require.Equal(t, len(dead), changed.Changed)
 			m.requeued(t, dead)
 		}
+
 		leases := m.take(t, outboxstore.New(m.work), 50, 50, true, modelFilters[0])
 		if len(leases) == 0 {
 			break
 		}
+
 		n, err := m.store.Complete(context.Background(), leases, true)
 		require.NoError(t, err)
 		require.Len(t, leases, n)
+
 		for _, row := range m.rows {
 			for _, l := range leases {
 				if row.seq == l.Seq {
@@ -276,6 +299,7 @@ func (m *model) exit(t *rapid.T) {
 			}
 		}
 	}
+
 	m.compare(t)
 	for _, row := range m.rows {
 		require.Equal(t, outboxstore.Forwarded, row.state, "%s has no way out", row.id)

@@ -29,10 +29,12 @@ import (
 // of a guarantee, or stuck in any state.
 func TestC3_C4_C7_D1_StateMachine(t *testing.T) {
 	t.Parallel()
+
 	require.NoError(t, flag.Set("rapid.steps", fmt.Sprint(fixture.Size(40, 100))))
 	t.Run("sqlite", func(t *testing.T) {
 		checkModel(t, fixture.OpenSQLite(t), dialect.SQLite, "0", fixture.Size(6, 200)) // SQLite in Go is slow under the race detector
 	})
+
 	t.Run("postgres", func(t *testing.T) {
 		db := fixture.OpenPlain(t, servicetest.PostgresDSN(t))
 		d := dialect.Postgres.WithNames(dialect.Names{Schema: "other", Outbox: "outgoing"})
@@ -45,13 +47,16 @@ func TestC3_C4_C7_D1_StateMachine(t *testing.T) {
 
 func checkModel(t *testing.T, db *sqlx.DB, d dialect.Dialect, past string, checks int) {
 	require.NoError(t, flag.Set("rapid.checks", fmt.Sprint(checks)))
+
 	rapid.Check(t, func(t *rapid.T) {
 		work := uow.New(uow.SQLX(db), d)
 		m := &model{work: work, store: outboxstore.New(work), db: db, table: d.Names().Rewrite("outbox_messages"), past: past, rows: map[string]*modelRow{}}
 		m.sql(t, "DELETE FROM %s")
+
 		if rapid.IntRange(0, 2).Draw(t, "scheduled keys") == 0 {
 			m.crowd(t)
 		}
+
 		t.Repeat(map[string]func(*rapid.T){
 			"":           m.compare,
 			"append":     m.append,
@@ -71,6 +76,7 @@ func checkModel(t *testing.T, db *sqlx.DB, d dialect.Dialect, past string, check
 			"discard":    m.discard,
 			"purge":      m.purge,
 		})
+
 		m.exit(t)
 	})
 }
@@ -150,6 +156,7 @@ func (m *model) compare(t *rapid.T) {
 	require.NoError(t, err)
 	want := m.ordered()
 	require.Len(t, listed, len(want))
+
 	for i, row := range listed {
 		w := want[i]
 		require.Equal(t,
@@ -170,6 +177,7 @@ func (m *model) envelopes(t *rapid.T) []outboxstore.Envelope {
 			batch[i].DueAt = time.Now().Add(time.Hour)
 		}
 	}
+
 	return batch
 }
 
@@ -177,6 +185,7 @@ func (m *model) append(t *rapid.T) {
 	batch := m.envelopes(t)
 	results, err := m.store.AppendOwn(context.Background(), batch...)
 	require.NoError(t, err)
+
 	for i, e := range batch {
 		id := e.Message.UUID
 		if row := m.rows[id]; row != nil {
@@ -184,8 +193,10 @@ func (m *model) append(t *rapid.T) {
 			require.Equal(t, row.seq, results[i].Seq)
 			continue
 		}
+
 		require.Equal(t, outboxstore.Enqueued, results[i].Outcome)
 		require.Greater(t, results[i].Seq, m.newest(), "a new row is the last one")
+
 		m.rows[id] = &modelRow{id: id, key: e.OrderingKey, topic: e.Topic, payload: e.Message.Payload, seq: results[i].Seq, state: outboxstore.Pending, due: e.DueAt.IsZero()}
 	}
 }
@@ -240,10 +251,12 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 			lanes[row.key] = append(lanes[row.key], row.seq)
 		}
 	}
+
 	require.LessOrEqual(t, len(claimed), limit)
 	if whole {
 		require.Len(t, claimed, min(limit, len(may)), "everything that may be claimed is")
 	}
+
 	var leases []outboxstore.Lease
 	place := map[string]int{}
 	for i, c := range claimed {
@@ -251,6 +264,7 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 		require.NotNil(t, row, "row %d may not be claimed", c.Lease.Seq)
 		require.Equal(t, row.id, c.Envelope.Message.UUID)
 		require.Equal(t, row.payload, c.Envelope.Message.Payload)
+
 		if row.key != "" {
 			require.Equal(t, lanes[row.key][place[row.key]], c.Lease.Seq, "key %s has a gap or is out of order", row.key)
 			place[row.key]++
@@ -258,17 +272,21 @@ func (m *model) take(t *rapid.T, store *outboxstore.Store, limit, perKey int, wh
 			before := claimed[i-1]
 			require.False(t, before.Envelope.DueAt.After(c.Envelope.DueAt), "out of order of due time")
 		}
+
 		for _, old := range m.leases {
 			require.NotEqual(t, old.Receipt, c.Lease.Receipt, "a receipt is used again")
 		}
+
 		row.state = outboxstore.Leased
 		row.receipt = c.Lease.Receipt
 		row.expired = false
 		row.attempt++
 		require.Equal(t, row.attempt, c.Attempt)
 		require.Equal(t, row.rejections, c.Rejections)
+
 		leases = append(leases, c.Lease)
 	}
+
 	m.leases = append(m.leases, leases...)
 	return leases
 }

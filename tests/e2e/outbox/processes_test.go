@@ -33,15 +33,18 @@ const (
 // first deliveries are in order per key. Only messages that were in flight in a killed process are duplicated.
 func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 	t.Parallel()
+
 	if os.Getenv(processDSN) != "" {
 		forwarderProcess(t)
 		return
 	}
+
 	keys := orderingKeys(fixture.Size(100, 500))
 	perKey := fixture.Size(50, 100)
 	db, dsn := fixture.OpenPostgresDSN(t)
 	store := fixture.NewOutbox(db)
 	appendEntries(t, store, keys, perKey)
+
 	broker := newTCPBroker(t)
 
 	processes := make([]*process, 2)
@@ -50,8 +53,10 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 		started++
 		processes[i] = startProcess(t, fmt.Sprint("process-", started), dsn, broker.address())
 	}
+
 	launch(0)
 	launch(1)
+
 	inFlight := map[string]map[string]bool{} // leased message IDs by killed process
 	all := len(keys) * perKey
 	for n := 0; broker.distinct() < all; n++ {
@@ -63,13 +68,16 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 			seen := broker.distinct()
 			return seen == all || (broker.links(victim.owner) > 0 && (seen >= fifth || time.Now().After(second)))
 		}, 4*fixture.Timeout, time.Millisecond)
+
 		victim.kill(t)
 		inFlight[victim.owner] = takeRowsOf(t, db, broker, victim.owner)
 		launch(n % 2)
 	}
+
 	for _, p := range processes {
 		p.stop(t)
 	}
+
 	// A final process takes over any rows that the killed processes left.
 	launch(0)
 	fixture.RequireForwarded(t, store)
@@ -85,6 +93,7 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 		}
 		last[s.id] = s.owner
 	}
+
 	repeated := requireOrder(t, ids, keys, perKey)
 	t.Logf("%d messages of %d keys, %d kills, %d messages seen again", len(last), len(keys), len(inFlight), len(repeated))
 	maps.DeleteFunc(inFlight, func(_ string, rows map[string]bool) bool { return len(rows) == 0 })
@@ -95,17 +104,21 @@ func TestC7_C5_ForwarderProcessesKilledEverySecond(t *testing.T) {
 // connections to close, because a statement or message may still be in transit.
 func takeRowsOf(t *testing.T, db *sqlx.DB, broker *tcpBroker, owner string) map[string]bool {
 	t.Helper()
+
 	require.Eventually(t, func() bool {
 		var n int
 		err := db.Get(&n, `SELECT count(*) FROM pg_stat_activity WHERE application_name = $1`, owner)
 		return err == nil && n == 0 && broker.links(owner) == 0
 	}, fixture.Timeout, time.Millisecond)
+
 	var ids []string
 	require.NoError(t, db.Select(&ids, `UPDATE outbox_messages SET lease_until = now() WHERE lease_owner = $1 RETURNING message_id`, owner))
+
 	rows := map[string]bool{}
 	for _, id := range ids {
 		rows[id] = true
 	}
+
 	return rows
 }
 
@@ -120,15 +133,18 @@ type process struct {
 
 func startProcess(t *testing.T, owner, dsn, broker string) *process {
 	t.Helper()
+
 	p := &process{owner: owner, cmd: exec.Command(os.Args[0], "-test.run=^TestC7_C5_ForwarderProcessesKilledEverySecond$", "-test.v"), out: &strings.Builder{}}
 	p.cmd.Env = append(os.Environ(), processDSN+"="+dsn, processOwner+"="+owner, processBroker+"="+broker)
 	p.cmd.Stdout = p.out
 	p.cmd.Stderr = p.out
 	stdin, err := p.cmd.StdinPipe()
 	require.NoError(t, err)
+
 	p.stdin = stdin
 	require.NoError(t, p.cmd.Start())
 	t.Cleanup(func() { _ = p.cmd.Process.Kill() })
+
 	return p
 }
 
@@ -153,11 +169,13 @@ func forwarderProcess(t *testing.T) {
 		Owner: owner, Batch: 100, PerKey: 10, Poll: 50 * time.Millisecond, DrainTimeout: time.Minute,
 	})
 	require.NoError(t, err)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
+
 	require.NoError(t, f.Run(ctx))
 	require.NoError(t, publisher.Close())
 }
@@ -179,6 +197,7 @@ type sight struct{ owner, id string }
 func newTCPBroker(t *testing.T) *tcpBroker {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	b := &tcpBroker{listener: l, ids: map[string]bool{}, open: map[string]int{}}
 	b.wait.Go(func() {
 		for {
@@ -189,10 +208,12 @@ func newTCPBroker(t *testing.T) *tcpBroker {
 			b.wait.Go(func() { b.serve(conn) })
 		}
 	})
+
 	t.Cleanup(func() {
 		_ = l.Close()
 		b.wait.Wait()
 	})
+
 	return b
 }
 
@@ -203,10 +224,12 @@ func (b *tcpBroker) serve(conn net.Conn) {
 	owner := lines.Text()
 	b.link(owner, 1)
 	defer b.link(owner, -1)
+
 	for {
 		if _, err := conn.Write([]byte("\n")); err != nil || !lines.Scan() {
 			return
 		}
+
 		b.mu.Lock()
 		b.seen = append(b.seen, sight{owner, lines.Text()})
 		b.ids[lines.Text()] = true
@@ -262,6 +285,7 @@ func (c *tcpConn) say(line string) error {
 		_ = c.Close()
 		return outboxstore.Unavailable(err)
 	}
+
 	return nil
 }
 
@@ -274,16 +298,19 @@ func (p *tcpPublisher) Publish(_ string, messages ...*message.Message) (err erro
 		if err != nil {
 			return outboxstore.Unavailable(err)
 		}
+
 		conn = &tcpConn{plain, bufio.NewReader(plain)}
 		if err := conn.say(p.owner); err != nil {
 			return err
 		}
 	}
+
 	for _, msg := range messages {
 		if err := conn.say(msg.UUID); err != nil {
 			return err
 		}
 	}
+
 	p.idle <- conn
 	return nil
 }

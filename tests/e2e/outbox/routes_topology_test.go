@@ -19,12 +19,14 @@ import (
 // A cqrs service often sends commands to queues and events to exchanges, which needs two publishers.
 func TestA27_PublisherWithAnotherTopologyFailsStartup(t *testing.T) {
 	t.Parallel()
+
 	url := servicetest.AMQPURL(t)
 	name := watermill.NewShortUUID()
 	commands := name + "_commands"
 	events := name + "_events"
 	queues := wmamqp.NewDurableQueueConfig(url)
 	exchanges := wmamqp.NewDurablePubSubConfig(url, wmamqp.GenerateQueueNameTopicNameWithSuffix("billing"))
+
 	publisher := func(cfg wmamqp.Config) message.Publisher {
 		cfg.Publish.ConfirmDelivery = true
 		p, err := wmamqp.NewPublisher(cfg, watermill.NopLogger{})
@@ -32,19 +34,23 @@ func TestA27_PublisherWithAnotherTopologyFailsStartup(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, p.Close()) })
 		return p
 	}
+
 	start := func(cfg router.Config) error {
 		cfg.Strict = true
 		cfg.Outbox = outboxstore.NewMemory(uow.NewMemory())
 		r, err := router.New(cfg, watermill.NopLogger{})
 		require.NoError(t, err)
+
 		fromQueue, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queues}, nil)
 		require.NoError(t, err)
 		fromExchange, err := wmamqp.NewSubscriber(exchanges, watermill.NopLogger{})
 		require.NoError(t, err)
+
 		r.AddConsumerHandler("commands", commands, router.Parallel(fromQueue, 2), func(*message.Message) error { return nil })
 		r.Router.AddConsumerHandler("events", events, fromExchange, func(*message.Message) error { return nil })
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		go func() {
 			select {
 			case <-r.Running():
@@ -52,8 +58,10 @@ func TestA27_PublisherWithAnotherTopologyFailsStartup(t *testing.T) {
 			case <-ctx.Done():
 			}
 		}()
+
 		return r.Run(ctx)
 	}
+
 	require.ErrorContains(t, start(router.Config{Publisher: publisher(exchanges)}), `watermill_amqp_topology_differs (consumer="commands"`)
 	require.ErrorContains(t, start(router.Config{Publisher: publisher(queues)}), `watermill_amqp_topology_differs (consumer="events"`)
 	require.NoError(t, start(router.Config{Publisher: publisher(exchanges), Routes: []router.Route{{Topics: []string{commands}, Publisher: publisher(queues)}}}))

@@ -23,21 +23,25 @@ import (
 // unresponsive and results cannot be recorded.
 func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 	t.Parallel()
+
 	_, direct := fixture.OpenPostgresDSN(t)
 	proxy, dsn := proxytest.NewURL(t, direct)
 	pool, err := pgxpool.New(t.Context(), dsn)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
+
 	store := outboxstore.New(uow.New(pgxuow.Pool(pool), dialect.Postgres))
 	for i := range 20 {
 		_, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "t", Message: message.NewMessage(string(rune('a'+i)), nil)})
 		require.NoError(t, err)
 	}
+
 	silent := make(chan struct{})
 	silence := sync.OnceFunc(func() {
 		proxy.Hurt(t, "timeout", "downstream", map[string]any{"timeout": 0})
 		close(silent)
 	})
+
 	// The first message cuts the database off. One message in three is rejected.
 	publisher := &fake.Publisher{Before: func(msg *message.Message) error {
 		silence()
@@ -46,14 +50,17 @@ func TestC10_D5_ForwarderEndsOverASilentDatabase(t *testing.T) {
 		}
 		return nil
 	}}
+
 	forwarder, err := outboxstore.NewForwarder(store, publisher, outboxstore.ForwarderConfig{DrainTimeout: time.Second})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- forwarder.Run(ctx) }()
 	<-silent
 	cancel()
+
 	select {
 	case err := <-ended:
 		require.ErrorContains(t, err, "the database did not respond")

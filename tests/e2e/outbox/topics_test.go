@@ -24,6 +24,7 @@ import (
 // its claims.
 func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 	testutil.Extended(t)
+
 	for name, key := range map[string]string{"no keys": "NULL", "one key each": "md5(i::text)"} {
 		t.Run(name, func(t *testing.T) {
 			db, _ := fixture.OpenPostgresDSN(t)
@@ -32,11 +33,13 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 				SELECT 'excluded', i, convert_to(repeat('x', 200), 'UTF8'), '{}', %s, now() - interval '1 hour' + i * interval '1 millisecond'
 				FROM generate_series(1, %d) AS i`, key, backlog))
 			require.NoError(t, err)
+
 			_, err = db.Exec(`VACUUM ANALYZE outbox_messages`)
 			require.NoError(t, err)
 
 			queries, err := dialect.Postgres.Queries("outbox.sql")
 			require.NoError(t, err)
+
 			plan := fixture.Explain(t, db, queries["claim_topics"], "o", "r", 60_000_000, 200, 50, `["7a"]`, 2, time.Now().Add(-time.Minute).UnixMicro(), false, 16<<20,
 				`{"patterns": [{"name": "topic", "prefix": false, "selects": true}]}`)
 			require.Less(t, plan.Rows, 100.0, "a claim between searches reads the backlog: %v", plan.By)
@@ -49,8 +52,10 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 				require.NoError(t, err)
 				return time.Since(start), claimed
 			}
+
 			search, claimed := claim()
 			require.Empty(t, claimed)
+
 			var times []time.Duration
 			for i := range 21 {
 				_, err := store.AppendOwn(ctx, fixture.Entry("", i), fixture.Entry(fmt.Sprint("z", i), 0))
@@ -59,8 +64,10 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 				require.Len(t, claimed, 2, "the next claim finds the rows that its own store has committed")
 				times = append(times, took)
 			}
+
 			slices.Sort(times)
 			t.Logf("beside %d rows, a search takes %v and the median claim %v", backlog, search, times[len(times)/2])
+
 			if fixture.Full() {
 				var busy time.Duration
 				for range 20 {
@@ -68,6 +75,7 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 					took, _ := claim()
 					busy += took
 				}
+
 				t.Logf("an idle forwarder spends %v per second in claims", busy/20)
 			}
 
@@ -77,14 +85,17 @@ func TestC13_ClaimsBesideAnExcludedBacklog(t *testing.T) {
 			for i := range backdated {
 				backdated[i] = outboxstore.Envelope{Topic: "topic", Message: message.NewMessage(fmt.Sprint("old/", i), nil), OccurredAt: time.Now().Add(-2 * time.Hour)}
 			}
+
 			other := fixture.NewOutbox(db)
 			broker := &fake.Publisher{}
 			appendEntries(t, other, keys, 2)
 			_, err = other.AppendOwn(context.Background(), backdated...)
 			require.NoError(t, err)
+
 			start := time.Now()
 			stop := fixture.StartForwarder(t, store, broker, outboxstore.ForwarderConfig{Topics: outboxstore.OnlyTopics("topic")})
 			require.Eventually(t, func() bool { return broker.Count() >= 2*len(keys)+len(backdated) }, 4*fixture.Timeout, 10*time.Millisecond)
+
 			t.Logf("%d rows of another process took %v", broker.Count(), time.Since(start))
 			stop()
 			keyed := slices.DeleteFunc(broker.IDs(), func(id string) bool { return id[0] == 'o' })
@@ -106,6 +117,7 @@ func TestC13_KeysInALatin1Database(t *testing.T) {
 	_, err := admin.Exec(`CREATE DATABASE ` + name + ` ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, testutil.DropPostgres(admin.DB, name)) })
+
 	dsn = fixture.WithPath(t, dsn, "/"+name)
 	require.NoError(t, migrate.Up(t.Context(), fixture.OpenPlain(t, dsn).DB, dialect.Postgres))
 
@@ -117,6 +129,7 @@ func TestC13_KeysInALatin1Database(t *testing.T) {
 		_, err := store.AppendOwn(t.Context(), fixture.Entry(c.key, 0))
 		require.NoError(t, err)
 		ctx := storage.WithOptions(t.Context(), storage.Options{Filter: storage.OnlyTopics("topic")})
+
 		claimed, err := store.Claim(ctx, outboxstore.ClaimRequest{Owner: "o", Limit: 10, Lease: time.Hour})
 		require.NoError(t, err, c.key)
 		require.Len(t, claimed, 1, c.key)

@@ -87,6 +87,7 @@ func (a *app) newRouter(configure func(*app, *router.Config)) (anyRouter, *messa
 		plain := must(message.NewRouter(message.RouterConfig{}, a.logger))
 		return plain, plain
 	}
+
 	cfg := router.Config{
 		Inbox: a.inbox, Outbox: a.outbox, Publisher: a.broker, Strict: a.Strict,
 		AcceptWarnings: []string{"database_can_lose_messages"}, // synchronous is off
@@ -94,9 +95,11 @@ func (a *app) newRouter(configure func(*app, *router.Config)) (anyRouter, *messa
 		Accepted:       inboxstore.SubscriberConfig{Poll: 50 * time.Millisecond, Lease: 300 * time.Millisecond},
 		Forwarder:      outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond, Lease: 300 * time.Millisecond},
 	}
+
 	if configure != nil {
 		configure(a, &cfg)
 	}
+
 	ours := must(router.New(cfg, a.logger))
 	return ours, ours.Router
 }
@@ -108,15 +111,19 @@ func (a *app) serve(p pattern) {
 			a.killOnce("ack")
 		}
 	}
+
 	a.publisher = a.broker
 	if a.Ours {
 		a.publisher = a.outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true})
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	a.ctx = ctx
 	a.anyRouter, a.embedded = a.newRouter(p.configure)
 	p.program(a)
+
 	go func() {
 		<-a.embedded.Running()
 		for _, fn := range a.running {
@@ -125,6 +132,7 @@ func (a *app) serve(p pattern) {
 		a.awaitIdle()
 		cancel()
 	}()
+
 	if err := a.Run(ctx); err != nil {
 		fmt.Println(err)
 		a.broker.mark("result:run-failed")
@@ -138,16 +146,19 @@ func (a *app) awaitIdle() {
 		if !idle {
 			continue
 		}
+
 		if a.Ours {
 			var pending int64
 			for _, b := range must(a.inbox.Backlog(context.Background())) {
 				pending += b.Pending
 			}
+
 			if stats := must(a.outbox.Stats(context.Background())); pending+stats.Pending+stats.Leased > 0 {
 				time.Sleep(30 * time.Millisecond)
 				continue
 			}
 		}
+
 		if _, after := a.broker.idle(); after == before {
 			return
 		}
@@ -185,13 +196,16 @@ func (a *app) write(ctx context.Context, effect string) error {
 	if !a.Ours { // after an early ack, the shutdown could cancel the write
 		ctx = context.WithoutCancel(ctx)
 	}
+
 	db, err := uow.TxOr[execer](ctx, a.work, a.db)
 	if err != nil {
 		return err
 	}
+
 	if _, err = db.ExecContext(ctx, `INSERT INTO effects (effect) VALUES (?)`, effect); err == nil && strings.HasSuffix(effect, "b") {
 		a.killOnce("write") // before the commit
 	}
+
 	return err
 }
 

@@ -37,6 +37,7 @@ var componentPatterns = []pattern{
 		component.AddSubscription("in")
 		var deliveries sync.WaitGroup
 		deliveries.Add(2 * a.broker.count("in"))
+
 		a.embedded.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(msg *message.Message) (produced []*message.Message, err error) {
 				if produced, err = next(msg); err == nil {
@@ -45,9 +46,11 @@ var componentPatterns = []pattern{
 				return produced, err
 			}
 		})
+
 		for _, name := range []string{"1", "2"} {
 			a.AddConsumerHandler(name, "in", component, func(msg *message.Message) error { return a.write(msg.Context(), name+string(msg.Payload)) })
 		}
+
 		a.running = append(a.running, func() { a.start(component.Run, component.Running) }, deliveries.Wait)
 	}},
 	{name: "Forwarder", plain: "a b c", ordered: true, input: publishEnvelopes, program: func(a *app) {
@@ -83,6 +86,7 @@ func (a *app) requeuer(r *message.Router) *requeuer.Requeuer {
 		must(wm.PoisonQueue(a.broker, "poison")),
 		(&wm.DelayOnError{InitialInterval: time.Millisecond, MaxInterval: time.Millisecond, Multiplier: 1}).Middleware,
 	)
+
 	return must(requeuer.NewRequeuer(requeuer.Config{
 		Router: r, Subscriber: a.subscriber("requeuer"), SubscribeTopic: "poison", Publisher: a.broker,
 		GeneratePublishTopic: func(p requeuer.GeneratePublishTopicParams) (string, error) {
@@ -104,6 +108,7 @@ var (
 func (a *app) measure() {
 	metricsBuilder.AddPrometheusRouterMetrics(a.embedded)
 	a.AddHandler("handler", "in", a.subscriber("handler"), "next", a.broker, echo)
+
 	a.running = append(a.running, a.awaitIdle, func() {
 		for _, family := range must(registry.Gather()) {
 			if family.GetMetric()[0].GetHistogram().GetSampleCount() > 0 {

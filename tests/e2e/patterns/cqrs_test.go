@@ -40,10 +40,12 @@ var cqrsPatterns = []pattern{
 		if a.Ours {
 			a.publisher = a.outbox.Publisher(outboxstore.PublisherConfig{Describe: func(e *outboxstore.Envelope) { e.OrderingKey = e.Topic }})
 		}
+
 		events := eventBus(a.publisher)
 		a.onBook(cqrs.CommandProcessorConfig{}, func(ctx context.Context, c *book) error {
 			return errors.Join(events.Publish(ctx, booked{Room: c.Room}), events.Publish(ctx, book{}), events.Publish(ctx, paid{c.Room}))
 		})
+
 		a.group(
 			cqrs.NewGroupEventHandler(func(ctx context.Context, e *booked) error { return a.write(ctx, "booked-"+e.Room) }),
 			cqrs.NewGroupEventHandler(func(ctx context.Context, e *paid) error { return a.write(ctx, "paid-"+e.Room) }),
@@ -75,11 +77,13 @@ var cqrsPatterns = []pattern{
 		if !a.Ours { // the outbox replaces a delaying publisher
 			a.publisher = must(delay.NewPublisher(a.broker, delay.PublisherConfig{}))
 		}
+
 		events := eventBus(a.publisher)
 		a.onBook(cqrs.CommandProcessorConfig{}, func(ctx context.Context, c *book) error {
 			due := time.Now().Add(1300 * time.Millisecond).Truncate(time.Second) // Watermill's metadata has whole seconds
 			return events.Publish(delay.WithContext(ctx, delay.Until(due)), booked{c.Room, due})
 		})
+
 		a.onBooked("reminder", func(ctx context.Context, e *booked) error {
 			if time.Now().Before(e.Due) {
 				a.note("early")
@@ -180,6 +184,7 @@ func (a *app) reply(ackErrors bool) {
 			return nil
 		},
 	}, requestreply.BackendPubsubJSONMarshaler[string]{}))
+
 	a.commands(cqrs.CommandProcessorConfig{}, requestreply.NewCommandHandlerWithResult("book", backend, func(ctx context.Context, c *book) (string, error) {
 		if c.Room == "a" && a.broker.mark("failure") <= 40 {
 			return "", errPlanned

@@ -59,10 +59,12 @@ var handlerPatterns = []pattern{
 			if a.Ours {
 				subscriber = router.Configure(subscriber, router.SubscriberConfig{Consumer: "cache-" + replica})
 			}
+
 			r.AddConsumerHandler("cache", "in", subscriber, func(msg *message.Message) error {
 				return a.write(msg.Context(), replica+string(msg.Payload))
 			})
 		}
+
 		a.start(other.Run, embedded.Running)
 	}},
 	{name: "context values", plain: "handler-in-out", verdict: equal, program: func(a *app) {
@@ -174,6 +176,7 @@ var handlerPatterns = []pattern{
 			body := string(must(io.ReadAll(r.Body)))
 			a.note(strings.Repeat(body, a.broker.mark("received "+body)))
 		}))
+
 		a.consume(func(msg *message.Message) error {
 			request := must(http.NewRequestWithContext(msg.Context(), http.MethodPost, server.URL, strings.NewReader(string(msg.Payload))))
 			response, err := server.Client().Do(request)

@@ -55,12 +55,14 @@ func (j *journal) add(e entry) {
 func (j *journal) mark(name string) (n int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	j.add(entry{Mark: name})
 	for _, e := range j.entries {
 		if e.Mark == name {
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -86,9 +88,11 @@ func (j *journal) next(subscription string) (entry, bool) {
 			acked++
 		}
 	}
+
 	if acked == len(messages) {
 		return entry{}, false
 	}
+
 	return messages[acked], true
 }
 
@@ -134,16 +138,21 @@ func (g group) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 	j := g.journal
 	subscription := g.name + "/" + topic
 	out := make(chan *message.Message)
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	j.subscriptions[subscription] = topic
+
 	go func() {
 		defer close(out)
+
 		for ctx.Err() == nil {
 			j.mu.Lock()
 			e, found := j.next(subscription)
 			changed := j.changed
 			j.mu.Unlock()
+
 			if !found {
 				select {
 				case <-changed:
@@ -157,6 +166,7 @@ func (g group) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 			}
 		}
 	}()
+
 	return out, nil
 }
 
@@ -165,19 +175,23 @@ func (e entry) deliver(ctx context.Context, out chan<- *message.Message) bool {
 	if due, err := time.Parse(time.RFC3339, e.Metadata[delay.DelayedUntilKey]); err == nil {
 		time.Sleep(time.Until(due))
 	}
+
 	msg := e.message()
 	msg.SetContext(ctx)
+
 	select {
 	case out <- msg:
 	case <-ctx.Done():
 		return false
 	}
+
 	select {
 	case <-msg.Acked():
 		return true
 	case <-msg.Nacked():
 	case <-ctx.Done():
 	}
+
 	return false
 }
 

@@ -68,6 +68,7 @@ func TestMain(m *testing.M) {
 		goleak.VerifyTestMain(m)
 		return
 	}
+
 	var r run
 	check(json.Unmarshal([]byte(text), &r))
 	all := patterns()
@@ -79,13 +80,16 @@ func TestPatterns(t *testing.T) {
 	for _, p := range patterns() {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
+
 			expect := func(want string, r run, faults bool) outcome {
 				t.Helper()
 				got := p.run(t, database, r, faults)
 				require.Equal(t, want, got.result, "%+v\n%s", r, got.output)
 				return got
 			}
+
 			expect(p.plain, run{}, false)
+
 			switch p.verdict {
 			case better:
 				require.NotEqual(t, p.plain, p.run(t, database, run{}, true).result, "Watermill withstands the faults")
@@ -146,31 +150,38 @@ func (p pattern) run(t *testing.T, database []byte, r run, faults bool) (o outco
 	r.Dir = t.TempDir()
 	r.Kills = faults && !p.noKills
 	require.NoError(t, os.WriteFile(filepath.Join(r.Dir, "db"), database, 0o600))
+
 	broker := openJournal(filepath.Join(r.Dir, "journal"))
 	if p.input == nil {
 		publishLetters(broker, "in")
 	} else {
 		p.input(broker)
 	}
+
 	if faults {
 		check(broker.Publish(broker.entries[0].Topic, broker.entries[0].message()))
 	}
+
 	require.NoError(t, broker.file.Close())
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	for kills := 0; ; kills++ {
 		child := exec.CommandContext(ctx, must(os.Executable()))
 		child.Env = append(os.Environ(), runVariable+"="+string(must(json.Marshal(r))), "GOMAXPROCS=1", "GOGC=off")
 		output, err := child.CombinedOutput()
 		o.output += string(output)
+
 		if err == nil {
 			require.False(t, r.Ours && r.Kills && kills == 0, "the program was not killed")
 			break
 		}
+
 		var exit *exec.ExitError
 		require.True(t, errors.As(err, &exit) && !exit.Exited() && ctx.Err() == nil && kills < 2, "%+v: %v\n%s", r, cmp.Or(ctx.Err(), err), o.output)
 	}
+
 	o.result, o.marks = p.result(t.Context(), r)
 	return o
 }
@@ -178,26 +189,32 @@ func (p pattern) run(t *testing.T, database []byte, r run, faults bool) (o outco
 func (p pattern) result(ctx context.Context, r run) (result string, marks []string) {
 	a := openApp(r)
 	defer func() { check(errors.Join(a.db.Close(), a.broker.file.Close())) }()
+
 	var effects string
 	check(a.db.QueryRowContext(ctx, `SELECT coalesce(group_concat(effect, ' ' ORDER BY rowid), '') FROM effects`).Scan(&effects))
+
 	items := strings.Fields(effects)
 	for _, e := range a.broker.published(func(topic string) bool { return strings.HasPrefix(topic, "out") }) {
 		items = append(items, e.Topic+":"+e.Payload+e.Metadata["header"])
 	}
+
 	for _, e := range a.broker.entries {
 		if note, ok := strings.CutPrefix(e.Mark, "result:"); ok && !slices.Contains(marks, e.Mark) {
 			items = append(items, note)
 		}
 		marks = append(marks, e.Mark)
 	}
+
 	if r.Ours {
 		for _, dead := range must(a.inbox.ListDead(ctx, inboxstore.DeadFilter{})) {
 			id, _, _ := strings.Cut(strings.TrimPrefix(dead.Envelope.Message.UUID, "id-"), "-")
 			items = append(items, "dead:"+id)
 		}
 	}
+
 	if !p.ordered {
 		slices.Sort(items)
 	}
+
 	return strings.Join(items, " "), marks
 }

@@ -113,6 +113,7 @@ var middlewarePatterns = []pattern{
 	}},
 	{name: "handler middleware with a context value", plain: "tenant-a tenant-b tenant-c", program: func(a *app) {
 		type key struct{}
+
 		a.AddConsumerHandler("handler", "in", a.subscriber("handler"), func(msg *message.Message) error {
 			tenant, _ := msg.Context().Value(key{}).(string)
 			return a.write(msg.Context(), tenant+"-"+string(msg.Payload))

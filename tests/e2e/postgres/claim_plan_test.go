@@ -15,6 +15,7 @@ import (
 // key. It must not read the backlog through another index instead.
 func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 	t.Parallel()
+
 	const backlog, limit = 5000, 10
 	claim := fmt.Sprintf(`'o', 'r', 60000000, %d, 5, '', 1000, %d, true, 1000000`, limit, int64(-1)<<56)
 	noMark := fmt.Sprintf("'%d'", math.MinInt64)
@@ -31,8 +32,10 @@ func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 		{"stored.sql", "before_claim", "claim_keyless", claim + ", 'billing', '', 1"},
 		{"poll.sql", "before_poll", "poll", `'["billing"]'`},
 	}
+
 	db, _ := fixture.OpenPostgresDSN(t)
 	db.SetMaxOpenConns(1) // prepared statements belong to a connection
+
 	for _, table := range []struct{ name, columns, values string }{
 		{"outbox_messages", "", ""}, {"inbox_stored", "consumer, ", "'billing', "},
 	} {
@@ -52,9 +55,11 @@ func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 			_, err := db.Exec(fmt.Sprintf(step.change, table))
 			require.NoError(t, err)
 		}
+
 		for _, s := range statements {
 			queries, err := dialect.Postgres.Queries(s.file)
 			require.NoError(t, err)
+
 			// Only a prepared statement gets the generic plan that the library uses.
 			prepare := "DEALLOCATE ALL; " + queries[s.before] + "; PREPARE tried AS " + queries[s.name]
 			plan := fixture.ExplainAfter(t, db, prepare, "EXECUTE tried("+s.args+")")

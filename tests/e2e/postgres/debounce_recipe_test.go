@@ -44,6 +44,7 @@ func addReindexer(r *router.Router, subscriber message.Subscriber, db *sql.DB, r
 		} else if err != nil {
 			return err
 		}
+
 		return reindex(msg.Context(), product) // reads the current product, which may be deleted
 	})
 }
@@ -78,6 +79,7 @@ func (c catalog) indexed() (names []string) {
 
 func TestDebounceRecipeHandlesTheNewestCommittedChange(t *testing.T) {
 	t.Parallel()
+
 	var runs atomic.Int32
 	c := newCatalog(t, func() error {
 		if runs.Add(1) == 1 {
@@ -85,16 +87,20 @@ func TestDebounceRecipeHandlesTheNewestCommittedChange(t *testing.T) {
 		}
 		return nil
 	})
+
 	earliest := time.Now().Add(29 * time.Second)
 	for range 3 {
 		require.NoError(t, c.change(`UPDATE products SET name = name || 'a'`))
 	}
+
 	require.Error(t, c.change(`SELECT 1/0`))
 	rows := c.outbox("reindex_due")
 	require.Len(t, rows, 3)
 	require.True(t, rows[0].Due.After(earliest))
+
 	c.deliver(rows[0])
 	require.Empty(t, c.indexed())
+
 	older := c.send(0, rows[1])
 	newer := c.send(1, rows[2])
 	awaitValue(t, older)
@@ -104,19 +110,23 @@ func TestDebounceRecipeHandlesTheNewestCommittedChange(t *testing.T) {
 	require.NoError(t, c.change(`DELETE FROM products`))
 	c.deliver(c.outbox("reindex_due")...)
 	require.Equal(t, []string{"aaa", "deleted"}, c.indexed())
+
 	fixture.RequireRows(t, c.pool, "pending_reindexes", 0)
 }
 
 func TestDebounceRecipeHandlesAChangeDuringARunAfterward(t *testing.T) {
 	t.Parallel()
+
 	running := make(chan struct{}, 10)
 	blocked, release := context.WithCancel(t.Context())
 	defer release()
+
 	c := newCatalog(t, func() error {
 		running <- struct{}{}
 		<-blocked.Done()
 		return nil
 	})
+
 	require.NoError(t, c.change(`UPDATE products SET name = 'old'`))
 	c.send(0, c.outbox("reindex_due")[0])
 	awaitValue(t, running)
@@ -124,24 +134,29 @@ func TestDebounceRecipeHandlesAChangeDuringARunAfterward(t *testing.T) {
 	c.awaitLockWait()
 	release()
 	require.NoError(t, awaitValue(t, changed))
+
 	c.deliver(c.outbox("reindex_due")[1])
 	require.Equal(t, []string{"old", "new"}, c.indexed())
 }
 
 func TestDebounceRecipeCannotUseAnIdempotencyKey(t *testing.T) {
 	t.Parallel()
+
 	db := fixture.NewPostgres(t)
 	broker := make(fake.Sink, 3)
+
 	outbox := fixture.NewOutbox(db)
 	change := func(id string) {
 		msg := message.NewMessage(id, []byte(id))
 		outboxstore.SetIdempotencyKey(msg, "", "reindex-42")
 		require.NoError(t, outbox.Publisher(outboxstore.PublisherConfig{AutoCommit: true}).Publish("reindex_due", msg))
 	}
+
 	change("first")
 	change("while-waiting")
 	stop := fixture.StartForwarder(t, outbox, broker, outboxstore.ForwarderConfig{})
 	require.Equal(t, "first", string(awaitValue(t, broker).Payload))
+
 	stop()
 	change("after-publishing")
 	fixture.RequireForwarded(t, outbox)

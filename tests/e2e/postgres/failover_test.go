@@ -44,9 +44,11 @@ func newName(t *testing.T, dsn string, watch ...io.Writer) (*name, string) {
 	require.NoError(t, err)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
+
 	n := &name{listener: l, watch: io.MultiWriter(watch...)}
 	n.lead(t, dsn)
 	n.wait.Go(n.accept)
+
 	t.Cleanup(func() {
 		l.Close()
 		n.mu.Lock()
@@ -56,6 +58,7 @@ func newName(t *testing.T, dsn string, watch ...io.Writer) (*name, string) {
 		n.mu.Unlock()
 		n.wait.Wait()
 	})
+
 	u.Host = l.Addr().String()
 	return n, u.String()
 }
@@ -73,19 +76,23 @@ func (n *name) accept() {
 		if err != nil {
 			return
 		}
+
 		server, err := net.Dial("tcp", n.target.Load().(string))
 		if err != nil {
 			client.Close()
 			continue
 		}
+
 		n.reached.Add(1)
 		n.mu.Lock()
 		n.open = append(n.open, client, server)
 		n.mu.Unlock()
+
 		n.wait.Go(func() {
 			_, _ = io.Copy(client, server)
 			client.Close()
 		})
+
 		n.wait.Go(func() {
 			_, _ = io.Copy(server, io.TeeReader(client, n.watch))
 			server.Close()
@@ -157,6 +164,7 @@ func (p *pair) set(s *services.Server, statement string) {
 // the name points to the new primary.
 func TestA19_C6_FailoverToAStandby(t *testing.T) {
 	t.Parallel()
+
 	servers := newPair(t)
 	fixture.Prepare(t, openMortal(t, servers.primary.URL), dialect.Postgres)
 	ways := []fixture.Driver{fixture.PQPrepared, fixture.PgxStdlib, fixture.PgxNative}
@@ -170,9 +178,11 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
+
 	for _, way := range ways {
 		service, dsn := newName(t, servers.primary.URL)
 		names = append(names, service)
+
 		db := way.Open(t, dsn, 4)
 		outbox := outboxstore.New(db.Work)
 		handle := middleware.UnitOfWork(db.Work, middleware.UnitOfWorkConfig{})(middleware.Inbox(inboxstore.New(db.Work), middleware.InboxConfig{
@@ -183,8 +193,10 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 			}
 			return nil, outbox.Stage(msg.Context(), way.Name, message.NewMessage(way.Name+" "+msg.UUID, nil))
 		}))
+
 		stop := fixture.StartForwarder(t, outbox, broker, outboxstore.ForwarderConfig{})
 		defer stop()
+
 		for first := range 4 {
 			all.Go(func() {
 				for i := first; i < messages && ctx.Err() == nil; {
@@ -192,6 +204,7 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 						time.Sleep(time.Millisecond)
 						continue
 					}
+
 					if _, err := handle(fixture.Delivery(ctx, i)); err == nil {
 						i += 4
 					}
@@ -205,16 +218,20 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 		for _, way := range ways {
 			fixture.AwaitEffects(t, db, way.Name, 300*n-100) // the rest may still be in flight
 		}
+
 		released.Add(300)
 		servers.fail()
 		servers.follow()
+
 		for _, service := range names { // wait for each service to reconnect to the old primary
 			before := service.reached.Load()
 			require.Eventually(t, func() bool { return service.reached.Load() > before }, fixture.Timeout, time.Millisecond)
 		}
+
 		for _, service := range names {
 			service.lead(t, servers.primary.URL)
 		}
+
 		began := time.Now()
 		db = openMortal(t, servers.primary.URL)
 		for _, way := range ways {
@@ -222,11 +239,13 @@ func TestA19_C6_FailoverToAStandby(t *testing.T) {
 			t.Logf("%s: goes on after %s at most", way.Name, time.Since(began).Round(100*time.Millisecond))
 		}
 	}
+
 	db := openMortal(t, servers.primary.URL)
 	for _, way := range ways {
 		fixture.AwaitEffects(t, db, way.Name, messages)
 		fixture.RequireOnce(t, db, way.Name, messages)
 	}
+
 	require.Eventually(t, func() bool { return distinct(broker.IDs()) == len(ways)*messages }, fixture.Timeout, 10*time.Millisecond, "lost=1: outbox rows are not published")
 }
 
@@ -254,6 +273,7 @@ func TestA19_WriteInAReadOnlyTransaction(t *testing.T) {
 					return err
 				}, uow.ReadOnly()))
 			}
+
 			require.LessOrEqual(t, server.reached.Load(), int64(3))
 		})
 	}

@@ -48,12 +48,14 @@ func libraryRouter(t *testing.T, subscriber message.Subscriber, handle message.N
 
 func TestLibraryRecipeRunsBothRouters(t *testing.T) {
 	t.Parallel()
+
 	db := fixture.NewPostgres(t)
 	broker := make(fake.Sink, 3)
 	remaining := fake.NewQueue(1, 2)
 	moved := fake.NewQueue(1, 2)
 	var remainingRuns, movedRuns atomic.Int32
 	plain := libraryRouter(t, remaining, func(*message.Message) error { remainingRuns.Add(1); return nil })
+
 	r, _ := strictRouter(t, uow.New(uow.SQL(db.DB), dialect.Postgres), broker, watermill.NopLogger{})
 	r.AddHandler("moved", "orders", moved, "billed", nil, func(msg *message.Message) ([]*message.Message, error) {
 		err := fixture.Effect(msg, "moved")
@@ -62,17 +64,21 @@ func TestLibraryRecipeRunsBothRouters(t *testing.T) {
 		}
 		return message.Messages{message.NewMessage("billed", msg.Payload)}, err
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	ended := inBackground(func() error { return runBoth(ctx, r, plain.Run) })
 	remaining.Send(fixture.ID(0), fixture.ID(0))
 	moved.Send(fixture.ID(0), fixture.ID(0))
 	require.Equal(t, "billed", awaitValue(t, broker).UUID)
 	require.Eventually(t, func() bool { return remainingRuns.Load() == 2 && moved.Acks() == 2 }, time.Minute, 5*time.Millisecond)
+
 	cancel()
 	require.NoError(t, awaitValue(t, ended))
 	require.True(t, plain.IsClosed())
 	require.True(t, r.IsClosed())
+
 	fixture.RequireOnce(t, db, "moved", 1)
 }
 
@@ -105,17 +111,21 @@ func TestLibraryRecipeStopsWhenEitherRouterFails(t *testing.T) {
 
 func TestLibraryRecipeCannotAddTheChainAfterInstantAck(t *testing.T) {
 	t.Parallel()
+
 	db := fixture.NewPostgres(t)
 	msg := fixture.Delivery(t.Context(), 0)
 	chain, err := inboxmiddleware.Chain(inboxmiddleware.ChainConfig{Inbox: inboxstore.New(uow.New(uow.SQL(db.DB), dialect.Postgres))})
 	require.NoError(t, err)
+
 	canNack := make(chan bool, 100)
 	plain := libraryRouter(t, fake.Prefetched(msg), func(*message.Message) error {
 		canNack <- msg.Nack()
 		return errors.New("the handler failed")
 	})
+
 	plain.AddMiddleware(chain...)
 	ended := inBackground(func() error { return plain.Run(t.Context()) })
 	t.Cleanup(func() { require.NoError(t, <-ended) })
+
 	require.False(t, awaitValue(t, canNack), "the message was acked before its handler ran")
 }

@@ -21,6 +21,7 @@ const logInserts = `CREATE TABLE inserts (seq serial, id text, lock_timeout text
 func TestA6_LockWaitIsCappedByTheStatementTimeout(t *testing.T) {
 	db, dsn := fixture.OpenPostgresDSN(t)
 	db.MustExec(logInserts)
+
 	work := fixture.PQPrepared.Open(t, dsn, 1).Work
 	for _, test := range []struct {
 		lockWait               time.Duration
@@ -42,6 +43,7 @@ func TestA6_LockWaitIsCappedByTheStatementTimeout(t *testing.T) {
 			_, err = inboxstore.New(work, inboxstore.LockWait(test.lockWait)).TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: test.want})
 			return err
 		}))
+
 		var got string
 		require.NoError(t, db.Get(&got, "SELECT lock_timeout FROM inserts WHERE id = $1", test.want))
 		require.Equal(t, test.want, got)
@@ -52,6 +54,7 @@ func TestA6_LockWaitIsCappedByTheStatementTimeout(t *testing.T) {
 func TestBatchRowsAreInsertedInTheSameOrderWithAndWithoutTenants(t *testing.T) {
 	db, dsn := fixture.OpenPostgresDSN(t)
 	db.MustExec(logInserts)
+
 	work := fixture.PQPrepared.Open(t, dsn, 1).Work
 	for _, tenant := range []string{"", "acme"} {
 		db.MustExec("TRUNCATE inserts, inbox_messages")
@@ -59,10 +62,12 @@ func TestBatchRowsAreInsertedInTheSameOrderWithAndWithoutTenants(t *testing.T) {
 		for _, id := range []string{"c", "a", "e", "b", "d"} {
 			keys = append(keys, inbox.Key{Consumer: "billing", MessageID: id, Tenant: tenant})
 		}
+
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			_, err := inboxstore.New(work).TryBeginBatch(ctx, keys)
 			return err
 		}))
+
 		var inserted []string
 		require.NoError(t, db.Select(&inserted, "SELECT id FROM inserts ORDER BY seq"))
 		require.Equal(t, []string{"a", "b", "c", "d", "e"}, inserted)

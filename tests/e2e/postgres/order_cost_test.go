@@ -13,8 +13,10 @@ import (
 
 func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 	t.Parallel()
+
 	db, _ := fixture.OpenPostgresDSN(t)
 	db.SetMaxOpenConns(1) // prepared statements belong to a connection
+
 	serial := "'" + rowformat.RetryQueue("serial") + "'"
 	keyed := "'" + rowformat.RetryQueue("keyed") + "'"
 	_, err := db.Exec(`ALTER TABLE inbox_stored SET (autovacuum_enabled = false);
@@ -25,6 +27,7 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 		INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error)
 		SELECT CASE WHEN i <= 5 THEN 'billing' ELSE 'other-' || i % 50 END, i, 'orders', 1, '' FROM generate_series(1, 10000) AS i`)
 	require.NoError(t, err)
+
 	statements := []struct{ file, name, args string }{
 		{"retry.sql", "postponed", keyed + ", 'scheduled'"},
 		{"retry.sql", "topic_head", keyed + ", 'key-7', 'orders', '(topic orders)'"},
@@ -35,9 +38,11 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 		{"retry.sql", "leave_backlog", serial + ", '7', '(topic'"},
 		{"failures.sql", "extend_grace", "'billing', 0"},
 	}
+
 	for _, statistics := range []string{"SELECT", "ANALYZE"} {
 		_, err := db.Exec(statistics)
 		require.NoError(t, err)
+
 		for _, mode := range []string{"force_generic_plan", "force_custom_plan"} {
 			for _, s := range statements {
 				queries, err := dialect.Postgres.Queries(s.file)

@@ -47,6 +47,7 @@ func requireShared(t *testing.T, direct *sqlx.DB) {
 // is delivered twice.
 func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 	t.Parallel()
+
 	const messages = 200
 	for _, way := range fixture.PoolerDrivers {
 		t.Run(way.Name, func(t *testing.T) {
@@ -54,21 +55,25 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 			outbox := outboxstore.New(db.Work)
 			broker := fixture.Twice{GoChannel: gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)}
 			defer broker.Close()
+
 			r, err := router.New(router.Config{UnitOfWork: db.Work, Inbox: inboxstore.New(db.Work), Outbox: outbox, Publisher: broker}, nil)
 			require.NoError(t, err)
 			source := struct{ message.Subscriber }{broker}
 			r.AddHandler("first", "in", source, "middle", nil, func(msg *message.Message) ([]*message.Message, error) {
 				return []*message.Message{msg}, db.Effect(msg.Context(), "first", msg.UUID)
 			})
+
 			consumers := []string{"second", "third", "fourth", "fifth"}
 			for _, name := range consumers {
 				r.AddConsumerHandler(name, "middle", source, func(msg *message.Message) error {
 					return db.Effect(msg.Context(), name, msg.UUID)
 				})
 			}
+
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
 			testutil.AwaitRunning(t, r, stopped)
+
 			var producers sync.WaitGroup
 			for p := range 4 {
 				producers.Go(func() {
@@ -79,16 +84,20 @@ func TestD8_PgBouncerRunsTheWholePath(t *testing.T) {
 					}
 				})
 			}
+
 			producers.Wait()
 			for _, name := range consumers {
 				fixture.AwaitEffects(t, direct, name, messages)
 			}
+
 			requireShared(t, direct)
 			require.NoError(t, r.Close())
 			require.NoError(t, <-stopped)
+
 			for _, name := range append(consumers, "first") {
 				fixture.RequireOnce(t, direct, name, messages)
 			}
+
 			require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond, "a connection leaked")
 		})
 	}
@@ -101,6 +110,7 @@ func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 		t.Run(way.Name, func(t *testing.T) {
 			direct, db := throughPooler(t, way)
 			store := inboxstore.New(db.Work)
+
 			var failed sync.Map
 			handle := fixture.InboxHandler(db.Work, middleware.UnitOfWorkConfig{}, func(msg *message.Message) error {
 				if err := db.Effect(msg.Context(), "racer", msg.UUID); err != nil {
@@ -111,11 +121,13 @@ func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 				}
 				return nil
 			})
+
 			slots := make(chan struct{}, inParallel)
 			var all sync.WaitGroup
 			for i := range messages {
 				for range copies {
 					slots <- struct{}{}
+
 					all.Go(func() {
 						defer func() { <-slots }()
 						fixture.DeliverUntilAcked(t, handle, i)
@@ -125,8 +137,10 @@ func TestD8_PgBouncerKeepsRacesApart(t *testing.T) {
 					})
 				}
 			}
+
 			all.Wait()
 			requireShared(t, direct)
+
 			fixture.RequireOnce(t, direct, "racer", messages)
 			require.Eventually(t, func() bool { return db.InUse() == 0 }, fixture.Timeout, time.Millisecond, "a connection leaked")
 		})
@@ -155,18 +169,22 @@ func openPrepared(t *testing.T, dsn string) *uow.UnitOfWork {
 func TestD8_PreparedStatementsBehindAPooler(t *testing.T) {
 	address, through := servicetest.PgBouncerDSN(t)
 	direct := fixture.OpenPostgres(t, address)
+
 	for range 3 {
 		work := openPrepared(t, through)
 		for range 2 {
 			require.ErrorContains(t, inboxstore.New(work).Check(t.Context()), "uow.Unprepared()")
 			require.ErrorContains(t, outboxstore.New(work).Check(t.Context()), "uow.Unprepared()")
 		}
+
 		r, err := router.New(router.Config{UnitOfWork: work, Inbox: inboxstore.New(work)}, nil)
 		require.NoError(t, err)
 		require.ErrorContains(t, r.Run(t.Context()), "uow.Unprepared()")
+
 		require.NoError(t, outboxstore.New(openPrepared(t, address)).Check(t.Context()))
 		require.NotErrorIs(t, outboxstore.New(openPrepared(t, servicetest.SessionModeDSN(t))).Check(t.Context()), uow.ErrStatementsShared)
 	}
+
 	var left int
 	pooled := fixture.OpenPlain(t, fixture.WithParameter(t, through, "binary_parameters", "yes"))
 	require.NoError(t, pooled.Get(&left, `SELECT count(*) FROM pg_prepared_statements`))
@@ -180,6 +198,7 @@ func TestD8_PreparedStatementsBehindAPooler(t *testing.T) {
 func TestC4_D8_StatementsAreNotMixedUpByAPooler(t *testing.T) {
 	address, through := servicetest.PgBouncerDSN(t)
 	direct := fixture.OpenPostgres(t, address)
+
 	run := func(work *uow.UnitOfWork, consumer string) {
 		t.Helper()
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
@@ -189,18 +208,23 @@ func TestC4_D8_StatementsAreNotMixedUpByAPooler(t *testing.T) {
 			return err
 		}))
 	}
+
 	first := fixture.PQPrepared.Open(t, through, 2).Work
 	second := fixture.PQPrepared.Open(t, through, 2).Work
+
 	for range 4 {
 		run(first, "first")
 	}
+
 	holder, err := fixture.OpenPlain(t, through).Begin() // occupies the most recently used server connection
 	require.NoError(t, err)
 	_, err = holder.Exec(`SELECT 1`)
 	require.NoError(t, err)
+
 	for range 4 {
 		run(second, "second")
 	}
+
 	require.NoError(t, holder.Rollback())
 	run(second, "second")
 	require.Equal(t, []int{4, 5}, []int{fixture.Effects(t, direct, "first"), fixture.Effects(t, direct, "second")}, "lost=1: another client's statement was run")
@@ -231,11 +255,13 @@ func TestD8_LookAtThePoolerKeepsNobodyWaiting(t *testing.T) {
 	out := outboxstore.New(work)
 	hurried, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
+
 	stage := func() {
 		require.NoError(t, work.Do(hurried, func(ctx context.Context) error {
 			return out.Stage(ctx, "charged", fixture.Delivery(ctx, fixture.Effects(t, direct, "")))
 		}))
 	}
+
 	stage()
 	stage()
 	<-look.held

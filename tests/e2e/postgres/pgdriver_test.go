@@ -26,6 +26,7 @@ func (dsn opaqueConnector) Connect(ctx context.Context) (driver.Conn, error) {
 func TestA5_BunsDriverLosesNoMessage(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for name, open := range map[string]func(string) (*sql.DB, error){
 		"registered":       conformance.Named("pg", ""),
 		"custom connector": func(dsn string) (*sql.DB, error) { return sql.OpenDB(opaqueConnector(dsn)), nil },

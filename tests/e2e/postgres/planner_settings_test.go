@@ -22,11 +22,13 @@ import (
 // transaction must keep the settings that the application chose.
 func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 	t.Parallel()
+
 	_, dsn := fixture.OpenPostgresDSN(t)
 	db := fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "options", "-c jit=on -c max_parallel_workers_per_gather=3 -c plan_cache_mode=force_custom_plan -c enable_bitmapscan=off"))
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)
+
 	check := func(ctx context.Context, after string) {
 		t.Helper()
 		tx, err := uow.Tx[*sqlx.Tx](ctx)
@@ -36,18 +38,21 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 			WHERE name IN ('enable_bitmapscan', 'enable_seqscan', 'enable_sort', 'jit', 'max_parallel_workers_per_gather', 'plan_cache_mode')`))
 		require.Equal(t, "off on on on 3 force_custom_plan", settings, "after %s", after)
 	}
+
 	envelope := func(id string, due time.Duration) outboxstore.Envelope {
 		return outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), DueAt: time.Now().Add(due)}
 	}
 	_, err := in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: envelope("later", time.Hour)},
 		inboxstore.Envelope{Consumer: "billing", Envelope: envelope("now", -time.Hour)})
 	require.NoError(t, err)
+
 	_, err = out.AppendOwn(t.Context(), envelope("later", time.Hour))
 	require.NoError(t, err)
 
 	_, err = db.Exec(`INSERT INTO inbox_messages (consumer, message_id, state, receipt, lease_until)
 		VALUES ('mail', 'expired', 'l', 'token', now() - interval '1 hour'), ('mail', 'leased', 'l', 'token', now() + interval '1 hour')`)
 	require.NoError(t, err)
+
 	takeLease := func(id string, want inbox.Outcome) func(context.Context) (any, error) {
 		return func(ctx context.Context) (any, error) {
 			outcome, lease, err := in.TakeLease(ctx, inbox.Key{Consumer: "mail", MessageID: id}, time.Minute)
@@ -59,6 +64,7 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 	sub, err := inboxstore.NewSubscriber(in, inboxstore.SubscriberConfig{Consumer: "billing"})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, sub.Close()) }()
+
 	messages, err := sub.Subscribe(t.Context(), "orders")
 	require.NoError(t, err)
 	msg := <-messages
@@ -98,6 +104,7 @@ func TestC3_PlannerSettingsDoNotReachTheApplication(t *testing.T) {
 		check(ctx, "a message has died")
 		return nil
 	}})
+
 	require.NoError(t, in.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "dead", Error: "failed", Attempts: 1}))
 	require.True(t, hooked)
 }

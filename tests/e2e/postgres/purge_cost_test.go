@@ -21,20 +21,25 @@ func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))
 	const day, rows, chunk = 24 * time.Hour, 3000, 500
+
 	exec := func(statement string, args ...any) {
 		t.Helper()
 		_, err := db.Exec(statement, args...)
 		require.NoError(t, err)
 	}
+
 	arrive := func() {
 		exec(`INSERT INTO inbox_messages (consumer, message_id) SELECT 'billing', md5(random()::text)::uuid FROM generate_series(1, $1)`, rows)
 	}
+
 	purge := func() (deleted int64) {
 		n, err := store.Purge(t.Context(), inboxstore.Retention{Processed: 3 * day}, chunk)
 		require.NoError(t, err)
 		return n
 	}
+
 	exec(`ALTER TABLE inbox_messages SET (autovacuum_enabled = false)`)
+
 	for range 10 {
 		arrive()
 		exec(`UPDATE inbox_messages SET recorded_at = recorded_at - interval '1 day'`)
@@ -42,11 +47,13 @@ func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
 		}
 		exec(`VACUUM ANALYZE inbox_messages`)
 	}
+
 	require.Empty(t, purgePlan(t, db, 3*day, chunk).Sequential)
 	require.LessOrEqual(t, purgePlan(t, db, 3*day, chunk).Buffers, 10., "nothing is old")
 
 	exec(`UPDATE inbox_messages SET recorded_at = recorded_at - interval '2 days'`)
 	exec(`VACUUM ANALYZE inbox_messages`)
+
 	for deleted := int64(chunk); deleted == chunk; deleted = purge() { // most rows have expired, and no vacuum runs between purges
 		plan := purgePlan(t, db, 3*day, chunk)
 		require.Empty(t, plan.Sequential)

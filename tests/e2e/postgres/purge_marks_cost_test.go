@@ -13,8 +13,10 @@ import (
 // F3: the statements read neither the rows that remain for their marks, nor other messages.
 func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 	t.Parallel()
+
 	db, _ := fixture.OpenPostgresDSN(t)
 	const rows, chunk = 20_000, 20
+
 	_, err := db.Exec(`
 		ALTER TABLE inbox_stored SET (autovacuum_enabled = false);
 		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, finished_at)
@@ -24,9 +26,11 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 		INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, state, lease_owner, receipt, lease_until)
 		SELECT 'billing', '', 'claimed ' || i, '', '{}', 'leased', 'host (claimed)', 'r', now() FROM generate_series(1, 2000) AS i`)
 	require.NoError(t, err)
+
 	for _, statistics := range []string{"SELECT 1", "ANALYZE inbox_stored, inbox_stored_marks, inbox_messages"} {
 		_, err = db.Exec(statistics)
 		require.NoError(t, err)
+
 		for _, c := range []struct {
 			file, name string
 			args       []any
@@ -43,12 +47,15 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 		} {
 			queries, err := dialect.Postgres.Queries(c.file)
 			require.NoError(t, err)
+
 			before := "SELECT 1"
 			if c.file == "purge.sql" {
 				before = useIndexes(t)
 			}
+
 			p := fixture.ExplainAfter(t, db, before, queries[c.name], c.args...)
 			require.LessOrEqual(t, p.Rows, 4.*chunk, "%s after %s: %v", c.name, statistics, p.By)
+
 			for _, table := range []string{"inbox_stored", "inbox_stored_marks", "inbox_messages"} {
 				require.NotContains(t, p.Sequential, table, "%s after %s", c.name, statistics)
 			}

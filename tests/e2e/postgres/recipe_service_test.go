@@ -36,17 +36,21 @@ func newRecipeService(t *testing.T, schema string, add func(*recipeService, *rou
 	work := uow.New(uow.SQL(pool.DB), dialect.Postgres)
 	s := &recipeService{t: t, pool: pool, db: uow.Ambient(work), work: work, events: outboxstore.New(work).Publisher()}
 	t.Cleanup(func() { require.NoError(t, s.db.Close()) })
+
 	for i := range s.replicas {
 		r, err := router.New(router.Config{
 			Inbox: inboxstore.New(work), Strict: true, AcceptWarnings: []string{"database_can_lose_messages", "ordering_unknown"},
 		}, watermill.NopLogger{})
 		require.NoError(t, err)
+
 		s.replicas[i] = make(fake.Subscriber, 100)
 		add(s, r, s.replicas[i])
 		ended := inBackground(func() error { return r.Run(t.Context()) })
 		t.Cleanup(func() { require.NoError(t, <-ended) })
+
 		awaitValue(t, r.Running())
 	}
+
 	return s
 }
 
@@ -69,6 +73,7 @@ func (s *recipeService) send(replica int, row outboxRow) (acked <-chan struct{})
 		for s.t.Context().Err() == nil {
 			msg := message.NewMessage(row.ID, []byte(row.Payload))
 			s.replicas[replica] <- msg
+
 			select {
 			case <-msg.Acked():
 				close(done)
@@ -78,6 +83,7 @@ func (s *recipeService) send(replica int, row outboxRow) (acked <-chan struct{})
 			}
 		}
 	}()
+
 	return done
 }
 

@@ -66,6 +66,7 @@ func strictRouter(t *testing.T, work *uow.UnitOfWork, publisher message.Publishe
 		AcceptWarnings: []string{"database_can_lose_messages", "ordering_unknown"}, // the test servers are not durable
 	}, logger)
 	require.NoError(t, err)
+
 	return r, func() {
 		ended := make(chan error, 1)
 		go func() { ended <- r.Run(context.Background()) }()
@@ -114,9 +115,11 @@ func TestA14_RowSecurityIsFoundOnEveryTable(t *testing.T) {
 
 func TestA14_RowSecurityDependsOnTheRole(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
 	db.MustExec(`ALTER TABLE inbox_failures ENABLE ROW LEVEL SECURITY`)
+
 	for _, driver := range fixture.Drivers {
 		require.Contains(t, rowSecurityWarning(t, driver.Open(t, roleDSN, 1).Work).Cause, "on public.inbox_failures, "+hiddenRows, driver.Name)
 	}
@@ -139,11 +142,13 @@ func TestA14_RowSecurityDependsOnTheRole(t *testing.T) {
 	files := fstest.MapFS{}
 	names, err := fs.Glob(dialect.Postgres.SQL, "*.sql")
 	require.NoError(t, err)
+
 	for _, name := range slices.DeleteFunc(names, func(name string) bool { return name == "database.sql" }) {
 		data, err := fs.ReadFile(dialect.Postgres.SQL, name)
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: data}
 	}
+
 	older := dialect.Postgres
 	older.SQL = files
 	require.Zero(t, rowSecurityWarning(t, uow.New(uow.SQLX(service), older)), "a dialect without the statement")
@@ -192,13 +197,16 @@ func TestEraseWarnsOfRowSecurity(t *testing.T) {
 	writer := log.Writer()
 	flags := log.Flags()
 	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
+
 	defer func() {
 		slog.SetDefault(previous)
 		log.SetOutput(writer)
 		log.SetFlags(flags)
 	}()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
+
 	work := fixture.PQPrepared.Open(t, roleDSN, 1).Work // a check outside the handler's transaction would block
 	erase := func(ctx context.Context) error {
 		logged.Reset()
@@ -209,6 +217,7 @@ func TestEraseWarnsOfRowSecurity(t *testing.T) {
 		_, err := outboxstore.New(work).Erase(ctx, e)
 		return err
 	}
+
 	require.NoError(t, erase(t.Context()))
 	require.Empty(t, logged.String())
 
@@ -218,6 +227,7 @@ func TestEraseWarnsOfRowSecurity(t *testing.T) {
 		_, err := handler(fixture.Delivery(ctx, 1))
 		return err
 	}
+
 	for _, run := range []func(context.Context) error{erase, inHandler} {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		require.NoError(t, run(ctx))
@@ -230,12 +240,15 @@ func TestEraseWarnsOfRowSecurity(t *testing.T) {
 
 func TestConsoleWarnsOfRowSecurity(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	var tables []string
 	require.NoError(t, db.Select(&tables, `SELECT tablename FROM pg_tables WHERE schemaname = 'public'`))
+
 	for _, table := range tables { // all of them make the longest remedy
 		db.MustExec(`ALTER TABLE ` + table + ` ENABLE ROW LEVEL SECURITY`)
 	}
+
 	_, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
 	service := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
 	owner := uow.New(uow.SQLX(db), dialect.Postgres)
@@ -251,11 +264,13 @@ func TestConsoleWarnsOfRowSecurity(t *testing.T) {
 			Access: func(*http.Request) console.Access { return console.Operator },
 		})
 		require.NoError(t, err)
+
 		for path, method := range map[string]string{"/": http.MethodGet, "/erase/dry-run": http.MethodPost, "/erase": http.MethodPost} {
 			request := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader("tenant=acme&typed=erase"))
 			request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			w := httptest.NewRecorder()
 			handler.ServeHTTP(w, request)
+
 			page := html.UnescapeString(w.Body.String())
 			require.Equal(t, http.StatusOK, w.Code, page)
 			require.Equal(t, c.warnings, strings.Count(page, hiddenRows), "%s, %s: %s", name, path, page)

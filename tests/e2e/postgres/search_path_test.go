@@ -53,6 +53,7 @@ func choose(ctx context.Context, work *uow.UnitOfWork, schema string) error {
 func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for _, way := range fixture.Drivers {
 		for _, tenant := range []string{`"Acme"`, `bolt`} {
 			t.Run(way.Name+" "+tenant, func(t *testing.T) {
@@ -61,18 +62,22 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 				in := inboxstore.New(work)
 				out := outboxstore.New(work)
 				broker := &fake.Publisher{}
+
 				cfg := router.Config{UnitOfWork: work, Inbox: in, Outbox: out, Publisher: broker}
 				if tenant != "bolt" { // a wrapper around the outbox must not change the result
 					cfg.Outbox = struct{ router.Outbox }{out}
 				}
+
 				r, err := router.New(cfg, nil)
 				require.NoError(t, err)
 				source := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 				defer source.Close()
+
 				handle := func(ctx context.Context, consumer string, messages ...*message.Message) ([]*message.Message, error) {
 					if err := choose(ctx, work, tenant); err != nil {
 						return nil, err
 					}
+
 					var sent []*message.Message
 					for _, msg := range messages {
 						if err := out.Publisher().Publish("published", message.NewMessageWithContext(ctx, consumer+" published "+msg.UUID, nil)); err != nil {
@@ -80,8 +85,10 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 						}
 						sent = append(sent, message.NewMessage(consumer+" returned "+msg.UUID, nil))
 					}
+
 					return sent, nil
 				}
+
 				single := func(consumer string) message.HandlerFunc {
 					return func(msg *message.Message) ([]*message.Message, error) { return handle(msg.Context(), consumer, msg) }
 				}
@@ -91,17 +98,21 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 				r.AddBatchHandler("batch", "in", redelivering, router.BatchConfig{PublishTopic: "returned"}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 					return handle(ctx, "batch", messages...)
 				})
+
 				for n := range 4 { // until every statement is prepared
 					require.NoError(t, source.Publish("in", fixture.Delivery(t.Context(), n), fixture.Delivery(t.Context(), n)))
 					_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "accepted", Envelope: outboxstore.Envelope{Topic: "accepted", Message: fixture.Delivery(t.Context(), n)}})
 					require.NoError(t, err)
 				}
+
 				stopped := make(chan error, 1)
 				go func() { stopped <- r.Run(t.Context()) }()
 				testutil.AwaitRunning(t, r, stopped)
 				require.Eventually(t, func() bool { return distinct(broker.IDs()) == 4*2*3 }, fixture.Timeout, time.Millisecond, "lost=1: staged where no forwarder looks")
+
 				require.NoError(t, r.Close())
 				require.NoError(t, <-stopped)
+
 				for _, consumer := range []string{"plain", "batch", "accepted"} {
 					seen, err := in.Seen(t.Context(), inbox.Key{Consumer: consumer, MessageID: fixture.ID(0)})
 					require.NoError(t, err)
@@ -118,13 +129,16 @@ func TestA16_SearchPathOfAConnection(t *testing.T) {
 	type tenantKey struct{}
 	config, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
+
 	config.PrepareConn = func(ctx context.Context, conn *pgx.Conn) (bool, error) {
 		_, err := conn.Exec(ctx, `SELECT set_config('search_path', $1, false)`, ctx.Value(tenantKey{}))
 		return err == nil, err
 	}
+
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	require.NoError(t, err)
 	defer pool.Close()
+
 	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)
@@ -138,6 +152,7 @@ func TestA16_SearchPathOfAConnection(t *testing.T) {
 			}))
 		}
 	}
+
 	for _, table := range []string{`public.inbox_messages`, `public.outbox_messages`, `"Acme".inbox_messages`, `"Acme".outbox_messages`} {
 		fixture.RequireRows(t, admin, table, 1)
 	}
@@ -157,6 +172,7 @@ func TestC1_TablesAreKeptInATransactionOfOnesOwn(t *testing.T) {
 		}
 		return out.Stage(ctx, "charged", message.NewMessage(rand.Text(), nil))
 	}
+
 	require.NoError(t, work.Do(t.Context(), request))
 	tx, err := admin.Beginx()
 	require.NoError(t, err)
@@ -174,27 +190,33 @@ func TestC1_OutboxOfATenant(t *testing.T) {
 			admin, _ := openTenants(t)
 			work := uow.New(uow.SQLX(admin), dialect.Postgres)
 			in := inboxstore.New(work)
+
 			out := outboxstore.New(work)
 			if forwards {
 				_, err := outboxstore.NewForwarder(out, &fake.Publisher{}, outboxstore.ForwarderConfig{})
 				require.NoError(t, err)
 			}
+
 			for _, tenant := range []string{`"Acme"`, `bolt, public`} {
 				require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 					if _, err := in.TryBegin(ctx, inbox.Key{Consumer: "billing", MessageID: tenant}); err != nil {
 						return err
 					}
+
 					if err := choose(ctx, work, tenant); err != nil {
 						return err
 					}
+
 					if forwards {
 						if err := work.KeepTables(ctx, ""); err != nil {
 							return err
 						}
 					}
+
 					return out.Stage(ctx, "charged", message.NewMessage(tenant, nil))
 				}))
 			}
+
 			fixture.RequireRows(t, admin, `"Acme".outbox_messages`, 1)
 			fixture.RequireRows(t, admin, `public.outbox_messages`, 1)
 			fixture.RequireRows(t, admin, `public.inbox_messages`, 2)
@@ -226,6 +248,7 @@ func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
 			in := inboxstore.New(work)
 			out := outboxstore.New(work)
 			work.Forwards()
+
 			for n := range 3 {
 				handle := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Joiner: func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }})(
 					middleware.Inbox(in, middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }})(func(msg *message.Message) ([]*message.Message, error) {
@@ -234,9 +257,11 @@ func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
 						}
 						return nil, out.Stage(msg.Context(), "charged", message.NewMessage(msg.UUID, nil))
 					}))
+
 				_, err := handle(fixture.Delivery(t.Context(), n))
 				require.NoError(t, err)
 			}
+
 			require.NoError(t, commit())
 			fixture.RequireRows(t, admin, `public.inbox_messages`, 3)
 			fixture.RequireRows(t, admin, `public.outbox_messages`, 3)
@@ -248,6 +273,7 @@ func TestA10_C1_SearchPathInATransportsTransaction(t *testing.T) {
 func TestA16_ManySearchPaths(t *testing.T) {
 	admin, _ := openTenants(t)
 	admin.SetMaxOpenConns(1)
+
 	work := uow.New(uow.SQLX(admin), dialect.Postgres)
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)
@@ -259,6 +285,7 @@ func TestA16_ManySearchPaths(t *testing.T) {
 			return out.Stage(ctx, "charged", message.NewMessage(id, nil))
 		})
 	}
+
 	const paths = 20
 	for n := range paths {
 		schema := fmt.Sprint("s", n)
@@ -266,6 +293,7 @@ func TestA16_ManySearchPaths(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, handle(schema))
 	}
+
 	fixture.RequireRows(t, admin, `public.outbox_messages`, paths)
 }
 
@@ -274,6 +302,7 @@ func TestA16_MovedTables(t *testing.T) {
 	admin, dsn := openTenants(t)
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, fixture.WithParameter(t, dsn, "search_path", "bolt,public"))), dialect.Postgres)
 	work.Forwards()
+
 	in := inboxstore.New(work)
 	out := outboxstore.New(work)
 	handle := func(id string) error {
@@ -284,12 +313,15 @@ func TestA16_MovedTables(t *testing.T) {
 			return out.Stage(ctx, "charged", message.NewMessage(id, nil))
 		})
 	}
+
 	require.NoError(t, handle("before"))
 	_, err := admin.Exec(`ALTER TABLE outbox_messages SET SCHEMA bolt`)
 	require.NoError(t, err)
+
 	if err := handle("after"); err != nil {
 		require.NoError(t, handle("after"))
 	}
+
 	fixture.RequireRows(t, admin, `bolt.outbox_messages`, 2)
 }
 

@@ -18,6 +18,7 @@ import (
 // A24: a service starts with a backlog, and each handler run needs a second connection.
 func TestA24_BacklogOnEveryPostgresDriver(t *testing.T) {
 	t.Parallel()
+
 	const messages = 40
 	for _, way := range []fixture.Driver{fixture.PgxNative, fixture.PgxStdlib, fixture.PQPrepared} {
 		t.Run(way.Name, func(t *testing.T) {
@@ -26,12 +27,15 @@ func TestA24_BacklogOnEveryPostgresDriver(t *testing.T) {
 			c := way.Open(t, dsn, 4)
 			broker := gochannel.NewGoChannel(gochannel.Config{Persistent: true}, nil)
 			defer broker.Close()
+
 			for i := range messages {
 				require.NoError(t, broker.Publish("in", fixture.Delivery(t.Context(), i)))
 			}
+
 			r, err := router.New(router.Config{Inbox: inboxstore.New(c.Work), EnableInbox: router.On}, nil)
 			require.NoError(t, err)
 			defer r.Close()
+
 			for consumer, batch := range map[string]int{"separate": 1, "shared": 5} {
 				source := router.Configure(broker, router.SubscriberConfig{Batch: batch})
 				r.AddConsumerHandler(consumer, "in", source, func(msg *message.Message) error {
@@ -40,6 +44,7 @@ func TestA24_BacklogOnEveryPostgresDriver(t *testing.T) {
 					})
 				})
 			}
+
 			stopped := make(chan error, 1)
 			go func() { stopped <- r.Run(t.Context()) }()
 			fixture.AwaitEffects(t, db, "separate", messages)

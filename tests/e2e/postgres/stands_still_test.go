@@ -31,23 +31,27 @@ import (
 func TestA6_StatementTimeoutBelowTheLockWait(t *testing.T) {
 	_, dsn := fixture.OpenPostgresDSN(t)
 	first := fixture.PQPrepared.Open(t, dsn, 1).Work
+
 	second := fixture.PQPrepared.Open(t, fixture.WithParameter(t, dsn, "statement_timeout", "2000"), 1).Work
 	store := inboxstore.New(second, inboxstore.LockWait(time.Hour))
 	key := inbox.Key{Consumer: "billing", MessageID: "order"}
 	require.NoError(t, first.Do(t.Context(), func(ctx context.Context) error {
 		_, err := inboxstore.New(first).TryBegin(ctx, key)
 		require.NoError(t, err)
+
 		require.ErrorIs(t, second.Do(uow.Detach(ctx), func(ctx context.Context) error {
 			outcome, err := store.TryBegin(ctx, key)
 			require.NoError(t, err)
 			require.Equal(t, inbox.InFlight, outcome)
 			return fixture.ErrUndo
 		}), fixture.ErrUndo)
+
 		require.ErrorIs(t, second.Do(uow.Detach(ctx), func(ctx context.Context) error {
 			_, err := store.TryBeginBatch(ctx, []inbox.Key{key})
 			require.Equal(t, dialect.LockTimeout, second.Class(err), "%v", err)
 			return fixture.ErrUndo
 		}), fixture.ErrUndo)
+
 		return nil
 	}))
 }
@@ -59,6 +63,7 @@ func TestA19_FullDiskIsNobodysFault(t *testing.T) {
 		RAISE EXCEPTION 'No space left on device' USING ERRCODE = 'disk_full'; END $$;
 		CREATE TRIGGER full_disk BEFORE INSERT ON effects FOR EACH ROW EXECUTE FUNCTION full_disk()`)
 	require.NoError(t, err)
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	store := inboxstore.New(work)
 	consumer := func(*message.Message) string { return "billing" }
@@ -69,16 +74,19 @@ func TestA19_FullDiskIsNobodysFault(t *testing.T) {
 				tries.Add(1)
 				return nil, fixture.Effect(msg, "billing")
 			})))
+
 	handled := make(chan error, 1)
 	go func() {
 		_, err := handle(fixture.Delivery(t.Context(), 0))
 		handled <- err
 	}()
+
 	require.Eventually(t, func() bool { return tries.Load() > 5 }, fixture.Timeout, time.Millisecond, "the delivery was given up")
 	_, err = db.Exec(`DROP TRIGGER full_disk ON effects`)
 	require.NoError(t, err)
 	require.NoError(t, <-handled)
 	fixture.RequireOnce(t, db, "billing", 1)
+
 	failing, err := store.Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, failing)
@@ -101,12 +109,14 @@ func TestA7_BatchesWithTheSameBusinessKeys(t *testing.T) {
 					}
 					batch = append(batch, inbox.Key{Consumer: "billing", MessageID: fmt.Sprintf("%d-%d-%04d", round, side, i), IdempotencyKey: fmt.Sprintf("%d-%04d", round, key)})
 				}
+
 				assert.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 					_, err := inboxstore.New(work).TryBeginBatch(ctx, batch)
 					return err
 				}))
 			})
 		}
+
 		both.Wait()
 	}
 }
@@ -120,6 +130,7 @@ func TestC1_A14_SequenceBehindItsTable(t *testing.T) {
 			_, err := db.Exec(`INSERT INTO outbox_messages (seq, topic, message_id, payload, metadata, due_at) SELECT n, 'moved', n, '', '{}', now() FROM generate_series(1, 100) AS n;
 				INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, due_at) SELECT n, 'moved', 't', n, '', '{}', now() FROM generate_series(1, 100) AS n`)
 			require.NoError(t, err)
+
 			work := a.Open(t, dsn, 2).Work
 			out := outboxstore.New(work)
 			in := inboxstore.New(work)
@@ -138,14 +149,17 @@ func TestC1_A14_SequenceBehindItsTable(t *testing.T) {
 				require.ErrorContains(t, err, "sequence of")
 				require.ErrorContains(t, err, "SELECT setval(")
 			}
+
 			warnings, err := work.Warnings(t.Context())
 			require.NoError(t, err)
 			require.Len(t, warnings, 2)
+
 			for _, w := range warnings {
 				require.Equal(t, "sequence", w.Check)
 				_, err := db.Exec(w.Remedy[strings.Index(w.Remedy, "SELECT"):])
 				require.NoError(t, err, w.Remedy)
 			}
+
 			_, err = out.AppendOwn(t.Context(), fixture.Entry("fixed", 1))
 			require.NoError(t, err)
 			warnings, err = work.Warnings(t.Context())
@@ -165,10 +179,12 @@ func TestA14_SequenceThatIsRight(t *testing.T) {
 		CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (NEW.topic); RETURN NEW; END';
 		CREATE TRIGGER audit BEFORE INSERT ON outbox_messages FOR EACH ROW EXECUTE FUNCTION audit()`)
 	require.NoError(t, err)
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	warnings, err := work.Warnings(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, warnings)
+
 	out := outboxstore.New(work)
 	_, err = out.AppendOwn(t.Context(), fixture.Entry("first", 1))
 	require.NoError(t, err)
@@ -184,18 +200,22 @@ func TestA14_MissingGrantOnASequence(t *testing.T) {
 	work := uow.New(uow.SQLX(fixture.OpenPlain(t, roleDSN)), dialect.Postgres)
 	_, err := work.Warnings(t.Context())
 	require.Error(t, err, "it may not read the tables")
+
 	for _, table := range tableNames {
 		_, err := db.Exec(`GRANT SELECT ON ` + table + ` TO PUBLIC`)
 		require.NoError(t, err)
 	}
+
 	warnings, err := work.Warnings(t.Context())
 	require.NoError(t, err)
 	require.Len(t, warnings, 2)
+
 	for _, w := range warnings {
 		require.Equal(t, "privileges", w.Check)
 		_, err := db.Exec(w.Remedy[strings.Index(w.Remedy, "GRANT"):])
 		require.NoError(t, err, w.Remedy)
 	}
+
 	warnings, err = work.Warnings(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, warnings)
@@ -212,10 +232,12 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	_, err := admin.Exec(`CREATE DATABASE ` + name + ` ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0`)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, testutil.DropPostgres(admin.DB, name)) }()
+
 	dsn := fixture.WithPath(t, servicetest.PostgresDSN(t), "/"+name)
 	db, err := sqlx.Open("postgres", dsn)
 	require.NoError(t, err)
 	defer db.Close()
+
 	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.Postgres))
 	_, err = db.Exec(`TRUNCATE inbox_stored, inbox_failures, outbox_messages`)
 	require.NoError(t, err)
@@ -224,9 +246,11 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	out := outboxstore.New(work)
 	const text = "é Łukasz 😀 …"
 	const kept = `é Łukasz 😀 …`
+
 	attempts, err := in.Fail(t.Context(), inbox.Failure{Consumer: "c", MessageID: "m", Topic: text, Error: text})
 	require.NoError(t, err)
 	require.Equal(t, 1, attempts)
+
 	require.NoError(t, in.Bury(t.Context(), inbox.Dead{Consumer: "c", MessageID: "m", Topic: text, Error: text, Metadata: map[string]string{"customer": kept}, Attempts: 1}))
 	dead, err := in.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -238,6 +262,7 @@ func TestB6_C5_DatabaseInLatin1(t *testing.T) {
 	require.NoError(t, err)
 	claimed, err := out.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Minute})
 	require.NoError(t, err)
+
 	_, err = out.Reject(t.Context(), []outboxstore.Rejection{{Lease: claimed[0].Lease, Error: text, Allowed: 1}})
 	require.NoError(t, err)
 	rows, err := out.List(t.Context(), outboxstore.Filter{State: outboxstore.Dead})

@@ -22,6 +22,7 @@ func TestA7_D3_StatementsOutliveMigrationAndFailover(t *testing.T) {
 			admin, dsn := fixture.OpenPostgresDSN(t)
 			ctx, cancel := context.WithTimeout(t.Context(), fixture.Timeout)
 			defer cancel()
+
 			db := way.Open(t, dsn, 1)
 			store := inboxstore.New(db.Work)
 			handle := fixture.InboxHandler(db.Work, middleware.UnitOfWorkConfig{WaitInitial: time.Hour, WaitMax: time.Hour},
@@ -29,17 +30,21 @@ func TestA7_D3_StatementsOutliveMigrationAndFailover(t *testing.T) {
 			number := 0
 			deliver := func() {
 				t.Helper()
+
 				for range 3 { // until every statement is prepared
 					for range 2 {
 						_, err := handle(fixture.Delivery(ctx, number))
 						require.NoError(t, err)
 					}
+
 					_, err := store.Seen(ctx, inbox.Key{Consumer: "racer", MessageID: fixture.ID(number)})
 					require.NoError(t, err)
 					number++
 				}
 			}
+
 			deliver()
+
 			for _, statement := range []string{
 				`ALTER TABLE inbox_messages ADD COLUMN more integer NOT NULL DEFAULT 1`,
 				`ALTER TABLE inbox_messages ALTER COLUMN state TYPE varchar(20)`,
@@ -49,6 +54,7 @@ func TestA7_D3_StatementsOutliveMigrationAndFailover(t *testing.T) {
 				require.NoError(t, err)
 				deliver()
 			}
+
 			require.NoError(t, db.Work.Do(ctx, func(ctx context.Context) error {
 				conn, err := db.Work.Conn(ctx)
 				if err == nil {
@@ -56,6 +62,7 @@ func TestA7_D3_StatementsOutliveMigrationAndFailover(t *testing.T) {
 				}
 				return err
 			}))
+
 			deliver()
 			fixture.RequireOnce(t, admin, "racer", number)
 			require.Zero(t, db.InUse())

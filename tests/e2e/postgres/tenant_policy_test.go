@@ -27,11 +27,14 @@ func createInvoice(msg *message.Message) error {
 	if err != nil {
 		return err
 	}
+
 	tenant := msg.Metadata.Get("tenant")
+
 	// With true, the setting ends with the transaction, like SET LOCAL.
 	if _, err := tx.ExecContext(ctx, `SELECT set_config('app.tenant', $1, true)`, tenant); err != nil {
 		return err
 	}
+
 	_, err = tx.ExecContext(ctx, `INSERT INTO invoices VALUES ($1, $2)`, tenant, string(msg.Payload))
 	return err
 }
@@ -50,6 +53,7 @@ func documentedTenantSetup(t *testing.T) string {
 
 func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 	t.Parallel()
+
 	db, dsn := fixture.OpenPostgresDSN(t)
 	role, roleDSN := fixture.ServiceRole(t, db, dsn, "public")
 	db.MustExec(strings.ReplaceAll(documentedTenantSetup(t), "TO shop", "TO "+role))
@@ -61,27 +65,33 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 		msg.Metadata.Set("tenant", tenant)
 		return msg
 	}
+
 	invoice := func(ctx context.Context, msg *message.Message) error {
 		msg = msg.Copy()
 		msg.SetContext(ctx)
 		return createInvoice(msg)
 	}
+
 	orders := func(consumer string) message.Subscriber {
 		return fake.Prefetched(order(consumer+"-1", "acme"), order(consumer+"-2", "globex"), order(consumer+"-3", "acme"), order(consumer+"-4", "globex"))
 	}
+
 	// bill returns an event with the tenants whose invoices the handler can see.
 	bill := func(ctx context.Context, msg *message.Message) ([]*message.Message, error) {
 		if err := invoice(ctx, msg); err != nil {
 			return nil, err
 		}
+
 		tx, err := uow.Tx[*sqlx.Tx](ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		var visible []byte
 		err = tx.GetContext(ctx, &visible, `SELECT string_agg(DISTINCT tenant_id, ' ') FROM invoices`)
 		return []*message.Message{message.NewMessage("billed-"+msg.UUID, visible)}, err
 	}
+
 	handle := func(msg *message.Message) ([]*message.Message, error) { return bill(msg.Context(), msg) }
 
 	broker := &fake.Publisher{}
@@ -89,6 +99,7 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 	r, start := strictRouter(t, work, broker, logger)
 	r.AddHandler("single", "orders", orders("single"), "billed", nil, handle)
 	r.AddHandler("shared", "orders", router.Configure(orders("shared"), router.SubscriberConfig{Batch: 4}), "billed", nil, handle)
+
 	r.AddBatchHandler("batch", "orders", orders("batch"), router.BatchConfig{MaxMessages: 4, Wait: 10 * time.Second, PublishTopic: "billed"},
 		func(ctx context.Context, messages []*message.Message) (all []*message.Message, _ error) {
 			for _, msg := range messages {
@@ -100,13 +111,16 @@ func TestDocumentedTenantPolicyIsolatesMessages(t *testing.T) {
 			}
 			return all, nil
 		})
+
 	start()
 	require.Eventually(t, func() bool { return broker.Count() == 12 }, time.Minute, 5*time.Millisecond)
+
 	for _, event := range broker.Messages() {
 		var tenant string
 		require.NoError(t, db.Get(&tenant, `SELECT tenant_id FROM invoices WHERE 'billed-' || order_id = $1`, event.UUID))
 		require.Equal(t, tenant, string(event.Payload), event.UUID)
 	}
+
 	fixture.RequireRows(t, db, "invoices", 12)
 	fixture.RequireRows(t, service, "invoices", 0) // no connection retains a tenant
 	require.Empty(t, rowSecurityLines(logger))

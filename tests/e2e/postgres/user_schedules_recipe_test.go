@@ -33,16 +33,20 @@ func saveSchedule(ctx context.Context, db *sql.DB, events message.Publisher, id,
 	if timeErr != nil || zoneErr != nil || zone == "" || zone == "Local" {
 		return fmt.Errorf("invalid time %q or time zone %q", localTime, zone)
 	}
+
 	var due time.Time
 	for year, month, day := after.In(location).Date(); !due.After(after); day++ {
 		due = time.Date(year, month, day, clock.Hour(), clock.Minute(), 0, 0, location)
 	}
+
 	msg := message.NewMessageWithContext(ctx, watermill.NewULID(), []byte(id))
 	outboxstore.SetDueAt(msg, due)
+
 	if _, err := db.ExecContext(ctx, `INSERT INTO schedules VALUES ($1, $2, $3, $4, $5) ON CONFLICT (id)
 		DO UPDATE SET local_time = $2, zone = $3, due_at = $4, message_id = $5`, id, localTime, zone, due, msg.UUID); err != nil {
 		return err
 	}
+
 	return events.Publish("schedules_due", msg)
 }
 
@@ -52,6 +56,7 @@ func addScheduler(r *router.Router, subscriber message.Subscriber, db *sql.DB, e
 		id := string(msg.Payload)
 		var localTime, zone string
 		var after time.Time
+
 		err := db.QueryRowContext(ctx, `SELECT local_time, zone, greatest(due_at, now()) FROM schedules
 			WHERE id = $1 AND message_id = $2 FOR UPDATE`, id, msg.UUID).Scan(&localTime, &zone, &after)
 		if errors.Is(err, sql.ErrNoRows) {
@@ -59,9 +64,11 @@ func addScheduler(r *router.Router, subscriber message.Subscriber, db *sql.DB, e
 		} else if err != nil {
 			return err
 		}
+
 		if err := saveSchedule(ctx, db, events, id, localTime, zone, after); err != nil {
 			return err
 		}
+
 		return events.Publish("reports_due", message.NewMessageWithContext(ctx, "report-"+msg.UUID, msg.Payload))
 	})
 }
@@ -87,6 +94,7 @@ func (s scheduler) newest() outboxRow {
 
 func TestScheduleRecipeFiresOncePerLocalDay(t *testing.T) {
 	t.Parallel()
+
 	s := newScheduler(t)
 	reports := 0
 	for _, c := range []struct {
@@ -103,6 +111,7 @@ func TestScheduleRecipeFiresOncePerLocalDay(t *testing.T) {
 		first, err := time.Parse("2006-01-02 15:04", "2094-"+c.want[0])
 		require.NoError(t, err)
 		require.NoError(t, s.save("report", c.localTime, c.zone, first.Add(-time.Minute)))
+
 		for _, want := range c.want {
 			require.Equal(t, want, s.newest().Due.UTC().Format("01-02 15:04"), c.zone)
 			s.deliver(s.newest())
@@ -114,13 +123,16 @@ func TestScheduleRecipeFiresOncePerLocalDay(t *testing.T) {
 
 func TestScheduleRecipeFollowsEditsAndDeletions(t *testing.T) {
 	t.Parallel()
+
 	s := newScheduler(t)
 	require.NoError(t, s.save("report", "08:00", "UTC", time.Now()))
 	replaced := s.newest()
 	require.NoError(t, s.save("report", "09:00", "UTC", time.Now()))
+
 	for _, invalid := range [][2]string{{"24:00", "UTC"}, {"", "UTC"}, {"08:00", "Europe/Nowhere"}, {"08:00", "Local"}, {"08:00", ""}} {
 		require.ErrorContains(t, s.save("report", invalid[0], invalid[1], time.Now()), "invalid time")
 	}
+
 	s.deliver(replaced)
 	require.Empty(t, s.outbox("reports_due"))
 
@@ -130,13 +142,16 @@ func TestScheduleRecipeFollowsEditsAndDeletions(t *testing.T) {
 	acked := s.send(0, s.newest())
 	s.awaitLockWait()
 	require.NoError(t, tx.Commit())
+
 	awaitValue(t, acked)
 	require.Empty(t, s.outbox("reports_due"))
+
 	fixture.RequireRows(t, s.pool, "schedules", 0)
 }
 
 func TestScheduleRecipeFiresOnceAfterDowntimeDespiteFailures(t *testing.T) {
 	t.Parallel()
+
 	const users = 50
 	s := newScheduler(t)
 	now := time.Now()
@@ -144,7 +159,9 @@ func TestScheduleRecipeFiresOnceAfterDowntimeDespiteFailures(t *testing.T) {
 	for i := range users + 1 {
 		require.NoError(t, s.save(fixture.ID(i), localTime, "UTC", now.AddDate(0, 0, -5)))
 	}
+
 	s.pool.MustExec(`UPDATE schedules SET zone = 'Europe/Nowhere' WHERE id = $1`, fixture.ID(0))
+
 	// The first report fails after its schedule has advanced.
 	s.pool.MustExec(`CREATE SEQUENCE reports;
 		ALTER TABLE outbox_messages ADD CHECK (CASE WHEN topic = 'reports_due' THEN nextval('reports') > 1 ELSE true END)`)
@@ -156,6 +173,7 @@ func TestScheduleRecipeFiresOnceAfterDowntimeDespiteFailures(t *testing.T) {
 				reports.Add(1)
 				continue
 			}
+
 			for _, replica := range s.replicas {
 				select {
 				case replica <- msg.Copy():
@@ -163,13 +181,17 @@ func TestScheduleRecipeFiresOnceAfterDowntimeDespiteFailures(t *testing.T) {
 				}
 			}
 		}
+
 		return nil
 	})
+
 	fixture.StartForwarder(t, outboxstore.New(s.work), broker, outboxstore.ForwarderConfig{})
 	require.Eventually(t, func() bool { return reports.Load() >= users }, time.Minute, 5*time.Millisecond)
 	require.Len(t, s.outbox("reports_due"), users)
+
 	next := s.outbox("schedules_due")[users+1:]
 	require.Len(t, next, users)
+
 	for _, row := range next {
 		require.WithinRange(t, row.Due, now, now.Add(24*time.Hour))
 	}

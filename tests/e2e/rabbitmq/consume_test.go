@@ -40,6 +40,7 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 			begun := make(chan bool, 100)
 			finish := make(chan bool)
 			startRouter(t, db, nil, func(r *router.Router) {
@@ -49,13 +50,16 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 					return fixture.Effect(msg, "billing")
 				})
 			})
+
 			publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(url)})
 			publish := func() {
 				for i := range 16 {
 					require.NoError(t, publisher.Publish(queue, message.NewMessage(fixture.ID(i), []byte("{}"))))
 				}
 			}
+
 			publish()
+
 			for range 16 {
 				select {
 				case <-begun:
@@ -63,12 +67,15 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 					require.FailNow(t, "not all at once")
 				}
 			}
+
 			close(finish)
 			for range 4 {
 				publish()
 			}
+
 			settled(t, db, url, queue, "billing", 16)
 			require.Empty(t, begun, "a duplicate was handled")
+
 			fixture.RequireOnce(t, db, "billing", 16)
 		})
 	}
@@ -78,6 +85,7 @@ func TestA1_A4_SixteenAtOnce(t *testing.T) {
 // no waiting message is lost.
 func TestA20_A4_RollingRestart(t *testing.T) {
 	t.Parallel()
+
 	const messages, restarts = 600, 6
 	url := servicetest.AMQPURL(t)
 	db := fixture.NewPostgres(t)
@@ -86,16 +94,19 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(url)})
 	var batch []*message.Message
 	for i := range messages {
 		batch = append(batch, message.NewMessage(fixture.ID(i), []byte("{}")))
 	}
+
 	require.NoError(t, publisher.Publish(queue, batch...))
 	var handled, interrupted atomic.Int64
 	launch := func() (stop func()) {
 		cfg := queueConfigOf(url)
 		cfg.Consume.NoRequeueOnNack = true // so that the test detects a nack at shutdown as a lost message
+
 		subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg, InFlight: 8})
 		return startRouter(t, db, nil, func(r *router.Router) {
 			r.AddConsumerHandler("billing", queue, subscriber, func(msg *message.Message) error {
@@ -108,11 +119,13 @@ func TestA20_A4_RollingRestart(t *testing.T) {
 			})
 		})
 	}
+
 	for n := range restarts {
 		stop := launch()
 		require.Eventually(t, func() bool { return handled.Load() > int64(n*messages/restarts/2) }, fixture.Timeout, time.Millisecond)
 		stop()
 	}
+
 	launch()
 	settled(t, db, url, queue, "billing", messages)
 	require.Zero(t, interrupted.Load(), "a handler that had begun was interrupted")
@@ -129,17 +142,21 @@ func TestQuorumQueueWithDeliveryLimit(t *testing.T) {
 	dead := queue + "_dead"
 	_, err := channel.QueueDeclare(dead, true, false, false, false, amqp.Table{"x-queue-type": "quorum"})
 	require.NoError(t, err)
+
 	cfg := queueConfigOf(url)
 	cfg.Queue.Arguments = amqp.Table{
 		"x-queue-type": "quorum", "x-delivery-limit": int64(3),
 		"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead, "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish",
 	}
+
 	for _, name := range []string{queue, dead} {
 		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
 	}
+
 	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg})
 	require.NoError(t, subscriber.SubscribeInitialize(queue))
 	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: cfg})
+
 	var tries atomic.Int64
 	startRouter(t, db, func(c *router.Config) { c.Retry.Tries = 1 }, func(r *router.Router) {
 		r.AddConsumerHandler("billing", queue, subscriber, func(msg *message.Message) error {
@@ -150,8 +167,10 @@ func TestQuorumQueueWithDeliveryLimit(t *testing.T) {
 			return fixture.Effect(msg, "billing")
 		})
 	})
+
 	require.NoError(t, publisher.Publish(queue, message.NewMessage("poison", []byte("kept")), message.NewMessage(fixture.ID(0), nil), message.NewMessage(fixture.ID(1), nil)))
 	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 && depth(t, channel, dead) == 1 }, 4*fixture.Timeout, 10*time.Millisecond)
+
 	d, found, err := channel.Get(dead, true)
 	require.NoError(t, err)
 	require.True(t, found)

@@ -50,6 +50,7 @@ func newDeadBench(t *testing.T) *deadBench {
 	_, err = channel.QueueDeclare(b.queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(b.queue, false, false, false) })
+
 	b.publisher = amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(b.url)})
 	return b
 }
@@ -84,15 +85,18 @@ func deadProcess(t *testing.T) {
 		Retry: router.Retry{MaxAttempts: 5, Tries: 1, CountBeforeStart: os.Getenv(deadMode) == "exit"},
 	}, watermill.NopLogger{})
 	require.NoError(t, err)
+
 	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(os.Getenv(deadURL)), InFlight: 1})
 	var failed atomic.Bool
 	r.AddConsumerHandler("billing", os.Getenv(deadQueue), subscriber, func(msg *message.Message) error {
 		if msg.UUID != "poison" {
 			return fixture.Effect(msg, "billing")
 		}
+
 		if _, err := db.Exec(`INSERT INTO runs VALUES ('poison')`); err != nil {
 			return err
 		}
+
 		switch os.Getenv(deadMode) {
 		case "fail once and hang":
 			if failed.Swap(true) {
@@ -104,12 +108,15 @@ func deadProcess(t *testing.T) {
 		case "exit":
 			os.Exit(7)
 		}
+
 		return fixture.Effect(msg, "billing")
 	})
+
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		_ = r.Close()
 	}()
+
 	require.NoError(t, r.Run(t.Context()))
 }
 
@@ -117,20 +124,24 @@ func deadProcess(t *testing.T) {
 // stored as dead. When it is replayed to a fixed handler, it is handled once.
 func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 	t.Parallel()
+
 	if os.Getenv(deadDSN) != "" {
 		deadProcess(t)
 		return
 	}
+
 	b := newDeadBench(t)
 	poison := message.NewMessage("poison", []byte("the payload"))
 	poison.Metadata.Set("key", "value")
 	require.NoError(t, b.publisher.Publish(b.queue, poison))
+
 	for n := range 3 {
 		cmd, _ := b.launch(t, "fail once and hang")
 		require.Eventually(t, func() bool { return b.runs(t) == 2*(n+1) }, 4*fixture.Timeout, 20*time.Millisecond)
 		require.NoError(t, cmd.Process.Kill())
 		require.Error(t, cmd.Wait())
 	}
+
 	cmd, stdin := b.launch(t, "fail")
 	require.Eventually(t, func() bool { return len(b.dead(t)) == 1 }, 4*fixture.Timeout, 20*time.Millisecond)
 	require.NoError(t, stdin.Close())
@@ -147,9 +158,11 @@ func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 	changed, err := b.store.ReplayDead(t.Context(), row.Seq)
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
+
 	before := b.runs(t)
 	cmd, stdin = b.launch(t, "fixed")
 	require.Eventually(t, func() bool { return fixture.Effects(t, b.db, "billing") == 1 }, 4*fixture.Timeout, 20*time.Millisecond)
+
 	require.NoError(t, b.publisher.Publish(b.queue, poison, message.NewMessage("last", nil)))
 	require.Eventually(t, func() bool { return fixture.Effects(t, b.db, "billing") == 2 }, 4*fixture.Timeout, 20*time.Millisecond)
 	require.NoError(t, stdin.Close())
@@ -162,18 +175,22 @@ func TestB6_B7_DeadOverKilledProcessesAndReplayed(t *testing.T) {
 // the consumer then keeps running.
 func TestB6_MessageThatEndsTheProcess(t *testing.T) {
 	t.Parallel()
+
 	if os.Getenv(deadDSN) != "" {
 		deadProcess(t)
 		return
 	}
+
 	b := newDeadBench(t)
 	require.NoError(t, b.publisher.Publish(b.queue, message.NewMessage("poison", nil), message.NewMessage("good", nil)))
+
 	for range 5 {
 		cmd, _ := b.launch(t, "exit")
 		var exit *exec.ExitError
 		require.ErrorAs(t, cmd.Wait(), &exit)
 		require.Equal(t, 7, exit.ExitCode())
 	}
+
 	cmd, stdin := b.launch(t, "exit")
 	require.Eventually(t, func() bool { return fixture.Effects(t, b.db, "billing") == 1 && len(b.dead(t)) == 1 }, 4*fixture.Timeout, 20*time.Millisecond)
 	require.NoError(t, stdin.Close())

@@ -25,6 +25,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 	channel := fixture.AMQPChannel(t, url)
 	queue := fixture.QueueName()
 	waiting := queue + "_waiting"
+
 	// A rejected message stays in the waiting queue until it expires, and then returns.
 	deadLetter := func(to string, ttl any) amqp.Table {
 		table := amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": to}
@@ -33,11 +34,13 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 		}
 		return table
 	}
+
 	for name, arguments := range map[string]amqp.Table{queue: deadLetter(waiting, nil), waiting: deadLetter(queue, int64(1))} {
 		_, err := channel.QueueDeclare(name, true, false, false, false, arguments)
 		require.NoError(t, err)
 		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
 	}
+
 	foreign := amqp.Publishing{
 		MessageId: "foreign", ContentType: "application/json", Type: "order", Timestamp: time.Now(), Body: []byte("{}"),
 		Headers: amqp.Table{
@@ -46,6 +49,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 			"array": []any{int32(1), "x", amqp.Table{"y": nil}}, "table": amqp.Table{"a": amqp.Table{"b": []any{true}}},
 		},
 	}
+
 	for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}")}} {
 		require.NoError(t, channel.Publish("", queue, true, false, p))
 	}
@@ -53,6 +57,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 	cfg := queueConfigOf(url)
 	cfg.Queue.Arguments = deadLetter(waiting, nil)
 	cfg.Consume.NoRequeueOnNack = true
+
 	deaths := make(chan string, 10)
 	metadata := make(chan message.Metadata, 10)
 	stop := startRouter(t, db, func(c *router.Config) { c.Retry.Tries = 1 }, func(r *router.Router) {
@@ -66,15 +71,18 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 			} else {
 				metadata <- msg.Metadata
 			}
+
 			return fixture.Effect(msg, "billing")
 		})
 	})
+
 	require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") == 2 }, 4*fixture.Timeout, 20*time.Millisecond)
 	for range 2 { // duplicates
 		for _, p := range []amqp.Publishing{foreign, {MessageId: "thrice", Body: []byte("{}"), Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "thrice"}}} {
 			require.NoError(t, channel.Publish("", queue, true, false, p))
 		}
 	}
+
 	settled(t, db, url, queue, "billing", 2)
 	stop()
 	var ids []string
@@ -84,6 +92,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 	require.Empty(t, <-deaths)
 	require.Contains(t, <-deaths, `"reason":"rejected"`)
 	require.Contains(t, <-deaths, `"count":2`)
+
 	seen := <-metadata
 	require.Equal(t, "1.50", seen["decimal"])
 	require.JSONEq(t, `{"a":{"b":[true]}}`, seen["table"])
@@ -95,6 +104,7 @@ func TestA1_D6_ForeignAndDeadLetteredMessages(t *testing.T) {
 func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 	url := servicetest.AMQPURL(t)
 	db := fixture.NewPostgres(t)
+
 	channel := fixture.AMQPChannel(t, url)
 	queue := fixture.QueueName()
 	dead := queue + "_dead"
@@ -103,6 +113,7 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
 	}
+
 	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(url)})
 	var tries atomic.Int64
 	startRouter(t, db, func(c *router.Config) {
@@ -114,10 +125,12 @@ func TestD6_ForeignMessageBecomesADeadLetter(t *testing.T) {
 			return fixture.ErrPlanned
 		})
 	})
+
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{
 		MessageId: "m", CorrelationId: "\xff\x00", Expiration: "600000", Timestamp: time.Unix(time.Now().UnixMilli(), 0), Body: []byte("kept"),
 		Headers: amqp.Table{"CC": []any{"nobody"}, "amqp.priority": "high"},
 	}))
+
 	require.Eventually(t, func() bool { return depth(t, channel, dead) == 1 }, 4*fixture.Timeout, 10*time.Millisecond)
 	letter, found, err := channel.Get(dead, true)
 	require.NoError(t, err)
@@ -137,17 +150,21 @@ func TestB6_DeadLetterExchangeOfWatermillsSubscriber(t *testing.T) {
 	dead := queue + "_dead"
 	_, err := channel.QueueDeclare(dead, true, false, false, false, nil)
 	require.NoError(t, err)
+
 	cfg := queueConfigOf(url)
 	cfg.Queue.Arguments = amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead}
 	cfg.Consume.NoRequeueOnNack = true
+
 	for _, name := range []string{queue, dead} {
 		t.Cleanup(func() { _, _ = channel.QueueDelete(name, false, false, false) })
 	}
+
 	subscriber, err := wmamqp.NewSubscriber(cfg, watermill.NopLogger{})
 	require.NoError(t, err)
 	startRouter(t, db, func(c *router.Config) { c.Retry.Tries = 1 }, func(r *router.Router) {
 		r.AddConsumerHandler("billing", queue, subscriber, func(*message.Message) error { return fixture.ErrPlanned })
 	})
+
 	require.NoError(t, channel.Publish("", queue, true, false, amqp.Publishing{MessageId: "m", Headers: amqp.Table{wmamqp.DefaultMessageUUIDHeaderKey: "m"}}))
 	require.Eventually(t, func() bool { return depth(t, channel, dead) == 1 }, fixture.Timeout, 10*time.Millisecond)
 }

@@ -42,24 +42,29 @@ func amqpPublisher(t *testing.T, cfg rabbitmq.PublisherConfig) *rabbitmq.Publish
 // startRouter runs a router on db until stop is called or the test ends.
 func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add func(*router.Router)) (stop func()) {
 	t.Helper()
+
 	work := uow.New(uow.SQLX(db), dialect.Postgres)
 	cfg := router.Config{UnitOfWork: work, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)}
 	if change != nil {
 		change(&cfg)
 	}
+
 	r, err := router.New(cfg, watermill.NopLogger{})
 	require.NoError(t, err)
 	add(r)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, result)
+
 	stopped := false
 	stop = func() {
 		if stopped {
 			return
 		}
+
 		stopped = true
 		require.NoError(t, r.Close())
+
 		select {
 		case err := <-result:
 			require.NoError(t, err)
@@ -68,6 +73,7 @@ func startRouter(t *testing.T, db *sqlx.DB, change func(*router.Config), add fun
 		}
 	}
 	t.Cleanup(stop)
+
 	return stop
 }
 

@@ -45,6 +45,7 @@ func newCarrier(t *testing.T) *carrier {
 		}
 		c.served.Add(1)
 	}))
+
 	t.Cleanup(c.Close)
 	return c
 }
@@ -54,14 +55,17 @@ func (c *carrier) ship(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	answer, err := c.Client().Do(request)
 	if err != nil {
 		return err
 	}
 	defer answer.Body.Close()
+
 	if answer.StatusCode != http.StatusOK {
 		return fmt.Errorf("the carrier answers %s", answer.Status)
 	}
+
 	return nil
 }
 
@@ -71,19 +75,24 @@ func (c *carrier) ship(ctx context.Context) error {
 func TestB6_OutageOfAServiceThatHandlersCall(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	rate := 10
 	outage := 4 * time.Second
+
 	pauses := []time.Duration(nil)
 	for i := range 9 { // few enough that retries without backoff would run out during the outage
 		pauses = append(pauses, 200*time.Millisecond<<i)
 	}
+
 	if fixture.Full() {
 		rate = 50
 		outage = 5 * time.Minute
 		pauses = nil
 	}
+
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	for _, transport := range []string{"RabbitMQ", "inbox", "partition"} {
 		for _, mode := range []string{"transactional", "leased", "batch"} {
 			o := &outageOf{transport: transport, mode: mode, consumer: transport + " " + mode, carrier: newCarrier(t), pauses: pauses, queue: fixture.QueueName()}
@@ -105,6 +114,7 @@ func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
 	store := inboxstore.New(work)
 	subscriber, send := o.open(t, store)
 	o.carrier.away.Store(true)
+
 	stop := startRouter(t, o.db, func(c *router.Config) {
 		c.Outbox = outboxstore.New(work)
 		c.UnitOfWork = work
@@ -119,17 +129,21 @@ func (o *outageOf) run(t *testing.T, rate int, outage time.Duration) {
 		send(fixture.ID(sent + 1))
 		time.Sleep(2 * time.Second / time.Duration(rate)) // paces the load
 	}
+
 	fixture.AwaitEffects(t, o.db, o.consumer, sent/2) // the half that does not need the unavailable service
 	assert.Zero(t, o.carrier.served.Load())
 	assert.Positive(t, o.carrier.refused.Load())
+
 	o.carrier.away.Store(false)
 	fixture.AwaitEffects(t, o.db, o.consumer, sent)
 	stop()
 	fixture.RequireEffects(t, o.db, o.consumer, sent)
 	assert.EqualValues(t, sent/2, o.carrier.served.Load(), "%s: one call for each message", o.consumer)
+
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	assert.Empty(t, dead, o.consumer)
+
 	waiting, err := store.Stored(t.Context(), o.consumer)
 	require.NoError(t, err)
 	assert.Zero(t, waiting, o.consumer)
@@ -144,9 +158,11 @@ func (o *outageOf) open(t *testing.T, store *inboxstore.Store) (message.Subscrib
 		return fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: cfg}), func(id string) {
 			assert.NoError(t, publisher.Publish(o.queue, message.NewMessage(id, []byte("{}"))))
 		}
+
 	case "inbox":
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Consumer: o.consumer})
 		require.NoError(t, err)
+
 		return subscriber, func(id string) {
 			_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{
 				Consumer: o.consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage(id, []byte("{}"))},
@@ -154,6 +170,7 @@ func (o *outageOf) open(t *testing.T, store *inboxstore.Store) (message.Subscrib
 			assert.NoError(t, err)
 		}
 	}
+
 	p := fake.NewPartition()
 	return p, p.Send
 }
@@ -168,12 +185,15 @@ func (o *outageOf) add(r *router.Router, subscriber message.Subscriber) {
 				return err
 			}
 		}
+
 		if o.mode == "leased" {
 			_, err := o.db.ExecContext(msg.Context(), `INSERT INTO effects (consumer, message_id) VALUES ($1, $2)`, o.consumer, msg.UUID)
 			return err
 		}
+
 		return fixture.Effect(msg, o.consumer)
 	}
+
 	switch o.mode {
 	case "batch":
 		r.AddBatchHandler(o.consumer, o.queue, subscriber, router.BatchConfig{}, func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -184,6 +204,7 @@ func (o *outageOf) add(r *router.Router, subscriber message.Subscriber) {
 			}
 			return nil, nil
 		})
+
 	case "leased":
 		r.AddConsumerHandler(o.consumer, o.queue, router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased}), handle)
 	default:

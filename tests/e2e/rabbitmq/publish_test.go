@@ -41,29 +41,36 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 	_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 	cfg := queueConfigOf(url)
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
+
 	cfg.Exchange.GenerateName = func(topic string) string {
 		if topic == "missing" {
 			return "no_such_" + queue
 		}
 		return ""
 	}
+
 	store := fixture.NewOutbox(db)
 	missing := appendTo(t, store, "missing", "m", 1)
 	unbound := appendTo(t, store, "unbound_"+queue, "m", 1)
+
 	for i := range 50 {
 		appendTo(t, store, queue, fixture.ID(i), 1)
 	}
+
 	// Count rows, not the queue depth: messages that were in flight when the channel closed can be in the queue twice.
 	forwarded := func() (rows []int) {
 		require.NoError(t, db.Select(&rows, `SELECT rejections FROM outbox_messages WHERE state = 'forwarded'`))
 		return rows
 	}
+
 	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: cfg}), quick)
 	require.Eventually(t, func() bool {
 		return len(forwarded()) == 50 && missing().State == "dead" && unbound().State == "dead"
 	}, 4*fixture.Timeout, 10*time.Millisecond)
+
 	stop()
 	require.GreaterOrEqual(t, depth(t, channel, queue), 50)
 	require.Contains(t, missing().LastError, `exchange "no_such_`+queue+`"`)
@@ -77,7 +84,9 @@ func TestC5_C6_RefusedMessagesDieAlone(t *testing.T) {
 // C6: a message above the broker's size limit becomes dead, and its error gives the size and the limit.
 func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	t.Parallel()
+
 	server := servicetest.PrivateRabbitMQ(t)
+
 	// RabbitMQ 3 reads the limit from the application environment, and RabbitMQ 4 from a persistent term.
 	out, err := server.Ctl(t.Context(), "eval", "application:set_env(rabbit, max_message_size, 1000), persistent_term:put(max_message_size, 1000).")
 	require.NoError(t, err, out)
@@ -86,11 +95,13 @@ func TestC6_MessageOverTheBrokersBound(t *testing.T) {
 	queue := fixture.QueueName()
 	_, err = channel.QueueDeclare(queue, true, false, false, false, nil)
 	require.NoError(t, err)
+
 	store := fixture.NewOutbox(db)
 	large := appendTo(t, store, queue, "large", 1001)
 	small := appendTo(t, store, queue, "small", 1000)
 	stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(server.URL)}), quick)
 	require.Eventually(t, func() bool { return large().State == "dead" && small().State == "forwarded" }, 4*fixture.Timeout, 10*time.Millisecond)
+
 	stop()
 	require.Contains(t, large().LastError, "1001")
 	require.Contains(t, large().LastError, "1000")
@@ -111,6 +122,7 @@ func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 			_, err := channel.QueueDeclare(queue, true, false, false, false, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })
+
 			store := fixture.NewOutbox(db)
 			stop := fixture.StartForwarder(t, store, amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(through)}), quick)
 			first := appendTo(t, store, queue, "first", 1)
@@ -119,20 +131,26 @@ func TestC5_C6_RowsOutliveACutConnection(t *testing.T) {
 			proxy.Hurt(t, "timeout", stream, map[string]any{"timeout": 0})
 			second := appendTo(t, store, queue, "second", 1)
 			require.Eventually(t, func() bool { return second().State == "leased" }, fixture.Timeout, time.Millisecond)
+
 			if stream == "downstream" {
 				require.Eventually(t, func() bool { return depth(t, channel, queue) == 2 }, fixture.Timeout, time.Millisecond)
 			}
+
 			proxy.Cut()
 			require.Eventually(t, func() bool { return second().State == "pending" }, fixture.Timeout, time.Millisecond)
+
 			proxy.Heal()
 			proxy.Restore(t)
 			require.Eventually(t, func() bool { return second().State == "forwarded" }, fixture.Timeout, time.Millisecond)
+
 			stop()
 			require.Zero(t, second().Rejections)
+
 			sent := 2
 			if stream == "downstream" {
 				sent = 3
 			}
+
 			require.Equal(t, sent, depth(t, channel, queue))
 		})
 	}

@@ -21,12 +21,14 @@ import (
 // recover automatically, and each message has exactly one effect.
 func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	t.Parallel()
+
 	server := servicetest.PrivateRabbitMQ(t)
 	db := fixture.NewPostgres(t)
 	queue := fixture.QueueName()
 	store := fixture.NewOutbox(db)
 	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(server.URL), InFlight: 16})
 	require.NoError(t, subscriber.SubscribeInitialize(queue))
+
 	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(server.URL), ConfirmTimeout: 5 * time.Second})
 	startRouter(t, db, func(c *router.Config) {
 		c.Publisher = publisher
@@ -40,24 +42,29 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 	if fixture.Full() {
 		pause = 2 * time.Millisecond
 	}
+
 	// It slows down when a step has had enough messages, because a restart takes long on a busy machine.
 	var inStep atomic.Int64
 	appended := make(chan int)
 	loading, stop := context.WithCancel(t.Context())
 	defer stop()
+
 	go func() {
 		n := 0
 		for ; loading.Err() == nil; n++ {
 			if _, err := store.AppendOwn(t.Context(), outboxstore.Envelope{Topic: queue, Message: message.NewMessage(fixture.ID(n), []byte("{}"))}); err != nil {
 				break
 			}
+
 			time.Sleep(pause)
 			if inStep.Add(1) > int64(fixture.Size(150, 5000)) {
 				time.Sleep(10 * pause)
 			}
 		}
+
 		appended <- n
 	}()
+
 	progress := func() {
 		t.Helper()
 		inStep.Store(0)
@@ -65,23 +72,28 @@ func TestA19_C6_RabbitMQRestartsUnderLoad(t *testing.T) {
 		before := fixture.Effects(t, db, "billing")
 		require.Eventually(t, func() bool { return fixture.Effects(t, db, "billing") > before+50 }, 12*fixture.Timeout, 10*time.Millisecond, "nothing is handled any more")
 	}
+
 	progress()
 	ends := []func() error{server.Stop, server.Kill}
 	if fixture.Full() {
 		ends = append(ends, server.Stop, server.Kill)
 	}
+
 	for _, end := range ends {
 		require.NoError(t, end())
 		require.NoError(t, server.Start(t.Context()))
 		progress()
 	}
+
 	alarm(t, server, "0")
 	inStep.Store(0)
+
 	require.Eventually(t, func() bool { // wait for a backlog, which shows that the forwarder is blocked
 		var waiting int
 		require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM outbox_messages WHERE state <> 'forwarded'`))
 		return waiting > 100
 	}, 6*fixture.Timeout, 10*time.Millisecond)
+
 	alarm(t, server, "0.6")
 	progress()
 	stop()

@@ -25,6 +25,7 @@ func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.Postgres))
 	server := httptest.NewServer(fixture.NewWebhook(t, store))
 	defer server.Close()
+
 	subscriber := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: queueConfigOf(url)})
 	publisher := amqpPublisher(t, rabbitmq.PublisherConfig{Config: queueConfigOf(url)})
 	stop := startRouter(t, db, nil, func(r *router.Router) {
@@ -36,6 +37,7 @@ func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
 		status, answer := fixture.PostEvent(t, server.Client(), server.URL, id, "{}")
 		require.Equal(t, 200, status, answer)
 	}
+
 	deliver := func(id string) {
 		require.NoError(t, publisher.Publish(queue, message.NewMessage(id, []byte("{}"))))
 	}
@@ -45,18 +47,22 @@ func TestA4_B4_WebhookAndRabbitMQUnderOneID(t *testing.T) {
 	deliver("broker first")
 	fixture.AwaitEffects(t, db, "payments", 2)
 	post("broker first")
+
 	for _, id := range []string{"both", "both"} { // nearly simultaneous
 		post(id)
 		deliver(id)
 	}
+
 	deliver("last") // in the queue behind all the others
 	fixture.AwaitEffects(t, db, "payments", 4)
 	stop()
 	fixture.RequireEffects(t, db, "payments", 4)
 	require.Zero(t, depth(t, fixture.AMQPChannel(t, url), queue))
+
 	var waiting int
 	require.NoError(t, db.Get(&waiting, `SELECT count(*) FROM inbox_stored WHERE state <> 'processed'`))
 	require.Zero(t, waiting)
+
 	var handled int
 	require.NoError(t, db.Get(&handled, `SELECT count(*) FROM inbox_messages WHERE state = 'p'`))
 	require.Equal(t, 4, handled)

@@ -120,8 +120,10 @@ func interruptChangesNothing(t *testing.T, c checkout) {
 	release.Env = repository.Environ()
 	release.Dir = c.dir
 	release.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+
 	require.NoError(t, release.Start())
 	require.Eventually(t, func() bool { _, err := os.Stat(begun); return err == nil }, time.Minute, 10*time.Millisecond)
+
 	require.NoError(t, syscall.Kill(-release.Process.Pid, syscall.SIGINT))
 	require.Error(t, release.Wait())
 	assert.Equal(t, before, c.ok("git", "rev-parse", "HEAD"))

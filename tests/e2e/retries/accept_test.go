@@ -34,8 +34,10 @@ func TestB1_B11_WebhookRefusesAChangedBodyDuringBackoff(t *testing.T) {
 		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("changed"))
 		response := httptest.NewRecorder()
 		request.Header.Set("Id", "a")
+
 		hook.ServeHTTP(response, request)
 		require.Equal(t, http.StatusConflict, response.Code)
+
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())
 	})
@@ -54,8 +56,10 @@ func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
 		a.postpone("orders", msg("a"), time.Microsecond)
 		subscriber := a.subscriber()
 		defer subscriber.Close()
+
 		retries, err := subscriber.Subscribe(t.Context(), "orders")
 		require.NoError(t, err)
+
 		select {
 		case leased := <-retries:
 			a.postpone("orders", msg("a"), pause)
@@ -63,6 +67,7 @@ func TestB11_FailedRedeliveryRevokesTheLease(t *testing.T) {
 		case <-time.After(deadline):
 			t.Fatal("the retry was not delivered")
 		}
+
 		require.NoError(t, subscriber.Close())
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored(), "a stale ack must not delete the new retry")
 	})
@@ -74,9 +79,11 @@ func TestB11_CorrectedResendReplacesAWaitingMessageButNotAnEdit(t *testing.T) {
 		a.stop()
 		_, err := a.store.EditDead(t.Context(), a.dead()[0].Seq, inboxstore.Edit{Payload: []byte("edit"), By: "operator"})
 		require.NoError(t, err)
+
 		for _, m := range []*message.Message{withPayload("edited", "broken"), withPayload("resent", "broken"), withPayload("resent", "corrected")} {
 			a.postpone("orders", m, pause)
 		}
+
 		a.start()
 		a.retry()
 		require.ElementsMatch(t, []string{"edit", "corrected"}, a.finish())

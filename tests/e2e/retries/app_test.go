@@ -68,18 +68,22 @@ func newApp(t *testing.T, s store, poll time.Duration) *app {
 	a := &app{t: t, store: s, log: testlog.New(), consumer: "billing"}
 	a.sql, _ = s.(*inboxstore.Store)
 	a.handler = func(m *message.Message) error { return a.commit(m, string(m.Payload)) }
+
 	a.cfg = router.Config{
 		Inbox: s, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{pause}, Aside: router.On},
 	}
+
 	a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", m.Metadata["key"] }
 	a.sub.OrderingKey = func(m *message.Message) string { return m.Metadata["order"] }
+
 	t.Cleanup(func() {
 		a.stop()
 		if t.Failed() {
 			t.Logf("effects: %q\n%s", a.effects.all(), a.log)
 		}
 	})
+
 	return a
 }
 
@@ -154,6 +158,7 @@ func (a *app) run(run func(context.Context) error, running <-chan struct{}) {
 	done := make(chan error, 1)
 	go func() { defer close(done); done <- run(ctx) }()
 	a.stops = append(a.stops, func() { cancel(); assert.NoError(a.t, <-done) })
+
 	select {
 	case <-running:
 	case err := <-done:

@@ -54,6 +54,7 @@ func TestB14_AttemptCountsStoredDeliveries(t *testing.T) {
 				a.replay()
 				a.drain()
 				a.accept(msg("b"))
+
 				a.drain()
 				require.Equal(t, strings.Fields("a1 a1 a2 a2 a1 a1 a2 a2 b1 b1 b2 b2"), seen.all())
 			})
@@ -66,11 +67,13 @@ func TestB14_AttemptCountsRedeliveriesOnEveryReplica(t *testing.T) {
 		a.cfg.Retry = router.Retry{Tries: 1, MaxAttempts: 3}
 		a.sub.OrderingKey = nil
 		seen := a.recordAttempts()
+
 		first := a.start()
 		second := a.start()
 		for _, b := range []*broker{first, second, first, second} {
 			b.acked(b.push(msg("a")))
 		}
+
 		require.Equal(t, strings.Fields("a1 a2 a3 a1"), seen.all())
 	})
 }
@@ -94,9 +97,11 @@ func TestB14_AttemptOfEachMessageInOneTransaction(t *testing.T) {
 			n, err := middleware.Attempt(m.Context())
 			return errors.Join(err, uow.AfterCommit(m.Context(), seen.reserve(fmt.Sprint(m.UUID, n))))
 		}
+
 		r := a.newRouter()
 		batched := newBroker(t)
 		shared := newBroker(t)
+
 		r.AddBatchHandler("batched", "orders", batched, router.BatchConfig{MaxMessages: 3, Wait: deadline},
 			func(_ context.Context, messages []*message.Message) (_ []*message.Message, err error) {
 				for _, m := range messages {
@@ -104,17 +109,21 @@ func TestB14_AttemptOfEachMessageInOneTransaction(t *testing.T) {
 				}
 				return nil, err
 			})
+
 		r.AddConsumerHandler("shared", "orders", router.Configure(shared, router.SubscriberConfig{Batch: 3}), record)
 		a.run(r.Run, r.Running())
+
 		for consumer, b := range map[string]*broker{"batched": batched, "shared": shared} {
 			for _, id := range []string{"b", "c", "c"} {
 				_, err := a.store.Fail(t.Context(), inbox.Failure{Consumer: consumer, MessageID: id})
 				require.NoError(t, err)
 			}
+
 			for _, m := range []*message.Message{b.push(msg("a")), b.push(msg("b")), b.push(msg("c"))} {
 				require.True(t, b.acked(m))
 			}
 		}
+
 		a.stop()
 		require.ElementsMatch(t, strings.Fields("a1 b2 c3 a1 b2 c3"), seen.all())
 	})
@@ -131,10 +140,12 @@ func TestB14_AttemptAndHookOfAJoinedHandler(t *testing.T) {
 		a.sub.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }
 		seen := a.recordAttempts()
 		hook := a.addHook()
+
 		b := a.start()
 		for range 3 {
 			b.acked(b.push(msg("a")))
 		}
+
 		require.NoError(t, tx.Rollback())
 		require.Equal(t, strings.Fields("a1 a2 a3"), seen.all())
 		require.Equal(t, []string{"a"}, hook.commits.all())
@@ -147,11 +158,13 @@ func TestB14_AttemptWithAnEarlierDialect(t *testing.T) {
 		files := fstest.MapFS{}
 		names, err := fs.Glob(earlier.SQL, "*.sql")
 		require.NoError(t, err)
+
 		for _, name := range names {
 			text, err := fs.ReadFile(earlier.SQL, name)
 			require.NoError(t, err)
 			files[name] = &fstest.MapFile{Data: []byte(strings.ReplaceAll(string(text), "name: failure_count", "name: unused"))}
 		}
+
 		earlier.SQL = files
 		a.cfg.Inbox = inboxstore.New(uow.New(uow.SQL(a.db.DB), earlier))
 		seen := a.recordAttempts()

@@ -45,6 +45,7 @@ func (b *broker) push(original *message.Message) *message.Message {
 // acked waits for the answer to a delivery.
 func (b *broker) acked(m *message.Message) bool {
 	b.t.Helper()
+
 	select {
 	case <-m.Acked():
 		return true
@@ -52,6 +53,7 @@ func (b *broker) acked(m *message.Message) bool {
 	case <-time.After(time.Minute):
 		b.t.Fatalf("no answer for %s", m.UUID)
 	}
+
 	return false
 }
 
@@ -75,6 +77,7 @@ func (r *recorder) add(item string) { r.reserve(item)() }
 func (r *recorder) reserve(item string) (confirm func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	at := len(r.items)
 	r.items = append(r.items, nil)
 	return func() {

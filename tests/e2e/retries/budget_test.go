@@ -41,6 +41,7 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 			{"end of grace", router.Retry{Pauses: []time.Duration{time.Millisecond}}, 2, true},
 			{"explicit MaxAttempts", router.Retry{MaxAttempts: 2}, 2, true},
 		}
+
 		r := a.newRouter()
 		brokers := map[string]*broker{}
 		for _, c := range cases {
@@ -48,20 +49,25 @@ func TestB6_RetryAfterBudget(t *testing.T) {
 			r.AddConsumerHandler(c.name, "orders", router.Configure(brokers[c.name], router.SubscriberConfig{Retry: c.retry}),
 				func(*message.Message) error { return backoff.RetryAfter(100) })
 		}
+
 		a.run(r.Run, r.Running())
+
 		for _, c := range cases {
 			a.consumer = c.name
 			brokers[c.name].send(msg(c.name))
+
 			for range c.deliveries - 1 {
 				a.tick()
 				_, err := a.store.(operator).Reschedule(t.Context(), c.name, c.name, time.Now())
 				require.NoError(t, err)
+
 				a.await("the retry", func() bool {
 					found, err := a.store.(operator).Find(t.Context(), inbox.Lookup{Consumer: c.name, MessageID: c.name})
 					require.NoError(t, err)
 					return found[0].State == inbox.StateDead || (found[0].State == inbox.StateWaiting && time.Until(found[0].At) > time.Minute)
 				})
 			}
+
 			if c.dead {
 				assert.Equal(t, inboxstore.Stored{Dead: 1}, a.stored(), c.name)
 			} else {
@@ -104,12 +110,15 @@ func TestB6_UnstorableMessageIsCountedAndBacksOff(t *testing.T) {
 				var runs atomic.Int32
 				b := a.start(before(func(*message.Message) error { runs.Add(1); return nil }))
 				a.down.Store(true)
+
 				for range 3 {
 					require.False(t, b.acked(b.push(msg("a"))), "the broker has the only copy")
 				}
+
 				require.EqualValues(t, 1, runs.Load())
 				require.Equal(t, 1, a.attempts("a"))
 				require.True(t, a.log.Has("error", "Failed message could not be stored"))
+
 				a.down.Store(false)
 				advance(pause)
 				b.send(msg("a"))

@@ -33,8 +33,10 @@ func TestB12_ServiceLeavesTheStoredMessagesOfTheBareName(t *testing.T) {
 		a.cfg.Service = "shop"
 		a.start()
 		a.await("the warning", func() bool { return a.log.Count("error", "event=backlog_under_former_name") == 1 })
+
 		a.stop()
 		require.Empty(t, a.effects.all())
+
 		a.cfg.Service = ""
 		a.start()
 		require.Equal(t, []string{"a"}, a.finish())
@@ -76,6 +78,7 @@ func TestB1_B12_AcceptRecognizesTheFormerName(t *testing.T) {
 		a.tick()
 		a.cfg.Service = "shop"
 		a.consumer = "shop/billing"
+
 		a.start()
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(msg("a")))
 		require.Equal(t, inboxstore.AlreadyAccepted, a.accept(keyed("b")))
@@ -97,6 +100,7 @@ func TestA1_B12_ReturnToTheBareNameAddsNoEffect(t *testing.T) {
 		a.tick()
 		a.sub.Consumer = "billing"
 		a.start()
+
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())
 	}, "postgres")
@@ -114,6 +118,7 @@ func TestA1_LateHandlerIsNamedWhenItStarts(t *testing.T) {
 		require.NoError(t, r.RunHandlers(t.Context()))
 		unnamed.send(withPayload("a", "unnamed"))
 		a.tick()
+
 		named.send(withPayload("a", "named"))
 		require.Equal(t, []string{"unnamed", "named"}, a.finish())
 	}, "postgres")
@@ -127,6 +132,7 @@ func TestB6_B12_AddNoPublisherHandlerRetriesAndReplays(t *testing.T) {
 		a.run(r.Run, r.Running())
 		a.fail(b, msg("retried"))
 		a.kill(b, msg("replayed"))
+
 		a.retry()
 		require.Equal(t, 1, a.replay())
 		require.Equal(t, []string{"retried", "replayed"}, a.finish())
@@ -143,6 +149,7 @@ func TestB7_PurgeKeepsAKeyOfTheFormerName(t *testing.T) {
 		a.consumer = "shop/billing"
 		a.fail(a.start(before(a.failIfDown)), keyed("b"))
 		a.purge()
+
 		a.replay()
 		require.Equal(t, []string{"a"}, a.finish())
 	})
@@ -164,6 +171,7 @@ func TestB7_PurgeKeepsAnIDThatIsStoredUnderTheFormerName(t *testing.T) {
 				a.consumer = handler
 				a.startHandler(handler, "orders").send(msg("purged"))
 				a.replay()
+
 				a.retry()
 				require.Equal(t, []string{"dead", "waiting", "purged", "purged"}, a.finish())
 			})

@@ -65,8 +65,10 @@ func TestB11_RequeuedMessageOutlivesItsRow(t *testing.T) {
 				calls := queue.calls.Load()
 				requeued := b.push(ordered("a"))
 				a.await("the lookup", func() bool { return queue.calls.Load() > calls })
+
 				close(topic.release)
 				require.True(t, b.acked(requeued))
+
 				resume()
 				require.Equal(t, []string{"a"}, a.finish())
 			})
@@ -133,12 +135,15 @@ func TestB6_CountBeforeStartWithACopyOnAnotherReplica(t *testing.T) {
 		<-started
 		duplicate := second.push(msg("a"))
 		a.await("the copy's count", func() bool { return a.attempts("a") == 2 })
+
 		close(proceed) // either failure can be written first
 		assert.True(t, first.acked(original))
+
 		second.acked(duplicate)
 		require.Empty(t, a.dead())
 		require.Equal(t, 1, a.attempts("a"))
 	}
+
 	t.Run("memory", func(t *testing.T) { inMemory(t, run) })
 	onEngines(t, run, "postgres", "mariadb")
 }
@@ -162,12 +167,14 @@ func TestB6_CountBeforeStartLetsARedeliveryPassAHungHandler(t *testing.T) {
 		var runs atomic.Int32
 		release := make(chan struct{})
 		defer close(release)
+
 		a.handler = func(*message.Message) error {
 			if runs.Add(1) == 1 {
 				<-release
 			}
 			return nil
 		}
+
 		b := a.start()
 		b.pushTimed(t, msg("a"), time.Second)
 		advance(5 * time.Second)
@@ -189,6 +196,7 @@ func TestB6_SimultaneousEarlyFailuresCountOnce(t *testing.T) {
 					assert.Equal(t, 1, attempts)
 				})
 			}
+
 			copies.Wait()
 		}
 	})
@@ -197,21 +205,25 @@ func TestB6_SimultaneousEarlyFailuresCountOnce(t *testing.T) {
 // A delivery deletes the row just before a failed copy updates it, as when a middleware filters the message.
 func TestB11_FailedCopyIsStoredIfItsRowDisappears(t *testing.T) {
 	t.Parallel()
+
 	a := suite.SQL(t, databases.Fresh(t, "postgres"))
 	b := a.start()
 	a.fail(b, msg("a"))
 	tx, err := a.db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
 	defer func() { _ = tx.Rollback() }()
+
 	_, err = tx.Exec("DELETE FROM inbox_stored")
 	require.NoError(t, err)
 	require.NoError(t, a.store.Forget(t.Context(), "billing", "a"))
 	a.down.Store(true)
 	duplicate := b.push(msg("a"))
+
 	a.await("the update", func() (waits bool) {
 		require.NoError(t, a.db.QueryRow("SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'").Scan(&waits))
 		return waits
 	})
+
 	require.NoError(t, tx.Commit())
 	require.True(t, b.acked(duplicate))
 	require.EqualValues(t, 1, a.stored().Waiting)
@@ -229,6 +241,7 @@ func TestB6_CountBeforeStartWithASlowCopyThatFailsFirst(t *testing.T) {
 		second := a.start(failAfter(5 * time.Second))
 		original := first.push(msg("a"))
 		advance(time.Second)
+
 		second.send(msg("a"))
 		require.True(t, first.acked(original))
 		require.Equal(t, 1, a.attempts("a"))

@@ -35,6 +35,7 @@ func (a *app) fillPool() (free func()) {
 			taken = append(taken, conn)
 		}
 	}
+
 	return sync.OnceFunc(func() {
 		for _, conn := range taken {
 			assert.NoError(a.t, conn.Close())
@@ -49,6 +50,7 @@ func TestB6_LeasedFailureWaitsForAFullPool(t *testing.T) {
 			time.AfterFunc(20*time.Second, a.fillPool())
 			return middleware.Permanent(errDown)
 		}
+
 		h := a.addHook()
 		runs := a.countRuns()
 		a.start().send(msg("a"))
@@ -68,11 +70,13 @@ func TestA15_FailureReleasesItsLeaseOutsideAFullPool(t *testing.T) {
 		m := b.push(msg("a"))
 		free := <-filled
 		defer free()
+
 		a.await("the release", func() bool {
 			var leases int
 			require.NoError(t, other.QueryRow("SELECT count(*) FROM inbox_messages WHERE message_id = 'a'").Scan(&leases))
 			return leases == 0
 		})
+
 		free()
 		require.True(t, b.acked(m))
 		require.Equal(t, 1, a.attempts("a"))
@@ -86,6 +90,7 @@ func TestB6_CountWaitsForAFullPool(t *testing.T) {
 			time.Sleep(time.Millisecond) // the goroutine gets the connection at the rollback
 			return errDown
 		}
+
 		b := a.start()
 		m := b.push(msg("a"))
 		advance(100 * time.Second)
@@ -116,10 +121,12 @@ func TestB14_HookWaitsForItsShareAndKeepsItsTimeout(t *testing.T) {
 		h := &hook{}
 		running := make(chan struct{})
 		a.cfg.Inbox = slowBurial{a.store, sync.OnceFunc(func() { b.push(msg("slow")); <-running })}
+
 		a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 			time.Sleep(20 * time.Second)
 			return h.run(ctx, dead)
 		}
+
 		a.handler = func(m *message.Message) error {
 			if m.UUID == "declined" {
 				declines.Add(1)
@@ -129,6 +136,7 @@ func TestB14_HookWaitsForItsShareAndKeepsItsTimeout(t *testing.T) {
 			time.Sleep(59 * time.Second)
 			return nil
 		}
+
 		b = a.start()
 		m := b.push(msg("declined"))
 		advance(time.Minute)

@@ -32,6 +32,7 @@ func (a *app) consume(topic string, subscriber message.Subscriber) {
 
 func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 	testutil.Extended(t) // the matrix runs the other tests without RabbitMQ
+
 	for _, inFlight := range []int{1, 16} {
 		t.Run(fmt.Sprint(inFlight), func(t *testing.T) {
 			onEngines(t, func(t *testing.T, a *app) {
@@ -39,6 +40,7 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 				queue := "hook_" + watermill.NewULID()
 				subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, InFlight: inFlight}, a.log)
 				require.NoError(t, err)
+
 				publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg}, a.log)
 				require.NoError(t, err)
 				defer func() { require.NoError(t, publisher.Close()) }()
@@ -50,6 +52,7 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 				a.down.Store(true)
 				a.consume(queue, subscriber)
 				require.NoError(t, publisher.Publish(queue, msg("a"), msg("b"), withPayload("", "c")))
+
 				a.await("failures of the hook", func() bool { return h.calls.Load() >= 3 })
 				require.Empty(t, a.dead())
 
@@ -67,6 +70,7 @@ func TestB14_FailingHookWithRabbitMQ(t *testing.T) {
 func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 	testutil.NeedsPostgres(t, 13, "watermill-sql")
 	t.Parallel()
+
 	t.Run("postgres", func(t *testing.T) {
 		a := suite.SQL(t, databases.Open(t, "postgres", premigrated.IsolatedPostgresDSN(t)))
 		pool := a.db.DB
@@ -76,6 +80,7 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 		publisher, err := wmsql.NewPublisher(pool, wmsql.PublisherConfig{SchemaAdapter: schema, AutoInitializeSchema: true}, nil)
 		require.NoError(t, err)
 		require.NoError(t, publisher.Publish(topic, withPayload("a", "1"), withPayload("b", "2"), withPayload("aborts", "3")))
+
 		subscriber, err := wmsql.NewSubscriber(pool, wmsql.SubscriberConfig{
 			InitializeSchema: true, PollInterval: 10 * time.Millisecond, ResendInterval: time.Millisecond,
 			SchemaAdapter: schema, OffsetsAdapter: wmsql.DefaultPostgreSQLOffsetsAdapter{},
@@ -84,6 +89,7 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 
 		seen := a.recordAttempts()
 		h := &hook{}
+
 		fail := a.handler
 		a.handler = func(m *message.Message) error {
 			if m.UUID != "aborts" {
@@ -91,15 +97,18 @@ func TestB14_AttemptAndHookWithWatermillSQL(t *testing.T) {
 			}
 			return withTx(func(tx *sql.Tx) error { _, _ = tx.Exec("SELECT 1/0"); return nil })(m.Context(), inbox.Dead{})
 		}
+
 		a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 			attempt, err := middleware.Attempt(ctx)
 			h.down.Store(err != nil || attempt == 2)
 			return h.run(ctx, dead)
 		}
+
 		a.cfg.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}}
 		a.sub = router.SubscriberConfig{Joiner: wmsqluow.Joiner}
 		a.consume(topic, subscriber)
 		a.await("the hooks", func() bool { return len(h.commits.all()) >= 2 && len(a.dead()) == 3 })
+
 		a.stop()
 		require.ElementsMatch(t, strings.Fields("a1 a2 a3 b1 b2 b3"), seen.all())
 		require.ElementsMatch(t, []string{"1", "2"}, h.commits.all(), "a handler that returned nil gets no hook")

@@ -31,6 +31,7 @@ func TestB14_HookErrorsAreRetriedWithBackoff(t *testing.T) {
 				b := a.start()
 				a.down.Store(true)
 				b.send(msg("a"))
+
 				advance(time.Hour)
 				require.InDelta(t, 25, h.calls.Load(), 10, "the backoff grows to 5 minutes")
 				require.Empty(t, a.dead())
@@ -56,6 +57,7 @@ func TestB14_HookThatBreaksTheCommitIsRetried(t *testing.T) {
 			}
 			return err
 		}
+
 		a.failPermanently()
 		a.start().send(msg("a"))
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored())
@@ -86,9 +88,11 @@ func TestB14_FailedHookWithoutARetryQueueHoldsTheMessage(t *testing.T) {
 				a.cfg.EnableAccepted = router.Off
 				a.failPermanently()
 				b := a.start()
+
 				began := time.Now()
 				require.False(t, b.acked(b.push(withPayload(id, "a"))), "the broker has the only copy")
 				require.LessOrEqual(t, int(h.calls.Load()), 2*int(time.Since(began).Seconds()))
+
 				h.down.Store(false)
 				advance(time.Minute)
 				b.send(withPayload(id, "a"))
@@ -113,8 +117,10 @@ func TestB14_FailedHookDoesNotNackToADiscardingBroker(t *testing.T) {
 		r := a.newRouter()
 		b := newBroker(t)
 		r.AddConsumerHandler("billing", "orders", discarding{b}, a.handler)
+
 		a.run(r.Run, r.Running())
 		require.True(t, a.log.Has("error", "OnDead may not run", "the broker dead-letters"))
+
 		b.send(msg("a"))
 		h.down.Store(false)
 		a.finish()

@@ -49,6 +49,7 @@ func (a *app) addHook() *hook {
 		}
 		return h.run(ctx, dead)
 	}
+
 	return h
 }
 
@@ -69,9 +70,11 @@ func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
 			router.Outbox
 			Publisher(...outboxstore.PublisherConfig) message.Publisher
 		} = outboxstore.NewMemory(a.store.UnitOfWork())
+
 		if a.sql != nil {
 			outbox = outboxstore.New(a.store.UnitOfWork())
 		}
+
 		var published recorder
 		var calls atomic.Int32
 		a.cfg.Outbox = outbox
@@ -79,23 +82,30 @@ func TestB14_HookPublishesThroughTheOutbox(t *testing.T) {
 		a.sub.Mode = router.Leased
 		a.cfg.Retry.Pauses = []time.Duration{time.Millisecond}
 		a.cfg.OnDead = func(context.Context, inbox.Dead) error { return errors.New("the subscriber's hook replaces this one") }
+
 		a.sub.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 			attempt, err := middleware.Attempt(ctx)
 			assert.NoError(t, err)
+
 			assert.Equal(t, inbox.Dead{
 				Consumer: "billing", MessageID: "a", IdempotencyKey: "k1", Topic: "orders", Payload: []byte("a"),
 				Metadata: map[string]string{"key": "k1"}, Error: errDown.Error(), Attempts: int(calls.Add(1)),
 			}, dead)
+
 			assert.Equal(t, dead.Attempts, attempt)
 			assert.Equal(t, "billing", message.HandlerNameFromCtx(ctx))
+
 			dead.Payload[0] = 'x'
 			dead.Metadata["key"] = "changed"
+
 			err = outbox.Publisher().Publish("refunds", message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte("refund")))
 			if attempt == 1 {
 				return errors.Join(err, errRefund)
 			}
+
 			return err
 		}
+
 		a.failPermanently()
 		a.start().send(keyed("a"))
 		a.await("the refund", func() bool { return len(published.all()) > 0 })
@@ -125,6 +135,7 @@ func TestB14_HookCommitsOnce(t *testing.T) {
 		_, err := a.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
 		require.NoError(t, err)
 		require.Equal(t, 3, a.replay())
+
 		a.finish()
 		require.Len(t, a.dead(), 3)
 		require.Equal(t, []string{"a", "accepted"}, h.commits.all())
@@ -140,6 +151,7 @@ func TestB14_HookCommitsOnce(t *testing.T) {
 			}
 			return all
 		}
+
 		record := inbox.Lookup{Consumer: "(dead hook)/billing", MessageID: "a"}
 		require.Equal(t, []inbox.State{inbox.StateDead}, states(inbox.Lookup{MessageID: "a"}))
 		require.Equal(t, []inbox.State{inbox.StateDead, inbox.StateDead}, states(inbox.Lookup{IdempotencyKey: "k1"}))
@@ -150,6 +162,7 @@ func TestB14_HookCommitsOnce(t *testing.T) {
 			_, err = a.store.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond, Dead: time.Microsecond}, 100)
 			require.NoError(t, err)
 		}
+
 		require.Empty(t, states(record))
 	})
 }
@@ -163,10 +176,12 @@ func TestB14_HookCommitsOnceForLongAndFormerNames(t *testing.T) {
 		a.tick()
 		a.cfg.Service = "shop"
 		a.start().send(msg("a"), msg("b"))
+
 		for _, last := range []string{"1", "2"} {
 			a.sub.Consumer = strings.Repeat("n", inbox.MaxID-1) + last
 			a.start().send(msg(last), msg(last), msg("c"))
 		}
+
 		require.Equal(t, strings.Fields("a b 1 c 2 c"), h.commits.all())
 	})
 }
@@ -193,6 +208,7 @@ func TestB14_HookSkipsAProcessedMessage(t *testing.T) {
 		b.send(msg("a"))
 		_, err := a.store.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: "a"})
 		require.NoError(t, err)
+
 		b.send(msg("a")) // exceeds MaxAttempts, so the router tries to mark it as dead
 		require.Empty(t, a.dead())
 		require.Zero(t, h.calls.Load())
@@ -246,6 +262,7 @@ func TestB14_HookRunsOnEveryPath(t *testing.T) {
 				h.down.Store(true)
 				a.down.Store(true)
 				kill(a)
+
 				a.await("the failure of the hook", func() bool { return a.hookFailures() == 1 && a.stored() == inboxstore.Stored{Waiting: 1} })
 				require.Empty(t, h.commits.all())
 
@@ -270,6 +287,7 @@ func TestB14_HookRunsIfAnOuterMiddlewareSwallowsTheError(t *testing.T) {
 		a.down.Store(true)
 		a.startPlain("orders", "orders", append([]message.HandlerMiddleware{swallow}, chain...)...)
 		a.accept(msg("a"))
+
 		a.finish()
 		require.Len(t, a.dead(), 1)
 		require.Equal(t, []string{"a"}, h.commits.all())
@@ -289,9 +307,11 @@ func TestB14_StartupWarnsOfASkippedHook(t *testing.T) {
 			configure(a)
 			a.start()
 			require.Equal(t, reason != "", a.log.Has("error", "OnDead may not run for this handler", reason), reason)
+
 			if reason == "has no inbox" {
 				return
 			}
+
 			_, err := middleware.Chain(middleware.ChainConfig{
 				InboxConfig: middleware.InboxConfig{Logger: a.log}, Inbox: a.cfg.Inbox, OnDead: a.cfg.OnDead,
 				DeadLetterTopic: a.cfg.DeadLetter.Topic, DeadLetterPublisher: a.cfg.DeadLetter.Publisher,
@@ -310,11 +330,13 @@ func TestB14_MessageIsNotDeadBeforeTheHookCommits(t *testing.T) {
 				return uow.AfterCommit(ctx, func() { deadAtCommit <- len(a.dead()) })
 			}
 			a.failPermanently()
+
 			if replica := a.start(); accepted {
 				a.accept(msg("a"))
 			} else {
 				replica.send(msg("a"))
 			}
+
 			require.Zero(t, <-deadAtCommit)
 			a.await("a dead message", func() bool { return len(a.dead()) == 1 })
 		})

@@ -89,15 +89,18 @@ func TestB14_HooksLeaveSpareConnections(t *testing.T) {
 					_, err := a.db.ExecContext(ctx, "SELECT pg_sleep(0.03)")
 					return err
 				}
+
 				a.failPermanently()
 				b := start(a)
 				var pushed []*message.Message
 				for i := range messages {
 					pushed = append(pushed, b.push(msg(fmt.Sprint(i))))
 				}
+
 				for _, m := range pushed {
 					require.True(t, b.acked(m))
 				}
+
 				require.Len(t, a.dead(), messages)
 			}, "postgres")
 		})
@@ -113,15 +116,19 @@ func TestB14_HookMessagesKeepTheirDetails(t *testing.T) {
 			refund := message.NewMessage("refund", dead.Payload)
 			outboxstore.SetDueAt(refund, due)
 			refund.SetContext(ctx)
+
 			if err := outbox.Publisher().Publish("refunds", refund); err != nil {
 				return err
 			}
+
 			again, err := outbox.Append(ctx, outboxstore.FromMessage("refunds", refund)) // returns the stored message
 			if err == nil {
 				stored = again[0].Envelope
 			}
+
 			return err
 		}
+
 		a.failPermanently()
 		b := a.start()
 		b.send(msg("a", "correlation_id", "c1", "key", "k1", "order", "o1"))
@@ -144,6 +151,7 @@ func TestB14_SwallowedErrorOfAnUnusableTransactionRunsNoHook(t *testing.T) {
 		a.handler = func(m *message.Message) error { return withTx((*sql.Tx).Rollback)(m.Context(), inbox.Dead{}) }
 		a.startPlain("orders", "orders", append([]message.HandlerMiddleware{swallow}, chain...)...)
 		a.accept(msg("a"))
+
 		a.finish()
 		require.Contains(t, a.dead()[0].LastError, "the dead hook did not run")
 		require.Zero(t, h.calls.Load())

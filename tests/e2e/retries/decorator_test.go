@@ -79,19 +79,23 @@ func TestB12_DecoratorErrorIsNotRestored(t *testing.T) {
 						m.Metadata.Set("decode_error", "the schema registry is unavailable")
 					}
 				}))
+
 				if path == "edited" {
 					a.disableRetries()
 					a.decorators = append(a.decorators, saveOffset) // makes the inbox store all added entries
 				}
+
 				a.fail(a.start(before(func(m *message.Message) error {
 					if text := m.Metadata["decode_error"]; text != "" {
 						return errors.New(text)
 					}
 					return nil
 				})), msg("a", "transport", "1"))
+
 				if path == "edited" {
 					a.edit(inbox.Edit{Metadata: map[string]string{"decode_error": ""}})
 				}
+
 				a.retry()
 				a.replay()
 				a.retry()

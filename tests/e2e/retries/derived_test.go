@@ -43,6 +43,7 @@ func TestB12_ExplicitKeysApplyOnARetry(t *testing.T) {
 			defer a.down.Store(len(a.effects.all()) == 0)
 			return a.commit(m, m.UUID)
 		}
+
 		b := a.start(expand(func(m *message.Message) []*message.Message {
 			parts := split(m)
 			for _, p := range parts {
@@ -50,6 +51,7 @@ func TestB12_ExplicitKeysApplyOnARetry(t *testing.T) {
 			}
 			return parts
 		}))
+
 		b.send(withPayload("bundle", "a b"))
 		a.retry()
 		require.Equal(t, []string{"a", "b"}, a.finish())
@@ -62,6 +64,7 @@ func TestB12_ChainKeepsIDsThatReadADecoratorsContext(t *testing.T) {
 		a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(func(m *message.Message) {
 			m.SetContext(context.WithValue(m.Context(), zoneKey{}, "north/"))
 		}))
+
 		failed := false
 		a.handler = func(m *message.Message) error {
 			if m.UUID == "c" && !failed {
@@ -70,15 +73,18 @@ func TestB12_ChainKeepsIDsThatReadADecoratorsContext(t *testing.T) {
 			}
 			return a.commit(m, m.UUID)
 		}
+
 		cfg := middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: aside}
 		cfg.MessageID = func(m *message.Message) string {
 			zone, _ := m.Context().Value(zoneKey{}).(string)
 			return zone + m.UUID
 		}
+
 		cfg.Application = append(cfg.Application, expand(split))
 		chain, err := middleware.Chain(cfg)
 		require.NoError(t, err)
 		a.startPlain("orders", "orders", chain...).send(withPayload("bundle", "a b c"))
+
 		a.retry()
 		require.Equal(t, []string{"a", "b", "c"}, a.finish())
 	})
@@ -93,6 +99,7 @@ func TestB12_BlockedMessageKeepsItsUnchangedID(t *testing.T) {
 		a.fail(b, msg("a", "order", "o1", "transport", "2"), blocked)
 		a.retry()
 		a.drain()
+
 		b.send(blocked)
 		require.Equal(t, []string{"x", "y", "a", "b"}, a.finish())
 	})
@@ -116,10 +123,12 @@ func TestB12_RedeliveryReleasesTheOrderingKey(t *testing.T) {
 				if path == "rejected" {
 					middlewares = append(middlewares, before(a.failIfDown))
 				}
+
 				b := a.start(middlewares...)
 				b.send(withPayload("bundle", "x y"))
 				a.fail(b, ordered("a"))
 				b.send(ordered("a"), ordered("b"))
+
 				advance(10 * time.Second)
 				require.Equal(t, []string{"x", "y", "a", "b"}, a.effects.all())
 			})

@@ -23,7 +23,9 @@ func TestB6_EarlyRedeliveriesDoNotCountAfterTheEndOfPauses(t *testing.T) {
 			b.acked(b.push(msg("a")))
 			a.stop()
 		}
+
 		a.handler = func(*message.Message) error { return errDown }
+
 		for attempts := 1; attempts < 4; attempts++ {
 			for range 3 {
 				redeliver()
@@ -31,6 +33,7 @@ func TestB6_EarlyRedeliveriesDoNotCountAfterTheEndOfPauses(t *testing.T) {
 			}
 			advance(pause)
 		}
+
 		redeliver()
 		require.Len(t, a.dead(), 1)
 	})

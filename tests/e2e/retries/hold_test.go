@@ -68,9 +68,11 @@ func TestB13_FailedMessageBlocksItsTopicOnEveryReplica(t *testing.T) {
 		a.fail(a.startOrdered(time.Millisecond), msg("a"))
 		a.stop()
 		a.startOrdered(time.Millisecond).send(msg("a"), msg("b")) // the broker has missed the first ack
+
 		a.startOrdered(time.Millisecond).send(msg("c"))
 		require.EqualValues(t, 1, runs.Load(), "handler runs before the backoff has elapsed")
 		require.Equal(t, 1, a.attempts("a"))
+
 		a.retry()
 		require.Equal(t, []string{"a", "b", "c"}, a.finish())
 	})
@@ -82,6 +84,7 @@ func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
 		b := a.startOrdered(ackDeadline)
 		began := time.Now()
 		a.fail(b, msg("first"))
+
 		want := []string{"first"}
 		mostStored := int64(0)
 		for i := range backlog {
@@ -91,6 +94,7 @@ func TestB13_BlockedTopicLeavesItsBacklogInTheBroker(t *testing.T) {
 			require.Less(t, time.Since(sent), ackDeadline) // by the fake clock
 			mostStored = max(mostStored, a.stored().Waiting)
 		}
+
 		require.Equal(t, want, a.finish())
 		require.Less(t, mostStored, int64(2*pause/ackDeadline*2), "one message is stored per half deadline")
 		require.Less(t, time.Since(began), pause*5/4, "the backlog is not delayed after the retry")
@@ -106,9 +110,11 @@ func TestB13_BlockedKeyWaitsWithoutHoldingItsTopic(t *testing.T) {
 			b := a.consumeOrdered(8 * time.Second)
 			a.fail(b, msg("a"))
 			sent := time.Now()
+
 			b.send(msg("a"), msg("b"))
 			require.Zero(t, time.Since(sent), "the acks' delay, by the fake clock")
 			require.EqualValues(t, 1, runs.Load(), "handler runs before the backoff has elapsed")
+
 			a.retry()
 			require.Equal(t, []string{"a", "b"}, a.finish())
 		})
@@ -121,6 +127,7 @@ func TestB13_DeadMessageUnblocksItsTopic(t *testing.T) {
 		a.fail(b, msg("a"), msg("b"))
 		rows, err := a.sql.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
+
 		_, err = a.sql.GiveUp(t.Context(), rows[0].Seq)
 		require.NoError(t, err)
 		b.send(msg("c"))
@@ -147,11 +154,13 @@ func TestB13_B12_MiddlewareThatChangesOnlySomeIDs(t *testing.T) {
 			}
 			return nil
 		}))
+
 		a.fail(b, msg("a"))
 		for _, count := range []string{"1", "2"} { // a redelivery reuses its row
 			b.send(msg("1", "region", "north", "x-delivery-count", count), msg("1", "region", "south", "x-delivery-count", count))
 			require.EqualValues(t, 3, a.stored().Waiting)
 		}
+
 		a.retry()
 		require.Equal(t, []string{"a", "1", "1"}, a.finish())
 	})
@@ -164,6 +173,7 @@ func TestB13_UnackedMessageWaitsForAStoredOne(t *testing.T) {
 		a.fail(b, msg("created"))
 		require.False(t, b.acked(b.push(paid)), "it is nacked at the hold limit")
 		require.EqualValues(t, 1, a.stored().Waiting)
+
 		a.retry()
 		a.drain()
 		b.send(paid)
@@ -181,12 +191,14 @@ func TestB13_MessageThatCannotBeStoredInOrderStaysUnacked(t *testing.T) {
 				if m.Metadata["order"] != "" {
 					a.cfg.Retry.Aside = router.Off
 				}
+
 				a.down.Store(true)
 				b := a.startOrdered(time.Hour)
 				delivered := b.push(m)
 				advance(pause / 2)
 				require.Equal(t, 1, a.attempts("a"))
 				require.Zero(t, a.stored().Waiting)
+
 				a.down.Store(false)
 				advance(pause)
 				require.True(t, b.acked(delivered))
@@ -201,12 +213,14 @@ func TestB6_RestartsSpendNoAttemptsOfAnUnackedMessage(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.sub.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{}, false }
 		a.down.Store(true)
+
 		for range 3 {
 			b := a.startOrdered(time.Millisecond)
 			require.False(t, b.acked(b.push(msg("a"))))
 			a.stop()
 			require.Equal(t, 1, a.attempts("a"))
 		}
+
 		if a.sql == nil {
 			advance(pause)
 			a.startOrdered(time.Millisecond).send(msg("a"))
@@ -247,22 +261,27 @@ func TestB6_HandlerThatOutlastsTheAckDeadlineFails(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
 				var deadLetters recorder
 				a.sub.OrderingKey = nil
+
 				switch name {
 				case "dead":
 					a.disableRetries()
 				case "dead-letter topic":
 					a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &deadLetters}
 				}
+
 				a.handler = func(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
 				runs := a.countRuns()
 				b := a.start()
 				m, expire := b.pushUntil(msg("a"))
 				a.await("the handler", func() bool { return runs.Load() == 1 })
+
 				expire()
 				require.True(t, b.acked(m))
+
 				b.send(msg("a")) // the broker has missed that ack
 				require.EqualValues(t, 1, runs.Load())
 				require.Empty(t, deadLetters.all())
+
 				if name == "dead" {
 					require.Contains(t, a.dead()[0].LastError, "ack deadline")
 				} else {
@@ -278,6 +297,7 @@ func TestB6_OverdueRedeliveriesSpendNoAttempts(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		a.sub.OrderingKey = nil
 		a.handler = func(m *message.Message) error { <-m.Context().Done(); return m.Context().Err() }
+
 		runs := a.countRuns()
 		for replica := range int64(3) {
 			b := a.start()
@@ -298,6 +318,7 @@ func TestB6_AckDeadlineBeforeTheHandlerIsNotCounted(t *testing.T) {
 		b := a.start()
 		m, expire := b.pushUntil(msg("a"))
 		expire()
+
 		close(gate)
 		require.False(t, b.acked(m))
 		require.Empty(t, a.dead())

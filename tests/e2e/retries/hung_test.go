@@ -49,6 +49,7 @@ func TestB12_RetryEndsAfterAckDeadlineAndHandleTimeout(t *testing.T) {
 					a.failWithDeadline(a.start(), msg("a"), ackDeadline)
 					a.stop()
 					a.start() // this router sees no first delivery
+
 					advance(4 * pause)
 					require.Equal(t, []string{limit, limit}, a.effects.all())
 					require.Equal(t, 3, a.dead()[0].Attempts)
@@ -93,16 +94,19 @@ func TestE11_WaitingMessageIsNotLoggedAsHung(t *testing.T) {
 		a.sub.Mode = router.Leased
 		a.sub.Transport.InFlight = 1
 		a.cfg.Accepted.HandleTimeout = 10 * time.Second
+
 		a.handler = func(m *message.Message) error {
 			if m.UUID == "slow" {
 				return a.slowJob(m)
 			}
 			return nil
 		}
+
 		a.start().push(msg("slow"))
 		advance(time.Second)
 		a.accept(msg("waiting"))
 		advance(pause)
+
 		a.finish()
 		require.False(t, a.log.Has("error", "handle_timeout_exceeded"))
 	})
@@ -114,6 +118,7 @@ func (a *app) startLeased(store func(), release <-chan struct{}) context.Context
 	a.sub.Mode = router.Leased
 	a.sub.Lease = time.Second
 	a.cfg.Accepted.Lease = time.Second
+
 	a.handler = func(m *message.Message) error {
 		ctx := m.Context()
 		if running.CompareAndSwap(nil, &ctx) {
@@ -123,9 +128,11 @@ func (a *app) startLeased(store func(), release <-chan struct{}) context.Context
 			case <-release:
 			}
 		}
+
 		a.effects.add(m.UUID)
 		return nil
 	}
+
 	store()
 	a.start()
 	a.await("the handler", func() bool { return running.Load() != nil })
@@ -139,10 +146,12 @@ func TestA15_TakeoverCancelsStoredHandler(t *testing.T) {
 				a.cfg.Accepted.MinRetry = time.Millisecond
 				a.cfg.Accepted.MaxRetry = 10 * time.Millisecond
 				ctx := a.startLeased(func() { a.storeAs(kind, msg("a")) }, nil)
+
 				for _, table := range []string{"inbox_stored", "inbox_messages"} {
 					_, err := a.db.Exec("UPDATE " + table + " SET receipt = 'other' WHERE receipt IS NOT NULL")
 					require.NoError(t, err)
 				}
+
 				a.await("the cancellation", func() bool { return ctx.Err() != nil })
 				require.ErrorIs(t, context.Cause(ctx), inbox.ErrLeaseLost)
 				require.Equal(t, []string{"a"}, a.finish(), "a counted failure would delay or end the message")
@@ -156,14 +165,17 @@ func TestA15_LockedRowIsNoTakeover(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		release := make(chan struct{})
 		defer close(release)
+
 		ctx := a.startLeased(func() { a.accept(msg("a")) }, release)
 		tx, err := a.db.BeginTx(t.Context(), nil)
 		require.NoError(t, err)
+
 		// The long lease rules out a real takeover.
 		later := "lease_until + 3600000000"
 		if a.db.Dialect.Name == "postgres" {
 			later = "lease_until + interval '1 hour'"
 		}
+
 		_, err = tx.Exec("UPDATE inbox_stored SET lease_until = " + later)
 		require.NoError(t, err)
 		a.await("skipped renewals", func() bool { return a.log.Count("error", "renew") >= 2 })
@@ -191,10 +203,12 @@ func TestA20_InterruptedMessageGoesBehindOtherKeys(t *testing.T) {
 					for _, id := range []string{"a1", "a2", "b1", "c1"} {
 						a.storeAs(kind, msg(id, "order", strings.Trim(id, "12c")))
 					}
+
 					var hung atomic.Bool
 					a.sub.Mode = mode
 					a.cfg.Accepted.Workers = 1
 					a.cfg.CloseTimeout = 500 * time.Millisecond
+
 					a.handler = func(m *message.Message) error {
 						if !hung.Swap(true) {
 							<-m.Context().Done()
@@ -203,10 +217,12 @@ func TestA20_InterruptedMessageGoesBehindOtherKeys(t *testing.T) {
 						a.effects.add(m.UUID)
 						return nil
 					}
+
 					a.start()
 					a.await("the handler", hung.Load)
 					a.stop()
 					a.cfg.CloseTimeout = 0
+
 					a.start()
 					require.Equal(t, []string{"b1", "c1", "a1", "a2"}, a.finish())
 				})

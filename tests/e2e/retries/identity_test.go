@@ -34,6 +34,7 @@ func TestB12_PartsFromADecoratorAreRetriedSeparately(t *testing.T) {
 func TestB12_HandledPartDoesNotHideAFailedPart(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.sub.MessageID = func(m *message.Message) string { return string(m.Payload) }
+
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) (_ []*message.Message, all error) {
 				for _, part := range split(m) {
@@ -45,6 +46,7 @@ func TestB12_HandledPartDoesNotHideAFailedPart(t *testing.T) {
 				return nil, all
 			}
 		})
+
 		a.fail(b, withPayload("bundle", "a b"))
 		a.retry()
 		require.Equal(t, []string{"b", "a"}, a.finish())
@@ -86,6 +88,7 @@ func TestA1_ExplicitConsumersEachHandleAnAcceptedMessage(t *testing.T) {
 			}
 			return all
 		}
+
 		a.startPlain("orders", "orders")
 		a.accept(msg("1"))
 		require.Equal(t, []string{"audit", "mail"}, a.finish())
@@ -99,6 +102,7 @@ func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
 			prefix, _ := m.Context().Value(prefixKey{}).(string)
 			return "", prefix + m.Metadata["key"]
 		}
+
 		b := a.start(before(func(m *message.Message) error {
 			if !a.down.Load() { // only the first delivery passes
 				return errDown
@@ -106,6 +110,7 @@ func TestB11_RejectedRetryKeepsItsConfirmedKey(t *testing.T) {
 			m.SetContext(context.WithValue(m.Context(), prefixKey{}, "north/"))
 			return nil
 		}))
+
 		a.fail(b, keyed("1"))
 		a.retry()
 		require.Equal(t, "north/k1", a.dead()[0].Envelope.IdempotencyKey)
@@ -120,13 +125,16 @@ func TestB12_MessagesStoredBeforeAMiddlewareChangesTheirIDsStayApart(t *testing.
 					m.UUID = m.Metadata["tenant"] + "/" + m.UUID
 					return a.failIfDown(m)
 				}))
+
 				b.send(msg("first"))
 				north := msg("1", "order", order, "tenant", "north")
 				south := msg("1", "order", order, "tenant", "south")
 				a.fail(b, msg("head", "order", order), north, south)
 				a.retry()
+
 				a.drain()
 				require.Len(t, a.effects.all(), 4)
+
 				b.send(north, south)
 				require.ElementsMatch(t, []string{"first", "head", "1", "1"}, a.finish())
 				require.Equal(t, 1, a.log.Count("error", "WARNING: a middleware changes the message id"))

@@ -71,6 +71,7 @@ func transition(ctx context.Context, s *inboxstore.Store, name string) (err erro
 	case "accept":
 		_, err = s.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: contested.Topic, Message: msg("a")}})
 	}
+
 	return err
 }
 
@@ -85,6 +86,7 @@ func TestB11_InterleavedTransitionsKeepTheMessage(t *testing.T) {
 		firsts = all
 		seconds = all
 	}
+
 	onEngines(t, func(t *testing.T, a *app) {
 		for _, state := range states {
 			for _, first := range firsts {
@@ -119,9 +121,11 @@ func interleave(a *app, state, first, second string, at int) bool {
 	require.NoError(t, a.db.Clear())
 	a.postpone("orders", ordered("head"), pause)
 	require.NoError(t, transition(ctx, a.sql, "block"))
+
 	if state == "dead" {
 		require.NoError(t, transition(ctx, a.sql, "give up"))
 	}
+
 	var secondErr error
 	statements := 0
 	done := make(chan struct{})
@@ -130,21 +134,25 @@ func interleave(a *app, state, first, second string, at int) bool {
 		if statements != at+1 {
 			return
 		}
+
 		go func() { defer close(done); secondErr = transition(ctx, a.sql, second) }()
 		select {
 		case <-done:
 		case <-time.After(100 * time.Millisecond): // it may wait for a lock of first; the result must hold in either order
 		}
 	}
+
 	firstErr := transition(ctx, inboxstore.New(uow.New(hookedPool{uow.SQL(a.db.DB), hook}, a.sql.UnitOfWork().Dialect())), first)
 	if statements <= at {
 		require.NoError(t, firstErr)
 		return false
 	}
+
 	<-done
 	if first == "correct" && firstErr != nil { // the broker redelivers it
 		require.NoError(t, transition(ctx, a.sql, first))
 	}
+
 	// Either transition can lose the race and fail, but the message must remain beside the head of its key.
 	stored := a.stored()
 	require.Greater(t, stored.Accepted+stored.Waiting+int64(len(a.dead())), int64(1),

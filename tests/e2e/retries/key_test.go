@@ -18,10 +18,12 @@ func TestA2_B12_RetryKeepsTheTenantOfAMiddleware(t *testing.T) {
 			tenant, _ := m.Context().Value(tenantKey{}).(string)
 			return tenant, "invoice-1"
 		}
+
 		b := a.start(before(func(m *message.Message) error {
 			m.SetContext(context.WithValue(m.Context(), tenantKey{}, m.UUID))
 			return nil
 		}))
+
 		a.fail(b, msg("north"), msg("south"))
 		a.retry()
 		require.ElementsMatch(t, []string{"north", "south"}, a.finish())
@@ -45,10 +47,12 @@ func TestA2_B12_TransportKeySurvivesBlockingAndRetry(t *testing.T) {
 			value, _ := m.Context().Value(transportKey{}).(string)
 			return value, value
 		}
+
 		b := a.start()
 		a.fail(b, msg("failed", "order", "o1", "transport", "1"), msg("blocked", "order", "o1", "transport", "2"))
 		a.retry()
 		a.drain()
+
 		b.send(msg("repeat-1", "transport", "1"), msg("repeat-2", "transport", "2"))
 		require.Equal(t, []string{"failed", "blocked"}, a.finish())
 	})
@@ -75,6 +79,7 @@ func TestB11_KeyFunctionCannotChangeTheStoredMessage(t *testing.T) {
 			clear(m.Payload)
 			return "", "k1"
 		}
+
 		a.fail(a.start(), msg("a"))
 		stored := a.dead()[0].Envelope.Message
 		require.Empty(t, stored.Metadata)

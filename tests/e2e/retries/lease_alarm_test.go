@@ -72,12 +72,14 @@ func newLeaseApp(a *app) *leaseApp {
 	released := make(chan struct{})
 	l.release = sync.OnceFunc(func() { close(released) })
 	a.t.Cleanup(l.release)
+
 	l.hold = func(ctx context.Context) {
 		if !l.held.Swap(true) {
 			<-released
 			assert.NoError(a.t, ctx.Err(), "the context of the held delivery")
 		}
 	}
+
 	return l
 }
 
@@ -105,6 +107,7 @@ func (l *leaseApp) startInMode(mode string, middlewares ...message.HandlerMiddle
 	b := newBroker(l.t)
 	sub := l.sub
 	r.AddMiddleware(middlewares...)
+
 	handle := l.handler
 	switch mode {
 	case "shared":
@@ -113,6 +116,7 @@ func (l *leaseApp) startInMode(mode string, middlewares ...message.HandlerMiddle
 		sub.Mode = router.Leased
 		handle = func(m *message.Message) error { l.effects.add(m.UUID); return nil }
 	}
+
 	if source := router.Configure(b, sub); mode == "batch" {
 		r.AddBatchHandler(l.consumer, "orders", source, router.BatchConfig{MaxMessages: 1},
 			func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -121,6 +125,7 @@ func (l *leaseApp) startInMode(mode string, middlewares ...message.HandlerMiddle
 	} else {
 		r.AddConsumerHandler(l.consumer, "orders", source, handle)
 	}
+
 	l.run(r.Run, r.Running())
 	return b
 }
@@ -138,14 +143,17 @@ func TestB4_ProcessedRetryLosesNoLease(t *testing.T) {
 			l.postpone("orders", ordered("m1"), time.Microsecond)
 			l.startInMode(mode, l.holdAfter)
 			l.await("the commit", l.held.Load)
+
 			// This store is not the router's, as in another process.
 			kept, _, err := l.sql.Behind(t.Context(), inbox.Postponed{Key: inbox.Key{Consumer: mode, MessageID: "m2"}, Topic: "orders", OrderingKey: "o1"})
 			require.NoError(t, err)
 			require.False(t, kept)
 			require.Zero(t, l.stored().Leased)
+
 			l.counter.renewals.Store(0)
 			all = append(all, l)
 		}
+
 		for _, l := range all {
 			l.await("two renewals", func() bool { return l.counter.renewals.Load() >= 2 })
 			l.release()
@@ -161,12 +169,14 @@ func TestB4_NackOfAProcessedRetryLosesNoLease(t *testing.T) {
 		subscriber := a.subscriber()
 		messages, err := subscriber.Subscribe(t.Context(), "orders")
 		require.NoError(t, err)
+
 		m := <-messages
 		key := inbox.Key{Consumer: "billing", MessageID: "m1"}
 		require.NoError(t, a.sql.UnitOfWork().Do(m.Context(), func(ctx context.Context) error {
 			_, err := a.sql.TryBegin(ctx, key)
 			return err
 		}))
+
 		require.NoError(t, a.sql.Retire(t.Context(), key))
 		m.Nack()
 		require.NoError(t, subscriber.Close())
@@ -184,6 +194,7 @@ func TestB4_DeadHookLosesNoLease(t *testing.T) {
 		l.start()
 		l.await("the hook", l.held.Load)
 		l.awaitRenewal()
+
 		l.release()
 		require.Empty(t, l.finish())
 		require.Len(t, l.dead(), 1)
@@ -201,10 +212,12 @@ func TestB4_LostLeaseIsReported(t *testing.T) {
 		released := make(chan struct{})
 		release := sync.OnceFunc(func() { close(released) })
 		defer release()
+
 		l.start(before(func(*message.Message) error { waiting.Add(1); <-released; return nil }))
 		l.await("both deliveries", func() bool { return waiting.Load() == 2 })
 		_, err := l.db.ExecContext(t.Context(), "UPDATE inbox_stored SET receipt = 'taken over'")
 		require.NoError(t, err)
+
 		l.await("a report for each queue", func() bool {
 			return l.log.Has("error", "inbox_lease_renewal_failed", "(seq "+l.seq("m1")+")") &&
 				l.log.Has("error", "inbox_lease_renewal_failed", "(seq "+l.seq("m2")+")")

@@ -18,6 +18,7 @@ func (a *app) loseLeases(statement string) *atomic.Int32 {
 	runs := new(atomic.Int32)
 	a.down.Store(true)
 	a.sub.Mode = router.Leased
+
 	a.handler = func(m *message.Message) error {
 		runs.Add(1)
 		if !a.down.Load() {
@@ -27,6 +28,7 @@ func (a *app) loseLeases(statement string) *atomic.Int32 {
 		_, err := a.db.Exec(statement)
 		return err
 	}
+
 	return runs
 }
 
@@ -46,7 +48,9 @@ func TestA15_MessageThatKeepsLosingItsLeaseBacksOff(t *testing.T) {
 				b := a.start()
 				require.False(t, b.acked(b.push(msg("a"))))
 				require.Zero(t, a.attempts("a"))
+
 				b.send(msg("a"))
+
 				for want := int32(2); want < 5; want++ { // more than MaxAttempts
 					a.await("the backoff", func() bool {
 						var waiting int
@@ -54,11 +58,14 @@ func TestA15_MessageThatKeepsLosingItsLeaseBacksOff(t *testing.T) {
 						require.NoError(t, a.db.QueryRow("SELECT count(*) FROM inbox_stored WHERE state = 'accepted'").Scan(&waiting))
 						return ran == want && waiting == 1
 					})
+
 					require.True(t, a.reportsLostLease())
 					require.Equal(t, 1, a.attempts("a"))
+
 					a.down.Store(want < 4)
 					a.retry()
 				}
+
 				require.Equal(t, []string{"a"}, a.finish())
 				require.False(t, a.reportsLostLease())
 				require.Zero(t, h.calls.Load())
@@ -73,6 +80,7 @@ func TestA15_LostLeasesAreReportedWithoutTheRetryQueue(t *testing.T) {
 			onSQL(t, func(t *testing.T, a *app) {
 				a.cfg.Retry = router.Retry{Tries: 1, Pauses: []time.Duration{pause}, Aside: router.Off}
 				a.sub.OrderingKey = nil
+
 				var runs *atomic.Int32
 				if source == "broker" {
 					runs = a.loseLeases("DELETE FROM inbox_messages")
@@ -84,6 +92,7 @@ func TestA15_LostLeasesAreReportedWithoutTheRetryQueue(t *testing.T) {
 					a.start()
 					a.accept(msg("a"))
 				}
+
 				a.await("the failure", a.reportsLostLease)
 				a.stop()
 				require.EqualValues(t, 2, runs.Load())

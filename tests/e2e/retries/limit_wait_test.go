@@ -26,6 +26,7 @@ func TestB6_WaitingForTheInFlightLimitSpendsNoAttempt(t *testing.T) {
 		b.push(msg("running"))
 		advance(time.Second)
 		a.accept(msg("waiting")) // it gets the slot with half of the time that it needs
+
 		advance(5 * time.Minute)
 		require.Empty(t, a.dead())
 		require.Equal(t, []string{"running", "waiting"}, a.finish())

@@ -57,6 +57,7 @@ func blocking(a *app, middlewares ...message.HandlerMiddleware) (*broker, func()
 		}
 		return handler(m)
 	}
+
 	b := a.start(middlewares...)
 	a.fail(b, msg("head", "order", "o1", "event", "first"))
 	return b, a.retry
@@ -97,10 +98,12 @@ func TestB11_B14_DelayedCopiesAreOneMessage(t *testing.T) {
 		b.send(charge("x", "1", "event", "b"), charge("y", "2", "event", "b"), charge("a", "1"), charge("a", "2"))
 		release()
 		a.drain()
+
 		var dead []string
 		for _, row := range a.dead() {
 			dead = append(dead, row.Envelope.Message.UUID+" "+row.Envelope.Message.Metadata["sent_at"])
 		}
+
 		require.Equal(t, []string{"b 1", "a 1"}, dead)
 		require.Len(t, h.commits.all(), 2)
 	})
@@ -110,15 +113,18 @@ func TestF3_DelayedMessageIsCanceledWithItsRealIdentity(t *testing.T) {
 	withDelays(t, func(t *testing.T, a *app, delay delay) {
 		a.sub.ProbeMiddlewares = true
 		type tenantKey struct{}
+
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) {
 			tenant, _ := m.Context().Value(tenantKey{}).(string)
 			return tenant, m.Metadata["key"]
 		}
+
 		a.handler = func(m *message.Message) error { return a.commit(m, m.UUID) }
 		b, release := delay(a, idFromHeader, before(func(m *message.Message) error {
 			m.SetContext(context.WithValue(m.Context(), tenantKey{}, m.Metadata["tenant"]))
 			return nil
 		}))
+
 		b.send(charge("x", "1", "event", "a", "tenant", "north", "key", "k"))
 		a.mustCancel("a")
 		release()
@@ -130,16 +136,19 @@ func TestF3_DelayedMessageIsCanceledWithItsRealIdentity(t *testing.T) {
 func TestF1_DelayKeepsTheFirstPayloadAndItsCorrection(t *testing.T) {
 	withDelays(t, func(t *testing.T, a *app, delay delay) {
 		h := a.addHook()
+
 		a.handler = func(m *message.Message) error {
 			if strings.HasPrefix(string(m.Payload), "bad") {
 				return middleware.Permanent(errDown)
 			}
 			return a.commit(m, string(m.Payload))
 		}
+
 		b, release := delay(a)
 		for _, m := range [][2]string{{"a", "first"}, {"a", "second"}, {"b", "bad b"}, {"b", "corrected"}, {"c", "bad c"}, {"c", "bad again"}} {
 			b.send(withPayload(m[0], m[1], "order", "o1"))
 		}
+
 		release()
 		require.Equal(t, []string{"first", "corrected"}, a.finish())
 		require.Equal(t, []string{"bad b", "bad c"}, h.commits.all())
@@ -152,6 +161,7 @@ func TestF1_ProbeIsNoFailureForMiddlewares(t *testing.T) {
 		var poisoned recorder
 		poison, err := wm.PoisonQueueWithFilter(&poisoned, "poison", func(err error) bool { return !strings.Contains(err.Error(), errDown.Error()) })
 		require.NoError(t, err)
+
 		var panics atomic.Bool
 		b, release := delay(a, poison, before(func(*message.Message) error {
 			if panics.Load() {
@@ -159,10 +169,12 @@ func TestF1_ProbeIsNoFailureForMiddlewares(t *testing.T) {
 			}
 			return nil
 		}))
+
 		b.send(ordered("a"))
 		panics.Store(true)
 		b.send(ordered("b"))
 		panics.Store(false)
+
 		release()
 		require.Equal(t, []string{"a", "b"}, a.finish())
 		require.Empty(t, poisoned.all())
@@ -215,6 +227,7 @@ func TestF1_FailedProbeIsRemembered(t *testing.T) {
 				return next(m)
 			}
 		}, before(a.failIfDown))
+
 		a.fail(b, msg("a"))
 		release()
 		require.Empty(t, a.finish())
@@ -229,10 +242,12 @@ func TestF1_RenamedConsumerStoresConcurrentPausedMessages(t *testing.T) {
 		a.cfg.CloseTimeout = time.Second
 		b, release := pausing(a)
 		defer release()
+
 		const n = 32
 		for i := range n {
 			b.push(msg(strconv.Itoa(i)))
 		}
+
 		a.await("the stored messages", func() bool { return a.stored().Waiting == n })
 	}, "sqlite")
 }
@@ -241,6 +256,7 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoMessage(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.sub.ProbeMiddlewares = true
 		h := a.addHook()
+
 		var seenAt time.Time
 		b, release := pausing(a, func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
@@ -251,6 +267,7 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoMessage(t *testing.T) {
 				return next(m)
 			}
 		})
+
 		b.send(msg("a"))
 		release()
 		advance(time.Minute)
@@ -277,6 +294,7 @@ func TestB7_B14_CopiesThatDieUnidentifiedHaveOneHookAndOneEffect(t *testing.T) {
 		b := a.start(before(a.failIfDown))
 		a.fail(b, charge("a", "1"), charge("a", "2"))
 		require.Equal(t, []string{"charge"}, h.commits.all())
+
 		b.send(charge("a", "3"))
 		a.forgetProcessed()
 		require.Equal(t, 1, a.replay())
@@ -289,6 +307,7 @@ func TestF3_F5_RescheduleAndEraseReachEveryCopy(t *testing.T) {
 		a.sub.OrderingKey = nil
 		a.fail(a.start(before(a.failIfDown)), charge("a", "1"), charge("a", "2"))
 		require.EqualValues(t, 2, a.stored().Waiting)
+
 		a.stop()
 		_, err := a.store.(operator).Reschedule(t.Context(), a.consumer, "a", time.Now())
 		require.NoError(t, err)
@@ -309,11 +328,14 @@ func TestF5_ErasingASeparateRowKeepsTheOtherMessage(t *testing.T) {
 		a.fail(a.start(before(a.failIfDown)), charge("a", "1"), charge("a", "2"))
 		failing, err := a.store.(operator).Failing(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
+
 		separate := slices.IndexFunc(failing, func(f inboxstore.Failing) bool { return f.MessageID != "a" })
 		require.NotEqual(t, -1, separate)
+
 		erased, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{MessageID: failing[separate].MessageID})
 		require.NoError(t, err)
 		require.Equal(t, 1, erased.Canceled)
+
 		a.stop()
 		_, err = a.store.(operator).Reschedule(t.Context(), a.consumer, "a", time.Now())
 		require.NoError(t, err)
@@ -340,6 +362,7 @@ func TestF3_RetryThatWaitsForTheInFlightLimitCanBeCanceled(t *testing.T) {
 		released := make(chan struct{})
 		r := a.newRouter()
 		b := newBroker(t)
+
 		r.AddMiddleware(before(func(m *message.Message) error {
 			if m.UUID == "slow" {
 				close(holding)
@@ -347,6 +370,7 @@ func TestF3_RetryThatWaitsForTheInFlightLimitCanBeCanceled(t *testing.T) {
 			}
 			return nil
 		}))
+
 		r.AddConsumerHandler("billing", "orders", router.Parallel(router.Configure(b, a.sub), 1), a.handler)
 		a.run(r.Run, r.Running())
 		a.fail(b, msg("a"))
@@ -354,12 +378,15 @@ func TestF3_RetryThatWaitsForTheInFlightLimitCanBeCanceled(t *testing.T) {
 		<-holding
 		release := sync.OnceFunc(func() { close(released) })
 		defer release()
+
 		_, err := a.store.(operator).Reschedule(t.Context(), a.consumer, "a", time.Now())
 		require.NoError(t, err)
+
 		a.await("the claim", func() bool {
 			found, _ := a.store.(operator).Find(t.Context(), inbox.Lookup{MessageID: "a"})
 			return len(found) == 1 && found[0].State == inbox.StateRunning
 		})
+
 		a.tick()
 		a.mustCancel("a")
 		release()
@@ -388,6 +415,7 @@ func TestB7_RedeliveryKeepsTheKeyOfADeadMessage(t *testing.T) {
 		a.fail(b, msg("a"))
 		a.accept(keyed("b"))
 		a.drain()
+
 		a.replay()
 		require.Equal(t, []string{"b"}, a.finish())
 	})
@@ -401,6 +429,7 @@ func TestF1_PausedCorrectionOutlivesTheMessageWithItsKey(t *testing.T) {
 			}
 			return a.commit(m, m.UUID)
 		}
+
 		b, release := pausing(a)
 		a.accept(msg("wrong", "key", "k1", "order", "o1"))
 		b.send(msg("right", "key", "k1", "order", "o1"))

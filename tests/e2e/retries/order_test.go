@@ -37,9 +37,11 @@ func TestB7_B11_GiveUpKeepsTheOrderingKey(t *testing.T) {
 		b.send(ordered("blocked"))
 		a.stop() // a running router could handle the blocked message as soon as the first is dead
 		require.Equal(t, 2, a.changeAll(a.sql.GiveUpAll))
+
 		for _, row := range a.dead() {
 			require.Equal(t, "o1", row.Envelope.OrderingKey)
 		}
+
 		require.Equal(t, 2, a.replay())
 		a.startPlain("orders", "orders", a.chain()...)
 		require.Equal(t, []string{"accepted", "blocked"}, a.finish())

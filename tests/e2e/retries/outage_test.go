@@ -46,6 +46,7 @@ func (a *app) beginOutage() (end func()) {
 	a.cfg.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 		return uow.AfterCommit(ctx, a.effects.reserve("refund "+dead.MessageID))
 	}
+
 	return func() { u.outage.Store(false) }
 }
 
@@ -87,6 +88,7 @@ func replacing(with error) message.HandlerMiddleware {
 func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 	timeout := wm.Timeout(2 * time.Second)
 	type list = []message.HandlerMiddleware
+
 	for name, middlewares := range map[string]func() list{
 		"Timeout, Retry":          func() list { return list{timeout, stockRetry()} },
 		"breaker, Timeout":        func() list { return list{eagerBreaker(), timeout} },
@@ -102,9 +104,11 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 					end := a.beginOutage()
 					topic := &recorder{}
 					a.cfg.Retry.CountBeforeStart = setup == "counted before the start"
+
 					if setup == "dead-letter topic" {
 						a.cfg.DeadLetter = router.DeadLetter{Publisher: topic, Topic: "dead"}
 					}
+
 					var nacks atomic.Int64
 					switch setup {
 					case "chain":
@@ -117,6 +121,7 @@ func TestA19_OutageSpendsNoAttemptWhateverTheMiddlewaresReturn(t *testing.T) {
 					default:
 						a.start(middlewares()...).redeliver(msg("m1"), &nacks)
 					}
+
 					advance(10 * time.Minute)
 					end() // a breaker is still open
 					advance(20 * time.Minute)
@@ -144,6 +149,7 @@ func TestA19_BreakerThatAnotherHandlersOutageHasOpened(t *testing.T) {
 		advance(10 * time.Second)
 		end()
 		returns.redeliver(msg("m2"), new(atomic.Int64))
+
 		advance(2 * time.Minute)
 		assert.ElementsMatch(t, []string{"m1", "m2"}, a.finish())
 	})
@@ -158,6 +164,7 @@ func TestA19_HalfOpenBreakerSpendsNoAttempt(t *testing.T) {
 			time.Sleep(time.Duration(len(m.UUID)) * 100 * time.Millisecond)
 			return commit(m)
 		}
+
 		b := a.start(wm.NewCircuitBreaker(gobreaker.Settings{MaxRequests: 3}).Middleware, wm.Timeout(2*time.Second))
 		var want []string
 		for n := range 10 {
@@ -165,6 +172,7 @@ func TestA19_HalfOpenBreakerSpendsNoAttempt(t *testing.T) {
 			b.redeliver(msg(want[n]), new(atomic.Int64))
 			advance(100 * time.Millisecond)
 		}
+
 		advance(10 * time.Second)
 		end()
 		advance(5 * time.Minute)
@@ -184,12 +192,14 @@ func TestB6_RejectionCountsAfterAnOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inMemory(t, func(t *testing.T, a *app) {
 				end := a.beginOutage()
+
 				b := a.start(wm.Timeout(2*time.Second), before(func(m *message.Message) error {
 					if m.UUID == "bad" {
 						return test.rejection
 					}
 					return nil
 				}))
+
 				require.False(t, b.acked(b.push(msg("m1"))))
 				end()
 				b.redeliver(msg("bad"), new(atomic.Int64))
@@ -238,20 +248,24 @@ func TestA20_FilteredPoisonQueueIgnoresAShutdown(t *testing.T) {
 					topic := &recorder{}
 					poison, err := wm.PoisonQueueWithFilter(topic, "poison", middleware.ShouldDeadLetter)
 					require.NoError(t, err)
+
 					a.handler = func(m *message.Message) error {
 						if m.UUID == "slow" {
 							<-m.Context().Done()
 						}
 						return failure
 					}
+
 					middlewares := []message.HandlerMiddleware{poison}
 					if retry {
 						middlewares = append(middlewares, stockRetry())
 					}
+
 					b := a.start(middlewares...)
 					b.send(msg("failing"))
 					slow := b.push(msg("slow"))
 					advance(time.Second)
+
 					a.stop()
 					assert.False(t, b.acked(slow))
 					assert.Equal(t, []string{"failing"}, topic.all())

@@ -35,6 +35,7 @@ func TestB12_FilteredAcceptedMessageCanBeSentAgain(t *testing.T) {
 				return next(m)
 			}
 		})
+
 		a.accept(withPayload("a", "filtered"))
 		a.drain()
 		require.Empty(t, a.dead())
@@ -78,6 +79,7 @@ func TestB11_FilteredRedeliveryKeepsTheStoredRetry(t *testing.T) {
 				return next(m)
 			}
 		})
+
 		a.fail(b, ordered("a"))
 		b.send(ordered("a"))
 		a.retry()

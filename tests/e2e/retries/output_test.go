@@ -17,12 +17,14 @@ func (a *app) startForwarding(name, target string, published *recorder) *broker 
 		a.cfg.Outbox = outboxstore.NewMemory(a.store.UnitOfWork())
 		a.cfg.Publisher = published
 	}
+
 	r := a.newRouter()
 	b := newBroker(a.t)
 	r.AddHandler(name, name, router.Configure(b, a.sub), target, nil, func(m *message.Message) ([]*message.Message, error) {
 		return []*message.Message{m}, a.failIfDown(m)
 	})
 	a.run(r.Run, r.Running())
+
 	return b
 }
 

@@ -35,12 +35,14 @@ func TestB6_TimeoutDoesNotSkipAnotherMessageWithItsID(t *testing.T) {
 					}
 					return a.commit(m, "second")
 				}
+
 				b := a.start(before(func(m *message.Message) error { m.UUID = cmp.Or(m.Metadata["id"], m.UUID); return nil }))
 				first, expire := b.pushUntil(msg("a", "key", "1"))
 				a.await("the handler", started.Load)
 				expire()
 				require.True(t, b.acked(first))
 				require.Len(t, a.dead(), 1)
+
 				b.send(second)
 				require.Equal(t, []string{"second"}, a.effects.all())
 			})
@@ -62,6 +64,7 @@ func TestB6_RedeliveriesEndAfterATimeout(t *testing.T) {
 					a.disableRetries()
 					a.handler = untilCanceled
 					runs := a.countRuns()
+
 					b := a.start(before(func(m *message.Message) error { m.UUID = cmp.Or(m.Metadata["id"], m.UUID); return m.Context().Err() }))
 					for _, deliveries := range []string{"1", count} {
 						for _, m := range messages {
@@ -72,6 +75,7 @@ func TestB6_RedeliveriesEndAfterATimeout(t *testing.T) {
 							require.True(t, b.acked(m))
 						}
 					}
+
 					require.EqualValues(t, len(messages), runs.Load())
 				})
 			})
@@ -83,12 +87,14 @@ func TestB6_RedeliveriesEndAfterAMiddlewareTimeout(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.disableRetries()
 		var runs atomic.Int32
+
 		b := a.start(before(func(m *message.Message) error { runs.Add(1); return untilCanceled(m) }))
 		for _, deliveries := range []string{"1", "2"} {
 			m := b.pushTimed(t, msg("a", "deliveries", deliveries), ackWait)
 			advance(2 * ackWait)
 			require.True(t, b.acked(m))
 		}
+
 		require.EqualValues(t, 1, runs.Load())
 	})
 }
@@ -100,15 +106,18 @@ func TestB6_FailedProbeDoesNotReviveAnOverdueMessage(t *testing.T) {
 		a.handler = untilCanceled
 		var calls atomic.Int32
 		runs := a.countRuns()
+
 		b := a.start(before(func(*message.Message) error {
 			if calls.Add(1) == 2 {
 				return errDown
 			}
 			return nil
 		}))
+
 		for _, deliveries := range []string{"1", "2"} {
 			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
 		}
+
 		require.EqualValues(t, 1, runs.Load())
 	})
 }
@@ -119,12 +128,14 @@ func TestB6_OldTimeoutsDoNotEvictRecentTimeouts(t *testing.T) {
 		a.disableRetries()
 		a.handler = untilCanceled
 		runs := a.countRuns()
+
 		b := a.start()
 		for round := range rounds {
 			for i := range 2 * messages {
 				require.True(t, b.acked(b.pushTimed(t, msg(fmt.Sprint(round, "-", i%messages)), time.Millisecond)))
 			}
 		}
+
 		require.EqualValues(t, rounds*messages, runs.Load())
 	})
 }
@@ -135,14 +146,17 @@ func TestB6_MiddlewaresSeeOnlyTheTimeoutOfAnOverdueMessage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onAllStores(t, func(t *testing.T, a *app) {
 				a.sub.ProbeMiddlewares = id == "a"
+
 				a.handler = func(m *message.Message) error {
 					if a.down.Load() {
 						return errors.Join(untilCanceled(m), errDown)
 					}
 					return a.commit(m, m.UUID)
 				}
+
 				a.down.Store(true)
 				runs := a.countRuns()
+
 				b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(m *message.Message) ([]*message.Message, error) {
 						m.UUID = id
@@ -154,12 +168,15 @@ func TestB6_MiddlewaresSeeOnlyTheTimeoutOfAnOverdueMessage(t *testing.T) {
 						return produced, err
 					}
 				})
+
 				first, expire := b.pushUntil(msg("a", "deliveries", "1"))
 				a.await("the handler", func() bool { return runs.Load() == 1 })
 				expire()
 				require.True(t, b.acked(first))
+
 				b.send(msg("a", "deliveries", "2"))
 				require.EqualValues(t, 1, runs.Load())
+
 				a.down.Store(false)
 				a.retry()
 				require.Equal(t, []string{id}, a.finish())
@@ -176,6 +193,7 @@ func TestB6_PoisonQueueGetsNoCopyOfASuccessfulRedelivery(t *testing.T) {
 			}
 			return a.commit(m, "second")
 		}
+
 		var poisoned atomic.Int32
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
@@ -185,9 +203,11 @@ func TestB6_PoisonQueueGetsNoCopyOfASuccessfulRedelivery(t *testing.T) {
 				return nil, nil
 			}
 		})
+
 		for _, deliveries := range []string{"1", "2"} {
 			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
 		}
+
 		require.EqualValues(t, 1, poisoned.Load())
 		require.Equal(t, []string{"second"}, a.effects.all())
 	})
@@ -198,6 +218,7 @@ func TestB6_RedeliveriesEndAfterASlowProbe(t *testing.T) {
 		a.sub.ProbeMiddlewares = true
 		a.disableRetries()
 		a.handler = untilCanceled
+
 		var calls atomic.Int32
 		b := a.start(before(func(m *message.Message) error {
 			if calls.Add(1) > 1 {
@@ -205,9 +226,11 @@ func TestB6_RedeliveriesEndAfterASlowProbe(t *testing.T) {
 			}
 			return nil
 		}))
+
 		for _, deliveries := range []string{"1", "2", "3"} {
 			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
 		}
+
 		require.EqualValues(t, 2, calls.Load())
 	})
 }
@@ -220,10 +243,12 @@ func TestB6_PoisonQueueGetsNoCopyOfAnOverdueMessage(t *testing.T) {
 		var poisoned recorder
 		poison, err := wm.PoisonQueueWithFilter(&poisoned, "poison", func(err error) bool { return !errors.Is(err, context.DeadlineExceeded) })
 		require.NoError(t, err)
+
 		b := a.start(poison, wm.Retry{MaxRetries: 3, InitialInterval: time.Millisecond}.Middleware)
 		for _, deliveries := range []string{"1", "2"} {
 			require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", deliveries), time.Second)))
 		}
+
 		require.Empty(t, poisoned.all())
 	})
 }
@@ -247,6 +272,7 @@ func (a *app) beStrict() {
 func TestB6_StrictShowsNoSuccessToAMiddlewareThatChangesIDs(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		a.beStrict()
+
 		rename := func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
 				m.UUID = "b"
@@ -255,6 +281,7 @@ func TestB6_StrictShowsNoSuccessToAMiddlewareThatChangesIDs(t *testing.T) {
 				return produced, err
 			}
 		}
+
 		a.start(rename).send(msg("a"))
 		a.stop()
 		a.start(rename)
@@ -266,6 +293,7 @@ func TestB6_StrictShowsNoSuccessToAMiddlewareThatChangesIDs(t *testing.T) {
 		b := a.start()
 		a.replay()
 		a.drain()
+
 		b.send(msg("a"))
 		require.Len(t, a.finish(), 1)
 	}, "sqlite")
@@ -288,6 +316,7 @@ func TestA27_FailedLookupAfterATimeoutSupersedesNothing(t *testing.T) {
 		store := &failingLookup{Store: a.sql}
 		a.beStrict()
 		a.cfg.Inbox = store
+
 		a.handler = func(m *message.Message) error {
 			if string(m.Payload) == "first" {
 				return errDown
@@ -295,10 +324,12 @@ func TestA27_FailedLookupAfterATimeoutSupersedesNothing(t *testing.T) {
 			store.failNext.Store(true)
 			return untilCanceled(m)
 		}
+
 		b := a.start()
 		b.send(withPayload("a", "first"))
 		second, expire := b.pushUntil(withPayload("a", "second"))
 		a.await("the handler", store.failNext.Load)
+
 		expire()
 		require.True(t, b.acked(second))
 		require.Empty(t, a.dead())

@@ -28,6 +28,7 @@ func (a *app) startStalling(stall time.Duration) *broker {
 	a.sub.OrderingKey = nil
 	r := a.newRouter()
 	b := newBroker(a.t)
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(m *message.Message) ([]*message.Message, error) {
 			produced, err := next(m)
@@ -37,6 +38,7 @@ func (a *app) startStalling(stall time.Duration) *broker {
 			return produced, err
 		}
 	})
+
 	r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
 	a.run(r.Run, r.Running())
 	return b
@@ -53,6 +55,7 @@ func TestB6_RedeliveryWaitsUntilTheTimeoutIsRecorded(t *testing.T) {
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait)
 		again := b.pushTimed(t, msg("a"), ackWait)
+
 		advance(2 * ackWait)
 		require.EqualValues(t, 1, runs.Load())
 		require.True(t, b.acked(again))
@@ -65,11 +68,13 @@ func TestB6_ExpiredRedeliveryDoesNotReviveADeadMessage(t *testing.T) {
 		a.disableRetries()
 		a.handler = untilCanceled
 		runs := a.countRuns()
+
 		b := a.startStalling(0)
 		for _, timeout := range []time.Duration{ackWait, 0, ackWait} {
 			b.pushTimed(t, msg("a"), timeout)
 			advance(2 * ackWait)
 		}
+
 		require.EqualValues(t, 1, runs.Load())
 	})
 }
@@ -83,11 +88,13 @@ func TestB6_StuckDeliveryDoesNotBlockItsRedelivery(t *testing.T) {
 			}
 			return untilCanceled(m)
 		}
+
 		runs := a.countRuns()
 		b := a.startStalling(time.Hour)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait)
 		again := b.pushTimed(t, msg("a"), 10*time.Second) // shorter than the hold limit
+
 		advance(2 * time.Hour)
 		require.True(t, b.acked(again))
 		require.EqualValues(t, 2, runs.Load())
@@ -100,14 +107,17 @@ func TestB6_WaitingRedeliveryDoesNotRunAfterTheLastAttempt(t *testing.T) {
 			a.disableRetries()
 			a.handler = untilCanceled
 			runs := a.countRuns()
+
 			b := a.startStalling(5 * time.Second)
 			for _, gap := range []time.Duration{ackWait, time.Second, time.Second} {
 				b.pushTimed(t, msg("a"), ackWait)
 				advance(gap)
 			}
+
 			if shutdown {
 				a.stop()
 			}
+
 			advance(5 * ackWait)
 			require.EqualValues(t, 1, runs.Load())
 		})
@@ -121,6 +131,7 @@ func TestB6_UnrelatedMessagesWithOneIDDoNotWait(t *testing.T) {
 			time.Sleep(ackWait - time.Second)
 			return a.commit(m, m.UUID)
 		}
+
 		b := a.start(before(func(m *message.Message) error { m.UUID = string(m.Payload) + m.Metadata["part"]; return nil }))
 		for _, id := range []string{"x1", "y1", "y2"} {
 			m := withPayload("same", id[:1])
@@ -128,6 +139,7 @@ func TestB6_UnrelatedMessagesWithOneIDDoNotWait(t *testing.T) {
 			b.pushTimed(t, m, ackWait)
 			advance(time.Second)
 		}
+
 		advance(2 * ackWait)
 		require.Len(t, a.effects.all(), 3)
 	})

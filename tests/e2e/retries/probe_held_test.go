@@ -45,8 +45,10 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoHeldMessage(t *testing.T) {
 				a.sub.OrderingKey = nil
 				_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 				require.NoError(t, err)
+
 				r := a.newRouter()
 				b := newBroker(t)
+
 				r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 					return func(m *message.Message) ([]*message.Message, error) {
 						if seen.Swap(true) {
@@ -55,22 +57,27 @@ func TestF1_MiddlewareThatRemembersTheProbeLosesNoHeldMessage(t *testing.T) {
 						return next(m)
 					}
 				})
+
 				r.AddConsumerHandler("billing", "orders", router.Configure(deadlineBroker{b}, a.sub), a.handler)
 				a.run(r.Run, r.Running())
 
 				full.Store(true)
 				held := b.push(msg("a"))
+
 				advance(time.Second)
 				require.True(t, seen.Load(), "the message was not probed")
 				require.Zero(t, a.stored().Waiting)
+
 				full.Store(false)
 				if end == "stored" {
 					require.True(t, b.acked(held))
 					require.EqualValues(t, 1, a.stored().Waiting)
 				}
+
 				_, err = store.Resume(t.Context(), "billing")
 				require.NoError(t, err)
 				require.True(t, b.acked(held))
+
 				a.drain()
 				require.Len(t, a.dead(), 1)
 

@@ -29,12 +29,14 @@ func TestB11_RowWithAnInnerIDIsNotRetiredByAnotherMessage(t *testing.T) {
 		var rejects atomic.Bool
 		a.cfg.Retry.Pauses = []time.Duration{pause, pause, pause}
 		a.commitIDs()
+
 		b := a.start(before(func(*message.Message) error {
 			if rejects.Swap(false) {
 				return errDown
 			}
 			return nil
 		}), idFromHeader)
+
 		rejects.Store(true)
 		b.send(msg("1", "order", "o1", "event", "north"))
 		a.down.Store(true)
@@ -42,6 +44,7 @@ func TestB11_RowWithAnInnerIDIsNotRetiredByAnotherMessage(t *testing.T) {
 		a.down.Store(false)
 		b.send(msg("1", "order", "o1", "event", "south"))
 		a.retry()
+
 		a.retry()
 		require.Equal(t, []string{"north", "south"}, a.finish())
 	})
@@ -66,6 +69,7 @@ func TestB11_CorrectedKeyIsNotReplaced(t *testing.T) {
 		b := a.start()
 		a.kill(b, keyed("a"))
 		require.Len(t, a.dead(), 1)
+
 		b.send(keyed("b"))
 		a.fail(b, ordered("head"))
 		b.send(msg("a", "key", "k2", "order", "o1"))
@@ -83,6 +87,7 @@ func TestB11_CorrectedKeyOfARejectedMessage(t *testing.T) {
 		b := a.start(before(a.failIfDown))
 		b.send(keyed("b"))
 		a.fail(b, msg("a", "key", "k2"))
+
 		a.replay()
 		require.Equal(t, []string{"b", "a"}, a.finish())
 	})
@@ -122,6 +127,7 @@ func TestB14_FailedProbeKeepsTheChangedID(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		h := a.addHook()
 		a.failPermanently()
+
 		var open atomic.Bool
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
@@ -133,6 +139,7 @@ func TestB14_FailedProbeKeepsTheChangedID(t *testing.T) {
 				return out, err
 			}
 		}, idFromHeader)
+
 		b.send(charge("x", "1", "event", "a"))
 		open.Store(false)
 		b.send(charge("y", "2", "event", "a"))
@@ -187,6 +194,7 @@ func TestB11_EditedMessageWithAChangedIDSurvivesADuplicate(t *testing.T) {
 		a.fail(b, msg("x", "event", "a"))
 		a.down.Store(true)
 		a.edit(inbox.Edit{Payload: []byte("edited")})
+
 		a.drain()
 		require.Len(t, h.commits.all(), 1)
 		require.Len(t, a.dead(), 1)
@@ -197,6 +205,7 @@ func TestB6_MiddlewareRunsOnlyAfterTheDeliveryIsCounted(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.sub.ProbeMiddlewares = true
 		a.cfg.Retry.CountBeforeStart = true
+
 		var uncounted atomic.Int32
 		b, release := pausing(a, before(func(m *message.Message) error {
 			if a.attempts("a") == 0 {
@@ -204,8 +213,10 @@ func TestB6_MiddlewareRunsOnlyAfterTheDeliveryIsCounted(t *testing.T) {
 			}
 			return nil
 		}))
+
 		b.send(msg("a"))
 		require.Zero(t, uncounted.Load(), "a crash in the middleware would not be counted")
+
 		release()
 	})
 }

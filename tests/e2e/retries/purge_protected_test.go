@@ -21,6 +21,7 @@ func (a *app) expireSingly() {
 	if work.Dialect().Name == dialect.Postgres.Name {
 		age = "interval '2 hours'"
 	}
+
 	require.NoError(a.t, work.Do(a.t.Context(), func(ctx context.Context) error {
 		conn, err := work.Conn(ctx)
 		if err == nil {
@@ -28,6 +29,7 @@ func (a *app) expireSingly() {
 		}
 		return err
 	}))
+
 	a.await("the end of the purge", func() bool {
 		n, err := a.sql.Purge(a.t.Context(), inboxstore.Retention{Processed: time.Hour}, 1)
 		require.NoError(a.t, err)
@@ -43,6 +45,7 @@ func TestB7_B14_PurgeInBatchesKeepsTheInboxRowsOfStoredCopies(t *testing.T) {
 		a.commitIDs()
 		a.sub.OrderingKey = nil
 		a.processElsewhere("unrelated")
+
 		reject := before(func(m *message.Message) error {
 			if m.UUID == "dead" {
 				return middleware.Permanent(errDown)
@@ -55,6 +58,7 @@ func TestB7_B14_PurgeInBatchesKeepsTheInboxRowsOfStoredCopies(t *testing.T) {
 		b.send(msg("expired"), charge("retrying", "3"))
 		a.expireSingly()
 		require.EqualValues(t, 1, a.stored().Waiting, "the second copy outlives the purge")
+
 		a.retry()
 		a.drain()
 		b.send(msg("expired"))
@@ -64,8 +68,10 @@ func TestB7_B14_PurgeInBatchesKeepsTheInboxRowsOfStoredCopies(t *testing.T) {
 		a.stop()
 		b = a.start(reject) // a new router does not know yet that the middleware keeps IDs
 		b.send(charge("dead", "1"), charge("dead", "2"))
+
 		dead := a.dead()
 		require.Len(t, dead, 2)
+
 		_, err := a.sql.DiscardDead(t.Context(), dead[0].Seq)
 		require.NoError(t, err)
 		a.expireSingly()

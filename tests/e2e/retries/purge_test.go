@@ -72,11 +72,13 @@ func TestB7_ClaimedRetryDoesNotRunAfterPurge(t *testing.T) {
 		retry := a.redundantRetry("a")
 		a.purge()
 		require.Equal(t, inbox.InFlight, a.begin(retry.Context(), "a"))
+
 		require.NoError(t, a.store.UnitOfWork().Do(retry.Context(), func(ctx context.Context) error {
 			outcome, _, err := a.store.TakeLease(ctx, billingKey("a"), time.Minute)
 			assert.Equal(t, inbox.InFlight, outcome)
 			return err
 		}))
+
 		require.Equal(t, inbox.Fresh, a.begin(t.Context(), "a"), "the retry must leave no inbox row")
 	})
 }
@@ -96,6 +98,7 @@ func TestB7_ClaimedRetriesDoNotRunInABatchAfterPurge(t *testing.T) {
 	onAllStores(t, func(t *testing.T, a *app) {
 		retries := []*message.Message{a.redundantRetry("a"), a.redundantRetry("b"), a.claimRetry("unhandled")}
 		a.purge()
+
 		cfg := middleware.BatchConfig{MaxMessages: len(retries), Wait: deadline}
 		handle := middleware.Batch(a.store.UnitOfWork(), noLockWait{a.store}, cfg,
 			func(_ context.Context, batch []*message.Message) (_ []*message.Message, err error) {
@@ -104,6 +107,7 @@ func TestB7_ClaimedRetriesDoNotRunInABatchAfterPurge(t *testing.T) {
 				}
 				return nil, err
 			})
+
 		var running sync.WaitGroup
 		for _, retry := range retries {
 			running.Go(func() {
@@ -112,6 +116,7 @@ func TestB7_ClaimedRetriesDoNotRunInABatchAfterPurge(t *testing.T) {
 				}
 			})
 		}
+
 		running.Wait()
 		require.Equal(t, []string{"unhandled"}, a.effects.all())
 	})
@@ -166,6 +171,7 @@ func TestA7_B7_SerializableRetriesDoNotConflict(t *testing.T) {
 				return errors.Join(err, overlap(retries[1:]...))
 			}, uow.At(sql.LevelSerializable), uow.Retry(0))
 		}
+
 		require.NoError(t, overlap(a.claimRetry("a"), a.claimRetry("b"), a.claimRetry("c")))
 	}, "postgres")
 }

@@ -44,6 +44,7 @@ func TestB7_PurgeKeepsTheKeysOfDeadAndWaitingMessages(t *testing.T) {
 		a.purge()
 		b.send(msg("purged", "key", "k3"))
 		a.replay()
+
 		a.retry()
 		require.Equal(t, []string{"a", "b", "purged", "purged"}, a.finish())
 	})
@@ -57,6 +58,7 @@ func TestB6_B11_ReplayKeepsEveryByte(t *testing.T) {
 		header := msg("header", "schema", binary)
 		tombstone := message.NewMessage("tombstone", nil)
 		empty := withPayload("empty", "")
+
 		a.fail(a.start(), header, tombstone, empty)
 		require.Equal(t, 3, a.replay())
 		require.ElementsMatch(t, []string{describe(header), describe(tombstone), describe(empty)}, a.finish())
@@ -107,6 +109,7 @@ func TestB7_DocumentedReplayLoopEnds(t *testing.T) {
 		a.disableRetries()
 		a.handler = func(*message.Message) error { time.Sleep(time.Millisecond); return errDown }
 		a.start().send(msg("a"), msg("b"), msg("c"))
+
 		page := inboxstore.DeadFilter{Limit: 2}
 		replayed := 0
 		for began := time.Now(); replayed < 10; a.drain() {
@@ -114,10 +117,12 @@ func TestB7_DocumentedReplayLoopEnds(t *testing.T) {
 			changed, err := a.store.ReplayAllDead(t.Context(), page)
 			require.NoError(t, err)
 			replayed += changed.Changed
+
 			if changed.Asked < page.Limit {
 				break
 			}
 		}
+
 		require.Equal(t, 3, replayed)
 	})
 }

@@ -38,6 +38,7 @@ func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 		var runs recorder
 		release := make(chan struct{})
 		a.sub.Batch = 10
+
 		a.handler = func(m *message.Message) error {
 			<-release
 			runs.add(m.UUID)
@@ -46,8 +47,10 @@ func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 			}
 			return a.commit(m, deposit(m))
 		}
+
 		var failed recorder
 		a.handler = withCache(a.handler)
+
 		b := a.start(func(next message.HandlerFunc) message.HandlerFunc {
 			return func(m *message.Message) ([]*message.Message, error) {
 				produced, err := next(m)
@@ -57,10 +60,12 @@ func TestA21_RerunOfANeighbourHasFreshState(t *testing.T) {
 				return produced, err
 			}
 		})
+
 		for _, id := range []string{"first", "a", "b", "poison"} { // the first blocks, so the others share the next transaction
 			b.push(msg(id))
 			synctest.Wait()
 		}
+
 		close(release)
 		advance(time.Second)
 		require.ElementsMatch(t, []string{"first", "a", "b", "poison", "a", "b", "poison"}, runs.all())
@@ -80,12 +85,14 @@ func TestA7_DeadlockRerunHasFreshStateWithinItsLimit(t *testing.T) {
 			}
 			return errors.Join(err, a.commit(m, m.UUID))
 		}
+
 		a.handler = withCache(a.handler)
 		chain, err := middleware.Chain(middleware.ChainConfig{
 			Inbox: a.store, Policy: aside,
 			Retry: middleware.RetryConfig{Tries: 1}, Transaction: middleware.UnitOfWorkConfig{Retries: 2},
 		})
 		require.NoError(t, err)
+
 		a.startPlain("orders", "orders", chain...).send(msg("once"), msg("always"))
 		require.Equal(t, []string{"once=10", "once=10", "always=10", "always=10", "always=10"}, runs.all())
 		require.Equal(t, []string{"once"}, a.effects.all())

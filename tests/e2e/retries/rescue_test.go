@@ -51,16 +51,21 @@ func TestA23_NoHandlerRunsDuringTheRescue(t *testing.T) {
 		r.AddConsumerHandler("mail", "orders", other, a.handler)
 		a.run(r.Run, r.Running())
 		rescue := <-limited.subscribed
+
 		mail := other.push(msg("mail"))
 		require.True(t, rescue.Possible(t.Context()))
+
 		for _, id := range []string{"a", "b", "a"} {
 			limited.rescue(msg(id))
 		}
+
 		if a.sql == nil {
 			advance(10 * time.Second)
 		}
+
 		require.Zero(t, runs.Load())
 		require.Zero(t, a.attempts("a"))
+
 		rescue.Done()
 		require.True(t, other.acked(mail))
 		require.ElementsMatch(t, []string{"a", "b", "mail"}, a.finish())
@@ -89,11 +94,13 @@ func TestA23_FailedStartupFinishesTheRescue(t *testing.T) {
 			r.AddConsumerHandler("mail", "orders", failing, a.handler)
 			go func() { done <- r.Run(t.Context()) }()
 			advance(time.Second)
+
 			rescued = len(b.subscribed) > 0
 			if rescued {
 				b.rescue(msg("a"))
 				(<-b.subscribed).Done()
 			}
+
 			require.ErrorIs(t, <-done, errDown)
 			require.Empty(t, a.effects.all())
 		})
@@ -110,10 +117,12 @@ func TestA23_B12_RescueKeepsMessagesThatShareAnID(t *testing.T) {
 		r.AddMiddleware(qualifyID)
 		r.AddConsumerHandler("billing", "orders", router.Configure(b, a.sub), a.handler)
 		a.run(r.Run, r.Running())
+
 		var concurrent sync.WaitGroup
 		for _, region := range []string{"north", "south", "east", "north", "south", "east"} {
 			concurrent.Go(func() { b.rescue(withPayload("1", region)) })
 		}
+
 		concurrent.Wait()
 		(<-b.subscribed).Done()
 		require.ElementsMatch(t, []string{"north", "south", "east"}, a.finish())

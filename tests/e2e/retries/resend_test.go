@@ -26,6 +26,7 @@ func TestA27_ResendOfAWithdrawnMessageIsSkipped(t *testing.T) {
 				a.beStrict()
 				b := a.start()
 				a.fail(b, withPayload("m1", "sent at 1"))
+
 				var err error
 				if store := a.store.(withdrawer); how == "cancel" {
 					_, err = store.Cancel(t.Context(), "billing", "m1")
@@ -33,6 +34,7 @@ func TestA27_ResendOfAWithdrawnMessageIsSkipped(t *testing.T) {
 					_, err = store.Erase(t.Context(), inbox.Erasure{MessageID: "m1"})
 				}
 				require.NoError(t, err)
+
 				b.send(withPayload("m1", "sent at 2"), withPayload("m1", "sent at 3"))
 				assert.Empty(t, a.finish())
 				assert.Empty(t, a.dead())
@@ -50,6 +52,7 @@ func TestA27_ResendWithAnEqualKeyGetsNoSecondRow(t *testing.T) {
 				a.sub = keys
 				a.cfg.Retry.MaxAttempts = 5
 				h := a.addHook()
+
 				commit := a.handler
 				a.handler = func(m *message.Message) error {
 					if m.UUID == "m1" && !a.down.Load() {
@@ -57,14 +60,17 @@ func TestA27_ResendWithAnEqualKeyGetsNoSecondRow(t *testing.T) {
 					}
 					return commit(m)
 				}
+
 				b := a.start()
 				want := []string{"m2"}
 				if first == "blocked" {
 					a.fail(b, ordered("m0"))
 					want = []string{"m0", "m2"}
 				}
+
 				a.fail(b, withPayload("m1", "sent at 1", "key", "k1", "order", "o1"), ordered("m2"), withPayload("m1", "sent at 2", "key", "k1", "order", "o1"))
 				require.EqualValues(t, len(want)+1, a.stored().Waiting)
+
 				a.retry()
 				assert.Equal(t, want, a.finish())
 				assert.Len(t, a.dead(), 1)
@@ -82,9 +88,11 @@ func TestB14_ReusedRowNeverRunsTheHook(t *testing.T) {
 		b := a.start()
 		b.send(withPayload("m1", "sent at 1"), withPayload("m1", "sent at 2"))
 		a.down.Store(true)
+
 		changed, err := a.store.EditDead(t.Context(), a.dead()[0].Seq, inbox.Edit{Payload: []byte("edited"), By: "operator"})
 		require.NoError(t, err)
 		require.Equal(t, 1, changed.Changed)
+
 		a.await("the failed replay", func() bool { return len(a.dead()) == 1 && strings.Contains(a.dead()[0].LastError, errDown.Error()) })
 		assert.Equal(t, []string{"sent at 1"}, a.finish())
 		assert.Zero(t, h.calls.Load())
@@ -115,6 +123,7 @@ func TestB14_ProvisionalKeyProtectsAProcessedMessage(t *testing.T) {
 		h := a.addHook()
 		b := a.start(before(authenticate))
 		b.send(keyed("m1"), expired("m2"))
+
 		a.retry()
 		assert.Equal(t, []string{"m1"}, a.finish())
 		assert.Len(t, a.dead(), 1, "the message is kept")
@@ -139,6 +148,7 @@ func TestB14_RejectedMessagesShareAHookOnlyWithinATenant(t *testing.T) {
 					owner, _ := m.Context().Value(ownerKey{}).(string)
 					return owner, m.Metadata["key"]
 				}
+
 				h := a.addHook()
 				b := a.start(before(authenticate))
 				b.send(msg("m0", "key", test.first, "owner", test.owners[0]), expired("m1", "owner", test.owners[1]), expired("m2", "owner", test.owners[2]))
@@ -155,8 +165,10 @@ func TestB14_RejectedDuplicateLeavesTheHookToAnAcceptedMessage(t *testing.T) {
 		b := a.start(before(func(m *message.Message) error { return middleware.Permanent(authenticate(m)) }))
 		a.failAccepted(keyed("m1"))
 		a.down.Store(true)
+
 		b.send(expired("m2"))
 		require.Empty(t, h.commits.all())
+
 		a.retry()
 		a.drain()
 		assert.Equal(t, []string{"m1"}, h.commits.all())

@@ -16,6 +16,7 @@ import (
 func TestB6_TimeoutOfAResentMessageDoesNotCount(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		a.disableRetries()
+
 		a.handler = func(m *message.Message) error {
 			if m.Metadata["nack"] != "" {
 				m.Nack()
@@ -23,12 +24,14 @@ func TestB6_TimeoutOfAResentMessageDoesNotCount(t *testing.T) {
 			}
 			return untilCanceled(m)
 		}
+
 		runs := a.countRuns()
 		b := a.startStalling(0)
 		b.pushTimed(t, msg("a", "nack", "yes"), ackWait)
 		advance(ackWait - time.Second)
 		before := runs.Load()
 		b.pushTimed(t, msg("a"), time.Second)
+
 		advance(ackWait)
 		require.Equal(t, before+1, runs.Load())
 		require.Empty(t, a.dead())
@@ -48,12 +51,14 @@ func TestF1_TimeoutAfterAPauseDoesNotCount(t *testing.T) {
 		store := a.store.(*inboxstore.Memory)
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: "billing"})
 		require.NoError(t, err)
+
 		runs := a.countRuns()
 		b := a.startStalling(0)
 		b.pushTimed(t, msg("a"), ackWait)
 		advance(ackWait / 2)
 		_, err = store.Resume(t.Context(), "billing")
 		require.NoError(t, err)
+
 		advance(ackWait)
 		require.EqualValues(t, 1, runs.Load())
 		require.Empty(t, a.dead())

@@ -13,6 +13,7 @@ func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 	onEngines(t, func(t *testing.T, a *app) {
 		a.postpone("orders", msg("dead"), pause)
 		require.Equal(t, 1, a.changeAll(a.sql.GiveUpAll))
+
 		a.consumer = "shipping"
 		a.postpone("orders", msg("waiting"), pause)
 		a.consumer = "warehouse/stock" // reported last, so its line ends the report
@@ -36,6 +37,7 @@ func TestB12_StartupReportsMessagesWithoutAHandler(t *testing.T) {
 			a.sub = router.SubscriberConfig{EnableInbox: c.inbox}
 			a.startHandler(c.handler, c.topic)
 			a.await(c.name, func() bool { return a.log.Has("info", "messages of another service", "warehouse/stock") })
+
 			a.stop()
 			require.Equal(t, c.count, a.log.Count("info", c.line...)+a.log.Count("error", c.line...), c.name)
 		}

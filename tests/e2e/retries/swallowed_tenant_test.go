@@ -17,6 +17,7 @@ func TestF5_DeadLetteredRetryIsErasedByItsTenant(t *testing.T) {
 		a.handler = func(*message.Message) error { return errDown }
 		poison, err := wm.PoisonQueue(&recorder{}, "poison")
 		require.NoError(t, err)
+
 		setTenant := before(func(m *message.Message) error { m.Metadata["tenant"] = "north"; return nil })
 		a.fail(a.start(before(a.failIfDown), poison, setTenant), msg("a"))
 		a.retry()

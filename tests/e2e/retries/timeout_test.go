@@ -15,6 +15,7 @@ func (a *app) slowJob(m *message.Message) error {
 	if err := a.failIfDown(m); err != nil {
 		return err
 	}
+
 	select {
 	case <-time.After(time.Minute):
 		a.effects.add(m.UUID)

@@ -25,8 +25,10 @@ func TestB12_RetryAndReplayWaitForAHandlerOfTheirTopic(t *testing.T) {
 		a.fail(b, msg("retried"))
 		a.kill(b, msg("replayed"))
 		a.stop()
+
 		a.retry()
 		require.Equal(t, 1, a.replay())
+
 		a.postpone("refunds", msg("newest"), time.Microsecond) // a claim that finds it has passed the older messages
 		a.startHandler("billing", "refunds")
 		a.await("the newest retry", func() bool { return slices.Contains(a.effects.all(), "newest on refunds") })
@@ -59,6 +61,7 @@ func TestB12_HandlerThatChangesTopicLeavesItsRetries(t *testing.T) {
 		<-handler.Stopped()
 		r.AddConsumerHandler("billing", "orders_v2", newBroker(t), a.handler)
 		require.NoError(t, r.RunHandlers(t.Context()))
+
 		a.retry()
 		require.Empty(t, a.effects.all())
 		require.Equal(t, inboxstore.Stored{Waiting: 1}, a.stored())

@@ -56,6 +56,7 @@ func TestA2_B12_KeysFromTheTransportSurviveStorage(t *testing.T) {
 			}
 		}
 	}
+
 	t.Run("SQL", func(t *testing.T) {
 		onEngines(t, func(_ *testing.T, a *app) { checkKeySource(a, keySources["middleware"], "key", "edited") }, "sqlite")
 	})
@@ -70,13 +71,16 @@ func checkKeySource(a *app, source keySource, part, path string) {
 	case "key":
 		a.sub.IdempotencyKey = func(m *message.Message) (string, string) { return "", source.value(m) }
 	}
+
 	switch path {
 	case "blocked":
 		a.sub.OrderingKey = func(*message.Message) string { return "o1" }
 	case "replayed", "edited":
 		a.disableRetries()
 	}
+
 	a.decorators = append(a.decorators, saveOffset)
+
 	b := a.start(before(func(m *message.Message) error {
 		if path == "rejected" && a.down.Load() {
 			return errDown
@@ -86,7 +90,9 @@ func checkKeySource(a *app, source keySource, part, path string) {
 		}
 		return nil
 	}))
+
 	a.fail(b, msg("a", "transport", "1"), msg("b", "transport", "2"), msg("c", "transport", "3"))
+
 	switch path {
 	case "failed twice":
 		a.down.Store(true)
@@ -97,13 +103,16 @@ func checkKeySource(a *app, source keySource, part, path string) {
 			a.edit(inbox.Edit{Metadata: map[string]string{"fixed": "yes"}})
 		}
 	}
+
 	a.replay()
 	a.retry()
 	a.drain()
+
 	// A combined value is unknown unless the broker's delivery has passed the middleware.
 	if !source.combined || (path != "blocked" && path != "rejected") {
 		b.send(msg("repeat", "transport", "2"))
 	}
+
 	require.ElementsMatch(a.t, []string{"a", "b", "c"}, a.finish())
 }
 
@@ -138,6 +147,7 @@ func TestB10_B12_EditRecomputesAKeyThatReadsTheRoutersContext(t *testing.T) {
 		a.fail(b, msg("a", "key", "wrong"))
 		a.edit(inbox.Edit{Metadata: map[string]string{"key": "k1"}})
 		a.drain()
+
 		b.send(keyed("b"))
 		require.Equal(t, []string{"a"}, a.finish())
 	})

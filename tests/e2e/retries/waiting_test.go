@@ -46,6 +46,7 @@ func TestA28_ClaimCheckKeepsThePayloadOfAWaitingMessage(t *testing.T) {
 	withDelays(t, func(t *testing.T, a *app, delay delay) {
 		h := a.addHook()
 		a.sub.IdempotencyKey = keyWithTenant
+
 		var deleted sync.Map
 		load := before(func(m *message.Message) error {
 			if _, gone := deleted.Load(m.UUID); gone {
@@ -53,6 +54,7 @@ func TestA28_ClaimCheckKeepsThePayloadOfAWaitingMessage(t *testing.T) {
 			}
 			return nil
 		})
+
 		b, release := delay(a, load, after(func(m *message.Message) error { deleted.Store(m.UUID, true); return nil }), withTenant)
 		b.send(charge("a", "1", "key", "k"), charge("a", "2", "key", "k"))
 		release()
@@ -80,12 +82,14 @@ func TestA28_WaitingMessageIsDroppedAsOnItsFirstDelivery(t *testing.T) {
 				h := a.addHook()
 				a.sub.IdempotencyKey = keyWithTenant
 				a.cfg.Retry.CountBeforeStart = true
+
 				a.handler = func(m *message.Message) error {
 					if m.UUID == "a" {
 						return errPaid
 					}
 					return a.commit(m, m.UUID)
 				}
+
 				b, release := delay(a, drop, withTenant)
 				b.send(ordered("a"), ordered("b"))
 				release()
@@ -119,9 +123,11 @@ func TestA28_StrictRejectsTheIgnoredErrorOfAWaitingMessage(t *testing.T) {
 		b.send(msg("a"))
 		a.down.Store(true)
 		release()
+
 		advance(time.Minute)
 		require.Equal(t, 1, a.attempts("a"))
 		require.Empty(t, a.dead())
+
 		a.down.Store(false)
 		a.retry()
 		require.Equal(t, []string{"a"}, a.finish())
@@ -140,10 +146,12 @@ func TestA28_ProcessedMessageIsAckedAfterAMiddlewareFails(t *testing.T) {
 				} else {
 					a.cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: &letters}
 				}
+
 				b := a.start(after(func(*message.Message) error { return errors.New("the audit has failed") }))
 				b.send(ordered("a"), ordered("b"), ordered("a"))
 				require.Equal(t, []string{"a", "b"}, a.effects.all())
 				require.Zero(t, a.stored())
+
 				a.accept(msg("c"))
 				require.Equal(t, []string{"a", "b", "c"}, a.finish())
 				require.Empty(t, a.dead())
@@ -176,6 +184,7 @@ func TestA28_CopyOfAWaitingMessageDoesNotRunAfterItsHook(t *testing.T) {
 					}
 					return a.commit(m, m.UUID)
 				}
+
 				var successes recorder
 				b, release := delay(a, after(func(m *message.Message) error { successes.add(m.UUID); return nil }))
 				b.send(charge("a", "1", "key", "k"), ordered("b"), resent)
@@ -199,16 +208,19 @@ func TestA28_RejectedCopyDoesNotRunAfterTheHook(t *testing.T) {
 			}
 			return a.commit(m, m.UUID)
 		}
+
 		b, release := pausing(a, before(func(*message.Message) error {
 			if declined.Load() && !rejected.Swap(true) {
 				return errDown
 			}
 			return nil
 		}))
+
 		b.send(charge("a", "1"), charge("a", "2"))
 		release()
 		advance(time.Minute)
 		require.True(t, rejected.Load())
+
 		a.retry()
 		require.Empty(t, a.finish())
 		require.Len(t, h.commits.all(), 1)
@@ -228,6 +240,7 @@ func TestA28_NackAfterTheCommitDoesNotBlockTheKey(t *testing.T) {
 func TestB14_WaitingMessagesWithAWrongKeyHaveSeparateHooks(t *testing.T) {
 	inMemory(t, func(t *testing.T, a *app) {
 		h := a.addHook()
+
 		b, release := pausing(a, before(func(m *message.Message) error {
 			if m.UUID != "a" {
 				return middleware.Permanent(errDown)
@@ -235,9 +248,11 @@ func TestB14_WaitingMessagesWithAWrongKeyHaveSeparateHooks(t *testing.T) {
 			m.Metadata["key"] += m.UUID
 			return nil
 		}))
+
 		for _, id := range []string{"a", "b", "c"} {
 			b.send(msg(id, "key", "order-", "order", "o1"))
 		}
+
 		release()
 		require.Equal(t, []string{"a"}, a.finish())
 		require.Equal(t, []string{"b", "c"}, h.commits.all())
@@ -279,9 +294,11 @@ func TestA28_HandlerWithoutMiddlewaresHasOneRow(t *testing.T) {
 		waiting := a.stored().Waiting
 		b.send(charge("a", "1", "key", "k"), charge("a", "2", "key", "k"))
 		require.Equal(t, waiting+1, a.stored().Waiting)
+
 		a.mustCancel("a")
 		b.send(charge("a", "3", "key", "k"))
 		require.Equal(t, waiting, a.stored().Waiting)
+
 		release()
 		b.send(charge("b", "4", "key", "k"))
 		require.Empty(t, a.finish())
@@ -297,10 +314,12 @@ func TestA28_RedeliveriesEndWithoutAProbe(t *testing.T) {
 				a.handler = untilCanceled
 				var entered atomic.Int32
 				runs := a.countRuns()
+
 				b := a.start([]message.HandlerMiddleware{before(func(*message.Message) error { entered.Add(1); return nil })}[:middlewares]...)
 				for deliveries := range want + 1 {
 					require.True(t, b.acked(b.pushTimed(t, msg("a", "deliveries", fmt.Sprint(deliveries)), time.Second)))
 				}
+
 				require.EqualValues(t, want, runs.Load())
 				require.EqualValues(t, middlewares*int(want), entered.Load())
 				require.Len(t, a.dead(), 1)
@@ -319,10 +338,12 @@ func TestA28_ChainProbesOnlyIfAsked(t *testing.T) {
 					Application: []message.HandlerMiddleware{after(func(m *message.Message) error { successes.add(m.UUID); return nil }), withTenant},
 				})
 				require.NoError(t, err)
+
 				_, err = a.store.(operator).Pause(t.Context(), inbox.Pause{Name: a.consumer})
 				require.NoError(t, err)
 				a.startPlain("orders", "orders", chain...).send(keyed("a"))
 				require.Len(t, successes.all(), erased)
+
 				result, err := a.store.(operator).Erase(t.Context(), inbox.Erasure{Tenant: "north"})
 				require.NoError(t, err)
 				require.Equal(t, erased, result.Canceled)

@@ -51,11 +51,13 @@ func TestPgxWithSchema(t *testing.T) {
 	inSchema.Schema = "shop"
 	db, err := sql.Open("postgres", dsn)
 	require.NoError(t, err)
+
 	_, err = db.Exec("CREATE SCHEMA shop")
 	require.NoError(t, err)
 	pool, err := pgxpool.New(t.Context(), dsn)
 	require.NoError(t, err)
 	defer pool.Close()
+
 	testDatabase(t, db, pgxuow.Pool(pool), dialect.Postgres.WithNames(inSchema))
 }
 
@@ -74,6 +76,7 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 	work := uow.New(beginner, d)
 	inbox := inboxstore.New(work)
 	outbox := outboxstore.New(work)
+
 	msg := func(id string) *message.Message { return message.NewMessage(id, []byte(id)) }
 	start := func(t *testing.T, cfg router.Config) *routertest.Harness {
 		h := routertest.New(t, cfg)
@@ -84,10 +87,12 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 			case "old dead":
 				return nil, middleware.Permanent(errDown)
 			}
+
 			timeout := message.NewMessageWithContext(m.Context(), m.UUID, nil)
 			outboxstore.SetDueAt(timeout, time.Now().Add(15*time.Minute))
 			return []*message.Message{msg(m.UUID)}, h.Outbox.Publisher().Publish("timeout", timeout)
 		}
+
 		h.Router.AddHandler("billing", "placed", h.Subscriber, "charged", nil, charge)
 		h.Router.AddHandler("ledger", "ordered", router.Configure(h.Subscriber, router.SubscriberConfig{Ordered: router.On}), "booked", nil, charge)
 		return h
@@ -111,6 +116,7 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 
 		require.ErrorIs(t, h.Advance(14*time.Minute), errDown)
 		assert.Empty(t, h.Published("timeout"))
+
 		require.NoError(t, h.Advance(2*time.Minute))
 		assert.Len(t, h.Published("timeout"), 1)
 		assert.Empty(t, h.Dead())
@@ -119,13 +125,16 @@ func testDatabase(t *testing.T, db *sql.DB, beginner uow.Beginner, d dialect.Dia
 		assert.Empty(t, h.Published("booked"))
 		require.ErrorIs(t, h.Advance(3*time.Hour), errDown)
 		assert.Len(t, h.Published("booked"), 1)
+
 		dead := h.Dead()
 		require.Len(t, dead, 2)
+
 		for i, id := range []string{"fails", "held"} {
 			assert.Equal(t, id, string(dead[i].Envelope.Message.Payload))
 			assert.Equal(t, 7, dead[i].Attempts)
 		}
 	})
+
 	dead, err := inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	assert.Len(t, dead, 3)

@@ -28,6 +28,7 @@ func TestE13_CostOfIgnoringCase(t *testing.T) {
 		count = 200_000
 		rounds = 5
 	}
+
 	for _, engine := range []string{"sqlite", "postgres"} {
 		for _, payload := range []struct{ name, note string }{
 			{"ASCII", strings.Repeat("Leave it with Mr Smith. ", 40)},
@@ -37,6 +38,7 @@ func TestE13_CostOfIgnoringCase(t *testing.T) {
 				b := &box{pool.Borrow(t, engine), t, "inbox", "inbox_stored"}
 				b.fill(fill{count: count, payload: object(t, "note", payload.note)})
 				b.setPayload(1, needle)
+
 				o := newOperator(b)
 				var seconds [2][]float64
 				for range rounds {
@@ -48,6 +50,7 @@ func TestE13_CostOfIgnoringCase(t *testing.T) {
 						require.Equal(t, count, r.searched)
 					}
 				}
+
 				exact := slices.Sorted(slices.Values(seconds[0]))
 				ignoring := slices.Sorted(slices.Values(seconds[1]))
 				t.Logf("CPU seconds: exact %.2f, case-insensitive %.2f, ratio of the medians %.2f", exact, ignoring, ignoring[rounds/2]/exact[rounds/2])

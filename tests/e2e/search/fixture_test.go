@@ -62,12 +62,14 @@ func (b *box) fill(f fill) {
 	if b.Engine == "postgres" {
 		at = "'epoch'::timestamptz + (" + at + ") * interval '1 microsecond'"
 	}
+
 	columns := "seq, topic, message_id, payload, metadata, state, last_error, due_at, finished_at"
 	values := fmt.Sprintf("%d + i, 'orders', CONCAT('m', i), ?, '{}', 'dead', 'declined', %s, %[2]s", seqBase, at)
 	if b.name == "inbox" {
 		columns = columns + ", consumer"
 		values = values + ", 'billing'"
 	}
+
 	// MySQL limits a recursion to 1,000 iterations, so the numbers come from a join.
 	b.exec(fmt.Sprintf(`INSERT INTO %s (%s)
 		WITH RECURSIVE n(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 499)

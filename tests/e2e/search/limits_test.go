@@ -57,13 +57,16 @@ func TestE13_SearchContinuesAmongEqualFinishTimes(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		count := manyMessages(b)
 		b.fill(fill{count: count, tied: true})
+
 		want := []int{count, 1}
 		if count > maxSearched { // also on both sides of the first request's limit
 			want = []int{count, count - maxSearched + 1, count - maxSearched, 1}
 		}
+
 		for _, number := range want {
 			b.setPayload(number, needle)
 		}
+
 		o := newOperator(b)
 		for _, state := range []string{"dead", "any"} {
 			r := o.list(state, url.Values{"payload": {needle}})
@@ -76,17 +79,21 @@ func TestE13_SearchContinuesAmongEqualFinishTimes(t *testing.T) {
 func TestE13_ByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
 	testutil.Extended(t)
 	const count, size = 80, 1 << 20
+
 	engines := []string{"postgres"}
 	if full() {
 		engines = allEngines
 	}
+
 	onEngines(t, engines, func(t *testing.T, b *box) {
 		b.fill(fill{count: count, payload: padded("other", size), tied: true})
+
 		// A request reads 64 messages. A list starts at the newest message, and a replay at the oldest.
 		want := []int{65, 64, 17, 16}
 		for _, number := range want {
 			b.setPayload(number, padded(needle, size))
 		}
+
 		o := newOperator(b)
 		filter := url.Values{"payload": {needle}}
 		for _, state := range []string{"dead", "any"} {
@@ -95,6 +102,7 @@ func TestE13_ByteLimitSkipsAndRepeatsNoMessage(t *testing.T) {
 			assert.Equal(t, count, r.searched, state)
 			assert.Equal(t, 2, r.requests, state)
 		}
+
 		assert.Equal(t, count, o.replay(filter).searched)
 		assert.ElementsMatch(t, want, b.numbers("state <> 'dead'"))
 	})
@@ -116,10 +124,13 @@ func TestE13_ReplayCountsTheRowsThatOtherFiltersExclude(t *testing.T) {
 		b.fill(fill{count: count})
 		b.setPayload(1, needle)
 		o := newOperator(b)
+
 		body := o.replayOnce("older=2h&payload=" + needle)
 		assert.Equal(t, count > maxSearched, strings.Contains(body, "paused at its search limit"))
+
 		o.replayOnce("topic=other&payload=" + needle)
 		assert.Empty(t, b.numbers("state <> 'dead'"))
+
 		o.replayOnce("older=30m&topic=orders&error=declined&payload=" + needle)
 		assert.Equal(t, []int{1}, b.numbers("state <> 'dead'"))
 	})

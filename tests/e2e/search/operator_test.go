@@ -57,6 +57,7 @@ func newOperator(b *box) *operator {
 		Timeout: 5 * time.Minute, // so that only rows and bytes limit a list
 	})
 	require.NoError(b.t, err)
+
 	return &operator{b, handler, m}
 }
 
@@ -76,10 +77,12 @@ func (o *operator) follow(target string) (r result) {
 	for {
 		request := httptest.NewRequestWithContext(o.t.Context(), http.MethodGet, target, nil)
 		o.send(request, &r)
+
 		link := nextLink.FindStringSubmatch(r.body)
 		if link == nil {
 			return r
 		}
+
 		next, err := request.URL.Parse(html.UnescapeString(link[1]))
 		require.NoError(o.t, err)
 		target = next.String()
@@ -94,10 +97,12 @@ func (o *operator) replay(filter url.Values) (r result) {
 		for _, field := range hiddenField.FindAllStringSubmatch(changeForm.FindString(r.body), -1) {
 			form.Add(field[1], html.UnescapeString(field[2]))
 		}
+
 		request := httptest.NewRequestWithContext(o.t.Context(), http.MethodPost, "/change", strings.NewReader(form.Encode()))
 		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		o.send(request, &r)
 	}
+
 	return r
 }
 
@@ -107,14 +112,18 @@ func (o *operator) send(request *http.Request, r *result) {
 	o.handler.ServeHTTP(response, request)
 	used := o.meter.take()
 	searched := 0
+
 	r.body = response.Body.String()
 	require.Equal(t, http.StatusOK, response.Code, r.body)
+
 	if note := searchedNote.FindStringSubmatch(r.body); note != nil {
 		searched = o.number(note[1])
 	}
+
 	for _, id := range messageID.FindAllStringSubmatch(r.body, -1) {
 		r.found = append(r.found, o.number(id[1]))
 	}
+
 	r.requests = r.requests + 1
 	r.searched = r.searched + searched
 	t.Logf("%s: %d messages, %d statements, %d rows, %d KiB, %d ms",

@@ -20,9 +20,11 @@ func TestE2_FilterOfASpaceIsNotIgnored(t *testing.T) {
 		work := uow.New(b.Beginner, b.Dialect)
 		in := inboxstore.New(work)
 		out := outboxstore.New(work)
+
 		for _, name := range []string{"topic", "error"} {
 			assert.Contains(t, newOperator(b).replay(url.Values{"all": {"1"}, name: {" "}}).body, "no matching messages", name)
 		}
+
 		for _, f := range []inboxstore.DeadFilter{{Consumer: " "}, {Topic: " "}, {Error: " "}} {
 			found, err := in.FailureGroups(t.Context(), f)
 			require.NoError(t, err)
@@ -30,17 +32,20 @@ func TestE2_FilterOfASpaceIsNotIgnored(t *testing.T) {
 			_, err = in.DiscardAllDead(t.Context(), f)
 			require.NoError(t, err)
 		}
+
 		for _, f := range []outboxstore.Filter{{Topic: " "}, {Tenant: " "}, {OrderingKey: " "}, {Error: " "}} {
 			f.State = outboxstore.Dead
 			_, err := out.DiscardAll(t.Context(), f)
 			require.NoError(t, err)
 		}
+
 		assert.Len(t, b.numbers("state = 'dead'"), 2)
 
 		b.exec("INSERT INTO inbox_schema_attempts (box, name, message_id, tenant_id, attempt, error_text, failed_at) " +
 			"SELECT '" + b.name + "', topic, message_id, 'other', 1, last_error, finished_at FROM " + b.table)
 		_, err := out.Erase(t.Context(), inbox.Erasure{Tenant: " "})
 		require.NoError(t, err)
+
 		var attempts int
 		require.NoError(t, b.QueryRow("SELECT count(*) FROM inbox_schema_attempts WHERE box = '"+b.name+"'").Scan(&attempts))
 		assert.Equal(t, 2, attempts)

@@ -23,6 +23,7 @@ func TestE13_StatementsReturnTheRequestedMessages(t *testing.T) { onEveryDatabas
 
 func TestE13_StatementsWithCustomNamesAndOtherDrivers(t *testing.T) {
 	testutil.Extended(t)
+
 	// Without mysqluow, the MySQL driver prepares statements instead of interpolating their arguments.
 	for engine, driver := range map[string]string{"sqlite": "sqlite", "postgres": "postgres", "mariadb": "mysql"} {
 		t.Run(engine, func(t *testing.T) {
@@ -50,14 +51,17 @@ func checkReader(t *testing.T, b *box, count int) {
 	const payload, metadata = "\x00\xff'\\", `{"name":"Zoë 🎁"}`
 	b.setPayload(7, payload)
 	b.setMetadata(7, metadata)
+
 	seqs := []int64{1, math.MaxInt64} // missing
 	for i := range count {
 		seqs = append(seqs, seqBase+int64(i*7%count+1))
 	}
+
 	var got []int64
 	for m, err := range search.NewReader(uow.New(b.Beginner, b.Dialect), optional.Box(b.name)).Messages(t.Context(), seqs) {
 		require.NoError(t, err)
 		got = append(got, m.Seq)
+
 		fields := []string{m.Topic, m.MessageID, m.State, m.LastError, m.Metadata, string(m.Payload)}
 		switch m.Seq {
 		case 1, math.MaxInt64:
@@ -68,6 +72,7 @@ func checkReader(t *testing.T, b *box, count int) {
 			require.JSONEq(t, `{"order":0}`, string(m.Payload))
 		}
 	}
+
 	require.Equal(t, seqs, got)
 }
 
@@ -76,6 +81,7 @@ func checkByteLimit(t *testing.T, b *box) {
 		b.setPayload(number, "\x00ééééx")
 		b.setMetadata(number, `{"a":"é"}`)
 	}
+
 	const missing = 1
 	seqs := []int64{seqBase + 3, missing, seqBase + 1, seqBase + 2}
 	for limit, want := range map[int]int{1: 1, 20: 1, 21: 3, 40: 3, 41: 4, 1000: 4} {
@@ -87,6 +93,7 @@ func checkByteLimit(t *testing.T, b *box) {
 			got = append(got, seq)
 			return err
 		})
+
 		require.ElementsMatch(t, seqs[:want], got, "limit of %d bytes", limit)
 	}
 }
@@ -103,8 +110,10 @@ func checkNewest(t *testing.T, b *box, count int) {
 			states = append(states, state)
 			return nil
 		})
+
 		return numbers, states
 	}
+
 	numbers, _ := newest(math.MaxInt64)
 	require.Equal(t, []int{count, count - 1, count - 2}, numbers)
 
@@ -113,6 +122,7 @@ func checkNewest(t *testing.T, b *box, count int) {
 		b.exec("INSERT INTO inbox_messages (consumer, message_id, state) VALUES ('billing', 'm2', 'p')")
 		want[0] = "processed"
 	}
+
 	numbers, states := newest(seqBase + 3)
 	require.Equal(t, []int{2, 1}, numbers)
 	require.Equal(t, want, states)

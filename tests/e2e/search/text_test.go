@@ -20,17 +20,20 @@ func TestE13_PayloadTextIsLiteralOnEveryDatabase(t *testing.T) {
 	onEveryDatabase(t, func(t *testing.T, b *box) {
 		b.fill(fill{count: 3*len(lookalikes) + 2, payload: "\x00\xc3\x28\xff"})
 		b.setPayload(3*len(lookalikes)+1, "")
+
 		for i, text := range lookalikes {
 			b.setPayload(3*i+1, text)
 			b.setPayload(3*i+2, object(t, "name", text))
 			b.setPayload(3*i+3, "\x00\xff\xc3"+text+"\x80\x00")
 		}
+
 		o := newOperator(b)
 		for i, text := range lookalikes {
 			for _, state := range []string{"dead", "any"} {
 				assert.Equal(t, []int{3*i + 3, 3*i + 2, 3*i + 1}, o.list(state, url.Values{"payload": {text}}).found, "%s in %s", text, state)
 			}
 		}
+
 		assert.Equal(t, []int{3, 2, 1}, o.list("dead", url.Values{"payload": {"%"}}).found)
 		o.replay(url.Values{"payload": {"_"}})
 		assert.ElementsMatch(t, []int{7, 8, 9}, b.numbers("state <> 'dead'"))
@@ -46,10 +49,12 @@ func TestE13_MetadataEntryIsLiteral(t *testing.T) {
 			b.setMetadata(3*i+2, object(t, key, text+" "))
 			b.setMetadata(3*i+3, object(t, "other", text))
 		}
+
 		o := newOperator(b)
 		for i, text := range lookalikes {
 			assert.Equal(t, []int{3*i + 1}, o.list("dead", url.Values{"metadata": {key + "=" + text}}).found, text)
 		}
+
 		assert.Empty(t, o.list("any", url.Values{"metadata": {key + "=" + needle}}).found)
 		o.replay(url.Values{"metadata": {key + "=" + lookalikes[0]}})
 		assert.Equal(t, []int{1}, b.numbers("state <> 'dead'"))

@@ -43,12 +43,14 @@ func pairs(table string, queues ...string) (rows []row) {
 			}
 		}
 	}
+
 	add := func(r row, order, tenant string) {
 		r.id = fmt.Sprint("m", len(rows))
 		r.order = order
 		r.tenant = tenant
 		rows = append(rows, r)
 	}
+
 	for i, first := range kinds {
 		add(first, "", fmt.Sprintf("t%02d", i/2))
 		for j, second := range kinds {
@@ -56,6 +58,7 @@ func pairs(table string, queues ...string) (rows []row) {
 			add(second, fmt.Sprintf("k%02d-%02d", i, j), fmt.Sprintf("t%02d", i+j%2))
 		}
 	}
+
 	return rows
 }
 
@@ -79,6 +82,7 @@ func yields(rows []row, r row) bool {
 		accepted, found := head(rows, "c", r.order)
 		return found && !retryGoesFirst(accepted, r)
 	}
+
 	retry, found := head(rows, retries, r.order)
 	return found && retryGoesFirst(r, retry)
 }
@@ -95,6 +99,7 @@ func (c claim) leases(rows []row) (ids []string) {
 	for _, r := range where(rows, func(r row) bool { return r.table == dedup && r.queue == "c" && !r.leased() }) {
 		handled[r.id] = true
 	}
+
 	for _, r := range where(rows, func(r row) bool { return r.table != dedup && r.queue == c.queue && !r.finished() }) {
 		redundant := r.queue == retries && handled[r.id] && r.attempt <= r.failures
 		free := r.until < 0 || (!r.leased() && (r.at < 0 || redundant))
@@ -106,6 +111,7 @@ func (c claim) leases(rows []row) (ids []string) {
 			taken[r.order] = c.perKey
 		}
 	}
+
 	return ids
 }
 
@@ -117,10 +123,12 @@ func (c claim) arguments(d database, table string, limit, keys int) (args []any,
 		args = append(args, c.queue, c.topic)
 		columns = columns + 1
 	}
+
 	if d.Engine == "postgres" {
 		args = append(args, -1)
 		columns = columns + 1
 	}
+
 	return args, columns
 }
 
@@ -135,11 +143,13 @@ func (c claim) check(t *testing.T, d database, rows []row) {
 		} else if c.perKey > 1 && name != "claim_due_keys" {
 			keys = 25 // several pages
 		}
+
 		args, columns := c.arguments(d, table, len(want)+2, keys)
 		t.Run(fmt.Sprint(name, c), func(t *testing.T) {
 			d.try(t, func(tx transaction) {
 				_, err := sqlrun.New(d.work).UseIndexes(tx.ctx)
 				require.NoError(t, err)
+
 				var returned []string
 				for more := true; more; {
 					stop := ""
@@ -151,10 +161,12 @@ func (c claim) check(t *testing.T, d database, rows []row) {
 							require.True(t, table == outbox || expired == (r[16] == "2"), "lease_expired of %s", r[3])
 						}
 					}
+
 					require.True(t, stop == "" || stop > args[5].(string), "the scan must advance")
 					args[5] = stop
 					more = stop != "" && keys < 1000
 				}
+
 				requireSame(t, want, returned)
 				requireSame(t, want, slices.Concat(tx.query("SELECT message_id FROM "+table+" WHERE receipt = 'new'", 1)...))
 			})
@@ -178,6 +190,7 @@ func TestC3_C7_ClaimOfEveryPairInOneQueue(t *testing.T) {
 // PostgreSQL has a shortcut for a single row. It must lease the only claimable row, or else ask for a full claim.
 func TestC7_SingleClaimOfEveryPair(t *testing.T) {
 	d := borrow(t, "postgres")
+
 	// Only a full claim searches for the expired leases of rows without a key.
 	all := where(pairs(outbox, ""), func(r row) bool { return r.order != "" || r.until >= 0 })
 	for i := range len(all) - 1 {
@@ -185,6 +198,7 @@ func TestC7_SingleClaimOfEveryPair(t *testing.T) {
 		rows[0].seq, rows[1].seq = 1, 2
 		d.exec(t, "DELETE FROM outbox_messages")
 		d.insert(t, rows)
+
 		d.try(t, func(tx transaction) {
 			want := claim{perKey: 2}.leases(rows)
 			got := tx.query(d.text(t, "outbox.claim_marked_one"), 17, "owner", "new", 1, int64(-1<<56), 1)[0]
@@ -205,6 +219,7 @@ func TestB13_C7_LockedRowBlocksItsKey(t *testing.T) {
 			r.at = -1
 			rows = append(rows, r)
 		}
+
 		onEachDatabase(t, rows, func(t *testing.T, d database) {
 			if d.Engine == "sqlite" { // it has no row locks
 				return
@@ -228,6 +243,7 @@ func TestB13_ClaimOfEveryPairAcrossQueues(t *testing.T) {
 		r.at = -1
 		rows = append(rows, r)
 	}
+
 	// A message in its backoff has a deduplication record, and blocks a due message.
 	for i, c := range []struct {
 		queue, consumer, state string
@@ -238,6 +254,7 @@ func TestB13_ClaimOfEveryPairAcrossQueues(t *testing.T) {
 			row{table: stored, queue: c.queue, id: id, order: id, state: "accepted", at: 1, attempt: c.attempt, failures: 1},
 			row{table: stored, queue: "c", id: "after " + id, order: id, state: "accepted", at: -1})
 	}
+
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		for _, c := range []claim{{"c", "", 1}, {"c", "", 2}, {retries, "", 1}, {retries, "x", 2}} {
 			c.check(t, d, rows)
@@ -257,8 +274,10 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 				if !hasAccepted || (first.attempt == 0 && first.at > 0) || (hasRetry && retry.seq < first.seq) {
 					first = retry
 				}
+
 				require.Equal(t, []string{first.id + ":0"}, tx.run("retry.topic_head", 2, retries, r.order, "x", "topic"), r.order)
 				keys, ids = append(keys, r.order), append(ids, r.id)
+
 				if hasRetry || hasAccepted {
 					found, summary = append(found, fmt.Sprint(i+1, ":0")), append(summary, "1:"+r.order)
 				}
@@ -266,9 +285,11 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 					found, summary = append(found, fmt.Sprint("0:", i+1)), append(summary, "2:"+r.id)
 				}
 			}
+
 			for topicKey, merged := range map[string]string{"a": ":0", "k10-10": ":1"} {
 				require.Equal(t, []string{merged}, tx.run("retry.topic_head", 2, retries, "unused", "x", topicKey))
 			}
+
 			require.Equal(t, distinct(found), distinct(tx.run("retry.find_stored", 2, retries, "c", sqlrun.JSON(keys), sqlrun.JSON(ids))))
 			require.Equal(t, distinct(summary), distinct(tx.run("retry.summarize_stored", 2, retries, "c")))
 		})

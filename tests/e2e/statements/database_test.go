@@ -63,6 +63,7 @@ func onEachDatabase(t *testing.T, rows []row, test func(*testing.T, database)) {
 	for i := range rows {
 		rows[i].seq = 1000 + i
 	}
+
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			d := borrow(t, engine)
@@ -90,11 +91,13 @@ func when(condition bool, value any) any {
 func (d database) insert(t *testing.T, rows []row) {
 	inserts := map[string][]string{}
 	mysql := d.Engine == "mariadb"
+
 	add := func(table, columns string, values ...any) {
 		into := table + " (" + columns + ")"
 		tuple := fmt.Sprintf(strings.Repeat(",'%v'", len(values))[1:], values...)
 		inserts[into] = append(inserts[into], "("+strings.ReplaceAll(tuple, "'<nil>'", "NULL")+")")
 	}
+
 	for _, r := range rows {
 		columns := "message_id, tenant_id, idempotency_key, receipt, lease_until"
 		values := []any{r.id, r.tenant, when(r.key != "", r.key), when(r.leased(), "token"), when(r.leased(), d.time(r.until))}
@@ -115,15 +118,18 @@ func (d database) insert(t *testing.T, rows []row) {
 			columns = columns + ", state"
 			values = append(values, cmp.Or(map[string]string{"accepted": "pending", "processed": "forwarded"}[r.state], r.state))
 		}
+
 		if mysql {
 			columns = columns + ", lane"
 			values = append(values, when(r.order != "" && !r.finished(), r.order))
 			r.metadata = strings.ReplaceAll(r.metadata, `\`, `\\`)
 		}
+
 		add(r.table, columns+", seq, topic, ordering_key, payload, metadata, attempt, rejections, due_at, lease_owner, last_error, finished_at",
 			append(values, r.seq, r.topic, when(r.order != "", r.order), "", cmp.Or(r.metadata, "{}"), r.attempt, r.failures, d.time(r.at),
 				when(r.leased(), "owner"), when(r.state == "dead" || r.failures > 0, "failed"), when(r.finished(), d.time(r.at)))...)
 	}
+
 	for into, tuples := range inserts {
 		d.exec(t, "INSERT INTO "+into+" VALUES "+strings.Join(tuples, ","))
 	}
@@ -142,6 +148,7 @@ func (d database) text(t *testing.T, statement string) string {
 		require.NoError(t, err)
 		return queries[name]
 	}
+
 	text := load(d.Dialect)
 	require.True(t, text != "" || load(dialect.SQLite) != "" || load(dialect.Postgres) != "", "no dialect has %s", statement)
 	return text
@@ -168,20 +175,25 @@ func (tx transaction) query(query string, columns int, args ...any) (result [][]
 	require.NoError(tx.t, err)
 	rows, err := conn.Query(tx.ctx, query, args...)
 	require.NoError(tx.t, err)
+
 	require.NoError(tx.t, sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 		dest := make([]any, columns)
 		texts := make([]string, columns)
+
 		for i := range dest {
 			dest[i] = new(sql.NullString)
 		}
+
 		err := scan(dest...)
 		for i := range dest {
 			text := dest[i].(*sql.NullString).String
 			texts[i] = cmp.Or(map[string]string{"true": "1", "false": "0"}[text], text)
 		}
+
 		result = append(result, texts)
 		return err
 	}))
+
 	return result
 }
 
@@ -207,6 +219,7 @@ func (tx transaction) snapshot() map[string]string {
 			rows[row{table: table, queue: r[0], id: r[1]}.String()] += strings.Join(r, " ")
 		}
 	}
+
 	return rows
 }
 
@@ -220,11 +233,13 @@ func (tx transaction) changes(before map[string]string) (list []string) {
 			list = append(list, "~"+name)
 		}
 	}
+
 	for name := range before {
 		if after[name] == "" {
 			list = append(list, "-"+name)
 		}
 	}
+
 	return list
 }
 

@@ -19,6 +19,7 @@ import (
 func (d database) purge(t *testing.T, limit int) (changes []string) {
 	var before map[string]string
 	d.try(t, func(tx transaction) { before = tx.snapshot() })
+
 	in := inboxstore.New(d.work)
 	out := outboxstore.New(d.work)
 	for more := true; more; {
@@ -28,6 +29,7 @@ func (d database) purge(t *testing.T, limit int) (changes []string) {
 		require.NoError(t, err)
 		more = max(n, m) >= int64(limit)
 	}
+
 	d.try(t, func(tx transaction) { changes = tx.changes(before) })
 	return changes
 }
@@ -43,14 +45,17 @@ func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
 				if table != outbox {
 					r.queue = "c"
 				}
+
 				retention, expires := map[string]int{"p": 10, "processed": 20, "dead": 30, "failing": 30}[state]
 				rows = append(rows, r)
+
 				if expires && age > retention {
 					want = append(want, "-"+r.String())
 				}
 			}
 		}
 	}
+
 	for _, limit := range []int{2, 100} {
 		onEachDatabase(t, rows, func(t *testing.T, d database) {
 			n, err := inboxstore.New(d.work).Purge(t.Context(), inboxstore.Retention{Processed: 50 * time.Hour}, limit)
@@ -66,6 +71,7 @@ func TestA18_C11_PurgeOfEveryStateAndAge(t *testing.T) {
 func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 	var rows []row
 	var records, related []string
+
 	for _, field := range []string{`inner_id\":\"m\"`, `generated_id\":true`} { // copies under another ID
 		r := row{table: stored, queue: "c", failures: 1, metadata: `{"watermill-inbox-delivered":"{\"broker\":true,\"` + field + `}"}`}
 		for _, r.state = range []string{"accepted", "dead"} {
@@ -73,17 +79,20 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 			rows = append(rows, r)
 		}
 	}
+
 	for _, consumer := range []string{"c", "s/x/c"} {
 		for _, owner := range []string{"b", "c", "x/c", "s/x/c"} {
 			for _, state := range []string{"accepted", "processed", "dead", "retry"} {
 				for _, shares := range []string{"id", "key", "key but is handled"} {
 					id := fmt.Sprintf("%s, %s of %s, same %s", consumer, state, owner, shares)
 					record := row{table: dedup, queue: consumer, id: id, key: id, state: "p", at: -15}
+
 					other := row{table: stored, queue: owner, id: "other " + id, key: id, state: state}
 					if state == "retry" {
 						other.queue = rowformat.RetryQueue(owner)
 						other.state = "accepted"
 					}
+
 					unhandled := state == "dead" || state == "retry"
 					retained := false
 					switch shares {
@@ -94,18 +103,21 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 						retained = strings.HasSuffix(consumer, "/"+owner) && state != "processed" // under a former name
 						count := row{table: failures, queue: owner, id: id, failures: 1}
 						rows = append(rows, count)
+
 						if owner == consumer {
 							related = append(related, "-"+count.String())
 							if unhandled {
 								related = append(related, "-"+other.String())
 							}
 						}
+
 					case "key":
 						retained = unhandled && path.Base(owner) == "c"
 						rows = append(rows, row{table: dedup, queue: "unrelated", id: other.id, state: "p"})
 					default:
 						rows = append(rows, row{table: dedup, queue: owner, id: other.id, state: "p"})
 					}
+
 					rows = append(rows, record, other)
 					if !retained {
 						records = append(records, "-"+record.String())
@@ -114,6 +126,7 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 			}
 		}
 	}
+
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		d.try(t, func(tx transaction) {
 			for _, statement := range []string{"lifecycle.list_copies", "purge.copies", "purge.copies_indexed"} {
@@ -125,6 +138,7 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 			tx.run("purge.delete_inbox", 4, micros(-10), 1000, 0)
 			requireSame(t, records, tx.changes(before), "the variant without indexes")
 		})
+
 		requireSame(t, slices.Concat(records, related), d.purge(t, 50))
 	})
 }
@@ -135,15 +149,19 @@ func TestA18_PurgeStripsOnlyMarkedRows(t *testing.T) {
 	for _, id := range []string{"canceled", "erased", "unmarked", "canceled-earlier", "new-payload", "new-metadata", "forgotten"} {
 		rows = append(rows, row{table: stored, queue: "c", id: id, state: "processed", at: -25}, row{table: dedup, queue: "c", id: id, state: "p"})
 	}
+
 	rows[len(rows)-1].queue = "b"
+
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		const mark = "INSERT INTO inbox_stored_marks (seq, %s) SELECT seq, '%s' FROM inbox_stored WHERE message_id IN (%s)"
 		d.exec(t, fmt.Sprintf(mark, "canceled_at", d.time(-25), "'canceled', 'forgotten'"))
 		d.exec(t, fmt.Sprintf(mark, "canceled_at", d.time(-26), "'canceled-earlier'"))
 		d.exec(t, fmt.Sprintf(mark, "erased_at", d.time(-25), "'erased', 'new-payload', 'new-metadata'"))
 		d.exec(t, "UPDATE inbox_stored SET payload = 'new' WHERE message_id = 'new-payload'")
+
 		d.exec(t, `UPDATE inbox_stored SET metadata = '{"a":"b"}' WHERE message_id = 'new-metadata'`)
 		requireSame(t, expand("~stored:canceled ~stored:erased -stored:unmarked -stored:canceled-earlier -stored:new-payload -stored:new-metadata -stored:forgotten"), d.purge(t, 2))
+
 		d.exec(t, "UPDATE inbox_messages SET recorded_at = '"+d.time(-15)+"' WHERE message_id = 'canceled'")
 		requireSame(t, expand("-stored:canceled -dedup:canceled"), d.purge(t, 2))
 	})

@@ -28,17 +28,21 @@ func (tx transaction) interleave(change, claim string, columns int, args ...any)
 		tx.query(insertStep(tx.t, claim, "SKIP LOCKED", change), columns, args...)
 		return
 	}
+
 	other, err := tx.BeginTx(tx.t.Context(), nil)
 	require.NoError(tx.t, err)
 	_, err = other.Exec("SELECT pg_advisory_xact_lock(1); " + change)
 	require.NoError(tx.t, err)
+
 	committed := make(chan error)
 	defer func() { require.NoError(tx.t, <-committed) }()
+
 	go func() {
 		const blocks = "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
 		assert.Eventually(tx.t, func() bool { return other.QueryRow(blocks).Scan(new(int)) == nil }, time.Minute, 5*time.Millisecond, "the claim does not wait")
 		committed <- other.Commit()
 	}()
+
 	// The claim waits when it first reads the clock.
 	tx.query(strings.ReplaceAll(claim, "now()", "(SELECT now() FROM pg_advisory_xact_lock_shared(1))"), columns, args...)
 }
@@ -49,6 +53,7 @@ func TestB4_C3_ClaimRechecksRowsUnderTheirLocks(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			d := borrow(t, engine)
 			d.LimitConnections(2)
+
 			for _, r := range []row{{table: outbox}, {table: outbox, order: "k"}, {table: stored, queue: "c"}, {table: stored, queue: "c", order: "k"}} {
 				r.seq = 2
 				r.id = "m"
@@ -57,11 +62,13 @@ func TestB4_C3_ClaimRechecksRowsUnderTheirLocks(t *testing.T) {
 				earlier := r
 				earlier.seq = 1
 				earlier.id = "earlier"
+
 				args, columns := claim{r.queue, "", 2}.arguments(d, r.table, 10, 10)
 				for _, name := range claimVariants {
 					d.requireRecheck(t, []row{r}, name, columns, args...)
 					d.requireRecheck(t, []row{r, earlier}, name, columns, args...)
 				}
+
 				if r.table == outbox {
 					d.requireRecheck(t, []row{r}, "claim_marked_one", columns, "owner", "new", 1, int64(-1<<56), 1)
 				}
@@ -75,9 +82,11 @@ func (d database) requireRecheck(t *testing.T, rows []row, name string, columns 
 	r := rows[0]
 	text := d.text(t, fileOf[r.table]+name)
 	later := "'" + d.time(1) + "'"
+
 	if text == "" {
 		return
 	}
+
 	for change, leased := range map[string]int{
 		"topic = 'x'":       1,
 		"due_at = " + later: 0,
@@ -85,6 +94,7 @@ func (d database) requireRecheck(t *testing.T, rows []row, name string, columns 
 	} {
 		d.exec(t, "DELETE FROM "+r.table)
 		d.insert(t, rows)
+
 		d.try(t, func(tx transaction) {
 			tx.interleave("UPDATE "+r.table+" SET "+change+" WHERE message_id = 'm'", text, columns, args...)
 			got := tx.query("SELECT 1 FROM "+r.table+" WHERE message_id = 'm' AND receipt = 'new'", 1)
@@ -96,6 +106,7 @@ func (d database) requireRecheck(t *testing.T, rows []row, name string, columns 
 func TestA15_MySQLKeepsALeaseRenewedDuringATakeover(t *testing.T) {
 	d := borrow(t, "mariadb")
 	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: "l", until: -1}})
+
 	for until, kept := range map[int]int{-2: 0, 1: 1} {
 		d.try(t, func(tx transaction) {
 			renew := "UPDATE inbox_messages SET lease_until = " + d.time(until)
@@ -109,6 +120,7 @@ func TestA15_MySQLKeepsALeaseRenewedDuringATakeover(t *testing.T) {
 func TestA15_TakeoverIsRepeatedIfItDeletesNoRow(t *testing.T) {
 	d := borrow(t, "sqlite")
 	d.insert(t, []row{{table: dedup, queue: "c", id: "m", state: "l", until: -1}})
+
 	d.try(t, func(tx transaction) {
 		tx.query("CREATE TABLE skips AS SELECT 1", 0)
 		tx.query(`CREATE TRIGGER skip BEFORE DELETE ON inbox_messages WHEN EXISTS (SELECT 1 FROM skips)

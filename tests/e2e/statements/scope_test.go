@@ -29,6 +29,7 @@ func neighbors() (rows []row) {
 		{"done", "p", "processed", 0}, {"dead", "", "dead", 0}, {"retry", "", "accepted", 0}, {"retrying", "", "leased", 1},
 		{"held", "l", "", 1}, {"lapsed", "l", "", -1}, {"crashed", "l", "", -1}, {"revived", "p", "dead", 0}, {"foreign", "a", "accepted", 0},
 	}
+
 	for _, consumer := range []string{"b", "c", "d"} {
 		for i, m := range messages {
 			r := row{queue: consumer, id: m.id, tenant: "t", key: m.id, order: m.id, topic: "x", failures: 1 + i%2, at: -1, until: m.until}
@@ -36,11 +37,13 @@ func neighbors() (rows []row) {
 				m.dedup = "p"
 				m.stored = "dead"
 			}
+
 			if consumer != "c" {
 				r.key = messages[(i+1)%len(messages)].id
 			} else if m.id == "foreign" {
 				continue
 			}
+
 			add := func(table, queue, state string) {
 				r.table = table
 				r.queue = queue
@@ -49,18 +52,22 @@ func neighbors() (rows []row) {
 					rows = append(rows, r)
 				}
 			}
+
 			add(dedup, consumer, m.dedup)
 			add(failures, consumer, "failing")
+
 			if strings.HasPrefix(m.id, "retry") && consumer != "b" {
 				add(stored, rowformat.RetryQueue(consumer), m.stored)
 			} else {
 				add(stored, consumer, m.stored)
 			}
+
 			if consumer == "c" {
 				add(outbox, "", m.stored)
 			}
 		}
 	}
+
 	return rows
 }
 
@@ -78,14 +85,17 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 	seq := func(queue, id string) int {
 		return where(rows, func(r row) bool { return r.queue == queue && r.id == id && (r.table == stored || r.table == outbox) })[0].seq
 	}
+
 	// Only the first lease is current. The row of the second has the token of the first.
 	leases := func(queue string) string {
 		const lease = `{"seq":%[1]d,"seqs":[%[1]d],"receipt":%q,"delay":0,"error":"failed","allowed":9,"held":false}`
 		return "[" + fmt.Sprintf(lease, seq(queue, "running"), "token") + "," + fmt.Sprintf(lease, seq(queue, "twin"), "stale") + "]"
 	}
+
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		var before map[string]string
 		d.try(t, func(tx transaction) { before = tx.snapshot() })
+
 		// check expects one result row, or none if columns is 0. With a stale token among args, it expects no effect.
 		check := func(statements string, columns int, changes string, args ...any) {
 			for statement := range strings.FieldsSeq(statements) {
@@ -93,6 +103,7 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 				if d.text(t, first) == "" {
 					continue
 				}
+
 				t.Run(first, func(t *testing.T) {
 					expect := func(results int, changes string) {
 						d.try(t, func(tx transaction) {
@@ -103,6 +114,7 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 							requireSame(t, expand(changes), tx.changes(before), args...)
 						})
 					}
+
 					expect(min(columns, 1), changes)
 					if i := slices.Index(args, "token"); i >= 0 {
 						args[i] = "stale"
@@ -112,6 +124,7 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 				})
 			}
 		}
+
 		running := seq("c", "running")
 		payload := []byte("payload")
 		check("stored.release stored.reject", 1, "~stored:running", leases("c"))
@@ -121,11 +134,13 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 		check("outbox.release outbox.reject outbox.complete_claims", 1, "~outbox:running", leases(""))
 		check("outbox.renew", 1, "~outbox:running", leases(""), 1)
 		check("outbox.remove_claims", 1, "-outbox:running", leases(""))
+
 		for results, token := range []string{"stale", "token"} { // a single claim takes a shortcut
 			claim := fmt.Sprintf(`[{"seqs":[%d],"receipt":%q}]`, seq("", "running"), token)
 			check("outbox.complete_claims", results, strings.Repeat("~outbox:running", results), claim)
 			check("outbox.remove_claims", results, strings.Repeat("-outbox:running", results), claim)
 		}
+
 		check("fence.fence+fence.fence_ledger", 1, "~stored:running ~dedup:running", leases("c"))
 		check("fence.fence_one", 1, "~stored:running ~dedup:running", running, "token")
 		check("fence.fence_bury+fence.fence_bury_ledger", 1, "~stored:running -dedup:running", running, "token", "failed", 1)
@@ -167,6 +182,7 @@ func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
 	for i := range rows {
 		rows[i].id, rows[i].state, rows[i].at = fmt.Sprint(i), "leased", -1
 	}
+
 	onEachDatabase(t, rows, func(t *testing.T, d database) {
 		for _, c := range []struct {
 			statement           string
@@ -200,6 +216,7 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 	onEachDatabase(t, neighbors(), func(t *testing.T, d database) {
 		var before map[string]string
 		d.try(t, func(tx transaction) { before = tx.snapshot() })
+
 		store := inboxstore.New(d.work)
 		t.Run("batch", func(t *testing.T) {
 			d.try(t, func(tx transaction) {
@@ -212,6 +229,7 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 				require.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.Duplicate, inbox.InFlight}, outcomes)
 			})
 		})
+
 		for _, c := range []struct {
 			id, tenant, key string
 			original        string // the state and ID of the matching row
@@ -243,17 +261,20 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 					requireSame(t, expand(c.changes), tx.changes(before))
 				})
 			})
+
 			t.Run(fmt.Sprint("accept ", c.id, " ", c.tenant, " ", c.key), func(t *testing.T) {
 				d.try(t, func(tx transaction) {
 					results, err := store.Accept(tx.ctx, envelope(c.id, c.tenant, c.key),
 						envelope("retry", "u", "twin"), envelope("retrying", "t", "dead"), envelope("revived", "t", ""), envelope("dead", "t", ""))
 					require.NoError(t, err)
+
 					id := c.id
 					changes := c.changes + " +stored:" + c.id
 					if c.outcome != inbox.Fresh {
 						id = c.original[2:]
 						changes = ""
 					}
+
 					requireSame(t, expand(changes+" +dedup:dead ~stored:dead"), tx.changes(before))
 					for i, id := range []string{id, "retry", "retrying", "revived", "dead"} {
 						require.Equal(t, id, results[i].Envelope.Message.UUID)
@@ -273,11 +294,14 @@ func TestB4_MessageReturnsAfterItsFenceFails(t *testing.T) {
 	store := inboxstore.New(uow.New(db.Beginner, db.Dialect))
 	_, err = store.AcceptOwn(t.Context(), envelope("m", "", ""))
 	require.NoError(t, err)
+
 	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Lease: time.Hour, MinRetry: time.Millisecond, Poll: 50 * time.Millisecond})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, subscriber.Close()) }()
+
 	messages, err := subscriber.Subscribe(t.Context(), "c")
 	require.NoError(t, err)
+
 	for range 2 {
 		select {
 		case msg := <-messages:
@@ -288,6 +312,7 @@ func TestB4_MessageReturnsAfterItsFenceFails(t *testing.T) {
 			})
 			msg.Nack()
 			require.ErrorContains(t, err, "planned")
+
 		case <-time.After(time.Minute):
 			t.Fatal("the message waits for its lease to expire")
 		}
@@ -302,6 +327,7 @@ func TestC1_DuplicatesMatchOnlyTheirTopicAndTenant(t *testing.T) {
 				require.NoError(t, err)
 				return results[0].Seq
 			}
+
 			want := []int64{add("x", "1", "t", "k"), add("y", "1", "u", "k"), add("y", "2", "u", "l")}
 			require.Len(t, distinct(want), 3)
 			require.Equal(t, want, []int64{add("x", "1", "", ""), add("y", "1", "", ""), add("y", "2", "", "")})

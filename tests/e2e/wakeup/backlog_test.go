@@ -51,12 +51,14 @@ func (c counterConn) Query(ctx context.Context, query string, args ...any) (uow.
 	if slices.Contains(args, any(outboxstore.StatsLimit)) {
 		c.statements.Add(1)
 	}
+
 	args = slices.Clone(args)
 	for i, arg := range args {
 		if arg == outboxstore.StatsLimit && c.limit > 0 {
 			args[i] = c.limit
 		}
 	}
+
 	return c.Conn.Query(ctx, query, args...)
 }
 
@@ -66,6 +68,7 @@ func onEachSchema(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect))
 		for _, schema := range []string{"indexed", "unindexed"} {
 			t.Run(d.Name+"/"+schema, func(t *testing.T) {
 				t.Parallel()
+
 				var db *sql.DB
 				switch d.Name {
 				case dialect.SQLite.Name:
@@ -79,9 +82,11 @@ func onEachSchema(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect))
 					t.Cleanup(func() { require.NoError(t, db.Close()) })
 					require.NoError(t, migrate.Up(t.Context(), db, d))
 				}
+
 				if schema == "unindexed" {
 					require.NoError(t, migrate.BackTo(t.Context(), db, d, 4))
 				}
+
 				test(t, db, d)
 			})
 		}
@@ -92,16 +97,19 @@ func onEachSchema(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect))
 func withBacklogSQL(t *testing.T, d dialect.Dialect, text string) dialect.Dialect {
 	names, err := fs.Glob(d.SQL, "*.sql")
 	require.NoError(t, err)
+
 	files := fstest.MapFS{}
 	for _, name := range names {
 		data, err := fs.ReadFile(d.SQL, name)
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: data}
 	}
+
 	files["backlog.sql"].Data = []byte(text)
 	if text == "" {
 		delete(files, "backlog.sql")
 	}
+
 	d.SQL = files
 	return d
 }
@@ -117,6 +125,7 @@ func fillBacklog(t *testing.T, work *uow.UnitOfWork, consumer string, n int) {
 	ctx := t.Context()
 	store := inboxstore.New(work)
 	queue := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: consumer})
+
 	accept := func(due time.Duration) {
 		for range n {
 			for _, key := range []string{"", watermill.NewUUID()} {
@@ -125,27 +134,33 @@ func fillBacklog(t *testing.T, work *uow.UnitOfWork, consumer string, n int) {
 				if key == "" && due < 0 {
 					e.DueAt = time.Now().Add(-time.Minute)
 				}
+
 				_, err := store.AcceptOwn(ctx, inboxstore.Envelope{Consumer: consumer, Envelope: e})
 				require.NoError(t, err)
 			}
 		}
 	}
+
 	claim := func() (rejections []outboxstore.Rejection) {
 		accept(-time.Minute)
 		queue.WakeUp()
 		claimed, err := queue.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, 2*n)
+
 		for _, c := range claimed {
 			rejections = append(rejections, outboxstore.Rejection{Lease: c.Lease, Error: "failed", Allowed: 10, Delay: time.Hour})
 		}
+
 		return rejections
 	}
+
 	claim()
 	_, err := queue.Reject(ctx, claim())
 	require.NoError(t, err)
 	accept(time.Hour)
 	accept(-time.Duration(n) * time.Hour)
+
 	for range n {
 		postpone(t, store, consumer, watermill.NewUUID(), "", time.Hour)
 		postpone(t, store, consumer, watermill.NewUUID(), watermill.NewUUID(), time.Hour)
@@ -161,12 +176,14 @@ func backlogOf(n int64) inboxstore.Stored {
 func oldestAges(t *testing.T, store *inboxstore.Store) map[string]time.Duration {
 	reader := sdk.NewManualReader()
 	defer store.Observe(sdk.NewMeterProvider(sdk.WithReader(reader)), func() []string { return []string{"idle"} })()
+
 	ages := map[string]time.Duration{}
 	require.Eventually(t, func() bool {
 		var all metricdata.ResourceMetrics
 		if reader.Collect(t.Context(), &all) != nil || len(all.ScopeMetrics) == 0 {
 			return false
 		}
+
 		for _, m := range all.ScopeMetrics[0].Metrics {
 			gauge, _ := m.Data.(metricdata.Gauge[float64])
 			for _, point := range gauge.DataPoints {
@@ -174,8 +191,10 @@ func oldestAges(t *testing.T, store *inboxstore.Store) map[string]time.Duration 
 				ages[consumer.AsString()] = (time.Duration(point.Value) * time.Second).Round(time.Hour)
 			}
 		}
+
 		return len(ages) > 0
 	}, patience, 5*time.Millisecond)
+
 	return ages
 }
 
@@ -183,12 +202,14 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 	onEachSchema(t, func(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		odd := `"Zoë\'s" 🧾 ` + strings.Repeat("x", 235)
 		names := []string{"billing", "Billing", odd, "idle", "billing"}
+
 		want := map[string]inboxstore.Stored{"billing": backlogOf(1), "Billing": backlogOf(3), odd: backlogOf(2), "idle": {}}
 		for name, counts := range want {
 			if counts.Dead > 0 {
 				fillBacklog(t, uow.New(uow.SQL(db), d), name, int(counts.Dead))
 			}
 		}
+
 		check := func(c *counter, d dialect.Dialect) {
 			store := inboxstore.New(uow.New(c, d))
 			got, err := store.StoredByConsumer(t.Context(), names...)
@@ -196,15 +217,18 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 			require.Equal(t, want, got)
 			require.Equal(t, map[string]time.Duration{"billing": time.Hour, "Billing": 3 * time.Hour, odd: 2 * time.Hour, "idle": 0}, oldestAges(t, store))
 		}
+
 		c := &counter{Beginner: uow.SQL(db)}
 		check(c, d)
 		require.EqualValues(t, 2, c.statements.Load(), "one for StoredByConsumer, and one for the gauges")
+
 		check(c, withBacklogSQL(t, d, ""))
 		check(c, withBacklogSQL(t, d, "-- name: count_queues\nSELECT invalid;\n-- name: first_keyed\nSELECT invalid;\n"))
 
 		c.limit = 4
 		got, err := inboxstore.New(uow.New(c, d)).StoredByConsumer(t.Context(), names...)
 		require.NoError(t, err)
+
 		large := got["Billing"]
 		require.GreaterOrEqual(t, large.Waiting, int64(c.limit))
 		require.Positive(t, min(large.Accepted, large.Leased))
@@ -221,8 +245,10 @@ func TestC14_AcceptedMessageUnblocksARetryWithoutCountingTheQueue(t *testing.T) 
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: never})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
+
 		messages, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
+
 		receive := func(id string) (msg *message.Message) {
 			select {
 			case msg = <-messages:
@@ -232,17 +258,21 @@ func TestC14_AcceptedMessageUnblocksARetryWithoutCountingTheQueue(t *testing.T) 
 			}
 			return msg
 		}
+
 		// The second message is claimed after the first is finished, whose check finds no due retry.
 		for _, id := range []string{"first", "second"} {
 			_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: envelope(id, "key")})
 			require.NoError(t, err)
 			msg := receive(id)
+
 			if id == "second" {
 				postpone(t, other, "billing", "blocked", "key", time.Microsecond)
 				time.Sleep(5 * time.Millisecond) // the retry becomes due
 			}
+
 			msg.Ack()
 		}
+
 		receive("blocked").Ack()
 		require.Zero(t, c.statements.Load())
 	})

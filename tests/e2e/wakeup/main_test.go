@@ -135,10 +135,12 @@ func startService(t *testing.T, work *uow.UnitOfWork, poll time.Duration) *servi
 		Accepted: inboxstore.SubscriberConfig{Poll: poll}, Forwarder: outboxstore.ForwarderConfig{Poll: poll},
 	}, s.log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "orders", gochannel.NewGoChannel(gochannel.Config{}, nil), func(msg *message.Message) error {
 		return uow.AfterCommit(msg.Context(), func() { s.seen <- msg.UUID })
 	})
 	s.stop = run(t, r)
+
 	return s
 }
 
@@ -146,11 +148,13 @@ func run(t *testing.T, r *router.Router) (stop func()) {
 	done := make(chan error, 1)
 	go func() { done <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, done)
+
 	stop = sync.OnceFunc(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-done)
 	})
 	t.Cleanup(stop)
+
 	return stop
 }
 
@@ -165,12 +169,14 @@ func (s *service) await(ids ...string) {
 			require.FailNow(s.t, "the service was not woken", "want %v, got %v", ids, got)
 		}
 	}
+
 	require.ElementsMatch(s.t, ids, got)
 }
 
 // awaitEvent returns the fields of the first log line with the event.
 func (s *service) awaitEvent(event string) (fields watermill.LogFields) {
 	s.t.Helper()
+
 	require.Eventually(s.t, func() bool {
 		for _, line := range s.log.Captured()[watermill.InfoLogLevel] {
 			fields = line.Fields
@@ -180,6 +186,7 @@ func (s *service) awaitEvent(event string) (fields watermill.LogFields) {
 		}
 		return false
 	}, patience, 25*time.Millisecond, "the log lacks %s", event)
+
 	return fields
 }
 

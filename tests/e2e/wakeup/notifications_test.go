@@ -23,6 +23,7 @@ import (
 
 func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
 	t.Parallel()
+
 	dsn := servicetest.PostgresDSN(t)
 	db := migrated(t, dsn)
 	for name, connect := range drivers {
@@ -38,6 +39,7 @@ func TestC14_CommitsWakeOtherProcessesAcrossAReconnect(t *testing.T) {
 			silent.append(envelope("missed-out-"+name, ""))
 			_, err := db.ExecContext(t.Context(), `SELECT pg_terminate_backend(pid) `+listening)
 			require.NoError(t, err)
+
 			s.await("missed-in-"+name, "missed-out-"+name)
 			s.awaitEvent("notifications_interrupted")
 			s.awaitEvent("notifications_resumed")
@@ -93,6 +95,7 @@ func TestC14_OperatorsAndOtherProgramsWakeTheService(t *testing.T) {
 // The claim that follows a notification resumes where the last claim stopped, so it skips this row.
 func TestC14_BackdatedMessageNeedsNoPoll(t *testing.T) {
 	t.Parallel()
+
 	dsn := servicetest.PostgresDSN(t)
 	db := migrated(t, dsn)
 	s := startService(t, uow.New(drivers["pq"](t, dsn), dialect.Postgres), never)
@@ -112,16 +115,20 @@ type tenantKey struct{}
 // A pool's hooks may require a context value, for example to select a tenant.
 func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 	t.Parallel()
+
 	dsn := servicetest.PostgresDSN(t)
 	tenants := make(chan any, 100)
 	migrated(t, dsn)
 	cfg, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
+
 	cfg.ConnConfig.Tracer = notifyTracer(func(ctx context.Context, _ *pgx.Conn) { tenants <- ctx.Value(tenantKey{}) })
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	defer pool.Close()
+
 	p := newProducer(t, uow.New(pgxuow.Pool(pool), dialect.Postgres))
+
 	announces := func(tenant string, write func(ctx context.Context) (any, error)) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), tenantKey{}, tenant))
@@ -131,6 +138,7 @@ func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 		require.Eventually(t, func() bool { return len(tenants) > 0 }, patience, time.Millisecond)
 		require.Equal(t, tenant, <-tenants)
 	}
+
 	later := envelope("later", "")
 	later.DueAt = time.Now().Add(never)
 	announces("append", func(ctx context.Context) (any, error) { return p.outbox.AppendOwn(ctx, later) })
@@ -146,6 +154,7 @@ func TestC14_NotificationKeepsTheContextValues(t *testing.T) {
 // The repeated notifications can all precede a slow commit, so the test tries until one follows it.
 func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 	t.Parallel()
+
 	dsn := servicetest.PostgresDSN(t)
 	ctx := t.Context()
 	db := migrated(t, dsn)
@@ -153,6 +162,7 @@ func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
 	awaitListeners(t, db, 1)
 	p.exchange(s, "")
+
 	for _, write := range []func(tx any, id string) error{
 		func(tx any, id string) error {
 			_, err := p.outbox.AppendTx(ctx, tx, envelope(id, ""))
@@ -171,6 +181,7 @@ func TestC14_JoinedTransactionWakesTheService(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, errors.Join(write(tx, ids[len(ids)-1]), tx.Commit()))
 		}
+
 		_, err := db.ExecContext(ctx, `NOTIFY watermill_inbox`)
 		require.NoError(t, err)
 		s.await(ids...)
@@ -191,11 +202,13 @@ func (notifyTracer) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndD
 
 func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
 	t.Parallel()
+
 	dsn := servicetest.PostgresDSN(t)
 	sent := make(chan byte, 10)
 	migrated(t, dsn)
 	cfg, err := pgx.ParseConfig(dsn)
 	require.NoError(t, err)
+
 	cfg.Tracer = notifyTracer(func(_ context.Context, conn *pgx.Conn) { sent <- conn.PgConn().TxStatus() })
 	work := uow.New(uow.SQL(single(t, stdlib.OpenDB(*cfg))), dialect.Postgres)
 	p := newProducer(t, work)
@@ -207,6 +220,7 @@ func TestC14_NotificationFollowsOnlyACommit(t *testing.T) {
 			return result
 		}))
 	}
+
 	require.Eventually(t, func() bool { return len(sent) > 0 }, patience, time.Millisecond)
 	require.Equal(t, byte('I'), <-sent, "no transaction is open")
 	require.Empty(t, sent)

@@ -56,12 +56,14 @@ func idleRouter(t *testing.T, db *sql.DB, handlers int) (handled chan string, be
 	broker := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), EnableInbox: router.On, EnableOutbox: router.Off}, nil)
 	require.NoError(t, err)
+
 	for i := range handlers {
 		r.AddConsumerHandler(strconv.Itoa(i), "orders", broker, func(msg *message.Message) error {
 			handled <- msg.UUID
 			return nil
 		})
 	}
+
 	run(t, r)
 	return handled, begun
 }
@@ -73,6 +75,7 @@ func TestC14_IdleHandlersShareOnePoll(t *testing.T) {
 		handled, begun := idleRouter(t, db, handlers)
 		time.Sleep(2 * poll)
 		before := begun.Load()
+
 		time.Sleep(seconds * time.Second)
 		require.Less(t, begun.Load()-before, int64(seconds), "polling each queue would take 200 transactions")
 
@@ -81,6 +84,7 @@ func TestC14_IdleHandlersShareOnePoll(t *testing.T) {
 			_, err := other.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope(consumer, "")})
 			require.NoError(t, err)
 		}
+
 		time.Sleep(poll)
 		synctest.Wait()
 		require.Len(t, handled, 3)
@@ -165,17 +169,20 @@ func TestC14_QueueThatThePollMissesIsDelivered(t *testing.T) {
 		subscriber, err := inboxstore.NewSubscriber(inboxstore.New(uow.New(blind{uow.SQL(db)}, dialect.SQLite)), inboxstore.SubscriberConfig{})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
+
 		subscriptions := map[string]<-chan *message.Message{}
 		for _, consumer := range []string{"billing", "ledger"} {
 			subscriptions[consumer], err = subscriber.Subscribe(t.Context(), consumer)
 			require.NoError(t, err)
 		}
+
 		synctest.Wait() // the claims at startup have finished
 
 		other := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 		for consumer, messages := range subscriptions {
 			_, err := other.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: envelope("1", "")})
 			require.NoError(t, err)
+
 			select {
 			case msg := <-messages:
 				msg.Ack()
@@ -188,8 +195,10 @@ func TestC14_QueueThatThePollMissesIsDelivered(t *testing.T) {
 
 func TestC14_PollReturnsEveryQueueWithAClaimableRow(t *testing.T) {
 	t.Parallel()
+
 	t.Run("sqlite", func(t *testing.T) { checkPoll(t, openSQLite(t), dialect.SQLite) })
 	t.Run("postgres", func(t *testing.T) { checkPoll(t, migrated(t, servicetest.PostgresDSN(t)), dialect.Postgres) })
+
 	t.Run("mariadb", func(t *testing.T) {
 		db, err := mysqluow.Open(servicetest.MySQLDSN(t))
 		require.NoError(t, err)
@@ -201,6 +210,7 @@ func TestC14_PollReturnsEveryQueueWithAClaimableRow(t *testing.T) {
 func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 	ctx := t.Context()
 	work := uow.New(uow.SQL(db), d)
+
 	queues := outboxstore.NewQueue(work, outboxstore.QueueConfig{Package: "test", Statements: "stored.sql"})
 	names := []string{"empty"}
 	want := []string{}
@@ -209,37 +219,46 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		if due {
 			want = append(want, name)
 		}
+
 		queue := queues.Scope(name)
 		_, err := queue.AppendOwn(ctx, envelopes...)
 		require.NoError(t, err)
+
 		if lease > 0 {
 			claimed, err := queue.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: lease})
 			require.NoError(t, err)
 			require.Len(t, claimed, 1)
 		}
 	}
+
 	scheduled := func(id, key string) outboxstore.Envelope {
 		e := envelope(id, key)
 		e.DueAt = time.Now().Add(never)
 		return e
 	}
+
 	for _, key := range []string{"", "z"} {
 		add("expired"+key, true, time.Millisecond, envelope("1", key))
 		add("running"+key, false, never, envelope("1", key))
 		add("scheduled"+key, false, 0, scheduled("1", key))
 		add(`Bestellung/"für" Köln <📦>`+key, true, 0, envelope("1", key))
+
 		behind := []outboxstore.Envelope{envelope("due", key)}
 		for i := range 120 {
 			behind = append(behind, scheduled(strconv.Itoa(i), fmt.Sprint("a", i)))
 		}
+
 		add("crowded"+key, true, 0, behind...)
+
 		// A keyed retry can be claimed early if its message was processed meanwhile.
 		add(rowformat.RetryQueue("retrying"+key), key != "", 0, scheduled("1", key))
 	}
+
 	statements, err := d.Load("poll.sql")
 	require.NoError(t, err)
 	list, err := json.Marshal(names)
 	require.NoError(t, err)
+
 	time.Sleep(2 * time.Millisecond) // at least the short lease
 
 	var got []string
@@ -249,10 +268,13 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		rows, err := conn.Query(ctx, statements["poll"], string(list))
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rows.Close()) }()
+
 		for position := 0; rows.Next(); got = append(got, names[position-1]) {
 			require.NoError(t, rows.Scan(&position))
 		}
+
 		return rows.Err()
 	}, uow.ReadOnly()))
+
 	require.ElementsMatch(t, want, got)
 }

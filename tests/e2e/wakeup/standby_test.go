@@ -19,6 +19,7 @@ func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 	const replicas, messages = 12, 40
 	dsn := servicetest.PostgresDSN(t)
 	db := migrated(t, dsn)
+
 	var begun atomic.Int64
 	seen := make(chan *message.Message, messages)
 	for range replicas {
@@ -27,8 +28,10 @@ func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 		subscriber, err := inboxstore.NewSubscriber(inboxstore.New(work), inboxstore.SubscriberConfig{Poll: never})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, subscriber.Close()) })
+
 		delivered, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
+
 		go func() {
 			for msg := range delivered {
 				msg.Ack()
@@ -36,6 +39,7 @@ func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 			}
 		}()
 	}
+
 	awaitListeners(t, db, replicas)
 	p := newProducer(t, uow.New(uow.SQL(db), dialect.Postgres))
 	exchange := func(prefix string, n int) {
@@ -48,10 +52,12 @@ func TestC14_FewReplicasClaimAfterANotification(t *testing.T) {
 			}
 		}
 	}
+
 	exchange("warm-up ", 10)
 	before := begun.Load()
 	start := time.Now()
 	exchange("counted ", messages)
+
 	// Each message needs a start and a completion. A replica on standby claims once per second at most.
 	limit := messages*(2+replicas/2) + replicas*int64(time.Since(start)/time.Second)
 	t.Log(begun.Load()-before, "transactions in", time.Since(start))

@@ -50,14 +50,17 @@ func add(t *testing.T, q Queue, rows ...row) {
 // expect claims up to 1,000 bytes and requires the given message ids, in order.
 func expect(ctx context.Context, t *testing.T, q Queue, limit int, want ...string) []outboxstore.Lease {
 	t.Helper()
+
 	claimed, err := q.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: limit, Lease: time.Hour, MaxBytes: 1000})
 	require.NoError(t, err)
+
 	var ids []string
 	var leases []outboxstore.Lease
 	for _, c := range claimed {
 		ids = append(ids, c.Envelope.Message.UUID)
 		leases = append(leases, c.Lease)
 	}
+
 	require.Equal(t, want, ids)
 	return leases
 }

@@ -16,20 +16,25 @@ import (
 func LockedRows(t *testing.T, out *outboxstore.Store) {
 	besideLocked := func(ctx context.Context, locked row, others ...row) {
 		t.Helper()
+
 		add(t, out, append([]row{locked}, others...)...)
+
 		require.NoError(t, out.UnitOfWork().Do(t.Context(), func(tx context.Context) error {
 			_, err := out.Cancel(tx, locked.topic, locked.id)
 			require.NoError(t, err)
+
 			leased := 0
 			for range 2 * len(others) {
 				claimed, err := out.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, Lease: time.Hour})
 				require.NoError(t, err)
 				leased += len(claimed)
 			}
+
 			require.Equal(t, len(others), leased, "beside %s", locked.id)
 			return nil
 		}))
 	}
+
 	besideLocked(t.Context(), row{id: "keyed", topic: "orders", key: "a"}, row{id: "b", key: "b"}, row{id: "c", key: "c"}, row{id: "d", key: "d"})
 	besideLocked(storage.WithOptions(t.Context(), storage.Options{Filter: storage.ExceptTopics("paused")}),
 		row{id: "filtered", topic: "mail", age: time.Hour}, row{id: "x"}, row{id: "y"}, row{id: "z"})

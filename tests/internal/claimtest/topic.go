@@ -43,10 +43,13 @@ func Topic(t *testing.T, q Queue) {
 // addForAnyTopic adds the message "any", which is addressed by consumer alone.
 func addForAnyTopic(t *testing.T, q Queue) {
 	t.Helper()
+
 	add(t, q, row{id: "any"})
+
 	switch q := q.(type) {
 	case *outboxstore.Memory:
 		require.True(t, q.Replace(outboxstore.Envelope{Message: message.NewMessage("any", nil)}))
+
 	case *outboxstore.Store:
 		work := q.UnitOfWork()
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {

@@ -24,6 +24,7 @@ func Trickle(t *testing.T, work *uow.UnitOfWork) {
 		require.NoError(t, err)
 		require.Equal(t, 1, n)
 	})
+
 	trickle(t, Inbox(work, "billing"), func(l outboxstore.Lease) {
 		require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := work.Conn(ctx)
@@ -45,6 +46,7 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 		scheduled bool
 		lease     outboxstore.Lease // zero unless the row is leased
 	}
+
 	var rows []*modelRow
 	random := rand.New(rand.NewPCG(1, 2))
 	keys := []string{""}
@@ -52,6 +54,7 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 		if step == 100 { // the first key changes the claim statement
 			keys = []string{"", "a", "b", "c", "d"}
 		}
+
 		for n := range []int{0, 1, 1, 1, 2}[random.IntN(5)] {
 			r := &modelRow{id: fmt.Sprint(step, "-", n), key: keys[random.IntN(len(keys))]}
 			e := outboxstore.Envelope{Topic: "topic", OrderingKey: r.key, Message: message.NewMessage(r.id, nil)}
@@ -59,6 +62,7 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 			if r.scheduled {
 				e.DueAt = time.Now().Add(time.Hour)
 			}
+
 			_, err := q.AppendOwn(t.Context(), e)
 			require.NoError(t, err)
 			rows = append(rows, r)
@@ -73,10 +77,12 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 				free[r.id] = r
 			}
 		}
+
 		ctx := storage.WithOptions(t.Context(), storage.Options{Speculative: random.IntN(2) == 0})
 		claimed, err := q.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 100, Lease: time.Hour})
 		require.NoError(t, err)
 		require.Len(t, claimed, len(free), "step %d", step)
+
 		for _, c := range claimed {
 			require.Contains(t, free, c.Envelope.Message.UUID, "step %d", step)
 			free[c.Envelope.Message.UUID].lease = c.Lease
@@ -89,6 +95,7 @@ func trickle(t *testing.T, q Queue, finish func(outboxstore.Lease)) {
 			}
 			return done
 		})
+
 		if step%10 == 0 {
 			q.WakeUp() // ends a suspension of the shortcuts
 		}

@@ -30,17 +30,20 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 			if b.run != "" {
 				cmd.Args = append(cmd.Args, "-run="+b.run) // a rerun's -run comes later, and wins
 			}
+
 			cmd.Args = append(cmd.Args, flags...)
 			if b.noRace { // without the flags in RACE (.ci/settings.mk), the build shares its cache with go vet and the linter
 				cmd.Args = slices.DeleteFunc(cmd.Args, func(arg string) bool {
 					return arg == "-race" || arg == "-trimpath" || strings.HasPrefix(arg, "-gcflags=")
 				})
 			}
+
 			cmd.Dir = p.root
 			workspace := "GOWORK="
 			if b.oldest {
 				workspace += "off"
 			}
+
 			cmd.Env = cmd.Environ()
 			if b.cached { // t.TempDir reads this variable, and package services gives it a new value in every run
 				cmd.Env = append(cmd.Env, "GOTMPDIR=")
@@ -48,11 +51,14 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 			if p.toolchain != "" { // an inherited GOROOT belongs to another release
 				cmd.Env = append(cmd.Env, "GOTOOLCHAIN="+p.toolchain, "GOROOT=")
 			}
+
 			cmd.Env = append(cmd.Env, workspace)
 			commands[b] = cmd
 		}
+
 		commands[b].Args = append(commands[b].Args, importPath)
 	}
+
 	return commands
 }
 
@@ -61,10 +67,12 @@ func (p packages) commands(flags, paths []string) map[build]*exec.Cmd {
 func (p packages) goTest(flags, paths []string, read func(events io.Reader) error) error {
 	events, out := io.Pipe()
 	commands := p.commands(flags, paths)
+
 	run := (*exec.Cmd).Run
 	if p.meter != nil {
 		run = p.meter.run
 	}
+
 	ended := make(chan error, 1)
 	go func() {
 		var tests errgroup.Group
@@ -74,24 +82,30 @@ func (p packages) goTest(flags, paths []string, read func(events io.Reader) erro
 				if b.cached != cached {
 					continue
 				}
+
 				compiling.Add(1)
 				compiled := sync.OnceFunc(compiling.Done)
 				cmd.Stdout = &lines{out: out, onWrite: compiled}
 				cmd.Stderr = os.Stderr
+
 				tests.Go(func() error {
 					defer compiled()
 					return run(cmd)
 				})
 			}
+
 			compiling.Wait()
 		}
+
 		ended <- tests.Wait()
 		_ = out.Close()
 	}()
+
 	if err := read(events); err != nil {
 		_ = events.CloseWithError(err) // unblocks the commands that still write events
 		return errors.Join(err, <-ended)
 	}
+
 	return <-ended
 }
 
@@ -106,11 +120,13 @@ func (l *lines) Write(text []byte) (int, error) {
 	if l.onWrite != nil {
 		l.onWrite()
 	}
+
 	l.rest = append(l.rest, text...)
 	end := bytes.LastIndexByte(l.rest, '\n') + 1
 	if end == 0 {
 		return len(text), nil
 	}
+
 	_, err := l.out.Write(l.rest[:end])
 	l.rest = append(l.rest[:0], l.rest[end:]...)
 	return len(text), err

@@ -33,6 +33,7 @@ func (c cache) checkInstaller(selected []entry) error {
 	if _, err := exec.LookPath("micromamba"); err == nil {
 		return nil
 	}
+
 	for _, e := range selected {
 		for _, r := range e.servers {
 			if c.lacks(r) {
@@ -41,6 +42,7 @@ func (c cache) checkInstaller(selected []entry) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -49,14 +51,17 @@ func (c cache) install(ctx context.Context, r release) (string, error) {
 	if r.service == kafka("").service {
 		return services.InstallKafka(ctx, os.Stdout, r.version)
 	}
+
 	bin := filepath.Join(c.prefix(r), "bin")
 	if !c.lacks(r) {
 		return bin, nil
 	}
+
 	fmt.Printf("installing %s from conda-forge into %s\n", r, c.prefix(r))
 	arguments := []string{"create", "--yes", "--quiet", "--prefix", c.prefix(r), "--override-channels", "--channel", "conda-forge", r.conda + "=" + r.version}
 	if out, err := exec.CommandContext(ctx, "micromamba", append(arguments, r.extra...)...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("install %s with micromamba: %w\n%s", r, err, out)
 	}
+
 	return bin, os.WriteFile(c.marker(r), nil, 0o644)
 }

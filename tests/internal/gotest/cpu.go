@@ -46,19 +46,24 @@ func (m *meter) run(cmd *exec.Cmd) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	graph := filepath.Join(dir, "actions.json") // lists the runs of the compiler and the linker
 	cmd.Args = slices.Insert(cmd.Args, len([]string{"go", "test"}), "-debug-actiongraph", graph)
+
 	if err := cmd.Start(); err != nil {
 		return err
 	}
+
 	stop := watchTests(cmd.Process.Pid)
 	failure := cmd.Wait()
 	runs := stop()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.total += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	m.addRuns(runs)
+
 	text, err := os.ReadFile(graph)
 	if err == nil {
 		err = m.addBuilds(text)
@@ -66,6 +71,7 @@ func (m *meter) run(cmd *exec.Cmd) error {
 	if err != nil && failure == nil { // the tests' result does not depend on the figures
 		_, _ = fmt.Fprintln(os.Stderr, "gotest: read the build times:", err)
 	}
+
 	return failure
 }
 
@@ -75,15 +81,18 @@ func (m *meter) addBuilds(graph []byte) error {
 		Package         string
 		CmdUser, CmdSys time.Duration
 	}
+
 	if err := json.Unmarshal(graph, &actions); err != nil {
 		return err
 	}
+
 	for _, action := range actions {
 		if rest, ours := strings.CutPrefix(action.Package, library); ours {
 			dir := path.Join(".", strings.TrimSuffix(strings.TrimSuffix(rest, ".test"), "_test"))
 			m.add(dir, usage{build: action.CmdUser + action.CmdSys})
 		}
 	}
+
 	return nil
 }
 
@@ -110,6 +119,7 @@ func (m *meter) print(out io.Writer) {
 	_, _ = fmt.Fprintf(table, "build\trun\t  CPU seconds, without the shared servers\n")
 	dirs := slices.Sorted(maps.Keys(m.packages))
 	slices.SortStableFunc(dirs, func(a, b string) int { return cmp.Compare(m.packages[b].total(), m.packages[a].total()) })
+
 	var sum usage
 	for _, dir := range dirs {
 		if u := m.packages[dir]; u.total() > 0 {
@@ -117,6 +127,7 @@ func (m *meter) print(out io.Writer) {
 			sum = usage{build: sum.build + u.build, run: sum.run + u.run}
 		}
 	}
+
 	row(usage{build: m.total - sum.total()}, "dependencies and the go command")
 	row(usage{build: m.total - sum.run, run: sum.run}, "total")
 	_ = table.Flush()

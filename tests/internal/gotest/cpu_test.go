@@ -22,9 +22,11 @@ func TestCPUTimeIsSplitIntoBuildingAndRunning(t *testing.T) {
 		{"Package": "LIBRARY/inbox.test"},
 		{"Package": "fmt", "CmdUser": 9000000000}
 	]`, "LIBRARY", library))))
+
 	m.addRuns(map[string]time.Duration{"/repository/uow": 2 * time.Second, "/repository/tests/e2e/inbox": 62500 * time.Millisecond})
 	var out strings.Builder
 	m.print(&out)
+
 	assert.Equal(t, `  build   run  CPU seconds, without the shared servers
     0.0  62.5  tests/e2e/inbox
     6.5   2.0  uow
@@ -41,6 +43,7 @@ func TestRunTimeIncludesDescendants(t *testing.T) {
 		"13/stat":   {},
 		"self/stat": {Data: []byte("14 (gotest) R 10 0 0 0 0 0 0 0 0 0 900 0 0 0 20 0")},
 	})
+
 	require.Len(t, tree[1], 1)
 	assert.Equal(t, 7270*time.Millisecond, tree.cpu(tree[1][0]))
 }
@@ -58,8 +61,10 @@ func TestMeasuredResultIsCached(t *testing.T) {
 				for start := time.Now(); time.Since(start) < time.Second; {}
 			}`)},
 	}))
+
 	found, err := plan{}.list(root)
 	require.NoError(t, err)
+
 	run := func() (string, usage) {
 		t.Setenv("GOTMPDIR", t.TempDir())
 		found.meter, err = newMeter(root)
@@ -68,12 +73,15 @@ func TestMeasuredResultIsCached(t *testing.T) {
 		require.NoError(t, found.goTest([]string{"-vet=off"}, found.paths, newReport(&out).read), "%s", &out)
 		return out.String(), found.meter.packages["p"]
 	}
+
 	out, first := run()
 	assert.NotContains(t, out, "(cached)")
 	assert.Positive(t, first.build)
+
 	if runtime.GOOS == "linux" {
 		assert.Positive(t, first.run)
 	}
+
 	out, second := run()
 	assert.Contains(t, out, "(cached)")
 	assert.Zero(t, second)

@@ -102,12 +102,14 @@ func (e entry) resolve(p packages) (entry, packages) {
 	e.dirs = slices.Clone(e.dirs)
 	p.builds = maps.Clone(p.builds)
 	p.toolchain = e.toolchain
+
 	for _, importPath := range p.paths {
 		if dir := strings.TrimPrefix(importPath, library+"/"); e.library && p.modules[dir] == "." && !notLibrary.MatchString(dir) {
 			e.dirs = append(e.dirs, dir)
 			p.builds[importPath] = build{oldest: e.oldest}
 		}
 	}
+
 	return e, p
 }
 
@@ -165,6 +167,7 @@ func selectEntries(only string) ([]entry, error) {
 	if err != nil {
 		return nil, fmt.Errorf("ONLY is not a regular expression: %w", err)
 	}
+
 	var selected []entry
 	var names []string
 	for _, e := range entries {
@@ -173,9 +176,11 @@ func selectEntries(only string) ([]entry, error) {
 			selected = append(selected, e)
 		}
 	}
+
 	if len(selected) == 0 {
 		return nil, fmt.Errorf("ONLY=%s matches no entry; the entries are %s", only, strings.Join(names, ", "))
 	}
+
 	return selected, nil
 }
 
@@ -193,30 +198,36 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 		if !e.includes(file) {
 			continue
 		}
+
 		for _, match := range testFunction.FindAllSubmatch(file.source, -1) {
 			if e.realKafka && usesOnlyKfake(string(match[0])) {
 				continue
 			}
+
 			names = append(names, string(match[1]))
 			if !slices.Contains(dirs, file.dir) {
 				dirs = append(dirs, file.dir)
 			}
 		}
 	}
+
 	for _, dir := range e.dirs {
 		if !slices.Contains(dirs, dir) {
 			return nil, nil, fmt.Errorf("%s has no tests for this entry", dir)
 		}
 	}
+
 	if e.dirs != nil {
 		dirs = e.dirs // the slowest package is listed first
 	}
 	if len(dirs) == 0 {
 		return nil, nil, errors.New("no package has tests for this entry")
 	}
+
 	for _, dir := range dirs {
 		paths = append(paths, library+"/"+dir)
 	}
+
 	if e.run != nil {
 		pattern, err := e.runPattern(names)
 		if err != nil {
@@ -226,6 +237,7 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 	} else if e.dirs == nil || e.files != "" || e.realKafka {
 		flags = append(flags, "-run=^("+strings.Join(names, "|")+")$")
 	}
+
 	if e.tagged {
 		flags = append(flags, "-tags=stress,matrix") // the last -tags flag wins
 	}
@@ -235,6 +247,7 @@ func (e entry) tests(files []testFile) (flags, paths []string, err error) {
 	if e.short {
 		flags = append(flags, "-short")
 	}
+
 	return append(flags, "-skip="+e.skip), paths, nil
 }
 
@@ -248,6 +261,7 @@ func (e entry) runPattern(names []string) (string, error) {
 		}
 		patterns = append(patterns, "^"+name+"$"+test[len(name):])
 	}
+
 	return strings.Join(patterns, "|"), nil
 }
 

@@ -26,6 +26,7 @@ func main() {
 	isMatrix := flag.Bool("matrix", false, "run the matrix of server versions and clusters")
 	only := flag.String("only", "", "regular expression that selects entries of the matrix")
 	flag.Parse()
+
 	var err error
 	if *isMatrix {
 		err = runMatrix(*only, flag.Args())
@@ -43,10 +44,12 @@ func runTier(tier string, started time.Time, times bool, flags []string) error {
 	if !ok {
 		return fmt.Errorf("-tier is %q; use one of %q", tier, slices.Sorted(maps.Keys(plans)))
 	}
+
 	found, err := chosen.list(".")
 	if err != nil {
 		return fmt.Errorf("list the packages: %w", err)
 	}
+
 	var limit time.Duration
 	if times {
 		limit = budget(".", chosen.name)
@@ -54,16 +57,19 @@ func runTier(tier string, started time.Time, times bool, flags []string) error {
 			return err
 		}
 	}
+
 	fmt.Printf("%s: building and testing %d packages\n", chosen.name, len(found.paths))
 	v := verdict{
 		out: os.Stdout, run: found.goTest, meter: found.meter,
 		allowSkips:    os.Getenv(services.ExternalVariable) != "", // tests cannot stop external servers, so some of them skip
 		allowDeferred: slices.Contains(chosen.flags, "-short"),
 	}
+
 	ok = v.of(slices.Concat(chosen.flags, flags), found.paths)
 	fmt.Println(timing(chosen.name, time.Since(started), limit))
 	if !ok {
 		return errors.New("the tests did not pass")
 	}
+
 	return nil
 }

@@ -28,18 +28,23 @@ func runMatrix(only string, flags []string) error {
 	if err != nil {
 		return err
 	}
+
 	m := matrix{flags: flags}
 	if m.cache, err = openCache(); err != nil {
 		return err
 	}
+
 	if err := m.cache.checkInstaller(selected); err != nil {
 		return err
 	}
+
 	if m.packages, err = (plan{}).list("."); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
+
 	return runEntries(ctx, os.Stdout, selected, m.run)
 }
 
@@ -53,8 +58,10 @@ func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(c
 			failed = append(failed, e.name)
 			continue
 		}
+
 		_, _ = fmt.Fprintf(out, "\n=== %s\n", e.name)
 		began := time.Now()
+
 		result := "ok"
 		versions, err := run(ctx, e)
 		if err != nil {
@@ -62,17 +69,22 @@ func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(c
 			result = "FAIL"
 			failed = append(failed, e.name)
 		}
+
 		if len(versions) == 0 {
 			versions = []string{"-"}
 		}
+
 		rows += fmt.Sprintf("%s\t%s\t%s\t%s\n", e.name, strings.Join(versions, ", "), result, time.Since(began).Round(time.Second))
 	}
+
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	_, _ = io.WriteString(table, rows)
 	_ = table.Flush()
+
 	if len(failed) > 0 {
 		return fmt.Errorf("%d of %d entries did not pass: %s", len(failed), len(selected), strings.Join(failed, ", "))
 	}
+
 	return nil
 }
 
@@ -83,25 +95,30 @@ func (m matrix) run(ctx context.Context, e entry) (versions []string, err error)
 	if err != nil {
 		return nil, err
 	}
+
 	running, err := m.start(ctx, e.servers)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, running.Stop()) }()
+
 	for _, r := range e.servers {
 		reported, err := r.reportedVersion(ctx, running)
 		if err != nil {
 			return versions, err
 		}
+
 		versions = append(versions, r.product+" "+reported)
 		if r.service != "" && !r.matches(reported) {
 			return versions, fmt.Errorf("the entry is for %s, but the server is version %s", r, reported)
 		}
 	}
+
 	v := verdict{out: os.Stdout, allowDeferred: e.short, noRerun: e.tagged, run: m.packages.goTest}
 	if !v.of(slices.Concat(m.flags, flags), paths) {
 		return versions, errors.New("the tests did not pass")
 	}
+
 	return versions, nil
 }
 
@@ -114,29 +131,36 @@ func (m matrix) start(ctx context.Context, releases []release) (*services.Runnin
 	} {
 		_ = os.Unsetenv(variable)
 	}
+
 	for _, r := range []release{postgres(""), mysql(""), rabbitMQ, redis, moto, kafka("")} {
 		_ = os.Unsetenv(r.variable)
 	}
+
 	options := services.Options{Private: true, Log: os.Stdout}
 	for _, r := range releases {
 		if r.service == "" {
 			continue
 		}
+
 		bin, err := m.cache.install(ctx, r)
 		if err != nil {
 			return nil, err
 		}
+
 		_ = os.Setenv(r.variable, bin)
 		options.Only = append(options.Only, r.service)
 	}
+
 	running, err := services.Start(ctx, options)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, variable := range running.Environment() {
 		name, value, _ := strings.Cut(variable, "=")
 		_ = os.Setenv(name, value)
 	}
+
 	return running, nil
 }
 

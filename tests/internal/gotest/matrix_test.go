@@ -16,10 +16,12 @@ import (
 func TestVersionsPageListsTheEntries(t *testing.T) {
 	page, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
+
 	var documented, declared []string
 	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| (.+?) \\|").FindAllStringSubmatch(string(page), -1) {
 		documented = append(documented, row[1]+": "+row[2])
 	}
+
 	for _, e := range entries {
 		var servers []string
 		for _, r := range e.servers {
@@ -27,6 +29,7 @@ func TestVersionsPageListsTheEntries(t *testing.T) {
 		}
 		declared = append(declared, e.name+": "+strings.Join(servers, ", "))
 	}
+
 	assert.Equal(t, declared, documented)
 }
 
@@ -44,6 +47,7 @@ func TestOnlySelectsEntries(t *testing.T) {
 func TestGoEntriesRunTheLibraryWithTheirRelease(t *testing.T) {
 	all, err := plan{}.list("../../..")
 	require.NoError(t, err)
+
 	for version, workspace := range map[string]string{"1.25": "GOWORK=off", "1.27": "GOWORK="} {
 		selected, err := selectEntries("go-" + version)
 		require.NoError(t, err)
@@ -56,17 +60,21 @@ func TestGoEntriesRunTheLibraryWithTheirRelease(t *testing.T) {
 		require.NoError(t, err)
 		commands := found.commands(flags, paths)
 		require.Len(t, commands, 1)
+
 		for _, cmd := range commands {
 			assert.Subset(t, cmd.Environ(), []string{"GOTOOLCHAIN=" + e.toolchain, workspace})
 		}
+
 		assert.Contains(t, e.toolchain, "go"+version+".")
 	}
+
 	assert.False(t, all.builds[library+"/uow"].oldest, "later entries use the workspace")
 }
 
 func TestFailedEntryDoesNotStopTheMatrix(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
+
 	var out strings.Builder
 	err := runEntries(ctx, &out, []entry{{name: "a"}, {name: "b"}, {name: "c"}}, func(_ context.Context, e entry) ([]string, error) {
 		if e.name == "a" {

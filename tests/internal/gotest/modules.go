@@ -51,44 +51,56 @@ func (p plan) list(root string) (packages, error) {
 		if err != nil {
 			return err
 		}
+
 		if !entry.IsDir() {
 			if !strings.HasSuffix(name, "_test.go") {
 				return nil
 			}
+
 			source, err := fs.ReadFile(tree, name)
 			header, _, _ := bytes.Cut(source, []byte("\npackage "))
 			file := testFile{dir: path.Dir(name), name: entry.Name(), tagged: matrixTag.Match(header), source: source}
 			files = append(files, file)
+
 			if !file.tagged && !slices.Contains(dirs, file.dir) {
 				dirs = append(dirs, file.dir)
 			}
+
 			return err
 		}
+
 		if name != "." && ignored.MatchString(entry.Name()) {
 			return fs.SkipDir
 		}
+
 		modules[name] = modules[path.Dir(name)]
 		if _, err := fs.Stat(tree, path.Join(name, "go.mod")); err == nil {
 			modules[name] = name
 		}
+
 		return nil
 	})
+
 	found := packages{root: root, builds: map[string]build{}, files: files, modules: modules}
 	for _, dir := range slices.Concat(slowFirst, dirs) {
 		importPath := path.Join(library, dir)
 		if !slices.Contains(dirs, dir) || !p.includes(dir) || slices.Contains(found.paths, importPath) {
 			continue
 		}
+
 		found.paths = append(found.paths, importPath)
 		noRace := slices.Contains(p.noRace, dir)
 		b := build{oldest: p.oldest && modules[dir] == "." && !noRace, noRace: noRace, cached: cacheable(dir, modules[dir], files)}
 		b.concurrent = p.concurrency(noRace)
+
 		if p.tests[dir] != nil {
 			b.run = matchAny(p.tests)
 			b.cached = false
 		}
+
 		found.builds[importPath] = b
 	}
+
 	return found, err
 }
 

@@ -33,6 +33,7 @@ func TestNoModuleIsForgotten(t *testing.T) {
 		}
 		return err
 	}))
+
 	list := exec.Command("go", "list", "-m")
 	list.Env = append(os.Environ(), "GOWORK=")
 	list.Dir = root
@@ -80,6 +81,7 @@ func TestPlansListExistingPackages(t *testing.T) {
 func TestFirstTierSkipsExactlyTheListedTests(t *testing.T) {
 	found, err := core.list("../../..")
 	require.NoError(t, err)
+
 	pattern := regexp.MustCompile(matchAny(extendedTests))
 	skipped := map[string][]string{}
 	for _, file := range found.files {
@@ -89,6 +91,7 @@ func TestFirstTierSkipsExactlyTheListedTests(t *testing.T) {
 			}
 		}
 	}
+
 	assert.Len(t, skipped, len(extendedTests))
 	for dir, names := range extendedTests {
 		assert.ElementsMatch(t, names, skipped[dir], dir)
@@ -97,9 +100,11 @@ func TestFirstTierSkipsExactlyTheListedTests(t *testing.T) {
 
 func TestAnotherTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
 	assert.Equal(t, []string{"-skip=" + matchAny(preRelease.tests, coreInCI.tests)}, extended.flags)
+
 	for _, p := range []plan{preRelease, coreInCI} {
 		found, err := p.list("../../..")
 		require.NoError(t, err)
+
 		pattern := regexp.MustCompile(matchAny(p.tests))
 		declared := map[string][]string{}
 		for _, file := range found.files {
@@ -109,7 +114,9 @@ func TestAnotherTierRunsTheTestsThatTheExtendedTierSkips(t *testing.T) {
 				}
 			}
 		}
+
 		assert.Len(t, declared, len(p.tests), "a test of another package has the same name, and would never run")
+
 		for dir, names := range p.tests {
 			assert.ElementsMatch(t, names, declared[dir])
 			path := library + "/" + dir
@@ -145,6 +152,7 @@ func TestOnlyTheExtendedTierUsesTheOldestVersions(t *testing.T) {
 		}
 		return described
 	}
+
 	const nested = "GOWORK= go test -json -count=1 -shuffle=on ./tests/e2e/inbox"
 	assert.ElementsMatch(t, []string{"GOWORK= go test -json ./uow ./router", nested}, commands(core))
 	assert.ElementsMatch(t, []string{"GOWORK=off go test -json ./uow ./router", nested}, commands(extended))
@@ -166,6 +174,7 @@ func TestCachedTestsOfNestedModulesReadNoOutsideFile(t *testing.T) {
 	t.Setenv("WATERMILL_INBOX_KAFKA_BROKERS", "")
 	found, err := plan{}.list("../../..")
 	require.NoError(t, err)
+
 	readers := map[string][]string{}
 	for _, file := range found.files {
 		for function := range strings.SplitSeq(string(file.source), "\nfunc ") {
@@ -174,6 +183,7 @@ func TestCachedTestsOfNestedModulesReadNoOutsideFile(t *testing.T) {
 			}
 		}
 	}
+
 	require.NotEmpty(t, readers)
 	for dir, names := range readers {
 		assert.Subset(t, repositoryTests[dir], names, dir)

@@ -21,6 +21,7 @@ func watchTests(goPID int) (stop func() map[string]time.Duration) {
 		runs := map[string]time.Duration{}
 		ticker := time.NewTicker(sampleInterval)
 		defer ticker.Stop()
+
 		for {
 			select {
 			case <-done:
@@ -28,6 +29,7 @@ func watchTests(goPID int) (stop func() map[string]time.Duration) {
 				return
 			case <-ticker.C:
 			}
+
 			tree := readProcesses(os.DirFS("/proc"))
 			for _, child := range tree[goPID] {
 				if dir := testDirectory(child.pid); dir != "" {
@@ -36,6 +38,7 @@ func watchTests(goPID int) (stop func() map[string]time.Duration) {
 			}
 		}
 	}()
+
 	return func() map[string]time.Duration {
 		close(done)
 		return <-result
@@ -48,12 +51,14 @@ func testDirectory(pid int) string {
 	if program, _ := os.Readlink(proc + "/exe"); !strings.HasSuffix(program, ".test") {
 		return ""
 	}
+
 	environment, _ := os.ReadFile(proc + "/environ")
 	for variable := range strings.SplitSeq(string(environment), "\x00") {
 		if dir, found := strings.CutPrefix(variable, "PWD="); found {
 			return dir
 		}
 	}
+
 	return ""
 }
 
@@ -84,18 +89,22 @@ func readProcesses(proc fs.FS) processTree {
 		if err != nil {
 			continue
 		}
+
 		stat, _ := fs.ReadFile(proc, entry.Name()+"/stat") // empty if the process has ended
 		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 		if len(fields) <= lastTime {
 			continue
 		}
+
 		p := process{pid: pid}
 		for _, field := range fields[firstTime : lastTime+1] {
 			ticks, _ := strconv.Atoi(field)
 			p.cpu += time.Duration(ticks) * tick
 		}
+
 		parent, _ := strconv.Atoi(fields[parentField])
 		tree[parent] = append(tree[parent], p)
 	}
+
 	return tree
 }

@@ -82,6 +82,7 @@ func (r *report) line(line []byte) {
 		r.print(string(line)) // plain output from the go command
 		return
 	}
+
 	of := test{e.Package, e.Test}
 	switch e.Action {
 	case "build-output":
@@ -114,11 +115,13 @@ func (r *report) take(of test) string {
 
 func (r *report) testEnded(of test, e event, said string) {
 	r.ran++
+
 	// A slow subtest is reported instead of its parent.
 	took := time.Duration(e.Elapsed * float64(time.Second))
 	if took > slowLimit && !slices.ContainsFunc(r.slow, func(t timed) bool { return t.within(of) }) {
 		r.slow = append(r.slow, timed{of, took})
 	}
+
 	switch e.Action {
 	case "pass":
 		r.passed++
@@ -146,14 +149,17 @@ func (r *report) failed(f failure) {
 		if strings.TrimSpace(frame.ReplaceAllString(f.said, "")) == "" {
 			return
 		}
+
 		for _, other := range r.failures {
 			if inner(other) {
 				f.said = other.said + f.said
 				f.tests += other.tests
 			}
 		}
+
 		r.failures = slices.DeleteFunc(r.failures, inner)
 	}
+
 	r.failures = append(r.failures, f)
 }
 
@@ -163,6 +169,7 @@ func (r *report) packageEnded(e event, said string) {
 		r.print(tail(said))
 		return
 	}
+
 	// A bare "FAIL" line shows that the test binary finished normally. A race between tests appears only in the package's
 	// output. A test that was running when the process died has no final event, so its output is printed here.
 	whole := slices.ContainsFunc(r.failures, func(f failure) bool { return f.pkg == e.Package }) &&
@@ -173,12 +180,14 @@ func (r *report) packageEnded(e event, said string) {
 			delete(r.running, of)
 		}
 	}
+
 	for of := range r.output {
 		if of.pkg == e.Package {
 			whole = false
 			r.print(r.take(of))
 		}
 	}
+
 	r.print(said)
 	if !whole {
 		r.broken = append(r.broken, e.Package)
@@ -220,14 +229,17 @@ func (r *report) acceptSkips(prefix string, except ...string) {
 	r.skipped = slices.DeleteFunc(r.skipped, func(output string) bool {
 		_, rest, found := strings.Cut(output, ": "+prefix)
 		pkg, _, _ := strings.Cut(strings.TrimPrefix(output, library+"/"), " ")
+
 		found = found && !slices.Contains(except, pkg)
 		if found {
 			rest, _, _ = strings.Cut(rest, "\n")
 			counts[prefix+rest]++
 			r.ran--
 		}
+
 		return found
 	})
+
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		r.print(fmt.Sprintf("tests left out: %d (%s)\n", counts[reason], reason))
 	}

@@ -55,6 +55,7 @@ func judge(t *testing.T, allowSkips bool, runs ...string) (out string, ok bool, 
 // judgeOf is like judge, but expects results for the given packages.
 func judgeOf(t *testing.T, expected []string, allowSkips bool, runs ...string) (out string, ok bool, calls [][]string) {
 	t.Helper()
+
 	var printed strings.Builder
 	v := verdict{out: &printed, allowSkips: allowSkips, run: func(flags, packages []string, read func(io.Reader) error) error {
 		require.Less(t, len(calls), len(runs), "one run more than expected: %v", packages)
@@ -66,6 +67,7 @@ func judgeOf(t *testing.T, expected []string, allowSkips bool, runs ...string) (
 		}
 		return nil
 	}}
+
 	ok = v.of([]string{"-race"}, expected)
 	return printed.String(), ok, calls
 }
@@ -121,6 +123,7 @@ func TestInnermostSlowTestsAreListedOnRequest(t *testing.T) {
 {"Action":"pass","Package":"a","Test":"TestY","Elapsed":30}
 {"Action":"pass","Package":"a","Test":"TestZ","Elapsed":20}
 `
+
 	output := func(m *meter) string {
 		var out strings.Builder
 		assert.True(t, verdict{out: &out, meter: m, run: func(_, _ []string, read func(io.Reader) error) error {
@@ -128,6 +131,7 @@ func TestInnermostSlowTestsAreListedOnRequest(t *testing.T) {
 		}}.of(nil, nil))
 		return out.String()
 	}
+
 	assert.Equal(t, "ok (6 tests: 6 passed, 0 flaky, 0 skipped)\n", output(nil))
 	out := output(&meter{})
 	assert.Contains(t, out, "CPU seconds")
@@ -140,11 +144,13 @@ func TestOnlyTheCoreTierMayDeferTests(t *testing.T) {
 			return read(strings.NewReader(events))
 		}}.of(nil, nil)
 	}
+
 	deferred := strings.Replace(skipping, "no server", testutil.Deferred, 1)
 	assert.True(t, accepts(true, passing+deferred))
 	assert.False(t, accepts(false, passing+deferred))
 	assert.False(t, accepts(true, passing+skipping))
 	assert.False(t, accepts(true, deferred), "no test ran")
+
 	excluded := strings.ReplaceAll(deferred, `"c"`, `"`+library+"/"+coreOnly[0]+`"`)
 	assert.False(t, accepts(true, passing+excluded), "neither tier would run the test")
 }

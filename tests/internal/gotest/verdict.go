@@ -32,19 +32,24 @@ func (v verdict) of(flags, packages []string) bool {
 	for _, path := range packages {
 		r.running[test{pkg: path}] = true // a package without events counts as untested
 	}
+
 	failed := v.run(flags, packages, r.read)
 	if v.meter != nil {
 		v.meter.print(v.out)
 		r.printSlow()
 	}
+
 	r.acceptSkips(testutil.OldPostgres)
 	r.acceptSkips(testutil.NoVersionList)
+
 	if v.allowDeferred {
 		r.acceptSkips(testutil.Deferred, coreOnly...)
 	}
+
 	for _, skip := range r.skipped {
 		r.print("SKIPPED " + skip)
 	}
+
 	word := "ok"
 	wrong := v.wrong(r, failed)
 	if wrong == "" {
@@ -53,6 +58,7 @@ func (v verdict) of(flags, packages []string) bool {
 	if wrong != "" {
 		word = "FAIL: " + wrong
 	}
+
 	r.print(fmt.Sprintf("%s (%d tests: %d passed, %d %s, %d skipped)\n", word,
 		r.ran, r.passed, len(r.failures), map[bool]string{true: "flaky", false: "failed"}[wrong == ""], len(r.skipped)))
 	return wrong == ""
@@ -75,19 +81,23 @@ func (v verdict) wrong(r *report, failed error) string {
 	case len(r.skipped) > 0 && !v.allowSkips:
 		return "tests were skipped though every server was started for them"
 	}
+
 	tests := 0
 	for _, f := range r.failures {
 		tests += f.tests
 		if found := grave.FindString(f.said); found != "" {
 			return fmt.Sprintf("%s: %q fails a run whatever a second one says", f.test, found)
 		}
+
 		if v.noRerun || slices.Contains(neverRerun, strings.TrimPrefix(f.pkg, library+"/")) {
 			return fmt.Sprintf("%s: a failure in this package can mean a lost or duplicated message, so it is not rerun", f.test)
 		}
 	}
+
 	if tests > maxFlaky {
 		return fmt.Sprintf("%d tests failed, and more than %d are not run again", tests, maxFlaky)
 	}
+
 	return ""
 }
 
@@ -115,12 +125,15 @@ func (v verdict) again(r *report, flags []string) string {
 			flaky = append(flaky, fmt.Sprintf("\nFLAKY: %s passed when it ran again, alone. Fix it in the next change. At first it said:\n%s", f.test, f.said))
 		}
 	}
+
 	for _, text := range flaky {
 		r.print(text)
 	}
+
 	if len(failed) > 0 {
 		return "failed twice: " + strings.Join(failed, ", ")
 	}
+
 	return ""
 }
 

@@ -12,21 +12,26 @@ import (
 // fails returns the events of a package in which the named tests fail with the same output.
 func fails(t *testing.T, said string, names ...string) string {
 	t.Helper()
+
 	var events strings.Builder
 	add := func(e event) {
 		line, err := json.Marshal(e)
 		require.NoError(t, err)
 		events.Write(append(line, '\n'))
 	}
+
 	for _, name := range names {
 		add(event{Action: "run", Package: "p", Test: name})
 		add(event{Action: "output", Package: "p", Test: name, Output: "=== RUN   " + name + "\n"})
+
 		if said != "" {
 			add(event{Action: "output", Package: "p", Test: name, Output: "    " + said + "\n"})
 		}
+
 		add(event{Action: "output", Package: "p", Test: name, Output: "--- FAIL: " + name + " (0.00s)\n"})
 		add(event{Action: "fail", Package: "p", Test: name})
 	}
+
 	add(event{Action: "output", Package: "p", Output: "FAIL\n"})
 	add(event{Action: "fail", Package: "p"})
 	return events.String()
@@ -94,6 +99,7 @@ func TestWhatIsNeverExcused(t *testing.T) {
 		assert.Len(t, calls, 1, said)
 		assert.Contains(t, out, "whatever a second one says", said)
 	}
+
 	for _, said := range []string{"100 messages: double=0 lost=0", "the broker lost=found", "it did not panic: but was late"} {
 		_, ok, _ := judge(t, false, passing+fails(t, said, "TestX"), passes("TestX"))
 		assert.True(t, ok, said)

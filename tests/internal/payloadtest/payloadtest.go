@@ -21,6 +21,7 @@ func Unchanged(t *testing.T, work *uow.UnitOfWork) {
 	for b := range 256 {
 		binary = append(binary, byte(b))
 	}
+
 	large := bytes.Repeat(binary, 256<<10/len(binary)+1)
 	text := []byte(`{"é":"\x00 😀"}`)
 	outbox := outboxstore.New(work)
@@ -34,11 +35,13 @@ func Unchanged(t *testing.T, work *uow.UnitOfWork) {
 			appended = append(appended, e)
 			accepted = append(accepted, inboxstore.Envelope{Consumer: "c", Envelope: e})
 		}
+
 		for _, duplicate := range []bool{false, true} { // the result of a duplicate has the stored payload
 			out, err := outbox.AppendOwn(t.Context(), appended...)
 			require.NoError(t, err)
 			in, err := inbox.AcceptOwn(t.Context(), accepted...)
 			require.NoError(t, err)
+
 			for i, payload := range payloads {
 				require.Equal(t, duplicate, out[i].Outcome == outboxstore.AlreadyEnqueued)
 				require.Equal(t, duplicate, in[i].Outcome == inboxstore.AlreadyAccepted)

@@ -24,6 +24,7 @@ func TestModAPIStaysCompatible(t *testing.T) {
 	const list = "tests/compat/testdata/modapi.txt"
 	text, err := os.ReadFile(root + "/" + list)
 	require.NoError(t, err)
+
 	var listed []string
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
@@ -38,6 +39,7 @@ func TestModAPIStaysCompatible(t *testing.T) {
 			t.Errorf("released modules need this declaration; keep it, and add a new name beside it:\n%s", line)
 		}
 	}
+
 	for _, line := range current {
 		assert.NotContains(t, line, library+"internal/", "modapi must name each internal type that it exposes, so that its members are checked")
 		if !slices.Contains(listed, line) {
@@ -65,6 +67,7 @@ func describeAPI(pkg *types.Package) (lines []string) {
 		if !token.IsExported(name) {
 			continue
 		}
+
 		switch object := pkg.Scope().Lookup(name).(type) {
 		case *types.Const:
 			lines = append(lines, fmt.Sprintf("const %s %s", name, object.Type()))
@@ -80,9 +83,11 @@ func describeAPI(pkg *types.Package) (lines []string) {
 			lines = append(lines, describeType(name, object.Type())...)
 		}
 	}
+
 	for i, line := range lines {
 		lines[i] = qualifiedName.ReplaceAllStringFunc(line, func(name string) string { return cmp.Or(localNames[name], name) })
 	}
+
 	return lines
 }
 
@@ -104,11 +109,13 @@ func describeType(name string, typ types.Type) (lines []string) {
 	default:
 		lines = append(lines, fmt.Sprintf("type %s %s", typ, withoutNames(underlying)))
 	}
+
 	for selection := range types.NewMethodSet(types.NewPointer(typ)).Methods() {
 		if method := selection.Obj().(*types.Func); method.Exported() {
 			lines = append(lines, fmt.Sprintf("method (%s) %s", method.Signature().Recv().Type(), describeFunc(method)))
 		}
 	}
+
 	return lines
 }
 
@@ -122,6 +129,7 @@ func withoutNames(typ types.Type) types.Type {
 	if !ok || signature.TypeParams().Len() > 0 {
 		return typ
 	}
+
 	unnamed := func(tuple *types.Tuple) *types.Tuple {
 		var params []*types.Var
 		for param := range tuple.Variables() {
@@ -129,5 +137,6 @@ func withoutNames(typ types.Type) types.Type {
 		}
 		return types.NewTuple(params...)
 	}
+
 	return types.NewSignatureType(nil, nil, nil, unnamed(signature.Params()), unnamed(signature.Results()), signature.Variadic())
 }

@@ -24,6 +24,7 @@ func importableModules(t *testing.T) (dirs []string) {
 			dirs = append(dirs, dir)
 		}
 	}
+
 	require.Subset(t, dirs, []string{"router/kafka", "router/rabbitmq/amqpv3", "uow/entuow", "uow/wmsqlv4"})
 	return dirs
 }
@@ -41,8 +42,10 @@ func TestModAPIIsTheOnlyInternalImportOfModules(t *testing.T) {
 			if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 				return err
 			}
+
 			file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ImportsOnly)
 			require.NoError(t, err)
+
 			for _, spec := range file.Imports {
 				path := strings.Trim(spec.Path.Value, `"`)
 				inLibrary := strings.HasPrefix(path, library) && !strings.HasPrefix(path, library+dir+"/")
@@ -50,6 +53,7 @@ func TestModAPIIsTheOnlyInternalImportOfModules(t *testing.T) {
 					assert.Equal(t, modAPI, path, "%s imports a package that a later library may change", name)
 				}
 			}
+
 			return nil
 		}))
 	}

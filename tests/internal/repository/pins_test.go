@@ -17,10 +17,12 @@ func TestNoModulePinsACommit(t *testing.T) {
 		require.NoError(t, err)
 		return string(text)
 	}
+
 	files := []string{"go.work"}
 	for _, use := range regexp.MustCompile(`(?m)^(?:use)?\s+(\.\S*)`).FindAllStringSubmatch(read("go.work"), -1) {
 		files = append(files, filepath.Join(use[1], "go.mod"))
 	}
+
 	require.Contains(t, files, "cmd/watermill-inbox/go.mod")
 
 	pin := regexp.MustCompile(`github\.com/watermill-inbox/\S+\s+v\S+\d{14}-[0-9a-f]{12}`)

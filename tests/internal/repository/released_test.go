@@ -15,10 +15,12 @@ import (
 func TestReleasedPackagesStayInTheLibraryModule(t *testing.T) {
 	releases, err := filepath.Glob(root + "/tests/compat/testdata/api-*.zip")
 	require.NoError(t, err)
+
 	checked := 0
 	for _, release := range releases {
 		archive, err := zip.OpenReader(release)
 		require.NoError(t, err)
+
 		for _, file := range archive.File {
 			dir, isPackage := strings.CutPrefix(strings.TrimSuffix(file.Name, ".x"), library)
 			for ; isPackage && dir != "."; dir = path.Dir(dir) {
@@ -26,7 +28,9 @@ func TestReleasedPackagesStayInTheLibraryModule(t *testing.T) {
 				checked++
 			}
 		}
+
 		require.NoError(t, archive.Close())
 	}
+
 	require.Positive(t, checked)
 }

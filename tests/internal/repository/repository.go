@@ -33,12 +33,14 @@ func Environ() []string {
 // that .gitignore does not exclude. Root does not have to be a git checkout.
 func New(t testing.TB, root string) string {
 	t.Helper()
+
 	root, err := filepath.Abs(root)
 	require.NoError(t, err)
 	remote := t.TempDir()
 	Run(t, remote, "git", "init", "--quiet", "--bare", "--initial-branch=main")
 	Run(t, root, "git", "--git-dir", remote, "--work-tree", root, "add", "--all")
 	Run(t, root, "git", "--git-dir", remote, "--work-tree", root, "commit", "--quiet", "--message", "Snapshot the working tree")
+
 	// A single pack is cheaper to clone and fetch than loose objects.
 	Run(t, remote, "git", "repack", "-adq", "--window=0")
 	return remote

@@ -17,6 +17,7 @@ func runCommand(arguments, variables []string, signals <-chan os.Signal) (int, e
 		return 1, fmt.Errorf("services: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
+
 	cmd := exec.Command(arguments[0], arguments[1:]...)
 	cmd.Env = slices.Concat(os.Environ(), variables, []string{"GOTMPDIR=" + work})
 	cmd.Stdin = os.Stdin
@@ -24,9 +25,11 @@ func runCommand(arguments, variables []string, signals <-chan os.Signal) (int, e
 	cmd.Stderr = os.Stderr
 	shared := terminal(os.Stdin)
 	pass := isolate(cmd, shared)
+
 	if err := cmd.Start(); err != nil {
 		return 127, fmt.Errorf("services: %w", err)
 	}
+
 	done := make(chan error, 1)
 	go func() { done <- cmd.Wait() }()
 
@@ -56,9 +59,11 @@ func exitCode(err error) (int, error) {
 	if !errors.As(err, &exit) {
 		return 1, err
 	}
+
 	if number, ok := signalNumber(exit.ProcessState); ok {
 		return 128 + number, nil
 	}
+
 	return exit.ExitCode(), nil
 }
 

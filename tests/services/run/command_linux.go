@@ -13,9 +13,11 @@ import (
 func isolate(cmd *exec.Cmd, shared bool) (pass func(os.Signal)) {
 	runtime.LockOSThread() // Pdeathsig fires when the starting thread exits, so keep the thread alive
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !shared, Pdeathsig: syscall.SIGTERM}
+
 	if shared {
 		return func(s os.Signal) { _ = cmd.Process.Signal(s) }
 	}
+
 	return func(s os.Signal) {
 		if number, ok := s.(syscall.Signal); ok {
 			_ = syscall.Kill(-cmd.Process.Pid, number)

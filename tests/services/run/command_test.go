@@ -35,9 +35,11 @@ func TestSignalReachesTheWholeGroup(t *testing.T) {
 	require.NoError(t, err)
 	pass := isolate(cmd, false)
 	require.NoError(t, cmd.Start())
+
 	line, err := bufio.NewReader(out).ReadString('\n')
 	require.NoError(t, err)
 	require.Equal(t, "ready\n", line)
+
 	pass(syscall.SIGTERM)
 	require.NoError(t, cmd.Wait())
 }

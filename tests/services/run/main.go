@@ -23,20 +23,24 @@ import (
 func main() {
 	only := flag.String("only", "", "servers to start, separated by commas, such as postgres,rabbitmq (default: all except moto and kafka)")
 	times := flag.Bool("times", false, "print the CPU time of each server at the end")
+
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: go run ./tests/services/run [-only SERVERS] [-times] [-- COMMAND ARGUMENTS...]")
 		flag.PrintDefaults()
 	}
+
 	flag.Parse()
 	options := services.Options{Install: true, Log: os.Stderr, LogCPU: *times}
 	if *only != "" {
 		options.Only = strings.Split(*only, ",")
 	}
+
 	code, err := run(options, flag.Args())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = max(code, 1)
 	}
+
 	os.Exit(code)
 }
 
@@ -50,6 +54,7 @@ func run(options services.Options, arguments []string) (code int, err error) {
 		fmt.Fprintln(os.Stderr, err)
 		return 0, nil // without a command, an interrupt is the normal way to exit
 	}
+
 	if err != nil {
 		return 1, err
 	}
@@ -60,12 +65,15 @@ func run(options services.Options, arguments []string) (code int, err error) {
 			name, value, _ := strings.Cut(variable, "=")
 			fmt.Printf("export %s='%s'\n", name, value)
 		}
+
 		fmt.Fprintf(os.Stderr, "services: paste these lines for the quickstart and the command line, which read %s; tests use only %s\n",
 			databaseVariable, services.PostgresVariable)
 		fmt.Fprintln(os.Stderr, "services: up until interrupted (Ctrl-C)")
 		<-signals
+
 		return 0, nil
 	}
+
 	return runCommand(arguments, environment(servers), signals)
 }
 
@@ -75,6 +83,7 @@ var errInterrupted = errors.New("while starting")
 func start(options services.Options, signals <-chan os.Signal) (*services.Running, error) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
+
 	go func() {
 		select {
 		case s := <-signals:
@@ -82,10 +91,12 @@ func start(options services.Options, signals <-chan os.Signal) (*services.Runnin
 		case <-ctx.Done():
 		}
 	}()
+
 	servers, err := services.Start(ctx, options)
 	if cause := context.Cause(ctx); cause != nil {
 		return nil, cause
 	}
+
 	return servers, err
 }
 

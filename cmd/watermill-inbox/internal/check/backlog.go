@@ -27,6 +27,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 		if err != nil {
 			return []Finding{warn(check, err.Error(), "check the database log")}
 		}
+
 		pauses, _ := db.Inbox.Pauses(ctx) // checkControls reports why they are unreadable
 		for _, b := range backlog {
 			paused := slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == b.Consumer })
@@ -38,6 +39,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 			} else { // the consumer's other messages are reported by topic
 				cause += " that are not tied to a topic, such as those stored with Accept"
 			}
+
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
 			case len(handlers) > 0:
@@ -51,9 +53,11 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 				found = append(found, warn(check, cause, "replay or discard the dead messages; to verify that a handler would receive them, list the deployed handlers with --handler"))
 			}
 		}
+
 		if len(found) == 0 && len(handlers) > 0 {
 			return []Finding{pass(check)}
 		}
+
 		return found
 	}
 }

@@ -54,35 +54,44 @@ func Command(app *cli.App) *cobra.Command {
 			"check --handler billing=orders --handler mailing", "Find stored messages that neither handler would receive",
 		),
 	}
+
 	flags := retentionFlags{
 		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long the service retains deduplication records (its Retention.Processed)"),
 		retry:     config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "maximum delay before a message can be redelivered, including consumer downtime and dead-letter replays"),
 	}
+
 	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat for every handler to find stored messages that no handler would receive")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := ValidateHandlers(*handlers); err != nil {
 			return err
 		}
+
 		ctx, cancel := context.WithTimeout(cmd.Context(), checkTimeout)
 		defer cancel()
+
 		findings, err := runChecks(ctx, app, flags, *handlers)
 		if err != nil {
 			return err
 		}
+
 		healthy := true
 		for i, f := range findings {
 			healthy = healthy && f.OK
 			findings[i].Cause = app.Secrets.Redact(f.Cause)
 		}
+
 		result := checkJSON{Findings: findings, OK: healthy}
 		if err := app.Print(result, func(w io.Writer) { writeFindings(w, findings) }); err != nil {
 			return err
 		}
+
 		if !healthy {
 			return cli.ErrReported
 		}
+
 		return nil
 	}
+
 	return cmd
 }
 
@@ -95,6 +104,7 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 		return nil, err
 	}
 	defer func() { _ = db.Close() }()
+
 	for _, step := range []func(context.Context, *database.DB) []Finding{
 		checkConnection, checkEngine, checkTransactions, checkRowSecurity, checkVersion, checkPrivileges, checkStores, checkControls, checkThrottling,
 		checkWarnings, checkCharsets(app), checkCluster, checkNotices, checkIndexes, checkPooler, Backlog(handlers),
@@ -105,6 +115,7 @@ func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers
 			break
 		}
 	}
+
 	return found, nil
 }
 
@@ -119,6 +130,7 @@ func writeFindings(w io.Writer, findings []Finding) {
 		default:
 			output.Row(w, "FAIL", f.Check)
 		}
+
 		output.Row(w, "", "cause: "+f.Cause)
 		output.Row(w, "", "remedy: "+f.Remedy)
 	}
@@ -157,6 +169,7 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	case *v < dialect.SchemaVersion:
 		return []Finding{fail(check, fmt.Sprintf("the schema version is %d, but this release requires %d", *v, dialect.SchemaVersion), migrateUp)}
 	}
+
 	return []Finding{pass(check)}
 }
 

@@ -27,6 +27,7 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	case dialect.SQLite.Name:
 		return []Finding{checkBegin(ctx, db)}
 	}
+
 	// Query outside a transaction, because a standby rejects the driver's read-write BEGIN.
 	var standby, readOnly bool
 	err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean").Scan(&standby, &readOnly)
@@ -39,6 +40,7 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 		return []Finding{fail("transactions", "transactions are read-only because default_transaction_read_only is on",
 			"reset default_transaction_read_only where it is set: the role, the database, the connection string or the server's configuration")}
 	}
+
 	return []Finding{checkBegin(ctx, db)}
 }
 
@@ -47,6 +49,7 @@ func checkBegin(ctx context.Context, db *database.DB) Finding {
 	if err == nil {
 		err = tx.Rollback()
 	}
+
 	switch {
 	case err == nil:
 		return pass("transactions")
@@ -57,5 +60,6 @@ func checkBegin(ctx context.Context, db *database.DB) Finding {
 		return fail("pooler mode", "single statements succeed but BEGIN closes the connection, which indicates a pooler in statement mode",
 			"set pool_mode = transaction (or session) for this database in pgbouncer.ini")
 	}
+
 	return fail("transactions", fmt.Sprintf("cannot begin a transaction (%v)", err), "check the database and pooler logs")
 }

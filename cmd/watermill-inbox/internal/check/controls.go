@@ -50,9 +50,11 @@ func minorEffects(minor map[string]minorTable, missing []string) string {
 			}
 		}
 	}
+
 	if len(effects) < len(missing) {
 		return ""
 	}
+
 	slices.Sort(effects)
 	return ", so " + strings.Join(slices.Compact(effects), ", and ")
 }
@@ -67,6 +69,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		check  = "operator controls"
 		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
 	)
+
 	minor := minorTables(db.Dialect.Names())
 	grants := strings.Join(controlGrants(db, nil), "; ") + ";"
 	absent, err := absentControlTables(ctx, db)
@@ -79,13 +82,16 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		if absent[0] == db.Dialect.Names().Outbox+"_recurring" {
 			return []Finding{warn(check, "migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name", remedy)}
 		}
+
 		table, ok := minor[absent[0]]
 		if !ok {
 			return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
 		}
+
 		unmigrated = []Finding{warn(check, fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.effect), remedy)}
 		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
 	}
+
 	var missing []string
 	var remedy string
 	tables := controlTablesExcept(db.Dialect.Names(), absent)
@@ -99,6 +105,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		missing, err = missingPostgresPrivileges(ctx, db, readWriteOn(tables))
 		remedy = "run as the table owner: "
 	}
+
 	switch {
 	case err != nil:
 		return []Finding{warn(check, fmt.Sprintf("cannot check the tables of migration 3 (%v)", err), "check the database log")}
@@ -107,6 +114,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	case len(unmigrated) > 0:
 		return unmigrated
 	}
+
 	return []Finding{pass(check)}
 }
 
@@ -121,6 +129,7 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 		} else { // SQLite also accepts MySQL's quotes
 			err = db.QueryRowContext(ctx, "SELECT count(*) FROM "+qualifiedMySQLName(names, table.name)+" WHERE false").Scan(new(int))
 		}
+
 		switch {
 		case !exists, db.Dialect.Classify(err) == dialect.Missing:
 			absent = append(absent, table.name)
@@ -128,6 +137,7 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 			return nil, err
 		}
 	}
+
 	return absent, nil
 }
 
@@ -149,10 +159,12 @@ func readWriteGrants(db *database.DB, tables []probedTable) []string {
 	if db.Dialect.Name == dialect.MySQL.Name {
 		return mysqlGrants(names, tables)
 	}
+
 	quoted := make([]string, len(tables))
 	for i, table := range tables {
 		quoted[i] = qualifiedName(names, table.name)
 	}
+
 	return []string{"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(quoted, ", ") + " TO <role>"}
 }
 

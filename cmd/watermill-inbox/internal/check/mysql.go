@@ -25,13 +25,16 @@ const withoutSafeUpdates = "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ "
 // checkMySQLTransactions detects a read-only replica.
 func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	var readOnly bool
+
 	// Most servers return a number. Newer MariaDB versions return OFF, ON or the name of a stricter mode.
 	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
 		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "check the database log")}
 	}
+
 	if readOnly {
 		return []Finding{fail("transactions", "this server has read_only enabled and is probably a replica", "connect to the primary")}
 	}
+
 	return []Finding{checkBegin(ctx, db)}
 }
 
@@ -41,12 +44,14 @@ func checkCluster(ctx context.Context, db *database.DB) []Finding {
 	if db.Dialect.Name != dialect.MySQL.Name {
 		return nil
 	}
+
 	// Ignore the error, because a proxy may reject SHOW VARIABLES.
 	settings, _ := mysqlserver.Read(db.QueryContext(ctx, mysqlserver.Query)) //nolint:rowserrcheck // Read checks it
 	warned := slices.ContainsFunc(settings.Problems(), func(p mysqlserver.Problem) bool { return p.Check == "cluster" })
 	if settings.Cluster() == "" || warned {
 		return nil
 	}
+
 	return []Finding{pass("cluster")}
 }
 
@@ -57,13 +62,16 @@ func checkCharsets(app *cli.App) func(context.Context, *database.DB) []Finding {
 		if db.Dialect.Name != dialect.MySQL.Name {
 			return nil
 		}
+
 		charsets, err := readCharsets(ctx, app)
 		if err != nil {
 			return []Finding{warn(mysqlserver.CharsetCheck, fmt.Sprintf("cannot read the character sets on a second connection (%v)", err), "check the database log")}
 		}
+
 		if p, wrong := charsets.Problem(); wrong {
 			return []Finding{warn(p.Check, "unless the service uses mysqluow, "+p.Cause, p.Remedy)}
 		}
+
 		return nil
 	}
 }
@@ -74,11 +82,13 @@ func readCharsets(ctx context.Context, app *cli.App) (c mysqlserver.Charsets, er
 	if err != nil {
 		return c, err
 	}
+
 	db, err := sql.Open("mysql", address.DSN)
 	if err != nil {
 		return c, err
 	}
 	defer func() { _ = db.Close() }()
+
 	err = db.QueryRowContext(ctx, mysqlserver.CharsetsQuery).Scan(&c.Client, &c.Connection, &c.Results)
 	return c, err
 }
@@ -92,6 +102,7 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 		{names.Inbox, "consumer"}, {names.Stored, "seq"}, {names.Failures, "consumer"},
 		{names.Outbox, "seq"}, {names.Outbox + "_ids", "seq"}, {names.Outbox + "_numbers", "id"}, {names.Stored + "_numbers", "id"},
 	}
+
 	missing, err := missingMySQLPrivileges(ctx, db, tables)
 	switch p := mysqlserver.StatementLogging; {
 	case dialect.MySQLNumber(err) == mysqlStatementLogging:
@@ -102,6 +113,7 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 		grants := append(mysqlGrants(names, tables), "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
 		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "run as a user with GRANT OPTION: "+withControlGrants(ctx, db, grants))}
 	}
+
 	return []Finding{pass("privileges")}
 }
 
@@ -121,13 +133,16 @@ func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probe
 			return err
 		}
 		defer func() { _ = tx.Rollback() }()
+
 		_, err = tx.ExecContext(ctx, statement)
 		if dialect.MySQLNumber(err) == mysqlTableDenied {
 			missing = append(missing, privilege+" on "+table)
 			return nil
 		}
+
 		return err
 	}
+
 	for _, table := range tables {
 		quoted := qualifiedMySQLName(db.Dialect.Names(), table.name)
 		for _, s := range []struct{ privilege, text string }{
@@ -141,6 +156,7 @@ func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probe
 			}
 		}
 	}
+
 	return missing, nil
 }
 

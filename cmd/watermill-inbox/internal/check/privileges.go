@@ -37,6 +37,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	case dialect.SQLite.Name:
 		return nil // SQLite has only file permissions
 	}
+
 	missing, err := missingPostgresPrivileges(ctx, db, requiredPrivileges(db.Dialect.Names()))
 	switch {
 	case err != nil:
@@ -45,6 +46,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	case len(missing) > 0:
 		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "run as the table owner: "+grantStatements(ctx, db))}
 	}
+
 	return []Finding{pass("privileges")}
 }
 
@@ -57,10 +59,12 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
 				return nil, fmt.Errorf("cannot read the privileges on %s (%w)", p.table, err)
 			}
+
 			if !has {
 				missing = append(missing, privilege+" on "+p.table)
 			}
 		}
+
 		if p.sequence {
 			var has bool
 			err := db.QueryRowContext(ctx, "SELECT has_sequence_privilege(pg_get_serial_sequence($1, 'seq'), 'USAGE')", table).Scan(&has)
@@ -69,6 +73,7 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 			}
 		}
 	}
+
 	return missing, nil
 }
 
@@ -84,13 +89,16 @@ func grantStatements(ctx context.Context, db *database.DB) string {
 			statements = append(statements, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", qualifiedName(names, p.table+"_seq_seq")))
 		}
 	}
+
 	statements = append([]string{
 		"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(tables, ", ") + " TO <role>",
 		"GRANT SELECT ON " + qualifiedName(names, names.Version) + " TO <role>",
 	}, statements...)
+
 	if names.Schema != "" {
 		statements = append([]string{"GRANT USAGE ON SCHEMA " + quoteIdentifier(names.Schema) + " TO <role>"}, statements...)
 	}
+
 	return withControlGrants(ctx, db, statements)
 }
 

@@ -17,6 +17,7 @@ func throttleTables(names dialect.Names) []probedTable {
 func checkThrottling(ctx context.Context, db *database.DB) []Finding {
 	const check = "throttling"
 	tables := throttleTables(db.Dialect.Names())
+
 	var missing []string
 	remedy := "run as the table owner: "
 	exists, err := db.HasThrottleTables(ctx)
@@ -30,6 +31,7 @@ func checkThrottling(ctx context.Context, db *database.DB) []Finding {
 	default:
 		missing, err = missingPostgresPrivileges(ctx, db, readWriteOn(tables))
 	}
+
 	switch {
 	case err != nil:
 		return []Finding{warn(check, fmt.Sprintf("cannot check the throttle tables (%v)", err), "if a table is missing, run watermill-inbox migrate throttle")}
@@ -37,5 +39,6 @@ func checkThrottling(ctx context.Context, db *database.DB) []Finding {
 		return []Finding{warn(check, "this role lacks "+strings.Join(missing, ", ")+", which throttled consumers need",
 			remedy+strings.Join(readWriteGrants(db, tables), "; ")+";")}
 	}
+
 	return []Finding{pass(check)}
 }

@@ -26,6 +26,7 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	if err != nil {
 		return []Finding{fail(check, fmt.Sprintf("cannot read the database settings (%v)", err), "check the database log")}
 	}
+
 	found := []Finding{}
 	durable := true
 	for _, w := range warnings {
@@ -34,9 +35,11 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 			found = append(found, warn(w.Check, w.Cause, w.Remedy))
 		}
 	}
+
 	if durable {
 		found = append(found, pass(check))
 	}
+
 	return found
 }
 
@@ -47,6 +50,7 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	if !statements.Has("notices") {
 		return nil
 	}
+
 	started := false
 	err := statements.LookEach(ctx, "notices", nil, func(scan sqlrun.Scan) error {
 		started = true
@@ -54,9 +58,11 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 		if err := scan(&check, &cause, &remedy); err != nil {
 			return err
 		}
+
 		if check != "search path" || db.Dialect.Names().Schema == "" {
 			found = append(found, warn(check, cause, remedy))
 		}
+
 		return nil
 	})
 	if err != nil && !started {
@@ -65,6 +71,7 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 	if err != nil {
 		found = append(found, fail("access", err.Error(), "check the database log"))
 	}
+
 	return found
 }
 
@@ -78,6 +85,7 @@ func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	case len(missing) == 0:
 		return nil
 	}
+
 	return []Finding{warn("index", "indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow",
 		"run watermill-inbox migrate up as the table owner; if another tool created the tables, run each of these statements separately: "+strings.Join(missing, "; "))}
 }
@@ -88,6 +96,7 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 	if db.Dialect.Name != dialect.Postgres.Name {
 		return nil
 	}
+
 	queries, err := db.Dialect.Queries("inbox.sql")
 	if err == nil {
 		err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
@@ -96,5 +105,6 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 		return []Finding{warn("prepared statements", "the pooler shares prepared statements between clients",
 			"enable prepared statement tracking in the pooler, or configure the driver: with lib/pq, use uow.Unprepared() and binary_parameters=yes; with pgx, use default_query_exec_mode=exec, or prefer_simple_protocol=true in v4")}
 	}
+
 	return nil
 }

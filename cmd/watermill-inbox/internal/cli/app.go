@@ -67,6 +67,7 @@ func (app *App) Print(result any, text func(w io.Writer)) error {
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(result)
 	}
+
 	w := tabwriter.NewWriter(app.Stdout, 0, 0, 2, ' ', tabwriter.StripEscape)
 	text(w)
 	return w.Flush()
@@ -83,6 +84,7 @@ func (app *App) Logger(level string) (watermill.LoggerAdapter, error) {
 	if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 		return nil, Usagef("%s is %q; use debug, info, warn or error", app.Source("log-level"), output.Clean(level, 64))
 	}
+
 	return watermill.NewSlogLogger(slog.New(slog.NewJSONHandler(app.Stderr, &slog.HandlerOptions{
 		Level: minLevel,
 		ReplaceAttr: func(_ []string, attr slog.Attr) slog.Attr {

@@ -26,12 +26,15 @@ func Group(name, short string) *cobra.Command {
 	return &cobra.Command{Use: name, Short: short, Args: cobra.ArbitraryArgs, RunE: func(cmd *cobra.Command, args []string) error {
 		path := cmd.CommandPath()
 		cmd.SuggestionsMinimumDistance = 2
+
 		if len(args) == 0 {
 			return Usagef("missing command; see %s --help", path)
 		}
+
 		if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
 			return Usagef("unknown command; did you mean %s %s?", path, suggestions[0])
 		}
+
 		return Usagef("unknown command; see %s --help", path)
 	}}
 }

@@ -30,6 +30,7 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	if err := app.CanConfirm(); err != nil || app.Yes {
 		return err
 	}
+
 	app.Notef("Type yes to continue:")
 	answer := make(chan string, 1)
 	go func() {
@@ -37,6 +38,7 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 		text, _ := bufio.NewReader(io.LimitReader(app.Stdin, maxAnswer)).ReadString('\n')
 		answer <- strings.TrimSpace(text)
 	}()
+
 	select {
 	case text := <-answer:
 		if text == "yes" {
@@ -44,5 +46,6 @@ func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 		}
 	case <-ctx.Done(): // Ctrl-C declines; the goroutine ends with the process
 	}
+
 	return Usagef("canceled because the answer was not yes; nothing was changed")
 }

@@ -19,10 +19,12 @@ func (p *Progress) Report(n, total int64) {
 	if time.Since(p.last) < 2*time.Second {
 		return
 	}
+
 	p.last = time.Now()
 	if total > 0 {
 		p.app.Notef("… %d of %d %s", n, total, p.label)
 		return
 	}
+
 	p.app.Notef("… %d %s", n, p.label)
 }

@@ -34,16 +34,19 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 		app.Sources["config"] = cli.EnvName("config")
 		app.ConfigFile = unquote(app.Getenv(cli.EnvName("config")))
 	}
+
 	file, err := readFile(app, cmd.Root())
 	if err != nil {
 		return err
 	}
+
 	flags := cmd.Flags()
 	flags.VisitAll(func(flag *pflag.Flag) {
 		names := flag.Annotations[EnvAnnotation]
 		if len(names) == 0 {
 			return
 		}
+
 		value := flag.Value.String()
 		if !flag.Changed {
 			source := names[0]
@@ -52,10 +55,12 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 				source = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line)
 				value = file[flag.Name].value
 			}
+
 			if value != "" {
 				app.Sources[flag.Name] = source
 			}
 		}
+
 		switch {
 		case value == "":
 		case isVariableReference(flag, value):
@@ -65,10 +70,12 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 				err = errors.Join(err, InvalidValue(app.Source(flag.Name), flag, setErr))
 			}
 		}
+
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
 			_ = flag.Value.Set(flag.DefValue) // the library's default may differ
 		}
 	})
+
 	return err
 }
 
@@ -115,6 +122,7 @@ func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	if filter, isFilter := value.(*cli.Filter); isFilter {
 		value = filter.Value
 	}
+
 	_, isAge := value.(*Age)
 	switch kind := flag.Value.Type(); {
 	case isAge:
@@ -126,5 +134,6 @@ func InvalidValue(source string, flag *pflag.Flag, err error) error {
 	case errors.Is(err, strconv.ErrRange):
 		form = "an integer with fewer digits"
 	}
+
 	return cli.Usagef("%s is invalid; use %s", source, form)
 }

@@ -24,12 +24,14 @@ func DecodeText(file []byte) (string, error) {
 		}
 		text = strings.TrimPrefix(string(utf16.Decode(units)), "\ufeff")
 	}
+
 	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
 	for i, line := range strings.Split(text, "\n") {
 		if !utf8.ValidString(line) {
 			return "", fmt.Errorf("line %d is not valid UTF-8; save the file as UTF-8", i+1)
 		}
 	}
+
 	return text, nil
 }
 
@@ -44,5 +46,6 @@ func utf16Order(file []byte) binary.ByteOrder {
 	case (file[0] == 0xfe && file[1] == 0xff) || (file[0] == 0 && file[1] != 0):
 		return binary.BigEndian
 	}
+
 	return nil
 }

@@ -29,13 +29,16 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 			}
 			return field
 		})
+
 		if translated != line { // a field without a flag derives from one that another line names
 			lines = append(lines, translated)
 		}
 	}
+
 	if lines == nil {
 		return err
 	}
+
 	return cli.Usagef("%s", strings.Join(lines, "\n"))
 }
 
@@ -49,5 +52,6 @@ func flagForField(flags *pflag.FlagSet, field string) *pflag.Flag {
 	case name == "amqp-uri":
 		name = "amqp-url"
 	}
+
 	return flags.Lookup(name)
 }

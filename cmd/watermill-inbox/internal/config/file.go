@@ -29,22 +29,27 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 	if path == "" {
 		return nil, nil
 	}
+
 	file, err := input.ReadFile(path, input.MaxSettings)
 	if err != nil {
 		return nil, cli.Usagef("%s: %w", app.Source("config"), err)
 	}
+
 	known := map[string]bool{}
 	for _, cmd := range append(root.Commands(), root) {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = known[flag.Name] || flag.Annotations[EnvAnnotation] != nil })
 	}
+
 	text, err := DecodeText(file)
 	if err != nil {
 		return nil, cli.Usagef("%s: %w", path, err)
 	}
+
 	settings, err := parseFile(text, known)
 	if err != nil {
 		return nil, cli.Usagef("%s: %w", path, err)
 	}
+
 	return settings, nil
 }
 
@@ -54,17 +59,21 @@ func parseMapping(lines []string) (*yaml.Node, error) {
 	if object := parseJSON(text); object != nil {
 		return object, nil
 	}
+
 	var document yaml.Node
 	if err := yaml.Unmarshal([]byte(text), &document); err != nil {
 		return nil, syntaxError(lines, err)
 	}
+
 	if document.IsZero() || document.Content[0].Tag == "!!null" {
 		return &yaml.Node{Kind: yaml.MappingNode}, nil // only comments or whitespace
 	}
+
 	top := document.Content[0]
 	if top.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf(noSettingFormat, top.Line)
 	}
+
 	return top, nil
 }
 
@@ -76,6 +85,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	settings := map[string]setting{}
 	var errs []error
 	invalid := 0
@@ -85,15 +95,18 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			errs = append(errs, fmt.Errorf("line %d "+format, append([]any{line}, args...)...))
 		}
 	}
+
 	for i := 0; i < len(top.Content); i += 2 {
 		key := top.Content[i]
 		value := top.Content[i+1]
 		if value.Kind == yaml.AliasNode {
 			value = value.Alias
 		}
+
 		name := settingName(key.Value)
 		previous, duplicate := settings[name]
 		duplicate = duplicate && !previous.merged
+
 		var merged map[string]string
 		if key.Tag == "!!merge" && value.Decode(&merged) == nil {
 			for name, text := range merged {
@@ -103,6 +116,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			}
 			continue
 		}
+
 		switch {
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
 			addError(key.Line, "has nested keys; use full flag names at the top level, as in table-inbox: inbox_messages")
@@ -122,9 +136,11 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			settings[name] = setting{value: text, line: key.Line}
 		}
 	}
+
 	if invalid > maxErrors {
 		errs = append(errs, fmt.Errorf("only the first %d of %d errors are shown; check that this is the settings file", maxErrors, invalid))
 	}
+
 	return settings, errors.Join(errs...)
 }
 
@@ -161,11 +177,13 @@ func normalizeLines(lines []string, known map[string]bool) []string {
 			} else if !strings.HasPrefix(value, "'") {
 				value = wideComment.ReplaceAllString(value, " #")
 			}
+
 			lines[i] = settingName(m[1]) + ": " + smartQuotes.ReplaceAllString(value, `"$1"$2`)
 		} else if codeFence.MatchString(line) || (!inSettings && documentMarker.MatchString(line)) {
 			lines[i] = ""
 		}
 	}
+
 	return lines
 }
 
@@ -182,6 +200,7 @@ func syntaxError(lines []string, err error) error {
 		if strings.TrimLeft(line, " \t") != line {
 			continue // continuation of the previous line
 		}
+
 		var node yaml.Node
 		switch err := yaml.Unmarshal([]byte(line), &node); {
 		case err == nil && (node.IsZero() || node.Content[0].Kind == yaml.MappingNode):
@@ -195,9 +214,11 @@ func syntaxError(lines []string, err error) error {
 			return fmt.Errorf("line %d has special characters; put its value in quotes", i+1)
 		}
 	}
+
 	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
 		return fmt.Errorf("invalid YAML or JSON near line %s", m[1])
 	}
+
 	return errors.New("invalid YAML or JSON; write one setting per line, as in dsn: app.db")
 }
 

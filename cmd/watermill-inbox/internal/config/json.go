@@ -16,8 +16,10 @@ func parseJSON(text string) *yaml.Node {
 	if !strings.HasPrefix(strings.TrimSpace(text), "{") || !json.Valid([]byte(text)) {
 		return nil
 	}
+
 	decoder := json.NewDecoder(strings.NewReader(text))
 	_, _ = decoder.Token() // text is valid, so the decoder cannot fail
+
 	object := &yaml.Node{Kind: yaml.MappingNode}
 	for line, counted := 1, 0; decoder.More(); {
 		token, _ := decoder.Token()
@@ -28,6 +30,7 @@ func parseJSON(text string) *yaml.Node {
 
 		var raw json.RawMessage
 		_ = decoder.Decode(&raw)
+
 		value := &yaml.Node{Kind: yaml.ScalarNode, Value: string(raw)}
 		switch raw[0] {
 		case '"':
@@ -37,8 +40,10 @@ func parseJSON(text string) *yaml.Node {
 		case '{', '[':
 			value.Kind = yaml.SequenceNode
 		}
+
 		object.Content = append(object.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: name, Line: line}, value)
 	}
+
 	return object
 }
 

@@ -75,6 +75,7 @@ func ParseAddress(app *cli.App) (Address, error) {
 	case isURL && scheme != "file":
 		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file", app.Source("dsn"))
 	}
+
 	return parseSQLiteDSN(app)
 }
 
@@ -88,19 +89,23 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 		if strings.Contains(path, "=") {
 			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file", app.Source("dsn"))
 		}
+
 		if !strings.Contains(parameters, "=") {
 			// the question mark is part of the file name
 			file = app.DSN
 			parameters = ""
 		}
+
 		path = "file:" + (&url.URL{Path: file}).EscapedPath()
 	}
+
 	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
 	for name, parameter := range map[string]string{"_txlock=": "_txlock=immediate", "busy_timeout": "_pragma=busy_timeout(5000)"} {
 		if !strings.Contains(parameters, name) {
 			parameters += "&" + parameter
 		}
 	}
+
 	return Address{driver: "sqlite", DSN: path + "?" + strings.TrimPrefix(parameters, "&"), file: file, Dialect: dialect.SQLite}, nil
 }
 
@@ -123,23 +128,29 @@ func Open(app *cli.App, create bool) (*DB, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := a.Dialect.WithNames(app.Names)
 	if err := d.Validate(); err != nil {
 		return nil, cli.Usagef("%w", err)
 	}
+
 	if !create {
 		a = a.withoutCreate()
 	} else if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
 		return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database or mysql://host:port/database", app.Source("dsn"))
 	}
+
 	db, err := a.connect()
 	if err != nil {
 		return nil, err
 	}
+
 	db.SetMaxOpenConns(maxConnections)
 	db.SetMaxIdleConns(maxConnections)
+
 	// Avoid prepared statements: a pooler may give each transaction a different connection.
 	work := uow.New(uow.SQL(db, uow.Unprepared()), d)
+
 	// This program does not know the service's MaxPayload, so use the highest allowed value.
 	// Otherwise "outbox edit" could reject a payload that the service accepts.
 	outbox := outboxstore.New(work, outboxstore.MaxPayload(input.MaxPayload))
@@ -159,12 +170,14 @@ func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error
 // "watermill-inbox check".
 func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) error {
 	defer func() { _ = db.Close() }()
+
 	if db.file != "" {
 		if err := db.PingContext(ctx); isCannotOpen(err) {
 			cause, remedy := db.Diagnose(err)
 			return fmt.Errorf("%s; %s", cause, remedy)
 		}
 	}
+
 	err := fn(ctx, db)
 	if err != nil && ctx.Err() != nil && !errors.Is(err, cli.ErrUsage) {
 		return fmt.Errorf("interrupted: %w", err)
@@ -172,6 +185,7 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 	if SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other {
 		return fmt.Errorf("%w; to diagnose the problem, run: watermill-inbox check", err)
 	}
+
 	return err
 }
 

@@ -38,6 +38,7 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	if cause, remedy, known := diagnoseMySQL(err); known {
 		return cause, remedy
 	}
+
 	code := SQLState(err)
 	text := err.Error()
 	switch {
@@ -69,5 +70,6 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	case errors.Is(err, context.DeadlineExceeded) || dialect.Connection(err):
 		return detail("the database is unreachable"), "check that the server is running, and check the host, port and firewall"
 	}
+
 	return detail("the database cannot be opened"), "check that the connection string matches the database type, and check the database log"
 }

@@ -36,10 +36,12 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 	if strings.Contains(app.DSN, "@tcp(") || strings.Contains(app.DSN, "@unix(") {
 		return Address{}, cli.Usagef("%s mixes a URL with the Go driver's format; remove the scheme, or use mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
 	}
+
 	u, err := url.Parse(app.DSN)
 	if err != nil {
 		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
 	}
+
 	// Escape slashes, because the driver reads the database name after the last slash.
 	parameters := strings.ReplaceAll(u.RawQuery, "/", "%2F")
 	for parameter := range strings.SplitSeq(parameters, "&") {
@@ -48,15 +50,19 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 			return Address{}, cli.Usagef("%s has an invalid parameter %s: %w", app.Source("dsn"), name, err)
 		}
 	}
+
 	cfg, err := mysql.ParseDSN("/?" + parameters)
 	if err != nil {
 		return Address{}, cli.Usagef("%s has conflicting parameters: %w", app.Source("dsn"), err)
 	}
+
 	cfg.Addr = u.Host
 	cfg.DBName = strings.Trim(u.Path, "/")
+
 	if u.Port() == "" {
 		cfg.Addr = net.JoinHostPort(u.Hostname(), "3306")
 	}
+
 	cfg.User = u.User.Username()
 	cfg.Passwd, _ = u.User.Password()
 	return mysqlAddress(app, cfg)
@@ -69,9 +75,11 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "unix"}, cfg.Net):
 		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>) or unix(<path>)", app.Source("dsn"))
 	}
+
 	if cfg.Timeout == 0 {
 		cfg.Timeout = connectTimeout
 	}
+
 	return Address{driver: "mysql", DSN: cfg.FormatDSN(), Dialect: dialect.MySQL}, nil
 }
 
@@ -80,6 +88,7 @@ func (a Address) connect() (*sql.DB, error) {
 	if a.connector != nil {
 		return sql.OpenDB(a.connector), nil
 	}
+
 	if a.Dialect.Name == dialect.MySQL.Name {
 		// Disable the driver's log, because the returned errors carry the same information.
 		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil {
@@ -87,6 +96,7 @@ func (a Address) connect() (*sql.DB, error) {
 		}
 		return mysqluow.Open(a.DSN)
 	}
+
 	return sql.Open(a.driver, a.DSN)
 }
 
@@ -123,5 +133,6 @@ func diagnoseMySQL(err error) (cause, remedy string, known bool) {
 	case mysqlShutdown:
 		return detail("the server is shutting down"), "try again when the server is available", true
 	}
+
 	return "", "", false
 }

@@ -45,9 +45,11 @@ func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (n
 			}
 			return name, err
 		}
+
 		if _, err := add(wanted); err != nil {
 			return nil, err
 		}
+
 		name := ""
 		for range maxNames {
 			if name, err = add(name + "\x01"); err != nil {
@@ -58,6 +60,7 @@ func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (n
 			}
 		}
 	}
+
 	return names, nil
 }
 
@@ -67,16 +70,20 @@ func (db *DB) firstName(ctx context.Context, index nameIndex, from string) (stri
 	if db.Dialect.Name == dialect.MySQL.Name {
 		placeholder = "?"
 	}
+
 	query := "SELECT " + index.column + " FROM " + index.table + " WHERE " + index.column + " >= " + placeholder + " ORDER BY 1 LIMIT 1"
 	var value string
+
 	err := db.QueryRowContext(ctx, db.Dialect.Rewrite(query), index.prefix+from).Scan(&value)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return "", err
 	}
+
 	value, ok := strings.CutPrefix(value, index.prefix)
 	if !ok {
 		return "", nil
 	}
+
 	name, _, _ := strings.Cut(value, "\x00") // on MySQL, the message ID follows the topic
 	return name, nil
 }

@@ -45,6 +45,7 @@ func parsePostgresURL(app *cli.App) (Address, error) {
 	case strings.Count(u.Host, ":") > 1 && strings.Contains(u.Host, ","): // lib/pq reads only one port from a URL
 		return parsePgx(app, dsn)
 	}
+
 	return parsePostgres(app, dsn)
 }
 
@@ -56,14 +57,17 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 		// pgx would ignore a protection such as PGREQUIRESSL. lib/pq reports it when it connects.
 		return Address{driver: "postgres", DSN: dsn, Dialect: dialect.Postgres}, nil
 	}
+
 	if err != nil {
 		return parsePgx(app, dsn)
 	}
+
 	for name := range cfg.Runtime {
 		if strings.HasPrefix(name, "pool_") || slices.Contains(pgxParameters, name) {
 			return parsePgx(app, dsn)
 		}
 	}
+
 	// Without sslmode, lib/pq requires TLS and pgx does not. The weaker default is safe only locally.
 	if cfg.SSLMode == "" && cfg.SSLRootCert == "" && isLocal(cfg) {
 		cfg.SSLMode = pq.SSLModePrefer
@@ -71,6 +75,7 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	if !strings.Contains(dsn, "connect_timeout") {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
 	}
+
 	cfg.BinaryParameters = true // saves a round trip for each statement that has arguments
 	connector, err := pq.NewConnectorConfig(cfg)
 	return postgresAddress(connector), err
@@ -92,7 +97,9 @@ func parsePgx(app *cli.App, dsn string) (Address, error) {
 		}
 		return Address{}, cli.Usagef("%s is not a valid PostgreSQL connection string; percent-encode special characters in a URL, or put single quotes around a value with spaces", app.Source("dsn"))
 	}
+
 	cfg := pool.ConnConfig
+
 	// Avoid prepared statements: a pooler may give each transaction a different connection.
 	if cfg.DefaultQueryExecMode != pgx.QueryExecModeSimpleProtocol {
 		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
@@ -100,6 +107,7 @@ func parsePgx(app *cli.App, dsn string) (Address, error) {
 	if !strings.Contains(dsn, "connect_timeout") {
 		cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, connectTimeout)
 	}
+
 	return postgresAddress(stdlib.GetConnector(*cfg)), nil
 }
 

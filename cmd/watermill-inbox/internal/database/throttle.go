@@ -22,5 +22,6 @@ func (db *DB) HasThrottleTables(ctx context.Context) (exists bool, err error) {
 	default:
 		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = ?`, table).Scan(&exists)
 	}
+
 	return exists, err
 }

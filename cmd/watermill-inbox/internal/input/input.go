@@ -33,9 +33,11 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 			return nil, tooLarge
 		}
 	}
+
 	content, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if int64(len(content)) > limit {
 		return nil, tooLarge
 	}
+
 	return content, err
 }

@@ -59,6 +59,7 @@ func cancelHint(box string) string {
 
 func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s selection
+
 	cmd := &cobra.Command{
 		Use: "cancel [NUMBER...]", Short: "Cancel pending or scheduled messages",
 		Long: "Cancel messages, so that they are never delivered. This cannot be undone. The ID of a canceled\nmessage stays in use until its row is purged. Canceling a canceled message succeeds." + b.amendHelp(),
@@ -67,6 +68,7 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 			b.name+" cancel --"+b.noun+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",
 		),
 	}
+
 	s.addFlags(cmd, b)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return runAmendment(cmd, args, app, b, s, nil) }
 	return app.WithYesFlag(cmd)
@@ -86,20 +88,24 @@ func runAmendment(cmd *cobra.Command, args []string, app *cli.App, b messageBox,
 	if err := s.parse(cmd, b, args); err != nil {
 		return err
 	}
+
 	return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 		targets, err := s.targets(ctx, app, db, b)
 		if err != nil {
 			return err
 		}
+
 		noteFilters(app, cmd)
 		a := amendment{box: b, store: b.store(db), verb: "cancel", participle: "canceled"}
 		if due != nil {
 			a.verb = "reschedule"
 			a.participle = "rescheduled"
 		}
+
 		if err := a.confirm(ctx, app, targets, due); err != nil {
 			return err
 		}
+
 		return a.run(ctx, app, targets)
 	})
 }
@@ -114,18 +120,22 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target,
 	if len(candidates) == 0 {
 		return app.CanConfirm() // a script that lacks --yes fails in the same way in every state
 	}
+
 	for _, t := range candidates {
 		app.Notef("%s: %s", t.label(), output.Clean(strings.ReplaceAll(t.finding.String(), "\n", " "), 1000))
 	}
+
 	count := pluralize(len(candidates), "messages")
 	if due == nil {
 		return app.Confirm(ctx, "cancel %s, unless it is too late. This cannot be undone", count)
 	}
+
 	now := candidates[0].finding.Now // forwarders and subscribers use the database's clock
 	a.due = due(now)
 	if !a.due.After(now) {
 		return app.Confirm(ctx, "make %s due immediately, because %s is not in the future", count, output.Time(a.due))
 	}
+
 	return app.Confirm(ctx, "reschedule %s to %s, unless it is too late", count, output.Time(a.due))
 }
 
@@ -139,23 +149,28 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) err
 			failure = fmt.Errorf("stopped at %s: %w", t.label(), err)
 			break
 		}
+
 		if changed {
 			result.Changed++
 		}
 		if !j.InTime {
 			failure = cli.ErrReported
 		}
+
 		result.Messages = append(result.Messages, j)
 	}
+
 	err := app.Print(result, func(w io.Writer) {
 		for i, j := range result.Messages {
 			output.Row(w, targets[i].label()+": "+lineBreaks.Replace(j.Sentence))
 		}
 		output.Row(w, fmt.Sprintf("%d of %s %s", result.Changed, pluralize(result.Asked, "messages"), a.participle))
 	})
+
 	if result.Changed > 0 && !a.due.IsZero() && a.box.name == "inbox" {
 		app.Notef("%s", pollingHint)
 	}
+
 	return cmp.Or(err, failure)
 }
 
@@ -172,21 +187,25 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendm
 		if err != nil {
 			return j, false, err
 		}
+
 		changed = result.InTime && before != inbox.StateCanceled
 		if changed {
 			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
 		}
+
 		if _, err := t.lookUp(ctx, a.store, result.State); err != nil { // the result is still valid
 			app.Notef("%v", err)
 			t.finding = inbox.Finding{}
 		}
 	}
+
 	j = amendmentJSON{Seq: cmp.Or(t.seq, t.finding.Seq), MessageID: t.id, InTime: result.InTime, State: string(result.State)}
 	j.Consumer = t.name
 	if a.box.name == "outbox" {
 		j.Consumer = ""
 		j.Topic = t.name
 	}
+
 	j.Sentence = a.describe(t, result, changed)
 	return j, changed, nil
 }
@@ -196,6 +215,7 @@ func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) 
 	if t.finding.State == "" {
 		state = "its state is " + string(result.State)
 	}
+
 	switch {
 	case result.State == "":
 		return "not found"
@@ -210,5 +230,6 @@ func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) 
 	case a.box.name == "outbox" && (result.State == inbox.StateStaged || (result.State == inbox.StateCanceled && a.verb == "cancel")):
 		return "too late, because the broker may already have received it; " + state
 	}
+
 	return "too late; " + state
 }

@@ -61,14 +61,17 @@ func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err 
 	case named && s.name == "":
 		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.noun)
 	}
+
 	for _, id := range s.ids {
 		if problem := textProblem(id); problem != "" {
 			return cli.Usagef("--id %s", problem)
 		}
 	}
+
 	if s.seqs, err = parseSeqs(args); err != nil && !slices.ContainsFunc(args, cli.HasStray) {
 		return cli.Usagef("arguments must be message numbers; to select by ID, put --id before each ID")
 	}
+
 	return err
 }
 
@@ -87,22 +90,27 @@ func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, 
 		if err != nil {
 			return nil, fmt.Errorf("read message %d: %w", seq, err)
 		}
+
 		if err := t.rejectIfAlsoID(ctx, b.store(db)); err != nil {
 			return nil, err
 		}
+
 		targets = append(targets, t)
 	}
+
 	for i, id := range s.ids {
 		if slices.Index(s.ids, id) == i {
 			targets = append(targets, target{name: s.name, id: id})
 		}
 	}
+
 	for i := range targets {
 		t := &targets[i]
 		others, err := t.lookUp(ctx, b.store(db), "")
 		if err != nil {
 			return nil, err
 		}
+
 		list := strings.Join(convert(others, strconv.Quote), ", ")
 		switch {
 		case t.name == "" && len(others) > 1:
@@ -111,6 +119,7 @@ func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, 
 			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.noun, t.name, list)
 		}
 	}
+
 	return targets, nil
 }
 
@@ -125,6 +134,7 @@ func (t target) rejectIfAlsoID(ctx context.Context, store controls) error {
 	case t.id == "":
 		return cli.Usagef("%s is a message ID, not a message number; use --id %[1]s; nothing was changed", number)
 	}
+
 	return cli.Usagef("%s is both a message ID and the number of the message with ID %q; use --id with one of these IDs; nothing was changed", number, t.id)
 }
 
@@ -134,26 +144,32 @@ func (t *target) lookUp(ctx context.Context, store controls, prefer inbox.State)
 	if t.id == "" {
 		return nil, nil
 	}
+
 	found, err := findOwn(ctx, store, inbox.Lookup{MessageID: t.id})
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", t.label(), err)
 	}
+
 	nameOf := func(f inbox.Finding) string { return cmp.Or(f.Consumer, f.Topic) }
+
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
 		if t.original {
 			return f.Seq != t.seq
 		}
 		return f.State == inbox.StateEdited
 	})
+
 	names = slices.Compact(slices.Sorted(slices.Values(convert(found, nameOf))))
 	if t.name == "" && len(names) == 1 {
 		t.name = names[0]
 	}
+
 	t.finding = inbox.Finding{}
 	for _, f := range found {
 		if nameOf(f) == t.name && (t.finding.State == "" || f.State == prefer) {
 			t.finding = f
 		}
 	}
+
 	return names, nil
 }

@@ -59,6 +59,7 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 	var file, by string
 	var set, without []string
 	var force bool
+
 	cmd := &cobra.Command{
 		Use: "edit NUMBER", Short: short, Args: exactlyOneArg,
 		Long: short + ". The message ID does not change.\n\n" +
@@ -72,17 +73,20 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 			box+" edit 17 --payload fixed.json --metadata currency=EUR", "Replace the payload and set a metadata key",
 		),
 	}
+
 	flags := cmd.Flags()
 	flags.StringVar(&file, "payload", "", "file that contains the new payload, or - for standard input; at most 256 MiB")
 	flags.BoolVar(&force, "force", false, "store the new payload byte for byte, even if it replaces JSON and is not valid JSON")
 	flags.StringArrayVar(&set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
 	flags.StringArrayVar(&without, "without", nil, "metadata key to remove (repeatable)")
 	flags.StringVar(&by, "by", "", "name to record as the editor (default: the current user)")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
+
 		edit := inbox.Edit{By: cmp.Or(by, app.User())}
 		switch {
 		case file == "" && len(set) == 0 && len(without) == 0:
@@ -96,28 +100,34 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 				return err
 			}
 		}
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			store := newEditor(db)
 			store.resend.participle = "edited and " + store.resend.participle
+
 			msg, readErr := store.read(ctx, seqs[0])
 			missing := errors.Is(readErr, inboxstore.ErrNoRow) || errors.Is(readErr, outboxstore.ErrNoRow)
 			if readErr != nil && !missing {
 				return fmt.Errorf("read message %d: %w", seqs[0], readErr)
 			}
+
 			status, err := store.status(ctx, db, seqs[0])
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
+
 			if missing {
 				store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
 				return cli.ErrReported
 			}
+
 			if len(set) > 0 || len(without) > 0 {
 				edit.Metadata = rowformat.TextMetadata(msg.Metadata) // the store keeps the bytes of unchanged entries
 				for _, entry := range set {
 					key, value, _ := strings.Cut(entry, "=")
 					edit.Metadata[key] = value
 				}
+
 				for _, key := range without {
 					if _, found := msg.Metadata[key]; !found && cli.HasStray(key) {
 						return cli.StrayError("--without", key)
@@ -125,9 +135,11 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 					delete(edit.Metadata, key)
 				}
 			}
+
 			if err := edit.Validate(); err != nil {
 				return cli.Usagef("%w", err)
 			}
+
 			if !isDead(status) {
 				store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
 				if err := app.CanConfirm(); err != nil {
@@ -135,30 +147,37 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 				}
 				return showEditResult(app, store, 0)
 			}
+
 			if edit.Payload != nil {
 				if edit.Payload, err = preparePayload(app, msg.Payload, edit.Payload, force); err != nil {
 					return err
 				}
 			}
+
 			store.resend.warnOfReused(app, []rowStatus{status})
 			if err := app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
 				store.verb, seqs[0], output.Clean(msg.UUID, inbox.MaxID), describeEdit(edit, set, without), edit.By); err != nil {
 				return err
 			}
+
 			changed, err := store.edit(ctx, seqs[0], edit)
 			if err != nil {
 				return err
 			}
+
 			app.Audit(box+" edit", args[0], changed.Changed) // the flags can contain message data
+
 			if changed.Changed == 0 {
 				if status, err = store.status(ctx, db, seqs[0]); err != nil {
 					return fmt.Errorf("message %d was not edited: %w", seqs[0], err)
 				}
 				store.resend.reportUnchanged(app, []rowStatus{status}, 1, 1)
 			}
+
 			return showEditResult(app, store, changed.Changed)
 		})
 	}
+
 	return app.WithYesFlag(cmd)
 }
 
@@ -195,6 +214,7 @@ func describeEdit(edit inbox.Edit, set, without []string) string {
 	if len(without) > 0 {
 		parts = append(parts, fmt.Sprintf("%s removed", pluralize(len(without), "metadata keys")))
 	}
+
 	return strings.Join(parts, " and ")
 }
 
@@ -210,8 +230,10 @@ func readPayload(app *cli.App, file string) (payload []byte, err error) {
 	if err != nil {
 		return nil, cli.Usagef("cannot read --payload: %w", err)
 	}
+
 	if payload == nil {
 		payload = []byte{}
 	}
+
 	return payload, nil
 }

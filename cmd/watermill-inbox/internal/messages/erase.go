@@ -138,20 +138,25 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 		boxes = boxes[1:]
 		app.Notef("The inbox is not included, because --topic is set without --consumer.")
 	}
+
 	dryRun := e
 	dryRun.DryRun = true
+
 	counted, err := eraseBoxes(ctx, db, boxes, dryRun)
 	for _, active := range counted.RowSecurity {
 		app.Notef("WARNING: an erasure does not reach hidden rows: %s. To fix that, %s", active.Cause, active.Remedy)
 	}
+
 	if err != nil {
 		return fmt.Errorf("nothing was erased: %w", err)
 	}
+
 	total := counted.total()
 	if total == (erasedJSON{}) {
 		if err := app.CanConfirm(); err != nil && !e.DryRun { // a script that lacks --yes fails with any data
 			return err
 		}
+
 		if len(counted.Unverified) == 0 && counted.unattributed() == 0 {
 			err = explainNoData(ctx, app, db, boxes, e)
 		}
@@ -159,23 +164,28 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 			counted.DryRun = e.DryRun
 			return cmp.Or(counted.show(app), err)
 		}
+
 		app.Notef("The counts omit processed messages without stored data. Erasing marks them, so that a rebuild skips them.")
 	}
+
 	if total.Canceled > 0 {
 		app.Notef("WARNING: erasing cancels %s. A canceled message is never delivered and cannot be replayed.", pluralize(total.Canceled, "unfinished or dead messages"))
 	}
 	if e.DryRun {
 		return counted.show(app)
 	}
+
 	app.Notef("%s", strings.Join(counted.lines(), "\n"))
 	if err := app.Confirm(ctx, "permanently erase the data that matches %q, including that of messages added since this count", selectors); err != nil {
 		return err
 	}
+
 	erased, err := eraseBoxes(ctx, db, boxes, e)
 	app.Audit("erase", selectors, erased.total().Messages)
 	if err != nil {
 		err = fmt.Errorf("the erasure is incomplete; run the command again: %w", err)
 	}
+
 	return cmp.Or(erased.show(app), err)
 }
 
@@ -185,6 +195,7 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 	for _, b := range boxes {
 		stores[b.name] = b.store(db)
 	}
+
 	r := storeapi.Erase(ctx, stores["inbox"], stores["outbox"], e)
 	return erasureJSON{
 		DryRun: e.DryRun, Complete: r.Err() == nil, Inbox: newErasedJSON(r.Inbox), Outbox: newErasedJSON(r.Outbox),
@@ -205,11 +216,13 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 		app.Notef("No data matches. It may be processed, erased or purged already. Otherwise check the spelling, and erase messages that were stored without a tenant with --id.")
 		return nil
 	}
+
 	for _, b := range boxes {
 		found, err := b.store(db).Find(ctx, inbox.Lookup{MessageID: e.MessageID})
 		if err != nil {
 			return err
 		}
+
 		for _, f := range found {
 			if name := cmp.Or(f.Consumer, f.Topic); ((e.Consumer == "" && e.Topic == "") || name == e.Consumer || name == e.Topic) &&
 				(e.Tenant == "" || e.Tenant == f.Tenant) {
@@ -218,6 +231,7 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 			}
 		}
 	}
+
 	app.Notef("No message matches. --id takes a message ID, not a number. To look up an ID, run: watermill-inbox find ID")
 	return cli.ErrReported
 }
@@ -239,6 +253,7 @@ func (r erasureJSON) lines() (lines []string) {
 	if r.DryRun {
 		format = "%s: would erase %s and %s, and cancel %d of the messages"
 	}
+
 	add := func(box string, j *erasedJSON) {
 		if j == nil {
 			lines = append(lines, box+": not changed")
@@ -246,11 +261,14 @@ func (r erasureJSON) lines() (lines []string) {
 		}
 		lines = append(lines, fmt.Sprintf(format, box, pluralize(j.Messages, "messages"), pluralize(j.Errors, "error texts"), j.Canceled))
 	}
+
 	add("inbox", r.Inbox)
 	add("outbox", r.Outbox)
+
 	if n := r.unattributed(); n > 0 {
 		lines = append(lines, "not erased: "+pluralize(n, "unfinished or dead inbox messages")+" whose tenant is unknown")
 	}
+
 	return lines
 }
 
@@ -259,17 +277,21 @@ func (r erasureJSON) show(app *cli.App) error {
 		app.Notef("WARNING: the erasure skips %s with the ID of one of the tenant's outbox messages, which may belong to another tenant. "+
 			"Check each message, and erase a copy with --id and --consumer, without --tenant.", pluralize(n, "inbox messages"))
 	}
+
 	if n := r.unattributed(); n > 0 {
 		app.Notef("WARNING: the erasure skips %s whose tenant is unknown until the service's middlewares have run. "+
 			"Repeat the erasure after these messages have run, or erase them with --id, without --tenant.", pluralize(n, "inbox messages"))
 	}
+
 	return app.Print(r, func(w io.Writer) {
 		for _, line := range r.lines() {
 			output.Row(w, line)
 		}
+
 		for _, place := range r.NotReached {
 			output.Row(w, "not reached: "+place)
 		}
+
 		for _, m := range r.Unverified {
 			output.Row(w, fmt.Sprintf("not erased: message %q of consumer %q", m.MessageID, m.Consumer))
 		}

@@ -100,8 +100,10 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 			First: output.JSONTime(g.First), Last: output.JSONTime(g.Last), MessageID: g.MessageID, Seq: g.Seq, LastError: g.LastError,
 		}
 	}
+
 	err := app.Print(failuresJSON{Groups: list, More: found.More()}, func(w io.Writer) {
 		output.Row(w, "DEAD", "RETRYING", "WHERE", "FIRST SEEN", "LAST SEEN", "LAST MESSAGE ID", "ERROR")
+
 		for _, g := range found.Groups {
 			where := "inbox consumer " + g.Consumer
 			first := output.Time(g.First)
@@ -113,11 +115,14 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 					last = "-"
 				}
 			}
+
 			output.Row(w, g.Dead, g.Failing, where, first, last, g.MessageID, msgstate.DisplayError(g.Error))
 		}
 	})
+
 	if found.More() {
 		app.Notef("The counts may be incomplete because the read limit was reached. The limit is 5,000 messages of each kind, such as dead or retrying, or 25,000 with --consumer or --topic.")
 	}
+
 	return err
 }

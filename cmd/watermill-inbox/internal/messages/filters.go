@@ -34,8 +34,10 @@ func rejectEmptyFilters(cmd *cobra.Command) error {
 		case value != "":
 			problem += " except for white space"
 		}
+
 		return cli.Usagef("--%s %s; set a value, or omit the flag; nothing was deleted", flag.Name, problem)
 	}
+
 	return nil
 }
 
@@ -69,6 +71,7 @@ func describeFilters(cmd *cobra.Command) string {
 		switch flag.Value.(type) {
 		case *searchText:
 			filters = append(filters, fmt.Sprintf("--%s (%s search, text hidden)", flag.Name, searchKind(cmd)))
+
 		case *cli.Filter, *onceValue:
 			switch value := quoteValue(flag); value {
 			case `""`, "false":
@@ -79,6 +82,7 @@ func describeFilters(cmd *cobra.Command) string {
 			}
 		}
 	})
+
 	return strings.Join(filters, ", ")
 }
 

@@ -50,6 +50,7 @@ func newFindingJSON(f inbox.Finding) findingJSON {
 
 func FindCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
+
 	cmd := &cobra.Command{
 		Use: "find [ID]", Short: "Show the state of a message by its ID or idempotency key",
 		Long: `Show the state of a message. The ID is the value of the message_uuid field in the logs.
@@ -80,10 +81,12 @@ duplicate, so its replay may repeat the message's effect.`,
 			"find --key order-4711 --tenant acme", "Find the first message with an idempotency key",
 		),
 	}
+
 	cmd.Flags().StringVar(&l.Consumer, "consumer", "", "show only the state for this consumer")
 	cmd.Flags().StringVar(&l.IdempotencyKey, "key", "", "search by this idempotency key instead of an ID")
 	cmd.Flags().StringVar(&l.Tenant, "tenant", "", "tenant that the idempotency key belongs to")
 	cli.MarkFilters(cmd.Flags(), "consumer", "key", "tenant")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) > 1:
@@ -97,10 +100,13 @@ duplicate, so its replay may repeat the message's effect.`,
 		case len(args) == 1:
 			l.MessageID = args[0]
 		}
+
 		if err := l.Validate(); err != nil {
 			return cli.Usagef("%w\n%s", err, invalidIDHint)
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.Find(ctx, l)
 			if err == nil && l.Consumer == "" {
@@ -111,9 +117,11 @@ duplicate, so its replay may repeat the message's effect.`,
 			if err != nil {
 				return err
 			}
+
 			return showFindings(app, found, l.MessageID == "")
 		})
 	}
+
 	return cmd
 }
 
@@ -136,12 +144,15 @@ func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 	if err == nil && len(found) == 0 {
 		app.Notef("The message was not found. Possible reasons:\n- It has not been delivered yet, or its first delivery is still in progress.")
 		app.Notef("- It is still in the broker, possibly behind a failed message that is being retried. Run: watermill-inbox failures")
+
 		if !showIDs {
 			app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY (add --tenant if the key has a tenant)")
 		}
+
 		app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
 		app.Notef(`To search payloads, such as for an order number, run: watermill-inbox inbox list --state any --payload-contains TEXT (or "outbox list")`)
 		return cli.ErrReported
 	}
+
 	return err
 }

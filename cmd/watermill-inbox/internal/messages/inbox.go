@@ -50,6 +50,7 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
 	older := config.AgeFlag(flags, "older-than", 0, "select messages that died or last failed at least this long ago, such as 36h or 7d; never matches a pending message")
 	cli.MarkFilters(flags, "consumer", "topic", "error", "group", "older-than")
+
 	return func() inboxstore.DeadFilter {
 		f.Age = time.Duration(*older)
 		if f.Group == msgstate.GivenUp { // as "failures" displays it

@@ -59,31 +59,39 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	if _, err := db.Inbox.Pauses(ctx); err != nil { // report a missing migration before the prompt
 		return err
 	}
+
 	result := forgetJSON{Consumer: consumer}
 	result.Unknown, result.Suggestions = warnAboutForgottenName(ctx, app, db, consumer)
+
 	before, err := db.Inbox.Stored(ctx, consumer)
 	if err != nil {
 		return fmt.Errorf("count the stored messages; nothing was changed: %w", err)
 	}
+
 	warnAboutStored(app, consumer, before)
 	app.Notef("Rebuild only a consumer that publishes no messages and has no OnDead hook: both can repeat or undo finished work.\n" +
 		"Stop the consumer; on Kafka, a pause is not enough. After this command, rewind the broker before you empty the projection.")
+
 	err = app.Confirm(ctx, "permanently delete the deduplication records and stored copies of all processed messages of consumer %q.\n"+
 		"If one of them is redelivered, its handler repeats its writes, calls and outgoing messages", consumer)
 	if err != nil {
 		return err
 	}
+
 	progress := app.NewProgress("forgotten")
 	result.Forgotten, err = db.Inbox.ForgetProcessed(ctx, consumer, func(n int64) { progress.Report(n, 0) })
 	app.Audit("inbox forget", consumer, int(result.Forgotten)) // also after an error
+
 	count := pluralize(int(result.Forgotten), "messages")
 	if err != nil {
 		return fmt.Errorf("%s forgotten; resolve this before the rebuild: %w", count, err)
 	}
+
 	after, err := db.Inbox.Stored(ctx, consumer) // a handler can fail during the prompt, or before a pause takes effect
 	if err != nil {
 		return fmt.Errorf("%s forgotten; run the command again to count the stored messages: %w", count, err)
 	}
+
 	if after != (inboxstore.Stored{}) {
 		result.Stored = &inboxStatsJSON{consumer, after.Accepted, after.Leased, after.Dead, after.Waiting}
 		if after != before {
@@ -91,6 +99,7 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 			warnAboutStored(app, consumer, after)
 		}
 	}
+
 	return app.Print(result, func(w io.Writer) { output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", count, consumer)) })
 }
 
@@ -99,18 +108,22 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 func warnAboutForgottenName(ctx context.Context, app *cli.App, db *database.DB, consumer string) (unknown bool, suggestions []string) {
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
+
 	names, err := db.Consumers(ctx, consumer)
 	if err != nil {
 		app.Notef("WARNING: could not check whether consumer %q exists: %v", consumer, err)
 		return false, nil
 	}
+
 	if !slices.Contains(names, consumer) {
 		app.Notef("WARNING: the database has no messages of consumer %q. If the name is wrong, the rebuild will skip its messages.", consumer)
 		return true, suggestNames(app, consumer, names)
 	}
+
 	suggestions = slices.DeleteFunc(similarNames(consumer, names), func(name string) bool { return !strings.HasSuffix(name, "/"+consumer) })
 	if len(suggestions) > 0 {
 		app.Notef("WARNING: this does not delete the records of %s. If Config.Service is set, forget that name too.", strings.Join(convert(suggestions, strconv.Quote), " or "))
 	}
+
 	return false, suggestions
 }

@@ -21,11 +21,13 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 			app.Notef("WARNING: consumer %q has %s, which %s.", consumer, count, effect)
 		}
 	}
+
 	const overtakes = "can run before the older messages of the rebuild"
 	warn(stored.Dead, "dead messages", "the rebuild can skip")
 	warn(stored.Waiting, "retrying, blocked, paused or replayed messages", overtakes)
 	warn(stored.Accepted, "pending or scheduled messages", "Accept stored and which "+overtakes)
 	warn(stored.Leased, "running messages", "Accept stored and which "+overtakes)
+
 	if stored.Dead+stored.Waiting > 0 {
 		app.Notef("If the rebuild will redeliver these messages, delete their stored copies before you start the consumer:")
 		if stored.Waiting > 0 {
@@ -34,10 +36,12 @@ func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 		app.Notef("  watermill-inbox inbox discard --consumer %s", consumerArgument(consumer))
 		app.Notef("That loses a message that the broker no longer has, or that Accept stored. To retain such a message, select the others by number.")
 	}
+
 	if stored.Accepted+stored.Leased > 0 {
 		app.Notef("Rewinding the broker does not redeliver accepted messages. If you will send them again, first let the consumer finish them, " +
 			"stop it, and repeat this command. Otherwise leave them stored, and rebuild only if their order does not matter.")
 	}
+
 	if stored.Waiting+stored.Accepted+stored.Leased > 0 {
 		app.Notef("Do not cancel them: the rebuild skips canceled messages.")
 	}

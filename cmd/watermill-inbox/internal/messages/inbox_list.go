@@ -128,27 +128,32 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	if err != nil {
 		return err
 	}
+
 	list := make([]deadJSON, len(rows))
 	for i, row := range rows {
 		list[i] = newDeadJSON(row, false, false)
 	}
+
 	err = app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
 			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), errorCell(msgstate.DisplayError(row.LastError)))
 		}
 	})
+
 	if len(rows) == f.Limit {
 		noteNextPage(app, rows[len(rows)-1].Seq)
 	}
 	if err != nil || len(rows) > 0 || f.After != 0 || s != nil {
 		return err
 	}
+
 	f.Limit = 1
 	waiting, err := db.Inbox.ListWaiting(ctx, f)
 	if err != nil {
 		return err
 	}
+
 	failing, err := db.Inbox.Failing(ctx, f)
 	switch {
 	case len(failing) > 0 || (len(waiting) > 0 && waiting[0].Attempts > 0):
@@ -156,6 +161,7 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 	case len(waiting) > 0:
 		app.Notef("No dead messages match, but some messages are waiting after a replay, a pause or an earlier message with their ordering key. To list them, add --state waiting")
 	}
+
 	return err
 }
 
@@ -183,18 +189,23 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 	if err != nil {
 		return err
 	}
+
 	if len(rows) == f.Limit || s != nil { // a search cannot match a message that is not stored
 		return showRetries(ctx, app, db, rows, nil, f.Limit)
 	}
+
 	unstored, more, err := unstoredFailures(ctx, db, f, rows)
 	if err != nil {
 		return err
 	}
+
 	room := f.Limit - len(rows)
 	err = showRetries(ctx, app, db, rows, unstored[:min(len(unstored), room)], f.Limit)
+
 	if more || len(unstored) > room {
 		app.Notef("There may be more retrying messages without a number. To see them, raise --limit or add filters.")
 	}
+
 	return err
 }
 
@@ -204,25 +215,30 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, listed []inboxstore.WaitingRow) (records []inboxstore.Failing, more bool, err error) {
 	f.After = 0
 	f.Limit = inboxstore.MaxPage
+
 	records, err = db.Inbox.Failing(ctx, f)
 	if err != nil {
 		return nil, false, err
 	}
+
 	more = len(records) == f.Limit
 	known := map[inbox.Lookup]bool{}
 	for _, row := range listed {
 		known[inbox.Lookup{Consumer: row.Consumer, MessageID: row.Envelope.Message.UUID}] = true
 	}
+
 	var unstored []inboxstore.Failing
 	for _, record := range records {
 		l := inbox.Lookup{Consumer: record.Consumer, MessageID: record.MessageID}
 		if known[l] {
 			continue
 		}
+
 		found, err := findOwn(ctx, db.Inbox, l)
 		if err != nil {
 			return nil, false, err
 		}
+
 		stored := slices.ContainsFunc(found, func(f inbox.Finding) bool {
 			return f.Seq != 0 && f.State != inbox.StateEdited && f.State != inbox.StateHandled
 		})
@@ -230,6 +246,7 @@ func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFil
 			unstored = append(unstored, record)
 		}
 	}
+
 	return unstored, more, nil
 }
 
@@ -241,12 +258,14 @@ func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, 
 		if err != nil {
 			return err
 		}
+
 		for _, row := range page {
 			f.After = row.Seq
 			if !yield(row) {
 				return nil
 			}
 		}
+
 		if len(page) < f.Limit {
 			return nil
 		}
@@ -260,6 +279,7 @@ func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inbo
 	if err != nil {
 		return err
 	}
+
 	list := slices.Concat(
 		convert(rows, func(row inboxstore.WaitingRow) any { return newWaitingJSON(row, false, false) }),
 		convert(unstored, func(record inboxstore.Failing) any { return newFailingJSON(record) }))
@@ -273,9 +293,11 @@ func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inbo
 			output.Row(w, "-", stateRetrying, record.Consumer, record.Topic, record.MessageID, record.Attempts, "-", errorCell(record.LastError))
 		}
 	})
+
 	if len(rows) == limit {
 		noteNextPage(app, rows[len(rows)-1].Seq)
 	}
+
 	return err
 }
 
@@ -284,10 +306,12 @@ func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	if err != nil {
 		return err
 	}
+
 	list := make([]failingJSON, len(rows))
 	for i, row := range rows {
 		list[i] = newFailingJSON(row)
 	}
+
 	return app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
 		for _, row := range rows {

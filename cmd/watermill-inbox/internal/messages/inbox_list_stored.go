@@ -34,6 +34,7 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 	if err != nil {
 		return err
 	}
+
 	err = app.Print(newListJSON(convert(found, newFindingJSON)), func(w io.Writer) {
 		timeHeading := cmp.Or(map[storedList]string{stateProcessed: "PROCESSED AT", stateCanceled: "CANCELED AT", stateEdited: "EDITED AT", stateAny: "TIME"}[l], "DUE AT")
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", timeHeading, "LAST ERROR")
@@ -41,9 +42,11 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 			output.Row(w, m.Seq, m.StateName(), m.Consumer, m.Topic, m.MessageID, m.Attempts, output.Time(m.At), errorCell(m.LastError))
 		}
 	})
+
 	if len(found) == f.Limit {
 		noteNextPage(app, found[len(found)-1].Seq)
 	}
+
 	return err
 }
 
@@ -54,14 +57,17 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 		if err != nil {
 			return nil, err
 		}
+
 		read += len(page)
 		if page, err = l.candidates(ctx, db, f, page); err != nil {
 			return nil, err
 		}
+
 		for stored, err := range matching(ctx, s, page, func(m inbox.Finding) int64 { return m.Seq }) {
 			if err != nil {
 				return nil, err
 			}
+
 			row, err := current(ctx, db, stored)
 			if err != nil {
 				return nil, err
@@ -72,16 +78,19 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 			if row.Seq == 0 { // Find omits the row, but it is stored
 				row = stored
 			}
+
 			s.addListed(row.Seq)
 			found = append(found, row)
 			if len(found) == f.Limit {
 				return found, nil
 			}
 		}
+
 		if s == nil || len(page) == 0 { // otherwise s has reported the progress
 			progress.Report(int64(read), 0)
 		}
 	}
+
 	return found, nil
 }
 
@@ -97,12 +106,15 @@ func (l storedList) pages(ctx context.Context, db *database.DB, after int64) ite
 			}
 			after = page[len(page)-1].Seq
 		}
+
 		seqs, err := l.numbers(ctx, db)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
+
 		slices.Sort(seqs)
+
 		for page := range slices.Chunk(slices.DeleteFunc(seqs, func(seq int64) bool { return seq <= after }), inboxstore.MaxPage) {
 			list, _ := json.Marshal(page) // cannot fail
 			if !yield(optional.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)) {
@@ -120,6 +132,7 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 			return seq, err
 		})
 	}
+
 	switch l {
 	case stateCanceled:
 		seqs, err := query("console_marks.sql", "inbox_canceled")
@@ -129,6 +142,7 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 	case stateRunning:
 		return query("state.sql", "inbox_unfinished", "leased")
 	}
+
 	return query("state.sql", "inbox_unfinished", "accepted")
 }
 
@@ -136,11 +150,13 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time
 	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
+
 	f.State, f.Consumer, f.At, f.Now = msgstate.Of(state), rowformat.Consumer(f.Consumer), due.UTC(), now.UTC()
 	if owner, _, _, original := rowformat.ParseOriginal(f.Consumer, f.LastError); original && f.State == inbox.StateHandled {
 		f.State = inbox.StateEdited
 		f.Consumer = owner
 	}
+
 	return f, err
 }
 
@@ -152,6 +168,7 @@ func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstor
 	switch {
 	case isHealthyAndDue(string(l)):
 		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, page)
+
 	case l == stateProcessed, l == stateCanceled:
 		var marks map[int64]msgrow.Mark
 		marks, err = readMarks(ctx, db, optional.Inbox, convert(page, func(m inbox.Finding) int64 { return m.Seq }))
@@ -161,6 +178,7 @@ func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstor
 			}
 		}
 	}
+
 	return slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) }), optional.IgnoreUnsupported(err)
 }
 
@@ -171,6 +189,7 @@ func current(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Fin
 	if l.Validate() != nil {
 		return row, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
+
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
 		if f.Seq == row.Seq || (f.Seq == 0 && row.State != inbox.StateEdited) {
@@ -179,5 +198,6 @@ func current(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Fin
 			return f, nil
 		}
 	}
+
 	return inbox.Finding{}, err
 }

@@ -83,6 +83,7 @@ func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) 
 		if err != nil {
 			return nil, err
 		}
+
 		if readAt.IsZero() {
 			if len(rows) < f.Limit {
 				return waitingStatuses(ctx, db, rows)
@@ -90,6 +91,7 @@ func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) 
 			dbTime = waitingTime(ctx, db, rows...)
 			readAt = time.Now()
 		}
+
 		now := dbTime.Add(time.Since(readAt))
 		return convert(rows, func(row inboxstore.WaitingRow) rowStatus {
 			due := row.Envelope.DueAt
@@ -154,29 +156,36 @@ func inboxOperationCommand(app *cli.App, use, short, long string, newOperation f
 	query := addSearchFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
+
 		if err := validateSelection(cmd, inboxFilterFlags, seqs, all); err != nil {
 			return err
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, filter().Consumer)
 			o := newOperation(db)
 			o.search = newSearcher(app, db, optional.Inbox, *query)
 			o.pagesByNumber = true
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readInboxStatus(ctx, db, seq) }
+
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 				f.After = after
 				f.Limit = inboxstore.MaxPage
 				return o.page(ctx, f)
 			}
+
 			return runOperation(ctx, app, cmd, o, seqs)
 		})
 	}
+
 	return app.WithYesFlag(cmd)
 }

@@ -17,6 +17,7 @@ import (
 
 func inboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
+
 	cmd := &cobra.Command{
 		Use: "show NUMBER", Short: "Show the details of a dead or retrying message", Args: exactlyOneArg,
 		Long: `Show the details of an inbox message, such as its last error. To get the NUMBER of a dead or
@@ -28,12 +29,15 @@ number. To get that number, run "find ID".
 It cannot show processed or canceled messages, or messages that were stored with Accept and have
 never failed. Use the console for those.` + rawHelp,
 	}
+
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			row, err := db.Inbox.ReadDead(ctx, seqs[0])
 			if errors.Is(err, inboxstore.ErrNoRow) {
@@ -42,6 +46,7 @@ never failed. Use the console for those.` + rawHelp,
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
+
 			j := newDeadJSON(row, true, payload)
 			j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 			return app.Print(j, func(w io.Writer) {
@@ -57,6 +62,7 @@ never failed. Use the console for those.` + rawHelp,
 			})
 		})
 	}
+
 	return withRawFlags(app, cmd, "inbox", readInboxPayload)
 }
 
@@ -70,16 +76,19 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 	if status.state == "" {
 		return notFound(app, seq)
 	}
+
 	if waiting, err := db.Inbox.ReadWaiting(ctx, seq); err == nil {
 		j := newWaitingJSON(waiting, true, payload)
 		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 		return showWaiting(app, j, waiting, status.state)
 	}
+
 	if original, err := db.Inbox.ReadEdited(ctx, seq); err == nil {
 		j := newEditedJSON(original, payload)
 		j.Erased = status.erased
 		return showEdited(app, j)
 	}
+
 	return cannotShow(app, status)
 }
 
@@ -93,6 +102,7 @@ func cannotShow(app *cli.App, status rowStatus) error {
 		app.Notef("Message %d is %s, and its data was erased.", status.seq, state)
 		return cli.ErrReported
 	}
+
 	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`, status.seq, status.state)
 	return cli.ErrReported
 }

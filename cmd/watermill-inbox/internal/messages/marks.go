@@ -15,10 +15,12 @@ func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []in
 	if len(seqs) == 0 {
 		return marks, nil
 	}
+
 	list, _ := json.Marshal(seqs) // cannot fail
 	marked, err := optional.Query(ctx, optional.New(db.UnitOfWork, "console_marks.sql"), string(box)+"_marks", []any{string(list)}, msgrow.ScanMarked)
 	for _, m := range marked {
 		marks[m.Seq] = m.Mark
 	}
+
 	return marks, err
 }

@@ -53,13 +53,16 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 		Topic: e.Topic, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, OrderingKey: e.OrderingKey,
 		ContentType: e.ContentType, Source: e.Source, OccurredAt: output.JSONTime(e.OccurredAt),
 	}
+
 	if e.Message == nil {
 		return m // the row could not be decoded
 	}
+
 	m.MessageID = e.Message.UUID
 	if metadata {
 		m.Metadata = e.Message.Metadata
 	}
+
 	if payload {
 		text := string(e.Message.Payload)
 		m.PayloadEncoding = "text"
@@ -67,8 +70,10 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 			text = base64.StdEncoding.EncodeToString(e.Message.Payload)
 			m.PayloadEncoding = "base64"
 		}
+
 		m.Payload = &text
 	}
+
 	return m
 }
 
@@ -77,6 +82,7 @@ func (m messageJSON) write(w io.Writer) {
 	if m.Erased {
 		output.Field(w, "data", "erased")
 	}
+
 	output.Field(w, "topic", m.Topic)
 	output.Field(w, "message ID", m.MessageID)
 	output.Field(w, "tenant", m.Tenant)
@@ -84,9 +90,11 @@ func (m messageJSON) write(w io.Writer) {
 	output.Field(w, "ordering key", m.OrderingKey)
 	output.Field(w, "content type", m.ContentType)
 	output.Field(w, "source", m.Source)
+
 	if m.OccurredAt != nil {
 		output.Field(w, "occurred at", output.Time(*m.OccurredAt))
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(m.Metadata)) {
 		output.Row(w, "metadata:", fmt.Sprintf("%s = %s", key, m.Metadata[key]))
 	}

@@ -86,16 +86,20 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		o.wanted = stateRetrying
 		o.accepts = func(s rowStatus) bool { return s.failed && accepts(s) }
 	}
+
 	selected, err := selectRows(ctx, app, o, seqs)
 	if err != nil {
 		return fmt.Errorf("nothing was %s: %w", o.participle, cmp.Or(ctx.Err(), err)) // an interrupt also causes driver errors
 	}
+
 	noteFilters(app, cmd)
 	o.search.noteExact()
+
 	total := changedJSON{Asked: selected.asked}
 	if len(seqs) == 0 {
 		selected.reused, total.Skipped = o.skipReused(app, selected.reused)
 	}
+
 	if total.Asked == 0 {
 		switch {
 		case total.Skipped > 0:
@@ -104,8 +108,10 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		default:
 			app.Notef("No %s messages match.", o.wanted)
 		}
+
 		return showChanged(app, o, total)
 	}
+
 	if len(selected.seqs) == 0 {
 		o.explainSkipped(app, selected.skipped, "nothing was "+o.participle)
 		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
@@ -113,10 +119,12 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		}
 		return cmp.Or(showChanged(app, o, total), cli.ErrReported)
 	}
+
 	if err := o.confirm(ctx, app, selected); err != nil {
 		return err
 	}
 	defer func() { app.AuditCommand(cmd, total.Changed) }() // also after an error
+
 	limit := selected.skipped.limit
 	var unchanged []rowStatus
 	if total.Changed, unchanged, err = o.applyPages(ctx, app, selected.seqs, limit); err != nil {
@@ -126,9 +134,11 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		}
 		return fmt.Errorf("stopped after %d of %s %s: %w", total.Changed, pluralize(total.Asked, "messages"), o.participle, err)
 	}
+
 	if err := showChanged(app, o, total); err != nil {
 		return err
 	}
+
 	o.reportUnchanged(app, unchanged, len(selected.seqs)-total.Changed, limit)
 	if total.Changed == 0 {
 		return cli.ErrReported
@@ -139,6 +149,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if o.changedHint != "" {
 		app.Notef("%s", o.changedHint)
 	}
+
 	return nil
 }
 
@@ -153,6 +164,7 @@ func (o operation) confirm(ctx context.Context, app *cli.App, selected *selected
 	if o.warning != "" {
 		app.Notef("%s", o.warning)
 	}
+
 	o.warnOfReused(app, selected.reused)
 	return app.Confirm(ctx, o.action, selected.accepted.describe())
 }
@@ -163,27 +175,34 @@ func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, l
 	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
+
 	pages := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage))
 	p := app.NewProgress(o.participle)
+
 	if o.lastFirst {
 		slices.Reverse(pages)
 	}
+
 	for _, page := range pages {
 		if err := ctx.Err(); err != nil {
 			return total, nil, err
 		}
+
 		changed, err := o.apply(pageCtx, page...)
 		total += changed.Changed
 		if err != nil {
 			return total, nil, err
 		}
+
 		found, err := o.findUnchanged(ctx, page, changed.Changed, limit-len(unchanged))
 		if err != nil {
 			return total, nil, err
 		}
+
 		unchanged = append(unchanged, found...)
 		p.Report(int64(total), int64(len(seqs)))
 	}
+
 	return total, unchanged, nil
 }
 
@@ -197,6 +216,7 @@ func (o operation) explain(row rowStatus, outcome string) string {
 	case o.alreadyDue(row):
 		return fmt.Sprintf("Message %d is %s and already due; %s.", row.seq, row.state, outcome)
 	}
+
 	return row.describe(o.wanted) + "; " + outcome + "."
 }
 
@@ -218,9 +238,11 @@ func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome str
 	for _, row := range skipped.first {
 		app.Notef("%s", o.explain(row, outcome))
 	}
+
 	if skipped.rest.n > 0 {
 		app.Notef("Also skipped: %s.", skipped.rest.describe())
 	}
+
 	// The hints depend only on the states.
 	rows := slices.Concat(skipped.first, convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} }))
 	if slices.ContainsFunc(rows, o.alreadyDue) {
@@ -229,6 +251,7 @@ func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome str
 	if o.cancelHint != "" && slices.ContainsFunc(rows, func(s rowStatus) bool { return isHealthyAndDue(s.state) || s.state == stateScheduled }) {
 		app.Notef("%s", o.cancelHint)
 	}
+
 	o.noteRenumbering(app, rows)
 }
 
@@ -248,6 +271,7 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 	for _, row := range rows {
 		app.Notef("%s", o.explain(row, "it was not "+o.participle))
 	}
+
 	switch rest := pluralize(n-len(rows), "messages"); {
 	case n == len(rows):
 	case len(rows) == limit:
@@ -255,9 +279,11 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 	default:
 		app.Notef("Another process changed %s before this command did.", rest)
 	}
+
 	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
 		app.Notef("%s", o.refusedHint)
 	}
+
 	o.noteRenumbering(app, rows)
 }
 
@@ -313,12 +339,15 @@ func parseSeqs(args []string) ([]int64, error) {
 		if err := cli.RejectJoinedLines(fmt.Sprint("argument ", i+1), arg); err != nil {
 			return nil, err
 		}
+
 		n, err := strconv.ParseInt(arg, 10, 64)
 		if err != nil || n < 1 {
 			return nil, cli.Usagef("argument %d is not a message number; use \"list\" or \"watermill-inbox find ID\" to look up the number", i+1)
 		}
+
 		seqs[i] = n
 	}
+
 	return seqs, nil
 }
 
@@ -336,6 +365,7 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 			filtered = true
 		}
 	}
+
 	switch {
 	case empty != "" && len(seqs) == 0 && !filtered && !all: // an unset variable in a script would select everything
 		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", empty)
@@ -346,5 +376,6 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 	case len(seqs) == 0 && !filtered && !all:
 		return cli.Usagef("no messages selected; specify message numbers, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
 	}
+
 	return nil
 }

@@ -32,6 +32,7 @@ func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*
 	p := app.NewProgress("found")
 	if len(seqs) > 0 {
 		s.skipped.limit = len(seqs)
+
 		return s, o.readNumbered(ctx, seqs, func(row rowStatus) {
 			if o.guardsReused && row.reused && o.accepts(row) {
 				s.reused = append(s.reused, row)
@@ -40,11 +41,13 @@ func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*
 			p.Report(int64(s.asked), 0)
 		})
 	}
+
 	for after := int64(0); ; {
 		page, err := o.list(ctx, after)
 		if err != nil || len(page) == 0 {
 			return s, err
 		}
+
 		after = page[len(page)-1].seq
 		page = slices.DeleteFunc(page, func(row rowStatus) bool { return o.onlyFailed() && !row.failed })
 		for row, err := range matching(ctx, o.search, page, func(row rowStatus) int64 { return row.seq }) {
@@ -57,6 +60,7 @@ func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*
 				s.add(o, row)
 			}
 		}
+
 		p.Report(int64(s.asked), 0)
 	}
 }
@@ -67,9 +71,11 @@ func (s *selectedRows) add(o operation, row rowStatus) {
 		s.skipped.add(row)
 		return
 	}
+
 	s.seqs = append(s.seqs, row.seq)
 	s.consumers[row.consumer] = true
 	s.accepted.add(row)
+
 	if !row.failed {
 		s.healthy.add(row)
 	}
@@ -84,22 +90,27 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 		for len(page) > 0 && page[0].seq < seq {
 			page = page[1:]
 		}
+
 		if listing && len(page) == 0 {
 			if page, err = o.list(ctx, seq-1); err != nil {
 				return err
 			}
 			listing = len(page) > 0
 		}
+
 		if len(page) > 0 && page[0].seq == seq {
 			fn(page[0])
 			continue
 		}
+
 		row, err := o.read(ctx, seq)
 		if err != nil {
 			return err
 		}
+
 		fn(row)
 	}
+
 	return nil
 }
 
@@ -113,10 +124,12 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 			return nil, err
 		}
 	}
+
 	for _, seq := range page {
 		if len(rows) >= limit {
 			break
 		}
+
 		row, err := o.read(ctx, seq)
 		if err != nil {
 			return nil, err
@@ -125,6 +138,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 			rows = append(rows, row)
 		}
 	}
+
 	return rows, nil
 }
 
@@ -133,6 +147,7 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 	if !o.pagesByNumber {
 		return page[:maxReadSingly], nil
 	}
+
 	for after := page[0] - 1; ; {
 		rows, err := o.list(ctx, after)
 		for _, row := range rows {
@@ -140,10 +155,12 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 				seqs = append(seqs, row.seq)
 			}
 		}
+
 		// The matches of a search can span many pages of the list.
 		if err != nil || o.search == nil || len(rows) == 0 || rows[len(rows)-1].seq >= page[len(page)-1] {
 			return seqs, err
 		}
+
 		after = rows[len(rows)-1].seq
 	}
 }
@@ -176,6 +193,7 @@ func (t *tally) add(row rowStatus) {
 	if t.n == 1 {
 		t.counts = map[string]int{}
 	}
+
 	t.counts[row.state]++
 	if t.counts[row.state] == 1 {
 		t.states = append(t.states, row.state)
@@ -196,6 +214,7 @@ func (t *tally) describe() string {
 	case t.n > maxListed:
 		list += fmt.Sprintf(" and %d more", t.n-maxListed)
 	}
+
 	return fmt.Sprintf(format, strings.Join(states, " and "), list)
 }
 

@@ -53,6 +53,7 @@ func (d *deadRows) replay(ctx context.Context, seqs ...int64) (stdout, stderr st
 			return changed, nil
 		},
 	}
+
 	var out, notes bytes.Buffer
 	app := &cli.App{Stdout: &out, Stderr: &notes, Yes: true, Getenv: func(string) string { return "" }}
 	err = runOperation(ctx, app, &cobra.Command{Use: "replay"}, o, seqs)
@@ -63,10 +64,12 @@ func TestB7_InterruptedCommandReportsItsCountAndCanBeRepeated(t *testing.T) {
 	d := newDeadRows(2500)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
+
 	d.applied = func(ctx context.Context, _ []int64) {
 		interrupt()
 		require.NoError(t, ctx.Err(), "the current page finishes")
 	}
+
 	stdout, stderr, err := d.replay(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	require.Equal(t, "1000 of 2500 messages replayed\n", stdout)
@@ -93,10 +96,12 @@ func TestB7_CommandReadsRowsByThePage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d := newDeadRows(3000)
 			d.stays = func(seq int64) bool { return seq%1000 == 0 }
+
 			var seqs []int64
 			if byNumber {
 				seqs = slices.Clone(d.seqs)
 			}
+
 			stdout, stderr, err := d.replay(t.Context(), seqs...)
 			require.NoError(t, err)
 			require.Equal(t, "2997 of 3000 messages replayed\n", stdout)
@@ -112,6 +117,7 @@ func TestB7_GiveUpStartsWithTheLastPage(t *testing.T) {
 		firsts = append(firsts, seqs[0])
 		return outboxstore.Changed{Asked: len(seqs), Changed: len(seqs)}, nil
 	}}
+
 	total, _, err := o.applyPages(t.Context(), &cli.App{Stderr: new(bytes.Buffer)}, newDeadRows(2500).seqs, maxListed)
 	require.NoError(t, err)
 	require.Equal(t, 2500, total)

@@ -27,6 +27,7 @@ func OutboxCommand(app *cli.App) *cobra.Command {
               requeue or edit it
 
 Commands identify a message by its number, which "outbox list" and "find" show.`
+
 	cmd.Example = cli.Examples(
 		"outbox list --state dead", "List dead messages and their errors",
 		"outbox list --metadata correlation_id=42", "Find the messages with a correlation ID",
@@ -34,6 +35,7 @@ Commands identify a message by its number, which "outbox list" and "find" show.`
 		"outbox requeue --topic invoices", "Requeue the dead messages of a topic after fixing the cause",
 		"outbox cancel --id timeout-4711", "Cancel a scheduled message by its ID",
 	)
+
 	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxRepublishCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
 	cmd.AddCommand(pauseCommand(app, outboxBox), resumeCommand(app, outboxBox), cancelCommand(app, outboxBox), rescheduleCommand(app, outboxBox))
 	return cmd
@@ -50,6 +52,7 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
 	older := config.AgeFlag(flags, "older-than", 0, "select messages that died, were published or became due at least this long ago, such as 36h or 7d")
 	cli.MarkFilters(flags, "topic", "tenant", "ordering-key", "error", "group", "older-than")
+
 	return func() outboxstore.Filter {
 		f.Age = time.Duration(*older)
 		return f
@@ -81,6 +84,7 @@ func newOutboxJSON(row outboxstore.Row, metadata, payload bool) outboxJSON {
 		DueAt: output.JSONTime(row.Envelope.DueAt), Attempt: row.Attempt, Rejections: row.Rejections, LastError: row.LastError,
 		Owner: row.Owner, LeaseUntil: output.JSONTime(row.LeaseUntil), FinishedAt: output.JSONTime(row.FinishedAt), By: row.By,
 	}
+
 	j.Erased = row.Erased
 	if row.Canceled && row.State == outboxstore.Forwarded {
 		j.State = stateCanceled
@@ -88,5 +92,6 @@ func newOutboxJSON(row outboxstore.Row, metadata, payload bool) outboxJSON {
 	if row.Fault != nil {
 		j.Fault = row.Fault.Error()
 	}
+
 	return j
 }

@@ -69,6 +69,7 @@ func outboxListCommand(app *cli.App) *cobra.Command {
 Without --state, all messages are listed. The canceled list reads the table in order until the page
 is full, which is slow if few messages match.` + searchHelp,
 	}
+
 	filter := addOutboxFilterFlags(cmd)
 	query := addSearchFlags(cmd)
 	var state string
@@ -77,6 +78,7 @@ is full, which is slow if few messages match.` + searchHelp,
 	cmd.Flags().StringVar(&state, "state", "", "filter by state: "+outboxStates)
 	cli.MarkFilters(cmd.Flags(), "state")
 	addPagingFlags(cmd, &after, &limit)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		name := cmp.Or(strings.ToLower(state), stateAny)
 		selection, known := outboxSelections[name]
@@ -87,10 +89,13 @@ is full, which is slow if few messages match.` + searchHelp,
 			}
 			return cli.Usagef("--state is %q; use %s%s", output.Clean(state, 64), outboxStates, hint)
 		}
+
 		if err := validateLimit(limit); err != nil {
 			return err
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			s := newSearcher(app, db, optional.Outbox, *query)
@@ -102,16 +107,20 @@ is full, which is slow if few messages match.` + searchHelp,
 			if err != nil {
 				return s.explainList(ctx, name, err)
 			}
+
 			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, false, false) })
 			if err := app.Print(newListJSON(list), func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
+
 			if len(rows) == limit {
 				noteNextPage(app, rows[len(rows)-1].Seq)
 			}
+
 			return s.explainList(ctx, name, nil)
 		})
 	}
+
 	return cmd
 }
 
@@ -125,6 +134,7 @@ func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstor
 		}
 		rows = append(rows, page...)
 	}
+
 	slices.SortStableFunc(rows, func(a, b outboxRow) int { return cmp.Compare(a.Seq, b.Seq) })
 	rows = slices.CompactFunc(rows, func(a, b outboxRow) bool { return a.Seq == b.Seq }) // claimed between two reads
 	return rows[:min(len(rows), f.Limit)], nil
@@ -136,25 +146,30 @@ func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep
 	if keep != nil {
 		f.Limit = outboxstore.MaxPage
 	}
+
 	for {
 		page, err := db.Outbox.List(ctx, f)
 		if err != nil {
 			return nil, err
 		}
+
 		named, err := withOutboxStatus(ctx, db, page...)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, row := range named {
 			f.After = row.Seq
 			if keep != nil && !keep(row.status) {
 				continue
 			}
+
 			rows = append(rows, row)
 			if len(rows) == limit {
 				return rows, nil
 			}
 		}
+
 		if len(page) < f.Limit {
 			return rows, nil
 		}
@@ -180,16 +195,19 @@ func validateLimit(limit int) error {
 
 func writeOutbox(w io.Writer, rows []outboxRow) {
 	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
+
 	for _, row := range rows {
 		m := newOutboxJSON(row.Row, false, false)
 		failure := cmp.Or(m.Fault, row.LastError)
 		if row.State == outboxstore.Edited {
 			failure = fmt.Sprintf("edited by %s; original error: %s", row.By, failure)
 		}
+
 		state := row.status.state
 		if row.Erased {
 			state += ", erased"
 		}
+
 		label, at := outboxEvent(row.Row)
 		output.Row(w, row.Seq, state, m.Topic, m.MessageID, row.Rejections, label+" "+output.Time(at), errorCell(failure))
 	}
@@ -210,5 +228,6 @@ func outboxEvent(row outboxstore.Row) (label string, at time.Time) {
 	case outboxstore.Edited:
 		return "edited at", row.FinishedAt
 	}
+
 	return "due at", row.Envelope.DueAt
 }

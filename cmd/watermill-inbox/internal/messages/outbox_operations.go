@@ -58,20 +58,25 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 	query := addSearchFlags(cmd)
 	var all bool
 	cmd.Flags().BoolVar(&all, "all", false, "select all messages that this command applies to")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
+
 		if err := validateSelection(cmd, outboxFilterFlags, seqs, all); err != nil {
 			return err
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			o := newOperation(db)
 			o.search = newSearcher(app, db, optional.Outbox, *query)
 			o.pagesByNumber = true
 			o.read = func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) }
+
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
 				f.State = cmp.Or(o.state, outboxstore.Dead)
@@ -80,8 +85,10 @@ func outboxOperationCommand(app *cli.App, use, short, long string, newOperation 
 				rows, err := listOutbox(ctx, db, f, o.accepts)
 				return convert(rows, func(row outboxRow) rowStatus { return row.status }), err
 			}
+
 			return runOperation(ctx, app, cmd, o, seqs)
 		})
 	}
+
 	return app.WithYesFlag(cmd)
 }

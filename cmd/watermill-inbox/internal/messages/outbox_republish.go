@@ -45,9 +45,11 @@ narrow. A second run also selects the messages that the first run has sent.`,
 			"outbox republish 17", "Send message number 17 again",
 		),
 	}
+
 	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2026-03-02T10:00:00Z")
 	topic := cmd.Flags().String("topic", "", "limit --since to this topic")
 	cli.MarkFilters(cmd.Flags(), "since", "topic")
+
 	query := addSearchFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
@@ -66,7 +68,9 @@ narrow. A second run also selects the messages that the first run has sent.`,
 				return err
 			}
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			return runOperation(ctx, app, cmd, operation{
 				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished,
@@ -84,6 +88,7 @@ narrow. A second run also selects the messages that the first run has sent.`,
 			}, seqs)
 		})
 	}
+
 	return app.WithYesFlag(cmd)
 }
 
@@ -101,9 +106,11 @@ func (s *publishedSince) parse(since string) (err error) {
 		}
 		return err
 	}
+
 	if s.age, err = timeutil.ParseAge(since); err != nil || s.age <= 0 {
 		return cli.Usagef("--since must be a positive age such as 90m or 2d, or a time such as 2026-03-02T10:00:00Z")
 	}
+
 	return nil
 }
 
@@ -117,30 +124,36 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 		if err != nil {
 			return nil, err
 		}
+
 		page = slices.DeleteFunc(page, func(f msgrow.Row) bool { return f.State == "" }) // repeats the last row's position
 		if len(page) == 0 {
 			break
 		}
+
 		cursor = page[len(page)-1]
 		if s.start.IsZero() {
 			s.start = databaseTime(ctx, db.Outbox.Find, page[0].MessageID).Add(-s.age)
 		}
+
 		var seqs []int64
 		for _, f := range page {
 			if _, _, _, original := rowformat.ParseOriginal(f.Topic, f.LastError); !original && !f.At.Before(s.start) && (s.topic == "" || s.topic == f.Topic) {
 				seqs = append(seqs, f.Seq)
 			}
 		}
+
 		marks, err := readMarks(ctx, db, optional.Outbox, seqs)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, seq := range seqs {
 			if marks[seq] == (msgrow.Mark{}) {
 				selected = append(selected, rowStatus{seq: seq, state: statePublished})
 			}
 		}
 	}
+
 	slices.SortFunc(selected, func(a, b rowStatus) int { return cmp.Compare(a.seq, b.seq) })
 	return selected, nil
 }

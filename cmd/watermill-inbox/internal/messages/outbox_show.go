@@ -19,11 +19,13 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "show NUMBER", Short: "Show the details of an outbox message", Args: exactlyOneArg}
 	cmd.Long = cmd.Short + "." + rawHelp
 	cmd.Flags().BoolVar(&payload, "payload", false, "include the payload")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			row, err := db.Outbox.Read(ctx, seqs[0])
 			if errors.Is(err, outboxstore.ErrNoRow) {
@@ -32,28 +34,35 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
+
 			named, err := withOutboxStatus(ctx, db, row)
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
+
 			j := newOutboxJSON(row, true, payload)
 			if row.State != outboxstore.Edited { // the errors belong to the edited message
 				j.AttemptErrors = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
 			}
+
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
 				output.Field(w, "state", named[0].status.state)
 				j.write(w)
+
 				if row.State != outboxstore.Edited { // the due time of an original is the time of the edit
 					output.Field(w, "due at", output.Time(row.Envelope.DueAt))
 				}
+
 				output.Field(w, "claims", j.Attempt)
 				output.Field(w, "rejections", j.Rejections)
 				output.Field(w, "leased by", j.Owner)
+
 				if row.State != outboxstore.Pending {
 					label, at := outboxEvent(row)
 					output.Field(w, label, output.Time(at))
 				}
+
 				output.Field(w, "edited by", j.By)
 				j.AttemptErrors.write(w)
 				output.Multiline(w, "last error", j.LastError)
@@ -62,6 +71,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 			})
 		})
 	}
+
 	return withRawFlags(app, cmd, "outbox", readOutboxPayload)
 }
 

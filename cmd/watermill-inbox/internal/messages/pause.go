@@ -54,10 +54,12 @@ shop/billing.`
 still add messages. A name that ends in * is a prefix, and * alone pauses all topics.`
 		examples = append(examples, `outbox pause "orders.*"`, "Pause all topics with a prefix")
 	}
+
 	cmd := &cobra.Command{
 		Use: "pause " + strings.ToUpper(b.noun), Short: "Pause a " + b.noun + " on every replica", Args: b.oneName, Example: cli.Examples(examples...),
 		Long: long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
 	}
+
 	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
 	by := cmd.Flags().String("by", "", "name to store with the pause (default: the current user)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -67,6 +69,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return b.pause(ctx, app, db, p) })
 	}
+
 	return app.WithYesFlag(cmd)
 }
 
@@ -74,27 +77,34 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 	if _, err := b.readPauses(ctx, db); err != nil { // report a missing migration before the prompt
 		return err
 	}
+
 	result := pauseResultJSON{Name: p.Name}
 	result.Unknown, result.Suggestions = b.warnIfUnknown(ctx, app, db, p.Name)
+
 	if err := app.Confirm(ctx, "pause %s %q on every replica", b.noun, p.Name); err != nil {
 		return err
 	}
+
 	changed, err := b.store(db).Pause(ctx, p)
 	if err != nil {
 		return err
 	}
+
 	summary := fmt.Sprintf("%s %q was already paused; the pause is unchanged", b.noun, p.Name)
 	if changed {
 		result.Changed = 1
 		summary = fmt.Sprintf("%s %q paused", b.noun, p.Name)
 	}
+
 	if result.Unknown {
 		summary += ", but the database has no messages for this " + b.noun
 	}
+
 	app.Audit(b.name+" pause", p.Name, result.Changed)
 	if _, err := b.showPauseResult(ctx, app, db, result, summary); err != nil {
 		return err
 	}
+
 	app.Notef("A pause takes effect within 5 seconds. %s", strings.ReplaceAll(pauseScopeNote, "\n", " "))
 	return nil
 }
@@ -116,36 +126,45 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 	if err != nil {
 		return err
 	}
+
 	if err := app.CanConfirm(); err != nil {
 		return err
 	}
+
 	result := pauseResultJSON{Name: name}
 	summary := fmt.Sprintf("there is no pause named %q", name)
 	if i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name }); i >= 0 {
 		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.noun, name, pauses[i].describe()); err != nil {
 			return err
 		}
+
 		changed, err := b.store(db).Resume(ctx, name)
 		if err != nil {
 			return err
 		}
+
 		if changed {
 			result.Changed = 1
 			summary = fmt.Sprintf("pause %q ended; every replica notices within 5 seconds", name)
 		}
+
 		app.Audit(b.name+" resume", name, result.Changed)
 	}
+
 	if pauses, err = b.showPauseResult(ctx, app, db, result, summary); err != nil {
 		return err
 	}
+
 	for _, p := range pauses {
 		if b.matches(p.Name, name) {
 			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.noun, name, p.Name)
 		}
 	}
+
 	if result.Changed == 0 {
 		return cli.ErrReported
 	}
+
 	return nil
 }
 
@@ -154,6 +173,7 @@ func (b messageBox) showPauseResult(ctx context.Context, app *cli.App, db *datab
 	if result.Pauses, err = b.readPauses(ctx, db); err != nil {
 		return nil, fmt.Errorf("%s, but the pauses could not be listed: %w", summary, err)
 	}
+
 	return result.Pauses, app.Print(result, func(w io.Writer) {
 		output.Row(w, summary)
 		if len(result.Pauses) == 0 {
@@ -172,12 +192,14 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 		}
 		return cli.Usagef("%s requires exactly one %s%s", cmd.CommandPath(), b.noun, hint)
 	}
+
 	if problem := b.problem(args[0]); problem != "" {
 		if err := cli.RejectJoinedLines("the "+b.noun+" argument", args[0]); err != nil {
 			return err
 		}
 		return cli.Usagef("the %s argument %s", b.noun, problem)
 	}
+
 	return nil
 }
 

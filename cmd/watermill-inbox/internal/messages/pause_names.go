@@ -23,14 +23,17 @@ func (b messageBox) warnIfUnknown(ctx context.Context, app *cli.App, db *databas
 	if b.prefixes && pause == "*" {
 		return false, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
+
 	wanted := strings.TrimSuffix(pause, "*")
 	names, err := b.names(db, ctx, wanted)
 	if err != nil {
 		app.Notef("WARNING: could not check whether %s %q exists: %v", b.noun, pause, err)
 		return false, nil
 	}
+
 	if slices.ContainsFunc(names, func(name string) bool { return b.matches(pause, name) }) {
 		// Rows of the former name remain after Config.Service has renamed a consumer.
 		suggestions = slices.DeleteFunc(similarNames(pause, names), func(name string) bool { return b.prefixes || !strings.HasSuffix(name, "/"+pause) })
@@ -39,10 +42,12 @@ func (b messageBox) warnIfUnknown(ctx context.Context, app *cli.App, db *databas
 		}
 		return false, suggestions
 	}
+
 	app.Notef("WARNING: the database has no messages of %s %q. If the name is wrong, this pause stops nothing.", b.noun, pause)
 	if !b.prefixes && wanted != pause {
 		app.Notef("A * is not a wildcard in a consumer's name. Pause each consumer separately.")
 	}
+
 	return true, suggestNames(app, wanted, names)
 }
 
@@ -52,8 +57,10 @@ func warnAboutConsumerFilter(ctx context.Context, app *cli.App, db *database.DB,
 	if consumer == "" {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
+
 	if names, err := db.Consumers(ctx, consumer); err == nil && !slices.Contains(names, consumer) {
 		app.Notef("WARNING: the database has no messages of consumer %q.", consumer)
 		suggestNames(app, consumer, names)
@@ -80,6 +87,7 @@ func similarNames(wanted string, names []string) []string {
 		return distance(name) > 2 && !strings.HasPrefix(short(name), short(wanted))
 	})
 	slices.SortStableFunc(similar, func(a, b string) int { return distance(a) - distance(b) })
+
 	return similar[:min(len(similar), maxSuggestions)]
 }
 
@@ -89,6 +97,7 @@ func editDistance(a, b []rune) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range a {
 		diagonal := row[0]
 		row[0] = i + 1
@@ -99,5 +108,6 @@ func editDistance(a, b []rune) int {
 			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
 		}
 	}
+
 	return row[len(b)]
 }

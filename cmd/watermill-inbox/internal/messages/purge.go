@@ -38,6 +38,7 @@ func inboxPurgeCommand(app *cli.App) *cobra.Command {
 		{flag: "stored", noun: "stored copies of processed messages"},
 		{flag: "dead", noun: "dead messages and failure records"},
 	}
+
 	return purgeCommand(app, cmd, kinds, func(ctx context.Context, db *database.DB) (int64, error) {
 		return db.Inbox.Purge(ctx, inboxstore.Retention{
 			Processed: time.Duration(*kinds[0].age), Stored: time.Duration(*kinds[1].age), Dead: time.Duration(*kinds[2].age),
@@ -51,6 +52,7 @@ func outboxPurgeCommand(app *cli.App) *cobra.Command {
 		{flag: "forwarded", noun: "published messages", warning: "If a published message is deleted and then added to the outbox again, it is published again"},
 		{flag: "dead", noun: "dead messages"},
 	}
+
 	return purgeCommand(app, cmd, kinds, func(ctx context.Context, db *database.DB) (int64, error) {
 		return db.Outbox.Purge(ctx, outboxstore.PurgePolicy{
 			Forwarded: time.Duration(*kinds[0].age), Dead: time.Duration(*kinds[1].age), Chunk: database.PurgeChunk,
@@ -67,6 +69,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 		kinds[i].age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
 		cli.MarkFilters(cmd.Flags(), kind.flag)
 	}
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var descriptions []string
 		warnings := ""
@@ -78,10 +81,13 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 				}
 			}
 		}
+
 		if len(descriptions) == 0 {
 			return cli.Usagef("specify at least one age, such as --%s 7d", kinds[0].flag)
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err
@@ -89,6 +95,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 			return purgeAll(ctx, app, cmd, purge.NewPace(db.Inbox.UnitOfWork()), func() (int64, error) { return chunk(ctx, db) })
 		})
 	}
+
 	return app.WithYesFlag(cmd)
 }
 
@@ -97,6 +104,7 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge.Pace, chunk func() (int64, error)) error {
 	var total int64
 	defer func() { app.AuditCommand(cmd, int(total)) }() // also after an error
+
 	p := app.NewProgress("deleted")
 	for more := true; more; {
 		var err error
@@ -110,9 +118,11 @@ func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge
 			p.Report(total, 0)
 			return true
 		})
+
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return fmt.Errorf("purge stopped after deleting %s: %w", pluralize(int(total), "rows"), err)
 		}
 	}
+
 	return app.Print(purgeJSON{Deleted: total}, func(w io.Writer) { output.Row(w, pluralize(int(total), "rows")+" deleted") })
 }

@@ -13,6 +13,7 @@ import (
 
 func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s selection
+
 	cmd := &cobra.Command{
 		Use: "reschedule [NUMBER...]", Short: "Change the due time of pending or scheduled messages",
 		Long: `Change the due time of messages with --at or --in. A time in the past means now. A message keeps its
@@ -22,6 +23,7 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 			b.name+" reschedule --id timeout-4711 --at 2030-03-02T10:00:00+01:00", "Set the due time of a message by its ID",
 		),
 	}
+
 	s.addFlags(cmd, b)
 	at := cmd.Flags().String("at", "", "new due time in RFC 3339 format, with a time zone, such as 2030-03-02T10:00:00Z")
 	in := config.AgeFlag(cmd.Flags(), "in", 0, "new due time as a delay from the database's time before the prompt, such as 90m or 7d; 0 means now")
@@ -29,6 +31,7 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 		if cmd.Flags().Changed("at") == cmd.Flags().Changed("in") {
 			return cli.Usagef("specify either --at or --in; see %s --help", cmd.CommandPath())
 		}
+
 		due := func(now time.Time) time.Time { return now.Add(time.Duration(*in)) }
 		if cmd.Flags().Changed("at") {
 			t, err := parseTime("--at", *at)
@@ -37,8 +40,10 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 			}
 			due = func(time.Time) time.Time { return t }
 		}
+
 		return runAmendment(cmd, args, app, b, s, due)
 	}
+
 	return app.WithYesFlag(cmd)
 }
 
@@ -53,15 +58,19 @@ func parseTime(flag, text string) (time.Time, error) {
 			if err != nil {
 				continue
 			}
+
 			if year := t.UTC().Year(); year < 1970 || year > 9999 {
 				return t, cli.Usagef("%s must be in the years 1970 to 9999, got year %d", flag, year)
 			}
+
 			return t, nil
 		}
+
 		if _, err := time.Parse(layout, normal); err == nil {
 			problem = "has no time zone"
 		}
 	}
+
 	return time.Time{}, cli.Usagef("%s %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
 		flag, output.Clean(text, 64), problem)
 }

@@ -82,21 +82,27 @@ func addSearchFlags(cmd *cobra.Command) *search.Query {
 	cmd.Flags().Var(&metadata, metadataFlag, "filter by a whole metadata entry, as KEY=VALUE")
 	var q search.Query
 	cmd.Flags().BoolVar(&q.IgnoreCase, ignoreCaseFlag, false, "make --payload-contains and --metadata ignore letter case, outer spaces and Unicode normalization")
+
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if q.Payload, err = payload.parse(payloadFlag); err != nil {
 			return err
 		}
+
 		if q.Metadata, err = metadata.parse(metadataFlag); err != nil {
 			return err
 		}
+
 		if q.IgnoreCase && !q.Active() {
 			return cli.Usagef("--%s applies only to --%s and --%s; add one of them, or omit the flag", ignoreCaseFlag, payloadFlag, metadataFlag)
 		}
+
 		if err := q.Validate("--"+payloadFlag, "--"+metadataFlag); err != nil {
 			return cli.Usagef("%w", err)
 		}
+
 		return nil
 	}
+
 	return &q
 }
 
@@ -139,6 +145,7 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 			}
 			return
 		}
+
 		i := 0
 		for m, err := range s.reader.Messages(ctx, convert(page, seq)) {
 			row := page[i]
@@ -146,9 +153,11 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 				yield(row, err)
 				return
 			}
+
 			if s.matcher.MatchesMetadata(m) && s.matcher.MatchesPayload(m.Payload) && !yield(row, nil) {
 				return
 			}
+
 			i++
 			s.searched, s.last = s.searched+1, seq(row)
 			s.progress.Report(int64(s.searched), 0)
@@ -164,24 +173,29 @@ func listMatches[Row any](ctx context.Context, s *searcher, after int64, limit i
 	if s == nil {
 		return list(after, limit)
 	}
+
 	for {
 		page, err := list(after, outboxstore.MaxPage)
 		if err != nil {
 			return nil, err
 		}
+
 		for row, err := range matching(ctx, s, page, seq) {
 			if err != nil {
 				return nil, err
 			}
+
 			s.addListed(seq(row))
 			rows = append(rows, row)
 			if len(rows) == limit {
 				return rows, nil
 			}
 		}
+
 		if len(page) < outboxstore.MaxPage {
 			return rows, nil
 		}
+
 		after = seq(page[len(page)-1])
 	}
 }
@@ -210,6 +224,7 @@ func (s *searcher) explainList(ctx context.Context, state string, err error) err
 		s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
 			s.describe(state), cmp.Or(numbers, "none"), s.last)
 	}
+
 	return cmp.Or(ctx.Err(), err) // an interrupt also causes driver errors
 }
 
@@ -223,6 +238,7 @@ func (s *searcher) noteExact() {
 // explainEmpty reports the extent and the limits of a search without a match.
 func (s *searcher) explainEmpty(state string) {
 	s.app.Notef("Searched %s and found no match.", s.describe(state))
+
 	if state != stateAny {
 		command := "watermill-inbox " + string(s.box) + " list --state any"
 		if s.query.IgnoreCase {
@@ -230,6 +246,7 @@ func (s *searcher) explainEmpty(state string) {
 		}
 		s.app.Notef("To search every state, run %q with the same search flags.", command)
 	}
+
 	s.app.Notef("%s", s.query.Caveat())
 }
 

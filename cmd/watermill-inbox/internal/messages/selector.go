@@ -46,6 +46,7 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 	if len(s.value) > s.maxLength() { // such as a whole list with CR line endings
 		return cli.StrayError(s.source, s.value)
 	}
+
 	return database.With(ctx, app, func(ctx context.Context, db *database.DB) error {
 		paused, pausesErr := s.inPauses(ctx, db)
 		outgoing, outboxErr := s.inOutbox(ctx, db)
@@ -53,9 +54,11 @@ func (s Selector) Check(ctx context.Context, app *cli.App) error {
 		if paused || outgoing || incoming { // despite errors, because the role may lack privileges on the other tables
 			return nil
 		}
+
 		if err := errors.Join(pausesErr, outboxErr, inboxErr); err != nil {
 			return fmt.Errorf("look up %s, which has a carriage return or a byte order mark: %w", s.source, err)
 		}
+
 		return cli.StrayError(s.source, s.value)
 	})
 }
@@ -73,10 +76,12 @@ func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
 	if s.cmd.Name() != "resume" {
 		return false, nil
 	}
+
 	b := inboxBox
 	if s.kind == outboxBox.noun {
 		b = outboxBox
 	}
+
 	pauses, err := b.store(db).Pauses(ctx)
 	return slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == s.value }), err
 }
@@ -93,6 +98,7 @@ func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
 			return name == s.value || (s.cmd.Name() == "pause" && outboxBox.matches(s.value, name))
 		}), err
 	}
+
 	return nonEmpty(db.Outbox.List(ctx, outboxstore.Filter{
 		Tenant: s.valueOf("tenant"), OrderingKey: s.valueOf("ordering-key"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1,
 	}))
@@ -110,11 +116,13 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 	case s.kind == "tenant":
 		return inboxHasTenant(ctx, db, s.value)
 	}
+
 	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
 	switch state := strings.ToLower(s.flag("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
 		return nonEmpty(storedList(state).read(ctx, app, db, f, nil))
 	}
+
 	dead, deadErr := db.Inbox.ListDead(ctx, f)
 	waiting, waitingErr := db.Inbox.ListWaiting(ctx, f)
 	failing, failingErr := db.Inbox.Failing(ctx, f)
@@ -151,6 +159,7 @@ func nonEmpty[T any](rows []T, err error) (bool, error) { return len(rows) > 0, 
 func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, error) {
 	counts, err := db.Inbox.Erase(ctx, inbox.Erasure{Tenant: tenant, DryRun: true})
 	found := counts.Messages+counts.Errors > 0
+
 	// The counts omit erased messages, and processed messages without stored data.
 	statements := optional.New(db.UnitOfWork, "inbox_erase.sql")
 	for last := (inbox.Key{}); err == nil && !found; {
@@ -162,10 +171,13 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 			found = found || (owner != nil && *owner == tenant)
 			return key, err
 		})
+
 		if len(page) < inboxstore.MaxPage {
 			break
 		}
+
 		last = page[len(page)-1]
 	}
+
 	return found, err
 }

@@ -27,10 +27,12 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 	var file string
 	cmd.Flags().BoolVar(&raw, "raw", false, "write only the payload, byte for byte, to standard output")
 	cmd.Flags().StringVar(&file, "output", "", "write only the payload, byte for byte, to this file; use it in PowerShell, where > can re-encode --raw")
+
 	cmd.Example = cli.Examples(
 		box+" show 17 --payload", "Show a message with its payload",
 		box+" show 17 --output fixed.json", "Save the payload, to correct it and pass it to \""+box+" edit\"",
 	)
+
 	showDetails := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -41,10 +43,12 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 		case app.JSON:
 			return cli.Usagef("--json cannot be combined with --raw or --output; to include the payload in the JSON, use --payload")
 		}
+
 		seqs, err := parseSeqs(args)
 		if err != nil {
 			return err
 		}
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			payload, err := read(ctx, app, db, seqs[0])
 			if err != nil {
@@ -53,6 +57,7 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 			return writeRaw(app, payload, file)
 		})
 	}
+
 	return cmd
 }
 
@@ -65,9 +70,11 @@ func writeRaw(app *cli.App, payload []byte, file string) error {
 		app.Notef("Wrote %s to %s.", pluralize(len(payload), "bytes"), file)
 		return nil
 	}
+
 	if app.Terminal && !safeForTerminal(string(payload)) {
 		return cli.Usagef("the payload contains binary data or control characters, and standard output is a terminal; use --output FILE")
 	}
+
 	_, err := app.Stdout.Write(payload)
 	return err
 }
@@ -82,6 +89,7 @@ func safeForTerminal(text string) bool {
 func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
 	dead, err := db.Inbox.ReadDead(ctx, seq)
 	envelope := dead.Envelope
+
 	if errors.Is(err, inboxstore.ErrNoRow) {
 		var waiting inboxstore.WaitingRow
 		waiting, err = db.Inbox.ReadWaiting(ctx, seq)
@@ -104,6 +112,7 @@ func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq in
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
+
 	return envelope.Message.Payload, nil
 }
 
@@ -115,6 +124,7 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
+
 	if row.Erased {
 		named, err := withOutboxStatus(ctx, db, row)
 		if err != nil {
@@ -122,6 +132,7 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 		}
 		return nil, cannotShow(app, named[0].status)
 	}
+
 	return row.Envelope.Message.Payload, nil
 }
 

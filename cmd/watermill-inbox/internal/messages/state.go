@@ -73,6 +73,7 @@ func (s rowStatus) describe(wanted string) string {
 	case stateEdited:
 		return fmt.Sprintf("Message %d is the original version of an edited message, not %s", s.seq, wanted)
 	}
+
 	return fmt.Sprintf("Message %d is %s, not %s", s.seq, s.state, wanted)
 }
 
@@ -91,9 +92,11 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 		}
 		return f
 	})
+
 	if err := msgstate.NewReader(db.UnitOfWork, optional.Outbox).Explain(ctx, found); err != nil {
 		return nil, err
 	}
+
 	result := make([]outboxRow, len(rows))
 	for i, row := range rows {
 		result[i] = outboxRow{row, rowStatus{
@@ -101,6 +104,7 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 			delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
 		}}
 	}
+
 	return result, nil
 }
 
@@ -148,10 +152,12 @@ func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatu
 	if err != nil || len(rows) == 0 || rows[0].Seq != seq {
 		return rowStatus{seq: seq}, err
 	}
+
 	named, err := withOutboxStatus(ctx, db, rows...)
 	if err != nil {
 		return rowStatus{seq: seq}, err
 	}
+
 	return named[0].status, nil
 }
 
@@ -161,8 +167,10 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	if err != nil || row.State == "" {
 		return s, err
 	}
+
 	s.consumer = rowformat.Consumer(row.Queue)
 	s.reused = rowformat.IsReused(row.MessageID)
+
 	if row.State == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.Queue); original {
@@ -170,21 +178,25 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		}
 		return withMarks(ctx, db, s, row)
 	}
+
 	var found []inbox.Finding
 	if l := (inbox.Lookup{MessageID: row.MessageID, Consumer: rowformat.Consumer(row.Queue)}); l.Validate() == nil {
 		if found, err = findOwn(ctx, db.Inbox, l); err != nil {
 			return s, err
 		}
 	}
+
 	now := time.Now()
 	if len(found) > 0 {
 		now = found[0].Now
 	}
+
 	failedBefore := row.Attempts > 0 || row.LastError != ""
 	s.waiting = row.State != "dead" && (failedBefore || rowformat.IsRetryQueue(row.Queue))
 	s.dead = row.State == "dead"
 	s.failed = row.Attempts > 0
 	s.delayed = row.State == "accepted" && failedBefore && row.At.After(now)
+
 	s.state = inbox.Finding{State: msgstate.Of(row.State), Attempts: row.Attempts, At: row.At, Now: now}.StateName()
 	for _, f := range found { // a redelivery from the broker supersedes the stored copy
 		switch {
@@ -197,6 +209,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 			s.state = f.StateName()
 		}
 	}
+
 	return s, nil
 }
 
@@ -206,6 +219,7 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 	if l.Validate() != nil {
 		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
+
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
 		if f.Seq == s.seq || (f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)) {
@@ -215,6 +229,7 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 			}
 		}
 	}
+
 	return s, err
 }
 

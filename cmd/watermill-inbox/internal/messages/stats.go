@@ -158,6 +158,7 @@ func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers [
 		}
 		return nil, nil
 	}
+
 	pauses = slices.DeleteFunc(pauses, func(p pauseJSON) bool { return len(consumers) > 0 && !slices.Contains(consumers, p.Name) })
 	return append(pauses, topics...), err
 }

@@ -27,6 +27,7 @@ func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers [
 		app.Notef("Cannot read the summary: %v. Run: watermill-inbox check", err)
 		return []summary.Item{{Kind: summary.Incomplete, Text: "The summary could not be read"}}
 	}
+
 	return items
 }
 
@@ -35,14 +36,17 @@ func writeSummary(w io.Writer, items []summary.Item) {
 		if where := item.Where(); where != "" {
 			item.Text += ": " + where
 		}
+
 		output.Row(w, item.Text)
 		if item.Detail != "" {
 			output.Row(w, "  "+item.Detail)
 		}
 	}
+
 	if len(items) == 0 {
 		output.Row(w, "Nothing needs attention.")
 	}
+
 	output.Row(w, "The broker's backlog is not counted.")
 	output.Row(w)
 }

@@ -46,10 +46,12 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 			if err != nil {
 				return err
 			}
+
 			return db.Run(cmd.Context(), func(ctx context.Context, db *database.DB) error {
 				if err := audited(ctx, app, db, "migrate up", func() error { return migrate.Up(ctx, db.DB, db.Dialect) }); err != nil {
 					return err
 				}
+
 				// showStatus reports an unreadable history.
 				if version, err := migrate.Version(ctx, db.DB, db.Dialect); err == nil && version == controlMigration-1 {
 					app.Notef("WARNING: migration 3 was skipped, because this role may not create tables. Services run without it, but pause, cancel, " +
@@ -70,15 +72,18 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 					app.Notef("WARNING: migration 9 was skipped, because this role may not create tables. Services run without it, but the summary " +
 						"omits hung handlers. The owner of the tables must run: watermill-inbox migrate up")
 				}
+
 				if !skipIndexes {
 					if err := buildIndexes(ctx, app, db); err != nil {
 						return err
 					}
 				}
+
 				return showStatus(ctx, app, db)
 			})
 		},
 	}
+
 	cmd.Flags().BoolVar(&skipIndexes, "skip-indexes", false, "do not build the indexes of large or busy tables")
 	return cmd
 }
@@ -90,6 +95,7 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 	if err != nil {
 		return err
 	}
+
 	if len(missing) > 0 {
 		effect := "Services can start and run during the build, which waits for open transactions, such as a backup. " +
 			"To build the indexes later, use --skip-indexes."
@@ -98,11 +104,13 @@ func buildIndexes(ctx context.Context, app *cli.App, db *database.DB) error {
 		}
 		app.Notef("Building indexes. %s\n%s", effect, strings.Join(missing, "\n"))
 	}
+
 	err = migrate.BuildIndexes(ctx, db.DB, db.Dialect)
 	if err != nil && ctx.Err() == nil {
 		app.Notef("%v", err)
 		return nil
 	}
+
 	return err
 }
 
@@ -120,19 +128,23 @@ messages.`,
 			if cmd.Flags().Changed("to") && to < 1 {
 				return cli.Usagef("--to: %d is out of range; use the number of the last migration to keep (1 or more), or omit --to to drop the tables and all messages", to)
 			}
+
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				down := dropTables
 				if to != all {
 					down = func(ctx context.Context, app *cli.App, db *database.DB) error { return rollBackTo(ctx, app, db, to) }
 				}
+
 				if err := down(ctx, app, db); err != nil {
 					return err
 				}
+
 				_, err := showVersion(ctx, app, db)
 				return err
 			})
 		},
 	})
+
 	cmd.Flags().Int64Var(&to, "to", all, "number of the last migration to keep, as shown by \"migrate print\"")
 	return cmd
 }
@@ -152,17 +164,21 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 	if err != nil {
 		return err
 	}
+
 	if current > 0 && current <= version {
 		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
 		return nil
 	}
+
 	if version < controlMigration && current >= controlMigration {
 		app.Notef("WARNING: rolling back migration 3 ends all pauses. The marks of canceled and erased messages are lost, so these messages " +
 			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")
 	}
+
 	if err := app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version); err != nil {
 		return err
 	}
+
 	return audited(ctx, app, db, "migrate down", func() error { return migrate.BackTo(ctx, db.DB, db.Dialect, version) })
 }
 

@@ -37,24 +37,29 @@ apply only its CREATE TABLE statements, then run the statements that "migrate st
 			if throttle && after != 0 {
 				return cli.Usagef("--throttle and --after cannot be combined; print each script separately")
 			}
+
 			d, err := resolveDialect(app, name)
 			if err != nil {
 				return err
 			}
+
 			text, err := migrate.Print(d.WithNames(app.Names))
 			if err != nil {
 				return cli.Usagef("%w", err)
 			}
+
 			text = migrationsAfter(text, after)
 			if throttle {
 				if text, err = throttleSQL(d.WithNames(app.Names)); err != nil {
 					return err
 				}
 			}
+
 			return app.Print(printJSON{Dialect: d.Name, Version: dialect.SchemaVersion, SQL: text},
 				func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}
+
 	cmd.Flags().StringVar(&name, "dialect", "", "SQL dialect: postgres, mysql, mariadb or sqlite (default: inferred from --dsn)")
 	cmd.Flags().IntVar(&after, "after", 0, "print only the migrations after this number")
 	cmd.Flags().BoolVar(&throttle, "throttle", false, "print only the SQL of \"migrate throttle\"")
@@ -86,5 +91,6 @@ func resolveDialect(app *cli.App, name string) (dialect.Dialect, error) {
 		a, err := database.ParseAddress(app)
 		return a.Dialect, err
 	}
+
 	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql, mariadb or sqlite", output.Clean(name, 64))
 }

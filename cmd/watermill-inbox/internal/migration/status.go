@@ -36,6 +36,7 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	if err != nil {
 		return false, err
 	}
+
 	switch {
 	case s.Version == nil:
 		s.Fault = "The tables do not exist. Run: watermill-inbox migrate up"
@@ -51,17 +52,20 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 		}
 		s.Fault = problem
 	}
+
 	s.Current = s.Fault == ""
 	if s.Current {
 		s.Migration, err = migrate.Version(ctx, db.DB, db.Dialect)
 		if err != nil && database.SQLState(err) != "42501" {
 			return false, err
 		}
+
 		s.MissingIndexes, err = migrate.MissingIndexes(ctx, db.DB, db.Dialect)
 		if err != nil {
 			return false, err
 		}
 	}
+
 	return s.Current, app.Print(s, func(w io.Writer) {
 		output.Row(w, s.summary(Latest(db.Dialect)))
 		if len(s.MissingIndexes) > 0 {
@@ -87,6 +91,7 @@ func (s schemaJSON) summary(latest int) string {
 	case s.Migration == 0 || len(s.MissingIndexes) > 0:
 		return "The schema is compatible with this release."
 	}
+
 	return fmt.Sprintf("The schema is up to date. All migrations are applied (latest: %d).", s.Migration)
 }
 
@@ -110,6 +115,7 @@ func schemaProblem(ctx context.Context, db *database.DB) (problem string, err er
 		if err != nil {
 			return "", err
 		}
+
 		err = db.Inbox.UnitOfWork().CheckSchema(ctx, queries["version"], queries["probe"])
 		switch {
 		case db.Dialect.Classify(err) == dialect.Missing:
@@ -118,5 +124,6 @@ func schemaProblem(ctx context.Context, db *database.DB) (problem string, err er
 			return "", err
 		}
 	}
+
 	return "", nil
 }

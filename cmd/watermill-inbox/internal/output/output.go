@@ -32,6 +32,7 @@ func Row(w io.Writer, cells ...any) {
 		}
 		texts[i] = printable(text)
 	}
+
 	_, _ = fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
 
@@ -54,10 +55,12 @@ func Multiline(w io.Writer, name, text string) {
 			Row(w, "", "… use --json to see the remaining lines")
 			return
 		}
+
 		parts := strings.Split(strings.TrimRight(line, "\r\n"), "\t")
 		for i, part := range parts {
 			parts[i] = printable(part)
 		}
+
 		_, _ = fmt.Fprintf(w, "%s\t%s\n", printable(label), strings.Join(parts, literalTab))
 		label = ""
 	}

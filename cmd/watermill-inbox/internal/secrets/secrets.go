@@ -22,12 +22,14 @@ func (r *Redactor) Add(address string) {
 		r.secrets = append(r.secrets, address, password)
 		return
 	}
+
 	if !strings.Contains(address, "=") && (!strings.Contains(address, "://") || strings.HasPrefix(address, "file:")) {
 		if match := bareUserinfo.FindStringSubmatch(address); match != nil {
 			r.secrets = append(r.secrets, match[1])
 		}
 		return // a file path is not a secret
 	}
+
 	r.secrets = append(r.secrets, address)
 	if u, err := url.Parse(address); err == nil {
 		if password, ok := u.User.Password(); ok {
@@ -35,6 +37,7 @@ func (r *Redactor) Add(address string) {
 		}
 		r.secrets = append(r.secrets, u.Query().Get("password"))
 	}
+
 	for _, match := range passwordParameter.FindAllStringSubmatch(address, -1) {
 		r.secrets = append(r.secrets, strings.Trim(match[1], "'"))
 	}
@@ -60,6 +63,7 @@ func (r *Redactor) Redact(text string) string {
 			text = strings.ReplaceAll(text, secret, Placeholder)
 		}
 	}
+
 	text = userinfo.ReplaceAllString(text, "${1}"+Placeholder+"${2}")
 	text = embeddedUserinfo.ReplaceAllString(text, "${1}"+Placeholder+"@")
 	text = passwordParameter.ReplaceAllString(text, "password="+Placeholder)

@@ -51,26 +51,32 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 	if err != nil {
 		return err
 	}
+
 	c.user = app.User()
 	handler, err := console.New(console.Config{Inbox: db.Inbox, Outbox: db.Outbox, Access: c.Access, Logger: logger})
 	if err != nil {
 		return err
 	}
+
 	if err := db.Inbox.Check(ctx); err != nil {
 		return err
 	}
+
 	server, err := listen(app, c.listen, handler)
 	if err != nil {
 		return err
 	}
+
 	loopback := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
 	if loopback && c.UserHeader == "" {
 		server.Handler = LoopbackOnly(handler)
 	}
+
 	if !loopback && !c.ReadOnly && c.UserHeader == "" {
 		_ = server.listener.Close()
 		return cli.Usagef("--listen %q would expose the console to other machines without authentication; listen on 127.0.0.1, set --read-only, or use an authenticating proxy with --user-header", output.Clean(c.listen, 64))
 	}
+
 	server.WriteTimeout = time.Minute // allows large payload downloads
 	logConsoleListening.Log(logger, watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly})
 	server.serve(ctx, logger, logConsoleFailed)
@@ -84,6 +90,7 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 	if c.ReadOnly {
 		access = console.ReadOnly
 	}
+
 	access.User = c.user
 	if c.UserHeader != "" {
 		access.User = r.Header.Get(c.UserHeader)
@@ -91,6 +98,7 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 			return console.Access{}
 		}
 	}
+
 	return access
 }
 

@@ -118,30 +118,37 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 	if err != nil {
 		return err
 	}
+
 	for name, pattern := range map[string]string{"exchange": c.Exchange, "routing-key": c.routingKey} {
 		if n := len(strings.ReplaceAll(pattern, TopicPlaceholder, "")); n > MaxNameLength {
 			return cli.Usagef("%s is %d bytes long; the limit is %d (length measured without "+TopicPlaceholder+")", app.Source(name), n, MaxNameLength)
 		}
 	}
+
 	if err := c.files.check(app, c.URL); err != nil {
 		return err
 	}
+
 	metrics, err := NewMetrics(db.Outbox)
 	if err != nil {
 		return err
 	}
 	defer metrics.Close()
+
 	publisher, err := rabbitmq.NewPublisher(c.Publisher(), logger)
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
 	defer func() { err = errors.Join(err, publisher.Close()) }()
+
 	c.MeterProvider = metrics.provider
 	c.Logger = logger
+
 	forwarder, err := outboxstore.NewForwarder(db.Outbox, publisher, c.ForwarderConfig)
 	if err != nil {
 		return cli.Usagef("%w", err)
 	}
+
 	if err := db.Outbox.Check(ctx); err != nil {
 		return err
 	}
@@ -153,6 +160,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		stop()
 		wg.Wait()
 	}()
+
 	if c.listen != "" {
 		server, err := listen(app, c.listen, Endpoints(db, publisher, metrics.Handler))
 		if err != nil {
@@ -161,16 +169,19 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		wg.Go(func() { server.serve(background, logger, logEndpointsFailed) })
 		logEndpointsListening.Log(logger, watermill.LogFields{"address": server.address()})
 	}
+
 	wg.Go(func() { // reports a wrong address or password even if the outbox is empty
 		if err := publisher.Ping(background); err != nil && background.Err() == nil {
 			logBrokerUnavailable.Log(logger, err, nil)
 		}
 	})
+
 	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
 	wg.Go(func() { purgeLoop(background, db.Outbox, policy, metrics.provider, logger) })
 	logForwarderStarted.Log(logger, watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)
 	logForwarderStopped.Log(logger, nil)
+
 	return err
 }
 
@@ -179,10 +190,12 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	name := func(pattern string) func(topic string) string {
 		return func(topic string) string { return strings.ReplaceAll(pattern, TopicPlaceholder, topic) }
 	}
+
 	confirmTimeout := c.PublishTimeout // the publisher's default could expire first
 	if confirmTimeout < time.Millisecond {
 		confirmTimeout = 0 // let the forwarder reject the value, so the error names the right flag
 	}
+
 	cfg := rabbitmq.PublisherConfig{
 		Config: wmamqp.Config{
 			Connection: wmamqp.ConnectionConfig{AmqpURI: c.files.withTLS(c.URL)},
@@ -196,8 +209,10 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 		AllowUnroutable: c.allowUnroutable,
 		ConfirmTimeout:  confirmTimeout,
 	}
+
 	if c.files.credentials != "" {
 		cfg.Credentials = c.files.readCredentials
 	}
+
 	return cfg
 }

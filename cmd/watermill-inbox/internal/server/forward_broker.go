@@ -44,6 +44,7 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 			return cli.Usagef("%s cannot be used: %w", app.Source("amqp-credentials-file"), err)
 		}
 	}
+
 	if b.ca != "" {
 		pem, err := input.ReadFile(b.ca, input.MaxSettings)
 		if err == nil && !x509.NewCertPool().AppendCertsFromPEM(pem) {
@@ -53,19 +54,23 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 			return cli.Usagef("%s cannot be used: %w", app.Source("amqp-ca-file"), withoutPath(err))
 		}
 	}
+
 	cert := app.Source("amqp-cert-file")
 	key := app.Source("amqp-key-file")
 	if (b.cert == "") != (b.key == "") {
 		return cli.Usagef("%s and %s must be set together", cert, key)
 	}
+
 	if b.cert != "" {
 		if err := b.checkKeyPair(); err != nil {
 			return cli.Usagef("%s and %s cannot be used: %w", cert, key, withoutPath(err))
 		}
 	}
+
 	if b.ca+b.cert != "" && strings.HasPrefix(strings.ToLower(amqpurl.Split(list)[0]), "amqp://") {
 		return cli.Usagef("%s starts with amqp://, which does not use the TLS files; use amqps://", app.Source("amqp-url"))
 	}
+
 	return nil
 }
 
@@ -74,10 +79,12 @@ func (b *brokerFiles) checkKeyPair() error {
 	if err != nil {
 		return err
 	}
+
 	key, err := input.ReadFile(b.key, input.MaxSettings)
 	if err != nil {
 		return err
 	}
+
 	_, err = tls.X509KeyPair(cert, key)
 	return err
 }
@@ -98,16 +105,19 @@ func (b *brokerFiles) readCredentials(context.Context) (username, password strin
 	if err != nil {
 		return "", "", withoutPath(err)
 	}
+
 	text, err := config.DecodeText(content)
 	if err != nil {
 		return "", "", err
 	}
+
 	text = strings.TrimSpace(text)
 	username, password, _ = strings.Cut(text, ":")
 	isURL := strings.HasPrefix(strings.ToLower(username), "amqp") && strings.HasPrefix(password, "//")
 	if password == "" || isURL || strings.Contains(text, "\n") {
 		return "", "", errors.New("the file must contain one line of the form user:password")
 	}
+
 	return username, password, nil
 }
 
@@ -120,13 +130,16 @@ func (b *brokerFiles) withTLS(list string) string {
 			params.Set(name, path)
 		}
 	}
+
 	if len(params) == 0 {
 		return list
 	}
+
 	urls := amqpurl.Split(list)
 	for i, address := range urls {
 		base, query, _ := strings.Cut(address, "?")
 		urls[i] = base + "?" + params.Encode() + "&" + query
 	}
+
 	return strings.Join(urls, ",")
 }

@@ -18,12 +18,15 @@ type pinger interface {
 // which could reveal addresses and names.
 func Endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handler {
 	mux := http.NewServeMux()
+
 	// Liveness ignores the database and the broker, because the forwarder recovers from outages.
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") })
+
 	// Readiness requires both.
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()
+
 		switch {
 		case db.PingContext(ctx) != nil:
 			http.Error(w, "the database is unavailable", http.StatusServiceUnavailable)
@@ -33,6 +36,7 @@ func Endpoints(db *database.DB, broker pinger, metrics http.Handler) http.Handle
 			_, _ = fmt.Fprintln(w, "ok")
 		}
 	})
+
 	mux.Handle("GET /metrics", metrics)
 	return mux
 }

@@ -26,6 +26,7 @@ func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	provider := sdk.NewMeterProvider(sdk.WithReader(reader))
 	return &Metrics{
 		provider: provider,

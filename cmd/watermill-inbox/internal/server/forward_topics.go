@@ -37,18 +37,22 @@ func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error
 		if !flag.Changed {
 			continue
 		}
+
 		names := strings.Split(flag.Value.String(), ",")
 		for i := range names {
 			names[i] = strings.TrimSpace(names[i])
 		}
+
 		next := option.create(names...)
 		if fault := next.Fault(); fault != "" {
 			return outboxstore.TopicFilter{}, cli.Usagef("%s %s", app.Source(option.flag), fault)
 		}
+
 		filter = filter.And(next)
 		if filter.None() {
 			return outboxstore.TopicFilter{}, cli.Usagef("%s leaves no topic to publish; exclude fewer topics", app.Source(option.flag))
 		}
 	}
+
 	return outboxstore.TopicFilter(filter), nil
 }

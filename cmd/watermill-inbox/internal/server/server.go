@@ -40,6 +40,7 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 	case err != nil: // not wrapped, or it would be classified as a database connection error
 		return nil, fmt.Errorf("%s cannot be used: %v; use a local address and a free port", app.Source("listen"), err) //nolint:errorlint // see above
 	}
+
 	return &httpServer{listener: listener, Server: http.Server{
 		Handler:           urllimit.Handler(handler),
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,
@@ -60,9 +61,11 @@ func (s *httpServer) serve(ctx context.Context, logger watermill.LoggerAdapter, 
 			_ = s.Close()
 		}
 	})
+
 	if err := s.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
 		failed.Log(logger, err, nil)
 	}
+
 	if !stop() {
 		<-done
 	}

@@ -53,8 +53,10 @@ func stopWithTest(t testing.TB, cluster *services.Cluster, err error) *services.
 // It returns a connection string for each node. The database is deleted with the cluster.
 func ClusterDSNs(t testing.TB, cluster *services.Cluster) []string {
 	t.Helper()
+
 	name := "test_" + strings.ToLower(rand.Text()[:16])
 	require.NoError(t, execMySQL(t, cluster.Nodes[0].URL, "CREATE DATABASE "+name))
+
 	var dsns []string
 	for _, node := range cluster.Nodes {
 		dsn := node.URL + name
@@ -62,6 +64,7 @@ func ClusterDSNs(t testing.TB, cluster *services.Cluster) []string {
 			time.Minute, 20*time.Millisecond, "the database did not replicate to %s", node.Name())
 		dsns = append(dsns, dsn)
 	}
+
 	return dsns
 }
 

@@ -16,6 +16,7 @@ var verifying bool
 // server has disconnected.
 func VerifyTestMain(m goleak.TestingM) {
 	verifying = true
+
 	goleak.VerifyTestMain(sharing{m},
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/stream.(*ChanWriter).Write"),
 		goleak.IgnoreAnyFunction("github.com/Shopify/toxiproxy/v2/toxics.(*ToxicStub).Run"),
@@ -39,5 +40,6 @@ func (s sharing) Run() int {
 		_, _ = fmt.Fprintln(os.Stderr, err)
 		return max(code, 1)
 	}
+
 	return code
 }

@@ -71,20 +71,24 @@ func MotoURL(t testing.TB) string {
 // import github.com/go-sql-driver/mysql, because the library does not depend on it.
 func MySQLDSN(t testing.TB) string {
 	t.Helper()
+
 	superuser := address(t, services.MySQLVariable)
 	db, err := sql.Open("mysql", superuser)
 	require.NoError(t, err)
 	name := "test_" + strings.ToLower(rand.Text()[:16])
 	_, err = db.ExecContext(context.Background(), "CREATE DATABASE "+name)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		_, err := db.ExecContext(context.Background(), "DROP DATABASE "+name)
 		require.NoError(t, errors.Join(err, db.Close()))
 	})
+
 	server, parameters, more := strings.Cut(superuser, "?")
 	if more {
 		parameters = "?" + parameters
 	}
+
 	return server[:strings.LastIndex(server, "/")+1] + name + parameters
 }
 
@@ -133,16 +137,20 @@ func private(t testing.TB, name, variable string) *services.Server {
 // start starts a server that no other package's tests use.
 func start(t testing.TB, name, variable string) *services.Running {
 	t.Helper()
+
 	testutil.Extended(t)
 	address(t, variable) // skip in a run without servers, which must stay fast
+
 	options := services.Options{Only: []string{name}, Private: true}
 	if name == "pgbouncer" {
 		options.Shared = "postgres"
 	}
+
 	running, err := services.Start(context.Background(), options)
 	if err != nil && strings.Contains(os.Getenv(services.ExternalVariable), name) {
 		t.Skipf("%s is a server of yours, and none can be started for this test to stop: %v", variable, err)
 	}
+
 	require.NoError(t, err)
 	return running
 }

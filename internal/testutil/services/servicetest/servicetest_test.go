@@ -53,10 +53,12 @@ func TestTemplateIsPreparedOnceAndCopiesAreIndependent(t *testing.T) {
 		_, err := db.Exec("CREATE TABLE prepared ()")
 		return err
 	}}
+
 	for range 2 {
 		_, err := open(t, template.Copy(t)).Exec("DROP TABLE prepared")
 		require.NoError(t, err)
 	}
+
 	assert.Equal(t, 1, prepared)
 }
 
@@ -64,10 +66,12 @@ func TestTemplateIsPreparedOnceAndCopiesAreIndependent(t *testing.T) {
 func TestIsolatedCopyUsesAnotherServer(t *testing.T) {
 	testutil.Extended(t)
 	template := servicetest.Template{Prepare: (*sql.DB).Ping}
+
 	started := func(dsn string) (at time.Time) {
 		require.NoError(t, open(t, dsn).QueryRow("SELECT pg_postmaster_start_time()").Scan(&at))
 		return at
 	}
+
 	shared := started(template.Copy(t))
 	isolated := started(template.IsolatedCopy(t))
 	external, managed := os.LookupEnv(services.ExternalVariable)
@@ -86,6 +90,7 @@ func TestServerOfSomebodyElseCannotBeStopped(t *testing.T) {
 	running, err := services.Start(t.Context(), services.Options{Only: []string{"rabbitmq"}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, running.Stop()) }()
+
 	server := running.Server("rabbitmq")
 	require.ErrorIs(t, server.Stop(), services.ErrNotOurs)
 	require.ErrorIs(t, server.Kill(), services.ErrNotOurs)

@@ -20,25 +20,30 @@ var announced sync.Map
 // address returns the server address in the environment variable, or skips the test.
 func address(t testing.TB, variable string) string {
 	t.Helper()
+
 	target := "test"
 	if variable != services.PostgresVariable && variable != services.AMQPVariable {
 		testutil.Extended(t)
 		target = "test-extended"
 	}
+
 	if variable == services.RedisVariable {
 		target = "test-release"
 	}
 	if variable == services.MotoVariable {
 		target = "test-matrix"
 	}
+
 	value := os.Getenv(variable)
 	if value != "" {
 		return value
 	}
+
 	reason := fmt.Sprintf("%s is not set; `make %s` starts the server", variable, target)
 	if _, repeated := announced.LoadOrStore(variable, true); !repeated && !testing.Verbose() {
 		announce(fmt.Sprintf("skip\tsome tests of %s: %s\n", strings.TrimSuffix(filepath.Base(os.Args[0]), ".test"), reason))
 	}
+
 	t.Skip(reason)
 	return ""
 }
@@ -51,16 +56,19 @@ func announce(line string) {
 	if name, _ := os.ReadFile(parent + "/comm"); string(name) == "go\n" {
 		paths = []string{parent + "/fd/2", "/dev/tty"}
 	}
+
 	for _, path := range paths {
 		// A reopened regular file has its own offset, so the go command would overwrite the line.
 		if info, err := os.Stat(path); err != nil || info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) == 0 {
 			continue
 		}
+
 		if out, err := os.OpenFile(path, os.O_WRONLY|syscall.O_NONBLOCK, 0); err == nil {
 			_, _ = out.WriteString(line)
 			_ = out.Close()
 			return
 		}
 	}
+
 	_, _ = os.Stderr.WriteString(line)
 }

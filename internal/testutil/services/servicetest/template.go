@@ -30,7 +30,9 @@ func (tmpl *Template) Copy(t testing.TB) string {
 // If the run uses an external server, so does IsolatedCopy.
 func (tmpl *Template) IsolatedCopy(t testing.TB) string {
 	t.Helper()
+
 	superuser := address(t, services.PostgresVariable)
+
 	// The variable is unset if package services has not started the servers.
 	if external, ours := os.LookupEnv(services.ExternalVariable); ours && !strings.Contains(external, "postgres") {
 		requireCleanup(t)
@@ -40,6 +42,7 @@ func (tmpl *Template) IsolatedCopy(t testing.TB) string {
 		require.NoError(t, templates.startErr)
 		superuser = templates.isolated.Server("postgres").URL
 	}
+
 	return tmpl.copyOn(t, superuser)
 }
 
@@ -77,16 +80,20 @@ type templateKey struct {
 func (s *templateSet) prepare(key templateKey) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if name, found := s.names[key]; found {
 		return name, nil
 	}
+
 	name, err := createDatabase(key.superuser, emptyTemplate)
 	if err != nil {
 		return "", err
 	}
+
 	if err := withPool(withDatabase(key.superuser, name), key.template.Prepare); err != nil {
 		return "", errors.Join(err, dropDatabase(key.superuser, name))
 	}
+
 	s.names[key] = name
 	return name, nil
 }

@@ -39,10 +39,12 @@ func RecordedAfter(store *inboxstore.Store, consumer string, handle Handle) mess
 		if !errors.Is(err, errLooked) {
 			return err
 		}
+
 		err = store.UnitOfWork().Do(msg.Context(), func(ctx context.Context) error { return handle(ctx, msg) })
 		if err == nil {
 			_, err = record(store, consumer, msg, nil)
 		}
+
 		return err
 	}
 }

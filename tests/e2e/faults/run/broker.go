@@ -47,10 +47,12 @@ func declareQueues(url string, queues map[string]string, quorum bool) error {
 		if err != nil {
 			return err
 		}
+
 		if err := errors.Join(s.SubscribeInitialize(topic), s.Close()); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -61,10 +63,12 @@ func waiting(url string, queues map[string]string) (n int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, connection.Close()) }()
+
 	channel, err := connection.Channel()
 	if err != nil {
 		return 0, err
 	}
+
 	for consumer, topic := range queues {
 		queue, err := channel.QueueDeclarePassive(amqp.GenerateQueueNameTopicNameWithSuffix(consumer)(topic), true, false, false, false, nil)
 		if err != nil {
@@ -72,6 +76,7 @@ func waiting(url string, queues map[string]string) (n int, err error) {
 		}
 		n += queue.Messages
 	}
+
 	return n, nil
 }
 
@@ -81,10 +86,12 @@ func observe(ctx context.Context, url, topic string, see func(id string)) (done 
 	if err != nil {
 		return nil, err
 	}
+
 	messages, err := s.Subscribe(ctx, topic)
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -93,6 +100,7 @@ func observe(ctx context.Context, url, topic string, see func(id string)) (done 
 			msg.Ack()
 		}
 	}()
+
 	return func() error {
 		err := s.Close()
 		<-ended

@@ -79,6 +79,7 @@ func violations(ctx context.Context, db *sql.DB, checks []check, drained bool) (
 		if !c.always && !drained {
 			continue
 		}
+
 		err := each(ctx, db, c.query+` LIMIT 20`, nil, func(scan func(...any) error) error {
 			v := violation{what: c.violation}
 			defer func() { found = append(found, v) }()
@@ -88,6 +89,7 @@ func violations(ctx context.Context, db *sql.DB, checks []check, drained bool) (
 			return nil, fmt.Errorf("check %q: %w", c.violation, err)
 		}
 	}
+
 	return found, nil
 }
 
@@ -98,10 +100,12 @@ func each(ctx context.Context, db *sql.DB, query string, args []any, row func(sc
 		return err
 	}
 	defer func() { _ = rows.Close() }()
+
 	for rows.Next() {
 		if err := row(rows.Scan); err != nil {
 			return err
 		}
 	}
+
 	return rows.Err()
 }

@@ -69,18 +69,22 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 		UnitOfWork: s.work, Inbox: s.inbox, Outbox: s.outbox, Accepted: accepted,
 		Retry: router.Retry{Interval: 10 * time.Millisecond}, CloseTimeout: 20 * time.Second,
 	}
+
 	r, err := s.newRouter(cfg)
 	if err != nil {
 		return err
 	}
+
 	r.AddMiddleware(s.observed)
 	subscribers := map[string]message.Subscriber{}
 	topics := s.queues()
 	delete(topics, observer)
+
 	share := 1 // messages per transaction; only the first process shares transactions
 	if s.Name == consumer+"-1" {
 		share = inFlight
 	}
+
 	began := atomic.Int64{}
 	for consumer := range topics {
 		window := inFlight
@@ -90,35 +94,43 @@ func consume(ctx context.Context, s *stack, ready func()) error {
 		if singleActive(consumer) && s.Quorum {
 			window = 2 * inFlight // a quorum queue keeps the order only if all replicas have the same prefetch count
 		}
+
 		subscriber, err := newSubscriber(s.AMQPURL, consumer, window, s.Quorum, s.logger)
 		if err != nil {
 			return err
 		}
+
 		subscribers[consumer] = subscribing{subscriber, func() {
 			if began.Add(1) == int64(len(topics)) {
 				ready()
 			}
 		}}
 	}
+
 	if subscribers[shipping], err = inboxstore.NewSubscriber(s.inbox, accepted); err != nil {
 		return err
 	}
+
 	for _, consumer := range []string{billing, mailing, shipping} {
 		subscribers[consumer] = router.Configure(subscribers[consumer], router.SubscriberConfig{Batch: share})
 	}
+
 	r.AddBatchHandler(ledger, topics[ledger], subscribers[ledger], router.BatchConfig{}, s.enter)
 	r.AddConsumerHandler(mailing, topics[mailing], subscribers[mailing], s.handler(mailing))
 	r.AddConsumerHandler(shipping, shipping, subscribers[shipping], s.handler(shipping))
 	r.AddConsumerHandler(tracking, topics[tracking], router.Configure(subscribers[tracking], s.trackingConfig(share)), s.handler(tracking))
+
 	if !s.basic() {
 		err := errors.Join(s.addLabeling(r, accepted, subscribers[printing], share), s.addPayout(r, accepted, subscribers[intake], share))
 		if err != nil {
 			return err
 		}
 	}
+
 	if s.byHand != nil {
 		return s.runByHand(ctx, r, subscribers[billing])
 	}
+
 	r.AddHandler(billing, topics[billing], subscribers[billing], topics[mailing], nil, s.bill)
 	return r.Run(ctx)
 }
@@ -129,7 +141,9 @@ func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber
 	if err != nil {
 		return err
 	}
+
 	r.AddMiddleware(s.observed)
+
 	r.AddNoPublisherHandler(billing, s.queues()[billing], subscriber, s.byHand(s.inbox, billing, func(ctx context.Context, msg *message.Message) error {
 		msg.SetContext(ctx)
 		answers, err := s.bill(msg)
@@ -138,6 +152,7 @@ func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber
 		}
 		return s.outbox.Publisher().Publish(s.queues()[mailing], answers...)
 	}))
+
 	// If a fault makes the other router fail at startup, the process must end so that it is restarted.
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan error, 1)
@@ -145,6 +160,7 @@ func (s *stack) runByHand(ctx context.Context, others *router.Router, subscriber
 		defer cancel()
 		ended <- others.Run(ctx)
 	}()
+
 	return errors.Join(r.Run(ctx), <-ended)
 }
 
@@ -172,11 +188,13 @@ func (s *stack) effect(ctx context.Context, consumer string, messages ...*messag
 	if err != nil {
 		return err
 	}
+
 	for _, msg := range messages {
 		if _, err := tx.ExecContext(ctx, s.engine.sql(`INSERT INTO effects (consumer, id, process) VALUES ($1, $2, $3)`), consumer, orderOf(msg).ID, s.Name); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -218,11 +236,13 @@ func (s *stack) observed(next message.HandlerFunc) message.HandlerFunc {
 		id := orderOf(msg).ID
 		s.history.add(delivered, consumer, id)
 		time.Sleep(rand.N(slowest))
+
 		produced, err := next(msg)
 		if err != nil {
 			s.history.add(failed, consumer, id)
 			return produced, err
 		}
+
 		time.Sleep(rand.N(slowest))
 		s.history.add(handled, consumer, id)
 		return produced, nil

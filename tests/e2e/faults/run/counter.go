@@ -48,11 +48,13 @@ func (s *site) count(ctx context.Context, c *counter) error {
 	if err != nil {
 		return err
 	}
+
 	c.add("orders committed", orders)
 	events := map[string]int{}
 	if err := s.history.read(func(e event) { events[e.what]++ }); err != nil {
 		return err
 	}
+
 	c.add("messages published, some again", events[published])
 	c.add("messages delivered, some again", events[delivered])
 	c.add("messages handled", effects)

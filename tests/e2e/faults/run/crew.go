@@ -35,18 +35,22 @@ func (s *site) enlist(ctx context.Context, dsn string, common assignment) (err e
 			m.given.Name = role + "-" + strconv.Itoa(i+1)
 			m.given.Pool = 3 * inFlight
 			m.log = filepath.Join(filepath.Dir(common.History), m.given.Name+".log")
+
 			if i == 0 {
 				m.given.Clock = 0
 			} else {
 				m.given.Pool = 2
 			}
+
 			m.given.Database = s.database.Name()
 			if m.toDatabase, m.given.DSN, err = s.member(ctx, s.db, dsn, m.given.Name); err != nil {
 				return err
 			}
+
 			if m.toBroker, m.given.AMQPURL, err = proxy.NewURL(s.rabbitmq.URL); err != nil {
 				return err
 			}
+
 			s.members = append(s.members, m)
 			s.leaving = append(s.leaving, func() error {
 				m.toDatabase.Cut()
@@ -55,6 +59,7 @@ func (s *site) enlist(ctx context.Context, dsn string, common assignment) (err e
 			})
 		}
 	}
+
 	return nil
 }
 

@@ -38,18 +38,22 @@ func (s *site) drain(ctx context.Context, roles ...string) ([]violation, error) 
 		if err := s.settle(ctx, &last, &moved); err != nil {
 			return nil, err
 		}
+
 		if time.Since(moved) > patience {
 			for _, m := range s.members {
 				m.signal(syscall.SIGQUIT) // dumps the goroutine stacks
 			}
 			return []violation{{what: "not drained", details: fmt.Sprintf("%+v", last)}}, nil
 		}
+
 		if err := s.finish(ctx, roles...); err != nil {
 			return nil, err
 		}
+
 		if left, err := s.work(ctx); err != nil || left.nothingLeft() {
 			return nil, err
 		}
+
 		s.start(roles...)
 	}
 }
@@ -64,18 +68,22 @@ func (s *site) settle(ctx context.Context, last *work, moved *time.Time) error {
 		if last.outbox+last.inbox+last.queues > 1000 { // frequent counts of large tables would slow the drain
 			pause(ctx, 2*time.Second)
 		}
+
 		now, err := s.work(ctx)
 		if err != nil {
 			return err
 		}
+
 		if now != *last {
 			*last = now
 			*moved = time.Now()
 		}
+
 		if now := s.history.size(); now != size {
 			size = now
 			since = time.Now()
 		}
+
 		if (now.nothingLeft() && time.Since(since) > still) || time.Since(*moved) > patience {
 			return nil
 		}

@@ -58,10 +58,12 @@ var engines = map[string]engine{
 			if err != nil {
 				return nil, "", err
 			}
+
 			query := address.Query()
 			query.Set("application_name", name)
 			query.Set("statement_timeout", strconv.FormatInt(statementTimeout.Milliseconds(), 10))
 			address.RawQuery = query.Encode()
+
 			return proxy.NewURL(address.String())
 		},
 		endSessions: func(ctx context.Context, s *site, name string) error {
@@ -86,14 +88,17 @@ var engines = map[string]engine{
 					return nil, "", err
 				}
 			}
+
 			found := regexp.MustCompile(`^root@tcp\(([^)]+)\)(.*)$`).FindStringSubmatch(dsn)
 			if found == nil {
 				return nil, "", errors.New("the address of the server is not that of package services")
 			}
+
 			p, err := proxy.New(found[1])
 			if err != nil {
 				return nil, "", err
 			}
+
 			seconds := int(statementTimeout.Seconds()) // lock_wait_timeout accepts only whole seconds
 			return p, fmt.Sprintf("%s@tcp(%s)%s&lock_wait_timeout=%d", name, p.Address(), found[2], seconds), nil
 		},
@@ -107,9 +112,11 @@ var engines = map[string]engine{
 			if err != nil {
 				return nil // the server is down, so it has no sessions
 			}
+
 			for _, id := range ids {
 				_, _ = s.db.ExecContext(ctx, `KILL `+id) // the session may have ended already
 			}
+
 			return nil
 		},
 		lockEffects: func(ctx context.Context, s *site, seconds float64) error {
@@ -119,11 +126,13 @@ var engines = map[string]engine{
 				return nil // the server is down, which also blocks writes
 			}
 			defer func() { _ = conn.Close() }()
+
 			for _, statement := range []string{`LOCK TABLES effects READ`, fmt.Sprintf(`DO SLEEP(%f)`, seconds), `UNLOCK TABLES`} {
 				if _, err := conn.ExecContext(ctx, statement); err != nil {
 					return nil // the server is down
 				}
 			}
+
 			return nil
 		},
 	},

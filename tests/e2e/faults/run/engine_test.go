@@ -21,11 +21,13 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 			db, err := e.open(dsn)
 			require.NoError(t, err)
 			defer db.Close()
+
 			require.NoError(t, createTables(t.Context(), db, e))
 			effect := func(consumer, id string) {
 				_, err := db.Exec(e.sql(`INSERT INTO effects (consumer, id, process) VALUES ($1, $2, $3)`), consumer, id, "p")
 				require.NoError(t, err)
 			}
+
 			for n, id := range []string{"one", "two"} {
 				for _, inserted := range []int64{1, 0} {
 					result, err := db.Exec(e.sql(e.insertOrder), "k", n, id, "p")
@@ -35,45 +37,56 @@ func TestChecksOnEveryDatabase(t *testing.T) {
 					require.Equal(t, inserted, rows)
 				}
 			}
+
 			_, err = db.Exec(e.sql(e.insertOrder), "k", ordersPerParcel, "next parcel", "p")
 			require.NoError(t, err)
+
 			for _, consumer := range consumers {
 				if consumer == tracking {
 					effect(consumer, "next parcel") // another ordering key may overtake
 				}
+
 				effect(consumer, "two")
 				effect(consumer, "one")
+
 				if consumer != tracking {
 					effect(consumer, "next parcel")
 				}
 			}
+
 			effect(billing, "one")
 			effect(mailing, "never")
 
 			found, err := violations(t.Context(), db, checks(e, false), true)
 			require.NoError(t, err)
+
 			h, err := openHistory(filepath.Join(t.TempDir(), "history.tsv"), "-")
 			require.NoError(t, err)
 			defer h.file.Close()
+
 			require.NoError(t, tell(t.Context(), db, h, found))
 			var kinds []string
 			for _, v := range found {
 				kinds = append(kinds, v.what+" "+v.consumer+" "+v.id)
 			}
+
 			require.ElementsMatch(t, []string{
 				"effect doubled billing one", "effect without a commit mailing never", "effects out of order shipping one", "effects out of order observer one",
 				"effects out of order tracking one", "effects out of order payout one",
 			}, kinds)
 
 			effect(payoutEnd, "one") // two runs of the tenant p remain
+
 			for n, tenant := range []string{"q", "p", "p", "p", "q"} {
 				id := tenant + strconv.Itoa(n)
 				_, err = db.Exec(e.sql(e.insertOrder), tenant, n, id, tenant)
 				require.NoError(t, err)
 				effect(payout, id)
 			}
+
 			found, err = violations(t.Context(), db, slotChecks(), false)
 			require.NoError(t, err)
+
 			require.Equal(t, []violation{
 				{what: "total limit exceeded", consumer: payout, id: "q4", details: "7 running"},
 				{what: "tenant limit exceeded", consumer: payout, id: "p3", details: "5 running"},

@@ -60,13 +60,16 @@ var faultKinds = []faultKind{
 		began := time.Now()
 		defer func() { pause(ctx, time.Since(began)) }() // stay up for as long as the outage lasted, even on a slow machine
 		defer h.everybody(&h.rabbitmq.Mutex)()
+
 		end := h.rabbitmq.Stop
 		if crash {
 			end = h.rabbitmq.Kill
 		}
+
 		if err := end(); err != nil {
 			return err
 		}
+
 		return h.rabbitmq.start(ctx)
 	}, long: true},
 	{name: "disks full", do: func(ctx context.Context, h *hand) error {
@@ -101,12 +104,15 @@ func (h *hand) inject(ctx context.Context, count *counter) error {
 			if faultKinds[i].long && !h.first {
 				continue
 			}
+
 			h.kind = faultKinds[i].name
 			if err := faultKinds[i].do(ctx, h); err != nil {
 				return fmt.Errorf("%s: %w", h.kind, err)
 			}
+
 			count.add(h.kind, 1)
 			pause(ctx, calm)
+
 			if ctx.Err() != nil {
 				return nil
 			}
@@ -144,11 +150,13 @@ func (h *hand) hurt(ctx context.Context, most time.Duration, begin, end func(*me
 	m, lasts := h.members[h.IntN(len(h.members))], h.draw(most)
 	m.target.Lock()
 	defer m.target.Unlock()
+
 	h.note(m.given.Name, "begins")
 	begin(m)
 	pause(ctx, lasts)
 	end(m)
 	h.note(m.given.Name, "is over")
+
 	return nil
 }
 

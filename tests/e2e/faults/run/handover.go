@@ -27,46 +27,57 @@ func (t trial) handOver(ctx context.Context, place *site, program string, which 
 	if err := place.catchUp(ctx); err != nil {
 		return err
 	}
+
 	if _, err := place.db.ExecContext(ctx, `DELETE FROM handed_over`); err != nil {
 		return err
 	}
+
 	// The name of a consumer's retry queue starts with the consumer's name.
 	backlog := `SELECT r.consumer, s.id, s.failed FROM rejected AS r JOIN (
 		SELECT consumer, ` + place.orderID + ` AS id, last_error IS NOT NULL AS failed FROM inbox_stored WHERE state IN ('accepted', 'leased')
 	) AS s ON starts_with(s.consumer, r.consumer) AND starts_with(s.id, r.key || '#')`
+
 	// Each consumer fails on its own key, because mailing gets only the orders that billing has handled.
 	keyOf := map[string]int{billing: 0, ledger: 1, mailing: 2, shipping: 3}
+
 	// Shipping fails last: its backoff is so short that a message would die while the others catch up.
 	for _, names := range [][]string{{billing, ledger, mailing}, {shipping}} {
 		var rows []string
 		for _, name := range names {
 			rows = append(rows, fmt.Sprintf("('%s', '%s-1/%d')", name, producer, keyOf[name]))
 		}
+
 		if _, err := place.db.ExecContext(ctx, `INSERT INTO rejected VALUES `+strings.Join(rows, ", ")); err != nil {
 			return err
 		}
+
 		err := place.awaitTrue(ctx, "retrying messages",
 			`SELECT count(DISTINCT consumer) FILTER (WHERE failed) = (SELECT count(*) FROM rejected) FROM (`+backlog+`) AS b`)
 		if err != nil {
 			return err
 		}
 	}
+
 	err := place.awaitTrue(ctx, "blocked messages", `SELECT count(*) > 0 FROM (`+backlog+`) AS b WHERE NOT failed`)
 	if err != nil {
 		return err
 	}
+
 	var retrying, blocked int
 	err = place.db.QueryRowContext(ctx, `WITH b AS (INSERT INTO handed_over `+backlog+` RETURNING failed)
 		SELECT count(*) FILTER (WHERE failed), count(*) FILTER (WHERE NOT failed) FROM b`).Scan(&retrying, &blocked)
 	if err != nil {
 		return err
 	}
+
 	if err := place.run(program, which...); err != nil {
 		return err
 	}
+
 	if _, err := place.db.ExecContext(ctx, `DELETE FROM rejected`); err != nil {
 		return err
 	}
+
 	_, _ = fmt.Fprintf(t.out, "faults:   handed over: retrying=%d blocked=%d\n", retrying, blocked)
 	return place.awaitTrue(ctx, "the effects of the messages that were handed over",
 		`SELECT NOT EXISTS (SELECT consumer, id FROM handed_over EXCEPT SELECT consumer, id FROM effects)`)

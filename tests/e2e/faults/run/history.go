@@ -54,6 +54,7 @@ func (h *history) read(each func(event)) error {
 		return err
 	}
 	defer func() { _ = file.Close() }()
+
 	lines := bufio.NewScanner(file)
 	for lines.Scan() {
 		var at int64
@@ -63,5 +64,6 @@ func (h *history) read(each func(event)) error {
 		}
 		each(event{time.UnixMicro(at), fields[1], fields[2], fields[3], fields[4]})
 	}
+
 	return lines.Err()
 }

@@ -64,13 +64,16 @@ func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) 
 		k.Brokers = k.fake.ListenAddrs()
 		k.Session = lease
 	}
+
 	k.client, err = kgo.NewClient(kgo.SeedBrokers(k.Brokers...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(metadataAge))
 	if err != nil {
 		return err
 	}
+
 	k.leaving = append(k.leaving, func() error { k.client.Close(); return nil })
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics = []kmsg.CreateTopicsRequestTopic{topic}
+
 	response, err := request.RequestWith(ctx, k.client)
 	if err == nil {
 		err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
@@ -78,21 +81,26 @@ func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) 
 	if err != nil {
 		return fmt.Errorf("create the Kafka topic: %w", err)
 	}
+
 	// A broker learns of the topic some time after the controller has created it.
 	if _, err := k.lag(ctx); err != nil {
 		return err
 	}
+
 	running, cancel := context.WithCancel(ctx)
 	var background sync.WaitGroup
 	background.Go(func() { k.observe(running, random) })
+
 	if k.fake != nil {
 		background.Go(func() { kafkatest.ExpireMembers(running, k.fake, k.client, k.Session, k.groups()...) })
 	}
+
 	k.leaving = append(k.leaving, func() error {
 		cancel()
 		background.Wait()
 		return k.deleteTopic(context.WithoutCancel(ctx))
 	})
+
 	return nil
 }
 
@@ -116,10 +124,12 @@ func (k *kafkaSite) observe(ctx context.Context, random *rand.Rand) {
 			if r.Offset < next[r.Partition] { // kfake can rewind its clients after a leader change
 				return
 			}
+
 			next[r.Partition] = r.Offset + 1
 			msg, _ := kafka.DefaultMarshaler{}.Unmarshal(r) // never fails
 			k.see(msg.UUID)
 			k.records.Add(1)
+
 			if random.IntN(25) == 0 {
 				k.client.Produce(ctx, &kgo.Record{Topic: r.Topic, Partition: r.Partition, Key: r.Key, Value: r.Value, Headers: r.Headers}, nil)
 			}
@@ -143,21 +153,25 @@ func (k *kafkaSite) readLag(ctx context.Context) (int, error) {
 	for p := range int32(kafkaPartitions) {
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 	}
+
 	response, err := request.RequestWith(ctx, k.client)
 	if err != nil {
 		return 0, err
 	}
+
 	var end int64
 	for _, p := range response.Topics[0].Partitions {
 		end = end + p.Offset
 		err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
 	}
+
 	lag := end - k.records.Load()
 	for _, group := range k.groups() {
 		committed, err := (&kmsg.OffsetFetchRequest{Group: group}).RequestWith(ctx, k.client)
 		if err != nil {
 			return 0, err
 		}
+
 		lag += end
 		for _, topic := range committed.Topics {
 			for _, p := range topic.Partitions {
@@ -165,6 +179,7 @@ func (k *kafkaSite) readLag(ctx context.Context) (int, error) {
 			}
 		}
 	}
+
 	return int(lag), err
 }
 
@@ -180,6 +195,7 @@ func (k *kafkaSite) awaitMembership(ctx context.Context, m *member, joined bool)
 			return fmt.Errorf("%w; see %s", err, m.log)
 		}
 	}
+
 	return nil
 }
 
@@ -190,9 +206,11 @@ func poll(ctx context.Context, subject string, interval time.Duration, done func
 		if ok && err == nil {
 			return nil
 		}
+
 		if time.Now().After(end) {
 			return errors.Join(fmt.Errorf("timed out after %s waiting for %s", patience, subject), err)
 		}
 	}
+
 	return ctx.Err()
 }

@@ -30,10 +30,12 @@ func (k *kafkaSite) faultLists(t trial) [][]faultKind {
 			return m.finish(ctx)
 		})},
 	}
+
 	brokers := []faultKind{
 		{name: "brokers killed (SIGKILL)", do: k.killBroker},
 		{name: "brokers frozen until they lost their partitions", do: k.freezeBroker},
 	}
+
 	switch {
 	case k.cluster != nil && t.switches:
 		return [][]faultKind{{kill}, brokers[:1]}
@@ -44,6 +46,7 @@ func (k *kafkaSite) faultLists(t trial) [][]faultKind {
 	case k.fake != nil:
 		processes = append(processes, faultKind{name: "leader changes of all partitions", do: k.moveLeaders})
 	}
+
 	return [][]faultKind{processes, processes}
 }
 
@@ -54,6 +57,7 @@ func (k *kafkaSite) injectFaults(ctx context.Context, t trial) error {
 	if t.switches {
 		group.Go(func() error { return k.switchClients(ctx, t) })
 	}
+
 	missing := func(kind faultKind) bool { return k.counts.get(kind.name) == 0 }
 	for i, kinds := range k.faultLists(t) {
 		h := &hand{site: k.site, Rand: t.random(1 + uint64(i))}
@@ -65,18 +69,22 @@ func (k *kafkaSite) injectFaults(ctx context.Context, t trial) error {
 					for next := k.orders.Load() + h.Int64N(t.messages/12); k.orders.Load() < next && !complete() && ctx.Err() == nil; {
 						pause(ctx, 50*time.Millisecond)
 					}
+
 					if complete() || ctx.Err() != nil {
 						return ctx.Err()
 					}
+
 					h.kind = kinds[kind].name
 					if err := kinds[kind].do(ctx, h); err != nil {
 						return fmt.Errorf("%s: %w", h.kind, err)
 					}
+
 					k.counts.add(h.kind, 1)
 				}
 			}
 		})
 	}
+
 	return group.Wait()
 }
 
@@ -92,12 +100,15 @@ func (k *kafkaSite) onMember(apply func(context.Context, *member, time.Duration)
 		m, delay, lasts := k.members[h.IntN(len(k.members))], h.draw(time.Second), h.draw(k.Session)
 		m.target.Lock()
 		defer m.target.Unlock()
+
 		if err := k.awaitMembership(ctx, m, true); err != nil {
 			return err
 		}
+
 		pause(ctx, delay) // the other fault may start a rebalance meanwhile
 		h.note(m.given.Name, "begins")
 		defer h.note(m.given.Name, "is over")
+
 		return apply(ctx, m, lasts)
 	}
 }
@@ -111,10 +122,13 @@ func (k *kafkaSite) killMember(ctx context.Context, m *member, _ time.Duration) 
 		if err != nil {
 			return err
 		}
+
 		k.counts.add("handler transactions open in killed processes", n)
 	}
+
 	killed := m.pid()
 	m.signal(syscall.SIGKILL)
+
 	return poll(ctx, m.given.Name+" to restart", 50*time.Millisecond, func() (bool, error) {
 		pid := m.pid()
 		return pid != killed && pid != 0, nil
@@ -129,13 +143,16 @@ func (k *kafkaSite) freezeWhenBusy(ctx context.Context, freeze, resume func() er
 		if err := count(); err != nil || n == 0 {
 			return false, err
 		}
+
 		if err := freeze(); err != nil {
 			return false, err
 		}
+
 		pause(ctx, 50*time.Millisecond) // work that no longer depends on the process finishes
 		if err := count(); err != nil || n == 0 {
 			return false, errors.Join(err, resume())
 		}
+
 		return true, nil
 	})
 	return n, err
@@ -162,6 +179,7 @@ func (k *kafkaSite) switchClients(ctx context.Context, t trial) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -169,37 +187,47 @@ func (k *kafkaSite) switchClients(ctx context.Context, t trial) error {
 func (k *kafkaSite) switchClient(ctx context.Context, m *member, random *rand.Rand) error {
 	m.target.Lock()
 	defer m.target.Unlock()
+
 	for _, i := range random.Perm(hotKeys)[:kafkaPartitions] {
 		if _, err := k.db.ExecContext(ctx, `INSERT INTO rejected VALUES ($1, $3), ($2, $3)`, billing, ledger, kafkaKey(i)); err != nil {
 			return err
 		}
 	}
+
 	const retrying = ` FROM inbox_stored WHERE state IN ('accepted', 'leased') AND last_error LIKE '%rejected until%'`
 	if err := k.awaitTrue(ctx, "retrying messages", `SELECT count(DISTINCT consumer) = 2`+retrying+` AND attempt > 3`); err != nil {
 		return err
 	}
+
 	var waiting int
 	if err := k.db.QueryRowContext(ctx, `SELECT count(*)`+retrying).Scan(&waiting); err != nil {
 		return err
 	}
+
 	name := "switches to watermill-kafka"
 	if m.given.Kafka.Sarama {
 		name = "switches to router/kafka"
 	}
+
 	k.history.add(fault, name, m.given.Name)
 	if err := m.finish(ctx); err != nil {
 		return err
 	}
+
 	m.given.Kafka.Sarama = !m.given.Kafka.Sarama
 	m.start()
+
 	if err := k.awaitMembership(ctx, m, true); err != nil {
 		return err
 	}
+
 	pause(ctx, time.Second) // the new client receives later messages of the failing keys
 	k.counts.add(name, 1)
 	k.counts.add("failed messages waiting across the "+name, waiting)
+
 	if err := k.execute(ctx, `DELETE FROM rejected`); err != nil {
 		return err
 	}
+
 	return k.awaitTrue(ctx, "the retries to succeed", `SELECT count(*) = 0`+retrying)
 }

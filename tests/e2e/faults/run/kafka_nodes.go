@@ -30,21 +30,26 @@ func (k *kafkaSite) freezeBroker(ctx context.Context, h *hand) error {
 func (k *kafkaSite) onLeader(ctx context.Context, h *hand, state string, begin, end func(*services.Server) error) error {
 	partition := h.IntN(kafkaPartitions)
 	lasts := h.draw(k.Session / 2)
+
 	leaders, err := k.awaitInSync(ctx)
 	if err != nil {
 		return err
 	}
+
 	victim := leaders[partition]
 	node := k.cluster.Nodes[victim]
+
 	// Every broker is in sync, so Kafka acknowledges no record while one is frozen.
 	publishing, err := k.freezeWhenBusy(ctx, node.Freeze, node.Resume, `outbox_messages WHERE state = 'leased'`)
 	if err != nil {
 		return err
 	}
+
 	h.note("", node.Name()+" is "+state)
 	if err := begin(node); err != nil {
 		return err
 	}
+
 	k.counts.add("messages being published when a broker was "+state, publishing)
 	err = poll(ctx, "the other brokers to replace "+node.Name(), 200*time.Millisecond, func() (bool, error) {
 		now, _, err := k.leaders(ctx, (victim+1)%kafkaBrokers)
@@ -53,11 +58,14 @@ func (k *kafkaSite) onLeader(ctx context.Context, h *hand, state string, begin, 
 	if err != nil {
 		return errors.Join(err, end(node))
 	}
+
 	k.counts.add("partitions taken over from "+state+" brokers", len(slices.DeleteFunc(leaders, func(i int) bool { return i != victim })))
 	pause(ctx, lasts)
+
 	if err := end(node); err != nil {
 		return err
 	}
+
 	h.note("", node.Name()+" is back")
 	_, err = k.awaitInSync(ctx)
 	return err
@@ -84,18 +92,22 @@ func (k *kafkaSite) leaders(ctx context.Context, node int) (leaders []int, inSyn
 	if err != nil {
 		return nil, false, err
 	}
+
 	nodes := map[int32]int{}
 	for _, b := range metadata.Brokers {
 		nodes[b.NodeID] = slices.Index(k.Brokers, net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
 	}
+
 	inSync = true
 	for _, topic := range metadata.Topics {
 		for _, p := range topic.Partitions {
 			inSync = inSync && len(p.ISR) == kafkaBrokers
 		}
+
 		if *topic.Topic != k.topics {
 			continue
 		}
+
 		leaders = make([]int, kafkaPartitions)
 		for _, p := range topic.Partitions {
 			var found bool
@@ -105,8 +117,10 @@ func (k *kafkaSite) leaders(ctx context.Context, node int) (leaders []int, inSyn
 			}
 		}
 	}
+
 	if leaders == nil {
 		return nil, false, kerr.UnknownTopicOrPartition
 	}
+
 	return leaders, inSync, nil
 }

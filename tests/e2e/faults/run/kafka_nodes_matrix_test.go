@@ -22,6 +22,7 @@ func TestB16_KafkaBrokerKills(t *testing.T) {
 			)...)
 		})
 	}
+
 	// A failed run can leave a node stopped or frozen.
 	if run("faults", false, some+"messages being published when a broker was frozen", some+"partitions taken over from frozen brokers") {
 		run("switch", true, "3 switches to router/kafka", "3 switches to watermill-kafka")

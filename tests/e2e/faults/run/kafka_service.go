@@ -42,30 +42,37 @@ func serveKafka(ctx context.Context, s *stack, ready func()) error {
 		// Every failure reaches the retry queue. The checks count a dead message as lost.
 		Retry: router.Retry{Tries: 1, Pauses: []time.Duration{20 * time.Millisecond, 200 * time.Millisecond}, MaxAttempts: 10_000},
 	}
+
 	r, err := s.newRouter(cfg)
 	if err != nil {
 		return err
 	}
+
 	for name, settings := range map[string]router.SubscriberConfig{billing: {}, ledger: {Batch: 100}} {
 		subscriber, err := s.kafkaSubscriber(kafkaGroup(s.Topics, name))
 		if err != nil {
 			return err
 		}
+
 		if s.noOrderingKey {
 			settings.Ordered = router.Off
 		}
+
 		r.AddConsumerHandler(name, s.Topics, router.Configure(subscriber, settings), s.kafkaHandler(name))
 	}
+
 	publisher, err := s.kafkaPublisher()
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	forwarded := make(chan error, 1)
 	go func() {
 		defer cancel()
 		forwarded <- s.forwardTo(ctx, publisher, ready)
 	}()
+
 	err = r.Run(ctx)
 	cancel()
 	return errors.Join(err, <-forwarded)
@@ -85,6 +92,7 @@ func (s *stack) kafkaHandler(consumer string) message.NoPublishHandlerFunc {
 		if err != nil {
 			s.history.add(failed, consumer, msg.UUID)
 		}
+
 		return err
 	}
 }
@@ -98,6 +106,7 @@ func (s *stack) kafkaSubscriber(group string) (message.Subscriber, error) {
 			kgo.SessionTimeout(k.Session), kgo.HeartbeatInterval(heartbeat), kgo.RebalanceTimeout(rebalance),
 		}}, s.logger)
 	}
+
 	cfg := wmkafka.DefaultSaramaSubscriberConfig()
 	cfg.ClientID = id
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
@@ -105,6 +114,7 @@ func (s *stack) kafkaSubscriber(group string) (message.Subscriber, error) {
 	g.Session.Timeout = k.Session
 	g.Heartbeat.Interval = heartbeat
 	g.Rebalance.Timeout = rebalance
+
 	return wmkafka.NewSubscriber(wmkafka.SubscriberConfig{
 		Brokers: k.Brokers, ConsumerGroup: group, Unmarshaler: wmkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg,
 	}, s.logger)
@@ -114,10 +124,12 @@ func (s *stack) kafkaPublisher() (message.Publisher, error) {
 	if !s.Kafka.Sarama {
 		return kafka.NewPublisher(kafka.PublisherConfig{Brokers: s.Kafka.Brokers, Options: []kgo.Opt{kgo.MetadataMinAge(metadataAge)}}, s.logger)
 	}
+
 	cfg := wmkafka.DefaultSaramaSyncPublisherConfig()
 	cfg.Producer.RequiredAcks = sarama.WaitForAll
 	marshaler := wmkafka.NewWithPartitioningMarshaler(func(topic string, msg *message.Message) (string, error) {
 		return outboxstore.FromMessage(topic, msg).OrderingKey, nil
 	})
+
 	return wmkafka.NewPublisher(wmkafka.PublisherConfig{Brokers: s.Kafka.Brokers, Marshaler: marshaler, OverwriteSaramaConfig: cfg}, s.logger)
 }

@@ -21,8 +21,10 @@ func runOnKafka(t *testing.T, run trial, status int, patterns ...string) {
 	run.dir = t.TempDir()
 	run.out = &out
 	got := run.run(t.Context())
+
 	t.Log(&out)
 	require.Equal(t, status, got)
+
 	for _, pattern := range patterns {
 		require.Regexp(t, pattern, out.String())
 	}

@@ -45,15 +45,19 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 	if err != nil {
 		return nil, err
 	}
+
 	k := &kafkaSite{site: place, cluster: t.cluster, counts: count, kafkaAssignment: kafkaAssignment{Sarama: t.switches}}
 	names := []string{billing, ledger, observer}
 	k.waiting, k.checks = k.lag, commonChecks(k.engine, names, names)
+
 	if _, err := k.db.ExecContext(ctx, handoverSchema+kafkaSchema); err != nil {
 		return nil, err
 	}
+
 	if err := k.connect(ctx, t.random(3)); err != nil {
 		return nil, err
 	}
+
 	for i := range kafkaProcesses {
 		name := fmt.Sprintf("%s-%d", kafkaService, i+1)
 		k.members = append(k.members, &member{role: kafkaService, log: filepath.Join(t.dir, name+".log"), given: assignment{
@@ -61,22 +65,27 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 			Broken: t.broken, Pool: 3 * inFlight, Kafka: k.kafkaAssignment,
 		}})
 	}
+
 	k.start(kafkaService)
 	defer func() { err = errors.Join(err, k.finish(ctx, kafkaService)) }()
 
 	var complete atomic.Bool
 	group, running := errgroup.WithContext(ctx)
 	group.Go(func() error { return k.produce(running, t, &complete) })
+
 	group.Go(func() error {
 		defer complete.Store(true)
 		return k.injectFaults(running, t)
 	})
+
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
+
 	if found, err = k.drain(ctx, kafkaService); err != nil {
 		return nil, err
 	}
+
 	broken, err := k.violations(ctx)
 	found = append(found, broken...)
 	return found, errors.Join(err, k.report(ctx), t.printTotals(ctx, place), tell(ctx, k.db, k.history, found))
@@ -92,21 +101,25 @@ func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool)
 	publisher := outboxstore.New(work).Publisher()
 	pace := time.NewTicker(max(t.lasts*perTransaction/time.Duration(t.messages), time.Millisecond))
 	defer pace.Stop()
+
 	for n := int64(0); n < t.messages || !complete.Load(); n = k.orders.Add(perTransaction) {
 		select {
 		case <-pace.C:
 		case <-ctx.Done():
 		}
+
 		if n%(maxBacklog/8) == 0 {
 			if err := k.awaitTrue(ctx, "the consumers to catch up", fmt.Sprintf(caughtUp, n-maxBacklog)); err != nil {
 				return err
 			}
 		}
+
 		err := work.Do(ctx, func(ctx context.Context) error {
 			tx, err := uow.Tx[*sql.Tx](ctx)
 			if err != nil {
 				return err
 			}
+
 			var messages []*message.Message
 			var rows []string
 			for i := n; i < n+perTransaction; i++ {
@@ -117,6 +130,7 @@ func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool)
 				messages = append(messages, msg)
 				rows = append(rows, fmt.Sprintf("('%s', %d, '%s', '-')", key, i, o.ID))
 			}
+
 			_, err = tx.ExecContext(ctx, `INSERT INTO orders (key, n, id, process) VALUES `+strings.Join(rows, ", "))
 			return errors.Join(err, publisher.Publish(k.topics, messages...))
 		})
@@ -124,6 +138,7 @@ func (k *kafkaSite) produce(ctx context.Context, t trial, complete *atomic.Bool)
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -137,6 +152,7 @@ func drawOrder(random *rand.Rand, n int64) (key string, o order) {
 	if random.IntN(100) == 0 {
 		o.Failures = 1 + random.IntN(2)
 	}
+
 	o.ID = fmt.Sprintf("%s#%d", key, n)
 	return key, o
 }
@@ -148,7 +164,9 @@ func (k *kafkaSite) report(ctx context.Context) error {
 			k.counts.add("rebalances of the two groups", int(k.fake.GroupInfo(group).Epoch))
 		}
 	}
+
 	k.counts.add("duplicate records", int(k.records.Load()-k.orders.Load()))
+
 	for _, c := range []struct{ name, rows string }{
 		{"failed messages stored in the retry queue", `stored WHERE failed`},
 		{"messages stored behind them", `stored WHERE NOT failed`},
@@ -163,5 +181,6 @@ func (k *kafkaSite) report(ctx context.Context) error {
 		}
 		k.counts.add(c.name, n)
 	}
+
 	return nil
 }

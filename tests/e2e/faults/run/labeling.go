@@ -32,6 +32,7 @@ func (s *stack) addLabeling(r *router.Router, accepted inboxstore.SubscriberConf
 	if err != nil {
 		return err
 	}
+
 	topic := s.queues()[printing]
 	leased := router.Configure(orders, router.SubscriberConfig{Mode: router.Leased, Retry: persistentRetry})
 	r.AddHandler(labeling, labeling, leased, topic, nil, func(msg *message.Message) ([]*message.Message, error) {
@@ -42,14 +43,18 @@ func (s *stack) addLabeling(r *router.Router, accepted inboxstore.SubscriberConf
 			_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 			mishap = func() error { return nil } // this run must try to commit
 		}
+
 		<-response
+
 		// With a stable ID, deduplication would hide the output of a second run.
 		label := message.NewMessageWithContext(msg.Context(), watermill.NewUUID(), msg.Payload)
 		if rand.IntN(2) == 0 {
 			return nil, errors.Join(s.outbox.Publisher().Publish(topic, label), mishap())
 		}
+
 		return []*message.Message{label}, mishap()
 	})
+
 	r.AddConsumerHandler(printing, topic, router.Configure(labels, router.SubscriberConfig{Batch: batch}), s.handler(labeling))
 	return nil
 }
@@ -59,6 +64,7 @@ func (s *stack) addLabeling(r *router.Router, accepted inboxstore.SubscriberConf
 func (s *site) takeOver(ctx context.Context) error {
 	link := s.history.file.Name() + frozenLink
 	var id string
+
 	// ended counts the runs of the frozen message with one of the results.
 	ended := func(results ...string) (n int) {
 		_ = s.history.read(func(e event) { // the last line may be incomplete
@@ -68,27 +74,34 @@ func (s *site) takeOver(ctx context.Context) error {
 		})
 		return n
 	}
+
 	for range 5 { // the frozen process may hold a lock that prevents the takeover
 		if !eventually(ctx, patience, func() bool { id, _ = os.Readlink(link); return id != "" }) {
 			return errors.New("labeling has not received a message")
 		}
+
 		err := s.finish(ctx, producer) // keeps the backlog short
 		taken := eventually(ctx, time.Minute, func() bool { return ended(handled) > 0 })
 		before := ended(handled, failed)
+
 		for _, m := range s.members {
 			m.signal(syscall.SIGCONT)
 		}
+
 		if !eventually(ctx, patience, func() bool { return ended(handled, failed) > before }) {
 			return fmt.Errorf("the frozen run of labeling has not ended: order %s", id)
 		}
+
 		s.start(producer)
 		if taken || err != nil {
 			return err
 		}
+
 		if err := os.Remove(link); err != nil {
 			return err
 		}
 	}
+
 	return fmt.Errorf("no process took over from a frozen run of labeling: order %s", id)
 }
 

@@ -58,31 +58,38 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 	messages := flags.Int64("messages", defaultMessages, "on Kafka: the minimum number of orders, spread over at least -minutes")
 	switches := flags.Bool("switch", false, "on Kafka: switch from watermill-kafka to router/kafka and back, instead of random faults")
 	cluster := flags.Bool("cluster", false, "on Kafka: start three Apache Kafka nodes, and also kill and freeze them; needs Java and Maven")
+
 	if err := flags.Parse(args); err != nil {
 		return statusFailed
 	}
+
 	if _, known := variants[*broken]; !known || flags.NArg() > 0 || *minutes <= 0 {
 		_, _ = fmt.Fprintf(out, "faults: give -seed, -minutes above 0 and, to see a violation, -broken with one of: %s\n", strings.Join(variantNames(), ", "))
 		return statusFailed
 	}
+
 	if _, known := engines[*database]; !known || (*before != "" && *database != defaultEngine) {
 		_, _ = fmt.Fprintln(out, "faults: -database is postgres or mariadb, and postgres where -before is given")
 		return statusFailed
 	}
+
 	t := trial{
 		seed: *seed, lasts: time.Duration(*minutes * float64(time.Minute)), broken: *broken, before: *before, out: out,
 		kafka: *broker == "kafka", messages: *messages, switches: *switches,
 	}
+
 	needed, err := t.servers(*broker, *database, *cluster)
 	if err != nil {
 		_, _ = fmt.Fprintln(out, "faults:", err)
 		return statusFailed
 	}
+
 	servers, err := services.Start(ctx, services.Options{Only: needed, Private: true, Install: true, Log: out})
 	if err != nil {
 		_, _ = fmt.Fprintln(out, err)
 		return statusFailed
 	}
+
 	stop := servers.Stop
 	if *cluster {
 		if t.cluster, err = services.StartKafkaCluster(ctx, services.KafkaOptions{Nodes: kafkaBrokers}); err != nil {
@@ -91,20 +98,24 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		}
 		stop = func() error { return errors.Join(t.cluster.Stop(), servers.Stop()) }
 	}
+
 	dir, err := os.MkdirTemp("", "watermill-inbox-faults-")
 	if err != nil {
 		_, _ = fmt.Fprintln(out, errors.Join(err, stop()))
 		return statusFailed
 	}
+
 	t.dir, t.database, t.rabbitmq = dir, servers.Server(*database), servers.Server("rabbitmq")
 	status := t.run(ctx)
 	if err := stop(); err != nil {
 		_, _ = fmt.Fprintln(out, err)
 		status = max(status, statusFailed)
 	}
+
 	if status == statusOK {
 		_ = os.RemoveAll(dir)
 	}
+
 	return status
 }
 
@@ -120,5 +131,6 @@ func (t trial) servers(broker, database string, cluster bool) ([]string, error) 
 	case t.broken != "" && (t.switches || !slices.Contains(kafkaVariants, t.broken)):
 		return nil, fmt.Errorf("on Kafka, -broken excludes -switch and must be one of: %s", strings.Join(kafkaVariants, ", "))
 	}
+
 	return []string{database}, nil
 }

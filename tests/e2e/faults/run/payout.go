@@ -35,31 +35,38 @@ func (s *stack) addPayout(r *router.Router, accepted inboxstore.SubscriberConfig
 		PerTenant: func(string) throttle.Rule { return throttle.Rule{Running: tenantSlots} },
 		Workers:   min(s.Pool, inFlight), // a worker that waits for a connection wastes a slot
 	})
+
 	if s.unthrottled && s.Name == consumer+"-1" {
 		stored, err = inboxstore.NewSubscriber(s.inbox, accepted)
 	}
 	if err != nil {
 		return err
 	}
+
 	store := throttle.Intake(s.inbox, payout, func(e *outboxstore.Envelope) error {
 		e.Tenant, _, _ = strings.Cut(orderOf(e.Message).ID, "/")
 		e.OrderingKey = parcelOf(e.Message)
 		return nil
 	})
+
 	r.AddConsumerHandler(intake, s.queues()[intake], router.Configure(orders, s.trackingConfig(batch)), func(msg *message.Message) error {
 		return errors.Join(store(msg), s.mishap())
 	})
+
 	r.AddConsumerHandler(payout, payout, router.Configure(stored, router.SubscriberConfig{Retry: persistentRetry}), func(msg *message.Message) error {
 		if err := s.effect(msg.Context(), payout, msg); err != nil {
 			return err
 		}
+
 		work := rand.N(20 * time.Millisecond)
 		if strings.HasSuffix(parcelOf(msg), "/0") { // the first parcels are slow, so that even a short run fills the slots
 			work = 500 * time.Millisecond
 		}
+
 		time.Sleep(work)
 		return s.handler(payoutEnd)(msg)
 	})
+
 	return nil
 }
 
@@ -74,19 +81,24 @@ func (s *site) fillSlots(ctx context.Context) error {
 			return s.db.QueryRowContext(ctx, query).Scan(&n) == nil && n >= want
 		})
 	}
+
 	if err := errors.Join(s.await(ctx, payoutBacklog), s.finish(ctx, producer)); err != nil {
 		return err
 	}
 	defer s.start(producer)
+
 	if !reaches(payoutBacklog/ordersPerParcel, "SELECT count(DISTINCT ordering_key) FROM inbox_stored WHERE consumer = '"+payout+"'") {
 		return errors.New("the intake has not stored a backlog")
 	}
+
 	if _, err := s.inbox().Resume(ctx, payout); err != nil {
 		return err
 	}
+
 	if !reaches(payoutBacklog/2, "SELECT count(*) FROM effects WHERE consumer = '"+payoutEnd+"'") {
 		return errors.New("payout has not processed its backlog")
 	}
+
 	return nil
 }
 
@@ -101,6 +113,7 @@ func slotChecks() []check {
 				FROM effects JOIN orders USING (id) WHERE consumer IN ('%[1]s', '%[2]s')
 			) AS e WHERE consumer = '%[1]s' AND running > %[4]d`, payout, payoutEnd, partition, slots)
 	}
+
 	return []check{
 		{"total limit exceeded", true, exceeds(totalSlots, "")},
 		{"tenant limit exceeded", true, exceeds(tenantSlots, "PARTITION BY orders.process")},

@@ -42,6 +42,7 @@ func (m *member) start() {
 	m.ending = false
 	m.stopped = make(chan struct{})
 	m.mu.Unlock()
+
 	go func() {
 		defer close(m.stopped)
 		for m.once() {
@@ -57,41 +58,52 @@ func (m *member) once() bool {
 		return m.failed(err)
 	}
 	defer func() { _ = log.Close() }()
+
 	m.mu.Lock()
 	cmd := exec.Command(cmp.Or(m.program, os.Args[0]))
 	m.mu.Unlock()
+
 	cmd.Env = append(os.Environ(), roleVariable+"="+m.role)
 	cmd.Stderr = log
+
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return m.failed(err)
 	}
+
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return m.failed(err)
 	}
+
 	m.mu.Lock()
 	if m.ending {
 		m.mu.Unlock()
 		return false
 	}
+
 	err = cmd.Start()
 	m.cmd = cmd
 	m.stdin = stdin
 	m.killed = false
 	m.mu.Unlock()
+
 	if err != nil {
 		return m.failed(err)
 	}
+
 	_ = json.NewEncoder(stdin).Encode(m.given) // fails with a broken pipe if the process dies early
 	atWork, _ := io.ReadAll(stdout)            // empty if the process exits before it is ready
 	err = cmd.Wait()
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.cmd = nil
 	if len(atWork) > 0 && !m.killed && (err != nil || !m.ending) && m.failure == nil {
 		m.failure = fmt.Errorf("%s, which was at work: %s; see %s", m.given.Name, cmd.ProcessState, m.log)
 	}
+
 	return !m.ending
 }
 
@@ -127,10 +139,12 @@ func (m *member) signal(s syscall.Signal) {
 func (m *member) finish(ctx context.Context) error {
 	m.mu.Lock()
 	m.ending = true
+
 	if m.cmd != nil {
 		_ = m.stdin.Close()
 	}
 	m.mu.Unlock()
+
 	var hangs error
 	select {
 	case <-m.stopped:
@@ -140,9 +154,11 @@ func (m *member) finish(ctx context.Context) error {
 	case <-ctx.Done():
 		m.signal(syscall.SIGKILL)
 	}
+
 	<-m.stopped
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	err := errors.Join(m.failure, hangs)
 	m.failure = nil
 	return err

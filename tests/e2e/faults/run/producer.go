@@ -46,6 +46,7 @@ func produce(ctx context.Context, s *stack, ready func()) error {
 		defer func() { _ = direct.Close() }()
 		publisher = direct
 	}
+
 	ready()
 	var group sync.WaitGroup
 	for i := range keys {
@@ -60,6 +61,7 @@ func produce(ctx context.Context, s *stack, ready func()) error {
 				if err == nil {
 					n++
 				}
+
 				select { // a failed order is retried with a new ID
 				case <-time.After(rand.N(2 * pace)):
 				case <-ctx.Done():
@@ -67,6 +69,7 @@ func produce(ctx context.Context, s *stack, ready func()) error {
 			}
 		})
 	}
+
 	group.Wait()
 	return nil
 }
@@ -89,34 +92,43 @@ func (s *stack) place(ctx context.Context, publisher message.Publisher, key stri
 		if err != nil {
 			return err
 		}
+
 		o := order{ID: fmt.Sprintf("%s#%d-%s", key, n, watermill.NewShortUUID())}
 		result, err := tx.ExecContext(ctx, s.engine.sql(s.engine.insertOrder), key, n, o.ID, s.Name)
 		if err != nil {
 			return err
 		}
+
 		if inserted, err := result.RowsAffected(); err != nil || inserted == 0 {
 			return err
 		}
+
 		payload, err := json.Marshal(o)
 		if err != nil {
 			return err
 		}
+
 		e := outboxstore.Envelope{Message: message.NewMessage(o.ID, payload), OrderingKey: key, OccurredAt: time.Now().Add(s.Clock)}
 		accepted := []inboxstore.Envelope{{Consumer: shipping, Envelope: e}}
 		if !s.basic() {
 			accepted = append(accepted, inboxstore.Envelope{Consumer: labeling, Envelope: outboxstore.Envelope{Message: e.Message}})
 		}
+
 		if _, err := s.inbox.Accept(ctx, accepted...); err != nil {
 			return err
 		}
+
 		msg := message.NewMessageWithContext(ctx, o.ID, payload)
 		outboxstore.SetDetails(msg, e)
+
 		if err := publisher.Publish(s.queues()[billing], msg); err != nil {
 			return err
 		}
+
 		if rand.IntN(20) == 0 {
 			return errChangedMind
 		}
+
 		return nil
 	})
 }

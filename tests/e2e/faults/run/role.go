@@ -61,12 +61,15 @@ func newStack(given assignment, stderr io.Writer) (*stack, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if given.Kafka.Brokers != nil { // these runs are large, and pgx caches statements
 		s.engine.open = func(dsn string) (*sql.DB, error) { return sql.Open("pgx", dsn) }
 	}
+
 	if s.db, err = s.engine.open(given.DSN); err != nil {
 		return nil, err
 	}
+
 	s.db.SetMaxOpenConns(given.Pool)
 	s.db.SetMaxIdleConns(given.Pool)
 	s.work = uow.New(uow.SQL(s.db), d)
@@ -84,12 +87,15 @@ func runRole(role string, stdin io.Reader, stdout io.WriteCloser, stderr io.Writ
 		_, _ = fmt.Fprintln(stderr, err)
 		return statusFailed
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	go func() {
 		_, _ = io.Copy(io.Discard, stdin)
 		cancel()
 	}()
+
 	s, err := newStack(given, stderr)
 	if err == nil {
 		err = errors.Join(roles[role](ctx, s, func() {
@@ -101,5 +107,6 @@ func runRole(role string, stdin io.Reader, stdout io.WriteCloser, stderr io.Writ
 		_, _ = fmt.Fprintln(stderr, err)
 		return statusFailed
 	}
+
 	return statusOK
 }

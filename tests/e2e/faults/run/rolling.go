@@ -17,6 +17,7 @@ func (t trial) roll(ctx context.Context, place *site) error {
 	if _, err := place.db.ExecContext(ctx, handoverSchema); err != nil {
 		return err
 	}
+
 	for _, step := range []struct {
 		what string
 		do   func() error
@@ -36,14 +37,17 @@ func (t trial) roll(ctx context.Context, place *site) error {
 		if err := step.do(); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
+
 		var orders int
 		if err := place.db.QueryRowContext(ctx, `SELECT count(*) FROM orders`).Scan(&orders); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
+
 		if err := place.await(ctx, orders+enough); err != nil {
 			return fmt.Errorf("%s: %w", step.what, err)
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -55,12 +59,15 @@ func (t trial) printTotals(ctx context.Context, place *site) error {
 		if c.violation == effectsInverted {
 			query = `SELECT count(DISTINCT key) FROM (` + c.query + `) AS v JOIN orders USING (id)`
 		}
+
 		var n int
 		if err := place.db.QueryRowContext(ctx, query).Scan(&n); err != nil {
 			return fmt.Errorf("check %q: %w", c.violation, err)
 		}
+
 		totals[c.violation] += n
 	}
+
 	_, _ = fmt.Fprintf(t.out, "faults: double=%d lost=%d keys_out_of_order=%d\n", totals[effectDoubled], totals[effectLost], totals[effectsInverted])
 	return nil
 }
@@ -77,5 +84,6 @@ func (s *site) run(program string, which ...int) error {
 			}
 		}
 	}
+
 	return nil
 }

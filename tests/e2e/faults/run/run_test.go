@@ -24,6 +24,7 @@ func TestMain(m *testing.M) {
 // fail. `make faults` runs longer and has more broken variants.
 func TestA3_A8_A19_B4_C5_C7_FaultsBySeed(t *testing.T) {
 	t.Parallel()
+
 	postgres := servicetest.PrivatePostgres(t)
 	rabbitmq := servicetest.PrivateRabbitMQ(t)
 	for _, test := range []struct {

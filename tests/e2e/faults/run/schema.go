@@ -58,6 +58,7 @@ func mysqlTriggers() (triggers []string) {
 			IF (SELECT is_full FROM disk) THEN SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1114, MESSAGE_TEXT = 'The table is full'; END IF;
 		END`)
 	}
+
 	return triggers
 }
 
@@ -65,10 +66,12 @@ func createTables(ctx context.Context, db *sql.DB, e engine) error {
 	if err := migrate.Up(ctx, db, e.dialect); err != nil {
 		return err
 	}
+
 	for _, statement := range e.schema {
 		if _, err := db.ExecContext(ctx, statement); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

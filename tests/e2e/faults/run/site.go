@@ -69,26 +69,32 @@ func newSite(ctx context.Context, t trial, common assignment) (*site, error) {
 	if err != nil {
 		return s, err
 	}
+
 	common.History = s.history.file.Name()
 	common.Topics = s.topics
 	s.checks = checks(s.engine, common.basic())
+
 	if !common.basic() {
 		if err := migrate.Throttle(ctx, s.db, s.dialect); err != nil {
 			return s, err
 		}
 	}
+
 	s.waiting = func(context.Context) (int, error) { return waiting(t.rabbitmq.URL, common.queues()) }
 	if err := declareQueues(t.rabbitmq.URL, common.queues(), common.Quorum); err != nil {
 		return s, err
 	}
+
 	// RabbitMQ confirms new queues before writing them to disk. Flush its log, so that they survive a crash.
 	if _, err := t.rabbitmq.Ctl(ctx, "eval", "mnesia:sync_log()."); err != nil {
 		return s, err
 	}
+
 	done, err := observe(context.WithoutCancel(ctx), t.rabbitmq.URL, common.queues()[observer], s.see)
 	if err != nil {
 		return s, err
 	}
+
 	s.leaving = append(s.leaving, done)
 	return s, s.enlist(ctx, address, common)
 }
@@ -98,14 +104,17 @@ func (s *site) createDatabase(ctx context.Context) (dsn string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	_, err = server.ExecContext(ctx, "CREATE DATABASE "+s.topics)
 	if err := errors.Join(err, server.Close()); err != nil {
 		return "", err
 	}
+
 	dsn = s.engine.database(s.database.URL, s.topics)
 	if s.db, err = s.open(dsn); err != nil {
 		return "", err
 	}
+
 	s.leaving = append(s.leaving, s.db.Close)
 	return dsn, createTables(ctx, s.db, s.engine)
 }
@@ -133,16 +142,19 @@ func (s *site) see(id string) {
 func (s *site) violations(ctx context.Context) ([]violation, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for chunk := range slices.Chunk(s.published, 1000) {
 		rows := strings.Split(strings.Trim(list(chunk), "()"), ", ")
 		statement := `INSERT INTO effects (consumer, id, process) VALUES `
 		for _, id := range rows[:len(chunk)] {
 			statement += `('` + observer + `', ` + id + `, '-'), `
 		}
+
 		if _, err := s.db.ExecContext(ctx, strings.TrimSuffix(statement, ", ")); err != nil {
 			return nil, err
 		}
 	}
+
 	return violations(ctx, s.db, s.checks, true)
 }
 
@@ -157,6 +169,7 @@ func (s *site) await(ctx context.Context, orders int) error {
 			return fmt.Errorf("only %d orders were committed within %s", n, patience)
 		}
 	}
+
 	return nil
 }
 

@@ -17,6 +17,7 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 		stories[v.id] = nil
 		ids = append(ids, v.id)
 	}
+
 	err := each(ctx, db, `
 		SELECT at, process, 'COMMITTED', '', id FROM orders WHERE id IN `+list(ids)+` UNION ALL
 		SELECT at, process, 'EFFECT', consumer, id FROM effects WHERE id IN `+list(ids)+` AND consumer <> '`+observer+`'`, nil,
@@ -28,6 +29,7 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 	if err != nil {
 		return err
 	}
+
 	var faults []event
 	err = h.read(func(e event) {
 		if e.what == fault {
@@ -36,9 +38,11 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 			stories[e.id] = append(stories[e.id], e)
 		}
 	})
+
 	for i := range found {
 		found[i].choose(stories[found[i].id], faults)
 	}
+
 	slices.SortStableFunc(found, func(a, b violation) int { return cmp.Compare(len(a.story), len(b.story)) })
 	return err
 }
@@ -48,15 +52,18 @@ func tell(ctx context.Context, db *sql.DB, h *history, found []violation) error 
 func (v *violation) choose(story, faults []event) {
 	byTime := func(a, b event) int { return a.at.Compare(b.at) }
 	slices.SortFunc(story, byTime)
+
 	partner := map[string]string{labeling: printing, payout: intake}[v.consumer]
 	for _, e := range story {
 		if e.subject == "" || e.subject == v.consumer || e.subject == partner || !slices.Contains(consumers, v.consumer) || v.consumer == observer {
 			v.story = append(v.story, e)
 		}
 	}
+
 	if len(v.story) == 0 {
 		return
 	}
+
 	own := v.story
 	for _, e := range faults {
 		concerned := e.id == "" || slices.ContainsFunc(own, func(o event) bool { return o.process == e.id })
@@ -64,6 +71,7 @@ func (v *violation) choose(story, faults []event) {
 			v.story = append(v.story, e)
 		}
 	}
+
 	slices.SortStableFunc(v.story, byTime)
 }
 

@@ -44,12 +44,15 @@ func (t trial) run(ctx context.Context) int {
 	if t.kafka {
 		try = t.tryKafka
 	}
+
 	found, err := try(ctx, count)
 	_, _ = fmt.Fprintf(t.out, "%s\n", count)
+
 	if err != nil {
 		_, _ = fmt.Fprintf(t.out, "faults: seed %d: %v\n", t.seed, err)
 		return statusFailed
 	}
+
 	if len(found) > 0 {
 		for _, v := range shortest(found) {
 			v.print(t.out)
@@ -57,6 +60,7 @@ func (t trial) run(ctx context.Context) int {
 		_, _ = fmt.Fprintf(t.out, "\nfaults: seed %d: violated; what the processes printed, and the whole history: %s\n", t.seed, t.dir)
 		return statusViolation
 	}
+
 	_, _ = fmt.Fprintf(t.out, "faults: seed %d: 0 violations\n", t.seed)
 	return statusOK
 }
@@ -65,11 +69,13 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 	clock := time.Duration(t.random(0).Int64N(int64(48*time.Hour))) - 24*time.Hour
 	_, _ = fmt.Fprintf(t.out, "faults: seed %d, %s, the clock of %s-2 is wrong by %s\n", t.seed, t.lasts, producer, clock.Round(time.Minute))
 	common := assignment{Broken: t.broken, Clock: clock, Quorum: t.seed%2 == 0, Rolling: t.before != ""}
+
 	place, err := newSite(ctx, t, common)
 	defer func() { err = errors.Join(err, place.leave()) }()
 	if err != nil {
 		return nil, err
 	}
+
 	work := func() ([]violation, error) { return t.disturb(ctx, place, count) }
 	if t.before != "" {
 		if err := errors.Join(place.run(t.before, 0, 1), migrate.BackTo(ctx, place.db, dialect.Postgres, 1)); err != nil {
@@ -77,32 +83,40 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 		}
 		work = func() ([]violation, error) { return nil, t.roll(ctx, place) }
 	}
+
 	if !common.basic() {
 		if _, err := place.inbox().Pause(ctx, inbox.Pause{Name: payout}); err != nil { // until fillSlots
 			return nil, err
 		}
 	}
+
 	place.start(producer, forwarder, consumer)
 	defer func() { err = errors.Join(err, place.finish(ctx, producer, forwarder, consumer)) }()
+
 	if !common.basic() {
 		if err := place.takeOver(ctx); err != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
+
 		count.add(takeovers, 1)
 		if err := place.fillSlots(ctx); err != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
 	}
+
 	if found, err = work(); err != nil {
 		return nil, err
 	}
+
 	if len(found) == 0 {
 		if err := place.finish(ctx, producer); err != nil {
 			return nil, err
 		}
+
 		if found, err = place.drain(ctx, consumer, forwarder); err != nil {
 			return nil, err
 		}
+
 		broken, err := place.violations(ctx)
 		if err == nil && t.before != "" {
 			err = t.printTotals(ctx, place)
@@ -110,8 +124,10 @@ func (t trial) try(ctx context.Context, count *counter) (found []violation, err 
 		if err != nil {
 			return nil, err
 		}
+
 		found = append(found, broken...)
 	}
+
 	return found, errors.Join(place.count(ctx, count), tell(ctx, place.db, place.history, found))
 }
 
@@ -123,12 +139,14 @@ const enough = 300
 func (t trial) disturb(ctx context.Context, place *site, count *counter) (found []violation, err error) {
 	timed, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	var group errgroup.Group
 	group.Go(func() error {
 		defer cancel()
 		pause(timed, t.lasts)
 		return place.await(timed, payoutBacklog+enough)
 	})
+
 	for i := range uint64(2) {
 		h := &hand{site: place, Rand: t.random(1 + i), first: i == 0}
 		group.Go(func() error {
@@ -136,6 +154,7 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 			return h.inject(timed, count)
 		})
 	}
+
 	group.Go(func() error {
 		for len(found) == 0 && timed.Err() == nil {
 			pause(timed, 5*time.Second)
@@ -144,6 +163,7 @@ func (t trial) disturb(ctx context.Context, place *site, count *counter) (found 
 		cancel()
 		return nil
 	})
+
 	err = group.Wait()
 	return found, errors.Join(err, ctx.Err())
 }

@@ -76,6 +76,7 @@ func (s *stack) newRouter(cfg router.Config) (*router.Router, error) {
 	if s.unfenced {
 		cfg.Inbox = mistakes.Unfenced{Store: s.inbox, Consumer: labeling}
 	}
+
 	return router.New(cfg, s.logger)
 }
 
@@ -84,6 +85,7 @@ func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
 	if !v.noReceipt {
 		return d, nil
 	}
+
 	files := fstest.MapFS{}
 	err := fs.WalkDir(d.SQL, ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
@@ -95,6 +97,7 @@ func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
 		files[path] = &fstest.MapFile{Data: text}
 		return err
 	})
+
 	d.SQL = files
 	return d, err
 }

@@ -78,6 +78,7 @@ func Run(t *testing.T, d Driver, only ...string) {
 	if only != nil {
 		require.Len(t, cases, len(only), "unknown case")
 	}
+
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

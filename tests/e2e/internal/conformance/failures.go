@@ -33,9 +33,11 @@ func duplicateRace(s *service) {
 			return r.effect(msg)
 		}))
 	}
+
 	for _, awaitAck := range []func(){brokers[0].begin("a"), brokers[1].begin("a"), brokers[2].begin("a")} {
 		awaitAck()
 	}
+
 	require.Equal(s.t, outcome{effects: 1}, s.outcome())
 	require.NotContains(s.t, s.log.String(), "database_unavailable")
 }
@@ -54,12 +56,15 @@ func ignoredStatement(s *service) {
 		}
 		return err
 	})
+
 	b.send("returns")
 	b.send("continues")
+
 	want := outcome{effects: 2}
 	if s.onPostgres() {
 		want = outcome{dead: 2}
 	}
+
 	require.Equal(s.t, want, s.outcome())
 	require.EqualValues(s.t, 2, runs.Load())
 	require.Zero(s.t, hooks.Load())
@@ -72,15 +77,18 @@ func conflict(s *service) {
 	for round, level := range []sql.IsolationLevel{sql.LevelDefault, sql.LevelSerializable} {
 		var locked sync.WaitGroup
 		locked.Add(2)
+
 		var acks []func()
 		for i := range 2 {
 			r := s.replica(3)
 			meet := sync.OnceFunc(func() { locked.Done(); locked.Wait() })
 			first := fmt.Sprint(update, 1+i)
 			second := fmt.Sprint(update, 2-i)
+
 			if level == sql.LevelSerializable {
 				first = "SELECT sum(balance) FROM accounts"
 			}
+
 			acks = append(acks, r.serve(router.Config{Retry: oneAttempt}, router.SubscriberConfig{Isolation: level}, func(msg *message.Message) error {
 				err := r.inTx(msg.Context(), first)
 				meet()
@@ -90,12 +98,15 @@ func conflict(s *service) {
 				if err != nil {
 					return err
 				}
+
 				return r.effect(msg)
 			}).begin(fmt.Sprint(round, i)))
 		}
+
 		for _, awaitAck := range acks {
 			awaitAck()
 		}
+
 		require.Equal(s.t, outcome{effects: 2 + 2*round}, s.outcome(), level)
 	}
 }
@@ -105,6 +116,7 @@ func busyDatabase(s *service) {
 	r := s.replica(1)
 	_, err := r.db.ExecContext(ctx, "PRAGMA busy_timeout = 20")
 	require.NoError(s.t, err)
+
 	writer, err := s.admin.BeginTx(ctx, nil)
 	require.NoError(s.t, err)
 	time.AfterFunc(200*time.Millisecond, func() { _ = writer.Rollback() })
@@ -124,6 +136,7 @@ func lostSession(s *service) {
 		sleep = "DO SLEEP(60)"
 		sessions = "information_schema.processlist WHERE id = %d"
 	}
+
 	running := make(chan int)
 	resume := make(chan struct{})
 	var seen sync.Map
@@ -131,27 +144,34 @@ func lostSession(s *service) {
 		if err := s.effect(msg); err != nil {
 			return err
 		}
+
 		if _, again := seen.LoadOrStore(msg.UUID, true); again {
 			return nil
 		}
+
 		id, err := s.number(msg.Context(), own)
 		assert.NoError(s.t, err)
 		running <- id
+
 		if msg.UUID == "statement" {
 			err = s.inTx(msg.Context(), sleep)
 		}
+
 		<-resume
 		if msg.UUID == "idle" {
 			err = s.inTx(msg.Context(), own)
 		}
+
 		return err
 	})
+
 	for i, during := range []string{"idle", "statement", "commit"} {
 		awaitAck := b.begin(during)
 		id := <-running
 		s.exec(fmt.Sprintf(kill, id))
 		s.await("the end of the session", func() bool { return s.count(fmt.Sprintf(sessions, id)) == 0 })
 		resume <- struct{}{}
+
 		awaitAck()
 		require.Equal(s.t, outcome{effects: i + 1}, s.outcome(), during)
 	}
@@ -162,10 +182,12 @@ func (s *service) number(ctx context.Context, query string) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	rows, err := conn.Query(ctx, query)
 	if err != nil {
 		return 0, err
 	}
+
 	rows.Next()
 	err = errors.Join(rows.Scan(&n), rows.Close())
 	return n, err
@@ -182,6 +204,7 @@ func fullDatabase(s *service) {
 		defer func() { _ = s.inTx(msg.Context(), "PRAGMA max_page_count = 1000000") }()
 		return s.inTx(msg.Context(), "INSERT INTO effects VALUES (zeroblob(1000000))")
 	}).send("a")
+
 	require.Equal(s.t, outcome{effects: 1}, s.outcome())
 	require.EqualValues(s.t, 2, runs.Load())
 }
@@ -212,12 +235,14 @@ func deferredConstraint(s *service) {
 func ignoredRollback(s *service) {
 	db := uow.Ambient(s.work)
 	defer func() { _ = db.Close() }()
+
 	require.Error(s.t, s.work.Do(s.t.Context(), func(ctx context.Context) error {
 		var id int
 		require.Error(s.t, db.QueryRowContext(ctx, "INSERT OR ROLLBACK INTO accounts VALUES (1, 0) RETURNING id").Scan(&id))
 		_, err := db.ExecContext(ctx, "INSERT INTO effects VALUES ('a')")
 		return err
 	}))
+
 	require.NoError(s.t, s.work.Do(s.t.Context(), func(ctx context.Context) error { return s.inTx(ctx, "INSERT INTO effects VALUES ('b')") }))
 	require.Equal(s.t, outcome{effects: 1}, s.outcome())
 }
@@ -236,12 +261,15 @@ func openRows(s *service) {
 			return nil
 		})
 	}
+
 	for reads := range 3 {
 		require.NoError(s.t, leaveOpen("SELECT id FROM accounts", reads))
 	}
+
 	if s.onPostgres() {
 		require.Error(s.t, leaveOpen("SELECT 1 / (2 - id) FROM accounts", 0), "an unread row has aborted the transaction")
 	}
+
 	require.Equal(s.t, outcome{effects: 3}, s.outcome())
 }
 
@@ -283,6 +311,7 @@ func (s *service) failsOnce(fail func(context.Context) error) {
 		runs.Add(1)
 		return fail(msg.Context())
 	})
+
 	b.send("slow")
 	b.send("next")
 	require.Equal(s.t, outcome{effects: 1, dead: 1}, s.outcome())

@@ -52,6 +52,7 @@ func delayedRetry(s *service) {
 		}
 		return s.effect(msg)
 	}).send("a")
+
 	s.await("the retry", func() bool { return s.outcome() == outcome{effects: 1} })
 }
 
@@ -84,11 +85,13 @@ func (s *service) deliversOnce(store func(...outboxstore.Envelope), got *recorde
 				batch = append(batch, e)
 				stored = stored + 1
 			}
+
 			store(batch...)
 			store(batch...)
 			s.await("the deliveries", func() bool { return s.unfinished() == 0 })
 		}
 	}
+
 	require.Equal(s.t, want.sorted(), got.sorted())
 }
 
@@ -98,11 +101,13 @@ func times(s *service) {
 	e.OccurredAt = time.Date(1969, 12, 31, 23, 0, 0, 123456000, time.UTC)
 	s.enqueue(e)
 	s.accept(e)
+
 	rows, err := s.outbox.List(s.t.Context(), outboxstore.Filter{})
 	require.NoError(s.t, err)
 	require.Len(s.t, rows, 1)
 	require.WithinDuration(s.t, e.DueAt, rows[0].Envelope.DueAt, 0)
 	require.WithinDuration(s.t, e.OccurredAt, rows[0].Envelope.OccurredAt, 0)
+
 	found, err := s.inbox.Find(s.t.Context(), inbox.Lookup{MessageID: "a"})
 	require.NoError(s.t, err)
 	require.Len(s.t, found, 1)
@@ -114,16 +119,20 @@ func times(s *service) {
 func notification(s *service) {
 	poll := time.Hour
 	got := &recorder{}
+
 	if s.Polls {
 		poll = time.Second
 	}
+
 	cfg := router.Config{Publisher: got, Forwarder: outboxstore.ForwarderConfig{Poll: poll}, Accepted: inboxstore.SubscriberConfig{Poll: poll}}
 	s.serve(cfg, router.SubscriberConfig{}, got.handle)
+
 	if s.Polls {
 		s.await("the log line", func() bool {
 			return s.log.Has("info", "notifications_unavailable") || s.log.Has("error", "notifications_unavailable")
 		})
 	}
+
 	other := s.replica(2)
 	for round := 1; round <= 3; round++ { // the first messages can arrive before the first poll
 		other.enqueue(envelope(fmt.Sprint("published", round), nil))
@@ -142,6 +151,7 @@ func throttled(s *service) {
 			Consumer: consumer, Total: throttle.Rule{Running: 2, Starts: 30}, PerTenant: func(string) throttle.Rule { return throttle.Rule{Starts: 5} },
 		})
 		require.NoError(s.t, err)
+
 		r.start(router.Config{}, router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
 			assert.LessOrEqual(s.t, running.Add(1), int32(2))
 			defer running.Add(-1)
@@ -149,6 +159,7 @@ func throttled(s *service) {
 			return handled.handle(msg)
 		})
 	}
+
 	const messages = 20
 	for i := range messages {
 		e := envelope(fmt.Sprint(i), nil)
@@ -158,6 +169,7 @@ func throttled(s *service) {
 		}
 		s.accept(e)
 	}
+
 	s.await("the deliveries", func() bool { return s.unfinished() == 0 })
 	require.Len(s.t, handled.sorted(), messages)
 	require.Len(s.t, slices.Compact(handled.sorted()), messages)
@@ -173,6 +185,7 @@ func operator(s *service) {
 		}
 		return s.effect(msg)
 	}).send("a")
+
 	scheduled := envelope("b", []byte("personal"))
 	scheduled.Tenant = awkward
 	scheduled.DueAt = time.Now().Add(time.Hour)
@@ -183,6 +196,7 @@ func operator(s *service) {
 		return console.Access{User: "operator", See: true, Payloads: true}
 	}})
 	require.NoError(s.t, err)
+
 	for _, target := range []string{"/", "/inbox", "/inbox?payload=ABC", "/outbox", "/find?id=a", "/failures"} {
 		response := httptest.NewRecorder()
 		pages.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, target, nil))
@@ -199,6 +213,7 @@ func operator(s *service) {
 	_, err = s.inbox.ReplayAllDead(ctx, inboxstore.DeadFilter{})
 	require.NoError(s.t, err)
 	s.await("the replay", func() bool { return s.outcome() == outcome{effects: 1} })
+
 	s.await("the purge", func() bool {
 		_, err := s.inbox.Purge(ctx, inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: time.Millisecond}, 100)
 		require.NoError(s.t, err)
@@ -213,6 +228,7 @@ func leaseInFullPool(s *service) {
 	leased := router.SubscriberConfig{Mode: router.Leased, Lease: lease}
 	small := s.replica(1)
 	other := s.serve(router.Config{}, leased, func(*message.Message) error { calls.Add(1); return nil })
+
 	awaitAck := small.serve(router.Config{}, leased, func(msg *message.Message) error {
 		return small.work.Do(msg.Context(), func(context.Context) error {
 			calls.Add(1)
@@ -220,6 +236,7 @@ func leaseInFullPool(s *service) {
 			return nil
 		})
 	}).begin("a")
+
 	s.await("the first call", func() bool { return calls.Load() > 0 })
 	other.send("a")
 	awaitAck()
@@ -231,25 +248,31 @@ func ambient(s *service) {
 	db := uow.Ambient(s.work)
 	insert := "INSERT INTO effects VALUES (?)"
 	s.t.Cleanup(func() { _ = db.Close() })
+
 	if s.onPostgres() {
 		insert = "INSERT INTO effects VALUES ($1)"
 	}
+
 	save := func(ctx context.Context, id string) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = tx.Rollback() }()
+
 		statement, err := tx.PrepareContext(ctx, insert)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = statement.Close() }()
+
 		if _, err := statement.ExecContext(ctx, id); err != nil {
 			return err
 		}
+
 		return tx.Commit()
 	}
+
 	b := s.serve(router.Config{Retry: oneAttempt}, router.SubscriberConfig{}, func(msg *message.Message) error {
 		assert.NoError(s.t, save(msg.Context(), msg.UUID))
 		if msg.UUID == "declined" {
@@ -257,6 +280,7 @@ func ambient(s *service) {
 		}
 		return nil
 	})
+
 	b.send("paid")
 	b.send("declined")
 	require.Equal(s.t, outcome{effects: 1, dead: 1}, s.outcome())
@@ -277,9 +301,11 @@ func remedies(s *service) {
 	unsafe := s.replica(1)
 	_, err := unsafe.db.ExecContext(ctx, "PRAGMA synchronous = OFF; PRAGMA busy_timeout = 0")
 	require.NoError(s.t, err)
+
 	warnings, err := unsafe.work.Warnings(ctx)
 	require.NoError(s.t, err)
 	require.Len(s.t, warnings, 1)
+
 	failed := unsafe.inbox.Check(ctx)
 	require.Error(s.t, failed)
 
@@ -288,10 +314,12 @@ func remedies(s *service) {
 		require.Regexp(s.t, parameters, remedy)
 		dsn += "&" + parameters.FindStringSubmatch(remedy)[1]
 	}
+
 	conn, err := s.db.Driver().Open(dsn) // without the parameters that Open adds
 	require.NoError(s.t, err)
 	db := sql.OpenDB(opened{conn, s.db.Driver()})
 	defer func() { _ = db.Close() }()
+
 	var settings string
 	const query = "SELECT journal_mode || ' ' || synchronous || ' ' || timeout FROM pragma_journal_mode, pragma_synchronous, pragma_busy_timeout"
 	require.NoError(s.t, db.QueryRowContext(ctx, query).Scan(&settings))

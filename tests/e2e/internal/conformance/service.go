@@ -64,11 +64,14 @@ func (d Driver) connect(t testing.TB, dsn string, connections int) (*sql.DB, *uo
 	db, err := d.Open(dsn)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
+
 	db.SetMaxOpenConns(connections)
 	db.SetMaxIdleConns(connections)
+
 	if d.Native != nil {
 		return db, uow.New(d.Native(t, dsn, connections), d.Dialect)
 	}
+
 	return db, uow.New(uow.SQL(db), d.Dialect)
 }
 
@@ -79,12 +82,14 @@ func newService(t *testing.T, d Driver) *service {
 			t.Logf("%.20000s", s.log)
 		}
 	})
+
 	s.admin, _ = d.connect(t, s.dsn, 2)
 	s = s.replica(6)
 	require.NoError(t, migrate.Up(t.Context(), s.db, d.Dialect))
 	s.exec("CREATE TABLE effects (id varchar(40))")
 	s.exec("CREATE TABLE accounts (id int PRIMARY KEY, balance int)")
 	s.exec("INSERT INTO accounts VALUES (1, 0), (2, 0)")
+
 	return s
 }
 
@@ -124,10 +129,12 @@ func (s *service) inTx(ctx context.Context, statement string) error {
 		_, err = tx.ExecContext(ctx, statement)
 		return err
 	}
+
 	conn, err := s.work.Conn(ctx)
 	if err == nil {
 		_, err = conn.Exec(ctx, statement)
 	}
+
 	return err
 }
 
@@ -147,9 +154,11 @@ func (s *service) await(what string, done func() bool) {
 func (s *service) start(cfg router.Config, from message.Subscriber, handle message.NoPublishHandlerFunc) {
 	cfg.Inbox = s.inbox
 	cfg.EnableInbox = router.On
+
 	if cfg.Publisher != nil {
 		cfg.Outbox = s.outbox
 	}
+
 	r, err := router.New(cfg, s.log)
 	require.NoError(s.t, err)
 	r.AddMiddleware(s.middlewares...)
@@ -157,6 +166,7 @@ func (s *service) start(cfg router.Config, from message.Subscriber, handle messa
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, ended)
+
 	s.t.Cleanup(func() {
 		assert.NoError(s.t, r.Close())
 		assert.NoError(s.t, <-ended)

@@ -17,6 +17,7 @@ import (
 // the cases of [Run] do not.
 func RunStores(t *testing.T, d Driver) {
 	features := storetest.Features{SQL: true, DeferredKeys: true, SingleWriter: d.onSQLite(), AbortsOnError: d.onPostgres(), LockTimeout: d.onPostgres()}
+
 	open := func(t testing.TB) *uow.UnitOfWork {
 		const connections = 20
 		if d.onPostgres() {
@@ -27,6 +28,7 @@ func RunStores(t *testing.T, d Driver) {
 		require.NoError(t, migrate.Up(t.Context(), db, d.Dialect))
 		return work
 	}
+
 	patient := func(work *uow.UnitOfWork) *inboxstore.Store {
 		return inboxstore.New(work, inboxstore.LockWait(storetest.LongWait))
 	}
@@ -37,30 +39,35 @@ func RunStores(t *testing.T, d Driver) {
 	t.Run("unit of work", func(t *testing.T) {
 		storetest.UnitOfWork(t, storetest.UnitOfWorkHarness{Features: features, New: open})
 	})
+
 	t.Run("inbox", func(t *testing.T) {
 		storetest.Inbox(t, storetest.InboxHarness{Features: features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.InboxStore) {
 			work := open(t)
 			return work, patient(work)
 		}})
 	})
+
 	t.Run("leased", func(t *testing.T) {
 		storetest.Leased(t, storetest.LeasedHarness{Features: features, New: func(t testing.TB) (*uow.UnitOfWork, storetest.LeasedStore) {
 			work := open(t)
 			return work, inboxstore.New(work)
 		}})
 	})
+
 	t.Run("stored", func(t *testing.T) {
 		storetest.Stored(t, storetest.StoredHarness{Features: features, New: func(t testing.TB) (store, second storetest.StoredStore) {
 			work := open(t)
 			return patient(work), patient(work)
 		}})
 	})
+
 	t.Run("outbox", func(t *testing.T) {
 		storetest.Outbox(t, storetest.OutboxHarness{Features: features, New: func(t testing.TB) (store, second storetest.OutboxStore) {
 			work := open(t)
 			return outbox(work), outbox(work)
 		}})
 	})
+
 	t.Run("find", func(t *testing.T) {
 		storetest.Find(t, storetest.FindHarness{New: func(t testing.TB) (storetest.FindingInbox, storetest.FindingOutbox) {
 			work := open(t)

@@ -64,8 +64,10 @@ func (d *Database) setUp(t testing.TB, statements []string) {
 		_, err := d.Exec(statement)
 		require.NoError(t, err)
 	}
+
 	var tables []string
 	require.NoError(t, sqlx.NewDb(d.DB, d.Engine).Select(&tables, engines[d.Engine].listTables))
+
 	d.Tables = nil
 	for _, table := range tables {
 		if table != "inbox_schema" && table != "inbox_schema_history" {

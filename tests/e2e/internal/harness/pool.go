@@ -38,6 +38,7 @@ func (p *Pool) Open(t testing.TB, engine, dsn string) *Database {
 		db  *sql.DB
 		err error
 	)
+
 	switch engine {
 	case "mariadb":
 		db, err = mysqluow.Open(dsn)
@@ -47,6 +48,7 @@ func (p *Pool) Open(t testing.TB, engine, dsn string) *Database {
 		db, err = sql.Open(engine, dsn)
 	}
 	require.NoError(t, err)
+
 	d := Wrap(t, engine, dsn, db)
 	d.LimitConnections(p.Connections)
 	return d
@@ -77,12 +79,14 @@ func (p *Pool) Borrow(t testing.TB, engine string) *Database {
 func (p *Pool) idleOf(engine string) *testutil.Reuse[*Database] {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.idle == nil {
 		p.idle = map[string]*testutil.Reuse[*Database]{}
 		for name := range engines {
 			p.idle[name] = &testutil.Reuse[*Database]{}
 		}
 	}
+
 	return p.idle[engine]
 }
 
@@ -115,10 +119,12 @@ func (d dropping) Run() int {
 			}
 		})
 	}
+
 	drops.Wait()
 	if failed.Load() {
 		return max(code, 1)
 	}
+
 	return code
 }
 

@@ -25,13 +25,16 @@ func RapidDefaults(sequences, steps int) (defaultRun bool) {
 func setRapidDefault(name string, value any) (applied bool) {
 	chosen := os.Getenv("RAPID_"+strings.ToUpper(name)) != ""
 	flag.Visit(func(f *flag.Flag) { chosen = chosen || f.Name == "rapid."+name })
+
 	if chosen {
 		return false
 	}
+
 	// Unlike flag.Set, this does not mark the flag as chosen, so a later call can replace the default.
 	if err := flag.Lookup("rapid." + name).Value.Set(fmt.Sprint(value)); err != nil {
 		panic(err)
 	}
+
 	return true
 }
 

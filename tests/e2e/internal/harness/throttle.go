@@ -13,6 +13,7 @@ func ThrottleSearch(d dialect.Dialect, statement string, args ...any) (name stri
 	if d.Name != dialect.Postgres.Name {
 		return statement, args, nil
 	}
+
 	args = slices.Clone(args)
 	switch statement {
 	case "tenants":
@@ -26,5 +27,6 @@ func ThrottleSearch(d dialect.Dialect, statement string, args ...any) (name stri
 	case "heads":
 		args = append(args, 0, 0)
 	}
+
 	return statement + "_marked", args, markColumns
 }

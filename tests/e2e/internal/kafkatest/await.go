@@ -24,16 +24,19 @@ func AwaitTopic(ctx context.Context, client *kgo.Client, topic string, partition
 		if err != nil {
 			return err
 		}
+
 		for _, view := range views {
 			if len(view.Partitions) != int(partitions) {
 				return errors.Join(fmt.Errorf("a broker knows %d of %d partitions", len(view.Partitions), partitions), kerr.ErrorForCode(view.ErrorCode))
 			}
 		}
+
 		for _, p := range views[0].Partitions {
 			if err := askLeader(ctx, client, topic, p); err != nil {
 				return fmt.Errorf("partition %d: %w", p.Partition, err)
 			}
 		}
+
 		return nil
 	})
 }
@@ -43,14 +46,17 @@ func askLeader(ctx context.Context, client *kgo.Client, topic string, p kmsg.Met
 	if p.Leader < 0 {
 		return kerr.LeaderNotAvailable
 	}
+
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{
 		Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: -1}},
 	}}
+
 	response, err := request.RequestWith(ctx, client.Broker(int(p.Leader)))
 	if err != nil {
 		return err
 	}
+
 	return kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
 }
 
@@ -71,6 +77,7 @@ func awaitDeleted(ctx context.Context, client *kgo.Client, topic string, id [16]
 func describe(ctx context.Context, client *kgo.Client, topic string) (views []kmsg.MetadataResponseTopic, _ error) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+
 	cluster, err := request.RequestWith(ctx, client)
 	if err != nil {
 		return nil, err
@@ -78,6 +85,7 @@ func describe(ctx context.Context, client *kgo.Client, topic string) (views []km
 	if len(cluster.Brokers) == 0 {
 		return nil, kerr.BrokerNotAvailable
 	}
+
 	for _, broker := range cluster.Brokers {
 		response, err := request.RequestWith(ctx, client.Broker(int(broker.NodeID)))
 		if err != nil {
@@ -85,17 +93,20 @@ func describe(ctx context.Context, client *kgo.Client, topic string) (views []km
 		}
 		views = append(views, response.Topics...)
 	}
+
 	return views, nil
 }
 
 func poll(ctx context.Context, subject string, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+
 	for {
 		err := check(ctx)
 		if err == nil {
 			return nil
 		}
+
 		if !timeutil.Sleep(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("wait for %s: %w", subject, err)
 		}

@@ -14,14 +14,17 @@ import (
 func Members(ctx context.Context, client *kgo.Client, group string) (members map[string][]string, stable bool, err error) {
 	request := kmsg.NewPtrDescribeGroupsRequest()
 	request.Groups = []string{group}
+
 	response, err := request.RequestWith(ctx, client)
 	if err != nil {
 		return nil, false, err
 	}
+
 	members = map[string][]string{}
 	for _, m := range response.Groups[0].Members {
 		members[m.ClientID] = append(members[m.ClientID], m.MemberID)
 	}
+
 	return members, response.Groups[0].State == "Stable", nil
 }
 
@@ -43,6 +46,7 @@ func ExpireMembers(ctx context.Context, cluster *kfake.Cluster, client *kgo.Clie
 		alive.Store(request.(*kmsg.HeartbeatRequest).MemberID, true)
 		return nil, nil, false
 	})
+
 	generations := map[string]int32{}
 	for {
 		alive.Clear()
@@ -51,16 +55,19 @@ func ExpireMembers(ctx context.Context, cluster *kfake.Cluster, client *kgo.Clie
 		case <-ctx.Done():
 			return
 		}
+
 		for _, group := range groups {
 			info := cluster.GroupInfo(group)
 			if info == nil || info.State != "Stable" {
 				continue
 			}
+
 			for _, m := range info.Members {
 				if _, ok := alive.Load(m.MemberID); !ok && info.Epoch == generations[group] {
 					_ = Evict(ctx, client, group, m.MemberID) // the next interval retries
 				}
 			}
+
 			generations[group] = info.Epoch
 		}
 	}

@@ -81,15 +81,18 @@ func (topic *Topic) Create(t testing.TB) {
 func (topic *Topic) Delete(t testing.TB) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), patience)
 	defer cancel()
+
 	request := kmsg.NewPtrDeleteTopicsRequest()
 	request.TopicNames = []string{topic.Name}
 	request.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic.Name}}
 	response, err := request.RequestWith(ctx, topic.Client)
 	require.NoError(t, err)
 	require.NoError(t, kerr.ErrorForCode(response.Topics[0].ErrorCode))
+
 	if topic.Fake == nil {
 		require.NoError(t, awaitDeleted(ctx, topic.Client, topic.Name, response.Topics[0].TopicID))
 	}
+
 	topic.Client.PurgeTopicsFromClient(topic.Name)
 }
 
@@ -104,6 +107,7 @@ func (topic *Topic) Committed(t testing.TB, group string) (sum int64) {
 	request.Group = group
 	response, err := request.RequestWith(t.Context(), topic.Client)
 	require.NoError(t, err)
+
 	for _, committed := range response.Topics {
 		for _, p := range committed.Partitions {
 			if committed.Topic == topic.Name {
@@ -111,5 +115,6 @@ func (topic *Topic) Committed(t testing.TB, group string) (sum int64) {
 			}
 		}
 	}
+
 	return sum
 }

@@ -37,9 +37,11 @@ func NewURL(address string) (p *Proxy, through string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
+
 	if p, err = New(u.Host); err != nil {
 		return nil, "", err
 	}
+
 	u.Host = p.proxy.Listen
 	return p, u.String(), nil
 }

@@ -57,10 +57,12 @@ func survivesKill(t *testing.T, cluster *services.Cluster, allWritable bool) {
 		t.Cleanup(func() { _ = db.Close() })
 		nodes = append(nodes, db)
 	}
+
 	_, err := nodes[1].Exec("CREATE TABLE before_kill (id INT PRIMARY KEY)")
 	require.Equal(t, allWritable, err == nil, "write on the second node: %v", err)
 
 	require.NoError(t, cluster.Nodes[0].Kill())
+
 	for _, step := range []struct {
 		db        *sql.DB
 		statement string
@@ -70,5 +72,6 @@ func survivesKill(t *testing.T, cluster *services.Cluster, allWritable bool) {
 			assert.NoError(t, err)
 		}, 2*time.Minute, 100*time.Millisecond)
 	}
+
 	assert.ErrorContains(t, cluster.Nodes[0].Start(t.Context()), "cannot rejoin")
 }

@@ -65,11 +65,13 @@ func newService(t *testing.T, node *services.Server, partitions int32) *service 
 	s := &service{Topic: kafkatest.NewOn(t, []string{node.URL}, partitions), t: t, db: fixture.NewPostgres(t), log: testlog.New()}
 	s.inbox = inboxstore.New(uow.New(uow.SQL(s.db.DB), dialect.Postgres))
 	s.db.MustExec(`CREATE TABLE handled (position serial, id text)`)
+
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(s.log)
 		}
 	})
+
 	return s
 }
 
@@ -111,11 +113,13 @@ func (s *service) start(e endpoint) replica {
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
+
 	stop := sync.OnceFunc(func() {
 		assert.NoError(s.t, r.Close())
 		assert.NoError(s.t, <-result)
 	})
 	s.t.Cleanup(stop)
+
 	return replica{r, stop}
 }
 
@@ -152,6 +156,7 @@ func (s *service) awaitReady(r replica) {
 // awaitHandled waits for n committed handler runs, and returns the IDs of all runs in their order.
 func (s *service) awaitHandled(n int) (ids []string) {
 	s.t.Helper()
+
 	s.await(func() error {
 		ids = nil
 		require.NoError(s.t, s.db.Select(&ids, `SELECT id FROM handled ORDER BY position`))
@@ -160,6 +165,7 @@ func (s *service) awaitHandled(n int) (ids []string) {
 		}
 		return nil
 	})
+
 	return ids
 }
 

@@ -24,6 +24,7 @@ import (
 // silently uses the classic protocol if it must, so every scenario checks the type.
 func TestB16_ConsumerGroupProtocol(t *testing.T) {
 	t.Parallel()
+
 	node := startNode(t, nil, "auto.create.topics.enable=false")
 	e := endpoint{node.URL, []kgo.Opt{kgo.ServerSideBalancer()}}
 	for name, c := range map[string]struct {
@@ -56,6 +57,7 @@ func rollingRestarts(s *service, e endpoint) {
 		}
 		return nil
 	}
+
 	publisher := s.publisher(e)
 	want := map[string][]string{}
 	total := 0
@@ -73,6 +75,7 @@ func rollingRestarts(s *service, e endpoint) {
 
 	replicas := []replica{s.start(e), s.start(e)}
 	s.awaitAssignment(2)
+
 	for range 3 {
 		publishRound()
 		replicas = append(replicas, s.start(e))
@@ -81,6 +84,7 @@ func rollingRestarts(s *service, e endpoint) {
 		replicas[0].stop()
 		replicas = replicas[1:]
 	}
+
 	flowing.Store(true)
 	unblocked := total - len(want["a"]) + 1
 	assert.Equal(s.t, []string{"a1"}, byKey(s.awaitHandled(unblocked))["a"], "the failed message does not block its key")
@@ -89,12 +93,15 @@ func rollingRestarts(s *service, e endpoint) {
 	retried, err := s.inbox.RetryAllNow(s.t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(s.t, err)
 	require.NotZero(s.t, retried)
+
 	s.awaitHandled(total)
 	s.awaitCommitted(total)
+
 	for _, r := range replicas {
 		s.awaitReady(r)
 		r.stop()
 	}
+
 	assert.Equal(s.t, want, byKey(s.awaitHandled(total)))
 }
 
@@ -111,14 +118,17 @@ func idleMember(s *service, e endpoint) {
 	publisher := s.publisher(e)
 	first := s.start(e)
 	s.requireDelivery(publisher, first)
+
 	second := s.start(e)
 	s.awaitAssignment(2)
 	s.awaitReady(first)
 	s.awaitReady(second)
 
 	first.stop()
+
 	s.publish(publisher, "a4")
 	assert.Equal(s.t, []string{"a1", "a2", "a3", "a4"}, s.awaitHandled(4))
+
 	s.awaitCommitted(4)
 	s.awaitReady(second)
 }
@@ -127,11 +137,13 @@ func idleMember(s *service, e endpoint) {
 func recreatedTopic(s *service, e endpoint) {
 	r := s.start(e)
 	s.requireDelivery(s.publisher(e), r)
+
 	s.Delete(s.t)
 	s.await(func() error { return wantError(r.Ready(s.t.Context()), s.Name) })
 	s.Create(s.t)
 	s.publish(s.publisher(e), "a4", "a5", "a6", "a7")
 	assert.Equal(s.t, []string{"a1", "a2", "a3", "a4", "a5", "a6", "a7"}, s.awaitHandled(7))
+
 	s.awaitCommitted(4)
 	s.awaitReady(r)
 }
@@ -152,6 +164,7 @@ func (s *service) awaitAssignment(members int) {
 	s.t.Helper()
 	request := kmsg.NewPtrConsumerGroupDescribeRequest()
 	request.Groups = []string{s.Name}
+
 	s.await(func() error {
 		response, err := request.RequestWith(s.t.Context(), s.Client)
 		if err != nil {
@@ -172,20 +185,24 @@ func (s *service) awaitTopicInCommits() {
 	describe.Topics = []kmsg.MetadataRequestTopic{{Topic: &s.Name}}
 	cluster, err := describe.RequestWith(s.t.Context(), s.Client)
 	require.NoError(s.t, err)
+
 	want := fmt.Sprintf("cluster %s topic %x", *cluster.ClusterID, cluster.Topics[0].TopicID)
 
 	fetch := kmsg.NewPtrOffsetFetchRequest()
 	fetch.Group = s.Name
+
 	s.await(func() error {
 		response, err := fetch.RequestWith(s.t.Context(), s.Client)
 		require.NoError(s.t, err)
 		require.Len(s.t, response.Topics, 1)
 		require.Len(s.t, response.Topics[0].Partitions, int(s.Partitions))
+
 		for _, p := range response.Topics[0].Partitions {
 			if *p.Metadata != want {
 				return fmt.Errorf("the commit of partition %d has the metadata %q, want %q", p.Partition, *p.Metadata, want)
 			}
 		}
+
 		return nil
 	})
 }

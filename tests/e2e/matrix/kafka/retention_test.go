@@ -52,6 +52,7 @@ func TestB16_QuietPartitionKeepsItsCommit(t *testing.T) {
 func (s *service) commitAsAnotherClient(group string, partition int32) {
 	request := kmsg.NewPtrOffsetCommitRequest()
 	request.Group = group
+
 	request.Topics = []kmsg.OffsetCommitRequestTopic{{
 		Topic: s.Name,
 		Partitions: []kmsg.OffsetCommitRequestTopicPartition{
@@ -77,5 +78,6 @@ func (s *service) storedCommits() map[int32]kmsg.OffsetFetchResponseTopicPartiti
 			commits[p.Partition] = p
 		}
 	}
+
 	return commits
 }

@@ -37,14 +37,17 @@ type secured struct {
 func startSecured(t *testing.T) secured {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
+
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "broker"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}
+
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	require.NoError(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	require.NoError(t, err)
+
 	chain := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})
 	roots := x509.NewCertPool()
 	require.True(t, roots.AppendCertsFromPEM(chain))
@@ -96,10 +99,12 @@ func (b secured) newUser(s *service, m mechanism) user {
 	name := "user_" + rand.Text()
 	password := rand.Text()
 	salt := []byte(rand.Text())
+
 	hash := sha512.New
 	if m == scramSHA256 {
 		hash = sha256.New
 	}
+
 	salted, err := pbkdf2.Key(hash, password, salt, iterations, hash().Size())
 	require.NoError(s.t, err)
 	request := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
@@ -112,6 +117,7 @@ func (b secured) newUser(s *service, m mechanism) user {
 	client, err := kgo.NewClient(u.with(kgo.SeedBrokers(u.address)).options...)
 	require.NoError(s.t, err)
 	defer client.Close()
+
 	s.await(func() error { return client.Ping(s.t.Context()) })
 	return u
 }
@@ -141,6 +147,7 @@ func (u user) grant(acls ...acl) user {
 			ResourceType: a.resource, ResourceName: s.Name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 			Principal: principal, Host: "*", Operation: a.operation, PermissionType: kmsg.ACLPermissionTypeAllow,
 		}}
+
 		created, err := create.RequestWith(s.t.Context(), s.Client)
 		require.NoError(s.t, err)
 		require.NoError(s.t, kerr.ErrorForCode(created.Results[0].ErrorCode))
@@ -150,6 +157,7 @@ func (u user) grant(acls ...acl) user {
 		describe.Principal = &principal
 		describe.Operation = a.operation
 		describe.PermissionType = kmsg.ACLPermissionTypeAllow
+
 		s.await(func() error {
 			described, err := describe.RequestWith(s.t.Context(), s.Client)
 			if err == nil && len(described.Resources) == 0 {
@@ -158,5 +166,6 @@ func (u user) grant(acls ...acl) user {
 			return err
 		})
 	}
+
 	return u
 }

@@ -21,6 +21,7 @@ import (
 
 func TestB16_C15_TLSAndSCRAM(t *testing.T) {
 	t.Parallel()
+
 	b := startSecured(t)
 	scenario(t, b, "TLS", func(s *service) {
 		s.requireDelivery(s.publisher(b.endpoint("SSL")), s.start(b.endpoint("SSL")))
@@ -28,12 +29,14 @@ func TestB16_C15_TLSAndSCRAM(t *testing.T) {
 	scenario(t, b, "unknown certificate", func(s *service) {
 		s.requireRefusal(endpoint{b.Listener("SSL"), []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: x509.NewCertPool()})}}, "unknown authority")
 	})
+
 	for name, m := range map[string]mechanism{"SCRAM-SHA-256": scramSHA256, "SCRAM-SHA-512": scramSHA512} {
 		scenario(t, b, name, func(s *service) {
 			u := b.newUser(s, m).grant(readTopic, readGroup, writeTopic)
 			s.requireDelivery(s.publisher(u.endpoint), s.start(u.endpoint))
 		})
 	}
+
 	scenario(t, b, "wrong password", func(s *service) {
 		u := b.newUser(s, scramSHA512).grant(readTopic, readGroup, writeTopic)
 		s.requireRefusal(b.login(scramSHA512, u.name, "wrong-password"), kerr.SaslAuthenticationFailed.Message)
@@ -53,6 +56,7 @@ func (s *service) requireRefusal(e endpoint, cause string) {
 // docs/kafka.md lists these ACLs. Each scenario shows that one is necessary, and that no others are.
 func TestB16_C15_MinimalACLs(t *testing.T) {
 	t.Parallel()
+
 	b := startSecured(t)
 	admin := endpoint{address: b.URL}
 	for protocol, options := range map[string][]kgo.Opt{"classic": nil, "consumer": {kgo.ServerSideBalancer()}} {
@@ -74,6 +78,7 @@ func TestB16_C15_MinimalACLs(t *testing.T) {
 			})
 		}
 	}
+
 	scenario(t, b, "publisher needs Write on the topic", func(s *service) {
 		u := b.newUser(s, scramSHA256).grant(describeTopic) // Write implies Describe
 		publisher := s.publisher(u.endpoint)
@@ -82,6 +87,7 @@ func TestB16_C15_MinimalACLs(t *testing.T) {
 		u.grant(writeTopic)
 		s.requireDelivery(publisher, s.start(admin))
 	})
+
 	scenario(t, b, "publisher needs Create for a missing topic", func(s *service) {
 		s.Delete(s.t)
 		u := b.newUser(s, scramSHA256).grant(writeTopic)
@@ -92,6 +98,7 @@ func TestB16_C15_MinimalACLs(t *testing.T) {
 		s.start(admin)
 		assert.Equal(s.t, []string{"a1"}, s.awaitHandled(1))
 	})
+
 	scenario(t, b, "subscriber needs Create for a missing topic", func(s *service) {
 		s.Delete(s.t)
 		u := b.newUser(s, scramSHA256).grant(readTopic, readGroup)
@@ -101,6 +108,7 @@ func TestB16_C15_MinimalACLs(t *testing.T) {
 		})
 		denied.stop()
 		r := s.start(u.grant(createTopic).endpoint)
+
 		require.NoError(s.t, kafkatest.AwaitTopic(s.t.Context(), s.Client, s.Name, 1))
 		s.requireDelivery(s.publisher(admin), r)
 	})

@@ -49,15 +49,18 @@ func startJava(t *testing.T, brokers string) *java {
 	require.NoError(t, err)
 	classPath, err := services.KafkaClassPath(t.Context())
 	require.NoError(t, err)
+
 	cmd := exec.CommandContext(t.Context(), program, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx256m",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classPath, "testdata/Client.java", brokers)
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe()
 	require.NoError(t, err)
+
 	output, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() }) // the canceled context has killed it
+
 	return &java{cmd, input, bufio.NewReader(output)}
 }
 
@@ -86,6 +89,7 @@ func (j *java) send(t *testing.T, producer, topic string, r record) int32 {
 // read returns at least n committed records from the start of the topic.
 func (j *java) read(t *testing.T, topic string, n int) (records []record) {
 	t.Helper()
+
 	for line := range strings.SplitSeq(j.do(t, "read", topic, n), ",") {
 		fields := strings.Fields(line)
 		r := record{Partition: parsePartition(t, fields[0]), Key: decode(t, fields[1]), Value: decode(t, fields[2])}
@@ -94,6 +98,7 @@ func (j *java) read(t *testing.T, topic string, n int) (records []record) {
 		}
 		records = append(records, r)
 	}
+
 	return records
 }
 

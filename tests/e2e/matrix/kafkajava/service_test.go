@@ -51,6 +51,7 @@ func consume(t *testing.T, topic *kafkatest.Topic, failures int) *service {
 	s := &service{Topic: topic, log: testlog.New()}
 	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: topic.Brokers, ConsumerGroup: topic.Name}, s.log)
 	require.NoError(t, err)
+
 	r, err := router.New(router.Config{
 		Inbox:        inboxstore.New(uow.New(uow.SQLX(fixture.NewPostgres(t)), dialect.Postgres)),
 		EnableOutbox: router.Off,
@@ -58,26 +59,33 @@ func consume(t *testing.T, topic *kafkatest.Topic, failures int) *service {
 		Retry:        router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}},
 	}, s.log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("c", topic.Name, subscriber, func(msg *message.Message) error {
 		d := delivery{UUID: msg.UUID, Payload: slices.Clone(msg.Payload), Metadata: maps.Clone(msg.Metadata)}
 		d.Key, _ = kafka.MessageKeyFromCtx(msg.Context())
 		d.Partition, _ = kafka.MessagePartitionFromCtx(msg.Context())
+
 		s.mu.Lock()
 		s.deliveries = append(s.deliveries, d)
 		s.mu.Unlock()
+
 		attempt, err := middleware.Attempt(msg.Context())
 		if err == nil && attempt <= failures {
 			return fixture.ErrPlanned
 		}
+
 		return err
 	})
+
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, result)
+
 	t.Cleanup(func() {
 		assert.NoError(t, r.Close())
 		assert.NoError(t, <-result)
 	})
+
 	return s
 }
 
@@ -102,19 +110,23 @@ func (s *service) awaitCommitted(t *testing.T, offsets int64) {
 // awaitEnd waits until the topic has at least the given number of offsets, and the group has committed all of them.
 func (s *service) awaitEnd(t *testing.T, offsets int64) {
 	t.Helper()
+
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: s.Name}}
 	for p := range s.Partitions {
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p, CurrentLeaderEpoch: -1, Timestamp: -1})
 	}
+
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		response, err := request.RequestWith(t.Context(), s.Client)
 		require.NoError(c, err)
+
 		var end int64
 		for _, p := range response.Topics[0].Partitions {
 			require.NoError(c, kerr.ErrorForCode(p.ErrorCode))
 			end += p.Offset
 		}
+
 		require.GreaterOrEqual(c, end, offsets)
 		require.Equal(c, end, s.Committed(t, s.Name))
 	}, 2*fixture.Timeout, 50*time.Millisecond, "%s", s.log)

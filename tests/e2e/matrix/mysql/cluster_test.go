@@ -81,21 +81,26 @@ func (c topology) testFailover(t *testing.T, fail func(*testing.T, topology, ser
 	nodes := c.deploy(t)
 	b := newBroker()
 	var writer atomic.Int64
+
 	s := behindProxy(t, nodes, func() int { return int(writer.Load()) })
 	failed := make(chan struct{})
 	s.run(t, b, router.SubscriberConfig{}, func(msg *message.Message) error {
 		time.Sleep(30 * time.Millisecond) // simulated work, so that the failure interrupts transactions
+
 		if b.acked.Load() > n-50 {
 			select { // leave work for the new writer, however slow the failure is
 			case <-failed:
 			case <-t.Context().Done():
 			}
 		}
+
 		if err := effect(msg.Context(), msg.UUID); err != nil {
 			return err
 		}
+
 		return s.outbox.Stage(msg.Context(), "charged", message.NewMessage(msg.UUID, nil))
 	})
+
 	b.send(n)
 	b.awaitAcks(t, 20)
 
@@ -104,15 +109,18 @@ func (c topology) testFailover(t *testing.T, fail func(*testing.T, topology, ser
 	fail(t, c, nodes[0])
 	close(failed)
 	b.awaitAcks(t, n)
+
 	t.Logf("all messages were acked %s after the failure began", time.Since(began).Round(100*time.Millisecond))
 
 	require.Empty(t, b.on("dead"))
+
 	for _, node := range nodes[1:] {
 		node.await(t, n, `SELECT COUNT(*) FROM outbox_messages WHERE state = 'forwarded'`)
 		require.Equal(t, n, node.count(t, `SELECT COUNT(*) FROM effects`))
 		require.Equal(t, n, node.count(t, `SELECT COUNT(DISTINCT message) FROM effects`))
 		require.Zero(t, node.count(t, `SELECT (SELECT COUNT(*) FROM inbox_failures) + (SELECT COUNT(*) FROM inbox_stored)`), "the outage counted as a failure")
 	}
+
 	require.Len(t, b.on("charged"), n)
 }
 
@@ -120,6 +128,7 @@ func (c topology) testFailover(t *testing.T, fail func(*testing.T, topology, ser
 func (c topology) testSettings(t *testing.T) {
 	dsns := servicetest.ClusterDSNs(t, c.Cluster)
 	deploy(t, dsns, "")
+
 	for parameter, warns := range map[string]bool{c.stale: true, c.required: false} {
 		dsn := dsns[0] + "?" + parameter
 		log := open(t, dsn).run(t, newBroker(), router.SubscriberConfig{}, func(*message.Message) error { return nil })
@@ -128,6 +137,7 @@ func (c topology) testSettings(t *testing.T) {
 		require.True(t, found.OK)
 		require.Equal(t, warns, found.Warning)
 		require.Equal(t, remedy, found.Remedy)
+
 		if warns {
 			require.Contains(t, remedy, c.required)
 		}

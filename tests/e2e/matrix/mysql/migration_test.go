@@ -29,11 +29,13 @@ func withMigration(t *testing.T, statement string) dialect.Dialect {
 	files := fstest.MapFS{"00099_test.sql": {Data: []byte("-- +goose Up\n" + statement + ";\n")}}
 	names, err := fs.Glob(tree, "*.sql")
 	require.NoError(t, err)
+
 	for _, name := range names {
 		text, err := fs.ReadFile(tree, name)
 		require.NoError(t, err)
 		files[name] = &fstest.MapFile{Data: text}
 	}
+
 	d := dialect.MySQL
 	d.Migrations = files
 	return d
@@ -49,6 +51,7 @@ func startSlowMigration(t *testing.T, node service, connections int) (cancel fun
 	ended := make(chan error, 1)
 	go func() { ended <- migrate.Up(ctx, db, d) }()
 	node.await(t, 1, sleepers)
+
 	return func() error {
 		stop()
 		err := <-ended

@@ -30,10 +30,12 @@ func runCheck(t *testing.T, dsn string) map[string]finding {
 	out, err := cmd.Output() // the exit code is 1 if a check fails
 	var report struct{ Findings []finding }
 	require.NoError(t, json.Unmarshal(out, &report), "%s: %v", out, err)
+
 	findings := map[string]finding{}
 	for _, f := range report.Findings {
 		findings[f.Check] = f
 	}
+
 	return findings
 }
 
@@ -61,12 +63,14 @@ func TestB3_AcceptTakesLinearTime(t *testing.T) {
 			for i := range batch {
 				batch[i] = accepted(fmt.Sprint(round, "-", size, "-", i))
 			}
+
 			began := time.Now()
 			_, err := s.inbox.AcceptOwn(t.Context(), batch...)
 			require.NoError(t, err)
 			fastest[size] = min(fastest[size], time.Since(began))
 		}
 	}
+
 	t.Log("time by batch size:", fastest)
 	require.Less(t, fastest[2000]/2000, 4*fastest[125]/125)
 }

@@ -59,13 +59,16 @@ func deploy(t *testing.T, dsns []string, parameters string) (nodes []service) {
 	for _, dsn := range dsns {
 		nodes = append(nodes, open(t, dsn+parameters))
 	}
+
 	require.NoError(t, migrate.Up(t.Context(), nodes[0].db, dialect.MySQL))
 	nodes[0].exec(t, `CREATE TABLE effects (id VARCHAR(40) PRIMARY KEY, message VARCHAR(40))`)
 	nodes[0].exec(t, `CREATE TABLE stock (id INT PRIMARY KEY, n INT)`)
 	nodes[0].exec(t, `INSERT INTO stock VALUES (1, 0)`)
+
 	for _, node := range nodes {
 		node.await(t, 1, `SELECT COUNT(*) FROM stock`)
 	}
+
 	return nodes
 }
 
@@ -78,10 +81,12 @@ func behindProxy(t *testing.T, nodes []service, pick func() int) service {
 		require.NoError(t, err)
 		addresses = append(addresses, cfg.Addr)
 	}
+
 	network := "proxy" + rand.Text()
 	mysql.RegisterDialContext(network, func(ctx context.Context, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addresses[pick()])
 	})
+
 	return open(t, strings.Replace(nodes[0].dsn, "@tcp(", "@"+network+"(", 1))
 }
 
@@ -111,10 +116,12 @@ func (s service) run(t *testing.T, b *broker, cfg router.SubscriberConfig, handl
 		DeadLetter: router.DeadLetter{Topic: "dead", Publisher: b},
 	}, log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "orders", router.Configure(router.Parallel(b, 4), cfg), handle)
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, ended)
+
 	t.Cleanup(func() {
 		assert.Empty(t, ended, "the router stopped")
 		assert.NoError(t, r.Close())
@@ -125,6 +132,7 @@ func (s service) run(t *testing.T, b *broker, cfg router.SubscriberConfig, handl
 			}
 		}
 	})
+
 	return log
 }
 
@@ -177,16 +185,19 @@ func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 			}
 		}
 	}()
+
 	return out, nil
 }
 
 func (b *broker) deliver(ctx context.Context, id string, out chan<- *message.Message) {
 	msg := message.NewMessage(id, nil)
 	msg.SetContext(ctx)
+
 	select {
 	case out <- msg:
 	case <-ctx.Done():
 	}
+
 	select {
 	case <-msg.Acked():
 		b.acked.Add(1)
@@ -209,6 +220,7 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 func (b *broker) on(topic string) (ids []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	seen := map[string]bool{}
 	for _, id := range b.published[topic] {
 		if !seen[id] {
@@ -216,6 +228,7 @@ func (b *broker) on(topic string) (ids []string) {
 			ids = append(ids, id)
 		}
 	}
+
 	return ids
 }
 

@@ -47,13 +47,16 @@ func (c topology) testDuplicates(t *testing.T) {
 		brokers = append(brokers, b)
 		node.run(t, b, router.SubscriberConfig{}, func(msg *message.Message) error { return effect(msg.Context(), msg.UUID) })
 	}
+
 	for _, b := range brokers {
 		b.send(n)
 	}
+
 	for _, b := range brokers {
 		b.awaitAcks(t, n)
 		require.Empty(t, b.on("dead"))
 	}
+
 	require.Equal(t, n, nodes[0].count(t, `SELECT COUNT(*) FROM effects`))
 	require.Equal(t, n, nodes[0].count(t, `SELECT COUNT(DISTINCT message) FROM effects`))
 }
@@ -66,11 +69,13 @@ func (c topology) testIgnoredConflict(t *testing.T) {
 	var rival sync.WaitGroup
 	defer rival.Wait()
 	defer cancel()
+
 	rival.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(tick) {
 			_, _ = nodes[1].db.Exec(increment)
 		}
 	})
+
 	errorNumbers := map[uint64]int{}
 	for i, conflicts := 0, 0; conflicts < 200; i++ {
 		var ignored error
@@ -83,6 +88,7 @@ func (c topology) testIgnoredConflict(t *testing.T) {
 			}
 			return effect(ctx, fmt.Sprint(i))
 		})
+
 		require.NoError(t, ctx.Err())
 		if ignored != nil {
 			conflicts++
@@ -90,6 +96,7 @@ func (c topology) testIgnoredConflict(t *testing.T) {
 			require.Equal(t, dialect.Retryable, nodes[0].work.Class(err), "ignored %v, got %v", ignored, err)
 		}
 	}
+
 	t.Log("ignored errors by number:", errorNumbers)
 	require.Zero(t, nodes[0].count(t, `SELECT COUNT(*) FROM (SELECT 1 FROM effects GROUP BY message HAVING COUNT(*) <> 2) AS partial`))
 }
@@ -101,9 +108,11 @@ func (c topology) testConflictIsRetried(t *testing.T) {
 	for _, node := range nodes {
 		node.run(t, b, router.SubscriberConfig{}, func(msg *message.Message) error { return write(msg.Context(), increment) })
 	}
+
 	b.send(n)
 	b.awaitAcks(t, n)
 	require.Empty(t, b.on("dead"))
+
 	nodes[0].await(t, n, `SELECT n FROM stock`)
 }
 
@@ -111,6 +120,7 @@ func (c topology) testConflictIsRetried(t *testing.T) {
 func (c topology) testLeases(t *testing.T) {
 	const n = 200
 	nodes := c.deploy(t)
+
 	b := newBroker()
 	var connections, runs atomic.Int64
 	s := behindProxy(t, nodes, func() int { return int(connections.Add(1)) % len(nodes) })
@@ -119,6 +129,7 @@ func (c topology) testLeases(t *testing.T) {
 		time.Sleep(5 * time.Millisecond) // simulated work, during which the connection is reused
 		return nil
 	})
+
 	b.send(n)
 	b.awaitAcks(t, n)
 	require.EqualValues(t, n, runs.Load())
@@ -130,6 +141,7 @@ func (c topology) testAccept(t *testing.T) {
 	for _, node := range nodes {
 		node.run(t, newBroker(), router.SubscriberConfig{}, func(msg *message.Message) error { return effect(msg.Context(), msg.UUID) })
 	}
+
 	for i := range n {
 		var calls sync.WaitGroup
 		for _, node := range nodes {
@@ -138,8 +150,10 @@ func (c topology) testAccept(t *testing.T) {
 				assert.NoError(t, err)
 			})
 		}
+
 		calls.Wait()
 	}
+
 	nodes[0].await(t, n, `SELECT COUNT(*) FROM inbox_stored WHERE state = 'processed'`)
 	require.Equal(t, n, nodes[0].count(t, `SELECT COUNT(*) FROM effects`))
 }
@@ -152,12 +166,14 @@ func (c topology) testOrder(t *testing.T) {
 	const n = 300
 	nodes := c.deploy(t)
 	b := newBroker()
+
 	var want []string
 	for i := range n {
 		want = append(want, fmt.Sprint(i))
 		_, err := nodes[i/2%len(nodes)].outbox.AppendOwn(t.Context(), outboxstore.Envelope{Topic: "charged", OrderingKey: "account", Message: message.NewMessage(want[i], nil)})
 		require.NoError(t, err)
 	}
+
 	nodes[0].run(t, b, router.SubscriberConfig{}, func(*message.Message) error { return nil })
 	nodes[0].await(t, n, `SELECT COUNT(*) FROM outbox_messages WHERE state = 'forwarded'`)
 	require.Equal(t, want, b.on("charged"))
@@ -168,11 +184,13 @@ func (c topology) testConcurrentMigrations(t *testing.T) {
 	migrations, err := fs.Glob(dialect.MySQL.Migrations, "*.sql")
 	require.NoError(t, err)
 	require.NotEmpty(t, migrations)
+
 	for range 5 {
 		var nodes []service
 		for _, dsn := range servicetest.ClusterDSNs(t, c.Cluster) {
 			nodes = append(nodes, open(t, dsn), open(t, dsn))
 		}
+
 		var calls sync.WaitGroup
 		for _, node := range nodes {
 			node.db.SetMaxOpenConns(1)
@@ -181,6 +199,7 @@ func (c topology) testConcurrentMigrations(t *testing.T) {
 				assert.NoError(t, node.inbox.Check(t.Context()))
 			})
 		}
+
 		calls.Wait()
 		for _, node := range nodes {
 			node.await(t, 0, `SELECT COUNT(*) FROM inbox_schema_lock`)

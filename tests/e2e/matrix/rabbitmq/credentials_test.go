@@ -35,12 +35,14 @@ func TestC6_ClusterCredentials(t *testing.T) {
 	require.NoError(t, err)
 	public, err := x509.MarshalPKIXPublicKey(&signer.PublicKey)
 	require.NoError(t, err)
+
 	signingKey := brokerFile(t, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}))
 	copyOf := func(path string) string {
 		content, err := os.ReadFile(path)
 		require.NoError(t, err)
 		return brokerFile(t, content)
 	}
+
 	// The first node's certificate has a different name than those of the other nodes.
 	byName := testutil.NewCertificate(t, "localhost")
 	byIP := testutil.NewCertificate(t, "127.0.0.1")
@@ -53,6 +55,7 @@ func TestC6_ClusterCredentials(t *testing.T) {
 			require.NoError(t, err)
 			own := []testutil.Certificate{byName, byIP, byIP}[node]
 			tlsHosts[node] = fmt.Sprint(own.Leaf.Subject.CommonName, ":", port)
+
 			return fmt.Sprintf(`listeners.ssl.1 = 127.0.0.1:%d
 ssl_options.certfile = %s
 ssl_options.keyfile = %s
@@ -69,6 +72,7 @@ auth_oauth2.default_key = test
 auth_oauth2.signing_keys.test = %s`, port, copyOf(own.CertFile), copyOf(own.KeyFile), copyOf(client.CAFile), signingKey)
 		},
 	})
+
 	first := cluster.Nodes[0]
 	connection := wmamqp.ConnectionConfig{AmqpURI: strings.ReplaceAll(strings.Join(cluster.URLs(), ","), "guest:guest", "shop")}
 	awaitLog := func(t *testing.T, log *testlog.Logger, level, text string) {
@@ -81,18 +85,21 @@ auth_oauth2.signing_keys.test = %s`, port, copyOf(own.CertFile), copyOf(own.KeyF
 		rabbitmqctl(t, first, "set_permissions", "shop", ".*", ".*", ".*")
 		var password atomic.Value
 		password.Store(old)
+
 		s := startLoadedService(t, first.URL, connection, func(context.Context) (string, string, error) {
 			if current := password.Load().(string); current != "" {
 				return "", current, nil
 			}
 			return "", "", errors.New("the secret store is unavailable")
 		})
+
 		rabbitmqctl(t, first, "change_password", "shop", rotated)
 		rabbitmqctl(t, first, "close_all_user_connections", "shop", "rotation")
 		awaitLog(t, s.log, "error", "(403)")
 		password.Store("")
 		awaitLog(t, s.log, "error", "the secret store is unavailable")
 		password.Store(rotated)
+
 		s.finish(t, "outdated password, then no password")
 		require.NotContains(t, s.log.String(), "-secret")
 	})
@@ -102,11 +109,13 @@ auth_oauth2.signing_keys.test = %s`, port, copyOf(own.CertFile), copyOf(own.KeyF
 			token, err := signedToken(signer, time.Now().Add(10*time.Second))
 			return "", token, err
 		}
+
 		cfg := wmamqp.NewDurableQueueConfig(connection.AmqpURI)
 		log := testlog.New()
 		idle, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, Credentials: token}, log)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, idle.Close()) }()
+
 		_, err = idle.Subscribe(t.Context(), "idle")
 		require.NoError(t, err)
 
@@ -125,8 +134,10 @@ auth_oauth2.signing_keys.test = %s`, port, copyOf(own.CertFile), copyOf(own.KeyF
 			AmqpURI:   "amqps://" + strings.Join(tlsHosts, ",") + "/?auth_mechanism=external",
 			TLSConfig: &tls.Config{RootCAs: testutil.CertPool(byName, byIP), Certificates: []tls.Certificate{client.Certificate}},
 		}, nil)
+
 		require.NoError(t, first.Kill())
 		s.finish(t, "killed node, with TLS")
+
 		for _, host := range tlsHosts[:2] {
 			require.True(t, s.log.Has("info", "rabbitmq_connected", host), host)
 		}

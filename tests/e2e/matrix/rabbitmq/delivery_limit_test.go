@@ -54,6 +54,7 @@ func init() {
 	if json.Unmarshal([]byte(os.Getenv(crashVariable)), &b) != nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	err := b.run(ctx, nil, func(msg *message.Message) error {
 		if strings.HasSuffix(msg.UUID, b.Crash) {
@@ -87,11 +88,13 @@ func (b billing) run(ctx context.Context, logger watermill.LoggerAdapter, handle
 		return err
 	}
 	defer db.Close()
+
 	db.SetMaxOpenConns(10)
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: b.config(), InFlight: b.InFlight}, logger)
 	if err != nil {
 		return err
 	}
+
 	r, err := router.New(router.Config{
 		Inbox: inboxstore.New(uow.New(uow.SQL(db), dialect.Postgres)), Retry: b.retry,
 		Accepted: inboxstore.SubscriberConfig{Lease: 3 * time.Second, Poll: 200 * time.Millisecond, MinRetry: 100 * time.Millisecond, MaxRetry: time.Second},
@@ -99,6 +102,7 @@ func (b billing) run(ctx context.Context, logger watermill.LoggerAdapter, handle
 	if err != nil {
 		return err
 	}
+
 	r.AddConsumerHandler("billing", b.Queue, router.Configure(subscriber, router.SubscriberConfig{Batch: b.Batch}), handle)
 	return r.Run(ctx)
 }
@@ -118,12 +122,14 @@ func (b *billing) setUp(t *testing.T) *sql.DB {
 	db, err := sql.Open("postgres", b.DSN)
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, db.Close()) })
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	_, err = db.ExecContext(t.Context(), `CREATE TABLE charges (n serial, id text)`)
 	require.NoError(t, err)
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: b.config()}, nil)
 	require.NoError(t, err)
 	require.NoError(t, errors.Join(subscriber.SubscribeInitialize(b.Queue), subscriber.Close()))
+
 	return db
 }
 
@@ -161,28 +167,36 @@ func TestA23_CrashLoopLosesNothing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			const messages = 1000
 			db := b.setUp(t)
 			b.publish(t, messages)
 			settings, err := json.Marshal(b)
 			require.NoError(t, err)
+
 			for crashes, end := 0, time.Now().Add(limitDeadline); crashes < 30; {
 				child := exec.CommandContext(t.Context(), os.Args[0])
 				child.Env = append(os.Environ(), crashVariable+"="+string(settings))
 				output, _ := child.CombinedOutput()
+
 				if child.ProcessState.ExitCode() == crashCode { // a start can end while the messages are still leased
 					crashes++
 				}
+
 				require.True(t, time.Now().Before(end), "%d crashes: %s", crashes, output)
 			}
+
 			b.start(t, nil, charge)
+
 			// B17: a stored message that keeps crashing the process becomes dead, and needs a replay.
 			assert.Eventually(t, func() bool {
 				return queryInt(t, db, `SELECT count(*) FROM (SELECT id FROM charges UNION SELECT message_id FROM inbox_stored WHERE state = 'dead') m`) == messages
 			}, limitDeadline, 100*time.Millisecond)
+
 			if b.InFlight == 1 {
 				require.Zero(t, queryInt(t, db, `SELECT count(*) FROM (SELECT id < lag(id) OVER (ORDER BY n) AS late FROM charges) c WHERE late`), "inversions")
 			}
+
 			inbox := inboxstore.New(uow.New(uow.SQL(db), dialect.Postgres))
 			replayed, err := inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Error: "expired leases"})
 			require.NoError(t, err)
@@ -208,21 +222,26 @@ func TestA23_B6_AttemptsOutlastTheDeliveryLimit(t *testing.T) {
 // limit. A cut connection stands in for the broker's consumer timeout, which takes minutes.
 func TestA19_A23_RestartAfterALongDatabaseOutage(t *testing.T) {
 	t.Parallel()
+
 	const messages = 10
 	b := billing{Batch: 100}
 	log := testlog.New()
 	db := b.setUp(t)
 	database, dsn := proxytest.NewURL(t, b.DSN)
 	broker, url := proxytest.NewURL(t, b.URL)
+
 	stop := billing{DSN: dsn, URL: url, Queue: b.Queue, Batch: b.Batch}.start(t, log, charge)
 	require.Eventually(t, func() bool { return log.Has("info", "Handler plan") }, limitDeadline, 10*time.Millisecond)
+
 	database.Cut()
 	b.publish(t, messages)
+
 	for range 30 {
 		time.Sleep(500 * time.Millisecond) // the outage lasts
 		broker.Cut()
 		broker.Restore(t)
 	}
+
 	require.True(t, log.Has("info", "rabbitmq_messages_rescued"), "the messages came close to the limit")
 	stop()
 	b.start(t, nil, charge)

@@ -28,11 +28,14 @@ func TestA19_C5_ClusterFailover(t *testing.T) {
 			"the node is a follower": startLoadedService(t, urls[1], connection, nil),
 			"the node is the leader": startLoadedService(t, urls[0], connection, nil),
 		}
+
 		for _, s := range all {
 			require.Equal(t, 2, s.log.Count("info", "rabbitmq_connected", first.URL[strings.Index(first.URL, "@"):]))
 		}
+
 		return all
 	}
+
 	finish := func(t *testing.T, all map[string]*loadedService) (longest time.Duration) {
 		for name, s := range all {
 			longest = max(longest, s.finish(t, name))
@@ -48,6 +51,7 @@ func TestA19_C5_ClusterFailover(t *testing.T) {
 		defer rabbitmqctl(t, first, "eval", "rabbit_maintenance:revive().")
 		finish(t, all)
 	})
+
 	t.Run("killed", func(t *testing.T) {
 		all := start(t)
 		require.NoError(t, first.Kill())
@@ -55,6 +59,7 @@ func TestA19_C5_ClusterFailover(t *testing.T) {
 		require.NoError(t, first.Start(t.Context()))
 		rabbitmqctl(t, first, "await_online_nodes", "3")
 	})
+
 	t.Run("frozen", func(t *testing.T) {
 		pid, err := strconv.Atoi(strings.Trim(rabbitmqctl(t, first, "eval", "os:getpid()."), "\"\n"))
 		require.NoError(t, err)

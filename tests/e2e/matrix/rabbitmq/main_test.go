@@ -52,6 +52,7 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 	require.NoError(t, err)
 	db.SetMaxOpenConns(20)
 	db.SetMaxIdleConns(20)
+
 	s := &loadedService{db: db, log: testlog.New(), queue: "orders_" + strings.ToLower(watermill.NewULID())}
 	t.Cleanup(func() {
 		assert.NoError(t, db.Close())
@@ -59,6 +60,7 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 			t.Log(s.log)
 		}
 	})
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	_, err = db.Exec(`CREATE TABLE sent (id text, at timestamptz DEFAULT clock_timestamp());
 		CREATE TABLE effects (id text, at timestamptz DEFAULT clock_timestamp())`)
@@ -74,12 +76,14 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 	cfg.Connection = connection
 	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg, Credentials: credentials}, s.log)
 	require.NoError(t, err)
+
 	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: cfg, Credentials: credentials}, s.log)
 	require.NoError(t, err)
 	work := uow.New(uow.SQL(db), dialect.Postgres)
 	outbox := outboxstore.New(work)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: publisher}, s.log)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", s.queue, subscriber, func(msg *message.Message) error {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		if err == nil {
@@ -90,6 +94,7 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 
 	var running, loading sync.WaitGroup
 	running.Go(func() { assert.NoError(t, r.Run(t.Context())) })
+
 	load, stop := context.WithCancel(t.Context())
 	loading.Go(func() {
 		for i := 0; load.Err() == nil; i++ {
@@ -97,17 +102,20 @@ func startLoadedService(t *testing.T, leaderURL string, connection wmamqp.Connec
 			id := fmt.Sprint(i)
 			_, err := db.ExecContext(ctx, "INSERT INTO sent (id) VALUES ($1)", id)
 			assert.NoError(t, err)
+
 			_, err = outbox.AppendOwn(ctx, outboxstore.Envelope{Topic: s.queue, Message: message.NewMessage(id, nil)})
 			assert.NoError(t, err)
 			time.Sleep(50 * time.Millisecond)
 		}
 	})
+
 	s.stopLoad = func() { stop(); loading.Wait() }
 	t.Cleanup(func() {
 		s.stopLoad()
 		running.Wait()
 		assert.NoError(t, publisher.Close())
 	})
+
 	s.awaitProgress(t)
 	return s
 }
@@ -128,19 +136,23 @@ func (s *loadedService) awaitProgress(t *testing.T) {
 // time between the sending and the handling of a message.
 func (s *loadedService) finish(t *testing.T, name string) time.Duration {
 	t.Helper()
+
 	s.awaitProgress(t)
 	s.stopLoad()
 	require.Eventually(t, func() bool {
 		return s.count(t, "sent WHERE id NOT IN (SELECT id FROM effects)")+s.count(t, "outbox_messages WHERE state <> 'forwarded'") == 0
 	}, recoveryDeadline, 100*time.Millisecond, "messages are lost")
+
 	sent := s.count(t, "sent")
 	require.Equal(t, sent, s.count(t, "effects"), "messages are duplicated")
 	require.Zero(t, s.count(t, "outbox_messages WHERE rejections > 0"), "an outage was counted as a rejection")
+
 	var pause, seconds float64
 	require.NoError(t, s.db.QueryRow(`SELECT extract(epoch FROM max(gap)) FROM (SELECT at - lag(at) OVER (ORDER BY at) AS gap FROM effects
 		WHERE at < (SELECT max(at) FROM sent)) g`).Scan(&pause))
 	require.NoError(t, s.db.QueryRow(`SELECT extract(epoch FROM max(effects.at - sent.at)) FROM sent JOIN effects USING (id)`).Scan(&seconds))
 	t.Logf("%s: %d messages, double=0 lost=0, longest pause %.1f s, longest delay %.1f s", name, sent, pause, seconds)
+
 	return time.Duration(seconds * float64(time.Second))
 }
 

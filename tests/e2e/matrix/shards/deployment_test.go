@@ -105,9 +105,11 @@ func (d *deployment) startReplica(t *testing.T, shards ...string) *replica {
 	log, err := os.Create(filepath.Join(t.TempDir(), "replica.log"))
 	require.NoError(t, err)
 	defer log.Close()
+
 	r := &replica{cmd: d.command(shards, "replica"), log: log.Name()}
 	r.cmd.Stderr = log
 	require.NoError(t, r.cmd.Start())
+
 	t.Cleanup(func() {
 		r.kill()
 		if t.Failed() {
@@ -115,6 +117,7 @@ func (d *deployment) startReplica(t *testing.T, shards ...string) *replica {
 			t.Logf("end of a replica's log:\n%s", output[max(0, len(output)-4000):])
 		}
 	})
+
 	return r
 }
 
@@ -162,15 +165,19 @@ func (d *deployment) produce(t *testing.T, tenants ...string) (stop func()) {
 				if !assert.NoError(t, publisher.Publish(tenant, order(tenant, id), order(tenant, id))) {
 					return
 				}
+
 				d.mu.Lock()
 				d.orders[tenant] = append(d.orders[tenant], id)
 				d.mu.Unlock()
+
 				<-tick
 			}
 		})
 	}
+
 	stop = func() { cancel(); producers.Wait() }
 	t.Cleanup(stop)
+
 	return stop
 }
 
@@ -217,15 +224,18 @@ func (d *deployment) verify(t *testing.T, shardOf map[string]string) {
 	for shard, db := range d.dbs {
 		eventually(t, "the outbox is empty", func() bool { return count(t, db, "outbox_messages WHERE state <> 'forwarded'") == 0 })
 		assert.Zero(t, count(t, db, "inbox_stored"), "retrying or dead messages on shard %s", shard)
+
 		rows, err := db.QueryContext(t.Context(), "SELECT tenant, order_id FROM charges")
 		require.NoError(t, err)
 		defer rows.Close()
+
 		for rows.Next() {
 			var tenant, id string
 			require.NoError(t, rows.Scan(&tenant, &id))
 			require.Equal(t, shardOf[tenant], shard, "shard of order %s", id)
 			charges[id]++
 		}
+
 		require.NoError(t, rows.Err())
 	}
 
@@ -234,6 +244,7 @@ func (d *deployment) verify(t *testing.T, shardOf map[string]string) {
 	require.NoError(t, err)
 	deliveries, err := channel.Consume("receipts", "", true, false, false, false, nil)
 	require.NoError(t, err)
+
 	receipts := map[string]bool{}
 	for range queue.Messages {
 		select {
@@ -255,6 +266,7 @@ func (d *deployment) verify(t *testing.T, shardOf map[string]string) {
 			}
 		}
 	}
+
 	t.Logf("orders=%d double=%d lost=%d", orders, double, lost)
 	assert.Zero(t, double, "orders charged twice")
 	assert.Zero(t, lost, "lost orders")

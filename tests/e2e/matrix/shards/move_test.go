@@ -28,14 +28,17 @@ type move struct{ source, target string }
 func (m move) shell(t *testing.T, script string) string {
 	cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", script)
 	cmd.Dir = t.TempDir()
+
 	cmd.Env = append(os.Environ(), "SOURCE="+m.source, "TARGET="+m.target)
 	if bin := os.Getenv("WATERMILL_INBOX_POSTGRES_BIN"); bin != "" {
 		cmd.Env = append(cmd.Env, "PATH="+bin+":"+os.Getenv("PATH"))
 	}
+
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	require.NoError(t, err, "%s", &stderr)
+
 	return string(out)
 }
 
@@ -111,6 +114,7 @@ func TestMoveCopiesRowsWithAndWithoutATenant(t *testing.T) {
 			}
 			deliver := source.run(t, c.config, receipt)
 			deliver(order("acme", "1"))
+
 			deliver(order("initech", "2"))
 			require.Equal(t, 1, count(t, source.db, "inbox_messages WHERE message_id = '1' AND tenant_id = '"+c.tenant+"'"))
 			require.Equal(t, 2, count(t, source.db, "outbox_messages"))
@@ -118,10 +122,12 @@ func TestMoveCopiesRowsWithAndWithoutATenant(t *testing.T) {
 
 			m := move{source.dsn, target.dsn}
 			require.Empty(t, m.unfinished(t))
+
 			if !c.skipCopy {
 				m.copyInbox(t)
 				m.copyInbox(t)
 			}
+
 			require.Equal(t, c.rows, count(t, target.db, "inbox_messages"))
 			target.run(t, c.config, receipt)(order("acme", "1"))
 			require.Equal(t, c.runs, count(t, target.db, "outbox_messages"))
@@ -137,6 +143,7 @@ func TestMoveReportsUnfinishedMessages(t *testing.T) {
 	deliver(order("acme", "retrying"))
 	deliver(order("", "no-tenant"))
 	deliver(order("initech", "other-tenant"))
+
 	_, err := s.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "shipping", Envelope: outboxstore.Envelope{
 		Topic: "orders", Message: order("", "accepted"), Tenant: "acme",
 	}})
@@ -149,11 +156,13 @@ func TestMoveReportsUnfinishedMessages(t *testing.T) {
 		_, err := unpublished.outbox.Append(ctx, outboxstore.Envelope{Topic: "receipts", Message: order("", "ordered"), OrderingKey: "k"})
 		return err
 	}))
+
 	require.Equal(t, []string{"outbox|receipts|ordered|pending"}, move{source: unpublished.dsn}.unfinished(t))
 
 	listed := move{source: s.dsn}.documented(t, 0)
 	for _, id := range []string{"retrying", "no-tenant", "accepted"} {
 		require.Contains(t, listed, "|"+id+"|accepted\n")
 	}
+
 	require.NotContains(t, listed, "other-tenant")
 }

@@ -41,6 +41,7 @@ func newShard(t *testing.T) *shard {
 	require.NoError(t, migrate.Up(t.Context(), s.db, dialect.Postgres))
 	_, err := s.db.ExecContext(t.Context(), "CREATE TABLE charges (order_id text NOT NULL)")
 	require.NoError(t, err)
+
 	s.work = uow.New(uow.SQL(s.db), dialect.Postgres)
 	s.inbox, s.outbox = inboxstore.New(s.work), outboxstore.New(s.work)
 	return s
@@ -53,14 +54,17 @@ func (s *shard) run(t *testing.T, config router.SubscriberConfig, handler messag
 		Inbox: s.inbox, Outbox: s.outbox, Publisher: broker, EnableInbox: router.On, EnableOutbox: router.On,
 	}, nil)
 	require.NoError(t, err)
+
 	r.AddHandler("billing", "orders", router.Configure(broker, config), "receipts", nil, handler)
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, stopped)
+
 	t.Cleanup(func() {
 		assert.NoError(t, r.Close())
 		assert.NoError(t, <-stopped)
 	})
+
 	return func(msg *message.Message) { require.NoError(t, broker.Publish("orders", msg)) }
 }
 
@@ -87,6 +91,7 @@ func TestWritingToAnotherShardDuplicatesEffects(t *testing.T) {
 			if c.central {
 				routed = newShard(t)
 			}
+
 			first := true
 			routed.run(t, router.SubscriberConfig{}, func(msg *message.Message) ([]*message.Message, error) {
 				err := tenant.work.Do(msg.Context(), func(ctx context.Context) error {
@@ -98,6 +103,7 @@ func TestWritingToAnotherShardDuplicatesEffects(t *testing.T) {
 				}
 				return nil, err
 			})(order("acme", "1"))
+
 			eventually(t, "the message is processed", func() bool { return count(t, routed.db, "inbox_messages WHERE state = 'p'") == 1 })
 			require.Equal(t, c.charges, count(t, tenant.db, "charges"))
 		})
@@ -109,6 +115,7 @@ func TestIdleCostPerRouter(t *testing.T) {
 	const routers = 10
 	observer := open(t, servicetest.PostgresDSN(t))
 	goroutines := runtime.NumGoroutine()
+
 	var databases []string
 	for range routers {
 		s := newShard(t)
@@ -117,12 +124,14 @@ func TestIdleCostPerRouter(t *testing.T) {
 		databases = append(databases, name)
 		s.run(t, router.SubscriberConfig{}, message.PassthroughHandler)
 	}
+
 	sample := func() (transactions, connections float64) {
 		require.NoError(t, observer.QueryRowContext(t.Context(),
 			"SELECT sum(xact_commit + xact_rollback), sum(numbackends) FROM pg_stat_database WHERE datname = ANY($1)", databases,
 		).Scan(&transactions, &connections))
 		return transactions / routers, connections / routers
 	}
+
 	time.Sleep(15 * time.Second) // the server reports the startup's transactions with a delay
 	before, _ := sample()
 	began := time.Now()
@@ -130,6 +139,7 @@ func TestIdleCostPerRouter(t *testing.T) {
 	after, connections := sample()
 	rate := (after - before) / time.Since(began).Seconds()
 	perRouter := float64(runtime.NumGoroutine()-goroutines) / routers
+
 	t.Logf("per idle router: %.1f connections, %.1f transactions per second, %.0f goroutines", connections, rate, perRouter)
 	assert.Positive(t, rate)
 	assert.Less(t, rate, 10.0)

@@ -76,17 +76,20 @@ func transact(ctx context.Context, work *uow.UnitOfWork, statement string) error
 func listen(t *testing.T, b uow.Beginner, use func(context.Context, notify.Conn)) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	driver := b.(notify.Driver)
 	require.NoError(t, driver.Dedicated(ctx, func(conn notify.Conn) error {
 		n, err := conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
 		require.NoError(t, err)
 		require.EqualValues(t, 1, n)
+
 		_, err = conn.Exec(ctx, "LISTEN test")
 		require.NoError(t, err)
 		require.NoError(t, driver.ExecOnPool(ctx, "NOTIFY test, 'hello'"))
 		payload, err := conn.Wait(ctx)
 		require.NoError(t, err)
 		require.Equal(t, "hello", payload)
+
 		use(ctx, conn)
 		return nil
 	}))
@@ -119,6 +122,7 @@ func TestConnectionsOutsideThePoolUseItsOptions(t *testing.T) {
 		unused, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
 		defer unused.Close()
+
 		address.Host, address.User = unused.Addr().String(), url.User(address.User.Username())
 
 		var passwords atomic.Int32
@@ -126,15 +130,19 @@ func TestConnectionsOutsideThePoolUseItsOptions(t *testing.T) {
 		opts.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, server)
 		}
+
 		opts.PasswordProvider = func(context.Context, pgconn.ConnectionInfo) (string, error) {
 			passwords.Add(1)
 			return password, nil
 		}
+
 		b := open(t, address.String(), opts)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		require.NoError(t, uow.New(b, dialect.Postgres).Ping(health.BypassPool(ctx)))
 		require.EqualValues(t, 1, passwords.Load())
+
 		listen(t, b, requireInterruptible(t))
 	})
 }
@@ -149,9 +157,11 @@ func TestPingBypassesAnExhaustedPool(t *testing.T) {
 	pool := newPool(t, address.String(), pgx.ConnectOptions2{})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	held, err := pool.Acquire(ctx)
 	require.NoError(t, err)
 	defer held.Release()
+
 	require.NoError(t, uow.New(pgxuow.Pool(pool), dialect.Postgres).Ping(health.BypassPool(ctx)))
 }
 
@@ -161,12 +171,14 @@ func TestListenerBypassesTheApplicationsNotificationHandler(t *testing.T) {
 	opts.OnNotification = func(*pgconn.PgConn, *pgconn.Notification) { calls.Add(1) }
 	pool := newPool(t, servicetest.PostgresDSN(t), opts)
 	listen(t, pgxuow.Pool(pool), requireInterruptible(t))
+
 	listen(t, pgxuow.Pool(pool), func(ctx context.Context, conn notify.Conn) {
 		_, err := pool.Exec(ctx, "SELECT pg_terminate_backend($1)", conn.PID)
 		require.NoError(t, err)
 		_, err = conn.Wait(ctx)
 		require.ErrorContains(t, err, "57P01") // admin_shutdown
 	})
+
 	require.Zero(t, calls.Load())
 
 	_, err := pool.Exec(t.Context(), "LISTEN application; NOTIFY application")
@@ -202,10 +214,12 @@ func TestCancellationDuringCommit(t *testing.T) {
 		work := uow.New(pgxuow.Pool(newPool(t, servicetest.PostgresDSN(t), opts)), dialect.Postgres)
 		return transact(ctx, work, "DECLARE slow CURSOR WITH HOLD FOR SELECT pg_sleep(60)::text") // runs at COMMIT
 	}
+
 	t.Run("default handler", func(t *testing.T) {
 		t.Parallel()
 		require.ErrorIs(t, commit(t, pgx.ConnectOptions2{}), uow.ErrOutcomeUnknown)
 	})
+
 	t.Run("cancel request", func(t *testing.T) {
 		t.Parallel()
 		var opts pgx.ConnectOptions2
@@ -234,6 +248,7 @@ func (c *lossyConn) Write(p []byte) (int, error) {
 func TestHalfOpenConnectionIsClosed(t *testing.T) {
 	defer func(interval time.Duration) { halfopen.Interval = interval }(halfopen.Interval)
 	halfopen.Interval = 500 * time.Millisecond
+
 	var drop atomic.Bool
 	var opts pgx.ConnectOptions2
 	opts.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -243,8 +258,10 @@ func TestHalfOpenConnectionIsClosed(t *testing.T) {
 		}
 		return &lossyConn{conn, &drop}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	reserved, err := pgxuow.Pool(newPool(t, servicetest.PostgresDSN(t), opts)).(uow.Pipeliner).Reserve(ctx, sql.TxOptions{})
 	require.NoError(t, err)
 	drop.Store(true)

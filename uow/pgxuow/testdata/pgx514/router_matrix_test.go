@@ -32,25 +32,30 @@ func TestStrictRouterListensAndHandlesAMessage(t *testing.T) {
 		log := testlog.New()
 		r, err := router.New(router.Config{Strict: true, Inbox: inboxstore.New(work), EnableInbox: router.On, Outbox: outbox, Publisher: broker}, log)
 		require.NoError(t, err)
+
 		r.AddNoPublisherHandler("billing", "orders", broker, func(*message.Message) error { return nil })
 		ended := make(chan error, 1)
 		go func() { ended <- r.Run(t.Context()) }()
+
 		select {
 		case <-r.Running():
 		case err := <-ended:
 			require.FailNow(t, "the router did not start", "%v", err)
 		}
+
 		await := func(query string) {
 			require.Eventually(t, func() bool {
 				var found bool
 				return db.QueryRow("SELECT EXISTS ("+query+")").Scan(&found) == nil && found
 			}, time.Minute, 10*time.Millisecond, query)
 		}
+
 		await("SELECT FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'LISTEN%'")
 		_, err = outbox.AppendOwn(t.Context(), outboxstore.FromMessage("orders", message.NewMessage("order-1", []byte("{}"))))
 		require.NoError(t, err)
 		await("SELECT FROM " + dialect.Postgres.Names().Inbox)
 		require.NoError(t, r.Close())
+
 		require.NoError(t, <-ended)
 		require.NotContains(t, log.String(), "notifications_unavailable")
 	})
