@@ -220,7 +220,8 @@ func result(consumer string, r outboxstore.Result) Result {
 		outcome = AlreadyAccepted
 		msg := r.Envelope.Message.Copy() // the original may be the caller's message
 		rowformat.Decode(consumer, msg)
-		msg.UUID, r.Envelope.Message = r.Envelope.Message.UUID, msg
+		msg.UUID = r.Envelope.Message.UUID
+		r.Envelope.Message = msg
 	}
 	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
 }
@@ -282,7 +283,8 @@ type publisher struct {
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	consumers := []string{topic}
 	if p.cfg.Consumers != nil {
-		if consumers = p.cfg.Consumers[topic]; len(consumers) == 0 {
+		consumers = p.cfg.Consumers[topic]
+		if len(consumers) == 0 {
 			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
 		}
 	}

@@ -34,13 +34,15 @@ var (
 )
 
 func (e webhookEvent) gzipped(t *testing.T) webhookEvent {
-	e.encoding, e.body = "gzip", compressed(t, e.body, gzipped)
+	e.encoding = "gzip"
+	e.body = compressed(t, e.body, gzipped)
 	return e
 }
 
 // postBehind sends an event to a server that runs before and then the webhook.
 func postBehind(t *testing.T, before func(*http.Request), e webhookEvent, chunked bool) (status int, stored []inboxstore.Envelope, logged int) {
-	memory, logger := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}, watermill.NewCaptureLogger()
+	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
+	logger := watermill.NewCaptureLogger()
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: logger})
 	require.NoError(t, err)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +87,8 @@ func restoring(fn func(*http.Request)) func(*http.Request) {
 
 // B1: an event whose body other code has read is not stored, and the status makes its sender retry.
 func TestB1_WebhookRejectsAConsumedBody(t *testing.T) {
-	both, withLength := []bool{false, true}, []bool{false}
+	both := []bool{false, true}
+	withLength := []bool{false}
 	for _, test := range []struct {
 		name    string
 		event   webhookEvent

@@ -65,10 +65,12 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		renames:       db.Has("name_consumer"),
 	}
 	if !db.Has("find_first") {
-		sql.find, sql.findColumns = variants{"find", "find"}, 1
+		sql.find = variants{"find", "find"}
+		sql.findColumns = 1
 	}
 	if !db.Has("find_batch_first") {
-		sql.findBatch, sql.findBatchColumns = "find_batch", 2
+		sql.findBatch = "find_batch"
+		sql.findBatchColumns = 2
 	}
 	return &sqlDedup{db: db, sql: sql, pauses: paused, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
 }
@@ -127,7 +129,8 @@ func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery
 func (s *sqlDedup) insertOrFind(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
 		state, first, err := s.begin(ctx, key)
-		freed, stale := true, false
+		freed := true
+		stale := false
 		if err == nil && state == stateLeased {
 			freed, left, err = s.expire(ctx, key)
 		}
@@ -169,7 +172,9 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 		found, path sqlrows.Text
 	}{args: [5]any(s.beginArgs(key))}
 	lastPath := deref(s.searchPath.Load())
-	call.found.String, call.path.String, call.dest = stateFresh, lastPath, [2]any{&call.found, &call.path}
+	call.found.String = stateFresh
+	call.path.String = lastPath
+	call.dest = [2]any{&call.found, &call.path}
 	read, err := s.db.Row(ctx, s.sql.begin.of(key), call.args[:], call.dest[:]...)
 	if read && err == nil {
 		if call.path.String != lastPath {

@@ -124,7 +124,8 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 // between transactions that insert the same messages. A message with an idempotency key is sorted
 // by that key, because its duplicates have the same key but often a different ID.
 func byIdentity(a, b []identity) int {
-	x, y := a[len(a)-1], b[len(b)-1]
+	x := a[len(a)-1]
+	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 

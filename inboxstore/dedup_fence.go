@@ -72,8 +72,10 @@ func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outc
 //   - [inbox.Duplicate]: another delivery has processed the message.
 //   - [inbox.InFlight]: the lease is lost, and the message is not processed yet.
 func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
-	outcomes, fenced := make([]inbox.Outcome, len(keys)), make([]bool, len(keys))
-	claims, leases := make([]*claim, len(keys)), make([]outboxstore.Lease, len(keys))
+	outcomes := make([]inbox.Outcome, len(keys))
+	fenced := make([]bool, len(keys))
+	claims := make([]*claim, len(keys))
+	leases := make([]outboxstore.Lease, len(keys))
 	for i, key := range keys {
 		c := claimOf(s.db.Work(), key)
 		claims[i], leases[i], outcomes[i] = c, c.lease, inbox.InFlight
@@ -104,7 +106,8 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 		if err := s.db.Work().AfterEnd(ctx, c.end); err != nil {
 			return outcomes, err
 		}
-		outcomes[i], fenced[i] = inbox.Fresh, true
+		outcomes[i] = inbox.Fresh
+		fenced[i] = true
 	}
 	return outcomes, nil
 }
@@ -139,7 +142,8 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 	}
 	restores := settings != "" && statement == "fence_one" && s.sql.fenceRestores
 	if restores {
-		statement, args = "fence_one_restoring", append(args, settings)
+		statement = "fence_one_restoring"
+		args = append(args, settings)
 	}
 	restored := false
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {

@@ -90,7 +90,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 			// key.Claim is set when the inbox delivers a message that Accept stored. The caller
 			// would complete that message if seen is true, so require that it was processed under
 			// the former name. If it was only accepted there, its handler may never run.
-			seen = state == stateProcessed || state == stateAccepted && key.Claim == nil
+			seen = state == stateProcessed || (state == stateAccepted && key.Claim == nil)
 			return err
 		})
 	}

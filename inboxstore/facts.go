@@ -100,25 +100,28 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 // findings combines the rows into findings for one consumer, or for all consumers if consumer is
 // empty.
 func (rows facts) findings(consumer string) (found []inbox.Finding) {
-	handled, running, reported := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	handled := map[string]bool{}
+	running := map[string]bool{}
+	reported := map[string]bool{}
 	accepted := map[string]bool{}
 	for _, f := range rows {
-		handled[f.Consumer] = handled[f.Consumer] || f.table == "taken" && f.state == stateProcessed
-		accepted[f.Consumer] = accepted[f.Consumer] || f.table == "taken" && f.state == stateAccepted
+		handled[f.Consumer] = handled[f.Consumer] || (f.table == "taken" && f.state == stateProcessed)
+		accepted[f.Consumer] = accepted[f.Consumer] || (f.table == "taken" && f.state == stateAccepted)
 		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
 	}
 	for _, table := range []string{"taken", "stored", "failed"} {
 		for _, f := range rows {
-			if f.table != table || consumer != "" && f.Consumer != consumer || accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue) {
+			if f.table != table || (consumer != "" && f.Consumer != consumer) || (accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue)) {
 				continue
 			}
 			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
 				continue
 			}
-			if f.State = f.meaning(handled[f.Consumer], running[f.Consumer], reported[f.Consumer]); f.State != "" {
+			f.State = f.meaning(handled[f.Consumer], running[f.Consumer], reported[f.Consumer])
+			if f.State != "" {
 				reported[f.Consumer] = reported[f.Consumer] || f.state != "processed"
 				f.At = f.at
-				if f.state == "dead" || f.state == "processed" && !f.copied {
+				if f.state == "dead" || (f.state == "processed" && !f.copied) {
 					f.At = f.finished
 				}
 				found = append(found, f.Finding)
@@ -160,7 +163,7 @@ func (f fact) meaning(handled, running, reported bool) inbox.State {
 		return inbox.StateDead
 	case f.state == "leased":
 		return inbox.StateRunning
-	case f.Attempts > 0 || rowformat.IsRetryQueue(f.queue) && f.LastError == "":
+	case f.Attempts > 0 || (rowformat.IsRetryQueue(f.queue) && f.LastError == ""):
 		// The message has failed, or it is in the retry queue without an error because it waits for
 		// an earlier message with its ordering key. A replayed message matches neither case: it has
 		// an error but no attempts.
@@ -200,10 +203,12 @@ const recordProcessed = "processed"
 
 // readMarks sets canceledAt and Erased in the marked rows.
 func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
-	seqs, bySeq := []int64{}, map[int64]*fact{}
+	seqs := []int64{}
+	bySeq := map[int64]*fact{}
 	for i, f := range rows {
 		if f.state == recordProcessed {
-			seqs, bySeq[f.Seq] = append(seqs, f.Seq), &rows[i]
+			seqs = append(seqs, f.Seq)
+			bySeq[f.Seq] = &rows[i]
 		}
 	}
 	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
@@ -213,7 +218,8 @@ func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
 			return err
 		}
 		f := bySeq[seq]
-		f.canceledAt, f.Erased = canceled.UTC(), erased == 1 && f.LastError == ""
+		f.canceledAt = canceled.UTC()
+		f.Erased = erased == 1 && f.LastError == ""
 		return nil
 	})
 }

@@ -32,7 +32,8 @@ type intakeQueue struct {
 func (q intakeQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	checked := make([]outboxstore.Envelope, len(envelopes))
 	for i, e := range envelopes {
-		if checked[i] = e; e.Message != nil {
+		checked[i] = e
+		if e.Message != nil {
 			metadata := make(message.Metadata, len(e.Message.Metadata))
 			for key, value := range e.Message.Metadata {
 				metadata[maskBinary(key)] = maskBinary(value)
@@ -56,7 +57,8 @@ func maskBinary(value string) string {
 func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore.Envelope {
 	msg := message.NewMessage(e.Message.UUID, e.Message.Payload)
 	msg.SetContext(e.Message.Context())
-	msg.Metadata, e.Message = metadata, msg
+	msg.Metadata = metadata
+	e.Message = msg
 	return e
 }
 
@@ -103,7 +105,8 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
 	if q.opts.MayBeHooked && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
-		if in.Hooked = handled(state); err == nil && !in.Hooked {
+		in.Hooked = handled(state)
+		if err == nil && !in.Hooked {
 			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
 		}
 		if err != nil {
@@ -157,7 +160,9 @@ func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 // skip completes r, the result for the duplicate e. r.Conflict stays set only if the original has passed no intake,
 // or if this intake has given two messages the same ID.
 func (q intakeQueue) skip(ctx context.Context, e outboxstore.Envelope, r *outboxstore.Result) error {
-	msg, original, id := e.Message, r.Envelope.Message.Copy(), r.Envelope.Message.UUID
+	msg := e.Message
+	original := r.Envelope.Message.Copy()
+	id := r.Envelope.Message.UUID
 	from := rowformat.Decode(q.opts.Target, original).Intake
 	if err := q.checkCollision(msg, original, from); err != nil {
 		return err
@@ -165,7 +170,7 @@ func (q intakeQueue) skip(ctx context.Context, e outboxstore.Envelope, r *outbox
 	if err := q.checkReturning(ctx, id, from); err != nil {
 		return err
 	}
-	if from != nil && id != msg.UUID || q.isSameMessage(from) {
+	if (from != nil && id != msg.UUID) || q.isSameMessage(from) {
 		r.Conflict = false
 	}
 	if e.IdempotencyKey == "" || e.IdempotencyKey == r.Envelope.IdempotencyKey {
@@ -221,7 +226,8 @@ func (q intakeQueue) isSameMessage(other *rowformat.Intake) bool {
 
 // hasSameContent ignores the metadata that a redelivery, a dead-letter topic or the append has added.
 func hasSameContent(msg, stored *message.Message) bool {
-	given, kept := transport.StableMetadata(msg.Metadata), transport.StableMetadata(stored.Metadata)
+	given := transport.StableMetadata(msg.Metadata)
+	kept := transport.StableMetadata(stored.Metadata)
 	tracing := append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...)
 	deadLetter := isDeadLetter(msg) || isDeadLetter(stored)
 	added := func(key, _ string) bool {

@@ -36,7 +36,8 @@ func TestB18_IntakeComparesContent(t *testing.T) {
 func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	in := rowformat.Intake{Consumer: "billing", MessageID: "m"}
 	q := intakeQueue{&sqlQueue{dedup: &sqlDedup{}}, delivery.IntakeOptions{Intake: in, KeepIdentical: true}}
-	plain, requeued := messageWithKeys(), messageWithKeys(middleware.PoisonedTopicKey)
+	plain := messageWithKeys()
+	requeued := messageWithKeys(middleware.PoisonedTopicKey)
 	for _, other := range []*rowformat.Intake{
 		nil, {Consumer: "shipping", MessageID: "m"}, {Consumer: "billing", MessageID: "other"},
 		{Consumer: "billing", MessageID: "m", Tenant: "other"},

@@ -156,7 +156,8 @@ func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.
 			continue
 		}
 		if row == nil {
-			row, deciding = there, there
+			row = there
+			deciding = there
 		} else if row.lease != nil && (there.owner == nil || there.owner == conn) {
 			// The message ID matched a row whose handler is still running under a lease and may
 			// fail. The row with the same idempotency key decides the outcome instead.
@@ -195,10 +196,11 @@ func (d *memoryDedup) end(row *memoryRow, committed bool) {
 }
 
 func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
-	held, id := retryClaim(ctx, d.origin(), row.key, opts), row.ids[0]
+	held := retryClaim(ctx, d.origin(), row.key, opts)
+	id := row.ids[0]
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if retry := d.records.retrying[id]; held == nil || retry != nil && retry.receipt == held.lease.Receipt || held.isAcked() {
+	if retry := d.records.retrying[id]; held == nil || (retry != nil && retry.receipt == held.lease.Receipt) || held.isAcked() {
 		return false
 	}
 	d.remove(row)
@@ -252,7 +254,8 @@ func (d *memoryDedup) beginBatch(ctx context.Context, keys []inbox.Key, opts del
 		if outcome == inbox.Fresh && d.discardStale(ctx, there, opts) {
 			outcome = inbox.InFlight
 		}
-		if b.results[row.slot] = outcome; outcome == inbox.Duplicate {
+		b.results[row.slot] = outcome
+		if outcome == inbox.Duplicate {
 			b.firsts[row.slot] = d.first(there)
 		}
 	}

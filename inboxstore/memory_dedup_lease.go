@@ -67,7 +67,10 @@ func (m *Memory) CompleteLease(ctx context.Context, key inbox.Key, lease inbox.L
 	if err := m.Validate(); err != nil {
 		return err
 	}
-	return m.dedup.changeLease(ctx, key, lease, func(row *memoryRow) { row.lease, row.at = nil, time.Now() })
+	return m.dedup.changeLease(ctx, key, lease, func(row *memoryRow) {
+		row.lease = nil
+		row.at = time.Now()
+	})
 }
 
 // ReleaseLease behaves like [Store.ReleaseLease].
@@ -92,7 +95,7 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	row := d.rows[identities(key)[0]]
-	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt || row.owner != nil && row.owner != conn {
+	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt || (row.owner != nil && row.owner != conn) {
 		return inbox.ErrLeaseLost
 	}
 	err = d.work.AfterEnd(ctx, func(committed bool) {
@@ -107,7 +110,8 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		}
 	})
 	if err == nil && row.owner == nil {
-		row.owner, row.ended = conn, make(chan struct{})
+		row.owner = conn
+		row.ended = make(chan struct{})
 	}
 	return err
 }

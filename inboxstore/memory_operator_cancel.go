@@ -58,7 +58,8 @@ func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result in
 		if err == nil && !isChangeable(state) {
 			return tooLateError(state)
 		}
-		if result = r.changed(state); err != nil || !r.cancel {
+		result = r.changed(state)
+		if err != nil || !r.cancel {
 			return err
 		}
 		return o.reserveRetry(ctx, change)
@@ -142,7 +143,8 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	}
 	rows, err := o.lockedFacts(ctx, change.id)
 	claimed := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
-	state, row := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(claimed), o.dedup.rows[id]
+	state := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(claimed)
+	row := o.dedup.rows[id]
 	switch {
 	case row == nil:
 	case row.owner == change.conn && row.unhandled():
@@ -206,7 +208,8 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 func (o *memoryOperator) endChange(change *memoryChange, committed bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if change.committed = committed; !committed {
+	change.committed = committed
+	if !committed {
 		o.unlockChange(change)
 	}
 	o.applyChanges()
@@ -229,7 +232,7 @@ func (o *memoryOperator) applyChanges() {
 	waiting := map[identity]bool{}
 	for _, c := range slices.Clone(o.changes.pending) {
 		id := c.identity()
-		if row := o.dedup.rows[id]; waiting[id] || !c.committed || row != nil && row.owner == c.conn {
+		if row := o.dedup.rows[id]; waiting[id] || !c.committed || (row != nil && row.owner == c.conn) {
 			waiting[id] = true
 			continue
 		}
@@ -238,7 +241,8 @@ func (o *memoryOperator) applyChanges() {
 		} else {
 			o.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
 		}
-		if o.unlockChange(c); c.then != nil {
+		o.unlockChange(c)
+		if c.then != nil {
 			defer c.then() // the transaction's later changes still lock the message
 		}
 	}
@@ -257,14 +261,19 @@ func (o *memoryOperator) markCanceled(id identity) {
 	default: // only the broker has the message
 		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq()}
 	}
-	row.accepted.handled, row.accepted.canceled, row.lease, row.at = true, true, nil, time.Now()
+	row.accepted.handled = true
+	row.accepted.canceled = true
+	row.lease = nil
+	row.at = time.Now()
 	o.records.drop(id)
 }
 
 // setDue ends a message's leases and sets its due time, in both queues. The caller holds the lock.
 func (o *memoryOperator) setDue(id identity, due time.Time) {
 	if retry := o.records.retrying[id]; retry != nil {
-		if retry.due, retry.receipt = due, ""; due.After(time.Now()) {
+		retry.due = due
+		retry.receipt = ""
+		if due.After(time.Now()) {
 			o.records.leaveBacklog(id)
 		}
 	}
@@ -276,7 +285,8 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 	_, _ = o.queue.byConsumer[id.consumer].Release(unused, []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
 	// The queue's copy has the metadata that Append added, such as the trace context.
 	if queued, err := o.queue.byConsumer[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
-		queued.Envelope.DueAt, row.accepted.envelope.DueAt = due, due
+		queued.Envelope.DueAt = due
+		row.accepted.envelope.DueAt = due
 		o.queue.byConsumer[id.consumer].Replace(queued.Envelope)
 	}
 }

@@ -58,7 +58,7 @@ func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for id, d := range o.records.dead {
-		if row := o.dedup.rows[id]; row != nil && row.owner == nil || !fit(d) {
+		if row := o.dedup.rows[id]; (row != nil && row.owner == nil) || !fit(d) {
 			continue
 		}
 		row := *d
@@ -147,7 +147,8 @@ func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.E
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	before.Seq, before.DiedAt = o.records.nextSeq(), time.Now()
+	before.Seq = o.records.nextSeq()
+	before.DiedAt = time.Now()
 	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{before, change.By}})
 	return changed, err
 }

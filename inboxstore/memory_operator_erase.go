@@ -26,12 +26,14 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult,
 func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	const poll = 10 * time.Millisecond
 	var progress eraseProgress
-	caller, others := callerOf(ctx, o.work, e), o.erasable(e)
+	caller := callerOf(ctx, o.work, e)
+	others := o.erasable(e)
 	for _, own := range caller.own {
 		id := messageIdentity(own.consumer, own.id)
 		delete(others, id)
 		counts, err := o.eraseOwn(ctx, caller, e, id)
-		if progress.add(counts); err != nil {
+		progress.add(counts)
+		if err != nil {
 			return progress.result(err)
 		}
 	}
@@ -117,8 +119,9 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for id := range ids {
-		r, row := o.records.retryingOrDead(id), o.dedup.rows[id]
-		if r == nil || r.key.Tenant != "" || !mayHaveTenant(r.origin) || row != nil && row.owner == nil {
+		r := o.records.retryingOrDead(id)
+		row := o.dedup.rows[id]
+		if r == nil || r.key.Tenant != "" || !mayHaveTenant(r.origin) || (row != nil && row.owner == nil) {
 			continue
 		}
 		if _, plan, _ := o.planErasure(ctx, e, id); plan.isEmpty() { // Erase reports the error when it plans again
@@ -193,7 +196,7 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 		return o.eraseAfter(ctx, o.changes.pending[i], e, plan)
 	}
 	row := o.dedup.rows[id]
-	if row != nil && (row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil) {
+	if row != nil && (row.owner != nil || (row.accepted != nil && row.accepted.fencedBy != nil)) {
 		return inbox.EraseResult{}, errLockWait
 	}
 	if plan.cancel {
@@ -234,7 +237,9 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 		switch {
 		case f.copied:
 			original := &o.edited[slices.IndexFunc(o.edited, func(row memoryOriginal) bool { return row.Seq == f.Seq })]
-			original.Envelope, original.LastError, original.erased = erasedEnvelope(original.Envelope), "", true
+			original.Envelope = erasedEnvelope(original.Envelope)
+			original.LastError = ""
+			original.erased = true
 		case f.state == recordDead:
 			delete(o.records.dead, id)
 		case f.queue != id.consumer:
@@ -257,7 +262,7 @@ func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
 		keys = c.keys(current)
 	}
 	for _, key := range keys {
-		if o.dedup.rowOf(key) != nil || current != nil && current.state == recordDead {
+		if o.dedup.rowOf(key) != nil || (current != nil && current.state == recordDead) {
 			key.IdempotencyKey = ""
 		}
 		if o.dedup.rowOf(key) != nil {
@@ -271,9 +276,15 @@ func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
 	return o.dedup.rowOf(inbox.Key{Consumer: c.consumer, MessageID: c.id})
 }
 
-func (a *memoryAccepted) erase() { a.envelope, a.erased = erasedEnvelope(a.envelope), true }
+func (a *memoryAccepted) erase() {
+	a.envelope = erasedEnvelope(a.envelope)
+	a.erased = true
+}
 
 func erasedEnvelope(e outboxstore.Envelope) outboxstore.Envelope {
-	e.Message, e.ContentType, e.Source, e.OrderingKey = message.NewMessage(e.Message.UUID, []byte{}), "", "", ""
+	e.Message = message.NewMessage(e.Message.UUID, []byte{})
+	e.ContentType = ""
+	e.Source = ""
+	e.OrderingKey = ""
 	return e
 }

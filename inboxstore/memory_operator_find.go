@@ -55,7 +55,8 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 func (o *memoryOperator) holders(l inbox.Lookup) []holder {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	holding, former := map[holder]bool{}, map[holder]bool{}
+	holding := map[holder]bool{}
+	former := map[holder]bool{}
 	add := func(to map[holder]bool, key inbox.Key) {
 		if key.IdempotencyKey == l.IdempotencyKey && key.Tenant == l.Tenant {
 			to[holder{key.Consumer, key.MessageID}] = true
@@ -96,10 +97,12 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			continue
 		}
 		f := fact{table: "taken", queue: id.consumer, state: stateProcessed, at: row.at}
-		f.Tenant, f.IdempotencyKey = row.key.Tenant, row.key.IdempotencyKey
+		f.Tenant = row.key.Tenant
+		f.IdempotencyKey = row.key.IdempotencyKey
 		switch {
 		case row.lease != nil:
-			f.state, f.Until = stateLeased, row.lease.until
+			f.state = stateLeased
+			f.Until = row.lease.until
 		case row.unhandled():
 			f.state = stateAccepted
 		}
@@ -111,15 +114,18 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	for id, d := range o.records.dead {
 		if id.value == messageID {
 			f := d.fact(id.consumer, recordDead)
-			f.Topic, f.finished = d.details.Topic, d.diedAt
+			f.Topic = d.details.Topic
+			f.finished = d.diedAt
 			rows = append(rows, f)
 		}
 	}
 	for id, r := range o.records.retrying {
 		if id.value == messageID {
 			f := r.fact(r.queue, recordPending)
-			if f.at = r.due; r.receipt != "" {
-				f.state, f.Until = recordLeased, r.until
+			f.at = r.due
+			if r.receipt != "" {
+				f.state = recordLeased
+				f.Until = r.until
 			}
 			rows = append(rows, f)
 		}
@@ -127,15 +133,22 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	for _, row := range o.edited {
 		if row.Envelope.Message.UUID == messageID {
 			f := fact{table: "stored", queue: row.Consumer + rowformat.OriginalSuffix(1), state: "processed", at: row.DiedAt}
-			f.Seq, f.Topic, f.Attempts, f.LastError = row.Seq, row.Envelope.Topic, row.Attempts, rowformat.EditorLine(row.By)+row.LastError
-			f.Tenant, f.IdempotencyKey, f.Erased = row.Envelope.Tenant, row.Envelope.IdempotencyKey, row.erased
+			f.Seq = row.Seq
+			f.Topic = row.Envelope.Topic
+			f.Attempts = row.Attempts
+			f.LastError = rowformat.EditorLine(row.By) + row.LastError
+			f.Tenant = row.Envelope.Tenant
+			f.IdempotencyKey = row.Envelope.IdempotencyKey
+			f.Erased = row.erased
 			rows = append(rows, f)
 		}
 	}
 	for id, failed := range o.records.failures {
 		if id.value == messageID {
 			f := fact{table: "failed", queue: id.consumer, at: failed.LastFailedAt}
-			f.Topic, f.Attempts, f.LastError = failed.Topic, failed.Attempts, failed.LastError
+			f.Topic = failed.Topic
+			f.Attempts = failed.Attempts
+			f.LastError = failed.LastError
 			rows = append(rows, f)
 		}
 	}
@@ -161,7 +174,11 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 func (r *memoryRow) storedFact() fact {
 	a := r.accepted
 	f := fact{table: "stored", queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
-	f.Seq, f.Topic, f.Tenant, f.IdempotencyKey, f.Erased = a.seq, a.envelope.Topic, a.envelope.Tenant, a.envelope.IdempotencyKey, a.erased
+	f.Seq = a.seq
+	f.Topic = a.envelope.Topic
+	f.Tenant = a.envelope.Tenant
+	f.IdempotencyKey = a.envelope.IdempotencyKey
+	f.Erased = a.erased
 	if a.stripped {
 		f.finished = time.Unix(0, 0)
 	}
@@ -169,7 +186,9 @@ func (r *memoryRow) storedFact() fact {
 	case a.canceled:
 		f.canceledAt = r.at
 	case !a.handled:
-		f.state, f.Until = recordLeased, time.Now().Add(DefaultLockWait) // the lock does not expire
+		// the lock does not expire
+		f.state = recordLeased
+		f.Until = time.Now().Add(DefaultLockWait)
 	}
 	return f
 }

@@ -47,7 +47,7 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 		}
 	}
 	for id, row := range o.dedup.rows {
-		marked := erased[row.key.MessageID] || row.accepted != nil && (row.accepted.canceled || row.accepted.erased)
+		marked := erased[row.key.MessageID] || (row.accepted != nil && (row.accepted.canceled || row.accepted.erased))
 		if id.consumer != consumer || !row.processed() || marked {
 			continue
 		}

@@ -31,12 +31,14 @@ func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy b
 }
 
 func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
-	how, id := opts.Queueing, identities(p.Key)[0]
+	how := opts.Queueing
+	id := identities(p.Key)[0]
 	defer o.queue.listeners.wake(p.Key.Consumer)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.mergeKeys(&p, opts.Details)
-	known, r := o.records.retryingOrDead(id), newRecord(p, opts)
+	known := o.records.retryingOrDead(id)
+	r := newRecord(p, opts)
 	verdict, taken := r.compare(known)
 	leased := r.requireKept(known)
 	switch head, row := o.head(p), o.dedup.rows[id]; {
@@ -100,21 +102,23 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := messageIdentity(f.Consumer, f.MessageID)
-	accepted, retries := o.queue.acceptedHeads(f.Consumer), map[string]*memoryRetry{}
+	accepted := o.queue.acceptedHeads(f.Consumer)
+	retries := map[string]*memoryRetry{}
 	for _, r := range slices.Backward(o.records.retriesOf(f.Consumer)) {
 		retries[r.orderingKey] = r
 	}
 	if row := o.dedup.rows[id]; row != nil && row.unhandled() {
-		key, seq := row.accepted.envelope.OrderingKey, row.accepted.seq
+		key := row.accepted.envelope.OrderingKey
+		seq := row.accepted.seq
 		r := retries[key]
-		return rowformat.CanBlock(key) && (accepted[key] < seq || r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due)))
+		return rowformat.CanBlock(key) && (accepted[key] < seq || (r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))))
 	}
 	r := o.records.retrying[id]
 	if r == nil || !rowformat.CanBlock(r.orderingKey) {
 		return false
 	}
 	head, exists := accepted[r.orderingKey]
-	return retries[r.orderingKey] != r || exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due)
+	return retries[r.orderingKey] != r || (exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due))
 }
 
 // Retire behaves like [Store.Retire].
@@ -165,7 +169,8 @@ func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details)
 		if o.hasRetry(*p, keys.Record) {
 			p.OrderingKey = keys.Record
 		} else if o.hasRetry(*p, keys.Partition) {
-			merge, p.OrderingKey = p.OrderingKey != keys.Partition, keys.Partition
+			merge = p.OrderingKey != keys.Partition
+			p.OrderingKey = keys.Partition
 		}
 	}
 	return merge

@@ -87,10 +87,10 @@ func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked b
 		if id.consumer != consumer {
 			continue
 		}
-		if row.owner != nil || row.accepted != nil && row.accepted.fencedBy != nil {
+		if row.owner != nil || (row.accepted != nil && row.accepted.fencedBy != nil) {
 			return true, nil
 		}
-		if left, _ := row.leased(); left > 0 || row.unhandled() && q.isClaimed(ctx, row) {
+		if left, _ := row.leased(); left > 0 || (row.unhandled() && q.isClaimed(ctx, row)) {
 			err = errStillHandling
 		}
 	}
@@ -122,7 +122,8 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 		defer q.mu.Unlock()
 		var stats outboxstore.Stats
 		for _, r := range q.records.retriesOf(rowformat.Consumer(consumer)) {
-			if stats.Pending++; r.receipt == "" {
+			stats.Pending++
+			if r.receipt == "" {
 				stats.OldestAge = max(stats.OldestAge, time.Since(r.due))
 			}
 		}

@@ -75,14 +75,16 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
 	for _, i := range order {
-		if rows[i] = q.retrying(keys[i]); rows[i] != nil {
+		rows[i] = q.retrying(keys[i])
+		if rows[i] != nil {
 			continue
 		}
 		row, outcome, err := q.dedup.take(ctx, conn, keys[i])
 		if err != nil {
 			return nil, err
 		}
-		if rows[i] = row; outcome == inbox.Fresh {
+		rows[i] = row
+		if outcome == inbox.Fresh {
 			fresh = append(fresh, i)
 		}
 	}
@@ -141,7 +143,8 @@ func (q *memoryQueue) keep(
 // with an idempotency key is sorted by that key, because its duplicates can have different IDs.
 func compare(a, b inbox.Key) int {
 	last := func(k inbox.Key) identity { ids := identities(k); return ids[len(ids)-1] }
-	x, y := last(a), last(b)
+	x := last(a)
+	y := last(b)
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
 }
 

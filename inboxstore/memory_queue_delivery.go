@@ -97,7 +97,8 @@ func (q *memoryQueue) noteClaims(consumer string, claimed []outboxstore.Claimed)
 func (q *memoryQueue) handled(consumer string, seq int64) {
 	for id, row := range q.dedup.rows {
 		if id.consumer == consumer && row.unhandled() && row.accepted.seq == seq {
-			row.accepted.handled, row.at = true, time.Now()
+			row.accepted.handled = true
+			row.at = time.Now()
 		}
 	}
 }
@@ -126,7 +127,8 @@ func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ e
 func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim) (current bool) {
 	if held.retry {
 		retry := q.records.retrying[id]
-		if current = retry != nil && retry.receipt == held.lease.Receipt; current {
+		current = retry != nil && retry.receipt == held.lease.Receipt
+		if current {
 			retry.started = retry.receipt
 		}
 		return current
@@ -136,7 +138,8 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim)
 		return false
 	}
 	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), held.lease.Seq)
-	if current = err == nil && queued.State == outboxstore.Leased; current {
+	current = err == nil && queued.State == outboxstore.Leased
+	if current {
 		row.accepted.started = held.lease.Receipt
 	}
 	return current

@@ -17,7 +17,8 @@ import (
 // F5: a handler that started earlier would not find its own message, so Erase would leave the payload.
 func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, claims := NewMemory(uow.NewMemory()), make(chan []outboxstore.Claimed, 1)
+		m := NewMemory(uow.NewMemory())
+		claims := make(chan []outboxstore.Claimed, 1)
 		// These are the steps of Accept, with a claim between the commits of the two rows.
 		require.NoError(t, m.work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := m.work.Conn(ctx)

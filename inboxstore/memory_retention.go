@@ -31,7 +31,8 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	old := func(at time.Time, age time.Duration, purged int64) bool {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
-	needed, hooks := rt.neededKeys(), rt.neededDeadHooks()
+	needed := rt.neededKeys()
+	hooks := rt.neededDeadHooks()
 	var processed, stored, dead int64
 	for _, row := range rt.dedup.rows {
 		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
@@ -119,7 +120,8 @@ func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 // canceled or erased message keeps its mark.
 func (r *memoryRow) expire() {
 	if a := r.accepted; a.canceled || a.erased {
-		a.envelope, a.stripped = erasedEnvelope(a.envelope), true
+		a.envelope = erasedEnvelope(a.envelope)
+		a.stripped = true
 		return
 	}
 	r.accepted = nil

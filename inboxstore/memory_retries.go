@@ -55,7 +55,8 @@ func (rs *memoryRetries) postpone(
 	if attempts, err = rs.countPostponed(ctx, p, opts); err != nil {
 		return 0, 0, err
 	}
-	if wait = backoff(attempts); wait <= 0 {
+	wait = backoff(attempts)
+	if wait <= 0 {
 		return attempts, 0, nil
 	}
 	failed := newRecord(p, opts)
@@ -82,7 +83,8 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *reco
 	}
 	r, err := rs.failRetry(held, failed)
 	if err == nil {
-		r.receipt, r.due = "", time.Now().Add(wait)
+		r.receipt = ""
+		r.due = time.Now().Add(wait)
 	}
 	return err
 }
@@ -104,7 +106,8 @@ func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, e
 	default:
 		r.refineKey(failed)
 	}
-	r.lastError, r.attempts = failed.lastError, failed.attempts
+	r.lastError = failed.lastError
+	r.attempts = failed.attempts
 	return r, nil
 }
 
@@ -168,7 +171,9 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 }
 
 func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, failed *record, opts callOptions) error {
-	hook, reserve, bury := newDeadHook(opts.DeadHook(ctx), d, failed, opts), rs.reserveUnhandled, rs.buryUnhandled
+	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
+	reserve := rs.reserveUnhandled
+	bury := rs.buryUnhandled
 	if held != nil && !held.retry {
 		reserve, bury = rs.reserveAccepted, rs.buryAccepted
 	}
@@ -230,7 +235,9 @@ func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *claim, _ *re
 func (rs *memoryRetries) buryAccepted(ctx context.Context, held *claim, r *record) error {
 	return rs.queue.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
 		delete(rs.records.dead, identities(held.key)[0])
-		r.key, r.message, r.origin = held.key, e.Message, rowformat.Origin{}
+		r.key = held.key
+		r.message = e.Message
+		r.origin = rowformat.Origin{}
 		rs.records.markDead(r, e)
 	})
 }
@@ -279,7 +286,8 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 	if d.origin.Broker {
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
-		row, current := rs.dedup.rowOf(d.confirmedKey()), rs.records.dead[id]
+		row := rs.dedup.rowOf(d.confirmedKey())
+		current := rs.records.dead[id]
 		if row.taken() || current == nil || current.seq != d.seq {
 			return false, nil
 		}
@@ -288,11 +296,13 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 		return true, nil
 	}
 	e := d.row().Envelope
-	e.Topic, e.DueAt = cmp.Or(e.Topic, d.key.Consumer), time.Now()
+	e.Topic = cmp.Or(e.Topic, d.key.Consumer)
+	e.DueAt = time.Now()
 	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
 	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err := rs.queue.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
-		if requeued = err == nil && results[0].Outcome == outboxstore.Enqueued; requeued {
+		requeued = err == nil && results[0].Outcome == outboxstore.Enqueued
+		if requeued {
 			rs.forget(id)
 		}
 		return err

@@ -37,7 +37,9 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 	if s.retries.changes.isChanging(s.consumer) {
 		return nil, nil
 	}
-	now, heads, size := time.Now(), s.retries.queue.acceptedHeads(s.consumer), int64(0)
+	now := time.Now()
+	heads := s.retries.queue.acceptedHeads(s.consumer)
+	size := int64(0)
 	var free []*memoryRetry
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
@@ -47,22 +49,24 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
 		}
-		due := !r.due.After(now) || r.orderingKey != "" && r.claims <= r.attempts && s.retries.dedup.rows[identities(r.key)[0]].taken()
-		if blocked || !due || r.receipt != "" && r.until.After(now) || !matchesTopic(s.topic, r.topic) {
+		due := !r.due.After(now) || (r.orderingKey != "" && r.claims <= r.attempts && s.retries.dedup.rows[identities(r.key)[0]].taken())
+		if blocked || !due || (r.receipt != "" && r.until.After(now)) || !matchesTopic(s.topic, r.topic) {
 			continue
 		}
 		free = append(free, r)
 	}
 	slices.SortStableFunc(free, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
 	for _, r := range free {
-		r.receipt, r.until = rand.Text(), now.Add(request.Lease)
+		r.receipt = rand.Text()
+		r.until = now.Add(request.Lease)
 		r.claims++
 		e := r.envelope()
 		e.DueAt, e.Message.Metadata = r.due, rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 		claimed = append(claimed, outboxstore.Claimed{
 			Lease: outboxstore.Lease{Seq: r.seq, Receipt: r.receipt}, Envelope: e, Attempt: r.claims, Rejections: r.attempts, Until: r.until,
 		})
-		if size += int64(len(e.Message.Payload)); len(claimed) == request.Limit || size >= request.MaxBytes {
+		size += int64(len(e.Message.Payload))
+		if len(claimed) == request.Limit || size >= request.MaxBytes {
 			break
 		}
 	}
@@ -100,7 +104,8 @@ func (s memoryRetrySource) Renew(_ context.Context, leases []outboxstore.Lease, 
 func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Release) (n int, _ error) {
 	for _, release := range releases {
 		n += s.change(release.Lease, func(r *memoryRetry) {
-			if r.receipt = ""; release.Delay > 0 {
+			r.receipt = ""
+			if release.Delay > 0 {
 				r.due = time.Now().Add(release.Delay)
 			}
 		})

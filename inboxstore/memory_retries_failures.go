@@ -45,9 +45,12 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	}
 	attempts = opts.number(known.Attempts)
 	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
-		known.Attempts, attempts = known.Attempts-1, attempts-1
+		known.Attempts = known.Attempts - 1
+		attempts = attempts - 1
 	}
-	known.Topic, known.LastError, known.LastFailedAt = f.Topic, inbox.Clean(f.Error, MaxErrorLength), time.Now()
+	known.LastError = inbox.Clean(f.Error, MaxErrorLength)
+	known.Topic = f.Topic
+	known.LastFailedAt = time.Now()
 	if mayLeaveBacklog(ctx, f, opts) {
 		rs.records.leaveBacklog(id)
 	}
@@ -61,7 +64,8 @@ func (rs *memoryRetries) requireCountable(opts callOptions) error {
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	r, id := newRecord(*opts.Copy, opts), identities(opts.Copy.Key)[0]
+	r := newRecord(*opts.Copy, opts)
+	id := identities(opts.Copy.Key)[0]
 	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.unhandled() {
 		return delivery.ErrAlreadyStored
 	}
@@ -87,7 +91,8 @@ func (rs *memoryRetries) uncount(id identity, keepRecord bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if known := rs.records.failures[id]; known != nil && (known.Attempts > 1 || !keepRecord) {
-		if known.Attempts--; known.Attempts == 0 {
+		known.Attempts--
+		if known.Attempts == 0 {
 			delete(rs.records.failures, id)
 		}
 	}
@@ -158,7 +163,7 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for id, f := range rs.records.failures {
-		if row := rs.dedup.rows[id]; row != nil && row.processed() || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
+		if row := rs.dedup.rows[id]; (row != nil && row.processed()) || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}
 		shown := *f
@@ -174,7 +179,8 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 // FailureGroups is like [Store.FailureGroups], but groups at most [MaxPage] dead messages and
 // [MaxPage] retrying messages.
 func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Failures, error) {
-	filter.After, filter.Limit = 0, MaxPage
+	filter.After = 0
+	filter.Limit = MaxPage
 	dead, err := m.ListDead(ctx, filter)
 	if err != nil {
 		return inbox.Failures{}, err

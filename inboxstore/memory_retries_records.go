@@ -112,13 +112,16 @@ func (t *memoryRecords) leaveBacklog(id identity) {
 
 // markDead stores a dead message and resets its failure count. The caller holds the lock.
 func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
-	id, dead := identities(r.key)[0], &memoryDead{record: *r, details: e, diedAt: time.Now()}
+	id := identities(r.key)[0]
+	dead := &memoryDead{record: *r, details: e, diedAt: time.Now()}
 	if known := t.dead[id]; known != nil {
 		dead.seq = known.seq
 	} else {
 		dead.seq = t.nextSeq()
 	}
-	dead.message, dead.details.Message, dead.details.DueAt = copyMessage(r.message), nil, time.Time{}
+	dead.message = copyMessage(r.message)
+	dead.details.Message = nil
+	dead.details.DueAt = time.Time{}
 	dead.origin.Invalid = ""
 	t.dead[id] = dead
 	delete(t.failures, id)

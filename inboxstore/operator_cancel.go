@@ -158,7 +158,7 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 			}
 			// A message without an inbox row is not deduplicated under its consumer's new name,
 			// so a handler may be processing a redelivery.
-			if !isChangeable(state) || c.ledger == nil && !c.renamedAt().IsZero() {
+			if !isChangeable(state) || (c.ledger == nil && !c.renamedAt().IsZero()) {
 				return nil
 			}
 			if timeout != nil {
@@ -189,7 +189,8 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
 	}
-	due, now := timeutil.DueMicros(r.due), c.now.UnixMicro()
+	due := timeutil.DueMicros(r.due)
+	now := c.now.UnixMicro()
 	for _, row := range c.queued() {
 		if row.state != recordPending {
 			continue

@@ -30,7 +30,8 @@ func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
 	c := &copies{consumer: consumer, id: id, all: rows, renames: renames}
 	for i := range rows {
 		f := &rows[i]
-		switch c.now = f.Now; {
+		c.now = f.Now
+		switch {
 		case f.Consumer != consumer:
 		case f.table == "taken":
 			c.ledger = f
@@ -108,7 +109,8 @@ func (c *copies) reserve(row *fact, reserveKey func(inbox.Key) error) error {
 func (c *copies) ownKeys(row *fact) []inbox.Key {
 	key := inbox.Key{Consumer: c.consumer, MessageID: c.id, Tenant: row.Tenant, IdempotencyKey: row.IdempotencyKey}
 	inner := key
-	if inner.MessageID = cmp.Or(row.origin.InnerID, c.id); inner.MessageID != c.id {
+	inner.MessageID = cmp.Or(row.origin.InnerID, c.id)
+	if inner.MessageID != c.id {
 		key.IdempotencyKey = ""
 		return []inbox.Key{key, inner}
 	}
@@ -240,7 +242,7 @@ func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies,
 		return err
 	}
 	same := func(a, b *fact) bool {
-		return a == b || a != nil && b != nil && a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
+		return a == b || (a != nil && b != nil && a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant)
 	}
 	if now := again.copiesOf(c.consumer, c.id, nil); !same(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, same) {
 		return errUnstable

@@ -176,7 +176,8 @@ func replayPage(
 	ctx context.Context, filter DeadFilter,
 	list func(context.Context, DeadFilter) ([]DeadRow, error), replay func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
-	skipped, atEnd := 0, false
+	skipped := 0
+	atEnd := false
 	withoutReused := func(ctx context.Context, f DeadFilter) (page []DeadRow, _ error) {
 		for size := f.Limit; ; f.Limit = MaxPage {
 			rows, err := list(ctx, f)
@@ -187,11 +188,15 @@ func replayPage(
 				f.After = row.Seq
 				if rowformat.IsReused(row.Envelope.Message.UUID) {
 					skipped++
-				} else if page = append(page, row); len(page) == size {
-					return page, nil
+				} else {
+					page = append(page, row)
+					if len(page) == size {
+						return page, nil
+					}
 				}
 			}
-			if atEnd = len(rows) < f.Limit; atEnd {
+			atEnd = len(rows) < f.Limit
+			if atEnd {
 				return page, nil
 			}
 		}

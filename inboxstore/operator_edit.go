@@ -133,7 +133,8 @@ func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, err
 	}
 	row := EditedRow{DeadRow: rows[0]}
 	var found bool
-	if row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError); !found {
+	row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
+	if !found {
 		return row, ErrNoRow
 	}
 	return row, nil

@@ -296,7 +296,8 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 			return row, err
 		})
 		for _, row := range page {
-			if last = row; row.selected != 0 || r.sourceOf(row.id) != nil {
+			last = row
+			if row.selected != 0 || r.sourceOf(row.id) != nil {
 				selected = append(selected, row.holder)
 			}
 			if row.metadata != nil {
@@ -424,7 +425,8 @@ func (r *eraser) sourceOf(id string) *erasure.Source {
 // is not shared. Any other tenantless message with the ID is listed as unverified. Another tenant's
 // message is never erased. It is listed if it matches, or if the source is erased and not shared.
 func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[string]int) (erasePlan, error) {
-	plan, source := planErasure(r.erasure, c, attempts), r.sourceOf(c.id)
+	plan := planErasure(r.erasure, c, attempts)
+	source := r.sourceOf(c.id)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it
 		return plan, nil
 	}
@@ -437,7 +439,7 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 	case whole.isEmpty():
 		plan.mark = whole.mark
 	case foreign:
-		plan.unverified = matches || source.Erased && !source.Shared
+		plan.unverified = matches || (source.Erased && !source.Shared)
 	case matches, whole.counts.Messages == 0 && !source.Shared: // a finished message may have left only error texts
 		plan = whole
 	default:
@@ -458,7 +460,7 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 			same = source.Matches(row.Topic, payload)
 			return err
 		})
-		if err != nil || same && row.copied {
+		if err != nil || (same && row.copied) {
 			return same, err
 		}
 		all = all && same
@@ -489,10 +491,11 @@ func (r *eraser) deliveredAttempts(ctx context.Context) error {
 		delivered, err := tx.attempts(ctx, match[1])
 		for consumer, tenants := range delivered {
 			for tenant, n := range tenants {
-				if own[consumer][tenant] == 0 || e.Consumer != "" && e.Consumer != consumer || e.Tenant != "" && e.Tenant != tenant {
+				if own[consumer][tenant] == 0 || (e.Consumer != "" && e.Consumer != consumer) || (e.Tenant != "" && e.Tenant != tenant) {
 					continue
 				}
-				if deleted += n; err == nil && !e.DryRun {
+				deleted += n
+				if err == nil && !e.DryRun {
 					_, err = tx.erase.Exec(ctx, "delete_tenant_attempts", consumer, match[1], tenant)
 				}
 			}

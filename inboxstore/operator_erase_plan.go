@@ -42,7 +42,8 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 		return p
 	}
 	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
-	if p.tenant = e.Tenant; len(named) > 0 {
+	p.tenant = e.Tenant
+	if len(named) > 0 {
 		p.tenant = named[0].Tenant
 	}
 	for _, row := range c.stored {
@@ -62,7 +63,7 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 	if c.ledger != nil {
 		p.cancel = c.ledger.state != stateProcessed
 	} else {
-		p.cancel = c.failure != nil || current != nil && current.state != recordProcessed
+		p.cancel = c.failure != nil || (current != nil && current.state != recordProcessed)
 	}
 	p.cancel = p.cancel && selects(p.tenant) && !foreign
 	p.mark = c.ledger != nil && c.ledger.state == stateProcessed && selects(p.tenant) && !rowformat.IsDeadHookConsumer(c.consumer) &&
@@ -70,7 +71,8 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 			return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
 		})
 	p.counts.Messages = len(p.rows)
-	if p.failure = c.failure != nil && selects(p.tenant); p.failure {
+	p.failure = c.failure != nil && selects(p.tenant)
+	if p.failure {
 		p.counts.Errors++
 	}
 	if p.cancel {
@@ -171,7 +173,9 @@ func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
 
 // afterSuccess returns the plan for a running message, as it will be when the message is processed.
 func (p erasePlan) afterSuccess() erasePlan {
-	p.cancel, p.counts.Canceled, p.counts.Messages = false, 0, len(p.rows)
+	p.cancel = false
+	p.counts.Canceled = 0
+	p.counts.Messages = len(p.rows)
 	return p
 }
 
@@ -265,7 +269,7 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 				key.IdempotencyKey = ""
 				state, _, err = r.op.dedup.begin(ctx, key)
 			}
-			if err != nil || state != stateFresh && key.MessageID == c.id {
+			if err != nil || (state != stateFresh && key.MessageID == c.id) {
 				return 0, cmp.Or(err, errUnstable)
 			}
 			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
@@ -275,7 +279,8 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 			}
 		}
 	}
-	if seq = row.Seq; seq == 0 {
+	seq = row.Seq
+	if seq == 0 {
 		if seq, err = r.insertEmpty(ctx, c, tenant); err != nil {
 			return 0, err
 		}

@@ -31,7 +31,8 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 		}
 		var selected []inbox.Key
 		for _, row := range page {
-			if last = row.holder; row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
+			last = row.holder
+			if row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
 				continue
 			}
 			if ok, err := r.ownsProcessed(ctx, last.id, *row.tenant); err != nil {

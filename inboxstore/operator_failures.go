@@ -43,9 +43,11 @@ func (s *Store) Failing(ctx context.Context, filter DeadFilter) (found []Failing
 func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []Failing, err error) {
 	err = s.db.Read(ctx, func(ctx context.Context) error {
 		found = nil
-		part, limit := filter.Error, filter.Limit
+		part := filter.Error
+		limit := filter.Limit
 		if filter.Group != "" {
-			part, limit = cmp.Or(part, fingerprint.Literal(filter.Group)), outboxstore.FailuresRead
+			part = cmp.Or(part, fingerprint.Literal(filter.Group))
+			limit = outboxstore.FailuresRead
 		}
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 		return s.db.Each(ctx, "failures", args, func(scan sqlrun.Scan) error {
@@ -65,7 +67,8 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 	var first, last int64
 	err = scan(&f.Consumer, &f.MessageID, &f.Topic, &f.Attempts, &f.LastError, &first, &last)
-	f.FirstFailedAt, f.LastFailedAt = time.UnixMicro(min(first, last)).UTC(), time.UnixMicro(last).UTC()
+	f.FirstFailedAt = time.UnixMicro(min(first, last)).UTC()
+	f.LastFailedAt = time.UnixMicro(last).UTC()
 	return f, err
 }
 
@@ -109,7 +112,8 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	}
 	var dead, failing failureRows
 	readDead := func(ctx context.Context) error {
-		dead, failing = failureRows{dead: true}, failureRows{}
+		dead = failureRows{dead: true}
+		failing = failureRows{}
 		return s.db.Each(ctx, "dead_errors", args, dead.scan)
 	}
 	err = s.queue.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
@@ -150,7 +154,8 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 	var text *string
 	var first, last storage.Time
 	err := scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &text, &first, &last)
-	if f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC(); text == nil {
+	f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC()
+	if text == nil {
 		r.more = true
 	} else {
 		r.all = append(r.all, f)
@@ -165,7 +170,8 @@ func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 	var latest []fingerprint.Failure
 	for _, f := range all {
 		if key := [2]string{f.Consumer, f.MessageID}; !seen[key] {
-			latest, seen[key] = append(latest, f), true
+			latest = append(latest, f)
+			seen[key] = true
 		}
 	}
 	return latest
@@ -182,7 +188,9 @@ func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Conte
 		return list(ctx, f)
 	}
 	wider := f
-	wider.Group, wider.Error, wider.Limit = "", cmp.Or(f.Error, fingerprint.Literal(f.Group)), MaxPage
+	wider.Group = ""
+	wider.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
+	wider.Limit = MaxPage
 	for {
 		rows, err := list(ctx, wider)
 		if err != nil {
@@ -194,7 +202,8 @@ func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Conte
 			if !fingerprint.Matches(f.Group, text) {
 				continue
 			}
-			if found = append(found, row); len(found) == f.Limit {
+			found = append(found, row)
+			if len(found) == f.Limit {
 				return found, nil
 			}
 		}

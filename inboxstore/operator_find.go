@@ -113,7 +113,7 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	}
 	former = slices.DeleteFunc(former, func(h holder) bool { return held[h.consumer] })
 	for _, h := range slices.Concat(holding, former) {
-		if (l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer) || l.Consumer == h.consumer) && !slices.Contains(chosen, h) {
+		if ((l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer)) || l.Consumer == h.consumer) && !slices.Contains(chosen, h) {
 			chosen = append(chosen, h)
 		}
 	}

@@ -112,7 +112,8 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
 	}
-	pace, leased := purge.NewPace(f.op.db.Work()), false
+	pace := purge.NewPace(f.op.db.Work())
+	leased := false
 	for after, more := "", true; more; {
 		if err := guard.check(ctx); err != nil {
 			return err
@@ -126,7 +127,9 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 		if err != nil {
 			return err
 		}
-		after, leased, f.total = page.last, leased || page.leased, f.total+int64(len(page.rows))
+		after = page.last
+		leased = leased || page.leased
+		f.total = f.total + int64(len(page.rows))
 		if f.progress != nil {
 			f.progress(f.total)
 		}
@@ -177,7 +180,8 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 		var keys []inbox.Key
 		var seqs []int64
 		for _, row := range page.rows {
-			if keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: row.id}); row.stored != 0 {
+			keys = append(keys, inbox.Key{Consumer: f.consumer, MessageID: row.id})
+			if row.stored != 0 {
 				seqs = append(seqs, row.stored)
 			}
 		}
@@ -209,7 +213,9 @@ func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page f
 			return err
 		}
 		read++
-		row.at, page.last, page.leased = at.UTC(), max(page.last, row.id), page.leased || leased == 1
+		row.at = at.UTC()
+		page.last = max(page.last, row.id)
+		page.leased = page.leased || leased == 1
 		if state == stateProcessed {
 			page.rows = append(page.rows, row)
 		}
@@ -231,10 +237,12 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 	for _, m := range messages {
 		seqs = append(seqs, m.stored, m.original)
 	}
-	if seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq == 0 }); len(seqs) == 0 {
+	seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq == 0 })
+	if len(seqs) == 0 {
 		return nil, nil
 	}
-	args, marked := []any{seqList(seqs...)}, map[int64]bool{}
+	args := []any{seqList(seqs...)}
+	marked := map[int64]bool{}
 	if err := tx.forget.Run(ctx, tx.sql.lockStored, args...); err != nil {
 		return nil, err
 	}

@@ -176,7 +176,8 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 			changed = nil
 			for _, part := range slices.Backward(divide(page)) {
 				more, err := s.giveUpPage(ctx, part)
-				if changed = append(changed, more...); err != nil {
+				changed = append(changed, more...)
+				if err != nil {
 					return changed, err
 				}
 			}

@@ -66,7 +66,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	if err != nil {
 		return false, false, wrap("check the ordering key", err)
 	}
-	if unaffected || head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical {
+	if unaffected || (head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical) {
 		return false, false, nil // the usual case takes one round trip
 	}
 	if how.Check && head != "" && head != p.Key.MessageID && opts.IDs != delivery.IDsChanged { // saves a transaction
@@ -105,7 +105,7 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 		}
 	}
 	head, err := s.head(ctx, r)
-	if err != nil || head == "" && !how.Force {
+	if err != nil || (head == "" && !how.Force) {
 		return false, false, err
 	}
 	if how.Check {
@@ -198,14 +198,16 @@ func (s *sqlOrdering) findLane(ctx context.Context, p *inbox.Postponed, details 
 		lane.Merged = p.OrderingKey != own && own == details.RecordKeys.Record
 		return lane, err
 	}
-	queue, topic := rowformat.RetryQueue(p.Key.Consumer), storedTopic(p.Topic)
+	queue := rowformat.RetryQueue(p.Key.Consumer)
+	topic := storedTopic(p.Topic)
 	if details.TopicKey != "" && s.mergesKeys {
 		err = peekRow(ctx, s.db, "topic_head", []any{queue, p.OrderingKey, topic, details.TopicKey}, &lane.Head, &lane.Merged)
 	} else {
 		err = peekRow(ctx, s.db, "postponed", []any{queue, p.OrderingKey}, &lane.Head)
 	}
 	if err == nil && lane.Merged {
-		p.OrderingKey, lane.Head = details.TopicKey, ""
+		p.OrderingKey = details.TopicKey
+		lane.Head = ""
 		err = s.db.Own(ctx, func(ctx context.Context) error {
 			if _, err := s.db.Exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
 				return err

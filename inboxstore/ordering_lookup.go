@@ -96,12 +96,14 @@ func (s *sqlOrdering) findLaneShared(ctx context.Context, p *inbox.Postponed, de
 // findStored runs the shared query. It returns nil on failure, and leaves it to each call's own
 // statements to report an error.
 func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupResult {
-	keys, ids := make([]string, 0, 2*len(g.calls)), make([]string, 0, len(g.calls))
+	keys := make([]string, 0, 2*len(g.calls))
+	ids := make([]string, 0, len(g.calls))
 	listed := make(map[string]bool, len(g.calls))
 	for _, l := range g.calls {
 		for _, key := range l.keys {
 			if key != "" && !listed[key] {
-				keys, listed[key] = append(keys, key), true
+				keys = append(keys, key)
+				listed[key] = true
 			}
 		}
 		if l.id != "" {
@@ -191,7 +193,8 @@ type lookupGroup struct {
 func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, first bool) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
-	if g = gs.last[scope]; g == nil || g.started || len(g.calls) == MaxBatch {
+	g = gs.last[scope]
+	if g == nil || g.started || len(g.calls) == MaxBatch {
 		if gs.last == nil {
 			gs.last = map[lookupScope]*lookupGroup{}
 		}
@@ -217,7 +220,8 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 		runtime.Gosched()
 		gs.mu.Lock()
 	}
-	g.started, g.previous = true, nil
+	g.started = true
+	g.previous = nil
 	gs.mu.Unlock()
 	defer time.AfterFunc(lookupStall, func() { gs.finish(g, nil) }).Stop()
 	result = query()
@@ -233,7 +237,8 @@ func (gs *lookupGroups) finish(g *lookupGroup, result *lookupResult) {
 	if gs.last[g.scope] == g {
 		delete(gs.last, g.scope)
 	}
-	g.finished, g.result = true, result
+	g.finished = true
+	g.result = result
 	close(g.done)
 }
 

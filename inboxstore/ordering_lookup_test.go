@@ -83,7 +83,8 @@ func (f *lookupFixture) deliverTo(ctx context.Context, handler any) context.Cont
 
 // startPair starts a free and a blocked call. The returned function checks their results.
 func (f *lookupFixture) startPair() (check func()) {
-	free, blocked := f.start(f.t.Context(), "free", redelivery), f.start(f.t.Context(), "blocked", redelivery)
+	free := f.start(f.t.Context(), "free", redelivery)
+	blocked := f.start(f.t.Context(), "blocked", redelivery)
 	return func() {
 		require.NoError(f.t, <-free)
 		require.ErrorIs(f.t, <-blocked, delivery.ErrBlocked)
@@ -147,7 +148,8 @@ func TestB6_SharedLookup(t *testing.T) {
 		"waiting calls are canceled": func(t *testing.T, f *lookupFixture) {
 			defer f.hold()()
 			ctx, cancel := context.WithCancel(t.Context())
-			first, second := f.start(ctx, "free", redelivery), f.start(ctx, "free", redelivery)
+			first := f.start(ctx, "free", redelivery)
+			second := f.start(ctx, "free", redelivery)
 			defer f.startPair()()
 			cancel()
 			require.ErrorIs(t, <-first, context.Canceled)

@@ -13,7 +13,8 @@ import (
 )
 
 func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
-	store, reader := inboxstore.NewMemory(uow.NewMemory()), metric.NewManualReader()
+	store := inboxstore.NewMemory(uow.NewMemory())
+	reader := metric.NewManualReader()
 	for _, name := range []string{"billing", "without-inbox"} {
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: name})
 		require.NoError(t, err)

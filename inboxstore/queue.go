@@ -56,7 +56,8 @@ func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, 
 	s.listeners.accepted = func(consumer string) waker { return s.of(consumer) }
 	s.startOnce = s.startUnrecorded
 	if db.Has("start") {
-		s.startOnce, s.ownerSuffix = s.recordStart, rowformat.ClaimedSuffix
+		s.startOnce = s.recordStart
+		s.ownerSuffix = rowformat.ClaimedSuffix
 	}
 	return s
 }
@@ -120,7 +121,8 @@ func (s *sqlQueue) appendRenamed(ctx context.Context, consumer, former string, e
 			key.MessageID = cmp.Or(id, key.MessageID)
 			results[i] = identityOnly(key)
 		default:
-			fresh, slots = append(fresh, e), append(slots, i)
+			fresh = append(fresh, e)
+			slots = append(slots, i)
 		}
 	}
 	appended, err := s.of(consumer).Append(ctx, fresh...)

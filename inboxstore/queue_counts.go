@@ -43,7 +43,8 @@ func stored(ctx context.Context, store counter, consumer string) (Stored, time.D
 		return Stored{}, 0, err
 	}
 	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
-	counts, age := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}, max(own.OldestAge, retries.OldestAge)
+	counts := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}
+	age := max(own.OldestAge, retries.OldestAge)
 	if err != nil || own.Pending == 0 {
 		return counts, age, err
 	}
@@ -165,7 +166,8 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	counts, all := countTogether(ctx, s.queue, consumers), make(map[string]Stored, len(consumers))
+	counts := countTogether(ctx, s.queue, consumers)
+	all := make(map[string]Stored, len(consumers))
 	for _, consumer := range consumers {
 		var err error
 		if all[consumer], _, err = stored(ctx, counts, consumer); err != nil {

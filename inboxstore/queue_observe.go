@@ -78,9 +78,11 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return nil, err
 		}
-		paused, limit := map[string]bool{}, len(names)+maxObserved
+		paused := map[string]bool{}
+		limit := len(names) + maxObserved
 		for _, p := range list {
-			if paused[p.Name] = true; len(names) < limit && !slices.Contains(names, p.Name) {
+			paused[p.Name] = true
+			if len(names) < limit && !slices.Contains(names, p.Name) {
 				names = append(slices.Clip(names), p.Name)
 			}
 		}
@@ -137,7 +139,8 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 }
 
 func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer string) (byTopic []Backlog, err error) {
-	rest, leased := Backlog{Consumer: consumer}, false
+	rest := Backlog{Consumer: consumer}
+	leased := false
 	for _, queue := range []string{consumer, rowformat.RetryQueue(consumer)} {
 		stats, err := counts.stats(ctx, queue)
 		if err != nil {
@@ -145,7 +148,8 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		}
 		rest.Pending += stats.Pending + stats.Leased
 		rest.Dead += stats.Dead
-		rest.Stalled, leased = max(rest.Stalled, stats.OldestAge), leased || stats.Leased > 0
+		rest.Stalled = max(rest.Stalled, stats.OldestAge)
+		leased = leased || stats.Leased > 0
 	}
 	if leased {
 		rest.Stalled = 0
@@ -158,7 +162,8 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		}, uow.ReadOnly())
 	}
 	for _, b := range byTopic {
-		rest.Pending, rest.Dead = max(0, rest.Pending-b.Pending), max(0, rest.Dead-b.Dead)
+		rest.Pending = max(0, rest.Pending-b.Pending)
+		rest.Dead = max(0, rest.Dead-b.Dead)
 	}
 	if rest.Pending+rest.Dead > 0 {
 		byTopic = append(byTopic, rest)

@@ -52,7 +52,8 @@ func (q watched) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([
 func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
 	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Standby: standby, Logger: q.cfg.Logger}
 	stopPolling := func() {}
-	if polled = q.owner.sql.poll; polled {
+	polled = q.owner.sql.poll
+	if polled {
 		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{q.name, wake, q.claimed})
 	}
 	stopListening := backend.Of(q.owner.db.Work()).Notifier().Watch(uow.Detach(ctx), w)

@@ -103,7 +103,8 @@ func newDeadRecord(d inbox.Dead, opts callOptions) *record {
 		Key:  inbox.Key{Consumer: d.Consumer, MessageID: d.MessageID, Tenant: d.Tenant, IdempotencyKey: d.IdempotencyKey},
 		UUID: opts.UUID, Topic: d.Topic, Payload: d.Payload, Metadata: d.Metadata, OrderingKey: opts.OrderingKey,
 	}, opts)
-	r.origin, r.movedFrom = opts.Origin, opts.MovedFrom
+	r.origin = opts.Origin
+	r.movedFrom = opts.MovedFrom
 	r.fail(d.Error, d.Attempts)
 	return r
 }
@@ -111,7 +112,8 @@ func newDeadRecord(d inbox.Dead, opts callOptions) *record {
 func storedTopic(topic string) string { return inbox.Clean(topic, inbox.MaxID) }
 
 func (r *record) fail(cause string, attempts int) {
-	r.lastError, r.attempts = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}, attempts
+	r.lastError = sql.NullString{String: inbox.Clean(cause, MaxErrorLength), Valid: true}
+	r.attempts = attempts
 }
 
 // canGiveUp reports whether the message is retrying or is in the retry queue.
@@ -124,7 +126,9 @@ func (r *record) canGiveUp() bool {
 // failed before computing them. A message that Accept stored is left unchanged.
 func (r *record) refineKey(failed *record) {
 	if !failed.direct && r.origin.Broker {
-		r.key.Tenant, r.key.IdempotencyKey, r.origin = failed.key.Tenant, failed.key.IdempotencyKey, failed.origin
+		r.key.Tenant = failed.key.Tenant
+		r.key.IdempotencyKey = failed.key.IdempotencyKey
+		r.origin = failed.origin
 	}
 }
 
@@ -167,7 +171,9 @@ func (r *record) edit(e Edit) {
 	if e.Metadata != nil {
 		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
 	}
-	r.origin.Edited, r.origin.KeyConfirmed, r.origin.KeyFromMessage = r.origin.Broker, false, false
+	r.origin.Edited = r.origin.Broker
+	r.origin.KeyConfirmed = false
+	r.origin.KeyFromMessage = false
 }
 
 // displayed returns the message of a row for display to operators. Its UUID is set to the row's
@@ -257,7 +263,7 @@ func (r *record) isUnchanged(known *record) bool {
 // A delivery deletes its row if a middleware filters the message, or if the message has only waited and goes to a
 // dead-letter topic. r may be that very message, requeued. A message that has failed in its handler becomes dead instead.
 func (r *record) requireKept(known *record) error {
-	if known == nil || known.state != recordLeased || known.attempts > 0 && known.origin.PassedOn && r.isUnchanged(known) {
+	if known == nil || known.state != recordLeased || (known.attempts > 0 && known.origin.PassedOn && r.isUnchanged(known)) {
 		return nil
 	}
 	return delivery.ErrRowLeased
@@ -291,6 +297,9 @@ func (r *record) inheritKey(known *record) {
 		r.key.Tenant = cmp.Or(r.key.Tenant, known.key.Tenant)
 		return
 	}
-	r.key.Tenant, r.key.IdempotencyKey = known.key.Tenant, known.key.IdempotencyKey
-	r.origin.KeyConfirmed, r.origin.RecomputeKey, r.origin.KeyFromMessage = true, false, false
+	r.key.Tenant = known.key.Tenant
+	r.key.IdempotencyKey = known.key.IdempotencyKey
+	r.origin.KeyConfirmed = true
+	r.origin.RecomputeKey = false
+	r.origin.KeyFromMessage = false
 }

@@ -226,7 +226,8 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 		}
 		err = s.sql.lockStored(ctx, tx, c, &marked, add)
 		for statement, list := range seqs {
-			if n += int64(len(list)); err == nil {
+			n += int64(len(list))
+			if err == nil {
 				_, err = tx.Exec(ctx, statement, seqList(list...))
 			}
 		}
@@ -260,7 +261,8 @@ type protection struct {
 func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key, last bool) error {
 	p := &s.protection
 	p.mu.Lock()
-	keys, until := p.keys, p.until
+	keys := p.keys
+	until := p.until
 	p.keys = nil
 	p.mu.Unlock()
 	if len(purged) == 0 || cmp.Or(s.sql.copies, s.sql.listCopies) == sqlrun.Skip {
@@ -278,7 +280,8 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	}
 	if !last {
 		p.mu.Lock()
-		p.keys, p.until = keys, until
+		p.keys = keys
+		p.until = until
 		p.mu.Unlock()
 	}
 	for _, key := range purged {
@@ -322,7 +325,7 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 	if err != nil {
 		return nil, err
 	}
-	if indexed && s.sql.copies != sqlrun.Skip || s.sql.listCopies == sqlrun.Skip {
+	if (indexed && s.sql.copies != sqlrun.Skip) || s.sql.listCopies == sqlrun.Skip {
 		switch err := s.sql.db.Each(ctx, s.sql.copies, nil, read); {
 		case !s.db.Dropped(err):
 			return keys, err

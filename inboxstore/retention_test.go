@@ -26,7 +26,9 @@ func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 	t.Helper()
 	files, err := fs.Glob(dialect.SQLite.SQL, "*.sql")
 	require.NoError(t, err)
-	statement, copied, removed := regexp.MustCompile(`(?s)-- name: `+name+`\n.*?;\n`), fstest.MapFS{}, 0
+	statement := regexp.MustCompile(`(?s)-- name: ` + name + `\n.*?;\n`)
+	copied := fstest.MapFS{}
+	removed := 0
 	for _, file := range files {
 		text, err := fs.ReadFile(dialect.SQLite.SQL, file)
 		require.NoError(t, err)
@@ -67,7 +69,8 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 		"with an unusable statement":         {missing: "list_copies", dropIndex: true, needsIndex: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			db, ctx := open(t), t.Context()
+			db := open(t)
+			ctx := t.Context()
 			require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
 			if test.dropIndex {
 				_, err := db.ExecContext(ctx, "DROP INDEX inbox_stored_failed_key")
@@ -98,7 +101,8 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 
 func TestB7_LongPurgeProtectsNewCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db, ctx := open(t), t.Context()
+		db := open(t)
+		ctx := t.Context()
 		require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
 		store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 		for i, id := range []string{"first", "second"} {

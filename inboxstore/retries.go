@@ -115,7 +115,8 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 			return err
 		}
 		r.fail(p.Error, attempts)
-		if wait = backoff(attempts); wait <= 0 {
+		wait = backoff(attempts)
+		if wait <= 0 {
 			if held == nil { // the count may belong to another message
 				known, err := s.transitions.readKnown(ctx, r)
 				if _, taken := r.compare(known); err != nil || taken != nil {
@@ -254,7 +255,8 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 		}
 		if hook.fn != nil && failed.ids != delivery.IDsChanged {
 			copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
-			if hook.formerIDs = append(hook.formerIDs, copies...); err != nil {
+			hook.formerIDs = append(hook.formerIDs, copies...)
+			if err != nil {
 				return err
 			}
 		}

@@ -71,7 +71,8 @@ func (s *inPlace) lockPage(ctx context.Context, seqs []int64, keep func(*record)
 		if err := scan(append([]any{&r.seq}, r.lockedColumns()...)...); err != nil {
 			return err
 		}
-		if r.decode(); keep(r) {
+		r.decode()
+		if keep(r) {
 			records = append(records, r)
 		}
 		return nil
@@ -88,7 +89,8 @@ func (s *inPlace) findRecords(ctx context.Context, records []*record) (states ma
 		var seq int64
 		var byID, byKey *string
 		err := scan(&seq, &byID, &byKey)
-		if states[seq] = deref(byID); byKey != nil && !handled(states[seq]) {
+		states[seq] = deref(byID)
+		if byKey != nil && !handled(states[seq]) {
 			states[seq] = *byKey
 		}
 		return err
@@ -141,7 +143,8 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 				continue
 			}
 			taken.add(ids...)
-			wanted, accepted = append(wanted, r), append(accepted, r.seq)
+			wanted = append(wanted, r)
+			accepted = append(accepted, r.seq)
 		}
 	}
 	if len(accepted) > 0 {
@@ -232,7 +235,8 @@ func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted
 	}
 	records = slices.SortedStableFunc(slices.Values(records), func(a, b *record) int { return byIdentity(ids[a], ids[b]) })
 	// Retries can share an idempotency key. The first of them inserts it for all.
-	rows, holders := wireRecords(records), map[identity]*record{}
+	rows := wireRecords(records)
+	holders := map[identity]*record{}
 	for i, r := range records {
 		if key := ids[r][len(ids[r])-1]; holders[key] == nil {
 			holders[key] = r
@@ -272,17 +276,21 @@ func (s *inPlace) buryRecords(ctx context.Context, records []*record, text textF
 	size := 0
 	for i, r := range records {
 		row := wireRecord{Seq: r.seq}
-		r.queue, r.origin.Invalid = r.key.Consumer, ""
+		r.queue = r.key.Consumer
+		r.origin.Invalid = ""
 		if metadata := r.metadata(); metadata != r.stored {
 			row.Metadata = text(metadata)
 		}
-		if rows, size = append(rows, row), size+len(row.Metadata); size < maxBulkMetadata && i < len(records)-1 {
+		rows = append(rows, row)
+		size = size + len(row.Metadata)
+		if size < maxBulkMetadata && i < len(records)-1 {
 			continue
 		}
 		if err := s.execRecords(ctx, "bury_records", rows, blockedErrorText); err != nil {
 			return err
 		}
-		rows, size = nil, 0
+		rows = nil
+		size = 0
 	}
 	return s.execRecords(ctx, "forget_records", all)
 }

@@ -48,12 +48,15 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 		}
 	}
 	if opts.RowID != d.MessageID { // a wrapper has changed the ID, so the other IDs could belong to another message
-		opts.MessageID, opts.FormerID = "", ""
+		opts.MessageID = ""
+		opts.FormerID = ""
 	}
-	key.Consumer, key.MessageID = rowformat.DeadHookConsumer(key.Consumer), cmp.Or(opts.MessageID, key.MessageID)
+	key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
+	key.MessageID = cmp.Or(opts.MessageID, key.MessageID)
 	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
 	if in := failed.origin.Intake; in.HasRow() {
-		if h.intake = in; in.Scoped {
+		h.intake = in
+		if in.Scoped {
 			h.dead.IdempotencyKey = in.IdempotencyKey
 		}
 	}
@@ -72,10 +75,12 @@ func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(contex
 	}
 	key := *h.provisional
 	err := requireFree(ctx, key)
-	if key.Consumer = h.key.Consumer; err == nil && h.key.IdempotencyKey == "" { // otherwise run checks the key
+	key.Consumer = h.key.Consumer
+	if err == nil && h.key.IdempotencyKey == "" { // otherwise run checks the key
 		err = requireFree(ctx, key)
 	}
-	if h.suppressed = errors.Is(err, delivery.ErrDuplicate); h.suppressed {
+	h.suppressed = errors.Is(err, delivery.ErrDuplicate)
+	if h.suppressed {
 		return nil
 	}
 	return err
@@ -89,7 +94,7 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		return nil
 	}
 	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
-	committed := h.suppressed || h.intake != nil && h.intake.Hooked
+	committed := h.suppressed || (h.intake != nil && h.intake.Hooked)
 	for _, key := range h.keys() {
 		switch outcome, err := begin(ctx, key); {
 		case err != nil:

@@ -87,7 +87,8 @@ func (s *byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
 	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
-	consumer, id := r.key.Consumer, r.key.MessageID
+	consumer = r.key.Consumer
+	id := r.key.MessageID
 	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
 		if _, err := s.db.Exec(ctx, "unstage", consumer, id); err != nil {
 			return "", err

@@ -182,7 +182,9 @@ func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) (err e
 	if _, err := s.db.Exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
-	r.queue, r.state, r.origin.Invalid = r.key.Consumer, recordDead, ""
+	r.queue = r.key.Consumer
+	r.state = recordDead
+	r.origin.Invalid = ""
 	return s.update(ctx, r, 0, text)
 }
 
@@ -200,7 +202,8 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 	var accepted []int64 // consecutive accepted messages are replayed together
 	flush := func() error {
 		replayed, err := s.rows.replayAccepted(ctx, accepted...)
-		consumers, accepted = append(consumers, replayed...), nil
+		consumers = append(consumers, replayed...)
+		accepted = nil
 		return err
 	}
 	for _, seq := range seqs {
@@ -267,7 +270,8 @@ func (s *inPlace) lockFailed(ctx context.Context, held *claim, failed *record) (
 	if err != nil {
 		return nil, err
 	}
-	r.lastError, r.attempts = failed.lastError, failed.attempts
+	r.lastError = failed.lastError
+	r.attempts = failed.attempts
 	r.refineKey(failed)
 	return r, nil
 }
@@ -354,10 +358,13 @@ func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64,
 // It returns nil if that row is no longer listed.
 func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
 	row := &record{queue: r.key.Consumer, state: state, key: r.key}
-	statement, args := "list_dead", []any{"", "", "", int64(0), seq - 1, 1, true} // one row, with its payload
+	// one row, with its payload
+	statement := "list_dead"
+	args := []any{"", "", "", int64(0), seq - 1, 1, true}
 	if state != recordDead {
 		row.queue = r.queue
-		statement, args = "list_postponed", append([]any{rowformat.RetrySuffix}, args...)
+		statement = "list_postponed"
+		args = append([]any{rowformat.RetrySuffix}, args...)
 	}
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var (
@@ -369,7 +376,8 @@ func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state s
 		)
 		err := scan(&row.seq, &x, &x, &x, &row.key.Tenant, &key, &x, &payload, &metadata, &x, &x, &dueAt, &row.attempts, &x, &x)
 		if err == nil && row.seq == seq {
-			known, row.key.IdempotencyKey = row, deref(key)
+			row.key.IdempotencyKey = deref(key)
+			known = row
 			known.message, known.origin = rowformat.Parse(row.queue, r.key.MessageID, payload, metadata)
 			if state != recordDead && dueAt != nil {
 				known.dueAt = time.UnixMicro(*dueAt)

@@ -69,8 +69,11 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	}
 	api := storeapi.Inbox{Erase: s.erase} // an erasure must report an invalid store, not skip it
 	if s.configErr = s.build(); s.configErr == nil {
-		api.Lanes, api.Parts, api.PurgeLag = s.ordering, sqlParts{s.dedup, s.retries.transitions}, s.retention.lag
-		api.ReadCopy, api.MoveCopy = s.retries.readCopy, s.retries.moveCopy
+		api.Lanes = s.ordering
+		api.Parts = sqlParts{s.dedup, s.retries.transitions}
+		api.PurgeLag = s.retention.lag
+		api.ReadCopy = s.retries.readCopy
+		api.MoveCopy = s.retries.moveCopy
 		api.Intakes = s.queue.intakes
 	}
 	s.handle = api.Handle()
@@ -90,7 +93,8 @@ func (s *Store) build() error {
 	if err := stored.Validate(); err != nil {
 		return err
 	}
-	facts, paused := newSQLFacts(s.db), pauses.NewTable(s.work, optional.Inbox)
+	facts := newSQLFacts(s.db)
+	paused := pauses.NewTable(s.work, optional.Inbox)
 	s.dedup = newSQLDedup(s.db, s.lockWait, paused)
 	s.queue = newSQLQueue(s.db, stored, s.dedup, facts)
 	s.retries = newSQLRetries(s.db, s.dedup, s.queue, facts)
@@ -106,7 +110,7 @@ func (s *Store) components() *components { return &s.shared }
 // Validate returns all configuration problems joined in one error. It does not connect to the
 // database.
 func (s *Store) Validate() error {
-	if s == nil || s.work == nil && s.configErr == nil {
+	if s == nil || (s.work == nil && s.configErr == nil) {
 		return errNoStore
 	}
 	return s.configErr
@@ -144,7 +148,8 @@ func (s *Store) Check(ctx context.Context) error {
 		return fmt.Errorf("inboxstore: %w", err)
 	}
 	var level string
-	busyTimeout, problem := 1, ""
+	busyTimeout := 1
+	problem := ""
 	err := s.db.Read(ctx, func(ctx context.Context) error {
 		_, err := s.db.Row(ctx, "isolation", nil, &level)
 		if err == nil {

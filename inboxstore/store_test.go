@@ -115,7 +115,7 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 				if r.Returns && !slices.ContainsFunc(silent, func(name string) bool { return strings.HasSuffix(r.Method, "."+name) }) {
 					require.Error(t, r.Err, r.Method)
 				}
-				said = said || r.Err != nil && strings.Contains(r.Err.Error(), remedy)
+				said = said || (r.Err != nil && strings.Contains(r.Err.Error(), remedy))
 			}
 			require.True(t, said, remedy)
 		}

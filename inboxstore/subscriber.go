@@ -124,7 +124,8 @@ type queueLoop func(queue string, forwarder *outboxstore.Forwarder) func(context
 
 func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg SubscriberConfig, loop queueLoop) (<-chan *message.Message, error) {
 	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: cfg.Consumer, Handler: topic})
-	if topic = storedTopic(topic); cfg.Consumer == "" {
+	topic = storedTopic(topic)
+	if cfg.Consumer == "" {
 		topic = ""
 	}
 	if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
@@ -135,7 +136,9 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
-	plan, interrupt, routerPauses := internal.InboxPlanIn(ctx), internal.InterruptIn(ctx), internal.PausesIn(ctx)
+	plan := internal.InboxPlanIn(ctx)
+	interrupt := internal.InterruptIn(ctx)
+	routerPauses := internal.PausesIn(ctx)
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	workerSlots := make(chan struct{}, cfg.Workers)
@@ -152,7 +155,8 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 	for name, queue := range queues {
 		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: cfg.HandleTimeout, watchdog: watchdog, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
 		d.expiries = d.source.backOffExpired(name, cfg)
-		d.starting, d.answered = make(chan struct{}, firstStarts), make(chan struct{})
+		d.starting = make(chan struct{}, firstStarts)
+		d.answered = make(chan struct{})
 		settings := cfg.forwarder()
 		if name != consumer {
 			settings = cfg.retryForwarder()

@@ -78,7 +78,8 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if !held.retry {
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
-	if state.Stored.ExpiredLeases = d.expiries.count(ctx, row); state.Stored.ExpiredLeases > 0 {
+	state.Stored.ExpiredLeases = d.expiries.count(ctx, row)
+	if state.Stored.ExpiredLeases > 0 {
 		select {
 		case d.expiries.alone <- struct{}{}:
 			defer func() { <-d.expiries.alone }()
@@ -119,7 +120,8 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	// interruption instead of a failure.
 	waited := time.Since(queued)
 	if cancelRetry != nil { // a retry's limit begins now
-		waited, state.Stored.Deadline = 0, time.Now().Add(limit)
+		waited = 0
+		state.Stored.Deadline = time.Now().Add(limit)
 		defer time.AfterFunc(limit, cancelRetry).Stop()
 	}
 	state.Stored.TimedOut = func() bool {
@@ -200,7 +202,8 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	}
 	msg.SetContext(state)
 	if !origin.Broker { // a broker's message had no envelope on its first delivery
-		e.Topic, e.Message = "", nil
+		e.Topic = ""
+		e.Message = nil
 		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
 	}
 	return held, state
@@ -244,7 +247,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), settleTimeout)
 	defer cancel()
-	store, key := d.source.store, held.key
+	store := d.source.store
+	key := held.key
 	var err error
 	switch {
 	case state.Stored.Dropped.Load():
@@ -259,7 +263,8 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		}
 		details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
 		if doubt := state.Doubt(); doubt != "" && details.DeadHook(ctx) != nil {
-			details.NoHook, reason = true, doubt.Explain(errors.New(reason)).Error()
+			details.NoHook = true
+			reason = doubt.Explain(errors.New(reason)).Error()
 		}
 		ctx = delivery.WithStoreOptions(ctx, details)
 		err = store.public.Bury(ctx, inbox.Dead{

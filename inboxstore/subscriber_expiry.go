@@ -157,7 +157,9 @@ func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]boo
 		// A handler that fails after its lease has expired unlocks the row before it stores its failure.
 		return (recorded || unrecorded) && !q.source.delivers(row.Lease.Seq)
 	}
-	running, seen := map[string]int64{}, map[string]bool{} // by ordering key
+	// by ordering key
+	running := map[string]int64{}
+	seen := map[string]bool{}
 	for _, row := range rows {
 		if key := row.Envelope.OrderingKey; key != "" {
 			if (retries || !seen[key]) && mayHaveRun(row) {
@@ -187,7 +189,8 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 		Delay   int64  `json:"delay"`
 		Error   string `json:"error"`
 	}
-	seqs, list := make([]int64, len(rows)), make([]backoff, len(rows))
+	seqs := make([]int64, len(rows))
+	list := make([]backoff, len(rows))
 	for i, row := range rows {
 		seqs[i] = row.Lease.Seq
 	}

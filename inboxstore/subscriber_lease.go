@@ -131,7 +131,8 @@ func (c *claim) isSettled() bool {
 func (c *claim) transitioned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.settled, c.moved = true, true
+	c.settled = true
+	c.moved = true
 }
 
 func (c *claim) hasTransitioned() bool {

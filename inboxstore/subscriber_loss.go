@@ -109,7 +109,7 @@ func (c *claim) isObsolete(ctx context.Context) bool {
 		// After an error, the lease is reported as lost.
 		found, _ := c.find(ctx)
 		c.obsolete.Store(slices.ContainsFunc(found, func(f inbox.Finding) bool {
-			return f.State == inbox.StateCanceled || f.State == inbox.StateHandled && c.retry
+			return f.State == inbox.StateCanceled || (f.State == inbox.StateHandled && c.retry)
 		}))
 	}
 	return c.obsolete.Load()

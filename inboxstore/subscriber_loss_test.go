@@ -27,7 +27,8 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				store, ctx := NewMemory(uow.NewMemory()), t.Context()
+				store := NewMemory(uow.NewMemory())
+				ctx := t.Context()
 				_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)}})
 				require.NoError(t, err)
 				s := newSource(store.components(), store.queue.openQueue("billing"), nil)

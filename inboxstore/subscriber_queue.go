@@ -35,7 +35,8 @@ func newSource(store *components, queue outboxstore.Source, retries *listener) *
 func (s *source) hold(c *claim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.claims[c.lease], c.until = c, s.until
+	s.claims[c.lease] = c
+	c.until = s.until
 }
 
 func (s *source) claim(l outboxstore.Lease) *claim {
@@ -71,11 +72,13 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 		return n, err
 	}
 	err = s.withoutObsolete(ctx, err)
-	ordered, delayed := false, false
+	ordered := false
+	delayed := false
 	s.mu.Lock()
 	for _, entry := range list {
 		if c := s.claims[lease(entry)]; c != nil {
-			ordered, delayed = ordered || c.ordered, delayed || c.ordered && (c.retry || c.failedBefore)
+			ordered = ordered || c.ordered
+			delayed = delayed || (c.ordered && (c.retry || c.failedBefore))
 			delete(s.claims, c.lease)
 		}
 	}
@@ -132,7 +135,8 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 	var waiting []outboxstore.Lease
 	before := map[outboxstore.Lease]int{}
 	for _, l := range leases {
-		fences, renew := 0, true
+		fences := 0
+		renew := true
 		if c := s.claim(l); c != nil {
 			fences, renew = c.renewalState()
 		}
@@ -209,7 +213,8 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 			if err == nil {
 				continue
 			}
-			r.Delay, r.Error = undecodableDelay, fmt.Sprintf("%s; marking the message as dead failed: %v", r.Error, err)
+			r.Delay = undecodableDelay
+			r.Error = fmt.Sprintf("%s; marking the message as dead failed: %v", r.Error, err)
 		}
 		left = append(left, r)
 	}

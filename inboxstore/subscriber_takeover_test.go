@@ -18,7 +18,8 @@ import (
 
 func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, work := t.Context(), uow.NewMemory()
+		ctx := t.Context()
+		work := uow.NewMemory()
 		store := NewMemory(work)
 		_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)}})
 		require.NoError(t, err)

@@ -267,12 +267,14 @@ func (a *alarm) mark(due time.Duration) {
 func (a *alarm) expire() (expired bool) {
 	for now := time.Since(a.start); a.next != 0 && a.next <= now; expired = true {
 		if len(a.later) == 0 {
-			a.next, a.later = 0, nil
+			a.next = 0
+			a.later = nil
 			continue
 		}
 		w := &a.later[0]
 		a.next = time.Duration(w.index*64+int64(bits.TrailingZeros64(w.ticks))) * alarmTick
-		if w.ticks &= w.ticks - 1; w.ticks == 0 {
+		w.ticks &= w.ticks - 1
+		if w.ticks == 0 {
 			a.later = a.later[1:]
 		}
 	}

@@ -23,7 +23,8 @@ func postpone(t *testing.T, store *inboxstore.Memory, id string, wait time.Durat
 // B6: every retry starts when it is due, without a poll. That includes a retry from before the subscription.
 func TestB6_RetriesStartWhenDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, start := inboxstore.NewMemory(uow.NewMemory()), time.Now()
+		store := inboxstore.NewMemory(uow.NewMemory())
+		start := time.Now()
 		postpone(t, store, "early", 1234*time.Second)
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: time.Hour})
 		require.NoError(t, err)

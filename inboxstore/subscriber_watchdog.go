@@ -53,7 +53,8 @@ func (r *watchedRun) start() {
 func (r *watchedRun) end() (started bool) {
 	r.mu.Lock()
 	r.ended = true
-	timer, endReport := r.timer, r.endReport
+	timer := r.timer
+	endReport := r.endReport
 	r.mu.Unlock()
 	switch {
 	case timer == nil:

@@ -266,7 +266,8 @@ var errCloudEventBatch = errors.New("batches of CloudEvents are not supported; s
 // A structured event can be in UTF-8, UTF-16 or UTF-32, with or without a byte order mark. Its body
 // is stored unchanged. Batches are rejected.
 func CloudEventID(r *http.Request, body []byte) (string, error) {
-	source, id := r.Header.Get("Ce-Source"), r.Header.Get("Ce-Id")
+	source := r.Header.Get("Ce-Source")
+	id := r.Header.Get("Ce-Id")
 	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if id == "" && strings.HasPrefix(kind, "application/cloudevents-batch") {
 		return "", errCloudEventBatch
@@ -276,7 +277,8 @@ func CloudEventID(r *http.Request, body []byte) (string, error) {
 		if err := json.Unmarshal(jsonedit.ToUTF8(body), &event); err != nil {
 			return "", err
 		}
-		source, id = event.Source, event.ID
+		source = event.Source
+		id = event.ID
 	}
 	if id == "" {
 		return "", errors.New("the request is not a CloudEvent: it has neither a Ce-Id header nor an application/cloudevents+json body with an id")

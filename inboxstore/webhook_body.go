@@ -50,7 +50,8 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 // case and without "identity".
 func contentEncodings(header http.Header) (encodings []string, err error) {
 	for encoding := range strings.SplitSeq(strings.Join(header.Values("Content-Encoding"), ","), ",") {
-		if encoding = strings.ToLower(strings.TrimSpace(encoding)); encoding == "" || encoding == "identity" {
+		encoding = strings.ToLower(strings.TrimSpace(encoding))
+		if encoding == "" || encoding == "identity" {
 			continue
 		}
 		if len(encodings) == maxEncodings {
@@ -72,7 +73,9 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 		decoded, err = gzip.NewReader(bytes.NewReader(body))
 	case "deflate":
 		if decoded, err = zlib.NewReader(bytes.NewReader(body)); errors.Is(err, zlib.ErrHeader) {
-			decoded, err = flate.NewReader(bytes.NewReader(body)), nil // some senders omit the zlib wrapper
+			// some senders omit the zlib wrapper
+			decoded = flate.NewReader(bytes.NewReader(body))
+			err = nil
 		}
 	default:
 		return nil, errEncoding
@@ -132,7 +135,8 @@ func readSent(w http.ResponseWriter, r *http.Request, limit int64) (sent []byte,
 
 // checkComplete returns errConsumed if sent is only the remainder of the request's body.
 func checkComplete(r *http.Request, sent []byte) error {
-	length, content := bodyLength(r), bytes.TrimSpace(sent)
+	length := bodyLength(r)
+	content := bytes.TrimSpace(sent)
 	switch {
 	case length >= 0:
 		// A middleware can replace the body with a shorter one and leave ContentLength unchanged.
@@ -175,14 +179,15 @@ func declaresJSON(r *http.Request) bool {
 func isEndOfJSON(r *http.Request, content []byte) bool {
 	encodings, _ := contentEncodings(r.Header)
 	last := content[len(content)-1]
-	if !declaresJSON(r) || len(encodings) > 0 || last != '}' && last != ']' {
+	if !declaresJSON(r) || len(encodings) > 0 || (last != '}' && last != ']') {
 		return false
 	}
 	// UTF-16 and UTF-32 have zero bytes, which JSON in UTF-8 cannot contain.
 	if bytes.IndexByte(content, 0) >= 0 {
 		return false
 	}
-	depth, inString := 0, false
+	depth := 0
+	inString := false
 	for i := 0; i < len(content) && depth >= 0; i++ {
 		switch c := content[i]; {
 		case c == '\\':

@@ -20,7 +20,8 @@ func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, ID: inboxstore.CloudEventID})
 	require.NoError(t, err)
 	post := func(contentType, body string, missing int64) *httptest.ResponseRecorder {
-		request, response := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)), httptest.NewRecorder()
+		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
+		response := httptest.NewRecorder()
 		request.Header.Set("Content-Type", contentType)
 		request.ContentLength += missing
 		handler.ServeHTTP(response, request)

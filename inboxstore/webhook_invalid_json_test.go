@@ -20,7 +20,8 @@ func TestB1_WebhookNamesInvalidJSON(t *testing.T) {
 		cfg.Consumers = []string{"billing"}
 		handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), cfg)
 		require.NoError(t, err)
-		request, response := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)), httptest.NewRecorder()
+		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
+		response := httptest.NewRecorder()
 		request.Header.Set("Content-Type", contentType)
 		handler.ServeHTTP(response, request)
 		require.Equal(t, http.StatusBadRequest, response.Code)

@@ -23,7 +23,8 @@ func TestE12_WebhookSummarizesAnOutage(t *testing.T) {
 			inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: log})
 		require.NoError(t, err)
 		for i := range 40 {
-			request, response := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("{}")), httptest.NewRecorder()
+			request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("{}"))
+			response := httptest.NewRecorder()
 			request.Header.Set("Webhook-Id", strconv.Itoa(i))
 			webhook.ServeHTTP(response, request)
 			require.Equal(t, http.StatusServiceUnavailable, response.Code)

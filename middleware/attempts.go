@@ -100,7 +100,8 @@ func init() { pipeline.NewAttempts = newPipelineAttempts }
 
 func newPipelineAttempts(store FailureStore, cfg AttemptsConfig, application pipeline.Application) pipeline.Attempts {
 	a := newAttempts(store, cfg)
-	a.application, a.ids.Final = &application, application.None
+	a.application = &application
+	a.ids.Final = application.None
 	return a
 }
 
@@ -111,7 +112,9 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.ids.Functions, a.consumers = cfg.functions(), newConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
 	// A broker redelivers failed messages in the same order.
-	a.backoffs.ends.EvictRandom, a.nacks.counts.EvictRandom, a.unacked.counts.EvictRandom = true, true, true
+	a.backoffs.ends.EvictRandom = true
+	a.nacks.counts.EvictRandom = true
+	a.unacked.counts.EvictRandom = true
 	a.lostLeases.counts.EvictRandom = true
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.inbox, _ = unwrap.As[InboxStore](store)

@@ -127,9 +127,11 @@ func (e *deadline) setFailing(failing bool) {
 // mayRedeliver reports whether this delivery can be the redelivery of an earlier delivery with its ID. If a
 // middleware sets the real ID, unrelated messages arrive with the same ID, and must not spend their deadlines waiting.
 func (e *deadline) mayRedeliver(earlier *delivery.Delivery) bool {
-	a, b, key := earlier.Original, e.record.Delivery.Original, e.record.Key
+	a := earlier.Original
+	b := e.record.Delivery.Original
+	key := e.record.Key
 	return bytes.Equal(a.Payload, b.Payload) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata)) &&
-		(key.MessageID != "" && !e.record.Changes.ID.Load() || earlier.MissedAckDeadline())
+		((key.MessageID != "" && !e.record.Changes.ID.Load()) || earlier.MissedAckDeadline())
 }
 
 // The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
@@ -151,10 +153,12 @@ func (o *overdueMessages) add(m *identity.Overdue) {
 	if o.byID == nil {
 		o.byID = map[string][]*identity.Overdue{}
 	}
-	o.byID[m.ID], o.order = append(o.byID[m.ID], m), append(o.order, m.ID)
+	o.byID[m.ID] = append(o.byID[m.ID], m)
+	o.order = append(o.order, m.ID)
 	if len(o.order) > maxOverdue {
 		oldest := o.order[0]
-		if o.byID[oldest], o.order = o.byID[oldest][1:], o.order[1:]; len(o.byID[oldest]) == 0 {
+		o.byID[oldest], o.order = o.byID[oldest][1:], o.order[1:]
+		if len(o.byID[oldest]) == 0 {
 			delete(o.byID, oldest)
 		}
 	}
@@ -174,7 +178,7 @@ func (e *deadline) noteOverdue(rowID string) {
 	}
 	d := e.record.Delivery
 	outcome, cause := d.Outcome()
-	if outcome != delivery.Failed || !d.MissedAckDeadline() && !errors.Is(cause, delivery.ErrAckDeadline) {
+	if outcome != delivery.Failed || (!d.MissedAckDeadline() && !errors.Is(cause, delivery.ErrAckDeadline)) {
 		return
 	}
 	key, identified := d.Confirmed()
@@ -192,7 +196,9 @@ func (e *deadline) keepOverdue() (kept bool, err error) {
 	if len(matches) == 0 {
 		return false, nil
 	}
-	d, key, details := e.record.Delivery, e.record.Key, delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
+	d := e.record.Delivery
+	key := e.record.Key
+	details := delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
 	key.MessageID = matches[len(matches)-1].RowID
 	err = e.untilAvailable(func() (err error) {
 		kept, _, err = e.retryQueue.Behind(delivery.WithStoreOptions(e.ctx, details), d.Postponed(key, e.record.Topic, details))
@@ -215,7 +221,7 @@ func (e *deadline) matchOverdue() []*identity.Overdue {
 	}
 	follows := e.timed != nil && e.timed.followsTimeout // another waiting redelivery may have been acked
 	payload, content := e.digests()
-	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool { return m.Payload != payload || m.Acked.Load() && !follows })
+	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool { return m.Payload != payload || (m.Acked.Load() && !follows) })
 	if len(known) == 0 {
 		return nil
 	}
@@ -225,7 +231,8 @@ func (e *deadline) matchOverdue() []*identity.Overdue {
 
 // digests returns [identity.Overdue.Payload] and [identity.Overdue.Content].
 func (e *deadline) digests() (payload, content [sha256.Size]byte) {
-	key, original := e.record.Key, e.record.Delivery.Original
+	key := e.record.Key
+	original := e.record.Delivery.Original
 	payload = sha256.Sum256(fmt.Appendf(nil, "%q %s", []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}, original.Payload))
 	return payload, sha256.Sum256(fmt.Appendf(payload[:], "%q", transport.StableMetadata(original.Metadata)))
 }

@@ -217,14 +217,16 @@ func decideTransient(p policy, f failure) (d disposition) {
 	}
 	nacked := errors.Is(f.cause, errNacked)
 	// The inbox subscriber applies its MinRetry and MaxRetry to an accepted message.
-	if !nacked && !errors.As(f.cause, new(spoiledError)) || f.badKey || f.source == fromAccept {
+	if (!nacked && !errors.As(f.cause, new(spoiledError))) || f.badKey || f.source == fromAccept {
 		return d
 	}
 	d.wait = p.unlimitedBackoff(f.nacks)
 	switch {
 	case !nacked || f.nackSent: // a rolled-back transaction must return to its subscriber immediately
 	case f.mayQueue(p.Aside || f.source != fromBroker):
-		d.action, d.queue, d.jitter = retryLater, true, around
+		d.action = retryLater
+		d.queue = true
+		d.jitter = around
 	case f.source == fromBroker:
 		d.action = holdUnacked
 	default:
@@ -265,7 +267,7 @@ func backOff(d disposition) disposition {
 
 // isExcusable reports whether the failure leaves the schedule alone if the delivery is a copy of a stored retry.
 func (f failure) isExcusable() bool {
-	return f.source == fromBroker && (f.kind == leaseLost || f.kind == failedRun && !IsPermanent(f.cause))
+	return f.source == fromBroker && (f.kind == leaseLost || (f.kind == failedRun && !IsPermanent(f.cause)))
 }
 
 // mayQueue reports whether the message may wait in the retry queue. usually is the answer without an incident.
@@ -287,7 +289,8 @@ func (f failure) dead(line logline.Error, count counting, hook hookMode) disposi
 // inDoubt skips the hook without recording it, so that it runs if the message fails after a replay.
 func (d disposition) inDoubt(doubt delivery.Doubt) disposition {
 	if d.hook == runHook {
-		d.hook, d.doubt = skipHook, doubt
+		d.hook = skipHook
+		d.doubt = doubt
 	}
 	return d
 }

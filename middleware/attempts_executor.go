@@ -36,7 +36,8 @@ type executor struct {
 func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFunc) *executor {
 	e := &executor{job: job{attemptsStage: a, msg: msg, record: a.ids.Enter(msg)}, next: next}
 	j := &e.job
-	j.number.Context, j.number.executor = msg.Context(), e
+	j.number.Context = msg.Context()
+	j.number.executor = e
 	j.ctx = &j.number
 	msg.SetContext(j.ctx)
 	j.policy = j.newPolicy()
@@ -45,12 +46,17 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	}
 	details := &j.record.Details
 	details.KeepPayloads = a.keeper != nil && j.record.Delivery.Stored == nil
-	if details.OrderingKey = j.policy.OrderingKey; details.OrderingKey != "" {
-		details.TopicKey, details.RecordKeys = j.record.Delivery.Hold.TopicKey, j.record.Delivery.Hold.RecordKeys
+	details.OrderingKey = j.policy.OrderingKey
+	if details.OrderingKey != "" {
+		details.TopicKey = j.record.Delivery.Hold.TopicKey
+		details.RecordKeys = j.record.Delivery.Hold.RecordKeys
 	}
-	e.writer, e.holder = writer{j, &e.holder}, newHolder(j)
-	e.queuer, e.deadline = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}, deadline{job: j}
-	e.seam.e, j.names = e, identity.Plain{Entered: &j.record}
+	e.holder = newHolder(j)
+	e.writer = writer{j, &e.holder}
+	e.queuer = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}
+	e.deadline = deadline{job: j}
+	e.seam.e = e
+	j.names = identity.Plain{Entered: &j.record}
 	if !a.ids.Final || j.record.Delivery.Stored != nil {
 		e.seam.watch()
 	}
@@ -281,10 +287,14 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 // afterTransient acts on a failure that does not count. It names the message only if it must be stored.
 func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
-	f.badKey, f.nacks, f.nackSent = key.Validate() != nil, e.nacks.get(key)+1, unlessNacked(e.record.Delivery.Message, nil) != nil
+	f.badKey = key.Validate() != nil
+	f.nacks = e.nacks.get(key) + 1
+	f.nackSent = unlessNacked(e.record.Delivery.Message, nil) != nil
 	f.duplicate = e.isProcessed(f.cause)
 	d := decide(e.policy, f)
-	if f.counted, f.number = false, 0; d.count == takeBack {
+	f.counted = false
+	f.number = 0
+	if d.count == takeBack {
 		e.writer.uncount()
 	}
 	if d.action == ackDuplicate {
@@ -309,7 +319,9 @@ func (e *executor) afterTransient(f failure) error {
 
 // afterLostLease carries out [decideLostLease]. If the write fails, the next delivery waits out the backoff.
 func (e *executor) afterLostLease(f failure) error {
-	f.kind, f.counted, f.lostLeases = leaseLost, true, e.lostLeases.get(e.record.Key)+1
+	f.kind = leaseLost
+	f.counted = true
+	f.lostLeases = e.lostLeases.get(e.record.Key) + 1
 	e.lostLeases.set(e.record.Key, f.lostLeases)
 	d := decide(e.policy, f)
 	if d.wait > 0 {
@@ -325,7 +337,7 @@ func (e *executor) afterLostLease(f failure) error {
 // A pause can stop the immediate retry after a middleware's error.
 func (e *executor) isProcessed(cause error) bool {
 	r := e.record.Delivery.Result()
-	passed := r.Runs.Passed && r.Runs.LastErr != nil || r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked))
+	passed := (r.Runs.Passed && r.Runs.LastErr != nil) || (r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked)))
 	return passed && e.ctx.Err() == nil && e.seam.isWhole() && e.hasPassed()
 }
 
@@ -349,7 +361,8 @@ func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
 // settleRun is like settle, but first checks the key of r. Without the check for a duplicate, a duplicate that
 // fails in an application's middleware would be counted as a failure.
 func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, error) {
-	if f.badKey = r.Key.Validate() != nil; f.badKey {
+	f.badKey = r.Key.Validate() != nil
+	if f.badKey {
 		f.badID = !identity.ValidID(r.Key.MessageID)
 	}
 	if decide(e.policy, f).count == countAttempt {
@@ -415,7 +428,8 @@ func (e *executor) carryOut(res result) error {
 // hold keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If the wait delays
 // other messages (see RetryPolicy.Crowded), hold moves the message to the retry queue, and returns nil.
 func (e *executor) hold(res result) error {
-	wait, counts := e.writer.backoff(res.disposition), res.count == countAttempt
+	wait := e.writer.backoff(res.disposition)
+	counts := res.count == countAttempt
 	if counts {
 		e.writer.logNextTry(res.record, res.attempts, wait, res.cause)
 	}
@@ -424,7 +438,10 @@ func (e *executor) hold(res result) error {
 		if !counts {
 			res.record = e.names.Failed(e.ctx)
 		}
-		res.crowded, res.queueFailed, res.number = true, false, 0 // the count is final
+		// the count is final
+		res.crowded = true
+		res.queueFailed = false
+		res.number = 0
 		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.rowID != "" {
 			e.rowID = moved.rowID
 			e.backoffs.clear(e.record.Key)
@@ -448,10 +465,12 @@ func (e *executor) hold(res result) error {
 
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
 func (e *executor) retryDeadHook(dead result, hookErr error) error {
-	r, f := dead.record, dead.failure
+	r := dead.record
+	f := dead.failure
 	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
-	f.kind, f.cause = hookFailed, fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
+	f.kind = hookFailed
+	f.cause = fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
 	res, err := e.writer.write(r, f)
 	if !errors.Is(err, inbox.ErrInFlight) { // after any other error, the delivery is held
 		if err = e.carryOut(res); err == nil {
@@ -482,7 +501,7 @@ func (e *executor) finish(err error) error {
 		err = nil
 	}
 	if !d.Hold.Arrived.IsZero() {
-		if outcome, _ := d.Outcome(); err != nil || outcome != delivery.Handled && outcome != delivery.Filtered {
+		if outcome, _ := d.Outcome(); err != nil || (outcome != delivery.Handled && outcome != delivery.Filtered) {
 			e.summaries.Invalidate()
 		}
 	}

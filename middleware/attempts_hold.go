@@ -134,7 +134,8 @@ func (p *backoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
 	if !found {
 		return 0, false
 	}
-	if left = time.Until(end.Time); left <= 0 {
+	left = time.Until(end.Time)
+	if left <= 0 {
 		p.ends.CompareAndDelete(messageKey(key), end)
 	}
 	return max(0, left), end.inPlace

@@ -12,7 +12,8 @@ import (
 
 // B6: the backoff after a nack grows even if more messages recur than the process can remember.
 func TestB6_MostNackCountsSurviveAboveTheLimit(t *testing.T) {
-	a, remembered := newAttempts(nil, AttemptsConfig{}), 0
+	a := newAttempts(nil, AttemptsConfig{})
+	remembered := 0
 	const messages = bounded.DefaultLimit + 10
 	for i := range 2 * messages {
 		key := inbox.Key{MessageID: strconv.Itoa(i % messages)}

@@ -37,7 +37,8 @@ type policy struct {
 }
 
 func (j *job) newPolicy() policy {
-	p, d := policy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}, j.record.Delivery
+	p := policy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}
+	d := j.record.Delivery
 	if j.cfg.Retry != nil {
 		p.RetryPolicy = j.cfg.Retry(j.msg)
 	}
@@ -50,7 +51,9 @@ func (j *job) newPolicy() policy {
 		p.MaxAttempts = j.cfg.Max
 	}
 	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
-		p.ordered, p.Aside, p.OrderingKey = true, !d.Hold.Unacked, cmp.Or(p.OrderingKey, d.Hold.Key)
+		p.ordered = true
+		p.Aside = !d.Hold.Unacked
+		p.OrderingKey = cmp.Or(p.OrderingKey, d.Hold.Key)
 	}
 	if p.Aside && p.OrderingKey == "" && d.Subscription == nil && j.slot() != nil { // package kafka without package router
 		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))

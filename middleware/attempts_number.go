@@ -36,7 +36,7 @@ import (
 func Attempt(ctx context.Context) (int, error) {
 	d := delivery.In(ctx)
 	n, _ := ctx.Value(attemptKey{}).(*attemptContext)
-	if d == nil || n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
+	if d == nil || (n == nil && d.HasInbox) { // a subscriber decorator runs before Attempts
 		return 0, nil
 	}
 	// An in-process broker can pass on the context of another handler's delivery.
@@ -75,7 +75,8 @@ func (c *attemptContext) Value(key any) any {
 func (c *attemptContext) start(known int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.known, c.queued = known, c.executor.policy.Aside && len(c.executor.policy.Pauses) > 0
+	c.queued = c.executor.policy.Aside && len(c.executor.policy.Pauses) > 0
+	c.known = known
 }
 
 func (c *attemptContext) get(ctx context.Context) (int, error) {
@@ -84,7 +85,8 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	if c.known > 0 {
 		return c.known, nil
 	}
-	e, r := c.executor, c.executor.record
+	e := c.executor
+	r := c.executor.record
 	if r.Key.Validate() != nil { // such a message is dead after its first failure
 		return 1, nil
 	}

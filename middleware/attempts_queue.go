@@ -52,11 +52,13 @@ type queuer struct {
 // storeIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
 // with the same ordering key. If kept is true, the delivery can be acked.
 func (q *queuer) storeIfBlocked() (kept bool, err error) {
-	d, key, backlog := q.record.Delivery, q.policy.OrderingKey, false
+	d := q.record.Delivery
+	key := q.policy.OrderingKey
+	backlog := false
 	if key == "" && d.Hold.Backlog.Pending() && d.Stored == nil && q.canStore() {
 		key, backlog = q.pendingBacklog()
 	}
-	if key == "" && !d.KeepIdentical || !q.canStore() || q.rulesOut(key) {
+	if (key == "" && !d.KeepIdentical) || !q.canStore() || q.rulesOut(key) {
 		return false, nil
 	}
 	if key != "" {
@@ -78,7 +80,8 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 				kept, named, err = q.tryBehind(named, key, how)
 				return err
 			})
-			if refused = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased); refused {
+			refused = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased)
+			if refused {
 				return nil
 			}
 			return err
@@ -96,7 +99,7 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 			}
 		}
 	}
-	if kept && (implicit || backlog || q.isMerged()) || !kept && q.policy.ordered {
+	if (kept && (implicit || backlog || q.isMerged())) || (!kept && q.policy.ordered) {
 		q.laneKey = key
 	}
 	if kept {
@@ -167,7 +170,9 @@ func (q *queuer) rulesOut(key string) bool {
 	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
 		return false
 	}
-	now, id, partition := time.Now(), "", q.record.Details.RecordKeys.Partition
+	now := time.Now()
+	id := ""
+	partition := q.record.Details.RecordKeys.Partition
 	if d.KeepIdentical {
 		id = q.record.Key.MessageID
 	}
@@ -190,7 +195,7 @@ func (q *queuer) lane(ctx context.Context, key string, details delivery.Details)
 
 // isMerged reports whether the message waits for its whole topic or partition, instead of its ordering key.
 func (q *queuer) isMerged() bool {
-	if details := &q.record.Details; q.record.Delivery.Hold.AckDelay <= 0 || details.TopicKey == "" && details.RecordKeys.Record == "" {
+	if details := &q.record.Details; q.record.Delivery.Hold.AckDelay <= 0 || (details.TopicKey == "" && details.RecordKeys.Record == "") {
 		return false
 	}
 	lane, ok := q.lane(q.ctx, q.policy.OrderingKey, q.record.Details)
@@ -304,12 +309,15 @@ func (q *queuer) delayAck() {
 	end := q.began.Add(q.record.Delivery.Hold.AckDelay)
 	ctx, cancel := context.WithDeadline(q.ctx, end)
 	defer cancel()
-	key, details := q.laneKey, q.record.Details
+	key := q.laneKey
+	details := q.record.Details
 	for poll := minPoll; timeutil.Sleep(ctx, poll, q.policy.Ending, crowded); poll = min(2*poll, maxPoll) {
 		lane, _ := q.lane(ctx, key, details)
 		if lane.Head == "" {
 			return
 		}
-		key, details = lane.Key, delivery.Details{} // the keys are merged, so later polls only read
+		// the keys are merged, so later polls only read
+		key = lane.Key
+		details = delivery.Details{}
 	}
 }

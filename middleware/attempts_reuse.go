@@ -23,7 +23,7 @@ import (
 func warnIfReused(j *job, s identity.Sighting, err error) {
 	d := j.record.Delivery
 	// A failed message can replace the other in the retry queue.
-	if (err != nil || d.Result().Outcome == delivery.Duplicate) && j.payloads.Differs(s, d) || s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
+	if ((err != nil || d.Result().Outcome == delivery.Duplicate) && j.payloads.Differs(s, d)) || (s.Contested && d.Stored == nil && identity.HandledAsDelivered(d)) {
 		warnOfReuse(j)
 	}
 }
@@ -45,7 +45,8 @@ func (a *attemptsStage) ReportReusedID(key inbox.Key) error {
 
 func deadReusedLine() logline.Error {
 	line := logDeadInvalid
-	line.Detail, line.Remedy = "A message with the same ID was processed. This message is stored as a dead letter.", "Discard it if it is a duplicate. Otherwise replay it by its row number."
+	line.Detail = "A message with the same ID was processed. This message is stored as a dead letter."
+	line.Remedy = "Discard it if it is a duplicate. Otherwise replay it by its row number."
 	return line
 }
 
@@ -60,7 +61,7 @@ type payloadKeeper struct {
 func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	d := e.record.Delivery
 	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d) // an edited message has no sighting
-	if d.Result().Outcome != delivery.Duplicate || !edited && !e.payloads.Differs(s, d) {
+	if d.Result().Outcome != delivery.Duplicate || (!edited && !e.payloads.Differs(s, d)) {
 		return nil
 	}
 	warnOfReuse(&e.job)
@@ -160,7 +161,8 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 		details := r.ForDeadHook(r.Key.MessageID).Details
 		details.Tenant = r.Key.Tenant
 		err := k.moveCopy(ctx, deadOf(r, cause, 1), details)
-		if moved.Store(err == nil); err == nil || pipeline.MayCommitDespite(err) {
+		moved.Store(err == nil)
+		if err == nil || pipeline.MayCommitDespite(err) {
 			return nil
 		}
 		return fmt.Errorf("store the superseded message: %w", err)

@@ -34,7 +34,8 @@ func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
 func (s *seam) watch() {
 	e := s.e
 	if !e.ids.Final || rewriting.InRow(e.record.Delivery.Stored) {
-		s.watches, s.watcher = true, rewriting.Watcher{Consumers: e.consumers, Host: host{e}, Entered: &e.record, Context: e.ctx}
+		s.watcher = rewriting.Watcher{Consumers: e.consumers, Host: host{e}, Entered: &e.record, Context: e.ctx}
+		s.watches = true
 		s.choose()
 	}
 }
@@ -42,7 +43,8 @@ func (s *seam) watch() {
 // choose changes the strategy if the watcher has found a reason. It reports whether the strategy is still plain.
 func (s *seam) choose() (plain bool) {
 	e := s.e
-	if _, plain = e.names.(identity.Plain); !plain {
+	_, plain = e.names.(identity.Plain)
+	if !plain {
 		return false
 	}
 	if !s.watcher.Found() && (e.application == nil || !e.application.Probe) {
@@ -74,7 +76,8 @@ func (s *seam) beforeWaiting() {
 	if !s.watches {
 		return
 	}
-	if s.watcher.RefreshMark(); s.choose() && s.e.record.KeyNeedsMiddlewares(s.e.ctx) {
+	s.watcher.RefreshMark()
+	if s.choose() && s.e.record.KeyNeedsMiddlewares(s.e.ctx) {
 		s.warnOfProvisionalKey()
 	}
 }

@@ -25,7 +25,8 @@ var turnSeed = maphash.MakeSeed()
 
 // take waits for the turn of the delivery of h. ok is false if the delivery cannot be held that long.
 func (t *turns) take(h *holder) (leave func(), ok bool) {
-	key, done := turnKey{messageKey(h.record.Key), maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload)}, make(chan struct{})
+	key := turnKey{messageKey(h.record.Key), maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload)}
+	done := make(chan struct{})
 	for {
 		other, busy := t.taken.LoadOrStore(key, done)
 		if !busy {

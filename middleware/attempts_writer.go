@@ -57,7 +57,7 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 	d := decide(w.policy, f)
 	if d.queue {
 		res, err := w.postpone(r, f)
-		if err == nil || d.count == countAttempt && errors.Is(err, inbox.ErrInFlight) {
+		if err == nil || (d.count == countAttempt && errors.Is(err, inbox.ErrInFlight)) {
 			return res, err
 		}
 		f.queueFailed = true
@@ -75,7 +75,8 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 		return w.excuse(r, f), nil
 	}
 	if err == nil {
-		f.attempts, f.counted = attempts, true
+		f.attempts = attempts
+		f.counted = true
 	} else if !errors.Is(err, inbox.ErrInFlight) {
 		w.logUncounted(err, "count", r.Key)
 	}
@@ -114,7 +115,8 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 		return result{failure: f, record: r}, err
 	}
 	f.attempts, f.counted = attempts, decide(w.policy, f).count == countAttempt
-	if res = (result{failure: f, disposition: decide(w.policy, f), record: r}); res.action != retryLater {
+	res = (result{failure: f, disposition: decide(w.policy, f), record: r})
+	if res.action != retryLater {
 		return res, nil
 	}
 	if wait <= 0 { // a custom store has only counted the failure
@@ -133,8 +135,10 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 
 // writeCount calls count with the context and the message for counting f, a failure of r.
 func (w writer) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
-	d, p := decide(w.policy, f), r.Delivery.Postponed(r.Key, r.Topic, r.Details)
-	p.Error, p.Counted = f.cause.Error(), f.counted || d.count != countAttempt
+	d := decide(w.policy, f)
+	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
+	p.Error = f.cause.Error()
+	p.Counted = f.counted || d.count != countAttempt
 	if f.isExcusable() {
 		r.Details.Copy = &p
 		r.Details.SkipsStored = !w.deliversStored()
@@ -142,7 +146,8 @@ func (w writer) writeCount(r identity.Record, f failure, count func(context.Cont
 	if f.counted {
 		r.Details.Number = f.number
 	}
-	if r.Details.Uncounted = d.count != countAttempt; d.grace {
+	r.Details.Uncounted = d.count != countAttempt
+	if d.grace {
 		r.Details.Grace = w.policy.gracePeriod
 	}
 	if d.early {
@@ -228,7 +233,8 @@ func (w writer) bury(res result) (_ result, err error) {
 	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
 		res.counted = res.counted && !again
 		return w.names.Bury(r, w.deadHook(res.hook) != nil, func(named identity.Record, maybe bool) error {
-			if row = named; maybe && !res.mayBeProcessed {
+			row = named
+			if maybe && !res.mayBeProcessed {
 				res.mayBeProcessed = true
 				res.hook, res.cause = decide(w.policy, res.failure).hook, mayBeProcessed(res.cause)
 			}
@@ -244,7 +250,8 @@ func (w writer) bury(res result) (_ result, err error) {
 	case errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "":
 		skip(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
 		w.forget(w.record.Key)
-		res.action, err = ackDuplicate, nil
+		res.action = ackDuplicate
+		err = nil
 	case !errors.Is(err, inbox.ErrInFlight) && !errors.As(err, new(delivery.DeadHookError)):
 		w.logUnstored(err, row)
 		w.backoffs.begin(w.record.Key, w.policy.unstoredBackoff(res.attempts), true)
@@ -254,7 +261,8 @@ func (w writer) bury(res result) (_ result, err error) {
 
 func (w writer) writeDead(row identity.Record, res result) error {
 	hook := w.deadHook(res.hook)
-	if row.Details.NoHook = hook == nil; res.hook == runHook {
+	row.Details.NoHook = hook == nil
+	if res.hook == runHook {
 		row.Details.LimitHook = w.limitDeadHook
 	}
 	timed := &timedHook{hook: hook}
@@ -274,12 +282,15 @@ func (w writer) writeDead(row identity.Record, res result) error {
 
 // nameInvalid gives a generated ID to a message that cannot be decoded or has no valid ID.
 func (w writer) nameInvalid(res result) result {
-	r, unreadable := res.record, delivery.UnreadableIn(w.ctx)
+	r := res.record
+	unreadable := delivery.UnreadableIn(w.ctx)
 	undecoded := r.Delivery.Stored == nil && unreadable != nil
 	if undecoded { // the message has no known ID, so its position determines the generated ID
-		r.Key, r.Details.UUID = inbox.Key{Consumer: r.Key.Consumer, MessageID: unreadable.Position}, ""
+		r.Key = inbox.Key{Consumer: r.Key.Consumer, MessageID: unreadable.Position}
+		r.Details.UUID = ""
 	}
-	if res.counted = false; !undecoded && identity.ValidID(r.Key.MessageID) {
+	res.counted = false
+	if !undecoded && identity.ValidID(r.Key.MessageID) {
 		return res
 	}
 	if !unusable(res.cause) {
@@ -288,7 +299,8 @@ func (w writer) nameInvalid(res result) result {
 	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.Entered.Message(w.ctx)) {
 		r.Key.MessageID = r.Entered.UUID // a redelivery gets the same generated ID
 	}
-	res.record, res.randomID = r.WithGeneratedID(), r.Key.MessageID == ""
+	res.record = r.WithGeneratedID()
+	res.randomID = r.Key.MessageID == ""
 	res.record.Details.Invalid = inbox.Clean(res.cause.Error(), shortErrorLength)
 	return res
 }
@@ -345,7 +357,8 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 	if !w.countsBeforeStart() {
 		return 0, false
 	}
-	r, details := &w.record, delivery.Details{Provisional: true}
+	r := &w.record
+	details := delivery.Details{Provisional: true}
 	if r.Delivery.Stored == nil {
 		p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 		details.Copy = &p

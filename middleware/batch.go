@@ -119,7 +119,8 @@ func (c BatchConfig) Validate() error {
 // A MaxMessages above 1,000 is treated as 1,000, and a negative Wait as 0. If MaxMessages is
 // negative, every message fails with the error from [BatchConfig.Validate].
 func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc) message.HandlerFunc {
-	cfg.MaxMessages, cfg.Wait = min(cfg.MaxMessages, maxBatch), max(cfg.Wait, 0)
+	cfg.MaxMessages = min(cfg.MaxMessages, maxBatch)
+	cfg.Wait = max(cfg.Wait, 0)
 	if err := cfg.Validate(); err != nil {
 		return func(*message.Message) ([]*message.Message, error) { return nil, err }
 	}
@@ -148,7 +149,8 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		alone = Inbox(store, cfg.Inbox)(alone)
 	}
 	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-	b.alone, b.deadlines = u.separately(alone), &u.deadlines
+	b.alone = u.separately(alone)
+	b.deadlines = &u.deadlines
 	return reported(b.handle)
 }
 
@@ -236,7 +238,8 @@ func (b *batcher) lead() {
 			b.gather()
 		}
 		var batch []*member
-		if batch, more = b.take(); batch == nil {
+		batch, more = b.take()
+		if batch == nil {
 			return
 		}
 		b.run(batch)

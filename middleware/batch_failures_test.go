@@ -100,7 +100,8 @@ func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
 // A5, A20: a canceled message stops waiting for its batch, and the other messages still succeed.
 func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
 	b := newBatches(t, 3)
-	begun, cancelled := make(chan bool), make(chan bool)
+	begun := make(chan bool)
+	cancelled := make(chan bool)
 	h := b.handler(func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if len(messages) == 3 {
 			begun <- true

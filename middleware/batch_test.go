@@ -70,7 +70,7 @@ func (b *batches) deliver(t *testing.T, handler message.HandlerFunc, ids ...stri
 		msg := message.NewMessageWithContext(t.Context(), id, []byte(strconv.Itoa(i)))
 		all.Go(func() {
 			_, results[i] = handler(msg)
-			if msg.Context() != t.Context() || msg.UUID != id && results[i] != nil {
+			if msg.Context() != t.Context() || (msg.UUID != id && results[i] != nil) {
 				panic("the message was not put back")
 			}
 		})
@@ -209,7 +209,8 @@ func TestA10_BatchOutputNeedsAnOutbox(t *testing.T) {
 func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 	b := newBatches(t, 100)
 	b.cfg.Wait = 0
-	begun, finish := make(chan bool, 1), make(chan bool)
+	begun := make(chan bool, 1)
+	finish := make(chan bool)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if messages[0].UUID == "first" {
 			begun <- true

@@ -84,10 +84,12 @@ func (t *batchTx) transact() error {
 	tries := 0
 	t.slot = t.b.cfg.UnitOfWork.request(ctx, t.members[0].key.Consumer, t.members...)
 	return t.b.work.Do(t.slot, func(ctx context.Context) error {
-		if tries++; tries > 1 {
+		tries++
+		if tries > 1 {
 			restore(t.members)
 		}
-		consumer, metrics := t.members[0].key.Consumer, t.b.inbox.metrics
+		consumer := t.members[0].key.Consumer
+		metrics := t.b.inbox.metrics
 		t.began = metrics.Now(ctx)
 		err := t.begin(ctx)
 		t.began = metrics.Stage.Since(ctx, t.began, consumer)
@@ -103,7 +105,9 @@ func (t *batchTx) transact() error {
 // begin inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
 // duplicates and messages that another delivery is handling.
 func (t *batchTx) begin(ctx context.Context) (err error) {
-	t.outcomes, t.fresh = make([]inbox.Outcome, len(t.members)), t.fresh[:0] // the zero value is Fresh
+	// the zero value is Fresh
+	t.outcomes = make([]inbox.Outcome, len(t.members))
+	t.fresh = t.fresh[:0]
 	if t.b.store != nil {
 		ctx, t.firsts = inbox.WithFirsts(delivery.WithStoreOptions(ctx, delivery.BeginOptions{Claims: claimsOf(t.members)}))
 		if t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members)); err != nil {

@@ -180,7 +180,8 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if joined := cfg.Transaction; joined.Joiner != nil {
 		joined.Joiner = s.SubscriberTx.Join
-		s.Abandoned, s.Transaction = Abandoned, UnitOfWork(cfg.UnitOfWork, joined)
+		s.Abandoned = Abandoned
+		s.Transaction = UnitOfWork(cfg.UnitOfWork, joined)
 	}
 	if cfg.DeadLetterTopic != "" {
 		var err error
@@ -189,7 +190,9 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		}
 	}
 	if cfg.Outbox != nil {
-		s.Outbox, s.Work, s.Replies = Outbox(cfg.Outbox), cfg.UnitOfWork, cfg.Outbox
+		s.Outbox = Outbox(cfg.Outbox)
+		s.Work = cfg.UnitOfWork
+		s.Replies = cfg.Outbox
 	} else if !cfg.AcceptOutputLoss {
 		s.RefuseOutput = RefuseOutput
 	}
@@ -223,7 +226,7 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 			route := delivery.RouteIn(ctx).For(inbox.ConsumerFrom(ctx))
 			// An in-process broker can pass on the publishing handler's context, including that
 			// handler's consumer name. Ignore such an inherited name.
-			if route.Consumer == "" || delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil {
+			if route.Consumer == "" || (delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil) {
 				route.Consumer = configured(msg)
 			}
 			if onDead.hook != nil {
@@ -262,7 +265,7 @@ func (c *ChainConfig) setDefaults() {
 	// If an error requests a long retry delay, let Attempts apply it instead of Retry. Do not do so
 	// with a dead-letter topic: the error would reach DeadLetter first, which would dead-letter the
 	// message without waiting.
-	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || c.Policy.Longest > 0 && c.DeadLetterTopic == ""
+	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || (c.Policy.Longest > 0 && c.DeadLetterTopic == "")
 }
 
 // warnOfSkippedDeadHook logs a warning if failed messages can bypass OnDead.
@@ -337,7 +340,8 @@ func (c ChainConfig) pauseStages() *pipeline.Pause {
 }
 
 func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
-	ctx, consumer := msg.Context(), c.Consumer(msg)
+	ctx := msg.Context()
+	consumer := c.Consumer(msg)
 	name := message.SubscriberNameFromCtx(ctx)
 	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
 	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
@@ -347,7 +351,8 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	switch s := transport.SuspensionIn(ctx); {
 	case s != nil && delivery.In(d.Context) == nil: // otherwise an in-process broker has passed s on
 		s.While(func() bool { return cache.Paused(context.Background(), consumer) })
-		plan.Hold, plan.Safe = cmp.Or(c.Policy.Hold, transport.PauseHold), s.Safe
+		plan.Hold = cmp.Or(c.Policy.Hold, transport.PauseHold)
+		plan.Safe = s.Safe
 		plan.Requeue = func() { s.Requeue(d.Message) }
 	case transport.NackMayDiscard(name):
 		plan.Hold = 0

@@ -30,7 +30,8 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			var fixed atomic.Bool
-			handled, broker := make(chan string, 10), &source{out: make(chan *message.Message)}
+			handled := make(chan string, 10)
+			broker := &source{out: make(chan *message.Message)}
 			charge := func(msg *message.Message) error {
 				if err := effect(msg); err != nil || !fixed.Load() {
 					return errors.Join(err, errPlanned)
@@ -44,7 +45,8 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 			require.NoError(t, err)
 			r.AddMiddleware(b.fullChain(t, func(c *middleware.ChainConfig) {
-				c.Consumer, c.Retry.Tries = consumer, 1
+				c.Consumer = consumer
+				c.Retry.Tries = 1
 				c.Policy = middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Millisecond}}
 			})...)
 			r.AddNoPublisherHandler("billing", "orders", broker, charge)
@@ -112,7 +114,8 @@ func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
 			b := newBench(t)
 			runs := 0
 			s := start(t, func(msg *message.Message) error {
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					return errPlanned
 				}
 				return effect(msg)

@@ -70,7 +70,8 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 	withOutbox := func(c *middleware.ChainConfig) { c.Outbox = outbox }
 	fails := true
 	handler := func(msg *message.Message) ([]*message.Message, error) {
-		if fails = !fails; fails {
+		fails = !fails
+		if fails {
 			return nil, errPlanned
 		}
 		return []*message.Message{message.NewMessage("of-"+msg.UUID, nil)}, effect(msg)
@@ -110,7 +111,8 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 			_, err := uow.Tx[*sql.Tx](msg.Context())
 			require.ErrorIs(t, err, uow.ErrNoTransaction)
 			produced, err := next(msg)
-			if seen = append(seen, err); len(seen) == 1 {
+			seen = append(seen, err)
+			if len(seen) == 1 {
 				panic("the application's own")
 			}
 			return produced, err
@@ -127,7 +129,8 @@ func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
 	b := newBench(t)
 	dead := letters{}
 	s := start(t, func(*message.Message) error { return errPlanned }, b.fullChain(t, func(c *middleware.ChainConfig) {
-		c.DeadLetterTopic, c.DeadLetterPublisher = "dead", dead
+		c.DeadLetterTopic = "dead"
+		c.DeadLetterPublisher = dead
 	})...)
 	require.True(t, s.deliver(t, "m", ""))
 	require.Equal(t, letters{"dead": {"m"}}, dead)
@@ -139,7 +142,9 @@ func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
 func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 	b := newBench(t)
 	s := start(t, func(*message.Message) error { return errPlanned }, b.fullChain(t, func(c *middleware.ChainConfig) {
-		c.DeadLetterTopic, c.DeadLetterPublisher, c.Policy.MaxAttempts = "dead", (*gochannel.GoChannel)(nil), 2
+		c.DeadLetterTopic = "dead"
+		c.DeadLetterPublisher = (*gochannel.GoChannel)(nil)
+		c.Policy.MaxAttempts = 2
 	})...)
 	require.False(t, s.deliver(t, "m", ""))
 	require.True(t, s.deliver(t, "m", ""))
@@ -155,15 +160,19 @@ func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	synctest.Test(t, func(t *testing.T) {
-		began, runs := time.Now(), 0
+		began := time.Now()
+		runs := 0
 		handler := nothing(func(msg *message.Message) error {
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				return fmt.Errorf("the rates are away: %w", backoff.RetryAfter(60))
 			}
 			return effect(msg)
 		})
 		for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
-			c.DeadLetterTopic, c.DeadLetterPublisher, c.Policy.Longest = "dead", fake.Forbidden(t), time.Hour
+			c.DeadLetterPublisher = fake.Forbidden(t)
+			c.DeadLetterTopic = "dead"
+			c.Policy.Longest = time.Hour
 		})) {
 			handler = m(handler)
 		}
@@ -226,7 +235,10 @@ func TestA19_ChainGivesBackWhatIsNotTheMessagesFault(t *testing.T) {
 		msg.Nack()
 		return nil
 	})
-	for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) { c.Policy.MaxAttempts, c.Policy.Hold = 1, time.Millisecond })) {
+	for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
+		c.Policy.MaxAttempts = 1
+		c.Policy.Hold = time.Millisecond
+	})) {
 		handler = m(handler)
 	}
 	require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInterrupted)

@@ -30,7 +30,8 @@ func (*firstCommitFails) Validate() error { return nil }
 func (f *firstCommitFails) Begin(context.Context, sql.TxOptions) (uow.Conn, error) { return f, nil }
 
 func (f *firstCommitFails) Commit(context.Context) (err error) {
-	err, f.err = f.err, nil
+	err = f.err
+	f.err = nil
 	return err
 }
 

@@ -92,7 +92,9 @@ func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 			f.fault = fault
 			f.begin.Store(7)
 			s := start(t, effect, b.fullChain(t, func(c *middleware.ChainConfig) {
-				c.Retry.Interval, c.DeadLetterTopic, c.DeadLetterPublisher = time.Hour, "dead", fake.Forbidden(t)
+				c.DeadLetterPublisher = fake.Forbidden(t)
+				c.Retry.Interval = time.Hour
+				c.DeadLetterTopic = "dead"
 			})...)
 			require.True(t, s.deliver(t, "m", ""))
 			require.Equal(t, int32(8), f.begun.Load())
@@ -110,7 +112,8 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 	f.begin.Store(-1)
 	closing := make(chan struct{})
 	b.uowCfg.Closing = closing
-	b.uowCfg.WaitInitial, b.uowCfg.WaitMax = time.Hour, time.Hour
+	b.uowCfg.WaitInitial = time.Hour
+	b.uowCfg.WaitMax = time.Hour
 	handler := b.once(nothing(effect))
 
 	for name, end := range map[string]func(cancel func()){
@@ -156,7 +159,8 @@ func (c *expiring) Err() error {
 func TestA19_CancellationAtAnyPointOfAnOutageInterrupts(t *testing.T) {
 	b := newBench(t)
 	newFlaky(b).begin.Store(-1)
-	b.uowCfg.WaitInitial, b.uowCfg.WaitMax = time.Microsecond, time.Microsecond
+	b.uowCfg.WaitInitial = time.Microsecond
+	b.uowCfg.WaitMax = time.Microsecond
 	handler := b.once(nothing(effect))
 	for calls := range int32(20) {
 		ctx := &expiring{}

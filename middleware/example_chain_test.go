@@ -34,7 +34,8 @@ func ExampleChain() {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	runs := 0
 	router.AddHandler("billing", "orders_placed", broker, "invoices", broker, func(msg *message.Message) ([]*message.Message, error) {
-		if runs++; runs == 1 {
+		runs++
+		if runs == 1 {
 			return nil, errors.New("the rate is missing")
 		}
 		return []*message.Message{message.NewMessage("invoice-of-"+msg.UUID, nil)}, nil

@@ -17,7 +17,8 @@ import (
 // reach the outbox only if it succeeds.
 func ExampleLeased() {
 	work := uow.NewMemory() // uow.New(uow.SQLX(db), dialect.Postgres) in a service
-	inbox, outbox := inboxstore.NewMemory(work), outboxstore.NewMemory(work)
+	inbox := inboxstore.NewMemory(work)
+	outbox := outboxstore.NewMemory(work)
 	tries := 0
 	ship := middleware.Leased(work, inbox, middleware.LeasedConfig{
 		Inbox:  middleware.InboxConfig{Consumer: func(*message.Message) string { return "shipping" }},

@@ -28,7 +28,8 @@ func deliver(handler message.HandlerFunc, id string) (deliveries int) {
 func failsOnce(charges *int) message.HandlerFunc {
 	run := 0
 	return func(*message.Message) ([]*message.Message, error) {
-		if run++; run == 1 {
+		run++
+		if run == 1 {
 			return nil, errors.New("database connection lost")
 		}
 		*charges++

@@ -75,7 +75,8 @@ func (c *InboxConfig) setDefaults() {
 func (c InboxConfig) functions() identity.Functions {
 	f := identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey, Logger: c.Logger}
 	if f.MessageID == nil {
-		f.MessageID, f.OnlyUUID = identity.DefaultMessageID, f.IdempotencyKey == nil
+		f.MessageID = identity.DefaultMessageID
+		f.OnlyUUID = f.IdempotencyKey == nil
 	}
 	return f
 }
@@ -371,9 +372,12 @@ func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts 
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
 	}
-	said, first := fields(key), firsts.Of(key.MessageID)
+	said := fields(key)
+	first := firsts.Of(key.MessageID)
 	if first.MessageID != "" && first.MessageID != key.MessageID {
-		said["first_message_uuid"], said["idempotency_key"], said["tenant"] = first.MessageID, key.IdempotencyKey, key.Tenant
+		said["first_message_uuid"] = first.MessageID
+		said["idempotency_key"] = key.IdempotencyKey
+		said["tenant"] = key.Tenant
 	}
 	if first.Accepted {
 		logDuplicateAccepted.Log(logger, said)

@@ -57,7 +57,8 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 	metrics := telemetry.NewInbox(cfg.MeterProvider)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
-			ctx, key := msg.Context(), keyOf(msg, cfg)
+			ctx := msg.Context()
+			key := keyOf(msg, cfg)
 			if err := canceledRerun(msg); err != nil {
 				return nil, err
 			}

@@ -90,7 +90,8 @@ func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 		if err := effect(msg); err != nil {
 			return err
 		}
-		if run++; run <= len(failures) {
+		run++
+		if run <= len(failures) {
 			failures[run-1]()
 			return errPlanned
 		}
@@ -278,7 +279,10 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 			return errors.New(strings.Repeat("a long\x1bstory ", 1000))
 		}
 		return nil
-	}, b.fullChain(t, func(c *middleware.ChainConfig) { c.DeadLetterTopic, c.DeadLetterPublisher = "dead", dead })...)
+	}, b.fullChain(t, func(c *middleware.ChainConfig) {
+		c.DeadLetterTopic = "dead"
+		c.DeadLetterPublisher = dead
+	})...)
 
 	require.True(t, s.deliver(t, "m", ""), "the dead-letter topic has it")
 	letter := <-letters

@@ -25,7 +25,8 @@ func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 			_, _, err := store.TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m"}, time.Minute)
 			return err
 		}))
-		closing, runs := make(chan struct{}), 0
+		closing := make(chan struct{})
+		runs := 0
 		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
 		handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Closing: closing})(middleware.Inbox(store, cfg)(
 			nothing(func(*message.Message) error { runs++; return nil })))

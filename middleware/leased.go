@@ -155,7 +155,9 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 
 // run calls the handler, then marks the message processed or, on any failure, releases the lease.
 func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
-	ctx, asDelivered, completed := msg.Context(), delivery.Capture(msg), false
+	ctx := msg.Context()
+	asDelivered := delivery.Capture(msg)
+	completed := false
 	stage := func(context.Context) error { return nil }
 	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
@@ -179,7 +181,8 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 	}()
 
-	collecting, failures := working, &delivery.ErrorReplies{}
+	collecting := working
+	failures := &delivery.ErrorReplies{}
 	if h.cfg.Outbox != nil {
 		collecting, stage = h.cfg.Outbox.Collect(working)
 		collecting, failures = delivery.WithErrorReplies(collecting)
@@ -306,7 +309,8 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		return h.start(msg.Context())
 	}
 	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
-		ctx, mine := msg.Context(), h.lease
+		ctx := msg.Context()
+		mine := h.lease
 		asking, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
 		outcome, h.lease, err = h.store.TakeLease(asking, h.key, h.d)
@@ -317,7 +321,8 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		case outcome != inbox.InFlight:
 			return nil, nil
 		case mine.Receipt != "" && h.store.RenewLease(ctx, h.key, mine, h.d) == nil:
-			outcome, h.lease = inbox.Fresh, mine
+			outcome = inbox.Fresh
+			h.lease = mine
 			return nil, nil
 		}
 		return nil, inbox.ErrInFlight // roll back, because the transaction may be aborted

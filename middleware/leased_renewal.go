@@ -155,7 +155,7 @@ func isLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 
 // mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.
 func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
-	if d := delivery.In(ctx); d == nil && ctx.Err() != nil || d.Interrupted() && !d.MissedAckDeadline() {
+	if d := delivery.In(ctx); (d == nil && ctx.Err() != nil) || (d.Interrupted() && !d.MissedAckDeadline()) {
 		return false
 	}
 	return h.isBusy(context.WithoutCancel(ctx), err)

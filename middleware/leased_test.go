@@ -178,7 +178,9 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 			kept = msg.Context()
 			out := message.NewMessageWithContext(kept, "published", []byte("x"))
 			require.NoError(t, outbox.Publisher().Publish("events", out))
-			out.UUID, out.Payload[0] = "changed", 'y' // Publish made a copy
+			// Publish made a copy
+			out.UUID = "changed"
+			out.Payload[0] = 'y'
 			require.ErrorIs(t, outbox.Publisher().Publish("", message.NewMessageWithContext(kept, "m", nil)), outboxstore.ErrInvalid)
 			require.NoError(t, b.work.Do(kept, func(ctx context.Context) error { // a separate transaction, which commits independently
 				return outbox.Publisher().Publish("own", message.NewMessageWithContext(ctx, "own", nil))

@@ -45,7 +45,8 @@ var transactionKinds = []string{"separate", "chain", "shared", "batch"}
 // handler runs fn in the given kind of transaction. Each handler has a separate unit of work.
 func (p *boundedPool) handler(t *testing.T, kind string, fn func(context.Context) error) message.HandlerFunc {
 	work := uow.New(p.beginner(), dialect.SQLite)
-	store, identity := inboxstore.NewMemory(work), middleware.InboxConfig{Consumer: p.cfg.Consumer, Logger: p.log}
+	store := inboxstore.NewMemory(work)
+	identity := middleware.InboxConfig{Consumer: p.cfg.Consumer, Logger: p.log}
 	next := nothing(func(msg *message.Message) error { return fn(msg.Context()) })
 	switch kind {
 	case "chain":
@@ -133,7 +134,8 @@ func TestA24_WaitEndsAtCancellation(t *testing.T) {
 		h := p.handler(t, kind, func(context.Context) error { panic("the handler has no slot") })
 		ctx, cancel := context.WithCancel(t.Context())
 		later, cancelLater := context.WithCancel(t.Context())
-		kept, canceled := p.send(later, h, 5), p.send(ctx, h, 5)
+		kept := p.send(later, h, 5)
+		canceled := p.send(ctx, h, 5)
 		time.Sleep(time.Second / 2)
 		cancel()
 		if kind != "batch" { // the rest of a failed batch is handled one message at a time
@@ -149,7 +151,8 @@ func TestA24_WaitEndsAtCancellation(t *testing.T) {
 func TestA24_HandlerWaitsForAnotherWithItsContext(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind string) {
 		p := newBoundedPool(t, 2)
-		inner, id := p.handler(t, kind, noWork), atomic.Int64{}
+		inner := p.handler(t, kind, noWork)
+		id := atomic.Int64{}
 		requireResults(t, p.send(t.Context(), p.handler(t, kind, func(ctx context.Context) error {
 			_, err := inner(message.NewMessageWithContext(uow.Detach(ctx), fmt.Sprint(id.Add(1)), nil))
 			return err
@@ -160,7 +163,8 @@ func TestA24_HandlerWaitsForAnotherWithItsContext(t *testing.T) {
 func TestA24_AfterCommitHoldsNoSlot(t *testing.T) {
 	forEachKind(t, func(t *testing.T, kind string) {
 		p := newBoundedPool(t, 1)
-		inner, results := p.handler(t, "separate", noWork), make(chan error, 1)
+		inner := p.handler(t, "separate", noWork)
+		results := make(chan error, 1)
 		requireResults(t, p.send(t.Context(), p.handler(t, kind, func(ctx context.Context) error {
 			return uow.AfterCommit(ctx, func() {
 				_, err := inner(message.NewMessage("inner", nil))
@@ -178,7 +182,8 @@ func (serializationFailure) SQLState() string { return "40001" }
 
 func TestA24_BackoffHoldsNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, tries := newBoundedPool(t, 2), atomic.Int64{}
+		p := newBoundedPool(t, 2)
+		tries := atomic.Int64{}
 		conflicts := middleware.UnitOfWork(uow.New(p.beginner(), dialect.Postgres), p.cfg)(nothing(func(*message.Message) error {
 			tries.Add(1)
 			return serializationFailure{}

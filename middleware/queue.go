@@ -33,7 +33,8 @@ func (q *queue) leave(m *member) bool {
 	if i < 0 {
 		return false
 	}
-	if q.waiting = slices.Delete(q.waiting, i, i+1); len(q.waiting) == 0 && q.drained != nil {
+	q.waiting = slices.Delete(q.waiting, i, i+1)
+	if len(q.waiting) == 0 && q.drained != nil {
 		q.drained()
 	}
 	return true
@@ -114,7 +115,8 @@ func restore(members []*member) {
 // in a handler cannot end the calling goroutine, which serves the whole queue. It returns the error
 // that transaction stored in *result, or an error for the panic if it stored none.
 func isolated(transaction func(result *error)) error {
-	err, done := errUnfinished, make(chan struct{})
+	err := errUnfinished
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer func() {

@@ -61,7 +61,9 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 // backoff twice per failure when ShouldRetry is set.
 func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx, d, original := msg.Context(), delivery.Of(msg), delivery.Capture(msg)
+		ctx := msg.Context()
+		d := delivery.Of(msg)
+		original := delivery.Capture(msg)
 		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
 		delays.Reset()
 		for try := 1; ctx.Err() == nil; try++ {
@@ -110,7 +112,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 func markPermanent(next message.HandlerFunc, permanent func(error) bool) message.HandlerFunc {
 	marked := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if err != nil && (IsPermanent(err) || permanent != nil && !inbox.Transient(err) && permanent(err)) {
+		if err != nil && (IsPermanent(err) || (permanent != nil && !inbox.Transient(err) && permanent(err))) {
 			err = Permanent(err)
 		}
 		return produced, err

@@ -18,7 +18,8 @@ import (
 func TestA4_RedeliveryIsSkippedBeforeTheTransaction(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
-	marked, passed := false, 0
+	marked := false
+	passed := 0
 	h := middleware.Seen(b.store, b.cfg, func(*message.Message) bool { return marked })(
 		func(msg *message.Message) ([]*message.Message, error) {
 			passed++
@@ -54,7 +55,8 @@ func TestA19_FailedLookDecidesNothing(t *testing.T) {
 type either []middleware.Seer
 
 func (e either) Seen(ctx context.Context, key inbox.Key) (bool, error) {
-	seen, errs := make([]bool, len(e)), make([]error, len(e))
+	seen := make([]bool, len(e))
+	errs := make([]error, len(e))
 	var all sync.WaitGroup
 	for i, store := range e {
 		all.Go(func() { seen[i], errs[i] = store.Seen(ctx, key) })

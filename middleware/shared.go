@@ -226,7 +226,8 @@ func (s *sharer) join(m *member) bool {
 	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
-	m.asDelivered, m.answered = delivery.Capture(m.msg), make(chan struct{})
+	m.asDelivered = delivery.Capture(m.msg)
+	m.answered = make(chan struct{})
 	if s.cfg.Order != nil {
 		m.place = s.cfg.Order(m.msg)
 	}
@@ -241,7 +242,8 @@ func (s *sharer) join(m *member) bool {
 	if enough && !led {
 		return false
 	}
-	if s.waiting = append(s.waiting, m); s.late == nil {
+	s.waiting = append(s.waiting, m)
+	if s.late == nil {
 		s.late = time.AfterFunc(maxQueueWait, s.releaseLate)
 	}
 	if !enough && (!led || len(s.waiting) >= share) {
@@ -256,7 +258,8 @@ func (s *sharer) join(m *member) bool {
 func (s *sharer) releaseLate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now, next := time.Now(), maxQueueWait
+	now := time.Now()
+	next := maxQueueWait
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
 		left := maxQueueWait - now.Sub(m.queued)
 		if left > 0 {
@@ -266,7 +269,8 @@ func (s *sharer) releaseLate() {
 		m.release()
 		return true
 	})
-	if s.late = nil; len(s.waiting) > 0 {
+	s.late = nil
+	if len(s.waiting) > 0 {
 		s.late = time.AfterFunc(next, s.releaseLate)
 	}
 }
@@ -359,7 +363,9 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		taken = append(taken, m)
 		return true
 	})
-	if l.since, l.taken = time.Now(), len(taken); l.taken == 1 {
+	l.since = time.Now()
+	l.taken = len(taken)
+	if l.taken == 1 {
 		// Lower s.handlerTime, the estimated handler duration. A high estimate leads to one message per
 		// transaction, but the duration is measured only in transactions with several messages.
 		// Without this decay, one slow period could prevent sharing indefinitely.
@@ -388,7 +394,8 @@ func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.measured {
-		s.handlerTime, s.measured = quickest, true
+		s.handlerTime = quickest
+		s.measured = true
 	}
 	if ran {
 		s.handlerTime = (3*s.handlerTime + quickest) / 4

@@ -43,14 +43,16 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 		t.Run(fmt.Sprint("begun ", begun), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSharing(t)
-				late, left := make(chan error, 3), false
+				late := make(chan error, 3)
+				left := false
 				h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 					if msg.UUID != "a" || left {
 						time.Sleep(time.Millisecond)
 						return nil, nil
 					}
 					left = true
-					ctx, inside := msg.Context(), make(chan bool, 1)
+					ctx := msg.Context()
+					inside := make(chan bool, 1)
 					go func() {
 						if !begun {
 							time.Sleep(time.Microsecond) // until the next message's handler is running
@@ -190,7 +192,8 @@ func nothingIsShared(t *testing.T, store middleware.BatchStore) {
 func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
-		ended, after := false, false
+		ended := false
+		after := false
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "ends" && !ended {
 				ended = true
@@ -275,7 +278,8 @@ func TestA9_NestedWorkThatOutlivesItsTransaction(t *testing.T) {
 		s := newSharing(t)
 		late := make(chan error, 1)
 		_, err := s.once(func(msg *message.Message) ([]*message.Message, error) {
-			ctx, inside := msg.Context(), make(chan bool)
+			ctx := msg.Context()
+			inside := make(chan bool)
 			go func() {
 				late <- s.work.Do(ctx, func(context.Context) error {
 					close(inside)

@@ -36,7 +36,8 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 	for _, hang := range []int{1, 5} {
 		t.Run(fmt.Sprint(hang, " hang"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				work, open := uow.NewMemory(), make(chan bool)
+				work := uow.NewMemory()
+				open := make(chan bool)
 				var mu sync.Mutex
 				handled := 0
 				h := middleware.Shared(work, freshStore{}, middleware.SharedConfig{

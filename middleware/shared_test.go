@@ -59,7 +59,8 @@ func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 		}
 		s.mu.Lock()
 		if s.last != conn {
-			s.last, s.runs = conn, append(s.runs, "")
+			s.last = conn
+			s.runs = append(s.runs, "")
 		}
 		last := &s.runs[len(s.runs)-1]
 		*last = strings.TrimSpace(*last + " " + msg.UUID)
@@ -84,11 +85,12 @@ func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ..
 	synctest.Wait()
 	for i, msg := range messages {
 		msg.Payload = []byte{byte(i)}
-		ctx, id := msg.Context(), msg.UUID
+		ctx := msg.Context()
+		id := msg.UUID
 		all.Go(func() {
 			results[i] = errGoexit
 			_, results[i] = handler(msg)
-			if msg.Context() != ctx || msg.UUID != id && results[i] != nil {
+			if msg.Context() != ctx || (msg.UUID != id && results[i] != nil) {
 				panic("the message was not put back")
 			}
 		})
@@ -191,10 +193,12 @@ func (p *planned) Error() string { return p.text }
 func TestA5_A21_PoisonAmongAThousand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
-		s.cfg.MaxMessages, s.cfg.Order = 1000, nil
+		s.cfg.MaxMessages = 1000
+		s.cfg.Order = nil
 		runs := map[string]int{}
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
-			if runs[msg.UUID]++; msg.UUID == "m500" {
+			runs[msg.UUID]++
+			if msg.UUID == "m500" {
 				return nil, errPlanned
 			}
 			return nil, nil

@@ -59,7 +59,8 @@ func (s *sharer) together(members []*member) (left []*member) {
 		}
 		for _, m := range members {
 			m.asDelivered.Restore(m.msg)
-			m.produced, m.loan = nil, nil
+			m.produced = nil
+			m.loan = nil
 		}
 		if isPaused(err) {
 			return append(left, members...)
@@ -276,7 +277,8 @@ type sharedRun struct {
 
 // startTimer cancels a run that becomes slow. The runs can share the timer, because none follows a slow run.
 func (t *sharedTx) startTimer(run *sharedRun) {
-	if t.timed.Store(run); t.timer == nil {
+	t.timed.Store(run)
+	if t.timer == nil {
 		t.timer = time.AfterFunc(slow, func() { t.timed.Load().cancel(errSlow) })
 	} else {
 		t.timer.Reset(slow)
@@ -293,13 +295,16 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	t.err = errUnfinished
 	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}}
 	own, cancel := context.WithCancelCause(&run.slot)
-	run.cancel, m.cancel = cancel, cancel
+	run.cancel = cancel
+	m.cancel = cancel
 	t.startTimer(run)
 	defer t.timer.Stop()
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
 	handling := &run.handling
-	handling.Context, handling.Mode, handling.Keys = own, delivery.InShared, t.keys
+	handling.Context = own
+	handling.Mode = delivery.InShared
+	handling.Keys = t.keys
 	m.msg.SetContext(handling)
 	defer func() {
 		_ = m.loan.End() // in case the handler panicked
@@ -339,7 +344,8 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	}
 	t.began = t.inbox.metrics.Handler.Since(m.ctx, t.began, m.key.Consumer)
 	if t.err == nil {
-		m.produced, t.failed = produced, nil
+		m.produced = produced
+		t.failed = nil
 	} else if cause := context.Cause(own); errors.Is(cause, errSlow) {
 		t.err = errors.Join(cause, t.err)
 	}

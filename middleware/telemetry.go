@@ -23,7 +23,8 @@ import (
 // OpenTelemetry's messaging conventions and never include the payload.
 func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	metrics, tracer := telemetry.NewInbox(cfg.MeterProvider), telemetry.NewTracer("process", trace.SpanKindConsumer)
+	metrics := telemetry.NewInbox(cfg.MeterProvider)
+	tracer := telemetry.NewTracer("process", trace.SpanKindConsumer)
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			delivered := msg.Context()
@@ -83,7 +84,8 @@ func errorType(err error) string {
 }
 
 func describe(msg *message.Message, consumer string) (topic string, attributes []attribute.KeyValue) {
-	ctx, unwrapped := msg.Context(), ""
+	ctx := msg.Context()
+	unwrapped := ""
 	if h, ok := delivery.RouteIn(ctx).Handler.(interface{ SubscriberName() string }); ok {
 		unwrapped = h.SubscriberName()
 	}

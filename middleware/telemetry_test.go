@@ -25,7 +25,8 @@ import (
 func traces(t *testing.T) (*tracetest.SpanRecorder, trace.Tracer) {
 	spans := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
-	before, propagator := otel.GetTracerProvider(), otel.GetTextMapPropagator()
+	before := otel.GetTracerProvider()
+	propagator := otel.GetTextMapPropagator()
 	otel.SetTracerProvider(provider)
 	otel.SetTextMapPropagator(propagation.TraceContext{})
 	t.Cleanup(func() { otel.SetTracerProvider(before); otel.SetTextMapPropagator(propagator) })

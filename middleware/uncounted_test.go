@@ -74,11 +74,13 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 // A21: a message that its batch handler nacks rolls back one batch, not one per delivery.
 func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		work, rolledBack := uow.NewMemory(), 0
+		work := uow.NewMemory()
+		rolledBack := 0
 		cfg := middleware.BatchConfig{MaxMessages: 3, Wait: time.Second, Inbox: fixedConsumer}
 		handler := middleware.Batch(work, inboxstore.NewMemory(work), cfg, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 			if i := slices.IndexFunc(batch, func(msg *message.Message) bool { return msg.UUID == "nacked" }); i >= 0 {
-				if batch[i].Nack(); len(batch) > 1 {
+				batch[i].Nack()
+				if len(batch) > 1 {
 					rolledBack++
 				}
 			}

@@ -164,7 +164,8 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 	}()
 	for {
 		err := r.once()
-		if succeeded = err == nil; succeeded {
+		succeeded = err == nil
+		if succeeded {
 			return r.produced, nil
 		}
 		if err := r.awaitRetry(err); err != nil {
@@ -203,11 +204,13 @@ type txRunner struct {
 // the publisher's transaction.
 func (r *txRunner) once() error {
 	defer r.msg.SetContext(r.ctx)
-	r.began, r.tries = time.Now(), 0
+	r.began = time.Now()
+	r.tries = 0
 	var begin context.Context
 	var options []uow.Option
 	if r.runsHandler {
-		begin, options = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg)), r.cfg.options()
+		begin = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg))
+		options = r.cfg.options()
 	} else {
 		begin = txmark.Separate(r.ctx)
 	}
@@ -226,7 +229,8 @@ func (r *txRunner) once() error {
 			}
 			conflicts++
 		case waits < min(lockWaits, r.cfg.Retries) && r.isLockTimeout(err):
-			conflicts, waits = 0, waits+1
+			conflicts = 0
+			waits = waits + 1
 		default:
 			return err
 		}
@@ -246,7 +250,8 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 		}
 		defer r.deadlines.record(r.msg.UUID, queued, time.Now(), deadline)
 	}
-	if r.tries++; r.tries > 1 {
+	r.tries++
+	if r.tries > 1 {
 		r.prepareRerun()
 	}
 	if r.timeout == nil {
@@ -297,13 +302,16 @@ func (r *txRunner) awaitRetry(err error) error {
 		return err
 	}
 	if ran && reachable && !dialect.DiskFailure(err) {
-		if r.lost++; r.lost >= lostConnections {
+		r.lost++
+		if r.lost >= lostConnections {
 			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lost, err)
 		}
 	}
 	if r.delays == nil {
 		r.delays = backoff.NewExponentialBackOff()
-		r.delays.InitialInterval, r.delays.MaxInterval, r.delays.Multiplier = r.cfg.WaitInitial, r.cfg.WaitMax, 2
+		r.delays.InitialInterval = r.cfg.WaitInitial
+		r.delays.MaxInterval = r.cfg.WaitMax
+		r.delays.Multiplier = 2
 	}
 	r.asDelivered.Restore(msg)
 	if !r.wait(ctx, msg, r.delays.NextBackOff(), err) {
@@ -340,7 +348,7 @@ func (u *unitOfWork) isLockTimeout(err error) bool {
 func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, reachable bool) {
 	var op *uow.OpError
 	failed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
-	if storeFailed(err) || failed && op.Op == "begin" {
+	if storeFailed(err) || (failed && op.Op == "begin") {
 		return true, false // the handler has not run
 	}
 
@@ -352,7 +360,7 @@ func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, r
 	if failed && op.Op == "rollback" && (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err) && u.responds(ctx) {
 		return false, true // drivers close the connection of a canceled statement, and bun's also that of an aborted transaction
 	}
-	lost := failed && dialect.Connection(op.Err) || u.work.Dialect().Classify(err) == dialect.Infrastructure
+	lost := (failed && dialect.Connection(op.Err)) || u.work.Dialect().Classify(err) == dialect.Infrastructure
 	ping, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	pinged := u.work.Ping(ping)

@@ -50,7 +50,9 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 // connection or a serialization failure needs a new transaction, and only the transport can begin
 // that.
 func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
-	ctx, asDelivered, succeeded := msg.Context(), delivery.Capture(msg), false
+	ctx := msg.Context()
+	asDelivered := delivery.Capture(msg)
+	succeeded := false
 	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
 	var afterJoin []func()
 	d := delivery.Of(msg)
@@ -77,7 +79,8 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		err = timeout.excuse(err)
 	}()
 
-	ran, returnedNil := false, false
+	ran := false
+	returnedNil := false
 	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
 		ran = true
 		if err := u.checkJoinedIsolation(ctx); err != nil {

@@ -127,7 +127,8 @@ func TestA7_BusyDatabaseIsAskedAgain(t *testing.T) {
 		b.uowCfg.Retries = test.retries
 		runs := 0
 		err := call(t, b.once(nothing(func(msg *message.Message) error {
-			if runs++; runs <= test.busy {
+			runs++
+			if runs <= test.busy {
 				return engineError(5)
 			}
 			return nil

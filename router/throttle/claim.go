@@ -62,7 +62,7 @@ func (c *claim) run(ctx context.Context) error {
 		return err
 	}
 	c.outcome = outcomeOf(s)
-	c.productive = c.total.started > 0 || c.productive && !s.endsCycle()
+	c.productive = c.total.started > 0 || (c.productive && !s.endsCycle())
 	return c.save(ctx, stored)
 }
 
@@ -70,7 +70,8 @@ func (c *claim) lock(ctx context.Context) error {
 	r := &c.row
 	_, err := c.db.Row(ctx, "lock", []any{c.cfg.Consumer},
 		&r.used, &r.startedAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, new(string))
-	c.rateTime, c.lockedAt = c.now, time.Now()
+	c.rateTime = c.now
+	c.lockedAt = time.Now()
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		c.rateTime = step.Now().UnixMicro()
 	}
@@ -177,10 +178,13 @@ func (c *claim) readRates(ctx context.Context, tenants []*tenant) error {
 func (c *claim) save(ctx context.Context, stored consumerRow) error {
 	r := &c.row
 	if c.total.changed() {
-		r.used, r.startedAt, r.spareWorkers = c.total.stored(), c.rateTime, c.request.Workers-c.total.started
+		r.used = c.total.stored()
+		r.startedAt = c.rateTime
+		r.spareWorkers = c.request.Workers - c.total.started
 	}
 	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 && (*r != stored || c.now-r.limitedAt > time.Second.Microseconds()) {
-		r.limitName, r.limitedAt = limitNames[limit], c.now
+		r.limitName = limitNames[limit]
+		r.limitedAt = c.now
 	}
 	if *r != stored {
 		if _, err := c.db.Exec(ctx, "save", c.cfg.Consumer, r.used, r.startedAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt); err != nil {

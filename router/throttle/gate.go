@@ -80,7 +80,8 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		step.Refills(g.queue, c.outcome.refill)
 	}
-	g.pace, g.startedAt = c.outcome.pace(c.lockedAt, time.Now()), c.row.startedAt
+	g.pace = c.outcome.pace(c.lockedAt, time.Now())
+	g.startedAt = c.row.startedAt
 	g.countedAt, g.counted = c.now, slices.Concat(c.running, c.leased)
 	g.shareSlots(c)
 	return c.leased, nil

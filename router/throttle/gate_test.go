@@ -52,9 +52,11 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 				cfg: Config{Consumer: "c"}, queue: "c", db: runner, budget: budget{tenants: 4, keys: 2, misses: 1},
 				slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
 			}
-			tenants, starts := map[int64]string{}, ""
+			tenants := map[int64]string{}
+			starts := ""
 			read := func(scan func(...any) error) (seq int64, err error) {
-				tenant, x := "", new(any)
+				tenant := ""
+				x := new(any)
 				err = scan(x, &seq, x, x, &tenant, x, x, x, x, x, x, x, x, x, x, x)
 				tenants[seq] = tenant
 				return seq, err

@@ -77,9 +77,13 @@ type transfer struct {
 }
 
 func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Message) *transfer {
-	ctx, in, stored := msg.Context(), identify(msg), delivery.StoredOf(msg)
+	ctx := msg.Context()
+	in := identify(msg)
+	stored := delivery.StoredOf(msg)
 	e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg) // an accepted message keeps its ordering key
-	e.Message, e.Tenant, e.IdempotencyKey = msg.CopyWithContext(), in.Tenant, in.IdempotencyKey
+	e.Message = msg.CopyWithContext()
+	e.Tenant = in.Tenant
+	e.IdempotencyKey = in.IdempotencyKey
 	e.Message.UUID = cmp.Or(in.MessageID, msg.UUID)
 	t := &transfer{store: store, envelope: e, opts: delivery.IntakeOptions{
 		Target: consumer, Intake: in, KafkaValues: introspect.SaveKafkaValues(ctx), MayBeHooked: true, KeepIdentical: keepsIdentical(msg),
@@ -114,12 +118,14 @@ func identify(msg *message.Message) rowformat.Intake {
 // keepsIdentical reports whether msg may be a redelivery from a subscriber that orders by key.
 func keepsIdentical(msg *message.Message) bool {
 	d := delivery.Of(msg)
-	return d != nil && (d.KeepIdentical || d.Stored != nil && d.Stored.AheadOfOffset)
+	return d != nil && (d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset))
 }
 
 // apply lets describe change the envelope. describe and d may be nil.
 func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelope) error, d *delivery.Delivery) error {
-	e, in, topic := &t.envelope, &t.opts.Intake, t.envelope.Topic
+	e := &t.envelope
+	in := &t.opts.Intake
+	topic := t.envelope.Topic
 	if describe != nil {
 		if err := t.watchWrites(ctx, func() error { return describe(e) }); err != nil {
 			return err
@@ -143,7 +149,8 @@ func (t *transfer) fields() watermill.LogFields {
 // commit stores the message in the transaction that marks it as processed by the intake. Otherwise the message
 // could become dead before the intake has the inbox row that its death must delete.
 func (t *transfer) commit(ctx context.Context) error {
-	run, work := delivery.HandlingIn(ctx), t.store.UnitOfWork()
+	run := delivery.HandlingIn(ctx)
+	work := t.store.UnitOfWork()
 	if optional.InTransaction(ctx, work) {
 		t.opts.HoldsRow = run.Mode != delivery.InLease
 	} else if run.Mode == delivery.InLease && run.Work == work {
@@ -176,7 +183,8 @@ type earlyError struct{ error }
 func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
 func (t *transfer) accept(ctx context.Context) error {
-	e, in := t.envelope, &t.opts.Intake
+	e := t.envelope
+	in := &t.opts.Intake
 	in.Retained = in.HasRow() && t.effects.Found()
 
 	if in.IdempotencyKey == "" || e.IdempotencyKey != in.IdempotencyKey || e.Tenant == in.Tenant {
@@ -188,9 +196,11 @@ func (t *transfer) accept(ctx context.Context) error {
 	case err != nil:
 		return err
 	case duplicate: // the store compares the two messages
-		e.Tenant, in.Scoped = in.Tenant, false
+		e.Tenant = in.Tenant
+		in.Scoped = false
 	default:
-		e.IdempotencyKey, in.Scoped = in.ScopedKey(t.service, t.earlier), true
+		e.IdempotencyKey = in.ScopedKey(t.service, t.earlier)
+		in.Scoped = true
 	}
 	return t.insert(ctx, e)
 }
@@ -200,7 +210,8 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	if !optional.InTransaction(ctx, t.store.UnitOfWork()) {
 		accept = t.store.AcceptOwn
 	}
-	call, envelope := delivery.WithStoreOptions(ctx, t.opts), inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
+	call := delivery.WithStoreOptions(ctx, t.opts)
+	envelope := inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
 	results, err := accept(call, envelope)
 	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
 		key := inbox.Key{Consumer: t.opts.Target, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}

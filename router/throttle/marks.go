@@ -44,7 +44,8 @@ func (m *marks) rewind(due int64) {
 	due = max(due, 0)
 	for i := range m.ranges {
 		r := &m.ranges[i]
-		if r.Others = min(r.Others, due); due <= r.Due {
+		r.Others = min(r.Others, due)
+		if due <= r.Due {
 			r.mark = mark{Due: due}
 		}
 	}

@@ -104,14 +104,16 @@ func (r *replica) start(workers int) (started []string) {
 	seqs, err := r.Claim(r.t.Context(), storage.GateClaim{
 		Owner: "owner", Receipt: "token", Lease: r.lease, Workers: workers,
 		Mark: func(now int64) (from int64, full bool) {
-			from, r.mark = r.mark, now
+			from = r.mark
+			r.mark = now
 			if r.lagged != 0 {
 				from, r.lagged = min(from, r.lagged), max(from, 1)
 			}
 			return from, from == 0
 		},
 		Read: func(scan func(...any) error) (seq int64, err error) {
-			id, x := "", new(any)
+			id := ""
+			x := new(any)
 			err = scan(x, &seq, x, &id, x, x, x, x, x, x, x, x, x, x, x, x)
 			ids[seq] = id
 			return seq, err
@@ -150,7 +152,8 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 			require.NoError(t, err)
 
 			cost := func(consumer string, history int) (buffers int) {
-				cfg, search := Config{Consumer: consumer, Total: rule, PerTenant: func(string) Rule { return rule }}, budget{tenants: 8, keys: 8, misses: 8}
+				cfg := Config{Consumer: consumer, Total: rule, PerTenant: func(string) Rule { return rule }}
+				search := budget{tenants: 8, keys: 8, misses: 8}
 				d.insert(consumer, "old", history, c.rows)
 				d.exec(`UPDATE inbox_stored SET state = 'leased', receipt = '', lease_owner = '', lease_until = now() WHERE consumer = '%s'`, consumer)
 				d.finish("true")
@@ -181,7 +184,8 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 				}
 				return buffers
 			}
-			short, long := cost("short", 600), cost("long", 6000)
+			short := cost("short", 600)
+			long := cost("long", 6000)
 			t.Logf("buffers of a claim: %d, later %d", short, long)
 			require.Less(t, long, short+35)
 		})
@@ -193,7 +197,8 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 	for seed, search := range []budget{defaultBudget, {tenants: 3, keys: 2, misses: 2}} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			d, random := newMarkedDB(t), rand.New(rand.NewPCG(uint64(seed), 0))
+			d := newMarkedDB(t)
+			random := rand.New(rand.NewPCG(uint64(seed), 0))
 			var marked, full [2]*replica
 			for i, lease := range []time.Duration{time.Hour, 24 * time.Hour} {
 				cfg := Config{Consumer: "marked", Total: Rule{Running: 7}, PerTenant: func(string) Rule { return Rule{Running: 3} }}
@@ -256,8 +261,10 @@ func TestC8_ThrottledClaimDoesNotRecheckTheKeysOfWaitingTenants(t *testing.T) {
 }
 
 func TestB18_MarkedClaimCountsTheLeasesOfTheRetryQueue(t *testing.T) {
-	d, cfg := newMarkedDB(t), Config{Consumer: "c", Total: Rule{Running: 2}}
-	accepted, retries := d.replica(cfg, defaultBudget), d.replica(cfg, defaultBudget)
+	d := newMarkedDB(t)
+	cfg := Config{Consumer: "c", Total: Rule{Running: 2}}
+	accepted := d.replica(cfg, defaultBudget)
+	retries := d.replica(cfg, defaultBudget)
 	retries.queue = rowformat.RetryQueue("c")
 	require.Empty(t, accepted.start(4))
 	d.insert(retries.queue, "retry", 1, "'a', NULL, now()")

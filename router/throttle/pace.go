@@ -46,11 +46,12 @@ type outcome struct {
 }
 
 func outcomeOf(s *search) (o outcome) {
-	waiting, rate := s.partial, 0.0
+	waiting := s.partial
+	rate := 0.0
 	o.unfinished = s.partial
 	for _, t := range s.tenants {
 		waiting = waiting || t.waiting
-		o.onFinish = o.onFinish || t.running > 0 && t.tokens() > 0
+		o.onFinish = o.onFinish || (t.running > 0 && t.tokens() > 0)
 		switch {
 		case !t.waiting:
 		case t.tokens() == 0:
@@ -86,7 +87,9 @@ func outcomeOf(s *search) (o outcome) {
 func (o *outcome) reach(limit int, u *usage) {
 	refill := u.until(1)
 	gather := max(refill, min(u.until((1+u.rule.burst())/2), claimGap))
-	o.reached[limit], o.refill, o.gather = true, min(cmp.Or(o.refill, refill), refill), min(cmp.Or(o.gather, gather), gather)
+	o.reached[limit] = true
+	o.refill = min(cmp.Or(o.refill, refill), refill)
+	o.gather = min(cmp.Or(o.gather, gather), gather)
 }
 
 // pace returns the timing of the next claim. The times of the rates count from locked.

@@ -22,16 +22,24 @@ func TestPace(t *testing.T) {
 		"slow rate":   {func(s *search, _ *tenant) { s.total = usage{rule: Rule{Starts: 1, Per: time.Hour}, used: 1} }, maxWait, maxWait, false},
 		"running":     {func(s *search, _ *tenant) { s.total = usage{rule: Rule{Running: 1}, running: 1} }, claimGap, takeover, true},
 		"another replica has free workers": {func(s *search, _ *tenant) {
-			s.total, s.row = exhausted, consumerRow{startedAt: 1, spareWorkers: 10}
+			s.total = exhausted
+			s.row = consumerRow{startedAt: 1, spareWorkers: 10}
 		}, 550 * ms, 550 * ms, false},
-		"another replica is full": {func(s *search, _ *tenant) { s.total, s.row.startedAt = exhausted, 1 }, 50 * ms, 50 * ms, false},
-		"more tenants":            {func(s *search, _ *tenant) { s.partial = true }, claimGap, claimGap, false},
-		"cycle without a start":   {func(s *search, _ *tenant) { s.partial, s.wrapped = true, true }, claimGap, takeover, false},
+		"another replica is full": {func(s *search, _ *tenant) {
+			s.total = exhausted
+			s.row.startedAt = 1
+		}, 50 * ms, 50 * ms, false},
+		"more tenants": {func(s *search, _ *tenant) { s.partial = true }, claimGap, claimGap, false},
+		"cycle without a start": {func(s *search, _ *tenant) {
+			s.partial = true
+			s.wrapped = true
+		}, claimGap, takeover, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &search{claim: &claim{gate: &gate{}, request: storage.GateClaim{Workers: 16}, tenants: map[string]*tenant{"a": {waiting: true}}}}
 			c.prepare(s, s.tenants["a"])
-			o, now := outcomeOf(s), time.Now()
+			o := outcomeOf(s)
+			now := time.Now()
 			require.Equal(t, storage.Pace{Earliest: now.Add(c.earliest), Latest: now.Add(c.latest), OnFinish: c.onFinish}, o.pace(now, now))
 		})
 	}

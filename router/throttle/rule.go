@@ -72,12 +72,14 @@ func (u *usage) restore(stored float64, elapsed int64) {
 	u.rewound = elapsed < 0
 	left := stored - float64(max(0, elapsed))/1e6*u.rule.perSecond()
 	if left <= 0 || u.rule.Starts == 0 {
-		u.used, u.excess = 0, 0
+		u.used = 0
+		u.excess = 0
 		return
 	}
 	excess := u.rule.excess(stored)
 	refilled := math.Floor(max(0, excess-left)) // the next claim would credit a fraction to this rule
-	u.used, u.excess = max(0, left-excess), excess-refilled
+	u.used = max(0, left-excess)
+	u.excess = excess - refilled
 }
 
 // stored returns the value from which the next claim restores the usage.
@@ -87,7 +89,8 @@ func (u *usage) changed() bool { return u.started > 0 || u.rewound }
 
 // add counts n starts. A negative n undoes them.
 func (u *usage) add(n int) {
-	u.running, u.started = u.running+n, u.started+n
+	u.running = u.running + n
+	u.started = u.started + n
 	if u.rule.Starts > 0 {
 		u.used += float64(n)
 	}

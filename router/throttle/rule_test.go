@@ -20,7 +20,8 @@ func (b *bucket) claim(rule Rule, wait time.Duration, wanted int) int {
 	b.elapsed += wait
 	u := usage{rule: rule}
 	u.restore(b.used, b.elapsed.Microseconds())
-	if u.add(min(wanted, u.tokens())); u.changed() {
+	u.add(min(wanted, u.tokens()))
+	if u.changed() {
 		*b = bucket{used: u.stored()}
 	}
 	return u.started
@@ -38,19 +39,22 @@ func TestMixedRulesStayWithinTheMoreGenerous(t *testing.T) {
 			for range 300 {
 				wait := time.Duration(random.IntN(1<<random.IntN(11))) * time.Millisecond
 				n := b.claim(rules[random.IntN(len(rules))], wait, 1<<random.IntN(7))
-				if ahead = max(0, ahead-rate*wait.Seconds()) + float64(n); n < 0 || ahead > burst+1e-6 {
+				ahead = max(0, ahead-rate*wait.Seconds()) + float64(n)
+				if n < 0 || ahead > burst+1e-6 {
 					t.Fatalf("seed %d: %d starts are %f ahead of the rate of %+v", seed, n, ahead, rules)
 				}
 			}
 		}
-		before, after := draw(), draw()
+		before := draw()
+		after := draw()
 		run(max(before.perSecond(), after.perSecond()), math.Ceil(max(before.burst(), after.burst())), before, after)
 		run(after.perSecond(), after.burst(), after)
 	}
 }
 
 func TestRaisedRateIsReachedAfterALargerBurst(t *testing.T) {
-	b, starts := bucket{used: 10_000}, 0
+	b := bucket{used: 10_000}
+	starts := 0
 	for range 10 * time.Second / claimGap {
 		starts += b.claim(Rule{Starts: 35}, claimGap, maxStarts)
 	}

@@ -43,8 +43,10 @@ type tenant struct {
 // lose undoes the pick of a row that could not be leased. The search then needs all spare rows.
 func (t *tenant) lose() {
 	t.add(-1)
-	if t.contended = true; t.unchecked {
-		t.read, t.rows = false, nil
+	t.contended = true
+	if t.unchecked {
+		t.read = false
+		t.rows = nil
 	}
 }
 
@@ -150,7 +152,8 @@ func (s *search) add(list []*tenant, e entry) []*tenant {
 	if t.listed {
 		return list
 	}
-	if t.listed = true; e.ready {
+	t.listed = true
+	if e.ready {
 		t.rule, t.waiting = s.ruleOf(t.name)
 	}
 	return append(list, t)
@@ -178,7 +181,8 @@ func (s *search) takeTurns(ctx context.Context) error {
 // moveTurn chooses where the next search begins. A complete search resumes after its last start. A
 // partial search resumes at the first tenant that may start a message and has not had its turn.
 func (s *search) moveTurn() {
-	if s.wrapped = !s.partial; !s.partial {
+	s.wrapped = !s.partial
+	if !s.partial {
 		if s.total.started > 0 {
 			*s.turn = s.lastStarted
 		}
@@ -189,7 +193,8 @@ func (s *search) moveTurn() {
 			s.foundNext = true
 			return
 		}
-		s.wrapped, *s.turn = s.wrapped || t.name <= *s.turn, t.name
+		s.wrapped = s.wrapped || t.name <= *s.turn
+		*s.turn = t.name
 	}
 }
 
@@ -198,14 +203,16 @@ func (s *search) endsCycle() bool { return s.wrapped && s.keys.next == "" }
 
 // pick picks a tenant's next row, if its rule allows that.
 func (s *search) pick(ctx context.Context, t *tenant) error {
-	if t.passed = true; !t.waiting || t.room() == 0 {
+	t.passed = true
+	if !t.waiting || t.room() == 0 {
 		return nil
 	}
 	if !t.read {
 		if err := s.readRows(ctx, t); err != nil {
 			return err
 		}
-		if t.read = true; len(t.rows) == 0 {
+		t.read = true
+		if len(t.rows) == 0 {
 			s.misses++
 		}
 	}

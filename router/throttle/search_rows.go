@@ -55,8 +55,10 @@ func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) 
 
 // readRows finds the rows of a tenant that can start.
 func (s *search) readRows(ctx context.Context, t *tenant) error {
-	want, found := min(t.room(), s.room()), 0
-	args, checked := []any{s.queue, s.now, t.name, want + spareRows}, want+spareRows
+	want := min(t.room(), s.room())
+	found := 0
+	args := []any{s.queue, s.now, t.name, want + spareRows}
+	checked := want + spareRows
 	statement, marked := s.statement("oldest")
 	if marked {
 		if !t.contended {
@@ -69,7 +71,8 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 		var seq int64
 		var ready bool
 		err := scan(&seq, &ready)
-		if found++; ready {
+		found++
+		if ready {
 			t.rows = append(t.rows, seq)
 		}
 		return err
@@ -78,7 +81,8 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 	if found == 0 {
 		s.forget(t.name)
 	}
-	if t.more = found == want+spareRows; err != nil || !t.more || len(t.rows) >= want {
+	t.more = found == want+spareRows
+	if err != nil || !t.more || len(t.rows) >= want {
 		return err
 	}
 	return s.readKeys(ctx, t)
@@ -100,11 +104,13 @@ const keepKeyCursors = 24 * time.Hour
 func (s *search) readKeys(ctx context.Context, t *tenant) error {
 	c := s.keyCursors[t.name]
 	page := c.next
-	if t.more = page != ""; page == "" {
+	t.more = page != ""
+	if page == "" {
 		c.pages = 0
 	}
 	next, found, err := s.readKeyPage(ctx, t, page)
-	if delete(s.keyCursors, t.name); err != nil || page == "" && next == "" {
+	delete(s.keyCursors, t.name)
+	if err != nil || (page == "" && next == "") {
 		return err
 	}
 	if found {
@@ -112,8 +118,11 @@ func (s *search) readKeys(ctx context.Context, t *tenant) error {
 	} else if c.productive != page {
 		_, _, err = s.readKeyPage(ctx, t, c.productive)
 	}
-	c.next, c.pages, c.moved = next, c.pages+1, time.Now()
-	if s.keyCursors[t.name] = c; c.pages > s.keys.pages {
+	c.next = next
+	c.pages = c.pages + 1
+	c.moved = time.Now()
+	s.keyCursors[t.name] = c
+	if c.pages > s.keys.pages {
 		s.keys = c
 	}
 	return err
@@ -135,7 +144,8 @@ func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next 
 		var position int
 		err := scan(&seq, &ready, &key, &position)
 		if ready && !slices.Contains(t.rows, seq) {
-			t.rows, found = append(t.rows, seq), found || position > 0
+			t.rows = append(t.rows, seq)
+			found = found || position > 0
 		}
 		switch position {
 		case 0:

@@ -114,10 +114,13 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 		return nil, err
 	}
 	settings := router.Accepted
-	settings.Workers, settings.Batch, settings.BatchBytes = s.cfg.Workers, s.cfg.Workers, math.MaxInt64
+	settings.Workers = s.cfg.Workers
+	settings.Batch = s.cfg.Workers
+	settings.BatchBytes = math.MaxInt64
 	search := defaultBudget
 	if testhook.In[testhook.Driver](ctx) != nil { // routertest runs one message at a time, and does not repeat an empty claim
-		settings.Batch, search = 1, unlimitedBudget
+		settings.Batch = 1
+		search = unlimitedBudget
 	}
 	var slotWaiters atomic.Int32
 	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)

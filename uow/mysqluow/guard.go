@@ -76,7 +76,8 @@ func (c *conn) see(err error) error {
 		return nil
 	}
 	code := introspect.CodeOf(err)
-	number, unreadable := code.MySQL, code.Unreadable
+	number := code.MySQL
+	unreadable := code.Unreadable
 	c.noteFailover(number, err)
 	if !c.open || c.lost != nil {
 		return err
@@ -109,7 +110,10 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	if err != nil {
 		return nil, c.see(err)
 	}
-	c.open, c.lost, c.unit, c.used = true, nil, txmark.IsSet(ctx), false
+	c.unit = txmark.IsSet(ctx)
+	c.open = true
+	c.lost = nil
+	c.used = false
 	return tx{inner, c}, nil
 }
 
@@ -135,7 +139,9 @@ func (t tx) Rollback() error {
 
 func (c *conn) end() (lost error) {
 	lost = c.lost
-	c.open, c.lost, c.unit = false, nil, false
+	c.open = false
+	c.lost = nil
+	c.unit = false
 	return lost
 }
 
@@ -154,11 +160,12 @@ func (c *conn) ready(query string) error {
 		return errReading
 	}
 	words := mysqlserver.FirstWords(query)
-	c.moved = c.moved || words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" })
+	c.moved = c.moved || (words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" }))
 	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
 	// reject statements that would end the transaction.
 	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
-		c.unit, c.used = true, true
+		c.unit = true
+		c.used = true
 	}
 	if c.unit {
 		return mysqlserver.Refuse(words, query)

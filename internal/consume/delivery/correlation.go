@@ -18,7 +18,8 @@ func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	id := msg.Metadata[CorrelationKey]
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.correlationID, d.correlationNoted = id, true
+	d.correlationID = id
+	d.correlationNoted = true
 }
 
 type severalKey struct{}

@@ -132,7 +132,8 @@ type Route struct {
 
 // For returns the route of a new delivery to consumer, which does not inherit a probe.
 func (r Route) For(consumer string) Route {
-	r.Consumer, r.Probe = consumer, nil
+	r.Consumer = consumer
+	r.Probe = nil
 	return r
 }
 
@@ -198,7 +199,9 @@ func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.begun && (d.Message == msg || msg.UUID == d.Original.UUID || d.storedDecorated()) {
-		d.Message, d.Pipeline, d.begun = msg, p, true
+		d.Message = msg
+		d.Pipeline = p
+		d.begun = true
 	}
 	return d.Message == msg
 }

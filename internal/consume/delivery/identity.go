@@ -25,7 +25,9 @@ func (d *Delivery) Enter(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	entry.Set = true
-	d.entry, d.key, d.parts = entry, inbox.Key{}, nil
+	d.entry = entry
+	d.key = inbox.Key{}
+	d.parts = nil
 }
 
 // Entry returns the identity recorded by Enter.
@@ -67,7 +69,7 @@ func (d *Delivery) HasPartWithOwnID() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.ContainsFunc(d.parts, func(id string) bool {
-		return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID || d.Stored != nil && id == d.Stored.DeliveredID)
+		return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID || (d.Stored != nil && id == d.Stored.DeliveredID))
 	})
 }
 

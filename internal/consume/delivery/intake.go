@@ -66,7 +66,8 @@ func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 		d.transfers = &transfers{target, map[string][]string{}}
 	}
 	ids := d.transfers.ids[target]
-	if earlier = slices.Index(ids, id); earlier < 0 {
+	earlier = slices.Index(ids, id)
+	if earlier < 0 {
 		earlier, d.transfers.ids[target] = len(ids), append(ids, id)
 	}
 	return earlier, earlier > 0 || target != d.transfers.firstTarget

@@ -91,7 +91,8 @@ func (d *Delivery) withResult(use func(*Result)) {
 // Report records the outcome, and the cause of a failure. d may be nil.
 func (d *Delivery) Report(outcome Outcome, cause error) {
 	d.withResult(func(r *Result) {
-		r.Outcome, r.Cause = outcome, cause
+		r.Outcome = outcome
+		r.Cause = cause
 		r.FailedInside = r.FailedInside && outcome == Failed
 		r.PassedInside = r.PassedInside || outcome == Duplicate
 	})
@@ -102,9 +103,11 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 // Duplicate.
 func (d *Delivery) Leave(err error) {
 	d.withResult(func(r *Result) {
-		r.FailedInside, r.PassedInside = err != nil, err == nil
+		r.FailedInside = err != nil
+		r.PassedInside = err == nil
 		if err != nil {
-			r.Outcome, r.Cause = Failed, err
+			r.Outcome = Failed
+			r.Cause = err
 			r.PassedOn = true // a deduplicating middleware would drop the retry
 			if !inbox.Transient(err) {
 				d.doubt = doubtOf(err)

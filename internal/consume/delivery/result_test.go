@@ -10,7 +10,8 @@ import (
 )
 
 func TestResultTransitions(t *testing.T) {
-	declined, outer := errors.New("declined"), errors.New("a middleware failed")
+	declined := errors.New("declined")
+	outer := errors.New("a middleware failed")
 	for name, test := range map[string]struct {
 		steps func(*Delivery)
 		want  Result

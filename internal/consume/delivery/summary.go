@@ -18,7 +18,7 @@ func (s Summary) RulesOut(id string, keys ...string) bool {
 			return false
 		}
 	}
-	return s.Keys != nil && (id == "" || s.IDs != nil && !s.IDs[id])
+	return s.Keys != nil && (id == "" || (s.IDs != nil && !s.IDs[id]))
 }
 
 const (
@@ -55,7 +55,7 @@ func (s *Summaries) Invalidate() { s.changes.Add(1) }
 // Begin returns nil unless the caller must read a new Summary. The result receives that Summary.
 func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 	due := s.due.Load()
-	if now.Sub(arrived) < minSummaryWait || due != nil && now.Before(*due) {
+	if now.Sub(arrived) < minSummaryWait || (due != nil && now.Before(*due)) {
 		return nil
 	}
 	if late := now.Add(summaryBackoff); !s.due.CompareAndSwap(due, &late) {

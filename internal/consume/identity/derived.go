@@ -91,7 +91,7 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 func (f Functions) messageID(msg *message.Message) string {
 	if HasDerivedUUID(msg) {
 		// A message without an ID is stored under a generated ID, so its replay uses the corrected function.
-		if id, use := Fallback(f.MessageID, msg); use == UUIDReplaced || use == UUIDAmbiguous && LogIDAmbiguous.Rejected(f.Logger) {
+		if id, use := Fallback(f.MessageID, msg); use == UUIDReplaced || (use == UUIDAmbiguous && LogIDAmbiguous.Rejected(f.Logger)) {
 			return id
 		}
 	}

@@ -33,7 +33,7 @@ func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 // records the key in the delivery, so that the message can be stored under it.
 func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	d := delivery.Of(msg)
-	if d == nil || d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg) {
+	if d == nil || (d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg)) {
 		return f.compute(msg)
 	}
 	if d.Stored == nil {
@@ -76,7 +76,7 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 // broker, including its retries from the inbox. Like Key, it records the key in the delivery.
 func (f Functions) ChangedID(msg *message.Message) bool {
 	d := delivery.Of(msg)
-	if d == nil || !d.Entry().Set || d.Stored != nil && HasFixedKey(d.Stored) {
+	if d == nil || !d.Entry().Set || (d.Stored != nil && HasFixedKey(d.Stored)) {
 		return false
 	}
 	key := f.Key(msg)
@@ -93,7 +93,8 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
 	}
-	if key.MessageID = msg.UUID; !f.OnlyUUID {
+	key.MessageID = msg.UUID
+	if !f.OnlyUUID {
 		key.MessageID = f.messageID(msg)
 		key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
 	}
@@ -117,7 +118,7 @@ func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Ke
 // HasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
 // row, without recomputing that key. This is true, for example, of messages stored by Accept.
 func HasFixedKey(s *delivery.Stored) bool {
-	return s.FromAccepted || !s.GeneratedID && (!s.Broker || s.Key.Claim != nil)
+	return s.FromAccepted || (!s.GeneratedID && (!s.Broker || s.Key.Claim != nil))
 }
 
 // lacksKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.
@@ -131,7 +132,7 @@ func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
 	if s.Key.Claim == nil {
 		return key
 	}
-	if key.MessageID == s.Key.MessageID || key.IdempotencyKey != "" && key.IdempotencyKey == s.Key.IdempotencyKey && key.Tenant == s.Key.Tenant {
+	if key.MessageID == s.Key.MessageID || (key.IdempotencyKey != "" && key.IdempotencyKey == s.Key.IdempotencyKey && key.Tenant == s.Key.Tenant) {
 		return s.Key
 	}
 	return key

@@ -84,7 +84,7 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	if !complete || key.Claim != nil {
 		return key
 	}
-	confirmed := key.MessageID == s.InnerID || s.KeyConfirmed && key.MessageID == s.Key.MessageID
+	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
 	key.Tenant = cmp.Or(keyPart{key.Tenant, entry.Tenant, current.Tenant, s.TransportTenant}.resolve(s, confirmed), key.Tenant)
 	key.IdempotencyKey = keyPart{key.IdempotencyKey, entry.IdempotencyKey, current.IdempotencyKey, s.TransportKey}.resolve(s, confirmed)
 	return key

@@ -16,7 +16,10 @@ import (
 // must reuse the stored parts instead of recomputing them. ctx is the message's context before the
 // application's middlewares.
 func (r Record) WithOrigin(ctx context.Context) Record {
-	d, v, consumer, entered := r.Delivery, r.resolver, r.Key.Consumer, r.Entered
+	d := r.Delivery
+	v := r.resolver
+	consumer := r.Key.Consumer
+	entered := r.Entered
 	switch {
 	case r.Changes.ID.Load():
 		r.Details.IDs = delivery.IDsChanged
@@ -29,7 +32,8 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.Key.Load()
 		return r
 	}
-	if r.Details.KafkaValues = introspect.SaveKafkaValues(ctx); delivery.UnreadableIn(ctx) != nil {
+	r.Details.KafkaValues = introspect.SaveKafkaValues(ctx)
+	if delivery.UnreadableIn(ctx) != nil {
 		return r
 	}
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
@@ -71,7 +75,7 @@ func (r *Record) KeyWasWrong() bool {
 // KeyNeedsMiddlewares reports whether a middleware has changed a tenant or idempotency key of the consumer, or
 // IdempotencyKey reads a context value that a middleware may set.
 func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
-	return r.Changes.Key.Load() || r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered)
+	return r.Changes.Key.Load() || (r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered))
 }
 
 // ContentDigest returns a digest of the delivered payload and metadata.

@@ -41,7 +41,8 @@ type Record struct {
 
 // Enter returns the record of a delivery before the application's middlewares run.
 func (v *Resolver) Enter(msg *message.Message) Record {
-	d, consumer := delivery.Ensure(msg), v.Consumer(msg)
+	d := delivery.Ensure(msg)
+	consumer := v.Consumer(msg)
 	if d.Stored != nil && d.Stored.Key.Consumer != consumer {
 		// The inbox stored this message for a different consumer. Its row does not apply to this
 		// consumer, so treat the message as if a broker had delivered it.
@@ -52,7 +53,9 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		changes, _ = v.changes.LoadOrStore(consumer, new(Changes))
 	}
 	r := Record{resolver: v, Delivery: d, Changes: changes.(*Changes), Topic: message.SubscribeTopicFromCtx(msg.Context())}
-	r.Details.UUID, r.Details.Broker, r.Details.Undecorated = d.Original.UUID, true, d.Undecorated
+	r.Details.UUID = d.Original.UUID
+	r.Details.Broker = true
+	r.Details.Undecorated = d.Undecorated
 	r.Details.AckDeadlineMillis = d.AckDeadline.Milliseconds()
 	entry := inbox.Key{Consumer: consumer}
 	switch stored := d.Stored; {
@@ -65,23 +68,28 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		} else {
 			entry, complete = v.estimate(consumer, msg)
 		}
-		r.Key, r.Details.KeyConfirmed = entry, v.Final && complete && delivery.UnreadableIn(d) == nil
+		r.Key = entry
+		r.Details.KeyConfirmed = v.Final && complete && delivery.UnreadableIn(d) == nil
 	case HasFixedKey(stored):
-		r.Key, r.Details.Origin = stored.Key, stored.Origin
+		r.Key = stored.Key
+		r.Details.Origin = stored.Origin
 	default:
 		stored.RestoreAdded(msg, d.Original.Metadata)
 		var complete bool
 		entry, complete = v.estimate(consumer, msg)
-		r.Key, r.Details.Origin = stored.Key, stored.Origin
+		r.Key = stored.Key
+		r.Details.Origin = stored.Origin
 		// A key computed here, before the application's middlewares, is only an estimate. Do not
 		// let it replace a stored key that an earlier delivery computed after them.
 		if !stored.KeyConfirmed && stored.InnerID == "" {
 			estimate := retryKey(stored, entry, entry, complete, true)
-			r.Key.Tenant, r.Key.IdempotencyKey = estimate.Tenant, estimate.IdempotencyKey
+			r.Key.Tenant = estimate.Tenant
+			r.Key.IdempotencyKey = estimate.IdempotencyKey
 		}
 	}
 	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
-	if r.Entered = delivery.Capture(msg); r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
+	r.Entered = delivery.Capture(msg)
+	if r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
 		return r
 	}
 	return r.storable()
@@ -89,9 +97,14 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 
 // WithKey applies a key of the inbox stage. The row keeps its ID.
 func (r Record) WithKey(key inbox.Key) Record {
-	id, details := key.MessageID, &r.Details
-	r.Key.Tenant, r.Key.IdempotencyKey, r.Distinction = key.Tenant, key.IdempotencyKey, ""
-	details.KeyConfirmed, details.KeyFromMessage, details.InnerID = true, false, ""
+	id := key.MessageID
+	details := &r.Details
+	r.Key.Tenant = key.Tenant
+	r.Key.IdempotencyKey = key.IdempotencyKey
+	r.Distinction = ""
+	details.KeyConfirmed = true
+	details.KeyFromMessage = false
+	details.InnerID = ""
 	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
 		details.InnerID = id
 	}
@@ -102,7 +115,9 @@ func (r Record) WithKey(key inbox.Key) Record {
 // example because it is too long. The next delivery computes them again.
 func (r Record) storable() Record {
 	if inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" || inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != "" {
-		r.Key.Tenant, r.Key.IdempotencyKey, r.Details.KeyConfirmed = "", "", false
+		r.Key.Tenant = ""
+		r.Key.IdempotencyKey = ""
+		r.Details.KeyConfirmed = false
 	}
 	return r
 }
@@ -115,7 +130,9 @@ func (r Record) WithGeneratedID() Record {
 		suffix = digest(r.Key.MessageID)
 	}
 	r.Key.MessageID = "invalid-" + suffix
-	r.Details.UUID, r.Details.GeneratedID, r.Details.KeyConfirmed = cmp.Or(r.Details.UUID, r.Key.MessageID), true, false
+	r.Details.UUID = cmp.Or(r.Details.UUID, r.Key.MessageID)
+	r.Details.GeneratedID = true
+	r.Details.KeyConfirmed = false
 	return r
 }
 
@@ -143,8 +160,11 @@ func (r Record) Apart(taken error) Record {
 
 // Qualified returns r with an ID of the form "ID#DIGEST", whose digest is that of detail.
 func (r Record) Qualified(detail string) Record {
-	r.Details.DeliveredID, r.Details.GeneratedID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID), true
-	r.Key.MessageID, r.Details.IDs = qualify(r.Key.MessageID, detail), delivery.IDsStable // no other message has this ID
+	r.Details.DeliveredID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID)
+	r.Details.GeneratedID = true
+	// no other message has this ID
+	r.Key.MessageID = qualify(r.Key.MessageID, detail)
+	r.Details.IDs = delivery.IDsStable
 	return r
 }
 
@@ -152,12 +172,14 @@ func (r Record) Qualified(detail string) Record {
 // idempotency key unless that key is confirmed.
 func (r Record) Message() inbox.Key {
 	r = r.Distinct()
-	key, details := r.Key, r.Details
-	if details.Parts == "" && (details.KeyConfirmed || details.InnerID == "" && !r.Changes.AllIDs()) {
+	key := r.Key
+	details := r.Details
+	if details.Parts == "" && (details.KeyConfirmed || (details.InnerID == "" && !r.Changes.AllIDs())) {
 		key.MessageID = OfRow(key.MessageID, details.Origin)
 	}
 	if !details.KeyConfirmed && key.Claim == nil {
-		key.Tenant, key.IdempotencyKey = "", ""
+		key.Tenant = ""
+		key.IdempotencyKey = ""
 	}
 	return key
 }
@@ -166,9 +188,11 @@ func (r Record) Message() inbox.Key {
 // message in the row.
 func (r Record) ForDeadHook(id string) Record {
 	r = r.Distinct()
-	row, details := r.Key.MessageID, &r.Details
-	details.RowID, details.MessageID = row, id
-	details.KeysStable = r.resolver.Final || r.Changes.SameKey.Load() && !r.Changes.Key.Load()
+	row := r.Key.MessageID
+	details := &r.Details
+	details.RowID = row
+	details.MessageID = id
+	details.KeysStable = r.resolver.Final || (r.Changes.SameKey.Load() && !r.Changes.Key.Load())
 	switch {
 	case id != row:
 		details.FormerID = row

@@ -50,15 +50,17 @@ type Sighting struct {
 // Arrive records a delivery before its handler runs, because a concurrent duplicate can finish before
 // the handled delivery does. The caller must call Leave.
 func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
-	key, payload := d.Entry().Key, d.Original.Payload
-	if key.MessageID == "" || d.Stored != nil && d.Stored.Edited || delivery.UnreadableIn(d) != nil {
+	key := d.Entry().Key
+	payload := d.Original.Payload
+	if key.MessageID == "" || (d.Stored != nil && d.Stored.Edited) || delivery.UnreadableIn(d) != nil {
 		return Sighting{}
 	}
 	if d.Stored != nil && d.Stored.Decoded != nil {
 		payload = d.Stored.Decoded
 	}
 	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) { // a retry cannot compute them
-		key.Tenant, key.IdempotencyKey = d.Stored.Key.Tenant, d.Stored.Key.IdempotencyKey
+		key.Tenant = d.Stored.Key.Tenant
+		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
 	}
 	s := Sighting{id: maphash.Comparable(seed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
@@ -69,7 +71,8 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.slots == nil {
-		p.slots, p.left.L = make([]slot, recentIDs), &p.mu
+		p.slots = make([]slot, recentIDs)
+		p.left.L = &p.mu
 	}
 	at := &p.slots[s.id%recentIDs]
 	if at.id != s.id {
@@ -78,7 +81,7 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	at.running++
 	p.arrivals++
 	s.arrival = p.arrivals
-	at.mixed = at.mixed || d.Stored != nil && d.Stored.SecondPayload || at.content != s.content
+	at.mixed = at.mixed || (d.Stored != nil && d.Stored.SecondPayload) || at.content != s.content
 	s.Contested = at.mixed && !at.handled
 	return s
 }
@@ -93,8 +96,10 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
-		if at.running = max(at.running-1, 0); handled {
-			at.content, at.handled = s.content, true
+		at.running = max(at.running-1, 0)
+		if handled {
+			at.content = s.content
+			at.handled = true
 		}
 		mixed = at.mixed
 	}
@@ -199,6 +204,7 @@ func (r Record) reused(key inbox.Key) Record {
 		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
 		MessageID: ReusedID(key, d.Original.Payload),
 	}
-	r.Details, r.Distinction = delivery.Details{UUID: d.Original.UUID}, ""
+	r.Details = delivery.Details{UUID: d.Original.UUID}
+	r.Distinction = ""
 	return r.storable()
 }

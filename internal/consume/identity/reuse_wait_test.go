@@ -16,7 +16,9 @@ func TestResolveWaitsOnlyForEarlierDeliveries(t *testing.T) {
 		var p Payloads
 		d := delivery.Ensure(message.NewMessage("id", nil))
 		d.Enter(delivery.Entry{Key: inbox.Key{Consumer: "billing", MessageID: "id"}})
-		earlier, own, resolved := p.Arrive(d), p.Arrive(d), make(chan struct{}, 1)
+		earlier := p.Arrive(d)
+		own := p.Arrive(d)
+		resolved := make(chan struct{}, 1)
 		p.Leave(own, d)
 		go func() { p.Resolve(own); resolved <- struct{}{} }()
 		synctest.Wait()

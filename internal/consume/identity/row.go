@@ -80,7 +80,7 @@ func IsDoubtful(s *delivery.Stored) bool {
 // IsCopyOf reports whether d, which has reached the inbox stage with the ID of stored, is that message. The identity of
 // stored must be final too. It was provisional or accepted when a doubtful copy arrived, so stored has run since.
 func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
-	final := !stored.Broker || stored.KeyConfirmed && stored.InnerID == ""
+	final := !stored.Broker || (stored.KeyConfirmed && stored.InnerID == "")
 	return stored.Message != nil && final && d.Parts() == nil && sameMessage(d, stored)
 }
 
@@ -104,7 +104,7 @@ func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
 // Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. It assumes so if
 // an operator has edited the stored message.
 func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
-	return stored.Edited || samePayload(stored, delivered) && (!otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids) || sameContent(stored, delivered))
+	return stored.Edited || (samePayload(stored, delivered) && ((!otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids)) || sameContent(stored, delivered)))
 }
 
 // otherKey reports whether the copies are known to differ in their tenants or idempotency keys. A key

@@ -59,7 +59,8 @@ func (p Plain) Waiting(context.Context) Record { return *p.Entered }
 // Paused implements [Strategy].
 func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, duplicate bool, err error) {
 	r = *p.Entered
-	if duplicate = known(r.Key); !duplicate || r.Details.KeyConfirmed {
+	duplicate = known(r.Key)
+	if !duplicate || r.Details.KeyConfirmed {
 		return r, duplicate, nil
 	}
 	r = r.Apart(nil)            // a middleware may still change the ID
@@ -68,7 +69,8 @@ func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, 
 
 // Queued implements [Strategy].
 func (Plain) Queued(ctx context.Context, r Record) Record {
-	if r = r.WithOrigin(ctx); r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
+	r = r.WithOrigin(ctx)
+	if r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
 		r.Details.IDs = delivery.IDsUnknown // a middleware may change only some IDs
 	}
 	return r
@@ -81,7 +83,8 @@ func (Plain) Taken(_ context.Context, r Record, taken error) Record { return r.A
 func (p Plain) Failed(ctx context.Context) Record {
 	r := *p.Entered
 	if key, ok := r.Delivery.Confirmed(); ok {
-		if r.Details.PassedOn = r.Delivery.Result().PassedOn; key != r.Key || !r.Details.KeyConfirmed {
+		r.Details.PassedOn = r.Delivery.Result().PassedOn
+		if key != r.Key || !r.Details.KeyConfirmed {
 			r = r.WithKey(key)
 		}
 	}

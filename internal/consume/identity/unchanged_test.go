@@ -19,8 +19,10 @@ func TestAnotherIdempotencyKeyIsAChange(t *testing.T) {
 	assert.True(t, Unchanged(with("1", "a"), with("1", "b"), delivery.IDsStable))
 	assert.False(t, Unchanged(with("1", "a"), with("2", "a"), delivery.IDsStable))
 
-	stored, delivered := with("1", "a"), with("1", "b")
-	stored.Key.Tenant, delivered.Key.Tenant = "north", "south"
+	stored := with("1", "a")
+	delivered := with("1", "b")
+	stored.Key.Tenant = "north"
+	delivered.Key.Tenant = "south"
 	assert.False(t, Unchanged(stored, delivered, delivery.IDsStable))
 
 	lowercased := with("k", "a")

@@ -24,7 +24,7 @@ func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) 
 		return false
 	}
 	api := backend.Of(work)
-	lost := errors.Is(err, uow.ErrEnded) || api.HasUnusableTransaction(ctx) || Possible(ctx) && InUnitOfWork()
+	lost := errors.Is(err, uow.ErrEnded) || api.HasUnusableTransaction(ctx) || (Possible(ctx) && InUnitOfWork())
 	return lost && api.ReportLostPublish(ctx, err)
 }
 

@@ -61,7 +61,8 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		d, watched := delivery.In(ctx), delivery.Watched(ctx)
+		d := delivery.In(ctx)
+		watched := delivery.Watched(ctx)
 		if d != nil && d.Probe != nil && s.Attempts != nil {
 			d.Probe.Identify(msg)
 			return nil, d.Probe.Err

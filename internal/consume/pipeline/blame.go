@@ -18,7 +18,7 @@ import (
 
 // Blame makes err count as an attempt, even if it resembles an error of the library's stages or a shutdown.
 func Blame(err error) error {
-	if err == nil || !inbox.Transient(err) && !isOpError(err) && !IsBareCancel(err) {
+	if err == nil || (!inbox.Transient(err) && !isOpError(err) && !IsBareCancel(err)) {
 		return err
 	}
 	if errors.Is(err, delivery.ErrReturning) { // an intake is a handler, but belongs to the library

@@ -55,7 +55,9 @@ type PausePlan struct {
 // handle calls next while the consumer is not paused. store moves a message to the inbox, and reports
 // whether the delivery can be acked.
 func (p *Pause) handle(msg *message.Message, store func(*message.Message) bool, next message.HandlerFunc) ([]*message.Message, error) {
-	ctx, consumer, arrived := msg.Context(), p.Consumer(msg), time.Now()
+	ctx := msg.Context()
+	consumer := p.Consumer(msg)
+	arrived := time.Now()
 	for paused := p.Cache.Paused(ctx, consumer); ; paused = true {
 		if paused {
 			if stored, err := p.storeOrHold(msg, consumer, arrived, store); stored || err != nil {
@@ -73,7 +75,8 @@ func (p *Pause) handle(msg *message.Message, store func(*message.Message) bool, 
 // storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the
 // message must be nacked.
 func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.Time, store func(*message.Message) bool) (stored bool, err error) {
-	ctx, d := msg.Context(), delivery.In(msg.Context())
+	ctx := msg.Context()
+	d := delivery.In(msg.Context())
 	d.Report(delivery.Unknown, nil)
 	plan := p.plan(msg)
 	storeIf := func(allowed bool) bool { return allowed && ctx.Err() == nil && store(msg) }

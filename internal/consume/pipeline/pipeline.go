@@ -120,7 +120,8 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 		watchTx = s.SubscriberTx.watch
 	}
 	if s.Unpublishable != nil {
-		trackOutput, rejectCommitted = s.Unpublishable.track, s.Unpublishable.reject
+		trackOutput = s.Unpublishable.track
+		rejectCommitted = s.Unpublishable.reject
 	}
 	return present(trackOutput, s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
 		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, rejectCommitted, s.Limit, s.outsideMiddlewares)
@@ -182,7 +183,8 @@ func (withheldError) Unwrap() error   { return inbox.ErrInterrupted }
 
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		alone, together := Wrap(next, separate), s.Shared(next)
+		alone := Wrap(next, separate)
+		together := s.Shared(next)
 		return func(msg *message.Message) ([]*message.Message, error) {
 			if s.Redelivered(msg) {
 				return alone(msg)

@@ -26,7 +26,9 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 			growStack[handlerRoom](false)
 		}
 		delivery.AfterDecorators(msg, !s.CustomID)
-		ctx, delivered, state := msg.Context(), delivery.Capture(msg), redelivery{began: time.Now()}
+		ctx := msg.Context()
+		delivered := delivery.Capture(msg)
+		state := redelivery{began: time.Now()}
 		for {
 			produced, err := runCopy(msg, next)
 			if err == nil {
@@ -62,7 +64,9 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 	}
 	own.Ack()
 	if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
-		msg.UUID, msg.Payload, msg.Metadata = own.UUID, own.Payload, own.Metadata
+		msg.UUID = own.UUID
+		msg.Payload = own.Payload
+		msg.Metadata = own.Metadata
 		produced = slices.Clone(produced)
 		produced[i] = msg
 	}
@@ -150,7 +154,8 @@ func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transie
 // awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again.
 func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) bool {
 	d := delivery.In(ctx)
-	if r.runs++; d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
+	r.runs++
+	if d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
 		return false // the inbox subscriber and the pause stages have their own rules
 	}
 	if r.runs == 1 {

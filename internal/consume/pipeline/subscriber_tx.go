@@ -55,7 +55,8 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 		with, found = s.Joiner(ctx)
 	} else if key := s.key.Load(); key != nil {
 		if tx := introspect.StandardTx(ctx.Value(key)); tx != nil {
-			with, found = uow.Joined{Tx: tx, Abandon: tx.Rollback}, true
+			with = uow.Joined{Tx: tx, Abandon: tx.Rollback}
+			found = true
 		}
 	} else {
 		return with, false
@@ -129,7 +130,7 @@ func (w *txWatch) Value(key any) any {
 		return w
 	}
 	value := w.Context.Value(key)
-	if _, isTx := value.(rollbacker); !isTx && value != nil && !w.owner.Unreadable.Load() || !w.unjoined.Load() {
+	if _, isTx := value.(rollbacker); (!isTx && value != nil && !w.owner.Unreadable.Load()) || !w.unjoined.Load() {
 		return value
 	}
 	if value != nil {
@@ -144,7 +145,8 @@ func (w *txWatch) Value(key any) any {
 // subscriber can have stored that transaction under another key.
 func (w *txWatch) noteUse(key, value any) {
 	if !introspect.IsSQLTxKey(key) {
-		if key = introspect.SQLTxKey(w.Context, nil); key == nil || !introspect.SameTx(value, w.Context.Value(key)) {
+		key = introspect.SQLTxKey(w.Context, nil)
+		if key == nil || !introspect.SameTx(value, w.Context.Value(key)) {
 			return
 		}
 	}
@@ -158,7 +160,7 @@ func (w *txWatch) interrupt(key any, tx rollbacker) {
 	// At the ack deadline, the subscriber ends the transaction, and a pgx transaction is not safe for
 	// concurrent use.
 	standard := introspect.StandardTx(tx)
-	if standard != nil || tx != nil && w.Err() == nil {
+	if standard != nil || (tx != nil && w.Err() == nil) {
 		_ = tx.Rollback() // the transaction is unusable after an error too
 	}
 	cause := ErrNeedsJoiner

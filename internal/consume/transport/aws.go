@@ -34,7 +34,7 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 	for _, layer := range unwrap.Layers(publisher) {
 		found, err := introspect.ReadAWSPublisher(layer)
 		logline.IfUnreadable(logger, err, "The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
-		if found.Service == "SQS" || found.Service == "SNS" && !found.CustomMarshaler {
+		if found.Service == "SQS" || (found.Service == "SNS" && !found.CustomMarshaler) {
 			c := &awsChecker{Publisher: publisher, aws: found, mayEncode: wrapped || found.CustomInput, logger: logger, reject: reject}
 			if each, ok := publisher.(eachPublisher); ok {
 				return awsEachChecker{c, each}
@@ -100,7 +100,8 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 			noDeduplicationID = errors.New("the publisher has no GenerateSendMessageInput")
 		}
 	} else {
-		if invalid = checkTexts(msg, "SNS", utf8.ValidRune); invalid == nil {
+		invalid = checkTexts(msg, "SNS", utf8.ValidRune)
+		if invalid == nil {
 			undeliverable = checkSQS(msg, snsGroupKey, snsDeduplicationKey)
 		}
 		if fifo && msg.Metadata[snsDeduplicationKey] == "" {
@@ -149,7 +150,7 @@ func checkSQS(msg *message.Message, parameters ...string) error {
 
 // SQSAllows reports whether SQS allows r in a payload or an attribute.
 func SQSAllows(r rune) bool {
-	return r >= ' ' && r != 0xFFFE && r != 0xFFFF || r == '\t' || r == '\n' || r == '\r'
+	return (r >= ' ' && r != 0xFFFE && r != 0xFFFF) || r == '\t' || r == '\n' || r == '\r'
 }
 
 // checkTexts checks the parts of msg that the default marshaler sends as strings.

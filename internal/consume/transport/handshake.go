@@ -53,7 +53,7 @@ type Handshake struct {
 
 func cannotRequeue(ctx context.Context, inner *Traits) bool {
 	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
-	return inner.CannotRequeue() || h != nil && h.CannotRequeue != nil && h.CannotRequeue()
+	return inner.CannotRequeue() || (h != nil && h.CannotRequeue != nil && h.CannotRequeue())
 }
 
 // PolicyIn returns the policy for the warnings about a subscription, or nil without a router.

@@ -84,15 +84,21 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		}
 	}
 	t = Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
-	if depth = slices.IndexFunc(names, func(name string) bool { return known[name].Ordering != "" }); depth >= 0 {
+	depth = slices.IndexFunc(names, func(name string) bool { return known[name].Ordering != "" })
+	if depth >= 0 {
 		name := names[depth]
 		t = known[name]
-		t.Name, t.OrderingReason, t.WrapsSQL = name, "the default for "+name, name == sqlName && depth > 0 && depth < forwarded
+		t.Name = name
+		t.OrderingReason = "the default for " + name
+		t.WrapsSQL = name == sqlName && depth > 0 && depth < forwarded
 		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
-			t.MayOrder, t.Grouped = true, true
+			t.MayOrder = true
+			t.Grouped = true
 		}
-		if t.NameOnly = depth >= len(layers); t.isOutermost(layers, depth) {
-			t.TrustEmpty, t.HoldLimit = name != amqpName, cmp.Or(t.HoldLimit, ShortHold)
+		t.NameOnly = depth >= len(layers)
+		if t.isOutermost(layers, depth) {
+			t.TrustEmpty = name != amqpName
+			t.HoldLimit = cmp.Or(t.HoldLimit, ShortHold)
 		}
 		if name == goChannelName {
 			t.InProcess = telemetry.Component(layers[0]) == name
@@ -128,27 +134,39 @@ func knownName(s message.Subscriber) string {
 func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int) {
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
 	if s.value != 0 {
-		t.Ordering, t.OrderingReason, t.MayOrder, depth = Ordered, "stated by the subscriber", false, s.depth
+		t.Ordering = Ordered
+		t.OrderingReason = "stated by the subscriber"
+		t.MayOrder = false
+		depth = s.depth
 		if s.depth == configured {
 			t.OrderingReason = "SubscriberConfig.Transport"
 		}
 	}
 	switch s.value {
 	case public.Unordered:
-		t.Ordering, t.Grouped, brokerOrders = Unordered, false, false
+		t.Ordering = Unordered
+		t.Grouped = false
+		brokerOrders = false
 	case public.OrderedByTopic:
 		t.Flat = !t.Partitioned
 	case public.OrderedByGroup:
-		t.Flat, t.Grouped, brokerOrders = false, true, true
+		t.Flat = false
+		t.Grouped = true
+		brokerOrders = true
 	}
 	if s.method { // InOrder also tells whether deliveries are concurrent
-		t.OrderingReason, t.Concurrent = "the subscriber's in-flight limit", t.Ordering == Unordered
+		t.OrderingReason = "the subscriber's in-flight limit"
+		t.Concurrent = t.Ordering == Unordered
 	}
 	switch {
 	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || !s.described):
-		t.Ordering, t.OrderingReason, t.MayOrder = Unordered, "router.Parallel", t.Grouped
+		t.Ordering = Unordered
+		t.OrderingReason = "router.Parallel"
+		t.MayOrder = t.Grouped
 	case depth > 0 && t.Ordering == Unordered:
-		t.Ordering, t.OrderingReason, t.MayOrder = Unknown, t.Name+" is unordered, but its wrapper may add an order", true
+		t.Ordering = Unknown
+		t.OrderingReason = t.Name + " is unordered, but its wrapper may add an order"
+		t.MayOrder = true
 		t.WrapsUnordered = t.NameOnly || s.value != 0
 	}
 }
@@ -156,19 +174,25 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 // setLimits applies the properties of s other than the ordering.
 func (t *Traits) setLimits(s statement, subscriptions int) {
 	if n := s.inFlight; n.value > 0 {
-		t.InFlight, t.DeclaresInFlight, t.WrapsInFlight = n.value, !t.Serial || n.method, n.depth > 0
-		if !n.method || s.ordering.value != 0 && !s.ordering.method {
+		t.InFlight = n.value
+		t.DeclaresInFlight = !t.Serial || n.method
+		t.WrapsInFlight = n.depth > 0
+		if !n.method || (s.ordering.value != 0 && !s.ordering.method) {
 			t.Concurrent = n.value > 1
 		}
 	}
 	if subscriptions > 1 && !t.Serial {
-		t.InFlight, t.Concurrent = t.InFlight*subscriptions, true
+		t.InFlight = t.InFlight * subscriptions
+		t.Concurrent = true
 	}
-	if t.AckDeadline = max(s.deadline.value, 0); t.AckDeadline > 0 {
+	t.AckDeadline = max(s.deadline.value, 0)
+	if t.AckDeadline > 0 {
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
 	}
-	if t.Discards = s.nack.value == public.NackDiscards; s.nack.value == public.NackDeadLetters {
-		t.DeadLetters, t.WrapsDeadLetters = s.nack.depth <= 0, s.nack.depth > 0
+	t.Discards = s.nack.value == public.NackDiscards
+	if s.nack.value == public.NackDeadLetters {
+		t.DeadLetters = s.nack.depth <= 0
+		t.WrapsDeadLetters = s.nack.depth > 0
 	}
 }
 

@@ -49,8 +49,11 @@ func OfferRecordOrder(ctx context.Context, source string) RecordRules {
 
 // OrderRecords adds the traits that follow from [OfferRecordOrder], even if a wrapper hides the subscriber.
 func (t *Traits) OrderRecords() {
-	t.Records, t.Grouped, t.TrustEmpty = true, true, true
-	t.Partitioned, t.Flat = false, false
+	t.Records = true
+	t.Grouped = true
+	t.TrustEmpty = true
+	t.Partitioned = false
+	t.Flat = false
 	if t.AckDeadline == 0 {
 		t.HoldLimit = longHold
 	}

@@ -27,7 +27,9 @@ func (q *KeyQueues[T]) Push(key string, e *KeyEntry[T]) (first bool) {
 	if q.byKey == nil {
 		q.byKey = map[string]*KeyEntry[T]{}
 	}
-	if e.key, e.prev = key, q.byKey[key]; e.prev != nil {
+	e.key = key
+	e.prev = q.byKey[key]
+	if e.prev != nil {
 		e.prev.next = e
 	}
 	q.byKey[key] = e
@@ -42,13 +44,16 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 		delete(q.byKey, e.key)
 	case e.prev == nil:
 		e.next.prev = nil
-		next, ok = e.next.Value, true
+		next = e.next.Value
+		ok = true
 	case e.next == nil:
 		e.prev.next, q.byKey[e.key] = nil, e.prev
 	default:
 		e.prev.next, e.next.prev = e.next, e.prev
 	}
-	e.key, e.prev, e.next = "", nil, nil
+	e.key = ""
+	e.prev = nil
+	e.next = nil
 	return next, ok
 }
 
@@ -95,11 +100,12 @@ var noWait = func() <-chan struct{} {
 }()
 
 // admits returns false if a message with UnknownKey would share the queues with another message.
-func (l *Lanes) admits(key string) bool { return l.queued == 0 || !l.unknown && key != UnknownKey }
+func (l *Lanes) admits(key string) bool { return l.queued == 0 || (!l.unknown && key != UnknownKey) }
 
 // enter adds e to its queue, and reports whether it is first.
 func (l *Lanes) enter(e *laneEntry) (first bool) {
-	l.queued, l.unknown = l.queued+1, e.key == UnknownKey
+	l.unknown = e.key == UnknownKey
+	l.queued = l.queued + 1
 	return l.queues.Push(e.key, &e.turn)
 }
 

@@ -38,7 +38,8 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 
 func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement) {
 	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil { // only advisories depend on these
-		t.TransientQueue, t.Competes = transient, competing
+		t.TransientQueue = transient
+		t.Competes = competing
 	}
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
 	if err == nil && noRequeue && !hasExchange && s.nack.value != public.NackDeadLetters {
@@ -52,7 +53,7 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement
 	case noRequeue: // a policy on the server can set the exchange
 		s.nack.set(public.NackDeadLetters, depth)
 	}
-	if s.nack.value == public.NackRequeues || err == nil && !noRequeue {
+	if s.nack.value == public.NackRequeues || (err == nil && !noRequeue) {
 		return
 	}
 	current, err := introspect.AMQPConnection(subscriber)

@@ -26,7 +26,8 @@ func TestB6_BrokerThatTakesFailedMessagesAway(t *testing.T) {
 		{false, limit("3"), false}, {false, amqp.Table{"x-delivery-limit": 3}, false},
 	} {
 		cfg := wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")
-		cfg.Consume.NoRequeueOnNack, cfg.Queue.Arguments = test.noRequeue, test.arguments
+		cfg.Consume.NoRequeueOnNack = test.noRequeue
+		cfg.Queue.Arguments = test.arguments
 		s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: cfg}, watermill.NopLogger{})
 		require.NoError(t, err)
 		assert.Equal(t, test.want, deadLetters(s), "%+v", test)

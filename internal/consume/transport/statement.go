@@ -74,7 +74,8 @@ func (d Described) described() message.Subscriber { return d.subscriber }
 
 func readStatement(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statement) {
 	apply := func(depth int, source string, own public.Properties, layer message.Subscriber) {
-		methods, inherited := propertyMethods(layer, attempts), inheritedBy(layer)
+		methods := propertyMethods(layer, attempts)
+		inherited := inheritedBy(layer)
 		if methods.Ordering == 0 { // no method overrides the inherited ordering
 			inherited.Ordering = 0
 		}
@@ -101,7 +102,8 @@ func propertiesOf(layer message.Subscriber, topic string) (none public.Propertie
 // propertyMethods returns the results of the optional methods that each state one property.
 func propertyMethods(layer message.Subscriber, attempts int) (p public.Properties) {
 	if s, ok := layer.(interface{ InOrder() bool }); ok {
-		if p.Ordering = public.Unordered; s.InOrder() {
+		p.Ordering = public.Unordered
+		if s.InOrder() {
 			p.Ordering = public.OrderedByTopic
 		}
 	}

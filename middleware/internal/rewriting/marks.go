@@ -53,8 +53,10 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 	if !d.HasPartWithOwnID() {
 		return
 	}
-	c, key := w.Consumers, w.Entered.Key
-	if c.marked.Store(key.Consumer, true); c.Parts == nil {
+	c := w.Consumers
+	key := w.Entered.Key
+	c.marked.Store(key.Consumer, true)
+	if c.Parts == nil {
 		return
 	}
 	c.markWrites.do(key.Consumer, func() time.Duration {
@@ -70,7 +72,8 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 
 // LoadMark finds out whether another process has marked the consumer as splitting.
 func (w *Watcher) LoadMark(timeout time.Duration) error {
-	c, key := w.Consumers, w.Entered.Key
+	c := w.Consumers
+	key := w.Entered.Key
 	if c.Parts == nil || key.Validate() != nil || w.isMarked() {
 		return nil
 	}

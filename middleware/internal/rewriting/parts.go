@@ -19,15 +19,21 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 		return r
 	}
 	r = r.WithKey(key)
-	id, details := key.MessageID, &r.Details
-	switch details.Parts = encodeParts(parts...); {
+	id := key.MessageID
+	details := &r.Details
+	details.Parts = encodeParts(parts...)
+	switch {
 	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
-		details.KeyConfirmed, r.Distinction = false, r.ContentDigest()
+		r.Distinction = r.ContentDigest()
+		details.KeyConfirmed = false
 	case id == r.Key.MessageID:
 	case parts != nil || !identity.ValidID(id):
-		details.KeyConfirmed, r.Distinction = false, id
+		details.KeyConfirmed = false
+		r.Distinction = id
 	case r.Delivery.Stored == nil: // a stored message keeps its row
-		details.DeliveredID, details.GeneratedID, r.Key.MessageID = r.Key.MessageID, true, id
+		details.DeliveredID = r.Key.MessageID
+		details.GeneratedID = true
+		r.Key.MessageID = id
 	}
 	return r
 }
@@ -38,7 +44,8 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 	for _, id := range partsOf(r) {
 		key := inbox.Key{Consumer: r.Key.Consumer, MessageID: id}
 		if id == identity.OfRow(r.Key.MessageID, r.Details.Origin) {
-			key.Tenant, key.IdempotencyKey = r.Key.Tenant, r.Key.IdempotencyKey
+			key.Tenant = r.Key.Tenant
+			key.IdempotencyKey = r.Key.IdempotencyKey
 		}
 		if id == r.Key.MessageID {
 			key.Claim = r.Key.Claim
@@ -51,7 +58,7 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 // mayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a part.
 func mayBeSplit(r identity.Record) bool {
 	parts := len(partsOf(r))
-	return parts == 1 || parts == 0 && r.Details.InnerID != "" && !r.Details.KeyConfirmed
+	return parts == 1 || (parts == 0 && r.Details.InnerID != "" && !r.Details.KeyConfirmed)
 }
 
 // CountedIDs returns the IDs under which earlier failures of a running message can be counted.

@@ -30,14 +30,16 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 }
 
 func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
-	r, functions := s.watcher.Entered, s.watcher.Consumers.Functions
+	r := s.watcher.Entered
+	functions := s.watcher.Consumers.Functions
 	return r.Delivery.NewProbe(ctx, r.Entered, func(msg *message.Message) { functions.Key(msg) })
 }
 
 // probed returns the record with the identity that a probe finds. The identity is unchanged if the message does
 // not reach the inbox stage.
 func (s *Strategy) probed(ctx context.Context) identity.Record {
-	r, host := *s.watcher.Entered, s.watcher.Host
+	r := *s.watcher.Entered
+	host := s.watcher.Host
 	begun := host.CountBeforeStart() // a middleware can crash the process too
 	if begun > 0 {
 		defer host.Uncount()
@@ -83,7 +85,8 @@ func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.
 	defer cancel(nil)
 	d := s.newProbe(ctx)
 	identify := d.Probe.Identify
-	d.Probe.Err, d.Probe.Identify = m.Err, func(msg *message.Message) {
+	d.Probe.Err = m.Err
+	d.Probe.Identify = func(msg *message.Message) {
 		identify(msg)
 		cancel(m.Cause)
 	}

@@ -25,11 +25,13 @@ const remainderDelay = time.Minute
 // the message cannot have such a part.
 func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	r := *w.Entered
-	d, details, id := r.Delivery, &r.Details, r.Key.MessageID
+	d := r.Delivery
+	details := &r.Details
+	id := r.Key.MessageID
 	if d.Stored == nil {
 		return r, false
 	}
-	if _, digested := identity.CutDigest(id); digested && details.GeneratedID || rowformat.IsReused(r.Key.MessageID) {
+	if _, digested := identity.CutDigest(id); (digested && details.GeneratedID) || rowformat.IsReused(r.Key.MessageID) {
 		return r, false
 	}
 	parts := partsOf(r)
@@ -42,24 +44,29 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 		}
 		parts = append(parts, id)
 	}
-	r.Key.Claim, details.OrderingKey = nil, d.Stored.OrderingKey
+	details.OrderingKey = d.Stored.OrderingKey
+	r.Key.Claim = nil
 	if identity.HasFixedKey(d.Stored) {
 		// TransportID, InnerID and the digest make the release of row format 2 skip the first part, whatever MessageID returns.
 		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true, TransportID: true, InnerID: id, Parts: encodeParts(parts...)}
 		details.PassedOn = true
 		return r.Qualified(id), true
 	}
-	if details.InnerID = ""; details.DeliveredID != "" {
+	details.InnerID = ""
+	if details.DeliveredID != "" {
 		details.InnerID = id
 	}
-	details.Parts, details.KeyConfirmed, details.PassedOn = encodeParts(parts...), false, true
+	details.Parts = encodeParts(parts...)
+	details.KeyConfirmed = false
+	details.PassedOn = true
 	return r.Qualified(r.ContentDigest()), true
 }
 
 // NextPart is called if the application's middlewares pass on a message again. After an error, that message must not run.
 func (w *Watcher) NextPart(msg *message.Message) error {
 	d := w.Entered.Delivery
-	if w.Consumers.Key(msg); !d.HasPartWithOwnID() {
+	w.Consumers.Key(msg)
+	if !d.HasPartWithOwnID() {
 		return nil
 	}
 	w.observeSplit(d)

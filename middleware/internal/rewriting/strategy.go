@@ -29,7 +29,8 @@ func NewStrategy(w *Watcher, next message.HandlerFunc) *Strategy {
 // Waiting implements [identity.Strategy]. It probes if the middlewares have changed an identity, or if an
 // idempotency key may depend on them. Any key may do so until a message has passed them in this process.
 func (s *Strategy) Waiting(ctx context.Context) identity.Record {
-	w, r := s.watcher, *s.watcher.Entered
+	w := s.watcher
+	r := *s.watcher.Entered
 	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.SameID.Load()
 	if r.Changes.ID.Load() || w.isMarked() || untested || r.KeyNeedsMiddlewares(ctx) {
 		return s.probed(ctx)
@@ -40,7 +41,8 @@ func (s *Strategy) Waiting(ctx context.Context) identity.Record {
 // Paused implements [identity.Strategy].
 func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r identity.Record, duplicate bool, err error) {
 	r = s.Waiting(ctx)
-	if duplicate = known(r.Message()); duplicate && s.lastProbe == nil { // a wrong identity would lose the message
+	duplicate = known(r.Message())
+	if duplicate && s.lastProbe == nil { // a wrong identity would lose the message
 		r = s.probed(ctx)
 		duplicate = known(r.Message())
 	}
@@ -87,12 +89,14 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 		return s.unverified(r)
 	}
 	r.Details.PassedOn = r.Delivery.Result().PassedOn
-	id, seen, known := key.MessageID, r.Delivery.Parts(), partsOf(r)
+	id := key.MessageID
+	seen := r.Delivery.Parts()
+	known := partsOf(r)
 	if len(seen) > len(known) {
 		known = seen
 	}
 	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
-	if known == nil && (ownID || id == r.Details.InnerID && r.Details.KeyConfirmed) && !s.watcher.isSplitting() {
+	if known == nil && (ownID || (id == r.Details.InnerID && r.Details.KeyConfirmed)) && !s.watcher.isSplitting() {
 		return withParts(r, key, nil)
 	}
 	if len(known) < 2 && identity.ValidID(id) {
@@ -115,7 +119,8 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 }
 
 func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.Record {
-	if r = r.WithOrigin(ctx); r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.Provisional() {
+	r = r.WithOrigin(ctx)
+	if r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.Provisional() {
 		return r
 	}
 	if r.Changes.AllIDs() {
@@ -138,7 +143,8 @@ func (s *Strategy) unverified(r identity.Record) identity.Record {
 // Duplicate implements [identity.Strategy]. A processed or canceled inner ID does not make the message a duplicate,
 // because it may be that of the first part.
 func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inbox.Key, bool) {
-	key, delivered := r.Message(), s.watcher.Entered.Key
+	key := r.Message()
+	delivered := s.watcher.Entered.Key
 	if r.Distinction == "" && !r.Delivery.Result().FailedInside && known(key) {
 		return key, true
 	}
@@ -169,7 +175,9 @@ func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Rec
 // because the hook could otherwise compensate for a processed message.
 func forDeadHook(r identity.Record, whole bool) identity.Record {
 	r = r.Distinct()
-	row, id, parts := r.Key.MessageID, r.Message().MessageID, partsOf(r)
+	row := r.Key.MessageID
+	id := r.Message().MessageID
+	parts := partsOf(r)
 	if whole {
 		id = identity.OfRow(row, r.Details.Origin)
 	}

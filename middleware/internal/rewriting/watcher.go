@@ -77,17 +77,18 @@ func InRow(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
 // Found reports whether the delivery needs [Strategy].
 func (w *Watcher) Found() bool {
 	stored := w.Entered.Delivery.Stored
-	return w.Entered.Changes.ID.Load() || stored != nil && InRow(stored) || w.isSplitting() || w.isRewritten()
+	return w.Entered.Changes.ID.Load() || (stored != nil && InRow(stored)) || w.isSplitting() || w.isRewritten()
 }
 
 func (w *Watcher) isSplitting() bool { return w.assumed || w.isMarked() }
 
 // isRewritten reports whether the message has reached the inbox stage in parts, or under an ID that is not its own.
 func (w *Watcher) isRewritten() bool {
-	r, d := w.Entered, w.Entered.Delivery
+	r := w.Entered
+	d := w.Entered.Delivery
 	key, confirmed := d.Confirmed()
 	id := key.MessageID
-	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || r.Details.DeliveredID != "" && id == r.Details.DeliveredID
+	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || (r.Details.DeliveredID != "" && id == r.Details.DeliveredID)
 	return confirmed && (!own || d.Parts() != nil)
 }
 
@@ -136,7 +137,8 @@ func (w *Watcher) checkMiddlewareFailure() error {
 	}
 	committed, err := w.failedAfterCommit()
 	if committed {
-		if identity.LogFailedAfterCommit.Log(c.Logger, fields(key)); c.keepsCommitted() {
+		identity.LogFailedAfterCommit.Log(c.Logger, fields(key))
+		if c.keepsCommitted() {
 			c.unconfirmed.Set(key, true) // a redelivery can fail before it reaches the handler
 		}
 	}
@@ -175,7 +177,7 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, err error) {
 	ctx := msg.Context()
 	d := delivery.In(ctx)
-	if d == nil || !d.KeepIdentical || c.OnlyUUID && msg.UUID == d.Entry().UUID || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+	if d == nil || !d.KeepIdentical || (c.OnlyUUID && msg.UUID == d.Entry().UUID) || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
 		return key, false, nil
 	}
 	key = c.Key(msg)

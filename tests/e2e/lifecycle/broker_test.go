@@ -69,7 +69,8 @@ func (orderedBroker) AckDeadline() time.Duration { return 2 * time.Millisecond }
 // deliver sends copies of a message until a copy is acknowledged. With rescue, the first copy is close to a delivery limit.
 func (b *broker) deliver(original *message.Message, rescue bool) error {
 	deadline := time.After(*timeout)
-	msg, in := original.Copy(), b.in
+	msg := original.Copy()
+	in := b.in
 	if rescue {
 		msg.SetContext(delivery.WithReceipt(context.Background(), delivery.Receipt{Rescue: true}))
 	}
@@ -80,7 +81,8 @@ func (b *broker) deliver(original *message.Message, rescue bool) error {
 		case <-msg.Acked():
 			return nil
 		case <-msg.Nacked():
-			msg, in = original.Copy(), b.in
+			msg = original.Copy()
+			in = b.in
 		case <-deadline:
 			return fmt.Errorf("stuck: %s is never acknowledged", idOf(original))
 		}

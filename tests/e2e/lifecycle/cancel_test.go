@@ -152,16 +152,21 @@ func (m *machine) cancelWithDuplicate(t *rapid.T) call {
 }
 
 func (m *machine) reschedule(t *rapid.T, commit bool) call {
-	r, postpone := m.target(t), oneIn(t, 2)
-	name, due := "advance", time.Now().Add(-time.Hour)
+	r := m.target(t)
+	postpone := oneIn(t, 2)
+	name := "advance"
+	due := time.Now().Add(-time.Hour)
 	if postpone {
-		name, due = "postpone", later()
+		due = later()
+		name = "postpone"
 	}
 	return func() error {
 		if !m.request(t, r, name, commit, m.rescheduleOf(r, due)) {
 			return nil
 		}
-		r.scheduled, r.postponed, r.timed = postpone, postpone, true
+		r.scheduled = postpone
+		r.postponed = postpone
+		r.timed = true
 		found := m.findings(r)
 		if slices.ContainsFunc(found, func(f inbox.Finding) bool { return time.Until(f.At) > 24*time.Hour }) != postpone {
 			return fmt.Errorf("due time: %s was rescheduled to %v, but its state is %v", r.id, due, found)
@@ -172,15 +177,18 @@ func (m *machine) reschedule(t *rapid.T, commit bool) call {
 
 // cancelDuringDelivery accepts either result. If the cancellation is in time, the delivery must have no effect.
 func (m *machine) cancelDuringDelivery(t *rapid.T) call {
-	r, point := m.target(t), pick(t, "before", "inside", "after")
-	m.overlapping, m.model.overlapped = true, true
+	r := m.target(t)
+	point := pick(t, "before", "inside", "after")
+	m.overlapping = true
+	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
 	m.logf("cancel %s %s the handler, after:", r.id, point)
 	start := m.advance
 	if oneIn(t, 2) {
 		start = func(r *record) call { return m.sendRecord(t, r) }
 	}
-	deliver, cancel := start(r), transact(t, m.sys.inbox, true, m.cancelOf(r))
+	deliver := start(r)
+	cancel := transact(t, m.sys.inbox, true, m.cancelOf(r))
 	return func() error {
 		var result inbox.ChangeResult
 		err := m.sys.app.overlap(point, []call{deliver, func() (err error) { result, err = cancel(m.ctx); return err }})
@@ -195,7 +203,8 @@ func (m *machine) cancelDuringDelivery(t *rapid.T) call {
 // advance makes a message due.
 func (m *machine) advance(r *record) call {
 	m.logf("advance %s", r.id)
-	r.scheduled, r.timed = false, true
+	r.scheduled = false
+	r.timed = true
 	return func() error {
 		_, err := m.rescheduleOf(r, time.Now().Add(-time.Hour))(m.ctx)
 		return err

@@ -65,7 +65,8 @@ func drawConfig(t *rapid.T) config {
 	}
 	if !c.Chain {
 		c.Mode = pick(t, "transactional", "shared", "batch", "leased")
-		c.Embedded, c.Unordered = oneIn(t, 3), oneIn(t, 3)
+		c.Embedded = oneIn(t, 3)
+		c.Unordered = oneIn(t, 3)
 		c.Service = oneIn(t, 4)
 		c.InboxSubscriber = oneIn(t, 6)
 		c.OtherName = c.InboxSubscriber && oneIn(t, 2)

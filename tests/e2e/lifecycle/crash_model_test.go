@@ -34,7 +34,8 @@ func TestB17_CrashesMatchModel(t *testing.T) {
 	for _, engine := range engines[1:] { // the memory store does not survive a crash
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				require.NoError(t, db.clear())
 				m := &crashMachine{db: db, counts: counts, maxAttempts: pick(t, 2, 6, -1), retries: oneIn(t, 2)}
@@ -102,7 +103,8 @@ func (m *crashMachine) store(t *rapid.T) {
 	t.Logf("store %s with key %q (only waited: %t)", r.id, r.key, r.onlyWaited)
 	var err error
 	p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: r.id}, UUID: r.id, Topic: "orders", OrderingKey: r.key}
-	switch m.open = append(m.open, r); {
+	m.open = append(m.open, r)
+	switch {
 	case r.onlyWaited:
 		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.Queueing{Force: true}}
 		_, _, err = m.db.inbox.Behind(delivery.WithStoreOptions(t.Context(), paused), p)
@@ -154,7 +156,8 @@ func (m *crashMachine) replay(t *rapid.T) {
 // claim leases all messages without starting them, and expires the leases.
 func (m *crashMachine) claim(t *rapid.T) (queue *outboxstore.Store, leases []outboxstore.Release) {
 	m.makeDue(t)
-	if queue = openQueue(m.db.other, "billing"); m.retries {
+	queue = openQueue(m.db.other, "billing")
+	if m.retries {
 		queue = openQueue(m.db.other, rowformat.RetryQueue("billing"))
 	}
 	unfinished := len(slices.DeleteFunc(slices.Clone(m.open), func(r *crashRecord) bool { return r.dead }))
@@ -198,7 +201,8 @@ func (m *crashMachine) crash(t *rapid.T) {
 			_, err := m.db.Exec("UPDATE inbox_stored SET lease_owner = 'test' WHERE message_id = '" + r.id + "'") // starts the delivery
 			require.NoError(t, err)
 			r.expired++
-			r.crashedLast, blocked[r.key] = true, r.key != ""
+			r.crashedLast = true
+			blocked[r.key] = r.key != ""
 		}
 	}
 	subscriber, err := inboxstore.NewSubscriber(m.db.inbox, crashSubscriber) // starts faster than a router
@@ -217,7 +221,8 @@ var crashSubscriber = inboxstore.SubscriberConfig{Workers: 1, Poll: poll, MinRet
 func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
 	results := map[string]runResult{}
 	for _, r := range m.open {
-		if results[r.id] = pick(t, choices...); r.onlyWaited && oneIn(t, 2) {
+		results[r.id] = pick(t, choices...)
+		if r.onlyWaited && oneIn(t, 2) {
 			results[r.id] = runIgnored
 		}
 	}
@@ -229,7 +234,10 @@ func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
 		case r.dead, blocked[r.key]:
 		case m.maxAttempts > 0 && r.expired >= max(5, m.maxAttempts):
 			m.counts["dead after crashes"]++
-			r.dead, r.crashedLast, r.inDoubt, r.onlyWaited = true, true, true, false
+			r.dead = true
+			r.crashedLast = true
+			r.inDoubt = true
+			r.onlyWaited = false
 		case result == runIgnored && r.onlyWaited:
 			m.counts["dropped after crashes"] += min(1, r.expired)
 			return true
@@ -238,7 +246,8 @@ func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
 			blocked[r.key] = r.key != "" && !r.dead
 		default:
 			m.counts["processed after crashes"] += min(1, r.expired)
-			m.effects, processed = append(m.effects, r.key+":"+r.id), true
+			m.effects = append(m.effects, r.key+":"+r.id)
+			processed = true
 		}
 		return processed
 	})
@@ -248,7 +257,9 @@ func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
 func (m *crashMachine) fail(r *crashRecord, result runResult) {
 	r.attempts++
 	r.lastError = map[runResult]error{runFails: errInjected, runIgnored: errIgnored, runUnusable: uow.ErrEnded}[result].Error()
-	r.dead, r.crashedLast, r.onlyWaited = r.attempts == m.maxAttempts || result == runIgnored, false, false
+	r.dead = r.attempts == m.maxAttempts || result == runIgnored
+	r.crashedLast = false
+	r.onlyWaited = false
 	switch {
 	case !r.dead:
 	case result == runUnusable:
@@ -258,7 +269,8 @@ func (m *crashMachine) fail(r *crashRecord, result runResult) {
 		if r.inDoubt {
 			m.counts["hook after a replay"]++
 		}
-		m.hooks, r.inDoubt = append(m.hooks, r.id), false
+		m.hooks = append(m.hooks, r.id)
+		r.inDoubt = false
 	}
 }
 
@@ -352,7 +364,8 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 	var all, keyed []string
 	for _, effect := range m.effects {
 		key, id, _ := strings.Cut(effect, ":")
-		if all = append(all, id); key != "" {
+		all = append(all, id)
+		if key != "" {
 			keyed = append(keyed, id)
 		}
 	}

@@ -42,7 +42,8 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 			d := databases.Fresh(t, "sqlite")
 			db := newDatabase(d)
 			for i := range 7 {
-				id, err := strconv.Itoa(i), error(nil)
+				id := strconv.Itoa(i)
+				err := error(nil)
 				if strings.HasSuffix(name, "retries") {
 					p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", Error: "failed"}
 					if name == "ordered retries" {
@@ -134,7 +135,8 @@ func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 			return nil
 		}
 	}
-	first, second := next(), next()
+	first := next()
+	second := next()
 	require.Contains(t, []string{first.UUID, second.UUID}, "healthy")
 	first.Ack()
 	second.Ack()

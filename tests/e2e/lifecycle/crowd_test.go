@@ -28,12 +28,14 @@ func (db *database) crowd(queue string) error {
 	if err := db.Get(&first, "SELECT coalesce(min(seq), 0) FROM inbox_stored WHERE seq < 0"); err != nil {
 		return err
 	}
-	columns, values := "due_at, ordering_key", "7e15, i"
+	columns := "due_at, ordering_key"
+	values := "7e15, i"
 	switch db.other.Dialect().Name {
 	case dialect.Postgres.Name:
 		values = "'2200-01-01', i"
 	case dialect.MySQL.Name:
-		columns, values = columns+", lane", values+", i"
+		columns = columns + ", lane"
+		values = values + ", i"
 	}
 	_, err := db.Exec(fmt.Sprintf(`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, %s)
 		SELECT %d - i, '%s', 'orders', i, '', '{}', %s
@@ -62,13 +64,16 @@ func TestB4_LifecycleBesideManyKeysMatchesModel(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db, counts := newDatabase(databases.Fresh(t, engine)), coverage{}
+			db := newDatabase(databases.Fresh(t, engine))
+			counts := coverage{}
 			if engine == "postgres" {
 				db.logDueClaims(t)
 			}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				cfg := drawConfig(t)
-				cfg.OrderingKeys, cfg.InboxSubscriber, cfg.OtherName = true, false, false
+				cfg.OrderingKeys = true
+				cfg.InboxSubscriber = false
+				cfg.OtherName = false
 				m := newMachine(t, cfg, db, counts)
 				for _, queue := range m.queues() {
 					m.must(db.crowd(queue))
@@ -91,7 +96,8 @@ func TestB4_LifecycleBesideManyKeysMatchesModel(t *testing.T) {
 
 // useBothQueues blocks an accepted message behind a retry, makes the retry due, and accepts a message with another key.
 func (m *machine) useBothQueues(t *rapid.T) {
-	failing, blocked := m.healthyRecord(t, "o1"), m.healthyRecord(t, "o1")
+	failing := m.healthyRecord(t, "o1")
+	blocked := m.healthyRecord(t, "o1")
 	blocked.topic = failing.topic
 	m.sys.app.setFault(failing.id, fault{"error", m.cfg.Tries})
 	m.logf("deliver %s, which fails", failing.id)
@@ -113,7 +119,8 @@ func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 	for _, engine := range engines[1:] {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db, ctx := openDatabase(t, engine), t.Context()
+			db := openDatabase(t, engine)
+			ctx := t.Context()
 			require.NoError(t, db.crowd(rowformat.RetryQueue("billing")))
 			retries := openQueue(db.other, rowformat.RetryQueue("billing"))
 			claim := func() (ids []string) {

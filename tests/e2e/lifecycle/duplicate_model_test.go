@@ -36,7 +36,8 @@ func TestB6_DuplicatesMatchModel(t *testing.T) {
 	t.Parallel()
 	for _, engine := range []string{"memory", "sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) { checkDuplicates(t, db, counts) })
 			counts.require(t, "duplicates", "permanent", "exhausted")
 		})

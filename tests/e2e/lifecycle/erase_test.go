@@ -77,7 +77,8 @@ func (m *machine) inboxData() map[string]string {
 		found, err := m.sys.inbox.Find(m.ctx, inboxstore.Lookup{MessageID: r.id})
 		m.must(err)
 		for _, f := range found {
-			if texts["Find"] += f.LastError; f.State == inbox.StateEdited {
+			texts["Find"] += f.LastError
+			if f.State == inbox.StateEdited {
 				original, err := m.sys.inbox.ReadEdited(m.ctx, f.Seq)
 				m.must(err)
 				texts["ReadEdited"] += textOfEnvelope(original.Envelope)
@@ -106,7 +107,7 @@ func (m *machine) checkNoData(records []*record) error {
 func (m *machine) checkErased() error {
 	return m.checkNoData(slices.DeleteFunc(slices.Clone(m.model.records), func(r *record) bool {
 		extraRow := r.copied && !m.cfg.Tenants // without a probe, a paused redelivery is stored until its run
-		return !r.erased || !r.touched || m.cfg.Rejects || extraRow && m.last.waiting.has(r.id)
+		return !r.erased || !r.touched || m.cfg.Rejects || (extraRow && m.last.waiting.has(r.id))
 	}))
 }
 
@@ -175,7 +176,7 @@ func (m *machine) eraseByTenant(t *rapid.T) call {
 		processed := m.model.handled[m.model.id(r)] && !r.retained && !m.last.stored(r.id)
 		switch {
 		case r.tenant != tenant:
-		case !r.viaBroker || m.cfg.IdempotencyKeys && (r.keyKnown || processed):
+		case !r.viaBroker || (m.cfg.IdempotencyKeys && (r.keyKnown || processed)):
 			known = append(known, r)
 		default:
 			unknown = append(unknown, r)
@@ -202,7 +203,8 @@ func (m *machine) dryRun(t *rapid.T) call {
 	r := m.target(t)
 	e := inbox.Erasure{MessageID: r.id, DryRun: true}
 	if r.tenant != "" && !r.viaBroker && oneIn(t, 2) {
-		e.MessageID, e.Tenant = "", r.tenant
+		e.MessageID = ""
+		e.Tenant = r.tenant
 	}
 	m.logf("erase %s", describe(e))
 	return func() error {

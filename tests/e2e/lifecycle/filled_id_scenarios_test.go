@@ -21,7 +21,8 @@ func withFillMachine(t *testing.T, scenario func(*testing.T, *fillMachine)) {
 
 func TestA3_FailureBetweenPartsKeepsTheMessage(t *testing.T) {
 	withFillMachine(t, func(t *testing.T, m *fillMachine) {
-		m.split, m.hasUUID = true, true
+		m.split = true
+		m.hasUUID = true
 		m.restart(t, false)
 		m.deliver(t, "a", "after")
 		m.check(t)
@@ -34,7 +35,9 @@ func TestA3_FailureBetweenPartsKeepsTheMessage(t *testing.T) {
 
 func TestA3_FailedReplayKeepsAMessageThatIsKnownToBeSplit(t *testing.T) {
 	withFillMachine(t, func(t *testing.T, m *fillMachine) {
-		m.split, m.hasUUID, m.keepsID = true, true, true
+		m.split = true
+		m.hasUUID = true
+		m.keepsID = true
 		m.restart(t, false)
 		m.deliver(t, "a", "part a-2")
 		m.check(t)
@@ -74,7 +77,8 @@ func TestF5_RedeliveryRunsNoPartOfAnErasedMessage(t *testing.T) {
 	for failing, want := range map[string][]string{"part a": {"hook a"}, "part a-2": {"effect a", "hook a"}} {
 		t.Run(failing, func(t *testing.T) {
 			withFillMachine(t, func(t *testing.T, m *fillMachine) {
-				m.split, m.hasUUID = true, true
+				m.split = true
+				m.hasUUID = true
 				m.restart(t, false)
 				m.deliver(t, "a", failing)
 				m.check(t)
@@ -98,7 +102,8 @@ func TestF3_RedeliveryRunsNoPartOfACanceledMessage(t *testing.T) {
 	for name, before := range map[string][]string{"no part is processed": nil, "a later part is processed": {"effect a-2", "effect a-2-2"}} {
 		t.Run(name, func(t *testing.T) {
 			withFillMachine(t, func(t *testing.T, m *fillMachine) {
-				m.split, m.hasUUID = true, true
+				m.split = true
+				m.hasUUID = true
 				m.restart(t, false)
 				if before != nil {
 					m.deliver(t, "a-2", "") // its first part has the ID of the second part of "a"

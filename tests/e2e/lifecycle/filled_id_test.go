@@ -37,7 +37,8 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 			if engine == "postgres" {
 				testutil.Extended(t)
 			}
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
@@ -45,11 +46,15 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 				m := newFillMachine(db, counts)
 				m.split, m.hasUUID, m.mode = oneIn(t, 2), oneIn(t, 2), pick(t, "", "shared", "leased", "batch")
 				if oneIn(t, 2) {
-					m.split, m.hasUUID, m.keepsID = true, true, true
+					m.split = true
+					m.hasUUID = true
+					m.keepsID = true
 				}
 				tries, countsFirst, keyed := 1+index(t, 2), (m.mode == "" || m.mode == "leased") && oneIn(t, 2), oneIn(t, 3)
 				m.configure = func(cfg *router.Config, sub *router.SubscriberConfig) {
-					cfg.Retry.Tries, cfg.Retry.Interval, cfg.Retry.CountBeforeStart = tries, time.Microsecond, countsFirst
+					cfg.Retry.Tries = tries
+					cfg.Retry.Interval = time.Microsecond
+					cfg.Retry.CountBeforeStart = countsFirst
 					if keyed {
 						sub.OrderingKey = func(*message.Message) string { return "key" }
 					}
@@ -156,13 +161,15 @@ func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
 func (m *fillMachine) restart(t fillT, strict bool) {
 	t.Logf("restart, Strict: %v", strict)
 	require.NoError(t, m.sys.stop())
-	m.source, m.strict = newBroker(), strict
-	cfg, sub := router.Config{
+	m.source = newBroker()
+	m.strict = strict
+	cfg := router.Config{
 		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"},
 		Retry:  router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
 		OnDead: func(ctx context.Context, dead inbox.Dead) error { return m.commit(ctx, "hook "+string(dead.Payload)) },
-	}, router.SubscriberConfig{Ordered: router.Off}
+	}
+	sub := router.SubscriberConfig{Ordered: router.Off}
 	if m.accepts {
 		cfg.AcceptWarnings = append(cfg.AcceptWarnings, "middleware_changes_message_id")
 	}
@@ -248,7 +255,7 @@ func (m *fillMachine) step(t *rapid.T) {
 	m.mu.Lock()
 	// Unless Strict accepts changed IDs, the contract does not cover a failure after the delivered ID until the
 	// middleware has split a message; see TestA4_FailureAfterAWholeMessageIsAcked.
-	if !m.keepsID || m.hasSplit || m.strict && m.accepts {
+	if !m.keepsID || m.hasSplit || (m.strict && m.accepts) {
 		failures = append(failures, "after", "after", "after, then middleware")
 	}
 	m.mu.Unlock()
@@ -280,7 +287,8 @@ func (m *fillMachine) accept(t fillT, event, failing string) {
 
 func (m *fillMachine) deliver(t fillT, event, failing string) {
 	t.Logf("deliver %s, failing: %q", event, failing)
-	if m.counts["deliver"]++; m.prepare(event, failing) && m.strict {
+	m.counts["deliver"]++
+	if m.prepare(event, failing) && m.strict {
 		m.counts["duplicate under Strict"]++
 	}
 	if m.keepsID && strings.HasPrefix(failing, "after") {
@@ -296,7 +304,8 @@ func (m *fillMachine) deliver(t fillT, event, failing string) {
 
 func (m *fillMachine) replay(t fillT, dead deadEvent, failing string) {
 	t.Logf("replay %+v, failing: %q", dead, failing)
-	if m.counts["replay"]++; m.prepare(dead.event, failing) {
+	m.counts["replay"]++
+	if m.prepare(dead.event, failing) {
 		m.counts["replay of a duplicate"]++
 	}
 	_, err := m.sys.inbox.ReplayDead(t.Context(), dead.seq)

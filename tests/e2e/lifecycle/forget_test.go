@@ -28,7 +28,8 @@ func (m *model) forget(consumer string, s snapshot) {
 		if r.superseded && !r.canceled && s.stored(r.id) { // its key is free again
 			r.open, r.queued, r.superseded, r.position = true, s.queued(r.id), false, span{0, m.now.to}
 		}
-		if r.touched = true; r.retained {
+		r.touched = true
+		if r.retained {
 			retained[m.id(r)] = true
 			for _, b := range r.bodies {
 				retained[m.key(r, b)] = true

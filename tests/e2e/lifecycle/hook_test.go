@@ -23,7 +23,8 @@ func (a *application) deadHook() middleware.DeadHook {
 	}
 	return func(ctx context.Context, dead inbox.Dead) (err error) {
 		a.mu.Lock()
-		id, n := dead.Metadata["id"], len(a.hooks)
+		id := dead.Metadata["id"]
+		n := len(a.hooks)
 		a.hooks = append(a.hooks, hookRun{dead: dead})
 		fails := a.hookFaults[id] != 0
 		if fails {
@@ -58,7 +59,8 @@ func (m *model) checkHooks(s snapshot) error {
 			continue
 		}
 		r := m.record(hook.dead.Metadata["id"])
-		id, key := m.id(r), m.id(r)
+		id := m.id(r)
+		key := m.id(r)
 		if hook.dead.IdempotencyKey != "" && !slices.Contains(s.rejected, r.id) { // the key of a rejected message is an estimate
 			key = identity{consumer: id.consumer, tenant: hook.dead.Tenant, key: hook.dead.IdempotencyKey}
 		}
@@ -68,7 +70,9 @@ func (m *model) checkHooks(s snapshot) error {
 		case !m.overlapped && !s.dead.has(r.id):
 			return fmt.Errorf("hook: it has an effect for %s, which is not dead", r.id)
 		}
-		m.applied[^n], m.compensated[id], m.compensated[key] = true, true, true
+		m.applied[^n] = true
+		m.compensated[id] = true
+		m.compensated[key] = true
 	}
 	for _, row := range s.dead {
 		r := m.record(row.id)
@@ -107,25 +111,32 @@ func (m *model) purgeHooks(stored func(id string) bool) {
 
 // checkAttempts requires that the attempt numbers of a step continue the failure counts from before it.
 func (m *model) checkAttempts(before snapshot, runs []run) error {
-	previous, nacked := map[string]int{}, map[string]bool{}
+	previous := map[string]int{}
+	nacked := map[string]bool{}
 	for _, run := range runs {
 		id := idOf(run.msg)
-		least, most := before.failures[id]+1, before.failures[id]+1
+		least := before.failures[id] + 1
+		most := before.failures[id] + 1
 		if before.dead.has(id) { // a replay resets the count that an overlapping delivery has left
 			least = 1
 		}
 		if n, again := previous[id]; again {
-			if least, most = n, n+1; nacked[id] { // a nack spends no attempt
+			least = n
+			most = n + 1
+			if nacked[id] { // a nack spends no attempt
 				most = n
 			}
 		}
 		switch {
 		case m.overlapped:
-			least, most = 1, run.attempt
+			least = 1
+			most = run.attempt
 		case m.cfg.Rejects: // a rejected delivery counts without running the handler
 			most = run.attempt
 		}
-		if previous[id], nacked[id] = run.attempt, run.nacked; run.attempt < least || run.attempt > most {
+		previous[id] = run.attempt
+		nacked[id] = run.nacked
+		if run.attempt < least || run.attempt > most {
 			return fmt.Errorf("attempt: %s ran as attempt %d, want %d to %d", id, run.attempt, least, most)
 		}
 	}

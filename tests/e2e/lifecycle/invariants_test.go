@@ -21,7 +21,8 @@ func (m *model) applyRuns(runs []run) error {
 			continue
 		}
 		r := m.record(idOf(run.msg))
-		id, key := m.id(r), m.key(r, body(run.msg.Payload))
+		id := m.id(r)
+		key := m.key(r, body(run.msg.Payload))
 		switch {
 		case r.canceled:
 			return fmt.Errorf("canceled: %s has an effect", r.id)
@@ -32,8 +33,13 @@ func (m *model) applyRuns(runs []run) error {
 		case !r.open:
 			return fmt.Errorf("doubled: %s has an effect after it was handled, removed or made a duplicate", r.id)
 		}
-		m.applied[n], m.handled[id], m.handled[key], m.covered[id], m.covered[key] = true, true, true, true, true
-		r.effects, r.effectRun = r.effects+1, n+1
+		m.applied[n] = true
+		m.handled[id] = true
+		m.handled[key] = true
+		m.covered[id] = true
+		m.covered[key] = true
+		r.effects = r.effects + 1
+		r.effectRun = n + 1
 		r.close()
 	}
 	return nil
@@ -73,7 +79,8 @@ func (m *model) checkIdle(s snapshot) error {
 	queued := slices.Concat(s.waiting, s.pending)
 	for _, due := range queued {
 		blocks := func(head row) bool {
-			first, second := m.record(head.id), m.record(due.id)
+			first := m.record(head.id)
+			second := m.record(due.id)
 			ahead := head.seq < due.seq
 			if m.inMemory { // accepted messages and retries are numbered separately
 				ahead = !first.open || !second.open || first.position.from <= second.position.to
@@ -92,7 +99,7 @@ func (m *model) checkIdle(s snapshot) error {
 		if r.open && !r.visible(s) && !m.duplicate(r) && !m.keyReserved(r, s) {
 			return fmt.Errorf("lost: %s is not handled, pending, waiting or dead", r.id)
 		}
-		if published := s.output[r.id]; m.cfg.Output && m.pausedOutput == nil && (published < r.effects || published > 0 && r.effects == 0) {
+		if published := s.output[r.id]; m.cfg.Output && m.pausedOutput == nil && (published < r.effects || (published > 0 && r.effects == 0)) {
 			return fmt.Errorf("output: %s has %d effects and %d published messages", r.id, r.effects, published)
 		}
 	}
@@ -101,7 +108,7 @@ func (m *model) checkIdle(s snapshot) error {
 
 // visible reports whether an operator can find the message. An accepted message on the dead-letter topic must also be stored.
 func (r *record) visible(s snapshot) bool {
-	return s.stored(r.id) || !r.accepted && s.deadLetters[r.id] > r.deadLetters
+	return s.stored(r.id) || (!r.accepted && s.deadLetters[r.id] > r.deadLetters)
 }
 
 // keyReserved reports whether r duplicates a visible message that took their idempotency key through Accept, a replay or a lease.
@@ -127,7 +134,7 @@ func (m *model) checkOrder(s snapshot) error {
 			if r.effectRun == 0 || !m.sameQueue(earlier, r) || earlier.position.to >= r.position.from || m.mayYield(earlier, r) {
 				continue
 			}
-			if earlier.effectRun > r.effectRun || earlier.queued && s.queued(earlier.id) && !m.duplicate(earlier) {
+			if earlier.effectRun > r.effectRun || (earlier.queued && s.queued(earlier.id) && !m.duplicate(earlier)) {
 				return fmt.Errorf("reordered: %s overtook %s", r.id, earlier.id)
 			}
 		}

@@ -48,7 +48,8 @@ func (m *controlledOutbox) commitLate(t *rapid.T) {
 		m.forward(t)
 	}))
 	m.rows = slices.Insert(m.rows, position, late)
-	if m.forward(t); m.missed {
+	m.forward(t)
+	if m.missed {
 		m.counts["below the key mark"]++
 	}
 	if oneIn(t, 3) {
@@ -78,7 +79,9 @@ func (m *controlledOutbox) wakeUp() {
 // acceptLate accepts a message that commits late, and then the next message of its key.
 func (m *machine) acceptLate(t *rapid.T) call {
 	m.resumeAll()
-	late, mark, next := m.healthyRecord(t, "late"), m.healthyRecord(t, "mark"), m.healthyRecord(t, "late")
+	late := m.healthyRecord(t, "late")
+	mark := m.healthyRecord(t, "mark")
+	next := m.healthyRecord(t, "late")
 	m.counts["accept late"]++
 	m.must(m.sys.db.writeLate("inbox_stored", func(ctx context.Context) error {
 		_, err := inboxstore.New(m.sys.db.other).Accept(ctx, m.envelope(late, time.Time{}))
@@ -92,6 +95,7 @@ func (m *machine) acceptLate(t *rapid.T) call {
 	late.viaAccept = true
 	m.model.arrive(late, false)
 	late.position = span{m.model.now.from - 1, m.model.now.from - 1}
-	late.accepted, late.keyKnown = true, true
+	late.accepted = true
+	late.keyKnown = true
 	return m.accept(next, time.Time{})
 }

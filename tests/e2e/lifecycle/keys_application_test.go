@@ -73,7 +73,8 @@ func (a *keyedApplication) handle(ctx context.Context, replica int, msg *message
 		conn = tx
 	}
 	// The previous message must have committed, or be part of this transaction.
-	p, inOrder := payloadOf(msg), true
+	p := payloadOf(msg)
+	inOrder := true
 	if p.Previous != nil {
 		err := conn.QueryRowContext(ctx, "SELECT EXISTS (SELECT FROM effects WHERE run IN ($1, $2))", *p.Previous, ^*p.Previous).Scan(&inOrder)
 		if err != nil {

@@ -67,7 +67,8 @@ func (b keyedKafka) publish(s *keyedSystem, msg *message.Message) error {
 		record.Headers = nil
 	}
 	key := payloadOf(msg).Key
-	if record.Partition = int32(key % s.cfg.Partitions); s.cfg.RecordKeys {
+	record.Partition = int32(key % s.cfg.Partitions)
+	if s.cfg.RecordKeys {
 		record.Key = []byte(strconv.Itoa(key))
 	}
 	return b.cluster.Client.ProduceSync(b.t.Context(), record).FirstErr()
@@ -82,9 +83,14 @@ func (b keyedKafka) subscriber(s *keyedSystem, replica int) (message.Subscriber,
 		}}, nil)
 	}
 	cfg := wmkafka.DefaultSaramaSubscriberConfig()
-	cfg.ClientID, cfg.Consumer.Offsets.Initial, cfg.Consumer.MaxWaitTime = id, sarama.OffsetOldest, 100*time.Millisecond
+	cfg.ClientID = id
+	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
+	cfg.Consumer.MaxWaitTime = 100 * time.Millisecond
 	g := &cfg.Consumer.Group
-	g.Heartbeat.Interval, g.Rebalance.Timeout, g.Rebalance.Retry.Backoff, g.Session.Timeout = heartbeat, rebalance, heartbeat, session
+	g.Heartbeat.Interval = heartbeat
+	g.Rebalance.Timeout = rebalance
+	g.Rebalance.Retry.Backoff = heartbeat
+	g.Session.Timeout = session
 	return wmkafka.NewSubscriber(wmkafka.SubscriberConfig{
 		Brokers: b.cluster.Brokers, ConsumerGroup: s.queue, Unmarshaler: wmkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg, ReconnectRetrySleep: heartbeat,
 	}, nil)

@@ -25,7 +25,8 @@ type keyedRabbitMQ struct {
 }
 
 func openKeyedRabbitMQ(t *testing.T) *keyedRabbitMQ {
-	url, b := servicetest.AMQPURL(t), &keyedRabbitMQ{}
+	url := servicetest.AMQPURL(t)
+	b := &keyedRabbitMQ{}
 	connection, err := amqp.Dial(url)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })
@@ -66,7 +67,8 @@ func (b *keyedRabbitMQ) subscriber(s *keyedSystem, replica int) (message.Subscri
 		cfg.Queue.Arguments["x-single-active-consumer"] = true
 	}
 	if s.cfg.Quorum {
-		cfg.Queue.Arguments["x-queue-type"], cfg.Queue.Arguments["x-delivery-limit"] = "quorum", 1000
+		cfg.Queue.Arguments["x-queue-type"] = "quorum"
+		cfg.Queue.Arguments["x-delivery-limit"] = 1000
 	}
 	subscriber := rabbitmq.SubscriberConfig{Config: cfg, InFlight: s.cfg.InFlight}
 	if s.serial[replica] {

@@ -15,7 +15,8 @@ import (
 func startKeyedScenario(t *testing.T, engine string, cfg keyedConfig) (*keyedSystem, *keyedRun) {
 	testutil.Extended(t)
 	t.Parallel()
-	cfg.InFlight, cfg.Replicas = 2, 1
+	cfg.InFlight = 2
+	cfg.Replicas = 1
 	s := newKeyedSystem(cfg, openDatabase(t, engine), openKeyedRabbitMQ(t))
 	t.Cleanup(func() { require.NoError(t, s.close()) })
 	require.NoError(t, s.open())
@@ -56,7 +57,9 @@ func TestB15_DeadMessageWithALostAckRunsOnlyIfReplayed(t *testing.T) {
 				s.awaitReady(t, 0)
 			}
 			s.app.mu.Lock()
-			s.app.runs, s.app.draining = nil, true // a second run would succeed
+			// a second run would succeed
+			s.app.runs = nil
+			s.app.draining = true
 			s.app.mu.Unlock()
 			run.verdict <- die
 			s.requireEffects(t, ^0, 1, 2)

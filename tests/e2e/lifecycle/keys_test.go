@@ -37,7 +37,8 @@ func TestB16_KafkaKeysMatchModel(t *testing.T) {
 }
 
 func checkOrderedKeys(t *testing.T, broker keyedBroker, required ...string) {
-	db, counts := openDatabase(t, "postgres"), coverage{}
+	db := openDatabase(t, "postgres")
+	counts := coverage{}
 	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 		m := newKeyedMachine(t, db, broker, counts)
 		m.publish(t)
@@ -141,7 +142,8 @@ func (m *keyedMachine) duplicate(t *rapid.T) {
 
 // release ends a running handler. The draws do not depend on the schedule.
 func (m *keyedMachine) release(t *rapid.T) {
-	which, v := index(t, keyCount), pick(t, succeed, succeed, succeed, fail, fail, fail, die, loseSession)
+	which := index(t, keyCount)
+	v := pick(t, succeed, succeed, succeed, fail, fail, fail, die, loseSession)
 	if running := m.sys.app.running(); len(running) > 0 {
 		run := running[which%len(running)]
 		m.record(string(v), run.message)
@@ -159,11 +161,13 @@ func (m *keyedMachine) reconnect(t *rapid.T) {
 
 // restart publishes during the shutdown. A standby that is activated too early receives those messages first.
 func (m *keyedMachine) restart(t *rapid.T) {
-	r, v := m.drawReplica(t), pick(t, succeed, fail)
+	r := m.drawReplica(t)
+	v := pick(t, succeed, fail)
 	m.record("restart", "replica", r, "whose handlers", v)
 	m.must(m.sys.stopReplica(r, v, func() { m.publish(t) }))
 	if m.cfg.Switches {
-		m.sys.serial[r], m.switched = !m.sys.serial[r], true
+		m.sys.serial[r] = !m.sys.serial[r]
+		m.switched = true
 		m.record("switch", "one at a time:", m.sys.serial[r])
 	}
 	m.must(m.sys.startReplica(r))
@@ -171,7 +175,8 @@ func (m *keyedMachine) restart(t *rapid.T) {
 
 // drawReplica prefers a replica that runs a handler, because a standby has no messages to return.
 func (m *keyedMachine) drawReplica(t *rapid.T) int {
-	r, which := index(t, m.cfg.Replicas), index(t, keyCount)
+	r := index(t, m.cfg.Replicas)
+	which := index(t, keyCount)
 	if running := m.sys.app.running(); len(running) > 0 {
 		return running[which%len(running)].replica
 	}

@@ -27,7 +27,8 @@ const runLosesLease runResult = "loses its lease"
 // Repeated lost leases count as the first attempt, and never as another.
 func TestA15_LostLeasesMatchModel(t *testing.T) {
 	t.Parallel()
-	db, counts := openDatabase(t, "sqlite"), coverage{}
+	db := openDatabase(t, "sqlite")
+	counts := coverage{}
 	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 		require.NoError(t, db.clear())
 		retry := router.Retry{
@@ -36,7 +37,9 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 		}
 		var script []runResult
 		var want []string
-		attempts, losses, state := 0, 0, inbox.StateFailing
+		attempts := 0
+		losses := 0
+		state := inbox.StateFailing
 		for state == inbox.StateFailing {
 			result := runSucceeds
 			if len(script) < 4 {
@@ -45,13 +48,16 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 			script, want = append(script, result), append(want, fmt.Sprint("attempt ", attempts+1))
 			switch result {
 			case runLosesLease:
-				if losses++; losses > 1 {
+				losses++
+				if losses > 1 {
 					counts["backoff"]++
 					attempts = max(1, attempts)
 				}
 			case runFails:
-				if attempts++; attempts == retry.MaxAttempts {
-					state, want = inbox.StateDead, append(want, "hook")
+				attempts++
+				if attempts == retry.MaxAttempts {
+					state = inbox.StateDead
+					want = append(want, "hook")
 				}
 			default:
 				state = inbox.StateHandled
@@ -91,7 +97,8 @@ func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult,
 		}
 		return err
 	})
-	sys, ctx := newSystem(&config{}, db), t.Context()
+	sys := newSystem(&config{}, db)
+	ctx := t.Context()
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	assert.EventuallyWithT(t, func(t *assert.CollectT) {
 		found, err := db.inbox.Find(ctx, inbox.Lookup{Consumer: "billing", MessageID: "m"})

@@ -40,7 +40,8 @@ func TestMain(m *testing.M) {
 func TestLifecycleMatchesModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				newMachine(t, drawConfig(t), db, counts).run(t)
 			})

@@ -45,7 +45,8 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 	if blocked() && !m.cfg.Ordered { // which keys are blocked depends on the goroutine schedule, and the default run needs this operation
 		busy.order = ""
 	}
-	r, name := m.healthyRecord(t, busy.order), pick(t, "cancel", "cancel", "postpone")
+	r := m.healthyRecord(t, busy.order)
+	name := pick(t, "cancel", "cancel", "postpone")
 	r.topic = busy.topic
 	if blocked() {
 		return m.accept(r, time.Time{}) // both messages would be blocked
@@ -53,12 +54,14 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 	m.logf("deliver %s, and %s %s while it waits for the in-flight limit", busy.id, name, r.id)
 	busy.viaBroker = true
 	m.model.arrive(busy, false)
-	accept, apply := m.accept(r, time.Time{}), m.cancelOf(r)
+	accept := m.accept(r, time.Time{})
+	apply := m.cancelOf(r)
 	if name == "postpone" {
 		apply = m.rescheduleOf(r, later())
 	}
 	return func() error {
-		g, delivered := m.sys.app.closeGate("before"), make(chan error, 1)
+		g := m.sys.app.closeGate("before")
+		delivered := make(chan error, 1)
 		go func() { delivered <- m.sys.brokers[busy.topic].deliver(busy.forBroker(m.cfg), false) }()
 		result, err := func() (result inbox.ChangeResult, _ error) {
 			defer close(g.open)
@@ -72,11 +75,14 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 			return apply(m.ctx)
 		}()
 		m.must(errors.Join(err, <-delivered))
-		if m.counts["withdraw at the in-flight limit"]++; !result.InTime {
+		m.counts["withdraw at the in-flight limit"]++
+		if !result.InTime {
 			return fmt.Errorf("in time: it was too late to %s %s, which waited for the in-flight limit", name, r.id)
 		}
 		if name == "postpone" {
-			r.scheduled, r.postponed, r.timed = true, true, true
+			r.scheduled = true
+			r.postponed = true
+			r.timed = true
 		} else {
 			m.model.cancel(r)
 		}

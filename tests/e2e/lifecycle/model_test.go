@@ -86,7 +86,9 @@ func (m *model) sameQueue(a, b *record) bool {
 
 // arrive records a delivery or an Accept. With mayRequeue, a queued message may either keep its position or go last.
 func (m *model) arrive(r *record, mayRequeue bool) {
-	r.touched, r.scheduled, r.keys = true, false, append(r.keys, r.body.key())
+	r.keys = append(r.keys, r.body.key())
+	r.touched = true
+	r.scheduled = false
 	if !slices.Contains(r.bodies, r.body) {
 		r.bodies = append(r.bodies, r.body)
 	}
@@ -100,14 +102,18 @@ func (m *model) arrive(r *record, mayRequeue bool) {
 	case mayRequeue:
 		r.position = span{min(r.position.from, m.now.from), m.now.to}
 	}
-	r.open, r.queued = true, true
+	r.open = true
+	r.queued = true
 }
 
 // replay puts a dead message last in its queue. Rank orders the messages of one call.
 func (m *model) replay(r *record, rank int) {
-	r.touched, r.replayed, r.scheduled = true, true, false
+	r.touched = true
+	r.replayed = true
+	r.scheduled = false
 	if r.open && !r.queued {
-		r.queued, r.position = true, span{m.now.from + rank, m.now.from + rank}
+		r.position = span{m.now.from + rank, m.now.from + rank}
+		r.queued = true
 	}
 }
 
@@ -115,13 +121,19 @@ func (m *model) edit(r *record, b body) {
 	if slices.ContainsFunc(r.bodies, func(old body) bool { return old.key() != b.key() }) {
 		r.open = r.open || r.superseded // a new key can turn a duplicate into a new message
 	}
-	r.bodies, r.keyKnown, r.keys = []body{b}, false, append(r.keys, b.key())
+	r.keys = append(r.keys, b.key())
+	r.bodies = []body{b}
+	r.keyKnown = false
 	m.replay(r, 0)
 }
 
 // close ends the inbox's obligation. The message must have no effect unless it arrives again.
 func (r *record) close() {
-	r.open, r.queued, r.accepted, r.keyKnown, r.superseded = false, false, false, false, false
+	r.open = false
+	r.queued = false
+	r.accepted = false
+	r.keyKnown = false
+	r.superseded = false
 }
 
 // purge forgets what was handled. Stored duplicates stay duplicates, provided that the inbox has seen their key.
@@ -131,7 +143,8 @@ func (m *model) purge() {
 			r.close()
 			r.superseded = true
 		}
-		r.canceled, r.erased = false, false
+		r.canceled = false
+		r.erased = false
 	}
 	clear(m.handled)
 	clear(m.withdrawn)
@@ -143,7 +156,8 @@ func (m *model) cancel(r *record) {
 		m.withdraw(m.key(r, r.bodies[0]))
 	}
 	m.withdraw(m.id(r))
-	r.canceled, r.touched = true, true
+	r.canceled = true
+	r.touched = true
 	m.strand(r)
 }
 
@@ -167,9 +181,12 @@ func (m *model) endStep(s snapshot) {
 		r.listed = s.queued(r.id)
 		r.queued = r.open && r.listed
 		r.accepted = r.accepted && r.queued
-		r.touched, r.effectRun, r.deadLetters = false, 0, s.deadLetters[r.id]
+		r.touched = false
+		r.effectRun = 0
+		r.deadLetters = s.deadLetters[r.id]
 	}
-	m.now, m.overlapped = span{m.now.to + 1, m.now.to + stepLength}, false
+	m.now = span{m.now.to + 1, m.now.to + stepLength}
+	m.overlapped = false
 }
 
 // owed returns the messages that still need an effect.

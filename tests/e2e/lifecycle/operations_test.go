@@ -62,7 +62,8 @@ func (m *machine) requeueOperations() (ops []operation) {
 }
 
 func (m *machine) overlap(t *rapid.T) call {
-	m.overlapping, m.model.overlapped = true, true
+	m.overlapping = true
+	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
 	point := pick(t, "before", "inside", "after")
 	m.logf("overlap, pausing %s the handler {", point)
@@ -80,7 +81,7 @@ func (m *machine) overlap(t *rapid.T) call {
 
 // send delivers or accepts a new event, or repeats an earlier event.
 func (m *machine) send(t *rapid.T) call {
-	if n := len(m.model.records); n >= maxEvents || n > 0 && oneIn(t, 2) {
+	if n := len(m.model.records); n >= maxEvents || (n > 0 && oneIn(t, 2)) {
 		return m.sendRecord(t, pick(t, m.model.records...))
 	}
 	return m.sendRecord(t, m.newRecord(t, m.drawEvent(t)))
@@ -110,7 +111,8 @@ func (m *machine) newRecord(t *rapid.T, e event) *record {
 // healthyRecord returns a new message that has neither a fault nor an idempotency key.
 func (m *machine) healthyRecord(t *rapid.T, order string) *record {
 	r := &record{event: m.drawEvent(t)}
-	r.body, r.order = body(marker(r.id)), order
+	r.body = body(marker(r.id))
+	r.order = order
 	m.model.records = append(m.model.records, r)
 	m.logf("new %s", describe(r.event))
 	return r
@@ -120,16 +122,16 @@ func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A held delivery does not end before the resume, which an overlap cannot wait for.
 	// A possible duplicate is also held if a middleware rejects its probe. A later call of an overlap can arrive first.
 	duplicate := r.viaAccept || r.viaBroker || m.overlapping
-	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || m.cfg.Tenants && duplicate && m.sys.app.rejects(r.id))
+	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || (m.cfg.Tenants && duplicate && m.sys.app.rejects(r.id)))
 	// Chain would give a broker's message its own ordering key.
 	otherKey := m.cfg.Chain && m.cfg.OrderingKeys && r.order != chainOrderingKey
-	if m.cfg.InboxSubscriber || oneIn(t, 3) || held && m.overlapping || otherKey {
+	if m.cfg.InboxSubscriber || oneIn(t, 3) || (held && m.overlapping) || otherKey {
 		return m.accept(r, time.Time{})
 	}
 	// A broker with one message in flight cannot ask for a rescue while another delivery is running.
 	rescue := m.cfg.Rescues && oneIn(t, 2) && (!m.cfg.Limited || !m.overlapping)
 	m.logf("deliver %s (rescue: %t)", r.id, rescue)
-	r.copied = r.copied || m.model.isPaused(r) && (r.viaBroker || r.viaAccept)
+	r.copied = r.copied || (m.model.isPaused(r) && (r.viaBroker || r.viaAccept))
 	r.viaBroker = true
 	// Only the middlewares can compute the key, also for a message that is paused or blocked.
 	passes := !rescue && !m.sys.app.rejects(r.id) && !r.queued && !m.overlapping
@@ -147,11 +149,13 @@ func (m *machine) sendRecord(t *rapid.T, r *record) call {
 func (m *machine) accept(r *record, due time.Time) call {
 	m.logf("accept %s", r.id)
 	// During an overlap, an accepted message can die first, which frees its id.
-	known := m.model.handled[m.model.id(r)] || r.accepted && !m.overlapping
+	known := m.model.handled[m.model.id(r)] || (r.accepted && !m.overlapping)
 	// After Service is set, a message handled under the bare name may be accepted and then skipped.
 	mustRefuse := known && m.cfg.Service == m.sys.app.cfg.Service
 	sequential := !m.overlapping
-	r.viaAccept, r.mainQueue, r.timed = true, true, r.timed || !due.IsZero()
+	r.viaAccept = true
+	r.mainQueue = true
+	r.timed = r.timed || !due.IsZero()
 	m.model.arrive(r, m.overlapping || !r.accepted)
 	envelope := m.envelope(r, due)
 	return func() error {
@@ -163,7 +167,8 @@ func (m *machine) accept(r *record, due time.Time) call {
 			return fmt.Errorf("accepted twice: %s is already accepted or handled", r.id)
 		}
 		if sequential {
-			r.accepted, r.keyKnown = r.open, r.open
+			r.accepted = r.open
+			r.keyKnown = r.open
 		}
 		return nil
 	}
@@ -189,7 +194,8 @@ func (m *machine) drawFault(t *rapid.T) fault {
 }
 
 func (m *machine) changeFault(t *rapid.T) call {
-	r, f := pick(t, m.model.records...), m.drawFault(t)
+	r := pick(t, m.model.records...)
+	f := m.drawFault(t)
 	m.logf("set fault of %s (%v)", r.id, f)
 	return func() error { m.sys.app.setFault(r.id, f); return nil }
 }

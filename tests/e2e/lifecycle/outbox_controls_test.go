@@ -37,7 +37,8 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 	names := slices.Sorted(maps.Keys(outboxControls))
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				m := &controlledOutbox{outboxMachine{store: outboxstore.NewMemory(uow.NewMemory()), maxRejections: pick(t, 1, 2)}, db, counts}
 				if db != nil {
@@ -87,7 +88,7 @@ type controlledOutbox struct {
 func (m *outboxMachine) paused(topic string) bool {
 	return slices.ContainsFunc(m.pauses, func(name string) bool {
 		prefix, isPrefix := strings.CutSuffix(name, "*")
-		return name == topic || isPrefix && strings.HasPrefix(topic, prefix)
+		return name == topic || (isPrefix && strings.HasPrefix(topic, prefix))
 	})
 }
 
@@ -140,7 +141,8 @@ func (m *controlledOutbox) cancel(t *rapid.T, commit bool) {
 	r := pick(t, m.rows...)
 	cancel := func(ctx context.Context) (inbox.ChangeResult, error) { return m.store.Cancel(ctx, r.topic, r.id) }
 	if m.request(t, r, r.attempts == 0, commit, cancel) {
-		r.state, r.canceled = outboxstore.Forwarded, true
+		r.state = outboxstore.Forwarded
+		r.canceled = true
 	}
 }
 
@@ -162,15 +164,18 @@ func (m *controlledOutbox) erase(t *rapid.T, e inbox.Erasure) {
 	require.NoError(t, err)
 	want := inbox.EraseResult{Errors: result.Errors}
 	for _, r := range m.rows {
-		if r.erased || r.id != e.MessageID && (e.Tenant == "" || r.tenant != e.Tenant) {
+		if r.erased || (r.id != e.MessageID && (e.Tenant == "" || r.tenant != e.Tenant)) {
 			continue
 		}
 		unfinished := r.state != outboxstore.Forwarded
-		if want.Messages++; unfinished {
+		want.Messages++
+		if unfinished {
 			want.Canceled++
 		}
 		if !e.DryRun {
-			r.state, r.canceled, r.erased = outboxstore.Forwarded, r.canceled || unfinished, true
+			r.state = outboxstore.Forwarded
+			r.canceled = r.canceled || unfinished
+			r.erased = true
 		}
 	}
 	require.Equal(t, want, result)
@@ -182,8 +187,12 @@ func (m *controlledOutbox) requeue(t *rapid.T) {
 	var seqs []int64
 	var kept, dead []*outboxRow
 	for i, r := range m.rows {
-		if seqs = append(seqs, m.listed[i].Seq); r.state == outboxstore.Dead {
-			r.state, r.rejections, r.classified, dead = outboxstore.Pending, 0, 0, append(dead, r)
+		seqs = append(seqs, m.listed[i].Seq)
+		if r.state == outboxstore.Dead {
+			r.state = outboxstore.Pending
+			r.rejections = 0
+			r.classified = 0
+			dead = append(dead, r)
 		} else {
 			kept = append(kept, r)
 		}
@@ -222,7 +231,8 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 	}
 	m.requeue(t)
 	for _, r := range m.rows {
-		if r.fault = nil; r.scheduled() && r.pending() {
+		r.fault = nil
+		if r.scheduled() && r.pending() {
 			m.reschedule(t, r, false, true)
 		}
 	}

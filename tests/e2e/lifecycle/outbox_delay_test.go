@@ -26,7 +26,8 @@ var delayWriters = []string{"Append", "Stage", "Publisher", "AddHandler"}
 // appendDelayed adds a message with one or more conflicting delays. The delay with the highest precedence sets its due time.
 func (m *controlledOutbox) appendDelayed(t *rapid.T, writer string) {
 	r := drawOutboxRow(t)
-	r.id, r.state = strconv.Itoa(len(m.rows)), outboxstore.Pending
+	r.id = strconv.Itoa(len(m.rows))
+	r.state = outboxstore.Pending
 	m.rows = append(m.rows, r)
 	e := r.envelope()
 

@@ -105,7 +105,8 @@ func (m *outboxMachine) add(t *rapid.T, key string, fault error) {
 }
 
 func (m *outboxMachine) append(t *rapid.T, r *outboxRow) {
-	r.id, r.state = strconv.Itoa(len(m.rows)), outboxstore.Pending
+	r.id = strconv.Itoa(len(m.rows))
+	r.state = outboxstore.Pending
 	m.rows = append(m.rows, r)
 	_, err := m.store.AppendOwn(t.Context(), r.envelope())
 	require.NoError(t, err)
@@ -119,7 +120,8 @@ func (r *outboxRow) envelope() outboxstore.Envelope {
 
 func (m *outboxMachine) Publish(_ string, messages ...*message.Message) error {
 	r := m.rows[slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.id == messages[0].UUID })]
-	if r.calls++; r.fault != nil {
+	r.calls++
+	if r.fault != nil {
 		return fmt.Errorf("%w: %s", r.fault, marker(r.id))
 	}
 	return nil
@@ -159,8 +161,11 @@ func (m *outboxMachine) compare(t *rapid.T) {
 	require.Len(t, rows, len(m.rows))
 	for i, want := range m.rows {
 		got := *want
-		got.state, got.rejections = rows[i].State, rows[i].Rejections
-		got.id, got.canceled, got.erased = rows[i].Envelope.Message.UUID, rows[i].Canceled, rows[i].Erased
+		got.state = rows[i].State
+		got.rejections = rows[i].Rejections
+		got.id = rows[i].Envelope.Message.UUID
+		got.canceled = rows[i].Canceled
+		got.erased = rows[i].Erased
 		require.Equal(t, *want, got)
 		if want.pending() {
 			require.Equal(t, want.scheduled(), inBackoff(rows[i].Envelope.DueAt), "the due time of %s", want.id)
@@ -179,7 +184,8 @@ func (m *outboxMachine) compare(t *rapid.T) {
 // predict applies one RunOnce call to the model.
 func (m *outboxMachine) predict() {
 	var failed []*outboxRow
-	blocked, anyPublished := map[string]bool{}, false
+	blocked := map[string]bool{}
+	anyPublished := false
 	m.missed = false
 	for _, r := range m.rows {
 		switch {
@@ -187,13 +193,16 @@ func (m *outboxMachine) predict() {
 		case r.scheduled() || m.paused(r.topic):
 			blocked[r.key] = r.key != ""
 		case r.late && r.calls == r.attempts:
-			blocked[r.key], m.missed = true, true
+			blocked[r.key] = true
+			m.missed = true
 		case r.fault == nil:
 			r.attempts++
-			r.state, anyPublished = outboxstore.Forwarded, true
+			r.state = outboxstore.Forwarded
+			anyPublished = true
 		default:
 			r.attempts++
-			failed, blocked[r.key] = append(failed, r), r.key != ""
+			failed = append(failed, r)
+			blocked[r.key] = r.key != ""
 		}
 	}
 	for _, r := range failed {
@@ -202,13 +211,15 @@ func (m *outboxMachine) predict() {
 			continue // the broker may be down
 		}
 		r.rejections++
-		count, limit := r.rejections, unclassifiedLimit
+		count := r.rejections
+		limit := unclassifiedLimit
 		switch {
 		case m.maxRejections > 0:
 			limit = m.maxRejections
 		case !unknown:
 			r.classified++
-			count, limit = r.classified, 5
+			count = r.classified
+			limit = 5
 		}
 		if count >= limit {
 			r.state = outboxstore.Dead

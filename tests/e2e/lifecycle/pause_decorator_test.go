@@ -19,7 +19,8 @@ import (
 // The dead-letter stage restores the undecoded payload after a failure. It must not do that for a delivery that continues after a pause.
 func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, source := inboxstore.NewMemory(uow.NewMemory()), newBroker()
+		store := inboxstore.NewMemory(uow.NewMemory())
+		source := newBroker()
 		r, err := router.New(router.Config{
 			Inbox: store, Retry: router.Retry{Tries: 2}, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: &fake.Publisher{}},
 		}, nil)
@@ -27,7 +28,8 @@ func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(decode))
 		var payloads []string
 		r.AddConsumerHandler("billing", "orders", source, func(msg *message.Message) error {
-			if payloads = append(payloads, string(msg.Payload)); len(payloads) > 1 {
+			payloads = append(payloads, string(msg.Payload))
+			if len(payloads) > 1 {
 				return nil
 			}
 			if _, err := store.Pause(context.Background(), inbox.Pause{Name: "billing"}); err != nil {

@@ -21,7 +21,9 @@ import (
 // subscriber would claim the messages before the check, and its spot checks would hide a faulty poll.
 func (m *machine) downtime(t *rapid.T) call {
 	m.logf("stop {")
-	m.overlapping, m.model.overlapped = true, true // the messages start together
+	// the messages start together
+	m.overlapping = true
+	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
 	calls := []call{m.accept(m.healthyRecord(t, pick(t, "", "o1", "o3")), time.Time{})}
 	if ops := m.requeueOperations(); len(ops) > 0 {

@@ -48,7 +48,9 @@ type tickPlan struct {
 func TestF4_RecurringMatchesModel(t *testing.T) {
 	counts := coverage{}
 	rapid.Check(harness.WithoutDrawLog(t), func(rt *rapid.T) {
-		p, period, service := tickPlan{CatchUp: pick(rt, 0, 2, 5)}, time.Duration(0), ""
+		p := tickPlan{CatchUp: pick(rt, 0, 2, 5)}
+		period := time.Duration(0)
+		service := ""
 		for i := range 2 + index(rt, 3) {
 			if i > 0 && !oneIn(rt, 4) {
 				p.Phases = append(p.Phases, phase{Length: tickUnit * pick[time.Duration](rt, 1, 4, 7, 100)})
@@ -80,20 +82,25 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 		}
 		return ticks
 	}
-	now, stopped, last := tickOffset, tickOffset, p.Phases[0]
+	now := tickOffset
+	stopped := tickOffset
+	last := p.Phases[0]
 	for _, ph := range p.Phases {
 		if len(ph.Replicas) == 0 {
-			published, now = append(published, nil), now+ph.Length
+			published = append(published, nil)
+			now = now + ph.Length
 			continue
 		}
 		if !slices.Contains(last.Replicas, ph.Replicas[0]) {
 			counts["other service name"]++
 		}
-		missed, ticks := between(ph.Period, stopped, now), between(ph.Period, now, now+ph.Length)
+		missed := between(ph.Period, stopped, now)
+		ticks := between(ph.Period, now, now+ph.Length)
 		for i, tick := range missed {
 			switch recent := now-tick < time.Minute; {
 			case ph.Period != last.Period:
-				if counts["other expression"]++; recent && tick%last.Period == 0 {
+				counts["other expression"]++
+				if recent && tick%last.Period == 0 {
 					outbox = append(outbox, tick)
 				}
 			case recent || len(missed)-i <= max(p.CatchUp, 1):
@@ -103,16 +110,20 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 				counts["skipped"]++
 			}
 		}
-		outbox, now, last = append(outbox, ticks...), now+ph.Length, ph
+		outbox = append(outbox, ticks...)
+		now = now + ph.Length
+		last = ph
 		stopped = now
-		if counts["tick"] += len(ticks); len(ph.Replicas) > 1 {
+		counts["tick"] += len(ticks)
+		if len(ph.Replicas) > 1 {
 			counts["several replicas"] += len(ticks)
 		}
 		if ph.Paused {
 			counts["paused"] += len(outbox)
 			published = append(published, nil)
 		} else {
-			published, outbox = append(published, outbox), nil
+			published = append(published, outbox)
+			outbox = nil
 		}
 	}
 	return published
@@ -120,7 +131,9 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 
 // run is the system's counterpart of predict. Published rows are deleted, so the outbox cannot hide a tick that is appended twice.
 func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
-	outbox, midnight := outboxstore.NewMemory(uow.NewMemory()), time.Now() // the start of the fake clock
+	// the start of the fake clock
+	outbox := outboxstore.NewMemory(uow.NewMemory())
+	midnight := time.Now()
 	time.Sleep(tickOffset)
 	for _, ph := range p.Phases {
 		sink := &fake.Publisher{}

@@ -29,7 +29,8 @@ import (
 func TestB14_RejectedDuplicatesMatchModel(t *testing.T) {
 	for _, engine := range engines {
 		t.Run(engine, func(t *testing.T) {
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
@@ -67,7 +68,8 @@ type rejectModel struct {
 }
 
 func (m *rejectModel) predict(id, order, result string) {
-	paid, refunded := slices.Contains(m.effects, "charge "+order), slices.Contains(m.effects, "refund "+order)
+	paid := slices.Contains(m.effects, "charge "+order)
+	refunded := slices.Contains(m.effects, "refund "+order)
 	switch {
 	case paid && result == rejected: // only a key that has passed the middlewares makes a message a duplicate
 		m.counts["rejected after the charge"]++
@@ -78,11 +80,13 @@ func (m *rejectModel) predict(id, order, result string) {
 		delete(m.dead, id)
 		m.effects = append(m.effects, "charge "+order)
 	case refunded:
-		if m.dead[id] = order; result == rejected {
+		m.dead[id] = order
+		if result == rejected {
 			m.counts["rejected after the refund"]++
 		}
 	default:
-		m.dead[id], m.effects = order, append(m.effects, "refund "+order)
+		m.dead[id] = order
+		m.effects = append(m.effects, "refund "+order)
 	}
 }
 
@@ -124,7 +128,9 @@ func (m *rejectMachine) restart(t *rapid.T) {
 			return nil, ctx.Err()
 		}
 	})
-	m.subscriber.Ordered, m.subscriber.Transport.AckDeadline = router.Off, orderedBroker{}.AckDeadline() // shortens the hold
+	// shortens the hold
+	m.subscriber.Transport.AckDeadline = orderedBroker{}.AckDeadline()
+	m.subscriber.Ordered = router.Off
 	m.subscriber.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "acme", string(msg.Payload) }
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, m.subscriber), m.handle)
 	require.NoError(t, m.sys.launch(r.Run, r.Running()))
@@ -159,7 +165,8 @@ func (m *rejectMachine) step(t *rapid.T, n int) {
 	m.mu.Lock()
 	m.result = result
 	m.mu.Unlock()
-	if m.timesOut.Store(result != rejected && oneIn(t, 3)); m.timesOut.Load() {
+	m.timesOut.Store(result != rejected && oneIn(t, 3))
+	if m.timesOut.Load() {
 		t.Logf("time out first")
 		m.counts["timeout"]++
 	}
@@ -180,7 +187,8 @@ func (m *rejectMachine) step(t *rapid.T, n int) {
 		m.counts["replay"]++
 		m.predict(id, m.dead[id], result)
 	default:
-		id, order := fmt.Sprint("m", n), pick(t, "a", "b")
+		id := fmt.Sprint("m", n)
+		order := pick(t, "a", "b")
 		t.Logf("deliver %s for order %s (%s)", id, order, result)
 		require.NoError(t, m.source.deliver(message.NewMessage(id, []byte(order)), false))
 		m.predict(id, order, result)
@@ -199,7 +207,8 @@ func (m *rejectMachine) compare(t *rapid.T) {
 		got := map[string]string{}
 		m.seqs = map[string]int64{}
 		for _, row := range dead {
-			got[row.Envelope.Message.UUID], m.seqs[row.Envelope.Message.UUID] = row.Envelope.IdempotencyKey, row.Seq
+			got[row.Envelope.Message.UUID] = row.Envelope.IdempotencyKey
+			m.seqs[row.Envelope.Message.UUID] = row.Seq
 		}
 		m.mu.Lock()
 		defer m.mu.Unlock()

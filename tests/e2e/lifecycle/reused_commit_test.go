@@ -106,8 +106,10 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 			return produced, err
 		}
 	})
-	sys, source := newSystem(&config{}, db), newBroker()
-	if cfg.Ordered = router.Off; mode == "batch" {
+	sys := newSystem(&config{}, db)
+	source := newBroker()
+	cfg.Ordered = router.Off
+	if mode == "batch" {
 		r.AddBatchHandler("billing", "orders", router.Configure(source, cfg), router.BatchConfig{MaxMessages: 2, Wait: 100 * time.Millisecond},
 			func(_ context.Context, all []*message.Message) ([]*message.Message, error) {
 				return nil, handle(all[0])
@@ -143,8 +145,10 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 	outbox := outboxstore.New(work)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 	require.NoError(t, err)
-	sys, source := newSystem(&config{}, nil), newBroker()
-	running, proceed := make(chan struct{}, 10), make(chan struct{})
+	sys := newSystem(&config{}, nil)
+	source := newBroker()
+	running := make(chan struct{}, 10)
+	proceed := make(chan struct{})
 	r.AddHandler("billing", "orders", router.Configure(source, router.SubscriberConfig{Ordered: router.Off, Mode: router.Leased}), "paid", nil,
 		func(msg *message.Message) ([]*message.Message, error) {
 			if string(msg.Payload) == "first" {
@@ -190,7 +194,8 @@ func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
 			db := openDatabase(t, "sqlite")
 			r, err := router.New(router.Config{Inbox: db.inbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 			require.NoError(t, err)
-			sys, source := newSystem(&config{}, db), newBroker()
+			sys := newSystem(&config{}, db)
+			source := newBroker()
 			deliver := func(payload string) {
 				assert.NoError(t, source.deliver(message.NewMessage("id", []byte(payload)), false))
 			}

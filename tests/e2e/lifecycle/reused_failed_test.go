@@ -38,20 +38,24 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 			m.mu.Lock()
 			m.result = result
 			m.mu.Unlock()
-			if len(rows) == 0 || left > 0 && oneIn(t, 2) {
+			if len(rows) == 0 || (left > 0 && oneIn(t, 2)) {
 				payload := pick(t, "a", "b", "c")
 				t.Logf("deliver %s (%s if it runs)", payload, result)
 				require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
 				owed[payload] = true
 			} else {
-				row, name, apply := pick(t, rows...), "replay", db.inbox.ReplayDead
+				row := pick(t, rows...)
+				name := "replay"
+				apply := db.inbox.ReplayDead
 				if left <= 0 {
 					row = slices.MinFunc(rows, func(a, b listedPayload) int { return int(a.seq - b.seq) }) // a replay gets a new number
 				}
 				if !row.dead {
-					name, apply = "retry", db.inbox.RetryNow
+					name = "retry"
+					apply = db.inbox.RetryNow
 				} else if left > 0 && oneIn(t, 3) {
-					name, apply = "discard", db.inbox.DiscardDead
+					name = "discard"
+					apply = db.inbox.DiscardDead
 					delete(owed, row.payload)
 				}
 				t.Logf("%s %+v (%s if it runs)", name, row, result)

@@ -47,7 +47,8 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 	r.AddConsumerHandler("billing", "orders", subscriber, func(msg *message.Message) error {
 		mu.Lock()
 		defer mu.Unlock()
-		if failures--; failures >= 0 {
+		failures--
+		if failures >= 0 {
 			return errInjected
 		}
 		return writeEffect(msg.Context(), int(msg.Payload[0]))

@@ -28,7 +28,8 @@ import (
 func TestA27_ReusedIDMatchesModel(t *testing.T) {
 	for _, engine := range []string{"memory", "sqlite"} {
 		t.Run(engine, func(t *testing.T) {
-			db, counts := openDatabase(t, engine), coverage{}
+			db := openDatabase(t, engine)
+			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
@@ -85,9 +86,11 @@ func (m *reuseModel) predict(c storedCopy, result string) {
 	switch {
 	case runs && result == reuseHandled:
 		delete(m.stored, c)
-		m.effects, m.certain = append(m.effects, c.payload), m.certain || !c.reused
+		m.effects = append(m.effects, c.payload)
+		m.certain = m.certain || !c.reused
 	case runs:
-		if m.stored[c] = result; result == reuseFailed && !c.reused {
+		m.stored[c] = result
+		if result == reuseFailed && !c.reused {
 			m.compensated = []string{"id"}
 		}
 	case m.certain && c.payload == m.effects[0], slices.Contains(m.effects[1:], c.payload):
@@ -120,7 +123,9 @@ type reuseMachine struct {
 
 func (m *reuseMachine) restart(t *rapid.T) {
 	require.NoError(t, m.sys.stop())
-	m.source, m.received, m.certain = newBroker(), map[string]bool{}, false
+	m.source = newBroker()
+	m.received = map[string]bool{}
+	m.certain = false
 	r, err := router.New(router.Config{
 		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Strict: true, AcceptWarnings: []string{"database_can_lose_messages"},
@@ -211,18 +216,22 @@ func (m *reuseMachine) replayAll(t *rapid.T, result string) {
 // control retries, replays or discards a stored message.
 func (m *reuseMachine) control(t *rapid.T, result string) {
 	c := pick(t, slices.SortedFunc(maps.Keys(m.stored), func(a, b storedCopy) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })...)
-	name, apply := "replay", m.sys.inbox.ReplayDead
+	name := "replay"
+	apply := m.sys.inbox.ReplayDead
 	if m.stored[c] == reuseRetrying {
-		name, apply = "retry", m.sys.sql.RetryNow
+		name = "retry"
+		apply = m.sys.sql.RetryNow
 	} else if oneIn(t, 3) {
-		name, apply = "discard", m.sys.inbox.DiscardDead
+		name = "discard"
+		apply = m.sys.inbox.DiscardDead
 	}
 	t.Logf("%s %+v (%s if it runs)", name, c, result)
 	m.counts[name]++
 	changed, err := apply(t.Context(), m.seqs[c])
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
-	if delete(m.stored, c); name != "discard" {
+	delete(m.stored, c)
+	if name != "discard" {
 		m.predict(c, result)
 	}
 }
@@ -236,7 +245,8 @@ func (m *reuseMachine) compare(t *rapid.T) {
 		add := func(seq int64, msg *message.Message, result string) {
 			c := storedCopy{string(msg.Payload), strings.HasPrefix(msg.UUID, "reused-")}
 			require.NotContains(t, got, c, "a message has two rows")
-			got[c], m.seqs[c] = result, seq
+			got[c] = result
+			m.seqs[c] = seq
 		}
 		if m.sys.sql != nil {
 			waiting, err := m.sys.sql.ListWaiting(ctx, inboxstore.DeadFilter{})

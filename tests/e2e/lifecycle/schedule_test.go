@@ -33,6 +33,6 @@ func (m *model) mustYield(head, due row, s snapshot) bool {
 // waits for a scheduled message. Due times then decide which of them goes first.
 func (m *model) mayYield(earlier, r *record) bool {
 	return r.viaBroker && earlier.viaAccept && slices.ContainsFunc(m.records, func(head *record) bool {
-		return head.timed && head.viaAccept && (head == earlier || m.sameQueue(head, earlier) && head.position.from <= earlier.position.to)
+		return head.timed && head.viaAccept && (head == earlier || (m.sameQueue(head, earlier) && head.position.from <= earlier.position.to))
 	})
 }

@@ -22,7 +22,10 @@ func TestRareSequencesMatchModel(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := sequence.cfg
-			cfg.Mode, cfg.Topics, cfg.Tries, cfg.MaxAttempts = "transactional", []string{"orders"}, 1, 2
+			cfg.Mode = "transactional"
+			cfg.Topics = []string{"orders"}
+			cfg.Tries = 1
+			cfg.MaxAttempts = 2
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				m := newMachine(t, cfg, nil, coverage{})
 				sequence.run(m)
@@ -43,7 +46,8 @@ func (m *machine) pauseBilling() {
 }
 
 func (m *machine) eraseDuplicate() {
-	first, second := m.drawHealthy(m.t), m.drawHealthy(m.t)
+	first := m.drawHealthy(m.t)
+	second := m.drawHealthy(m.t)
 	first.body, second.body, second.tenant = first.body+"/k1", second.body+"/k1", first.tenant
 	m.pauseBilling()
 	m.do(m.accept(first, time.Time{}))
@@ -52,7 +56,8 @@ func (m *machine) eraseDuplicate() {
 }
 
 func (m *machine) replayPastScheduled() {
-	head, r := m.drawHealthy(m.t), m.drawHealthy(m.t)
+	head := m.drawHealthy(m.t)
+	r := m.drawHealthy(m.t)
 	m.do(m.accept(head, later()))
 	m.sys.app.setFault(r.id, fault{"permanent", -1})
 	m.do(m.sendRecord(m.t, r))
@@ -70,8 +75,10 @@ func (m *machine) overlapRejected() {
 	r := m.drawHealthy(m.t)
 	m.sys.app.setFault(r.id, fault{"reject", -1})
 	m.pauseBilling()
-	m.overlapping, m.model.overlapped = true, true
-	first, second := m.sendRecord(m.t, r), m.sendRecord(m.t, r)
+	m.overlapping = true
+	m.model.overlapped = true
+	first := m.sendRecord(m.t, r)
+	second := m.sendRecord(m.t, r)
 	m.overlapping = false
 	m.must(second()) // the calls of an overlap can run in any order
 	m.do(first)

@@ -20,11 +20,19 @@ import (
 // rarely put several messages into a transaction.
 func TestA21_B4_SharedTransactionsMatchModel(t *testing.T) {
 	t.Run("postgres", func(t *testing.T) { // named like the other models' subtests, for -run /ENGINE
-		db, counts := openDatabase(t, "postgres"), coverage{}
+		db := openDatabase(t, "postgres")
+		counts := coverage{}
 		rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 			cfg := drawConfig(t)
-			cfg.Mode, cfg.Topics, cfg.Output, cfg.Receipts, cfg.OrderingKeys = "shared", cfg.Topics[:1], true, true, true
-			cfg.Chain, cfg.OneConsumer, cfg.Ordered, cfg.WrappedStore = false, false, false, false
+			cfg.Mode = "shared"
+			cfg.Topics = cfg.Topics[:1]
+			cfg.Output = true
+			cfg.Receipts = true
+			cfg.OrderingKeys = true
+			cfg.Chain = false
+			cfg.OneConsumer = false
+			cfg.Ordered = false
+			cfg.WrappedStore = false
 			m := newMachine(t, cfg, db, counts)
 			if oneIn(t, 6) { // rare, because it takes a second
 				m.apply(t, m.acceptLate)
@@ -45,7 +53,8 @@ func TestA21_B4_SharedTransactionsMatchModel(t *testing.T) {
 // burst queues several messages behind a running handler, so that they share the next transaction.
 func (m *machine) burst(t *rapid.T) call {
 	m.resumeAll()
-	m.overlapping, m.model.overlapped = true, true
+	m.overlapping = true
+	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
 	pauses := oneIn(t, 3)
 	m.logf("restart and burst (pause: %t) {", pauses)
@@ -122,7 +131,8 @@ func (a *application) sendReceipt(msg *message.Message, n int) (returned []*mess
 // checkReceipts must hold eventually: each committed run has one published receipt, and no other run has any. The receipts of a
 // transaction are in the order of its runs. Concurrent transactions have no defined order.
 func (m *model) checkReceipts(s snapshot) error {
-	published, last := map[int]bool{}, map[*sql.Tx]int{}
+	published := map[int]bool{}
+	last := map[*sql.Tx]int{}
 	for _, n := range s.receipts {
 		switch run := s.runs[n]; {
 		case !run.committed:

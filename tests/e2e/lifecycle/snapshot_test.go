@@ -88,7 +88,9 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 	snap.output, snap.deadLetters, snap.receipts = s.output.counts(), s.deadLetters.counts(), s.output.publishedReceipts()
 	s.app.mu.Lock()
 	defer s.app.mu.Unlock()
-	snap.runs, snap.hooks, snap.rejected = slices.Clone(s.app.runs), slices.Clone(s.app.hooks), slices.Clone(s.app.rejected)
+	snap.runs = slices.Clone(s.app.runs)
+	snap.hooks = slices.Clone(s.app.hooks)
+	snap.rejected = slices.Clone(s.app.rejected)
 	return snap, nil
 }
 

@@ -21,14 +21,17 @@ import (
 // withSplitter runs a scenario for a middleware whose first part keeps the delivered ID.
 func withSplitter(t *testing.T, scenario func(*testing.T, *fillMachine)) {
 	withFillMachine(t, func(t *testing.T, m *fillMachine) {
-		m.split, m.hasUUID, m.keepsID = true, true, true
+		m.split = true
+		m.hasUUID = true
+		m.keepsID = true
 		scenario(t, m)
 	})
 }
 
 // stopAt makes the next run wait at a point of the middleware or the handler. arrived is closed when it waits.
 func (m *fillMachine) stopAt(point string) (arrived <-chan struct{}, resume func()) {
-	waiting, resumed := make(chan struct{}), make(chan struct{})
+	waiting := make(chan struct{})
+	resumed := make(chan struct{})
 	var first sync.Once
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -84,7 +87,8 @@ func TestA27_StrictKeepsTheFirstSplitMessage(t *testing.T) {
 func TestA27_StrictKeepsAFirstSplitMessageThatStaysInTheBroker(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
 		m.configure = func(cfg *router.Config, sub *router.SubscriberConfig) {
-			cfg.Retry.Pauses, sub.Ordered = []time.Duration{}, router.On
+			cfg.Retry.Pauses = []time.Duration{}
+			sub.Ordered = router.On
 		}
 		m.accepts = true
 		m.restart(t, true)
@@ -124,7 +128,9 @@ func TestA27_StrictKeepsAnAcceptedMessageAtShutdown(t *testing.T) {
 
 func TestA19_OutageBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
 	m := newFillMachine(openDatabase(t, "proxied postgres"), coverage{})
-	m.split, m.hasUUID, m.keepsID = true, true, true
+	m.split = true
+	m.hasUUID = true
+	m.keepsID = true
 	logger := watermill.NewCaptureLogger()
 	m.logger = logger
 	defer func() { require.NoError(t, m.sys.stop()) }()
@@ -173,7 +179,9 @@ func TestB14_HookRunsForAnAcceptedMessageOfASplittingConsumer(t *testing.T) {
 
 func TestB6_SplittingIsKnownAfterARename(t *testing.T) {
 	m := newFillMachine(openDatabase(t, "sqlite"), coverage{})
-	m.split, m.hasUUID, m.keepsID = true, true, true
+	m.split = true
+	m.hasUUID = true
+	m.keepsID = true
 	defer func() { require.NoError(t, m.sys.stop()) }()
 	m.restart(t, false)
 	m.deliver(t, "a", "")
@@ -235,7 +243,8 @@ func TestF5_ErasedMessageOfASplittingConsumerIsNotStoredAgain(t *testing.T) {
 func TestB6_RemainderGoesToTheDeadLetterTopicOnce(t *testing.T) {
 	withSplitter(t, func(t *testing.T, m *fillMachine) {
 		m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) {
-			cfg.OnDead, cfg.DeadLetter = nil, router.DeadLetter{Topic: "dead", Publisher: m.sys.deadLetters}
+			cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: m.sys.deadLetters}
+			cfg.OnDead = nil
 		}
 		m.restart(t, false)
 		m.accept(t, "a", "part a-2")
@@ -299,7 +308,9 @@ func TestB4_AcceptedMessageSurvivesACrashBetweenParts(t *testing.T) {
 	for _, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			m := newFillMachine(openDatabase(t, engine), coverage{})
-			m.split, m.hasUUID, m.keepsID = true, true, true
+			m.split = true
+			m.hasUUID = true
+			m.keepsID = true
 			m.mode = "leased" // a waiting handler then has no transaction
 			defer func() { require.NoError(t, m.sys.stop()) }()
 			m.crashAt(t, "a", "part a-2") // the consumer's first split message
@@ -358,7 +369,8 @@ func TestF5_ErasedMessageLeavesNoRemainder(t *testing.T) {
 
 func TestB14_NoHookRunsAfterTheLastPart(t *testing.T) {
 	withFillMachine(t, func(t *testing.T, m *fillMachine) {
-		m.split, m.hasUUID = true, true
+		m.split = true
+		m.hasUUID = true
 		m.restart(t, false)
 		m.deliver(t, "a", "end")
 		m.check(t)

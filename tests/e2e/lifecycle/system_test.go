@@ -86,7 +86,9 @@ func newSystem(cfg *config, db *database) *system {
 		s.inbox, s.outbox = inboxstore.NewMemory(work), outboxstore.NewMemory(work)
 		s.backoff[0] = time.Millisecond // the memory store has no RetryNow
 	} else {
-		s.sql, s.inbox, s.outbox = db.inbox, db.inbox, db.outbox
+		s.sql = db.inbox
+		s.inbox = db.inbox
+		s.outbox = db.outbox
 		s.app.outbox = db.outbox.Publisher()
 	}
 	return s
@@ -256,7 +258,8 @@ func (s *system) startChain() error {
 		cfg.Policy.OrderingKey = chainOrderingKey
 	}
 	if s.cfg.DeadLetterTopic {
-		cfg.DeadLetterTopic, cfg.DeadLetterPublisher = "dead", s.deadLetters
+		cfg.DeadLetterTopic = "dead"
+		cfg.DeadLetterPublisher = s.deadLetters
 	}
 	chain, err := middleware.Chain(cfg)
 	if err != nil {

@@ -119,9 +119,11 @@ func (m *intakeModel) retrying(r *storedCommand) bool {
 
 // described returns c as a message of the throttled consumer.
 func (m *intakeModel) described(c command) *storedCommand {
-	id, key := c.id, c.key
+	id := c.id
+	key := c.key
 	if m.prefixed && c.source == payout {
-		id, key = withPrefix(id), withPrefix(key)
+		id = withPrefix(id)
+		key = withPrefix(key)
 	} else if m.cfg.SetsTenant && key != "" {
 		key = c.source + " " + key // private to the intake
 	}
@@ -147,7 +149,8 @@ func (m *intakeModel) deliver(c command, describe runResult) {
 
 func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 	next := m.described(r.command)
-	sameID, rival := m.row(throttledConsumer, next.storedID), m.holder(next.names)
+	sameID := m.row(throttledConsumer, next.storedID)
+	rival := m.holder(next.names)
 	if sameID != nil && (!sameID.dead() || !sameID.replaceableBy(r.command)) {
 		rival = sameID
 	}
@@ -221,7 +224,8 @@ func (m *intakeModel) runHandler(r *storedCommand, result runResult) {
 		m.fail(r, result != runFails || m.cfg.DeadLetterTopic)
 		return
 	}
-	r.state, m.effects = inbox.StateHandled, append(m.effects, r.String())
+	m.effects = append(m.effects, r.String())
+	r.state = inbox.StateHandled
 }
 
 func formatRun(id, key string, content commandContent) string {
@@ -230,10 +234,12 @@ func formatRun(id, key string, content commandContent) string {
 
 // fail counts an attempt. A death commits the hook, unless the hook is recorded for any of the message's names.
 func (m *intakeModel) fail(r *storedCommand, final bool) {
-	if r.attempts++; !final && r.attempts < intakeAttempts {
+	r.attempts++
+	if !final && r.attempts < intakeAttempts {
 		return
 	}
-	if r.state = inbox.StateDead; shareName(r.names, m.compensated) {
+	r.state = inbox.StateDead
+	if shareName(r.names, m.compensated) {
 		m.counts["second death"]++
 	} else {
 		m.hooks = append(m.hooks, r.String())
@@ -252,7 +258,9 @@ func (m *intakeModel) replay(r *storedCommand) bool {
 		m.counts["replay of a duplicate"]++
 		return false
 	}
-	r.attempts, r.crashes, r.replayed = 0, 0, true
+	r.attempts = 0
+	r.crashes = 0
+	r.replayed = true
 	m.store(r)
 	return true
 }

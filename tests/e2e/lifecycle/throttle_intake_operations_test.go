@@ -219,7 +219,8 @@ func (s *intakeSystem) replayAll(intakeStep) error {
 // edit replaces the payload or the metadata of a dead message.
 func (s *intakeSystem) edit(step intakeStep) error {
 	return s.change(step, (*storedCommand).deadInTarget, func(r *storedCommand, seq int64) (inboxstore.Changed, error) {
-		edited, edit := r.command, inboxstore.Edit{By: "operator"}
+		edited := r.command
+		edit := inboxstore.Edit{By: "operator"}
 		if step.choice%2 == 0 {
 			edited.payload = "edited"
 			edit.Payload = edited.message().Payload

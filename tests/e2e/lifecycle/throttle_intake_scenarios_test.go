@@ -17,13 +17,18 @@ func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 		return intakeStep{name: "deliver", command: command{source, id, key, commandContent{payload: payload, tenant: id}}}
 	}
 	failing := func(step intakeStep) intakeStep { step.describe = runFails; return step }
-	first, sameKey, sameID := send(capture, "1", "k", "{}"), send(capture, "2", "k", "other"), send(capture, "1", "k", "other")
-	succeed, fail, decline := run(runSucceeds), run(runFails), run(runPermanent)
+	first := send(capture, "1", "k", "{}")
+	sameKey := send(capture, "2", "k", "other")
+	sameID := send(capture, "1", "k", "other")
+	succeed := run(runSucceeds)
+	fail := run(runFails)
+	decline := run(runPermanent)
 	binary := first
 	binary.command.trace = binaryText
 
 	type steps = []intakeStep
-	plain, tenants := intakeConfig{}, intakeConfig{SetsTenant: true}
+	plain := intakeConfig{}
+	tenants := intakeConfig{SetsTenant: true}
 	scenarios := map[string]struct {
 		cfg   intakeConfig
 		steps steps

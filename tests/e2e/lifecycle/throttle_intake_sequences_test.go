@@ -26,11 +26,14 @@ type intakeConfig struct {
 // The default run has one sequence per engine. Its seeds cover all intake modes.
 func TestThrottleIntakeMatchesModel(t *testing.T) {
 	t.Parallel()
-	configs, sequences := rapid.Custom(drawIntakeConfig), rapid.Custom(drawIntakeSteps)
+	configs := rapid.Custom(drawIntakeConfig)
+	sequences := rapid.Custom(drawIntakeSteps)
 	for engine, seed := range map[string]int{"sqlite": 27, "postgres": 20, "mariadb": 4} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db, ctx, counts := newDatabase(newThrottleDatabase(t, engine)), t.Context(), coverage{}
+			db := newDatabase(newThrottleDatabase(t, engine))
+			ctx := t.Context()
+			counts := coverage{}
 			check := func(t require.TestingT, mode string, cfg intakeConfig, steps []intakeStep) {
 				cfg.Intake = mode
 				if mode == "leased" { // the handler has no transaction

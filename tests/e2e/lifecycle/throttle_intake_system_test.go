@@ -219,7 +219,8 @@ func (s *intakeSystem) compare() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	got, want := map[string][]string{"run": s.calls}, map[string][]string{"run": s.runs, "hook": s.hooks, "debit": s.debits}
+	got := map[string][]string{"run": s.calls}
+	want := map[string][]string{"run": s.runs, "hook": s.hooks, "debit": s.debits}
 	if s.cfg.Mode != router.Leased {
 		want["effect"] = s.effects
 	}

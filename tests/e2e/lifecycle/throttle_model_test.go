@@ -81,7 +81,7 @@ func (m *throttleModel) blockers(j *job) []*job {
 
 // active reports whether j is running, or only a limit, a backoff or a pause delays it.
 func (m *throttleModel) active(j *job) bool {
-	return j.running || j.state == inbox.StateAccepted && !j.scheduled && len(m.blockers(j)) == 0
+	return j.running || (j.state == inbox.StateAccepted && !j.scheduled && len(m.blockers(j)) == 0)
 }
 
 func (m *throttleModel) start(id string) *job {
@@ -98,11 +98,14 @@ func (m *throttleModel) start(id string) *job {
 		m.failf("early: %s runs before its due time", id)
 	}
 	for _, blocker := range m.blockers(j) {
-		if blocker.overtaken = true; !blocker.withdrawing {
+		blocker.overtaken = true
+		if !blocker.withdrawing {
 			m.failf("order: %s overtakes %s", id, blocker.id)
 		}
 	}
-	j.running, j.runs, m.starts = true, j.runs+1, m.starts+1
+	j.running = true
+	j.runs = j.runs + 1
+	m.starts = m.starts + 1
 	m.checkRunning("the consumer", m.cfg.Total, func(*job) bool { return true })
 	m.checkRunning("tenant "+j.tenant, m.cfg.ruleOf(j.tenant), func(other *job) bool { return other.tenant == j.tenant })
 	return j
@@ -121,20 +124,24 @@ func (j *job) String() string { return j.id }
 func (m *throttleModel) finish(j *job) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	j.running, j.attempts = false, j.attempts+1
+	j.running = false
+	j.attempts = j.attempts + 1
 	next := inbox.StateAccepted
 	switch {
 	case j.runs > j.failures:
 		next = inbox.StateHandled
 	case j.permanent:
-		next, err = inbox.StateDead, middleware.Permanent(errInjected)
+		next = inbox.StateDead
+		err = middleware.Permanent(errInjected)
 	case j.attempts == m.cfg.MaxAttempts:
-		next, err = inbox.StateDead, errInjected
+		next = inbox.StateDead
+		err = errInjected
 	default:
 		err = errInjected
 	}
 	if j.state != inbox.StateCanceled {
-		j.state, j.died = next, j.died || next == inbox.StateDead
+		j.state = next
+		j.died = j.died || next == inbox.StateDead
 	}
 	m.logf("    finish %s: %s", j.id, j.state)
 	return err
@@ -145,7 +152,8 @@ func (m *throttleModel) replay(j *job) {
 	if j.state != inbox.StateDead {
 		m.failf("dead: %s should be %s after %d attempts", j.id, j.state, j.attempts)
 	}
-	j.state, j.attempts = inbox.StateAccepted, 0
+	j.state = inbox.StateAccepted
+	j.attempts = 0
 	m.jobs = append(m.where(func(other *job) bool { return other != j }), j)
 }
 
@@ -157,7 +165,8 @@ type loggedClaim struct {
 
 // checkClaims checks the claims of a finished sequence, which are sorted by time.
 func (m *throttleModel) checkClaims(claims []loggedClaim) {
-	byTenant, byID := map[string][]loggedClaim{}, map[string]int{}
+	byTenant := map[string][]loggedClaim{}
+	byID := map[string]int{}
 	for _, c := range claims {
 		byTenant[c.Tenant] = append(byTenant[c.Tenant], c)
 		byID[c.ID]++

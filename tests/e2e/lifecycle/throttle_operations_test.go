@@ -85,11 +85,13 @@ func (s *throttleSystem) accept(step throttleStep) error {
 	var retries []inbox.Key
 	s.locked(func() {
 		for _, j := range step.jobs {
-			j.id, j.state = strconv.Itoa(len(s.jobs)), inbox.StateAccepted
+			j.id = strconv.Itoa(len(s.jobs))
+			j.state = inbox.StateAccepted
 			if j.tenant != "" { // a new tenant replaces an erased tenant
 				j.tenant += strconv.Itoa(s.erasures[j.tenant])
 			}
-			if j.intake = step.intake; j.intake {
+			j.intake = step.intake
+			if j.intake {
 				j.key = strings.Replace(j.key, "2", binaryText, 1) // Accept takes only text
 				deliveries = append(deliveries, j.delivery(j.id))
 			} else if j.retry {
@@ -162,7 +164,8 @@ func (s *throttleSystem) withdraw(jobs []*job, apply call, canceled func(*job) (
 			return err
 		}
 		s.locked(func() {
-			switch j.withdrawing = false; {
+			j.withdrawing = false
+			switch {
 			case gone:
 				j.state = inbox.StateCanceled
 				s.logf("    %s is canceled", j.id)
@@ -193,7 +196,7 @@ func (s *throttleSystem) cancel(step throttleStep) error {
 func (s *throttleSystem) erase(step throttleStep, e inbox.Erasure) error {
 	var jobs []*job
 	s.locked(func() {
-		jobs = s.where(func(j *job) bool { return j.id == e.MessageID || e.Tenant != "" && j.tenant == e.Tenant })
+		jobs = s.where(func(j *job) bool { return j.id == e.MessageID || (e.Tenant != "" && j.tenant == e.Tenant) })
 		for _, j := range jobs {
 			j.leaseEnded = s.cfg.Mode == router.Leased
 		}
@@ -204,7 +207,8 @@ func (s *throttleSystem) erase(step throttleStep, e inbox.Erasure) error {
 	}, func(j *job) (bool, error) {
 		canceled, err := s.isStoredAs(j, inbox.StateCanceled)
 		s.locked(func() {
-			if j.erased = canceled; !canceled && j.state != inbox.StateHandled {
+			j.erased = canceled
+			if !canceled && j.state != inbox.StateHandled {
 				s.failf("erased: %s is neither canceled nor processed", j.id)
 			}
 		})
@@ -270,7 +274,8 @@ func (s *throttleSystem) replayDead(step throttleStep) error {
 
 // pause accepts messages during a pause, which applies immediately to all routers of this process.
 func (s *throttleSystem) pause(step throttleStep) error {
-	store, before := s.replica(step).inbox, len(s.jobs)
+	store := s.replica(step).inbox
+	before := len(s.jobs)
 	_, err := store.Pause(s.ctx, inbox.Pause{Name: throttledConsumer})
 	if err := errors.Join(err, s.accept(step)); err != nil {
 		return err

@@ -33,11 +33,13 @@ func (c throttleConfig) ruleOf(tenant string) throttle.Rule {
 func TestThrottleMatchesModel(t *testing.T) {
 	t.Parallel()
 	modes := []router.Mode{router.Transactional, router.Leased}
-	configs, sequences := rapid.Custom(drawThrottleConfig), rapid.Custom(drawThrottleSteps)
+	configs := rapid.Custom(drawThrottleConfig)
+	sequences := rapid.Custom(drawThrottleSteps)
 	for i, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
-			db, ctx := newThrottleDatabase(t, engine), t.Context()
+			db := newThrottleDatabase(t, engine)
+			ctx := t.Context()
 			check := func(t require.TestingT, mode router.Mode, cfg throttleConfig, steps []throttleStep) {
 				cfg.Mode = mode
 				require.NoError(t, db.Clear())
@@ -63,7 +65,8 @@ func TestThrottleMatchesModelAtEachLimit(t *testing.T) {
 	retry := throttleStep{name: "accept", jobs: []job{{work: 100 * time.Millisecond, retry: true}}, starts: 1}
 	for _, rule := range []throttle.Rule{{Running: 1}, {Starts: 5, Burst: 1}} {
 		for _, cfg := range []throttleConfig{{Total: rule}, {Tenants: map[string]throttle.Rule{"": rule}}} {
-			cfg.Mode, cfg.Replicas = router.Leased, 2
+			cfg.Mode = router.Leased
+			cfg.Replicas = 2
 			require.NoError(t, db.Clear())
 			require.NoError(t, runThrottled(t.Context(), db, cfg, retry, step, step))
 		}
@@ -88,7 +91,8 @@ func drawThrottleSteps(t *rapid.T) []throttleStep {
 	steps := []throttleStep{{name: "accept", jobs: drawJobs(t, 7)}, {name: "accept", jobs: drawJobs(t, 7), intake: true, starts: index(t, 6)}}
 	for _, name := range drawDistinct(t, slices.Sorted(maps.Keys(throttleOperations)), len(throttleOperations)) {
 		step := throttleStep{name: name, choice: index(t, 60), jobs: drawJobs(t, 5), intake: oneIn(t, 3), starts: index(t, 3)}
-		if steps = append(steps, step); name == "drain" { // the remaining operations need messages
+		steps = append(steps, step)
+		if name == "drain" { // the remaining operations need messages
 			steps = append(steps, throttleStep{name: "accept", jobs: step.jobs, intake: step.intake})
 		}
 	}

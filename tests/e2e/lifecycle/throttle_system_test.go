@@ -132,7 +132,9 @@ func (s *throttleSystem) launch(replica *throttleReplica) error {
 func (s *throttleSystem) describe(e *outboxstore.Envelope) error {
 	s.locked(func() {
 		want := s.job(idOf(e.Message)).envelope()
-		e.Tenant, e.OrderingKey, e.DueAt = want.Tenant, want.OrderingKey, want.DueAt
+		e.Tenant = want.Tenant
+		e.OrderingKey = want.OrderingKey
+		e.DueAt = want.DueAt
 	})
 	return nil
 }
@@ -215,7 +217,8 @@ func (s *throttleSystem) checkStored() error {
 		}
 	}
 	slices.Sort(effects)
-	if slices.Sort(want); !slices.Equal(effects, want) {
+	slices.Sort(want)
+	if !slices.Equal(effects, want) {
 		s.failf("effects: got %v, want %v", effects, want)
 	}
 	return nil

@@ -16,7 +16,9 @@ import (
 // eraseID erases a message that does not hold its idempotency key. Only its id stays in use.
 func (m *model) eraseID(r *record) {
 	m.withdraw(m.id(r))
-	m.covered[m.id(r)], r.canceled, r.touched = true, true, true
+	m.covered[m.id(r)] = true
+	r.canceled = true
+	r.touched = true
 	r.close()
 }
 
@@ -62,9 +64,11 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 	name := pick(t, "cancel", "postpone", "erase")
 	m.logf("accept %s and %s, and %s the second while the first is held", head.id, r.id, name)
 	for _, each := range []*record{head, r} {
-		each.viaAccept, each.mainQueue = true, true
+		each.viaAccept = true
+		each.mainQueue = true
 		m.model.arrive(each, true)
-		each.accepted, each.keyKnown = true, true
+		each.accepted = true
+		each.keyKnown = true
 	}
 	apply := m.cancelOf(r)
 	if name == "postpone" {
@@ -83,17 +87,22 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 		var inTime bool
 		if name == "erase" {
 			result, eraseErr := m.sys.inbox.Erase(m.ctx, inbox.Erasure{MessageID: r.id})
-			inTime, err = result.Canceled == 1, errors.Join(err, eraseErr)
+			inTime = result.Canceled == 1
+			err = errors.Join(err, eraseErr)
 		} else {
 			result, changeErr := apply(m.ctx)
-			inTime, err = result.InTime, errors.Join(err, changeErr)
+			inTime = result.InTime
+			err = errors.Join(err, changeErr)
 		}
 		close(g.open)
-		if m.counts[name+" a claimed message"]++; err == nil && !inTime {
+		m.counts[name+" a claimed message"]++
+		if err == nil && !inTime {
 			err = fmt.Errorf("in time: it was too late to %s %s, which had not started", name, r.id)
 		}
 		if name == "postpone" {
-			r.scheduled, r.postponed, r.timed = true, true, true
+			r.scheduled = true
+			r.postponed = true
+			r.timed = true
 		} else {
 			m.model.cancel(r)
 			r.erased = name == "erase"
@@ -157,7 +166,7 @@ func (m *machine) purgePayloads(r *record) error {
 	marks := func() (marks [2]bool) {
 		for _, f := range m.findings(r) {
 			marks[0] = marks[0] || f.State == inbox.StateCanceled
-			marks[1] = marks[1] || f.Erased && f.State != inbox.StateEdited
+			marks[1] = marks[1] || (f.Erased && f.State != inbox.StateEdited)
 		}
 		return marks
 	}

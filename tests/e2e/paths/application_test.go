@@ -124,7 +124,8 @@ func (a *application) admit(id string, next message.HandlerFunc) message.Handler
 	if id == "a" {
 		a.evidence.fromBroker = append(a.evidence.fromBroker, a.broker.unacked.Load() > 0)
 		if len(a.around) > 0 {
-			next, a.around = a.around[0](next), a.around[1:]
+			next = a.around[0](next)
+			a.around = a.around[1:]
 		}
 	}
 	return next

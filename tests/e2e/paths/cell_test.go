@@ -81,7 +81,8 @@ func (c *cell) run() bool {
 	defer func() {
 		c.finish()
 		c.stopAll()
-		if cancel(); c.t.Failed() {
+		cancel()
+		if c.t.Failed() {
 			c.t.Logf("log:\n%s", c.log)
 		}
 	}()
@@ -100,7 +101,8 @@ func (c *cell) run() bool {
 	c.step(c.scenario.waiting)
 
 	c.mu.Lock()
-	if c.evidence.fromBroker = nil; c.mode.shares() {
+	c.evidence.fromBroker = nil
+	if c.mode.shares() {
 		c.rendezvous = &rendezvous{timeout: c.slack(), both: make(chan struct{})}
 	}
 	clear(c.evidence.transactions)
@@ -129,7 +131,8 @@ func (c *cell) checkEvidence() (tookMode bool) {
 	} else {
 		require.Equal(c.t, c.path.state == "", sources[0], "whether the broker delivered the message")
 	}
-	calls, shared := c.evidence.transactions["a"], false
+	calls := c.evidence.transactions["a"]
+	shared := false
 	for _, tx := range calls {
 		require.Equal(c.t, c.mode.leased(), tx == nil, "whether the handler ran without a transaction")
 		shared = shared || slices.Contains(c.evidence.transactions[neighbor], tx)
@@ -197,7 +200,8 @@ func (c *cell) retryExtras() {
 }
 
 func (c *cell) outcome() outcome {
-	if c.settle(); c.shortTimeouts {
+	c.settle()
+	if c.shortTimeouts {
 		c.retryExtras()
 	}
 	c.stopAll()

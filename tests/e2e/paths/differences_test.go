@@ -153,7 +153,7 @@ var (
 )
 
 func (at coordinates) impossible() bool {
-	return anyHandler.excludes.has(at) || at.scenario.needs != nil && at.scenario.needs.excludes.has(at)
+	return anyHandler.excludes.has(at) || (at.scenario.needs != nil && at.scenario.needs.excludes.has(at))
 }
 
 func (at coordinates) want() outcome {

@@ -48,13 +48,15 @@ func (o uncheckedOutbox) Stage(ctx context.Context, topic string, messages ...*m
 
 // start starts a replica, which receives the broker's unacked messages and the story's further steps.
 func (c *cell) start() {
-	p, beginner := &replica{link: &link{Beginner: c.db.Beginner}}, c.db.Beginner
+	p := &replica{link: &link{Beginner: c.db.Beginner}}
+	beginner := c.db.Beginner
 	if c.unreliable { // a link hides most of the driver's optional methods
 		beginner = p.link
 	}
 	work := uow.New(beginner, c.db.Dialect)
 	p.inbox, p.outbox = inboxstore.New(work), outboxstore.New(work)
-	c.config.Inbox, c.config.Outbox = uncheckedInbox{p.inbox}, uncheckedOutbox{Store: p.outbox, timesOut: &c.outboxTimesOut}
+	c.config.Inbox = uncheckedInbox{p.inbox}
+	c.config.Outbox = uncheckedOutbox{Store: p.outbox, timesOut: &c.outboxTimesOut}
 	r, err := router.New(c.config, c.log)
 	require.NoError(c.t, err)
 	c.addHandler(r, p).AddMiddleware(c.middleware(p))
@@ -67,7 +69,8 @@ func (c *cell) start() {
 			c.t.Log("shutdown:", err)
 		}
 	})
-	c.replica, c.replicas = p, append(c.replicas, p)
+	c.replica = p
+	c.replicas = append(c.replicas, p)
 }
 
 func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {

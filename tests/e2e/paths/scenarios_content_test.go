@@ -114,7 +114,7 @@ func keepsNil(name string, payload, other []byte) scenario {
 func compare(sent *message.Message, payload []byte, metadata map[string]string) string {
 	metadata = maps.Clone(metadata)
 	maps.DeleteFunc(metadata, func(key, _ string) bool {
-		return strings.HasPrefix(strings.TrimPrefix(key, "_"), "watermill") || key == "traceparent" && sent.Metadata[key] == ""
+		return strings.HasPrefix(strings.TrimPrefix(key, "_"), "watermill") || (key == "traceparent" && sent.Metadata[key] == "")
 	})
 	switch {
 	case !bytes.Equal(sent.Payload, payload):

@@ -12,7 +12,9 @@ var duplicateScenarios = []scenario{
 	{
 		name: "A1 MessageID", handler: []action{fail, decline},
 		given: func(c *cell) {
-			c.subscriber.MessageID, c.subscriber.IdempotencyKey, c.broker.newUUIDs = idOf, nil, true
+			c.subscriber.MessageID = idOf
+			c.subscriber.IdempotencyKey = nil
+			c.broker.newUUIDs = true
 		},
 		then: func(c *cell) { c.retry(); c.replay(); c.sendBothWays(c.a) },
 		want: once("a a a").but(outcome{hooks: "a"}),

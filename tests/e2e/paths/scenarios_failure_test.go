@@ -37,8 +37,11 @@ var failureScenarios = []scenario{
 	},
 	{
 		name: "A12 immediate retries", handler: []action{fail, fail},
-		given: func(c *cell) { c.config.Retry.Tries, c.config.Retry.Interval = 3, time.Millisecond },
-		want:  once("a a a"),
+		given: func(c *cell) {
+			c.config.Retry.Tries = 3
+			c.config.Retry.Interval = time.Millisecond
+		},
+		want: once("a a a"),
 	},
 	{
 		name: "B6 permanent error", handler: []action{returns(io.ErrUnexpectedEOF)},
@@ -100,7 +103,8 @@ var failureScenarios = []scenario{
 	{
 		name: "A5 success after a timeout",
 		given: func(c *cell) {
-			c.around, c.shortTimeouts = always[message.HandlerMiddleware](builtin.Timeout(timeout)), true
+			c.around = always[message.HandlerMiddleware](builtin.Timeout(timeout))
+			c.shortTimeouts = true
 		},
 		handler: always[action](func(c *call) error { _ = stallUnlessCanceled(c); return nil }),
 		want:    outcome{states: "a retrying(1)"},
@@ -153,7 +157,10 @@ func afterward(err error) func(*cell) {
 }
 
 // nackBackoff gives a nacked accepted message a long delay, like that of other paths.
-func nackBackoff(c *cell) { c.config.Accepted.MinRetry, c.config.Accepted.MaxRetry = backoff, backoff }
+func nackBackoff(c *cell) {
+	c.config.Accepted.MinRetry = backoff
+	c.config.Accepted.MaxRetry = backoff
+}
 
 func nack(c *call) error {
 	c.msg.Nack()

@@ -21,7 +21,8 @@ var interruptionScenarios = []scenario{
 	{
 		name: "B6 B12 handler exceeds the ack deadline", handler: always[action](stallUnlessCanceled),
 		given: func(c *cell) {
-			c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, true
+			c.config.Accepted.HandleTimeout = timeout
+			c.shortTimeouts = true
 			if !c.path.throttled { // the deadline would apply only to the intake
 				c.broker.ackDeadline = timeout
 			}
@@ -31,7 +32,8 @@ var interruptionScenarios = []scenario{
 	{
 		name: "B12 handler exceeds HandleTimeout",
 		given: func(c *cell) {
-			c.config.Accepted.HandleTimeout, c.shortTimeouts = timeout, true
+			c.config.Accepted.HandleTimeout = timeout
+			c.shortTimeouts = true
 			c.script("a", always[action](func(h *call) error {
 				if c.want().effects != "" { // an expected timeout can be arbitrarily late on a busy machine
 					time.AfterFunc(2*timeout, c.finish)
@@ -112,7 +114,10 @@ var interruptionScenarios = []scenario{
 	},
 	{
 		name: "A15 takeover cancels the handler", needs: noTransaction, handler: []action{stallUnlessCanceled},
-		given:   func(c *cell) { c.unreliable, c.config.Accepted.Lease = true, 8*time.Second },
+		given: func(c *cell) {
+			c.unreliable = true
+			c.config.Accepted.Lease = 8 * time.Second
+		},
 		running: func(c *cell) { c.takeOver(); c.awaitCancellation() },
 		want:    once("a a"),
 	},
@@ -137,7 +142,10 @@ func poisonQueueWithTimeout(c *cell) {
 	})
 }
 
-func quickShutdown(c *cell) { c.unreliable, c.config.CloseTimeout = true, moment }
+func quickShutdown(c *cell) {
+	c.unreliable = true
+	c.config.CloseTimeout = moment
+}
 
 func interrupt(c *cell) {
 	c.stop()
@@ -148,7 +156,8 @@ func interrupt(c *cell) {
 // stallInMiddleware stalls the first delivery before its handler. The middleware then returns err, or else calls the handler.
 func stallInMiddleware(err error) func(*cell) {
 	return all(unreliable, func(c *cell) { c.missesNeighbor = true }, intercept(func(c *cell, next func() error) error {
-		if _ = c.stall(context.Background()); err != nil {
+		_ = c.stall(context.Background())
+		if err != nil {
 			return err
 		}
 		return next()
@@ -168,7 +177,8 @@ func (c *cell) takeOver() {
 		_, err := c.db.Exec("UPDATE " + table + " SET lease_until = " + c.timestamp(-time.Second) + " WHERE lease_until IS NOT NULL")
 		require.NoError(c.t, err)
 	}
-	c.config.Accepted.Lease, c.config.CloseTimeout = backoff, 0
+	c.config.Accepted.Lease = backoff
+	c.config.CloseTimeout = 0
 	c.start()
 	c.await("the takeover", c.idle)
 }

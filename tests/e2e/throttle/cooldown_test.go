@@ -57,7 +57,8 @@ func (s *cooldownSite) expire() { s.exec(`UPDATE cooldowns SET until_ms = until_
 // start runs a replica on which a single failed attempt makes a message dead.
 func (s *cooldownSite) start() (deliveries *atomic.Int32, stop func()) {
 	const delay = 20 * time.Millisecond
-	store, deliveries := s.newInbox(), new(atomic.Int32)
+	store := s.newInbox()
+	deliveries = new(atomic.Int32)
 	r, err := router.New(router.Config{
 		Inbox: store, Retry: router.Retry{MaxAttempts: 1},
 		Accepted: inboxstore.SubscriberConfig{Poll: delay, MinRetry: delay, MaxRetry: delay},
@@ -91,7 +92,7 @@ func TestCooldownStopsAllReplicasAndSurvivesARestart(t *testing.T) {
 			second, stopSecond := s.start()
 			s.await(func() bool { return first.Load()+second.Load() > 0 })
 			s.accept(envelopes("", "", prefix, 2))
-			s.await(func() bool { return first.Load() > 2 && second.Load() > 2 || len(s.started()) > 1 })
+			s.await(func() bool { return (first.Load() > 2 && second.Load() > 2) || len(s.started()) > 1 })
 			stopFirst()
 			stopSecond()
 			require.Equal(t, []string{"a0"}, s.started())
@@ -185,7 +186,8 @@ func TestCooldownUsesNoAttempt(t *testing.T) {
 				settings := router.Config{Inbox: s.inbox, Retry: router.Retry{Tries: 1, Pauses: []time.Duration{time.Second}, MaxAttempts: 2}}
 				wantCalls := 3
 				if destination == "topic" {
-					settings.Retry, wantCalls = router.Retry{Tries: 1}, 2
+					settings.Retry = router.Retry{Tries: 1}
+					wantCalls = 2
 					settings.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: publishFunc(nil)} // the harness replaces the publisher
 				}
 				h := routertest.New(t, settings)

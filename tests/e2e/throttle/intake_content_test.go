@@ -18,10 +18,12 @@ import (
 
 func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 	inEachMode(t, func(t *testing.T, s *site, cfg router.SubscriberConfig) {
-		p, prefix := newShop(s), ""
+		p := newShop(s)
+		prefix := ""
 		p.intake("capture", cfg, nil)
 		p.intake("payout", cfg, func(e *outboxstore.Envelope) error {
-			e.Message.UUID, e.IdempotencyKey = prefix+e.Message.UUID, prefix+e.IdempotencyKey
+			e.Message.UUID = prefix + e.Message.UUID
+			e.IdempotencyKey = prefix + e.IdempotencyKey
 			return nil
 		})
 		s.accept(envelopes("", "", "posted", 1))
@@ -68,7 +70,8 @@ func TestB18_IntakeUsesTheIDAndKeyOfItsEnvelope(t *testing.T) {
 	p.intake("plain", router.SubscriberConfig{}, nil)
 	p.intake("tenant", router.SubscriberConfig{}, setTenant)
 	p.intake("prefix", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
-		e.Message.UUID, e.IdempotencyKey = "p/"+e.Message.UUID, "same"
+		e.Message.UUID = "p/" + e.Message.UUID
+		e.IdempotencyKey = "same"
 		return setTenant(e)
 	})
 	posted := envelopes("", "", "posted", 1)

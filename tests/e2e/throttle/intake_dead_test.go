@@ -22,7 +22,8 @@ import (
 
 func TestB18_DeathBehindAnIntakeFreesTheIDAndKey(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
-		p, tenants := newShop(s), 0
+		p := newShop(s)
+		tenants := 0
 		p.intake("billing", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
 			tenants++ // only the intake can recognize a key
 			e.Tenant = strconv.Itoa(tenants)
@@ -93,7 +94,8 @@ func TestB18_SkippedDuplicateDoesNotKeepTheKeyOfADeadMessage(t *testing.T) {
 
 func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
-		p, rejection := newShop(s), error(nil)
+		p := newShop(s)
+		rejection := error(nil)
 		p.intake("billing", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
 			e.Tenant, e.Message.UUID = "free", "billing/"+e.Message.UUID
 			return rejection
@@ -129,10 +131,12 @@ func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
 }
 
 func TestB18_DeathDoesNotRestoreTheFailuresOfTheIntake(t *testing.T) {
-	p, rejection := newShop(newSite(t, dialect.SQLite)), errUnavailable
+	p := newShop(newSite(t, dialect.SQLite))
+	rejection := errUnavailable
 	p.intake("billing", router.SubscriberConfig{}, func(*outboxstore.Envelope) error { return rejection })
 	require.ErrorIs(t, p.Deliver("billing", order("1", "", "x")), errUnavailable)
-	rejection, p.failure = nil, errDeclined
+	rejection = nil
+	p.failure = errDeclined
 	require.ErrorIs(t, p.Advance(time.Minute), errDeclined)
 	failing, err := p.inbox.Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
@@ -163,7 +167,8 @@ func TestB18_ImmediateRequeueFromTheDeadLetterTopicRuns(t *testing.T) {
 		cfg.Ordered = router.Off
 		cfg.IdempotencyKey = func(msg *message.Message) (string, string) { return "", string(msg.Payload) }
 		intake := throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
-			e.Message.UUID, e.Topic = "billing/"+e.Message.UUID, "other"
+			e.Message.UUID = "billing/" + e.Message.UUID
+			e.Topic = "other"
 			return nil
 		})
 		retry := router.Retry{Pauses: []time.Duration{50 * time.Millisecond}}
@@ -188,7 +193,8 @@ func TestB18_ImmediateRequeueFromTheDeadLetterTopicRuns(t *testing.T) {
 }
 
 func TestB18_FailedPublishToTheDeadLetterTopicKeepsTheIntakesRecord(t *testing.T) {
-	s, broker := newSite(t, dialect.SQLite), gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
+	s := newSite(t, dialect.SQLite)
+	broker := gochannel.NewGoChannel(gochannel.Config{}, watermill.NopLogger{})
 	broken := publishFunc(func(*message.Message) error { return errUnavailable })
 	s.serve(router.Config{DeadLetter: router.DeadLetter{Topic: "poison", Publisher: broken}, Retry: router.Retry{Pauses: []time.Duration{time.Hour}}}, func(r *router.Router) {
 		r.AddConsumerHandler("billing", "payments", broker, throttle.Intake(s.inbox, consumer, nil))

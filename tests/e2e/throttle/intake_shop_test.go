@@ -89,7 +89,9 @@ func withPayload(msg *message.Message, payload string) *message.Message {
 
 // serve runs a real router until the test ends.
 func (s *site) serve(cfg router.Config, add func(*router.Router)) {
-	cfg.Inbox, cfg.EnableInbox, cfg.Accepted.Poll = s.inbox, router.On, 100*time.Millisecond
+	cfg.Inbox = s.inbox
+	cfg.EnableInbox = router.On
+	cfg.Accepted.Poll = 100 * time.Millisecond
 	r, err := router.New(cfg, s.log)
 	require.NoError(s.t, err)
 	add(r)

@@ -95,7 +95,8 @@ func TestB18_IntakeKeepsAMessageThatACrashedReplicaHasLeased(t *testing.T) {
 			_, _, err := s.inbox.TakeLease(ctx, inbox.Key{Consumer: consumer, MessageID: "1"}, time.Hour)
 			return err
 		}))
-		intake, msg := throttle.Intake(s.inbox, consumer, nil), message.NewMessage("1", nil)
+		intake := throttle.Intake(s.inbox, consumer, nil)
+		msg := message.NewMessage("1", nil)
 		require.ErrorIs(t, intake(msg), inbox.ErrInFlight)
 		s.exec("UPDATE inbox_messages SET lease_until = recorded_at")
 		s.await(func() bool { return intake(msg) == nil })

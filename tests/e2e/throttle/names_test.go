@@ -28,7 +28,8 @@ type addHandler func(*router.Router, *inboxstore.Store)
 // runService runs a router until stop is called or the test ends.
 func (s *site) runService(cfg router.Config, handlers ...addHandler) (stop func()) {
 	store := s.newInbox()
-	cfg.Inbox, cfg.Accepted.Poll = store, 20*time.Millisecond
+	cfg.Inbox = store
+	cfg.Accepted.Poll = 20 * time.Millisecond
 	r, err := router.New(cfg, s.log)
 	require.NoError(s.t, err)
 	for _, add := range handlers {
@@ -145,7 +146,8 @@ func TestB18_ThrottledConsumerKeepsItsFormerName(t *testing.T) {
 }
 
 func TestB18_TargetUnderTheIntakesBareNameIsNotAnotherService(t *testing.T) {
-	s, cfg := newSite(t, dialect.SQLite), router.Config{Service: "pay"}
+	s := newSite(t, dialect.SQLite)
+	cfg := router.Config{Service: "pay"}
 	stop := s.runService(cfg, s.throttledAs("send", bareName))
 	s.processAs(bareName, 1)
 	stop()

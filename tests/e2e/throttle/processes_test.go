@@ -190,7 +190,9 @@ func newFleet(t *testing.T, dsn string) *fleet {
 func (f *fleet) start() {
 	var log strings.Builder
 	cmd := exec.Command(os.Args[0], "-test.run=^"+f.t.Name()+"$")
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), fleetDSN+"="+f.dsn, fleetQueue+"="+f.queue), f.calls, &log
+	cmd.Env = append(os.Environ(), fleetDSN+"="+f.dsn, fleetQueue+"="+f.queue)
+	cmd.Stdout = f.calls
+	cmd.Stderr = &log
 	_, err := cmd.StdinPipe()
 	require.NoError(f.t, err)
 	require.NoError(f.t, cmd.Start())
@@ -200,7 +202,8 @@ func (f *fleet) start() {
 		assert.EqualError(f.t, cmd.Wait(), "signal: killed")
 	})
 	f.t.Cleanup(func() {
-		if kill(); f.t.Failed() {
+		kill()
+		if f.t.Failed() {
 			f.t.Logf("process %d:\n%s", cmd.Process.Pid, &log)
 		}
 	})
@@ -317,7 +320,10 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 		Expired bool
 	}
 	require.NoError(f.t, f.db.Select(&leases, `SELECT n, expired FROM leases`))
-	claims, expired, starts, ends := map[int]int{}, map[int]int{}, map[int]int{}, map[int]int{}
+	claims := map[int]int{}
+	expired := map[int]int{}
+	starts := map[int]int{}
+	ends := map[int]int{}
 	for _, l := range leases {
 		if l.Expired {
 			expired[l.N]++
@@ -326,7 +332,8 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 		}
 	}
 	type call struct{ pid, n int }
-	running, killed := map[call]bool{}, map[int]bool{}
+	running := map[call]bool{}
+	killed := map[int]bool{}
 	var peak, tenantPeak, repeats, reruns int
 	for line := range strings.Lines(f.readCalls()) {
 		var event string
@@ -343,7 +350,7 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 		case "start":
 			starts[c.n]++
 			require.True(f.t, c.n < fleetKeys || ends[c.n-fleetKeys] > 0, "message %d overtook its predecessor", c.n)
-			if killed[c.pid] || mode == router.Leased && expired[c.n] > 0 { // a leased handler can outlive its lease
+			if killed[c.pid] || (mode == router.Leased && expired[c.n] > 0) { // a leased handler can outlive its lease
 				continue
 			}
 			require.Zero(f.t, starts[c.n+fleetKeys], "message %d ran after its successor", c.n)
@@ -355,7 +362,8 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 				}
 			}
 			running[c] = true
-			peak, tenantPeak = max(peak, len(running)), max(tenantPeak, ofTenant)
+			peak = max(peak, len(running))
+			tenantPeak = max(tenantPeak, ofTenant)
 		}
 	}
 	for n := range f.published {

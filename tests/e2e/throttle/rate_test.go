@@ -57,7 +57,8 @@ func TestB18_ChangedRuleAppliesImmediately(t *testing.T) {
 }
 
 func TestB18_RatesSurviveAClockThatGoesBack(t *testing.T) {
-	s, rule := newSite(t, dialect.SQLite), throttle.Rule{Starts: 1, Burst: 1}
+	s := newSite(t, dialect.SQLite)
+	rule := throttle.Rule{Starts: 1, Burst: 1}
 	h := s.harness(throttle.Config{Total: rule, PerTenant: each(rule)}, s.record)
 	s.accept(envelopes("a", "", "a", 9))
 	require.NoError(t, h.Advance(0))
@@ -92,7 +93,8 @@ func TestB18_BrokerMessagesFromBeforeTheThrottleAreLimited(t *testing.T) {
 }
 
 func TestB18_BrokenRuleStopsOnlyItsTenant(t *testing.T) {
-	s, broken := newSite(t, dialect.SQLite), true
+	s := newSite(t, dialect.SQLite)
+	broken := true
 	h := s.harness(throttle.Config{PerTenant: func(tenant string) throttle.Rule {
 		switch {
 		case broken && tenant == "a":
@@ -122,7 +124,8 @@ func TestB18_RefilledRatesArePurged(t *testing.T) {
 }
 
 func TestB18_MetricCountsReachedLimits(t *testing.T) {
-	s, reader := newSite(t, dialect.SQLite), sdk.NewManualReader()
+	s := newSite(t, dialect.SQLite)
+	reader := sdk.NewManualReader()
 	h := routertest.New(t, router.Config{MeterProvider: sdk.NewMeterProvider(sdk.WithReader(reader))})
 	s.inbox = h.Inbox
 	h.Router.AddConsumerHandler(consumer, consumer, s.subscriber(h.Inbox, throttle.Config{PerTenant: each(throttle.Rule{Starts: 1})}), s.record)
@@ -156,7 +159,8 @@ func TestB18_SmallerBurstDoesNotRefillALargerBurst(t *testing.T) {
 					s.inbox = s.newInbox()
 					return s.harness(limits(throttle.Rule{Starts: 1, Per: time.Hour, Burst: burst}), s.record)
 				}
-				bursty, smooth := replica(6), replica(0)
+				bursty := replica(6)
+				smooth := replica(0)
 				elapse := func(d time.Duration) {
 					s.exec(fmt.Sprintf("UPDATE shop_stored_throttles SET started_at = started_at - %d", d.Microseconds()))
 					s.exec(fmt.Sprintf("UPDATE shop_stored_rates SET started_at = started_at - %[1]d, expires_at = expires_at - %[1]d", d.Microseconds()))

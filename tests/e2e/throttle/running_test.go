@@ -82,7 +82,8 @@ func TestB18_ExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
 func TestB18_FrozenClaimDoesNotBlockPostgres(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
-	s, frozen := newSite(t, dialect.Postgres), make(chan struct{})
+	s := newSite(t, dialect.Postgres)
+	frozen := make(chan struct{})
 	freeze := sync.OnceFunc(func() { close(frozen); <-t.Context().Done() })
 	s.accept(envelopes("a", "", "a", 1))
 	s.replica(router.Config{}, router.Leased, throttle.Config{PerTenant: func(string) throttle.Rule { freeze(); return throttle.Rule{} }}, s.record)

@@ -158,7 +158,8 @@ func (s *site) harness(cfg throttle.Config, handler message.NoPublishHandlerFunc
 // replica runs a throttled handler until the test ends.
 func (s *site) replica(settings router.Config, mode router.Mode, cfg throttle.Config, handler message.NoPublishHandlerFunc) {
 	store := s.newInbox()
-	settings.Inbox, settings.Accepted.Poll = store, 100*time.Millisecond
+	settings.Inbox = store
+	settings.Accepted.Poll = 100 * time.Millisecond
 	r, err := router.New(settings, s.log)
 	require.NoError(s.t, err)
 	r.AddConsumerHandler(consumer, consumer, router.Configure(s.subscriber(store, cfg), router.SubscriberConfig{Mode: mode}), handler)
