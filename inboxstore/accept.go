@@ -91,6 +91,7 @@ func byConsumer(envelopes []Envelope) (consumers []string, slots map[string][]in
 		}
 		slots[e.Consumer] = append(slots[e.Consumer], i)
 	}
+
 	slices.Sort(consumers)
 	return consumers, slots
 }
@@ -116,12 +117,15 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	if _, err := s.work.StoreConn(ctx); err != nil {
 		return nil, err
 	}
+
 	if opts, ok := delivery.StoreOptionsIn[delivery.IntakeOptions](ctx); ok {
 		return accept(ctx, intakeQueue{s.queue, opts}, envelopes)
 	}
+
 	return accept(ctx, s.queue, envelopes)
 }
 
@@ -149,6 +153,7 @@ func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results [
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
 		results, err = s.Accept(ctx, envelopes...)
 		return err
@@ -156,6 +161,7 @@ func (s *Store) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results [
 	if err != nil {
 		return nil, err
 	}
+
 	return results, nil
 }
 
@@ -181,6 +187,7 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 	if err := checkConsumers(envelopes); err != nil {
 		return nil, err
 	}
+
 	plain := make([]outboxstore.Envelope, len(envelopes))
 	for i, e := range envelopes {
 		plain[i] = e.Envelope
@@ -188,14 +195,17 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 			plain[i].Topic = e.Consumer
 		}
 	}
+
 	if err := to.checkStored(withDelayOf(ctx, plain)); err != nil || len(envelopes) == 0 {
 		return nil, err
 	}
+
 	for i, e := range envelopes {
 		if key := rowformat.ReservedEntry(e.Consumer, e.Message); key != "" {
 			return nil, fmt.Errorf("inboxstore: envelope %d: %w: metadata key %q is reserved; remove it", i, outboxstore.ErrInvalid, key)
 		}
 	}
+
 	results := make([]Result, len(envelopes))
 	consumers, slots := byConsumer(envelopes)
 	for _, consumer := range consumers {
@@ -203,14 +213,17 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 		for n, i := range slots[consumer] {
 			group[n] = plain[i]
 		}
+
 		stored, err := to.appendStored(ctx, consumer, group)
 		if err != nil {
 			return nil, err
 		}
+
 		for n, i := range slots[consumer] {
 			results[i] = result(consumer, stored[n])
 		}
 	}
+
 	return results, nil
 }
 
@@ -223,6 +236,7 @@ func result(consumer string, r outboxstore.Result) Result {
 		msg.UUID = r.Envelope.Message.UUID
 		r.Envelope.Message = msg
 	}
+
 	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
 }
 
@@ -268,9 +282,11 @@ func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error
 			}
 		}
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+
 	return publisher{store, cfg}, nil
 }
 
@@ -288,6 +304,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 			return fmt.Errorf("inboxstore: publish: topic %q has no consumer; add a consumer to PublisherConfig.Consumers", topic)
 		}
 	}
+
 	for _, msg := range messages {
 		envelopes := make([]Envelope, len(consumers))
 		for i, consumer := range consumers {
@@ -296,16 +313,19 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 				envelopes[i].IdempotencyKey = ""
 			}
 		}
+
 		results, err := p.accept(msg.Context(), envelopes)
 		if err != nil {
 			return err
 		}
+
 		for _, r := range results {
 			if r.Conflict {
 				return fmt.Errorf("%w: consumer %q, ID %q, row %d", outboxstore.ErrConflict, r.Envelope.Consumer, msg.UUID, r.Seq)
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -321,6 +341,7 @@ func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, 
 		defer cancel()
 		return p.store.AcceptOwn(ctx, envelopes...)
 	}
+
 	return results, err
 }
 

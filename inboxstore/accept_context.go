@@ -15,11 +15,13 @@ func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outbox
 	if _, ok := output.Delay(ctx); !ok {
 		return envelopes
 	}
+
 	envelopes = slices.Clone(envelopes)
 	for i, e := range envelopes {
 		if e.Message == nil {
 			continue
 		}
+
 		if _, own := output.Delay(e.Message.Context()); !own {
 			msg := e.Message.Copy()
 			msg.SetContext(ctx)
@@ -27,6 +29,7 @@ func withDelayOf(ctx context.Context, envelopes []outboxstore.Envelope) []outbox
 			envelopes[i].Message = msg
 		}
 	}
+
 	return envelopes
 }
 

@@ -21,17 +21,20 @@ func TestB2_PublisherAcceptsForTheConsumersOfATopic(t *testing.T) {
 	cfg := inboxstore.PublisherConfig{Consumers: map[string][]string{"orders": {"billing", "audit"}}}
 	strict, err := inboxstore.NewPublisher(store, cfg)
 	require.NoError(t, err)
+
 	cfg.Own = true
 	own, err := inboxstore.NewPublisher(store, cfg)
 	require.NoError(t, err)
 
 	require.ErrorIs(t, strict.Publish("orders", message.NewMessage("a", nil)), uow.ErrNoTransaction)
 	require.ErrorContains(t, own.Publish("nobody's", message.NewMessage("a", nil)), "has no consumer")
+
 	require.NoError(t, work.Do(t.Context(), func(ctx context.Context) error {
 		return strict.Publish("orders", message.NewMessageWithContext(ctx, "a", []byte("1")))
 	}))
 	require.NoError(t, own.Publish("orders", message.NewMessage("a", []byte("1")), message.NewMessage("b", nil)))
 	require.ErrorIs(t, own.Publish("orders", message.NewMessage("a", []byte("2"))), outboxstore.ErrConflict)
+
 	for _, consumer := range []string{"billing", "audit"} {
 		stored, err := store.Stored(t.Context(), consumer)
 		require.NoError(t, err)

@@ -63,8 +63,10 @@ func TestB1_WebhookDecodesItsBody(t *testing.T) {
 		request.Header.Set("Webhook-Id", "a")
 		request.Header.Set("Content-Encoding", test.encoding)
 		response := httptest.NewRecorder()
+
 		handler.ServeHTTP(response, request)
 		require.Equal(t, test.status, response.Code, "%q: %s", test.encoding, response.Body)
+
 		if test.status == 200 {
 			want := event
 			if test.body == "" {
@@ -94,19 +96,23 @@ func TestB1_WebhookLimitsStackedEncodings(t *testing.T) {
 			memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
 			handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id"})
 			require.NoError(t, err)
+
 			body := event
 			for range test.layers {
 				body = compressed(t, body, gzipped)
 			}
+
 			request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
 			request.Header = http.Header{"Webhook-Id": {"a"}, "Content-Encoding": test.lines}
 			response := httptest.NewRecorder()
 			handler.ServeHTTP(response, request)
 			require.Equal(t, test.status, response.Code, response.Body)
+
 			if test.status == 200 {
 				require.Equal(t, event, string(memory.last[0].Message.Payload))
 				return
 			}
+
 			require.Contains(t, response.Body.String(), "at most 3")
 			require.Empty(t, memory.last)
 		})
@@ -122,6 +128,7 @@ func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 		require.Equal(t, 7, event.Order)
 		read++
 	}
+
 	handler, err := inboxstore.Webhook(inboxstore.NewMemory(uow.NewMemory()), inboxstore.WebhookConfig{
 		Consumers: []string{"billing", "audit"},
 		Verify:    func(r *http.Request, _ []byte) error { decodes(r); return nil },
@@ -129,6 +136,7 @@ func TestB1_WebhookFunctionsDecodeTheRequest(t *testing.T) {
 		Describe:  func(r *http.Request, _ *inboxstore.Envelope) { decodes(r) },
 	})
 	require.NoError(t, err)
+
 	response := httptest.NewRecorder()
 	handler.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(`{"order":7} `)))
 	require.Equal(t, http.StatusOK, response.Code)
@@ -140,6 +148,7 @@ func TestB1_WebhookOfCloudEvents(t *testing.T) {
 	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, ID: inboxstore.CloudEventID})
 	require.NoError(t, err)
+
 	for _, test := range []struct {
 		headers    map[string]string
 		body, want string
@@ -154,12 +163,15 @@ func TestB1_WebhookOfCloudEvents(t *testing.T) {
 		for name, value := range test.headers {
 			request.Header.Set(name, value)
 		}
+
 		response := httptest.NewRecorder()
 		handler.ServeHTTP(response, request)
+
 		if test.want == "" {
 			require.Equal(t, http.StatusBadRequest, response.Code)
 			continue
 		}
+
 		require.Equal(t, "200 accepted", fmt.Sprint(response.Code, " ", strings.TrimSpace(response.Body.String())))
 		require.Equal(t, test.want, memory.last[0].Message.UUID)
 	}
@@ -175,6 +187,7 @@ func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 		require.Equal(t, sent, string(text))
 		read++
 	}
+
 	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{
 		Consumers: []string{"billing", "audit"},
@@ -186,6 +199,7 @@ func TestB1_WebhookFunctionsReadTheRequest(t *testing.T) {
 		Describe: func(r *http.Request, _ *inboxstore.Envelope) { reads(r) },
 	})
 	require.NoError(t, err)
+
 	request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(sent))
 	request.Header.Set("Content-Encoding", "gzip")
 	response := httptest.NewRecorder()

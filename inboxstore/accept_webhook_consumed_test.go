@@ -45,21 +45,26 @@ func postBehind(t *testing.T, before func(*http.Request), e webhookEvent, chunke
 	logger := watermill.NewCaptureLogger()
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: logger})
 	require.NoError(t, err)
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		before(r)
 		handler.ServeHTTP(w, r)
 	}))
 	defer server.Close()
+
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, server.URL, strings.NewReader(e.body))
 	require.NoError(t, err)
 	request.Header = http.Header{"Webhook-Id": {"a"}, "Content-Type": {e.contentType}, "Content-Encoding": {e.encoding}}
+
 	if chunked {
 		request.ContentLength = -1
 	}
+
 	response, err := server.Client().Do(request)
 	require.NoError(t, err)
 	require.NoError(t, response.Body.Close())
 	server.Close() // waits for the handler
+
 	return response.StatusCode, memory.last, len(logger.Captured()[watermill.ErrorLogLevel])
 }
 
@@ -154,6 +159,7 @@ func TestB1_WebhookAcceptsARestoredBody(t *testing.T) {
 			if chunked && test.event.body == "" {
 				continue // indistinguishable from a consumed body
 			}
+
 			t.Run(fmt.Sprintf("%s, chunked=%t", test.name, chunked), func(t *testing.T) {
 				status, stored, logged := postBehind(t, test.before, test.event, chunked)
 				require.Equal(t, http.StatusOK, status)

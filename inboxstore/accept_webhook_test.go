@@ -33,13 +33,16 @@ func TestB1_WebhookAnswers(t *testing.T) {
 		}
 		return nil
 	}
+
 	good, err := inboxstore.Webhook(memory, config)
 	require.NoError(t, err)
 	config.RefuseChanged = true
 	strict, err := inboxstore.Webhook(memory, config)
 	require.NoError(t, err)
+
 	down, err := inboxstore.Webhook(away{memory}, config)
 	require.NoError(t, err)
+
 	for _, test := range []struct {
 		name, method, id, body, signature string
 		handler                           http.Handler
@@ -61,11 +64,13 @@ func TestB1_WebhookAnswers(t *testing.T) {
 		request.Header.Set("Webhook-Id", test.id)
 		request.Header.Set("Signature", test.signature)
 		response := httptest.NewRecorder()
+
 		test.handler.ServeHTTP(response, request)
 		require.Equal(t, test.status, response.Code, test.name)
 		require.Contains(t, response.Body.String(), test.says, test.name)
 		require.Equal(t, test.status == 503, response.Header().Get("Retry-After") == "10", test.name)
 	}
+
 	for _, consumer := range config.Consumers {
 		stored, err := memory.Stored(t.Context(), consumer)
 		require.NoError(t, err)
@@ -100,6 +105,7 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 		},
 	})
 	require.NoError(t, err)
+
 	for _, test := range []struct {
 		body   io.Reader
 		status int
@@ -116,8 +122,10 @@ func TestB1_WebhookIDFromTheBody(t *testing.T) {
 		require.Contains(t, response.Body.String(), test.says)
 		require.NotContains(t, response.Body.String(), "secret")
 	}
+
 	require.Len(t, memory.last, 1)
 	require.Equal(t, "7", memory.last[0].OrderingKey)
+
 	stored, err := memory.Stored(t.Context(), "billing")
 	require.NoError(t, err)
 	require.Equal(t, inboxstore.Stored{Accepted: 1}, stored)
@@ -131,6 +139,7 @@ func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 		Describe: func(r *http.Request, e *inboxstore.Envelope) { e.IdempotencyKey = r.Header.Get("Order-Id") }, RefuseChanged: true,
 	})
 	require.NoError(t, err)
+
 	for _, test := range []struct {
 		id, body string
 		status   int
@@ -142,6 +151,7 @@ func TestB1_A2_WebhookKnowsABusinessKey(t *testing.T) {
 		request.Header.Set("Webhook-Id", test.id)
 		request.Header.Set("Order-Id", "7")
 		response := httptest.NewRecorder()
+
 		handler.ServeHTTP(response, request)
 		require.Equal(t, test.status, response.Code, test.body)
 		require.Contains(t, response.Body.String(), test.says, test.body)

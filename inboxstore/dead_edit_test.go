@@ -20,10 +20,12 @@ func TestB10_EditTellsTheErrorOfTheDatabase(t *testing.T) {
 	require.NoError(t, store.Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: "m", Error: "no rate"}))
 	_, err := db.Exec(`CREATE TRIGGER audited BEFORE UPDATE ON inbox_stored BEGIN SELECT RAISE(ABORT, 'not permitted for this role'); END`)
 	require.NoError(t, err)
+
 	before, err := store.ReadDead(t.Context(), 1)
 	require.NoError(t, err)
 	_, err = store.EditDead(t.Context(), 1, inbox.Edit{Payload: []byte("x"), By: "ann"})
 	require.ErrorContains(t, err, "not permitted for this role")
+
 	after, err := store.ReadDead(t.Context(), 1)
 	require.NoError(t, err)
 	require.EqualExportedValues(t, before, after)

@@ -64,14 +64,17 @@ func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table
 		guard:         db.Has("guard", "unguard"), // guard without unguard would fail every commit
 		renames:       db.Has("name_consumer"),
 	}
+
 	if !db.Has("find_first") {
 		sql.find = variants{"find", "find"}
 		sql.findColumns = 1
 	}
+
 	if !db.Has("find_batch_first") {
 		sql.findBatch = "find_batch"
 		sql.findBatchColumns = 2
 	}
+
 	return &sqlDedup{db: db, sql: sql, pauses: paused, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
 }
 
@@ -131,12 +134,14 @@ func (s *sqlDedup) insertOrFind(ctx context.Context, key inbox.Key, opts deliver
 		state, first, err := s.begin(ctx, key)
 		freed := true
 		stale := false
+
 		if err == nil && state == stateLeased {
 			freed, left, err = s.expire(ctx, key)
 		}
 		if err == nil && state == stateFresh {
 			stale, err = s.discardStale(ctx, key, opts)
 		}
+
 		switch {
 		case s.db.Work().Class(err) == dialect.LockTimeout:
 			return inbox.InFlight, 0, delivery.ErrRowLocked
@@ -155,6 +160,7 @@ func (s *sqlDedup) insertOrFind(ctx context.Context, key inbox.Key, opts deliver
 			return inbox.InFlight, left, nil
 		}
 	}
+
 	return inbox.InFlight, 0, nil
 }
 
@@ -171,10 +177,12 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 		dest        [2]any
 		found, path sqlrows.Text
 	}{args: [5]any(s.beginArgs(key))}
+
 	lastPath := deref(s.searchPath.Load())
 	call.found.String = stateFresh
 	call.path.String = lastPath
 	call.dest = [2]any{&call.found, &call.path}
+
 	read, err := s.db.Row(ctx, s.sql.begin.of(key), call.args[:], call.dest[:]...)
 	if read && err == nil {
 		if call.path.String != lastPath {
@@ -183,12 +191,14 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 		}
 		err = s.keepTables(ctx, call.path.String)
 	}
+
 	switch {
 	case err != nil:
 		return "", key.MessageID, err
 	case call.found.Valid:
 		return call.found.String, key.MessageID, nil
 	}
+
 	return s.find(ctx, key)
 }
 
@@ -237,6 +247,7 @@ func (s *Store) Abandon(ctx context.Context, key inbox.Key) (bool, error) {
 func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	var state string
 	var found bool
+
 	err := s.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
 		found, err = s.db.Row(ctx, "exists", []any{key.Consumer, key.MessageID}, &state)
 		return err
@@ -244,6 +255,7 @@ func (s *sqlDedup) abandon(ctx context.Context, key inbox.Key) (bool, error) {
 	if err != nil {
 		return false, wrap("abandon", err)
 	}
+
 	return !found || state == stateAccepted || state == stateLeased, nil
 }
 
@@ -269,15 +281,18 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 	if s.db.Work().Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover
 		state, id, err = s.peekState(ctx, key)
 	}
+
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return false, nil
 	case err != nil:
 		return false, wrap("check for a duplicate", err)
 	}
+
 	if handled(state) {
 		inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})
 	}
+
 	return handled(state), nil
 }
 
@@ -325,14 +340,17 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 	if held == nil || s.sql.retryLeased == sqlrun.Skip {
 		return false, nil
 	}
+
 	args := []any{key.Consumer, key.MessageID, held.lease.Seq, held.lease.Receipt}
 	if s.sql.retryLeased == "retry_exists" {
 		args = args[:3]
 	}
+
 	found, err := s.db.Row(ctx, s.sql.retryLeased, args, new(int))
 	if err != nil || found || held.isAcked() {
 		return false, err
 	}
+
 	err = s.db.Borrowed(func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, "unstage", key.Consumer, key.MessageID)
 		return err

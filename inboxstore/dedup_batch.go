@@ -50,22 +50,27 @@ func (s *sqlDedup) beginBatch(ctx context.Context, keys []inbox.Key, wait time.D
 	if err != nil || len(keys) == 0 {
 		return nil, err
 	}
+
 	if err := s.insertBatch(ctx, b, wait); err != nil {
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
+
 	if err := s.findBatch(ctx, b); err != nil {
 		return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 	}
+
 	for i, key := range keys {
 		if b.results[i] != inbox.Fresh {
 			continue
 		}
+
 		if stale, err := s.discardStale(ctx, key, opts); err != nil {
 			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
 		} else if stale {
 			b.results[i] = inbox.InFlight
 		}
 	}
+
 	return b.outcomes(ctx), nil
 }
 
@@ -93,30 +98,37 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 	if len(keys) > MaxBatch {
 		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)
 	}
+
 	b := &keyBatch{keys: keys, results: make([]inbox.Outcome, len(keys)), firsts: make([]inbox.First, len(keys)), slots: make(map[identity]int, len(keys))}
 	b.rows = make([]wireKey, 0, len(keys))
 	for i, key := range keys {
 		if err := key.Validate(); err != nil {
 			return nil, err
 		}
+
 		if key.Consumer != keys[0].Consumer {
 			return nil, errors.New("inboxstore: the batch mixes keys of two consumers; use a separate batch for each consumer")
 		}
+
 		b.results[i] = inbox.InFlight
 		ids := identities(key)
 		if slices.ContainsFunc(ids, func(id identity) bool { _, taken := b.slots[id]; return taken }) {
 			b.repeats = append(b.repeats, i)
 			continue
 		}
+
 		for _, id := range ids {
 			b.slots[id] = i
 		}
+
 		b.rows = append(b.rows, wireKey{ID: key.MessageID, Tenant: key.Tenant, Key: nullable(key.IdempotencyKey), slot: i})
 	}
+
 	slices.SortFunc(b.rows, func(x, y wireKey) int { return byIdentity(identities(keys[x.slot]), identities(keys[y.slot])) })
 	for n := range b.rows {
 		b.rows[n].N = n
 	}
+
 	return b, nil
 }
 
@@ -133,6 +145,7 @@ func byIdentity(a, b []identity) int {
 func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Duration) error {
 	statement, args := s.insertStatement(b, wait)
 	var path *string
+
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var fresh *string
 		if err := scan(&fresh, &path); err != nil || fresh == nil {
@@ -143,6 +156,7 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 	if err != nil {
 		return err
 	}
+
 	return s.keepTables(ctx, deref(path))
 }
 
@@ -152,10 +166,12 @@ func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string
 	if !s.sql.keylessBatch || slices.ContainsFunc(b.rows, func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }) {
 		return "begin_batch", append(args, sqlrun.JSON(b.rows))
 	}
+
 	ids := make([]string, len(b.rows))
 	for i, row := range b.rows {
 		ids[i] = row.ID
 	}
+
 	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids))
 }
 
@@ -167,10 +183,12 @@ func (b *keyBatch) markFresh(inserted string) error {
 		}
 		return nil
 	}
+
 	var ids []string
 	if err := json.Unmarshal([]byte(inserted), &ids); err != nil {
 		return err
 	}
+
 	for _, id := range ids {
 		i, given := b.slots[identities(inbox.Key{Consumer: b.keys[0].Consumer, MessageID: id})[0]]
 		if !given {
@@ -178,6 +196,7 @@ func (b *keyBatch) markFresh(inserted string) error {
 		}
 		b.results[i] = inbox.Fresh
 	}
+
 	return nil
 }
 
@@ -188,10 +207,12 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 	if !slices.Contains(b.results, inbox.InFlight) {
 		return nil
 	}
+
 	there := slices.DeleteFunc(slices.Clone(b.rows), func(row wireKey) bool { return b.results[row.slot] == inbox.Fresh })
 	if len(there) == 0 {
 		return nil
 	}
+
 	var n int
 	var state, id *string
 	dest := []any{&n, &state, &id}[:s.sql.findBatchColumns]
@@ -199,6 +220,7 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 		if err := scan(dest...); err != nil {
 			return err
 		}
+
 		slot := b.rows[n].slot
 		if deref(state) == stateAccepted && b.keys[slot].Claim != nil {
 			return errOtherStore
@@ -206,6 +228,7 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 		if handled(deref(state)) {
 			b.results[slot], b.firsts[slot] = inbox.Duplicate, inbox.First{MessageID: deref(id), Accepted: *state == stateAccepted}
 		}
+
 		return nil
 	})
 }
@@ -228,11 +251,13 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 			}
 		}
 	}
+
 	for i, key := range b.keys {
 		if b.results[i] == inbox.Duplicate {
 			inbox.TellFirst(ctx, key, b.firsts[i])
 		}
 	}
+
 	return b.results
 }
 
@@ -263,9 +288,11 @@ func (s *sqlDedup) tryBeginShared(ctx context.Context, keys []inbox.Key) (outcom
 	if !s.sql.guard {
 		return nil, nil, errors.ErrUnsupported
 	}
+
 	if outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedWait)); err == nil {
 		_, err = s.db.Exec(ctx, "guard")
 	}
+
 	return outcomes, func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, "unguard")
 		return err

@@ -31,12 +31,14 @@ func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begi
 			claimed = append(claimed, i)
 		}
 	}
+
 	outcomes := make([]inbox.Outcome, len(keys))
 	for _, slots := range append([][]int{claimed}, twins...) {
 		if err := fence.some(ctx, keys, slots, outcomes); err != nil {
 			return nil, err
 		}
 	}
+
 	return outcomes, begin.some(ctx, keys, others, outcomes)
 }
 
@@ -50,6 +52,7 @@ func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outc
 	if len(slots) == 0 {
 		return nil
 	}
+
 	part := keys
 	if len(slots) < len(keys) {
 		part = make([]inbox.Key, len(slots))
@@ -57,10 +60,12 @@ func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outc
 			part[n] = keys[i]
 		}
 	}
+
 	found, err := f(ctx, part)
 	for n, outcome := range found {
 		outcomes[slots[n]] = outcome
 	}
+
 	return err
 }
 
@@ -74,6 +79,7 @@ func (f beginFunc) some(ctx context.Context, keys []inbox.Key, slots []int, outc
 func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	outcomes := make([]inbox.Outcome, len(keys))
 	fenced := make([]bool, len(keys))
+
 	claims := make([]*claim, len(keys))
 	leases := make([]outboxstore.Lease, len(keys))
 	for i, key := range keys {
@@ -81,6 +87,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 		claims[i], leases[i], outcomes[i] = c, c.lease, inbox.InFlight
 		c.begin()
 	}
+
 	defer func() {
 		for i, c := range claims {
 			if !fenced[i] {
@@ -88,10 +95,12 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 			}
 		}
 	}()
+
 	current, err := s.complete(ctx, leases)
 	if err != nil {
 		return outcomes, wrap("mark a message stored with Accept as processed", err)
 	}
+
 	for i, c := range claims {
 		if !current[c.lease.Seq] {
 			state, _, err := s.find(ctx, keys[i])
@@ -101,14 +110,18 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 			if state == stateProcessed {
 				outcomes[i] = inbox.Duplicate
 			}
+
 			continue
 		}
+
 		if err := s.db.Work().AfterEnd(ctx, c.end); err != nil {
 			return outcomes, err
 		}
+
 		outcomes[i] = inbox.Fresh
 		fenced[i] = true
 	}
+
 	return outcomes, nil
 }
 
@@ -127,10 +140,12 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 		seqs[seq] = true
 		return err
 	}
+
 	err = s.runFence(ctx, statement, args, read)
 	if err == nil && len(seqs) > 0 {
 		err = errors.Join(s.keepTables(ctx, row.path), s.db.Run(ctx, s.sql.fenceLedger, args...))
 	}
+
 	return seqs, err
 }
 
@@ -140,11 +155,13 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 	if err != nil {
 		return err
 	}
+
 	restores := settings != "" && statement == "fence_one" && s.sql.fenceRestores
 	if restores {
 		statement = "fence_one_restoring"
 		args = append(args, settings)
 	}
+
 	restored := false
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		restored = restores
@@ -153,6 +170,7 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 	if err != nil || restored {
 		return err
 	}
+
 	return s.db.Restore(ctx, settings)
 }
 
@@ -173,6 +191,7 @@ func (r *fencedRow) parse() (seq int64, err error) {
 	default:
 		text = fmt.Sprint(v)
 	}
+
 	text, r.path, _ = strings.Cut(text, " ")
 	return strconv.ParseInt(text, 10, 64)
 }
@@ -192,9 +211,11 @@ func wireLeases(leases []outboxstore.Lease) string {
 		Seq     int64  `json:"seq"`
 		Receipt string `json:"receipt"`
 	}
+
 	list := make([]wireLease, len(leases))
 	for i, l := range leases {
 		list[i] = wireLease{l.Seq, l.Receipt}
 	}
+
 	return sqlrun.JSON(list)
 }

@@ -83,6 +83,7 @@ func (s *sqlDedup) changeLease(ctx context.Context, statement string, key inbox.
 	case n == 0:
 		return inbox.ErrLeaseLost
 	}
+
 	return nil
 }
 
@@ -94,8 +95,10 @@ func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left 
 	if _, err := s.db.Row(ctx, s.sql.leaseLeft, args, &micros); err != nil || micros > 0 {
 		return false, microseconds(micros), err
 	}
+
 	var restored *string
 	var current int64
+
 	// The statement looks up two rows, for which the limit of before_lease is too low. It runs only
 	// after a conflict with a leased row, so it can afford the round trips at any table size.
 	err = s.db.Borrowed(func(ctx context.Context) error {

@@ -32,6 +32,7 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 	if former != "" {
 		s.renames.Store(consumer, former)
 	}
+
 	err = s.db.Own(ctx, func(ctx context.Context) error {
 		if err := s.markRename(ctx, consumer, former); err != nil || former == "" {
 			return err
@@ -42,11 +43,13 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 	if err != nil {
 		return false, wrap("record the consumer's name", err)
 	}
+
 	if kept {
 		s.formerNames.Store(consumer, former)
 	} else {
 		s.formerNames.Delete(consumer)
 	}
+
 	return kept, nil
 }
 
@@ -55,15 +58,19 @@ func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) erro
 	if state, err := s.inboxState(ctx, consumer, rowformat.RenameMarker); err != nil || state != "" {
 		return err
 	}
+
 	if _, err := s.db.Exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil || former == "" {
 		return err
 	}
+
 	if err := s.copySplitMark(ctx, former, consumer); err != nil {
 		return err
 	}
+
 	if err := s.pauses.Copy(ctx, former, consumer); !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}
+
 	return nil
 }
 
@@ -84,6 +91,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	if !s.sql.renames {
 		return false, nil
 	}
+
 	readState := func() error {
 		return s.db.Read(ctx, func(ctx context.Context) error {
 			state, _, err := s.findFormer(ctx, key, former)
@@ -94,6 +102,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 			return err
 		})
 	}
+
 	if seen, err = s.db.LookRow(ctx, "find_former", formerArgs(key, former), new(int)); seen && key.Claim != nil {
 		err = readState()
 	} else {
@@ -102,6 +111,7 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 	if err != nil {
 		return false, wrap("check for a duplicate under the former consumer name", err)
 	}
+
 	return seen, nil
 }
 

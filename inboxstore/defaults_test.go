@@ -18,11 +18,13 @@ func TestDocumentedDefaults(t *testing.T) {
 	_ = webhook.prepare() // the error only lists required fields
 	var delivery SubscriberConfig
 	delivery.setDefaults()
+
 	known := testutil.Defaults{
 		"HandleTimeout": testutil.FormatDefault(delivery.HandleTimeout),
 		"LockWait":      testutil.FormatDefault(New(uow.NewMemory()).LockWait()),
 		"MaxBody":       testutil.FormatBytes(int(webhook.MaxBody)), "RetryAfter": testutil.FormatDefault(webhook.RetryAfter),
 	}
+
 	known.Add("inboxstore.SubscriberConfig.HandleTimeout", delivery.HandleTimeout)
 	known.Add("inboxstore.WebhookConfig.MaxBody", int(webhook.MaxBody))
 	known.Add("inboxstore.WebhookConfig.RetryAfter", webhook.RetryAfter)
@@ -36,6 +38,7 @@ func TestDocumentedDefaults(t *testing.T) {
 func TestDocumentedBounds(t *testing.T) {
 	page, err := os.ReadFile("../docs/production.md")
 	require.NoError(t, err)
+
 	for _, row := range []string{
 		"| message ID, consumer, tenant, idempotency key, ordering key, topic | " + testutil.FormatBytes(inbox.MaxID) + " |",
 		"| payload of an outgoing or accepted message | " + testutil.FormatBytes(New(uow.NewMemory()).maxPayload) + ",",

@@ -28,6 +28,7 @@ func ExampleMemory_Accept() {
 			if err != nil {
 				return err
 			}
+
 			fmt.Println(results[0].Outcome)
 			return nil
 		})
@@ -47,6 +48,7 @@ func ExampleWebhook() {
 	if err != nil {
 		panic(err)
 	}
+
 	for range 2 {
 		request := httptest.NewRequest(http.MethodPost, "/webhook", strings.NewReader(`{"paid":true}`))
 		request.Header.Set("Webhook-Id", "event-1")

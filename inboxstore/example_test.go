@@ -16,6 +16,7 @@ import (
 func Example() {
 	ctx := context.Background()
 	store := inboxstore.NewMemory(uow.NewMemory()) // with a database, use inboxstore.New(work)
+
 	_, err := store.AcceptOwn(ctx, inboxstore.Envelope{
 		Consumer: "billing",
 		Envelope: outboxstore.Envelope{Message: message.NewMessage("order-1", []byte(`{"cents":100}`))},
@@ -23,10 +24,12 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	found, err := store.Find(ctx, inboxstore.Lookup{MessageID: "order-1"})
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(found[0].Consumer, found[0].State)
 	// Output: billing accepted
 }

@@ -60,6 +60,7 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 		rows = append(rows, f)
 		return err
 	})
+
 	rows.parse()
 	return rows, err
 }
@@ -83,8 +84,10 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 		if finding.State != inbox.StateHandled || j < 0 {
 			continue
 		}
+
 		row := rows[j]
 		found[i].Erased = row.Erased
+
 		// A later inbox row means that the first one was purged, and a redelivery was then processed.
 		if !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt)) {
 			found[i] = row.Finding
@@ -94,6 +97,7 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 			}
 		}
 	}
+
 	return found
 }
 
@@ -103,12 +107,14 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 	handled := map[string]bool{}
 	running := map[string]bool{}
 	reported := map[string]bool{}
+
 	accepted := map[string]bool{}
 	for _, f := range rows {
 		handled[f.Consumer] = handled[f.Consumer] || (f.table == "taken" && f.state == stateProcessed)
 		accepted[f.Consumer] = accepted[f.Consumer] || (f.table == "taken" && f.state == stateAccepted)
 		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
 	}
+
 	for _, table := range []string{"taken", "stored", "failed"} {
 		for _, f := range rows {
 			if f.table != table || (consumer != "" && f.Consumer != consumer) || (accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue)) {
@@ -117,6 +123,7 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
 				continue
 			}
+
 			f.State = f.meaning(handled[f.Consumer], running[f.Consumer], reported[f.Consumer])
 			if f.State != "" {
 				reported[f.Consumer] = reported[f.Consumer] || f.state != "processed"
@@ -128,6 +135,7 @@ func (rows facts) findings(consumer string) (found []inbox.Finding) {
 			}
 		}
 	}
+
 	return rows.marked(found)
 }
 
@@ -169,6 +177,7 @@ func (f fact) meaning(handled, running, reported bool) inbox.State {
 		// an error but no attempts.
 		return inbox.StateWaiting
 	}
+
 	return inbox.StateAccepted
 }
 
@@ -177,6 +186,7 @@ func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id 
 	if s.noCopies != nil {
 		return nil, s.noCopies
 	}
+
 	rows, err := s.read(ctx, id)
 	if err == nil {
 		err = rows.readMarks(ctx, tx)
@@ -184,6 +194,7 @@ func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id 
 	if err != nil {
 		return nil, err
 	}
+
 	renames, err := s.readRenames(ctx)
 	return rows.copiesOf(consumer, id, renames), err
 }
@@ -211,12 +222,14 @@ func (rows facts) readMarks(ctx context.Context, tx optional.Tx) error {
 			bySeq[f.Seq] = &rows[i]
 		}
 	}
+
 	return tx.Each(ctx, "marks", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq, erased int64
 		var canceled storage.Time
 		if err := scan(&seq, &canceled, &erased); err != nil {
 			return err
 		}
+
 		f := bySeq[seq]
 		f.canceledAt = canceled.UTC()
 		f.Erased = erased == 1 && f.LastError == ""
@@ -249,6 +262,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 	if err != nil {
 		return nil, err
 	}
+
 	var found []holder
 	from, to := ident.ReusedRange(id)
 	for _, queue := range queues {
@@ -256,6 +270,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 		if consumer != "" && consumer != owner {
 			continue
 		}
+
 		args := []any{queue, from, to, limit, rowformat.HeaderUUID(id), reusedExamined}
 		err := s.db.Each(ctx, "find_reused", args, func(scan sqlrun.Scan) error {
 			var rowID string
@@ -264,16 +279,19 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 			if err := scan(&rowID, &key.IdempotencyKey, &payload); err != nil {
 				return err
 			}
+
 			// The UUID alone is no proof, because a MessageID function can give the message another ID.
 			if ident.IsReusedOf(rowID, id) || rowID == ident.FormerReusedID(key, payload) {
 				found = append(found, holder{owner, rowID})
 			}
+
 			return nil
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	return firstOfEach(found, limit), nil
 }
 
@@ -305,5 +323,6 @@ func (s *sqlFacts) copyIDs(ctx context.Context, consumer, id string) (ids []stri
 			return nil, err
 		}
 	}
+
 	return ids, nil
 }

@@ -43,6 +43,7 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if !in.HasRow() || in.Retained {
 		return nil
 	}
+
 	// Without the inbox row, an earlier failure in the intake would be listed and counted again. A copy that awaits
 	// a retry keeps its count.
 	var retry string
@@ -53,6 +54,7 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 	if err == nil {
 		_, err = s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
 	}
+
 	return err
 }
 
@@ -73,14 +75,17 @@ func (c *claim) Return(ctx context.Context, publish func() error) error {
 	if !ok || c.retry || !in.HasRow() || !updatesInPlace(retries.db) {
 		return publish()
 	}
+
 	intakes := retries.queue.intakes
 	if err := intakes.whileLeased(ctx, c, func(ctx context.Context) error { return intakes.release(ctx, in) }); err != nil {
 		return err
 	}
+
 	err := publish()
 	if err == nil {
 		return nil
 	}
+
 	return errors.Join(err, intakes.whileLeased(ctx, c, func(ctx context.Context) error {
 		_, err := intakes.reserve(ctx, in)
 		return err
@@ -91,6 +96,7 @@ func (c *claim) Return(ctx context.Context, publish func() error) error {
 func (s sqlIntakes) whileLeased(ctx context.Context, held *claim, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
+
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		if err := fn(ctx); err != nil {
 			return err
@@ -103,5 +109,6 @@ func (s sqlIntakes) whileLeased(ctx context.Context, held *claim, fn func(contex
 	if errors.Is(err, inbox.ErrLeaseLost) {
 		return nil
 	}
+
 	return wrap("update the intake's deduplication record", err)
 }

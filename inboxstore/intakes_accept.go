@@ -41,6 +41,7 @@ func (q intakeQueue) checkStored(envelopes []outboxstore.Envelope) error {
 			checked[i] = withMetadata(e, metadata)
 		}
 	}
+
 	return q.sqlQueue.checkStored(checked)
 }
 
@@ -66,6 +67,7 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 	if consumer != q.opts.Target || len(envelopes) != 1 { // the envelopes of a wrapper
 		return q.sqlQueue.appendStored(ctx, consumer, envelopes)
 	}
+
 	e := envelopes[0]
 	known, err := q.findPredecessor(ctx, e.Message.UUID) // first, because the append would replace a dead row
 	switch {
@@ -79,10 +81,12 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 			return nil, err
 		}
 	}
+
 	origin, err := q.origin(ctx)
 	if err != nil {
 		return nil, wrap("accept", err)
 	}
+
 	encoded := withMetadata(e, rowformat.EncodeMap(consumer, e.Message.UUID, e.Message, origin))
 
 	results, keptKnown, err := q.appendSuperseding(ctx, encoded, e.Message, known)
@@ -97,6 +101,7 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 			return err
 		})(ctx)
 	}
+
 	results[0].Envelope.Message = e.Message
 	return results, wrap("accept", err)
 }
@@ -106,6 +111,7 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	if q.opts.MayBeHooked && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
 		in.Hooked = handled(state)
+
 		if err == nil && !in.Hooked {
 			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
 		}
@@ -113,6 +119,7 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 			return rowformat.Origin{}, err
 		}
 	}
+
 	return rowformat.Origin{Intake: &in, KafkaValues: q.opts.KafkaValues}, nil
 }
 
@@ -123,9 +130,11 @@ func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, e
 	if known != nil || err != nil || !in.HasRow() || in.Sibling || in.MessageID == id {
 		return known, err
 	}
+
 	if known, err = q.findUnprocessed(ctx, in.MessageID); known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
 		return nil, err
 	}
+
 	return known, nil
 }
 
@@ -154,6 +163,7 @@ func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
 	case q.opts.KafkaValues != "":
 		return introspect.IsSavedRecord(introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues), known.origin.KafkaValues)
 	}
+
 	return hasMetadata(known.message, transport.StableMetadata(msg.Metadata))
 }
 
@@ -163,21 +173,26 @@ func (q intakeQueue) skip(ctx context.Context, e outboxstore.Envelope, r *outbox
 	msg := e.Message
 	original := r.Envelope.Message.Copy()
 	id := r.Envelope.Message.UUID
+
 	from := rowformat.Decode(q.opts.Target, original).Intake
 	if err := q.checkCollision(msg, original, from); err != nil {
 		return err
 	}
+
 	if err := q.checkReturning(ctx, id, from); err != nil {
 		return err
 	}
+
 	if (from != nil && id != msg.UUID) || q.isSameMessage(from) {
 		r.Conflict = false
 	}
+
 	if e.IdempotencyKey == "" || e.IdempotencyKey == r.Envelope.IdempotencyKey {
 		if state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: q.opts.Target, MessageID: id}); err != nil || state == stateProcessed {
 			return wrap("accept", err) // the message and its key stay duplicates
 		}
 	}
+
 	return q.dropOwnRow(ctx)
 }
 
@@ -186,14 +201,17 @@ func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from
 	if !from.HasRow() {
 		return nil
 	}
+
 	if original, err := q.findUnprocessed(ctx, originalID); original == nil || original.state == recordPending {
 		return err
 	}
+
 	if !q.isSameMessage(from) { // otherwise this delivery has inserted that row
 		if state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID}); err != nil || state != "" {
 			return wrap("accept", err)
 		}
 	}
+
 	return delivery.ErrReturning
 }
 
@@ -228,6 +246,7 @@ func (q intakeQueue) isSameMessage(other *rowformat.Intake) bool {
 func hasSameContent(msg, stored *message.Message) bool {
 	given := transport.StableMetadata(msg.Metadata)
 	kept := transport.StableMetadata(stored.Metadata)
+
 	tracing := append([]string{delivery.CorrelationKey}, otel.GetTextMapPropagator().Fields()...)
 	deadLetter := isDeadLetter(msg) || isDeadLetter(stored)
 	added := func(key, _ string) bool {
@@ -236,6 +255,7 @@ func hasSameContent(msg, stored *message.Message) bool {
 		}
 		return deadLetter && (strings.HasSuffix(key, "_poisoned") || strings.HasPrefix(key, "_watermill") || strings.HasPrefix(key, "amqp."))
 	}
+
 	maps.DeleteFunc(given, added)
 	maps.DeleteFunc(kept, added)
 	return bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil) && maps.Equal(given, kept)

@@ -29,6 +29,7 @@ func TestB18_IntakeComparesContent(t *testing.T) {
 		require.Equal(t, key != "amount", hasSameContent(messageWithKeys(key, poisoned), plain), key)
 		require.Equal(t, key != "amount", hasSameContent(plain, messageWithKeys(key, poisoned)), key)
 	}
+
 	require.False(t, hasSameContent(message.NewMessage("m", []byte{}), plain))
 }
 
@@ -38,6 +39,7 @@ func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	q := intakeQueue{&sqlQueue{dedup: &sqlDedup{}}, delivery.IntakeOptions{Intake: in, KeepIdentical: true}}
 	plain := messageWithKeys()
 	requeued := messageWithKeys(middleware.PoisonedTopicKey)
+
 	for _, other := range []*rowformat.Intake{
 		nil, {Consumer: "shipping", MessageID: "m"}, {Consumer: "billing", MessageID: "other"},
 		{Consumer: "billing", MessageID: "m", Tenant: "other"},
@@ -46,6 +48,7 @@ func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	} {
 		require.False(t, q.isRedelivery(plain, &record{message: plain, origin: rowformat.Origin{Intake: other}}), "%+v", other)
 	}
+
 	origin := rowformat.Origin{Intake: &in}
 	require.True(t, q.isRedelivery(plain, &record{message: plain, origin: origin}))
 	require.False(t, q.isRedelivery(requeued, &record{message: plain, origin: origin}))

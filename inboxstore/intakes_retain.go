@@ -25,6 +25,7 @@ func (s sqlIntakes) CountWrites(ctx context.Context) (delivery.WriteCount, error
 	if err != nil {
 		return delivery.WriteCount{}, wrap("count the writes of the intake's function", err)
 	}
+
 	return count, nil
 }
 

@@ -59,10 +59,12 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 		mu: &m.mu, work: work, records: records, changes: changes, applyChanges: m.operator.applyChanges,
 		lockWait: DefaultLockWait, rows: map[identity]*memoryRow{},
 	}
+
 	m.queue = memoryQueue{
 		mu: &m.mu, work: work, records: records, changes: changes, dedup: &m.dedup,
 		byConsumer: map[string]*outboxstore.Memory{}, lastAccepted: map[string]int64{},
 	}
+
 	m.retries = memoryRetries{mu: &m.mu, work: work, records: records, changes: changes, dedup: &m.dedup, queue: &m.queue}
 	m.ordering = memoryOrdering{mu: &m.mu, records: records, dedup: &m.dedup, queue: &m.queue, retries: &m.retries}
 	m.operator = memoryOperator{
@@ -72,6 +74,7 @@ func NewMemory(work *uow.UnitOfWork) *Memory {
 	m.queue.listeners.accepted = func(consumer string) waker { return m.queue.of(consumer) }
 	m.shared = components{origin: m.dedup.origin(), queue: &m.queue, retries: &m.retries, ordering: &m.ordering, listeners: &m.queue.listeners, public: m}
 	m.handle = storeapi.Inbox{Lanes: &m.ordering, Parts: &memoryParts{}, ReadCopy: m.retries.readCopy}.Handle()
+
 	return m
 }
 

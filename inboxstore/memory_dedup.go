@@ -93,6 +93,7 @@ func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (
 	if errors.Is(err, errLockWait) {
 		return outcome, nil
 	}
+
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
 	if outcome == inbox.Fresh && d.discardStale(ctx, row, opts) {
 		return inbox.InFlight, nil
@@ -100,6 +101,7 @@ func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (
 	if err == nil && outcome == inbox.Duplicate {
 		inbox.TellFirst(ctx, key, d.first(row))
 	}
+
 	return outcome, err
 }
 
@@ -118,11 +120,13 @@ var errLockWait = errors.New("inboxstore: timed out waiting for another transact
 func (d *memoryDedup) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*memoryRow, inbox.Outcome, error) {
 	timeout := time.NewTimer(d.lockWait)
 	defer timeout.Stop()
+
 	for {
 		row, outcome, ended, err := d.deduplicate(ctx, conn, key)
 		if err != nil || ended == nil {
 			return row, outcome, err
 		}
+
 		select {
 		case <-ended:
 		case <-timeout.C:
@@ -139,22 +143,26 @@ func (d *memoryDedup) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*
 func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	ids := identities(key)
 	for _, c := range d.changes.pending {
 		if c.then != nil && c.conn != conn && c.identity() == ids[0] { // an uncommitted erasure locks the message
 			return nil, inbox.InFlight, c.ended, nil
 		}
 	}
+
 	var deciding *memoryRow // the row that determines the outcome
 	for _, id := range ids {
 		there, taken := d.rows[id]
 		if !taken {
 			continue
 		}
+
 		if _, expired := there.leased(); expired && there.owner == nil {
 			d.remove(there)
 			continue
 		}
+
 		if row == nil {
 			row = there
 			deciding = there
@@ -164,6 +172,7 @@ func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.
 			deciding = there
 		}
 	}
+
 	switch {
 	case row == nil:
 	case deciding.owner != nil && deciding.owner != conn:
@@ -173,14 +182,17 @@ func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.
 	default:
 		return row, inbox.Duplicate, nil, nil
 	}
+
 	row = &memoryRow{key: key, ids: ids, at: time.Now(), owner: conn, ended: make(chan struct{})}
 	err = d.work.AfterEnd(ctx, func(committed bool) { d.end(row, committed) })
 	if err != nil {
 		return nil, inbox.InFlight, nil, errors.Join(errors.New("inboxstore: the memory store needs a transaction that the unit of work started, not a joined transaction"), err)
 	}
+
 	for _, id := range ids {
 		d.rows[id] = row
 	}
+
 	return row, inbox.Fresh, nil, nil
 }
 
@@ -198,11 +210,14 @@ func (d *memoryDedup) end(row *memoryRow, committed bool) {
 func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts delivery.BeginOptions) (stale bool) {
 	held := retryClaim(ctx, d.origin(), row.key, opts)
 	id := row.ids[0]
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if retry := d.records.retrying[id]; held == nil || (retry != nil && retry.receipt == held.lease.Receipt) || held.isAcked() {
 		return false
 	}
+
 	d.remove(row)
 	return true
 }
@@ -242,10 +257,12 @@ func (d *memoryDedup) beginBatch(ctx context.Context, keys []inbox.Key, opts del
 	if err != nil {
 		return nil, err
 	}
+
 	conn, err := d.work.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, row := range b.rows {
 		there, outcome, _, err := d.deduplicate(ctx, conn, keys[row.slot])
 		if err != nil {
@@ -254,11 +271,13 @@ func (d *memoryDedup) beginBatch(ctx context.Context, keys []inbox.Key, opts del
 		if outcome == inbox.Fresh && d.discardStale(ctx, there, opts) {
 			outcome = inbox.InFlight
 		}
+
 		b.results[row.slot] = outcome
 		if outcome == inbox.Duplicate {
 			b.firsts[row.slot] = d.first(there)
 		}
 	}
+
 	return b.outcomes(ctx), nil
 }
 
@@ -273,12 +292,14 @@ func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 func (d *memoryDedup) seen(ctx context.Context, key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	for _, id := range identities(key) {
 		if row := d.rows[id]; row.taken() {
 			inbox.TellFirst(ctx, key, inbox.First{MessageID: row.key.MessageID, Accepted: row.unhandled()})
 			return true
 		}
 	}
+
 	return false
 }
 

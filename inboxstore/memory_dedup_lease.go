@@ -42,6 +42,7 @@ func (m *Memory) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) 
 func (d *memoryDedup) lease(key inbox.Key, outcome inbox.Outcome, duration time.Duration) inbox.Lease {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	row := d.rowOf(key)
 	switch {
 	case outcome == inbox.Fresh:
@@ -50,6 +51,7 @@ func (d *memoryDedup) lease(key inbox.Key, outcome inbox.Outcome, duration time.
 	case row == nil:
 		return inbox.Lease{}
 	}
+
 	left, _ := row.leased()
 	return inbox.Lease{Left: left}
 }
@@ -92,19 +94,24 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	if err != nil {
 		return err
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	row := d.rows[identities(key)[0]]
 	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt || (row.owner != nil && row.owner != conn) {
 		return inbox.ErrLeaseLost
 	}
+
 	err = d.work.AfterEnd(ctx, func(committed bool) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
+
 		if row.owner == conn {
 			row.owner = nil
 			close(row.ended)
 		}
+
 		if committed {
 			change(row)
 		}
@@ -113,5 +120,6 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 		row.owner = conn
 		row.ended = make(chan struct{})
 	}
+
 	return err
 }

@@ -49,27 +49,33 @@ func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result in
 	if err := r.validate(); err != nil {
 		return result, err
 	}
+
 	err = o.work.Do(ctx, func(ctx context.Context) error {
 		change, err := o.lockChange(ctx, r)
 		if err != nil {
 			return err
 		}
+
 		state, err := o.stateFor(ctx, change)
 		if err == nil && !isChangeable(state) {
 			return tooLateError(state)
 		}
+
 		result = r.changed(state)
 		if err != nil || !r.cancel {
 			return err
 		}
+
 		return o.reserveRetry(ctx, change)
 	})
 	if late := tooLateError(""); errors.As(err, &late) {
 		return r.unchanged(inbox.State(late)), nil
 	}
+
 	if err != nil {
 		return inbox.ChangeResult{}, r.wrap(err)
 	}
+
 	return result, nil
 }
 
@@ -89,14 +95,17 @@ func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox
 	if err != nil || !result.InTime {
 		return result, err
 	}
+
 	o.mu.Lock()
 	ids := o.records.copiesOfID(r.consumer, r.id)
 	o.mu.Unlock()
+
 	for _, id := range ids {
 		if err == nil {
 			_, err = o.change(ctx, changeRequest{consumer: r.consumer, id: id.value, due: r.due})
 		}
 	}
+
 	return result, err
 }
 
@@ -107,12 +116,15 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 	if err != nil {
 		return nil, err
 	}
+
 	change := &memoryChange{changeRequest: r, conn: conn, ended: make(chan struct{})}
 	if err := o.work.AfterEnd(ctx, func(committed bool) { o.endChange(change, committed) }); err != nil {
 		return nil, fmt.Errorf("the memory store needs a transaction that the unit of work started, not a joined transaction: %w", err)
 	}
+
 	bound := time.NewTimer(o.dedup.lockWait)
 	defer bound.Stop()
+
 	for {
 		o.mu.Lock()
 		i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == r.identity() && c.conn != conn })
@@ -121,8 +133,10 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 			o.mu.Unlock()
 			return change, nil
 		}
+
 		ended := o.changes.pending[i].ended
 		o.mu.Unlock()
+
 		select {
 		case <-ended:
 		case <-bound.C:
@@ -137,12 +151,15 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (inbox.State, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	id := change.identity()
 	if slices.ContainsFunc(o.changes.pending, func(c *memoryChange) bool { return c != change && c.identity() == id && c.cancel }) {
 		return inbox.StateCanceled, nil
 	}
+
 	rows, err := o.lockedFacts(ctx, change.id)
 	claimed := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
+
 	state := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(claimed)
 	row := o.dedup.rows[id]
 	switch {
@@ -152,6 +169,7 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	case row.owner == change.conn, row.accepted != nil && row.accepted.fencedBy == change.conn:
 		state = inbox.StateHandled
 	}
+
 	return state, err
 }
 
@@ -174,6 +192,7 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 	case err != nil, outcome != inbox.Duplicate:
 		return err
 	}
+
 	switch first := o.dedup.first(row); {
 	case first.MessageID != change.id:
 		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
@@ -185,6 +204,7 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 	case first.Accepted:
 		return tooLateError(inbox.StateAccepted)
 	}
+
 	return tooLateError(inbox.StateHandled)
 }
 
@@ -192,6 +212,7 @@ func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, k
 func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	id := change.identity()
 	switch retry, row := o.records.retrying[id], o.dedup.rows[id]; {
 	case row != nil && row.unhandled() && (row.owner == nil || row.owner == change.conn):
@@ -202,6 +223,7 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	case o.records.dead[id] != nil: // a delivery from the broker has ended since the state was read
 		return nil, tooLateError(inbox.StateDead)
 	}
+
 	return nil, tooLateError(inbox.StateHandled)
 }
 
@@ -229,6 +251,7 @@ func (o *memoryOperator) applyChanges() {
 	if len(o.changes.pending) == 0 {
 		return
 	}
+
 	waiting := map[identity]bool{}
 	for _, c := range slices.Clone(o.changes.pending) {
 		id := c.identity()
@@ -236,11 +259,13 @@ func (o *memoryOperator) applyChanges() {
 			waiting[id] = true
 			continue
 		}
+
 		if c.cancel {
 			o.markCanceled(id)
 		} else {
 			o.setDue(id, slices.MaxFunc([]time.Time{c.due, time.Now()}, time.Time.Compare))
 		}
+
 		o.unlockChange(c)
 		if c.then != nil {
 			defer c.then() // the transaction's later changes still lock the message
@@ -261,6 +286,7 @@ func (o *memoryOperator) markCanceled(id identity) {
 	default: // only the broker has the message
 		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq()}
 	}
+
 	row.accepted.handled = true
 	row.accepted.canceled = true
 	row.lease = nil
@@ -277,12 +303,15 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 			o.records.leaveBacklog(id)
 		}
 	}
+
 	row := o.dedup.rows[id]
 	if row == nil || !row.unhandled() {
 		return
 	}
+
 	unused := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
 	_, _ = o.queue.byConsumer[id.consumer].Release(unused, []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
+
 	// The queue's copy has the metadata that Append added, such as the trace context.
 	if queued, err := o.queue.byConsumer[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
 		queued.Envelope.DueAt = due

@@ -57,6 +57,7 @@ func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
 func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for id, d := range o.records.dead {
 		if row := o.dedup.rows[id]; (row != nil && row.owner == nil) || !fit(d) {
 			continue
@@ -65,6 +66,7 @@ func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead
 		row.message = copyMessage(d.message)
 		rows = append(rows, row)
 	}
+
 	slices.SortFunc(rows, func(x, y memoryDead) int { return cmp.Compare(x.seq, y.seq) })
 	return rows
 }
@@ -105,9 +107,11 @@ func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (b
 	for _, row := range o.deadRows(func(d *memoryDead) bool { return slices.Contains(seqs, d.seq) }) {
 		changed, err := operation(row)
 		errs = append(errs, err)
+
 		if changed {
 			total.Changed++
 			id := identities(row.key)[0]
+
 			o.mu.Lock()
 			// Delete only the entry that was read above. If the row number differs, the message has
 			// meanwhile been marked as dead again, and that new entry must stay.
@@ -115,9 +119,11 @@ func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (b
 				delete(o.records.dead, id)
 			}
 			o.mu.Unlock()
+
 			o.queue.listeners.wake(row.key.Consumer)
 		}
 	}
+
 	return total, errors.Join(errs...)
 }
 
@@ -142,11 +148,14 @@ func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.E
 		d.edit(change)
 		return o.retries.replay(ctx, d)
 	})
+
 	if changed.Changed == 0 {
 		return changed, err
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	before.Seq = o.records.nextSeq()
 	before.DiedAt = time.Now()
 	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{before, change.By}})
@@ -164,11 +173,13 @@ func (m *Memory) ReadEdited(_ context.Context, seq int64) (EditedRow, error) {
 func (o *memoryOperator) readEdited(seq int64) (EditedRow, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for _, row := range o.edited {
 		if row.Seq == seq {
 			row.Envelope = copyOf(row.Envelope)
 			return row.EditedRow, nil
 		}
 	}
+
 	return EditedRow{}, ErrNoRow
 }

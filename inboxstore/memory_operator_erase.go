@@ -31,23 +31,28 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 	for _, own := range caller.own {
 		id := messageIdentity(own.consumer, own.id)
 		delete(others, id)
+
 		counts, err := o.eraseOwn(ctx, caller, e, id)
 		progress.add(counts)
 		if err != nil {
 			return progress.result(err)
 		}
 	}
+
 	progress.total.Unattributed = o.unattributed(ctx, e, others)
+
 	for began := time.Now(); ; timeutil.Sleep(ctx, poll) {
 		if err := o.eraseUnlocked(ctx, e, others, &progress); err != nil || len(others) == 0 {
 			return progress.result(err)
 		}
+
 		waited := time.Since(began)
 		for id := range others {
 			if waited > o.dedup.lockWait/2 && caller.yieldsTo(holder{id.consumer, id.value}) {
 				return progress.result(errYield)
 			}
 		}
+
 		if waited > o.dedup.lockWait {
 			progress.locked = len(others)
 			return progress.result(nil)
@@ -60,6 +65,7 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 func (o *memoryOperator) eraseUnlocked(ctx context.Context, e inbox.Erasure, ids map[identity]bool, progress *eraseProgress) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for id := range ids {
 		switch counts, err := o.applyErasure(ctx, e, id); {
 		case err == nil:
@@ -69,6 +75,7 @@ func (o *memoryOperator) eraseUnlocked(ctx context.Context, e inbox.Erasure, ids
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -87,27 +94,34 @@ func (o *memoryOperator) erasable(e inbox.Erasure) map[identity]bool {
 func (o *memoryOperator) selectMessages(consumer string, selected func(id string) bool) map[identity]bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	found := map[identity]bool{}
 	add := func(owner, id string) {
 		if (consumer == "" || consumer == owner) && selected(id) {
 			found[messageIdentity(owner, id)] = true
 		}
 	}
+
 	for _, row := range o.dedup.rows {
 		add(row.key.Consumer, row.key.MessageID)
 	}
+
 	for id := range o.records.retrying {
 		add(id.consumer, id.value)
 	}
+
 	for id := range o.records.dead {
 		add(id.consumer, id.value)
 	}
+
 	for id := range o.records.failures {
 		add(id.consumer, id.value)
 	}
+
 	for _, row := range o.edited {
 		add(row.Consumer, row.Envelope.Message.UUID)
 	}
+
 	return found
 }
 
@@ -116,18 +130,22 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 	if e.MessageID != "" {
 		return 0
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	for id := range ids {
 		r := o.records.retryingOrDead(id)
 		row := o.dedup.rows[id]
 		if r == nil || r.key.Tenant != "" || !mayHaveTenant(r.origin) || (row != nil && row.owner == nil) {
 			continue
 		}
+
 		if _, plan, _ := o.planErasure(ctx, e, id); plan.isEmpty() { // Erase reports the error when it plans again
 			n++
 		}
 	}
+
 	return n
 }
 
@@ -136,24 +154,30 @@ func (o *memoryOperator) eraseOwn(ctx context.Context, caller caller, e inbox.Er
 	o.mu.Lock()
 	_, plan, err := o.planErasure(ctx, e, id)
 	o.mu.Unlock()
+
 	if caller.Mode != delivery.InDeadHook {
 		plan = plan.afterSuccess()
 	}
+
 	afterCommit := func(ctx context.Context) error {
 		return o.work.AfterEnd(ctx, func(committed bool) {
 			o.mu.Lock()
 			defer o.mu.Unlock()
+
 			_, plan, err := o.planErasure(context.WithoutCancel(ctx), e, id)
 			if !committed || err != nil {
 				return
 			}
+
 			// Callbacks run in reverse order, so the inbox row is still locked, and the plan has not seen it.
 			if row := o.dedup.rows[id]; row != nil && row.owner != nil && row.accepted == nil {
 				plan.mark = e.Tenant == "" || e.Tenant == row.key.Tenant
 			}
+
 			o.eraseRows(id, plan)
 		})
 	}
+
 	switch {
 	case err != nil || e.DryRun:
 	case caller.Mode == delivery.InDeadHook: // Bury marks the message as dead after the commit
@@ -166,6 +190,7 @@ func (o *memoryOperator) eraseOwn(ctx context.Context, caller caller, e inbox.Er
 	case !caller.Defer(afterCommit): // the handler has returned in the meantime
 		return o.eraseMessage(ctx, e, id)
 	}
+
 	return plan.counts, err
 }
 
@@ -192,13 +217,16 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 	if err != nil || e.DryRun || !plan.writes() {
 		return plan.counts, err
 	}
+
 	if i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
 		return o.eraseAfter(ctx, o.changes.pending[i], e, plan)
 	}
+
 	row := o.dedup.rows[id]
 	if row != nil && (row.owner != nil || (row.accepted != nil && row.accepted.fencedBy != nil)) {
 		return inbox.EraseResult{}, errLockWait
 	}
+
 	if plan.cancel {
 		if row == nil {
 			row = o.recordErased(c, plan.tenant)
@@ -207,6 +235,7 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 		row.accepted.erase()
 		o.queue.wakeLocked(id.consumer)
 	}
+
 	o.eraseRows(id, plan)
 	return plan.counts, nil
 }
@@ -217,13 +246,16 @@ func (o *memoryOperator) eraseAfter(ctx context.Context, change *memoryChange, e
 	if conn, err := o.work.Conn(ctx); err != nil || conn != change.conn {
 		return inbox.EraseResult{}, errLockWait
 	}
+
 	if row := o.dedup.rows[change.identity()]; row != nil && row.owner != nil && row.owner != change.conn {
 		return inbox.EraseResult{}, errLockWait
 	}
+
 	change.then = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
 	if slices.ContainsFunc(o.changes.pending, func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }) {
 		plan = plan.afterSuccess()
 	}
+
 	return plan.counts, nil
 }
 
@@ -232,6 +264,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	if plan.failure {
 		delete(o.records.failures, id)
 	}
+
 	row := o.dedup.rows[id]
 	for _, f := range plan.rows {
 		switch {
@@ -248,6 +281,7 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 			row.accepted.erase()
 		}
 	}
+
 	if plan.mark {
 		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq(), handled: true, erased: true, stripped: true}
 	}
@@ -261,6 +295,7 @@ func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
 	if current != nil {
 		keys = c.keys(current)
 	}
+
 	for _, key := range keys {
 		if o.dedup.rowOf(key) != nil || (current != nil && current.state == recordDead) {
 			key.IdempotencyKey = ""
@@ -268,11 +303,13 @@ func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
 		if o.dedup.rowOf(key) != nil {
 			continue
 		}
+
 		row := &memoryRow{key: key, ids: identities(key), at: time.Now()}
 		for _, id := range row.ids {
 			o.dedup.rows[id] = row
 		}
 	}
+
 	return o.dedup.rowOf(inbox.Key{Consumer: c.consumer, MessageID: c.id})
 }
 

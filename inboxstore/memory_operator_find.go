@@ -34,6 +34,7 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 	} else {
 		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, holder{l.Consumer, l.MessageID})
 	}
+
 	for _, message := range named {
 		rows, err := o.facts(ctx, message.id)
 		if err != nil {
@@ -41,10 +42,12 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 		}
 		found = append(found, rows.findings(message.consumer)...)
 	}
+
 	paused, err := o.pauses.Pauses(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	msgstate.Explain(found, paused, o.ordering.isBlocked)
 	return found, nil
 }
@@ -55,29 +58,36 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 func (o *memoryOperator) holders(l inbox.Lookup) []holder {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	holding := map[holder]bool{}
 	former := map[holder]bool{}
+
 	add := func(to map[holder]bool, key inbox.Key) {
 		if key.IdempotencyKey == l.IdempotencyKey && key.Tenant == l.Tenant {
 			to[holder{key.Consumer, key.MessageID}] = true
 		}
 	}
+
 	for _, row := range o.dedup.rows {
 		if row.owner == nil {
 			add(holding, row.key)
 		}
 	}
+
 	for _, r := range o.records.retrying {
 		add(former, r.key)
 	}
+
 	for _, d := range o.records.dead {
 		add(former, d.key)
 	}
+
 	sorted := func(found map[holder]bool) []holder {
 		return slices.SortedFunc(maps.Keys(found), func(a, b holder) int {
 			return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
 		})
 	}
+
 	return choose(l, sorted(holding), sorted(former))
 }
 
@@ -92,13 +102,16 @@ func (o *memoryOperator) facts(ctx context.Context, messageID string) (facts, er
 // lockedFacts is like facts, for a caller that holds the lock.
 func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (rows facts, err error) {
 	now := time.Now()
+
 	for id, row := range o.dedup.rows {
 		if id.kind != "id" || id.value != messageID || row.owner != nil {
 			continue
 		}
+
 		f := fact{table: "taken", queue: id.consumer, state: stateProcessed, at: row.at}
 		f.Tenant = row.key.Tenant
 		f.IdempotencyKey = row.key.IdempotencyKey
+
 		switch {
 		case row.lease != nil:
 			f.state = stateLeased
@@ -106,11 +119,14 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 		case row.unhandled():
 			f.state = stateAccepted
 		}
+
 		if row.accepted != nil && (row.accepted.handled || row.accepted.fencedBy != nil) {
 			rows = append(rows, row.storedFact())
 		}
+
 		rows = append(rows, f)
 	}
+
 	for id, d := range o.records.dead {
 		if id.value == messageID {
 			f := d.fact(id.consumer, recordDead)
@@ -119,17 +135,21 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			rows = append(rows, f)
 		}
 	}
+
 	for id, r := range o.records.retrying {
 		if id.value == messageID {
 			f := r.fact(r.queue, recordPending)
 			f.at = r.due
+
 			if r.receipt != "" {
 				f.state = recordLeased
 				f.Until = r.until
 			}
+
 			rows = append(rows, f)
 		}
 	}
+
 	for _, row := range o.edited {
 		if row.Envelope.Message.UUID == messageID {
 			f := fact{table: "stored", queue: row.Consumer + rowformat.OriginalSuffix(1), state: "processed", at: row.DiedAt}
@@ -143,6 +163,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			rows = append(rows, f)
 		}
 	}
+
 	for id, failed := range o.records.failures {
 		if id.value == messageID {
 			f := fact{table: "failed", queue: id.consumer, at: failed.LastFailedAt}
@@ -152,18 +173,22 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			rows = append(rows, f)
 		}
 	}
+
 	for name, queue := range o.queue.byConsumer {
 		kept, err := queue.Find(ctx, inbox.Lookup{MessageID: messageID})
 		if err != nil {
 			return nil, err
 		}
+
 		for _, finding := range kept {
 			rows = append(rows, queueFact(name, finding))
 		}
 	}
+
 	for i := range rows {
 		rows[i].MessageID, rows[i].Now = messageID, now
 	}
+
 	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
 	rows.parse()
 	return rows, nil
@@ -179,9 +204,11 @@ func (r *memoryRow) storedFact() fact {
 	f.Tenant = a.envelope.Tenant
 	f.IdempotencyKey = a.envelope.IdempotencyKey
 	f.Erased = a.erased
+
 	if a.stripped {
 		f.finished = time.Unix(0, 0)
 	}
+
 	switch {
 	case a.canceled:
 		f.canceledAt = r.at
@@ -190,6 +217,7 @@ func (r *memoryRow) storedFact() fact {
 		f.state = recordLeased
 		f.Until = time.Now().Add(DefaultLockWait)
 	}
+
 	return f
 }
 
@@ -198,6 +226,7 @@ func (r *memoryRow) storedFact() fact {
 func queueFact(queue string, finding inbox.Finding) fact {
 	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
 	f.Blocked = false // isBlocked considers both queues
+
 	switch finding.State {
 	case inbox.StatePublishing:
 		f.state = string(outboxstore.Leased)
@@ -206,6 +235,7 @@ func queueFact(queue string, finding inbox.Finding) fact {
 	default:
 		f.state = "accepted"
 	}
+
 	return f
 }
 

@@ -20,20 +20,25 @@ func (o *memoryOperator) forgetProcessed(ctx context.Context, consumer string, p
 		consumer: consumer, pauses: &o.pauses, observers: &o.observers,
 		now: func(context.Context) (time.Time, error) { return time.Now(), nil },
 	}
+
 	err = awaitHandlers(ctx, func() (running bool, err error) {
 		if err := guard.check(ctx); err != nil {
 			return false, err
 		}
+
 		o.mu.Lock()
 		defer o.mu.Unlock()
+
 		if running, err = o.queue.isHandling(ctx, consumer); !running && err == nil {
 			forgotten = o.deleteProcessed(consumer)
 		}
+
 		return running, err
 	})
 	if err == nil && progress != nil {
 		progress(forgotten)
 	}
+
 	return forgotten, wrapForget(consumer, err)
 }
 
@@ -46,14 +51,17 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 			erased[original.Envelope.Message.UUID] = true
 		}
 	}
+
 	for id, row := range o.dedup.rows {
 		marked := erased[row.key.MessageID] || (row.accepted != nil && (row.accepted.canceled || row.accepted.erased))
 		if id.consumer != consumer || !row.processed() || marked {
 			continue
 		}
+
 		o.dedup.remove(row)
 		o.records.drop(row.ids[0])
 		n++
 	}
+
 	return n
 }

@@ -29,12 +29,14 @@ func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed b
 	if err != nil {
 		return false, err
 	}
+
 	if since, found := pausedSince(list, consumer); found {
 		extend := func() { o.retries.extendGrace(consumer, since) }
 		if uow.AfterCommit(ctx, extend) != nil {
 			extend()
 		}
 	}
+
 	return o.pauses.Resume(ctx, consumer)
 }
 

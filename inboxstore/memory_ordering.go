@@ -34,10 +34,13 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	how := opts.Queueing
 	id := identities(p.Key)[0]
 	defer o.queue.listeners.wake(p.Key.Consumer)
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	o.mergeKeys(&p, opts.Details)
 	known := o.records.retryingOrDead(id)
+
 	r := newRecord(p, opts)
 	verdict, taken := r.compare(known)
 	leased := r.requireKept(known)
@@ -64,6 +67,7 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 		r.inheritKey(known)
 		o.retries.enqueue(r)
 	}
+
 	return true, false, nil
 }
 
@@ -77,6 +81,7 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 	if p.OrderingKey == "" {
 		return ""
 	}
+
 	accepted, hasAccepted := o.queue.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
 	hasAccepted = hasAccepted && !o.queue.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
 	for _, r := range o.records.retriesOf(p.Key.Consumer) {
@@ -91,9 +96,11 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 			return r.key.MessageID
 		}
 	}
+
 	if hasAccepted {
 		return acceptedHead
 	}
+
 	return ""
 }
 
@@ -101,22 +108,27 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	id := messageIdentity(f.Consumer, f.MessageID)
 	accepted := o.queue.acceptedHeads(f.Consumer)
+
 	retries := map[string]*memoryRetry{}
 	for _, r := range slices.Backward(o.records.retriesOf(f.Consumer)) {
 		retries[r.orderingKey] = r
 	}
+
 	if row := o.dedup.rows[id]; row != nil && row.unhandled() {
 		key := row.accepted.envelope.OrderingKey
 		seq := row.accepted.seq
 		r := retries[key]
 		return rowformat.CanBlock(key) && (accepted[key] < seq || (r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))))
 	}
+
 	r := o.records.retrying[id]
 	if r == nil || !rowformat.CanBlock(r.orderingKey) {
 		return false
 	}
+
 	head, exists := accepted[r.orderingKey]
 	return retries[r.orderingKey] != r || (exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due))
 }
@@ -159,12 +171,14 @@ func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details)
 			}
 		}
 	}
+
 	if merge {
 		p.OrderingKey = details.TopicKey
 		for _, r := range keyed {
 			r.orderingKey = details.TopicKey
 		}
 	}
+
 	if keys := details.RecordKeys; keys.Record != "" {
 		if o.hasRetry(*p, keys.Record) {
 			p.OrderingKey = keys.Record
@@ -173,6 +187,7 @@ func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details)
 			p.OrderingKey = keys.Partition
 		}
 	}
+
 	return merge
 }
 

@@ -41,6 +41,7 @@ type memoryAccepted struct {
 func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.byConsumer[consumer] == nil {
 		opts := []outboxstore.Option{outboxstore.LockWait(q.dedup.lockWait)}
 		if consumer != "" { // checkStored limits accepted payloads; a replayed message may be larger
@@ -48,6 +49,7 @@ func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 		}
 		q.byConsumer[consumer] = outboxstore.NewMemory(q.work, opts...)
 	}
+
 	return q.byConsumer[consumer]
 }
 
@@ -65,11 +67,13 @@ func (q *memoryQueue) acceptedHeads(consumer string) map[string]int64 {
 		if id.consumer != consumer || row.owner != nil || !row.unhandled() {
 			continue
 		}
+
 		key := row.accepted.envelope.OrderingKey
 		if head, found := heads[key]; key != "" && (!found || row.accepted.seq < head) {
 			heads[key] = row.accepted.seq
 		}
 	}
+
 	return heads
 }
 
@@ -90,13 +94,16 @@ func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked b
 		if row.owner != nil || (row.accepted != nil && row.accepted.fencedBy != nil) {
 			return true, nil
 		}
+
 		if left, _ := row.leased(); left > 0 || (row.unhandled() && q.isClaimed(ctx, row)) {
 			err = errStillHandling
 		}
 	}
+
 	if q.changes.isChanging(consumer) {
 		return true, nil
 	}
+
 	return false, err
 }
 
@@ -120,6 +127,7 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 	if rowformat.IsRetryQueue(consumer) {
 		q.mu.Lock()
 		defer q.mu.Unlock()
+
 		var stats outboxstore.Stats
 		for _, r := range q.records.retriesOf(rowformat.Consumer(consumer)) {
 			stats.Pending++
@@ -127,16 +135,20 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 				stats.OldestAge = max(stats.OldestAge, time.Since(r.due))
 			}
 		}
+
 		return stats, nil
 	}
+
 	stats, err := q.of(consumer).Stats(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for id := range q.records.dead {
 		if row := q.dedup.rows[id]; id.consumer == consumer && (row == nil || row.owner != nil) {
 			stats.Dead++
 		}
 	}
+
 	return stats, err
 }
 

@@ -30,6 +30,7 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	if err := m.Validate(); err != nil {
 		return nil, err
 	}
+
 	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err = m.Accept(ctx, envelopes...)
 		return err
@@ -37,6 +38,7 @@ func (m *Memory) AcceptOwn(ctx context.Context, envelopes ...Envelope) (results 
 	if err != nil {
 		return nil, err
 	}
+
 	return results, nil
 }
 
@@ -51,6 +53,7 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 	if err != nil {
 		return nil, err
 	}
+
 	keys := make([]inbox.Key, len(envelopes))
 	slots := make([]int, len(envelopes)) // for each envelope, the index of its first occurrence
 	var order []int
@@ -64,6 +67,7 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 				break
 			}
 		}
+
 		if slots[i] == i {
 			order = append(order, i)
 			for _, id := range identities(keys[i]) {
@@ -71,6 +75,7 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 			}
 		}
 	}
+
 	slices.SortFunc(order, func(i, j int) int { return compare(keys[i], keys[j]) })
 	rows := make([]*memoryRow, len(envelopes))
 	var fresh []int
@@ -79,26 +84,32 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 		if rows[i] != nil {
 			continue
 		}
+
 		row, outcome, err := q.dedup.take(ctx, conn, keys[i])
 		if err != nil {
 			return nil, err
 		}
+
 		rows[i] = row
 		if outcome == inbox.Fresh {
 			fresh = append(fresh, i)
 		}
 	}
+
 	results := make([]outboxstore.Result, len(envelopes))
 	if err := q.keep(ctx, consumer, envelopes, fresh, rows, results); err != nil {
 		return nil, err
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for i, e := range envelopes {
 		if results[i].Outcome == 0 {
 			results[i] = already(rows[slots[i]], e)
 		}
 	}
+
 	return results, nil
 }
 
@@ -125,17 +136,21 @@ func (q *memoryQueue) keep(
 	for n, i := range fresh {
 		kept[n] = envelopes[i]
 	}
+
 	stored, err := q.of(consumer).Append(delivery.WithoutTenant(ctx), kept...) // a handler can replay another tenant's message
 	if err != nil {
 		return err
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for n, i := range fresh {
 		results[i] = stored[n]
 		rows[i].accepted = &memoryAccepted{envelope: copyOf(envelopes[i]), seq: stored[n].Seq}
 		q.lastAccepted[consumer] = max(q.lastAccepted[consumer], stored[n].Seq)
 	}
+
 	return nil
 }
 

@@ -42,8 +42,10 @@ func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 		s.queue.mu.Unlock()
 		return
 	}
+
 	ended := row.ended
 	s.queue.mu.Unlock()
+
 	select {
 	case <-ended:
 	case <-ctx.Done():
@@ -53,9 +55,11 @@ func (s memoryQueueSource) awaitInboxRow(ctx context.Context, id string) {
 func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
+
 	if s.queue.changes.isChanging(s.consumer) {
 		return nil, nil
 	}
+
 	limits := map[string]storage.ClaimLimit{} // see and_in_order in stored.sql
 	for _, r := range slices.Backward(s.queue.records.retriesOf(s.consumer)) {
 		switch {
@@ -66,6 +70,7 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.after, Due: r.due}
 		}
 	}
+
 	claimed, err := s.Memory.Claim(storage.WithOptions(ctx, storage.Options{Limits: limits}), request)
 	s.queue.noteClaims(s.consumer, claimed)
 	return claimed, err
@@ -76,11 +81,13 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	n, err := s.Memory.Complete(ctx, leases, false) // the inbox row keeps a copy of the message
 	s.queue.mu.Lock()
 	defer s.queue.mu.Unlock()
+
 	for _, l := range leases {
 		if lostOf(err, func(lost outboxstore.Lease) bool { return lost == l }) == nil {
 			s.queue.handled(s.consumer, l.Seq)
 		}
 	}
+
 	return n, err
 }
 
@@ -113,8 +120,10 @@ func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ e
 			defer q.mu.Unlock()
 			return q.recordStart(ctx, id, held), nil
 		}
+
 		ended := q.changes.pending[i].ended
 		q.mu.Unlock()
+
 		select {
 		case <-ended:
 		case <-ctx.Done():
@@ -133,15 +142,18 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim)
 		}
 		return current
 	}
+
 	row := q.dedup.rows[id]
 	if row == nil || !row.unhandled() || row.accepted.lease != held.lease {
 		return false
 	}
+
 	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), held.lease.Seq)
 	current = err == nil && queued.State == outboxstore.Leased
 	if current {
 		row.accepted.started = held.lease.Receipt
 	}
+
 	return current
 }
 
@@ -164,16 +176,20 @@ func (q *memoryQueue) fence(ctx context.Context, key inbox.Key, c *claim) (inbox
 		c.end(false)
 		return inbox.InFlight, err
 	}
+
 	if !fenced {
 		q.mu.Lock()
 		defer q.mu.Unlock()
+
 		if row := q.dedup.rowOf(key); row != nil && row.processed() {
 			c.end(true)
 			return inbox.Duplicate, nil
 		}
+
 		c.end(false)
 		return inbox.InFlight, nil
 	}
+
 	err = q.work.AfterEnd(ctx, func(committed bool) {
 		if committed {
 			q.mu.Lock()
@@ -191,7 +207,9 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *claim) (bool, error) 
 	if err != nil {
 		return false, err
 	}
+
 	var locked *memoryAccepted
+
 	// Callbacks run in reverse order, so this one runs after the queue has unlocked its row.
 	err = q.work.AfterEnd(ctx, func(bool) {
 		q.mu.Lock()
@@ -203,14 +221,17 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *claim) (bool, error) 
 	if err != nil {
 		return false, err
 	}
+
 	queue := q.of(c.key.Consumer)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	fenced, err := queue.CompleteIn(ctx, c.lease)
 	if row := q.dedup.rows[identities(c.key)[0]]; fenced && row != nil && row.accepted != nil {
 		locked = row.accepted
 		locked.fencedBy = conn
 	}
+
 	return fenced, err
 }
 
@@ -231,13 +252,16 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, held *claim, then func
 	queue := q.of(held.key.Consumer)
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if n, err := queue.Complete(ctx, []outboxstore.Lease{held.lease}, false); n == 0 {
 		return errors.Join(inbox.ErrInFlight, err)
 	}
+
 	held.settle(true)
 	row := q.dedup.rowOf(held.key)
 	q.dedup.remove(row)
 	then(row.accepted.envelope)
+
 	return nil
 }
 
@@ -254,12 +278,15 @@ func (q *memoryQueue) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcom
 	if err := key.Validate(); err != nil {
 		return inbox.InFlight, err
 	}
+
 	conn, err := q.work.Conn(ctx)
 	if err != nil {
 		return inbox.InFlight, err
 	}
+
 	if c := claimOf(q.dedup.origin(), key); c != nil {
 		return q.fence(ctx, key, c)
 	}
+
 	return q.dedup.begin(ctx, conn, key)
 }

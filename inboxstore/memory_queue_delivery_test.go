@@ -19,12 +19,14 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMemory(uow.NewMemory())
 		claims := make(chan []outboxstore.Claimed, 1)
+
 		// These are the steps of Accept, with a claim between the commits of the two rows.
 		require.NoError(t, m.work.Do(t.Context(), func(ctx context.Context) error {
 			conn, err := m.work.Conn(ctx)
 			require.NoError(t, err)
 			row, _, err := m.dedup.take(ctx, conn, inbox.Key{Consumer: "billing", MessageID: "m"})
 			require.NoError(t, err)
+
 			require.NoError(t, uow.AfterCommit(ctx, func() {
 				go func() {
 					claimed, _ := m.queue.openQueue("billing").Claim(t.Context(), outboxstore.ClaimRequest{Owner: "o", Limit: 1, Lease: time.Hour})
@@ -33,9 +35,11 @@ func TestF5_MemoryClaimWaitsForTheInboxRow(t *testing.T) {
 				synctest.Wait()
 				require.Empty(t, claims)
 			}))
+
 			envelopes := []outboxstore.Envelope{{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}}
 			return m.queue.keep(ctx, "billing", envelopes, []int{0}, []*memoryRow{row}, make([]outboxstore.Result, 1))
 		}))
+
 		require.Len(t, <-claims, 1)
 	})
 }

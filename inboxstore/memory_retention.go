@@ -28,9 +28,11 @@ func (m *Memory) Purge(_ context.Context, keep Retention, limit int) (int64, err
 func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	old := func(at time.Time, age time.Duration, purged int64) bool {
 		return age > 0 && time.Since(at) > age && purged < int64(limit)
 	}
+
 	needed := rt.neededKeys()
 	hooks := rt.neededDeadHooks()
 	var processed, stored, dead int64
@@ -38,10 +40,12 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 		if !row.processed() || slices.ContainsFunc(row.ids, func(id identity) bool { return hooks[id] }) {
 			continue
 		}
+
 		if row.accepted != nil && !row.accepted.stripped && old(row.at, keep.Stored, stored) {
 			row.expire()
 			stored++
 		}
+
 		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {
 			for _, id := range row.ids { // delete all of the row's entries, but count the row once
 				delete(rt.dedup.rows, id)
@@ -50,18 +54,21 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 			processed++
 		}
 	}
+
 	for id, f := range rt.records.failures {
 		if old(f.LastFailedAt, keep.failures(), dead) {
 			delete(rt.records.failures, id)
 			dead++
 		}
 	}
+
 	for id, d := range rt.records.dead {
 		if old(d.diedAt, keep.Dead, dead) {
 			delete(rt.records.dead, id)
 			dead++
 		}
 	}
+
 	return processed + dead + stored
 }
 
@@ -76,12 +83,15 @@ func (rt *memoryRetention) neededKeys() map[inbox.Key]bool {
 			needed[inbox.Key{Consumer: key.Consumer, IdempotencyKey: key.IdempotencyKey}] = true
 		}
 	}
+
 	for id, d := range rt.records.dead {
 		need(id, d.key)
 	}
+
 	for id, r := range rt.records.retrying {
 		need(id, r.key)
 	}
+
 	return needed
 }
 
@@ -96,23 +106,28 @@ func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 			needed[id] = true
 		}
 	}
+
 	stored := func(r *record) {
 		need(r.key)
 		for _, key := range r.protectedKeys() {
 			needed[identities(key)[0]] = true
 		}
 	}
+
 	for _, d := range rt.records.dead {
 		stored(&d.record)
 	}
+
 	for _, r := range rt.records.retrying {
 		stored(&r.record)
 	}
+
 	for _, row := range rt.dedup.rows {
 		if row.unhandled() {
 			need(row.key)
 		}
 	}
+
 	return needed
 }
 

@@ -48,22 +48,28 @@ func (rs *memoryRetries) postpone(
 ) (attempts int, wait time.Duration, err error) {
 	rs.counting.Lock()
 	defer rs.counting.Unlock()
+
 	opts := optionsOf(ctx)
 	if err := rs.requireOwnRow(held, newRecord(p, opts)); err != nil { // Fail is not rolled back
 		return 0, 0, err
 	}
+
 	if attempts, err = rs.countPostponed(ctx, p, opts); err != nil {
 		return 0, 0, err
 	}
+
 	wait = backoff(attempts)
 	if wait <= 0 {
 		return attempts, 0, nil
 	}
+
 	failed := newRecord(p, opts)
 	failed.fail(p.Error, attempts)
+
 	if err := rs.schedule(ctx, held, failed, wait); err != nil {
 		return 0, 0, err
 	}
+
 	rs.queue.listeners.scheduled(held, failed, wait)
 	return attempts, wait, nil
 }
@@ -76,16 +82,20 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *reco
 		}
 		return nil
 	}
+
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
 	if held == nil && rs.dedup.rows[identities(failed.key)[0]].taken() {
 		return nil
 	}
+
 	r, err := rs.failRetry(held, failed)
 	if err == nil {
 		r.receipt = ""
 		r.due = time.Now().Add(wait)
 	}
+
 	return err
 }
 
@@ -106,6 +116,7 @@ func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, e
 	default:
 		r.refineKey(failed)
 	}
+
 	r.lastError = failed.lastError
 	r.attempts = failed.attempts
 	return r, nil
@@ -123,6 +134,7 @@ func (rs *memoryRetries) neverFailed(_ context.Context, held *claim) (bool, erro
 func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	id := identities(r.key)[0]
 	delete(rs.records.dead, id)
+
 	switch known := rs.records.retrying[id]; {
 	case known == nil:
 		retry := &memoryRetry{record: *r, due: time.Now(), after: rs.queue.lastAccepted[r.key.Consumer]}
@@ -131,6 +143,7 @@ func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
 	case !known.origin.Edited && (r.origin.KeyConfirmed || !bytes.Equal(known.message.Payload, r.message.Payload)):
 		known.key, known.topic, known.message, known.origin = r.key, r.topic, copyMessage(r.message), r.origin
 	}
+
 	return rs.records.retrying[id]
 }
 
@@ -163,10 +176,12 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 	if err := errors.Join(failed.key.Validate(), m.Validate()); err != nil {
 		return err
 	}
+
 	held := heldBy(ctx, failed.key)
 	if held != nil && !held.belongsTo(m.shared.origin) {
 		return errors.Join(held.store.public.Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
 	}
+
 	return m.retries.bury(ctx, held, d, failed, opts)
 }
 
@@ -177,37 +192,45 @@ func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, fa
 	if held != nil && !held.retry {
 		reserve, bury = rs.reserveAccepted, rs.buryAccepted
 	}
+
 	var buryErr error
 	err := rs.work.Do(uow.Detach(hook.limited(ctx)), func(ctx context.Context) error {
 		if err := hook.checkProvisional(ctx, rs.requireFree); err != nil {
 			return err
 		}
+
 		if err := reserve(ctx, held, failed); err != nil {
 			return err
 		}
+
 		if err := rs.requireOwnRow(held, failed); err != nil {
 			return err
 		}
+
 		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
 			original := inbox.Key{Consumer: d.Consumer, MessageID: id}
 			if err := original.Validate(); err != nil || rs.dedup.seen(ctx, original) {
 				return cmp.Or(err, delivery.ErrDuplicate)
 			}
 		}
+
 		// Marking a message as dead cannot be rolled back here, so it follows the commit. Callbacks
 		// run in reverse order: this one runs after those of the hook, and before the reservation ends.
 		if err := uow.AfterCommit(ctx, func() { buryErr = bury(uow.Detach(ctx), held, failed) }); err != nil {
 			return err
 		}
+
 		return hook.run(ctx, rs.queue.tryBegin)
 	})
 	if err != nil {
 		return hook.blame(err)
 	}
+
 	if buryErr == nil {
 		rs.queue.listeners.buried(held, failed)
 		return hook.handling.Finish(ctx)
 	}
+
 	return buryErr
 }
 
@@ -248,11 +271,14 @@ func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *claim, r *r
 	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil || held == nil {
 		return err
 	}
+
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
 	if retry := rs.records.retrying[identities(held.key)[0]]; retry == nil || retry.receipt != held.lease.Receipt {
 		return inbox.ErrInFlight
 	}
+
 	return nil
 }
 
@@ -260,7 +286,9 @@ func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *claim, r *r
 func (rs *memoryRetries) buryUnhandled(_ context.Context, held *claim, r *record) error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
 	rs.dedup.remove(rs.dedup.rowOf(r.confirmedKey()))
+
 	if r.movedFrom != "" {
 		id := messageIdentity(r.key.Consumer, r.movedFrom)
 		if rs.records.retryingOrDead(id) == nil {
@@ -269,6 +297,7 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *claim, r *record
 		delete(rs.records.retrying, id)
 		delete(rs.records.dead, id)
 	}
+
 	if held != nil || r.origin.Broker {
 		retry, err := rs.failRetry(held, r)
 		if err != nil {
@@ -276,6 +305,7 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *claim, r *record
 		}
 		r = &retry.record
 	}
+
 	rs.records.markDead(r, r.envelope())
 	return nil
 }
@@ -286,19 +316,23 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 	if d.origin.Broker {
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
+
 		row := rs.dedup.rowOf(d.confirmedKey())
 		current := rs.records.dead[id]
 		if row.taken() || current == nil || current.seq != d.seq {
 			return false, nil
 		}
+
 		rs.enqueue(&d.record).attempts = 0
 		delete(rs.records.failures, id)
 		return true, nil
 	}
+
 	e := d.row().Envelope
 	e.Topic = cmp.Or(e.Topic, d.key.Consumer)
 	e.DueAt = time.Now()
 	e.Message.Metadata = rowformat.TextMetadata(e.Message.Metadata) // the queue accepts only text
+
 	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err := rs.queue.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
 		requeued = err == nil && results[0].Outcome == outboxstore.Enqueued

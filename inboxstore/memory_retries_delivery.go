@@ -34,12 +34,15 @@ func (s memoryRetrySource) WakeUp() {
 func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, _ error) {
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
+
 	if s.retries.changes.isChanging(s.consumer) {
 		return nil, nil
 	}
+
 	now := time.Now()
 	heads := s.retries.queue.acceptedHeads(s.consumer)
 	size := int64(0)
+
 	var free []*memoryRetry
 	for _, r := range s.retries.records.retriesOf(s.consumer) {
 		head, blocked := heads[r.orderingKey]
@@ -49,19 +52,24 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 		if r.orderingKey != "" {
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
 		}
+
 		due := !r.due.After(now) || (r.orderingKey != "" && r.claims <= r.attempts && s.retries.dedup.rows[identities(r.key)[0]].taken())
 		if blocked || !due || (r.receipt != "" && r.until.After(now)) || !matchesTopic(s.topic, r.topic) {
 			continue
 		}
+
 		free = append(free, r)
 	}
+
 	slices.SortStableFunc(free, func(a, b *memoryRetry) int { return a.due.Compare(b.due) })
+
 	for _, r := range free {
 		r.receipt = rand.Text()
 		r.until = now.Add(request.Lease)
 		r.claims++
 		e := r.envelope()
 		e.DueAt, e.Message.Metadata = r.due, rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
+
 		claimed = append(claimed, outboxstore.Claimed{
 			Lease: outboxstore.Lease{Seq: r.seq, Receipt: r.receipt}, Envelope: e, Attempt: r.claims, Rejections: r.attempts, Until: r.until,
 		})
@@ -70,6 +78,7 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 			break
 		}
 	}
+
 	return claimed, nil
 }
 
@@ -78,12 +87,14 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)) int {
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
+
 	for _, r := range s.retries.records.retrying {
 		if r.seq == lease.Seq && r.receipt == lease.Receipt {
 			fn(r)
 			return 1
 		}
 	}
+
 	return 0
 }
 
@@ -110,6 +121,7 @@ func (s memoryRetrySource) Release(_ context.Context, releases []outboxstore.Rel
 			}
 		})
 	}
+
 	return n, nil
 }
 

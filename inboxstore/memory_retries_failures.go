@@ -26,34 +26,43 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	if err := key.Validate(); err != nil {
 		return 0, err
 	}
+
 	if err := rs.requireCountable(opts); err != nil {
 		return 0, err
 	}
+
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
 	id := identities(key)[0]
 	if row := rs.dedup.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
 		return 0, inbox.ErrInFlight // see sqlFailures.requireUnerased
 	}
+
 	known := rs.records.failures[id]
 	if known == nil {
 		known = &Failing{Consumer: f.Consumer, MessageID: f.MessageID, FirstFailedAt: time.Now()}
 		rs.records.failures[id] = known
 	}
+
 	if !f.Counted || known.Attempts == 0 {
 		known.Attempts++
 	}
+
 	attempts = opts.number(known.Attempts)
 	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
 		known.Attempts = known.Attempts - 1
 		attempts = attempts - 1
 	}
+
 	known.LastError = inbox.Clean(f.Error, MaxErrorLength)
 	known.Topic = f.Topic
 	known.LastFailedAt = time.Now()
+
 	if mayLeaveBacklog(ctx, f, opts) {
 		rs.records.leaveBacklog(id)
 	}
+
 	return attempts, nil
 }
 
@@ -62,19 +71,23 @@ func (rs *memoryRetries) requireCountable(opts callOptions) error {
 	if opts.Copy == nil {
 		return nil
 	}
+
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
 	r := newRecord(*opts.Copy, opts)
 	id := identities(opts.Copy.Key)[0]
 	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.unhandled() {
 		return delivery.ErrAlreadyStored
 	}
+
 	known := rs.records.retryingOrDead(id)
 	err := r.requireCountable(known)
 	if !opts.Provisional && errors.Is(err, delivery.ErrAlreadyStored) {
 		r.inheritKey(known)
 		rs.enqueue(r)
 	}
+
 	return err
 }
 
@@ -118,17 +131,21 @@ func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, 
 	if !opts.Uncounted {
 		return rs.fail(ctx, failureOf(p), opts)
 	}
+
 	if err := p.Key.Validate(); err != nil {
 		return 0, err
 	}
+
 	if err := rs.requireCountable(opts); err != nil {
 		return 0, err
 	}
+
 	if mayLeaveBacklog(ctx, failureOf(p), opts) {
 		rs.mu.Lock()
 		rs.records.leaveBacklog(identities(p.Key)[0])
 		rs.mu.Unlock()
 	}
+
 	return rs.failureCount(ctx, p.Key)
 }
 
@@ -162,16 +179,20 @@ func (m *Memory) Failing(_ context.Context, filter DeadFilter) (found []Failing,
 func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
+
 	for id, f := range rs.records.failures {
 		if row := rs.dedup.rows[id]; (row != nil && row.processed()) || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}
+
 		shown := *f
 		if f.FirstFailedAt.After(f.LastFailedAt) { // see extendGrace
 			shown.FirstFailedAt = f.LastFailedAt
 		}
+
 		found = append(found, shown)
 	}
+
 	slices.SortFunc(found, func(x, y Failing) int { return y.LastFailedAt.Compare(x.LastFailedAt) })
 	return found[:min(len(found), filter.Limit)]
 }
@@ -181,10 +202,12 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Failures, error) {
 	filter.After = 0
 	filter.Limit = MaxPage
+
 	dead, err := m.ListDead(ctx, filter)
 	if err != nil {
 		return inbox.Failures{}, err
 	}
+
 	failing, err := m.Failing(ctx, filter)
 	var groups fingerprint.Groups
 	for _, d := range dead {
@@ -193,8 +216,10 @@ func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Fa
 			First: d.DiedAt, Last: d.DiedAt,
 		})
 	}
+
 	for _, f := range failing {
 		groups.Add(fingerprint.Failure{Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Error: f.LastError, First: f.FirstFailedAt, Last: f.LastFailedAt})
 	}
+
 	return inbox.Failures{Groups: groups.All(), MoreDead: len(dead) == MaxPage, MoreFailing: len(failing) == MaxPage}, err
 }

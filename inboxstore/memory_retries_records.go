@@ -84,11 +84,13 @@ func (t *memoryRecords) retryingOrDead(id identity) *record {
 		}
 		return &known
 	}
+
 	if dead := t.dead[id]; dead != nil {
 		known := dead.record
 		known.state = recordDead
 		return &known
 	}
+
 	return nil
 }
 
@@ -119,6 +121,7 @@ func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
 	} else {
 		dead.seq = t.nextSeq()
 	}
+
 	dead.message = copyMessage(r.message)
 	dead.details.Message = nil
 	dead.details.DueAt = time.Time{}

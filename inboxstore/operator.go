@@ -47,6 +47,7 @@ func newSQLOperator(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, retries
 		erasing: optional.New(work, "inbox_erase.sql"), forgetting: optional.New(work, "inbox_forget.sql"), grace: optional.New(work, "failures.sql"),
 		throttles: optional.New(work, "throttle_operator.sql"),
 	}
+
 	s.sql = operatorStatements{
 		listWaiting: db.Choose("list_postponed"), retryNow: db.Choose("retry_now"),
 		readEdited: db.Choose("read_as_was"), lockWait: facts.marks.Choose("lock_wait"),
@@ -60,8 +61,10 @@ func newSQLOperator(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, retries
 		noForget: unsupported(db, db.Has("find_message"), "dialect %s needs find.sql"),
 		noClock:  unsupported(db, retention.sql.db.Has("clock"), "dialect %s needs purge.sql"),
 	}
+
 	if s.erasing.Has("mark_stripped") {
 		s.sql.insertStripped = s.erasing.Choose("insert_stripped")
 	}
+
 	return s
 }

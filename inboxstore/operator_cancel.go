@@ -70,16 +70,19 @@ func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (in
 	if err != nil || !result.InTime {
 		return result, err
 	}
+
 	var ids []string
 	err = s.facts.marks.Do(ctx, func(ctx context.Context, _ optional.Tx) (err error) {
 		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
 		return err
 	})
+
 	for _, id := range ids { // a copy would otherwise run early
 		if err == nil {
 			_, err = s.change(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due})
 		}
 	}
+
 	return result, err
 }
 
@@ -95,11 +98,13 @@ func (r changeRequest) validate() error {
 	if problem := rowformat.ConsumerProblem(r.consumer); problem != "" {
 		errs = append(errs, fmt.Errorf("inboxstore: the consumer name %s; use the name from the handler's plan in the log", problem))
 	}
+
 	if r.id == "" {
 		errs = append(errs, errors.New("inboxstore: the message ID is empty; pass the ID of a stored message"))
 	} else if fault := inbox.TextFault(r.id, inbox.MaxID); fault != "" {
 		errs = append(errs, fmt.Errorf("inboxstore: the message ID %s", fault))
 	}
+
 	switch year := r.due.UTC().Year(); {
 	case r.cancel:
 	case r.due.IsZero():
@@ -107,6 +112,7 @@ func (r changeRequest) validate() error {
 	case year < 1 || year > 9999:
 		errs = append(errs, fmt.Errorf("inboxstore: the due time must be in the years 1 to 9999, got year %d", year))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -147,15 +153,19 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 			if err := tx.Require(ctx); err != nil {
 				return err
 			}
+
 			c, err := s.facts.readCopies(ctx, tx, r.consumer, r.id)
 			if err != nil {
 				return err
 			}
+
 			state := c.state()
 			result = r.unchanged(state)
+
 			if state == inbox.StateRunning && timeout == nil && s.sql.unclaim {
 				state = c.stateIfUnclaimed(func(fact) bool { return true }) // unclaim decides
 			}
+
 			// A message without an inbox row is not deduplicated under its consumer's new name,
 			// so a handler may be processing a redelivery.
 			if !isChangeable(state) || (c.ledger == nil && !c.renamedAt().IsZero()) {
@@ -164,20 +174,25 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 			if timeout != nil {
 				return timeout
 			}
+
 			result = r.changed(state)
 			return s.withLockWait(ctx, tx, s.dedup.lockWait, func() error { return s.applyChange(ctx, tx, r, c) })
 		}, uow.At(sql.LevelReadCommitted))
 	}
+
 	if err = untilStable(try); s.db.Work().Class(err) == dialect.LockTimeout {
 		timeout = err // a handler may have claimed and locked the row, so read the state again
 		err = try()
 	}
+
 	if late := tooLateError(""); errors.As(err, &late) {
 		return r.unchanged(inbox.State(late)), nil
 	}
+
 	if err != nil {
 		return inbox.ChangeResult{}, r.wrap(err)
 	}
+
 	return result, nil
 }
 
@@ -186,9 +201,11 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 	if r.cancel {
 		return s.cancelPending(ctx, tx, c)
 	}
+
 	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
 	}
+
 	due := timeutil.DueMicros(r.due)
 	now := c.now.UnixMicro()
 	for _, row := range c.queued() {
@@ -199,9 +216,11 @@ func (s *sqlOperator) applyChange(ctx context.Context, tx optional.Tx, r changeR
 			return err
 		}
 	}
+
 	if due > now {
 		return s.retries.failures.leaveBacklog(ctx, r.consumer, r.id)
 	}
+
 	return nil
 }
 
@@ -214,9 +233,11 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copi
 			return err
 		}
 	}
+
 	if err := s.lockQueued(ctx, tx, c); err != nil {
 		return err
 	}
+
 	if c.failure == nil {
 		// If the message has failed in the meantime, start again to keep the lock order.
 		rows, err := s.facts.read(ctx, c.id)
@@ -224,6 +245,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copi
 			return cmp.Or(err, errUnstable)
 		}
 	}
+
 	row := c.current()
 	if c.ledger == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
@@ -231,6 +253,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copi
 			return err
 		}
 	}
+
 	return s.markCanceled(ctx, tx, c, row.Seq)
 }
 
@@ -253,6 +276,7 @@ func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) 
 	case state == stateAccepted:
 		return tooLateError(inbox.StateAccepted)
 	}
+
 	return errUnstable
 }
 
@@ -271,20 +295,24 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copie
 	if c.ledger != nil {
 		from = c.ledger.state
 	}
+
 	switch n, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.recordTime().UnixMicro()); {
 	case err != nil:
 		return err
 	case n == 0 && c.ledger != nil:
 		return errUnstable
 	}
+
 	if err := s.deleteOthers(ctx, c, seq); err != nil {
 		return err
 	}
+
 	// The row moves to the main queue, because the statements of the retry queue treat each of its
 	// rows as unfinished.
 	if _, err := tx.Exec(ctx, "finish", seq, c.consumer, c.now.UnixMicro()); err != nil {
 		return err
 	}
+
 	_, err := tx.Exec(ctx, "mark_canceled", seq, c.now.UnixMicro())
 	return err
 }
@@ -305,5 +333,6 @@ func (s *sqlOperator) deleteOthers(ctx context.Context, c *copies, seq int64) (e
 			return err
 		}
 	}
+
 	return nil
 }

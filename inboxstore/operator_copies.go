@@ -31,6 +31,7 @@ func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
 	for i := range rows {
 		f := &rows[i]
 		c.now = f.Now
+
 		switch {
 		case f.Consumer != consumer:
 		case f.table == "taken":
@@ -41,6 +42,7 @@ func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
 			c.stored = append(c.stored, f)
 		}
 	}
+
 	return c
 }
 
@@ -60,6 +62,7 @@ func (c *copies) current() (row *fact) {
 			row = f
 		}
 	}
+
 	return row
 }
 
@@ -73,10 +76,12 @@ func (c *copies) state() inbox.State {
 			return inbox.StateHandled
 		}
 	}
+
 	states := []inbox.State{inbox.StateRunning, inbox.StateAccepted, inbox.StateWaiting, inbox.StateFailing, inbox.StateCanceled, inbox.StateHandled, inbox.StateDead}
 	if i := slices.IndexFunc(states, func(state inbox.State) bool { return has(c.consumer, state) }); i >= 0 {
 		return states[i]
 	}
+
 	return ""
 }
 
@@ -114,9 +119,11 @@ func (c *copies) ownKeys(row *fact) []inbox.Key {
 		key.IdempotencyKey = ""
 		return []inbox.Key{key, inner}
 	}
+
 	if row.origin.Broker && !row.origin.KeyConfirmed && !row.origin.KeyFromMessage {
 		key.IdempotencyKey = "" // an estimate could make another message a duplicate
 	}
+
 	return []inbox.Key{key}
 }
 
@@ -188,6 +195,7 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *copies)
 		if row.state != recordLeased || !s.sql.unclaim {
 			continue
 		}
+
 		switch ended, err := s.unclaim(ctx, tx, c, row.Seq); {
 		case err != nil:
 			return err
@@ -197,6 +205,7 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *copies)
 			return tooLateError(inbox.StateRunning)
 		}
 	}
+
 	return s.lockCopies(ctx, tx, c, c.queued())
 }
 
@@ -215,9 +224,11 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *copies, se
 		if n, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix); err != nil || n > 0 {
 			return err == nil, err
 		}
+
 		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
 			return false, err
 		}
+
 		if retries == unclaimRetries || s.db.Work().Dialect().Name == dialect.SQLite.Name {
 			return false, nil
 		}
@@ -237,16 +248,19 @@ func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies,
 		}
 		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
 	}
+
 	again, err := s.facts.read(ctx, c.id)
 	if err != nil {
 		return err
 	}
+
 	same := func(a, b *fact) bool {
 		return a == b || (a != nil && b != nil && a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant)
 	}
 	if now := again.copiesOf(c.consumer, c.id, nil); !same(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, same) {
 		return errUnstable
 	}
+
 	return nil
 }
 
@@ -257,9 +271,11 @@ func (s *sqlOperator) withLockWait(ctx context.Context, tx optional.Tx, wait tim
 	if _, err := tx.Row(ctx, s.sql.lockWait, []any{lockTimeout(wait)}, &before); err != nil {
 		return err
 	}
+
 	if err := fn(); err != nil {
 		return err
 	}
+
 	_, err := tx.Row(ctx, s.sql.lockWait, []any{before}, new(string))
 	return err
 }

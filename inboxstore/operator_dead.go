@@ -58,6 +58,7 @@ func (f *DeadFilter) prepare() error {
 	if f.Limit == 0 {
 		f.Limit = 100
 	}
+
 	var errs []error
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: DeadFilter."+format, args...))
@@ -67,12 +68,14 @@ func (f *DeadFilter) prepare() error {
 			fault("%s %s", text.field, found)
 		}
 	}
+
 	if f.Age < 0 {
 		fault("Age is %s; use at least 0", f.Age)
 	}
 	if f.Limit < 1 || f.Limit > MaxPage {
 		fault("Limit is %d; use 1 to %d", f.Limit, MaxPage)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -102,6 +105,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	if err := s.Validate(); err != nil {
 		return DeadRow{}, err
 	}
+
 	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
 	case err != nil:
@@ -109,6 +113,7 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 	case len(rows) == 0 || rows[0].Seq != seq:
 		return DeadRow{}, ErrNoRow
 	}
+
 	return rows[0], nil
 }
 
@@ -125,16 +130,19 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 		payload                      []byte
 		occurred, died               storage.Time
 	)
+
 	e := &row.Envelope
 	err = scan(&row.Seq, &row.Consumer, &e.Topic, &id, &e.Tenant, &key, &ordering, &payload, &metadata, &ctype, &source,
 		&occurred, &row.Attempts, &row.LastError, &died)
 	if err != nil {
 		return row, err
 	}
+
 	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
 	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
 	e.Message = displayed(consumer, id, payload, metadata)
 	e.OccurredAt, row.DiedAt = occurred.UTC(), died.UTC()
+
 	return row, nil
 }
 
@@ -184,8 +192,10 @@ func replayPage(
 			if err != nil {
 				return nil, err
 			}
+
 			for _, row := range rows {
 				f.After = row.Seq
+
 				if rowformat.IsReused(row.Envelope.Message.UUID) {
 					skipped++
 				} else {
@@ -195,16 +205,19 @@ func replayPage(
 					}
 				}
 			}
+
 			atEnd = len(rows) < f.Limit
 			if atEnd {
 				return page, nil
 			}
 		}
 	}
+
 	changed, err := onPage(ctx, filter, withoutReused, deadNumber, replay)
 	if atEnd {
 		changed.Skipped = skipped
 	}
+
 	return changed, err
 }
 
@@ -239,6 +252,7 @@ type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, 
 func (s *sqlOperator) operateDead(ctx context.Context, seqs []int64, operation deadOperation) (total Changed, consumers []string, err error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total.Asked = len(seqs)
+
 	for page := range slices.Chunk(seqs, MaxPage) {
 		changed, err := s.operatePage(ctx, page, operation)
 		total.Changed += len(changed)
@@ -247,6 +261,7 @@ func (s *sqlOperator) operateDead(ctx context.Context, seqs []int64, operation d
 			return total, consumers, wrap("change stored messages", err)
 		}
 	}
+
 	slices.Sort(consumers)
 	return total, slices.Compact(consumers), nil
 }
@@ -266,6 +281,7 @@ func (s *sqlOperator) operatePage(ctx context.Context, page []int64, operation d
 	case len(page) == 1:
 		return nil, nil
 	}
+
 	changed = nil
 	for _, part := range divide(page) {
 		more, err := s.operatePage(ctx, part, operation)
@@ -274,6 +290,7 @@ func (s *sqlOperator) operatePage(ctx context.Context, page []int64, operation d
 		}
 		changed = append(changed, more...)
 	}
+
 	return changed, nil
 }
 
@@ -290,19 +307,23 @@ func onPage[Row any](
 	if err := filter.prepare(); err != nil {
 		return Changed{}, err
 	}
+
 	for {
 		rows, err := list(ctx, filter)
 		if err != nil {
 			return Changed{}, err
 		}
+
 		seqs := make([]int64, len(rows))
 		for i, row := range rows {
 			seqs[i] = number(row)
 		}
+
 		changed, err := operation(ctx, seqs...)
 		if err != nil || changed.Changed > 0 || len(rows) < filter.Limit {
 			return changed, err
 		}
+
 		filter.After = seqs[len(seqs)-1]
 	}
 }

@@ -34,8 +34,10 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 	if s.sql.noEdit != nil {
 		return Changed{}, s.sql.noEdit
 	}
+
 	changed := Changed{Asked: 1}
 	var consumers []string
+
 	err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		if err := s.edit(ctx, seq, m, text); err != nil {
 			return err
@@ -51,6 +53,7 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 	case err != nil:
 		return changed, wrap("edit", err)
 	}
+
 	changed.Changed = 1
 	s.queue.wakeEverywhere(ctx, consumers[0])
 	return changed, nil
@@ -62,6 +65,7 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 	if err := e.Validate(); err == nil || e.Metadata == nil {
 		return err
 	}
+
 	if row, err := read(ctx, seq); err == nil {
 		e.Metadata = maps.Clone(e.Metadata)
 		maps.DeleteFunc(e.Metadata, func(key, value string) bool {
@@ -69,6 +73,7 @@ func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRo
 			return found && stored == value
 		})
 	}
+
 	return e.Validate()
 }
 
@@ -83,10 +88,12 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(str
 	case dead == 0:
 		return errNotReplayable
 	}
+
 	r, err := s.deadRecord(ctx, seq)
 	if err != nil {
 		return err
 	}
+
 	r.edit(m)
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 	return storage.EditStatements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
@@ -100,11 +107,13 @@ func (s *sqlOperator) deadRecord(ctx context.Context, seq int64) (*record, error
 	var r record
 	var metadata string
 	skip := new(any)
+
 	_, err := s.db.Row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
 		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
 	if err != nil || r.seq != seq {
 		return nil, cmp.Or(err, errNotReplayable)
 	}
+
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
 	return &r, nil
 }
@@ -131,11 +140,13 @@ func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, err
 	if len(rows) == 0 {
 		return EditedRow{}, cmp.Or(wrap("read original of edited message", err), ErrNoRow)
 	}
+
 	row := EditedRow{DeadRow: rows[0]}
 	var found bool
 	row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
 	if !found {
 		return row, ErrNoRow
 	}
+
 	return row, nil
 }

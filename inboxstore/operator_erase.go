@@ -111,6 +111,7 @@ func (r *eraser) all(ctx context.Context) error {
 	if err := r.others(apart); err != nil {
 		return err
 	}
+
 	if optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work()) {
 		r.locked = 0
 		for _, m := range r.blocked {
@@ -119,11 +120,13 @@ func (r *eraser) all(ctx context.Context) error {
 			}
 		}
 	}
+
 	for _, m := range r.caller.own {
 		if err := r.ownMessage(ctx, m); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -132,22 +135,27 @@ func (r *eraser) others(ctx context.Context) error {
 	if err := r.op.facts.marks.Require(ctx); err != nil {
 		return err
 	}
+
 	if r.erasure.MessageID != "" {
 		return r.byID(ctx)
 	}
+
 	for _, statement := range []string{r.op.sql.scanStored, "scan_failures", "scan_attempts"} {
 		if err := r.eraseScanned(ctx, statement); err != nil {
 			return err
 		}
 	}
+
 	if r.erasure.DryRun { // marks and rates are not counted
 		return nil
 	}
+
 	if r.op.sql.scanProcessed {
 		if err := r.markProcessed(ctx); err != nil {
 			return err
 		}
 	}
+
 	return r.eraseThrottles(ctx)
 }
 
@@ -183,6 +191,7 @@ func (r *eraser) byID(ctx context.Context) error {
 	if err := r.deliveredAttempts(ctx); err != nil { // first, because it needs the message's own attempts
 		return err
 	}
+
 	var consumers []string
 	id := r.erasure.MessageID
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
@@ -190,13 +199,16 @@ func (r *eraser) byID(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		attempts, err := tx.attempts(ctx, id)
 		consumers = slices.Sorted(maps.Keys(attempts))
 		for _, f := range c.all {
 			consumers = append(consumers, f.Consumer)
 		}
+
 		return err
 	}, uow.ReadOnly())
+
 	for _, consumer := range consumers {
 		if err == nil {
 			err = r.message(ctx, holder{consumer, id})
@@ -205,9 +217,11 @@ func (r *eraser) byID(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if err := r.copies(ctx); err != nil {
 		return err
 	}
+
 	return r.reused(ctx)
 }
 
@@ -218,11 +232,13 @@ func (r *eraser) reused(ctx context.Context) error {
 		found, err = r.op.facts.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
 		return err
 	}, uow.ReadOnly())
+
 	for _, m := range found {
 		if err == nil {
 			err = r.message(ctx, m)
 		}
 	}
+
 	return err
 }
 
@@ -231,6 +247,7 @@ func (r *eraser) copies(ctx context.Context) error {
 	if r.op.facts.findCopies == sqlrun.Skip {
 		return nil
 	}
+
 	var found []holder
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
 		found = nil
@@ -238,23 +255,29 @@ func (r *eraser) copies(ctx context.Context) error {
 		for i, queue := range queues {
 			queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
 		}
+
 		slices.Sort(queues)
+
 		for _, consumer := range slices.Compact(queues) {
 			ids, err := r.op.facts.copyIDs(ctx, consumer, r.erasure.MessageID)
 			if err != nil {
 				return err
 			}
+
 			for _, id := range ids {
 				found = append(found, holder{consumer, id})
 			}
 		}
+
 		return err
 	}, uow.ReadOnly())
+
 	for _, m := range found {
 		if err == nil {
 			err = r.message(ctx, m)
 		}
 	}
+
 	return err
 }
 
@@ -271,6 +294,7 @@ func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 			}
 		}
 	}
+
 	return err
 }
 
@@ -282,11 +306,13 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 		seq, selected int64
 		metadata      *string // set for an unfinished message without a tenant
 	}
+
 	for last := (scanned{seq: -math.MaxInt64}); ; { // MinInt64 overflows if a driver writes it into $2::bigint
 		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePage}
 		if statement == "scan_messages" || statement == "scan_stored" {
 			args = []any{r.erasure.Tenant, last.seq, erasePage}
 		}
+
 		page, err := optional.Query(ctx, r.op.erasing, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			dest := []any{&row.seq, &row.consumer, &row.id, &row.selected}
 			if statement == "scan_messages" {
@@ -295,6 +321,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 			err = scan(dest...)
 			return row, err
 		})
+
 		for _, row := range page {
 			last = row
 			if row.selected != 0 || r.sourceOf(row.id) != nil {
@@ -304,6 +331,7 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 				r.noteTenantless(row.consumer, row.id, *row.metadata)
 			}
 		}
+
 		if err != nil || len(page) < erasePage {
 			return selected, err
 		}
@@ -329,13 +357,16 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 	if r.seen[m] || m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker || !r.isOther(m) {
 		return nil
 	}
+
 	r.seen[m] = true
 	if err := r.sourceOf(m.id).Load(ctx); err != nil {
 		return err
 	}
+
 	if r.caller.yieldsTo(m) {
 		return r.eraseOrYield(ctx, m)
 	}
+
 	plan, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 	if r.isLocked(err) {
 		r.blocked = append(r.blocked, lockedMessage{m, plan})
@@ -343,6 +374,7 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 	if plan.unverified {
 		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
 	}
+
 	return r.count(plan, err)
 }
 
@@ -370,6 +402,7 @@ func (r *eraser) count(plan erasePlan, err error) error {
 	default:
 		r.add(plan.counts)
 	}
+
 	return nil
 }
 
@@ -382,19 +415,24 @@ func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wa
 			if err != nil {
 				return err
 			}
+
 			attempts, err := tx.attempts(ctx, m.id)
 			if err != nil {
 				return err
 			}
+
 			if plan, err = r.plan(ctx, tx, c, attempts[m.consumer]); err != nil || e.DryRun || !plan.writes() {
 				return err
 			}
+
 			return r.op.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, c, plan) })
 		}, eraseOption(e))
 	})
+
 	if !plan.isEmpty() { // another row, an attempt or an outbox message has shown the tenant
 		delete(r.unattributed, m)
 	}
+
 	return plan, err
 }
 
@@ -430,6 +468,7 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it
 		return plan, nil
 	}
+
 	whole := planErasure(inbox.Erasure{}, c, attempts)
 	foreign := whole.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), func(tenant string) bool { return tenant != "" })
 	matches, err := tx.matches(ctx, source, whole.rows)
@@ -445,6 +484,7 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 	default:
 		plan.unverified = true
 	}
+
 	return plan, err
 }
 
@@ -463,8 +503,10 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 		if err != nil || (same && row.copied) {
 			return same, err
 		}
+
 		all = all && same
 	}
+
 	return all, nil
 }
 
@@ -481,6 +523,7 @@ func (r *eraser) deliveredAttempts(ctx context.Context) error {
 	if match == nil {
 		return nil
 	}
+
 	var deleted int
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 		deleted = 0
@@ -488,22 +531,26 @@ func (r *eraser) deliveredAttempts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		delivered, err := tx.attempts(ctx, match[1])
 		for consumer, tenants := range delivered {
 			for tenant, n := range tenants {
 				if own[consumer][tenant] == 0 || (e.Consumer != "" && e.Consumer != consumer) || (e.Tenant != "" && e.Tenant != tenant) {
 					continue
 				}
+
 				deleted += n
 				if err == nil && !e.DryRun {
 					_, err = tx.erase.Exec(ctx, "delete_tenant_attempts", consumer, match[1], tenant)
 				}
 			}
 		}
+
 		return err
 	}, eraseOption(e))
 	if err == nil {
 		r.total.Errors += deleted
 	}
+
 	return err
 }

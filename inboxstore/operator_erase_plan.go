@@ -41,16 +41,19 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, func(f *fact) bool { return f.Tenant == e.Tenant }) {
 		return p
 	}
+
 	selects := func(tenant string) bool { return e.Tenant == "" || tenant == "" || tenant == e.Tenant }
 	p.tenant = e.Tenant
 	if len(named) > 0 {
 		p.tenant = named[0].Tenant
 	}
+
 	for _, row := range c.stored {
 		if selects(row.Tenant) && !row.Erased {
 			p.rows = append(p.rows, row)
 		}
 	}
+
 	current := c.current()
 	foreign := current != nil && !selects(current.Tenant) // canceling could hit another tenant's message
 	for tenant, n := range attempts {
@@ -60,27 +63,32 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 			foreign = true
 		}
 	}
+
 	if c.ledger != nil {
 		p.cancel = c.ledger.state != stateProcessed
 	} else {
 		p.cancel = c.failure != nil || (current != nil && current.state != recordProcessed)
 	}
+
 	p.cancel = p.cancel && selects(p.tenant) && !foreign
 	p.mark = c.ledger != nil && c.ledger.state == stateProcessed && selects(p.tenant) && !rowformat.IsDeadHookConsumer(c.consumer) &&
 		!slices.ContainsFunc(c.stored, func(f *fact) bool { // a row that remains in the main queue
 			return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
 		})
+
 	p.counts.Messages = len(p.rows)
 	p.failure = c.failure != nil && selects(p.tenant)
 	if p.failure {
 		p.counts.Errors++
 	}
+
 	if p.cancel {
 		p.counts.Canceled = 1
 		if !slices.Contains(p.rows, current) { // only the broker has the message
 			p.counts.Messages++
 		}
 	}
+
 	return p
 }
 
@@ -133,17 +141,20 @@ func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller
 	if c.Work != work && (c.Mode == delivery.InLease || !optional.InTransaction(ctx, work)) {
 		return c
 	}
+
 	// The later handlers of a shared transaction must not start with an erased message, and the
 	// outbox's Erase could not see the output of the earlier ones.
 	if c.Mode == delivery.InShared && !e.DryRun {
 		c.RequireSeparate()
 	}
+
 	for _, key := range c.Keys() {
 		m := holder{key.Consumer, key.MessageID}
 		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.own, m) {
 			c.own = append(c.own, m)
 		}
 	}
+
 	return c
 }
 
@@ -168,6 +179,7 @@ func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
 	if r.isLocked(err) {
 		return errYield
 	}
+
 	return r.count(plan, err)
 }
 
@@ -185,13 +197,16 @@ func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 	if r.caller.Mode != delivery.InLease {
 		return r.count(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
 	}
+
 	erase := func(ctx context.Context) error {
 		_, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 		return err
 	}
+
 	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
 		return r.count(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
 	}
+
 	dry := e
 	dry.DryRun = true
 	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
@@ -210,29 +225,35 @@ func (r *eraser) applyErasure(ctx context.Context, tx eraseTx, e inbox.Erasure, 
 			return err
 		}
 	}
+
 	if err := r.op.lockCopies(ctx, tx.cancel, c, c.stored); err != nil {
 		return err
 	}
+
 	rows := plan.rows
 	if plan.cancel {
 		seq, err := r.cancelErased(ctx, tx, c, plan.tenant)
 		if err != nil {
 			return err
 		}
+
 		r.op.queue.wakeAfterCommit(ctx, c.consumer)
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *fact) bool { return !f.copied })
 		rows = append(rows, &fact{state: recordProcessed, Finding: inbox.Finding{Seq: seq}})
 	}
+
 	for _, row := range rows {
 		if err := r.eraseRow(ctx, tx, row); err != nil {
 			return err
 		}
 	}
+
 	if plan.mark {
 		if err := tx.insertMarks(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
 	}
+
 	_, err := tx.erase.Exec(ctx, "delete_attempts", c.consumer, c.id, e.Tenant)
 	return err
 }
@@ -242,13 +263,16 @@ func (r *eraser) eraseRow(ctx context.Context, tx eraseTx, row *fact) error {
 		_, err := r.op.db.Exec(ctx, "unpostpone", row.queue, row.MessageID)
 		return err
 	}
+
 	var editor any
 	if row.copied { // the line identifies the row as an original
 		editor = rowformat.EditorLine(row.By)
 	}
+
 	if _, err := tx.erase.Exec(ctx, "erase", row.Seq, editor); err != nil {
 		return err
 	}
+
 	_, err := tx.erase.Exec(ctx, "mark_erased", row.Seq)
 	return err
 }
@@ -260,10 +284,12 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 	if c.ledger == nil {
 		for _, key := range c.keys(row) {
 			key.Tenant = cmp.Or(key.Tenant, tenant)
+
 			// A dead message has freed its idempotency key. Another tenant's key has another scope.
 			if row.state == recordDead || row.Tenant != key.Tenant {
 				key.IdempotencyKey = ""
 			}
+
 			state, _, err := r.op.dedup.begin(ctx, key)
 			if err == nil && state != stateFresh && key.IdempotencyKey != "" { // another message has the key
 				key.IdempotencyKey = ""
@@ -272,6 +298,7 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 			if err != nil || (state != stateFresh && key.MessageID == c.id) {
 				return 0, cmp.Or(err, errUnstable)
 			}
+
 			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
 				if _, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro()); err != nil {
 					return 0, err
@@ -279,12 +306,14 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 			}
 		}
 	}
+
 	seq = row.Seq
 	if seq == 0 {
 		if seq, err = r.insertEmpty(ctx, c, tenant); err != nil {
 			return 0, err
 		}
 	}
+
 	return seq, r.op.markCanceled(ctx, tx.cancel, c, seq)
 }
 

@@ -20,6 +20,7 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 		holder
 		tenant *string // nil unless the message is processed
 	}
+
 	for last := (holder{}); ; {
 		args := []any{last.consumer, last.id, erasePage}
 		page, err := optional.Query(ctx, r.op.erasing, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
@@ -29,18 +30,21 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		var selected []inbox.Key
 		for _, row := range page {
 			last = row.holder
 			if row.tenant == nil || r.seen[last] || !r.isOther(last) || rowformat.IsDeadHookConsumer(last.consumer) {
 				continue
 			}
+
 			if ok, err := r.ownsProcessed(ctx, last.id, *row.tenant); err != nil {
 				return err
 			} else if ok {
 				selected = append(selected, inbox.Key{Consumer: last.consumer, MessageID: last.id})
 			}
 		}
+
 		if err := r.markPage(ctx, selected); err != nil || len(page) < erasePage {
 			return err
 		}
@@ -63,17 +67,20 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	if len(keys) == 0 {
 		return nil
 	}
+
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 		return r.op.withLockWait(ctx, tx.cancel, r.op.dedup.lockWait, func() error { return tx.insertMarks(ctx, keys...) })
 	}, eraseOption(r.erasure))
 	if !r.isLocked(err) {
 		return err
 	}
+
 	for _, key := range keys {
 		if err := r.message(ctx, holder{key.Consumer, key.MessageID}); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

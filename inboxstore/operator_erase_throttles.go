@@ -18,20 +18,24 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
+
 	consumers, err := optional.Query(ctx, r.op.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
 	}
+
 	for _, consumer := range consumers {
 		if r.erasure.Consumer != "" && r.erasure.Consumer != consumer {
 			continue
 		}
+
 		if err := r.eraseThrottle(ctx, consumer); r.isLocked(err) {
 			return fmt.Errorf("another transaction locks the limits of consumer %q; repeat the erasure: %w", consumer, inbox.ErrInFlight)
 		} else if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

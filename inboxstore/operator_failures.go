@@ -49,6 +49,7 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 			part = cmp.Or(part, fingerprint.Literal(filter.Group))
 			limit = outboxstore.FailuresRead
 		}
+
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 		return s.db.Each(ctx, "failures", args, func(scan sqlrun.Scan) error {
 			f, err := scanFailing(scan)
@@ -61,6 +62,7 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 	if err != nil {
 		return nil, wrap("list failures", err)
 	}
+
 	return found, nil
 }
 
@@ -105,17 +107,20 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	if s.sql.noGroups != nil {
 		return found, s.sql.noGroups
 	}
+
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
 	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), outboxstore.FailuresRead}
 	if filter.Consumer != "" || filter.Topic != "" || part != "" {
 		args[4] = outboxstore.FailuresSearched
 	}
+
 	var dead, failing failureRows
 	readDead := func(ctx context.Context) error {
 		dead = failureRows{dead: true}
 		failing = failureRows{}
 		return s.db.Each(ctx, "dead_errors", args, dead.scan)
 	}
+
 	err = s.queue.expiries.table.Do(txmark.Separate(ctx), func(ctx context.Context, tx optional.Tx) error {
 		if err := readDead(ctx); err != nil {
 			return err
@@ -133,12 +138,14 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	if err != nil {
 		return found, wrap("failure groups", err)
 	}
+
 	var groups fingerprint.Groups
 	for _, f := range slices.Concat(dead.all, latestFailures(failing.all)) {
 		if filter.Group == "" || fingerprint.Matches(filter.Group, f.Error) {
 			groups.Add(f)
 		}
 	}
+
 	return inbox.Failures{Groups: groups.All(), MoreDead: dead.more, MoreFailing: failing.more}, nil
 }
 
@@ -155,11 +162,13 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 	var first, last storage.Time
 	err := scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &text, &first, &last)
 	f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC()
+
 	if text == nil {
 		r.more = true
 	} else {
 		r.all = append(r.all, f)
 	}
+
 	return err
 }
 
@@ -167,6 +176,7 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 	seen := make(map[[2]string]bool, len(all))
 	slices.SortStableFunc(all, func(a, b fingerprint.Failure) int { return b.Last.Compare(a.Last) })
+
 	var latest []fingerprint.Failure
 	for _, f := range all {
 		if key := [2]string{f.Consumer, f.MessageID}; !seen[key] {
@@ -174,6 +184,7 @@ func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 			seen[key] = true
 		}
 	}
+
 	return latest
 }
 
@@ -184,29 +195,36 @@ func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Conte
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}
+
 	if f.Group == "" {
 		return list(ctx, f)
 	}
+
 	wider := f
 	wider.Group = ""
 	wider.Error = cmp.Or(f.Error, fingerprint.Literal(f.Group))
 	wider.Limit = MaxPage
+
 	for {
 		rows, err := list(ctx, wider)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, row := range rows {
 			seq, text := of(row)
 			wider.After = seq
+
 			if !fingerprint.Matches(f.Group, text) {
 				continue
 			}
+
 			found = append(found, row)
 			if len(found) == f.Limit {
 				return found, nil
 			}
 		}
+
 		if len(rows) < MaxPage {
 			return found, nil
 		}

@@ -43,9 +43,11 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 	if s.sql.noFind != nil {
 		return nil, s.sql.noFind
 	}
+
 	find := func(ctx context.Context) error {
 		found = nil
 		var named []holder
+
 		if l.MessageID == "" {
 			named, err = s.holders(ctx, l)
 		} else {
@@ -55,6 +57,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 		if err != nil {
 			return err
 		}
+
 		for _, message := range named {
 			more, err := s.facts.read(ctx, message.id)
 			if err == nil {
@@ -63,10 +66,13 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 			if err != nil {
 				return err
 			}
+
 			found = append(found, more.findings(message.consumer)...)
 		}
+
 		return s.states.Explain(ctx, found)
 	}
+
 	if s.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {
@@ -75,6 +81,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 	if err != nil {
 		return nil, wrap("find", err)
 	}
+
 	return found, nil
 }
 
@@ -86,10 +93,12 @@ func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]holder, error) {
 	if err != nil || slices.ContainsFunc(holding, func(h holder) bool { return h.consumer == l.Consumer }) {
 		return choose(l, holding, nil), err
 	}
+
 	latest := l.Latest
 	if latest == 0 {
 		latest = math.MaxInt32
 	}
+
 	former, err := s.keyed(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
 	return choose(l, holding, former), err
 }
@@ -111,11 +120,13 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 	for _, h := range holding {
 		held[h.consumer] = true
 	}
+
 	former = slices.DeleteFunc(former, func(h holder) bool { return held[h.consumer] })
 	for _, h := range slices.Concat(holding, former) {
 		if ((l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer)) || l.Consumer == h.consumer) && !slices.Contains(chosen, h) {
 			chosen = append(chosen, h)
 		}
 	}
+
 	return chosen
 }

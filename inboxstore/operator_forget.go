@@ -62,11 +62,13 @@ func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress f
 	if err := checkForget(ctx, s.Validate(), s.UnitOfWork(), consumer); err != nil {
 		return 0, err
 	}
+
 	f := &forgetter{op: s.operator, consumer: consumer, progress: progress}
 	err := f.run(ctx)
 	if s.work.Class(err) == dialect.LockTimeout {
 		err = errStillHandling
 	}
+
 	return f.total, wrapForget(consumer, err)
 }
 
@@ -83,28 +85,35 @@ func (f *forgetter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	guard := f.op.forgetGuard(f.consumer)
 	if err := guard.check(ctx); err != nil {
 		return err
 	}
+
 	if err := f.checkSuccessors(ctx, renames); err != nil {
 		return err
 	}
+
 	if err := f.deleteAll(ctx, guard); err != nil {
 		return err
 	}
+
 	// A process without a heartbeat, or one that ignores pauses, shows only in the rows that it writes.
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
 	}
+
 	if found, err := f.hasRecord(ctx, f.consumer, func(forgetRow) bool { return true }); err != nil {
 		return err
 	} else if found {
 		return errProcessedMeanwhile
 	}
+
 	if err := guard.check(ctx); err != nil {
 		return err
 	}
+
 	return f.checkFormerNames(ctx, renames)
 }
 
@@ -112,31 +121,38 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 	if err := f.awaitWriters(ctx); err != nil {
 		return err
 	}
+
 	pace := purge.NewPace(f.op.db.Work())
 	leased := false
 	for after, more := "", true; more; {
 		if err := guard.check(ctx); err != nil {
 			return err
 		}
+
 		var page forgetPage
 		var err error
 		more = pace.Do(ctx, func() bool {
 			page, err = f.deleteChunk(ctx, after)
 			return page.more
 		})
+
 		if err != nil {
 			return err
 		}
+
 		after = page.last
 		leased = leased || page.leased
+
 		f.total = f.total + int64(len(page.rows))
 		if f.progress != nil {
 			f.progress(f.total)
 		}
 	}
+
 	if leased {
 		return errStillHandling
 	}
+
 	return nil
 }
 
@@ -177,6 +193,7 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 		if page, err = tx.readPage(ctx, f.consumer, after); err != nil || len(page.rows) == 0 {
 			return err
 		}
+
 		var keys []inbox.Key
 		var seqs []int64
 		for _, row := range page.rows {
@@ -185,16 +202,19 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 				seqs = append(seqs, row.stored)
 			}
 		}
+
 		// A remaining copy could be erased later, and its mark would have no inbox row.
 		if len(seqs) > 0 {
 			if _, err := tx.forget.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
 				return err
 			}
 		}
+
 		list := messageList(keys)
 		if _, err := tx.forget.Exec(ctx, "delete_inbox", list); err != nil {
 			return err
 		}
+
 		return f.op.retention.deleteRelated(ctx, list)
 	})
 	return page, err
@@ -204,6 +224,7 @@ func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetP
 func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page forgetPage, err error) {
 	read := 0
 	args := []any{consumer, after, forgetChunk, consumer + rowformat.OriginalSuffix(1)}
+
 	err = tx.forget.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
@@ -212,18 +233,22 @@ func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page f
 		if err := scan(&row.id, &state, &at, &leased, &row.stored, &row.original); err != nil {
 			return err
 		}
+
 		read++
 		row.at = at.UTC()
 		page.last = max(page.last, row.id)
 		page.leased = page.leased || leased == 1
+
 		if state == stateProcessed {
 			page.rows = append(page.rows, row)
 		}
+
 		return nil
 	})
 	if err != nil {
 		return page, err
 	}
+
 	marked, err := tx.lockMarked(ctx, page.rows)
 	page.rows = slices.DeleteFunc(page.rows, func(row forgetRow) bool { return marked[row.stored] || marked[row.original] })
 	page.more = read == forgetChunk
@@ -237,15 +262,19 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 	for _, m := range messages {
 		seqs = append(seqs, m.stored, m.original)
 	}
+
 	seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq == 0 })
 	if len(seqs) == 0 {
 		return nil, nil
 	}
+
 	args := []any{seqList(seqs...)}
 	marked := map[int64]bool{}
+
 	if err := tx.forget.Run(ctx, tx.sql.lockStored, args...); err != nil {
 		return nil, err
 	}
+
 	return marked, tx.cancel.Each(ctx, "marks", args, func(scan sqlrun.Scan) error {
 		var seq, erased int64
 		var canceled storage.Time
@@ -269,6 +298,7 @@ func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(f
 			return err == nil && !found && page.more
 		})
 	}
+
 	return found, err
 }
 
@@ -323,6 +353,7 @@ func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) er
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -333,11 +364,13 @@ func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) e
 	for _, rest, found := strings.Cut(f.consumer, "/"); found; _, rest, found = strings.Cut(rest, "/") {
 		names = append(names, rest)
 	}
+
 	for name := range renames {
 		if strings.HasSuffix(name, "/"+f.consumer) {
 			names = append(names, name)
 		}
 	}
+
 	for _, former := range names {
 		if found, err := f.hasFormerRecord(ctx, renames, f.consumer, former); err != nil {
 			return err
@@ -346,5 +379,6 @@ func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) e
 				"forget that consumer too; if %[1]q belongs to another service and Config.NewService is set, start the rebuild", former)
 		}
 	}
+
 	return nil
 }

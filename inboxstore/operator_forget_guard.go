@@ -47,6 +47,7 @@ func checkForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, cons
 	case optional.InTransaction(ctx, work):
 		return wrapForget(consumer, errors.New("the context carries a transaction, but each chunk needs its own; call ForgetProcessed outside handlers and UnitOfWork.Do"))
 	}
+
 	return nil
 }
 
@@ -90,6 +91,7 @@ func (g *forgetGuard) check(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		since, paused := pausedSince(list, g.consumer)
 		switch {
 		case !paused && !g.settled.IsZero():
@@ -99,6 +101,7 @@ func (g *forgetGuard) check(ctx context.Context) error {
 		case since.Equal(g.settled):
 			return nil
 		}
+
 		now, err := g.now(ctx)
 		if err != nil {
 			return err
@@ -106,6 +109,7 @@ func (g *forgetGuard) check(ctx context.Context) error {
 		if !timeutil.Sleep(ctx, min(pauseDelay, pauseDelay-now.Sub(since))) {
 			return ctx.Err()
 		}
+
 		g.settled = since
 	}
 }
@@ -117,15 +121,18 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 	if g.heartbeats == nil {
 		return nil
 	}
+
 	list, err := g.heartbeats(ctx)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return fmt.Errorf("%w: the heartbeats of migration 6 are unavailable, so pause it even if it has stopped", ErrConsumerRunning)
 	}
+
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
 			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka", ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
 		}
 	}
+
 	return err
 }
 
@@ -156,9 +163,11 @@ type observers struct {
 func (o *observers) addUntil(stop *func(), consumers func() []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.funcs == nil {
 		o.funcs = map[*func() []string]bool{}
 	}
+
 	o.funcs[&consumers] = true
 	inner := *stop
 	*stop = func() {

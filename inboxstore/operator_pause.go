@@ -89,11 +89,13 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 		}
 		return s.extendGrace(ctx, list, consumer)
 	}
+
 	if _, noTx := s.db.Work().Conn(ctx); noTx != nil {
 		err = s.db.Own(ctx, end, uow.At(sql.LevelReadCommitted))
 	} else {
 		err = s.db.Work().Do(ctx, end)
 	}
+
 	return changed && err == nil, err
 }
 

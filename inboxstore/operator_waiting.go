@@ -45,6 +45,7 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	list := func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
 		return s.operator.listWaiting(ctx, f, false)
 	}
@@ -60,6 +61,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 	if err := s.Validate(); err != nil {
 		return WaitingRow{}, err
 	}
+
 	rows, err := s.operator.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
 	switch {
 	case err != nil:
@@ -67,6 +69,7 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 	case len(rows) == 0 || rows[0].Seq != seq:
 		return WaitingRow{}, ErrNoRow
 	}
+
 	return rows[0], nil
 }
 
@@ -88,17 +91,21 @@ func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 		payload                      []byte
 		due, failed                  storage.Time
 	)
+
 	e := &row.Envelope
 	err = scan(&row.Seq, &row.Consumer, &e.Topic, &id, &e.Tenant, &key, &ordering, &payload, &metadata, &ctype, &source,
 		&due, &row.Attempts, &row.LastError, &failed)
 	if err != nil {
 		return row, err
 	}
+
 	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
 	e.Message = displayed(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
+
 	if rowformat.CanBlock(e.OrderingKey) {
 		row.LastError = cmp.Or(row.LastError, blockedErrorText)
 	}
+
 	e.DueAt, row.FailedAt = due.UTC(), failed.UTC()
 	return row, nil
 }
@@ -121,6 +128,7 @@ func (s *sqlOperator) retryNow(ctx context.Context, seqs ...int64) (Changed, err
 	for i, queue := range queues {
 		consumers[i] = rowformat.Consumer(queue)
 	}
+
 	s.queue.wakeEverywhere(ctx, consumers...)
 	return changed, err
 }
@@ -149,16 +157,20 @@ func (s *sqlOperator) giveUpRows(ctx context.Context, seqs ...int64) (Changed, e
 	defer func() { // wake last, or blocked messages could be delivered before they are marked dead
 		s.queue.wakeEverywhere(ctx, slices.Collect(maps.Keys(consumers))...)
 	}()
+
 	for _, page := range slices.Backward(slices.Collect(slices.Chunk(seqs, MaxPage))) {
 		changed, err := s.giveUpPage(ctx, page)
 		total.Changed += len(changed)
+
 		for _, consumer := range changed {
 			consumers[consumer] = true
 		}
+
 		if err != nil {
 			return total, wrap("mark retrying message as dead", err)
 		}
 	}
+
 	return total, nil
 }
 
@@ -172,6 +184,7 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 			changed, rest, err = s.retries.transitions.giveUpMany(ctx, page, text)
 			return err
 		})
+
 		if class := s.db.Work().Class(err); class == dialect.LockTimeout || class == dialect.Retryable {
 			changed = nil
 			for _, part := range slices.Backward(divide(page)) {
@@ -181,11 +194,13 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 					return changed, err
 				}
 			}
+
 			return changed, nil
 		} else if err != nil {
 			return nil, err
 		}
 	}
+
 	for _, seq := range rest {
 		var consumer string
 		err := write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
@@ -200,6 +215,7 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 			changed = append(changed, consumer)
 		}
 	}
+
 	return changed, nil
 }
 

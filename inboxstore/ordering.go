@@ -57,11 +57,13 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	if heldBy(ctx, p.Key) != nil || !s.retries.hasQueue {
 		return false, false, nil
 	}
+
 	opts := optionsOf(ctx)
 	how := opts.Queueing
 	if how.OnlyAhead && !s.sharesLookups { // a custom dialect would need a transaction per message
 		how.KeepIdentical = false
 	}
+
 	head, unaffected, err := s.findLaneShared(ctx, &p, &opts.Details)
 	if err != nil {
 		return false, false, wrap("check the ordering key", err)
@@ -72,6 +74,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	if how.Check && head != "" && head != p.Key.MessageID && opts.IDs != delivery.IDsChanged { // saves a transaction
 		return false, false, delivery.ErrBlocked
 	}
+
 	r := newRecord(p, opts)
 	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		kept, hasCopy, err = s.block(ctx, r, how, text)
@@ -80,15 +83,18 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	if err != nil {
 		return false, false, wrap("check the ordering key", err)
 	}
+
 	for _, l := range s.listeners.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
+
 	// If the earlier message with this ordering key finished while the new one was being stored,
 	// the subscribers were woken too early. Wake them again, so that the new message does not wait
 	// for the next poll.
 	if now, known := s.peekHead(ctx, p); !known || now != head || how.Force {
 		s.listeners.unblocked(p.Key.Consumer)
 	}
+
 	return kept, hasCopy, nil
 }
 
@@ -98,21 +104,25 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 			return err == nil, false, err
 		}
 	}
+
 	if how.KeepIdentical {
 		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || r.repeats(known, how) {
 			err = cmp.Or(err, r.requireKept(known))
 			return err == nil, false, err
 		}
 	}
+
 	head, err := s.head(ctx, r)
 	if err != nil || (head == "" && !how.Force) {
 		return false, false, err
 	}
+
 	if how.Check {
 		if isNew, err := s.retries.transitions.isNew(ctx, r); err != nil || isNew {
 			return false, false, cmp.Or(err, delivery.ErrBlocked)
 		}
 	}
+
 	switch state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID); {
 	case err != nil, state == stateProcessed:
 		return false, false, err
@@ -121,21 +131,26 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 	case how.Refuse:
 		return false, false, delivery.ErrBlocked
 	}
+
 	known, verdict, err := s.retries.transitions.compare(ctx, r, text)
 	if err != nil {
 		return false, false, err
 	}
+
 	if head == r.key.MessageID && !how.KeepFirst && !how.Force {
 		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || yieldsToRedelivery(known) {
 			return false, err == nil, err
 		}
 	}
+
 	if err := r.requireKept(known); err != nil {
 		return false, false, err
 	}
+
 	if verdict == ident.Keep {
 		return true, false, s.retries.rows.deleteSuperseded(ctx, r)
 	}
+
 	return true, false, s.retries.transitions.enqueue(ctx, r, text, "behind", r.keyColumns()...)
 }
 
@@ -150,9 +165,11 @@ func (s *sqlOrdering) head(ctx context.Context, r *record) (id string, err error
 		if found, err := s.db.Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
 			return "", err
 		}
+
 		if state, err := s.dedup.inboxState(ctx, r.key.Consumer, id); err != nil || state != stateProcessed || id == previous {
 			return id, err
 		}
+
 		if _, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil {
 			return "", err
 		}
@@ -198,6 +215,7 @@ func (s *sqlOrdering) findLane(ctx context.Context, p *inbox.Postponed, details 
 		lane.Merged = p.OrderingKey != own && own == details.RecordKeys.Record
 		return lane, err
 	}
+
 	queue := rowformat.RetryQueue(p.Key.Consumer)
 	topic := storedTopic(p.Topic)
 	if details.TopicKey != "" && s.mergesKeys {
@@ -216,6 +234,7 @@ func (s *sqlOrdering) findLane(ctx context.Context, p *inbox.Postponed, details 
 			return err
 		})
 	}
+
 	return lane, err
 }
 
@@ -227,12 +246,14 @@ func (s *sqlOrdering) findRecordLane(ctx context.Context, p *inbox.Postponed, ke
 		err = peekRow(ctx, s.db, "topic_head", []any{rowformat.RetryQueue(p.Key.Consumer), key, storedTopic(p.Topic), other}, &head, &hasOther)
 		return hasOther && err == nil
 	}
+
 	if p.OrderingKey == keys.Record && !use(keys.Record, keys.Partition) {
 		return head, err
 	}
 	if use(keys.Partition, keys.Record) {
 		use(keys.Record, keys.Partition)
 	}
+
 	return head, err
 }
 
@@ -255,6 +276,7 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 	if !held.retry || held.failedBefore || e.OrderingKey == "" || topicKey == "" {
 		return nil
 	}
+
 	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
 	switch lane, err := held.store.ordering.Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
 	case err != nil:
@@ -262,5 +284,6 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 	case lane.Merged && lane.Head != held.key.MessageID:
 		return errNotFirst
 	}
+
 	return nil
 }

@@ -37,10 +37,12 @@ func newLookupCall(p *inbox.Postponed, details *delivery.Details) (l lookupCall,
 	if how.Force || how.KeepStored || hasTopicKey {
 		return l, false
 	}
+
 	l.keys = [...]string{p.OrderingKey, details.TopicKey, details.RecordKeys.Record, details.RecordKeys.Partition}
 	if how.KeepIdentical {
 		l.id = p.Key.MessageID
 	}
+
 	// JSON would alter invalid text, or the database would reject the whole query.
 	invalid := func(text string) bool { return inbox.TextFault(text, inbox.MaxID) != "" }
 	return l, !invalid(l.id) && !slices.ContainsFunc(l.keys[:], invalid)
@@ -71,17 +73,21 @@ func (s *sqlOrdering) findLaneShared(ctx context.Context, p *inbox.Postponed, de
 					// handler's retries are claimed with the subscription's values too.
 					return s.findStored(delivery.WithValuesOf(ctx, d.Subscription), g)
 				}
+
 				if l.id != "" {
 					return s.findStored(ctx, g)
 				}
+
 				lane, err = s.findLane(ctx, p, *details) // also one query, but with a complete result
 				ranOwn = true
 				return nil
 			})
+
 			if ranOwn {
 				return lane.Head, false, err
 			}
 		}
+
 		if !g.wait(ctx) {
 			return "", false, ctx.Err()
 		}
@@ -89,6 +95,7 @@ func (s *sqlOrdering) findLaneShared(ctx context.Context, p *inbox.Postponed, de
 			return "", true, nil
 		}
 	}
+
 	lane, err = s.findLane(ctx, p, *details)
 	return lane.Head, false, err
 }
@@ -106,10 +113,12 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 				listed[key] = true
 			}
 		}
+
 		if l.id != "" {
 			ids = append(ids, l.id)
 		}
 	}
+
 	result := &lookupResult{keys: map[string]bool{}, ids: map[string]bool{}}
 	add := func(scan sqlrun.Scan) error {
 		var key, id int
@@ -123,8 +132,10 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 		default:
 			return fmt.Errorf("find_stored returned the invalid positions %d and %d", key, id)
 		}
+
 		return nil
 	}
+
 	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, sqlrun.JSON(keys), sqlrun.JSON(ids)}
 	err := s.db.Fallback(sqlrun.IfRetryable, s.db.LookEach(ctx, "find_stored", args, add), func() error {
 		return s.db.Read(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
@@ -132,6 +143,7 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 	if err != nil {
 		return nil
 	}
+
 	return result
 }
 
@@ -142,6 +154,7 @@ const summaryLimit = 100
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
 	ctx = delivery.WithValuesOf(ctx, delivery.In(ctx).Subscription) // as for findStored
 	listed := map[int][]string{}
+
 	err := s.db.LookEach(ctx, s.summarize, []any{rowformat.RetryQueue(consumer), consumer}, func(scan sqlrun.Scan) error {
 		var kind int
 		var text string
@@ -152,6 +165,7 @@ func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary d
 	if err != nil {
 		return summary
 	}
+
 	return delivery.Summary{Keys: completeSet(listed[1]), IDs: completeSet(listed[2])}
 }
 
@@ -193,6 +207,7 @@ type lookupGroup struct {
 func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, first bool) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
+
 	g = gs.last[scope]
 	if g == nil || g.started || len(g.calls) == MaxBatch {
 		if gs.last == nil {
@@ -201,6 +216,7 @@ func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, f
 		g = &lookupGroup{scope: scope, previous: g, done: make(chan struct{})}
 		gs.last[scope] = g
 	}
+
 	g.calls = append(g.calls, l)
 	return g, len(g.calls) == 1
 }
@@ -210,20 +226,25 @@ func (gs *lookupGroups) join(scope lookupScope, l lookupCall) (g *lookupGroup, f
 func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *lookupResult) {
 	var result *lookupResult
 	defer func() { gs.finish(g, result) }()
+
 	if g.previous != nil && !g.previous.wait(ctx) {
 		return
 	}
+
 	gs.mu.Lock()
+
 	for joined := 0; joined < len(g.calls); { // let the deliveries that have already started join
 		joined = len(g.calls)
 		gs.mu.Unlock()
 		runtime.Gosched()
 		gs.mu.Lock()
 	}
+
 	g.started = true
 	g.previous = nil
 	gs.mu.Unlock()
 	defer time.AfterFunc(lookupStall, func() { gs.finish(g, nil) }).Stop()
+
 	result = query()
 }
 
@@ -231,12 +252,14 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 func (gs *lookupGroups) finish(g *lookupGroup, result *lookupResult) {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
+
 	if g.finished {
 		return
 	}
 	if gs.last[g.scope] == g {
 		delete(gs.last, g.scope)
 	}
+
 	g.finished = true
 	g.result = result
 	close(g.done)

@@ -67,12 +67,14 @@ func (f *lookupFixture) start(ctx context.Context, orderingKey string, details d
 	if delivery.In(ctx) == nil {
 		ctx = f.deliverTo(ctx, f)
 	}
+
 	details.Queueing.Check = true
 	result := make(chan error, 1)
 	go func() {
 		_, _, err := f.store.Behind(delivery.WithStoreOptions(ctx, details), inbox.Postponed{Key: key, Topic: "t", OrderingKey: orderingKey})
 		result <- err
 	}()
+
 	synctest.Wait()
 	return result
 }
@@ -112,10 +114,12 @@ func TestB6_SharedLookup(t *testing.T) {
 		"calls share the next query, not the running query": func(t *testing.T, f *lookupFixture) {
 			release := f.hold()
 			check := f.startPair()
+
 			for i := range inboxstore.MaxBatch {
 				result := f.start(t.Context(), fmt.Sprint(i), redelivery)
 				defer func() { require.NoError(t, <-result) }()
 			}
+
 			f.requireCost(1, 0)
 			release()
 			check()
@@ -199,6 +203,7 @@ func TestB6_SharedLookup(t *testing.T) {
 				earlier := inbox.Postponed{Key: inbox.Key{Consumer: key.Consumer, MessageID: "earlier"}, Topic: "t", OrderingKey: "blocked"}
 				_, _, err := f.store.Postpone(t.Context(), earlier, func(int) time.Duration { return time.Hour })
 				require.NoError(t, err)
+
 				f.queries.Store(0)
 				f.transactions.Store(0)
 				test(t, f)

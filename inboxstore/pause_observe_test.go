@@ -15,14 +15,17 @@ import (
 func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
 	store := inboxstore.NewMemory(uow.NewMemory())
 	reader := metric.NewManualReader()
+
 	for _, name := range []string{"billing", "without-inbox"} {
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: name})
 		require.NoError(t, err)
 	}
+
 	defer store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"billing", "shipping"} })()
 
 	var collected metricdata.ResourceMetrics
 	require.NoError(t, reader.Collect(t.Context(), &collected))
+
 	paused := map[string]int64{}
 	for _, m := range collected.ScopeMetrics[0].Metrics {
 		if m.Name == "watermill_inbox.paused" {
@@ -32,5 +35,6 @@ func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
 			}
 		}
 	}
+
 	require.Equal(t, map[string]int64{"billing": 1, "shipping": 0, "without-inbox": 1}, paused)
 }

@@ -52,13 +52,16 @@ func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, 
 		countQueues: db.Has("count_queues"), countRetrying: db.Choose("count_retrying"), countByTopic: db.Choose("count_by_topic"),
 		findUnprocessed: db.Choose("find_unprocessed"),
 	}
+
 	s.intakes = newSQLIntakes(db, dedup)
 	s.listeners.accepted = func(consumer string) waker { return s.of(consumer) }
+
 	s.startOnce = s.startUnrecorded
 	if db.Has("start") {
 		s.startOnce = s.recordStart
 		s.ownerSuffix = rowformat.ClaimedSuffix
 	}
+
 	return s
 }
 
@@ -100,6 +103,7 @@ func (s *sqlQueue) appendStored(ctx context.Context, consumer string, envelopes 
 	if err != nil {
 		return nil, wrap("accept", err)
 	}
+
 	return results, nil
 }
 
@@ -125,10 +129,12 @@ func (s *sqlQueue) appendRenamed(ctx context.Context, consumer, former string, e
 			slots = append(slots, i)
 		}
 	}
+
 	appended, err := s.of(consumer).Append(ctx, fresh...)
 	for i, result := range appended {
 		results[slots[i]] = result
 	}
+
 	return results, err
 }
 
@@ -142,19 +148,23 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
 		}
 	}
+
 	if len(rows) == 0 {
 		return nil
 	}
+
 	err := s.facts.readMarksIfAvailable(ctx, rows)
 	erased := map[int64]bool{}
 	for _, f := range rows {
 		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
 	}
+
 	for i, r := range results {
 		if e := r.Envelope; erased[r.Seq] {
 			results[i] = identityOnly(inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
 		}
 	}
+
 	return err
 }
 
@@ -174,19 +184,23 @@ func (q sqlAccepted) Complete(ctx context.Context, leases []outboxstore.Lease, _
 	if len(leases) == 0 {
 		return 0, nil
 	}
+
 	seqs, err := q.queue.completeOwn(ctx, leases)
 	if err != nil {
 		return 0, wrap("complete", err)
 	}
+
 	lost := &outboxstore.LeaseLostError{Op: "complete", Asked: len(leases)}
 	for _, l := range leases {
 		if !seqs[l.Seq] {
 			lost.Lost = append(lost.Lost, l)
 		}
 	}
+
 	if len(lost.Lost) == 0 {
 		return len(seqs), nil
 	}
+
 	return len(seqs), lost
 }
 
@@ -208,20 +222,25 @@ func (s *sqlQueue) completeOwn(ctx context.Context, leases []outboxstore.Lease) 
 // row either.
 func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
 	held.begin()
+
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		if err := s.intakes.release(ctx, held.stored.Intake); err != nil {
 			return err
 		}
+
 		if current, err := s.dedup.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
 			return cmp.Or(err, inbox.ErrInFlight)
 		}
+
 		if _, err := s.db.Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
 			return err
 		}
+
 		_, err := s.db.Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
 		return err
 	})
 	held.end(err == nil)
+
 	return err
 }
 

@@ -42,18 +42,22 @@ func stored(ctx context.Context, store counter, consumer string) (Stored, time.D
 	if err != nil {
 		return Stored{}, 0, err
 	}
+
 	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
 	counts := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}
 	age := max(own.OldestAge, retries.OldestAge)
 	if err != nil || own.Pending == 0 {
 		return counts, age, err
 	}
+
 	retrying, err := store.countRetrying(ctx, consumer)
 	retrying = min(retrying, own.Pending)
 	counts.Waiting += retrying
+
 	if own.Pending < outboxstore.StatsLimit { // otherwise the two counts cover different rows
 		counts.Accepted -= retrying
 	}
+
 	return counts, age, err
 }
 
@@ -77,9 +81,11 @@ func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err err
 	if err != nil {
 		return nil, wrap("list consumers", err)
 	}
+
 	for i, name := range names {
 		names[i], _ = rowformat.OriginalOwner(rowformat.Consumer(name))
 	}
+
 	slices.Sort(names)
 	return slices.Compact(names), nil
 }
@@ -112,19 +118,23 @@ func countTogether(ctx context.Context, store counter, consumers []string) queue
 	if !ok || !s.sql.countQueues || len(consumers) == 0 {
 		return queueCounts{counter: store}
 	}
+
 	queues := make([]string, 0, 2*len(consumers))
 	for _, consumer := range consumers {
 		queues = append(queues, consumer, rowformat.RetryQueue(consumer))
 	}
+
 	byQueue, err := s.countQueues(ctx, queues)
 	if err != nil {
 		return queueCounts{counter: store}
 	}
+
 	for _, consumer := range consumers {
 		if _, counted := byQueue[consumer]; !counted { // the retry queue must not be counted first; see stored
 			delete(byQueue, rowformat.RetryQueue(consumer))
 		}
 	}
+
 	return queueCounts{store, byQueue}
 }
 
@@ -138,6 +148,7 @@ func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue ma
 			if err := scan(&position, &c.Pending, &c.Leased, &c.Dead, &age, &c.retrying); err != nil {
 				return err
 			}
+
 			c.OldestAge = time.Duration(age.Int64) * time.Microsecond
 			byQueue[queues[position-1]] = c
 			return nil
@@ -166,6 +177,7 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	counts := countTogether(ctx, s.queue, consumers)
 	all := make(map[string]Stored, len(consumers))
 	for _, consumer := range consumers {
@@ -174,5 +186,6 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 			return nil, err
 		}
 	}
+
 	return all, nil
 }

@@ -23,6 +23,7 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 		db, err := sql.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=synchronous(off)")
 		require.NoError(t, err)
 		defer db.Close()
+
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 		s := New(uow.New(uow.SQL(db), dialect.SQLite))
 		ls, retries := &s.queue.listeners, s.retries.openRetries("c", "")
@@ -39,21 +40,26 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 				_, err := db.Exec(`INSERT INTO inbox_stored (consumer, topic, message_id, payload, metadata, due_at) VALUES (?, '', ?, x'', '{}', ?)`, name, due, due)
 				require.NoError(t, err)
 			}
+
 			claimed := func() int {
 				<-c.queue.Wake()
 				rows, err := c.queue.Claim(t.Context(), outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour})
 				require.NoError(t, err)
 				return len(rows)
 			}
+
 			insert(2e9)
 			ls.wake("c")
 			require.Equal(t, 1, claimed(), name)
+
 			insert(1e9)
 			insert(3e9)
 			c.alarm.wake()
 			require.Equal(t, 1, claimed(), name)
+
 			ls.unblocked("c")
 			require.Zero(t, claimed(), name)
+
 			ls.wake("c")
 			require.Equal(t, 1, claimed(), name)
 		}

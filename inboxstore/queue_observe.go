@@ -45,6 +45,7 @@ func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string
 		defer s.operator.observers.addUntil(&stop, consumers)
 	}
 	defer activity.Accompany(s.UnitOfWork(), &stop)
+
 	return observe(provider, func(ctx context.Context) ([]string, error) {
 		own := named(consumers)
 		stored, err := s.StoredConsumers(ctx)
@@ -74,10 +75,12 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 		if err != nil {
 			return nil, err
 		}
+
 		list, err := store.Pauses(ctx)
 		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return nil, err
 		}
+
 		paused := map[string]bool{}
 		limit := len(names) + maxObserved
 		for _, p := range list {
@@ -86,6 +89,7 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 				names = append(slices.Clip(names), p.Name)
 			}
 		}
+
 		var depths []telemetry.Depth
 		counts := countTogether(ctx, store.components().queue, names)
 		for _, consumer := range names {
@@ -93,6 +97,7 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 			if err != nil {
 				return nil, err
 			}
+
 			depths = append(depths, telemetry.Depth{
 				Consumer:  consumer,
 				States:    map[string]int64{"accepted": now.Accepted, "leased": now.Leased, "dead": now.Dead, "waiting": now.Waiting},
@@ -100,6 +105,7 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 				Paused:    paused[consumer],
 			})
 		}
+
 		return depths, nil
 	})
 }
@@ -127,6 +133,7 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	counts := countTogether(ctx, s.queue, consumers)
 	for _, consumer := range consumers {
 		backlog, err := s.queue.backlogOf(ctx, counts, consumer)
@@ -135,6 +142,7 @@ func (s *Store) Backlog(ctx context.Context) (all []Backlog, err error) {
 		}
 		all = append(all, backlog...)
 	}
+
 	return all, nil
 }
 
@@ -146,14 +154,17 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		if err != nil {
 			return nil, err
 		}
+
 		rest.Pending += stats.Pending + stats.Leased
 		rest.Dead += stats.Dead
 		rest.Stalled = max(rest.Stalled, stats.OldestAge)
 		leased = leased || stats.Leased > 0
 	}
+
 	if leased {
 		rest.Stalled = 0
 	}
+
 	if rest.Pending+rest.Dead > 0 {
 		byTopic, err = sqlrun.OwnAll(ctx, s.db, s.sql.countByTopic, []any{consumer, outboxstore.StatsLimit}, func(scan sqlrun.Scan) (Backlog, error) {
 			b := rest
@@ -161,12 +172,15 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 			return b, err
 		}, uow.ReadOnly())
 	}
+
 	for _, b := range byTopic {
 		rest.Pending = max(0, rest.Pending-b.Pending)
 		rest.Dead = max(0, rest.Dead-b.Dead)
 	}
+
 	if rest.Pending+rest.Dead > 0 {
 		byTopic = append(byTopic, rest)
 	}
+
 	return byTopic, err
 }

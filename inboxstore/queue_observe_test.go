@@ -34,9 +34,11 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 	reader := metric.NewManualReader()
 	stop := store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"new name"} })
 	defer stop()
+
 	accepted := map[string]int64{}
 	var all metricdata.ResourceMetrics
 	require.NoError(t, reader.Collect(t.Context(), &all))
+
 	for _, m := range all.ScopeMetrics[0].Metrics {
 		if gauge, ok := m.Data.(metricdata.Gauge[int64]); ok {
 			for _, point := range gauge.DataPoints {
@@ -47,6 +49,7 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 			}
 		}
 	}
+
 	require.Equal(t, map[string]int64{"old name": 1, "new name": 0}, accepted)
 }
 
@@ -54,6 +57,7 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 func TestC12_OldestAgeIncludesOverdueRetries(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+
 	for name, store := range map[string]interface {
 		Postpone(context.Context, inbox.Postponed, func(int) time.Duration) (int, time.Duration, error)
 		Observe(otelmetric.MeterProvider, func() []string) func()
@@ -64,12 +68,15 @@ func TestC12_OldestAgeIncludesOverdueRetries(t *testing.T) {
 				_, _, err := store.Postpone(t.Context(), failed, func(int) time.Duration { return delay })
 				require.NoError(t, err)
 			}
+
 			require.EventuallyWithT(t, func(c *assert.CollectT) {
 				reader := metric.NewManualReader() // a new observer, because each caches its result
 				defer store.Observe(metric.NewMeterProvider(metric.WithReader(reader)), func() []string { return []string{"overdue", "scheduled"} })()
+
 				var all metricdata.ResourceMetrics
 				require.NoError(c, reader.Collect(t.Context(), &all))
 				require.NotEmpty(c, all.ScopeMetrics)
+
 				hasAge := map[string]bool{}
 				for _, m := range all.ScopeMetrics[0].Metrics {
 					if gauge, ok := m.Data.(metricdata.Gauge[float64]); ok {
@@ -79,6 +86,7 @@ func TestC12_OldestAgeIncludesOverdueRetries(t *testing.T) {
 						}
 					}
 				}
+
 				assert.Equal(c, map[string]bool{"overdue": true, "scheduled": false}, hasAge)
 			}, 30*time.Second, 5*time.Millisecond)
 		})

@@ -133,17 +133,22 @@ type pollerKey struct {
 func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (early, stop func()) {
 	s.pollers.mu.Lock()
 	defer s.pollers.mu.Unlock()
+
 	p := s.pollers.all[key]
 	if p == nil {
 		p = &poller{owner: s, interval: key.interval, early: make(chan struct{}, 1)}
 		ctx, p.cancel = context.WithCancel(context.WithoutCancel(uow.Detach(ctx)))
 		p.running.Go(func() { p.run(ctx) })
+
 		if s.pollers.all == nil {
 			s.pollers.all = map[pollerKey]*poller{}
 		}
+
 		s.pollers.all[key] = p
 	}
+
 	p.update(func(queues []*polledQueue) []*polledQueue { return append(queues, q) })
+
 	return p.request, func() {
 		s.pollers.mu.Lock()
 		left := p.update(func(queues []*polledQueue) []*polledQueue {
@@ -153,6 +158,7 @@ func (s *sqlQueue) poll(ctx context.Context, key pollerKey, q *polledQueue) (ear
 			delete(s.pollers.all, key)
 		}
 		s.pollers.mu.Unlock()
+
 		if left == 0 {
 			p.cancel()
 			p.running.Wait()
@@ -189,13 +195,16 @@ func (p *poller) run(ctx context.Context) {
 		if timeutil.Sleep(ctx, wait-rand.N(wait/5), p.early) {
 			wait += min(wait, p.interval-wait)
 		}
+
 		queues := p.snapshot()
 		if ctx.Err() != nil {
 			return
 		}
+
 		if others := wakeBusy(queues); len(others) > 0 {
 			p.pollOnce(ctx, others)
 		}
+
 		if n%spotCheckEvery == 0 && len(queues) > 0 {
 			queues[n/spotCheckEvery%len(queues)].wake()
 		}
@@ -214,16 +223,20 @@ func (p *poller) pollOnce(ctx context.Context, queues []*polledQueue) {
 		defer finished()
 		due, err = p.owner.dueQueues(ctx, queues)
 	}()
+
 	for timeutil.Sleep(ctx, max(p.interval, time.Second), done) {
 		wakeAll(p.snapshot())
 	}
+
 	if ctx.Err() != nil { // with lib/pq, a query on a half-open connection ends late
 		timeutil.Sleep(context.Background(), time.Second, done)
 		return
 	}
+
 	if err != nil {
 		due = queues
 	}
+
 	wakeAll(due)
 }
 
@@ -251,11 +264,13 @@ func (s *sqlQueue) dueQueues(ctx context.Context, queues []*polledQueue) (due []
 	for i, q := range queues {
 		names[i] = q.name
 	}
+
 	err = s.db.OwnPlain(ctx, func(ctx context.Context) error {
 		due = nil
 		if err := s.db.Setup(ctx, s.sql.beforePoll); err != nil {
 			return err
 		}
+
 		return s.db.Each(ctx, "poll", []any{sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {
 			var position int
 			if err := scan(&position); err != nil {

@@ -82,9 +82,11 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 	if opts.direct {
 		opts.Origin = rowformat.Origin{Broker: true, KeyConfirmed: true}
 	}
+
 	msg := message.NewMessage(p.UUID, p.Payload)
 	maps.Copy(msg.Metadata, p.Metadata)
 	p.Key.Claim = nil
+
 	return &record{
 		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
 		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: opts.Origin, ids: opts.IDs, keepPayloads: opts.KeepPayloads, direct: opts.direct,
@@ -99,10 +101,12 @@ func newDeadRecord(d inbox.Dead, opts callOptions) *record {
 	if opts.direct {
 		opts.UUID = d.MessageID
 	}
+
 	r := newRecord(inbox.Postponed{
 		Key:  inbox.Key{Consumer: d.Consumer, MessageID: d.MessageID, Tenant: d.Tenant, IdempotencyKey: d.IdempotencyKey},
 		UUID: opts.UUID, Topic: d.Topic, Payload: d.Payload, Metadata: d.Metadata, OrderingKey: opts.OrderingKey,
 	}, opts)
+
 	r.origin = opts.Origin
 	r.movedFrom = opts.MovedFrom
 	r.fail(d.Error, d.Attempts)
@@ -171,6 +175,7 @@ func (r *record) edit(e Edit) {
 	if e.Metadata != nil {
 		r.message.Metadata = rowformat.WithBytes(e.Metadata, r.message.Metadata)
 	}
+
 	r.origin.Edited = r.origin.Broker
 	r.origin.KeyConfirmed = false
 	r.origin.KeyFromMessage = false
@@ -238,6 +243,7 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	if known == nil || r.direct {
 		return ident.Replace, nil
 	}
+
 	verdict := ident.Compare(known.copy(), r.copy(), r.ids)
 	if verdict == ident.Apart && ident.IsSecondPayload(known.copy(), r.copy()) {
 		return verdict, delivery.ErrSecondPayload
@@ -245,6 +251,7 @@ func (r *record) compare(known *record) (ident.Verdict, error) {
 	if verdict == ident.Apart {
 		return verdict, delivery.ErrIDTaken
 	}
+
 	return verdict, nil
 }
 
@@ -293,10 +300,12 @@ func (r *record) inheritKey(known *record) {
 	if r.key.IdempotencyKey != "" { // the producer may have corrected it
 		return
 	}
+
 	if known.confirmedKey().IdempotencyKey == "" {
 		r.key.Tenant = cmp.Or(r.key.Tenant, known.key.Tenant)
 		return
 	}
+
 	r.key.Tenant = known.key.Tenant
 	r.key.IdempotencyKey = known.key.IdempotencyKey
 	r.origin.KeyConfirmed = true

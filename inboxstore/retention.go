@@ -93,10 +93,12 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 	if err := purge.Numbers(ctx, s.db, s.sql.purgeNumbers, limit); err != nil {
 		return 0, wrap("purge sequence numbers", err)
 	}
+
 	total, err := s.series.Purge(ctx, s.kinds(keep), limit)
 	if err != nil {
 		return total, fmt.Errorf("inboxstore: %w", err)
 	}
+
 	last := total < int64(limit) // this call ends a series of purges
 	if max(keep.Processed, keep.Stored, keep.Dead) > 0 {
 		if err := s.sweeper.Sweep(ctx, s.marks, limit, last); err != nil {
@@ -106,14 +108,17 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 			return total, wrap("purge the counts of expired leases", err)
 		}
 	}
+
 	if !last {
 		return total, nil
 	}
+
 	return total, wrap("purge history", s.history.Purge(ctx, keep.Dead, limit))
 }
 
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	type deleteFunc = func(context.Context, *purge.Chunk) (int64, error)
+
 	in := func(transaction func(context.Context, func(context.Context) error, ...uow.Option) error, fn deleteFunc) deleteFunc {
 		return func(ctx context.Context, c *purge.Chunk) (n int64, err error) {
 			err = transaction(ctx, func(ctx context.Context) (err error) {
@@ -123,6 +128,7 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 			return n, err
 		}
 	}
+
 	dead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
 		return s.sql.deleteStored(ctx, c, recordDead)
 	}
@@ -150,11 +156,13 @@ func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int6
 	if err != nil || len(keys) == 0 {
 		return 0, err
 	}
+
 	for part := range slices.Chunk(keys, s.sql.maxList) {
 		if err := s.deleteRelated(ctx, messageList(part)); err != nil {
 			return 0, err
 		}
 	}
+
 	return int64(len(keys)), nil
 }
 
@@ -168,6 +176,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 			return nil, err
 		}
 	}
+
 	if ordered {
 		if _, err := s.db.UseIndexes(ctx); err != nil {
 			return nil, err
@@ -175,10 +184,12 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 		_, err = c.Scan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, func(purge.Cursor) { keys = append(keys, key) })
 		return keys, err
 	}
+
 	// Without the index of migration 2, the planner must be free to choose the BRIN index or a scan.
 	if err := s.db.Run(ctx, s.sql.beforePurge); err != nil {
 		return nil, err
 	}
+
 	err = s.db.Each(ctx, "purge", []any{c.Age.Microseconds(), c.Limit}, func(scan sqlrun.Scan) error {
 		err := scan(&key.Consumer, &key.MessageID)
 		keys = append(keys, key)
@@ -187,6 +198,7 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 	if err == nil {
 		_, err = s.db.UseIndexes(ctx)
 	}
+
 	return keys, err
 }
 
@@ -215,6 +227,7 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 		if s.sql.lockStored == nil {
 			return errors.ErrUnsupported
 		}
+
 		var marked int64
 		seqs := map[string][]int64{}
 		add := func(row purge.Cursor) {
@@ -224,6 +237,7 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 			}
 			seqs[statement] = append(seqs[statement], row.Seq)
 		}
+
 		err = s.sql.lockStored(ctx, tx, c, &marked, add)
 		for statement, list := range seqs {
 			n += int64(len(list))
@@ -231,11 +245,13 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 				_, err = tx.Exec(ctx, statement, seqList(list...))
 			}
 		}
+
 		return err
 	})
 	if errors.Is(err, errors.ErrUnsupported) {
 		return s.sql.deleteStored(ctx, c, recordProcessed)
 	}
+
 	return n, err
 }
 
@@ -265,25 +281,31 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	until := p.until
 	p.keys = nil
 	p.mu.Unlock()
+
 	if len(purged) == 0 || cmp.Or(s.sql.copies, s.sql.listCopies) == sqlrun.Skip {
 		return nil
 	}
+
 	if keys == nil || time.Now().After(until) {
 		stores, err := s.storesFor(ctx, purged)
 		if err != nil || !stores {
 			return err
 		}
+
 		if keys, err = s.readProtected(ctx); err != nil {
 			return err
 		}
+
 		until = time.Now().Add(time.Minute)
 	}
+
 	if !last {
 		p.mu.Lock()
 		p.keys = keys
 		p.until = until
 		p.mu.Unlock()
 	}
+
 	for _, key := range purged {
 		if !keys[key] {
 			continue
@@ -292,6 +314,7 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -314,17 +337,22 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		if err := scan(&r.queue, &r.key.MessageID, &metadata); err != nil {
 			return err
 		}
+
 		r.key.Consumer = rowformat.Consumer(r.queue)
 		_, r.origin = rowformat.Parse(r.queue, r.key.MessageID, nil, metadata)
+
 		for _, key := range r.protectedKeys() {
 			keys[key] = true
 		}
+
 		return nil
 	}
+
 	indexed, err := s.db.Indexed(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	if (indexed && s.sql.copies != sqlrun.Skip) || s.sql.listCopies == sqlrun.Skip {
 		switch err := s.sql.db.Each(ctx, s.sql.copies, nil, read); {
 		case !s.db.Dropped(err):
@@ -333,5 +361,6 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 			return nil, fmt.Errorf("%w; apply migration 5, or add the statement list_copies to the dialect", err)
 		}
 	}
+
 	return keys, s.db.Each(ctx, s.sql.listCopies, nil, read)
 }

@@ -44,6 +44,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		}
 		return listStatement{older, older.Choose(olderName), olderArgs}
 	}
+
 	p := purgeStatements{
 		db: db, deleteInbox: db.Has("delete_inbox"), purgeNumbers: older.Choose("purge_numbers"),
 		hasAgeIndex: db.Choose("has_age_index"), beforePurge: older.Choose("before_purge"),
@@ -59,19 +60,23 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		},
 		deleteFailures: func(ctx context.Context, c *purge.Chunk) (int64, error) { return c.Delete(ctx, db, "delete_failures") },
 	}
+
 	if older.Work().Dialect().Name == dialect.MySQL.Name {
 		p.maxList = 250 // each connection of the driver retains a buffer for its largest statement
 	}
+
 	if !db.Has("delete_stored") {
 		p.deleteStored = func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
 			return older.Exec(ctx, "purge_stored", state, c.Age.Microseconds(), c.Limit)
 		}
 	}
+
 	if !db.Has("delete_failures") {
 		p.deleteFailures = func(ctx context.Context, c *purge.Chunk) (int64, error) {
 			return older.Exec(ctx, "purge_failures", c.Age.Microseconds(), c.Limit)
 		}
 	}
+
 	switch {
 	case !marks.Has("strip", "delete_expired"):
 	case db.Has("lock_stored"):
@@ -82,6 +87,7 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 	case marks.Has("expired"):
 		p.lockStored = lockExpired
 	}
+
 	return p
 }
 

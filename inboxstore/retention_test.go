@@ -24,8 +24,10 @@ import (
 // sqliteWithout returns a copy of the SQLite dialect that lacks a statement.
 func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 	t.Helper()
+
 	files, err := fs.Glob(dialect.SQLite.SQL, "*.sql")
 	require.NoError(t, err)
+
 	statement := regexp.MustCompile(`(?s)-- name: ` + name + `\n.*?;\n`)
 	copied := fstest.MapFS{}
 	removed := 0
@@ -35,6 +37,7 @@ func sqliteWithout(t *testing.T, name string) dialect.Dialect {
 		removed += len(statement.FindAll(text, -1))
 		copied[file] = &fstest.MapFile{Data: statement.ReplaceAll(text, nil)}
 	}
+
 	require.Equal(t, 1, removed)
 	d := dialect.SQLite
 	d.SQL = copied
@@ -72,27 +75,33 @@ func TestB7_PurgeProtectsCopiesWithEitherStatement(t *testing.T) {
 			db := open(t)
 			ctx := t.Context()
 			require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
+
 			if test.dropIndex {
 				_, err := db.ExecContext(ctx, "DROP INDEX inbox_stored_failed_key")
 				require.NoError(t, err)
 			}
+
 			d := sqliteWithout(t, test.missing)
 			if file := d.SQL.(fstest.MapFS)["purge.sql"]; test.needsIndex {
 				file.Data = bytes.ReplaceAll(file.Data, []byte("metadata FROM inbox_stored AS u WHERE"), []byte("metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key WHERE"))
 			}
+
 			store := inboxstore.New(uow.New(uow.SQL(db), d))
 			buryCopyOf(t, store, "protected")
 			require.Equal(t, inbox.Fresh, commitID(t, store, "protected"))
 			require.Equal(t, inbox.Fresh, commitID(t, store, "expired"))
+
 			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = recorded_at - ?", (2 * time.Hour).Microseconds())
 			require.NoError(t, err)
 
 			_, err = store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 10)
 			require.Equal(t, inbox.Duplicate, commitID(t, store, "protected"))
+
 			if test.needsIndex {
 				require.ErrorContains(t, err, "apply migration 5")
 				return
 			}
+
 			require.NoError(t, err)
 			require.Equal(t, inbox.Fresh, commitID(t, store, "expired"))
 		})
@@ -104,16 +113,19 @@ func TestB7_LongPurgeProtectsNewCopies(t *testing.T) {
 		db := open(t)
 		ctx := t.Context()
 		require.NoError(t, migrate.Up(ctx, db, dialect.SQLite))
+
 		store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 		for i, id := range []string{"first", "second"} {
 			buryCopyOf(t, store, id)
 			require.Equal(t, inbox.Fresh, commitID(t, store, id))
+
 			_, err := db.ExecContext(ctx, "UPDATE inbox_messages SET recorded_at = ? WHERE message_id = ?", i+1, id)
 			require.NoError(t, err)
 			n, err := store.Purge(ctx, inboxstore.Retention{Processed: time.Hour}, 1)
 			require.NoError(t, err)
 			require.EqualValues(t, 1, n, "a full chunk continues the series")
 			require.Equal(t, inbox.Duplicate, commitID(t, store, id), id)
+
 			time.Sleep(2 * time.Minute) // the cache of protected keys expires
 		}
 	})

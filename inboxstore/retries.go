@@ -65,11 +65,13 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 		rows:     &storedRows{db: db, dedup: dedup, intakes: queue.intakes, unpostpone: db.Choose("unpostpone")},
 		hasQueue: db.Has("postpone"), fenceBuryLedger: db.Choose("fence_bury_ledger"),
 	}
+
 	if updatesInPlace(db) {
 		s.transitions = &inPlace{db: db, dedup: dedup, failures: s.failures, rows: s.rows, bulk: db.Has("lock_records")}
 	} else {
 		s.transitions = &byCopy{db: db, rows: s.rows, takeRow: db.Choose("give_up"), describeDead: db.Choose("describe_dead")}
 	}
+
 	return s
 }
 
@@ -98,22 +100,28 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 	if !s.hasQueue {
 		return 0, 0, errors.ErrUnsupported
 	}
+
 	if err := p.Key.Validate(); err != nil {
 		return 0, 0, err
 	}
+
 	held := heldBy(ctx, p.Key)
 	if held != nil && !held.belongsTo(s.db.Work()) {
 		return held.store.public.Postpone(ctx, p, backoff)
 	}
+
 	opts := optionsOf(ctx)
 	r := newRecord(p, opts)
+
 	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
 		if attempts, err = s.failures.countPostponed(ctx, p, opts, text); err != nil {
 			return err
 		}
+
 		if err := s.requireCountable(ctx, opts); err != nil {
 			return err
 		}
+
 		r.fail(p.Error, attempts)
 		wait = backoff(attempts)
 		if wait <= 0 {
@@ -123,8 +131,10 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 					return cmp.Or(err, taken)
 				}
 			}
+
 			return s.failures.recordAttempt(ctx, p.Key, p.Error, attempts, opts, text)
 		}
+
 		if held != nil {
 			err = s.transitions.reschedule(ctx, held, r, wait, text)
 		} else {
@@ -136,14 +146,17 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 		if err != nil || opts.Uncounted {
 			return err
 		}
+
 		return s.failures.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
 	})
 	if err != nil {
 		return 0, 0, wrap("schedule retry", s.refreshCopy(ctx, opts, err))
 	}
+
 	if wait > 0 {
 		s.queue.listeners.scheduled(held, r, wait)
 	}
+
 	return attempts, wait, nil
 }
 
@@ -161,6 +174,7 @@ func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, e
 	if err != nil {
 		return 0, wrap("count failure", s.refreshCopy(ctx, opts, err))
 	}
+
 	return attempts, nil
 }
 
@@ -170,15 +184,18 @@ func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) err
 	if opts.Copy == nil || !updatesInPlace(s.db) {
 		return nil
 	}
+
 	r := newRecord(*opts.Copy, opts)
 	if opts.Provisional { // the inbox will skip the copy of an accepted message
 		if _, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID); err != nil || state == recordPending || state == recordLeased {
 			return cmp.Or(err, delivery.ErrAlreadyStored)
 		}
 	}
+
 	if _, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
 		return err
 	}
+
 	known, err := s.transitions.readKnown(ctx, r)
 	return cmp.Or(err, r.requireCountable(known))
 }
@@ -190,6 +207,7 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 	if opts.Provisional || !errors.Is(countErr, delivery.ErrAlreadyStored) {
 		return countErr
 	}
+
 	return cmp.Or(write(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		r := newRecord(*opts.Copy, opts)
 		known, err := s.transitions.readKnown(ctx, r)
@@ -199,14 +217,17 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 		case known.state == recordDead, !r.isUnchanged(known):
 			return nil
 		}
+
 		r.inheritKey(known)
 		if err := s.rows.replace(ctx, r, r.content(text), r.origin.KeyConfirmed); err != nil {
 			return err
 		}
+
 		// A delivery that claimed the row before that update does not know that the middlewares have seen the copy.
 		if _, known.state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID); err != nil || known.state == "" {
 			return cmp.Or(err, delivery.ErrRowLeased)
 		}
+
 		return r.requireKept(known)
 	}), countErr)
 }
@@ -232,27 +253,34 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 	if held != nil && !held.belongsTo(s.db.Work()) {
 		return errors.Join(held.store.public.Bury(ctx, d), s.failures.forget(ctx, d.Consumer, d.MessageID))
 	}
+
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	var hookErr error
+
 	err := writeShared(hook.limited(ctx), s.db, func(ctx context.Context, text textFunc, restore func() error) error {
 		hook.ran = false
 		if _, err := s.db.Exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
 			return err
 		}
+
 		if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
 			return err
 		}
+
 		if err := hook.checkProvisional(ctx, s.dedup.requireFree); err != nil {
 			return err
 		}
+
 		if err := s.storeDead(ctx, held, failed, text); err != nil {
 			return err
 		}
+
 		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
 			if err := s.dedup.requireUnhandled(ctx, &record{key: inbox.Key{Consumer: d.Consumer, MessageID: id}}); err != nil {
 				return err
 			}
 		}
+
 		if hook.fn != nil && failed.ids != delivery.IDsChanged {
 			copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
 			hook.formerIDs = append(hook.formerIDs, copies...)
@@ -260,24 +288,30 @@ func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opt
 				return err
 			}
 		}
+
 		if err := s.failures.recordDeath(ctx, failed, text); err != nil || hook.fn == nil { // before the hook, which might commit
 			return err
 		}
+
 		if err := restore(); err != nil {
 			return err
 		}
+
 		if hookErr = hook.run(ctx, s.dedup.beginDeadHook(d.Consumer)); hookErr != nil || !hook.ran {
 			return hookErr
 		}
+
 		return s.dedup.requireDeadHookRow(ctx, hook.key)
 	}, hook.options(ctx)...)
 	if err != nil && (!hook.ran || !s.dedup.deadHookCommitted(ctx, hook.key)) {
 		return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
 	}
+
 	s.queue.listeners.buried(held, failed)
 	if hookErr != nil {
 		return delivery.DeadHookError{Text: inbox.Clean(hookErr.Error(), MaxErrorLength), Committed: true}
 	}
+
 	return nil
 }
 
@@ -287,17 +321,22 @@ func (s *sqlRetries) storeDead(ctx context.Context, held *claim, failed *record,
 		if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil { // first, because an intake locks in this order
 			return err
 		}
+
 		args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
 		if err := s.rows.fenced(ctx, "fence_bury", args...); err != nil {
 			return err
 		}
+
 		if err := s.db.Run(ctx, s.fenceBuryLedger, args...); err != nil {
 			return err
 		}
+
 		return s.rows.deleteRetry(ctx, held.key)
+
 	case held == nil && !failed.origin.Broker:
 		return s.rows.insertDead(ctx, failed, text)
 	}
+
 	return s.transitions.buryFromBroker(ctx, held, failed, text)
 }
 
@@ -323,6 +362,7 @@ func (s *sqlRetries) moveCopy(ctx context.Context, d inbox.Dead, details deliver
 		}
 		return s.failures.recordDeath(ctx, failed, text)
 	}
+
 	return writeNested(ctx, s.db, move)
 }
 
@@ -331,6 +371,7 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 	if id == "" {
 		return nil
 	}
+
 	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: id}}
 	seq, state, err := s.transitions.findRetryingOrDead(ctx, r)
 	if err != nil || seq == 0 {
@@ -339,9 +380,11 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 	if state == recordDead {
 		r.queue = consumer
 	}
+
 	if n, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil || n == 0 {
 		return cmp.Or(err, inbox.ErrInFlight)
 	}
+
 	return nil
 }
 
@@ -356,6 +399,7 @@ func (s *sqlRetries) hookedCopies(ctx context.Context, consumer, id string) (hoo
 			hooked = append(hooked, id)
 		}
 	}
+
 	return hooked, err
 }
 

@@ -71,12 +71,15 @@ func (s *inPlace) lockPage(ctx context.Context, seqs []int64, keep func(*record)
 		if err := scan(append([]any{&r.seq}, r.lockedColumns()...)...); err != nil {
 			return err
 		}
+
 		r.decode()
 		if keep(r) {
 			records = append(records, r)
 		}
+
 		return nil
 	})
+
 	slices.SortFunc(records, func(a, b *record) int { return cmp.Compare(a.seq, b.seq) })
 	return records, err
 }
@@ -118,15 +121,18 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 	if err != nil {
 		return nil, err
 	}
+
 	states, err := s.findRecords(ctx, records)
 	if err != nil {
 		return nil, err
 	}
+
 	var (
 		wanted           []*record
 		accepted, losers []int64 // a loser has the ID or idempotency key of an earlier row of the page
 		taken            = identitySet{}
 	)
+
 	for _, r := range records {
 		switch ids := identities(r.confirmedKey()); {
 		case handled(states[r.seq]), states[r.seq] == stateLeased && !r.origin.Broker:
@@ -135,6 +141,7 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 		case r.origin.Broker: // it gets no inbox row, so its key stays free
 			taken.add(ids[0])
 			wanted = append(wanted, r)
+
 		default:
 			if reserved, err := s.rows.intakes.reserve(ctx, r.origin.Intake); err != nil {
 				return nil, err
@@ -142,16 +149,19 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 				losers = append(losers, r.seq)
 				continue
 			}
+
 			taken.add(ids...)
 			wanted = append(wanted, r)
 			accepted = append(accepted, r.seq)
 		}
 	}
+
 	if len(accepted) > 0 {
 		if _, err := s.db.Exec(ctx, "replay_ledger", seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
 			return nil, err
 		}
 	}
+
 	var requeued []wireRecord
 	err = s.eachRecord(ctx, "requeue_records", wireRecords(wanted), func(scan sqlrun.Scan) error {
 		var row wireRecord
@@ -166,9 +176,11 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 	if err != nil || len(requeued) == len(wanted) {
 		return consumers, err
 	}
+
 	if err := s.rows.releaseIfDead(ctx, wanted...); err != nil {
 		return nil, err
 	}
+
 	more, err := s.replayEach(ctx, losers) // the earlier row may have stayed dead, for example after a race
 	return append(consumers, more...), err
 }
@@ -181,10 +193,12 @@ func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (
 	if err != nil {
 		return nil, nil, err
 	}
+
 	states, err := s.findRecords(ctx, slices.DeleteFunc(slices.Clone(records), func(r *record) bool { return !rowformat.IsRetryQueue(r.queue) }))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var accepted, retries []*record
 	earlier := identitySet{}
 	for _, r := range records {
@@ -203,10 +217,12 @@ func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (
 			accepted = append(accepted, r)
 		}
 	}
+
 	inserted, free, err := s.beginRecords(ctx, retries)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	dead := slices.Clone(accepted)
 	for _, r := range retries {
 		if free[r.seq] {
@@ -215,12 +231,15 @@ func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (
 			rest = append(rest, r.seq)
 		}
 	}
+
 	if err := s.execRecords(ctx, "unstage_records", wireRecords(slices.Concat(accepted, inserted))); err != nil {
 		return nil, nil, err
 	}
+
 	for _, r := range dead {
 		consumers = append(consumers, r.key.Consumer)
 	}
+
 	slices.Sort(rest)
 	return consumers, rest, s.buryRecords(ctx, dead, text)
 }
@@ -233,7 +252,9 @@ func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted
 	for _, r := range records {
 		ids[r] = identities(r.confirmedKey())
 	}
+
 	records = slices.SortedStableFunc(slices.Values(records), func(a, b *record) int { return byIdentity(ids[a], ids[b]) })
+
 	// Retries can share an idempotency key. The first of them inserts it for all.
 	rows := wireRecords(records)
 	holders := map[identity]*record{}
@@ -244,6 +265,7 @@ func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted
 			rows[i].Keyed = 0
 		}
 	}
+
 	fresh := identitySet{}
 	err = s.eachRecord(ctx, "begin_records", rows, func(scan sqlrun.Scan) error {
 		var key inbox.Key
@@ -251,6 +273,7 @@ func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted
 		fresh.add(identities(key)...)
 		return err
 	})
+
 	free = map[int64]bool{}
 	for _, r := range records {
 		if fresh[ids[r][0]] {
@@ -258,6 +281,7 @@ func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted
 			inserted, free[r.seq] = append(inserted, r), fresh[ids[holder][0]]
 		}
 	}
+
 	return inserted, free, err
 }
 
@@ -272,25 +296,31 @@ func (s *inPlace) buryRecords(ctx context.Context, records []*record, text textF
 	if err := s.execRecords(ctx, "unpostpone_records", all); err != nil {
 		return err
 	}
+
 	var rows []wireRecord
 	size := 0
 	for i, r := range records {
 		row := wireRecord{Seq: r.seq}
 		r.queue = r.key.Consumer
 		r.origin.Invalid = ""
+
 		if metadata := r.metadata(); metadata != r.stored {
 			row.Metadata = text(metadata)
 		}
+
 		rows = append(rows, row)
 		size = size + len(row.Metadata)
 		if size < maxBulkMetadata && i < len(records)-1 {
 			continue
 		}
+
 		if err := s.execRecords(ctx, "bury_records", rows, blockedErrorText); err != nil {
 			return err
 		}
+
 		rows = nil
 		size = 0
 	}
+
 	return s.execRecords(ctx, "forget_records", all)
 }

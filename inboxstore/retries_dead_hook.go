@@ -38,6 +38,7 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 	if rowformat.IsReused(failed.key.MessageID) { // the compensation would undo the message that has the original ID
 		fn = nil
 	}
+
 	key := failed.confirmedKey()
 	var provisional *inbox.Key
 	if whole := failed.origin.InnerID == "" && failed.origin.Parts == ""; whole && key.IdempotencyKey != failed.key.IdempotencyKey {
@@ -47,12 +48,15 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 			key = estimate
 		}
 	}
+
 	if opts.RowID != d.MessageID { // a wrapper has changed the ID, so the other IDs could belong to another message
 		opts.MessageID = ""
 		opts.FormerID = ""
 	}
+
 	key.Consumer = rowformat.DeadHookConsumer(key.Consumer)
 	key.MessageID = cmp.Or(opts.MessageID, key.MessageID)
+
 	h := &deadHook{fn: fn, limit: opts.LimitHook, dead: d, key: key, provisional: provisional}
 	if in := failed.origin.Intake; in.HasRow() {
 		h.intake = in
@@ -60,9 +64,11 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 			h.dead.IdempotencyKey = in.IdempotencyKey
 		}
 	}
+
 	if opts.FormerID != "" {
 		h.formerIDs = []string{opts.FormerID}
 	}
+
 	return h
 }
 
@@ -73,16 +79,20 @@ func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(contex
 	if h.fn == nil || h.provisional == nil {
 		return nil
 	}
+
 	key := *h.provisional
 	err := requireFree(ctx, key)
 	key.Consumer = h.key.Consumer
+
 	if err == nil && h.key.IdempotencyKey == "" { // otherwise run checks the key
 		err = requireFree(ctx, key)
 	}
+
 	h.suppressed = errors.Is(err, delivery.ErrDuplicate)
 	if h.suppressed {
 		return nil
 	}
+
 	return err
 }
 
@@ -93,6 +103,7 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	if h.fn == nil {
 		return nil
 	}
+
 	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
 	committed := h.suppressed || (h.intake != nil && h.intake.Hooked)
 	for _, key := range h.keys() {
@@ -105,18 +116,22 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 			return inbox.ErrInFlight
 		}
 	}
+
 	if committed {
 		return nil
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
+
 	dead := h.dead
 	dead.Payload, dead.Metadata, dead.Error = slices.Clone(dead.Payload), maps.Clone(dead.Metadata), inbox.Clean(dead.Error, MaxErrorLength)
 	h.ran = true
 	ctx = delivery.WithoutStoreOptions(ctx) // the hook may call the store for another message
+
 	h.handling = &delivery.Handling{Context: ctx, Mode: delivery.InDeadHook, Keys: func() []inbox.Key {
 		return []inbox.Key{{Consumer: dead.Consumer, MessageID: dead.MessageID}}
 	}}
@@ -124,6 +139,7 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		_ = err.Error() // a typed nil pointer panics here, where the panic is recovered
 		return err
 	}
+
 	return ctx.Err()
 }
 
@@ -136,9 +152,11 @@ func (h *deadHook) keys() (keys []inbox.Key) {
 		}
 		keys = append(keys, key)
 	}
+
 	if h.intake != nil && !h.intake.Sibling {
 		keys = append(keys, h.intake.HookKey())
 	}
+
 	return keys
 }
 

@@ -23,6 +23,7 @@ func TestDeadHookDoesNotInheritStoreOptions(t *testing.T) {
 		}
 		return store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "refund"})
 	}})
+
 	require.NoError(t, store.Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "order"}))
 
 	refund, err := store.retries.readCopy(t.Context(), inbox.Key{Consumer: "billing", MessageID: "refund"})

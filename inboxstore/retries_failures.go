@@ -31,6 +31,7 @@ type sqlFailures struct {
 
 func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
 	s := &sqlFailures{db: db, dedup: dedup, facts: facts, history: activity.NewHistory(db.Work(), optional.Inbox), releaseBacklog: db.Choose("leave_backlog")}
+
 	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
 	// reads and writes the history. Fail needs only row locks.
 	if db.Work().Dialect().Name == dialect.Postgres.Name {
@@ -39,10 +40,12 @@ func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFai
 	if updatesInPlace(db) {
 		s.failingFor = "failing_for"
 	}
+
 	s.readCount = s.selectCount
 	if !db.Has("failure_count") {
 		s.readCount = countFromFacts(facts)
 	}
+
 	return s
 }
 
@@ -68,15 +71,18 @@ func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callO
 			err = s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 		}
 	}()
+
 	increment := 1
 	if f.Counted {
 		increment = 0
 	}
+
 	// The count comes first, because its lock orders the failures of concurrent copies.
 	args := []any{f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment}
 	if _, err := s.db.Row(ctx, "fail", args, &attempts); err != nil {
 		return 0, err
 	}
+
 	attempts = opts.number(attempts)
 	excused, err := s.isExcused(ctx, f, opts.excusedFor(attempts))
 	if excused {
@@ -86,6 +92,7 @@ func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callO
 	if err == nil && mayLeaveBacklog(ctx, f, opts) {
 		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
 	}
+
 	return attempts, err
 }
 
@@ -139,14 +146,17 @@ func (s *sqlFailures) countPostponed(ctx context.Context, p inbox.Postponed, opt
 	if !opts.Uncounted {
 		return s.increment(ctx, failureOf(p), opts, text)
 	}
+
 	if attempts, err = s.count(ctx, p.Key); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return 0, err
 	}
+
 	if mayLeaveBacklog(ctx, failureOf(p), opts) {
 		if err := s.leaveBacklog(ctx, p.Key.Consumer, p.Key.MessageID); err != nil {
 			return 0, err
 		}
 	}
+
 	return attempts, s.requireUnerased(ctx, p.Key.Consumer, p.Key.MessageID, opts)
 }
 
@@ -163,6 +173,7 @@ func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox
 	if err != nil {
 		return nil, wrap("read failure count", err)
 	}
+
 	return []inbox.Finding{{State: inbox.StateFailing, Consumer: l.Consumer, MessageID: l.MessageID, Attempts: n}}, nil
 }
 
@@ -191,7 +202,9 @@ func (s *sqlFailures) recordAttempt(ctx context.Context, key inbox.Key, cause st
 	if opts.Provisional {
 		return nil
 	}
+
 	key.Tenant = cmp.Or(key.Tenant, opts.Tenant)
+
 	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, func(ctx context.Context, tx optional.Tx) (bool, error) {
 		if held := heldBy(ctx, key); held != nil && held.belongsTo(s.db.Work()) {
 			return tx.Row(ctx, "lock_leased", []any{held.lease.Seq, held.lease.Receipt}, new(int64))
@@ -216,10 +229,12 @@ func (s *sqlFailures) addAttempt(ctx context.Context, key inbox.Key, cause strin
 	if d != nil && d.Recorded.Load() == f {
 		return nil
 	}
+
 	added, err := s.history.RecordFailure(ctx, f, wanted)
 	if added && d != nil {
 		_ = uow.AfterCommit(ctx, func() { d.Recorded.Store(f) })
 	}
+
 	return err
 }
 
@@ -230,9 +245,11 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 	if !mayBeErased(ctx, consumer, id, opts) {
 		return nil
 	}
+
 	if state, err := s.dedup.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
 		return err
 	}
+
 	return optional.IgnoreUnsupported(s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		c, err := s.facts.readCopies(ctx, tx, consumer, id)
 		if err != nil || c.current() == nil || !c.current().Erased {

@@ -79,14 +79,17 @@ func (s *byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer
 		contentType, source *string
 		occurred            storage.Time
 	)
+
 	found, err := s.db.Row(ctx, s.takeRow, []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
 		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
 	if err != nil || !found {
 		return "", cmp.Or(err, inbox.ErrInFlight)
 	}
+
 	r.key.Consumer = rowformat.Consumer(r.queue)
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, payload, metadata)
 	r.fail(cmp.Or(cause, blockedErrorText), r.attempts)
+
 	consumer = r.key.Consumer
 	id := r.key.MessageID
 	if r.queue == consumer { // an accepted message has an inbox row, which must be deleted
@@ -94,13 +97,16 @@ func (s *byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer
 			return "", err
 		}
 	}
+
 	if err := s.rows.insertDead(ctx, &r, text); err != nil {
 		return "", err
 	}
+
 	occurredAt := sql.NullInt64{Int64: occurred.UTC().UnixMicro(), Valid: !occurred.UTC().IsZero()}
 	if err := s.db.Run(ctx, s.describeDead, consumer, id, contentType, source, occurredAt); err != nil {
 		return "", err
 	}
+
 	_, err = s.db.Exec(ctx, "forget", consumer, id)
 	return consumer, err
 }
@@ -112,12 +118,14 @@ func countFromFacts(facts *sqlFacts) func(context.Context, inbox.Key) (int, erro
 		if missing != nil {
 			return 0, missing
 		}
+
 		rows, err := facts.read(ctx, key.MessageID)
 		for _, row := range rows {
 			if row.table == "failed" && row.queue == key.Consumer {
 				n = row.Attempts
 			}
 		}
+
 		return n, err
 	}
 }

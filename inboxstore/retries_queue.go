@@ -44,6 +44,7 @@ func (q sqlRetryQueue) Claim(ctx context.Context, request outboxstore.ClaimReque
 	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
 		return q.escaped.Claim(storage.WithOptions(ctx, storage.Options{Topic: escaped, Expired: opts.Expired}), request)
 	}
+
 	return claimed, err
 }
 
@@ -67,10 +68,13 @@ func (q sqlRetryQueue) Complete(ctx context.Context, leases []outboxstore.Lease,
 	if len(leases) == 0 {
 		return 0, nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
+
 	if _, err := q.db.OwnExec(ctx, "retried", wireLeases(leases)); err != nil {
 		return 0, wrap("complete", err)
 	}
+
 	return len(leases), nil
 }

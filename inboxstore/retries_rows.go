@@ -52,13 +52,16 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) e
 	if err := s.dedup.requireUnhandled(ctx, r); err != nil {
 		return err
 	}
+
 	key := r.key
 	r.origin.Invalid = ""
+
 	_, err := s.db.Exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
 		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
 	if err != nil {
 		return err
 	}
+
 	return s.deleteRetry(ctx, key)
 }
 
@@ -68,12 +71,14 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	if err != nil || state != recordDead {
 		return err
 	}
+
 	// Check that the message still has a row in the retry queue. That row may be unlocked, so a
 	// concurrent transaction may have turned it into the dead row found above. Deleting the dead
 	// row would then lose the message.
 	if _, state, err = s.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
 		return err
 	}
+
 	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(dead))
 	return err
 }
@@ -89,13 +94,16 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 	if len(seqs) == 0 {
 		return nil, nil
 	}
+
 	list := seqList(seqs...)
 	if _, err := s.db.Exec(ctx, "replay_ledger", list, lockTimeout(s.dedup.lockWait)); err != nil {
 		return nil, err
 	}
+
 	if _, err := s.db.Exec(ctx, "replay_failures", list); err != nil {
 		return nil, err
 	}
+
 	return queryConsumers(ctx, s.db, "replay", list)
 }
 
@@ -116,6 +124,7 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 		if !r.origin.Intake.HasRow() {
 			continue
 		}
+
 		state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID)
 		if err == nil && !handled(state) {
 			err = s.intakes.release(ctx, r.origin.Intake)
@@ -124,5 +133,6 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 			return err
 		}
 	}
+
 	return nil
 }

@@ -74,6 +74,7 @@ func (s *inPlace) enqueue(ctx context.Context, r *record, text textFunc, stateme
 	if err != nil {
 		return err
 	}
+
 	// Delete the message's dead row only after the insert. The insert may have waited for a
 	// concurrent transaction that created that dead row.
 	return s.rows.deleteSuperseded(ctx, r)
@@ -88,10 +89,12 @@ func (s *inPlace) reschedule(ctx context.Context, held *claim, failed *record, w
 	if !held.retry {
 		return s.rows.postponeAgain(ctx, held, failed, wait, text)
 	}
+
 	r, err := s.lockFailed(ctx, held, failed)
 	if err != nil {
 		return err
 	}
+
 	r.state = recordPending
 	return s.update(ctx, r, wait, text)
 }
@@ -105,20 +108,24 @@ func (s *inPlace) buryFromBroker(ctx context.Context, held *claim, failed *recor
 		}
 		return s.markDead(ctx, r, text)
 	}
+
 	// The message came directly from a broker, but an earlier failure may have left a row in the
 	// retry queue. Insert or update that row and then mark it as dead, so that only one row
 	// remains.
 	if err := insertRetry(ctx, s, failed, 0, text); err != nil {
 		return err
 	}
+
 	seq, _, err := s.rows.findRecord(ctx, failed.queue, failed.key.MessageID)
 	if err != nil {
 		return err
 	}
+
 	r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
 	if err != nil {
 		return err
 	}
+
 	return s.markDead(ctx, r, text)
 }
 
@@ -130,15 +137,18 @@ func (s *inPlace) buryRejected(ctx context.Context, rejection outboxstore.Reject
 		if err != nil {
 			return err
 		}
+
 		r.fail(rejection.Error, r.attempts+1)
 		if err := s.markDead(ctx, r, text); errors.Is(err, delivery.ErrDuplicate) {
 			return s.rows.deleteRetry(ctx, r.key)
 		} else if err != nil {
 			return err
 		}
+
 		if _, err = s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
 			err = s.failures.recordDeath(ctx, r, text)
 		}
+
 		return err
 	})
 }
@@ -153,10 +163,12 @@ func (s *inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consume
 	if !r.canGiveUp() {
 		return "", inbox.ErrInFlight
 	}
+
 	r.lastError.String = cmp.Or(r.lastError.String, blockedErrorText)
 	if err := s.markDead(ctx, r, text); err != nil {
 		return "", err
 	}
+
 	_, err = s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
 	return r.key.Consumer, err
 }
@@ -177,11 +189,13 @@ func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) (err e
 	if err != nil {
 		return err
 	}
+
 	// The same message ID can have a row in both the consumer's main queue and its retry queue.
 	// Keep only the row that is being marked as dead.
 	if _, err := s.db.Exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
 		return err
 	}
+
 	r.queue = r.key.Consumer
 	r.state = recordDead
 	r.origin.Invalid = ""
@@ -206,6 +220,7 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 		accepted = nil
 		return err
 	}
+
 	for _, seq := range seqs {
 		r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
 		switch {
@@ -217,19 +232,23 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 			accepted = append(accepted, seq)
 			continue
 		}
+
 		if err := flush(); err != nil {
 			return nil, err
 		}
+
 		replay := s.rows.replayFromIntake
 		if r.origin.Broker {
 			replay = s.replayFromBroker
 		}
+
 		if requeued, err := replay(ctx, r); err != nil {
 			return nil, err
 		} else if requeued {
 			consumers = append(consumers, r.key.Consumer)
 		}
 	}
+
 	err = flush()
 	return consumers, err
 }
@@ -292,6 +311,7 @@ func (s *inPlace) neverFailed(ctx context.Context, held *claim) (never bool, err
 	if errors.Is(err, inbox.ErrInFlight) { // the lease is lost, or the row is finished
 		return false, nil
 	}
+
 	return never, err
 }
 
@@ -304,6 +324,7 @@ func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (*recor
 	if r.direct {
 		return nil, ident.Replace, nil
 	}
+
 	known, err := s.readKnown(ctx, r)
 	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
 	if err == nil && known == nil && (!r.lastError.Valid || !r.origin.KeyConfirmed || r.ids == delivery.IDsChanged) {
@@ -314,10 +335,12 @@ func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (*recor
 	if err != nil || known == nil {
 		return nil, ident.Replace, err
 	}
+
 	verdict, err := r.compare(known)
 	if err == nil {
 		r.inheritKey(known)
 	}
+
 	return known, verdict, err
 }
 
@@ -334,10 +357,12 @@ func (s *inPlace) readKnown(ctx context.Context, r *record) (*record, error) {
 		if err != nil || seq == 0 {
 			return nil, err
 		}
+
 		if known, err := s.readContent(ctx, r, seq, state); err != nil || known != nil {
 			return known, err
 		}
 	}
+
 	return nil, nil // the row is no longer listed
 }
 
@@ -358,6 +383,7 @@ func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64,
 // It returns nil if that row is no longer listed.
 func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
 	row := &record{queue: r.key.Consumer, state: state, key: r.key}
+
 	// one row, with its payload
 	statement := "list_dead"
 	args := []any{"", "", "", int64(0), seq - 1, 1, true}
@@ -366,6 +392,7 @@ func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state s
 		statement = "list_postponed"
 		args = append([]any{rowformat.RetrySuffix}, args...)
 	}
+
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var (
 			key      *string
@@ -374,6 +401,7 @@ func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state s
 			dueAt    *int64 // the time of occurrence in a dead row
 			x        any    // both statements have the other columns in the same places
 		)
+
 		err := scan(&row.seq, &x, &x, &x, &row.key.Tenant, &key, &x, &payload, &metadata, &x, &x, &dueAt, &row.attempts, &x, &x)
 		if err == nil && row.seq == seq {
 			row.key.IdempotencyKey = deref(key)
@@ -383,6 +411,7 @@ func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state s
 				known.dueAt = time.UnixMicro(*dueAt)
 			}
 		}
+
 		return err
 	})
 	return known, err

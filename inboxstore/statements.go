@@ -60,6 +60,7 @@ func writeShared(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Con
 	if err != nil && !began {
 		return delivery.NotBegunError{Err: err}
 	}
+
 	return err
 }
 
@@ -96,10 +97,12 @@ func messageList(keys []inbox.Key) string {
 		Consumer string `json:"consumer"`
 		ID       string `json:"id"`
 	}
+
 	gone := make([]wireMessage, len(keys))
 	for i, key := range keys {
 		gone[i] = wireMessage{key.Consumer, key.MessageID}
 	}
+
 	return sqlrun.JSON(gone)
 }
 

@@ -67,6 +67,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	for _, opt := range opts {
 		opt(s)
 	}
+
 	api := storeapi.Inbox{Erase: s.erase} // an erasure must report an invalid store, not skip it
 	if s.configErr = s.build(); s.configErr == nil {
 		api.Lanes = s.ordering
@@ -76,6 +77,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 		api.MoveCopy = s.retries.moveCopy
 		api.Intakes = s.queue.intakes
 	}
+
 	s.handle = api.Handle()
 	return s
 }
@@ -85,14 +87,17 @@ func (s *Store) build() error {
 	if err := s.work.Validate(); err != nil {
 		return err
 	}
+
 	stored := outboxstore.NewQueue(s.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql"},
 		outboxstore.LockWait(s.lockWait), outboxstore.MaxPayload(s.maxPayload))
 	if err := s.db.Err(); err != nil {
 		return errors.Join(fmt.Errorf("inboxstore: %w", err), stored.Validate())
 	}
+
 	if err := stored.Validate(); err != nil {
 		return err
 	}
+
 	facts := newSQLFacts(s.db)
 	paused := pauses.NewTable(s.work, optional.Inbox)
 	s.dedup = newSQLDedup(s.db, s.lockWait, paused)
@@ -102,6 +107,7 @@ func (s *Store) build() error {
 	s.retention = newSQLRetention(s.db, s.dedup, facts.marks, s.queue.expiries, s.retries.failures.history)
 	s.operator = newSQLOperator(s.db, s.dedup, s.queue, s.retries, s.retention, facts, paused)
 	s.shared = components{origin: s.work, queue: s.queue, retries: s.retries, ordering: s.ordering, listeners: &s.queue.listeners, public: s}
+
 	return nil
 }
 
@@ -144,9 +150,11 @@ func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
+
 	if err := s.work.CheckSchema(ctx, s.db.Text("version"), s.db.Text("probe")); err != nil {
 		return fmt.Errorf("inboxstore: %w", err)
 	}
+
 	var level string
 	busyTimeout := 1
 	problem := ""
@@ -172,6 +180,7 @@ func (s *Store) Check(ctx context.Context) error {
 	case !slices.Contains([]string{"read uncommitted", "read committed", "repeatable read", "serializable"}, level):
 		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
 	}
+
 	return nil
 }
 
@@ -180,13 +189,16 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 	if found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem); err != nil || found {
 		return problem, err
 	}
+
 	if found, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem); err != nil || !found {
 		return "", err
 	}
+
 	var hasOwnRows bool // then the trigger lets rows pass
 	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil || hasOwnRows {
 		return "", err
 	}
+
 	return problem, nil
 }
 

@@ -78,14 +78,18 @@ func TestA6_A17_MemoryWaitIsBounded(t *testing.T) {
 func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	d := dialect.SQLite
 	d.SQL = fstest.MapFS{"inbox.sql": {Data: []byte("-- name: begin\nSELECT 1;")}}
+
 	store := inboxstore.New(uow.New(uow.SQL(open(t)), d), inboxstore.LockWait(0))
 	for _, part := range []string{"LockWait", "statements missing", "find", "dead.sql"} {
 		require.ErrorContains(t, store.Validate(), part)
 	}
+
 	require.ErrorContains(t, store.Check(t.Context()), "LockWait")
 	require.ErrorContains(t, store.Bury(t.Context(), inbox.Dead{Consumer: "c", MessageID: "m"}), "LockWait")
+
 	_, err := store.Purge(t.Context(), inboxstore.Retention{Dead: time.Hour}, 1)
 	require.ErrorContains(t, err, "LockWait")
+
 	_, err = store.TryBegin(t.Context(), key)
 	require.ErrorContains(t, err, "LockWait")
 
@@ -93,6 +97,7 @@ func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 		require.Error(t, inboxstore.New(work).Validate())
 		require.Error(t, inboxstore.NewMemory(work).Validate())
 	}
+
 	require.ErrorContains(t, inboxstore.New(uow.New(uow.SQL(nil), dialect.Dialect{})).Validate(), "unknown dialect")
 	require.ErrorContains(t, inboxstore.New(uow.New(uow.SQL(nil), dialect.Dialect{})).Validate(), "database is nil")
 }
@@ -117,6 +122,7 @@ func TestD4_StoresThatWereNotMade(t *testing.T) {
 				}
 				said = said || (r.Err != nil && strings.Contains(r.Err.Error(), remedy))
 			}
+
 			require.True(t, said, remedy)
 		}
 	}
@@ -131,20 +137,25 @@ func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, attempts)
 	}
+
 	failing, err := m.Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, failing, 1)
+
 	require.NoError(t, m.Uncount(t.Context(), key.Consumer, key.MessageID))
 	require.NoError(t, m.Forget(t.Context(), key.Consumer, key.MessageID))
 	seen, err := m.Seen(t.Context(), key)
 	require.NoError(t, err)
 	require.False(t, seen)
+
 	again, err := m.Abandon(t.Context(), key)
 	require.NoError(t, err)
 	require.True(t, again)
+
 	dead, err := m.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, dead)
+
 	_, err = m.ReplayDead(t.Context(), 1)
 	require.NoError(t, err)
 	_, err = m.Purge(t.Context(), inboxstore.Retention{}, 1)
@@ -152,6 +163,7 @@ func TestA17_MemoryWithoutAUnitOfWork(t *testing.T) {
 
 	remedy := "pass inboxstore.NewMemory(uow.NewMemory())"
 	require.ErrorContains(t, m.Validate(), remedy)
+
 	_, err = m.TryBegin(t.Context(), key)
 	require.ErrorContains(t, err, remedy)
 	require.ErrorContains(t, m.Bury(t.Context(), inbox.Dead{Consumer: key.Consumer, MessageID: key.MessageID}), remedy)
@@ -163,6 +175,7 @@ func TestD4_StoresTakeEveryArgument(t *testing.T) {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	older := dialect.SQLite // a custom dialect from the first release lacks the newer files
 	older.SQL = os.DirFS("../dialect/testdata/first_release/sqlite")
+
 	for _, store := range []any{
 		inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)), inboxstore.New(uow.New(uow.SQL(db), older)),
 		inboxstore.NewMemory(uow.NewMemory()), inboxstore.NewMemory(nil), inboxstore.Disabled{},
@@ -177,8 +190,10 @@ func TestA14_CheckSaysWhatToDo(t *testing.T) {
 	db := open(t)
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 	require.ErrorContains(t, store.Check(t.Context()), "migrate.Up")
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	require.NoError(t, store.Check(t.Context()))
+
 	for statement, want := range map[string]string{
 		`UPDATE inbox_schema SET version = 0`: "migrate.Up",
 		`DELETE FROM inbox_schema`:            "migrate.Up",
@@ -193,6 +208,7 @@ func TestA14_CheckSaysWhatToDo(t *testing.T) {
 func TestD1_ConstraintsTieStateToColumns(t *testing.T) {
 	db := open(t)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
+
 	for table, rows := range map[string][]string{
 		`inbox_messages (consumer, message_id, state, receipt, lease_until)`: {
 			`('c', 'm', 'x', NULL, NULL)`,                                                       // no such state
@@ -228,9 +244,11 @@ func TestA17_DisabledRemembersNothing(t *testing.T) {
 		require.Equal(t, inbox.Fresh, outcome)
 		require.NoError(t, store.Complete(t.Context(), key))
 	}
+
 	gone, err := store.Abandon(t.Context(), key)
 	require.NoError(t, err)
 	require.True(t, gone)
+
 	_, err = store.TryBegin(t.Context(), inbox.Key{Consumer: "c"})
 	require.ErrorIs(t, err, inbox.ErrNoMessageID)
 	require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = store.TryBegin(context.Background(), key) }), "it costs nothing")

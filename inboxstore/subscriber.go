@@ -67,8 +67,10 @@ func (a subscriberAPI) InDatabase() bool {
 func (a subscriberAPI) SubscribeGated(ctx context.Context, consumer string, cfg SubscriberConfig, started <-chan struct{}, gate func(queue string) storage.Gate) (<-chan *message.Message, error) {
 	cfg.Consumer = "" // a gate has no topic filter
 	cfg.setDefaults()
+
 	return a.subscriber.subscribe(ctx, consumer, cfg, func(queue string, forwarder *outboxstore.Forwarder) func(context.Context) error {
 		backend.Of(forwarder).SetGate(gate(queue))
+
 		return func(ctx context.Context) error {
 			select {
 			case <-started:
@@ -96,10 +98,12 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	if err := errors.Join(cfg.validate(), checkStore(store, "subscriber")); err != nil {
 		return nil, err
 	}
+
 	ctx, end := context.WithCancel(context.Background())
 	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closing{ctx, end}}
 	s.subscriberHandle = backend.New(subscriberAPI{s})
 	s.inherited = internal.Inherit(s.TransportProperties(""))
+
 	return s, nil
 }
 
@@ -128,20 +132,25 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 	if cfg.Consumer == "" {
 		topic = ""
 	}
+
 	if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
 		return nil, err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closing.Err() != nil {
 		return nil, ErrClosed
 	}
+
 	plan := internal.InboxPlanIn(ctx)
 	interrupt := internal.InterruptIn(ctx)
 	routerPauses := internal.PausesIn(ctx)
 	ctx, cancel := context.WithCancel(internal.ReportInbox(ctx, consumer, topic))
 	out := make(chan *message.Message)
 	workerSlots := make(chan struct{}, cfg.Workers)
+
 	queues := map[string]outboxstore.Source{consumer: s.store.queue.openQueue(consumer)}
 	var retries *listener
 	if queue := s.store.retries.openRetries(consumer, topic); queue != nil {
@@ -149,6 +158,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 		retries = &listener{consumer: consumer, topic: topic, queue: queue, logger: cfg.Logger}
 		context.AfterFunc(ctx, s.store.listeners.add(retries))
 	}
+
 	var running sync.WaitGroup
 	paused := pausesOf(s.store, routerPauses)
 	watchdog := newWatchdog(s.store, cfg)
@@ -157,15 +167,18 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 		d.expiries = d.source.backOffExpired(name, cfg)
 		d.starting = make(chan struct{}, firstStarts)
 		d.answered = make(chan struct{})
+
 		settings := cfg.forwarder()
 		if name != consumer {
 			settings = cfg.retryForwarder()
 		}
+
 		forwarder, err := outboxstore.NewConsumer(s.watch(name, &cfg, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, settings)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err
 		}
+
 		run := loop(name, forwarder)
 		if driver := testhook.In[testhook.Driver](ctx); driver != nil {
 			run = driver.Adopt(ctx, name, func(ctx context.Context) (int, error) {
@@ -175,6 +188,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 				return forwarder.RunOnce(ctx)
 			})
 		}
+
 		running.Go(func() {
 			if err := run(ctx); err != nil {
 				logSubscriptionOutcomesUnsaved.Log(cfg.Logger, err, watermill.LogFields{"consumer": consumer})
@@ -182,6 +196,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 			d.open.Wait()
 		})
 	}
+
 	stopAlarms := s.store.listeners.alarmsOf(consumer).subscribe()
 	s.sessions.Go(func() {
 		defer cancel()
@@ -192,6 +207,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 		stopAlarms()
 		close(out)
 	})
+
 	return out, nil
 }
 
@@ -280,6 +296,7 @@ func (c *SubscriberConfig) setDefaults() {
 	if c.Batch == 0 {
 		c.Batch = 50
 	}
+
 	for field, value := range map[*time.Duration]time.Duration{
 		&c.Poll: time.Second, &c.Lease: time.Minute, &c.HandleTimeout: 30 * time.Minute, &c.CloseTimeout: 30 * time.Second,
 		&c.MinRetry: time.Second, &c.MaxRetry: 5 * time.Minute,
@@ -288,6 +305,7 @@ func (c *SubscriberConfig) setDefaults() {
 			*field = value
 		}
 	}
+
 	if c.Logger == nil {
 		c.Logger = logline.Unset{}
 	}
@@ -303,14 +321,17 @@ func (c SubscriberConfig) validate() error {
 			fault("Consumer: %w", err)
 		}
 	}
+
 	if c.BatchBytes < 0 {
 		fault("BatchBytes is %d; use at least 1", c.BatchBytes)
 	}
+
 	for field, n := range map[string]int{"Workers": c.Workers, "Batch": c.Batch} {
 		if n < 1 || n > 10_000 {
 			fault("%s is %d; use 1 to 10000", field, n)
 		}
 	}
+
 	for _, d := range []struct {
 		field        string
 		value, least time.Duration
@@ -322,6 +343,7 @@ func (c SubscriberConfig) validate() error {
 			fault("%s is %s; use at least %s", d.field, d.value, d.least)
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

@@ -34,19 +34,23 @@ func TestB6_AlarmWakesForEveryRetry(t *testing.T) {
 			defer mu.Unlock()
 			wakes = append(wakes, time.Now())
 		}}
+
 		a.update(1)
+
 		for range 5000 {
 			wait := 1 + time.Duration(random.Int64N(int64(40*time.Minute)>>random.IntN(20)))
 			a.add(wait)
 			dues = append(dues, time.Now().Add(wait))
 			time.Sleep(time.Duration(random.Int64N(int64(alarmTick))))
 		}
+
 		time.Sleep(time.Hour)
 		a.update(-1)
 		require.Empty(t, a.later)
 
 		mu.Lock()
 		defer mu.Unlock()
+
 		require.LessOrEqual(t, len(wakes), len(dues))
 		for _, due := range dues {
 			i, _ := slices.BinarySearchFunc(wakes, due, time.Time.Compare)

@@ -23,6 +23,7 @@ func TestB4_MessageOfAStoreOnAnotherUnitOfWork(t *testing.T) {
 	db, err := sqlx.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, db.Close()) }()
+
 	require.NoError(t, migrate.Up(t.Context(), db.DB, dialect.SQLite))
 	store := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
 	other := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
@@ -30,19 +31,24 @@ func TestB4_MessageOfAStoreOnAnotherUnitOfWork(t *testing.T) {
 		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)},
 	})
 	require.NoError(t, err)
+
 	subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, subscriber.Close()) }()
+
 	messages, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
 	msg := <-messages
 	defer msg.Nack()
+
 	key, delivered := inbox.KeyFrom(msg.Context(), "billing", "a")
 	require.True(t, delivered)
+
 	require.ErrorContains(t, other.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := other.TryBegin(ctx, key)
 		return err
 	}), "on another unit of work")
+
 	require.ErrorContains(t, other.UnitOfWork().Do(t.Context(), func(ctx context.Context) error {
 		_, err := other.TryBeginBatch(ctx, []inbox.Key{key})
 		return err

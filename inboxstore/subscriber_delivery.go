@@ -62,6 +62,7 @@ var (
 func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outboxstore.Claimed) error {
 	d.open.Add(1)
 	defer d.open.Done()
+
 	origin := rowformat.Decode(d.queue, msg)
 	limit := d.timeout // the forwarder applies it to accepted messages
 	var cancelRetry context.CancelFunc
@@ -70,14 +71,17 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		ctx, cancelRetry = context.WithCancel(ctx)
 		defer cancelRetry()
 	}
+
 	held, state := d.prepare(ctx, msg, row, origin)
 	if held.retry && state.Stored.Broker && !matchesTopic(d.source.retries.topic, row.Envelope.Topic) {
 		return outboxstore.Rejected(errOtherTopic)
 	}
+
 	queued := time.Now()
 	if !held.retry {
 		state.Stored.Deadline = queued.Add(d.timeout)
 	}
+
 	state.Stored.ExpiredLeases = d.expiries.count(ctx, row)
 	if state.Stored.ExpiredLeases > 0 {
 		select {
@@ -87,6 +91,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 			return outboxstore.Rejected(delivery.ExpiredLeasesError(state.Stored.ExpiredLeases))
 		}
 	}
+
 	select {
 	case d.workerSlots <- struct{}{}:
 		defer func() { <-d.workerSlots }()
@@ -95,13 +100,16 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if d.pauses.Paused(ctx, d.consumer) {
 		return errPaused
 	}
+
 	plan := d.plan()
 	if err := requireFirst(ctx, held, row.Envelope, plan.TopicKey); err != nil {
 		return err
 	}
+
 	run := &watchedRun{watchdog: d.watchdog, held: held}
 	if plan.StartsLate {
 		state.Stored.Start = sync.OnceValue(func() error {
@@ -115,6 +123,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	} else if err := d.start(ctx, held); err != nil {
 		return err
 	}
+
 	// HandleTimeout also runs while the message waits for a free worker. If that wait took a tenth
 	// of the timeout or more, the handler does not get its full time, so a timeout counts as an
 	// interruption instead of a failure.
@@ -124,10 +133,12 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		state.Stored.Deadline = time.Now().Add(limit)
 		defer time.AfterFunc(limit, cancelRetry).Stop()
 	}
+
 	state.Stored.TimedOut = func() bool {
 		prompt := waited+time.Duration(state.Stored.Waited.Load()) < limit/10
 		return prompt && ctx.Err() != nil && d.ending.Err() == nil
 	}
+
 	select {
 	case d.out <- msg:
 	case <-d.ending.Done():
@@ -135,12 +146,15 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+
 	if !plan.StartsLate {
 		run.start()
 	}
+
 	acked := d.awaitAck(ctx, msg)
 	started := run.end()
 	defer d.firstAnswer.Do(func() { close(d.answered) })
+
 	switch {
 	case held.hasTransitioned():
 		return errFailed
@@ -155,6 +169,7 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 		held.interrupted.Store(started && (ctx.Err() != nil || d.isOverdue()))
 		return errEnding
 	}
+
 	return outboxstore.Rejected(errNacked)
 }
 
@@ -176,36 +191,44 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
 		failedBefore: row.Rejections > 0, mayHaveCrashed: unexplainedClaims(row) > 0, acked: msg.Acked(),
 	}
+
 	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
 		key.Claim = held
 	}
+
 	held.stored = delivery.Stored{
 		Origin: origin, Key: key, Topic: e.Topic, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1,
 		Failed: held.failedBefore, OnlyWaited: neverWaited,
 	}
+
 	if held.retry && !held.failedBefore {
 		held.stored.OnlyWaited = held.onlyWaited
 	}
+
 	state := &delivery.Delivery{
 		Context:  inbox.WithKeyOf(introspect.WithKafkaValues(ctx, origin.KafkaValues), msg.UUID, key),
 		Message:  msg,
 		Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: e.Message.Metadata},
 		Stored:   &held.stored,
 	}
+
 	held.state = state
 	d.source.hold(held)
+
 	if len(msg.Payload) > 0 {
 		state.Original.Payload = e.Message.Payload // msg has a copy
 	}
 	if !maps.Equal(msg.Metadata, e.Message.Metadata) {
 		state.Original.Metadata = maps.Clone(msg.Metadata)
 	}
+
 	msg.SetContext(state)
 	if !origin.Broker { // a broker's message had no envelope on its first delivery
 		e.Topic = ""
 		e.Message = nil
 		delivery.SetRowOptions(msg, delivery.Options{Envelope: e, KeyInherited: e.IdempotencyKey != ""})
 	}
+
 	return held, state
 }
 
@@ -224,6 +247,7 @@ func (d *deliveries) awaitAck(ctx context.Context, msg *message.Message) (acked 
 			<-d.ending.Done()
 		}
 	}
+
 	select {
 	case <-msg.Acked(): // the select above does not prefer an ack
 		return true
@@ -239,20 +263,26 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	if held.isSettled() {
 		return nil
 	}
+
 	outcome, cause := state.Outcome()
+
 	// The outcome is unknown if the application calls TryBegin itself instead of using the inbox
 	// middlewares. Treat a rolled-back transaction as a failure of the handler.
 	if outcome == delivery.Unknown && held.rolledBack() {
 		outcome = delivery.Failed
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(state), settleTimeout)
 	defer cancel()
+
 	store := d.source.store
 	key := held.key
+
 	var err error
 	switch {
 	case state.Stored.Dropped.Load():
 		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
+
 	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
 		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
 		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
@@ -261,11 +291,13 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		if cause != nil {
 			reason += ": " + cause.Error()
 		}
+
 		details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
 		if doubt := state.Doubt(); doubt != "" && details.DeadHook(ctx) != nil {
 			details.NoHook = true
 			reason = doubt.Explain(errors.New(reason)).Error()
 		}
+
 		ctx = delivery.WithStoreOptions(ctx, details)
 		err = store.public.Bury(ctx, inbox.Dead{
 			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
@@ -274,8 +306,10 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 		if err == nil {
 			return errFailed
 		}
+
 	case outcome == delivery.Filtered && !held.retry:
 		err = store.queue.completeUnhandled(ctx, held)
+
 	case outcome == delivery.Filtered, outcome == delivery.Duplicate:
 		// The message was filtered out or is a duplicate, so it may have no inbox row that shows it
 		// as processed. Delete its failure count, or it would still be listed as retrying.
@@ -284,6 +318,7 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	if err != nil && !errors.Is(err, delivery.ErrDuplicate) {
 		return outboxstore.Rejected(err)
 	}
+
 	return nil
 }
 
@@ -312,9 +347,11 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 	if d.fenced.Load() && !held.mayHaveCrashed {
 		return nil
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.ending, cancel)()
+
 	select {
 	case d.starting <- struct{}{}:
 		defer func() { <-d.starting }()
@@ -322,9 +359,11 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 	case <-ctx.Done():
 		return errEnding
 	}
+
 	if d.fenced.Load() && !held.mayHaveCrashed {
 		return nil
 	}
+
 	switch current, err := held.store.queue.start(ctx, held); {
 	case ctx.Err() != nil:
 		return errEnding
@@ -334,6 +373,7 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 		held.settle(true)
 		return errWithdrawn
 	}
+
 	return nil
 }
 
@@ -355,6 +395,7 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 	case current:
 		return inbox.Fresh, nil
 	}
+
 	found, err := c.find(ctx)
 	is := func(state inbox.State) bool {
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
@@ -368,6 +409,7 @@ func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
 	case errors.Is(err, errors.ErrUnsupported):
 		err = nil
 	}
+
 	return inbox.InFlight, err
 }
 

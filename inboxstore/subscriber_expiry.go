@@ -52,8 +52,10 @@ func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
 	if e == nil || row.Attempt <= 2*aloneAfter { // a counted lease takes two claims
 		return 0
 	}
+
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), settleTimeout)
 	defer cancel()
+
 	err := e.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		counts, err := readExpiries(ctx, tx, row.Lease.Seq)
 		n = counts[row.Lease.Seq]
@@ -62,6 +64,7 @@ func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
 	if err != nil || n < aloneAfter {
 		return 0
 	}
+
 	return n
 }
 
@@ -94,14 +97,17 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 	started := map[int64]bool{} // has the rows whose lease has expired
 	ctx, opts := storage.TakeOptions(ctx)
 	opts.Expired = func(seq int64, recorded bool) { started[seq] = recorded }
+
 	rows, err := q.Source.Claim(storage.WithOptions(ctx, opts), request)
 	if len(started) == 0 {
 		return rows, err
 	}
+
 	rows = q.withoutCrashed(ctx, rows, started)
 	if opts.Gate != nil {
 		rows = q.releaseExpired(ctx, rows, started)
 	}
+
 	return rows, err
 }
 
@@ -116,6 +122,7 @@ func (q *expiryBackoff) releaseExpired(ctx context.Context, rows []outboxstore.C
 			others = append(others, row)
 		}
 	}
+
 	_, _ = q.Release(ctx, releases) // after an error, these leases expire
 	q.source.store.listeners.wake(rowformat.Consumer(q.name))
 	return others
@@ -128,6 +135,7 @@ func (q *expiryBackoff) withoutCrashed(ctx context.Context, rows []outboxstore.C
 	if len(crashed) == 0 {
 		return rows
 	}
+
 	consumer := rowformat.Consumer(q.name)
 	if backoffErr := q.backOff(ctx, crashed); backoffErr != nil {
 		if !errors.Is(backoffErr, errors.ErrUnsupported) {
@@ -136,10 +144,12 @@ func (q *expiryBackoff) withoutCrashed(ctx context.Context, rows []outboxstore.C
 		// The backoff may have committed. The delivery is safe nevertheless, because it checks its lease.
 		return rows
 	}
+
 	logLeasesExpired.Log(q.cfg.Logger, watermill.LogFields{"consumer": consumer, "messages": len(crashed), "seq": crashed[0].Lease.Seq})
 	if len(blocked) > 0 {
 		_, _ = q.Release(ctx, blocked) // after an error, these leases expire
 	}
+
 	q.source.store.listeners.wake(consumer) // the caller would take the short result for an empty queue
 	return ready
 }
@@ -157,6 +167,7 @@ func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]boo
 		// A handler that fails after its lease has expired unlocks the row before it stores its failure.
 		return (recorded || unrecorded) && !q.source.delivers(row.Lease.Seq)
 	}
+
 	// by ordering key
 	running := map[string]int64{}
 	seen := map[string]bool{}
@@ -168,6 +179,7 @@ func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]boo
 			seen[key] = true
 		}
 	}
+
 	for _, row := range rows {
 		switch seq, waits := running[row.Envelope.OrderingKey]; {
 		case waits && row.Lease.Seq > seq:
@@ -178,6 +190,7 @@ func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]boo
 			ready = append(ready, row)
 		}
 	}
+
 	return ready, crashed, blocked
 }
 
@@ -189,39 +202,49 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 		Delay   int64  `json:"delay"`
 		Error   string `json:"error"`
 	}
+
 	seqs := make([]int64, len(rows))
 	list := make([]backoff, len(rows))
+
 	for i, row := range rows {
 		seqs[i] = row.Lease.Seq
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), settleTimeout)
 	defer cancel()
+
 	err := q.table.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		if _, err := tx.Exec(ctx, "add", seqList(seqs...)); err != nil {
 			return err
 		}
+
 		counts, err := readExpiries(ctx, tx, seqs...)
 		if err != nil {
 			return err
 		}
+
 		for i, row := range rows {
 			n := max(1, counts[seqs[i]])
 			list[i] = backoff{seqs[i], row.Lease.Receipt, q.delay(n).Microseconds(), delivery.ExpiredLeasesError(n).Error()}
 		}
+
 		_, err = tx.Exec(ctx, "back_off", sqlrun.JSON(list))
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {
 		return err
 	}
+
 	alarms := q.source.store.listeners.alarmsOf(rowformat.Consumer(q.name))
 	alarm := alarms.accepted
 	if rowformat.IsRetryQueue(q.name) {
 		alarm = alarms.retries
 	}
+
 	for _, b := range list {
 		alarm.add(microseconds(b.Delay) + time.Millisecond) // the database's clock may be coarser
 	}
+
 	return nil
 }
 

@@ -84,13 +84,16 @@ func heldBy(ctx context.Context, key inbox.Key) *claim {
 	if d := delivery.In(ctx); held == nil && d != nil && d.Stored != nil {
 		held = d.Stored.Claim
 	}
+
 	if held == nil {
 		given, _ := inbox.KeyFrom(ctx, key.Consumer, key.MessageID)
 		held = given.Claim
 	}
+
 	if c, ok := held.(*claim); ok && c.key.Consumer == key.Consumer && c.key.MessageID == key.MessageID {
 		return c
 	}
+
 	return nil
 }
 

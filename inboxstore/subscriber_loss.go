@@ -23,8 +23,10 @@ func (s *source) noteRenewal(leases []outboxstore.Lease, until time.Time, err er
 	if lostOf(err, func(l outboxstore.Lease) bool { skipped = append(skipped, l); return false }) != nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.until = until
 	for _, l := range leases {
 		if c := s.claims[l]; c != nil && !slices.Contains(skipped, l) {
@@ -39,6 +41,7 @@ func (s *source) signalNotRenewed(err error) {
 	if !errors.As(err, &lost) {
 		return
 	}
+
 	for _, l := range lost.Lost {
 		if c := s.claim(l); c != nil {
 			c.mu.Lock()
@@ -87,12 +90,15 @@ func (s *source) withoutObsolete(ctx context.Context, err error) error {
 	if !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return err
 	}
+
 	ctx, opts := storage.TakeOptions(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(ctx)), settleTimeout)
 	defer cancel()
+
 	if opts.Abort != nil {
 		defer context.AfterFunc(opts.Abort, cancel)()
 	}
+
 	return lostOf(err, func(l outboxstore.Lease) bool {
 		c := s.claim(l)
 		return c == nil || !c.isObsolete(ctx)

@@ -31,11 +31,13 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				ctx := t.Context()
 				_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)}})
 				require.NoError(t, err)
+
 				s := newSource(store.components(), store.queue.openQueue("billing"), nil)
 				claimed, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "host", Limit: 1, Lease: lease})
 				require.NoError(t, err)
 				row := claimed[0]
 				_, state := (&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, row.Envelope.Message.Copy(), row, rowformat.Origin{})
+
 				renew := func(lost bool) {
 					t.Helper()
 					if _, err := s.Renew(ctx, []outboxstore.Lease{row.Lease}, lease); lost {
@@ -44,22 +46,26 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 						require.NoError(t, err)
 					}
 				}
+
 				for range 8 { // renewals postpone the expiry
 					time.Sleep(lease / 4)
 					renew(false)
 				}
+
 				if test.expire {
 					time.Sleep(lease)
 				}
 				if test.fail {
 					state.Report(delivery.Failed, errNacked)
 				}
+
 				if test.cancel {
 					_, err = store.Cancel(ctx, "billing", "m1")
 				} else {
 					_, err = s.Source.Release(ctx, []outboxstore.Release{{Lease: row.Lease}})
 				}
 				require.NoError(t, err)
+
 				renew(test.lostNow)
 				time.Sleep(lease)
 				renew(test.lostLater)

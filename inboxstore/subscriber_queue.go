@@ -67,14 +67,18 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 			left = append(left, entry)
 		}
 	}
+
 	n, err := fn(left)
 	if err != nil && !errors.Is(err, outboxstore.ErrLeaseLost) {
 		return n, err
 	}
+
 	err = s.withoutObsolete(ctx, err)
 	ordered := false
 	delayed := false
+
 	s.mu.Lock()
+
 	for _, entry := range list {
 		if c := s.claims[lease(entry)]; c != nil {
 			ordered = ordered || c.ordered
@@ -83,6 +87,7 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 		}
 	}
 	s.mu.Unlock()
+
 	// Finishing a message can unblock the next one with the same ordering key. That message can be
 	// in the consumer's other queue (accepted messages or retries), so wake that queue too.
 	switch {
@@ -92,6 +97,7 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 	case ordered:
 		s.retries.wakeBlocked(ctx, s.store)
 	}
+
 	return n + len(list) - len(left), err
 }
 
@@ -140,14 +146,17 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 		if c := s.claim(l); c != nil {
 			fences, renew = c.renewalState()
 		}
+
 		if renew {
 			waiting = append(waiting, l)
 			before[l] = fences
 		}
 	}
+
 	until := time.Now().Add(lease)
 	n, err := s.Source.Renew(ctx, waiting, lease)
 	s.noteRenewal(waiting, until, err)
+
 	err = lostOf(err, func(l outboxstore.Lease) bool {
 		c := s.claim(l)
 		if c == nil {
@@ -156,6 +165,7 @@ func (s *source) Renew(ctx context.Context, leases []outboxstore.Lease, lease ti
 		fences, renew := c.renewalState()
 		return renew && fences == before[l] && !c.isStoringFailure()
 	})
+
 	err = s.withoutObsolete(ctx, err)
 	s.signalNotRenewed(err)
 	return n, err
@@ -168,6 +178,7 @@ func lostOf(err error, lost func(outboxstore.Lease) bool) error {
 	if !errors.As(err, &e) {
 		return err
 	}
+
 	left := *e
 	left.Lost = nil
 	for _, l := range e.Lost {
@@ -175,9 +186,11 @@ func lostOf(err error, lost func(outboxstore.Lease) bool) error {
 			left.Lost = append(left.Lost, l)
 		}
 	}
+
 	if len(left.Lost) == 0 {
 		return nil
 	}
+
 	return &left
 }
 
@@ -186,6 +199,7 @@ func (s *source) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([
 	if queue, ok := s.store.queue.(*sqlQueue); ok {
 		request.Owner += queue.ownerSuffix
 	}
+
 	s.mu.Lock()
 	if s.until.IsZero() { // renewals advance it from here on
 		s.until = time.Now().Add(request.Lease)
@@ -213,11 +227,14 @@ func (s *source) buryUndecodable(ctx context.Context, rejections []outboxstore.R
 			if err == nil {
 				continue
 			}
+
 			r.Delay = undecodableDelay
 			r.Error = fmt.Sprintf("%s; marking the message as dead failed: %v", r.Error, err)
 		}
+
 		left = append(left, r)
 	}
+
 	return left
 }
 
@@ -253,8 +270,10 @@ func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) (
 	case !paused:
 		return q.Source.Claim(ctx, request)
 	}
+
 	if testhook.In[testhook.Driver](ctx) == nil && q.pauses.Wait(ctx, q.consumer, nil) {
 		q.store.listeners.wake(q.consumer)
 	}
+
 	return nil, nil
 }

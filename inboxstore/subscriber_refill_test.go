@@ -24,9 +24,11 @@ func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 			_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: envelope})
 			require.NoError(t, err)
 		}
+
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Batch: batch, Workers: 10 * batch, CloseTimeout: time.Second})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
+
 		messages, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
 
@@ -34,6 +36,7 @@ func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 		for range 3 * batch {
 			for more := true; more; {
 				synctest.Wait() // the clock stands still, so no timer helps
+
 				select {
 				case msg := <-messages:
 					open = append(open, msg)
@@ -41,11 +44,14 @@ func TestSubscriberRefillsWithinItsLimit(t *testing.T) {
 					more = false
 				}
 			}
+
 			require.Greater(t, len(open), 3*batch/2-batch/8)
 			require.LessOrEqual(t, len(open), 2*batch)
+
 			open[0].Ack()
 			open = open[1:]
 		}
+
 		for _, msg := range open {
 			msg.Ack()
 		}

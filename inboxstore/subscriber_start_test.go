@@ -29,10 +29,12 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			store := &blockedStarts{release: make(chan struct{})}
 			defer close(store.release)
+
 			d := &deliveries{ending: context.Background(), starting: make(chan struct{}, firstStarts), answered: make(chan struct{})}
 			for range workers {
 				go func() { assert.NoError(t, d.start(context.Background(), &claim{store: &components{queue: store}})) }()
 			}
+
 			synctest.Wait()
 			require.EqualValues(t, firstStarts, store.calls.Load())
 

@@ -23,12 +23,14 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 		store := NewMemory(work)
 		_, err := store.AcceptOwn(ctx, Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)}})
 		require.NoError(t, err)
+
 		s := newSource(store.components(), store.queue.openQueue("billing"), nil)
 		take := func() outboxstore.Claimed {
 			rows, err := s.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 1, PerKey: 1, Lease: time.Minute})
 			require.NoError(t, err)
 			return rows[0]
 		}
+
 		row := take()
 		msg := row.Envelope.Message.Copy()
 		(&deliveries{consumer: "billing", queue: "billing", source: s}).prepare(ctx, msg, row, rowformat.Origin{})
@@ -38,9 +40,11 @@ func TestA15_TakeoverCancelsHandlerInMemory(t *testing.T) {
 			found, err := store.Find(ctx, inbox.Lookup{MessageID: "a"})
 			require.NoError(t, err)
 			require.Contains(t, found[0].String(), "another delivery can start only if")
+
 			take()
 			_, err = s.Renew(ctx, []outboxstore.Lease{row.Lease}, time.Minute)
 			require.ErrorIs(t, err, outboxstore.ErrLeaseLost)
+
 			synctest.Wait()
 			require.ErrorIs(t, context.Cause(msg.Context()), inbox.ErrLeaseLost)
 			return nil, nil

@@ -43,17 +43,21 @@ type queueAlarms struct{ accepted, retries *alarm }
 func (ls *listeners) alarmsOf(consumer string) queueAlarms {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+
 	alarms, found := ls.alarms[consumer]
 	if !found {
 		alarms = queueAlarms{
 			accepted: &alarm{wake: func() { resume(ls.accepted(consumer)) }},
 			retries:  &alarm{wake: func() { ls.wakeRetries(consumer, resume) }},
 		}
+
 		if ls.alarms == nil {
 			ls.alarms = map[string]queueAlarms{}
 		}
+
 		ls.alarms[consumer] = alarms
 	}
+
 	return alarms
 }
 
@@ -108,6 +112,7 @@ func resume(queue waker) {
 		queue.WakeUp()
 		return
 	}
+
 	select {
 	case wake <- struct{}{}:
 	default:
@@ -129,8 +134,10 @@ func (l *listener) wakeBlocked(ctx context.Context, store *components) {
 	if l.drained.Swap(true) {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	switch found, due, err := keyedRetries(ctx, store, l.consumer); {
 	case err != nil || due:
 		store.listeners.wakeRetries(l.consumer, resume)
@@ -149,6 +156,7 @@ func keyedRetries(ctx context.Context, store *components, consumer string) (foun
 		found = stats.Pending+stats.Leased > 0
 		return found, found, err
 	}
+
 	found, err = s.db.ReadRow(ctx, "first_keyed", []any{queue}, &due)
 	return found, due, err
 }
@@ -161,6 +169,7 @@ func (ls *listeners) scheduled(held *claim, r *record, wait time.Duration) {
 	} else {
 		ls.warnOfTopic(r)
 	}
+
 	if alarms := ls.alarmsOf(r.key.Consumer); held != nil && !held.retry {
 		alarms.accepted.add(wait)
 	} else {
@@ -230,12 +239,14 @@ type alarmWord struct {
 func (a *alarm) add(wait time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.subscriptions == 0 {
 		a.expire()
 	}
 	if a.next == 0 {
 		a.start = time.Now()
 	}
+
 	due := time.Since(a.start) + wait
 	switch {
 	case due <= 0 || due == a.next: // due overflows after 292 years
@@ -260,6 +271,7 @@ func (a *alarm) mark(due time.Duration) {
 		}
 		a.later = slices.Insert(a.later[:min(len(a.later), maxAlarmWords-1)], i, alarmWord{index: tick / 64})
 	}
+
 	a.later[i].ticks |= 1 << (tick % 64)
 }
 
@@ -271,13 +283,16 @@ func (a *alarm) expire() (expired bool) {
 			a.later = nil
 			continue
 		}
+
 		w := &a.later[0]
 		a.next = time.Duration(w.index*64+int64(bits.TrailingZeros64(w.ticks))) * alarmTick
+
 		w.ticks &= w.ticks - 1
 		if w.ticks == 0 {
 			a.later = a.later[1:]
 		}
 	}
+
 	return expired
 }
 

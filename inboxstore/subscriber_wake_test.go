@@ -29,12 +29,15 @@ func TestB6_RetriesStartWhenDue(t *testing.T) {
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: time.Hour})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, subscriber.Close()) }()
+
 		messages, err := subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
+
 		waits := map[string]time.Duration{"a": 700 * time.Second, "b": 1500 * time.Second, "c": 701 * time.Second, "d": time.Second}
 		for id, wait := range waits {
 			postpone(t, store, id, wait)
 		}
+
 		waits["early"] = 1234 * time.Second
 		for range waits {
 			msg := <-messages
@@ -52,10 +55,12 @@ func TestB6_NoTimerOutlivesTheSubscriptions(t *testing.T) {
 		require.NoError(t, err)
 		_, err = subscriber.Subscribe(t.Context(), "billing")
 		require.NoError(t, err)
+
 		postpone(t, store, "before", 2*time.Hour)
 		require.NoError(t, subscriber.Close())
 		postpone(t, store, "after", time.Hour)
 		return weak.Make(store)
 	}()
+
 	require.Eventually(t, func() bool { runtime.GC(); return retained.Value() == nil }, 20*time.Second, 10*time.Millisecond)
 }

@@ -56,6 +56,7 @@ func (r *watchedRun) end() (started bool) {
 	timer := r.timer
 	endReport := r.endReport
 	r.mu.Unlock()
+
 	switch {
 	case timer == nil:
 		return false
@@ -67,6 +68,7 @@ func (r *watchedRun) end() (started bool) {
 			r.log()
 		}
 	}
+
 	return true
 }
 
@@ -76,10 +78,12 @@ func (r *watchedRun) report() {
 	r.log()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+
 	r.mu.Lock()
 	ended := r.ended
 	r.endReport = cancel
 	r.mu.Unlock()
+
 	if !ended && r.table != nil {
 		r.table.Report(ctx, activity.Overrun{Consumer: r.held.key.Consumer, Seq: r.held.lease.Seq, Running: r.timeout}, r.logger)
 	}

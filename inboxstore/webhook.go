@@ -83,19 +83,23 @@ func (c *WebhookConfig) prepare() error {
 	if c.Logger == nil {
 		c.Logger = watermill.NopLogger{}
 	}
+
 	c.Logger = logline.Summarizing(c.Logger)
 	var errs []error
+
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: WebhookConfig."+format, args...))
 	}
 	if len(c.Consumers) == 0 {
 		fault("Consumers is empty; list the consumers that should receive the events")
 	}
+
 	for _, consumer := range c.Consumers {
 		if err := checkConsumers([]Envelope{{Consumer: consumer}}); err != nil {
 			fault("Consumers: %w", err)
 		}
 	}
+
 	if (c.IDHeader == "") == (c.ID == nil) {
 		fault("IDHeader and ID: set exactly one of them")
 	}
@@ -105,6 +109,7 @@ func (c *WebhookConfig) prepare() error {
 	if c.RetryAfter < time.Second {
 		fault("RetryAfter is %s; use at least 1s", c.RetryAfter)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -133,6 +138,7 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		respond(w, http.StatusMethodNotAllowed, "method not allowed; use POST")
 		return
 	}
+
 	body, err := readBody(w, r, h.cfg.MaxBody)
 	var tooLong *http.MaxBytesError
 	switch {
@@ -151,23 +157,28 @@ func (h *webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		respond(w, http.StatusBadRequest, "the body could not be read")
 		return
 	}
+
 	sent := r.Body
+
 	if h.cfg.Verify != nil {
 		if err := h.cfg.Verify(r, body); err != nil {
 			respond(w, http.StatusUnauthorized, "the request could not be verified")
 			return
 		}
 	}
+
 	rewindBody(r, sent)
 	id, err := h.id(r, body)
 	if errors.Is(err, errCloudEventBatch) {
 		respond(w, http.StatusBadRequest, errCloudEventBatch.Error())
 		return
 	}
+
 	if err != nil {
 		respond(w, http.StatusBadRequest, h.explainMissingID(r, body, err))
 		return
 	}
+
 	h.accept(w, r, id, sent, body)
 }
 
@@ -184,6 +195,7 @@ func (h *webhook) explainMissingID(r *http.Request, body []byte, idErr error) st
 			return noID + ", and its body is invalid JSON: " + err.Error()
 		}
 	}
+
 	return noID
 }
 
@@ -208,12 +220,15 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 			Topic: consumer, Message: message.NewMessage(id, body), ContentType: inbox.Clean(r.Header.Get("Content-Type"), outboxstore.MaxText-len("…")),
 		}}
 		e.Message.SetContext(r.Context())
+
 		if h.cfg.Describe != nil {
 			rewindBody(r, sent)
 			h.cfg.Describe(r, &e)
 		}
+
 		envelopes[i] = e
 	}
+
 	results, err := h.store.AcceptOwn(r.Context(), envelopes...)
 	fields := watermill.LogFields{"message_uuid": inbox.Clean(id, inbox.MaxID), "consumers": strings.Join(h.cfg.Consumers, ", ")}
 	switch {
@@ -230,11 +245,13 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 		respond(w, http.StatusServiceUnavailable, "the event could not be stored; send it again")
 		return
 	}
+
 	outcome := AlreadyAccepted
 	for i, result := range results {
 		if result.Outcome == Accepted {
 			outcome = Accepted
 		}
+
 		// Report a changed body only if the event IDs are equal. An event that matched only by
 		// idempotency key is an ordinary duplicate, whose body may differ.
 		if result.Conflict && result.Envelope.Message.UUID == envelopes[i].Message.UUID {
@@ -246,6 +263,7 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 			logWebhookChangedBodyIgnored.Log(h.cfg.Logger, fields)
 		}
 	}
+
 	respond(w, http.StatusOK, outcome.String())
 }
 
@@ -272,6 +290,7 @@ func CloudEventID(r *http.Request, body []byte) (string, error) {
 	if id == "" && strings.HasPrefix(kind, "application/cloudevents-batch") {
 		return "", errCloudEventBatch
 	}
+
 	if id == "" && kind == "application/cloudevents+json" {
 		var event struct{ Source, ID string }
 		if err := json.Unmarshal(jsonedit.ToUTF8(body), &event); err != nil {
@@ -280,8 +299,10 @@ func CloudEventID(r *http.Request, body []byte) (string, error) {
 		source = event.Source
 		id = event.ID
 	}
+
 	if id == "" {
 		return "", errors.New("the request is not a CloudEvent: it has neither a Ce-Id header nor an application/cloudevents+json body with an id")
 	}
+
 	return rowformat.CloudEventID(source, id), nil
 }

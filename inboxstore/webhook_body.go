@@ -32,10 +32,12 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	if err != nil {
 		return nil, err
 	}
+
 	sent, err := readSent(w, r, bound)
 	if err != nil {
 		return nil, err
 	}
+
 	r.Body = &rewindableBody{sent: sent}
 	body := sent
 	for _, encoding := range slices.Backward(encodings) {
@@ -43,6 +45,7 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 			return nil, err
 		}
 	}
+
 	return body, nil
 }
 
@@ -57,17 +60,21 @@ func contentEncodings(header http.Header) (encodings []string, err error) {
 		if len(encodings) == maxEncodings {
 			return nil, errTooManyEncodings
 		}
+
 		encodings = append(encodings, encoding)
 	}
+
 	return encodings, nil
 }
 
 func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	var decoded io.Reader
 	var err error
+
 	if len(body) == 0 {
 		return body, nil // some senders declare an encoding for an empty body
 	}
+
 	switch encoding {
 	case "gzip", "x-gzip":
 		decoded, err = gzip.NewReader(bytes.NewReader(body))
@@ -83,6 +90,7 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode %s: %w", encoding, err)
 	}
+
 	text, err := io.ReadAll(io.LimitReader(decoded, bound+1))
 	switch {
 	case err != nil:
@@ -90,6 +98,7 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	case int64(len(text)) > bound:
 		return nil, &http.MaxBytesError{Limit: bound}
 	}
+
 	return text, nil
 }
 
@@ -124,12 +133,14 @@ func readSent(w http.ResponseWriter, r *http.Request, limit int64) (sent []byte,
 	if r.Body != nil {
 		sent, err = io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	}
+
 	switch {
 	case errors.Is(err, http.ErrBodyReadAfterClose):
 		return nil, fmt.Errorf("%w: it is closed", errConsumed)
 	case err != nil:
 		return nil, err
 	}
+
 	return sent, checkComplete(r, sent)
 }
 
@@ -150,6 +161,7 @@ func checkComplete(r *http.Request, sent []byte) error {
 	case isEndOfJSON(r, content):
 		return fmt.Errorf("%w: the rest is not a complete JSON document", errConsumed)
 	}
+
 	return nil
 }
 
@@ -182,10 +194,12 @@ func isEndOfJSON(r *http.Request, content []byte) bool {
 	if !declaresJSON(r) || len(encodings) > 0 || (last != '}' && last != ']') {
 		return false
 	}
+
 	// UTF-16 and UTF-32 have zero bytes, which JSON in UTF-8 cannot contain.
 	if bytes.IndexByte(content, 0) >= 0 {
 		return false
 	}
+
 	depth := 0
 	inString := false
 	for i := 0; i < len(content) && depth >= 0; i++ {
@@ -201,6 +215,7 @@ func isEndOfJSON(r *http.Request, content []byte) bool {
 			depth--
 		}
 	}
+
 	return depth < 0 || inString // if content begins inside a string, it seems to end inside one
 }
 

@@ -19,6 +19,7 @@ func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 	memory := &recording{Memory: inboxstore.NewMemory(uow.NewMemory())}
 	handler, err := inboxstore.Webhook(memory, inboxstore.WebhookConfig{Consumers: []string{"billing"}, ID: inboxstore.CloudEventID})
 	require.NoError(t, err)
+
 	post := func(contentType, body string, missing int64) *httptest.ResponseRecorder {
 		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
 		response := httptest.NewRecorder()
@@ -27,11 +28,13 @@ func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 		handler.ServeHTTP(response, request)
 		return response
 	}
+
 	encode := func(order binary.ByteOrder, units any) string {
 		text, err := binary.Append(nil, order, units)
 		require.NoError(t, err)
 		return string(text)
 	}
+
 	for name, body := range map[string]string{
 		"UTF-8 with a mark":    "\ufeff" + event,
 		"UTF-16LE with a mark": encode(binary.LittleEndian, utf16.Encode([]rune("\ufeff"+event))),
@@ -42,6 +45,7 @@ func TestB1_EncodingsOfAStructuredCloudEvent(t *testing.T) {
 		require.Equal(t, "/shop é😀", memory.last[0].Message.UUID, name)
 		require.Equal(t, body, string(memory.last[0].Message.Payload), name)
 	}
+
 	require.Equal(t, http.StatusOK, post("application/cloudevents+json", "\ufeff"+event, 5).Code, "a middleware has shortened the body")
 
 	response := post("application/cloudevents-batch+json", "["+event+"]", 0)

@@ -23,12 +23,16 @@ func TestB1_WebhookNamesInvalidJSON(t *testing.T) {
 		request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body))
 		response := httptest.NewRecorder()
 		request.Header.Set("Content-Type", contentType)
+
 		handler.ServeHTTP(response, request)
 		require.Equal(t, http.StatusBadRequest, response.Code)
 		require.NotContains(t, response.Body.String(), "private")
+
 		return response.Body.String()
 	}
+
 	const structured, noID = "application/cloudevents+json; charset=utf-8", "the event has no valid ID\n"
+
 	configs := map[string]inboxstore.WebhookConfig{
 		"CloudEventID": {ID: inboxstore.CloudEventID},
 		"wrapped error": {ID: func(r *http.Request, _ []byte) (string, error) {
@@ -37,6 +41,7 @@ func TestB1_WebhookNamesInvalidJSON(t *testing.T) {
 		"replaced error": {ID: func(*http.Request, []byte) (string, error) { return "", errors.New("private") }},
 		"ignored error":  {ID: func(*http.Request, []byte) (string, error) { return "", nil }},
 	}
+
 	for name, cfg := range configs {
 		for _, body := range []string{`{"id":"1",}`, `{"id":"1"`, `{'id':'1'}`, `{}{}`, "", "\xff\xfe{\x00"} {
 			require.Contains(t, reject(cfg, structured, body), "invalid JSON: ", "%s: %q", name, body)
@@ -45,6 +50,7 @@ func TestB1_WebhookNamesInvalidJSON(t *testing.T) {
 			require.Equal(t, noID, reject(cfg, structured, body), name)
 		}
 	}
+
 	require.Contains(t, reject(configs["wrapped error"], "text/plain", "{,}"), "invalid JSON: invalid character ','")
 	require.Equal(t, noID, reject(configs["replaced error"], "text/xml", "<event/>"))
 	require.Equal(t, noID, reject(configs["CloudEventID"], structured, "\ufeff{}"))

@@ -22,6 +22,7 @@ func TestE12_WebhookSummarizesAnOutage(t *testing.T) {
 		webhook, err := inboxstore.Webhook(away{inboxstore.NewMemory(uow.NewMemory())},
 			inboxstore.WebhookConfig{Consumers: []string{"billing"}, IDHeader: "Webhook-Id", Logger: log})
 		require.NoError(t, err)
+
 		for i := range 40 {
 			request := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("{}"))
 			response := httptest.NewRecorder()
@@ -29,6 +30,7 @@ func TestE12_WebhookSummarizesAnOutage(t *testing.T) {
 			webhook.ServeHTTP(response, request)
 			require.Equal(t, http.StatusServiceUnavailable, response.Code)
 		}
+
 		require.Equal(t, 10, log.Count("error", "event=webhook_accept_failed"))
 
 		time.Sleep(time.Minute)

@@ -111,6 +111,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a := &attemptsStage{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
 	a.ids.Functions, a.consumers = cfg.functions(), newConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
+
 	// A broker redelivers failed messages in the same order.
 	a.backoffs.ends.EvictRandom = true
 	a.nacks.counts.EvictRandom = true
@@ -120,10 +121,12 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	a.inbox, _ = unwrap.As[InboxStore](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
+
 	a.lanes, a.readCopy = storeapi.InboxOf(store).Lanes, storeapi.InboxOf(store).ReadCopy
 	if logIDReused.Rejected(cfg.Logger) {
 		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
 	}
+
 	return a
 }
 
@@ -185,14 +188,17 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 		if !a.ids.AmbiguousID(msg) {
 			return next(msg)
 		}
+
 		consumer := a.cfg.Consumer(msg)
 		about := watermill.LogFields{"consumer": consumer}
 		if a.isFirst(identity.LogIDAmbiguous.Event, consumer) {
 			identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
 		}
+
 		if err := identity.LogIDAmbiguous.Err(a.cfg.Logger, about); err != nil {
 			return nil, Permanent(err)
 		}
+
 		return next(msg)
 	}
 }

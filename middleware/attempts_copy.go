@@ -23,21 +23,26 @@ func (a *attemptsStage) dropCopy(msg *message.Message) error {
 	if d == nil || d.Stored == nil || !identity.IsDoubtful(d.Stored) || a.readCopy == nil || executorOf(msg) == nil {
 		return nil
 	}
+
 	key := a.ids.Key(msg)
 	if key.MessageID != d.Stored.DeliveredID {
 		return nil
 	}
+
 	original, err := a.readCopy(uow.Detach(msg.Context()), key)
 	drop := err == nil && identity.IsCopyOf(d, original)
+
 	if drop && !d.Stored.Failed { // an operator's replay must run
 		drop, err = d.Stored.OnlyWaited()
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
+
 	if !drop {
 		return nil
 	}
+
 	d.Stored.Dropped.Store(true)
 	return errCopy
 }

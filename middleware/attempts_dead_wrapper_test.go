@@ -27,11 +27,13 @@ func TestDeadHookRunsOncePerIDThatAWrapperStores(t *testing.T) {
 		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},
 		OnDead:      func(_ context.Context, dead inbox.Dead) error { hooks = append(hooks, dead.MessageID); return nil },
 	})(func(*message.Message) ([]*message.Message, error) { return nil, middleware.Permanent(errPlanned) })
+
 	for _, region := range []string{"eu", "us", "eu"} {
 		msg := message.NewMessage("1", []byte("{}"))
 		msg.Metadata.Set("region", region)
 		_, err := handle(msg)
 		require.NoError(t, err)
 	}
+
 	require.Equal(t, []string{"eu/1", "us/1"}, hooks)
 }

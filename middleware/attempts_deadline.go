@@ -44,12 +44,15 @@ type timedDeliveries struct {
 func (s *timedDeliveries) add(key inbox.Key, d, replace *timedDelivery) *timedDelivery {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if earlier := s.byKey[key]; earlier != nil && earlier != replace {
 		return earlier
 	}
+
 	if s.byKey == nil {
 		s.byKey = map[inbox.Key]*timedDelivery{}
 	}
+
 	s.byKey[key] = d
 	return nil
 }
@@ -90,12 +93,15 @@ func (e *deadline) awaitEarlier(holdUntil time.Time) bool {
 		if !e.mayRedeliver(earlier.delivery) {
 			continue
 		}
+
 		// This wait is limited, so that a handler that never returns does not block its message.
 		wait := time.Until(holdUntil)
 		if end, ok := e.ctx.Deadline(); ok {
 			wait = min(wait, time.Until(end)/2)
 		}
+
 		timeutil.Sleep(e.ctx, wait, earlier.done, e.policy.Ending)
+
 		if earlier.failing.Load() {
 			select {
 			case <-earlier.done:
@@ -103,6 +109,7 @@ func (e *deadline) awaitEarlier(holdUntil time.Time) bool {
 			case <-e.policy.Ending:
 			}
 		}
+
 		select {
 		case <-e.ctx.Done():
 			return false
@@ -112,6 +119,7 @@ func (e *deadline) awaitEarlier(holdUntil time.Time) bool {
 			e.timed.followsTimeout = e.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
 		}
 	}
+
 	return true
 }
 
@@ -150,9 +158,11 @@ type overdueMessages struct {
 func (o *overdueMessages) add(m *identity.Overdue) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if o.byID == nil {
 		o.byID = map[string][]*identity.Overdue{}
 	}
+
 	o.byID[m.ID] = append(o.byID[m.ID], m)
 	o.order = append(o.order, m.ID)
 	if len(o.order) > maxOverdue {
@@ -176,11 +186,13 @@ func (e *deadline) noteOverdue(rowID string) {
 	if rowID == "" {
 		return
 	}
+
 	d := e.record.Delivery
 	outcome, cause := d.Outcome()
 	if outcome != delivery.Failed || (!d.MissedAckDeadline() && !errors.Is(cause, delivery.ErrAckDeadline)) {
 		return
 	}
+
 	key, identified := d.Confirmed()
 	m := &identity.Overdue{
 		ID: e.record.Key.MessageID, RowID: rowID, Key: key, Err: cmp.Or(d.Result().Runs.LastErr, cause), Cause: context.Cause(e.ctx),
@@ -196,20 +208,25 @@ func (e *deadline) keepOverdue() (kept bool, err error) {
 	if len(matches) == 0 {
 		return false, nil
 	}
+
 	d := e.record.Delivery
 	key := e.record.Key
 	details := delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
 	key.MessageID = matches[len(matches)-1].RowID
+
 	err = e.untilAvailable(func() (err error) {
 		kept, _, err = e.retryQueue.Behind(delivery.WithStoreOptions(e.ctx, details), d.Postponed(key, e.record.Topic, details))
 		return err
 	})
+
 	if kept {
 		d.Report(delivery.Blocked, nil)
 	}
+
 	for _, m := range matches { // unless this delivery is acked in time, the broker sends another
 		m.Acked.Store(err == nil && !d.MissedAckDeadline())
 	}
+
 	return kept, err
 }
 
@@ -219,12 +236,15 @@ func (e *deadline) matchOverdue() []*identity.Overdue {
 	if len(known) == 0 || e.record.Delivery.Stored != nil || !e.canStore() {
 		return nil
 	}
+
 	follows := e.timed != nil && e.timed.followsTimeout // another waiting redelivery may have been acked
 	payload, content := e.digests()
+
 	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool { return m.Payload != payload || (m.Acked.Load() && !follows) })
 	if len(known) == 0 {
 		return nil
 	}
+
 	equal := slices.DeleteFunc(slices.Clone(known), func(m *identity.Overdue) bool { return m.Content != content })
 	return e.names.Repeats(e.ctx, known, equal)
 }

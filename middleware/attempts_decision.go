@@ -170,6 +170,7 @@ func decide(p policy, f failure) disposition {
 	case f.duplicate:
 		return disposition{action: ackDuplicate}
 	}
+
 	return decideAttempt(p, f)
 }
 
@@ -193,11 +194,14 @@ func decideAttempt(p policy, f failure) (d disposition) {
 	default:
 		d = disposition{count: countAttempt}
 	}
+
 	d.queue = f.mayQueue(p.Aside)
 	d.grace = requested > 0 && !f.crowded
+
 	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to
 	// another process, or if its ack arrives too late.
 	unacked := !d.queue && (f.inPlace || f.queueFailed)
+
 	// A duplicate can also fail before the original is stored: if the original was held first, or is only counted.
 	overlaps := f.source == fromBroker && (p.Crowded != nil || f.number > 1)
 	written := f.counted && f.number == 0 // an earlier write has decided
@@ -211,15 +215,19 @@ func decideTransient(p policy, f failure) (d disposition) {
 	if f.counted {
 		d.count = takeBack
 	}
+
 	if f.duplicate {
 		d.action = ackDuplicate
 		return d
 	}
+
 	nacked := errors.Is(f.cause, errNacked)
+
 	// The inbox subscriber applies its MinRetry and MaxRetry to an accepted message.
 	if (!nacked && !errors.As(f.cause, new(spoiledError))) || f.badKey || f.source == fromAccept {
 		return d
 	}
+
 	d.wait = p.unlimitedBackoff(f.nacks)
 	switch {
 	case !nacked || f.nackSent: // a rolled-back transaction must return to its subscriber immediately
@@ -232,6 +240,7 @@ func decideTransient(p policy, f failure) (d disposition) {
 	default:
 		d.wait = 0
 	}
+
 	return d
 }
 
@@ -241,15 +250,18 @@ func decideLostLease(p policy, f failure) disposition {
 	if f.lostLeases < 2 {
 		return disposition{action: nack}
 	}
+
 	d := disposition{count: countAttempt, wait: p.unlimitedBackoff(f.lostLeases - 1), jitter: around}
 	if p.CountBeforeStart && p.MaxAttempts == 1 { // the next delivery would take the record for a crash
 		d.count = noCount
 	}
+
 	// An accepted message has lost the lease on its row, so this delivery cannot reschedule it.
 	d.queue = f.source != fromAccept && f.mayQueue(p.Aside || f.source != fromBroker)
 	if !d.queue && f.source != fromBroker {
 		return d
 	}
+
 	return backOff(d)
 }
 

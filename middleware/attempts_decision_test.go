@@ -31,6 +31,7 @@ func TestB6_Decide(t *testing.T) {
 		aside     = RetryPolicy{MaxAttempts: 3, Pauses: schedule, Longest: time.Hour, Aside: true}
 		unlimited = RetryPolicy{MaxAttempts: -1, Pauses: schedule}
 	)
+
 	for _, test := range []struct {
 		rule    string
 		policy  RetryPolicy

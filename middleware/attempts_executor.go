@@ -41,25 +41,31 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	j.ctx = &j.number
 	msg.SetContext(j.ctx)
 	j.policy = j.newPolicy()
+
 	if d := j.record.Delivery; d.Reuse == nil {
 		d.Reuse = a
 	}
+
 	details := &j.record.Details
 	details.KeepPayloads = a.keeper != nil && j.record.Delivery.Stored == nil
+
 	details.OrderingKey = j.policy.OrderingKey
 	if details.OrderingKey != "" {
 		details.TopicKey = j.record.Delivery.Hold.TopicKey
 		details.RecordKeys = j.record.Delivery.Hold.RecordKeys
 	}
+
 	e.holder = newHolder(j)
 	e.writer = writer{j, &e.holder}
 	e.queuer = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}
 	e.deadline = deadline{job: j}
 	e.seam.e = e
 	j.names = identity.Plain{Entered: &j.record}
+
 	if !a.ids.Final || j.record.Delivery.Stored != nil {
 		e.seam.watch()
 	}
+
 	return e
 }
 
@@ -84,15 +90,19 @@ func (e *executor) run() (_ []*message.Message, err error) {
 		}
 		defer e.deadline.leave()
 	}
+
 	if e.queuer.rescue() {
 		return nil, nil
 	}
+
 	if kept, err := e.deadline.keepOverdue(); kept || err != nil {
 		return nil, err
 	}
+
 	if kept, err := e.queuer.storeIfBlocked(); kept || err != nil {
 		return nil, err
 	}
+
 	if e.countsBeforeStart() && e.record.Delivery.Stored == nil {
 		leave, ok := e.turns.take(&e.holder)
 		if !ok {
@@ -100,9 +110,11 @@ func (e *executor) run() (_ []*message.Message, err error) {
 		}
 		defer leave()
 	}
+
 	if !e.holder.awaitBackoff() {
 		return nil, errHeld
 	}
+
 	for {
 		produced, err := e.deliver()
 		if !errors.Is(err, errDue) {
@@ -112,6 +124,7 @@ func (e *executor) run() (_ []*message.Message, err error) {
 			}
 			return produced, err
 		}
+
 		e.record.Entered.Restore(e.msg)
 	}
 }
@@ -144,14 +157,17 @@ func (e *executor) deliver() ([]*message.Message, error) {
 	if !ok {
 		return nil, err
 	}
+
 	e.record.Delivery.Report(delivery.Unknown, nil)
 	e.record.Delivery.SetAbandonedBy(nil)
 	sighting := e.payloads.Arrive(e.record.Delivery)
 	produced, mixed, err := e.call(sighting)
 	e.msg.SetContext(e.ctx)
+
 	if mixed {
 		warnIfReused(&e.job, sighting, err)
 	}
+
 	return e.afterRun(sighting, counted, produced, err)
 }
 
@@ -162,9 +178,11 @@ func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced [
 		skip(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
 		return nil, nil
 	}
+
 	if err != nil {
 		return nil, e.afterError(sighting, err, counted)
 	}
+
 	switch outcome, cause := d.Outcome(); {
 	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.Result().PassedOn):
 		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, false))
@@ -173,6 +191,7 @@ func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced [
 		d.Report(delivery.Filtered, nil) // a stored copy stays, because the middleware may deduplicate
 	case outcome != delivery.Failed:
 		e.queuer.retireCopy()
+
 	case d.Stored != nil:
 		waited, err := d.Stored.OnlyWaited()
 		if err != nil {
@@ -181,14 +200,17 @@ func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced [
 		if !waited {
 			return produced, e.afterSwallowed(cause, counted)
 		}
+
 		d.Stored.Dropped.Store(true) // the ack means the same as on a delivery from the broker
 	}
+
 	if counted {
 		e.writer.forget(e.record.Key)
 	}
 	if e.keeper != nil {
 		err = e.keeper.keepSkipped(e, sighting)
 	}
+
 	return produced, err
 }
 
@@ -211,18 +233,23 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		_, err = e.settle(e.record, e.failure(invalid, cause, false))
 		return false, false, err
 	}
+
 	if stored := e.record.Delivery.Stored; stored != nil && !e.policy.allowsExpiredLeases(stored.ExpiredLeases) {
 		cause := delivery.ExpiredLeasesError(stored.ExpiredLeases)
 		e.record.Delivery.Report(delivery.Failed, cause)
 		return false, false, e.buryCrashed(e.failure(expired, cause, false), stored.ExpiredLeases)
 	}
+
 	begun, isCopy := e.writer.countBeforeStart()
+
 	// The crash of a copy is not counted, so its redelivery is left to the stored message.
 	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() && e.queuer.force(e.ctx, e.record, e.policy.OrderingKey) {
 		return false, false, nil
 	}
+
 	e.begun = begun
 	e.number.start(begun)
+
 	if begun > e.policy.MaxAttempts && begun > 0 {
 		if err := e.buryCrashed(e.failure(crashed, errBegun, true), begun-1); !errors.Is(err, inbox.ErrInFlight) {
 			return true, false, err
@@ -231,6 +258,7 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		// middleware, which detects the concurrent delivery and keeps the handler from running
 		// twice.
 	}
+
 	return begun > 0, true, nil
 }
 
@@ -250,12 +278,14 @@ func (e *executor) failure(kind failureKind, cause error, counted bool) failure 
 	if counted {
 		f.number = e.begun
 	}
+
 	f.runDoubt = e.record.Delivery.Doubt()
 	if stored := e.record.Delivery.Stored; stored != nil && stored.Key.Claim != nil {
 		f.source = fromAccept
 	} else if stored != nil {
 		f.source = fromRetryQueue
 	}
+
 	return f
 }
 
@@ -263,9 +293,11 @@ func (e *executor) failure(kind failureKind, cause error, counted bool) failure 
 func (e *executor) afterError(s identity.Sighting, cause error, counted bool) error {
 	e.record.Delivery.Report(delivery.Failed, cause)
 	defer e.summaries.Invalidate() // a run that outlasts the delivery can overwrite that outcome
+
 	if done, err := e.seam.afterError(cause); done {
 		return err
 	}
+
 	switch {
 	case errors.Is(cause, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):
 		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, false))
@@ -273,14 +305,18 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 	case inbox.Transient(cause) && !unusable(cause):
 		return e.afterTransient(e.failure(failedRun, cause, counted))
 	}
+
 	e.deadline.setFailing(true)
 	defer e.deadline.setFailing(false)
+
 	r := e.names.Failed(e.ctx)
 	counted = counted && r.Key.MessageID == e.record.Key.MessageID // countBeforeStart counts under the delivered ID
+
 	r, err := e.settleRun(r, e.failure(failedRun, cause, counted))
 	if err != nil || e.keeper == nil {
 		return err
 	}
+
 	return e.keeper.keepFailed(e, s, r)
 }
 
@@ -294,13 +330,16 @@ func (e *executor) afterTransient(f failure) error {
 	d := decide(e.policy, f)
 	f.counted = false
 	f.number = 0
+
 	if d.count == takeBack {
 		e.writer.uncount()
 	}
+
 	if d.action == ackDuplicate {
 		skip(e.msg, e.metrics, key, nil, e.cfg.Logger)
 		return nil
 	}
+
 	if errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage) && !f.badKey && e.ctx.Err() == nil {
 		return e.afterLostLease(f)
 	}
@@ -310,10 +349,12 @@ func (e *executor) afterTransient(f failure) error {
 	if d.action != nack {
 		logDelivery(e.ctx, e.cfg.Logger, f.cause, fields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
 	}
+
 	if d.action == retryLater {
 		_, err := e.settle(e.names.Failed(e.ctx), f)
 		return err
 	}
+
 	return e.carryOut(result{failure: f, disposition: d})
 }
 
@@ -323,12 +364,14 @@ func (e *executor) afterLostLease(f failure) error {
 	f.counted = true
 	f.lostLeases = e.lostLeases.get(e.record.Key) + 1
 	e.lostLeases.set(e.record.Key, f.lostLeases)
+
 	d := decide(e.policy, f)
 	if d.wait > 0 {
 		if res, err := e.writer.write(e.names.Failed(e.ctx), f); err == nil {
 			return e.carryOut(res)
 		}
 	}
+
 	return e.carryOut(result{failure: f, disposition: disposition{action: nack, wait: d.wait}})
 }
 
@@ -349,12 +392,15 @@ func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
 	if handlerErr != nil {
 		cause = fmt.Errorf("%w: %s", cause, handlerErr.Error())
 	}
+
 	if done, err := e.seam.afterSwallowed(Permanent(cause)); done {
 		return err
 	}
+
 	if _, err := e.settle(e.names.Failed(e.ctx), e.failure(swallowed, cause, counted)); !errors.Is(err, delivery.ErrDuplicate) {
 		return err
 	}
+
 	return nil
 }
 
@@ -365,6 +411,7 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 	if f.badKey {
 		f.badID = !identity.ValidID(r.Key.MessageID)
 	}
+
 	if decide(e.policy, f).count == countAttempt {
 		var key inbox.Key
 		var firsts *inbox.Firsts
@@ -374,10 +421,12 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 			ctx, firsts = inbox.WithFirsts(ctx)
 			return e.isKnown(ctx, key)
 		})
+
 		if f.duplicate {
 			skip(e.msg, e.metrics, key, firsts, e.cfg.Logger)
 		}
 	}
+
 	return e.settle(r, f)
 }
 
@@ -392,6 +441,7 @@ func (e *executor) settle(r identity.Record, f failure) (identity.Record, error)
 	case err != nil:
 		return res.record, errors.Join(res.cause, err)
 	}
+
 	return res.record, e.carryOut(res)
 }
 
@@ -400,7 +450,9 @@ func (e *executor) carryOut(res result) error {
 	if res.queueFailed {
 		e.holder.stay()
 	}
+
 	key := e.record.Key
+
 	switch res.action {
 	case ackDuplicate:
 		return nil
@@ -413,6 +465,7 @@ func (e *executor) carryOut(res result) error {
 		return nil
 	case nack, holdUnacked:
 	}
+
 	if res.count == countAttempt {
 		e.unacked.set(key, res.attempts)
 	}
@@ -422,6 +475,7 @@ func (e *executor) carryOut(res result) error {
 	if res.wait > 0 {
 		e.backoffs.begin(key, res.wait, true)
 	}
+
 	return res.cause
 }
 
@@ -433,24 +487,29 @@ func (e *executor) hold(res result) error {
 	if counts {
 		e.writer.logNextTry(res.record, res.attempts, wait, res.cause)
 	}
+
 	end := e.holder.backOff(wait)
 	if end == holdCrowded {
 		if !counts {
 			res.record = e.names.Failed(e.ctx)
 		}
+
 		// the count is final
 		res.crowded = true
 		res.queueFailed = false
 		res.number = 0
+
 		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.rowID != "" {
 			e.rowID = moved.rowID
 			e.backoffs.clear(e.record.Key)
 			return nil
 		}
+
 		e.holder.stay()
 		wait, _ = e.backoffs.remaining(e.record.Key)
 		end = e.holder.backOff(wait)
 	}
+
 	switch {
 	case end != holdElapsed:
 		return res.cause
@@ -460,6 +519,7 @@ func (e *executor) hold(res result) error {
 	case unlessNacked(e.msg, nil) != nil: // the broker redelivers a nacked message
 		return res.cause
 	}
+
 	return errDue
 }
 
@@ -468,21 +528,25 @@ func (e *executor) retryDeadHook(dead result, hookErr error) error {
 	r := dead.record
 	f := dead.failure
 	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+
 	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
 	f.kind = hookFailed
 	f.cause = fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
+
 	res, err := e.writer.write(r, f)
 	if !errors.Is(err, inbox.ErrInFlight) { // after any other error, the delivery is held
 		if err = e.carryOut(res); err == nil {
 			return nil
 		}
 	}
+
 	if dead.randomID { // the next attempt gets another ID, so the count would remain
 		e.writer.forget(r.Key)
 	}
 	if errors.Is(err, errDue) {
 		return err
 	}
+
 	// The error is transient, so that the message is requeued where a nack would discard it.
 	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, errors.Join(hookErr, dead.cause))
 }
@@ -494,17 +558,20 @@ func (e *executor) finish(err error) error {
 		e.nacks.forget(e.record.Key)
 		e.lostLeases.forget(e.record.Key)
 	}
+
 	if err != nil && e.storeBeforeNack(err) {
 		if errors.Is(err, errUnwound) { // no caller is left to ack, and the outer stages nack as they unwind
 			d.Message.Ack()
 		}
 		err = nil
 	}
+
 	if !d.Hold.Arrived.IsZero() {
 		if outcome, _ := d.Outcome(); err != nil || (outcome != delivery.Handled && outcome != delivery.Filtered) {
 			e.summaries.Invalidate()
 		}
 	}
+
 	return err
 }
 
@@ -514,6 +581,7 @@ func (e *executor) storeBeforeNack(cause error) bool {
 	if d := e.record.Delivery; d.Discards == nil || !d.Discards(cause) || errors.Is(cause, inbox.ErrPhantom) || !e.canStore() {
 		return false
 	}
+
 	select {
 	case <-e.policy.Ending:
 	case <-e.ctx.Done():
@@ -522,8 +590,10 @@ func (e *executor) storeBeforeNack(cause error) bool {
 			return false // the pipeline holds the message
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(e.ctx), countTimeout)
 	defer cancel()
+
 	e.record.Entered.Restore(e.msg)
 	_ = e.seam.reload(time.Second) // force logs an unavailable database
 	return e.queuer.force(ctx, e.names.Failed(ctx), e.policy.OrderingKey)

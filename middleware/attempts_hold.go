@@ -61,6 +61,7 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 	if step := testStep(h.ctx); step != nil {
 		return h.waitInTest(step, delay)
 	}
+
 	if slot := h.slot(); slot != nil {
 		slot.Yield()
 		defer func() {
@@ -69,8 +70,10 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 			}
 		}()
 	}
+
 	timer := time.NewTimer(min(delay, time.Until(h.until)))
 	defer timer.Stop()
+
 	select {
 	case <-timer.C:
 		if time.Now().Before(h.until) {
@@ -81,6 +84,7 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 	case <-h.crowded:
 		return holdCrowded
 	}
+
 	return holdInterrupted
 }
 
@@ -134,10 +138,12 @@ func (p *backoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
 	if !found {
 		return 0, false
 	}
+
 	left = time.Until(end.Time)
 	if left <= 0 {
 		p.ends.CompareAndDelete(messageKey(key), end)
 	}
+
 	return max(0, left), end.inPlace
 }
 

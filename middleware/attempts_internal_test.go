@@ -20,5 +20,6 @@ func TestB6_MostNackCountsSurviveAboveTheLimit(t *testing.T) {
 		remembered += a.nacks.get(key)
 		a.nacks.set(key, 1)
 	}
+
 	require.Greater(t, remembered, messages/2)
 }

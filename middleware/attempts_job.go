@@ -39,10 +39,13 @@ type policy struct {
 func (j *job) newPolicy() policy {
 	p := policy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}
 	d := j.record.Delivery
+
 	if j.cfg.Retry != nil {
 		p.RetryPolicy = j.cfg.Retry(j.msg)
 	}
+
 	p.gracePeriod = p.grace()
+
 	switch {
 	case p.MaxAttempts != 0:
 	case len(p.Pauses) > 0:
@@ -50,14 +53,17 @@ func (j *job) newPolicy() policy {
 	default:
 		p.MaxAttempts = j.cfg.Max
 	}
+
 	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
 		p.ordered = true
 		p.Aside = !d.Hold.Unacked
 		p.OrderingKey = cmp.Or(p.OrderingKey, d.Hold.Key)
 	}
+
 	if p.Aside && p.OrderingKey == "" && d.Subscription == nil && j.slot() != nil { // package kafka without package router
 		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))
 	}
+
 	return p
 }
 
@@ -117,15 +123,18 @@ func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
 	if j.isJoined(ctx, key) {
 		return true
 	}
+
 	if j.duplicates != nil {
 		if found, err := j.duplicates.Seen(ctx, key); found && err == nil {
 			return true
 		}
 	}
+
 	if formerly := j.record.Delivery.SeenFormerly; formerly != nil {
 		found, err := formerly(ctx, key)
 		return found && err == nil
 	}
+
 	return false
 }
 
@@ -136,11 +145,13 @@ func (j *job) isJoined(ctx context.Context, key inbox.Key) (found bool) {
 	if rejoin == nil || j.inbox == nil {
 		return false
 	}
+
 	_ = (*rejoin)(ctx, func(ctx context.Context) error {
 		outcome, err := j.inbox.TryBegin(ctx, key)
 		found = err == nil && outcome == inbox.Duplicate
 		return errLookupOnly
 	})
+
 	return found
 }
 
@@ -173,12 +184,15 @@ func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
 	if j.finder == nil {
 		return "", nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(j.ctx)), countTimeout)
 	defer cancel()
+
 	found, err := j.finder.Find(ctx, inbox.Lookup{Consumer: key.Consumer, MessageID: key.MessageID})
 	if errors.Is(err, errors.ErrUnsupported) {
 		return "", nil
 	}
+
 	for _, f := range found {
 		if f.MessageID != key.MessageID { // another payload with this ID
 			continue
@@ -190,6 +204,7 @@ func (j *job) stateOf(key inbox.Key) (state inbox.State, _ error) {
 			state = f.State
 		}
 	}
+
 	return state, err
 }
 

@@ -39,10 +39,12 @@ func Attempt(ctx context.Context) (int, error) {
 	if d == nil || (n == nil && d.HasInbox) { // a subscriber decorator runs before Attempts
 		return 0, nil
 	}
+
 	// An in-process broker can pass on the context of another handler's delivery.
 	if n == nil || n.executor.record.Delivery != realDelivery(d) || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
+
 	return n.get(ctx)
 }
 
@@ -82,9 +84,11 @@ func (c *attemptContext) start(known int) {
 func (c *attemptContext) get(ctx context.Context) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.known > 0 {
 		return c.known, nil
 	}
+
 	e := c.executor
 	r := c.executor.record
 	if r.Key.Validate() != nil { // such a message is dead after its first failure
@@ -101,17 +105,20 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 		if err != nil {
 			return 0, fmt.Errorf("attempt: %w", err)
 		}
+
 		for _, f := range found {
 			if f.State != inbox.StateDead && f.State != inbox.StateEdited {
 				failures = max(failures, f.Attempts)
 			}
 		}
 	}
+
 	if errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined) {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
 		// snapshot can predate the failures.
 		failures = max(failures, e.unacked.get(r.Key))
 	}
+
 	c.known = failures + 1
 	return c.known, nil
 }

@@ -64,15 +64,18 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	if key != "" {
 		q.began = time.Now()
 	}
+
 	implicit := q.policy.ordered && key == d.Hold.Key // the application has set no ordering key
 	line := logOrderingLookupFailed
 	if implicit || q.policy.OrderingKey == "" {
 		line = logDatabaseUnavailable
 	}
+
 	how := delivery.Queueing{
 		KeepFirst: q.policy.ordered || backlog || d.KeepFirst,
 		Refuse:    (implicit || q.record.Details.RecordKeys.Record != "") && d.Hold.Unacked,
 	}
+
 	var named *identity.Record
 	for refused := true; refused && err == nil; {
 		err = retryLookup(q.ctx, q.policy.Ending, func(err error) { line.LogRepeating(q.cfg.Logger, err, fields(q.record.Key)) }, func() (err error) {
@@ -80,10 +83,12 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 				kept, named, err = q.tryBehind(named, key, how)
 				return err
 			})
+
 			refused = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased)
 			if refused {
 				return nil
 			}
+
 			return err
 		})
 		if refused && err == nil {
@@ -99,12 +104,14 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 			}
 		}
 	}
+
 	if (kept && (implicit || backlog || q.isMerged())) || (!kept && q.policy.ordered) {
 		q.laneKey = key
 	}
 	if kept {
 		q.delayAck()
 	}
+
 	return kept, err
 }
 
@@ -124,6 +131,7 @@ func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queu
 		kept, err = q.behind(q.ctx, q.record, key, how)
 		return kept, named, err
 	}
+
 	if !q.seam.mayBeStored() {
 		check := how
 		check.Check = true
@@ -131,11 +139,13 @@ func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queu
 			return kept, named, err
 		}
 	}
+
 	if named == nil {
 		q.seam.beforeWaiting()
 		r := q.names.Waiting(q.ctx)
 		named = &r
 	}
+
 	kept, err = q.behind(q.ctx, *named, key, how)
 	return kept, named, err
 }
@@ -146,12 +156,14 @@ func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how 
 	if hasCopy {
 		q.copyID = r.Key.MessageID
 	}
+
 	// Behind looks for duplicates only under the consumer's current name. If the message was processed
 	// under its former name, delete the copy that was just stored.
 	if kept && r.Delivery.SeenFormerly != nil && q.isKnown(ctx, messageKey(r.Message())) {
 		skip(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
 		q.writer.retire(r.Key)
 	}
+
 	return kept, err
 }
 
@@ -170,17 +182,21 @@ func (q *queuer) rulesOut(key string) bool {
 	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
 		return false
 	}
+
 	now := time.Now()
 	id := ""
 	partition := q.record.Details.RecordKeys.Partition
+
 	if d.KeepIdentical {
 		id = q.record.Key.MessageID
 	}
+
 	if finish := q.summaries.Begin(d.Hold.Arrived, now); finish != nil {
 		summary := q.lanes.Summarize(q.ctx, q.record.Key.Consumer)
 		finish(summary)
 		return summary.RulesOut(id, key, partition)
 	}
+
 	return q.summaries.RulesOut(d.Hold.Arrived, now, id, key, partition)
 }
 
@@ -232,6 +248,7 @@ func (q *queuer) storePaused() bool {
 	if q.rescue() {
 		return true
 	}
+
 	q.seam.beforeWaiting()
 	ctx, firsts := inbox.WithFirsts(q.ctx)
 	r, duplicate, err := q.names.Paused(q.ctx, func(key inbox.Key) (known bool) {
@@ -239,12 +256,14 @@ func (q *queuer) storePaused() bool {
 		q.limited(ctx, func() { known = q.isKnown(ctx, messageKey(key)) })
 		return known
 	})
+
 	if duplicate {
 		skip(q.msg, q.metrics, r.Message(), firsts, q.cfg.Logger)
 	}
 	if duplicate || err != nil {
 		return duplicate
 	}
+
 	var kept bool
 	err = q.holder.whileLeased(func() (err error) {
 		q.limited(q.ctx, func() { _, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true}) })
@@ -253,6 +272,7 @@ func (q *queuer) storePaused() bool {
 	if err != nil {
 		q.writer.logUnstored(err, q.record)
 	}
+
 	return kept
 }
 
@@ -299,6 +319,7 @@ func (q *queuer) delayAck() {
 	if q.laneKey == "" || q.lanes == nil {
 		return
 	}
+
 	crowded := q.holder.crowded
 	if slot := q.slot(); slot != nil {
 		if !slot.Stall() {
@@ -306,9 +327,11 @@ func (q *queuer) delayAck() {
 		}
 		crowded = nil
 	}
+
 	end := q.began.Add(q.record.Delivery.Hold.AckDelay)
 	ctx, cancel := context.WithDeadline(q.ctx, end)
 	defer cancel()
+
 	key := q.laneKey
 	details := q.record.Details
 	for poll := minPoll; timeutil.Sleep(ctx, poll, q.policy.Ending, crowded); poll = min(2*poll, maxPoll) {
@@ -316,6 +339,7 @@ func (q *queuer) delayAck() {
 		if lane.Head == "" {
 			return
 		}
+
 		// the keys are merged, so later polls only read
 		key = lane.Key
 		details = delivery.Details{}

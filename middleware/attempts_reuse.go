@@ -64,8 +64,10 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	if d.Result().Outcome != delivery.Duplicate || (!edited && !e.payloads.Differs(s, d)) {
 		return nil
 	}
+
 	warnOfReuse(&e.job)
 	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
+
 	differs, certain := e.payloads.Resolve(s)
 	if certain && !differs {
 		return nil
@@ -73,6 +75,7 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	if !certain {
 		cause = mayBeProcessed(cause)
 	}
+
 	var state inbox.State
 	err := e.untilAvailable(func() (err error) {
 		state, err = e.stateOf(d.Entry().Key)
@@ -81,10 +84,12 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	if err != nil || state == inbox.StateCanceled { // the message must not run, and its payload may be erased data
 		return err
 	}
+
 	_, err = e.settle(e.record.Reused(), e.failure(reused, cause, false))
 	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
 		d.Report(delivery.Duplicate, nil)
 	}
+
 	return err
 }
 
@@ -96,18 +101,22 @@ func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.
 	if d.Result().Outcome == delivery.Duplicate {
 		key = r.Message()
 	}
+
 	_, confirmed := d.Confirmed()
 	if separate := key.MessageID != d.Entry().Key.MessageID; separate && (!confirmed || d.Stored == nil) {
 		return nil // no success supersedes a row with another ID
 	}
+
 	if !confirmed { // the delivery failed before the inbox stage
 		d.Confirm(d.Entry().Key)
 	}
+
 	if e.payloads.Differs(s, d) {
 		if differs, certain := e.payloads.Resolve(s); differs && certain {
 			d.Report(delivery.Duplicate, nil)
 		}
 	}
+
 	return k.keepSkipped(e, s)
 }
 
@@ -135,9 +144,11 @@ func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*mess
 			produced, err = e.seam.run(k.superseding(e, failed))
 		}
 	}()
+
 	if failed.Message != nil && identity.Supersedes(d, failed) && k.mayHaveCommitted(e, s) {
 		k.moveAfterCommit(e, e.record.Superseded(failed), mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))))
 	}
+
 	return produced, mixed, err
 }
 
@@ -148,25 +159,31 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 	if failed.Message == nil {
 		return e.next
 	}
+
 	d, r := e.record.Delivery, e.record.Superseded(failed)
 	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
 	}
+
 	var moved atomic.Bool
 	move := func(ctx context.Context, key inbox.Key) error {
 		if k.moveCopy == nil || key.Consumer != r.Key.Consumer || !identity.Supersedes(d, failed) {
 			return nil
 		}
+
 		details := r.ForDeadHook(r.Key.MessageID).Details
 		details.Tenant = r.Key.Tenant
 		err := k.moveCopy(ctx, deadOf(r, cause, 1), details)
 		moved.Store(err == nil)
+
 		if err == nil || pipeline.MayCommitDespite(err) {
 			return nil
 		}
+
 		return fmt.Errorf("store the superseded message: %w", err)
 	}
+
 	return func(msg *message.Message) ([]*message.Message, error) {
 		outer := d.BeforeCommit.Load()
 		both := func(ctx context.Context, key inbox.Key) error {
@@ -178,7 +195,9 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 			return move(ctx, key)
 		}
 		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&both))
+
 		produced, err := e.next(msg)
+
 		switch handled := identity.HandledAsDelivered(d); {
 		case !identity.Supersedes(d, failed):
 		case handled && moved.Load():
@@ -188,6 +207,7 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 		case handled:
 			k.moveAfterCommit(e, r, cause)
 		}
+
 		return produced, err
 	}
 }
@@ -198,6 +218,7 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 	if k.moveCopy == nil || e.duplicates == nil || !d.Result().PassedOn || identity.HandledAsDelivered(d) {
 		return false
 	}
+
 	var processed bool
 	lookUp := func() (err error) {
 		ctx, cancel := e.storeContext(e.record)
@@ -205,6 +226,7 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 		processed, err = e.duplicates.Seen(uow.Detach(ctx), messageKey(d.Entry().Key))
 		return err
 	}
+
 	err := e.untilAvailable(lookUp)
 	if err != nil { // an ack timeout must not end the retries
 		ctx, cancel := e.storeContext(e.record)
@@ -214,6 +236,7 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 	if err == nil && !processed {
 		return false
 	}
+
 	_, byAnother := e.payloads.Resolve(s)
 	return !byAnother
 }
@@ -222,7 +245,8 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 func (k *payloadKeeper) moveAfterCommit(e *executor, r identity.Record, cause error) {
 	d := e.record.Delivery
 	warnOfReuse(&e.job)
-	defer d.Report(d.Outcome())         // the writer reports a duplicate if the message has been replayed
+	defer d.Report(d.Outcome()) // the writer reports a duplicate if the message has been replayed
+
 	_ = e.untilAvailable(func() error { // each failure is logged, and this delivery has committed
 		_, err := e.writer.write(r, e.failure(reused, cause, false))
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased

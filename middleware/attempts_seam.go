@@ -50,10 +50,12 @@ func (s *seam) choose() (plain bool) {
 	if !s.watcher.Found() && (e.application == nil || !e.application.Probe) {
 		return true
 	}
+
 	var next message.HandlerFunc
 	if e.application != nil { // only a pipeline keeps a probe from the handler
 		next = e.next
 	}
+
 	e.names = rewriting.NewStrategy(&s.watcher, next)
 	return false
 }
@@ -63,11 +65,13 @@ func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
 	if !s.watches {
 		return next(s.e.msg)
 	}
+
 	produced, err := s.watcher.Run(s.e.msg, next)
 	if r := &s.e.record; s.choose() && r.KeyWasWrong() {
 		r.Changes.Key.Store(true)
 		s.warnOfProvisionalKey()
 	}
+
 	return produced, err
 }
 
@@ -137,14 +141,17 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	if e == nil || !e.seam.isWhole() { // a part can finish the row of its message, which ends the lease
 		return true
 	}
+
 	d := e.record.Delivery
 	if d.Result().PassedInside {
 		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
 		return e.record.Key.Claim == nil && !e.hasPassed()
 	}
+
 	if d.Stored != nil && isLost(context.WithoutCancel(e.ctx), d.Stored.Claim, releaseTimeout) {
 		return false
 	}
+
 	return !e.isRejectedDuplicate()
 }
 
@@ -161,10 +168,12 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 	if a.ids.Final {
 		return next
 	}
+
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if err := a.dropCopy(msg); err != nil {
 			return nil, err
 		}
+
 		switch key, stored, err := a.consumers.IsStored(msg); {
 		case err != nil:
 			return nil, err
@@ -172,6 +181,7 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 			skip(msg, a.metrics, key, nil, a.cfg.Logger)
 			return nil, nil
 		}
+
 		return next(msg)
 	}
 }

@@ -57,15 +57,18 @@ func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 		}
 		return errPlanned
 	})
+
 	for n := 1; n < 3; n++ {
 		require.ErrorIs(t, call(t, h, "m"), errPlanned)
 		require.Equal(t, []string{fmt.Sprint("m ", n)}, b.failing(t))
 		require.Empty(t, b.dead(t))
 	}
+
 	last := message.NewMessageWithContext(t.Context(), "m", []byte("{}"))
 	last.Metadata.Set("region", "eu")
 	_, err := h(last)
 	require.NoError(t, err)
+
 	row, err := b.store.ReadDead(t.Context(), 1)
 	require.NoError(t, err)
 	require.True(t, last.Equals(row.Envelope.Message), "stored as %+v", row.Envelope.Message)
@@ -74,6 +77,7 @@ func TestB6_DeadAfterMaxAttempts(t *testing.T) {
 	require.Equal(t, []string{"m 3 planned failure"}, b.dead(t))
 	require.Equal(t, 1, b.log.Count("error", "failed too often", "dead inbox row", "message_uuid=m", "consumer=consumer", "attempts=3"))
 	b.requireEffects(t)
+
 	// A redelivery of the dead message runs the handler again, with a new count of attempts.
 	require.ErrorIs(t, call(t, h, "m"), errPlanned)
 	require.Equal(t, []string{"m 3 planned failure"}, b.dead(t))
@@ -90,12 +94,15 @@ func TestB6_PermanentFailureIsDeadAtOnce(t *testing.T) {
 		}
 		return errPlanned
 	})
+
 	require.NoError(t, call(t, h, "permanent"))
 	require.Equal(t, 1, tries)
 	require.Equal(t, []string{"permanent 1 wrapped: planned failure"}, b.dead(t))
+
 	for range 20 {
 		require.ErrorIs(t, call(t, h, "m"), errPlanned, "Max is negative")
 	}
+
 	require.Equal(t, []string{"m 20"}, b.failing(t))
 	require.NoError(t, middleware.Permanent(nil))
 	require.ErrorIs(t, middleware.Permanent(errPlanned), errPlanned)
@@ -109,10 +116,12 @@ func TestA19_OnlyTheMessagesFaultCounts(t *testing.T) {
 		b := newBench(t)
 		cause := inbox.ErrInFlight
 		stage := nothing(func(*message.Message) error { return cause })
+
 		h := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 1, CountBeforeStart: before})(stage)
 		for _, cause = range []error{inbox.ErrInFlight, inbox.ErrInterrupted} {
 			require.ErrorIs(t, call(t, h, "m"), cause)
 		}
+
 		require.Empty(t, b.failing(t))
 		require.Empty(t, b.dead(t))
 	}
@@ -132,6 +141,7 @@ func TestB6_CountBeforeStart(t *testing.T) {
 		}
 		return outcome()
 	})
+
 	require.NoError(t, call(t, h, "good"))
 	require.NoError(t, call(t, h, "good"))
 	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
@@ -139,6 +149,7 @@ func TestB6_CountBeforeStart(t *testing.T) {
 	outcome = func() error { return errPlanned }
 	require.ErrorIs(t, call(t, h, "bad"), errPlanned)
 	require.ErrorIs(t, call(t, h, "bad"), errPlanned)
+
 	require.NoError(t, call(t, h, "bad"))
 	require.Equal(t, []string{"bad 3 planned failure"}, b.dead(t))
 
@@ -146,6 +157,7 @@ func TestB6_CountBeforeStart(t *testing.T) {
 		_, err := b.store.Fail(context.Background(), inbox.Failure{Consumer: "consumer", MessageID: "kills", Error: "begun"})
 		require.NoError(t, err)
 	}
+
 	outcome = func() error { t.Error("it ran once more"); return nil }
 	require.NoError(t, call(t, h, "kills"))
 	require.Len(t, b.dead(t), 2)
@@ -166,6 +178,7 @@ func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 			}
 			return call(t, h, id)
 		}
+
 		require.NoError(t, call(t, h, "m"))
 		require.NoError(t, redeliver("m"))
 		require.Empty(t, b.column(t, `SELECT message_id FROM inbox_failures`))
@@ -176,6 +189,7 @@ func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 			require.Empty(t, b.dead(t))
 			return nil
 		})), "running"))
+
 		require.Zero(t, b.log.Count("error", "ended the process too often"))
 	})
 }
@@ -184,12 +198,14 @@ func TestB6_CountOfAMessageThatIsNotDead(t *testing.T) {
 func TestB6_CountThatCannotBeWritten(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+
 	broken := failingStore{b.store}
 	for _, before := range []bool{false, true} {
 		h := middleware.Attempts(broken, middleware.AttemptsConfig{InboxConfig: b.cfg, Max: 1, CountBeforeStart: before})(
 			nothing(func(*message.Message) error { return errPlanned }))
 		require.ErrorIs(t, call(t, h, "m"), errPlanned)
 	}
+
 	require.Equal(t, 2, b.log.Count("error", "could not be written", "message_uuid=m", "operation=count"))
 	require.Empty(t, b.dead(t))
 }
@@ -217,6 +233,7 @@ func TestB6_CountOutlivesTheDelivery(t *testing.T) {
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	handler := middleware.Attempts(ending{b.store, cancel}, middleware.AttemptsConfig{InboxConfig: b.cfg})(
 		nothing(func(*message.Message) error { return errPlanned }))
+
 	_, err := handler(message.NewMessageWithContext(ctx, "m", nil))
 	require.ErrorIs(t, err, errPlanned)
 	require.ErrorIs(t, ctx.Err(), context.Canceled)
@@ -257,12 +274,14 @@ func TestB6_A11_KeyWhoseFunctionPanics(t *testing.T) {
 	} {
 		b := newBench(t)
 		set(&b.cfg)
+
 		h := b.counted(middleware.AttemptsConfig{Max: 2}, func(*message.Message) error { t.Error("it ran"); return nil })
 		for range 2 {
 			if err := call(t, h, "m"); err == nil {
 				break
 			}
 		}
+
 		require.Len(t, b.dead(t), 1)
 		require.Contains(t, b.dead(t)[0], dead)
 		require.Contains(t, b.dead(t)[0], "panic")

@@ -34,6 +34,7 @@ func (t *turns) take(h *holder) (leave func(), ok bool) {
 			stop := context.AfterFunc(h.ctx, end) // a handler that ignores its context must not block its redelivery
 			return func() { stop(); end() }, true
 		}
+
 		if timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending) || h.ctx.Err() != nil || h.isEnding() {
 			return nil, false
 		}

@@ -63,9 +63,11 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 		f.queueFailed = true
 		d = decide(w.policy, f)
 	}
+
 	if d.count != countAttempt {
 		return result{failure: f, disposition: d, record: r}, nil
 	}
+
 	var attempts int
 	err := w.writeCount(r, f, func(ctx context.Context, _ inbox.Postponed) (err error) {
 		attempts, err = w.store.Fail(ctx, failureOf(r, f.cause, f.counted))
@@ -74,12 +76,14 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 	if errors.Is(err, delivery.ErrAlreadyStored) {
 		return w.excuse(r, f), nil
 	}
+
 	if err == nil {
 		f.attempts = attempts
 		f.counted = true
 	} else if !errors.Is(err, inbox.ErrInFlight) {
 		w.logUncounted(err, "count", r.Key)
 	}
+
 	return result{failure: f, disposition: decide(w.policy, f), record: r}, err
 }
 
@@ -91,10 +95,13 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 	if r.Distinction != "" && decide(w.policy, f).action == retryLater { // otherwise the failure is only counted
 		r = r.Distinct()
 	}
+
 	var attempts int
 	var wait time.Duration
+
 	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, again bool) error {
 		f.counted = f.counted && !again
+
 		return w.writeCount(r, f, func(ctx context.Context, p inbox.Postponed) (err error) {
 			p.Payload = slices.Clone(p.Payload) // the subscriber may deliver these bytes again
 			attempts, wait, err = w.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration {
@@ -108,27 +115,33 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 	if errors.Is(err, delivery.ErrAlreadyStored) {
 		return w.excuse(r, f), nil
 	}
+
 	if err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
 			w.logUnstored(err, r)
 		}
 		return result{failure: f, record: r}, err
 	}
+
 	f.attempts, f.counted = attempts, decide(w.policy, f).count == countAttempt
 	res = (result{failure: f, disposition: decide(w.policy, f), record: r})
 	if res.action != retryLater {
 		return res, nil
 	}
+
 	if wait <= 0 { // a custom store has only counted the failure
 		res.queueFailed = true
 		res.disposition = decide(w.policy, res.failure)
 		return res, nil
 	}
+
 	res.rowID = r.Key.MessageID
 	w.forgetDeliveredID(r)
+
 	if step := testStep(w.ctx); step != nil {
 		step.Scheduled(r.Key.Consumer, r.Key.MessageID, wait)
 	}
+
 	w.logNextTry(r, attempts, wait, f.cause)
 	return res, nil
 }
@@ -139,13 +152,16 @@ func (w writer) writeCount(r identity.Record, f failure, count func(context.Cont
 	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error = f.cause.Error()
 	p.Counted = f.counted || d.count != countAttempt
+
 	if f.isExcusable() {
 		r.Details.Copy = &p
 		r.Details.SkipsStored = !w.deliversStored()
 	}
+
 	if f.counted {
 		r.Details.Number = f.number
 	}
+
 	r.Details.Uncounted = d.count != countAttempt
 	if d.grace {
 		r.Details.Grace = w.policy.gracePeriod
@@ -153,12 +169,14 @@ func (w writer) writeCount(r identity.Record, f failure, count func(context.Cont
 	if d.early {
 		r.Details.Earliest = w.policy.earliest
 	}
+
 	err := w.holder.whileLeased(func() error {
 		return w.persist(r, func(ctx context.Context, _ *time.Timer) error { return count(ctx, p) })
 	})
 	if errors.Is(err, delivery.ErrRowLeased) && f.number > 0 {
 		w.uncount()
 	}
+
 	return err
 }
 
@@ -189,15 +207,19 @@ func (w writer) persist(r identity.Record, write func(context.Context, *time.Tim
 			logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
 			continue
 		}
+
 		if !timedOut {
 			return err
 		}
+
 		began := !errors.As(err, new(delivery.NotBegunError))
+
 		// Watermill would take context.Canceled for a shutdown.
 		err = fmt.Errorf("%w after %s: %s", context.DeadlineExceeded, countTimeout, err.Error())
 		if began || w.isEnding() {
 			return err
 		}
+
 		logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
 	}
 }
@@ -228,10 +250,12 @@ func (w writer) bury(res result) (_ result, err error) {
 	if res.doubt != "" && w.cfg.OnDead != nil {
 		res.cause = res.doubt.Explain(res.cause)
 	}
+
 	w.number.start(res.attempts) // the hook cannot read the count, which Bury deletes
 	var row identity.Record
 	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
 		res.counted = res.counted && !again
+
 		return w.names.Bury(r, w.deadHook(res.hook) != nil, func(named identity.Record, maybe bool) error {
 			row = named
 			if maybe && !res.mayBeProcessed {
@@ -256,19 +280,23 @@ func (w writer) bury(res result) (_ result, err error) {
 		w.logUnstored(err, row)
 		w.backoffs.begin(w.record.Key, w.policy.unstoredBackoff(res.attempts), true)
 	}
+
 	return res, err
 }
 
 func (w writer) writeDead(row identity.Record, res result) error {
 	hook := w.deadHook(res.hook)
 	row.Details.NoHook = hook == nil
+
 	if res.hook == runHook {
 		row.Details.LimitHook = w.limitDeadHook
 	}
+
 	timed := &timedHook{hook: hook}
 	if hook != nil {
 		row.Details.Hook = timed.run
 	}
+
 	err := w.persist(row, func(ctx context.Context, timeout *time.Timer) error {
 		timed.transaction = timeout
 		return w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
@@ -277,6 +305,7 @@ func (w writer) writeDead(row identity.Record, res result) error {
 		logDeadHookCommittedAndFailed.Log(w.cfg.Logger, err, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic}))
 		return nil
 	}
+
 	return err
 }
 
@@ -289,6 +318,7 @@ func (w writer) nameInvalid(res result) result {
 		r.Key = inbox.Key{Consumer: r.Key.Consumer, MessageID: unreadable.Position}
 		r.Details.UUID = ""
 	}
+
 	res.counted = false
 	if !undecoded && identity.ValidID(r.Key.MessageID) {
 		return res
@@ -299,6 +329,7 @@ func (w writer) nameInvalid(res result) result {
 	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.Entered.Message(w.ctx)) {
 		r.Key.MessageID = r.Entered.UUID // a redelivery gets the same generated ID
 	}
+
 	res.record = r.WithGeneratedID()
 	res.randomID = r.Key.MessageID == ""
 	res.record.Details.Invalid = inbox.Clean(res.cause.Error(), shortErrorLength)
@@ -333,6 +364,7 @@ func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string
 	d := r.Delivery
 	how.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
 	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
+
 	apart := func(r identity.Record, taken error) identity.Record { return w.names.Taken(ctx, r, taken) }
 	r, err = withFreeID(w.names.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
 		r.Details.OrderingKey, r.Details.Queueing, r.Details.PassedOn = orderingKey, how, r.Details.PassedOn || d.Result().PassedOn
@@ -342,9 +374,11 @@ func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string
 		}
 		return err
 	})
+
 	if kept {
 		d.Report(delivery.Blocked, nil)
 	}
+
 	return r, kept, hasCopy, err
 }
 
@@ -357,6 +391,7 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 	if !w.countsBeforeStart() {
 		return 0, false
 	}
+
 	r := &w.record
 	details := delivery.Details{Provisional: true}
 	if r.Delivery.Stored == nil {
@@ -364,10 +399,12 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 		details.Copy = &p
 		details.SkipsStored = !w.deliversStored()
 	}
+
 	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errBegun, false))
 	if err != nil {
 		return 0, errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
 	}
+
 	return n, false
 }
 
@@ -403,6 +440,7 @@ func (w writer) adjust(operation string, write func(context.Context) error) {
 
 func (w writer) reportDead(row identity.Record, res result) {
 	w.metrics.Dead.Add(context.WithoutCancel(w.ctx), 1, row.Key.Consumer)
+
 	switch {
 	case w.cfg.OnDead == nil:
 	case res.doubt != "":
@@ -410,6 +448,7 @@ func (w writer) reportDead(row identity.Record, res result) {
 	default:
 		res.line.Remedy += " OnDead is set, so check its compensation before a replay."
 	}
+
 	res.line.Log(w.cfg.Logger, res.cause, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts}))
 }
 

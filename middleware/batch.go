@@ -121,18 +121,23 @@ func (c BatchConfig) Validate() error {
 func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc) message.HandlerFunc {
 	cfg.MaxMessages = min(cfg.MaxMessages, maxBatch)
 	cfg.Wait = max(cfg.Wait, 0)
+
 	if err := cfg.Validate(); err != nil {
 		return func(*message.Message) ([]*message.Message, error) { return nil, err }
 	}
+
 	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, DefaultBatch)
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
+
 	b := &batcher{
 		work: work, store: store, cfg: cfg, fn: fn,
 		inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: batchEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		full:  make(chan struct{}, 1),
 	}
+
 	b.drained = b.enough
+
 	alone := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := b.call(msg.Context(), []*message.Message{msg})
 		// For a batch of one, replace a BatchError with the message's own error. Do not do so if
@@ -142,12 +147,14 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		}
 		return produced, pipeline.BlameUnexcused(err)
 	}
+
 	if cfg.Outbox != nil {
 		alone = Outbox(cfg.Outbox)(alone)
 	}
 	if store != nil {
 		alone = Inbox(store, cfg.Inbox)(alone)
 	}
+
 	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
 	b.alone = u.separately(alone)
 	b.deadlines = &u.deadlines
@@ -176,14 +183,17 @@ type batcher struct {
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answered: make(chan struct{})}
 	m.queued = time.Now().Add(b.cfg.Wait) // Wait recurs in every delivery, so it must not make a message too late
+
 	if unsent(msg, m.key) {
 		return nil, inbox.ErrPhantom
 	}
+
 	if b.store != nil {
 		if err := m.key.Validate(); err != nil {
 			return nil, unusableKey{err}
 		}
 	}
+
 	b.join(m)
 	v, ok := b.await(m)
 	if !ok {
@@ -192,10 +202,13 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	if v == nil {
 		return nil, nil
 	}
+
 	m.yield = sync.OnceFunc(func() { close(v) })
 	defer m.yield()
+
 	failed := true
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
+
 	produced, err := b.alone(m)
 	failed = m.staysSeparate(err)
 	return produced, err
@@ -206,17 +219,21 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 func (b *batcher) join(m *member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	m.failedBefore = b.failedBefore.has(m.key.MessageID)
 	if b.cfg.Order != nil {
 		m.place = b.cfg.Order(m.msg)
 	}
+
 	b.waiting = append(b.waiting, m)
 	if step := testStep(m.ctx); step != nil {
 		b.complete = step.Batched()
 	}
+
 	if len(b.waiting) >= b.cfg.MaxMessages {
 		b.enough()
 	}
+
 	if !b.leading {
 		b.leading = true
 		go b.lead()
@@ -237,11 +254,13 @@ func (b *batcher) lead() {
 		if !more {
 			b.gather()
 		}
+
 		var batch []*member
 		batch, more = b.take()
 		if batch == nil {
 			return
 		}
+
 		b.run(batch)
 	}
 }
@@ -252,12 +271,15 @@ func (b *batcher) gather() {
 	if b.gatherInTest() || b.cfg.Wait == 0 {
 		return
 	}
+
 	b.mu.Lock()
 	n := len(b.waiting)
 	b.mu.Unlock()
+
 	if n == 0 || n >= b.cfg.MaxMessages {
 		return
 	}
+
 	timeutil.Sleep(context.Background(), b.cfg.Wait, b.full, b.cfg.UnitOfWork.Closing)
 }
 
@@ -268,19 +290,23 @@ func (b *batcher) gather() {
 func (b *batcher) take() (batch []*member, more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	select {
 	case <-b.full: // discard the signal, which refers to the messages taken now
 	default:
 	}
+
 	if len(b.waiting) == 0 {
 		b.leading = false
 		return nil, false
 	}
+
 	b.sort()
 	n := min(len(b.waiting), b.cfg.MaxMessages)
 	if i := slices.IndexFunc(b.waiting[:n], func(m *member) bool { return m.failedBefore }); i >= 0 {
 		n = max(1, i)
 	}
+
 	batch = slices.Clone(b.waiting[:n])
 	b.waiting = slices.Delete(b.waiting, 0, n)
 	return batch, len(b.waiting) > 0

@@ -37,13 +37,16 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 				}
 				return nil, nil
 			}))
+
 			results := b.deliver(t, h, "a", "poison", "b", "c")
 			if name != "ends its goroutine" { // after Goexit, the call returns no result
 				require.Error(t, results[1])
 			}
+
 			for _, i := range []int{0, 2, 3} {
 				require.NoError(t, results[i])
 			}
+
 			require.Equal(t, []string{"a poison b c", "a", "poison", "b", "c"}, b.calls)
 			b.calls = nil
 			_ = b.deliver(t, h, "d", "poison", "e", "f")
@@ -65,15 +68,19 @@ func TestA5_NamedFailuresLeaveTheOthersTogether(t *testing.T) {
 				named[i] = fmt.Errorf("%w: %s", errPlanned, msg.UUID)
 			}
 		}
+
 		if len(named) > 0 {
 			return nil, named
 		}
+
 		return nil, nil
 	})
+
 	results := b.deliver(t, h, "a", "bad1", "b", "bad2", "c")
 	require.ErrorIs(t, results[1], errPlanned)
 	require.EqualError(t, results[1], errPlanned.Error()+": bad1")
 	require.EqualError(t, results[3], errPlanned.Error()+": bad2")
+
 	require.NoError(t, errors.Join(results[0], results[2], results[4]))
 	require.Equal(t, []string{"a bad1 b bad2 c", "a b c", "bad1", "bad2"}, b.calls)
 	b.requireEffects(t, "a", "b", "c")
@@ -91,6 +98,7 @@ func TestA5_FailureWithoutANameIsOneOfAll(t *testing.T) {
 				}
 				return nil, nil
 			})
+
 			require.NoError(t, errors.Join(b.deliver(t, h, "a", "b")...))
 			b.requireEffects(t, "a", "b")
 		})
@@ -110,22 +118,27 @@ func TestA5_A20_ContextOfOneMessageEnds(t *testing.T) {
 		}
 		return nil, nil
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
 		_, err := h(message.NewMessageWithContext(ctx, "ends", []byte("0")))
 		ended <- err
 	}()
+
 	others := make(chan []error, 1)
 	go func() { others <- b.deliver(t, h, "a", "b") }()
 	<-begun
 	waiting, giveUp := context.WithCancel(t.Context())
 	giveUp()
+
 	_, err := h(message.NewMessageWithContext(waiting, "late", []byte("9")))
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
+
 	cancel()
 	<-cancelled
 	require.ErrorIs(t, <-ended, inbox.ErrInterrupted)
+
 	require.NoError(t, errors.Join(<-others...))
 	b.requireEffects(t, "a", "b")
 }
@@ -145,6 +158,7 @@ func TestA5_TimeOutOfABatchIsOneMessages(t *testing.T) {
 		}
 		return nil, nil
 	})
+
 	deliver := func() []error {
 		var ctx context.Context
 		ctx, timeout = context.WithCancel(t.Context())
@@ -155,9 +169,11 @@ func TestA5_TimeOutOfABatchIsOneMessages(t *testing.T) {
 			return h(msg)
 		}, "a", "b", "slow")
 	}
+
 	for _, err := range deliver() {
 		require.ErrorIs(t, err, inbox.ErrInterrupted)
 	}
+
 	results := deliver()
 	require.NoError(t, errors.Join(results[:2]...))
 	require.ErrorIs(t, results[2], context.Canceled)
@@ -175,17 +191,21 @@ func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
 		for _, msg := range messages {
 			ids = append(ids, msg.UUID)
 		}
+
 		calls = append(calls, strings.Join(ids, " "))
 		if slices.Contains(ids, "poison") {
 			return nil, errPlanned
 		}
+
 		return nil, nil
 	})
+
 	for range 2 {
 		results := b.deliver(t, h, "a", "poison")
 		require.NoError(t, results[0])
 		require.ErrorIs(t, results[1], errPlanned)
 	}
+
 	require.Equal(t, []string{"a poison", "a", "poison", "a", "poison"}, calls)
 }
 
@@ -210,6 +230,7 @@ func TestA5_NamedFailuresThatArePermanent(t *testing.T) {
 		}
 		return nil, nil
 	})
+
 	results := b.deliver(t, h, "bad", "good")
 	require.True(t, middleware.IsPermanent(results[0]))
 	require.ErrorIs(t, results[0], errPlanned)

@@ -51,12 +51,15 @@ func (b *batches) handler(fn middleware.BatchFunc) message.HandlerFunc {
 				return nil, err
 			}
 		}
+
 		b.mu.Lock()
 		b.calls = append(b.calls, strings.Join(ids, " "))
 		b.mu.Unlock()
+
 		if fn == nil {
 			return nil, nil
 		}
+
 		return fn(ctx, messages)
 	})
 }
@@ -75,6 +78,7 @@ func (b *batches) deliver(t *testing.T, handler message.HandlerFunc, ids ...stri
 			}
 		})
 	}
+
 	all.Wait()
 	return results
 }
@@ -86,12 +90,15 @@ func TestA3_A4_BatchHandlesEachOnce(t *testing.T) {
 	for _, err := range b.deliver(t, h, "d", "c", "d", "a", "b", "c") {
 		require.NoError(t, err)
 	}
+
 	for _, err := range b.deliver(t, h, "a", "z", "b", "y", "x", "y") {
 		require.NoError(t, err)
 	}
+
 	for _, err := range b.deliver(t, h, "a", "b", "c", "a", "b", "c") {
 		require.NoError(t, err)
 	}
+
 	require.Equal(t, []string{"d c a b", "z y x"}, b.calls)
 	b.requireEffects(t, "d", "c", "a", "b", "z", "y", "x")
 	b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.handled": 7, "watermill_inbox.skipped": 11})
@@ -112,18 +119,23 @@ func TestA3_MessagesOfABatchKeepTheirContexts(t *testing.T) {
 			all, err := uow.Tx[*sql.Tx](ctx)
 			require.NoError(t, err)
 			require.Same(t, all, one)
+
 			derived, cancel := context.WithCancel(msg.Context())
 			t.Cleanup(cancel)
+
 			contexts = append(contexts, derived)
 		}
+
 		return nil, nil
 	})
+
 	require.NoError(t, errors.Join(b.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
 		delivered := msg.Context()
 		defer msg.SetContext(delivered)
 		msg.SetContext(context.WithValue(delivered, tenant{}, "tenant of "+msg.UUID))
 		return h(msg)
 	}, "a", "b")...))
+
 	require.Equal(t, []string{"a b"}, b.calls)
 	for _, ctx := range contexts {
 		<-ctx.Done()
@@ -137,23 +149,28 @@ func TestA9_BatchFunctionCommits(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBatches(t, 2)
 				b.cfg.Outbox = &stager{}
+
 				var produced []*message.Message
 				if name == "and sends too late" {
 					produced = []*message.Message{message.NewMessage("lost", nil)}
 				}
+
 				h := b.handler(func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 					tx, err := uow.Tx[*sql.Tx](ctx)
 					require.NoError(t, err)
 					require.NoError(t, tx.Commit())
 					return produced, result
 				})
+
 				require.NoError(t, errors.Join(b.deliver(t, h, "a", "b")...), "committed is committed: nothing is left to do")
 				b.requireEffects(t, "a", "b")
 				require.Len(t, b.calls, 1)
+
 				if result == nil && produced == nil {
 					require.Equal(t, 2, b.log.Count("info", "WARNING: the batch handler committed"))
 					return
 				}
+
 				for _, id := range []string{"a", "b"} { // the error is logged for each message
 					require.Equal(t, 1, b.log.Count("error", "The inbox row is committed", "message_uuid="+id))
 				}
@@ -178,6 +195,7 @@ func TestA9_BatchFunctionRollsBack(t *testing.T) {
 					}
 					return nil, nil
 				})
+
 				require.NoError(t, errors.Join(b.deliver(t, h, "a", "b")...))
 				require.ElementsMatch(t, []string{"a", "b"}, b.column(t, `SELECT name FROM effects`))
 				require.Len(t, b.calls, 2)
@@ -209,6 +227,7 @@ func TestA10_BatchOutputNeedsAnOutbox(t *testing.T) {
 func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 	b := newBatches(t, 100)
 	b.cfg.Wait = 0
+
 	begun := make(chan bool, 1)
 	finish := make(chan bool)
 	h := b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
@@ -218,21 +237,26 @@ func TestD5_BatchIsWhatCameMeanwhile(t *testing.T) {
 		}
 		return nil, nil
 	})
+
 	first := make(chan []error, 1)
 	go func() { first <- b.deliver(t, h, "first") }()
 	<-begun
+
 	var ids []string
 	for i := range 250 {
 		ids = append(ids, fmt.Sprint("m", i))
 	}
+
 	rest := make(chan []error, 1)
 	joined := make(chan bool, len(ids))
 	go func() {
 		rest <- b.deliver(t, func(msg *message.Message) ([]*message.Message, error) { joined <- true; return h(msg) }, ids...)
 	}()
+
 	for range ids {
 		<-joined
 	}
+
 	close(finish)
 	require.NoError(t, errors.Join(<-first...))
 	require.NoError(t, errors.Join(<-rest...))

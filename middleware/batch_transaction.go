@@ -43,21 +43,26 @@ func (b *batcher) together(batch []*member) (left []*member) {
 	case isPaused(err):
 		restore(batch)
 		return batch
+
 	case errors.As(err, &named):
 		others, failed := t.divide(named)
 		if len(failed) == 0 {
 			break
 		}
+
 		restore(batch)
 		if len(others) > 1 {
 			others = b.together(others)
 		}
+
 		return append(others, failed...)
 	}
+
 	restore(batch)
 	withDeadlockRemedy(logBatchRolledBack, err).LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
 		"consumer": batch[0].key.Consumer, "messages": len(batch), "cause": inbox.Clean(err.Error(), shortErrorLength),
 	})
+
 	return batch
 }
 
@@ -77,10 +82,12 @@ func (t *batchTx) transact() error {
 	// are then handled separately, each with its own context.
 	ctx, cancel := context.WithCancel(delivery.ForSeveral(uow.Detach(context.WithoutCancel(t.members[0].ctx))))
 	defer cancel()
+
 	for _, m := range t.members {
 		defer context.AfterFunc(m.ctx, cancel)()
 		defer m.msg.SetContext(m.ctx)
 	}
+
 	tries := 0
 	t.slot = t.b.cfg.UnitOfWork.request(ctx, t.members[0].key.Consumer, t.members...)
 	return t.b.work.Do(t.slot, func(ctx context.Context) error {
@@ -88,14 +95,17 @@ func (t *batchTx) transact() error {
 		if tries > 1 {
 			restore(t.members)
 		}
+
 		consumer := t.members[0].key.Consumer
 		metrics := t.b.inbox.metrics
 		t.began = metrics.Now(ctx)
 		err := t.begin(ctx)
 		t.began = metrics.Stage.Since(ctx, t.began, consumer)
+
 		if err != nil || len(t.fresh) == 0 {
 			return err
 		}
+
 		err = t.call(ctx)
 		t.began = metrics.Handler.Since(ctx, t.began, consumer)
 		return err
@@ -108,17 +118,20 @@ func (t *batchTx) begin(ctx context.Context) (err error) {
 	// the zero value is Fresh
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 	t.fresh = t.fresh[:0]
+
 	if t.b.store != nil {
 		ctx, t.firsts = inbox.WithFirsts(delivery.WithStoreOptions(ctx, delivery.BeginOptions{Claims: claimsOf(t.members)}))
 		if t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members)); err != nil {
 			return err
 		}
 	}
+
 	for i, m := range t.members {
 		if t.outcomes[i] == inbox.Fresh {
 			t.fresh = append(t.fresh, m)
 		}
 	}
+
 	return nil
 }
 
@@ -131,6 +144,7 @@ func (t *batchTx) call(ctx context.Context) error {
 			return t.b.inbox.ended(ctx, handlerErr, keysOf(t.fresh)...)
 		})
 	}
+
 	messages := make([]*message.Message, len(t.fresh))
 	contexts := make([]context.Context, len(t.fresh)) // the handler can replace those of the messages
 	keys := func() []inbox.Key { return keysOf(t.fresh) }
@@ -140,10 +154,12 @@ func (t *batchTx) call(ctx context.Context) error {
 		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(own, ctx)), Keys: keys})
 		messages[i], contexts[i] = m.msg, m.msg.Context()
 	}
+
 	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
 
 	var produced []*message.Message
 	t.beginEffects()
+
 	produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages)
 	t.endEffects(len(produced) > 0)
 
@@ -155,6 +171,7 @@ func (t *batchTx) call(ctx context.Context) error {
 		}
 		handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
 	}
+
 	return handlerErr
 }
 
@@ -204,11 +221,13 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 	if len(produced) > 0 && b.cfg.Outbox == nil {
 		return nil, ErrBatchOutput
 	}
+
 	for i, msg := range messages {
 		if err := unlessNacked(msg, nil); err != nil {
 			return nil, BatchError{i: pipeline.Excuse(err)}
 		}
 	}
+
 	return produced, nil
 }
 
@@ -217,6 +236,7 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 // those needs a separate transaction.
 func (t *batchTx) settle() (left []*member) {
 	t.b.inbox.metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
+
 	for i, m := range t.members {
 		switch t.outcomes[i] {
 		case inbox.InFlight:
@@ -227,8 +247,10 @@ func (t *batchTx) settle() (left []*member) {
 		default:
 			t.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
+
 		m.reply(nil)
 	}
+
 	return left
 }
 
@@ -246,6 +268,7 @@ func (t *batchTx) divide(named BatchError) (others, failed []*member) {
 		}
 		failing[t.fresh[i]] = true
 	}
+
 	for _, m := range t.members {
 		if failing[m] {
 			failed = append(failed, m)
@@ -253,5 +276,6 @@ func (t *batchTx) divide(named BatchError) (others, failed []*member) {
 			others = append(others, m)
 		}
 	}
+
 	return others, failed
 }

@@ -33,12 +33,15 @@ func BenchmarkDelivery(b *testing.B) {
 			for i := range messages {
 				messages[i] = message.NewMessage(strconv.Itoa(b.N)+"-"+strconv.Itoa(i), nil)
 			}
+
 			b.ReportAllocs()
 			b.ResetTimer()
+
 			for _, msg := range messages {
 				deliverBenchmarked(b, handler, msg)
 			}
 		})
+
 		b.Run(store.name+"/duplicate", func(b *testing.B) {
 			handler := benchmarked(work, store.again)
 			msg := message.NewMessage("m", nil)
@@ -73,6 +76,7 @@ func BenchmarkChain(b *testing.B) {
 		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }},
 	})
 	require.NoError(b, err)
+
 	handler := pipeline.Wrap(func(*message.Message) ([]*message.Message, error) { return nil, nil }, chain)
 	result := make(chan error)
 	for i := 0; b.Loop(); i++ {
@@ -80,6 +84,7 @@ func BenchmarkChain(b *testing.B) {
 			_, err := handler(message.NewMessage(strconv.Itoa(i), nil))
 			result <- err
 		}()
+
 		if err := <-result; err != nil {
 			b.Fatal(err)
 		}

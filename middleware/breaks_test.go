@@ -51,10 +51,12 @@ func passOn(runs *int, result error) message.HandlerFunc {
 		if err != nil {
 			return nil, err
 		}
+
 		_, err = tx.Exec(`INSERT INTO effects VALUES ('charged')`)
 		*runs++
 		msg.UUID = fmt.Sprint("out-", *runs)
 		msg.Metadata.Set("seen", "yes")
+
 		return []*message.Message{msg}, errors.Join(err, result)
 	}
 }
@@ -83,6 +85,7 @@ func TestA19_A20_EndDuringAPauseOfRetry(t *testing.T) {
 		cancel()
 		return errPlanned
 	})))
+
 	_, err := handler(message.NewMessageWithContext(ctx, "m", nil))
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
 	require.False(t, middleware.ShouldDeadLetter(err))
@@ -95,6 +98,7 @@ func TestA19_TimeoutBeforeTheTransactionBegan(t *testing.T) {
 	b.db.SetMaxOpenConns(1)
 	busy, err := b.db.Conn(t.Context())
 	require.NoError(t, err)
+
 	err = call(t, middleware.Recover(wm.Timeout(time.Millisecond)(b.once(nothing(func(*message.Message) error {
 		t.Error("ran")
 		return nil
@@ -114,11 +118,13 @@ func TestA5_GoexitNacks(t *testing.T) {
 			return nil
 		}))))(msg)
 	}()
+
 	<-done
 	select {
 	case <-msg.Nacked():
 	default:
 		t.Fatal("neither acked nor nacked")
 	}
+
 	b.requireEffects(t)
 }

@@ -144,18 +144,23 @@ type ChainConfig struct {
 func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	customID := cfg.MessageID != nil
 	cfg.setDefaults()
+
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+
 	if _, ok := unwrap.As[Postponer](cfg.Inbox); !ok && (cfg.Policy.Aside || cfg.Policy.OrderingKey != "") {
 		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
+
 	cfg.warnOfSkippedDeadHook()
 	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections, cfg.Transaction.Isolation}, cfg.backlogs())
 	cfg.Consumer = deliveryConsumer
+
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
+
 	application := pipeline.Application{None: len(cfg.Application) == 0, Probe: cfg.ProbeMiddlewares}
 	attempts := AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}
 	s := pipeline.Stages{
@@ -173,22 +178,26 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		Transaction: UnitOfWork(cfg.UnitOfWork, cfg.Transaction),
 		Inbox:       Inbox(cfg.Inbox, cfg.InboxConfig),
 	}
+
 	s.SkipStored = s.Attempts.SkipStored
 	if customID {
 		s.AmbiguousID = s.Attempts.ReportAmbiguousID
 	}
+
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
 	if joined := cfg.Transaction; joined.Joiner != nil {
 		joined.Joiner = s.SubscriberTx.Join
 		s.Abandoned = Abandoned
 		s.Transaction = UnitOfWork(cfg.UnitOfWork, joined)
 	}
+
 	if cfg.DeadLetterTopic != "" {
 		var err error
 		if s.DeadLetter, err = DeadLetter(cfg.DeadLetterPublisher, cfg.DeadLetterTopic, cfg.InboxConfig); err != nil {
 			return nil, err
 		}
 	}
+
 	if cfg.Outbox != nil {
 		s.Outbox = Outbox(cfg.Outbox)
 		s.Work = cfg.UnitOfWork
@@ -196,6 +205,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	} else if !cfg.AcceptOutputLoss {
 		s.RefuseOutput = RefuseOutput
 	}
+
 	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
 }
 
@@ -223,7 +233,9 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			defer msg.SetContext(ctx)
+
 			route := delivery.RouteIn(ctx).For(inbox.ConsumerFrom(ctx))
+
 			// An in-process broker can pass on the publishing handler's context, including that
 			// handler's consumer name. Ignore such an inherited name.
 			if route.Consumer == "" || (delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil) {
@@ -232,6 +244,7 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 			if onDead.hook != nil {
 				route.Handler = onDead
 			}
+
 			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil // not an inherited receipt
 			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true, Hold: backlogs.hold(msg), KeepIdentical: mayRepeat})
 			return next(msg)
@@ -262,6 +275,7 @@ func (c *ChainConfig) setDefaults() {
 	if c.Transaction.Logger == nil {
 		c.Transaction.Logger = c.Logger
 	}
+
 	// If an error requests a long retry delay, let Attempts apply it instead of Retry. Do not do so
 	// with a dead-letter topic: the error would reach DeadLetter first, which would dead-letter the
 	// message without waiting.
@@ -288,6 +302,7 @@ func (c ChainConfig) warnOfSkippedDeadHook() {
 func (c ChainConfig) Validate() error {
 	p := pipeline.Problems{Prefix: "chain: "}
 	p.Check(c.Inbox == nil, "Inbox is nil; pass inboxstore.New(work)")
+
 	var inboxErr, outboxErr error
 	if c.Inbox != nil {
 		inboxErr = c.Inbox.Validate()
@@ -295,15 +310,18 @@ func (c ChainConfig) Validate() error {
 	if c.Outbox != nil {
 		outboxErr = c.Outbox.Validate()
 	}
+
 	if c.Inbox != nil && inboxErr == nil {
 		work := c.Inbox.UnitOfWork()
 		p.Isolation("Transaction.Isolation", c.Transaction.Isolation, work)
 		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
 		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox and Inbox use different units of work; create both with the same unit of work")
 	}
+
 	for i, m := range c.Application {
 		p.Check(m == nil, "Application[%d] is nil; remove it from the list", i)
 	}
+
 	p.Check((c.DeadLetterTopic == "") != (c.DeadLetterPublisher == nil), "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither")
 	p.Tries("Retry", c.Retry.Tries, c.Retry.Interval, c.Retry.MaxInterval)
 	p.Backoff("Policy", c.Policy.Pauses, c.Policy.MaxAttempts)
@@ -312,6 +330,7 @@ func (c ChainConfig) Validate() error {
 	p.Check(c.Transaction.Retries < 0, "Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
 	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
 	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
+
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)
 }
 
@@ -332,6 +351,7 @@ func (c ChainConfig) pauseStages() *pipeline.Pause {
 	if !ok {
 		return nil
 	}
+
 	cache := pauses.NewCache(source)
 	return &pipeline.Pause{
 		Cache: cache, Consumer: c.Consumer, Logger: c.Logger, Ending: c.Transaction.Closing,
@@ -345,6 +365,7 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	name := message.SubscriberNameFromCtx(ctx)
 	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
 	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
+
 	// Only Policy.Aside shows that an inbox subscriber delivers stored messages.
 	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.Safe
 	d := delivery.In(ctx)
@@ -361,6 +382,7 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
 		plan.Hold = 0 // each nack could count toward a delivery limit
 	}
+
 	return plan
 }
 
@@ -383,16 +405,19 @@ func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
 	if c == nil || delivery.StoredOf(msg) != nil {
 		return delivery.Hold{}
 	}
+
 	type subscription struct {
 		transport.Traits
 		delivery.Backlog
 	}
+
 	handler := message.HandlerNameFromCtx(msg.Context())
 	found, ok := c.byHandler.Load(handler)
 	if !ok {
 		traits := transport.Inspect("", DefaultAttempts, transport.Named(message.SubscriberNameFromCtx(msg.Context())))
 		found, _ = c.byHandler.LoadOrStore(handler, &subscription{Traits: traits})
 	}
+
 	s := found.(*subscription)
 	if s.KeepsBacklog() {
 		return delivery.Hold{}
@@ -400,5 +425,6 @@ func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
 	if s.InFlight != 1 {
 		s.Observe(msg)
 	}
+
 	return delivery.Hold{AckDelay: c.ackDelay, Backlog: &s.Backlog}
 }

@@ -32,6 +32,7 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			var fixed atomic.Bool
 			handled := make(chan string, 10)
 			broker := &source{out: make(chan *message.Message)}
+
 			charge := func(msg *message.Message) error {
 				if err := effect(msg); err != nil || !fixed.Load() {
 					return errors.Join(err, errPlanned)
@@ -39,34 +40,41 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 				handled <- msg.UUID
 				return nil
 			}
+
 			waiting, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{Consumer: name, Poll: 5 * time.Millisecond, Workers: 1})
 			require.NoError(t, err)
 			closeAtCleanup(t, waiting)
 			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 			require.NoError(t, err)
+
 			r.AddMiddleware(b.fullChain(t, func(c *middleware.ChainConfig) {
 				c.Consumer = consumer
 				c.Retry.Tries = 1
 				c.Policy = middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Millisecond}}
 			})...)
+
 			r.AddNoPublisherHandler("billing", "orders", broker, charge)
 			r.AddNoPublisherHandler("billing_waiting", "orders", decorated{waiting}, charge)
 			runRouter(t, r)
 
 			require.True(t, broker.deliver(t, "m", ""), "it waits in the inbox")
 			require.Eventually(t, func() bool { return slices.Equal([]string{"m 2 planned failure"}, b.dead(t)) }, wait, time.Millisecond)
+
 			fixed.Store(true)
 			dead, err := b.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)
+
 			_, err = b.store.ReplayDead(t.Context(), dead[0].Seq)
 			require.NoError(t, err)
+
 			select {
 			case id := <-handled:
 				require.Equal(t, "m", id)
 			case <-time.After(wait):
 				require.FailNow(t, "the replayed message did not come")
 			}
+
 			require.True(t, broker.deliver(t, "m", ""), "a duplicate")
 			b.requireEffects(t, "m")
 		})
@@ -85,6 +93,7 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 	broker := gochannel.NewGoChannel(gochannel.Config{PreserveContext: true, BlockPublishUntilSubscriberAck: true}, nil)
 	accepted, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond})
 	require.NoError(t, err)
+
 	closeAtCleanup(t, accepted)
 	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 	require.NoError(t, err)
@@ -96,6 +105,7 @@ func TestA1_ChainWithContextsThatAreHandedOn(t *testing.T) {
 		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", []byte("{}"))},
 	})
 	require.NoError(t, err)
+
 	for _, consumer := range []string{"audit", "billing"} {
 		require.Eventually(t, func() bool {
 			ctx, firsts := inbox.WithFirsts(t.Context())
@@ -131,12 +141,14 @@ func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
 					}
 				}}
 			})...)
+
 			if whole {
 				require.True(t, s.deliver(t, "m", ""))
 				require.True(t, s.deliver(t, "m", ""))
 				b.requireEffects(t, "of m")
 				return
 			}
+
 			require.False(t, s.deliver(t, "m", ""))
 			assert.Zero(t, runs)
 			assert.Equal(t, []string{"m 1"}, b.failing(t), "it is counted as any failure")

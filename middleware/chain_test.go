@@ -37,6 +37,7 @@ func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
 		}
 		return nil
 	}, b.fullChain(t)...)
+
 	require.True(t, s.deliver(t, "m", ""))
 	require.True(t, s.deliver(t, "m", ""))
 	require.Equal(t, 2, runs)
@@ -53,9 +54,11 @@ func TestB6_ChainLeavesADeadMessage(t *testing.T) {
 		tries++
 		return errors.Join(effect(msg), errPlanned)
 	}, b.fullChain(t)...)
+
 	for range middleware.DefaultAttempts - 1 {
 		require.False(t, s.deliver(t, "m", ""))
 	}
+
 	require.True(t, s.deliver(t, "m", ""))
 	require.Equal(t, 15, tries)
 	require.Equal(t, []string{"m 5 planned failure"}, b.dead(t))
@@ -68,6 +71,7 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 	b := newBench(t)
 	outbox := outboxstore.New(b.work)
 	withOutbox := func(c *middleware.ChainConfig) { c.Outbox = outbox }
+
 	fails := true
 	handler := func(msg *message.Message) ([]*message.Message, error) {
 		fails = !fails
@@ -76,6 +80,7 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 		}
 		return []*message.Message{message.NewMessage("of-"+msg.UUID, nil)}, effect(msg)
 	}
+
 	published := letters{}
 	run := func(change ...func(*middleware.ChainConfig)) *source {
 		r, err := message.NewRouter(message.RouterConfig{}, nil)
@@ -86,10 +91,12 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 		runRouter(t, r)
 		return s
 	}
+
 	s := run(withOutbox)
 	for _, id := range []string{"1", "2", "2"} {
 		require.True(t, s.deliver(t, id, ""))
 	}
+
 	b.requireEffects(t, "1", "2")
 	require.Equal(t, []string{"published/of-1", "published/of-2"}, b.column(t, `SELECT topic || '/' || message_id FROM outbox_messages ORDER BY seq`))
 
@@ -118,6 +125,7 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 			return produced, err
 		}
 	}
+
 	s := start(t, effect, b.fullChain(t, func(c *middleware.ChainConfig) { c.Application = []message.HandlerMiddleware{own} })...)
 	require.True(t, s.deliver(t, "m", ""))
 	require.Equal(t, []error{nil, nil}, seen)
@@ -132,6 +140,7 @@ func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
 		c.DeadLetterTopic = "dead"
 		c.DeadLetterPublisher = dead
 	})...)
+
 	require.True(t, s.deliver(t, "m", ""))
 	require.Equal(t, letters{"dead": {"m"}}, dead)
 	require.Empty(t, b.dead(t))
@@ -146,8 +155,10 @@ func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 		c.DeadLetterPublisher = (*gochannel.GoChannel)(nil)
 		c.Policy.MaxAttempts = 2
 	})...)
+
 	require.False(t, s.deliver(t, "m", ""))
 	require.True(t, s.deliver(t, "m", ""))
+
 	dead := b.dead(t)
 	require.Len(t, dead, 1)
 	require.Contains(t, dead[0], "m 2 ")
@@ -159,6 +170,7 @@ func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		runs := 0
@@ -169,6 +181,7 @@ func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 			}
 			return effect(msg)
 		})
+
 		for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
 			c.DeadLetterPublisher = fake.Forbidden(t)
 			c.DeadLetterTopic = "dead"
@@ -176,9 +189,11 @@ func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
 		})) {
 			handler = m(handler)
 		}
+
 		require.NoError(t, call(t, handler, "m"))
 		require.GreaterOrEqual(t, time.Since(began), time.Minute)
 	})
+
 	b.requireEffects(t, "m")
 }
 
@@ -201,8 +216,10 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 	work := uow.New(uow.SQL(nil), dialect.Dialect{})
 	_, err = middleware.Chain(middleware.ChainConfig{Inbox: inboxstore.New(work), Outbox: outboxstore.New(work)})
 	require.EqualError(t, err, work.Validate().Error(), "once for both")
+
 	_, err = middleware.Chain(middleware.ChainConfig{Inbox: (*inboxstore.Store)(nil)})
 	require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
+
 	_, err = middleware.Chain(middleware.ChainConfig{Inbox: (*inboxstore.Store)(nil), Outbox: outboxstore.NewMemory(uow.NewMemory())})
 	require.EqualError(t, err, "inboxstore: the store is nil; pass inboxstore.New(work)")
 
@@ -213,6 +230,7 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 		Policy:      middleware.RetryPolicy{MaxAttempts: 2, Pauses: []time.Duration{time.Second, 0}, Hold: -1},
 		Transaction: middleware.UnitOfWorkConfig{Retries: -1, WaitMax: -1},
 	})
+
 	for _, want := range []string{
 		"UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset", "Outbox and Inbox use different units of work; create both with the same unit of work",
 		"Application[1] is nil; remove it", "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither",
@@ -229,18 +247,21 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 func TestA19_ChainGivesBackWhatIsNotTheMessagesFault(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+
 	runs := 0
 	handler := nothing(func(msg *message.Message) error {
 		runs++
 		msg.Nack()
 		return nil
 	})
+
 	for _, m := range slices.Backward(b.fullChain(t, func(c *middleware.ChainConfig) {
 		c.Policy.MaxAttempts = 1
 		c.Policy.Hold = time.Millisecond
 	})) {
 		handler = m(handler)
 	}
+
 	require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInterrupted)
 	require.Equal(t, 1, runs)
 	require.Empty(t, b.dead(t))

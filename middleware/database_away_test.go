@@ -91,11 +91,13 @@ func TestA19_DatabaseThatIsAwayIsWaitedFor(t *testing.T) {
 			f := newFlaky(b)
 			f.fault = fault
 			f.begin.Store(7)
+
 			s := start(t, effect, b.fullChain(t, func(c *middleware.ChainConfig) {
 				c.DeadLetterPublisher = fake.Forbidden(t)
 				c.Retry.Interval = time.Hour
 				c.DeadLetterTopic = "dead"
 			})...)
+
 			require.True(t, s.deliver(t, "m", ""))
 			require.Equal(t, int32(8), f.begun.Load())
 			b.requireEffects(t, "m")
@@ -114,6 +116,7 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 	b.uowCfg.Closing = closing
 	b.uowCfg.WaitInitial = time.Hour
 	b.uowCfg.WaitMax = time.Hour
+
 	handler := b.once(nothing(effect))
 
 	for name, end := range map[string]func(cancel func()){
@@ -123,14 +126,17 @@ func TestA19_WaitEndsWithTheDeliveryOrTheRouter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			before := f.begun.Load()
 			result := make(chan error, 1)
 			go func() {
 				_, err := handler(message.NewMessageWithContext(ctx, "m", nil))
 				result <- err
 			}()
+
 			require.Eventually(t, func() bool { return f.begun.Load() > before }, wait, time.Millisecond)
 			end(cancel)
+
 			select {
 			case err := <-result:
 				// The error depends on the step at which the cancellation is noticed.
@@ -161,6 +167,7 @@ func TestA19_CancellationAtAnyPointOfAnOutageInterrupts(t *testing.T) {
 	newFlaky(b).begin.Store(-1)
 	b.uowCfg.WaitInitial = time.Microsecond
 	b.uowCfg.WaitMax = time.Microsecond
+
 	handler := b.once(nothing(effect))
 	for calls := range int32(20) {
 		ctx := &expiring{}
@@ -178,6 +185,7 @@ func TestA19_ConnectionLostThreeTimesIsCharged(t *testing.T) {
 	f := newFlaky(b)
 	f.commit.Store(-1)
 	runs := 0
+
 	err := call(t, b.once(nothing(func(msg *message.Message) error { runs++; return effect(msg) })), "m")
 	require.ErrorIs(t, err, uow.ErrOutcomeUnknown)
 	require.ErrorContains(t, err, "was lost 3 times")
@@ -198,6 +206,7 @@ func TestA8_LostAnswerOfACommitIsNoSecondEffect(t *testing.T) {
 	b.on(lost)
 	lost.left.Store(1)
 	runs := 0
+
 	require.NoError(t, call(t, b.once(nothing(func(msg *message.Message) error { runs++; return effect(msg) })), "m"))
 	require.Equal(t, 1, runs)
 	b.requireEffects(t, "m")
@@ -233,6 +242,7 @@ func TestA19_NetworkErrorOfTheHandlersOwn(t *testing.T) {
 	f := newFlaky(b)
 	own := &net.OpError{Op: "dial", Err: errors.New("the other service is away")}
 	runs := 0
+
 	err := call(t, b.once(nothing(func(*message.Message) error { runs++; return own })), "m")
 	require.Equal(t, own, err)
 	require.Equal(t, 1, runs)
@@ -249,12 +259,14 @@ func TestA19_StoreThatFailsIsWaitedFor(t *testing.T) {
 	b := newBench(t)
 	_, err := b.db.Exec(`ALTER TABLE inbox_messages RENAME TO elsewhere`)
 	require.NoError(t, err)
+
 	result := make(chan error, 1)
 	handler := b.once(nothing(effect))
 	go func() {
 		_, err := handler(message.NewMessageWithContext(t.Context(), "m", nil))
 		result <- err
 	}()
+
 	require.Eventually(t, func() bool { return b.log.Has("error", "Tables are missing", "no such table") }, wait, time.Millisecond)
 	_, err = b.db.Exec(`ALTER TABLE elsewhere RENAME TO inbox_messages`)
 	require.NoError(t, err)

@@ -71,10 +71,13 @@ func (h *timedHook) run(ctx context.Context, dead inbox.Dead) error {
 		h.deadline = time.Now().Add(countTimeout)
 		h.transaction.Reset(countTimeout + commitTime)
 	}
+
 	limited, cancel := context.WithDeadline(ctx, h.deadline)
 	context.AfterFunc(ctx, cancel) // the hook's commit callbacks may still use the context
+
 	if err := h.hook(limited, dead); err != nil {
 		return err
 	}
+
 	return limited.Err()
 }

@@ -27,14 +27,17 @@ import (
 func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (message.HandlerMiddleware, error) {
 	cfg.setDefaults()
 	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
+
 	publish, err := middleware.PoisonQueueWithFilter(intakeReturner{recovering{printableReason{publisher}}}, topic, isFailure)
 	if err != nil {
 		return nil, err
 	}
+
 	logger := cfg.Logger.With(watermill.LogFields{"dead_letter_topic": topic})
 	say := logFailures(cfg, func(_ context.Context, _ watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 		logDeadLetterTopic.Log(logger, err, fields)
 	})
+
 	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
 }
 
@@ -47,17 +50,21 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 		produced, err := next(msg)
 		if err != nil && d != nil && !isPaused(err) { // a paused delivery continues with this message
 			d.Report(delivery.Failed, err)
+
 			if !bytes.Equal(msg.Payload, d.Original.Payload) {
 				// Keep Watermill's own metadata entries, such as those of DelayOnError.
 				added := maps.Clone(msg.Metadata)
 				maps.DeleteFunc(added, func(key, _ string) bool { return !strings.HasPrefix(key, "_watermill") })
 				d.Original.Restore(msg)
+
 				if msg.Metadata == nil {
 					msg.Metadata = message.Metadata{}
 				}
+
 				maps.Copy(msg.Metadata, added)
 			}
 		}
+
 		return produced, err
 	}
 }
@@ -70,14 +77,17 @@ func (p intakeReturner) Publish(topic string, messages ...*message.Message) erro
 	if stored == nil || stored.Intake == nil {
 		return p.Publisher.Publish(topic, messages...)
 	}
+
 	msg := messages[0].CopyWithContext()
 	delivery.CopyOptions(msg, messages[0])
 	msg.UUID = cmp.Or(string(stored.Intake.UUID), stored.Intake.MessageID, msg.UUID)
 	msg.Metadata.Set(middleware.PoisonedTopicKey, cmp.Or(stored.Intake.Topic, stored.Topic))
+
 	publish := func() error { return p.Publisher.Publish(topic, msg) }
 	if claim, ok := stored.Claim.(delivery.IntakeClaim); ok {
 		return claim.Return(msg.Context(), publish)
 	}
+
 	return publish()
 }
 
@@ -93,6 +103,7 @@ func (p printableReason) Publish(topic string, messages ...*message.Message) err
 			return r
 		}, cmp.Or(msg.Metadata.Get(middleware.ReasonForPoisonedKey), "unknown error")))
 	}
+
 	return p.Publisher.Publish(topic, messages...)
 }
 

@@ -27,6 +27,7 @@ func unlessNacked(msg *message.Message, err error) error {
 	if err != nil {
 		return readable(err)
 	}
+
 	select {
 	case <-msg.Nacked():
 		return errNacked
@@ -55,11 +56,14 @@ func (c *UnitOfWorkConfig) expired(work *uow.UnitOfWork, msg *message.Message, w
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err
 	}
+
 	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
 	activity.TimedOut(work, c.Consumer(msg))
+
 	if d := delivery.Of(msg); d != nil {
 		d.FailureLogged.Store(true)
 	}
+
 	logTimedOutInQueue.LogRepeating(c.Logger, err, watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
 	})
@@ -88,11 +92,14 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 				msg.Nack()
 			}
 		}()
+
 		produced, err := next(msg)
 		returned = true
+
 		if err != nil && ctx.Err() != nil && !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline) {
 			return nil, explainInterruption(delivery.In(ctx), err)
 		}
+
 		return produced, err
 	}
 }

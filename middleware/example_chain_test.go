@@ -21,14 +21,17 @@ func ExampleChain() {
 	ctx := context.Background()
 	work := uow.NewMemory() // with a database: uow.New(uow.SQLX(db), dialect.Postgres)
 	outbox := outboxstore.NewMemory(work)
+
 	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: inboxstore.NewMemory(work), Outbox: outbox})
 	if err != nil {
 		panic(err)
 	}
+
 	router, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	if err != nil {
 		panic(err)
 	}
+
 	router.AddMiddleware(chain...)
 
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
@@ -40,8 +43,10 @@ func ExampleChain() {
 		}
 		return []*message.Message{message.NewMessage("invoice-of-"+msg.UUID, nil)}, nil
 	})
+
 	ended := make(chan error)
 	go func() { ended <- router.Run(ctx) }()
+
 	select {
 	case <-router.Running():
 	case err := <-ended:
@@ -53,14 +58,17 @@ func ExampleChain() {
 			panic(err)
 		}
 	}
+
 	stats, err := outbox.Stats(ctx)
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("runs:", runs, "invoices:", stats.Pending)
 	if err := router.Close(); err != nil {
 		panic(err)
 	}
+
 	fmt.Println("ended:", <-ended)
 	// Output:
 	// runs: 2 invoices: 1

@@ -29,11 +29,14 @@ func ExampleLeased() {
 		if err := outbox.Publisher().Publish("orders_shipped", shipped); err != nil {
 			return nil, err
 		}
+
 		if tries == 1 {
 			return nil, errors.New("the carrier is unavailable")
 		}
+
 		return nil, nil
 	})
+
 	for range 3 { // simulate three deliveries of the same message
 		msg := message.NewMessageWithContext(context.Background(), "order-1", nil)
 		_, err := ship(msg)

@@ -63,6 +63,7 @@ func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 			_ = ends(t, (*sql.Tx).Commit, nil)(msg)
 			panic("planned")
 		}, b.chain(middleware.Recover)...)
+
 		require.False(t, s.deliver(t, "m", ""))
 		require.True(t, s.deliver(t, "m", ""))
 		require.Equal(t, 1, b.log.Count("error", "The inbox row is committed"))

@@ -162,13 +162,17 @@ func (i *inboxMiddleware) begin(msg *message.Message) (*handling, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	asking, firsts := inbox.WithFirsts(h.ctx)
 	outcome, err := i.store.TryBegin(asking, h.key)
 	h.began = i.metrics.Stage.Since(h.ctx, h.began, h.key.Consumer)
+
 	if err != nil || outcome == inbox.Duplicate || outcome == inbox.InFlight {
 		return nil, h.reject(msg, outcome, firsts, err)
 	}
+
 	msg.SetContext(withTenant(h.ctx, h.key))
+
 	// A missing transaction is not an error, because inboxstore.Disabled needs none.
 	_ = uow.Confirm(h.ctx, h.confirm)
 	h.joined = errors.Is(uow.AfterCommit(h.ctx, h.committed), uow.ErrJoined)
@@ -180,9 +184,11 @@ func (i *inboxMiddleware) newHandling(msg *message.Message) (*handling, error) {
 	if unsent(msg, h.key) {
 		return nil, inbox.ErrPhantom
 	}
+
 	if err := h.key.Validate(); err != nil {
 		return nil, unusableKey{err}
 	}
+
 	h.began = i.metrics.Now(h.ctx)
 	return h, nil
 }
@@ -198,10 +204,12 @@ func (h *handling) reject(msg *message.Message, outcome inbox.Outcome, firsts *i
 		skip(msg, h.metrics, h.key, firsts, h.cfg.Logger)
 		return nil
 	}
+
 	h.metrics.InFlight.Add(h.ctx, 1, h.key.Consumer)
 	if h.key.Claim != nil { // the lease is lost, so a nack causes no redelivery and needs no delay
 		return inFlightError{inbox.ErrInFlight, 0}
 	}
+
 	return inFlightError{inbox.ErrInFlight, h.patience()}
 }
 
@@ -249,15 +257,19 @@ func (h *handling) complete(msg *message.Message) error {
 	if h.err != nil {
 		return h.err
 	}
+
 	if err := beforeCommit(h.ctx, h.key); err != nil {
 		return err
 	}
+
 	if err := h.store.Complete(h.ctx, h.key); err != nil {
 		return fmt.Errorf("inbox: complete: %w", pipeline.AfterSuccess(err))
 	}
+
 	if h.joined {
 		h.countJoined(msg)
 	}
+
 	return nil
 }
 
@@ -369,9 +381,11 @@ func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts 
 	ctx := msg.Context()
 	delivery.Of(msg).Report(delivery.Duplicate, nil)
 	metrics.Skipped.Add(ctx, 1, key.Consumer)
+
 	if span := trace.SpanFromContext(ctx); span.IsRecording() {
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
 	}
+
 	said := fields(key)
 	first := firsts.Of(key.MessageID)
 	if first.MessageID != "" && first.MessageID != key.MessageID {
@@ -379,10 +393,12 @@ func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts 
 		said["idempotency_key"] = key.IdempotencyKey
 		said["tenant"] = key.Tenant
 	}
+
 	if first.Accepted {
 		logDuplicateAccepted.Log(logger, said)
 		return
 	}
+
 	logDuplicateProcessed.Log(logger, said)
 }
 
@@ -411,10 +427,12 @@ func header(msg *message.Message, name string) string {
 	if value := msg.Metadata[name]; value != "" {
 		return value
 	}
+
 	for key, value := range msg.Metadata {
 		if strings.EqualFold(key, name) {
 			return value
 		}
 	}
+
 	return ""
 }

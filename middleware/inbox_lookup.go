@@ -35,11 +35,13 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 			if !redelivered(msg) {
 				return next(msg)
 			}
+
 			key := keyOf(msg, cfg)
 			ctx, firsts := inbox.WithFirsts(msg.Context())
 			if seen, err := store.Seen(ctx, key); err != nil || !seen {
 				return next(msg)
 			}
+
 			skip(msg, metrics, key, firsts, cfg.Logger)
 			return nil, nil
 		}
@@ -59,12 +61,15 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()
 			key := keyOf(msg, cfg)
+
 			if err := canceledRerun(msg); err != nil {
 				return nil, err
 			}
+
 			if key.Validate() != nil || !look(msg) {
 				return next(msg)
 			}
+
 			seen := false
 			err := retryLookup(ctx, closing, func(err error) {
 				logFormerNameLookupFailed.LogRepeating(cfg.Logger, err, fields(key))
@@ -79,6 +84,7 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 				skip(msg, metrics, key, nil, cfg.Logger)
 				return nil, nil
 			}
+
 			return next(msg)
 		}
 	}
@@ -92,6 +98,7 @@ func retryLookup(ctx context.Context, closing <-chan struct{}, logError func(err
 		if err == nil {
 			return nil
 		}
+
 		if !errors.Is(ctx.Err(), context.Canceled) { // a canceled delivery is not a database failure
 			logError(err)
 		}

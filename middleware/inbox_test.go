@@ -44,18 +44,22 @@ func TestA4_RedeliveryIsAckedWithoutTheHandler(t *testing.T) {
 func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+
 	b.cfg.IdempotencyKey = func(msg *message.Message) (tenant, key string) {
 		if msg.UUID == "kept" {
 			return "", ""
 		}
 		return "acme", "order 7"
 	}
+
 	h := b.once(nothing(effect))
 	require.NoError(t, call(t, h, "first"))
 	require.NoError(t, call(t, h, "first"))
 	require.Zero(t, b.log.Count("debug", "first_message_uuid"), "it is the message itself")
+
 	require.NoError(t, call(t, h, "second"))
 	require.Equal(t, 1, b.log.Count("debug", "duplicate of a processed message", "message_uuid=second", "first_message_uuid=first", "idempotency_key=order 7", "tenant=acme"), b.log)
+
 	_, err := b.store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "consumer", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", nil)}})
 	require.NoError(t, err)
 	require.NoError(t, call(t, h, "kept"))
@@ -69,6 +73,7 @@ func TestA1_A2_KeyFromTheConfiguration(t *testing.T) {
 	b.cfg.MessageID = func(msg *message.Message) string { return string(msg.Payload) }
 	b.cfg.IdempotencyKey = func(msg *message.Message) (string, string) { return "tenant", msg.Metadata.Get("order") }
 	runs := 0
+
 	handler := b.once(nothing(func(*message.Message) error { runs++; return nil }))
 	for _, d := range []struct{ payload, order string }{{"1", "a"}, {"1", "b"}, {"2", "a"}, {"3", "c"}, {"4", ""}, {"5", ""}} {
 		msg := message.NewMessageWithContext(t.Context(), "same", []byte(d.payload))
@@ -76,6 +81,7 @@ func TestA1_A2_KeyFromTheConfiguration(t *testing.T) {
 		_, err := handler(msg)
 		require.NoError(t, err)
 	}
+
 	require.Equal(t, 4, runs, "1, 3, 4 and 5")
 	require.Equal(t, []string{"billing/1/tenant/a", "billing/3/tenant/c", "billing/4/tenant/-", "billing/5/tenant/-"},
 		b.column(t, `SELECT consumer || '/' || message_id || '/' || tenant_id || '/' || coalesce(idempotency_key, '-') FROM inbox_messages ORDER BY 1`))
@@ -90,17 +96,21 @@ func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 		if err := effect(msg); err != nil {
 			return err
 		}
+
 		run++
 		if run <= len(failures) {
 			failures[run-1]()
 			return errPlanned
 		}
+
 		return nil
 	}, b.chain(middleware.Recover)...)
+
 	for range failures {
 		require.False(t, s.deliver(t, "m", ""))
 		b.requireEffects(t)
 	}
+
 	require.True(t, s.deliver(t, "m", ""))
 	require.True(t, s.deliver(t, "m", ""))
 	b.requireEffects(t, "m")
@@ -110,15 +120,18 @@ func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 func TestA5_PanicsLeaveNoConnectionOpen(t *testing.T) {
 	b := newBench(t)
 	b.db.SetMaxOpenConns(2)
+
 	s := start(t, func(msg *message.Message) error {
 		if err := effect(msg); err != nil || msg.UUID == "good" {
 			return err
 		}
 		panic(msg.UUID)
 	}, b.chain(middleware.Recover)...)
+
 	for i := range 20 {
 		require.False(t, s.deliver(t, fmt.Sprint("bad", i), ""))
 	}
+
 	require.True(t, s.deliver(t, "good", ""))
 	b.requireEffects(t, "good")
 }
@@ -130,18 +143,22 @@ func TestA6_TwoDeliveriesAtOnce(t *testing.T) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	r, err := message.NewRouter(message.RouterConfig{}, nil)
 	require.NoError(t, err)
+
 	r.AddMiddleware(b.chain()...)
 	for _, instance := range []string{"one", "two"} {
 		r.AddNoPublisherHandler(instance, "topic", broker, effect)
 	}
+
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, stopped)
+
 	var want []string
 	for i := range 30 {
 		want = append(want, fmt.Sprint("m", i))
 		require.NoError(t, broker.Publish("topic", message.NewMessage(want[i], nil)))
 	}
+
 	require.NoError(t, r.Close())
 	require.NoError(t, <-stopped)
 	require.NoError(t, broker.Close())
@@ -168,6 +185,7 @@ func TestA4_InFlightGoesBackToTheBroker(t *testing.T) {
 	retry := wm.Retry{MaxRetries: 5, InitialInterval: time.Hour, ShouldRetry: middleware.ShouldRetry}
 	poison, err := wm.PoisonQueueWithFilter(fake.Forbidden(t), "poison", middleware.ShouldDeadLetter)
 	require.NoError(t, err)
+
 	count := func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) { tries++; return next(msg) }
 	}
@@ -183,8 +201,10 @@ func TestA12_WrongOrderIsLoud(t *testing.T) {
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	handler := middleware.Inbox(b.store, b.cfg)(middleware.UnitOfWork(b.work, b.uowCfg)(nothing(effect)))
 	require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
+
 	handler = middleware.Inbox(b.store, b.cfg)(nothing(effect))
 	require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
+
 	other := uow.NewMemory() // the unit of work of another database
 	handler = middleware.UnitOfWork(other, b.uowCfg)(middleware.Inbox(b.store, b.cfg)(nothing(effect)))
 	require.ErrorIs(t, call(t, handler, "m"), uow.ErrNoTransaction)
@@ -199,6 +219,7 @@ func TestA11_MissingIdIsBuriedAndAcked(t *testing.T) {
 	for _, id := range bad {
 		require.True(t, s.deliver(t, id, "payload"), "%+q", id)
 	}
+
 	require.Equal(t, []string{"4/topic/payload/invalid-"}, b.column(t, `
 		SELECT count(*) || '/' || topic || '/' || payload || '/' || substr(message_id, 1, 8) FROM inbox_stored WHERE state = 'dead'`))
 	require.Equal(t, []string{"34"}, b.column(t, `SELECT DISTINCT length(message_id) FROM inbox_stored`), "invalid- and a ULID")
@@ -210,11 +231,13 @@ func TestA11_MissingIdIsBuriedAndAcked(t *testing.T) {
 // Errors that do not concern the incoming message's ID are left to the retry and dead-letter middlewares.
 func TestA11_OtherErrorsAreNotBuried(t *testing.T) {
 	b := newBench(t)
+
 	// Here ErrNoMessageID comes from the handler and concerns an outgoing message. The incoming ID is valid.
 	for _, err := range []error{errPlanned, inbox.ErrInFlight, inbox.ErrPhantom, inbox.ErrNoMessageID} {
 		handler := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(nothing(func(*message.Message) error { return err }))
 		require.Equal(t, err, call(t, handler, "m"))
 	}
+
 	broken := burier{b.store, errPlanned}
 	err := call(t, middleware.Attempts(broken, middleware.AttemptsConfig{InboxConfig: b.cfg})(b.once(nothing(effect))), "")
 	require.ErrorIs(t, err, errPlanned, "not acked: nobody has it")
@@ -237,6 +260,7 @@ func TestA11_PhantomIsNackedAndLeavesNothing(t *testing.T) {
 	for range 10 {
 		require.False(t, s.deliver(t, "", ""))
 	}
+
 	require.Empty(t, b.column(t, `SELECT message_id FROM inbox_stored`))
 	require.True(t, s.deliver(t, "", ""), "it comes again and again, so somebody has sent it")
 	require.Equal(t, []string{"invalid-"}, b.column(t, `SELECT substr(message_id, 1, 8) FROM inbox_stored WHERE state = 'dead'`))
@@ -253,10 +277,12 @@ func TestA17_DisabledHandlesEveryDelivery(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
 	runs := 0
+
 	handler := middleware.Inbox(inboxstore.Disabled{}, b.cfg)(nothing(func(*message.Message) error { runs++; return nil }))
 	for range 3 {
 		require.NoError(t, call(t, handler, "m"))
 	}
+
 	require.Equal(t, 3, runs)
 	require.ErrorIs(t, call(t, handler, ""), inbox.ErrNoMessageID)
 }
@@ -266,8 +292,10 @@ func TestA5_ReplayOfAPoisonedMessageRuns(t *testing.T) {
 	b := newBench(t)
 	dead := gochannel.NewGoChannel(gochannel.Config{}, nil)
 	defer dead.Close()
+
 	letters, err := dead.Subscribe(t.Context(), "dead")
 	require.NoError(t, err)
+
 	var fixed atomic.Bool
 	runs := 0
 	s := start(t, func(msg *message.Message) error {

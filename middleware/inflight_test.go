@@ -25,14 +25,17 @@ func TestA4_A19_DeliveryOfALeasedMessageIsHeld(t *testing.T) {
 			_, _, err := store.TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m"}, time.Minute)
 			return err
 		}))
+
 		closing := make(chan struct{})
 		runs := 0
 		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
 		handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{Closing: closing})(middleware.Inbox(store, cfg)(
 			nothing(func(*message.Message) error { runs++; return nil })))
+
 		start := time.Now()
 		require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInFlight)
 		require.Equal(t, 5*time.Second, time.Since(start))
+
 		close(closing)
 		require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInFlight)
 		require.Equal(t, 5*time.Second, time.Since(start), "a router that closes holds nothing")
@@ -49,6 +52,7 @@ func TestA6_DeliveryIsHeldForTheLockWait(t *testing.T) {
 			_, _, err := store.TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m"}, time.Minute)
 			return err
 		}))
+
 		cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
 		handler := middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(store, cfg)(
 			nothing(func(*message.Message) error { return nil })))

@@ -31,6 +31,7 @@ func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 		require.NoError(t, err)
 		abandoned := 0
 		b.join(tx, &abandoned)
+
 		fail := true
 		handler := b.once(nothing(func(msg *message.Message) error {
 			require.NoError(t, effect(msg))
@@ -39,11 +40,13 @@ func TestA16_JoinedWorkIsTheOwners(t *testing.T) {
 			}
 			return nil
 		}))
+
 		require.ErrorIs(t, call(t, handler, "m1"), errPlanned)
 		fail = false
 		require.NoError(t, call(t, handler, "m1"))
 		require.NoError(t, call(t, handler, "m1"), "a redelivery in the same transaction")
 		require.Zero(t, abandoned)
+
 		require.NoError(t, tx.Commit())
 		b.requireEffects(t, "m1")
 		b.requireCounts(t, "consumer", map[string]int64{"watermill_inbox.failed": 1, "watermill_inbox.handled": 1, "watermill_inbox.skipped": 1})
@@ -60,10 +63,12 @@ func TestA16_DeadJoinedTransactionIsAbandoned(t *testing.T) {
 	abandoned := 0
 	b.join(tx, &abandoned)
 	handler := b.once(nothing(func(*message.Message) error { t.Error("ran"); return nil }))
+
 	err = call(t, handler, "m1")
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
 	require.True(t, inbox.Transient(err))
 	require.Equal(t, 1, abandoned)
+
 	require.NoError(t, call(t, middleware.Abandoned(handler), "m1"))
 	require.True(t, b.log.Has("debug", "joined transaction is unusable", "m1"))
 	b.requireEffects(t)
@@ -103,17 +108,21 @@ func TestA16_DeadlineMargin(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
 			defer cancel()
+
 			start := time.Now()
 			work, end, late := uow.BeforeDeadline(ctx)
 			defer end()
+
 			require.Equal(t, test.late, late.Sub(start))
 			<-work.Done()
 			require.Equal(t, test.work, time.Since(start))
 			require.NoError(t, ctx.Err())
 		})
 	}
+
 	work, end, late := uow.BeforeDeadline(t.Context())
 	defer end()
+
 	_, bounded := work.Deadline()
 	require.False(t, bounded)
 	require.True(t, late.IsZero())
@@ -131,6 +140,7 @@ func TestA16_DeadlineEndsTheHandler(t *testing.T) {
 				b := newBench(t)
 				tx, err := b.db.Begin()
 				require.NoError(t, err)
+
 				ended := make(chan struct{})
 				b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) {
 					end := func() error { close(ended); return tx.Rollback() }
@@ -139,6 +149,7 @@ func TestA16_DeadlineEndsTheHandler(t *testing.T) {
 					}
 					return uow.Joined{Tx: tx, Abandon: end}, true
 				}
+
 				handler := b.once(nothing(func(msg *message.Message) error {
 					require.NoError(t, effect(msg))
 					if test.heeds {
@@ -148,16 +159,20 @@ func TestA16_DeadlineEndsTheHandler(t *testing.T) {
 					}
 					return nil
 				}))
+
 				ctx, cancel := context.WithTimeout(t.Context(), 1200*time.Millisecond)
 				defer cancel()
+
 				_, err = handler(message.NewMessageWithContext(ctx, name, nil))
 				require.ErrorIs(t, err, inbox.ErrInterrupted)
+
 				if test.heeds {
 					require.Error(t, ctx.Err(), "it is held until then")
 					require.NoError(t, tx.Commit())
 				} else {
 					require.ErrorIs(t, tx.Commit(), sql.ErrTxDone)
 				}
+
 				b.requireEffects(t)
 			})
 		})

@@ -101,13 +101,16 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaults()
 	cfg.UnitOfWork.Joiner = nil
+
 	if cfg.Lease == nil {
 		cfg.Lease = func(*message.Message) time.Duration { return DefaultLease }
 	}
+
 	l := &leased{
 		unitOfWork: &unitOfWork{work: work, cfg: cfg.UnitOfWork},
 		store:      store, cfg: cfg, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 	}
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
@@ -131,9 +134,11 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 	if unsent(msg, key) {
 		return nil, inbox.ErrPhantom
 	}
+
 	if err := key.Validate(); err != nil {
 		return nil, unusableKey{err}
 	}
+
 	h := &hold{leased: l, key: key, d: l.cfg.Lease(msg)}
 	outcome, err := h.take(msg)
 	switch {
@@ -148,6 +153,7 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing)
 		return nil, inbox.ErrInFlight
 	}
+
 	defer msg.SetContext(msg.Context())
 	msg.SetContext(withTenant(msg.Context(), key))
 	return h.run(msg, next)
@@ -161,17 +167,21 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	stage := func(context.Context) error { return nil }
 	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
+
 	stopRenewing := h.renew(working, cancel)
 	defer func() {
 		stopRenewing()
 		msg.SetContext(ctx)
+
 		if err == errUnfinished { //nolint:errorlint // unwrapped only if the handler did not return
 			h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		}
 		if completed {
 			return
 		}
+
 		asDelivered.Restore(msg)
+
 		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
 		if lost := h.release(ctx); !inbox.Transient(err) && (lost || isLost(context.WithoutCancel(ctx), h.key.Claim, h.d)) {
 			if p := recover(); p != nil {
@@ -187,8 +197,10 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		collecting, stage = h.cfg.Outbox.Collect(working)
 		collecting, failures = delivery.WithErrorReplies(collecting)
 	}
+
 	handling := &delivery.Handling{Context: collecting, Mode: delivery.InLease, Work: h.work, Keys: func() []inbox.Key { return []inbox.Key{h.key} }}
 	defer handling.End()
+
 	msg.SetContext(handling)
 	began := h.metrics.Now(ctx)
 
@@ -207,6 +219,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	err = unlessNacked(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)
 	stopRenewing()
+
 	topic := message.PublishTopicFromCtx(ctx)
 	switch {
 	case isPaused(err):
@@ -222,23 +235,29 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		return nil, h.excuseTimeout(ctx, timeout, err)
 	}
+
 	if h.cfg.Outbox != nil && slices.Contains(produced, msg) { // msg is about to lose the context with its delay
 		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg) // fails only in a generator
 	}
+
 	msg.SetContext(ctx)
+
 	err = h.complete(msg, func(ctx context.Context) error {
 		if err := handling.Finish(ctx); err != nil {
 			return err
 		}
+
 		if failures.Any() {
 			// The handler replied with an error (see Watermill's package requestreply). Mark the
 			// command as processed and publish that reply, but discard the handler's other outgoing
 			// messages.
 			return failures.Stage(ctx, h.cfg.Outbox)
 		}
+
 		if err := stage(ctx); err != nil || h.cfg.Outbox == nil || len(produced) == 0 {
 			return err
 		}
+
 		return h.cfg.Outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 	})
 	switch {
@@ -247,12 +266,15 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	case err != nil:
 		return nil, h.afterTimelySuccess(err)
 	}
+
 	completed = true
 	h.metrics.Commit.Since(ctx, began, h.key.Consumer)
 	h.metrics.Handled.Add(ctx, 1, h.key.Consumer)
+
 	if h.cfg.Outbox != nil {
 		return nil, nil
 	}
+
 	return produced, nil
 }
 
@@ -308,11 +330,13 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
 		return h.start(msg.Context())
 	}
+
 	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		mine := h.lease
 		asking, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
+
 		outcome, h.lease, err = h.store.TakeLease(asking, h.key, h.d)
 		switch {
 		case err != nil:
@@ -325,6 +349,7 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 			h.lease = mine
 			return nil, nil
 		}
+
 		return nil, inbox.ErrInFlight // roll back, because the transaction may be aborted
 	})
 	switch {
@@ -334,6 +359,7 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		// The handler has not run, so the failure must not count against the message.
 		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
+
 	return outcome, err
 }
 
@@ -344,10 +370,12 @@ func (h *hold) start(ctx context.Context) (inbox.Outcome, error) {
 	if !ok {
 		return inbox.Fresh, nil
 	}
+
 	outcome, err := claim.Start(ctx)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
+
 	return outcome, err
 }
 
@@ -364,6 +392,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		defer context.AfterFunc(d, cancel)()
 		msg.SetContext(ctx)
 	}
+
 	defer h.renew(txmark.Remove(msg.Context()), func(error) {})() // the transaction detects a lost lease
 	tries := 0
 	_, err := h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
@@ -375,12 +404,15 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 				return nil, nil
 			}
 		}
+
 		if err != nil {
 			return nil, err
 		}
+
 		if err := beforeCommit(ctx, h.key); err != nil {
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err) // retried without the handler
 		}
+
 		return nil, stage(ctx)
 	})
 	return err
@@ -394,11 +426,13 @@ func (h *hold) finish(ctx context.Context) error {
 		}
 		return err
 	}
+
 	switch outcome, err := h.store.TryBegin(ctx, h.key); {
 	case err != nil:
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	case outcome != inbox.Fresh:
 		return inbox.ErrLeaseLost
 	}
+
 	return h.store.Complete(ctx, h.key)
 }

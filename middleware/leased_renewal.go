@@ -29,18 +29,21 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 	} else if h.key.Claim != nil {
 		return func() {}
 	}
+
 	renewing, cancel := context.WithCancel(ctx) // does not interrupt a statement, which would close its connection
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		valid := time.Now() // start of the last successful renewal, on the monotonic clock
 		beat := time.NewTicker(max(h.d/4, time.Millisecond))
 		defer beat.Stop()
+
 		for renewing.Err() == nil {
 			select {
 			case <-renewing.Done():
 				return
 			case <-beat.C:
 			}
+
 			at := time.Now()
 			switch err := h.beat(ctx); {
 			case err == nil:
@@ -54,6 +57,7 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			}
 		}
 	})
+
 	return func() {
 		cancel()
 		beating.Wait()
@@ -73,6 +77,7 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 				return
 			case <-notRenewed:
 			}
+
 			// After an error, the next renewal causes another check.
 			if isLost(ctx, h.key.Claim, h.d) && ctx.Err() == nil {
 				lose(inbox.ErrLeaseLost)
@@ -80,6 +85,7 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 			}
 		}
 	})
+
 	return func() {
 		cancel()
 		watching.Wait()
@@ -119,6 +125,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 		_ = h.store.ReleaseLease(ctx, h.key, h.lease)
 		return false
 	}
+
 	held := false // a try has found the lease, and may have committed despite its error
 	try := func() error {
 		ctx, cancel := context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
@@ -129,6 +136,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 			return err
 		}, uow.Retry(h.unitOfWork.cfg.Retries))
 	}
+
 	expiry := time.Now().Add(h.d)
 	err := try()
 	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) && timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
@@ -137,6 +145,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
 		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
+
 	return !held && errors.Is(err, inbox.ErrLeaseLost)
 }
 

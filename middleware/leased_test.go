@@ -42,6 +42,7 @@ func (b *bench) requireRows(t *testing.T, rows ...string) {
 func TestA15_HandlerRunsWithoutATransaction(t *testing.T) {
 	b := newBench(t)
 	b.db.SetMaxOpenConns(1) // the handler must not hold a connection
+
 	runs := 0
 	handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
 		runs++
@@ -51,6 +52,7 @@ func TestA15_HandlerRunsWithoutATransaction(t *testing.T) {
 		b.requireRows(t, msg.UUID+" l")
 		return nil
 	}))
+
 	require.NoError(t, call(t, handler, "m1"))
 	require.NoError(t, call(t, handler, "m1"))
 	require.Equal(t, 1, runs)
@@ -76,6 +78,7 @@ func TestA15_FailureFreesTheMessage(t *testing.T) {
 			require.Error(t, err, test.name)
 			b.requireRows(t)
 		}
+
 		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(*message.Message) error { return nil })), "m1"))
 		b.requireRows(t, "m1 p")
 	})
@@ -91,6 +94,7 @@ func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
 			_, _, err := store.TakeLease(ctx, inbox.Key{Consumer: "consumer", MessageID: "m1"}, 7*time.Second)
 			return err
 		}))
+
 		runs := 0
 		handler := middleware.Leased(work, store, middleware.LeasedConfig{
 			Inbox: middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }},
@@ -102,6 +106,7 @@ func TestA15_DeliveryDuringTheLeaseIsHeld(t *testing.T) {
 			require.True(t, inbox.Transient(err))
 			require.Equal(t, held, time.Since(start))
 		}
+
 		require.Zero(t, runs)
 		time.Sleep(time.Microsecond)
 		require.NoError(t, call(t, handler, "m1"))
@@ -123,12 +128,15 @@ func TestA15_LeaseIsRenewedWhileTheHandlerRuns(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				require.NoError(t, msg.Context().Err())
 			}
+
 			for range 3 {
 				before := until()
 				require.Eventually(t, func() bool { return until() > before }, time.Hour, 15*time.Second)
 			}
+
 			return msg.Context().Err()
 		})), "m1"))
+
 		b.requireRows(t, "m1 p")
 	})
 }
@@ -151,6 +159,7 @@ func TestA15_StaleHolderIsRefused(t *testing.T) {
 					}
 					return nil, nil
 				})
+
 				err := call(t, handler, "m1")
 				require.ErrorIs(t, err, inbox.ErrLeaseLost)
 				require.True(t, inbox.Transient(err))
@@ -169,6 +178,7 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		outbox := outboxstore.New(b.work)
+
 		sent := func() []string {
 			return b.column(t, `SELECT topic || ' ' || message_id FROM outbox_messages ORDER BY seq`)
 		}
@@ -178,20 +188,25 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 			kept = msg.Context()
 			out := message.NewMessageWithContext(kept, "published", []byte("x"))
 			require.NoError(t, outbox.Publisher().Publish("events", out))
+
 			// Publish made a copy
 			out.UUID = "changed"
 			out.Payload[0] = 'y'
 			require.ErrorIs(t, outbox.Publisher().Publish("", message.NewMessageWithContext(kept, "m", nil)), outboxstore.ErrInvalid)
+
 			require.NoError(t, b.work.Do(kept, func(ctx context.Context) error { // a separate transaction, which commits independently
 				return outbox.Publisher().Publish("own", message.NewMessageWithContext(ctx, "own", nil))
 			}))
 			require.Equal(t, []string{"own own"}, sent())
+
 			if fail {
 				return nil, errPlanned
 			}
+
 			msg.UUID = "returned" // return the incoming message under a new ID
 			return []*message.Message{msg}, nil
 		})
+
 		r, err := message.NewRouter(message.RouterConfig{CloseTimeout: wait}, nil)
 		require.NoError(t, err)
 		s := &source{out: make(chan *message.Message)}
@@ -203,11 +218,13 @@ func TestA15_OutgoingMessagesAreCommittedWithTheSuccess(t *testing.T) {
 
 		require.False(t, s.deliver(t, "m1", "{}"))
 		require.Equal(t, []string{"own own"}, sent())
+
 		fail = false
 		require.True(t, s.deliver(t, "m1", "{}"))
 		require.Equal(t, []string{"own own", "events published", "answers returned"}, sent())
 		require.Equal(t, []string{"x"}, b.column(t, `SELECT CAST(payload AS TEXT) FROM outbox_messages WHERE topic = 'events'`))
 		b.requireRows(t, "m1 p")
+
 		err = outbox.Publisher().Publish("events", message.NewMessageWithContext(kept, "late", nil))
 		require.ErrorIs(t, err, uow.ErrEnded, "the handler's context is over")
 	})
@@ -221,11 +238,14 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 		Consumer: "consumer", Envelope: outboxstore.Envelope{Topic: "topic", Message: message.NewMessage("m1", nil)},
 	})
 	require.NoError(t, err)
+
 	subscriber, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond, MinRetry: time.Millisecond, MaxRetry: time.Millisecond})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, subscriber.Close()) }()
+
 	messages, err := subscriber.Subscribe(t.Context(), "consumer")
 	require.NoError(t, err)
+
 	runs := 0
 	handler := b.leased(time.Minute, outbox, nothing(func(msg *message.Message) error {
 		runs++
@@ -236,6 +256,7 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 		}
 		return nil
 	}))
+
 	for range 2 {
 		msg := <-messages
 		if _, err := handler(msg); err != nil {
@@ -243,8 +264,10 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 			msg.Nack()
 			continue
 		}
+
 		msg.Ack()
 	}
+
 	require.Equal(t, 2, runs)
 	b.requireRows(t, "m1 p")
 	require.Equal(t, []string{"out"}, b.column(t, `SELECT message_id FROM outbox_messages`))
@@ -256,6 +279,7 @@ func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 	b := newBench(t)
 	answers := &unknown{Beginner: uow.SQL(b.db), left: 1}
 	b.on(answers)
+
 	outbox := outboxstore.New(b.work)
 	runs := 0
 	handler := b.leased(time.Minute, outbox, nothing(func(msg *message.Message) error {
@@ -263,6 +287,7 @@ func TestA15_A8_LostAnswersOfCommits(t *testing.T) {
 		answers.left = 1
 		return outbox.Publisher().Publish("events", message.NewMessageWithContext(msg.Context(), "out", nil))
 	}))
+
 	require.NoError(t, call(t, handler, "m1"))
 	require.Equal(t, 1, runs)
 	require.Zero(t, answers.left)
@@ -278,6 +303,7 @@ func TestA11_LeasedModeTakesNoUnusableKey(t *testing.T) {
 		t.Error("it was handled")
 		return nil
 	}))
+
 	for want, msg := range map[error]*message.Message{
 		inbox.ErrPhantom: message.NewMessage("", nil), inbox.ErrNoMessageID: message.NewMessage("", []byte("{}")),
 		inbox.ErrInvalidMessageID: message.NewMessage("a\x00", nil),
@@ -285,6 +311,7 @@ func TestA11_LeasedModeTakesNoUnusableKey(t *testing.T) {
 		_, err := handler(msg)
 		require.ErrorIs(t, err, want)
 	}
+
 	b.requireRows(t)
 }
 
@@ -307,8 +334,10 @@ func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 			<-msg.Context().Done()
 			return nil
 		}))
+
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond) // as Watermill's Timeout does
 		defer cancel()
+
 		_, err := handler(message.NewMessageWithContext(ctx, "m1", nil))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.False(t, inbox.Transient(err), "%v", err)
@@ -321,12 +350,14 @@ func TestA15_HandlerThatBlocksItsRenewalsFinishes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		b.db.SetMaxOpenConns(1)
+
 		require.NoError(t, call(t, b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
 			conn, err := b.db.Conn(t.Context())
 			time.AfterFunc(3*time.Minute, func() { _ = conn.Close() })
 			time.Sleep(100 * time.Second) // returns during a renewal, while the pool is still full
 			return err
 		})), "m1"))
+
 		b.requireRows(t, "m1 p")
 	})
 }
@@ -365,18 +396,21 @@ func TestA15_A19_OutageCancelsALeasedHandler(t *testing.T) {
 				b := newBench(t)
 				database := &unreachable{Beginner: uow.SQL(b.db)}
 				b.on(database)
+
 				handler := b.leased(time.Minute, nil, nothing(func(msg *message.Message) error {
 					database.fail.Store(&outage.fail)
 					defer database.fail.Store(nil)
 					<-msg.Context().Done()
 					return nil
 				}))
+
 				policy := func(*message.Message) middleware.RetryPolicy { return middleware.RetryPolicy{Hold: time.Second} }
 				handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg, Retry: policy})(handler)
 				for range 3 {
 					require.ErrorIs(t, call(t, handler, "m1"), inbox.ErrLeaseLost)
 					time.Sleep(time.Minute) // outlasts any backoff
 				}
+
 				require.Equal(t, outage.attempts, b.column(t, `SELECT attempts FROM inbox_failures`))
 			})
 		})
@@ -387,11 +421,13 @@ func TestA15_SuccessWaitsForThePoolBeyondAMiddlewaresTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		b.db.SetMaxOpenConns(1)
+
 		handler := b.leased(time.Minute, nil, nothing(func(*message.Message) error {
 			conn, err := b.db.Conn(t.Context())
 			time.AfterFunc(10*time.Second, func() { _ = conn.Close() })
 			return err
 		}))
+
 		handler = middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})(wm.Timeout(time.Second)(handler))
 		require.NoError(t, call(t, handler, "m1"))
 		b.requireRows(t, "m1 p")

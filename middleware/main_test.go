@@ -54,10 +54,12 @@ func newBench(t testing.TB) *bench {
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(t.TempDir(), "test.db")+
 		"?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)")
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		testutil.RequireIdle(t, db)
 		require.NoError(t, db.Close())
 	})
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	_, err = db.Exec(`CREATE TABLE effects (name text NOT NULL)`)
 	require.NoError(t, err)
@@ -66,6 +68,7 @@ func newBench(t testing.TB) *bench {
 	b.on(uow.SQL(db))
 	b.cfg = middleware.InboxConfig{Logger: b.log, MeterProvider: sdkmetric.NewMeterProvider(sdkmetric.WithReader(b.reader))}
 	b.uowCfg = middleware.UnitOfWorkConfig{Logger: b.log, WaitInitial: time.Millisecond, WaitMax: 2 * time.Millisecond}
+
 	return b
 }
 
@@ -91,6 +94,7 @@ func (b *bench) fullChain(t *testing.T, change ...func(*middleware.ChainConfig))
 	for _, c := range change {
 		c(&cfg)
 	}
+
 	chain, err := middleware.Chain(cfg)
 	require.NoError(t, err)
 	return chain
@@ -116,14 +120,17 @@ func (b *bench) requireEffects(t *testing.T, names ...string) {
 
 func (b *bench) column(t *testing.T, query string) (column []string) {
 	t.Helper()
+
 	rows, err := b.db.QueryContext(context.Background(), query)
 	require.NoError(t, err)
 	defer rows.Close()
+
 	for rows.Next() {
 		var value string
 		require.NoError(t, rows.Scan(&value))
 		column = append(column, value)
 	}
+
 	require.NoError(t, rows.Err())
 	return column
 }
@@ -131,8 +138,10 @@ func (b *bench) column(t *testing.T, query string) (column []string) {
 // requireCounts checks the nonzero counters of consumer.
 func (b *bench) requireCounts(t *testing.T, consumer string, want map[string]int64) {
 	t.Helper()
+
 	var data metricdata.ResourceMetrics
 	require.NoError(t, b.reader.Collect(t.Context(), &data))
+
 	got := map[string]int64{}
 	for _, scope := range data.ScopeMetrics {
 		for _, m := range scope.Metrics {
@@ -144,6 +153,7 @@ func (b *bench) requireCounts(t *testing.T, consumer string, want map[string]int
 			}
 		}
 	}
+
 	require.Equal(t, want, got)
 }
 
@@ -175,18 +185,22 @@ func start(t *testing.T, handler message.NoPublishHandlerFunc, chain ...message.
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(t, r, stopped)
+
 	t.Cleanup(func() {
 		require.NoError(t, r.Close())
 		require.NoError(t, <-stopped)
 	})
+
 	return s
 }
 
 // deliver sends a message to the router and reports whether it was acked.
 func (s *source) deliver(t *testing.T, id string, payload string) (acked bool) {
 	t.Helper()
+
 	msg := message.NewMessage(id, []byte(payload))
 	s.out <- msg
+
 	select {
 	case <-msg.Acked():
 		return true

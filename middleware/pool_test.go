@@ -63,6 +63,7 @@ func (p *boundedPool) handler(t *testing.T, kind string, fn func(context.Context
 			return nil, fn(batch[len(batch)-1].Context())
 		})
 	}
+
 	return middleware.UnitOfWork(work, p.cfg)(next)
 }
 
@@ -77,6 +78,7 @@ func (p *boundedPool) send(ctx context.Context, handler message.HandlerFunc, n i
 			results <- err
 		}()
 	}
+
 	return results
 }
 
@@ -89,6 +91,7 @@ func (p *boundedPool) query(ctx context.Context) error {
 
 func requireResults(t *testing.T, results <-chan error, want error) {
 	t.Helper()
+
 	for range cap(results) {
 		select {
 		case err := <-results:
@@ -119,9 +122,11 @@ func TestA24_HandlersThatQueryThePoolClearABacklog(t *testing.T) {
 		for range 5 {
 			all = append(all, p.send(t.Context(), p.handler(t, kind, p.query), 20))
 		}
+
 		for _, results := range all {
 			requireResults(t, results, nil)
 		}
+
 		require.False(t, p.log.Has("error"), p.log)
 	})
 }
@@ -138,9 +143,11 @@ func TestA24_WaitEndsAtCancellation(t *testing.T) {
 		canceled := p.send(ctx, h, 5)
 		time.Sleep(time.Second / 2)
 		cancel()
+
 		if kind != "batch" { // the rest of a failed batch is handled one message at a time
 			requireResults(t, canceled, inbox.ErrInterrupted)
 		}
+
 		require.Empty(t, kept)
 		cancelLater()
 		requireResults(t, kept, inbox.ErrInterrupted)
@@ -171,6 +178,7 @@ func TestA24_AfterCommitHoldsNoSlot(t *testing.T) {
 				results <- err
 			})
 		}), 1), nil)
+
 		requireResults(t, results, nil)
 	})
 }
@@ -188,6 +196,7 @@ func TestA24_BackoffHoldsNoSlot(t *testing.T) {
 			tries.Add(1)
 			return serializationFailure{}
 		}))
+
 		failed := p.send(t.Context(), conflicts, 1)
 		synctest.Wait()
 		requireResults(t, p.send(t.Context(), p.handler(t, "separate", noWork), 1), nil)
@@ -227,21 +236,26 @@ func TestA24_StallIsLogged(t *testing.T) {
 				p := newBoundedPool(t, c.size)
 				p.cfg.SpareConnections = c.spare
 				kind := "chain"
+
 				if c.custom {
 					p.beginner = func() uow.Beginner { return struct{ uow.Beginner }{uow.SQL(p.db)} }
 				}
+
 				if c.joined {
 					kind = "separate" // a memory store cannot join
 					tx, err := p.db.BeginTx(t.Context(), nil)
 					require.NoError(t, err)
 					p.cfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx}, true }
 				}
+
 				fn := p.query
 				if c.slow {
 					fn = untilCanceled
 				}
+
 				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 				defer cancel()
+
 				results := p.send(ctx, p.handler(t, kind, fn), c.messages)
 				time.Sleep(3 * time.Minute)
 				require.True(t, p.log.Has(c.level, append(c.parts, "consumers=billing")...), p.log)

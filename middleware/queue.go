@@ -29,14 +29,17 @@ type queue struct {
 func (q *queue) leave(m *member) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	i := slices.Index(q.waiting, m)
 	if i < 0 {
 		return false
 	}
+
 	q.waiting = slices.Delete(q.waiting, i, i+1)
 	if len(q.waiting) == 0 && q.drained != nil {
 		q.drained()
 	}
+
 	return true
 }
 
@@ -93,6 +96,7 @@ func (q *queue) await(m *member) (_ answer, ok bool) {
 		}
 		<-m.answered
 	}
+
 	return m.answer, true
 }
 
@@ -126,6 +130,7 @@ func isolated(transaction func(result *error)) error {
 		}()
 		transaction(&err)
 	}()
+
 	<-done
 	return err
 }
@@ -136,14 +141,17 @@ func (m *member) settle() {
 	if m.loan == nil {
 		return
 	}
+
 	settled := false
 	defer func() {
 		if !settled { // a hook panicked, and the retry needs the original message
 			m.asDelivered.Restore(m.msg)
 		}
 	}()
+
 	m.loan.Settle(true)
 	settled = true
+
 	if len(m.produced) == 0 { // otherwise Watermill's publisher may still use the context
 		m.cancel(nil)
 	}

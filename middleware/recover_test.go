@@ -20,6 +20,7 @@ func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
 		}), "m")
 		require.ErrorContains(t, err, fmt.Sprint(value))
 	}
+
 	produced := []*message.Message{message.NewMessage("produced", nil)}
 	got, err := middleware.Recover(func(*message.Message) ([]*message.Message, error) { return produced, nil })(message.NewMessage("m", nil))
 	require.NoError(t, err)
@@ -29,13 +30,16 @@ func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
 func TestA20_EndedDeliveryIsInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
+
 	deliver := func(result error) error {
 		_, err := middleware.Interrupted(nothing(func(*message.Message) error { return result }))(message.NewMessageWithContext(ctx, "m", nil))
 		return err
 	}
+
 	err := deliver(errPlanned)
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
 	require.ErrorIs(t, err, errPlanned)
+
 	require.NoError(t, deliver(nil), "what is done is done")
 	require.Equal(t, errPlanned, call(t, middleware.Interrupted(nothing(func(*message.Message) error { return errPlanned })), "m"))
 }

@@ -48,6 +48,7 @@ func Retry(retry RetryConfig, cfg InboxConfig) message.HandlerMiddleware {
 	retry.Tries = cmp.Or(retry.Tries, pipeline.DefaultTries)
 	retry.Interval = cmp.Or(retry.Interval, 100*time.Millisecond)
 	retry.MaxInterval = cmp.Or(retry.MaxInterval, 10*time.Second)
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		if retry.Tries > 1 { // a failure that a retry may fix is not logged as an error
 			next = logFailures(cfg, logRun)(next)
@@ -66,10 +67,12 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		original := delivery.Capture(msg)
 		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
 		delays.Reset()
+
 		for try := 1; ctx.Err() == nil; try++ {
 			msg.SetContext(ctx) // the previous try may have left a canceled context
 			original.Restore(msg)
 			d.Report(delivery.Unknown, nil)
+
 			abandoned := d.Result().AbandonedBy
 			produced, err := next(msg)
 
@@ -84,12 +87,14 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			if err != nil {
 				d.Report(delivery.Failed, err)
 			}
+
 			if isPaused(err) { // the delivery continues after the pause, or is stored
 				original.Restore(msg)
 			}
 			if err == nil || try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
 				return produced, err
 			}
+
 			delay := delays.NextBackOff()
 			var requested *backoff.RetryAfterError
 			if errors.As(err, &requested) {
@@ -99,10 +104,12 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				delay = requested.Duration
 				delays.Reset()
 			}
+
 			if testStep(ctx) == nil && !timeutil.Sleep(ctx, delay) {
 				return produced, context.Cause(ctx)
 			}
 		}
+
 		return nil, ctx.Err()
 	}
 }
@@ -117,9 +124,11 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 		}
 		return produced, err
 	}
+
 	if permanent == nil {
 		return marked
 	}
+
 	// Recover from a panic in RetryConfig.Permanent. Otherwise the panic would bypass Attempts, and
 	// the delivery would never be counted as failed.
 	return ShortErrors(Recover(marked))
@@ -136,6 +145,7 @@ func logFailures(cfg InboxConfig, write func(context.Context, watermill.LoggerAd
 			})
 		}
 	}
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()

@@ -29,11 +29,13 @@ func TestRetryBackoffDoubles(t *testing.T) {
 					calls = append(calls, time.Now())
 					return nil, failure
 				})
+
 				for range 2 { // each delivery starts at the first interval
 					calls = nil
 					_, err := handler(message.NewMessage("id", nil))
 					require.ErrorIs(t, err, failure)
 					require.Len(t, calls, len(c.want)+1)
+
 					for i, want := range c.want {
 						require.InEpsilon(t, want, calls[i+1].Sub(calls[i]), 0.201, "delay %d, with ±20%% jitter", i+1)
 					}

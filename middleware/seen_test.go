@@ -18,6 +18,7 @@ import (
 func TestA4_RedeliveryIsSkippedBeforeTheTransaction(t *testing.T) {
 	b := newBench(t)
 	b.cfg.Consumer = func(*message.Message) string { return "consumer" }
+
 	marked := false
 	passed := 0
 	h := middleware.Seen(b.store, b.cfg, func(*message.Message) bool { return marked })(
@@ -25,12 +26,15 @@ func TestA4_RedeliveryIsSkippedBeforeTheTransaction(t *testing.T) {
 			passed++
 			return b.once(nothing(effect))(msg)
 		})
+
 	require.NoError(t, call(t, h, "m"))
 	require.NoError(t, call(t, h, "m"))
 	require.Equal(t, 2, passed, "not marked: the inbox decides")
+
 	marked = true
 	require.NoError(t, call(t, h, "m"))
 	require.Equal(t, 2, passed, "skipped")
+
 	require.NoError(t, call(t, h, "new"))
 	require.ErrorIs(t, call(t, h, ""), inbox.ErrNoMessageID)
 	require.Equal(t, 4, passed)
@@ -61,12 +65,14 @@ func (e either) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	for i, store := range e {
 		all.Go(func() { seen[i], errs[i] = store.Seen(ctx, key) })
 	}
+
 	all.Wait()
 	for i := range e {
 		if seen[i] || errs[i] != nil {
 			return seen[i], errs[i]
 		}
 	}
+
 	return false, nil
 }
 
@@ -82,13 +88,16 @@ func TestB8_SeerThatAsksSeveralStoresAtOnce(t *testing.T) {
 			_, err := store.TryBegin(ctx, key)
 			return err
 		}))
+
 		stores = append(stores, store)
 	}
+
 	cfg := middleware.InboxConfig{Consumer: func(*message.Message) string { return "consumer" }}
 	handler := middleware.Seen(stores, cfg, func(*message.Message) bool { return true })(func(*message.Message) ([]*message.Message, error) {
 		t.Error("it is handled already")
 		return nil, nil
 	})
+
 	for range 2_000 {
 		_, err := handler(message.NewMessage("m", nil))
 		require.NoError(t, err)

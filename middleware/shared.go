@@ -92,9 +92,11 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			return func(*message.Message) ([]*message.Message, error) { return nil, err }
 		}
 	}
+
 	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, DefaultBatch)
 	cfg.Inbox.setDefaults()
 	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		staging := next
@@ -104,15 +106,18 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 		if store == nil {
 			return UnitOfWork(work, cfg.UnitOfWork)(staging)
 		}
+
 		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
 		alone := Inbox(store, cfg.Inbox)(staging)
 		if _, forgets := store.(interface{ RemembersNothing() }); forgets || cfg.MaxMessages == 1 {
 			return u.wrap(alone)
 		}
+
 		s := &sharer{
 			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: u.separately(alone), deadlines: &u.deadlines, leaders: map[*leader]bool{},
 			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
 		}
+
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
 			if skipsHandler(msg) {
 				return next(msg)
@@ -157,16 +162,20 @@ func (s *sharer) fits(m *member) bool {
 	if s.driver.asked.Load() {
 		return !s.driver.unfit.Load()
 	}
+
 	mixes, err := s.work.MixesRows(m.ctx)
 	unguarded, err2 := s.work.Unguarded(m.ctx)
 	if err != nil || err2 != nil {
 		return false // the database is unavailable, so check again next time
 	}
+
 	unfit := mixes || unguarded
 	s.driver.unfit.Store(unfit)
+
 	if s.driver.asked.Swap(true) {
 		return !unfit
 	}
+
 	fields := watermill.LogFields{"consumer": m.key.Consumer}
 	switch {
 	case mixes:
@@ -174,6 +183,7 @@ func (s *sharer) fits(m *member) bool {
 	case unguarded:
 		logSharedUnguarded.Log(s.cfg.Inbox.Logger, fields)
 	}
+
 	return !unfit
 }
 
@@ -192,6 +202,7 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	if !joined {
 		return s.single(m)
 	}
+
 	v, ok := s.await(m)
 	if !ok {
 		return nil, s.cfg.UnitOfWork.expired(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
@@ -199,10 +210,12 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	if v != nil {
 		defer close(v)
 	}
+
 	m.settle()
 	if v != nil {
 		return s.single(m)
 	}
+
 	return m.produced, nil
 }
 
@@ -226,31 +239,39 @@ func (s *sharer) join(m *member) bool {
 	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
+
 	m.asDelivered = delivery.Capture(m.msg)
 	m.answered = make(chan struct{})
+
 	if s.cfg.Order != nil {
 		m.place = s.cfg.Order(m.msg)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	if now.Before(s.suspendedUntil) {
 		return false
 	}
+
 	most, share := s.split(1)
 	enough, led := len(s.leaders) >= most, s.led(now)
 	if enough && !led {
 		return false
 	}
+
 	s.waiting = append(s.waiting, m)
 	if s.late == nil {
 		s.late = time.AfterFunc(maxQueueWait, s.releaseLate)
 	}
+
 	if !enough && (!led || len(s.waiting) >= share) {
 		l := &leader{since: now}
 		s.leaders[l] = true
 		go s.lead(l)
 	}
+
 	return true
 }
 
@@ -258,6 +279,7 @@ func (s *sharer) join(m *member) bool {
 func (s *sharer) releaseLate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := time.Now()
 	next := maxQueueWait
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
@@ -269,6 +291,7 @@ func (s *sharer) releaseLate() {
 		m.release()
 		return true
 	})
+
 	s.late = nil
 	if len(s.waiting) > 0 {
 		s.late = time.AfterFunc(next, s.releaseLate)
@@ -310,9 +333,11 @@ func (s *sharer) split(more int) (transactions, messages int) {
 	for l := range s.leaders {
 		all += l.taken
 	}
+
 	if s.handlerTime < ioBoundTime {
 		return fewLeaders, s.cfg.MaxMessages
 	}
+
 	limit := min(max(s.slots, manyLeaders), mostLeaders)
 	transactions = int(min(fewLeaders+(s.handlerTime-ioBoundTime)/timePerLeader, time.Duration(limit)))
 	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
@@ -323,6 +348,7 @@ func (s *sharer) split(more int) (transactions, messages int) {
 func (s *sharer) lead(l *leader) {
 	for {
 		runtime.Gosched() // let the goroutines that Watermill has already started join
+
 		switch members := s.take(l); len(members) {
 		case 0:
 			return
@@ -345,7 +371,9 @@ func (s *sharer) lead(l *leader) {
 func (s *sharer) take(l *leader) (taken []*member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	l.taken = 0
+
 	if len(s.waiting) == 0 {
 		delete(s.leaders, l)
 		if s.late != nil && s.late.Stop() {
@@ -353,6 +381,7 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		}
 		return nil
 	}
+
 	s.sort()
 	_, share := s.split(0)
 	consumer := s.waiting[0].key.Consumer
@@ -363,6 +392,7 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		taken = append(taken, m)
 		return true
 	})
+
 	l.since = time.Now()
 	l.taken = len(taken)
 	if l.taken == 1 {
@@ -371,6 +401,7 @@ func (s *sharer) take(l *leader) (taken []*member) {
 		// Without this decay, one slow period could prevent sharing indefinitely.
 		s.handlerTime -= s.handlerTime / 16
 	}
+
 	return taken
 }
 
@@ -393,13 +424,16 @@ func (s *sharer) suspend(lost time.Duration) {
 func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !s.measured {
 		s.handlerTime = quickest
 		s.measured = true
 	}
+
 	if ran {
 		s.handlerTime = (3*s.handlerTime + quickest) / 4
 	}
+
 	s.slots = slots
 }
 

@@ -29,9 +29,11 @@ func TestA5_A21_CopiesOfAPoisonMessage(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 		for i, err := range s.deliver(t, h, messages(t, "a bad b bad c")...) {
 			require.Equal(t, i == 1 || i == 3, err != nil)
 		}
+
 		require.Equal(t, []string{"a bad", "a b c", "bad", "bad"}, s.runs)
 	})
 }
@@ -50,6 +52,7 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 						time.Sleep(time.Millisecond)
 						return nil, nil
 					}
+
 					left = true
 					ctx := msg.Context()
 					inside := make(chan bool, 1)
@@ -60,26 +63,33 @@ func TestA9_A21_WorkThatIsLeftBehind(t *testing.T) {
 							late <- err
 							late <- uow.AfterCommit(ctx, func() {})
 						}
+
 						late <- s.work.Do(ctx, func(context.Context) error {
 							inside <- true
 							time.Sleep(time.Microsecond)
 							return errPlanned
 						})
 					}()
+
 					if begun {
 						<-inside
 					}
+
 					return nil, nil
 				})
+
 				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b c")...)...))
 				require.ElementsMatch(t, []string{"a", "b", "c"}, s.column(t, `SELECT name FROM effects`))
+
 				if begun {
 					require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=a", "wait for all goroutines"), s.log)
 					return
 				}
+
 				for range 3 {
 					require.ErrorIs(t, <-late, uow.ErrEnded)
 				}
+
 				require.Equal(t, []string{"a b c"}, s.runs)
 			})
 		})
@@ -98,20 +108,24 @@ func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 			if err := s.work.AfterEnd(msg.Context(), func(committed bool) {
 				mu.Lock()
 				defer mu.Unlock()
+
 				if committed {
 					after = append(after, id)
 				} else {
 					undone = append(undone, id)
 				}
+
 				if committed && id == "b" {
 					panic("planned")
 				}
 			}); err != nil || id == "bad" {
 				return nil, errors.Join(err, errPlanned)
 			}
+
 			msg.UUID = "renamed" // the original ID must be restored if the hook panics
 			return []*message.Message{message.NewMessage("of "+id, nil)}, nil
 		})
+
 		results := s.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := h(msg)
 			mu.Lock()
@@ -121,6 +135,7 @@ func TestA9_A21_AfterTheCommonTransaction(t *testing.T) {
 			}
 			return produced, err
 		}, messages(t, "a b c bad")...)
+
 		require.NoError(t, errors.Join(results[0], results[2]))
 		require.ErrorContains(t, results[1], "planned")
 		require.ElementsMatch(t, []string{"a", "b", "c"}, after)
@@ -150,14 +165,17 @@ func TestA4_A9_A21_StoreOfAnApplicationBehindACommit(t *testing.T) {
 				<-open
 				return nil, errPlanned
 			}
+
 			err := effect(msg)
 			if msg.UUID == "ends" {
 				tx, none := uow.Tx[*sql.Tx](msg.Context())
 				require.NoError(t, none)
 				err = errors.Join(err, tx.Commit())
 			}
+
 			return nil, err
 		})
+
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a ends b c")...)...))
 		require.ElementsMatch(t, []string{"a", "ends", "b", "c"}, s.column(t, `SELECT name FROM effects`))
 	})
@@ -182,6 +200,7 @@ func nothingIsShared(t *testing.T, store middleware.BatchStore) {
 			runs = append(runs, conn)
 			return nil, err
 		})
+
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b")...)...))
 		require.Len(t, runs, 2)
 		require.NotSame(t, runs[0], runs[1])
@@ -202,10 +221,13 @@ func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, tx.Commit())
 				msg.UUID = "renamed" // the inbox must keep using the original ID
+
 				return nil, errPlanned
 			}
+
 			return []*message.Message{message.NewMessage("of "+msg.UUID, nil)}, nil
 		})
+
 		var mu sync.Mutex
 		var returned []string
 		require.NoError(t, errors.Join(s.deliver(t, func(msg *message.Message) ([]*message.Message, error) {
@@ -217,6 +239,7 @@ func TestA9_A21_OutputBehindANeighboursCommit(t *testing.T) {
 			}
 			return produced, err
 		}, messages(t, "a ends b")...)...))
+
 		require.ElementsMatch(t, []string{"of a", "of b"}, returned)
 		require.True(t, after)
 		s.requireCounts(t, "consumer", map[string]int64{
@@ -241,12 +264,14 @@ func TestA5_A21_ContextEndsBeforeTheCommonCommit(t *testing.T) {
 		s := newSharing(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == "c" {
 				cancel()
 			}
 			return nil, nil
 		})
+
 		all := messages(t, "a b c")
 		all[1] = message.NewMessageWithContext(ctx, "b", nil)
 		results := s.deliver(t, h, all...)
@@ -265,6 +290,7 @@ func TestA4_A21_NackedMessageSharesNothing(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 		require.Error(t, s.deliver(t, h, messages(t, "a bad b")...)[1])
 		s.runs = nil
 		require.Error(t, s.deliver(t, h, messages(t, "c bad d")...)[1])
@@ -287,6 +313,7 @@ func TestA9_NestedWorkThatOutlivesItsTransaction(t *testing.T) {
 					return errPlanned
 				})
 			}()
+
 			<-inside
 			return nil, errors.Join(errPlanned, uow.AfterCommit(ctx, func() {}))
 		})(messages(t, "a")[0])
@@ -322,6 +349,7 @@ func TestA3_A21_StoreAroundAnotherOne(t *testing.T) {
 			}
 			return nil, effect(msg)
 		})
+
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b")...)...))
 		require.Equal(t, []string{"prefix a", "prefix b"}, s.column(t, `SELECT message_id FROM inbox_messages ORDER BY 1`))
 	})

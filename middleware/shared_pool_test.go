@@ -81,6 +81,7 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 					time.Sleep(test.handler)
 					return nil, nil
 				})
+
 				var all sync.WaitGroup
 				for worker := range 400 {
 					all.Go(func() {
@@ -90,6 +91,7 @@ func TestA21_SharedTransactionsFollowThePoolSize(t *testing.T) {
 						}
 					})
 				}
+
 				all.Wait()
 				require.Equal(t, test.want, pool.peak)
 			})
@@ -121,6 +123,7 @@ func TestA21_BacklogOfDuplicatesFillsTransactions(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 		require.Less(t, pool.begun, 60)
 	})
@@ -133,6 +136,7 @@ func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		return nil, errors.New("planned")
 	}
+
 	for name, build := range map[string]func(*uow.UnitOfWork) message.HandlerFunc{
 		"Shared": func(work *uow.UnitOfWork) message.HandlerFunc {
 			return middleware.Shared(work, freshStore{}, middleware.SharedConfig{Inbox: cfg})(func(*message.Message) ([]*message.Message, error) { return fail() })
@@ -145,6 +149,7 @@ func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pool := &countingPool{size: 4}
 				work := uow.New(pool, dialect.SQLite)
+
 				deliver := func(handle message.HandlerFunc) {
 					var all sync.WaitGroup
 					for i := range 50 {
@@ -152,6 +157,7 @@ func TestA21_SharedAndSeparateTransactionsAreOneConsumer(t *testing.T) {
 					}
 					all.Wait()
 				}
+
 				deliver(build(work))
 
 				pool.peak = 0

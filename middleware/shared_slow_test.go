@@ -51,27 +51,34 @@ func TestA21_SlowHandlersHoldUpNobody(t *testing.T) {
 					handled++
 					return nil, nil
 				})
+
 				var all sync.WaitGroup
 				send := func(id string) {
 					all.Go(func() { _, _ = h(message.NewMessageWithContext(t.Context(), id, nil)) })
 					synctest.Wait()
 				}
+
 				for i := range hang {
 					send(fmt.Sprint("hangs", i))
 				}
+
 				for i := range 50 {
 					send(fmt.Sprint("m", i))
 				}
+
 				time.Sleep(2 * time.Second)
 				mu.Lock()
 				require.Equal(t, 50, handled)
 				mu.Unlock()
+
 				for i := range 50 { // the handlers are now known to be blocked, so new messages do not wait
 					send(fmt.Sprint("n", i))
 				}
+
 				mu.Lock()
 				require.Equal(t, 100, handled)
 				mu.Unlock()
+
 				close(open)
 				all.Wait()
 			})
@@ -90,6 +97,7 @@ func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSharing(t)
 		s.db.SetMaxOpenConns(0)
+
 		var mu sync.Mutex
 		took := map[string]time.Duration{}
 		began := time.Now()
@@ -99,18 +107,21 @@ func slowAmongOthers(t *testing.T, heeds bool, wait time.Duration) {
 				if !heeds {
 					ended = nil
 				}
+
 				select {
 				case <-time.After(time.Hour):
 				case <-ended:
 					return nil, msg.Context().Err()
 				}
 			}
+
 			return nil, uow.AfterCommit(msg.Context(), func() {
 				mu.Lock()
 				defer mu.Unlock()
 				took[msg.UUID] = time.Since(began)
 			})
 		})
+
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a slow b")...)...))
 		require.Equal(t, []string{"a slow", "a b", "slow"}, s.runs)
 		require.Equal(t, map[string]time.Duration{"a": wait, "b": wait, "slow": wait + time.Hour}, took)
@@ -127,16 +138,20 @@ func TestA21_SharingComesBackAfterASlowHour(t *testing.T) {
 			time.Sleep(delay)
 			return nil, nil
 		})
+
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a b")...)...))
 		require.Equal(t, []string{"a b"}, s.runs)
+
 		s.runs = nil
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "c d")...)...))
 		require.ElementsMatch(t, []string{"c", "d"}, s.runs, "where handlers wait each has a transaction")
+
 		delay = 0
 		for i := range 200 {
 			_, err := h(message.NewMessageWithContext(t.Context(), fmt.Sprint("quick", i), []byte{0}))
 			require.NoError(t, err)
 		}
+
 		s.runs = nil
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "e f")...)...))
 		require.Equal(t, []string{"e f"}, s.runs)

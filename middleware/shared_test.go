@@ -53,21 +53,26 @@ func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 			<-open
 			return nil, errPlanned
 		}
+
 		conn, err := s.work.Conn(msg.Context())
 		if err != nil {
 			return nil, err
 		}
+
 		s.mu.Lock()
 		if s.last != conn {
 			s.last = conn
 			s.runs = append(s.runs, "")
 		}
+
 		last := &s.runs[len(s.runs)-1]
 		*last = strings.TrimSpace(*last + " " + msg.UUID)
 		s.mu.Unlock()
+
 		if err := effect(msg); err != nil {
 			return nil, err
 		}
+
 		return fn(msg)
 	}))
 }
@@ -83,6 +88,7 @@ func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ..
 		_, _ = handler(message.NewMessageWithContext(context.WithValue(t.Context(), gate{}, open), fmt.Sprint("gate", s.gates), []byte{0}))
 	})
 	synctest.Wait()
+
 	for i, msg := range messages {
 		msg.Payload = []byte{byte(i)}
 		ctx := msg.Context()
@@ -95,6 +101,7 @@ func (s *sharing) deliver(t *testing.T, handler message.HandlerFunc, messages ..
 			}
 		})
 	}
+
 	synctest.Wait()
 	close(open)
 	all.Wait()
@@ -127,6 +134,7 @@ func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 			}
 			return nil, uow.AfterCommit(msg.Context(), func() { commits.Add(1) })
 		})
+
 		of := func(ids string) []*message.Message {
 			all := messages(t, ids)
 			for _, msg := range all {
@@ -136,10 +144,13 @@ func TestA3_A4_A21_MessagesShareATransaction(t *testing.T) {
 					ctx, cancel = context.WithTimeout(ctx, time.Hour)
 					t.Cleanup(cancel)
 				}
+
 				msg.SetContext(ctx)
 			}
+
 			return all
 		}
+
 		require.NoError(t, errors.Join(s.deliver(t, h, of("d c d a")...)...))
 		require.NoError(t, errors.Join(s.deliver(t, h, of("a b c")...)...))
 		require.Equal(t, []string{"d c a", "b"}, s.runs)
@@ -168,11 +179,13 @@ func TestA5_A21_MessageFailsForItselfAlone(t *testing.T) {
 					}
 					return nil, nil
 				})
+
 				results := s.deliver(t, h, messages(t, "a b bad c d")...)
 				require.Error(t, results[2])
 				require.NoError(t, errors.Join(results[0], results[1], results[3], results[4]))
 				require.Equal(t, []string{"a b bad", "a b c d", "bad"}, s.runs)
 				require.Equal(t, 1, s.log.Count("info", "A message has failed in a transaction that it shared", "message_uuid=bad", "consumer=consumer", "messages=5"))
+
 				s.runs = nil
 				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "e f")...)...))
 				require.Error(t, s.deliver(t, h, messages(t, "g bad h")...)[1])
@@ -195,6 +208,7 @@ func TestA5_A21_PoisonAmongAThousand(t *testing.T) {
 		s := newSharing(t)
 		s.cfg.MaxMessages = 1000
 		s.cfg.Order = nil
+
 		runs := map[string]int{}
 		h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 			runs[msg.UUID]++
@@ -203,14 +217,17 @@ func TestA5_A21_PoisonAmongAThousand(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 		var all []*message.Message
 		for i := range 999 {
 			all = append(all, message.NewMessageWithContext(t.Context(), fmt.Sprint("m", i), nil))
 		}
+
 		for i, err := range s.deliver(t, h, all...) {
 			require.Equal(t, i == 500, err != nil)
 			require.LessOrEqual(t, runs[all[i].UUID], 2)
 		}
+
 		require.Len(t, s.runs, 3, "one that fails, one for the others, one for the message that fails")
 		require.Len(t, s.column(t, `SELECT name FROM effects`), 998)
 	})
@@ -228,15 +245,19 @@ func TestA5_A21_NothingIsSharedWhereManyFail(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 		for i, err := range s.deliver(t, h, messages(t, "a bad1 b bad2 bad3 bad4 c")...) {
 			require.Equal(t, i != 0 && i != 2 && i != 6, err != nil)
 		}
+
 		require.Equal(t, []string{"a bad1", "a b bad2", "a b bad3", "a b bad4"}, s.runs[:4])
 		require.ElementsMatch(t, []string{"a", "b", "c", "bad1", "bad2", "bad3", "bad4"}, s.runs[4:])
 		require.Equal(t, 1, s.log.Count("info", "Messages that shared a transaction are handled by themselves", "messages=4"))
+
 		s.runs = nil
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "d e")...)...))
 		require.ElementsMatch(t, []string{"d", "e"}, s.runs)
+
 		s.runs = nil
 		time.Sleep(time.Minute)
 		require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "f g")...)...))
@@ -271,6 +292,7 @@ func TestA9_A21_HandlerEndsWhatOthersShare(t *testing.T) {
 					require.NoError(t, test.end(tx))
 					return nil, test.result
 				})
+
 				require.NoError(t, errors.Join(s.deliver(t, h, messages(t, "a ends b c")...)...))
 				require.ElementsMatch(t, []string{"a", "ends", "b", "c"}, s.column(t, `SELECT name FROM effects`), s.runs)
 				require.ElementsMatch(t, []string{"a", "ends", "b", "c"}, s.column(t, `SELECT message_id FROM inbox_messages`))
@@ -289,21 +311,25 @@ func TestA5_A20_A21_ContextOfASharingMessageEnds(t *testing.T) {
 				all := messages(t, "a b c")
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				h := s.handler(func(msg *message.Message) ([]*message.Message, error) {
 					if msg.UUID == "b" {
 						cancel()
 					}
 					return nil, nil
 				})
+
 				for i, msg := range all {
 					if msg.UUID == ends {
 						msg = message.NewMessageWithContext(ctx, ends, nil)
 						all[i] = msg
 					}
 				}
+
 				for i, err := range s.deliver(t, h, all...) {
 					require.Equal(t, all[i].UUID == ends, errors.Is(err, context.Canceled), err)
 				}
+
 				require.Len(t, s.column(t, `SELECT name FROM effects`), 2)
 			})
 		})
@@ -315,17 +341,21 @@ func TestA21_CanceledMessagesLeaveTheirTransactionTogether(t *testing.T) {
 		s := newSharing(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		all := messages(t, "a b c d e f g h")
 		for _, msg := range all[:6] {
 			msg.SetContext(ctx)
 		}
+
 		results := s.deliver(t, s.handler(func(*message.Message) ([]*message.Message, error) {
 			cancel()
 			return nil, nil
 		}), all...)
+
 		for _, err := range results[:6] {
 			require.ErrorIs(t, err, context.Canceled)
 		}
+
 		require.Contains(t, s.runs, "g h")
 		s.requireEffects(t, "g", "h")
 	})
@@ -344,8 +374,10 @@ func TestA20_A21_ContextEndsInLine(t *testing.T) {
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		_, err := h(message.NewMessageWithContext(ctx, "late", []byte{1}))
 		require.ErrorIs(t, err, inbox.ErrInterrupted)
+
 		close(open)
 		first.Wait()
 		require.Empty(t, s.runs)

@@ -49,38 +49,47 @@ func (s *sharer) together(members []*member) (left []*member) {
 	for round := 1; len(members) > 1; round++ {
 		t := &sharedTx{sharer: s, members: members, ran: make([]*member, 0, len(members))}
 		t.keys = func() []inbox.Key { return keysOf(t.members) }
+
 		err := isolated(t.attempt)
 		if err == nil || t.committed {
 			// The transaction committed. err is set if a handler called Commit and then failed.
 			return append(left, t.settle()...)
 		}
+
 		for _, m := range t.ran {
 			m.cancel(nil)
 		}
+
 		for _, m := range members {
 			m.asDelivered.Restore(m.msg)
 			m.produced = nil
 			m.loan = nil
 		}
+
 		if isPaused(err) {
 			return append(left, members...)
 		}
+
 		if errors.Is(err, errOutputTogether) && len(t.failed) == 0 {
 			t.logRolledBack(logSharedOutputSeparate, err)
 			s.separateOutput()
 			round-- // no message has failed, and the next round does not buffer
 			continue
 		}
+
 		if round == maxRounds || len(t.failed) == 0 {
 			if s.work.Class(err) == dialect.LockTimeout {
 				t.logRolledBack(logSharedLockTimeout, err)
 				return append(left, members...)
 			}
+
 			t.logRolledBack(logSharingSuspended, err)
 			s.suspend(time.Since(began))
 			return append(left, members...)
 		}
+
 		t.logRolledBack(logSharedMessageFailed, err)
+
 		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
 			// Also remove duplicates of a failed message, which would fail too.
 			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
@@ -91,9 +100,11 @@ func (s *sharer) together(members []*member) (left []*member) {
 			case failed:
 				left = append(left, m)
 			}
+
 			return failed
 		})
 	}
+
 	return append(left, members...)
 }
 
@@ -125,6 +136,7 @@ func (t *sharedTx) attempt(err *error) {
 			}
 		}
 	}()
+
 	if *err = t.transact(); *err != nil {
 		*err = readable(*err)
 	}
@@ -134,19 +146,24 @@ func (t *sharedTx) attempt(err *error) {
 func (t *sharedTx) transact() error {
 	first := t.members[0]
 	t.slot = t.cfg.UnitOfWork.request(first.ctx, first.key.Consumer, t.members...)
+
 	err := t.work.Do(t.slot, func(ctx context.Context) error {
 		_ = t.work.AfterEnd(ctx, func(committed bool) { t.committed = committed })
 		t.began = t.inbox.metrics.Now(ctx)
+
 		end, err := t.stage(ctx)
 		if err != nil {
 			return err
 		}
+
 		t.began = t.inbox.metrics.Stage.Since(ctx, t.began, first.key.Consumer)
 		t.bufferOutput(ctx)
+
 		for i := range t.members {
 			if t.apart {
 				err = t.begin(ctx, i)
 			}
+
 			switch {
 			case errors.Is(err, uow.ErrEnded):
 				// The previous handler committed or rolled back the transaction. After this return,
@@ -157,25 +174,31 @@ func (t *sharedTx) transact() error {
 			case t.outcomes[i] != inbox.Fresh:
 				continue
 			}
+
 			if err = t.run(ctx, i); err != nil {
 				return err
 			}
+
 			if err = t.flush(false); err != nil {
 				return err
 			}
 		}
+
 		if err = end(ctx); err != nil {
 			return err
 		}
+
 		if err = t.flush(true); err != nil {
 			return err
 		}
+
 		for _, m := range t.ran {
 			if err := m.ctx.Err(); err != nil { // canceled while later messages were being handled
 				t.failed = []*member{m}
 				return err
 			}
 		}
+
 		t.learn(len(t.ran) > 0, t.quickest, t.slot.Limit())
 		return nil
 	}, t.cfg.UnitOfWork.options()...)
@@ -192,6 +215,7 @@ func (t *sharedTx) transact() error {
 	case t.outcomes == nil: // the transaction did not begin; a canceled message ends the wait for a slot
 		t.failed = slices.DeleteFunc(slices.Clone(t.members), func(m *member) bool { return m.ctx.Err() == nil })
 	}
+
 	return err
 }
 
@@ -204,16 +228,19 @@ func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, 
 		for _, m := range t.members {
 			m.firsts = firsts
 		}
+
 		outcomes, allow, err := t.whole.TryBeginShared(asking, keysOf(t.members))
 		if !errors.Is(err, errors.ErrUnsupported) {
 			t.outcomes = outcomes
 			return allow, err
 		}
 	}
+
 	t.apart = true
 	for i := range t.outcomes {
 		t.outcomes[i] = inbox.InFlight // placeholder until the row is inserted
 	}
+
 	return func(context.Context) error { return nil }, uow.Confirm(ctx, t.ended)
 }
 
@@ -231,10 +258,12 @@ func whole(store BatchStore) SharedStore {
 func (t *sharedTx) begin(ctx context.Context, i int) error {
 	m := t.members[i]
 	ctx, m.firsts = inbox.WithFirsts(ctx)
+
 	outcome, err := t.store.TryBegin(ctx, m.key)
 	if err != nil {
 		return err
 	}
+
 	// A concurrent delivery is handling this message. Fail the shared transaction and retry the
 	// message separately, so that the other messages do not wait for that delivery. On some
 	// databases, the lock conflict has aborted the transaction anyway.
@@ -242,6 +271,7 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 		t.failed = []*member{m}
 		return inbox.ErrInFlight
 	}
+
 	t.outcomes[i] = outcome
 	return nil
 }
@@ -292,6 +322,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	if t.err != nil { // canceled before its handler started
 		return t.err
 	}
+
 	t.err = errUnfinished
 	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}}
 	own, cancel := context.WithCancelCause(&run.slot)
@@ -299,6 +330,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	m.cancel = cancel
 	t.startTimer(run)
 	defer t.timer.Stop()
+
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
 	handling := &run.handling
@@ -306,6 +338,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	handling.Mode = delivery.InShared
 	handling.Keys = t.keys
 	m.msg.SetContext(handling)
+
 	defer func() {
 		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
@@ -313,6 +346,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}
 	}()
+
 	start := time.Now()
 
 	effects := delivery.In(m.ctx).Effects()
@@ -321,15 +355,19 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	effects.End(len(produced) > 0)
 
 	t.deadlines.recordTogether(m, start)
+
 	if took := time.Since(start); len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took
 	}
+
 	if !t.timer.Stop() {
 		cancel(errSlow) // the timer has fired, but may not have canceled yet
 	}
+
 	if t.err = unlessNacked(m.msg, err); t.err == nil {
 		t.err = own.Err()
 	}
+
 	if handling.End() && t.err == nil {
 		t.err = errSeparate
 	}
@@ -339,16 +377,20 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	if t.err == nil {
 		t.err = t.store.Complete(own, m.key)
 	}
+
 	if left := m.loan.End(); t.err == nil {
 		t.err = left
 	}
+
 	t.began = t.inbox.metrics.Handler.Since(m.ctx, t.began, m.key.Consumer)
+
 	if t.err == nil {
 		m.produced = produced
 		t.failed = nil
 	} else if cause := context.Cause(own); errors.Is(cause, errSlow) {
 		t.err = errors.Join(cause, t.err)
 	}
+
 	return t.err
 }
 
@@ -358,6 +400,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 func (t *sharedTx) settle() (left []*member) {
 	metrics := t.inbox.metrics
 	metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
+
 	for i, m := range t.members {
 		switch {
 		case t.outcomes[i] == inbox.InFlight, slices.Contains(t.failed, m):
@@ -369,8 +412,10 @@ func (t *sharedTx) settle() (left []*member) {
 		default:
 			metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
+
 		m.reply(nil)
 	}
+
 	return left
 }
 
@@ -379,13 +424,16 @@ func (t *sharedTx) logRolledBack(line logline.Info, err error) {
 	fields := watermill.LogFields{
 		"consumer": t.members[0].key.Consumer, "messages": len(t.members), "cause": inbox.Clean(err.Error(), shortErrorLength),
 	}
+
 	var ids []string
 	for _, m := range t.failed {
 		ids = append(ids, m.key.MessageID)
 	}
+
 	if len(ids) > 0 {
 		fields["message_uuid"] = strings.Join(ids, ", ")
 	}
+
 	withDeadlockRemedy(line, err).LogRepeating(t.cfg.Inbox.Logger, err, fields)
 }
 
@@ -442,5 +490,6 @@ func (t *sharedTx) flush(last bool) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errOutputTogether, err)
 	}
+
 	return nil
 }

@@ -29,6 +29,7 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			delivered := msg.Context()
 			d := delivery.Ensure(msg)
+
 			ctx, span := tracer.Start(msg.Context(), msg.Metadata, func() (string, []attribute.KeyValue) {
 				return describe(msg, cfg.Consumer(msg))
 			})
@@ -40,15 +41,18 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 				}
 				span.End()
 			}()
+
 			msg.SetContext(ctx)
 			produced, err := next(msg)
 			returned = true
+
 			if err != nil {
 				metrics.Abandoned.Add(ctx, 1, cfg.Consumer(msg))
 			}
 			if span.IsRecording() {
 				recordOutcome(span, d, err)
 			}
+
 			return produced, err
 		}
 	}
@@ -62,6 +66,7 @@ func recordOutcome(span trace.Span, d *delivery.Delivery, err error) {
 	} else if outcome == delivery.Failed {
 		telemetry.Fail(span, "failed", errorType(cause))
 	}
+
 	if outcome != delivery.Unknown {
 		span.SetAttributes(attribute.String("watermill_inbox.outcome", string(outcome)))
 	}
@@ -80,6 +85,7 @@ func errorType(err error) string {
 	case errors.Is(err, delivery.ErrAckDeadline), errors.Is(err, context.DeadlineExceeded):
 		return "timeout"
 	}
+
 	return telemetry.ErrorOther
 }
 
@@ -89,6 +95,7 @@ func describe(msg *message.Message, consumer string) (topic string, attributes [
 	if h, ok := delivery.RouteIn(ctx).Handler.(interface{ SubscriberName() string }); ok {
 		unwrapped = h.SubscriberName()
 	}
+
 	topic = message.SubscribeTopicFromCtx(ctx)
 	return topic, []attribute.KeyValue{
 		attribute.String("messaging.system", telemetry.System(message.SubscriberNameFromCtx(ctx), unwrapped)),
@@ -111,6 +118,7 @@ func withActivity[Store any](store Store, metrics *telemetry.Inbox) *telemetry.I
 			}
 		}
 	}
+
 	metrics.Handled.Listen(count(activity.Processed))
 	metrics.Failed.Listen(count(activity.Failed))
 	return metrics

@@ -51,10 +51,12 @@ func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 		}
 		return effect(msg)
 	}, append([]message.HandlerMiddleware{middleware.Telemetry(b.cfg)}, b.chain()...)...)
+
 	for _, id := range []string{"m", "m", "bad"} {
 		msg := message.NewMessage(id, []byte("secret"))
 		msg.Metadata = message.Metadata(carrier)
 		s.out <- msg
+
 		select {
 		case <-msg.Acked():
 			require.Equal(t, "m", id)
@@ -69,7 +71,9 @@ func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 			deliveries = append(deliveries, span)
 		}
 	}
+
 	require.Len(t, deliveries, 3)
+
 	for _, span := range deliveries {
 		require.Equal(t, "process topic", span.Name())
 		require.Equal(t, producer.SpanContext().SpanID(), span.Parent().SpanID())
@@ -77,16 +81,19 @@ func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 			require.NotContains(t, fmt.Sprint(a.Value.AsInterface()), "secret")
 		}
 	}
+
 	require.Contains(t, deliveries[0].Attributes(), attribute.String("messaging.destination.name", "topic"))
 	require.Contains(t, deliveries[0].Attributes(), attribute.String("messaging.message.id", "m"))
 	require.Contains(t, deliveries[0].Attributes(), attribute.String("messaging.consumer.group.name", "consumer"))
 	require.Contains(t, deliveries[1].Attributes(), attribute.Bool("watermill_inbox.skipped", true))
 	require.Equal(t, codes.Error, deliveries[2].Status().Code)
+
 	for _, span := range spans.Ended() {
 		if span.Name() == "charge" {
 			require.Equal(t, "process topic", parentOf(span, deliveries).Name())
 		}
 	}
+
 	b.requireCounts(t, "consumer", map[string]int64{
 		"watermill_inbox.handled": 1, "watermill_inbox.skipped": 1, "watermill_inbox.failed": 1, "watermill_inbox.abandoned": 1,
 	})
@@ -106,6 +113,7 @@ func TestAllocationsOfADelivery(t *testing.T) {
 	before := otel.GetTracerProvider() // the default provider keeps recording once another test has installed a provider
 	otel.SetTracerProvider(noop.NewTracerProvider())
 	t.Cleanup(func() { otel.SetTracerProvider(before) })
+
 	work := uow.NewMemory()
 	for name, c := range map[string]struct {
 		outcome inbox.Outcome
@@ -118,6 +126,7 @@ func TestAllocationsOfADelivery(t *testing.T) {
 			msg.SetContext(ctx)
 			_, _ = handler(msg)
 		})
+
 		require.LessOrEqual(t, allocations, c.most, name)
 		t.Logf("%s: %v", name, allocations)
 	}

@@ -50,6 +50,7 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 				default:
 					handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(store, fixedConsumer)(handler))
 				}
+
 				handler = middleware.Attempts(store, middleware.AttemptsConfig{InboxConfig: fixedConsumer, Max: 2})(handler)
 				for i, err := range []error{
 					inbox.ErrInFlight, inbox.ErrLeaseLost, inbox.ErrStore, inbox.ErrInterrupted,
@@ -62,6 +63,7 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 					require.False(t, inbox.Transient(first), cause)
 					require.False(t, inbox.Transient(middleware.Permanent(first)), cause)
 					require.True(t, inbox.Transient(errors.Join(first, inbox.ErrInterrupted)), cause)
+
 					_, second := handler(message.NewMessageWithContext(ctx, fmt.Sprint(i), nil))
 					require.NoError(t, second, "the message is dead")
 					cancel()
@@ -86,6 +88,7 @@ func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 		for round := range 4 {
 			var deliveries sync.WaitGroup
 			for _, id := range []string{fmt.Sprint("a", round), "nacked", fmt.Sprint("b", round)} {
@@ -95,8 +98,10 @@ func TestA21_NackedMessageLeavesItsBatch(t *testing.T) {
 					}
 				})
 			}
+
 			deliveries.Wait()
 		}
+
 		require.Equal(t, 1, rolledBack)
 	})
 }
@@ -107,11 +112,13 @@ func TestA16_B6_RollbackOfAJoinedTransactionBacksOff(t *testing.T) {
 		b := newBench(t)
 		var tx *sql.Tx
 		b.uowCfg.Joiner = func(context.Context) (uow.Joined, bool) { return uow.Joined{Tx: tx, Abandon: tx.Rollback}, true }
+
 		var runs []time.Time
 		handler := middleware.Abandoned(b.counted(middleware.AttemptsConfig{Max: 1}, func(*message.Message) error {
 			runs = append(runs, time.Now())
 			return tx.Rollback()
 		}))
+
 		for i := range 3 {
 			var err error
 			tx, err = b.db.Begin()
@@ -120,6 +127,7 @@ func TestA16_B6_RollbackOfAJoinedTransactionBacksOff(t *testing.T) {
 			require.Equal(t, runs[i], time.Now())
 			require.GreaterOrEqual(t, runs[i].Sub(runs[0]), time.Duration(i)*time.Second)
 		}
+
 		require.Empty(t, b.failing(t))
 		require.Empty(t, b.dead(t))
 	})

@@ -153,6 +153,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 			next = providing(with.Provide, next)
 		}
 	}
+
 	r := &txRunner{unitOfWork: u, ctx: ctx, msg: msg, member: m, next: next}
 	r.asDelivered = delivery.Capture(msg)
 	succeeded := false
@@ -162,12 +163,14 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 			r.asDelivered.Restore(msg) // retries and dead-lettering need the original message
 		}
 	}()
+
 	for {
 		err := r.once()
 		succeeded = err == nil
 		if succeeded {
 			return r.produced, nil
 		}
+
 		if err := r.awaitRetry(err); err != nil {
 			return nil, r.settleAbandoned(r.timeout.excuse(err))
 		}
@@ -206,6 +209,7 @@ func (r *txRunner) once() error {
 	defer r.msg.SetContext(r.ctx)
 	r.began = time.Now()
 	r.tries = 0
+
 	var begin context.Context
 	var options []uow.Option
 	if r.runsHandler {
@@ -214,12 +218,14 @@ func (r *txRunner) once() error {
 	} else {
 		begin = txmark.Separate(r.ctx)
 	}
+
 	for conflicts, waits := 0, 0; ; { // uow.Retry would not reveal the error of a commit
 		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
 		if r.succeeded {
 			err = pipeline.AfterSuccess(err)
 		}
+
 		switch {
 		case err == nil:
 			return nil
@@ -234,6 +240,7 @@ func (r *txRunner) once() error {
 		default:
 			return err
 		}
+
 		r.conflict = err
 	}
 }
@@ -250,6 +257,7 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 		}
 		defer r.deadlines.record(r.msg.UUID, queued, time.Now(), deadline)
 	}
+
 	r.tries++
 	if r.tries > 1 {
 		r.prepareRerun()
@@ -297,26 +305,31 @@ func (r *txRunner) awaitRetry(err error) error {
 	case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
 		return err
 	}
+
 	unavailable, reachable := r.unavailable(ctx, err)
 	if !unavailable {
 		return err
 	}
+
 	if ran && reachable && !dialect.DiskFailure(err) {
 		r.lost++
 		if r.lost >= lostConnections {
 			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lost, err)
 		}
 	}
+
 	if r.delays == nil {
 		r.delays = backoff.NewExponentialBackOff()
 		r.delays.InitialInterval = r.cfg.WaitInitial
 		r.delays.MaxInterval = r.cfg.WaitMax
 		r.delays.Multiplier = 2
 	}
+
 	r.asDelivered.Restore(msg)
 	if !r.wait(ctx, msg, r.delays.NextBackOff(), err) {
 		return interruptedByOutage(err)
 	}
+
 	return nil
 }
 
@@ -399,6 +412,7 @@ func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.
 		}
 		line.Log(u.cfg.Logger, err, u.fields(msg).Add(watermill.LogFields{"next_try_in": delay.String()}))
 	}
+
 	return timeutil.Sleep(ctx, delay, u.cfg.Closing)
 }
 
@@ -411,12 +425,15 @@ func reported(next message.HandlerFunc) message.HandlerFunc {
 		if d == nil {
 			return next(msg)
 		}
+
 		if err := canceledRerun(msg); err != nil {
 			return nil, err
 		}
+
 		d.Report(delivery.Unknown, nil)
 		err = errUnfinished
 		defer func() { d.Leave(err) }()
+
 		return next(msg)
 	}
 }

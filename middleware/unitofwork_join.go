@@ -53,6 +53,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	ctx := msg.Context()
 	asDelivered := delivery.Capture(msg)
 	succeeded := false
+
 	delivered := ctx // has the subscriber's deadline, which a middleware can shorten or hide
 	var afterJoin []func()
 	d := delivery.Of(msg)
@@ -61,8 +62,10 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		d.AfterJoin.Store(&afterJoin)
 		defer d.AfterJoin.Store(nil)
 	}
+
 	work, cancel, late := beforeDeadline(ctx, delivered)
 	defer cancel()
+
 	begun := work.Err() == nil // otherwise the deadline is too close to start
 	stop := u.rollBackAt(late, msg, with)
 	defer func() {
@@ -86,44 +89,55 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		if err := u.checkJoinedIsolation(ctx); err != nil {
 			return err
 		}
+
 		msg.SetContext(txLookupContext{ctx})
 		var err error
 		produced, err = next(msg)
 		returnedNil = err == nil
+
 		return unlessNacked(msg, err)
 	})
+
 	if returnedNil {
 		err = pipeline.AfterSuccess(err)
 	}
+
 	switch {
 	case stop():
 		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w", deadlineError(ctx, ran, err), errRolledBack)
+
 	case err == nil:
 		succeeded = true
 		for _, fn := range afterJoin {
 			fn()
 		}
+
 		if d != nil {
 			rejoin := u.rejoin(d, with)
 			d.Rejoin.Store(&rejoin)
 		}
+
 		return produced, nil
+
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",
 			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
 	case u.work.Class(err) == dialect.Retryable:
 		return nil, u.rollBack(msg, with, ran, err)
+
 	case u.unjoinable(err):
 		if err = u.rollBack(msg, with, ran, err); ran {
 			err = spoiledError{err}
 		}
 		return nil, err
+
 	case work.Err() != nil && ctx.Err() == nil:
 		u.hold(delivered, begun && with.Interrupt != nil)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
 	case !ran && ctx.Err() != nil:
 		return nil, fmt.Errorf("%w before the transaction was joined: %w", inbox.ErrInterrupted, err)
 	}
+
 	return nil, err
 }
 
@@ -187,6 +201,7 @@ func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-lastSecond))
 		defer cancel()
 	}
+
 	select {
 	case <-ctx.Done():
 	case <-u.cfg.Closing:
@@ -211,6 +226,7 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 	if with.Abandon == nil {
 		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
 	}
+
 	_ = with.Abandon() // fails only if the transaction has already ended
 	fields := u.fields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
 	if ran {
@@ -218,6 +234,7 @@ func (u *unitOfWork) rollBack(msg *message.Message, with uow.Joined, ran bool, c
 	} else {
 		logJoinedNotHandled.Log(u.cfg.Logger, fields)
 	}
+
 	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, errRolledBack, cause)
 }
 
@@ -231,18 +248,22 @@ func (u *unitOfWork) rollBackAt(late time.Time, msg *message.Message, with uow.J
 	if with.Abandon == nil || time.Until(late) <= 0 {
 		return func() bool { return false }
 	}
+
 	interrupt := with.Interrupt
 	if interrupt == nil {
 		interrupt = with.Abandon
 	}
+
 	fields := u.fields(msg)
 	var done sync.WaitGroup
 	done.Add(1)
+
 	timer := time.AfterFunc(time.Until(late), func() {
 		defer done.Done()
 		logHandlerIgnoresContext.Log(u.cfg.Logger, context.DeadlineExceeded, fields)
 		_ = interrupt()
 	})
+
 	return sync.OnceValue(func() bool {
 		if timer.Stop() {
 			return false
@@ -262,6 +283,7 @@ func (u *unitOfWork) checkJoinedIsolation(ctx context.Context) error {
 	if level <= sql.LevelReadCommitted || u.isolationChecked.Load() {
 		return nil
 	}
+
 	err := u.work.Do(ctx, func(context.Context) error { return nil }, uow.At(level))
 	u.isolationChecked.Store(err == nil)
 	return err
@@ -304,31 +326,40 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 		end()
 		return nil, err
 	}
+
 	ctx, stop := context.WithCancel(ctx)
 	out := make(chan *message.Message)
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	if j.closed {
 		stop()
 	}
+
 	j.stops = append(j.stops, stop)
 	j.open++
+
 	j.topics.Go(func() {
 		// Close the out channel last. The router treats a closed channel as the end of the handler,
 		// and the process could then exit before the subscriber has committed.
 		defer close(out)
 		defer end()
+
 		if !j.handOn(ctx, in, out) {
 			end()
 		}
+
 		if j.leave() {
 			_ = j.closeOnce() // lets the subscriber commit the acks
 		} else { // other subscriptions still use the subscriber
 			defer time.AfterFunc(j.timeout/4, end).Stop()
 		}
+
 		for range in { // these messages are not acked, so they are redelivered
 		}
 	})
+
 	return out, nil
 }
 
@@ -350,22 +381,27 @@ func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out c
 		case msg = <-in:
 		case <-ctx.Done():
 		}
+
 		if msg == nil {
 			return true
 		}
+
 		delivered := msg.Context()
 		msg.SetContext(delivery.Mark(delivered))
+
 		select {
 		case out <- msg:
 		case <-ctx.Done():
 			return true
 		}
+
 		if !settled(delivered, msg, ctx.Done()) {
 			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
 			defer cancel()
 			return settled(delivered, msg, late.Done())
 		}
 	}
+
 	return true
 }
 
@@ -383,6 +419,7 @@ func settled[T any](delivered context.Context, msg *message.Message, until <-cha
 			return false
 		}
 	}
+
 	return true
 }
 

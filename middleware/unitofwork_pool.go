@@ -45,12 +45,14 @@ func (r *reporter) ReportStall(s connpool.Stall) {
 		"consumers": strings.Join(s.Consumers, ", "), "stalled_for": s.Duration.Round(time.Second).String(),
 		"open_transactions": s.Open, "waiting_transactions": s.Waiting,
 	}
+
 	if s.Pool.Size > 0 {
 		fields["pool_size"] = s.Pool.Size
 	}
 	if s.Pool.InUse > 0 {
 		fields["pool_in_use"] = s.Pool.InUse
 	}
+
 	switch {
 	case s.Exhausted:
 		logPoolExhausted.Log(r.Logger, errPoolExhausted, fields)
@@ -67,6 +69,7 @@ func (r *reporter) ReportStall(s connpool.Stall) {
 	default:
 		fields["cause"] = "The pool has free connections. The handlers are slow or blocked, or they query the pool directly and wait for a lock or for a pooler such as PgBouncer."
 	}
+
 	logHandlersStalled.Log(r.Logger, fields)
 }
 
@@ -124,9 +127,11 @@ func (d *deadlines) record(id string, queued, began, deadline time.Time) {
 	took := time.Since(began)
 	overran := time.Until(deadline) <= deadline.Sub(began)/10 // the cancellation can come early
 	d.overran.note(id, overran)
+
 	if overran && took > began.Sub(queued) {
 		return // a run that hangs says nothing about the time that other messages need
 	}
+
 	for old := d.longest.Load(); int64(took) > old && !d.longest.CompareAndSwap(old, int64(took)); {
 		old = d.longest.Load()
 	}

@@ -27,17 +27,21 @@ func TestA12_RetryOutsideGetsAFreshTransaction(t *testing.T) {
 		tx, err := uow.Tx[*sql.Tx](msg.Context())
 		require.NoError(t, err)
 		seen[tx] = true
+
 		if err := effect(msg); err != nil {
 			return err
 		}
+
 		switch len(seen) {
 		case 1:
 			return errPlanned
 		case 2:
 			panic(errPlanned)
 		}
+
 		return nil
 	}, b.fullChain(t)...)
+
 	require.True(t, s.deliver(t, "m", ""))
 	require.Len(t, seen, 3)
 	b.requireEffects(t, "m")
@@ -48,11 +52,13 @@ func TestA12_RetryOutsideGetsAFreshTransaction(t *testing.T) {
 func TestA16_DeliveryDoesNotJoinWhatItsContextCarries(t *testing.T) {
 	b := newBench(t)
 	msg := message.NewMessage("m", nil)
+
 	var publisher context.Context
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		publisher = ctx
 		return nil
 	}))
+
 	msg.SetContext(publisher) // this transaction has ended, so joining it would fail
 	_, err := b.once(nothing(effect))(msg)
 	require.NoError(t, err)
@@ -71,6 +77,7 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 			cancel()
 			return nil
 		})))
+
 		_, err := handler(msg)
 		require.ErrorIs(t, err, context.Canceled)
 		require.ErrorIs(t, err, inbox.ErrInterrupted, "the delivery itself is over: that is nobody's fault")
@@ -81,6 +88,7 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 			<-msg.Context().Done()
 			return nil
 		}))))
+
 		err = call(t, timeout, "m")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, inbox.ErrInterrupted)
@@ -94,8 +102,10 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 	const line = "Message has waited longer than its time-out allows"
 	late, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 	defer cancel()
+
 	cancelled, end := context.WithCancel(t.Context())
 	end()
+
 	for name, makeHandler := range map[string]func(*testing.T) (*bench, message.HandlerFunc){
 		"one transaction each": func(t *testing.T) (*bench, message.HandlerFunc) {
 			b := newBench(t)
@@ -111,6 +121,7 @@ func TestA5_MessageThatWaitsLongerThanItsTimeout(t *testing.T) {
 			_, err := handler(message.NewMessageWithContext(cancelled, "cancelled", nil))
 			require.ErrorIs(t, err, inbox.ErrInterrupted)
 			require.Zero(t, b.log.Count("error"), b.log)
+
 			_, err = handler(message.NewMessageWithContext(late, "late", nil))
 			require.ErrorIs(t, err, inbox.ErrInterrupted)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -133,6 +144,7 @@ func TestA7_BusyDatabaseIsAskedAgain(t *testing.T) {
 			}
 			return nil
 		})), "m"+string(rune('0'+test.retries))+string(rune('0'+test.busy)))
+
 		require.Equal(t, test.runs, runs)
 		if test.runs > test.busy {
 			require.NoError(t, err)
@@ -165,6 +177,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	r.AddMiddleware(b.chain(outbox)...) // wrong order: outbox runs outside the transaction
 	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), returns)
 	runRouter(t, r)
+
 	stage.err = nil
 	require.False(t, s.deliver(t, "outside", ""), "staged without a transaction")
 
@@ -174,8 +187,10 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	r.AddMiddleware(append(b.chain(), outbox)...)
 	r.AddHandler("handler", "topic", s, "published", fake.Forbidden(t), wm.Timeout(wait)(returns)) // Timeout leaves a canceled context on the message
 	runRouter(t, r)
+
 	stage.err = errPlanned
 	require.False(t, s.deliver(t, "m", ""), "what cannot be staged must not be committed")
+
 	stage.err = nil
 	require.True(t, s.deliver(t, "m", ""))
 	require.True(t, s.deliver(t, "m", ""))
@@ -186,6 +201,7 @@ func TestA10_ReturnedMessagesAreStagedInTheTransaction(t *testing.T) {
 	require.Equal(t, errPlanned, call(t, b.once(outbox(func(*message.Message) ([]*message.Message, error) {
 		return []*message.Message{message.NewMessage("3", nil)}, errPlanned
 	})), "failed"))
+
 	require.NoError(t, call(t, b.once(outbox(nothing(effect))), "silent"))
 	require.Zero(t, stage.calls, "a failed handler has nothing to say, a silent one neither")
 }
@@ -202,12 +218,15 @@ func (s *stager) Stage(ctx context.Context, topic string, messages ...*message.M
 	if _, err := uow.Tx[*sql.Tx](ctx); err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
+
 	if s.err != nil {
 		return s.err
 	}
+
 	for _, msg := range messages {
 		s.staged = append(s.staged, topic+"/"+msg.UUID)
 	}
+
 	return nil
 }
 

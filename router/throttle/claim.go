@@ -46,21 +46,27 @@ func (c *claim) run(ctx context.Context) error {
 	if err := c.lock(ctx); err != nil {
 		return err
 	}
+
 	stored := c.row
 	c.rewind(ctx)
+
 	if err := c.clean(ctx, c.rateTime); err != nil {
 		return err
 	}
+
 	if err := c.countRunning(ctx); err != nil {
 		return err
 	}
+
 	s := &search{claim: c, turn: &c.lastTenant}
 	if c.isMain() {
 		s.turn = &c.row.lastTenant
 	}
+
 	if err := s.run(ctx); err != nil {
 		return err
 	}
+
 	c.outcome = outcomeOf(s)
 	c.productive = c.total.started > 0 || (c.productive && !s.endsCycle())
 	return c.save(ctx, stored)
@@ -72,9 +78,11 @@ func (c *claim) lock(ctx context.Context) error {
 		&r.used, &r.startedAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, new(string))
 	c.rateTime = c.now
 	c.lockedAt = time.Now()
+
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		c.rateTime = step.Now().UnixMicro()
 	}
+
 	c.total.restore(r.used, c.rateTime-r.startedAt)
 	return err
 }
@@ -88,6 +96,7 @@ func (c *claim) rewind(ctx context.Context) {
 	if c.countedAt == 0 || !c.marksTenants {
 		c.marks = marks{}
 	}
+
 	c.marks.rewind(from)
 	c.caughtUp = from > 0 && c.marks.earliest() == from
 }
@@ -118,15 +127,18 @@ func (c *claim) countRunning(ctx context.Context) error {
 		c.running = append(c.running, seq)
 		c.total.running++
 		c.tenant(name).running++
+
 		if expired {
 			c.expired[seq] = !strings.HasSuffix(owner, rowformat.ClaimedSuffix)
 		}
+
 		return err
 	})
 	if err == nil {
 		c.leased, err = c.lease(ctx, "leased", slices.Collect(maps.Keys(c.expired)))
 		slices.Sort(c.leased) // the subscriber expects each ordering key in order
 	}
+
 	return err
 }
 
@@ -161,9 +173,11 @@ func (c *claim) readRates(ctx context.Context, tenants []*tenant) error {
 			names = append(names, t.name)
 		}
 	}
+
 	if len(names) == 0 {
 		return nil
 	}
+
 	return c.db.Each(ctx, "rates", []any{c.cfg.Consumer, sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {
 		var name string
 		var used float64
@@ -182,15 +196,18 @@ func (c *claim) save(ctx context.Context, stored consumerRow) error {
 		r.startedAt = c.rateTime
 		r.spareWorkers = c.request.Workers - c.total.started
 	}
+
 	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 && (*r != stored || c.now-r.limitedAt > time.Second.Microseconds()) {
 		r.limitName = limitNames[limit]
 		r.limitedAt = c.now
 	}
+
 	if *r != stored {
 		if _, err := c.db.Exec(ctx, "save", c.cfg.Consumer, r.used, r.startedAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt); err != nil {
 			return err
 		}
 	}
+
 	return c.saveRates(ctx)
 }
 
@@ -200,6 +217,7 @@ func (c *claim) saveRates(ctx context.Context) error {
 		Used    float64 `json:"used"`
 		Expires int64   `json:"expires"`
 	}
+
 	var rates []rate
 	for _, t := range c.tenants {
 		if t.rule.Starts > 0 && t.changed() {
@@ -208,9 +226,11 @@ func (c *claim) saveRates(ctx context.Context) error {
 			rates = append(rates, rate{t.name, t.stored(), refilled.Truncate(time.Minute).Add(time.Minute).UnixMicro()})
 		}
 	}
+
 	if len(rates) == 0 {
 		return nil
 	}
+
 	_, err := c.db.Exec(ctx, "save_rates", c.cfg.Consumer, c.rateTime, sqlrun.JSON(rates))
 	return err
 }

@@ -26,9 +26,11 @@ func ExampleNewSubscriber() {
 	dir, err := os.MkdirTemp("", "example")
 	must(err)
 	defer func() { _ = os.RemoveAll(dir) }()
+
 	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
 	must(err)
 	defer db.Close()
+
 	must(migrate.Up(ctx, db, dialect.SQLite))
 	must(migrate.Throttle(ctx, db, dialect.SQLite))
 
@@ -48,15 +50,19 @@ func ExampleNewSubscriber() {
 		PerTenant: func(string) throttle.Rule { return throttle.Rule{Running: 1} },
 	})
 	must(err)
+
 	r, err := router.New(router.Config{Inbox: inbox}, nil)
 	must(err)
+
 	charged := make(chan string, len(payments))
 	r.AddConsumerHandler("charge", "charge", throttled, func(msg *message.Message) error {
 		charged <- msg.UUID
 		return nil
 	})
+
 	ended := make(chan error)
 	go func() { ended <- r.Run(ctx) }()
+
 	for range payments {
 		select {
 		case id := <-charged:
@@ -65,6 +71,7 @@ func ExampleNewSubscriber() {
 			panic(err)
 		}
 	}
+
 	must(r.Close())
 	must(<-ended)
 	// Unordered output:

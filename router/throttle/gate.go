@@ -59,6 +59,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		g.pace = storage.Pace{Latest: time.Now().Add(claimGap)}
 		return nil, nil
 	}
+
 	var c *claim
 	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
 		c = &claim{gate: g, request: request, total: usage{rule: g.cfg.Total}, tenants: map[string]*tenant{}, expired: map[int64]bool{}}
@@ -67,23 +68,28 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 	if err != nil {
 		return nil, fmt.Errorf("throttle: %w", err)
 	}
+
 	for _, seq := range c.leased {
 		if started, expired := c.expired[seq]; expired {
 			request.Expired(seq, started)
 		}
 	}
+
 	for limit, reached := range c.outcome.reached {
 		if reached {
 			g.count(ctx, limitNames[limit])
 		}
 	}
+
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		step.Refills(g.queue, c.outcome.refill)
 	}
+
 	g.pace = c.outcome.pace(c.lockedAt, time.Now())
 	g.startedAt = c.row.startedAt
 	g.countedAt, g.counted = c.now, slices.Concat(c.running, c.leased)
 	g.shareSlots(c)
+
 	return c.leased, nil
 }
 
@@ -95,6 +101,7 @@ func (g *gate) shareSlots(c *claim) {
 	if g.isMain() {
 		bit = 0b10
 	}
+
 	if !c.outcome.reached[totalRunning] && !c.outcome.reached[tenantRunning] {
 		g.slotWaiters.And(^bit)
 	} else if g.slotWaiters.Or(bit)|bit == both {
@@ -120,6 +127,7 @@ func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 	if g.cfg.PerTenant == nil {
 		return Rule{}, true
 	}
+
 	var err error
 	defer func() {
 		if p := recover(); p != nil {
@@ -130,6 +138,7 @@ func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 			logTenantRuleFailed.Log(g.logger, err, watermill.LogFields{"consumer": g.cfg.Consumer, "tenant": tenant})
 		}
 	}()
+
 	rule = g.cfg.PerTenant(tenant)
 	err = rule.validate("Rule")
 	return rule, err == nil
@@ -150,12 +159,15 @@ func (g *gate) clean(ctx context.Context, now int64) error {
 	if time.Now().Before(g.cleanAt) {
 		return nil
 	}
+
 	clear(g.logged)
 	maps.DeleteFunc(g.keyCursors, func(_ string, c keyCursor) bool { return time.Since(c.moved) > keepKeyCursors })
+
 	const chunk = 500
 	n, err := g.db.Exec(ctx, "purge_rates", g.cfg.Consumer, now, chunk)
 	if err == nil && n < chunk {
 		g.cleanAt = time.Now().Add(cleanEvery)
 	}
+
 	return err
 }

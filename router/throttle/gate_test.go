@@ -22,6 +22,7 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 	db, err := sql.Open("sqlite", t.TempDir()+"/test.db?_txlock=immediate&_pragma=synchronous(off)")
 	require.NoError(t, err)
 	defer db.Close()
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	require.NoError(t, migrate.Throttle(t.Context(), db, dialect.SQLite))
 	runner := sqlrun.New(uow.New(uow.SQL(db), dialect.SQLite), "throttle.sql")
@@ -48,12 +49,15 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 				SELECT 'c', '', key, x'', '{}', substr(value, 1, 1), iif(value GLOB '?[0-9]*', substr(value, 1, 2), NULL), iif(value GLOB '*!', 1 << 60, 1)
 				FROM json_each(?)`, sqlrun.JSON(strings.Fields(c.rows)))
 			require.NoError(t, err)
+
 			g := &gate{
 				cfg: Config{Consumer: "c"}, queue: "c", db: runner, budget: budget{tenants: 4, keys: 2, misses: 1},
 				slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
 			}
+
 			tenants := map[int64]string{}
 			starts := ""
+
 			read := func(scan func(...any) error) (seq int64, err error) {
 				tenant := ""
 				x := new(any)
@@ -61,16 +65,20 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 				tenants[seq] = tenant
 				return seq, err
 			}
+
 			full := func(int64) (int64, bool) { return 0, true }
 			for prompt := true; prompt; starts += "," {
 				require.Less(t, len(starts), 30, "the search does not slow down: %s", starts)
 				seqs, err := g.Claim(t.Context(), storage.GateClaim{Owner: "owner", Receipt: "token", Lease: time.Hour, Workers: c.workers, Read: read, Mark: full})
 				require.NoError(t, err)
+
 				for _, seq := range seqs {
 					starts += tenants[seq]
 				}
+
 				prompt = !g.Pace().Latest.IsZero() && g.Pace().Latest.Sub(g.Pace().Earliest) < takeover/2
 			}
+
 			require.Equal(t, c.want, strings.TrimRight(starts, ","))
 		})
 	}
@@ -85,6 +93,7 @@ func TestB18_QueuesShareSlotsOnlyWhileBothWait(t *testing.T) {
 			c.shareSlots(c)
 			return !c.pace.Earliest.IsZero()
 		}
+
 		got := []bool{delayed("c", true), delayed("retries", true), delayed("c", false), delayed("retries", true)}
 		require.Equal(t, []bool{false, true, false, false}, got, limitNames[limit])
 	}

@@ -55,11 +55,13 @@ func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxsto
 		if err := t.apply(ctx, describe, delivery.Of(msg)); err != nil {
 			return err
 		}
+
 		if t.ordered && t.envelope.OrderingKey == "" {
 			if _, logged := warned.LoadOrStore(t.opts.Intake.Consumer, true); !logged {
 				logOrderNotKept.Log(t.logger, t.fields())
 			}
 		}
+
 		return t.commit(ctx)
 	}
 }
@@ -85,6 +87,7 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	e.Tenant = in.Tenant
 	e.IdempotencyKey = in.IdempotencyKey
 	e.Message.UUID = cmp.Or(in.MessageID, msg.UUID)
+
 	t := &transfer{store: store, envelope: e, opts: delivery.IntakeOptions{
 		Target: consumer, Intake: in, KafkaValues: introspect.SaveKafkaValues(ctx), MayBeHooked: true, KeepIdentical: keepsIdentical(msg),
 	}}
@@ -92,10 +95,12 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 		t.logger, t.ordered = handler.Logger(), handler.KeepsOrder() && (stored == nil || stored.Broker)
 		t.service, t.opts.MayBeHooked = handler.Service(), stored != nil || handler.DeadHook() != nil
 	}
+
 	if d := delivery.Of(msg); d != nil {
 		t.effects = d.Effects()
 		t.opts.Reuse = d.Reuse
 	}
+
 	t.logger = logline.OrDefault(t.logger)
 	return t
 }
@@ -109,9 +114,11 @@ func identify(msg *message.Message) rowformat.Intake {
 			in.Digest = rowformat.PayloadDigest(d.Original.Payload)
 		}
 	}
+
 	if msg.UUID != in.MessageID {
 		in.UUID = []byte(msg.UUID)
 	}
+
 	return in
 }
 
@@ -126,18 +133,22 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 	e := &t.envelope
 	in := &t.opts.Intake
 	topic := t.envelope.Topic
+
 	if describe != nil {
 		if err := t.watchWrites(ctx, func() error { return describe(e) }); err != nil {
 			return err
 		}
 	}
+
 	if e.Topic != topic {
 		in.Topic = topic
 	}
+
 	e.OrderingKey = rowformat.StorableKey(e.OrderingKey)
 	if e.Message != nil {
 		t.earlier, in.Sibling = d.NoteTransfer(t.opts.Target, e.Message.UUID)
 	}
+
 	return nil
 }
 
@@ -159,6 +170,7 @@ func (t *transfer) commit(ctx context.Context) error {
 			return nil
 		}
 	}
+
 	return classify(t.accept(ctx))
 }
 
@@ -174,6 +186,7 @@ func classify(err error) error {
 	case errors.Is(err, outboxstore.ErrConflict):
 		err = middleware.Permanent(err)
 	}
+
 	return delivery.IntakeError{Err: err}
 }
 
@@ -190,6 +203,7 @@ func (t *transfer) accept(ctx context.Context) error {
 	if in.IdempotencyKey == "" || e.IdempotencyKey != in.IdempotencyKey || e.Tenant == in.Tenant {
 		return t.insert(ctx, e)
 	}
+
 	// The target may have received the key under its original tenant. With a new ID, only the key can match.
 	byKey := inbox.Key{Consumer: t.opts.Target, MessageID: watermill.NewULID(), Tenant: in.Tenant, IdempotencyKey: in.IdempotencyKey}
 	switch duplicate, err := isDuplicate(ctx, t.store, byKey); {
@@ -202,6 +216,7 @@ func (t *transfer) accept(ctx context.Context) error {
 		e.IdempotencyKey = in.ScopedKey(t.service, t.earlier)
 		in.Scoped = true
 	}
+
 	return t.insert(ctx, e)
 }
 
@@ -210,8 +225,10 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	if !optional.InTransaction(ctx, t.store.UnitOfWork()) {
 		accept = t.store.AcceptOwn
 	}
+
 	call := delivery.WithStoreOptions(ctx, t.opts)
 	envelope := inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
+
 	results, err := accept(call, envelope)
 	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
 		key := inbox.Key{Consumer: t.opts.Target, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
@@ -223,6 +240,7 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	if err != nil {
 		return err
 	}
+
 	switch r := results[0]; {
 	case r.Conflict && r.Envelope.Message.UUID == e.Message.UUID:
 		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
@@ -241,6 +259,7 @@ func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) 
 	if !ok {
 		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
 	}
+
 	var outcome inbox.Outcome
 	rollBack := errors.New("roll back")
 	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
@@ -253,5 +272,6 @@ func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) 
 	case outcome == inbox.InFlight:
 		return false, fmt.Errorf("throttle: consumer %q has a lease on the message: %w", key.Consumer, inbox.ErrInFlight)
 	}
+
 	return outcome == inbox.Duplicate, nil
 }

@@ -41,6 +41,7 @@ func (m *marks) rewind(due int64) {
 	if m.ranges == nil {
 		m.ranges = []tenantRange{{}}
 	}
+
 	due = max(due, 0)
 	for i := range m.ranges {
 		r := &m.ranges[i]
@@ -89,13 +90,16 @@ func (m *marks) earliest() int64 {
 func (m *marks) from(tenant string) []tenantRange {
 	first := m.split(tenant)
 	end := min(first+maxRanges, len(m.ranges))
+
 	ranges := slices.Clone(m.ranges[first:end])
 	for i := 1; i < len(ranges); i++ {
 		ranges[i-1].Before = &ranges[i].Tenant
 	}
+
 	if end < len(m.ranges) {
 		ranges[len(ranges)-1].Others = 0
 	}
+
 	return ranges
 }
 
@@ -110,6 +114,7 @@ func (m *marks) listed(from string, page []entry, isLast bool, now int64) {
 	if first < end {
 		m.ranges = slices.Replace(m.ranges, first, end, tenantRange{Tenant: from, mark: mark{Due: now}, Others: now})
 	}
+
 	for _, e := range page {
 		i := m.split(e.name)
 		m.ranges[i].mark, m.ranges[i].Ready = e.mark, e.ready

@@ -120,9 +120,11 @@ func (r *replica) start(workers int) (started []string) {
 		},
 	})
 	require.NoError(r.t, err)
+
 	for _, seq := range seqs {
 		started = append(started, ids[seq])
 	}
+
 	return started
 }
 
@@ -144,10 +146,12 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			d := newMarkedDB(t)
 			backup, err := d.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
 			require.NoError(t, err)
 			defer func() { _ = backup.Rollback() }()
+
 			_, err = backup.Exec("SELECT 1")
 			require.NoError(t, err)
 
@@ -157,6 +161,7 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 				d.insert(consumer, "old", history, c.rows)
 				d.exec(`UPDATE inbox_stored SET state = 'leased', receipt = '', lease_owner = '', lease_until = now() WHERE consumer = '%s'`, consumer)
 				d.finish("true")
+
 				d.exec(`DO $$ DECLARE t tid; r tid; BEGIN
 					SET LOCAL enable_seqscan = off;
 					INSERT INTO inbox_stored_throttles VALUES ('%[1]s') RETURNING ctid INTO t;
@@ -165,25 +170,33 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 						UPDATE inbox_stored_throttles SET used = 0 WHERE ctid = t RETURNING ctid INTO t;
 						UPDATE inbox_stored_rates SET used = 0 WHERE ctid = r RETURNING ctid INTO r;
 					END LOOP; END $$`, consumer, history)
+
 				d.insert(consumer, "backlog", c.backlog, c.rows)
 				if c.waiting != "" {
 					d.insert(consumer, "waiting", 20, c.waiting)
 				}
+
 				replicas := []*replica{d.replica(cfg, search), d.replica(cfg, search)}
 				replicas[0].lagged, replicas[1].lagged = 1, 1
+
 				for i := range 16 {
 					if c.backlog == 0 {
 						d.insert(consumer, fmt.Sprint("new", i), 1, c.rows)
 					}
+
 					d.buffers = 0
 					require.Len(t, replicas[i%2].start(1), 1)
+
 					if i <= 12 || d.buffers < buffers { // the first claims set the marks, and later claims can split a page
 						buffers = d.buffers
 					}
+
 					d.finish("true")
 				}
+
 				return buffers
 			}
+
 			short := cost("short", 600)
 			long := cost("long", 6000)
 			t.Logf("buffers of a claim: %d, later %d", short, long)
@@ -197,8 +210,10 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 	for seed, search := range []budget{defaultBudget, {tenants: 3, keys: 2, misses: 2}} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+
 			d := newMarkedDB(t)
 			random := rand.New(rand.NewPCG(uint64(seed), 0))
+
 			var marked, full [2]*replica
 			for i, lease := range []time.Duration{time.Hour, 24 * time.Hour} {
 				cfg := Config{Consumer: "marked", Total: Rule{Running: 7}, PerTenant: func(string) Rule { return Rule{Running: 3} }}
@@ -207,6 +222,7 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 				full[i] = d.replica(cfg, search)
 				marked[i].lease, full[i].marksTenants = lease, false
 			}
+
 			pick := func(values ...string) string { return values[random.IntN(len(values))] }
 			starts := 0
 			for step := range 200 {
@@ -217,12 +233,15 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 						due = fmt.Sprintf("to_timestamp(%d)", 1000-step)
 						marked[0].mark, marked[1].mark = int64(1000-step)*1e6, int64(1000-step)*1e6
 					}
+
 					columns := fmt.Sprintf("'%s', %s, %s", pick("", "a", "a ", "B", "c", "ü", "я"), pick("NULL", "NULL", fmt.Sprint(step/20)), due)
 					n := []int{1, 1, 1, 2, 3, 20}[random.IntN(6)]
 					d.insert("marked", fmt.Sprint(step, "-"), n, columns)
 					d.insert("full", fmt.Sprint(step, "-"), n, columns)
+
 				case "finish":
 					d.finish(pick("true", "true", "tenant_id < 'b'"))
+
 				case "claim":
 					full[i].mark = 0
 					want := full[i].start(4)
@@ -230,6 +249,7 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 					starts += len(want)
 				}
 			}
+
 			require.Greater(t, starts, 50)
 		})
 	}
@@ -257,6 +277,7 @@ func TestC8_ThrottledClaimDoesNotRecheckTheKeysOfWaitingTenants(t *testing.T) {
 		}
 		return d.buffers
 	}
+
 	require.Less(t, cost("i"), cost("NULL")+100)
 }
 
@@ -265,8 +286,10 @@ func TestB18_MarkedClaimCountsTheLeasesOfTheRetryQueue(t *testing.T) {
 	cfg := Config{Consumer: "c", Total: Rule{Running: 2}}
 	accepted := d.replica(cfg, defaultBudget)
 	retries := d.replica(cfg, defaultBudget)
+
 	retries.queue = rowformat.RetryQueue("c")
 	require.Empty(t, accepted.start(4))
+
 	d.insert(retries.queue, "retry", 1, "'a', NULL, now()")
 	d.insert("c", "new", 3, "'a', NULL, now()")
 	require.Len(t, retries.start(4), 1)

@@ -52,6 +52,7 @@ func outcomeOf(s *search) (o outcome) {
 	for _, t := range s.tenants {
 		waiting = waiting || t.waiting
 		o.onFinish = o.onFinish || (t.running > 0 && t.tokens() > 0)
+
 		switch {
 		case !t.waiting:
 		case t.tokens() == 0:
@@ -63,6 +64,7 @@ func outcomeOf(s *search) (o outcome) {
 			o.unfinished = true
 		}
 	}
+
 	switch {
 	case waiting && s.total.tokens() == 0:
 		o, rate = outcome{reached: o.reached}, s.total.rule.perSecond()
@@ -75,11 +77,14 @@ func outcomeOf(s *search) (o outcome) {
 	case s.room() > 0:
 		o.resume = claimGap + time.Duration(s.misses)*missDelay
 	}
+
 	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
+
 	// The replica that started last never stands by. Neither does the retry queue, which would never get a turn.
 	if overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt; overtaken && rate > 0 && s.isMain() {
 		o.standby = time.Duration(min(float64(s.row.spareWorkers)/rate, takeover.Seconds()) * float64(time.Second))
 	}
+
 	return o
 }
 
@@ -97,6 +102,7 @@ func (o *outcome) pace(locked, now time.Time) storage.Pace {
 	if !o.unfinished && !slices.Contains(o.reached[:], true) {
 		return storage.Pace{}
 	}
+
 	wait := maxWait
 	if o.refill > 0 {
 		wait = min(wait, o.gather+o.standby-now.Sub(locked))
@@ -110,8 +116,10 @@ func (o *outcome) pace(locked, now time.Time) storage.Pace {
 	if o.reached[totalRunning] || o.reached[tenantRunning] {
 		wait = min(wait, takeover)
 	}
+
 	if o.unfinished {
 		wait = min(wait, o.resume)
 	}
+
 	return storage.Pace{Earliest: now.Add(min(wait, claimGap)), Latest: now.Add(wait), OnFinish: o.onFinish}
 }

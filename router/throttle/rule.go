@@ -38,6 +38,7 @@ func (r Rule) validate(name string) error {
 	case r.Starts == 0 && (r.Per != 0 || r.Burst != 0):
 		return fmt.Errorf("%s.Starts is 0, but Per or Burst is set; set Starts to at least 1, or remove both for no rate", name)
 	}
+
 	return nil
 }
 
@@ -76,6 +77,7 @@ func (u *usage) restore(stored float64, elapsed int64) {
 		u.excess = 0
 		return
 	}
+
 	excess := u.rule.excess(stored)
 	refilled := math.Floor(max(0, excess-left)) // the next claim would credit a fraction to this rule
 	u.used = max(0, left-excess)

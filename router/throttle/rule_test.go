@@ -33,6 +33,7 @@ func TestMixedRulesStayWithinTheMoreGenerous(t *testing.T) {
 		draw := func() Rule {
 			return Rule{Starts: 1 + random.IntN(99), Per: time.Second << random.IntN(5), Burst: random.IntN(1 << random.IntN(8))}
 		}
+
 		var b bucket
 		run := func(rate, burst float64, rules ...Rule) {
 			ahead := 0.0 // the most starts beyond the rate in any period that ends now
@@ -45,6 +46,7 @@ func TestMixedRulesStayWithinTheMoreGenerous(t *testing.T) {
 				}
 			}
 		}
+
 		before := draw()
 		after := draw()
 		run(max(before.perSecond(), after.perSecond()), math.Ceil(max(before.burst(), after.burst())), before, after)

@@ -79,13 +79,16 @@ func (s *search) run(ctx context.Context) error {
 	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStarts); err != nil {
 		return err
 	}
+
 	if err := s.listTenants(ctx); err != nil {
 		return err
 	}
+
 	if err := s.readRates(ctx, slices.Concat(s.next, s.shortcuts)); err != nil {
 		return err
 	}
 	defer s.moveTurn()
+
 	for range spareRows { // another transaction may have locked or changed a picked row
 		if err := s.takeTurns(ctx); err != nil {
 			return err
@@ -94,6 +97,7 @@ func (s *search) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -105,32 +109,39 @@ func (s *search) listTenants(ctx context.Context) error {
 			return err
 		}
 	}
+
 	first, err := s.readTenants(ctx, "")
 	if err != nil || len(first) < s.budget.tenants {
 		s.listAll(first)
 		return err
 	}
+
 	newest, err := s.readNewest(ctx, false)
 	if err != nil || len(newest) < s.budget.tenants { // these are all due rows
 		s.listAll(newest)
 		return err
 	}
+
 	page, err := s.readTenants(ctx, *s.turn)
 	page = append(page, first...)[:s.budget.tenants]
 	if page[0].name == *s.turn {
 		page = page[1:]
 	}
+
 	for _, e := range page {
 		s.next = s.add(s.next, e)
 	}
+
 	for _, e := range newest {
 		if e.ready && len(s.shortcuts) < maxNewest && !slices.Contains(s.recent, e.name) {
 			s.shortcuts = s.add(s.shortcuts, e)
 		}
 	}
+
 	for _, name := range s.recent {
 		s.shortcuts = s.add(s.shortcuts, entry{name: name, ready: true})
 	}
+
 	s.partial = true
 	return err
 }
@@ -152,10 +163,12 @@ func (s *search) add(list []*tenant, e entry) []*tenant {
 	if t.listed {
 		return list
 	}
+
 	t.listed = true
 	if e.ready {
 		t.rule, t.waiting = s.ruleOf(t.name)
 	}
+
 	return append(list, t)
 }
 
@@ -164,10 +177,12 @@ func (s *search) takeTurns(ctx context.Context) error {
 	all := slices.Concat(s.next, s.shortcuts)
 	for before := -1; len(s.picked) > before; {
 		before = len(s.picked)
+
 		for i, t := range all {
 			if s.room() == 0 {
 				return nil
 			}
+
 			if i < len(s.next) && !t.passed && s.misses >= s.budget.misses && !slices.Contains(s.recent, t.name) {
 				s.partial = true
 			} else if err := s.pick(ctx, t); err != nil {
@@ -175,6 +190,7 @@ func (s *search) takeTurns(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -182,12 +198,14 @@ func (s *search) takeTurns(ctx context.Context) error {
 // partial search resumes at the first tenant that may start a message and has not had its turn.
 func (s *search) moveTurn() {
 	s.wrapped = !s.partial
+
 	if !s.partial {
 		if s.total.started > 0 {
 			*s.turn = s.lastStarted
 		}
 		return
 	}
+
 	for _, t := range s.next {
 		if !t.passed && t.waiting && t.room() > 0 {
 			s.foundNext = true
@@ -207,20 +225,24 @@ func (s *search) pick(ctx context.Context, t *tenant) error {
 	if !t.waiting || t.room() == 0 {
 		return nil
 	}
+
 	if !t.read {
 		if err := s.readRows(ctx, t); err != nil {
 			return err
 		}
+
 		t.read = true
 		if len(t.rows) == 0 {
 			s.misses++
 		}
 	}
+
 	if len(t.rows) > 0 {
 		s.picked, t.rows = append(s.picked, pick{t, t.rows[0]}), t.rows[1:]
 		t.add(1)
 		s.total.add(1)
 	}
+
 	t.waiting = len(t.rows) > 0 || t.more
 	return nil
 }
@@ -231,6 +253,7 @@ func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
 	for i, p := range s.picked {
 		seqs[i] = p.seq
 	}
+
 	leased, err := s.lease(ctx, "accepted", seqs)
 	for _, p := range s.picked {
 		if slices.Contains(leased, p.seq) {
@@ -242,6 +265,7 @@ func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
 			s.total.add(-1)
 		}
 	}
+
 	s.picked = nil
 	return len(leased) == len(seqs), err
 }

@@ -32,11 +32,13 @@ func (s *search) readTenants(ctx context.Context, from string) ([]entry, error) 
 	if !marked {
 		return s.entries(ctx, statement, marked, from, s.budget.tenants)
 	}
+
 	page, err := s.entries(ctx, statement, marked, sqlrun.JSON(s.marks.from(from)), s.budget.tenants)
 	if err == nil && s.marksTenants {
 		s.marks.listed(from, page, len(page) < s.budget.tenants, s.now)
 		s.marks.separate(s.recent...)
 	}
+
 	return page, err
 }
 
@@ -46,10 +48,12 @@ func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) 
 	if !marked {
 		return s.entries(ctx, statement, marked, s.budget.tenants)
 	}
+
 	newest, err := s.entries(ctx, statement, marked, s.budget.tenants, s.marks.earliest(), roughly)
 	if err == nil && s.marksTenants && len(newest) < s.budget.tenants {
 		s.marks.listedDue(newest, s.now)
 	}
+
 	return newest, err
 }
 
@@ -57,6 +61,7 @@ func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) 
 func (s *search) readRows(ctx context.Context, t *tenant) error {
 	want := min(t.room(), s.room())
 	found := 0
+
 	args := []any{s.queue, s.now, t.name, want + spareRows}
 	checked := want + spareRows
 	statement, marked := s.statement("oldest")
@@ -67,6 +72,7 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 		from := s.marks.forTurn(t.name)
 		args = append(args, from.Due, from.Seq, checked)
 	}
+
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
 		var ready bool
@@ -77,14 +83,17 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 		}
 		return err
 	})
+
 	t.unchecked = checked <= len(t.rows) && len(t.rows) < found
 	if found == 0 {
 		s.forget(t.name)
 	}
+
 	t.more = found == want+spareRows
 	if err != nil || !t.more || len(t.rows) >= want {
 		return err
 	}
+
 	return s.readKeys(ctx, t)
 }
 
@@ -105,26 +114,32 @@ func (s *search) readKeys(ctx context.Context, t *tenant) error {
 	c := s.keyCursors[t.name]
 	page := c.next
 	t.more = page != ""
+
 	if page == "" {
 		c.pages = 0
 	}
+
 	next, found, err := s.readKeyPage(ctx, t, page)
 	delete(s.keyCursors, t.name)
 	if err != nil || (page == "" && next == "") {
 		return err
 	}
+
 	if found {
 		c.productive = page
 	} else if c.productive != page {
 		_, _, err = s.readKeyPage(ctx, t, c.productive)
 	}
+
 	c.next = next
 	c.pages = c.pages + 1
 	c.moved = time.Now()
 	s.keyCursors[t.name] = c
+
 	if c.pages > s.keys.pages {
 		s.keys = c
 	}
+
 	return err
 }
 
@@ -137,24 +152,29 @@ func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next 
 		from := s.marks.forTurn(t.name)
 		args = append(args, from.Due, from.Seq)
 	}
+
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
 		var ready bool
 		var key string
 		var position int
 		err := scan(&seq, &ready, &key, &position)
+
 		if ready && !slices.Contains(t.rows, seq) {
 			t.rows = append(t.rows, seq)
 			found = found || position > 0
 		}
+
 		switch position {
 		case 0:
 			keyless++
 		case s.budget.keys:
 			next = key
 		}
+
 		return err
 	})
+
 	t.more = t.more || next != "" || keyless == s.budget.keys
 	return next, found, err
 }

@@ -77,13 +77,16 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 	if err := errors.Join(cfg.validate(), err); err != nil {
 		return nil, err
 	}
+
 	if !backend.Of(stored).InDatabase() {
 		return nil, errors.New("throttle: a memory store cannot share limits between replicas; pass inboxstore.New(work), on SQLite in tests")
 	}
+
 	db := sqlrun.New(store.UnitOfWork(), "throttle.sql")
 	if db.Err() != nil || db.Empty() {
 		return nil, errors.Join(fmt.Errorf("throttle: dialect %s has no usable throttle.sql; use a built-in dialect", db.Work().Dialect().Name), db.Err())
 	}
+
 	cfg.Workers = cmp.Or(cfg.Workers, max(minDefaultWorkers, 2*min(cfg.Total.Running, maxWorkers/2)))
 	return &subscriber{transport.Wrapper{Subscriber: stored}, cfg, db}, nil
 }
@@ -106,22 +109,27 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	case router.Work != s.db.Work():
 		return nil, errors.New("throttle: the store and the router use different units of work; pass the router's inbox to NewSubscriber")
 	}
+
 	if err := s.checkTables(ctx); err != nil {
 		return nil, err
 	}
+
 	marksTenants, err := s.sortsAsUTF8(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	settings := router.Accepted
 	settings.Workers = s.cfg.Workers
 	settings.Batch = s.cfg.Workers
 	settings.BatchBytes = math.MaxInt64
+
 	search := defaultBudget
 	if testhook.In[testhook.Driver](ctx) != nil { // routertest runs one message at a time, and does not repeat an empty claim
 		settings.Batch = 1
 		search = unlimitedBudget
 	}
+
 	var slotWaiters atomic.Int32
 	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
 	return backend.Of(s.Subscriber.(*inboxstore.Subscriber)).SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, func(queue string) storage.Gate {
@@ -138,24 +146,30 @@ func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	if !s.db.Has("sorts_as_utf8") {
 		return false, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	if _, err := s.db.ReadRow(ctx, "sorts_as_utf8", nil, &sorts); err != nil {
 		return false, fmt.Errorf("throttle: check the database's encoding: %w", err)
 	}
+
 	return sorts, nil
 }
 
 func (s *subscriber) checkTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	var installed bool
 	if _, err := s.db.ReadRow(ctx, "installed", nil, &installed); err != nil {
 		return fmt.Errorf("throttle: check the tables: %w", err)
 	}
+
 	if !installed {
 		return errors.New("throttle: its tables or indexes are missing; run `watermill-inbox migrate throttle`, or call migrate.Throttle")
 	}
+
 	for _, table := range optional.ThrottleTables() {
 		if err := table.Check(ctx, s.db.Work()); errors.Is(err, errors.ErrUnsupported) {
 			return fmt.Errorf("throttle: cannot use its tables (%w); run `watermill-inbox migrate throttle`, and grant the privileges that `watermill-inbox check` prints", err)
@@ -163,5 +177,6 @@ func (s *subscriber) checkTables(ctx context.Context) error {
 			return fmt.Errorf("throttle: check the tables: %w", err)
 		}
 	}
+
 	return nil
 }

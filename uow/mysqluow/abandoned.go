@@ -51,6 +51,7 @@ func (c *conn) identify(ctx context.Context) error {
 	if id, err := strconv.ParseUint(row[0], 10, 64); err == nil {
 		c.session = session{id: id, server: row[1]}
 	}
+
 	return nil
 }
 

@@ -15,15 +15,18 @@ func (c *conn) setCharsets(ctx context.Context, current []string) error {
 	if !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, current[0]) {
 		return nil
 	}
+
 	var assignments []string
 	for i, variable := range []string{"character_set_client", "character_set_connection", "character_set_results"} {
 		if current[i] != "utf8mb4" { // a redundant assignment would reset the application's collation
 			assignments = append(assignments, variable+" = utf8mb4")
 		}
 	}
+
 	if len(assignments) == 0 {
 		return nil
 	}
+
 	_, err := c.fullConn.ExecContext(ctx, "SET "+strings.Join(assignments, ", "), nil)
 	return err
 }

@@ -75,13 +75,16 @@ func (c *conn) see(err error) error {
 	if err == nil {
 		return nil
 	}
+
 	code := introspect.CodeOf(err)
 	number := code.MySQL
 	unreadable := code.Unreadable
 	c.noteFailover(number, err)
+
 	if !c.open || c.lost != nil {
 		return err
 	}
+
 	switch number {
 	case 0:
 		if unreadable == nil { // an unreadable error may be a deadlock
@@ -97,6 +100,7 @@ func (c *conn) see(err error) error {
 			return err
 		}
 	}
+
 	c.lost = fmt.Errorf("%w: %w", ErrRolledBack, err)
 	return err
 }
@@ -106,14 +110,17 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		// The session already has this level, and setting it again costs a round trip.
 		opts.Isolation = driver.IsolationLevel(sql.LevelDefault)
 	}
+
 	inner, err := c.fullConn.BeginTx(ctx, opts)
 	if err != nil {
 		return nil, c.see(err)
 	}
+
 	c.unit = txmark.IsSet(ctx)
 	c.open = true
 	c.lost = nil
 	c.used = false
+
 	return tx{inner, c}, nil
 }
 
@@ -159,17 +166,21 @@ func (c *conn) ready(query string) error {
 	case c.reading > 0:
 		return errReading
 	}
+
 	words := mysqlserver.FirstWords(query)
 	c.moved = c.moved || (words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" }))
+
 	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
 	// reject statements that would end the transaction.
 	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
 		c.unit = true
 		c.used = true
 	}
+
 	if c.unit {
 		return mysqlserver.Refuse(words, query)
 	}
+
 	return nil
 }
 
@@ -191,10 +202,12 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	} else if err != nil {
 		return nil, err
 	}
+
 	args, err := c.pool.interpolation.arguments(ctx, args)
 	if err != nil {
 		return nil, err
 	}
+
 	c.used = true
 	result, err := c.fullConn.ExecContext(ctx, query, args)
 	return result, c.see(err)
@@ -204,10 +217,12 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 	if err := c.ready(query); err != nil {
 		return nil, err
 	}
+
 	args, err := c.pool.interpolation.arguments(ctx, args)
 	if err != nil {
 		return nil, err
 	}
+
 	c.used = true
 	return c.rows(c.fullConn.QueryContext(ctx, query, args))
 }
@@ -216,10 +231,12 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 	if err := c.ready(query); err != nil {
 		return nil, err
 	}
+
 	c.used = true
 	prepared, err := c.fullConn.PrepareContext(ctx, query)
 	if err != nil {
 		return nil, c.see(err)
 	}
+
 	return stmt{prepared, c, query}, nil
 }

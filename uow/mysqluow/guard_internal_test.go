@@ -14,6 +14,7 @@ import (
 func TestChangedErrorType(t *testing.T) {
 	deadlock := mysql.MySQLError{Text: "Error 1213 (40001): Deadlock found"}
 	require.Equal(t, dialect.Retryable, dialect.MySQL.Classify(fmt.Errorf("wrapped: %w", &deadlock)))
+
 	for err, rolledBack := range map[error]bool{
 		&deadlock:                                              true,
 		&mysql.ServerError{MySQLError: deadlock}:               true,

@@ -49,11 +49,13 @@ func (i interpolation) arguments(ctx context.Context, args []driver.NamedValue) 
 	case i.explicit:
 		return nil, driver.ErrSkip
 	}
+
 	args = slices.Clone(args)
 	for n, arg := range args {
 		if bytes, ok := arg.Value.([]byte); ok && json.Valid(bytes) && utf8.Valid(bytes) {
 			args[n].Value = string(bytes)
 		}
 	}
+
 	return args, nil
 }

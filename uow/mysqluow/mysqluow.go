@@ -59,14 +59,17 @@ func Open(dsn string) (*sql.DB, error) {
 	if err != nil {
 		return nil, fmt.Errorf(`mysqluow: %w; add import _ "github.com/go-sql-driver/mysql" to the program`, err)
 	}
+
 	opener, ok := found.Driver().(driver.DriverContext)
 	if err := found.Close(); err != nil || !ok {
 		return nil, errors.Join(err, fmt.Errorf("mysqluow: unsupported driver %T; use github.com/go-sql-driver/mysql 1.6 or later", found.Driver()))
 	}
+
 	inner, err := opener.OpenConnector(complete(dsn))
 	if err != nil {
 		return nil, fmt.Errorf("mysqluow: %w", err)
 	}
+
 	return sql.OpenDB(&connector{Connector: inner, interpolation: interpolationOf(dsn)}), nil
 }
 
@@ -77,6 +80,7 @@ func complete(dsn string) string {
 	if strings.Contains(dsn[strings.LastIndex(dsn, "/")+1:], "?") {
 		separator = "&"
 	}
+
 	completed := dsn + separator + "interpolateParams=true"
 	for _, parameter := range []struct{ name, value string }{
 		{"innodb_lock_wait_timeout", "5"}, // seconds; the server's default is 50
@@ -86,6 +90,7 @@ func complete(dsn string) string {
 			completed += "&" + parameter.name + "=" + parameter.value
 		}
 	}
+
 	return completed
 }
 
@@ -119,19 +124,23 @@ func (c *connector) connect(ctx context.Context) (*conn, error) {
 	// The driver's timeout covers only the dial, and an unanswered handshake blocks the whole pool.
 	ctx, cancel := context.WithTimeout(ctx, 12*halfopen.Interval)
 	defer cancel()
+
 	generation := c.generation.Load()
 	opened, err := c.Connector.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	inner, ok := opened.(fullConn)
 	if !ok {
 		return nil, errors.Join(fmt.Errorf("mysqluow: connection type %T does not implement all required database/sql/driver interfaces; use github.com/go-sql-driver/mysql 1.6 or later", opened), opened.Close())
 	}
+
 	guarded := &conn{fullConn: inner, pool: c, generation: generation}
 	if err := guarded.setUp(ctx); err != nil {
 		return nil, errors.Join(err, opened.Close())
 	}
+
 	return guarded, nil
 }
 
@@ -163,13 +172,16 @@ func (c *conn) readRow(ctx context.Context, query string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	values := make([]driver.Value, len(rows.Columns()))
 	err = rows.Next(values)
+
 	row := make([]string, len(values))
 	for i, value := range values {
 		if value != nil {
 			row[i] = fmt.Sprintf("%s", value)
 		}
 	}
+
 	return row, errors.Join(err, rows.Close())
 }

@@ -21,11 +21,13 @@ func (s stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver
 	if err := s.c.ready(s.query); err != nil {
 		return nil, err
 	}
+
 	s.c.used = true
 	if with, ok := s.Stmt.(driver.StmtExecContext); ok {
 		result, err := with.ExecContext(ctx, args)
 		return result, s.c.see(err)
 	}
+
 	result, err := s.Exec(values(args))
 	return result, s.c.see(err)
 }

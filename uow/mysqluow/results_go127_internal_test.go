@@ -32,6 +32,7 @@ func TestColumnScannerIsForwardedAndGuarded(t *testing.T) {
 	require.NoError(t, err)
 	scanner, ok := wrapped.(driver.RowsColumnScanner)
 	require.True(t, ok)
+
 	var index int
 	require.NoError(t, scanner.ScanColumn(driver.ScanContext{}, 3, &index))
 	require.Equal(t, 3, index)

@@ -55,10 +55,12 @@ func (d *Delivery) Value(key any) any {
 	if d.parent.handlerName != nil && key == handlerNameKey {
 		return d.parent.handlerName
 	}
+
 	value := d.Context.Value(key)
 	if value != nil && d.decorating.Load() && !IsRouterKey(key) && d.Subscription.Value(key) == nil {
 		d.transportRead.Store(true)
 	}
+
 	return value
 }
 

@@ -37,10 +37,13 @@ func CorrelationID(ctx context.Context) (id string, handling bool) {
 	if d == nil || ctx.Value(severalKey{}) == d {
 		return "", false
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.correlationNoted {
 		return d.correlationID, true
 	}
+
 	return d.Original.Metadata[CorrelationKey], true
 }

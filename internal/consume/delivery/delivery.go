@@ -223,7 +223,9 @@ func AfterDecorators(msg *message.Message, uuidIsID bool) {
 	if d == nil {
 		return
 	}
+
 	d.decorating.Store(false)
+
 	switch {
 	case d.storedDecorated():
 		d.Original.Restore(msg)

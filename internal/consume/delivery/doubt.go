@@ -68,6 +68,7 @@ func doubtOf(err error) Doubt {
 	case errors.As(err, new(UnrecordedError)):
 		return DoubtUnrecorded
 	}
+
 	return ""
 }
 

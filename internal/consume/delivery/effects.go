@@ -97,6 +97,7 @@ func (e *Effects) BeforeCommit(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 

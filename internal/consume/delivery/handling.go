@@ -63,9 +63,11 @@ func (d *Delivery) keys() (keys []inbox.Key) {
 	if d.Stored != nil {
 		keys = append(keys, d.Stored.Key)
 	}
+
 	if key, ok := d.Confirmed(); ok {
 		keys = append(keys, key)
 	}
+
 	return keys
 }
 
@@ -107,11 +109,13 @@ func (h *Handling) Finish(ctx context.Context) error {
 	if h == nil {
 		return nil
 	}
+
 	h.End()
 	for _, fn := range h.deferred {
 		if err := fn(ctx); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -43,6 +43,7 @@ func (d *Delivery) Entry() Entry {
 func (d *Delivery) Confirm(key inbox.Key) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if key.Consumer != d.entry.Key.Consumer {
 		return
 	}

@@ -60,16 +60,20 @@ func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	if d == nil {
 		return 0, false
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.transfers == nil {
 		d.transfers = &transfers{target, map[string][]string{}}
 	}
+
 	ids := d.transfers.ids[target]
 	earlier = slices.Index(ids, id)
 	if earlier < 0 {
 		earlier, d.transfers.ids[target] = len(ids), append(ids, id)
 	}
+
 	return earlier, earlier > 0 || target != d.transfers.firstTarget
 }
 

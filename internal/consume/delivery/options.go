@@ -91,12 +91,14 @@ func attach(msg *message.Message) *attachment {
 		refKeys.Add(1)
 		attachments.Store(a.messageRef, a)
 	}
+
 	runtime.AddCleanup(msg, func(a *attachment) {
 		if !attachments.CompareAndDelete(a.acked, a) {
 			attachments.Delete(a.messageRef)
 			refKeys.Add(-1)
 		}
 	}, a)
+
 	return a
 }
 
@@ -106,9 +108,11 @@ func attachmentOf(msg *message.Message) *attachment {
 	if a, _ := found.(*attachment); a != nil && a.owner.Value() == msg {
 		return a
 	}
+
 	if refKeys.Load() == 0 {
 		return nil
 	}
+
 	found, _ = attachments.Load(messageRef{weak.Make(msg), msg.Acked()})
 	a, _ := found.(*attachment)
 	return a

@@ -18,6 +18,7 @@ func TestOptionsAreFreedWithTheirMessage(t *testing.T) {
 		SetOptions(literal, Options{Envelope: "options"})
 		keys = append(keys, msg.Acked(), attachmentOf(literal).messageRef)
 	}
+
 	require.Eventually(t, func() bool {
 		runtime.GC()
 		for _, key := range keys {
@@ -33,10 +34,12 @@ func TestNewMessageAtTheSameAddressHasNoOptions(t *testing.T) {
 	for i := range 20_000 {
 		msg := &message.Message{} // has no ack channel that could distinguish it
 		require.Zero(t, OptionsOf(msg))
+
 		SetOptions(msg, Options{Envelope: i})
 		if i%5000 == 0 {
 			runtime.GC()
 		}
+
 		require.Equal(t, i, OptionsOf(msg).Envelope)
 	}
 }

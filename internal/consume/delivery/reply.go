@@ -42,12 +42,15 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 	if !IsErrorReply(msg) {
 		return false
 	}
+
 	r, _ := msg.Context().Value(repliesKey{}).(*ErrorReplies)
 	if r == nil {
 		return false
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.stages = append(r.stages, func(ctx context.Context, outbox Stager) error { return outbox.Stage(ctx, topic, msg) })
 	return true
 }

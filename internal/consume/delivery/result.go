@@ -105,6 +105,7 @@ func (d *Delivery) Leave(err error) {
 	d.withResult(func(r *Result) {
 		r.FailedInside = err != nil
 		r.PassedInside = err == nil
+
 		if err != nil {
 			r.Outcome = Failed
 			r.Cause = err

@@ -29,6 +29,7 @@ func Capture(msg *message.Message) Snapshot {
 	} else {
 		s.Payload = ReceiptIn(msg.Context()).Payload
 	}
+
 	s.UUID, s.of, s.options = msg.UUID, msg, attachmentOf(msg).load()
 	if !s.hasPayload(msg) {
 		s.Payload = slices.Clone(msg.Payload)
@@ -36,6 +37,7 @@ func Capture(msg *message.Message) Snapshot {
 	if s.Metadata == nil || !maps.Equal(s.Metadata, msg.Metadata) {
 		s.Metadata = maps.Clone(msg.Metadata)
 	}
+
 	return s
 }
 
@@ -45,6 +47,7 @@ func (s Snapshot) Restore(msg *message.Message) {
 	if a := attachmentOf(msg); a != nil && s.of == msg {
 		a.options.Store(s.options)
 	}
+
 	if msg.UUID != s.UUID {
 		msg.UUID = s.UUID
 	}

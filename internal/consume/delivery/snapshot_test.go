@@ -20,6 +20,7 @@ func TestCaptureSharesOnlyAnUnchangedPayloadOfTheSubscriber(t *testing.T) {
 			s.Restore(msg)
 			require.Equal(t, payload, string(msg.Payload))
 		}
+
 		require.Equal(t, "order", string(kept))
 	}
 }

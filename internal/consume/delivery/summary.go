@@ -58,9 +58,11 @@ func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 	if now.Sub(arrived) < minSummaryWait || (due != nil && now.Before(*due)) {
 		return nil
 	}
+
 	if late := now.Add(summaryBackoff); !s.due.CompareAndSwap(due, &late) {
 		return nil
 	}
+
 	changes := s.changes.Load()
 	return func(summary Summary) {
 		s.last.Store(&summaryRead{summary, now, changes})

@@ -39,6 +39,7 @@ func InheritedTenant(ctx context.Context, msg *message.Message) string {
 	if msg == nil {
 		return ""
 	}
+
 	tenant, handling := tenantIn(msg.Context())
 	if !handling {
 		tenant, _ = tenantIn(ctx)
@@ -46,6 +47,7 @@ func InheritedTenant(ctx context.Context, msg *message.Message) string {
 	if inbox.TextFault(tenant, inbox.MaxID) != "" { // the inbox has rejected the incoming message
 		return ""
 	}
+
 	return tenant
 }
 
@@ -55,14 +57,18 @@ func tenantIn(ctx context.Context) (tenant string, handling bool) {
 	if run, ok := ctx.Value(tenantKey{}).(runTenant); ok && run.delivery == d {
 		return run.name, true
 	}
+
 	if d == nil {
 		return "", false
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.parts != nil { // the key belongs to only one of them
 		return "", true
 	}
+
 	return d.key.Tenant, true
 }
 

@@ -14,6 +14,7 @@ func TestWithoutTransportKeepsOnlyRouterValues(t *testing.T) {
 	for _, key := range routerKeys {
 		ctx = context.WithValue(ctx, key, "router")
 	}
+
 	ctx = (&Delivery{Context: ctx}).WithoutTransport(ctx)
 	require.Equal(t, "router", message.HandlerNameFromCtx(ctx))
 	require.Equal(t, "router", message.SubscribeTopicFromCtx(ctx))

@@ -21,18 +21,21 @@ func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
 	if !ok || d.Stored != nil {
 		return false
 	}
+
 	entry := d.Entry().Key
 	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
 		c.Key.Store(true)
 	} else if key.IdempotencyKey != "" && !c.SameKey.Load() {
 		c.SameKey.Store(true)
 	}
+
 	if key.MessageID != entry.MessageID {
 		return !c.ID.Swap(true)
 	}
 	if !c.SameID.Load() {
 		c.SameID.Store(true)
 	}
+
 	return false
 }
 

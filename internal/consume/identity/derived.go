@@ -25,11 +25,13 @@ func HasDerivedUUID(msg *message.Message) bool {
 	if digest < 1 || msg.UUID[digest-1] != '/' {
 		return false
 	}
+
 	ctx := msg.Context()
 	r := introspect.RecordIn(ctx)
 	if r == nil {
 		return false
 	}
+
 	own := DerivedUUID(message.SubscribeTopicFromCtx(ctx), r.Partition, r.Offset, [8]byte{})
 	return len(own) == len(msg.UUID) && own[:digest] == msg.UUID[:digest]
 }
@@ -55,15 +57,18 @@ const (
 func Fallback(messageID func(*message.Message) string, msg *message.Message) (id string, use UUIDUse) {
 	probe := message.NewMessageWithContext(msg.Context(), "", msg.Payload)
 	probe.Metadata = msg.Metadata
+
 	idFor := func(uuid string) string {
 		defer func() { _ = recover() }() // the inbox stage reports a panic
 		probe.UUID = uuid
 		return messageID(probe)
 	}
+
 	without := idFor("")
 	if without == "" {
 		return "", UUIDNeeded
 	}
+
 	with := idFor(msg.UUID)
 	if with == without {
 		return "", UUIDIgnored
@@ -71,18 +76,22 @@ func Fallback(messageID func(*message.Message) string, msg *message.Message) (id
 	if idFor("") != without { // a random ID has never deduplicated a record
 		return "", UUIDNeeded
 	}
+
 	blank := introspect.Record{Offset: -1}
 	if r := introspect.RecordIn(msg.Context()); r != nil {
 		blank.Partition = r.Partition
 	}
+
 	probe = message.NewMessageWithContext(introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), blank), "", nil)
 	if idFor("") == without { // the ID says nothing about this record, so the partition's other records would get it too
 		return "", UUIDNeeded
 	}
+
 	before, after, found := strings.Cut(with, msg.UUID)
 	if found && len(without) > len(before)+len(after) && strings.HasPrefix(without, before) && strings.HasSuffix(without, after) {
 		return without, UUIDReplaced
 	}
+
 	return "", UUIDAmbiguous
 }
 

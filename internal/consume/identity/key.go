@@ -36,11 +36,13 @@ func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	if d == nil || (d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg)) {
 		return f.compute(msg)
 	}
+
 	if d.Stored == nil {
 		key = f.compute(msg)
 	} else {
 		key = f.storedKey(d, msg)
 	}
+
 	d.Confirm(key)
 	return key
 }
@@ -51,11 +53,13 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 	if !entry.Set {
 		entry.UUID = d.Original.UUID
 	}
+
 	switch {
 	case entry.Set && !HasFixedKey(d.Stored):
 		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
 			return derivedKey(d.Stored, given)
 		}
+
 		current, complete := f.estimate(d.Stored.Key.Consumer, msg)
 		first := d.IsFirst(current.MessageID)
 		if !complete && (lacksKey(d.Stored) || !first) {
@@ -63,12 +67,15 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 			// instead. Call it again without recovering, so that the panic fails this delivery.
 			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
 		}
+
 		return retryKey(d.Stored, entry.Key, current, complete, first)
+
 	case msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID): // a middleware derived a new message from the delivered message
 		return derivedKey(d.Stored, f.compute(msg))
 	case d.Stored.FromAccepted:
 		return inbox.Key{Consumer: d.Stored.Key.Consumer, MessageID: d.Stored.DeliveredID}
 	}
+
 	return d.Stored.Key
 }
 
@@ -79,10 +86,12 @@ func (f Functions) ChangedID(msg *message.Message) bool {
 	if d == nil || !d.Entry().Set || (d.Stored != nil && HasFixedKey(d.Stored)) {
 		return false
 	}
+
 	key := f.Key(msg)
 	if d.Stored != nil { // Key prefers the ID of the row
 		key, _ = f.estimate(key.Consumer, msg)
 	}
+
 	return key.MessageID != d.Entry().Key.MessageID
 }
 
@@ -93,11 +102,13 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 	if given, ok := inbox.KeyFrom(msg.Context(), key.Consumer, msg.UUID); ok {
 		return given
 	}
+
 	key.MessageID = msg.UUID
 	if !f.OnlyUUID {
 		key.MessageID = f.messageID(msg)
 		key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
 	}
+
 	return key
 }
 

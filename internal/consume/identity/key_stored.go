@@ -39,6 +39,7 @@ func (p keyPart) refine(estimate bool) string {
 		// them, so that messages that differ in either get different keys.
 		return qualify(p.stored, p.current)
 	}
+
 	return p.current
 }
 
@@ -56,6 +57,7 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 	case confirmed || edited:
 		return p.stored
 	}
+
 	return p.refine(!s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID)
 }
 
@@ -65,6 +67,7 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 // middleware splits the message into several, first is true only for the first of them.
 func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool) inbox.Key {
 	key := s.Key
+
 	// s.TransportID marks an ID that depends on context values that a retry lacks. Under Chain, the
 	// flag can be a false alarm, because a subscriber decorator may add those values again. Ignore
 	// the flag if this retry has reproduced the stored ID.
@@ -72,18 +75,21 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	if s.InnerID == "" {
 		key.MessageID = OfRow(key.MessageID, s.Origin)
 	}
+
 	switch {
 	case transportID && s.InnerID != "" && first:
 		key.MessageID = s.InnerID
 	case ValidID(current.MessageID):
 		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, transportID}.refine(!s.GeneratedID)
 	}
+
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil
 	}
 	if !complete || key.Claim != nil {
 		return key
 	}
+
 	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
 	key.Tenant = cmp.Or(keyPart{key.Tenant, entry.Tenant, current.Tenant, s.TransportTenant}.resolve(s, confirmed), key.Tenant)
 	key.IdempotencyKey = keyPart{key.IdempotencyKey, entry.IdempotencyKey, current.IdempotencyKey, s.TransportKey}.resolve(s, confirmed)

@@ -20,6 +20,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	v := r.resolver
 	consumer := r.Key.Consumer
 	entered := r.Entered
+
 	switch {
 	case r.Changes.ID.Load():
 		r.Details.IDs = delivery.IDsChanged
@@ -28,25 +29,31 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	default:
 		r.Details.IDs = delivery.IDsUnknown
 	}
+
 	if d.Stored != nil { // the process that stored the message may not have known that keys change
 		r.Details.KeyFromMessage = r.Details.KeyFromMessage && !r.Changes.Key.Load()
 		return r
 	}
+
 	r.Details.KafkaValues = introspect.SaveKafkaValues(ctx)
 	if delivery.UnreadableIn(ctx) != nil {
 		return r
 	}
+
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
 	entry := d.Entry().Key
+
 	bare := inbox.Key{MessageID: entered.UUID}
 	if !v.OnlyUUID {
 		bare, _ = v.estimate(consumer, entered.Message(d.WithoutTransport(ctx)))
 	}
+
 	r.Details.TransportID = bare.MessageID != entry.MessageID && ValidID(entry.MessageID)
 	r.Details.TransportTenant = bare.Tenant != entry.Tenant
 	r.Details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
 	r.Details.AddedMetadata = d.TransportMetadata(entered.Metadata)
+
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected
 		// key function also applies to stored messages.
@@ -54,6 +61,7 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
 		r.Details.KeyFromMessage = r.Provisional() && !r.KeyNeedsMiddlewares(ctx)
 	}
+
 	return r
 }
 

@@ -48,15 +48,18 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		// consumer, so treat the message as if a broker had delivered it.
 		d = delivery.New(msg, d.Pipeline)
 	}
+
 	changes, known := v.changes.Load(consumer) // unlike LoadOrStore, this does not allocate
 	if !known {
 		changes, _ = v.changes.LoadOrStore(consumer, new(Changes))
 	}
+
 	r := Record{resolver: v, Delivery: d, Changes: changes.(*Changes), Topic: message.SubscribeTopicFromCtx(msg.Context())}
 	r.Details.UUID = d.Original.UUID
 	r.Details.Broker = true
 	r.Details.Undecorated = d.Undecorated
 	r.Details.AckDeadlineMillis = d.AckDeadline.Milliseconds()
+
 	entry := inbox.Key{Consumer: consumer}
 	switch stored := d.Stored; {
 	case stored == nil:
@@ -68,17 +71,21 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		} else {
 			entry, complete = v.estimate(consumer, msg)
 		}
+
 		r.Key = entry
 		r.Details.KeyConfirmed = v.Final && complete && delivery.UnreadableIn(d) == nil
+
 	case HasFixedKey(stored):
 		r.Key = stored.Key
 		r.Details.Origin = stored.Origin
+
 	default:
 		stored.RestoreAdded(msg, d.Original.Metadata)
 		var complete bool
 		entry, complete = v.estimate(consumer, msg)
 		r.Key = stored.Key
 		r.Details.Origin = stored.Origin
+
 		// A key computed here, before the application's middlewares, is only an estimate. Do not
 		// let it replace a stored key that an earlier delivery computed after them.
 		if !stored.KeyConfirmed && stored.InnerID == "" {
@@ -87,11 +94,14 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 			r.Key.IdempotencyKey = estimate.IdempotencyKey
 		}
 	}
+
 	d.Enter(delivery.Entry{UUID: msg.UUID, Key: entry, ID: r.Key.MessageID})
 	r.Entered = delivery.Capture(msg)
+
 	if r.Key.Tenant == "" && r.Key.IdempotencyKey == "" {
 		return r
 	}
+
 	return r.storable()
 }
 
@@ -104,10 +114,12 @@ func (r Record) WithKey(key inbox.Key) Record {
 	r.Distinction = ""
 	details.KeyConfirmed = true
 	details.KeyFromMessage = false
+
 	details.InnerID = ""
 	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
 		details.InnerID = id
 	}
+
 	return r.storable()
 }
 
@@ -129,10 +141,12 @@ func (r Record) WithGeneratedID() Record {
 	if r.Key.MessageID != "" {
 		suffix = digest(r.Key.MessageID)
 	}
+
 	r.Key.MessageID = "invalid-" + suffix
 	r.Details.UUID = cmp.Or(r.Details.UUID, r.Key.MessageID)
 	r.Details.GeneratedID = true
 	r.Details.KeyConfirmed = false
+
 	return r
 }
 
@@ -151,9 +165,11 @@ func (r Record) Apart(taken error) Record {
 	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
 	}
+
 	if !r.Details.KeyConfirmed {
 		return r.Qualified(r.ContentDigest())
 	}
+
 	r.Details.InnerID = r.Key.MessageID
 	return r.Qualified(string(r.Delivery.Original.Payload))
 }
@@ -177,10 +193,12 @@ func (r Record) Message() inbox.Key {
 	if details.Parts == "" && (details.KeyConfirmed || (details.InnerID == "" && !r.Changes.AllIDs())) {
 		key.MessageID = OfRow(key.MessageID, details.Origin)
 	}
+
 	if !details.KeyConfirmed && key.Claim == nil {
 		key.Tenant = ""
 		key.IdempotencyKey = ""
 	}
+
 	return key
 }
 
@@ -193,11 +211,13 @@ func (r Record) ForDeadHook(id string) Record {
 	details.RowID = row
 	details.MessageID = id
 	details.KeysStable = r.resolver.Final || (r.Changes.SameKey.Load() && !r.Changes.Key.Load())
+
 	switch {
 	case id != row:
 		details.FormerID = row
 	case details.InnerID == row: // row format 2 stores every changed ID with a digest
 		details.FormerID = qualify(r.Delivery.Entry().Key.MessageID, row)
 	}
+
 	return r
 }

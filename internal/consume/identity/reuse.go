@@ -52,37 +52,45 @@ type Sighting struct {
 func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	key := d.Entry().Key
 	payload := d.Original.Payload
+
 	if key.MessageID == "" || (d.Stored != nil && d.Stored.Edited) || delivery.UnreadableIn(d) != nil {
 		return Sighting{}
 	}
 	if d.Stored != nil && d.Stored.Decoded != nil {
 		payload = d.Stored.Decoded
 	}
+
 	if d.Stored != nil && (d.Stored.TransportTenant || d.Stored.TransportKey) { // a retry cannot compute them
 		key.Tenant = d.Stored.Key.Tenant
 		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
 	}
+
 	s := Sighting{id: maphash.Comparable(seed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
 		s.content = maphash.Comparable(seed, [2]string{key.Tenant, key.IdempotencyKey})
 	} else {
 		s.content = maphash.Bytes(seed, payload)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.slots == nil {
 		p.slots = make([]slot, recentIDs)
 		p.left.L = &p.mu
 	}
+
 	at := &p.slots[s.id%recentIDs]
 	if at.id != s.id {
 		*at = slot{id: s.id, content: s.content}
 	}
+
 	at.running++
 	p.arrivals++
 	s.arrival = p.arrivals
 	at.mixed = at.mixed || (d.Stored != nil && d.Stored.SecondPayload) || at.content != s.content
 	s.Contested = at.mixed && !at.handled
+
 	return s
 }
 
@@ -91,10 +99,13 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	if s == (Sighting{}) {
 		return false
 	}
+
 	outcome, _ := d.Outcome()
 	handled := outcome == delivery.Handled && keptKey(d)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
 		at.running = max(at.running-1, 0)
 		if handled {
@@ -103,11 +114,13 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 		}
 		mixed = at.mixed
 	}
+
 	for _, w := range p.waiters {
 		if w.id == s.id && s.arrival <= w.lastArrival {
 			w.running--
 		}
 	}
+
 	p.left.Broadcast()
 	return mixed
 }
@@ -130,15 +143,20 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	if s == (Sighting{}) {
 		return true, false
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	at := &p.slots[s.id%recentIDs]
+
 	// Later deliveries find this delivery's row. If a middleware replaces their ID, they may never stop arriving.
 	w := &waiter{s.id, p.arrivals, at.running}
 	p.waiters = append(p.waiters, w)
+
 	for at.id == s.id && !at.handled && w.running > 0 {
 		p.left.Wait()
 	}
+
 	p.waiters = slices.DeleteFunc(p.waiters, func(other *waiter) bool { return other == w })
 	return at.content != s.content, at.id == s.id && at.handled
 }

@@ -24,8 +24,10 @@ func TestResolveWaitsOnlyForEarlierDeliveries(t *testing.T) {
 		synctest.Wait()
 		p.Arrive(d)
 		p.Leave(p.Arrive(d), d)
+
 		synctest.Wait()
 		require.Empty(t, resolved)
+
 		p.Leave(earlier, d)
 		<-resolved
 	})

@@ -53,6 +53,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	if !stored.Broker || stored.Edited {
 		return Replace // the store protects an edit
 	}
+
 	switch {
 	case mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered), IsSecondPayload(stored, delivered):
 		return Apart
@@ -64,6 +65,7 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 	case stored.KeyConfirmed || stored.Key == delivered.Key:
 		return Keep
 	}
+
 	return Replace // the delivery may have the real key
 }
 
@@ -95,6 +97,7 @@ func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 	case aKnown || bKnown:
 		return ids == delivery.IDsChanged || a.InnerID != "" || b.InnerID != ""
 	}
+
 	return ids != delivery.IDsStable
 }
 

@@ -51,5 +51,6 @@ func InUnitOfWork() bool {
 			return true
 		}
 	}
+
 	return false
 }

@@ -19,6 +19,7 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			runProbe(d.Probe, msg, next)
 			return nil, nil // the outer stages would retry or dead-letter the message after a failure
 		}
+
 		pausable := s.Pause != nil && d.Probe == nil
 		if pausable {
 			if s.Pause.Cache.Paused(msg.Context(), s.Pause.Consumer(msg)) {
@@ -26,11 +27,14 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 			}
 			d.Pause.Watched.Store(true)
 		}
+
 		d.ForgetRuns()
 		produced, err := next(msg)
+
 		if pausable && d.TakeStopped() { // a paused message is not retried or dead-lettered
 			return nil, delivery.ErrPaused
 		}
+
 		return produced, s.Outages.verdict(d, msg, err)
 	}
 }
@@ -63,29 +67,35 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		ctx := msg.Context()
 		d := delivery.In(ctx)
 		watched := delivery.Watched(ctx)
+
 		if d != nil && d.Probe != nil && s.Attempts != nil {
 			d.Probe.Identify(msg)
 			return nil, d.Probe.Err
 		}
+
 		d.StartRun()
 		var produced []*message.Message
 		err := s.announcePart(d, msg)
 		if err == nil {
 			produced, err = next(msg)
 		}
+
 		if s.Pause != nil && watched != nil {
 			watched.ReportRun(msg, errors.Is(err, delivery.ErrPaused))
 		}
+
 		if err == nil {
 			d.PassRun()
 			return produced, nil
 		}
+
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
 			if s.Application.Probe { // a poison queue then gets no copy, and SubscriberTx.watch restores the error
 				return nil, nil
 			}
 			err = interrupted
 		}
+
 		return produced, endRun(ctx, d, err)
 	}
 }
@@ -95,13 +105,16 @@ func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error 
 	if d == nil || s.Attempts == nil || s.Application.None {
 		return nil
 	}
+
 	if _, again := d.Confirmed(); !again {
 		return nil
 	}
+
 	err := s.Attempts.NextPart(msg)
 	if err != nil {
 		d.Leave(err)
 	}
+
 	return err
 }
 
@@ -113,22 +126,28 @@ func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 		ctx := msg.Context()
 		d := delivery.In(ctx)
 		d.NoteCorrelationID(msg)
+
 		if s.Transaction == nil { // the handler is middleware.Batch, which makes these checks in its transaction
 			return next(msg)
 		}
+
 		if err := s.Pause.Check(ctx, msg); err != nil {
 			return nil, Excuse(err)
 		}
+
 		if err := s.SubscriberTx.Check(ctx); err != nil {
 			return nil, err
 		}
+
 		produced, err := next(msg)
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
 			return nil, interrupted
 		}
+
 		if len(produced) > 0 { // the handler may have set the ID
 			d.NoteCorrelationID(msg)
 		}
+
 		return produced, Blame(err)
 	}
 }

@@ -27,6 +27,7 @@ func Blame(err error) error {
 	if errors.Is(err, delivery.ErrPaused) { // the pause of another consumer must not stop this delivery
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}
+
 	return blamed{err}
 }
 

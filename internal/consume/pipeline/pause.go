@@ -64,10 +64,12 @@ func (p *Pause) handle(msg *message.Message, store func(*message.Message) bool, 
 				return nil, err
 			}
 		}
+
 		produced, err := next(msg)
 		if err == nil || !errors.Is(err, delivery.ErrPaused) {
 			return produced, err
 		}
+
 		msg.SetContext(ctx)
 	}
 }
@@ -78,27 +80,33 @@ func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.
 	ctx := msg.Context()
 	d := delivery.In(msg.Context())
 	d.Report(delivery.Unknown, nil)
+
 	plan := p.plan(msg)
 	storeIf := func(allowed bool) bool { return allowed && ctx.Err() == nil && store(msg) }
 	if storeIf(plan.Store || d.Rescue) {
 		return true, nil
 	}
+
 	if p.hold(ctx, consumer, arrived, plan) {
 		d.Shortened.Store(true)
 		return false, nil
 	}
+
 	// The database may have recovered, or the subscriber may have turned out to be concurrent.
 	if storeIf(p.plan(msg).Store || d.Rescue) {
 		return true, nil
 	}
+
 	if storeIf(plan.StoreBeforeNack) {
 		logPausedStored.Log(p.Logger, watermill.LogFields{"consumer": consumer, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)})
 		return true, nil
 	}
+
 	d.Pause.Nacked.Store(true)
 	if plan.Requeue != nil {
 		plan.Requeue()
 	}
+
 	return false, errStillPaused
 }
 
@@ -119,16 +127,19 @@ func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, pl
 	if testhook.In[testhook.Step](ctx) != nil {
 		return false // package routertest keeps the nacked message until the pause ends
 	}
+
 	if !plan.Safe {
 		if _, warned := p.warned.LoadOrStore(consumer, true); !warned {
 			logPausedUnacked.Log(p.Logger, watermill.LogFields{"consumer": consumer, "topic": message.SubscribeTopicFromCtx(ctx)})
 		}
 	}
+
 	if plan.Hold > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, arrived.Add(min(plan.Hold, transport.PauseHold)))
 		defer cancel()
 	}
+
 	return p.Cache.Wait(ctx, consumer, p.Ending)
 }
 
@@ -138,11 +149,13 @@ func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
 	if p == nil {
 		return nil
 	}
+
 	switch allowed, err := p.Cache.MayStart(ctx, p.Consumer(msg)); {
 	case err != nil:
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	case !allowed:
 		return delivery.ErrPaused
 	}
+
 	return nil
 }

@@ -119,10 +119,12 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 	if s.SubscriberTx != nil {
 		watchTx = s.SubscriberTx.watch
 	}
+
 	if s.Unpublishable != nil {
 		trackOutput = s.Unpublishable.track
 		rejectCommitted = s.Unpublishable.reject
 	}
+
 	return present(trackOutput, s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
 		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, rejectCommitted, s.Limit, s.outsideMiddlewares)
 }
@@ -133,10 +135,12 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 	if s.Shared != nil {
 		transaction = present(s.sharedOr(transaction))
 	}
+
 	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored), transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
+
 	return append(stages, present(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
 }
 
@@ -149,6 +153,7 @@ func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	if s.Pause == nil {
 		return handle
 	}
+
 	store := func(msg *message.Message) bool { return s.Attempts != nil && s.Attempts.StorePaused(msg, next) }
 	return func(msg *message.Message) ([]*message.Message, error) { return s.Pause.handle(msg, store, handle) }
 }
@@ -158,12 +163,14 @@ func (s Stages) deadLetter() message.HandlerMiddleware {
 	if s.DeadLetter == nil || s.Attempts == nil {
 		return s.DeadLetter
 	}
+
 	reveal := MapError(func(err error) error {
 		if hidden := (withheldError{}); errors.As(err, &hidden) {
 			return hidden.cause
 		}
 		return err
 	})
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return reveal(s.DeadLetter(func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := next(msg)

@@ -19,8 +19,10 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 		if !delivery.ExpectsReply(msg) {
 			return next(msg)
 		}
+
 		ctx, replies := delivery.WithErrorReplies(msg.Context())
 		succeeded := false
+
 		err = s.Work.Do(ctx, func(savepoint context.Context) error {
 			msg.SetContext(savepoint)
 			produced, err = next(msg)
@@ -34,9 +36,11 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 		if errors.Is(err, errCommandFailed) {
 			return nil, replies.Stage(ctx, s.Replies)
 		}
+
 		if succeeded {
 			err = AfterSuccess(err)
 		}
+
 		return produced, err
 	}
 }

@@ -25,6 +25,7 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 		} else {
 			growStack[handlerRoom](false)
 		}
+
 		delivery.AfterDecorators(msg, !s.CustomID)
 		ctx := msg.Context()
 		delivered := delivery.Capture(msg)
@@ -34,12 +35,14 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 			if err == nil {
 				return produced, nil
 			}
+
 			if !s.awaitRedelivery(ctx, &state, err) {
 				if s.Requeue != nil && s.requeues(err) {
 					s.Requeue(msg)
 				}
 				return nil, err
 			}
+
 			delivered.Restore(msg) // the copy has shared its payload and metadata
 		}
 	}
@@ -49,6 +52,7 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 	own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
 	own.Metadata = msg.Metadata
 	delivery.CopyOptions(own, msg)
+
 	returned := false
 	defer func() {
 		if !returned { // after runtime.Goexit, Watermill does not nack
@@ -56,13 +60,17 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 			msg.Nack()
 		}
 	}()
+
 	produced, err := next(own)
 	returned = true
+
 	if err != nil {
 		own.Nack()
 		return nil, err
 	}
+
 	own.Ack()
+
 	if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
 		msg.UUID = own.UUID
 		msg.Payload = own.Payload
@@ -70,6 +78,7 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 		produced = slices.Clone(produced)
 		produced[i] = msg
 	}
+
 	return produced, nil
 }
 
@@ -155,18 +164,21 @@ func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transie
 func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) bool {
 	d := delivery.In(ctx)
 	r.runs++
+
 	if d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
 		return false // the inbox subscriber and the pause stages have their own rules
 	}
 	if r.runs == 1 {
 		r.first = err
 	}
+
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
 	switch {
 	case nacked && errors.Is(err, ErrNackDue):
 		return true
 	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first, err):
 		return s.Redelivery.avoidDiscard(ctx, r)
+
 	case errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil:
 		// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
 		d.Shortened.Store(true)
@@ -175,9 +187,11 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 			delay = r.delay(maxDiscardDelay)
 		}
 		return s.Redelivery.hold(ctx, delay, r.began.Add(s.Redelivery.NackHold))
+
 	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
 		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
 	}
+
 	return false
 }
 
@@ -192,12 +206,14 @@ func (c *Redelivery) avoidDiscard(ctx context.Context, r *redelivery) bool {
 	if r.last {
 		return false
 	}
+
 	select {
 	case <-c.Ending: // keep trying until the close timeout cancels ctx
 		timeutil.Sleep(ctx, minRedeliveryDelay)
 	default:
 		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
 	}
+
 	r.last = ctx.Err() != nil
 	return !r.last || c.Stores
 }

@@ -61,9 +61,11 @@ func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
 	} else {
 		return with, false
 	}
+
 	if w, ok := ctx.Value(s).(*txWatch); ok && !found { // the Joiner may be for another major version
 		w.unjoined.Store(true)
 	}
+
 	return with, found
 }
 
@@ -73,11 +75,13 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 	if s == nil {
 		return nil
 	}
+
 	if w, ok := ctx.Value(s).(*txWatch); ok {
 		if err := w.err.Load(); err != nil {
 			return Excuse(*err)
 		}
 	}
+
 	return nil
 }
 
@@ -101,17 +105,21 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 				return nil, *interrupted
 			}
 		}
+
 		id, w := msg.UUID, s.startWatch(msg)
 		if last, ok := s.interrupted.Load().(string); ok && last == id {
 			delivery.In(w).MarkPassedOn() // a deduplicating middleware would drop the redelivery
 		}
+
 		produced, err := next(msg)
 		w.unjoined.Store(false) // after the ack, the subscriber uses its transaction again
 		msg.SetContext(w.Context)
+
 		if interrupted := w.err.Load(); interrupted != nil {
 			s.interrupted.Store(id)
 			return nil, *interrupted
 		}
+
 		return produced, err
 	}
 }
@@ -129,15 +137,18 @@ func (w *txWatch) Value(key any) any {
 	if key == any(w.owner) {
 		return w
 	}
+
 	value := w.Context.Value(key)
 	if _, isTx := value.(rollbacker); (!isTx && value != nil && !w.owner.Unreadable.Load()) || !w.unjoined.Load() {
 		return value
 	}
+
 	if value != nil {
 		w.noteUse(key, value)
 	} else if w.owner.OnMissing != nil && introspect.IsSQLTxKey(key) {
 		w.owner.OnMissing(w.Context)
 	}
+
 	return value
 }
 
@@ -163,11 +174,13 @@ func (w *txWatch) interrupt(key any, tx rollbacker) {
 	if standard != nil || (tx != nil && w.Err() == nil) {
 		_ = tx.Rollback() // the transaction is unusable after an error too
 	}
+
 	cause := ErrNeedsJoiner
 	if s := w.owner; s.OnUse != nil && s.OnUse(standard) {
 		s.key.Store(key)
 		cause = ErrRolledBack
 	}
+
 	err := fmt.Errorf("%w: %w", inbox.ErrInterrupted, cause)
 	w.err.Store(&err)
 }

@@ -28,11 +28,13 @@ func isUnusable(err error) bool {
 	case idleTimeout, transactionTimeout, terminated:
 		return true
 	}
+
 	// MySQL's driver fails the commit with the error of an earlier, canceled statement.
 	var op *uow.OpError
 	if errors.As(err, &op) && op.Op == "commit" && (errors.Is(op.Err, context.Canceled) || errors.Is(op.Err, context.DeadlineExceeded)) {
 		return true
 	}
+
 	return txmark.IsUnusable(err) || dialect.Aborted(err) || dialect.Connection(err) || unusableText.MatchString(err.Error()) ||
 		txmark.FailedCommit.MatchString(err.Error()) || errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
 }

@@ -62,15 +62,18 @@ func (u *Unpublishable) add(d *delivery.Delivery) {
 	key := fingerprintOf(d)
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.failed == nil {
 		u.failed = map[fingerprint]struct{}{}
 	}
+
 	if len(u.failed) == maxUnpublishable {
 		for evicted := range u.failed {
 			delete(u.failed, evicted)
 			break
 		}
 	}
+
 	u.failed[key] = struct{}{}
 }
 
@@ -91,13 +94,16 @@ func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 		if err != nil || len(produced) == 0 {
 			return produced, err
 		}
+
 		if !u.watches {
 			u.add(d)
 			return nil, errCommitted
 		}
+
 		if !slices.Contains(produced, nil) { // otherwise Watermill panics before it calls Publish
 			u.publishing.Store(produced[0], d)
 		}
+
 		return produced, nil
 	}
 }

@@ -66,6 +66,7 @@ func JoinDistinct(errs ...error) error {
 			distinct = append(distinct, err)
 		}
 	}
+
 	return errors.Join(distinct...)
 }
 

@@ -40,6 +40,7 @@ func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	case IsBareCancel(err):
 		err = Blame(err)
 	}
+
 	err = Excuse(err)
 	d.EndRun(err)
 	return err
@@ -58,16 +59,20 @@ const recoveryTime = 10 * time.Minute
 func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
 	runs := d.Result().Runs
 	inner := runs.LastErr
+
 	// A timeout around a retry middleware can always expire before the last retry of a failing handler.
 	if runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil {
 		return blameMiddlewares(d, err)
 	}
+
 	stopped := interrupted(inner)
+
 	// A retry with the canceled context that Watermill's Timeout has left is no outage. It can recur indefinitely.
 	if stopped && (d.Err() != nil || !errors.Is(inner, context.Canceled)) {
 		now := time.Now()
 		o.latest.Store(&now)
 	}
+
 	switch {
 	case err == nil && stopped && !poisoned(d, msg): // a poison queue would get a copy per run
 		return fmt.Errorf("%w: %w", errDropped, inner)
@@ -80,6 +85,7 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 	case !runs.Started && mayBeBreaker(err) && o.isRecent():
 		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
 	}
+
 	return blameMiddlewares(d, err)
 }
 

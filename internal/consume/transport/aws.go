@@ -34,6 +34,7 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 	for _, layer := range unwrap.Layers(publisher) {
 		found, err := introspect.ReadAWSPublisher(layer)
 		logline.IfUnreadable(logger, err, "The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
+
 		if found.Service == "SQS" || (found.Service == "SNS" && !found.CustomMarshaler) {
 			c := &awsChecker{Publisher: publisher, aws: found, mayEncode: wrapped || found.CustomInput, logger: logger, reject: reject}
 			if each, ok := publisher.(eachPublisher); ok {
@@ -41,8 +42,10 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 			}
 			return c
 		}
+
 		wrapped = wrapped || !introspect.IsMetricsPublisher(layer)
 	}
+
 	return publisher
 }
 
@@ -108,9 +111,11 @@ func (c *awsChecker) check(topic string, msg *message.Message) error {
 			noDeduplicationID = errors.New("the metadata has no " + snsDeduplicationKey)
 		}
 	}
+
 	if invalid != nil && !c.mayEncode {
 		return invalid
 	}
+
 	return errors.Join(
 		c.warn(logAWSMessageInvalid, topic, msg, invalid),
 		c.warn(logSNSUndeliverable, topic, msg, undeliverable),
@@ -123,12 +128,14 @@ func (c *awsChecker) warn(risk logline.Risk, topic string, msg *message.Message,
 	if cause == nil {
 		return nil
 	}
+
 	key := [2]string{risk.Event, topic}
 	previous, _ := c.logged.Load(key)
 	if last, _ := previous.(time.Time); time.Since(last) >= time.Minute {
 		c.logged.Store(key, time.Now())
 		risk.Log(c.logger, watermill.LogFields{"topic": topic, "message_uuid": msg.UUID, "cause": cause.Error()})
 	}
+
 	return risk.Err(c.logger, watermill.LogFields{"cause": cause.Error()})
 }
 
@@ -141,10 +148,12 @@ func checkSQS(msg *message.Message, parameters ...string) error {
 			attributes--
 		}
 	}
+
 	if attributes > limit {
 		return fmt.Errorf("the ID and the metadata, including the entries that the library adds, need %d attributes, but SQS allows %d; "+
 			"remove metadata, or set a Marshaler that packs it into one attribute", attributes, limit)
 	}
+
 	return checkTexts(msg, "SQS", SQSAllows)
 }
 
@@ -158,14 +167,17 @@ func checkTexts(msg *message.Message, service string, allowed func(rune) bool) e
 	if err := checkText(string(msg.Payload), service, allowed); err != nil {
 		return fmt.Errorf("the payload %w", err)
 	}
+
 	if err := checkText(msg.UUID, service, allowed); err != nil {
 		return fmt.Errorf("the message ID %w", err)
 	}
+
 	for key, value := range msg.Metadata {
 		if err := checkText(value, service, allowed); err != nil {
 			return fmt.Errorf("the metadata entry %q %w", key, err)
 		}
 	}
+
 	return nil
 }
 
@@ -177,10 +189,12 @@ func checkText(text, service string, allowed func(rune) bool) error {
 	if !utf8.ValidString(text) {
 		return fmt.Errorf("is not valid UTF-8, which %s requires; %s", service, fix)
 	}
+
 	for i, r := range text {
 		if !allowed(r) {
 			return fmt.Errorf("has %U at byte %d, which %s does not allow; %s", r, i, service, fix)
 		}
 	}
+
 	return nil
 }

@@ -25,8 +25,10 @@ func (d *disconnector) disconnect() {
 	if conn == nil || conn.IsClosed() {
 		return
 	}
+
 	d.last.Store(&conn)
 	_ = conn.CloseDeadline(time.Now().Add(disconnectTimeout)) // the socket is closed even after an error
+
 	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until
 	// that goroutine has finished, a nack can still reach the broker.
 	for deadline := time.Now().Add(3 * disconnectTimeout); !conn.IsClosed() && time.Now().Before(deadline); {
@@ -40,9 +42,11 @@ func (d *disconnector) awaitReconnect(timeout time.Duration) {
 	if last == nil {
 		return
 	}
+
 	for deadline := time.Now().Add(timeout); d.current() == *last && time.Now().Before(deadline); {
 		time.Sleep(10 * time.Millisecond)
 	}
+
 	if s, ok := d.subscriber.(interface{ Closed() bool }); ok && s.Closed() {
 		d.disconnect()
 	}

@@ -23,11 +23,14 @@ func (c *EmptyCounter) Sent(subscriber string) bool {
 	if subscriber == amqpName {
 		limit = 100
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if time.Since(c.last) > time.Minute {
 		c.n = 0
 	}
+
 	c.last = time.Now()
 	c.n++
 	return c.n > limit

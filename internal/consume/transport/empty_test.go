@@ -22,9 +22,11 @@ func TestA11_EmptyMessageThatComesAgainAndAgain(t *testing.T) {
 				}
 				time.Sleep(2 * time.Minute)
 			}
+
 			for range few {
 				assert.False(t, c.Sent(subscriber))
 			}
+
 			assert.True(t, c.Sent(subscriber))
 		}
 	})

@@ -27,10 +27,12 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	layers := skipDecorators(topic, all)
 	t, depth := recognize(topic, layers)
 	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
+
 	s := readStatement(config, topic, attempts, layers)
 	if t.Err = s.err; s.nack.value == public.NackDiscards {
 		t.warn(logNackDiscards)
 	}
+
 	if depth >= 0 && !t.NameOnly {
 		t.readSettings(layers[depth], depth, &s)
 	}
@@ -43,9 +45,11 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	if t.OneSubscription {
 		subscriptions = 0
 	}
+
 	if _, ok := find[interface{ InOrder() bool }](layers); ok { // as in package rabbitmq
 		t.HoldLimit = cmp.Or(t.HoldLimit, longHold)
 	}
+
 	t.setOrdering(s.ordering, depth, subscriptions)
 	t.setLimits(s, subscriptions)
 
@@ -53,9 +57,11 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	if s, ok := find[interface{ Redelivered(*message.Message) bool }](layers); ok {
 		t.Redelivered = s.Redelivered
 	}
+
 	if s, ok := find[interface{ GiveBack(*message.Message) }](layers); ok {
 		t.Requeue = s.GiveBack
 	}
+
 	return t
 }
 
@@ -65,10 +71,12 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
 		return Traits{Name: telemetry.TypeName(d.described()), Ordering: Unknown, Described: true, PlainContext: d.described() == layers[0]}, -1
 	}
+
 	names := make([]string, len(layers))
 	for i, layer := range layers {
 		names[i] = knownName(layer)
 	}
+
 	// A wrapper can forward the name of a subscriber that is hidden inside it. Any type can return
 	// that name, so it counts only as a wrapped subscriber.
 	for _, layer := range layers {
@@ -76,13 +84,16 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 			names = append(names, s.String())
 		}
 	}
+
 	forwarded := len(names)
+
 	// A type that only shares its name with an ordered subscriber keeps that order, which is the safe side.
 	for _, layer := range layers {
 		if name := telemetry.TypeName(layer); known[name].Ordering == Ordered {
 			names = append(names, name)
 		}
 	}
+
 	t = Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
 	depth = slices.IndexFunc(names, func(name string) bool { return known[name].Ordering != "" })
 	if depth >= 0 {
@@ -91,25 +102,30 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		t.Name = name
 		t.OrderingReason = "the default for " + name
 		t.WrapsSQL = name == sqlName && depth > 0 && depth < forwarded
+
 		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
 			t.MayOrder = true
 			t.Grouped = true
 		}
+
 		t.NameOnly = depth >= len(layers)
 		if t.isOutermost(layers, depth) {
 			t.TrustEmpty = name != amqpName
 			t.HoldLimit = cmp.Or(t.HoldLimit, ShortHold)
 		}
+
 		if name == goChannelName {
 			t.InProcess = telemetry.Component(layers[0]) == name
 		}
 	}
+
 	if len(layers) > 0 {
 		outer := introspect.TransportName(layers[0])
 		t.PlainContext = isRabbitMQ(layers[0]) || outer == inboxName
 		t.WrapsSQL = t.WrapsSQL && !strings.HasPrefix(outer, "sql.")
 		t.MayWrapSQL = !t.PlainContext && !t.WrapsSQL && (depth < 0 || t.NameOnly)
 	}
+
 	return t, depth
 }
 
@@ -133,15 +149,18 @@ func knownName(s message.Subscriber) string {
 // setOrdering applies a stated ordering and the effect of wrappers. depth is the result of recognize.
 func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int) {
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
+
 	if s.value != 0 {
 		t.Ordering = Ordered
 		t.OrderingReason = "stated by the subscriber"
 		t.MayOrder = false
+
 		depth = s.depth
 		if s.depth == configured {
 			t.OrderingReason = "SubscriberConfig.Transport"
 		}
 	}
+
 	switch s.value {
 	case public.Unordered:
 		t.Ordering = Unordered
@@ -154,10 +173,12 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 		t.Grouped = true
 		brokerOrders = true
 	}
+
 	if s.method { // InOrder also tells whether deliveries are concurrent
 		t.OrderingReason = "the subscriber's in-flight limit"
 		t.Concurrent = t.Ordering == Unordered
 	}
+
 	switch {
 	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || !s.described):
 		t.Ordering = Unordered
@@ -181,14 +202,17 @@ func (t *Traits) setLimits(s statement, subscriptions int) {
 			t.Concurrent = n.value > 1
 		}
 	}
+
 	if subscriptions > 1 && !t.Serial {
 		t.InFlight = t.InFlight * subscriptions
 		t.Concurrent = true
 	}
+
 	t.AckDeadline = max(s.deadline.value, 0)
 	if t.AckDeadline > 0 {
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), t.AckDeadline/2)
 	}
+
 	t.Discards = s.nack.value == public.NackDiscards
 	if s.nack.value == public.NackDeadLetters {
 		t.DeadLetters = s.nack.depth <= 0

@@ -54,6 +54,7 @@ func (t *Traits) OrderRecords() {
 	t.TrustEmpty = true
 	t.Partitioned = false
 	t.Flat = false
+
 	if t.AckDeadline == 0 {
 		t.HoldLimit = longHold
 	}

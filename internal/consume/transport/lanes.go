@@ -27,11 +27,13 @@ func (q *KeyQueues[T]) Push(key string, e *KeyEntry[T]) (first bool) {
 	if q.byKey == nil {
 		q.byKey = map[string]*KeyEntry[T]{}
 	}
+
 	e.key = key
 	e.prev = q.byKey[key]
 	if e.prev != nil {
 		e.prev.next = e
 	}
+
 	q.byKey[key] = e
 	return e.prev == nil
 }
@@ -51,6 +53,7 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 	default:
 		e.prev.next, e.next.prev = e.next, e.prev
 	}
+
 	e.key = ""
 	e.prev = nil
 	e.next = nil
@@ -79,15 +82,19 @@ func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
 	if key == "" {
 		return noWait, func() {}
 	}
+
 	e := &laneEntry{key: key}
 	leave = func() { l.leave(e) }
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if len(l.held) > 0 || !l.admits(key) {
 		l.held = append(l.held, e)
 	} else if l.enter(e) {
 		return noWait, leave
 	}
+
 	e.turn.Value = make(chan struct{})
 	return e.turn.Value, leave
 }
@@ -112,6 +119,7 @@ func (l *Lanes) enter(e *laneEntry) (first bool) {
 func (l *Lanes) leave(e *laneEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if i := slices.Index(l.held, e); i >= 0 {
 		l.held = slices.Delete(l.held, i, i+1)
 	} else {
@@ -120,6 +128,7 @@ func (l *Lanes) leave(e *laneEntry) {
 			close(next)
 		}
 	}
+
 	for len(l.held) > 0 && l.admits(l.held[0].key) {
 		if next := l.held[0]; l.enter(next) {
 			close(next.turn.Value)

@@ -16,10 +16,12 @@ func TestB15_OnlyTheOldestMessageOfAKeyHasItsTurn(t *testing.T) {
 		turn  <-chan struct{}
 		leave func()
 	}
+
 	var (
 		lanes   Lanes
 		entries []entry
 	)
+
 	random := rand.New(rand.NewPCG(1, 2))
 	for step := 0; step < 2000 || len(entries) > 0; step++ {
 		if step < 2000 && random.IntN(20) >= len(entries) {
@@ -31,6 +33,7 @@ func TestB15_OnlyTheOldestMessageOfAKeyHasItsTurn(t *testing.T) {
 			entries[i].leave()
 			entries = slices.Delete(entries, i, i+1)
 		}
+
 		taken := map[string]bool{}
 		for _, e := range entries {
 			select {
@@ -39,8 +42,10 @@ func TestB15_OnlyTheOldestMessageOfAKeyHasItsTurn(t *testing.T) {
 			default:
 				require.True(t, taken[e.key], "step %d: key %q is stalled", step, e.key)
 			}
+
 			taken[e.key] = e.key != ""
 		}
 	}
+
 	require.Empty(t, lanes.queues.byKey)
 }

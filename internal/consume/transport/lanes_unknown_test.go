@@ -15,10 +15,12 @@ func TestB15_UnknownKeyIsInEveryLane(t *testing.T) {
 		turn  <-chan struct{}
 		leave func()
 	}
+
 	var (
 		lanes   Lanes
 		entries []entry
 	)
+
 	random := rand.New(rand.NewPCG(1, 2))
 	for step := 0; step < 2000 || len(entries) > 0; step++ {
 		if step < 2000 && random.IntN(12) >= len(entries) {
@@ -30,6 +32,7 @@ func TestB15_UnknownKeyIsInEveryLane(t *testing.T) {
 			entries[i].leave()
 			entries = slices.Delete(entries, i, i+1)
 		}
+
 		for i, e := range entries {
 			blocked := e.key != "" && slices.ContainsFunc(entries[:i], func(earlier entry) bool {
 				return earlier.key != "" && (earlier.key == e.key || earlier.key == UnknownKey || e.key == UnknownKey)
@@ -42,6 +45,7 @@ func TestB15_UnknownKeyIsInEveryLane(t *testing.T) {
 			}
 		}
 	}
+
 	require.Empty(t, lanes.queues.byKey)
 	require.Empty(t, lanes.held)
 }

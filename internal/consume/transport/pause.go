@@ -49,12 +49,14 @@ func (s *Suspension) Active() bool {
 	if !s.Safe {
 		return false
 	}
+
 	if paused := s.reported.Load(); paused != nil {
 		if (*paused)() {
 			return true
 		}
 		s.reported.CompareAndSwap(paused, nil)
 	}
+
 	return s.router != nil && s.router()
 }
 

@@ -21,6 +21,7 @@ func SubscriberPinger(config public.Properties, topic string, subscribers ...mes
 	if config.Ping != nil {
 		return pingFunc(config.Ping)
 	}
+
 	layers, _ := foreignLayers(subscribers)
 	for i, layer := range layers {
 		if ping := propertiesOf(layer, topic).Ping; ping != nil {
@@ -30,6 +31,7 @@ func SubscriberPinger(config public.Properties, topic string, subscribers ...mes
 			return pinger
 		}
 	}
+
 	return nil
 }
 
@@ -51,6 +53,7 @@ func firstPinger[T any](layers []T) Pinger {
 			return connectionPinger{layer}
 		}
 	}
+
 	return nil
 }
 

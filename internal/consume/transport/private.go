@@ -19,6 +19,7 @@ import (
 // properties that s does not state to s.
 func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statement) {
 	t.warn(unsafeSettings(subscriber)...)
+
 	switch deadline, err := introspect.AckDeadline(subscriber); {
 	case err != nil && s.deadline.value == 0:
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
@@ -28,6 +29,7 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 	case t.CancelsAtDeadline:
 		t.CancelsAfter = deadline
 	}
+
 	switch introspect.TransportName(subscriber) {
 	case amqpName:
 		t.readAMQP(subscriber, depth, s)
@@ -41,10 +43,12 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement
 		t.TransientQueue = transient
 		t.Competes = competing
 	}
+
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
 	if err == nil && noRequeue && !hasExchange && s.nack.value != public.NackDeadLetters {
 		t.warn(logNoRequeue)
 	}
+
 	switch {
 	case s.nack.value != 0:
 	case err != nil:
@@ -53,14 +57,17 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement
 	case noRequeue: // a policy on the server can set the exchange
 		s.nack.set(public.NackDeadLetters, depth)
 	}
+
 	if s.nack.value == public.NackRequeues || (err == nil && !noRequeue) {
 		return
 	}
+
 	current, err := introspect.AMQPConnection(subscriber)
 	if err != nil {
 		t.warn(Unreadable(err, "At shutdown, the router cannot requeue a message that it can neither store nor handle."))
 		return
 	}
+
 	d := &disconnector{subscriber: subscriber, current: current}
 	t.Disconnect, t.AwaitReconnect = d.disconnect, d.awaitReconnect
 }
@@ -71,6 +78,7 @@ func (t *Traits) readSQL(subscriber message.Subscriber) {
 		t.Isolation = sql.LevelSerializable
 		t.warn(Unreadable(err, "A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
 	}
+
 	if batches, err := introspect.SQLQueueFetchesBatches(subscriber); err != nil {
 		t.warn(logUnknownSQLVersion)
 	} else if batches {

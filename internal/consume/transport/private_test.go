@@ -33,6 +33,7 @@ func TestB6_BrokerThatTakesFailedMessagesAway(t *testing.T) {
 		assert.Equal(t, test.want, deadLetters(s), "%+v", test)
 		assert.Equal(t, test.want, deadLetters(s.WithInFlight(1)), "%+v", test)
 	}
+
 	assert.False(t, deadLetters(nil))
 
 	for _, noRequeue := range []bool{false, true} {
@@ -41,6 +42,7 @@ func TestB6_BrokerThatTakesFailedMessagesAway(t *testing.T) {
 		theirs, err := wmamqp.NewSubscriberWithConnection(cfg, watermill.NopLogger{}, &wmamqp.ConnectionWrapper{})
 		require.NoError(t, err)
 		assert.Equal(t, noRequeue, deadLetters(theirs))
+
 		wrapped := transport.Inspect("orders", 5, struct{ message.Subscriber }{theirs})
 		assert.Equal(t, []bool{false, noRequeue, noRequeue}, []bool{wrapped.DeadLetters, wrapped.WrapsDeadLetters, len(wrapped.Warnings) == 1})
 		assert.Equal(t, noRequeue, deadLetters(parallel(t, theirs, 4)))
@@ -62,9 +64,11 @@ func TestA16_WrappedSubscriberHasNoPlainContexts(t *testing.T) {
 	require.NoError(t, err)
 	theirs, err := wmamqp.NewSubscriberWithConnection(cfg, watermill.NopLogger{}, &wmamqp.ConnectionWrapper{})
 	require.NoError(t, err)
+
 	for _, s := range []message.Subscriber{ours, theirs} {
 		assert.True(t, transport.Inspect("orders", 1, s).PlainContext)
 		assert.False(t, transport.Inspect("orders", 1, struct{ message.Subscriber }{s}).PlainContext)
 	}
+
 	assert.False(t, transport.Inspect("orders", 1, transport.Named("amqp.Subscriber")).PlainContext)
 }

@@ -79,15 +79,18 @@ func readStatement(config public.Properties, topic string, attempts int, layers 
 		if methods.Ordering == 0 { // no method overrides the inherited ordering
 			inherited.Ordering = 0
 		}
+
 		s.ordering.merge(depth, own.Ordering, methods.Ordering, inherited.Ordering)
 		s.inFlight.merge(depth, own.InFlight, methods.InFlight, inherited.InFlight)
 		s.deadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)
 		s.nack.merge(depth, own.Nack, methods.Nack, inherited.Nack)
 		s.err = cmp.Or(validate(source, own), s.err)
 	}
+
 	for depth, layer := range slices.Backward(layers) {
 		apply(depth, "the subscriber's TransportProperties", propertiesOf(layer, topic), layer)
 	}
+
 	apply(configured, "SubscriberConfig.Transport", config, nil)
 	return s
 }
@@ -107,15 +110,19 @@ func propertyMethods(layer message.Subscriber, attempts int) (p public.Propertie
 			p.Ordering = public.OrderedByTopic
 		}
 	}
+
 	if s, ok := layer.(interface{ InFlight() int }); ok {
 		p.InFlight = max(s.InFlight(), 0)
 	}
+
 	if s, ok := layer.(interface{ AckDeadline() time.Duration }); ok {
 		p.AckDeadline = max(s.AckDeadline(), 0)
 	}
+
 	if s, ok := layer.(interface{ DeadLetters(attempts int) bool }); ok && s.DeadLetters(attempts) {
 		p.Nack = public.NackDeadLetters // false does not prove that a nack requeues
 	}
+
 	return p
 }
 
@@ -125,10 +132,12 @@ func validate(source string, p public.Properties) (err error) {
 			err = errors.Join(err, fmt.Errorf("%s.%s is %v; use %s, or leave it unset", source, field, value, fix))
 		}
 	}
+
 	check(p.Ordering < 0 || p.Ordering > public.OrderedByGroup, "Ordering", p.Ordering, "transport.Unordered, transport.OrderedByTopic or transport.OrderedByGroup")
 	check(p.InFlight < 0, "InFlight", p.InFlight, "at least 1")
 	check(p.InFlight > 1 && p.Ordering == public.OrderedByTopic, "InFlight", p.InFlight, "1 with transport.OrderedByTopic")
 	check(p.AckDeadline != 0 && p.AckDeadline < time.Millisecond, "AckDeadline", p.AckDeadline, "at least 1ms, such as 30 * time.Second")
 	check(p.Nack < 0 || p.Nack > public.NackDiscards, "Nack", p.Nack, "transport.NackRequeues, transport.NackDeadLetters or transport.NackDiscards")
+
 	return err
 }

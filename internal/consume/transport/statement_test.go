@@ -29,6 +29,7 @@ func TestA22_OutermostStatementWins(t *testing.T) {
 	s, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: wmamqp.NewDurableQueueConfig("amqp://127.0.0.1:1/")}, watermill.NopLogger{})
 	require.NoError(t, err)
 	assert.Equal(t, public.Properties{Ordering: public.Unordered, InFlight: 16, Nack: public.NackRequeues}, s.TransportProperties("orders"))
+
 	for _, ordered := range []message.Subscriber{
 		s.WithInFlight(1),
 		overridesMethod{s}, struct{ overridesMethod }{overridesMethod{s}}, &struct {

@@ -47,6 +47,7 @@ func TestA22_InspectLooksThroughWrappers(t *testing.T) {
 	require.NoError(t, err)
 	cycle := &privateField{}
 	cycle.inner = cycle
+
 	for name, test := range map[string]struct {
 		subscriber message.Subscriber
 		want       transport.Ordering

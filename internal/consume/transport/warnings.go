@@ -57,11 +57,13 @@ func Unreadable(err error, consequence string) logline.Risk {
 func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscriber) (bool, error) {
 	publishers := unwrap.Layers(publisher)
 	layers, _ := foreignLayers(subscribers)
+
 	p := slices.IndexFunc(publishers, func(p message.Publisher) bool { return introspect.TransportName(p) == "amqp.Publisher" })
 	s := slices.IndexFunc(layers, isRabbitMQ)
 	if p < 0 || s < 0 {
 		return false, nil
 	}
+
 	published, errPublisher := introspect.AMQPUsesExchange(publishers[p])
 	consumed, errSubscriber := introspect.AMQPUsesExchange(layers[s])
 	err := cmp.Or(errPublisher, errSubscriber)

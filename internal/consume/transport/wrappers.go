@@ -52,6 +52,7 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 			}
 		}
 	}
+
 	return layers, subscriptions
 }
 
@@ -77,6 +78,7 @@ func ForBatches(s message.Subscriber, size int) message.Subscriber {
 			return sized
 		}
 	}
+
 	return s
 }
 
@@ -92,6 +94,7 @@ func Parallel(s message.Subscriber, n int) (_ message.Subscriber, err error) {
 	case ok:
 		return w.WithInFlight(n), nil
 	}
+
 	return &parallel{Wrapper{s}, n, err}, err
 }
 
@@ -113,10 +116,12 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 	if p.err != nil {
 		return nil, p.err
 	}
+
 	traits := Inspect(topic, 0, p.Subscriber)
 	if traits.OneSubscription {
 		return p.Subscriber.Subscribe(ctx, topic)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	out := make(chan *message.Message)
 	var open sync.WaitGroup
@@ -129,18 +134,22 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 			open.Wait()
 			return nil, err
 		}
+
 		open.Go(func() { pump(abandoned, in, out, traits.Disconnect) })
 	}
+
 	// A subscriber that cannot requeue needs a receiver for its last messages.
 	if !cannotRequeue(ctx, &traits) {
 		context.AfterFunc(ctx, abandon)
 	}
+
 	go func() {
 		open.Wait()
 		cancel()
 		abandon()
 		close(out)
 	}()
+
 	return out, nil
 }
 

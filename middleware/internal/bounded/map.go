@@ -45,14 +45,17 @@ func (m *Map[K, V]) Get(key K) (value V, found bool) {
 func (m *Map[K, V]) Set(key K, value V) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.entries == nil {
 		m.entries = map[K]entry[V]{}
 	}
+
 	if old, found := m.entries[key]; found {
 		m.order.Remove(old.place)
 	} else if len(m.entries) >= cmp.Or(m.Limit, DefaultLimit) {
 		m.evict()
 	}
+
 	m.entries[key] = entry[V]{value, m.order.PushBack(key)}
 	m.size.Store(int64(len(m.entries)))
 }

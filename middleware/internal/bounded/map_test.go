@@ -30,6 +30,7 @@ func TestMap(t *testing.T) {
 				got[key] = value
 			}
 		}
+
 		require.Equal(t, step.want, got, step.name)
 		require.Equal(t, len(got), m.order.Len(), step.name)
 	}

@@ -33,9 +33,11 @@ func (t *throttle) do(consumer string, action func() (delay time.Duration)) {
 	if !ok {
 		entry, _ = t.consumers.LoadOrStore(consumer, new(throttled))
 	}
+
 	state := entry.(*throttled)
 	state.Lock()
 	defer state.Unlock()
+
 	if !time.Now().Before(state.next) {
 		delay := action()
 		state.next = time.Now().Add(delay)
@@ -53,12 +55,15 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 	if !d.HasPartWithOwnID() {
 		return
 	}
+
 	c := w.Consumers
 	key := w.Entered.Key
 	c.marked.Store(key.Consumer, true)
+
 	if c.Parts == nil {
 		return
 	}
+
 	c.markWrites.do(key.Consumer, func() time.Duration {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.Context)), MarkTimeout)
 		defer cancel()
@@ -77,12 +82,15 @@ func (w *Watcher) LoadMark(timeout time.Duration) error {
 	if c.Parts == nil || key.Validate() != nil || w.isMarked() {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(uow.Detach(w.Context)), timeout)
 	defer cancel()
+
 	splitting, err := c.Parts.IsSplitting(ctx, key.Consumer)
 	if splitting {
 		c.marked.Store(key.Consumer, true)
 	}
+
 	return err
 }
 

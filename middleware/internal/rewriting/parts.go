@@ -18,10 +18,12 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 		r.Details.Parts = cmp.Or(encodeParts(parts...), r.Details.Parts)
 		return r
 	}
+
 	r = r.WithKey(key)
 	id := key.MessageID
 	details := &r.Details
 	details.Parts = encodeParts(parts...)
+
 	switch {
 	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
 		r.Distinction = r.ContentDigest()
@@ -35,6 +37,7 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 		details.GeneratedID = true
 		r.Key.MessageID = id
 	}
+
 	return r
 }
 
@@ -47,11 +50,14 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 			key.Tenant = r.Key.Tenant
 			key.IdempotencyKey = r.Key.IdempotencyKey
 		}
+
 		if id == r.Key.MessageID {
 			key.Claim = r.Key.Claim
 		}
+
 		keys = append(keys, key)
 	}
+
 	return keys
 }
 

@@ -16,16 +16,20 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	if s.next == nil {
 		return nil
 	}
+
 	d := s.newProbe(ctx)
 	_, _ = s.next(d.Message) // the probe has the result
 	s.lastProbe = d.Probe
 	s.watcher.observe(d)
+
 	if _, reached := d.Confirmed(); reached || !d.Probe.Passed { // otherwise a filter has dropped the message
 		s.watcher.Entered.Delivery.MarkPassedOn()
 	}
+
 	if !d.Probe.Passed {
 		return nil
 	}
+
 	return d
 }
 
@@ -47,14 +51,17 @@ func (s *Strategy) probed(ctx context.Context) identity.Record {
 	if begun > 1 {
 		return r
 	}
+
 	d := s.probe(ctx)
 	if d == nil {
 		return r
 	}
+
 	key, ok := d.Confirmed()
 	if !ok {
 		return r
 	}
+
 	r.Details.PassedOn = true
 	return withParts(r, key, d.Parts())
 }
@@ -69,8 +76,10 @@ func (s *Strategy) probeFailed(ctx context.Context) *delivery.Delivery {
 	if !d.MissedAckDeadline() {
 		return s.probe(ctx)
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
+
 	return s.probe(ctx)
 }
 
@@ -81,15 +90,19 @@ func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.
 	if s.next == nil {
 		return key, false
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	d := s.newProbe(ctx)
 	identify := d.Probe.Identify
 	d.Probe.Err = m.Err
+
 	d.Probe.Identify = func(msg *message.Message) {
 		identify(msg)
 		cancel(m.Cause)
 	}
+
 	_, _ = s.next(d.Message) // the probe has the result
 	s.watcher.Entered.Delivery.MarkPassedOn()
 	return d.Confirmed()

@@ -28,34 +28,42 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	d := r.Delivery
 	details := &r.Details
 	id := r.Key.MessageID
+
 	if d.Stored == nil {
 		return r, false
 	}
+
 	if _, digested := identity.CutDigest(id); (digested && details.GeneratedID) || rowformat.IsReused(r.Key.MessageID) {
 		return r, false
 	}
+
 	parts := partsOf(r)
 	if seen := d.Parts(); len(seen) > len(parts) {
 		parts = seen
 	}
+
 	if !slices.Contains(parts, id) {
 		if !w.isSplitting() {
 			return r, false
 		}
 		parts = append(parts, id)
 	}
+
 	details.OrderingKey = d.Stored.OrderingKey
 	r.Key.Claim = nil
+
 	if identity.HasFixedKey(d.Stored) {
 		// TransportID, InnerID and the digest make the release of row format 2 skip the first part, whatever MessageID returns.
 		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true, TransportID: true, InnerID: id, Parts: encodeParts(parts...)}
 		details.PassedOn = true
 		return r.Qualified(id), true
 	}
+
 	details.InnerID = ""
 	if details.DeliveredID != "" {
 		details.InnerID = id
 	}
+
 	details.Parts = encodeParts(parts...)
 	details.KeyConfirmed = false
 	details.PassedOn = true
@@ -66,13 +74,16 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 func (w *Watcher) NextPart(msg *message.Message) error {
 	d := w.Entered.Delivery
 	w.Consumers.Key(msg)
+
 	if !d.HasPartWithOwnID() {
 		return nil
 	}
+
 	w.observeSplit(d)
 	if _, ok := w.remainder(); !ok || w.hasRemainder.Load() {
 		return nil
 	}
+
 	// The consumer was not marked yet when the earlier part committed.
 	state, err := w.Host.State(w.Entered.Key)
 	if state == inbox.StateHandled {
@@ -81,6 +92,7 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
+
 	return nil
 }
 
@@ -89,6 +101,7 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc {
 	d, row := w.Entered.Delivery, messageKey(w.Entered.Key)
 	w.RefreshMark()
+
 	return func(msg *message.Message) ([]*message.Message, error) {
 		outer := d.BeforeCommit.Load()
 		keep := func(ctx context.Context, key inbox.Key) error {
@@ -97,17 +110,21 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 					return fmt.Errorf("store the remaining parts: %w", err)
 				}
 			}
+
 			if outer == nil {
 				return nil
 			}
+
 			return (*outer)(ctx, key)
 		}
 		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&keep))
+
 		produced, err := next(msg)
 		if outcome, _ := d.Outcome(); w.hasRemainder.Load() && err == nil && outcome != delivery.Failed {
 			remainder, _ := w.remainder()
 			w.Host.Retire(remainder.Key)
 		}
+
 		return produced, err
 	}
 }
@@ -118,12 +135,15 @@ func (w *Watcher) keepRemainder(ctx context.Context) error {
 	if !ok || w.Consumers.Parts == nil {
 		return nil
 	}
+
 	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error = "a part of the message is processed, but its delivery has not finished"
+
 	err := w.Consumers.Parts.KeepRemainder(ctx, p, r.Details, remainderDelay)
 	if err == nil {
 		w.hasRemainder.Store(true)
 	}
+
 	return err
 }
 
@@ -134,13 +154,16 @@ func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
 	if !ok {
 		return false, nil
 	}
+
 	var state inbox.State
 	if err = w.Host.UntilAvailable(func() (err error) { state, err = w.Host.State(w.Entered.Key); return err }); state != inbox.StateHandled {
 		return false, err
 	}
+
 	if !inbox.Transient(cause) && w.Host.Fail(remainder, cause) == nil {
 		return true, nil
 	}
+
 	err = w.Host.UntilAvailable(func() (err error) { // a nack would not repeat the delivery
 		moved, err = w.Host.Requeue(remainder, cause)
 		if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, inbox.ErrInFlight) { // the latter follows an erasure

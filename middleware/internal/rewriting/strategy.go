@@ -46,9 +46,11 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 		r = s.probed(ctx)
 		duplicate = known(r.Message())
 	}
+
 	if duplicate && (s.lastProbe == nil || !s.lastProbe.Passed) { // a middleware may still change the ID
 		return r, false, delivery.ErrPaused
 	}
+
 	return r, duplicate, nil
 }
 
@@ -88,13 +90,16 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 	if !ok {
 		return s.unverified(r)
 	}
+
 	r.Details.PassedOn = r.Delivery.Result().PassedOn
 	id := key.MessageID
+
 	seen := r.Delivery.Parts()
 	known := partsOf(r)
 	if len(seen) > len(known) {
 		known = seen
 	}
+
 	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
 	if known == nil && (ownID || (id == r.Details.InnerID && r.Details.KeyConfirmed)) && !s.watcher.isSplitting() {
 		return withParts(r, key, nil)
@@ -102,10 +107,12 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 	if len(known) < 2 && identity.ValidID(id) {
 		known = []string{id}
 	}
+
 	d := s.probeFailed(ctx)
 	if d == nil {
 		return withParts(r, key, known)
 	}
+
 	r.Details.PassedOn = true
 	probed, _ := d.Confirmed()
 	switch parts := d.Parts(); {
@@ -123,11 +130,13 @@ func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.R
 	if r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.Provisional() {
 		return r
 	}
+
 	if r.Changes.AllIDs() {
 		// The middlewares have not run far enough to reveal this message's ID, and different
 		// messages can share the delivered ID.
 		r.Distinction = r.ContentDigest()
 	}
+
 	return s.unverified(r)
 }
 
@@ -145,6 +154,7 @@ func (s *Strategy) unverified(r identity.Record) identity.Record {
 func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 	key := r.Message()
 	delivered := s.watcher.Entered.Key
+
 	if r.Distinction == "" && !r.Delivery.Result().FailedInside && known(key) {
 		return key, true
 	}
@@ -154,6 +164,7 @@ func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inb
 	if !slices.Contains(partsOf(r), delivered.MessageID) {
 		return key, false
 	}
+
 	state, _ := s.watcher.Host.State(delivered) // after an error, the message is kept
 	return delivered, state == inbox.StateCanceled
 }
@@ -178,15 +189,19 @@ func forDeadHook(r identity.Record, whole bool) identity.Record {
 	row := r.Key.MessageID
 	id := r.Message().MessageID
 	parts := partsOf(r)
+
 	if whole {
 		id = identity.OfRow(row, r.Details.Origin)
 	}
+
 	r = r.ForDeadHook(id)
 	prefix, _ := identity.CutDigest(row)
+
 	own := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, identity.MaxPrefix) == prefix })
 	if r.Details.FormerID == "" && own >= 0 && parts[own] != row { // the message's other rows have that ID in common
 		r.Details.FormerID = parts[own]
 	}
+
 	return r
 }
 
@@ -197,6 +212,7 @@ func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue
 	if len(equal) > 0 && !changesIDs {
 		return equal
 	}
+
 	// The metadata can differ in a timestamp, or in an entry from which a middleware derives the identity.
 	presumed := known
 	if changesIDs {
@@ -205,14 +221,17 @@ func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue
 	if slices.ContainsFunc(presumed, func(m *identity.Overdue) bool { return m.Slow.Load() }) {
 		return presumed
 	}
+
 	key, identified := s.peekKey(ctx, known[len(known)-1])
 	if r.Delivery.MissedAckDeadline() {
 		for _, m := range presumed {
 			m.Slow.Store(true)
 		}
 	}
+
 	if !identified {
 		return presumed
 	}
+
 	return slices.DeleteFunc(known, func(m *identity.Overdue) bool { return m.Key != key })
 }

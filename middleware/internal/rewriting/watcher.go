@@ -125,6 +125,7 @@ func (w *Watcher) CheckFailure(cause error) error {
 		w.RefreshMark()
 		return nil
 	}
+
 	err := w.checkMiddlewareFailure()
 	w.Host.LogUnrecorded(err, "count")
 	return err
@@ -135,6 +136,7 @@ func (w *Watcher) checkMiddlewareFailure() error {
 	if err := w.LoadMark(storeTimeout); err != nil || w.isMarked() {
 		return err
 	}
+
 	committed, err := w.failedAfterCommit()
 	if committed {
 		identity.LogFailedAfterCommit.Log(c.Logger, fields(key))
@@ -142,9 +144,11 @@ func (w *Watcher) checkMiddlewareFailure() error {
 			c.unconfirmed.Set(key, true) // a redelivery can fail before it reaches the handler
 		}
 	}
+
 	if _, kept := c.unconfirmed.Get(key); kept {
 		w.assumed = true
 	}
+
 	return err
 }
 
@@ -166,9 +170,11 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 	if !d.Result().PassedInside || key.MessageID != w.Entered.Key.MessageID {
 		return false, nil
 	}
+
 	if state, err := w.Host.State(w.Entered.Key); err != nil || state != "" {
 		return state == inbox.StateHandled, err
 	}
+
 	return w.Host.Known(key), nil // a joined transaction has not committed
 }
 
@@ -180,14 +186,17 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 	if d == nil || !d.KeepIdentical || (c.OnlyUUID && msg.UUID == d.Entry().UUID) || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
 		return key, false, nil
 	}
+
 	key = c.Key(msg)
 	if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil { // the ordering lookup has checked the delivered ID
 		return key, false, nil
 	}
+
 	row, err := c.ReadCopy(uow.Detach(ctx), key)
 	if err != nil {
 		return key, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
+
 	return key, row.Message != nil && introspect.IsSavedRecord(ctx, row.KafkaValues), nil
 }
 

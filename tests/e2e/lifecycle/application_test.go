@@ -81,14 +81,17 @@ func (a *application) setFault(id string, f fault) {
 func (a *application) fails(msg *message.Message, kind string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	f := a.faults[idOf(msg)]
 	if f.kind != kind || f.tries == 0 {
 		return false
 	}
+
 	a.faults[idOf(msg)] = fault{kind, f.tries - 1}
 	if kind == "reject" {
 		a.rejected = append(a.rejected, idOf(msg))
 	}
+
 	return true
 }
 
@@ -102,19 +105,23 @@ func (a *application) middleware(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		a.active.Add(1)
 		defer a.active.Add(-1)
+
 		a.gate.Load().pass("before")
 		defer a.gate.Load().pass("after")
+
 		if a.fails(msg, "reject") {
 			return nil, failure(idOf(msg))
 		}
 		if a.cfg.Tenants {
 			msg.SetContext(context.WithValue(msg.Context(), tenantKey{}, msg.Metadata.Get("tenant")))
 		}
+
 		if a.cfg.Mode == "leased" {
 			// A delivery that finds an active lease is held for a fixed 5 s, so leased tries overlap only before and after the lease.
 			a.lease.Lock()
 			defer a.lease.Unlock()
 		}
+
 		return next(msg)
 	}
 }
@@ -131,6 +138,7 @@ func (a *application) handler(topic string) message.HandlerFunc {
 		if err != nil {
 			return nil, err
 		}
+
 		a.mu.Lock()
 		n := len(a.runs)
 		a.runs = append(a.runs, run{topic: topic, tenant: tenant, msg: msg.Copy(), attempt: attempt})
@@ -140,16 +148,19 @@ func (a *application) handler(topic string) message.HandlerFunc {
 		if err := a.write(msg.Context(), n); err != nil {
 			return nil, err
 		}
+
 		receipts, err := a.sendReceipt(msg, n)
 		if err != nil {
 			return nil, err
 		}
+
 		a.gate.Load().pass("inside")
 		if step := a.inside.Load(); step != nil {
 			if err := (*step)(msg); err != nil {
 				return nil, err
 			}
 		}
+
 		switch {
 		case a.fails(msg, "error"):
 			return nil, failure(idOf(msg))
@@ -165,12 +176,14 @@ func (a *application) handler(topic string) message.HandlerFunc {
 			a.runs[n].nacked = msg.Nack()
 			return nil, nil
 		}
+
 		if a.cfg.Mode == "leased" {
 			a.commit(n)
 		}
 		if a.cfg.Output {
 			return append(receipts, msg), nil
 		}
+
 		return nil, nil
 	}
 }
@@ -202,6 +215,7 @@ func (a *application) write(ctx context.Context, run int) error {
 func (a *application) commit(runs ...int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for _, n := range runs {
 		if n < 0 {
 			a.hooks[^n].committed = true

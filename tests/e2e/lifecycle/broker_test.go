@@ -31,8 +31,10 @@ func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 	if rescue := transport.OfferRescue(ctx); rescue != nil {
 		rescue.Done()
 	}
+
 	go func() {
 		defer close(out)
+
 		for {
 			select {
 			case msg := <-b.in:
@@ -41,10 +43,12 @@ func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 				} else {
 					msg.SetContext(ctx)
 				}
+
 				select {
 				case out <- msg:
 				case <-ctx.Done():
 				}
+
 			case <-ctx.Done():
 				return
 			case <-b.closed:
@@ -52,6 +56,7 @@ func (b *broker) Subscribe(ctx context.Context, _ string) (<-chan *message.Messa
 			}
 		}
 	}()
+
 	return out, nil
 }
 
@@ -71,9 +76,11 @@ func (b *broker) deliver(original *message.Message, rescue bool) error {
 	deadline := time.After(*timeout)
 	msg := original.Copy()
 	in := b.in
+
 	if rescue {
 		msg.SetContext(delivery.WithReceipt(context.Background(), delivery.Receipt{Rescue: true}))
 	}
+
 	for {
 		select {
 		case in <- msg:
@@ -101,12 +108,14 @@ func newSink() *sink { return &sink{byID: map[string]int{}} }
 func (s *sink) Publish(_ string, messages ...*message.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, msg := range messages {
 		s.byID[idOf(msg)]++
 		if run, err := strconv.Atoi(msg.Metadata.Get("run")); err == nil {
 			s.receipts = append(s.receipts, run)
 		}
 	}
+
 	return nil
 }
 

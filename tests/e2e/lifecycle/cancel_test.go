@@ -25,6 +25,7 @@ func transact(t *rapid.T, store controlledStore, commit bool, apply change) chan
 	if commit && oneIn(t, 2) {
 		return apply
 	}
+
 	return func(ctx context.Context) (result inbox.ChangeResult, err error) {
 		err = store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
 			if result, err = apply(ctx); err == nil && !commit {
@@ -35,6 +36,7 @@ func transact(t *rapid.T, store controlledStore, commit bool, apply change) chan
 		if errors.Is(err, errInjected) {
 			return result, nil
 		}
+
 		return result, err
 	}
 }
@@ -59,9 +61,11 @@ func (m *machine) findings(r *record) (found []inbox.Finding) {
 		}
 		return err
 	})
+
 	for i := range found {
 		found[i].Now = time.Time{}
 	}
+
 	return found
 }
 
@@ -88,12 +92,14 @@ func (m *machine) request(t *rapid.T, r *record, name string, commit bool, apply
 	case r.listed && (!r.open || m.model.duplicate(r)), !r.listed && m.model.covered[m.model.id(r)] && r.effects == 0:
 		want = result.InTime // the manual leaves leftover copies and partly purged cancellations open
 	}
+
 	if result.InTime != want {
 		m.must(fmt.Errorf("in time: %s of %s returned %+v, but its state was %v", name, r.id, result, before))
 	}
 	if !commit || !result.InTime {
 		m.must(m.checkUnchanged(r, before))
 	}
+
 	return commit && result.InTime
 }
 
@@ -123,10 +129,12 @@ func (m *machine) cancelRecord(t *rapid.T, r *record, commit bool) call {
 // noteCanceled records the cancellation of r, and that of the accepted duplicate that had its idempotency key.
 func (m *machine) noteCanceled(r *record) {
 	m.model.cancel(r)
+
 	for _, other := range m.model.records {
 		if other.canceled || !other.listed || !m.model.duplicate(other) {
 			continue
 		}
+
 		if slices.ContainsFunc(m.findings(other), func(f inbox.Finding) bool { return f.State == inbox.StateCanceled }) {
 			m.counts["cancel an accepted duplicate"]++
 			m.model.cancel(other)
@@ -140,6 +148,7 @@ func (m *machine) cancelWithDuplicate(t *rapid.T) call {
 	if m.cfg.IdempotencyKeys {
 		r.body += body("/key-" + r.id)
 	}
+
 	m.sys.app.setFault(r.id, fault{"error", -1})
 	m.must(m.sendRecord(t, r)())
 	m.settle()
@@ -148,6 +157,7 @@ func (m *machine) cancelWithDuplicate(t *rapid.T) call {
 	m.must(m.accept(other, later())())
 	other.scheduled = true
 	m.settle()
+
 	return m.cancelRecord(t, r, true)
 }
 
@@ -160,17 +170,21 @@ func (m *machine) reschedule(t *rapid.T, commit bool) call {
 		due = later()
 		name = "postpone"
 	}
+
 	return func() error {
 		if !m.request(t, r, name, commit, m.rescheduleOf(r, due)) {
 			return nil
 		}
+
 		r.scheduled = postpone
 		r.postponed = postpone
 		r.timed = true
+
 		found := m.findings(r)
 		if slices.ContainsFunc(found, func(f inbox.Finding) bool { return time.Until(f.At) > 24*time.Hour }) != postpone {
 			return fmt.Errorf("due time: %s was rescheduled to %v, but its state is %v", r.id, due, found)
 		}
+
 		return nil
 	}
 }
@@ -182,11 +196,13 @@ func (m *machine) cancelDuringDelivery(t *rapid.T) call {
 	m.overlapping = true
 	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
+
 	m.logf("cancel %s %s the handler, after:", r.id, point)
 	start := m.advance
 	if oneIn(t, 2) {
 		start = func(r *record) call { return m.sendRecord(t, r) }
 	}
+
 	deliver := start(r)
 	cancel := transact(t, m.sys.inbox, true, m.cancelOf(r))
 	return func() error {
@@ -227,6 +243,7 @@ func (m *machine) resendCanceled() {
 		if !r.canceled {
 			continue
 		}
+
 		m.logf("purge within the retention")
 		_, inboxErr := m.sys.inbox.Purge(m.ctx, inboxstore.Retention{Processed: time.Hour, Stored: time.Hour, Dead: time.Hour}, 1000)
 		_, outboxErr := m.sys.outbox.Purge(m.ctx, outboxstore.PurgePolicy{Forwarded: time.Hour})

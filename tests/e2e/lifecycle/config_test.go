@@ -60,9 +60,11 @@ func drawConfig(t *rapid.T) config {
 		Tries:           pick(t, 1, 1, 1, 2),
 		MaxAttempts:     pick(t, 2, 3),
 	}
+
 	if oneIn(t, 3) {
 		c.Topics, c.OneConsumer = append(c.Topics, "refunds"), oneIn(t, 2)
 	}
+
 	if !c.Chain {
 		c.Mode = pick(t, "transactional", "shared", "batch", "leased")
 		c.Embedded = oneIn(t, 3)
@@ -75,6 +77,7 @@ func drawConfig(t *rapid.T) config {
 		c.Serializable = c.Mode != "leased" && oneIn(t, 4)
 		c.Stated = (c.Ordered || c.Unordered) && oneIn(t, 2)
 	}
+
 	return c
 }
 
@@ -113,6 +116,7 @@ func index(t *rapid.T, n int) int {
 			value++
 		}
 	}
+
 	return value * n >> bits
 }
 

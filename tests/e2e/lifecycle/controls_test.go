@@ -70,14 +70,17 @@ func (m *machine) target(t *rapid.T) *record {
 	if len(m.model.records) > 0 && oneIn(t, 3) {
 		return pick(t, m.model.records...)
 	}
+
 	queued := slices.DeleteFunc(slices.Clone(m.model.records), func(r *record) bool { return !r.queued })
 	if len(queued) > 0 && !oneIn(t, 4) {
 		return pick(t, queued...)
 	}
+
 	r := m.newRecord(t, m.drawEvent(t))
 	m.logf("schedule %s", r.id)
 	m.must(m.accept(r, later())())
 	r.scheduled = true
 	m.settle()
+
 	return r
 }

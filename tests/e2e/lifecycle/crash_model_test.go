@@ -34,24 +34,30 @@ func TestB17_CrashesMatchModel(t *testing.T) {
 	for _, engine := range engines[1:] { // the memory store does not survive a crash
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := openDatabase(t, engine)
 			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				require.NoError(t, db.clear())
 				m := &crashMachine{db: db, counts: counts, maxAttempts: pick(t, 2, 6, -1), retries: oneIn(t, 2)}
 				t.Logf("MaxAttempts %d, retry queue %t", m.maxAttempts, m.retries)
+
 				for range 2 + index(t, 3) {
 					m.store(t)
 				}
+
 				for range 2 {
 					m.step(t)
 				}
+
 				if slices.ContainsFunc(m.open, func(r *crashRecord) bool { return r.dead }) {
 					m.replay(t)
 					m.run(t, runIgnored, runFails, runSucceeds)
 				}
+
 				m.run(t, runSucceeds)
 			})
+
 			counts.require(t, "crash", "crash before the start", "shutdown", "dead after crashes", "processed after crashes",
 				"dead in an unusable transaction", "dropped after crashes", "hook after a replay")
 		})
@@ -104,6 +110,7 @@ func (m *crashMachine) store(t *rapid.T) {
 	var err error
 	p := inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: r.id}, UUID: r.id, Topic: "orders", OrderingKey: r.key}
 	m.open = append(m.open, r)
+
 	switch {
 	case r.onlyWaited:
 		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.Queueing{Force: true}}
@@ -127,13 +134,16 @@ func (m *crashMachine) step(t *rapid.T) {
 		_, err := queue.Release(t.Context(), leases)
 		require.NoError(t, err)
 	}
+
 	for range pick(t, 1, 2, 5) {
 		m.crash(t)
 	}
+
 	if shutdowns > 0 { // from then on, the start of each delivery is recorded
 		m.counts["crash before the start"]++
 		m.claim(t)
 	}
+
 	m.run(t, runFails, runUnusable, runIgnored, runUnusable, runFails)
 }
 
@@ -142,6 +152,7 @@ func (m *crashMachine) replay(t *rapid.T) {
 	t.Logf("replay")
 	_, err := m.db.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	var others, replayed []*crashRecord
 	for _, r := range m.open {
 		if r.dead {
@@ -150,6 +161,7 @@ func (m *crashMachine) replay(t *rapid.T) {
 			others = append(others, r)
 		}
 	}
+
 	m.open = slices.Concat(others, replayed)
 }
 
@@ -160,6 +172,7 @@ func (m *crashMachine) claim(t *rapid.T) (queue *outboxstore.Store, leases []out
 	if m.retries {
 		queue = openQueue(m.db.other, rowformat.RetryQueue("billing"))
 	}
+
 	unfinished := len(slices.DeleteFunc(slices.Clone(m.open), func(r *crashRecord) bool { return r.dead }))
 	var claimed []outboxstore.Claimed
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // a canceled claim of the stopped router can still lock rows
@@ -169,12 +182,15 @@ func (m *crashMachine) claim(t *rapid.T) (queue *outboxstore.Store, leases []out
 		require.NoError(c, err)
 		require.Len(c, claimed, unfinished)
 	}, *timeout, 10*time.Millisecond)
+
 	// Each row's lease starts at a slightly different time, so the next claim could find only the first expired.
 	_, err := m.db.Exec("UPDATE inbox_stored SET lease_until = " + m.past() + " WHERE state = 'leased'")
 	require.NoError(t, err)
+
 	for _, row := range claimed {
 		leases = append(leases, outboxstore.Release{Lease: row.Lease})
 	}
+
 	return queue, leases
 }
 
@@ -195,6 +211,7 @@ func (m *crashMachine) crash(t *rapid.T) {
 	t.Logf("crash")
 	m.counts["crash"]++
 	m.claim(t)
+
 	blocked := map[string]bool{}
 	for _, r := range m.open {
 		if !r.dead && !blocked[r.key] {
@@ -205,10 +222,12 @@ func (m *crashMachine) crash(t *rapid.T) {
 			blocked[r.key] = r.key != ""
 		}
 	}
+
 	subscriber, err := inboxstore.NewSubscriber(m.db.inbox, crashSubscriber) // starts faster than a router
 	require.NoError(t, err)
 	deliveries, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
+
 	m.await(t)
 	require.NoError(t, subscriber.Close())
 	require.Nil(t, <-deliveries)
@@ -226,8 +245,10 @@ func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
 			results[r.id] = runIgnored
 		}
 	}
+
 	t.Logf("run: %q", results)
 	m.makeDue(t)
+
 	blocked := map[string]bool{}
 	m.open = slices.DeleteFunc(m.open, func(r *crashRecord) (processed bool) {
 		switch result := results[r.id]; {
@@ -249,8 +270,10 @@ func (m *crashMachine) run(t *rapid.T, choices ...runResult) {
 			m.effects = append(m.effects, r.key+":"+r.id)
 			processed = true
 		}
+
 		return processed
 	})
+
 	m.compare(t, results)
 }
 
@@ -260,6 +283,7 @@ func (m *crashMachine) fail(r *crashRecord, result runResult) {
 	r.dead = r.attempts == m.maxAttempts || result == runIgnored
 	r.crashedLast = false
 	r.onlyWaited = false
+
 	switch {
 	case !r.dead:
 	case result == runUnusable:
@@ -293,6 +317,7 @@ func (m *crashMachine) compare(t *rapid.T, results map[string]runResult) {
 		},
 	}, nil)
 	require.NoError(t, err)
+
 	r.AddConsumerHandler("billing", "orders", newBroker(), func(msg *message.Message) error {
 		switch results[msg.UUID] {
 		case runFails:
@@ -309,9 +334,11 @@ func (m *crashMachine) compare(t *rapid.T, results map[string]runResult) {
 			return m.record(msg.Context(), &m.committed, msg.UUID)
 		}
 	}).AddMiddleware(wm.NewIgnoreErrors([]error{errIgnored}).Middleware)
+
 	sys := newSystem(&config{}, m.db)
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	defer func() { require.NoError(t, sys.stop()) }()
+
 	m.await(t)
 }
 
@@ -324,22 +351,27 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 	m.mu.Lock()
 	hooks := slices.Clone(m.committedHooks)
 	m.mu.Unlock()
+
 	require.ElementsMatch(t, m.hooks, hooks, "dead hooks")
 	var leased int
 	require.NoError(t, m.db.Get(&leased, "SELECT count(*) FROM inbox_stored WHERE state = 'leased'"))
 	require.Zero(t, leased)
+
 	var open int
 	require.NoError(t, m.db.Get(&open, "SELECT count(*) FROM inbox_stored WHERE state <> 'processed'"))
 	require.Equal(t, len(m.open), open)
+
 	crashed := map[int]int{} // messages by their expired leases
 	for _, r := range m.open {
 		found, err := m.db.inbox.Find(ctx, inbox.Lookup{Consumer: "billing", MessageID: r.id})
 		require.NoError(t, err)
 		require.Len(t, found, 1, r.id)
 		require.Equal(t, r.dead, found[0].State == inbox.StateDead, "%s is %s", r.id, found[0].State)
+
 		if r.dead {
 			require.Equal(t, r.inDoubt, strings.HasPrefix(found[0].LastError, "the dead hook did not run"), "%s: %s", r.id, found[0].LastError)
 		}
+
 		switch {
 		case r.onlyWaited:
 			require.Empty(t, found[0].LastError, r.id)
@@ -348,19 +380,23 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 		case r.attempts > 0:
 			require.Contains(t, found[0].LastError, r.lastError, r.id)
 		}
+
 		if r.crashedLast {
 			crashed[r.expired]++
 		}
 	}
+
 	total := 0
 	for leases, messages := range crashed {
 		total += messages
 		require.Equal(t, messages, m.countFailures(ctx, t, delivery.ExpiredLeasesError(leases).Error()), "with %d expired leases", leases)
 	}
+
 	require.Equal(t, total, m.countFailures(ctx, t, "lease expired"))
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	var all, keyed []string
 	for _, effect := range m.effects {
 		key, id, _ := strings.Cut(effect, ":")
@@ -369,6 +405,7 @@ func (m *crashMachine) check(ctx context.Context, t *assert.CollectT) {
 			keyed = append(keyed, id)
 		}
 	}
+
 	require.ElementsMatch(t, all, m.committed)
 	require.True(t, slices.IsSortedFunc(keyed, func(a, b string) int { return slices.Index(m.committed, a) - slices.Index(m.committed, b) }), "%v", m.committed)
 }

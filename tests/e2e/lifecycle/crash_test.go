@@ -33,12 +33,15 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 		runUntilCrash(t, dsn, os.Getenv(crashingCase))
 		return
 	}
+
 	t.Parallel()
+
 	test := t.Name()
 	const wanted = 5
 	for _, name := range []string{"accepted", "slow neighbors", "slow retries", "ordered retries", "crashing hook"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+
 			d := databases.Fresh(t, "sqlite")
 			db := newDatabase(d)
 			for i := range 7 {
@@ -49,6 +52,7 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 					if name == "ordered retries" {
 						p.OrderingKey = "k"
 					}
+
 					_, err = db.inbox.Fail(t.Context(), inbox.Failure{Consumer: "billing", MessageID: id, Error: "failed before it was stored"})
 					require.NoError(t, err)
 					_, _, err = db.inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Microsecond })
@@ -57,25 +61,31 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 				}
 				require.NoError(t, err)
 			}
+
 			crashes := 0
 			for ; ; crashes++ {
 				child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+test+"$")
 				child.Env = append(os.Environ(), crashingDSN+"="+d.DSN, crashingCase+"="+name)
+
 				out, err := child.CombinedOutput()
 				if err == nil {
 					break
 				}
+
 				require.Equal(t, crashCode, child.ProcessState.ExitCode(), "%s", out)
 				require.Less(t, crashes, wanted)
 			}
+
 			dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)
 			require.Equal(t, fmt.Sprint(poison), dead[0].Envelope.Message.UUID)
 			require.Contains(t, dead[0].LastError, fmt.Sprint("expired leases: ", wanted))
+
 			var effects []int
 			require.NoError(t, db.Select(&effects, "SELECT run FROM effects"))
 			require.ElementsMatch(t, []int{0, 1, 2, 3, 5, 6}, effects)
+
 			if name == "ordered retries" {
 				require.IsIncreasing(t, effects)
 			}
@@ -86,15 +96,18 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 // The rollback of a handler that has outlasted its lease exposes an expired lease, but nothing has crashed.
 func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 	t.Parallel()
+
 	db := newDatabase(databases.Fresh(t, "sqlite"))
 	_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", nil)}})
 	require.NoError(t, err)
+
 	const lease = 100 * time.Millisecond
 	r, err := router.New(router.Config{
 		Inbox: db.inbox, Retry: router.Retry{Tries: 2, MaxAttempts: 100},
 		Accepted: inboxstore.SubscriberConfig{Lease: lease, Poll: time.Millisecond, MinRetry: time.Millisecond, MaxRetry: time.Millisecond},
 	}, nil)
 	require.NoError(t, err)
+
 	var runs atomic.Int32
 	r.AddConsumerHandler("billing", "orders", newBroker(), func(*message.Message) error {
 		if runs.Add(1) > 4 {
@@ -103,6 +116,7 @@ func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 		time.Sleep(2 * lease)
 		return errInjected
 	})
+
 	runUntilFinished(t, db, r)
 	var counts int
 	require.NoError(t, db.Get(&counts, "SELECT count(*) FROM inbox_stored_expiries"))
@@ -112,11 +126,13 @@ func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 // Messages with three expired leases run one at a time. Those that must wait do not occupy the workers.
 func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 	t.Parallel()
+
 	db := newDatabase(databases.Fresh(t, "sqlite"))
 	accept := func(id string) {
 		_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
 		require.NoError(t, err)
 	}
+
 	accept("crashed 1")
 	accept("crashed 2")
 	db.MustExec("UPDATE inbox_stored SET attempt = 6, rejections = 3")
@@ -124,8 +140,10 @@ func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 	accept("healthy")
 	subscriber, err := inboxstore.NewSubscriber(db.inbox, inboxstore.SubscriberConfig{Workers: 2, Poll: poll, MinRetry: time.Millisecond, MaxRetry: poll})
 	require.NoError(t, err)
+
 	deliveries, err := subscriber.Subscribe(t.Context(), "billing")
 	require.NoError(t, err)
+
 	next := func() *message.Message {
 		select {
 		case msg := <-deliveries:
@@ -135,9 +153,11 @@ func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 			return nil
 		}
 	}
+
 	first := next()
 	second := next()
 	require.Contains(t, []string{first.UUID, second.UUID}, "healthy")
+
 	first.Ack()
 	second.Ack()
 	next().Ack()
@@ -151,11 +171,14 @@ func runUntilCrash(t *testing.T, dsn, name string) {
 		Inbox: db.inbox, Retry: router.Retry{MaxAttempts: 2, Pauses: []time.Duration{time.Hour}},
 		Accepted: inboxstore.SubscriberConfig{Lease: 500 * time.Millisecond, Poll: 20 * time.Millisecond, MinRetry: time.Millisecond},
 	}
+
 	if name == "crashing hook" { // a run of the hook would exceed the allowed crashes
 		cfg.OnDead = func(context.Context, inbox.Dead) error { os.Exit(crashCode); return nil }
 	}
+
 	r, err := router.New(cfg, nil)
 	require.NoError(t, err)
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc { // runs without SQLite's write lock
 		return func(msg *message.Message) ([]*message.Message, error) {
 			if msg.UUID == strconv.Itoa(poison) {
@@ -167,10 +190,12 @@ func runUntilCrash(t *testing.T, dsn, name string) {
 			return next(msg)
 		}
 	})
+
 	r.AddConsumerHandler("billing", "orders", newBroker(), func(msg *message.Message) error {
 		n, _ := strconv.Atoi(msg.UUID)
 		return writeEffect(msg.Context(), n)
 	})
+
 	runUntilFinished(t, db, r)
 }
 

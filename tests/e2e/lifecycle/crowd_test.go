@@ -28,6 +28,7 @@ func (db *database) crowd(queue string) error {
 	if err := db.Get(&first, "SELECT coalesce(min(seq), 0) FROM inbox_stored WHERE seq < 0"); err != nil {
 		return err
 	}
+
 	columns := "due_at, ordering_key"
 	values := "7e15, i"
 	switch db.other.Dialect().Name {
@@ -37,6 +38,7 @@ func (db *database) crowd(queue string) error {
 		columns = columns + ", lane"
 		values = values + ", i"
 	}
+
 	_, err := db.Exec(fmt.Sprintf(`INSERT INTO inbox_stored (seq, consumer, topic, message_id, payload, metadata, %s)
 		SELECT %d - i, '%s', 'orders', i, '', '{}', %s
 		FROM (WITH RECURSIVE r(n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM r WHERE n < 31) SELECT 32 * a.n + b.n + 1 AS i FROM r AS a, r AS b) AS numbers`,
@@ -61,34 +63,44 @@ func TestB4_LifecycleBesideManyKeysMatchesModel(t *testing.T) {
 		harness.RapidDefaults(1, defaultSteps)
 		t.Cleanup(func() { harness.RapidDefaults(defaultSequences, defaultSteps) })
 	}
+
 	for _, engine := range []string{"sqlite", "postgres"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := newDatabase(databases.Fresh(t, engine))
 			counts := coverage{}
+
 			if engine == "postgres" {
 				db.logDueClaims(t)
 			}
+
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				cfg := drawConfig(t)
 				cfg.OrderingKeys = true
 				cfg.InboxSubscriber = false
 				cfg.OtherName = false
+
 				m := newMachine(t, cfg, db, counts)
 				for _, queue := range m.queues() {
 					m.must(db.crowd(queue))
 				}
+
 				m.useBothQueues(t)
 				m.run(t)
 			})
+
 			if engine != "postgres" {
 				return
 			}
+
 			var queues []string
 			require.NoError(t, db.Select(&queues, "SELECT queue FROM due_claims"))
+
 			for _, queue := range queues {
 				counts[map[bool]string{false: "claim by due time", true: "claim a retry by due time"}[rowformat.IsRetryQueue(queue)]]++
 			}
+
 			counts.require(t, "claim by due time", "claim a retry by due time")
 		})
 	}
@@ -116,12 +128,15 @@ func (m *machine) useBothQueues(t *rapid.T) {
 // B4: a retry whose message another delivery has processed is claimed before its backoff ends if it blocks a due message.
 func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range engines[1:] {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := openDatabase(t, engine)
 			ctx := t.Context()
 			require.NoError(t, db.crowd(rowformat.RetryQueue("billing")))
+
 			retries := openQueue(db.other, rowformat.RetryQueue("billing"))
 			claim := func() (ids []string) {
 				claimed, err := retries.Claim(ctx, outboxstore.ClaimRequest{Owner: "test", Limit: 10, Lease: time.Hour})
@@ -131,6 +146,7 @@ func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 				}
 				return ids
 			}
+
 			broker := func(id string) inbox.Postponed {
 				return inbox.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}, UUID: id, Topic: "orders", OrderingKey: id[:1], Error: "failed"}
 			}
@@ -138,14 +154,17 @@ func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 				_, _, err := db.inbox.Postpone(ctx, broker(id), func(int) time.Duration { return time.Hour })
 				require.NoError(t, err)
 			}
+
 			_, _, err := db.inbox.Behind(ctx, broker("x1"))
 			require.NoError(t, err)
+
 			for _, id := range []string{"y1", "z1"} {
 				_, err = db.inbox.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{
 					Topic: "orders", Message: message.NewMessage(id, nil), OrderingKey: id[:1],
 				}})
 				require.NoError(t, err)
 			}
+
 			require.Empty(t, claim())
 
 			for _, id := range []string{"x0", "y0"} { // as if the process crashed before calling Retire
@@ -154,6 +173,7 @@ func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 					return err
 				}))
 			}
+
 			require.ElementsMatch(t, []string{"x0", "x1", "y0"}, claim())
 		})
 	}

@@ -33,6 +33,7 @@ func openDatabase(t *testing.T, engine string) *database {
 	switch engine {
 	case "memory":
 		return nil
+
 	case "proxied postgres":
 		direct := databases.Borrow(t, "postgres")
 		proxy, dsn := proxytest.NewURL(t, direct.DSN)
@@ -40,8 +41,10 @@ func openDatabase(t *testing.T, engine string) *database {
 		proxied.Tables = direct.Tables
 		db := newDatabase(proxied)
 		db.proxy = proxy
+
 		return db
 	}
+
 	return newDatabase(databases.Borrow(t, engine))
 }
 

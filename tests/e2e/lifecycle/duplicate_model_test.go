@@ -34,6 +34,7 @@ const (
 // permanent error. Only the first delivery and the due retries count attempts, and no duplicate moves the due time.
 func TestB6_DuplicatesMatchModel(t *testing.T) {
 	t.Parallel()
+
 	for _, engine := range []string{"memory", "sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			db := openDatabase(t, engine)
@@ -48,11 +49,13 @@ func checkDuplicates(t *rapid.T, db *database, counts coverage) {
 	limit := pick(t, 2, 3)
 	p := startPayment(t, db, limit)
 	p.send(runFails, pick(t, 1, 4))
+
 	for attempts := 1; attempts < limit; attempts++ {
 		p.await(inbox.StateWaiting, attempts)
 		if oneIn(t, 3) {
 			p.reschedule(24 * time.Hour)
 		}
+
 		due := p.await(inbox.StateWaiting, attempts).At
 		for range pick(t, 1, 2) {
 			counts["duplicates"]++
@@ -60,15 +63,18 @@ func checkDuplicates(t *rapid.T, db *database, counts coverage) {
 			require.Zero(t, p.hooks.Load(), "duplicates ended the message")
 			require.Equal(t, due, p.await(inbox.StateWaiting, attempts).At, "duplicates moved the retry")
 		}
+
 		if oneIn(t, 3) {
 			counts["permanent"]++
 			p.send(runDeclined, 1)
 			p.awaitDeath(attempts + 1)
 			return
 		}
+
 		p.result.Store(runFails)
 		p.reschedule(-time.Second)
 	}
+
 	counts["exhausted"]++
 	p.awaitDeath(limit)
 }
@@ -94,6 +100,7 @@ func startPayment(t *rapid.T, db *database, maxAttempts int) *payment {
 		require.NoError(t, db.clear())
 		p.store = db.inbox
 	}
+
 	retry := router.Retry{Tries: 1, MaxAttempts: maxAttempts, Pauses: []time.Duration{time.Hour}, Aside: router.On}
 	var own router.SubscriberConfig
 	switch mode {
@@ -102,17 +109,21 @@ func startPayment(t *rapid.T, db *database, maxAttempts int) *payment {
 	case "leased":
 		own.Mode = router.Leased
 	}
+
 	retry.CountBeforeStart = mode != "shared" && mode != "batch" && oneIn(t, 2)
 	p.oneAtATime = mode == "leased" && !retry.CountBeforeStart
 	t.Logf("%s: %+v", mode, retry)
+
 	r, err := router.New(router.Config{
 		Inbox: p.store, Retry: retry, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		OnDead: func(context.Context, inbox.Dead) error { p.hooks.Add(1); return nil },
 	}, testlog.New())
 	require.NoError(t, err)
+
 	if oneIn(t, 2) { // the identity of a message is then provisional until it has run
 		r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc { return next })
 	}
+
 	if mode == "batch" {
 		r.AddBatchHandler("billing", "orders", p.broker, router.BatchConfig{}, func(_ context.Context, batch []*message.Message) ([]*message.Message, error) {
 			return nil, p.handle(batch[0])
@@ -120,9 +131,11 @@ func startPayment(t *rapid.T, db *database, maxAttempts int) *payment {
 	} else {
 		r.AddConsumerHandler("billing", "orders", router.Configure(p.broker, own), p.handle)
 	}
+
 	sys := newSystem(&config{}, db)
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	t.Cleanup(func() { require.NoError(t, sys.stop()) })
+
 	return p
 }
 
@@ -138,6 +151,7 @@ func (p *payment) handle(msg *message.Message) error {
 	case runDeclined:
 		return middleware.Permanent(errInjected)
 	}
+
 	return errInjected
 }
 
@@ -145,6 +159,7 @@ func (p *payment) handle(msg *message.Message) error {
 func (p *payment) send(result runResult, n int) {
 	p.t.Logf("send %d copies; the handler %s", n, result)
 	p.result.Store(result)
+
 	var copies sync.WaitGroup
 	for i := range n {
 		msg := message.NewMessage("m", []byte("charge"))
@@ -154,6 +169,7 @@ func (p *payment) send(result runResult, n int) {
 			copies.Wait()
 		}
 	}
+
 	copies.Wait()
 }
 
@@ -174,6 +190,7 @@ func (p *payment) await(state inbox.State, attempts int) (finding inbox.Finding)
 		require.Equal(t, state, finding.State)
 		require.Equal(t, attempts, finding.Attempts)
 	}, *timeout, 20*time.Millisecond)
+
 	return finding
 }
 

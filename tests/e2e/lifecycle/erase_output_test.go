@@ -15,14 +15,17 @@ func (m *machine) outboxData() string {
 		List(context.Context, outboxstore.Filter) ([]outboxstore.Row, error)
 		Read(context.Context, int64) (outboxstore.Row, error)
 	})
+
 	rows, err := store.List(m.ctx, outboxstore.Filter{State: outboxstore.Forwarded, Limit: outboxstore.MaxPage})
 	m.must(err)
+
 	var text strings.Builder
 	for _, row := range rows {
 		row, err = store.Read(m.ctx, row.Seq)
 		m.must(err)
 		text.WriteString(textOf(row))
 	}
+
 	return text.String()
 }
 
@@ -32,12 +35,14 @@ func (m *machine) eraseOutput() {
 	if !m.cfg.Output || !m.cfg.Tenants {
 		return
 	}
+
 	m.awaitEmptyOutbox()
 	const tenant = "t1"
 	m.logf("erase the output of tenant %s", tenant)
 	before := m.outboxData()
 	_, err := m.sys.outbox.Erase(m.ctx, inbox.Erasure{Tenant: tenant})
 	m.must(err)
+
 	after := m.outboxData()
 	for _, r := range m.model.records {
 		known := m.cfg.IdempotencyKeys || !r.viaBroker // otherwise only Accept has told the inbox the tenant

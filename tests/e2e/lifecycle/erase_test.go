@@ -34,12 +34,15 @@ func (db *database) dump(prefix string) (map[string]string, error) {
 		if !strings.HasPrefix(table, prefix) && table != "inbox_schema_attempts" {
 			continue
 		}
+
 		text, err := db.dumpTable(table)
 		if err != nil {
 			return nil, err
 		}
+
 		texts[table] = text
 	}
+
 	return texts, nil
 }
 
@@ -49,6 +52,7 @@ func (db *database) dumpTable(table string) (string, error) {
 		return "", err
 	}
 	defer rows.Close()
+
 	var text strings.Builder
 	for rows.Next() {
 		values, err := rows.SliceScan()
@@ -57,6 +61,7 @@ func (db *database) dumpTable(table string) (string, error) {
 		}
 		fmt.Fprintf(&text, "%s\n", values)
 	}
+
 	return text.String(), rows.Err()
 }
 
@@ -67,15 +72,19 @@ func (m *machine) inboxData() map[string]string {
 		m.must(err)
 		return texts
 	}
+
 	texts := map[string]string{}
 	dead, err := m.sys.inbox.ListDead(m.ctx, inboxstore.DeadFilter{})
 	m.must(err)
+
 	for _, row := range dead {
 		texts["ListDead"] += textOfEnvelope(row.Envelope)
 	}
+
 	for _, r := range m.model.records {
 		found, err := m.sys.inbox.Find(m.ctx, inboxstore.Lookup{MessageID: r.id})
 		m.must(err)
+
 		for _, f := range found {
 			texts["Find"] += f.LastError
 			if f.State == inbox.StateEdited {
@@ -85,6 +94,7 @@ func (m *machine) inboxData() map[string]string {
 			}
 		}
 	}
+
 	return texts
 }
 
@@ -92,6 +102,7 @@ func (m *machine) checkNoData(records []*record) error {
 	if len(records) == 0 {
 		return nil
 	}
+
 	for place, text := range m.inboxData() {
 		for _, r := range records {
 			if hasMarker(text, r.id) {
@@ -99,6 +110,7 @@ func (m *machine) checkNoData(records []*record) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -116,22 +128,27 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 	m.logf("erase %s", describe(e))
 	dry := e
 	dry.DryRun = true
+
 	predicted, dryErr := m.sys.inbox.Erase(m.ctx, dry)
 	result, err := m.sys.inbox.Erase(m.ctx, e)
 	if err := errors.Join(dryErr, err); err != nil {
 		return err
 	}
+
 	m.logf("    %+v", result)
 	m.counts["erased messages"] += result.Messages
+
 	owed := 0
 	for _, r := range selected {
 		if r.open && !m.model.duplicate(r) && m.last.stored(r.id) {
 			owed++
 		}
 	}
+
 	if result != predicted || result.Canceled < owed || result.Messages < result.Canceled {
 		return fmt.Errorf("erased: the result is %+v after a dry run with %+v, for %d unfinished messages", result, predicted, owed)
 	}
+
 	return m.afterErasure(selected...)
 }
 
@@ -139,6 +156,7 @@ func (m *machine) erase(e inbox.Erasure, selected ...*record) error {
 func (m *machine) afterErasure(selected ...*record) error {
 	for _, r := range selected {
 		m.model.eraseProcessed(r)
+
 		switch {
 		case r.canceled || !m.last.stored(r.id):
 			continue
@@ -150,8 +168,10 @@ func (m *machine) afterErasure(selected ...*record) error {
 		default: // its death has freed its idempotency key
 			m.model.eraseID(r)
 		}
+
 		r.erased = true
 	}
+
 	return m.checkNoData(selected)
 }
 
@@ -182,18 +202,22 @@ func (m *machine) eraseByTenant(t *rapid.T) call {
 			unknown = append(unknown, r)
 		}
 	}
+
 	return func() error {
 		for _, name := range m.cfg.consumers() {
 			m.must(m.setPause(m.sys.inbox, name, m.model.paused[name], true))
 		}
+
 		m.must(m.erase(inbox.Erasure{Tenant: tenant}, known...))
 		for _, r := range unknown {
 			r.close() // the first erasure may have canceled it
 			m.must(m.erase(inbox.Erasure{MessageID: r.id}, r))
 		}
+
 		for _, name := range m.cfg.consumers() {
 			m.must(m.setPause(m.sys.inbox, name, true, m.model.paused[name]))
 		}
+
 		return nil
 	}
 }
@@ -206,7 +230,9 @@ func (m *machine) dryRun(t *rapid.T) call {
 		e.MessageID = ""
 		e.Tenant = r.tenant
 	}
+
 	m.logf("erase %s", describe(e))
+
 	return func() error {
 		before := m.findings(r)
 		result, err := m.sys.inbox.Erase(m.ctx, e)

@@ -26,21 +26,25 @@ func drawEvent(t *rapid.T, c config, id string) event {
 	// The outbox refuses binary headers, so a handler cannot return such a message.
 	e := event{id: id, topic: pick(t, c.Topics...), binary: oneIn(t, 6) && !c.Output}
 	e.publishes = c.Receipts && oneIn(t, 4)
+
 	if !oneIn(t, 8) {
 		e.body = body(marker(id) + "/" + drawKey(t, c))
 	}
 	if c.Tenants {
 		e.tenant = pick(t, "t1", "t2")
 	}
+
 	switch {
 	case c.OrderingKeys && c.Chain:
 		e.order = chainOrderingKey
 	case c.OrderingKeys:
 		e.order = pick(t, "o1", "o1", "o1", "o2", "")
 	}
+
 	if c.Ordered && e.order == "" {
 		e.order = implicitKey(e.topic)
 	}
+
 	return e
 }
 

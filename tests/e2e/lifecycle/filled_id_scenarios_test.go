@@ -25,8 +25,10 @@ func TestA3_FailureBetweenPartsKeepsTheMessage(t *testing.T) {
 		m.hasUUID = true
 		m.restart(t, false)
 		m.deliver(t, "a", "after")
+
 		m.check(t)
 		require.Len(t, m.dead, 1)
+
 		m.replay(t, m.dead[0], "")
 		m.check(t)
 		require.Empty(t, m.dead)
@@ -42,6 +44,7 @@ func TestA3_FailedReplayKeepsAMessageThatIsKnownToBeSplit(t *testing.T) {
 		m.deliver(t, "a", "part a-2")
 		m.check(t)
 		m.replay(t, m.dead[0], "after")
+
 		m.check(t)
 		require.Len(t, m.dead, 1)
 	})
@@ -64,11 +67,13 @@ func TestB16_ReplayOfASecondDeadCopyDoesNotRepeatTheHook(t *testing.T) {
 			m.deliver(t, "a", "")
 			m.check(t)
 		}
+
 		require.Len(t, m.dead, 2)
 		for _, dead := range m.dead {
 			m.replay(t, dead, "middleware")
 			m.check(t)
 		}
+
 		require.Equal(t, []string{"hook a"}, m.commits)
 	})
 }
@@ -84,6 +89,7 @@ func TestF5_RedeliveryRunsNoPartOfAnErasedMessage(t *testing.T) {
 				m.check(t)
 				row, err := m.sys.inbox.ReadDead(t.Context(), m.dead[0].seq)
 				require.NoError(t, err)
+
 				erased, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: row.Envelope.Message.UUID})
 				require.NoError(t, err)
 				require.Equal(t, 1, erased.Canceled)
@@ -105,15 +111,18 @@ func TestF3_RedeliveryRunsNoPartOfACanceledMessage(t *testing.T) {
 				m.split = true
 				m.hasUUID = true
 				m.restart(t, false)
+
 				if before != nil {
 					m.deliver(t, "a-2", "") // its first part has the ID of the second part of "a"
 				}
+
 				m.deliver(t, "a", "part a")
 				m.settle(t)
 				row, err := m.sys.inbox.ReadDead(t.Context(), m.dead[0].seq)
 				require.NoError(t, err)
 				require.NoError(t, m.sys.stop()) // keeps the replayed message waiting
 				m.replay(t, m.dead[0], "")
+
 				canceled, err := m.sys.inbox.Cancel(t.Context(), "billing", row.Envelope.Message.UUID)
 				require.NoError(t, err)
 				require.True(t, canceled.InTime, canceled)

@@ -37,12 +37,14 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 			if engine == "postgres" {
 				testutil.Extended(t)
 			}
+
 			db := openDatabase(t, engine)
 			counts := coverage{}
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
 				}
+
 				m := newFillMachine(db, counts)
 				m.split, m.hasUUID, m.mode = oneIn(t, 2), oneIn(t, 2), pick(t, "", "shared", "leased", "batch")
 				if oneIn(t, 2) {
@@ -50,6 +52,7 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 					m.hasUUID = true
 					m.keepsID = true
 				}
+
 				tries, countsFirst, keyed := 1+index(t, 2), (m.mode == "" || m.mode == "leased") && oneIn(t, 2), oneIn(t, 3)
 				m.configure = func(cfg *router.Config, sub *router.SubscriberConfig) {
 					cfg.Retry.Tries = tries
@@ -59,15 +62,18 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 						sub.OrderingKey = func(*message.Message) string { return "key" }
 					}
 				}
+
 				t.Logf("split: %v, delivered with a UUID: %v, keeps it: %v", m.split, m.hasUUID, m.keepsID)
 				t.Logf("mode: %q, tries: %d, CountBeforeStart: %v, ordering key: %v", m.mode, tries, countsFirst, keyed)
 				defer func() { require.NoError(t, m.sys.stop()) }()
+
 				m.restart(t, oneIn(t, 3))
 				for range 4 + index(t, 12) {
 					m.step(t)
 					m.check(t)
 				}
 			})
+
 			counts.require(t, "deliver", "accept", "replay", "replay of a duplicate", "duplicate under Strict", "failure after the delivered ID")
 		})
 	}
@@ -130,30 +136,38 @@ func (m *fillMachine) middleware(next message.HandlerFunc) message.HandlerFunc {
 		if err := m.fail("middleware"); err != nil || m.isFailing("drop") {
 			return nil, err
 		}
+
 		if !m.keepsID {
 			msg.UUID = string(msg.Payload)
 		}
+
 		if _, err := next(msg); err != nil {
 			return nil, err
 		}
+
 		if m.isFailing("nack") {
 			msg.Nack()
 			return nil, nil
 		}
+
 		if m.isFailing("shutdown") {
 			_ = m.fail("after")
 			<-msg.Context().Done()
 			return nil, msg.Context().Err()
 		}
+
 		if err := m.fail("after"); err != nil || !m.split || string(msg.Payload) == unsplit {
 			return nil, err
 		}
+
 		m.mu.Lock()
 		m.hasSplit = true
 		m.mu.Unlock()
+
 		if _, err := next(message.NewMessageWithContext(msg.Context(), string(msg.Payload)+"-2", msg.Payload)); err != nil {
 			return nil, err
 		}
+
 		return nil, m.fail("end")
 	}
 }
@@ -163,28 +177,34 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 	require.NoError(t, m.sys.stop())
 	m.source = newBroker()
 	m.strict = strict
+
 	cfg := router.Config{
 		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Strict: strict, AcceptWarnings: []string{"database_can_lose_messages"},
 		Retry:  router.Retry{Tries: 1, Pauses: []time.Duration{time.Millisecond}, MaxAttempts: 2},
 		OnDead: func(ctx context.Context, dead inbox.Dead) error { return m.commit(ctx, "hook "+string(dead.Payload)) },
 	}
+
 	sub := router.SubscriberConfig{Ordered: router.Off}
 	if m.accepts {
 		cfg.AcceptWarnings = append(cfg.AcceptWarnings, "middleware_changes_message_id")
 	}
+
 	switch m.mode {
 	case "shared":
 		sub.Batch = 4
 	case "leased":
 		sub.Mode = router.Leased
 	}
+
 	if m.configure != nil {
 		m.configure(&cfg, &sub)
 	}
+
 	r, err := router.New(cfg, m.logger)
 	require.NoError(t, err)
 	r.AddMiddleware(m.middleware)
+
 	if source := router.Configure(m.source, sub); m.mode == "batch" {
 		r.AddBatchHandler("billing", "orders", source, router.BatchConfig{MaxMessages: 1}, func(ctx context.Context, batch []*message.Message) ([]*message.Message, error) {
 			return nil, m.handle(ctx, batch[0])
@@ -192,6 +212,7 @@ func (m *fillMachine) restart(t fillT, strict bool) {
 	} else {
 		r.AddConsumerHandler("billing", "orders", source, func(msg *message.Message) error { return m.handle(msg.Context(), msg) })
 	}
+
 	require.NoError(t, m.sys.launch(r.Run, r.Running()))
 }
 
@@ -210,11 +231,14 @@ func (m *fillMachine) fail(where string) error {
 	m.mu.Lock()
 	reached := m.reached
 	m.mu.Unlock()
+
 	if reached != nil {
 		reached(where)
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	switch {
 	case m.failing == where:
 		return middleware.Permanent(errInjected)
@@ -222,6 +246,7 @@ func (m *fillMachine) fail(where string) error {
 		m.failing = strings.TrimPrefix(m.failing, where+", then ")
 		return errInjected
 	}
+
 	return nil
 }
 
@@ -252,6 +277,7 @@ func (m *fillMachine) prepare(event, failing string) (processed bool) {
 func (m *fillMachine) step(t *rapid.T) {
 	event := pick(t, "a", "a", "b", unsplit)
 	failures := []string{"", "", "handler", "part " + event + "-2", "end"}
+
 	m.mu.Lock()
 	// Unless Strict accepts changed IDs, the contract does not cover a failure after the delivered ID until the
 	// middleware has split a message; see TestA4_FailureAfterAWholeMessageIsAcked.
@@ -259,9 +285,11 @@ func (m *fillMachine) step(t *rapid.T) {
 		failures = append(failures, "after", "after", "after, then middleware")
 	}
 	m.mu.Unlock()
+
 	if m.keepsID { // otherwise a delivery that fails early has no identity
 		failures = append(failures, "middleware")
 	}
+
 	switch {
 	case oneIn(t, 4):
 		m.accepts = m.keepsID && oneIn(t, 2)
@@ -288,17 +316,20 @@ func (m *fillMachine) accept(t fillT, event, failing string) {
 func (m *fillMachine) deliver(t fillT, event, failing string) {
 	t.Logf("deliver %s, failing: %q", event, failing)
 	m.counts["deliver"]++
+
 	if m.prepare(event, failing) && m.strict {
 		m.counts["duplicate under Strict"]++
 	}
 	if m.keepsID && strings.HasPrefix(failing, "after") {
 		m.counts["failure after the delivered ID"]++
 	}
+
 	m.delivered[event] = true
 	msg := message.NewMessage("", []byte(event))
 	if m.hasUUID {
 		msg.UUID = "delivered-" + event
 	}
+
 	require.NoError(t, m.source.deliver(msg, false))
 }
 
@@ -320,20 +351,25 @@ func (m *fillMachine) settle(t fillT) {
 		stored, err := m.sys.inbox.Stored(ctx, "billing")
 		require.NoError(t, err)
 		require.Equal(t, inboxstore.Stored{Dead: stored.Dead}, stored)
+
 		listed, err := m.sys.inbox.ListDead(ctx, inboxstore.DeadFilter{})
 		require.NoError(t, err)
+
 		m.dead = nil
 		for _, d := range listed {
 			row, err := m.sys.inbox.ReadDead(ctx, d.Seq)
 			require.NoError(t, err)
 			m.dead = append(m.dead, deadEvent{row.Seq, string(row.Envelope.Message.Payload)})
 		}
+
 		m.mu.Lock()
 		defer m.mu.Unlock()
+
 		for event := range m.delivered {
 			dead := slices.ContainsFunc(m.dead, func(d deadEvent) bool { return d.event == event })
 			require.True(t, dead || slices.Contains(m.commits, m.lastEffect(event)), "event %s is lost", event)
 		}
+
 		for _, dead := range m.dead {
 			first := "effect " + dead.event
 			if m.keepsID {
@@ -351,11 +387,13 @@ func (m *fillMachine) check(t fillT) {
 	m.settle(t)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	for i, write := range m.commits {
 		event, isHook := strings.CutPrefix(write, "hook ")
 		if hasID := m.hasUUID || !m.split; isHook && !hasID { // see docs/limits.md#dead-hooks
 			continue
 		}
+
 		require.NotContains(t, m.commits[:i], write, "committed twice")
 		if isHook {
 			require.NotContains(t, m.commits[:i], m.lastEffect(event), "the hook compensates for a processed event")

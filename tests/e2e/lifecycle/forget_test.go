@@ -28,7 +28,9 @@ func (m *model) forget(consumer string, s snapshot) {
 		if r.superseded && !r.canceled && s.stored(r.id) { // its key is free again
 			r.open, r.queued, r.superseded, r.position = true, s.queued(r.id), false, span{0, m.now.to}
 		}
+
 		r.touched = true
+
 		if r.retained {
 			retained[m.id(r)] = true
 			for _, b := range r.bodies {
@@ -36,6 +38,7 @@ func (m *model) forget(consumer string, s snapshot) {
 			}
 		}
 	}
+
 	maps.DeleteFunc(m.handled, func(id identity, _ bool) bool { return id.consumer == consumer && !m.withdrawn[id] })
 	maps.DeleteFunc(m.covered, func(id identity, _ bool) bool { return id.consumer == consumer && !retained[id] })
 }
@@ -49,6 +52,7 @@ func (m *machine) forget(t *rapid.T) call {
 	erased := m.healthyRecord(t, r.order)
 	erased.topic = r.topic
 	m.apply(t, func(t *rapid.T) call { return m.sendRecord(t, erased) })
+
 	// A dry run could count a rescued copy that the router is about to delete.
 	m.logf("erase %s", erased.id)
 	_, err := m.sys.inbox.Erase(m.ctx, inbox.Erasure{MessageID: erased.id})
@@ -56,6 +60,7 @@ func (m *machine) forget(t *rapid.T) call {
 	m.settle()
 	names := slices.Compact([]string{m.cfg.bareName(r.topic), m.cfg.consumer(r.topic)})
 	m.logf("forget %v", names)
+
 	return func() error {
 		// The outbox would skip the output of a second effect while it holds the output of the first.
 		m.awaitEmptyOutbox()
@@ -63,10 +68,12 @@ func (m *machine) forget(t *rapid.T) call {
 		awaitClockTick()
 		_, err := m.sys.outbox.Purge(m.ctx, outboxstore.PurgePolicy{Forwarded: time.Microsecond})
 		m.must(err)
+
 		if m.sys.db != nil {
 			_, err := m.sys.db.Exec("DELETE FROM inbox_schema_routers") // a heartbeat would take 25 s to expire
 			m.must(err)
 		}
+
 		for _, name := range names {
 			m.eventually(func() error { // a lease can outlast its process
 				n, err := m.sys.inbox.ForgetProcessed(m.ctx, name, nil)
@@ -74,14 +81,17 @@ func (m *machine) forget(t *rapid.T) call {
 				return err
 			})
 		}
+
 		m.model.forget(names[0], m.last)
 		m.must(m.sys.start())
+
 		for _, r := range m.model.records {
 			if m.model.id(r).consumer == names[0] {
 				m.settle()
 				m.must(m.sendRecord(t, r)())
 			}
 		}
+
 		return nil
 	}
 }

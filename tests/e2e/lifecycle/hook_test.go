@@ -21,11 +21,13 @@ func (a *application) deadHook() middleware.DeadHook {
 	if !a.cfg.DeadHook {
 		return nil
 	}
+
 	return func(ctx context.Context, dead inbox.Dead) (err error) {
 		a.mu.Lock()
 		id := dead.Metadata["id"]
 		n := len(a.hooks)
 		a.hooks = append(a.hooks, hookRun{dead: dead})
+
 		fails := a.hookFaults[id] != 0
 		if fails {
 			a.hookFaults[id]--
@@ -41,6 +43,7 @@ func (a *application) deadHook() middleware.DeadHook {
 		if err == nil && fails {
 			return failure(id)
 		}
+
 		return err
 	}
 }
@@ -58,22 +61,26 @@ func (m *model) checkHooks(s snapshot) error {
 		if !hook.committed || m.applied[^n] {
 			continue
 		}
+
 		r := m.record(hook.dead.Metadata["id"])
 		id := m.id(r)
 		key := m.id(r)
 		if hook.dead.IdempotencyKey != "" && !slices.Contains(s.rejected, r.id) { // the key of a rejected message is an estimate
 			key = identity{consumer: id.consumer, tenant: hook.dead.Tenant, key: hook.dead.IdempotencyKey}
 		}
+
 		switch {
 		case m.compensated[id], m.compensated[key]:
 			return fmt.Errorf("doubled: the hook of %s has a second effect", r.id)
 		case !m.overlapped && !s.dead.has(r.id):
 			return fmt.Errorf("hook: it has an effect for %s, which is not dead", r.id)
 		}
+
 		m.applied[^n] = true
 		m.compensated[id] = true
 		m.compensated[key] = true
 	}
+
 	for _, row := range s.dead {
 		r := m.record(row.id)
 		covers := func(hook hookRun) bool {
@@ -82,10 +89,12 @@ func (m *model) checkHooks(s snapshot) error {
 				slices.Contains(r.keys, hook.dead.IdempotencyKey)
 			return hook.committed && (other == r || sameKey)
 		}
+
 		if m.cfg.DeadHook && !r.givenUp && !slices.ContainsFunc(s.hooks, covers) && !m.protected(r, s) {
 			return fmt.Errorf("hook: %s is dead, but the hook has no effect", r.id)
 		}
 	}
+
 	return nil
 }
 
@@ -117,9 +126,11 @@ func (m *model) checkAttempts(before snapshot, runs []run) error {
 		id := idOf(run.msg)
 		least := before.failures[id] + 1
 		most := before.failures[id] + 1
+
 		if before.dead.has(id) { // a replay resets the count that an overlapping delivery has left
 			least = 1
 		}
+
 		if n, again := previous[id]; again {
 			least = n
 			most = n + 1
@@ -127,6 +138,7 @@ func (m *model) checkAttempts(before snapshot, runs []run) error {
 				most = n
 			}
 		}
+
 		switch {
 		case m.overlapped:
 			least = 1
@@ -134,11 +146,14 @@ func (m *model) checkAttempts(before snapshot, runs []run) error {
 		case m.cfg.Rejects: // a rejected delivery counts without running the handler
 			most = run.attempt
 		}
+
 		previous[id] = run.attempt
 		nacked[id] = run.nacked
+
 		if run.attempt < least || run.attempt > most {
 			return fmt.Errorf("attempt: %s ran as attempt %d, want %d to %d", id, run.attempt, least, most)
 		}
 	}
+
 	return nil
 }

@@ -16,10 +16,12 @@ func (m *model) applyRuns(runs []run) error {
 		r := m.record(idOf(runs[m.checked].msg))
 		r.keyKnown = r.open
 	}
+
 	for n, run := range runs {
 		if !run.committed || m.applied[n] {
 			continue
 		}
+
 		r := m.record(idOf(run.msg))
 		id := m.id(r)
 		key := m.key(r, body(run.msg.Payload))
@@ -33,6 +35,7 @@ func (m *model) applyRuns(runs []run) error {
 		case !r.open:
 			return fmt.Errorf("doubled: %s has an effect after it was handled, removed or made a duplicate", r.id)
 		}
+
 		m.applied[n] = true
 		m.handled[id] = true
 		m.handled[key] = true
@@ -42,6 +45,7 @@ func (m *model) applyRuns(runs []run) error {
 		r.effectRun = n + 1
 		r.close()
 	}
+
 	return nil
 }
 
@@ -61,6 +65,7 @@ func (m *model) checkMessage(got run) error {
 	if r.viaAccept && msg.UUID == r.id && maps.Equal(msg.Metadata, r.forAccept(false).Metadata) {
 		return nil // accepted messages are addressed by consumer, not by topic
 	}
+
 	switch want := r.forBroker(*m.cfg); {
 	case !r.viaBroker || !maps.Equal(msg.Metadata, want.Metadata):
 		return fmt.Errorf("changed: %s has metadata %q", r.id, msg.Metadata)
@@ -71,6 +76,7 @@ func (m *model) checkMessage(got run) error {
 	case got.topic != r.topic:
 		return fmt.Errorf("misrouted: %s of topic %s reached the handler of %s", r.id, r.topic, got.topic)
 	}
+
 	return nil
 }
 
@@ -88,13 +94,16 @@ func (m *model) checkIdle(s snapshot) error {
 			behindOriginal := due.extra && first == second && first.order != ""
 			return head.backoff && ahead && (behindOriginal || m.sameQueue(first, second)) && !m.mustYield(head, due, s)
 		}
+
 		if !due.backoff && !m.isPaused(m.record(due.id)) && !slices.ContainsFunc(queued, blocks) {
 			return fmt.Errorf("stuck: %s is due, but is not delivered", due.id)
 		}
 	}
+
 	if s.busy {
 		return errors.New("stuck: a delivery does not finish")
 	}
+
 	for _, r := range m.records {
 		if r.open && !r.visible(s) && !m.duplicate(r) && !m.keyReserved(r, s) {
 			return fmt.Errorf("lost: %s is not handled, pending, waiting or dead", r.id)
@@ -103,6 +112,7 @@ func (m *model) checkIdle(s snapshot) error {
 			return fmt.Errorf("output: %s has %d effects and %d published messages", r.id, r.effects, published)
 		}
 	}
+
 	return nil
 }
 
@@ -118,12 +128,14 @@ func (m *model) keyReserved(r *record, s snapshot) bool {
 		if r.accepted || !reserves || !other.queued || !other.visible(s) {
 			continue
 		}
+
 		for _, own := range r.bodies {
 			if slices.ContainsFunc(other.bodies, func(b body) bool { return m.key(other, b) == m.key(r, own) }) {
 				return true
 			}
 		}
 	}
+
 	return false
 }
 
@@ -139,5 +151,6 @@ func (m *model) checkOrder(s snapshot) error {
 			}
 		}
 	}
+
 	return nil
 }

@@ -37,8 +37,10 @@ func (m *controlledOutbox) commitLate(t *rapid.T) {
 		id: "late" + strconv.Itoa(len(m.rows)), topic: pick(t, "orders", "mail"), key: pick(t, "a", "b"), fault: pick(t, nil, nil, errTooLarge),
 		state: outboxstore.Pending, late: true,
 	}
+
 	t.Logf("commit %s late", late.id)
 	position := len(m.rows)
+
 	require.NoError(t, m.db.writeLate("outbox_messages", func(ctx context.Context) error {
 		_, err := outboxstore.New(m.db.other).Append(ctx, late.envelope())
 		return err
@@ -47,14 +49,17 @@ func (m *controlledOutbox) commitLate(t *rapid.T) {
 		m.wakeUp()
 		m.forward(t)
 	}))
+
 	m.rows = slices.Insert(m.rows, position, late)
 	m.forward(t)
+
 	if m.missed {
 		m.counts["below the key mark"]++
 	}
 	if oneIn(t, 3) {
 		m.awaitLateRows(t)
 	}
+
 	m.append(t, &outboxRow{topic: "orders", key: late.key})
 	m.forward(t)
 }
@@ -83,6 +88,7 @@ func (m *machine) acceptLate(t *rapid.T) call {
 	mark := m.healthyRecord(t, "mark")
 	next := m.healthyRecord(t, "late")
 	m.counts["accept late"]++
+
 	m.must(m.sys.db.writeLate("inbox_stored", func(ctx context.Context) error {
 		_, err := inboxstore.New(m.sys.db.other).Accept(ctx, m.envelope(late, time.Time{}))
 		return err
@@ -91,11 +97,13 @@ func (m *machine) acceptLate(t *rapid.T) call {
 		m.must(m.advance(mark)()) // this wakes the subscriber, which sets a new mark
 		m.settle()
 	}))
+
 	m.logf("commit %s late", late.id)
 	late.viaAccept = true
 	m.model.arrive(late, false)
 	late.position = span{m.model.now.from - 1, m.model.now.from - 1}
 	late.accepted = true
 	late.keyKnown = true
+
 	return m.accept(next, time.Time{})
 }

@@ -65,6 +65,7 @@ func (a *keyedApplication) handle(ctx context.Context, replica int, msg *message
 		ExecContext(context.Context, string, ...any) (sql.Result, error)
 		QueryRowContext(context.Context, string, ...any) *sql.Row
 	} = a.db
+
 	if !a.leased {
 		tx, err := uow.Tx[*sql.Tx](ctx)
 		if err != nil {
@@ -72,6 +73,7 @@ func (a *keyedApplication) handle(ctx context.Context, replica int, msg *message
 		}
 		conn = tx
 	}
+
 	// The previous message must have committed, or be part of this transaction.
 	p := payloadOf(msg)
 	inOrder := true
@@ -81,6 +83,7 @@ func (a *keyedApplication) handle(ctx context.Context, replica int, msg *message
 			return err
 		}
 	}
+
 	run := a.enter(replica, p, inOrder)
 	var v verdict
 	select {
@@ -89,6 +92,7 @@ func (a *keyedApplication) handle(ctx context.Context, replica int, msg *message
 		a.release(run, fail)
 		return ctx.Err()
 	}
+
 	var err error
 	switch v {
 	case succeed:
@@ -101,15 +105,18 @@ func (a *keyedApplication) handle(ctx context.Context, replica int, msg *message
 		_, err = conn.ExecContext(ctx, "SELECT pg_terminate_backend(pg_backend_pid())")
 		err = cmp.Or(err, errInjected)
 	}
+
 	return err
 }
 
 func (a *keyedApplication) enter(replica int, p keyedPayload, inOrder bool) *keyedRun {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if !inOrder && a.reordered == nil {
 		a.reordered = fmt.Errorf("reordered: message %d overtook message %d on replica %d", p.N, *p.Previous, replica)
 	}
+
 	run := &keyedRun{message: p.N, replica: replica, verdict: make(chan verdict, 1)}
 	switch {
 	case a.poisoned[p.N]:
@@ -121,6 +128,7 @@ func (a *keyedApplication) enter(replica int, p keyedPayload, inOrder bool) *key
 	default:
 		a.runs = append(a.runs, run)
 	}
+
 	return run
 }
 

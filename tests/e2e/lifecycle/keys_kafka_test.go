@@ -60,17 +60,21 @@ func (b keyedKafka) publish(s *keyedSystem, msg *message.Message) error {
 	if err != nil {
 		return err
 	}
+
 	switch s.cfg.IDs {
 	case fallbackID:
 		record.Headers = []kgo.RecordHeader{{Key: eventIDHeader, Value: []byte(msg.UUID)}}
 	case derivedID:
 		record.Headers = nil
 	}
+
 	key := payloadOf(msg).Key
 	record.Partition = int32(key % s.cfg.Partitions)
+
 	if s.cfg.RecordKeys {
 		record.Key = []byte(strconv.Itoa(key))
 	}
+
 	return b.cluster.Client.ProduceSync(b.t.Context(), record).FirstErr()
 }
 
@@ -82,6 +86,7 @@ func (b keyedKafka) subscriber(s *keyedSystem, replica int) (message.Subscriber,
 			kgo.ClientID(id), kgo.HeartbeatInterval(heartbeat), kgo.RebalanceTimeout(rebalance), kgo.SessionTimeout(session),
 		}}, nil)
 	}
+
 	cfg := wmkafka.DefaultSaramaSubscriberConfig()
 	cfg.ClientID = id
 	cfg.Consumer.Offsets.Initial = sarama.OffsetOldest
@@ -91,6 +96,7 @@ func (b keyedKafka) subscriber(s *keyedSystem, replica int) (message.Subscriber,
 	g.Rebalance.Timeout = rebalance
 	g.Rebalance.Retry.Backoff = heartbeat
 	g.Session.Timeout = session
+
 	return wmkafka.NewSubscriber(wmkafka.SubscriberConfig{
 		Brokers: b.cluster.Brokers, ConsumerGroup: s.queue, Unmarshaler: wmkafka.DefaultMarshaler{}, OverwriteSaramaConfig: cfg, ReconnectRetrySleep: heartbeat,
 	}, nil)

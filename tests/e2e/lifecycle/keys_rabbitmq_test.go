@@ -30,14 +30,17 @@ func openKeyedRabbitMQ(t *testing.T) *keyedRabbitMQ {
 	connection, err := amqp.Dial(url)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, connection.Close()) })
+
 	b.channel, err = connection.Channel()
 	require.NoError(t, err)
 	b.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: wmamqp.NewDurableQueueConfig(url)}, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.publisher.Close()) })
+
 	for i := range b.proxies {
 		b.proxies[i], b.urls[i] = proxytest.NewURL(t, url)
 	}
+
 	return b
 }
 
@@ -62,14 +65,17 @@ func (b *keyedRabbitMQ) publish(s *keyedSystem, msg *message.Message) error {
 func (b *keyedRabbitMQ) subscriber(s *keyedSystem, replica int) (message.Subscriber, error) {
 	cfg := wmamqp.NewDurableQueueConfig(b.urls[replica])
 	cfg.Connection.Reconnect = &wmamqp.ReconnectConfig{BackoffInitialInterval: 5 * time.Millisecond, BackoffMultiplier: 2, BackoffMaxInterval: 20 * time.Millisecond}
+
 	cfg.Queue.Arguments = amqp.Table{}
 	if s.cfg.Replicas > 1 {
 		cfg.Queue.Arguments["x-single-active-consumer"] = true
 	}
+
 	if s.cfg.Quorum {
 		cfg.Queue.Arguments["x-queue-type"] = "quorum"
 		cfg.Queue.Arguments["x-delivery-limit"] = 1000
 	}
+
 	subscriber := rabbitmq.SubscriberConfig{Config: cfg, InFlight: s.cfg.InFlight}
 	if s.serial[replica] {
 		subscriber.InFlight = 1
@@ -77,6 +83,7 @@ func (b *keyedRabbitMQ) subscriber(s *keyedSystem, replica int) (message.Subscri
 	if s.cfg.Rescues {
 		subscriber.DeliveryLimit = 4 // the queue's real limit stays high, so that the broker drops nothing
 	}
+
 	return rabbitmq.NewSubscriber(subscriber, nil)
 }
 
@@ -88,10 +95,12 @@ func (b *keyedRabbitMQ) awaitStopped(s *keyedSystem) error {
 		if err != nil || queue.Consumers == 0 {
 			return err
 		}
+
 		if time.Now().After(deadline) {
 			return errors.New("the broker keeps the consumer of a stopped replica")
 		}
 	}
+
 	return nil
 }
 

@@ -15,14 +15,17 @@ import (
 func startKeyedScenario(t *testing.T, engine string, cfg keyedConfig) (*keyedSystem, *keyedRun) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	cfg.InFlight = 2
 	cfg.Replicas = 1
 	s := newKeyedSystem(cfg, openDatabase(t, engine), openKeyedRabbitMQ(t))
 	t.Cleanup(func() { require.NoError(t, s.close()) })
+
 	require.NoError(t, s.open())
 	for n := range 3 {
 		require.NoError(t, s.publish(n, []int{0, 0, 0}))
 	}
+
 	require.Eventually(t, func() bool { return len(s.app.running()) == 1 }, *timeout, time.Millisecond)
 	return s, s.app.running()[0]
 }
@@ -56,11 +59,13 @@ func TestB15_DeadMessageWithALostAckRunsOnlyIfReplayed(t *testing.T) {
 				s.rabbitMQ().proxies[0].Restore(t)
 				s.awaitReady(t, 0)
 			}
+
 			s.app.mu.Lock()
 			// a second run would succeed
 			s.app.runs = nil
 			s.app.draining = true
 			s.app.mu.Unlock()
+
 			run.verdict <- die
 			s.requireEffects(t, ^0, 1, 2)
 
@@ -76,12 +81,14 @@ func TestB15_DatabaseOutageKeepsTheOrder(t *testing.T) {
 	s.db.proxy.Cut()
 	s.app.release(run, succeed)
 	s.app.releaseAll()
+
 	for range 2 { // the messages need a rescue, which must wait for the database
 		s.rabbitMQ().proxies[0].Cut()
 		s.awaitReady(t, 3)
 		s.rabbitMQ().proxies[0].Restore(t)
 		s.awaitReady(t, 0)
 	}
+
 	s.db.proxy.Restore(t)
 	s.requireEffects(t, 0, 1, 2)
 }

@@ -82,10 +82,12 @@ func (s *keyedSystem) publish(n int, keys []int) error {
 			p.Previous = &earlier
 		}
 	}
+
 	payload, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
+
 	return s.broker.publish(s, message.NewMessage("m"+strconv.Itoa(n), payload))
 }
 
@@ -94,6 +96,7 @@ func (s *keyedSystem) startReplica(replica int) error {
 	if err != nil {
 		return err
 	}
+
 	r, err := router.New(router.Config{
 		Inbox:    s.db.inbox,
 		Accepted: inboxstore.SubscriberConfig{Workers: 2 * keyCount, Lease: 20 * time.Second, Poll: poll, MinRetry: time.Millisecond, MaxRetry: poll},
@@ -104,10 +107,12 @@ func (s *keyedSystem) startReplica(replica int) error {
 	if err != nil {
 		return err
 	}
+
 	cfg := router.SubscriberConfig{
 		OrderingKey: func(msg *message.Message) string { return strconv.Itoa(payloadOf(msg).Key) },
 		Retry:       router.Retry{Tries: 1, Pauses: []time.Duration{10 * time.Millisecond}, MaxAttempts: 1000},
 	}
+
 	if s.serial[replica] || s.cfg.RecordKeys {
 		cfg.OrderingKey = nil
 	}
@@ -117,12 +122,14 @@ func (s *keyedSystem) startReplica(replica int) error {
 	if s.cfg.Nacks {
 		cfg.Retry.Aside = router.Off
 	}
+
 	switch s.cfg.Mode {
 	case "shared":
 		cfg.Batch = 4
 	case "leased":
 		cfg.Mode = router.Leased
 	}
+
 	if source := router.Configure(subscriber, cfg); s.cfg.Mode == "batch" {
 		r.AddBatchHandler(keyedConsumer, s.queue, source, router.BatchConfig{MaxMessages: 4}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 			for _, msg := range messages {
@@ -135,6 +142,7 @@ func (s *keyedSystem) startReplica(replica int) error {
 	} else {
 		r.AddConsumerHandler(keyedConsumer, s.queue, source, func(msg *message.Message) error { return s.app.handle(msg.Context(), replica, msg) })
 	}
+
 	s.app.releaseReplica(replica, "")
 	return s.replicas[replica].launch(r.Run, r.Running())
 }
@@ -143,10 +151,12 @@ func (s *keyedSystem) startReplica(replica int) error {
 func (s *keyedSystem) stopReplica(replica int, v verdict, meanwhile func()) (err error) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- s.replicas[replica].stop() }()
+
 	defer func() { // deferred, because rapid ends a sequence with a panic
 		s.app.releaseReplica(replica, v)
 		err = errors.Join(<-stopped, s.broker.awaitStopped(s))
 	}()
+
 	time.Sleep(handover)
 	meanwhile()
 	time.Sleep(handover)

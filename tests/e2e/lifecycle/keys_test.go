@@ -46,6 +46,7 @@ func checkOrderedKeys(t *testing.T, broker keyedBroker, required ...string) {
 		t.Repeat(map[string]func(*rapid.T){"step": m.step})
 		m.drain()
 	})
+
 	counts.require(t, append(required, "publish", "duplicate", "reconnect", "restart", "pause", "parallel keys", string(succeed), string(fail))...)
 }
 
@@ -86,14 +87,18 @@ func newKeyedMachine(t *rapid.T, db *database, broker keyedBroker, counts covera
 		InFlight: pick(t, 32, 2), // with 2, the backlog exceeds the prefetch count
 		Replicas: pick(t, 1, 2, 2),
 	}}
+
 	broker.draw(t, &m.cfg)
 	m.logf("config: %s", describe(m.cfg))
+
 	if m.cfg.IDs != "" {
 		counts[string(m.cfg.IDs)]++
 	}
+
 	m.must(db.clear())
 	m.sys = newKeyedSystem(m.cfg, db, broker)
 	t.Cleanup(func() { m.must(m.sys.close()) })
+
 	m.must(m.sys.open())
 	return m
 }
@@ -165,11 +170,13 @@ func (m *keyedMachine) restart(t *rapid.T) {
 	v := pick(t, succeed, fail)
 	m.record("restart", "replica", r, "whose handlers", v)
 	m.must(m.sys.stopReplica(r, v, func() { m.publish(t) }))
+
 	if m.cfg.Switches {
 		m.sys.serial[r] = !m.sys.serial[r]
 		m.switched = true
 		m.record("switch", "one at a time:", m.sys.serial[r])
 	}
+
 	m.must(m.sys.startReplica(r))
 }
 
@@ -189,6 +196,7 @@ func (m *keyedMachine) togglePause(t *rapid.T) {
 		m.resume()
 		return
 	}
+
 	m.record("pause")
 	_, err := m.sys.db.inbox.Pause(t.Context(), inbox.Pause{Name: keyedConsumer})
 	m.must(err)
@@ -208,8 +216,10 @@ func (m *keyedMachine) drain() {
 	if m.paused {
 		m.resume()
 	}
+
 	m.logf("let all handlers succeed")
 	m.sys.app.releaseAll()
+
 	m.await(func(open []int) error {
 		if len(open) > 0 {
 			return fmt.Errorf("lost: messages %v are neither processed nor dead", open)
@@ -224,6 +234,7 @@ func (m *keyedMachine) settle() {
 		if m.paused || len(open) == 0 {
 			return nil
 		}
+
 		running := m.sys.app.running()
 		if len(running) == 0 {
 			return fmt.Errorf("stuck: none of the messages %v runs", open)
@@ -231,16 +242,20 @@ func (m *keyedMachine) settle() {
 		if !m.expectsAllKeys(open, running) {
 			return nil
 		}
+
 		for _, n := range open {
 			if !slices.ContainsFunc(running, func(r *keyedRun) bool { return m.keys[r.message] == m.keys[n] }) {
 				return fmt.Errorf("not parallel: message %d waits for other keys; running: %v", n, running)
 			}
 		}
+
 		if len(running) > 1 {
 			m.counts["parallel keys"]++
 		}
+
 		return nil
 	})
+
 	m.logf("    => running: %v", m.sys.app.running())
 }
 
@@ -260,10 +275,12 @@ func (m *keyedMachine) await(check func(open []int) error) {
 		open, err := m.unfinished()
 		m.must(err)
 		m.must(m.sys.app.violation())
+
 		if err := check(open); err == nil || expired {
 			m.must(err)
 			return
 		}
+
 		time.Sleep(interval)
 	}
 }
@@ -274,10 +291,12 @@ func (m *keyedMachine) unfinished() (open []int, _ error) {
 	if err := m.sys.db.Select(&effects, "SELECT run FROM effects"); err != nil {
 		return nil, err
 	}
+
 	count := map[int]int{}
 	for _, effect := range effects {
 		count[effect]++
 	}
+
 	for n := range m.keys {
 		if count[n] > 1 && m.cfg.Mode != "leased" { // a leased handler runs at least once
 			return nil, fmt.Errorf("doubled: message %d has %d effects", n, count[n])
@@ -286,5 +305,6 @@ func (m *keyedMachine) unfinished() (open []int, _ error) {
 			open = append(open, n)
 		}
 	}
+
 	return open, nil
 }

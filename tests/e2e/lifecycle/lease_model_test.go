@@ -27,6 +27,7 @@ const runLosesLease runResult = "loses its lease"
 // Repeated lost leases count as the first attempt, and never as another.
 func TestA15_LostLeasesMatchModel(t *testing.T) {
 	t.Parallel()
+
 	db := openDatabase(t, "sqlite")
 	counts := coverage{}
 	rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
@@ -35,8 +36,10 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 			Tries: 1, MaxAttempts: pick(t, 2, 3), Pauses: []time.Duration{time.Millisecond},
 			Aside: pick(t, router.On, router.Off), CountBeforeStart: oneIn(t, 2),
 		}
+
 		var script []runResult
 		var want []string
+
 		attempts := 0
 		losses := 0
 		state := inbox.StateFailing
@@ -45,6 +48,7 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 			if len(script) < 4 {
 				result = pick(t, runLosesLease, runLosesLease, runFails)
 			}
+
 			script, want = append(script, result), append(want, fmt.Sprint("attempt ", attempts+1))
 			switch result {
 			case runLosesLease:
@@ -63,10 +67,12 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 				state = inbox.StateHandled
 			}
 		}
+
 		counts[string(state)]++
 		t.Logf("%+v: %q", retry, script)
 		require.Equal(t, want, runLeased(t, db, retry, script, state))
 	})
+
 	counts.require(t, "backoff", string(inbox.StateDead), string(inbox.StateHandled))
 }
 
@@ -79,13 +85,16 @@ func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult,
 		calls = append(calls, call)
 		return script[min(len(calls), len(script))-1]
 	}
+
 	r, err := router.New(router.Config{
 		Inbox: db.inbox, Retry: retry, Accepted: inboxstore.SubscriberConfig{Poll: poll, MinRetry: time.Millisecond},
 		OnDead: func(context.Context, inbox.Dead) error { record("hook"); return nil },
 	}, testlog.New())
 	require.NoError(t, err)
+
 	queue := fake.NewQueue(1, 1)
 	queue.Send("m")
+
 	r.AddConsumerHandler("billing", "orders", router.Configure(queue, router.SubscriberConfig{Mode: router.Leased}), func(msg *message.Message) error {
 		attempt, err := middleware.Attempt(msg.Context())
 		switch result := record(fmt.Sprint("attempt ", attempt)); {
@@ -95,17 +104,21 @@ func runLeased(t *rapid.T, db *database, retry router.Retry, script []runResult,
 		case result == runFails:
 			err = errInjected
 		}
+
 		return err
 	})
+
 	sys := newSystem(&config{}, db)
 	ctx := t.Context()
 	require.NoError(t, sys.launch(r.Run, r.Running()))
+
 	assert.EventuallyWithT(t, func(t *assert.CollectT) {
 		found, err := db.inbox.Find(ctx, inbox.Lookup{Consumer: "billing", MessageID: "m"})
 		require.NoError(t, err)
 		require.Len(t, found, 1)
 		require.Equal(t, state, found[0].State)
 	}, *timeout, 5*time.Millisecond)
+
 	require.NoError(t, sys.stop())
 	return calls
 }

@@ -45,10 +45,12 @@ func TestLifecycleMatchesModel(t *testing.T) {
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				newMachine(t, drawConfig(t), db, counts).run(t)
 			})
+
 			required := requiredControls()
 			if db != nil {
 				required = append(required, "poll")
 			}
+
 			counts.require(t, required...)
 		})
 	}

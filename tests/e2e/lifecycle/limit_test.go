@@ -25,6 +25,7 @@ func withLimit(source message.Subscriber) message.Subscriber {
 			oneInFlight
 		}{orderedBroker: ordered}
 	}
+
 	return struct {
 		*broker
 		oneInFlight
@@ -37,6 +38,7 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 	if !m.cfg.Limited {
 		return func() error { return nil }
 	}
+
 	m.resumeAll()
 	busy := m.drawHealthy(t)
 	blocked := func() bool {
@@ -45,24 +47,30 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 	if blocked() && !m.cfg.Ordered { // which keys are blocked depends on the goroutine schedule, and the default run needs this operation
 		busy.order = ""
 	}
+
 	r := m.healthyRecord(t, busy.order)
 	name := pick(t, "cancel", "cancel", "postpone")
 	r.topic = busy.topic
+
 	if blocked() {
 		return m.accept(r, time.Time{}) // both messages would be blocked
 	}
+
 	m.logf("deliver %s, and %s %s while it waits for the in-flight limit", busy.id, name, r.id)
 	busy.viaBroker = true
 	m.model.arrive(busy, false)
 	accept := m.accept(r, time.Time{})
+
 	apply := m.cancelOf(r)
 	if name == "postpone" {
 		apply = m.rescheduleOf(r, later())
 	}
+
 	return func() error {
 		g := m.sys.app.closeGate("before")
 		delivered := make(chan error, 1)
 		go func() { delivered <- m.sys.brokers[busy.topic].deliver(busy.forBroker(m.cfg), false) }()
+
 		result, err := func() (result inbox.ChangeResult, _ error) {
 			defer close(g.open)
 			select {
@@ -70,15 +78,18 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 			case <-time.After(*timeout): // the ack comes first if the message is stored behind a paused backlog
 				m.must(fmt.Errorf("stuck: %s has not reached the middleware", busy.id))
 			}
+
 			m.must(accept())
 			m.awaitClaim(r)
 			return apply(m.ctx)
 		}()
 		m.must(errors.Join(err, <-delivered))
 		m.counts["withdraw at the in-flight limit"]++
+
 		if !result.InTime {
 			return fmt.Errorf("in time: it was too late to %s %s, which waited for the in-flight limit", name, r.id)
 		}
+
 		if name == "postpone" {
 			r.scheduled = true
 			r.postponed = true
@@ -86,10 +97,12 @@ func (m *machine) withdrawWaiting(t *rapid.T) call {
 		} else {
 			m.model.cancel(r)
 		}
+
 		m.settle()
 		if slices.ContainsFunc(m.last.runs, func(run run) bool { return idOf(run.msg) == r.id }) {
 			return fmt.Errorf("canceled: the handler has started for %s", r.id)
 		}
+
 		return nil
 	}
 }

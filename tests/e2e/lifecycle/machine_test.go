@@ -29,16 +29,19 @@ func newMachine(t *rapid.T, cfg config, db *database, counts coverage) *machine 
 	m := &machine{t: t, ctx: context.Background(), cfg: cfg, counts: counts}
 	m.planControls(t)
 	m.sys = newSystem(&m.cfg, db)
+
 	m.model = &model{
 		cfg: &m.cfg, inMemory: db == nil, now: span{1, stepLength},
 		handled: map[identity]bool{}, covered: map[identity]bool{}, compensated: map[identity]bool{}, applied: map[int]bool{},
 		withdrawn: map[identity]bool{}, paused: map[string]bool{},
 	}
+
 	m.logf("config: %s", describe(m.cfg))
 	if db != nil {
 		m.must(db.clear())
 	}
 	t.Cleanup(func() { m.must(m.sys.stop()) })
+
 	m.must(m.sys.start())
 	return m
 }
@@ -49,9 +52,11 @@ func (m *machine) run(t *rapid.T) {
 	for len(m.planned) > 0 {
 		m.apply(t, m.control)
 	}
+
 	if m.sys.db != nil { // the memory store has no poll
 		m.apply(t, m.downtime)
 	}
+
 	m.drain()
 	m.eraseOutput()
 }
@@ -112,6 +117,7 @@ func (m *machine) settle() {
 		m.must(m.model.applyRuns(snap.runs))
 		return cmp.Or(m.model.checkIdle(snap), m.model.checkReceipts(snap))
 	})
+
 	m.must(m.model.checkOrder(m.last))
 	m.must(m.model.checkHooks(m.last))
 	m.must(m.model.checkAttempts(before, m.last.runs[m.reported:]))
@@ -128,18 +134,22 @@ func (m *machine) drain() {
 		m.sys.app.setFault(r.id, fault{})
 		m.sys.app.setHookFault(r.id, 0)
 	}
+
 	m.resumeAll()
 	m.resendCanceled()
+
 	for round := 0; ; round++ {
 		m.advanceScheduled()
 		if len(m.last.waiting) > 0 {
 			m.must(m.retryRows(m.last.waiting)())
 			m.settle()
 		}
+
 		if len(m.last.dead) > 0 {
 			m.must(m.replayRows(m.last.dead)())
 			m.settle()
 		}
+
 		owed := m.model.owed()
 		if len(owed) == 0 {
 			return

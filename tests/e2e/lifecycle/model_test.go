@@ -89,9 +89,11 @@ func (m *model) arrive(r *record, mayRequeue bool) {
 	r.keys = append(r.keys, r.body.key())
 	r.touched = true
 	r.scheduled = false
+
 	if !slices.Contains(r.bodies, r.body) {
 		r.bodies = append(r.bodies, r.body)
 	}
+
 	switch {
 	case m.handled[m.id(r)]:
 		return
@@ -102,6 +104,7 @@ func (m *model) arrive(r *record, mayRequeue bool) {
 	case mayRequeue:
 		r.position = span{min(r.position.from, m.now.from), m.now.to}
 	}
+
 	r.open = true
 	r.queued = true
 }
@@ -146,6 +149,7 @@ func (m *model) purge() {
 		r.canceled = false
 		r.erased = false
 	}
+
 	clear(m.handled)
 	clear(m.withdrawn)
 }
@@ -178,6 +182,7 @@ func (m *model) endStep(s snapshot) {
 			r.close()
 			r.mainQueue = false
 		}
+
 		r.listed = s.queued(r.id)
 		r.queued = r.open && r.listed
 		r.accepted = r.accepted && r.queued
@@ -185,6 +190,7 @@ func (m *model) endStep(s snapshot) {
 		r.effectRun = 0
 		r.deadLetters = s.deadLetters[r.id]
 	}
+
 	m.now = span{m.now.to + 1, m.now.to + stepLength}
 	m.overlapped = false
 }

@@ -27,6 +27,7 @@ func (m *machine) step(t *rapid.T) {
 	if len(m.model.records) > 0 {
 		ops = append(ops, m.changeFault, m.restart)
 	}
+
 	// The outbox would skip the output of a second effect while it holds the output of the first.
 	if len(m.model.records) > 0 && m.model.pausedOutput == nil {
 		ops = append(ops, m.purge)
@@ -40,9 +41,11 @@ func (m *machine) step(t *rapid.T) {
 	if len(m.planned) > 0 {
 		ops = append(ops, m.control, m.control, m.control, m.control)
 	}
+
 	if len(m.model.paused) > 0 || m.model.pausedOutput != nil {
 		ops = append(ops, m.resume, m.resume)
 	}
+
 	m.apply(t, pick(t, ops...))
 }
 
@@ -65,16 +68,20 @@ func (m *machine) overlap(t *rapid.T) call {
 	m.overlapping = true
 	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
+
 	point := pick(t, "before", "inside", "after")
 	m.logf("overlap, pausing %s the handler {", point)
+
 	ops := []operation{pick(t, append(m.requeueOperations(), m.send)...), m.send, m.send, m.send}[:pick(t, 2, 2, 3, 4)]
 	if oneIn(t, 3) {
 		slices.Reverse(ops)
 	}
+
 	var calls []call
 	for _, op := range ops {
 		calls = append(calls, op(t))
 	}
+
 	m.logf("}")
 	return func() error { return m.sys.app.overlap(point, calls) }
 }
@@ -97,6 +104,7 @@ func (m *machine) newRecord(t *rapid.T, e event) *record {
 	f := m.drawFault(t)
 	m.sys.app.setFault(r.id, f)
 	m.logf("new %s (%v)", describe(r.event), f)
+
 	if m.cfg.DeadHook && oneIn(t, 2) {
 		calls := pick(t, 1, 2, -1)
 		if m.sys.db == nil { // the memory store retries without RetryNow, so it would never be idle
@@ -105,6 +113,7 @@ func (m *machine) newRecord(t *rapid.T, e event) *record {
 		m.sys.app.setHookFault(r.id, calls)
 		m.logf("fail the hook of %s (calls: %d)", r.id, calls)
 	}
+
 	return r
 }
 
@@ -123,33 +132,41 @@ func (m *machine) sendRecord(t *rapid.T, r *record) call {
 	// A possible duplicate is also held if a middleware rejects its probe. A later call of an overlap can arrive first.
 	duplicate := r.viaAccept || r.viaBroker || m.overlapping
 	held := m.model.isPaused(r) && (!m.cfg.storesPaused() || (m.cfg.Tenants && duplicate && m.sys.app.rejects(r.id)))
+
 	// Chain would give a broker's message its own ordering key.
 	otherKey := m.cfg.Chain && m.cfg.OrderingKeys && r.order != chainOrderingKey
 	if m.cfg.InboxSubscriber || oneIn(t, 3) || (held && m.overlapping) || otherKey {
 		return m.accept(r, time.Time{})
 	}
+
 	// A broker with one message in flight cannot ask for a rescue while another delivery is running.
 	rescue := m.cfg.Rescues && oneIn(t, 2) && (!m.cfg.Limited || !m.overlapping)
 	m.logf("deliver %s (rescue: %t)", r.id, rescue)
 	r.copied = r.copied || (m.model.isPaused(r) && (r.viaBroker || r.viaAccept))
 	r.viaBroker = true
+
 	// Only the middlewares can compute the key, also for a message that is paused or blocked.
 	passes := !rescue && !m.sys.app.rejects(r.id) && !r.queued && !m.overlapping
 	m.model.arrive(r, m.overlapping || held)
+
 	if passes && len(r.bodies) == 1 && !m.model.duplicate(r) {
 		r.keyKnown = r.open
 	}
+
 	deliver := func() error { return m.sys.brokers[r.topic].deliver(r.forBroker(m.cfg), rescue) }
 	if held {
 		return m.resumeDuring(r, deliver)
 	}
+
 	return deliver
 }
 
 func (m *machine) accept(r *record, due time.Time) call {
 	m.logf("accept %s", r.id)
+
 	// During an overlap, an accepted message can die first, which frees its id.
 	known := m.model.handled[m.model.id(r)] || (r.accepted && !m.overlapping)
+
 	// After Service is set, a message handled under the bare name may be accepted and then skipped.
 	mustRefuse := known && m.cfg.Service == m.sys.app.cfg.Service
 	sequential := !m.overlapping
@@ -157,19 +174,23 @@ func (m *machine) accept(r *record, due time.Time) call {
 	r.mainQueue = true
 	r.timed = r.timed || !due.IsZero()
 	m.model.arrive(r, m.overlapping || !r.accepted)
+
 	envelope := m.envelope(r, due)
 	return func() error {
 		results, err := m.sys.inbox.AcceptOwn(m.ctx, envelope)
 		if err != nil || results[0].Outcome != inboxstore.Accepted {
 			return err
 		}
+
 		if mustRefuse {
 			return fmt.Errorf("accepted twice: %s is already accepted or handled", r.id)
 		}
+
 		if sequential {
 			r.accepted = r.open
 			r.keyKnown = r.open
 		}
+
 		return nil
 	}
 }
@@ -186,10 +207,12 @@ func (m *machine) drawFault(t *rapid.T) fault {
 	if m.cfg.Rejects {
 		kinds = append(kinds, "reject", "reject")
 	}
+
 	f := fault{pick(t, kinds...), pick(t, 1, 2, -1)}
 	if f.kind == "nack" && f.tries < 0 { // nacks spend no attempts, so the system would never be idle
 		f.tries = 3
 	}
+
 	return f
 }
 
@@ -265,8 +288,10 @@ func (m *machine) edit(t *rapid.T) call {
 	if r.viaAccept { // an accepted message keeps the key of its envelope
 		key = r.body.key()
 	}
+
 	edited := body(fmt.Sprintf("%sv%d/%s", marker(r.id), len(m.history), key))
 	m.logf("edit %s to %s", r.id, edited)
+
 	return func() error {
 		changed, err := m.sys.inbox.EditDead(m.ctx, row.seq, inboxstore.Edit{Payload: edited.payload(m.sys.storesEncoded()), By: "operator"})
 		if changed.Changed > 0 {
@@ -283,12 +308,15 @@ func (m *machine) purge(t *rapid.T) call {
 		keep.Dead = time.Microsecond
 		m.removeDead(m.last.dead)
 	}
+
 	m.logf("purge (dead messages: %t)", keep.Dead > 0)
 	m.model.purge()
+
 	// A record of the hook under the former consumer name does not wait for a message under the new name.
 	m.model.purgeHooks(func(id string) bool {
 		return m.last.stored(id) && keep.Dead == 0 && m.cfg.Service == m.sys.app.cfg.Service
 	})
+
 	return func() error {
 		m.awaitEmptyOutbox()
 		awaitClockTick()
@@ -315,6 +343,7 @@ func (m *machine) restart(t *rapid.T) call {
 	// The memory store does not support former consumer names.
 	setService := !m.cfg.Service && !m.cfg.Chain && m.sys.db != nil && oneIn(t, 2)
 	m.logf("restart (set Service: %t)", setService)
+
 	return func() error {
 		m.must(m.sys.stop())
 		if setService {
@@ -329,25 +358,31 @@ func (m *machine) startWithService() error {
 	former := m.cfg
 	m.cfg.Service = true
 	awaitClockTick()
+
 	if err := m.sys.start(); err != nil || m.cfg.InboxSubscriber { // a subscriber's consumer keeps its name
 		return err
 	}
+
 	if err := m.renamePauses(former); err != nil {
 		return err
 	}
+
 	snap, err := m.sys.observe(m.ctx, former, m.model.records)
 	if err != nil {
 		return err
 	}
+
 	for _, r := range m.model.owed() {
 		if !snap.stored(r.id) {
 			return fmt.Errorf("lost: %s is not visible under the bare name", r.id)
 		}
 	}
+
 	for _, r := range m.model.records {
 		if r.open {
 			m.model.strand(r)
 		}
 	}
+
 	return nil
 }

@@ -45,35 +45,44 @@ func TestF2_F3_F5_OutboxControlsMatchModel(t *testing.T) {
 					require.NoError(t, db.clear())
 					m.store = db.outbox
 				}
+
 				if engine == "postgres" && oneIn(t, 2) {
 					m.commitLate(t)
 				}
+
 				for range 2 + index(t, 3) {
 					m.appendDrawn(t)
 				}
+
 				for _, name := range drawDistinct(t, slices.Concat(names, []string{"pause", "cancel", "reschedule"}), 2+index(t, 7)) {
 					t.Log(name)
 					counts[name]++
 					outboxControls[name](m, t)
+
 					if oneIn(t, 3) {
 						m.forward(t)
 						m.appendDrawn(t)
 					}
+
 					if engine == "postgres" && oneIn(t, 8) {
 						m.commitLate(t)
 					}
 				}
+
 				for _, writer := range delayWriters { // these come last, because they block most ordering keys
 					m.appendDelayed(t, writer)
 				}
+
 				outboxControls[pick(t, names...)](m, t)
 				m.forward(t)
 				m.drain(t)
 			})
+
 			required := slices.Concat(names, delaySources, delayWriters, []string{"in time", "too late"})
 			if engine == "postgres" {
 				required = append(required, "below the key mark")
 			}
+
 			counts.require(t, required...)
 		})
 	}
@@ -151,6 +160,7 @@ func (m *controlledOutbox) reschedule(t *rapid.T, r *outboxRow, postpone, commit
 	if postpone {
 		due = later()
 	}
+
 	reschedule := func(ctx context.Context) (inbox.ChangeResult, error) {
 		return m.store.Reschedule(ctx, r.topic, r.id, due)
 	}
@@ -162,22 +172,27 @@ func (m *controlledOutbox) reschedule(t *rapid.T, r *outboxRow, postpone, commit
 func (m *controlledOutbox) erase(t *rapid.T, e inbox.Erasure) {
 	result, err := m.store.Erase(t.Context(), e)
 	require.NoError(t, err)
+
 	want := inbox.EraseResult{Errors: result.Errors}
 	for _, r := range m.rows {
 		if r.erased || (r.id != e.MessageID && (e.Tenant == "" || r.tenant != e.Tenant)) {
 			continue
 		}
+
 		unfinished := r.state != outboxstore.Forwarded
 		want.Messages++
+
 		if unfinished {
 			want.Canceled++
 		}
+
 		if !e.DryRun {
 			r.state = outboxstore.Forwarded
 			r.canceled = r.canceled || unfinished
 			r.erased = true
 		}
 	}
+
 	require.Equal(t, want, result)
 }
 
@@ -188,6 +203,7 @@ func (m *controlledOutbox) requeue(t *rapid.T) {
 	var kept, dead []*outboxRow
 	for i, r := range m.rows {
 		seqs = append(seqs, m.listed[i].Seq)
+
 		if r.state == outboxstore.Dead {
 			r.state = outboxstore.Pending
 			r.rejections = 0
@@ -197,9 +213,11 @@ func (m *controlledOutbox) requeue(t *rapid.T) {
 			kept = append(kept, r)
 		}
 	}
+
 	changed, err := m.store.Requeue(t.Context(), seqs...)
 	require.NoError(t, err)
 	require.Equal(t, len(dead), changed.Changed)
+
 	m.rows = slices.Concat(kept, dead)
 }
 
@@ -207,13 +225,16 @@ func (m *controlledOutbox) requeue(t *rapid.T) {
 func (m *controlledOutbox) appendAgain(t *rapid.T) {
 	_, err := m.store.Purge(t.Context(), outboxstore.PurgePolicy{Forwarded: time.Hour, Dead: time.Hour})
 	require.NoError(t, err)
+
 	r := pick(t, m.rows...)
 	if i := slices.IndexFunc(m.rows, func(r *outboxRow) bool { return r.canceled }); i >= 0 {
 		r = m.rows[i]
 	}
+
 	results, err := m.store.AppendOwn(t.Context(), r.envelope())
 	require.NoError(t, err)
 	require.Equal(t, outboxstore.AlreadyEnqueued, results[0].Outcome)
+
 	if r.canceled {
 		require.True(t, results[0].Conflict, "appending the canceled message %s", r.id)
 	}
@@ -226,18 +247,23 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 		require.NoError(t, err)
 		m.pauses = m.pauses[1:]
 	}
+
 	if slices.ContainsFunc(m.rows, func(r *outboxRow) bool { return r.late }) {
 		m.wakeUp()
 	}
+
 	m.requeue(t)
+
 	for _, r := range m.rows {
 		r.fault = nil
 		if r.scheduled() && r.pending() {
 			m.reschedule(t, r, false, true)
 		}
 	}
+
 	m.forward(t)
 	require.False(t, slices.ContainsFunc(m.rows, (*outboxRow).pending))
+
 	for i, r := range m.rows {
 		if r.erased { // List omits the payload
 			row, err := m.store.Read(t.Context(), m.listed[i].Seq)
@@ -245,11 +271,14 @@ func (m *controlledOutbox) drain(t *rapid.T) {
 			require.False(t, hasMarker(textOf(row), r.id), "the erased message %s has its data", r.id)
 		}
 	}
+
 	if m.db == nil || !slices.ContainsFunc(m.rows, func(r *outboxRow) bool { return r.erased }) {
 		return
 	}
+
 	texts, err := m.db.dump("outbox_")
 	require.NoError(t, err)
+
 	for table, text := range texts {
 		for _, r := range m.rows {
 			require.False(t, r.erased && hasMarker(text, r.id), "%s has data of the erased message %s:\n%s", table, r.id, text)

@@ -39,10 +39,12 @@ func (m *controlledOutbox) appendDelayed(t *rapid.T, writer string) {
 			due[sources[i]] = time.Now().AddDate(0, 0, days)
 		}
 	}
+
 	r.due = due[sources[0]]
 	if r.scheduled() {
 		m.counts[sources[0]]++
 	}
+
 	require.NoError(t, m.writeDelayed(t.Context(), writer, e, due))
 }
 
@@ -54,17 +56,22 @@ func (m *controlledOutbox) writeDelayed(ctx context.Context, writer string, e ou
 		}
 		return ctx
 	}
+
 	prepare := func(ctx context.Context) *message.Message {
 		e.Message.SetContext(withDelay(ctx, "message context"))
 		outboxstore.SetDetails(e.Message, e)
+
 		if at, ok := due["SetDueAt"]; ok {
 			outboxstore.SetDueAt(e.Message, at)
 		}
+
 		if at, ok := due["delay.Message"]; ok {
 			delay.Message(e.Message, delay.Until(at))
 		}
+
 		return e.Message
 	}
+
 	publisher := m.store.Publisher()
 	if at, ok := due[writer]; ok {
 		var err error
@@ -75,9 +82,11 @@ func (m *controlledOutbox) writeDelayed(ctx context.Context, writer string, e ou
 			return err
 		}
 	}
+
 	if writer == "AddHandler" {
 		return m.returnFromHandler(e.Topic, publisher, prepare)
 	}
+
 	return m.store.UnitOfWork().Do(ctx, func(ctx context.Context) error {
 		switch writer {
 		case "Append":
@@ -96,13 +105,16 @@ func (m *controlledOutbox) returnFromHandler(topic string, publisher message.Pub
 	if err != nil {
 		return err
 	}
+
 	source := newBroker()
 	r.AddHandler("billing", "commands", source, topic, publisher, func(msg *message.Message) ([]*message.Message, error) {
 		return []*message.Message{prepare(msg.Context())}, nil
 	})
+
 	var sys system
 	if err = sys.launch(r.Run, r.Running()); err == nil {
 		err = source.deliver(message.NewMessage("command", nil), false)
 	}
+
 	return errors.Join(err, sys.stop())
 }

@@ -40,9 +40,11 @@ func TestC6_C7_OutboxMatchesModel(t *testing.T) {
 					require.NoError(t, db.clear())
 					m.store = db.outbox
 				}
+
 				for range 2 + index(t, 3) {
 					m.add(t, pick(t, "a", "a", "b", ""), pick(t, nil, errUnknown, errUnknown, errTooLarge))
 				}
+
 				for slices.ContainsFunc(m.rows, (*outboxRow).pending) {
 					if oneIn(t, 12) {
 						pick(t, m.rows...).fault = pick(t, nil, errUnknown, errTooLarge)
@@ -50,8 +52,10 @@ func TestC6_C7_OutboxMatchesModel(t *testing.T) {
 					if !oneIn(t, 8) {
 						m.add(t, "", nil) // a healthy message shows that the broker is up
 					}
+
 					m.runOnce(t)
 				}
+
 				m.compare(t) // once is enough, because rows keep their final state and their count of rejections
 			})
 		})
@@ -146,9 +150,11 @@ func (m *outboxMachine) runOnce(t *rapid.T) {
 		}),
 	})
 	require.NoError(t, err)
+
 	if _, err := forwarder.RunOnce(t.Context()); err != nil {
 		require.ErrorIs(t, err, errUnknown)
 	}
+
 	m.predict()
 	for _, r := range m.rows {
 		require.Equal(t, r.attempts, r.calls, "calls of the publisher for %+v", *r)
@@ -159,14 +165,17 @@ func (m *outboxMachine) compare(t *rapid.T) {
 	rows, err := m.store.List(t.Context(), outboxstore.Filter{Limit: outboxstore.MaxPage})
 	require.NoError(t, err)
 	require.Len(t, rows, len(m.rows))
+
 	for i, want := range m.rows {
 		got := *want
 		got.state = rows[i].State
 		got.rejections = rows[i].Rejections
 		got.id = rows[i].Envelope.Message.UUID
 		got.canceled = rows[i].Canceled
+
 		got.erased = rows[i].Erased
 		require.Equal(t, *want, got)
+
 		if want.pending() {
 			require.Equal(t, want.scheduled(), inBackoff(rows[i].Envelope.DueAt), "the due time of %s", want.id)
 		}
@@ -176,8 +185,10 @@ func (m *outboxMachine) compare(t *rapid.T) {
 		if want.attempts == 0 && want.pending() {
 			require.Zero(t, rows[i].Attempt, "%s has spent an attempt without a publish", want.id)
 		}
+
 		require.Equal(t, !want.erased, hasMarker(textOf(rows[i]), want.id), "whether %s has its data", want.id)
 	}
+
 	m.listed = rows
 }
 
@@ -205,11 +216,13 @@ func (m *outboxMachine) predict() {
 			blocked[r.key] = r.key != ""
 		}
 	}
+
 	for _, r := range failed {
 		unknown := errors.Is(r.fault, errUnknown)
 		if unknown && !anyPublished {
 			continue // the broker may be down
 		}
+
 		r.rejections++
 		count := r.rejections
 		limit := unclassifiedLimit
@@ -221,6 +234,7 @@ func (m *outboxMachine) predict() {
 			count = r.classified
 			limit = 5
 		}
+
 		if count >= limit {
 			r.state = outboxstore.Dead
 		}

@@ -35,15 +35,18 @@ func (a *application) overlap(point string, calls []call) error {
 	var first, others sync.WaitGroup
 	first.Go(func() { errs[0] = calls[0]() })
 	waitBriefly(g.reached)
+
 	for i := 1; i < len(calls); i++ {
 		others.Go(func() { errs[i] = calls[i]() })
 	}
+
 	done := make(chan struct{})
 	go func() { others.Wait(); close(done) }()
 	waitBriefly(done)
 	close(g.open)
 	<-done
 	first.Wait()
+
 	return errors.Join(errs...)
 }
 

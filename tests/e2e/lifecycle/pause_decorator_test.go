@@ -25,6 +25,7 @@ func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 			Inbox: store, Retry: router.Retry{Tries: 2}, DeadLetter: router.DeadLetter{Topic: "dead", Publisher: &fake.Publisher{}},
 		}, nil)
 		require.NoError(t, err)
+
 		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(decode))
 		var payloads []string
 		r.AddConsumerHandler("billing", "orders", source, func(msg *message.Message) error {
@@ -37,6 +38,7 @@ func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 			}
 			return errInjected
 		})
+
 		var sys system
 		require.NoError(t, sys.launch(r.Run, r.Running()))
 		defer func() { require.NoError(t, sys.stop()) }()
@@ -45,6 +47,7 @@ func TestF1_HeldMessageKeepsItsDecodedPayload(t *testing.T) {
 		time.Sleep(time.Second)
 		_, err = store.Resume(t.Context(), "billing")
 		require.NoError(t, err)
+
 		require.NoError(t, wait())
 		require.Equal(t, []string{"text", "text"}, payloads)
 	})

@@ -23,15 +23,18 @@ func (m *model) checkPauses(before, after snapshot) error {
 			return fmt.Errorf("paused: the handler ran for %s", idOf(run.msg))
 		}
 	}
+
 	for _, r := range m.records {
 		died := after.dead.has(r.id) && !before.dead.has(r.id) && !r.givenUp
 		if m.isPaused(r) && (died || after.failures[r.id] > before.failures[r.id]) {
 			return fmt.Errorf("paused: %s has spent an attempt", r.id)
 		}
 	}
+
 	if m.pausedOutput != nil && !maps.Equal(m.pausedOutput, after.output) {
 		return fmt.Errorf("paused: the output changed from %v to %v", m.pausedOutput, after.output)
 	}
+
 	return nil
 }
 
@@ -46,6 +49,7 @@ func (m *machine) setPause(store controlledStore, name string, before, after boo
 	if err == nil && changed != (before != after) {
 		return fmt.Errorf("paused: the pause of %s went from %t to %t, but changed is %t", name, before, after, changed)
 	}
+
 	return err
 }
 
@@ -77,6 +81,7 @@ func (m *machine) renamePauses(former config) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -97,9 +102,11 @@ func (m *machine) resume(t *rapid.T) call {
 	if len(m.model.paused) > 0 && (m.model.pausedOutput == nil || oneIn(t, 2)) {
 		return m.resumeConsumer(pick(t, slices.Sorted(maps.Keys(m.model.paused))...))
 	}
+
 	m.logf("resume the output")
 	m.counts["resume the output"]++
 	m.model.pausedOutput = nil
+
 	return func() error {
 		defer m.sys.outbox.WakeUp() // otherwise the forwarder needs up to a second
 		return m.setPause(m.sys.outbox, outputTopic, true, false)
@@ -122,10 +129,12 @@ func (m *machine) resumeDuring(r *record, deliver call) call {
 		m.sys.app.mu.Lock()
 		runs := slices.Clone(m.sys.app.runs[m.reported:])
 		m.sys.app.mu.Unlock()
+
 		var err error
 		if slices.ContainsFunc(runs, func(got run) bool { return m.cfg.consumer(got.topic) == name }) {
 			err = fmt.Errorf("paused: the handler ran for %s", r.id)
 		}
+
 		return errors.Join(err, resume(), wait())
 	}
 }
@@ -137,9 +146,11 @@ func (m *machine) interrupt(t *rapid.T) call {
 	if m.model.paused[name] {
 		return m.sendRecord(t, r)
 	}
+
 	point := pick(t, "before", "before", "inside")
 	send := m.sendRecord(t, r)
 	m.logf("pause and resume %s %s the handler", name, point)
+
 	return func() error {
 		paused := make(chan struct{})
 		pause := func() error { defer close(paused); return m.setPause(m.sys.inbox, name, false, true) }

@@ -21,14 +21,17 @@ import (
 // subscriber would claim the messages before the check, and its spot checks would hide a faulty poll.
 func (m *machine) downtime(t *rapid.T) call {
 	m.logf("stop {")
+
 	// the messages start together
 	m.overlapping = true
 	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
+
 	calls := []call{m.accept(m.healthyRecord(t, pick(t, "", "o1", "o3")), time.Time{})}
 	if ops := m.requeueOperations(); len(ops) > 0 {
 		calls = append(calls, pick(t, ops...)(t))
 	}
+
 	m.logf("}")
 	expire := !oneIn(t, 3)
 	return func() error {
@@ -37,9 +40,11 @@ func (m *machine) downtime(t *rapid.T) call {
 			m.must(change())
 			m.must(m.checkPoll())
 		}
+
 		if expire {
 			m.checkPollWithExpiredLeases()
 		}
+
 		return m.sys.start()
 	}
 }
@@ -52,9 +57,11 @@ func (m *machine) checkPollWithExpiredLeases() {
 	awaitClockTick()
 	awaitClockTick()
 	m.must(m.checkPoll())
+
 	if !slices.Contains(slices.Collect(maps.Values(m.model.paused)), true) {
 		return
 	}
+
 	for queue, releases := range leases {
 		_, err := openQueue(m.sys.db.other, queue).Release(m.ctx, releases)
 		m.must(err)
@@ -67,6 +74,7 @@ func (m *machine) checkPoll() error {
 	omitted, err := omittedByPoll(m.ctx, work, m.queues())
 	m.must(err)
 	m.counts["poll"] += len(m.queues()) - len(omitted)
+
 	missed := slices.Sorted(maps.Keys(m.claim(uow.New(dryRun{uow.SQL(m.sys.db.DB.DB)}, work.Dialect()), omitted)))
 	if len(missed) > 0 { // a row may have become due since the poll
 		missed, err = omittedByPoll(m.ctx, work, missed)
@@ -74,6 +82,7 @@ func (m *machine) checkPoll() error {
 	if err == nil && len(missed) > 0 {
 		return fmt.Errorf("poll: it leaves out %q, where a claim finds rows", missed)
 	}
+
 	return err
 }
 
@@ -98,6 +107,7 @@ func (m *machine) claim(work *uow.UnitOfWork, queues []string) map[string][]outb
 			leases[queue] = append(leases[queue], outboxstore.Release{Lease: row.Lease})
 		}
 	}
+
 	return leases
 }
 
@@ -107,25 +117,30 @@ func omittedByPoll(ctx context.Context, work *uow.UnitOfWork, queues []string) (
 	if err != nil {
 		return nil, err
 	}
+
 	list, err := json.Marshal(queues)
 	if err != nil {
 		return nil, err
 	}
+
 	var reported []string
 	err = work.Do(ctx, func(ctx context.Context) error {
 		conn, err := work.StoreConn(ctx)
 		if err != nil {
 			return err
 		}
+
 		rows, err := conn.Query(ctx, statements["poll"], string(list))
 		if err != nil {
 			return err
 		}
+
 		for position := 0; rows.Next(); reported = append(reported, queues[position-1]) {
 			if err = rows.Scan(&position); err != nil {
 				break
 			}
 		}
+
 		return errors.Join(err, rows.Err(), rows.Close())
 	}, uow.ReadOnly())
 	return slices.DeleteFunc(slices.Clone(queues), func(queue string) bool { return slices.Contains(reported, queue) }), err

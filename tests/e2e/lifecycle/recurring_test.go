@@ -58,30 +58,36 @@ func TestF4_RecurringMatchesModel(t *testing.T) {
 			if i == 0 || oneIn(rt, 3) {
 				period = pick(rt, tickUnit, time.Minute, 5*time.Minute)
 			}
+
 			replicas := []string{pick(rt, service, "", "shop", "store")}
 			if oneIn(rt, 3) { // a rolling deployment
 				replicas = append(replicas, service)
 			}
+
 			service = replicas[0]
 			p.Phases = append(p.Phases, phase{replicas, period, index(rt, 2), oneIn(rt, 4), tickUnit * pick[time.Duration](rt, 1, 2, 4)})
 		}
+
 		p.Phases[len(p.Phases)-1].Paused = false
 		var got [][]time.Duration
 		synctest.Test(t, func(t *testing.T) { got = p.run(t) })
 		require.Equal(rt, p.predict(counts), got, "%+v", p)
 	})
+
 	counts.require(t, "tick", "caught up", "skipped", "paused", "several replicas", "other service name", "other expression")
 }
 
 // predict returns the ticks that each phase publishes, as offsets from midnight.
 func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 	var outbox []time.Duration
+
 	between := func(period, from, until time.Duration) (ticks []time.Duration) {
 		for tick := from.Truncate(period) + period; tick < until; tick += period {
 			ticks = append(ticks, tick)
 		}
 		return ticks
 	}
+
 	now := tickOffset
 	stopped := tickOffset
 	last := p.Phases[0]
@@ -91,11 +97,14 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 			now = now + ph.Length
 			continue
 		}
+
 		if !slices.Contains(last.Replicas, ph.Replicas[0]) {
 			counts["other service name"]++
 		}
+
 		missed := between(ph.Period, stopped, now)
 		ticks := between(ph.Period, now, now+ph.Length)
+
 		for i, tick := range missed {
 			switch recent := now-tick < time.Minute; {
 			case ph.Period != last.Period:
@@ -110,14 +119,17 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 				counts["skipped"]++
 			}
 		}
+
 		outbox = append(outbox, ticks...)
 		now = now + ph.Length
 		last = ph
 		stopped = now
+
 		counts["tick"] += len(ticks)
 		if len(ph.Replicas) > 1 {
 			counts["several replicas"] += len(ticks)
 		}
+
 		if ph.Paused {
 			counts["paused"] += len(outbox)
 			published = append(published, nil)
@@ -126,6 +138,7 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 			outbox = nil
 		}
 	}
+
 	return published
 }
 
@@ -135,14 +148,17 @@ func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
 	outbox := outboxstore.NewMemory(uow.NewMemory())
 	midnight := time.Now()
 	time.Sleep(tickOffset)
+
 	for _, ph := range p.Phases {
 		sink := &fake.Publisher{}
 		_, err := outbox.Resume(t.Context(), outputTopic)
 		require.NoError(t, err)
+
 		if ph.Paused {
 			_, err = outbox.Pause(t.Context(), inbox.Pause{Name: outputTopic})
 			require.NoError(t, err)
 		}
+
 		ctx, stop := context.WithCancel(t.Context())
 		var replicas sync.WaitGroup
 		for _, service := range ph.Replicas {
@@ -151,22 +167,27 @@ func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
 				Recurring: []router.Recurring{{Name: "report", Cron: tickExpressions[ph.Period][ph.Spelling], Topic: outputTopic, CatchUp: p.CatchUp}},
 			}, nil)
 			require.NoError(t, err)
+
 			replicas.Go(func() {
 				if err := r.Run(ctx); err != nil {
 					t.Error(err)
 				}
 			})
 		}
+
 		time.Sleep(ph.Length)
 		stop()
 		replicas.Wait()
+
 		var ticks []time.Duration
 		for _, msg := range sink.Messages() {
 			tick, _ := router.Tick(msg)
 			ticks = append(ticks, tick.Sub(midnight))
 		}
+
 		slices.Sort(ticks)
 		published = append(published, ticks)
 	}
+
 	return published
 }

@@ -35,19 +35,23 @@ func TestB14_RejectedDuplicatesMatchModel(t *testing.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
 				}
+
 				m := &rejectMachine{
 					rejectModel: rejectModel{dead: map[string]string{}, counts: counts},
 					sys:         newSystem(&config{}, db),
 					subscriber:  pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
 				}
+
 				t.Logf("batch %d, mode %v", m.subscriber.Batch, m.subscriber.Mode)
 				defer func() { require.NoError(t, m.sys.stop()) }()
+
 				m.restart(t)
 				for n := range 4 + index(t, 8) {
 					m.step(t, n)
 					m.compare(t)
 				}
 			})
+
 			counts.require(t, "restart", "replay", "timeout", "rejected after the charge", "rejected after the refund")
 		})
 	}
@@ -106,6 +110,7 @@ type rejectMachine struct {
 func (m *rejectMachine) restart(t *rapid.T) {
 	require.NoError(t, m.sys.stop())
 	m.source = newBroker()
+
 	r, err := router.New(router.Config{
 		Inbox: m.sys.inbox, Accepted: m.sys.subscriberConfig(""), Retry: router.Retry{Tries: 1, MaxAttempts: 1},
 		OnDead: func(ctx context.Context, dead inbox.Dead) error {
@@ -113,6 +118,7 @@ func (m *rejectMachine) restart(t *rapid.T) {
 		},
 	}, nil)
 	require.NoError(t, err)
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			if m.has(rejected) {
@@ -121,13 +127,16 @@ func (m *rejectMachine) restart(t *rapid.T) {
 			if !m.timesOut.Swap(false) {
 				return next(msg)
 			}
+
 			ctx, cancel := context.WithTimeout(msg.Context(), 0)
 			defer cancel()
+
 			msg.SetContext(ctx)
 			_, _ = next(msg)
 			return nil, ctx.Err()
 		}
 	})
+
 	// shortens the hold
 	m.subscriber.Transport.AckDeadline = orderedBroker{}.AckDeadline()
 	m.subscriber.Ordered = router.Off
@@ -157,6 +166,7 @@ func (m *rejectMachine) handle(msg *message.Message) error {
 		commit()
 		return nil
 	}
+
 	return uow.AfterCommit(msg.Context(), commit)
 }
 
@@ -165,27 +175,33 @@ func (m *rejectMachine) step(t *rapid.T, n int) {
 	m.mu.Lock()
 	m.result = result
 	m.mu.Unlock()
+
 	m.timesOut.Store(result != rejected && oneIn(t, 3))
 	if m.timesOut.Load() {
 		t.Logf("time out first")
 		m.counts["timeout"]++
 	}
+
 	switch {
 	case oneIn(t, 8):
 		t.Logf("restart")
 		m.counts["restart"]++
 		m.restart(t)
+
 	case len(m.dead) > 0 && oneIn(t, 4):
 		id := pick(t, slices.Sorted(maps.Keys(m.dead))...)
 		t.Logf("replay %s (%s)", id, result)
 		changed, err := m.sys.inbox.ReplayDead(t.Context(), m.seqs[id])
 		require.NoError(t, err)
+
 		if changed.Changed == 0 {
 			require.Contains(t, m.effects, "charge "+m.dead[id], "only a duplicate cannot be replayed")
 			return
 		}
+
 		m.counts["replay"]++
 		m.predict(id, m.dead[id], result)
+
 	default:
 		id := fmt.Sprint("m", n)
 		order := pick(t, "a", "b")
@@ -202,16 +218,20 @@ func (m *rejectMachine) compare(t *rapid.T) {
 		stored, err := m.sys.inbox.Stored(ctx, "billing")
 		require.NoError(t, err)
 		require.Zero(t, stored.Accepted+stored.Leased+stored.Waiting)
+
 		dead, err := m.sys.inbox.ListDead(ctx, inboxstore.DeadFilter{})
 		require.NoError(t, err)
+
 		got := map[string]string{}
 		m.seqs = map[string]int64{}
 		for _, row := range dead {
 			got[row.Envelope.Message.UUID] = row.Envelope.IdempotencyKey
 			m.seqs[row.Envelope.Message.UUID] = row.Seq
 		}
+
 		m.mu.Lock()
 		defer m.mu.Unlock()
+
 		require.Equal(t, m.effects, m.committed)
 		require.Equal(t, m.dead, got)
 	}, *timeout, time.Millisecond)

@@ -37,6 +37,7 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 			} {
 				t.Run(mode, func(t *testing.T) { supersede(t, db, mode, cfg) })
 			}
+
 			if engine == "postgres" {
 				supersede(t, db, failedLookup, router.SubscriberConfig{})
 				supersede(t, db, "handler commits in SQL", router.SubscriberConfig{})
@@ -47,9 +48,11 @@ func TestA27_SupersededMessageMovesWithTheCommit(t *testing.T) {
 
 func TestA27_FailedMoveDelaysTheCommit(t *testing.T) {
 	db := newDatabase(databases.Fresh(t, "postgres"))
+
 	// A rollback does not reset the sequence, so only the first move fails.
 	db.MustExec(`CREATE SEQUENCE moves; ALTER TABLE inbox_stored
 		ADD CHECK (CASE WHEN message_id LIKE 'reused-%' THEN nextval('moves') > 1 ELSE true END)`)
+
 	for mode, cfg := range map[string]router.SubscriberConfig{"transactional": {}, "shared": {Batch: 2}, "leased": {Mode: router.Leased}, "batch": {}} {
 		t.Run(mode, func(t *testing.T) {
 			db.MustExec("ALTER SEQUENCE moves RESTART")
@@ -60,22 +63,27 @@ func TestA27_FailedMoveDelaysTheCommit(t *testing.T) {
 
 func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberConfig) {
 	require.NoError(t, db.clear())
+
 	assertKept := func() {
 		var kept []string
 		assert.NoError(t, db.Select(&kept, "SELECT payload FROM inbox_stored WHERE state = 'dead' AND last_error LIKE '%message_id_reused%' ORDER BY seq"))
+
 		want := []string{"first"}
 		if strings.HasPrefix(mode, "handler commits and") { // the router cannot tell which payload was processed
 			want = append(want, "second")
 		}
+
 		assert.Equal(t, want, kept)
 		dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{})
 		assert.NoError(t, err)
 		assert.Len(t, dead, len(want))
 	}
+
 	handle := func(msg *message.Message) error {
 		if string(msg.Payload) == "first" {
 			return middleware.Permanent(errInjected)
 		}
+
 		switch tx, _ := uow.Tx[*sql.Tx](msg.Context()); mode {
 		case "handler commits":
 			return tx.Commit()
@@ -87,12 +95,15 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 			_, err := tx.Exec("COMMIT")
 			return err
 		}
+
 		return nil
 	}
+
 	store := &failingLookup{Store: db.inbox}
 	store.failed.Store(mode != failedLookup)
 	r, err := router.New(router.Config{Inbox: store, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 	require.NoError(t, err)
+
 	arrived := make(chan struct{}, 10)
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -106,9 +117,11 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 			return produced, err
 		}
 	})
+
 	sys := newSystem(&config{}, db)
 	source := newBroker()
 	cfg.Ordered = router.Off
+
 	if mode == "batch" {
 		r.AddBatchHandler("billing", "orders", router.Configure(source, cfg), router.BatchConfig{MaxMessages: 2, Wait: 100 * time.Millisecond},
 			func(_ context.Context, all []*message.Message) ([]*message.Message, error) {
@@ -117,18 +130,22 @@ func supersede(t *testing.T, db *database, mode string, cfg router.SubscriberCon
 	} else {
 		r.AddConsumerHandler("billing", "orders", router.Configure(source, cfg), handle)
 	}
+
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	defer func() { require.NoError(t, sys.stop()) }()
+
 	deliver := func(id, payload string) {
 		assert.NoError(t, source.deliver(message.NewMessage(id, []byte(payload)), false))
 	}
 	deliver("id", "first")
 	var delivering sync.WaitGroup
 	delivering.Go(func() { deliver("id", "second") })
+
 	if mode == "batch" || mode == "shared" {
 		<-arrived // another ID could evict the first from the table that detects a reuse
 		deliver("other", "")
 	}
+
 	delivering.Wait()
 	assertKept()
 }
@@ -138,6 +155,7 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 	db, err := sql.Open("mysql", servicetest.MySQLDSN(t))
 	require.NoError(t, err)
 	defer db.Close()
+
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.MySQL))
 	_, err = db.Exec("CREATE TABLE ballast (n integer)")
 	require.NoError(t, err)
@@ -145,6 +163,7 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 	outbox := outboxstore.New(work)
 	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 	require.NoError(t, err)
+
 	sys := newSystem(&config{}, nil)
 	source := newBroker()
 	running := make(chan struct{}, 10)
@@ -158,8 +177,10 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 			<-proceed
 			return message.Messages{message.NewMessage(watermill.NewUUID(), nil)}, nil
 		})
+
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	defer func() { require.NoError(t, sys.stop()) }()
+
 	require.NoError(t, source.deliver(message.NewMessage("id", []byte("first")), false))
 	delivered := make(chan error, 1)
 	go func() { delivered <- source.deliver(message.NewMessage("id", []byte("second")), false) }()
@@ -167,18 +188,22 @@ func TestA27_DeadlockDuringTheMoveRepeatsNoOutput(t *testing.T) {
 
 	rival, err := db.BeginTx(t.Context(), nil)
 	require.NoError(t, err)
+
 	exec := func(statement string) {
 		_, err := rival.Exec(statement)
 		assert.NoError(t, err)
 	}
+
 	const where = " WHERE consumer = 'billing' AND message_id = 'id'"
 	exec("INSERT INTO ballast VALUES (0)" + strings.Repeat(", (0)", 500)) // the smaller transaction is the victim
 	exec("UPDATE inbox_stored SET last_error = 'locked'" + where)
 	close(proceed)
+
 	assert.Eventually(t, func() bool {
 		_, err := db.Exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE NOWAIT")
 		return err != nil // the delivery has locked its inbox row, and needs the dead row next
 	}, *timeout, time.Millisecond)
+
 	exec("SELECT 1 FROM inbox_messages" + where + " FOR UPDATE")
 	require.NoError(t, rival.Rollback())
 
@@ -195,6 +220,7 @@ func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
 			r, err := router.New(router.Config{Inbox: db.inbox, Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, nil)
 			require.NoError(t, err)
 			sys := newSystem(&config{}, db)
+
 			source := newBroker()
 			deliver := func(payload string) {
 				assert.NoError(t, source.deliver(message.NewMessage("id", []byte(payload)), false))
@@ -217,8 +243,10 @@ func TestA27_UnhandledPayloadDoesNotSupersedeTheHandledPayload(t *testing.T) {
 					return next(msg)
 				}
 			})
+
 			require.NoError(t, sys.launch(r.Run, r.Running()))
 			defer func() { require.NoError(t, sys.stop()) }()
+
 			deliver("first")
 			deliver("second")
 			var kept []string

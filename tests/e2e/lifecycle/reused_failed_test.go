@@ -26,6 +26,7 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 			subscriber: pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
 		}
 		defer func() { require.NoError(t, m.sys.stop()) }()
+
 		m.restart(t)
 		var rows []listedPayload
 		owed := map[string]bool{}
@@ -35,9 +36,11 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 			if left > 0 {
 				result = pick(t, reuseHandled, reuseFailed, reuseRetrying)
 			}
+
 			m.mu.Lock()
 			m.result = result
 			m.mu.Unlock()
+
 			if len(rows) == 0 || (left > 0 && oneIn(t, 2)) {
 				payload := pick(t, "a", "b", "c")
 				t.Logf("deliver %s (%s if it runs)", payload, result)
@@ -47,9 +50,11 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 				row := pick(t, rows...)
 				name := "replay"
 				apply := db.inbox.ReplayDead
+
 				if left <= 0 {
 					row = slices.MinFunc(rows, func(a, b listedPayload) int { return int(a.seq - b.seq) }) // a replay gets a new number
 				}
+
 				if !row.dead {
 					name = "retry"
 					apply = db.inbox.RetryNow
@@ -58,15 +63,18 @@ func TestA27_PayloadsOfAFailedIDAreKept(t *testing.T) {
 					apply = db.inbox.DiscardDead
 					delete(owed, row.payload)
 				}
+
 				t.Logf("%s %+v (%s if it runs)", name, row, result)
 				_, err := apply(t.Context(), row.seq)
 				require.NoError(t, err)
 			}
+
 			require.Eventually(t, func() bool {
 				var busy bool
 				err := db.Get(&busy, `SELECT count(*) > 0 FROM inbox_stored WHERE finished_at IS NULL AND due_at < ?`, time.Now().Add(time.Minute).UnixMicro())
 				return err == nil && !busy
 			}, *timeout, time.Millisecond)
+
 			rows = listPayloads(t, db.inbox)
 			require.Eventually(t, func() bool { return m.accountsFor(owed, rows) }, *timeout, time.Millisecond, "sent %v, listed %v", owed, rows)
 		}
@@ -93,17 +101,21 @@ type listedPayload struct {
 func listPayloads(t *rapid.T, store *inboxstore.Store) (rows []listedPayload) {
 	waiting, err := store.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	for _, listed := range waiting {
 		row, err := store.ReadWaiting(t.Context(), listed.Seq)
 		require.NoError(t, err)
 		rows = append(rows, listedPayload{row.Seq, string(row.Envelope.Message.Payload), false})
 	}
+
 	dead, err := store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
+
 	for _, listed := range dead {
 		row, err := store.ReadDead(t.Context(), listed.Seq)
 		require.NoError(t, err)
 		rows = append(rows, listedPayload{row.Seq, string(row.Envelope.Message.Payload), true})
 	}
+
 	return rows
 }

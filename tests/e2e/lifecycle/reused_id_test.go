@@ -36,13 +36,16 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 		Accepted: inboxstore.SubscriberConfig{Poll: 5 * time.Millisecond},
 	}, nil)
 	require.NoError(t, err)
+
 	var mu sync.Mutex
 	failures := random.IntN(4)
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
+
 	cfg := router.SubscriberConfig{Batch: 1 + random.IntN(2)}
 	if random.IntN(2) == 0 {
 		cfg.OrderingKey = func(*message.Message) string { return "order" }
 	}
+
 	subscriber := router.Configure(broker, cfg)
 	r.AddConsumerHandler("billing", "orders", subscriber, func(msg *message.Message) error {
 		mu.Lock()
@@ -53,6 +56,7 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 		}
 		return writeEffect(msg.Context(), int(msg.Payload[0]))
 	})
+
 	var sys system
 	require.NoError(t, sys.launch(r.Run, r.Running()))
 	defer func() { require.NoError(t, sys.stop()) }()
@@ -67,18 +71,23 @@ func runReusedID(t *testing.T, db *database, random *rand.Rand) {
 			publishing.Wait()
 		}
 	}
+
 	publishing.Wait()
+
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		dead, err := db.inbox.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 		require.NoError(c, err)
+
 		for _, row := range dead {
 			_, err := db.inbox.ReplayDead(t.Context(), row.Seq)
 			require.NoError(c, err)
 		}
+
 		var unfinished int
 		require.NoError(c, db.Get(&unfinished, "SELECT count(*) FROM inbox_stored WHERE state <> 'processed'"))
 		require.Zero(c, unfinished)
 	}, time.Minute, 5*time.Millisecond)
+
 	var effects []int
 	require.NoError(t, db.Select(&effects, "SELECT run FROM effects ORDER BY run"))
 	require.Equal(t, slices.Sorted(maps.Keys(sent)), effects)

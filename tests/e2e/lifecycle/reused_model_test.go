@@ -34,19 +34,23 @@ func TestA27_ReusedIDMatchesModel(t *testing.T) {
 				if db != nil {
 					require.NoError(t, db.clear())
 				}
+
 				m := &reuseMachine{
 					reuseModel: reuseModel{stored: map[storedCopy]string{}, counts: counts},
 					sys:        newSystem(&config{}, db),
 					subscriber: pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
 				}
+
 				t.Logf("batch %d, mode %v", m.subscriber.Batch, m.subscriber.Mode)
 				defer func() { require.NoError(t, m.sys.stop()) }()
+
 				m.restart(t)
 				for range 2 + index(t, 20) {
 					m.step(t)
 					m.compare(t)
 				}
 			})
+
 			counts.require(t, "restart", "replay", "discard", "bulk replay of a reuse", "skip", "skip after restart", reuseCertain, reuseUncertain)
 		})
 	}
@@ -82,6 +86,7 @@ func (m *reuseModel) predict(c storedCopy, result string) {
 	if !c.reused {
 		m.received[c.payload] = true
 	}
+
 	runs := c.reused || len(m.effects) == 0
 	switch {
 	case runs && result == reuseHandled:
@@ -126,6 +131,7 @@ func (m *reuseMachine) restart(t *rapid.T) {
 	m.source = newBroker()
 	m.received = map[string]bool{}
 	m.certain = false
+
 	r, err := router.New(router.Config{
 		Inbox: m.sys.inbox, Accepted: inboxstore.SubscriberConfig{Poll: poll},
 		Strict: true, AcceptWarnings: []string{"database_can_lose_messages"},
@@ -136,6 +142,7 @@ func (m *reuseMachine) restart(t *rapid.T) {
 		},
 	}, nil)
 	require.NoError(t, err)
+
 	m.subscriber.Ordered = router.Off
 	r.AddConsumerHandler("billing", "orders", router.Configure(m.source, m.subscriber), m.handle)
 	require.NoError(t, m.sys.launch(r.Run, r.Running()))
@@ -151,6 +158,7 @@ func (m *reuseMachine) handle(msg *message.Message) error {
 	m.mu.Lock()
 	result := m.result
 	m.mu.Unlock()
+
 	commit := func() { m.record(&m.committed, string(msg.Payload)) }
 	switch {
 	case result == reuseRetrying:
@@ -161,6 +169,7 @@ func (m *reuseMachine) handle(msg *message.Message) error {
 		commit()
 		return nil
 	}
+
 	return uow.AfterCommit(msg.Context(), commit)
 }
 
@@ -169,23 +178,28 @@ func (m *reuseMachine) step(t *rapid.T) {
 	if result == reuseRetrying && m.sys.sql == nil { // the memory store has no RetryNow
 		result = reuseFailed
 	}
+
 	m.mu.Lock()
 	m.result = result
 	m.mu.Unlock()
+
 	switch {
 	case oneIn(t, 8):
 		t.Logf("restart")
 		m.counts["restart"]++
 		m.restart(t)
+
 	case len(m.stored) > 0 && oneIn(t, 4):
 		m.replayAll(t, result)
 	case len(m.stored) > 0 && oneIn(t, 3):
 		m.control(t, result)
+
 	default:
 		payload := pick(t, "a", "b", "c")
 		if len(m.effects) == 0 {
 			payload = "a"
 		}
+
 		t.Logf("deliver %s (%s if it runs)", payload, result)
 		require.NoError(t, m.source.deliver(message.NewMessage("id", []byte(payload)), false))
 		m.predict(storedCopy{payload: payload}, result)
@@ -207,6 +221,7 @@ func (m *reuseMachine) replayAll(t *rapid.T, result string) {
 			m.predict(c, result)
 		}
 	}
+
 	got, err := m.sys.inbox.ReplayAllDead(t.Context(), inboxstore.DeadFilter{Consumer: "billing"})
 	require.NoError(t, err)
 	require.Equal(t, want.Changed, got.Changed, "replayed messages")
@@ -225,11 +240,13 @@ func (m *reuseMachine) control(t *rapid.T, result string) {
 		name = "discard"
 		apply = m.sys.inbox.DiscardDead
 	}
+
 	t.Logf("%s %+v (%s if it runs)", name, c, result)
 	m.counts[name]++
 	changed, err := apply(t.Context(), m.seqs[c])
 	require.NoError(t, err)
 	require.Equal(t, 1, changed.Changed)
+
 	delete(m.stored, c)
 	if name != "discard" {
 		m.predict(c, result)
@@ -248,9 +265,11 @@ func (m *reuseMachine) compare(t *rapid.T) {
 			got[c] = result
 			m.seqs[c] = seq
 		}
+
 		if m.sys.sql != nil {
 			waiting, err := m.sys.sql.ListWaiting(ctx, inboxstore.DeadFilter{})
 			require.NoError(t, err)
+
 			for _, listed := range waiting {
 				row, err := m.sys.sql.ReadWaiting(ctx, listed.Seq)
 				require.NoError(t, err)
@@ -262,15 +281,19 @@ func (m *reuseMachine) compare(t *rapid.T) {
 			require.NoError(t, err)
 			require.Zero(t, stored.Waiting)
 		}
+
 		dead, err := m.sys.inbox.ListDead(ctx, inboxstore.DeadFilter{})
 		require.NoError(t, err)
+
 		for _, listed := range dead {
 			row, err := m.sys.inbox.ReadDead(ctx, listed.Seq)
 			require.NoError(t, err)
 			add(row.Seq, row.Envelope.Message, reuseResult(row.LastError))
 		}
+
 		m.mu.Lock()
 		defer m.mu.Unlock()
+
 		require.Equal(t, m.effects, m.committed)
 		require.Equal(t, m.stored, got)
 		require.Equal(t, m.compensated, m.hooks)
@@ -287,5 +310,6 @@ func reuseResult(cause string) string {
 	case strings.Contains(cause, errInjected.Error()):
 		return reuseFailed
 	}
+
 	return cause
 }

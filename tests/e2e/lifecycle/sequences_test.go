@@ -26,6 +26,7 @@ func TestRareSequencesMatchModel(t *testing.T) {
 			cfg.Topics = []string{"orders"}
 			cfg.Tries = 1
 			cfg.MaxAttempts = 2
+
 			rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) {
 				m := newMachine(t, cfg, nil, coverage{})
 				sequence.run(m)
@@ -62,9 +63,11 @@ func (m *machine) replayPastScheduled() {
 	m.sys.app.setFault(r.id, fault{"permanent", -1})
 	m.do(m.sendRecord(m.t, r))
 	r.mainQueue = true // as after an Accept that overlaps with the delivery
+
 	if len(m.last.dead) == 0 {
 		return // it was accepted, so it is blocked
 	}
+
 	m.do(m.replayRows(m.last.dead))
 	if !m.last.dead.has(r.id) {
 		m.t.Fatalf("the step ended before %s had run", r.id)

@@ -33,10 +33,12 @@ func TestA21_B4_SharedTransactionsMatchModel(t *testing.T) {
 			cfg.OneConsumer = false
 			cfg.Ordered = false
 			cfg.WrappedStore = false
+
 			m := newMachine(t, cfg, db, counts)
 			if oneIn(t, 6) { // rare, because it takes a second
 				m.apply(t, m.acceptLate)
 			}
+
 			m.step(t)
 			m.apply(t, m.burst)
 			m.step(t)
@@ -46,6 +48,7 @@ func TestA21_B4_SharedTransactionsMatchModel(t *testing.T) {
 			m.countSharedRuns()
 			m.eraseOutput()
 		})
+
 		counts.require(t, "accept late", "pause in a burst", "shared run committed", "shared run rolled back")
 	})
 }
@@ -56,13 +59,17 @@ func (m *machine) burst(t *rapid.T) call {
 	m.overlapping = true
 	m.model.overlapped = true
 	defer func() { m.overlapping = false }()
+
 	pauses := oneIn(t, 3)
 	m.logf("restart and burst (pause: %t) {", pauses)
+
 	calls := []call{m.sendRecord(t, m.healthyRecord(t, ""))}
 	for range 4 {
 		calls = append(calls, m.sendRecord(t, m.drawBurstRecord(t)))
 	}
+
 	m.logf("}")
+
 	return func() error {
 		// A router stops sharing once it has measured a slow handler, and stops buffering after a failed flush.
 		m.must(m.sys.stop())
@@ -72,25 +79,31 @@ func (m *machine) burst(t *rapid.T) call {
 		waits := []call{background(calls[0])}
 		waitAtMost(first.taken.Load)
 		second := app.closeGate("inside")
+
 		for _, send := range calls[1:] {
 			waits = append(waits, background(send))
 		}
+
 		waitAtMost(func() bool { return int(app.active.Load()) >= len(calls) })
 		close(first.open)
+
 		var err error
 		if pauses { // the first handler of the shared transaction finishes, and the next one does not start
 			m.counts["pause in a burst"]++
 			waitAtMost(second.taken.Load)
 			err = m.setPause(m.sys.inbox, name, false, true)
 		}
+
 		close(second.open)
 		if pauses {
 			waitBriefly(nil)
 			err = errors.Join(err, m.setPause(m.sys.inbox, name, true, false))
 		}
+
 		for _, wait := range waits {
 			err = errors.Join(err, wait())
 		}
+
 		return err
 	}
 }
@@ -112,19 +125,24 @@ func (a *application) sendReceipt(msg *message.Message, n int) (returned []*mess
 	if !a.cfg.Receipts {
 		return nil, nil
 	}
+
 	tx, err := uow.Tx[*sql.Tx](msg.Context())
 	if err != nil {
 		return nil, err
 	}
+
 	a.mu.Lock()
 	a.runs[n].tx = tx
 	a.mu.Unlock()
+
 	receipt := message.NewMessageWithContext(msg.Context(), fmt.Sprint("receipt", n), nil)
 	receipt.Metadata.Set("run", strconv.Itoa(n))
 	outboxstore.SetOrderingKey(receipt, "receipts")
+
 	if msg.Metadata.Get("receipt") == "publish" {
 		return nil, a.outbox.Publish(outputTopic, receipt)
 	}
+
 	return []*message.Message{receipt}, nil
 }
 
@@ -142,13 +160,16 @@ func (m *model) checkReceipts(s snapshot) error {
 		case last[run.tx] > n:
 			return fmt.Errorf("reordered: the receipt of %s overtook that of %s", idOf(s.runs[last[run.tx]].msg), idOf(run.msg))
 		}
+
 		published[n], last[s.runs[n].tx] = true, n
 	}
+
 	for n, run := range s.runs {
 		if m.cfg.Receipts && m.pausedOutput == nil && run.committed && !published[n] {
 			return fmt.Errorf("output: %s has an effect, but its receipt is not published", idOf(run.msg))
 		}
 	}
+
 	return nil
 }
 

@@ -67,6 +67,7 @@ func inBackoff(due time.Time) bool { return time.Until(due) > 2*time.Minute }
 // observe is not atomic. It reads the states in lifecycle order, so a message that advances in the meantime is not missed.
 func (s *system) observe(ctx context.Context, cfg config, records []*record) (snap snapshot, err error) {
 	snap.busy = s.app.active.Load() > 0
+
 	for _, r := range records {
 		if r.touched || r.listed {
 			if err := s.find(ctx, cfg.consumer(r.topic), r.id, &snap); err != nil {
@@ -74,10 +75,13 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 			}
 		}
 	}
+
 	if err := s.list(ctx, cfg.consumers(), &snap); err != nil {
 		return snap, err
 	}
+
 	snap.busy = snap.busy || s.app.active.Load() > 0
+
 	if s.db != nil {
 		var committed []int
 		if err := s.db.SelectContext(ctx, &committed, "SELECT run FROM effects"); err != nil {
@@ -85,9 +89,11 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 		}
 		s.app.commit(committed...)
 	}
+
 	snap.output, snap.deadLetters, snap.receipts = s.output.counts(), s.deadLetters.counts(), s.output.publishedReceipts()
 	s.app.mu.Lock()
 	defer s.app.mu.Unlock()
+
 	snap.runs = slices.Clone(s.app.runs)
 	snap.hooks = slices.Clone(s.app.hooks)
 	snap.rejected = slices.Clone(s.app.rejected)
@@ -100,28 +106,33 @@ func (s *system) list(ctx context.Context, consumers []string, snap *snapshot) e
 		if err != nil {
 			return err
 		}
+
 		for _, w := range waiting {
 			if slices.Contains(consumers, w.Consumer) {
 				snap.waiting = append(snap.waiting, row{id: idOf(w.Envelope.Message), seq: w.Seq, backoff: inBackoff(w.Envelope.DueAt), extra: strings.Contains(w.Envelope.Message.UUID, "#")})
 			}
 		}
 	}
+
 	failing, err := s.inbox.Failing(ctx, inboxstore.DeadFilter{})
 	if err != nil {
 		return err
 	}
+
 	snap.failures = map[string]int{}
 	for _, f := range failing {
 		if slices.Contains(consumers, f.Consumer) {
 			snap.failures[f.MessageID] = f.Attempts
 		}
 	}
+
 	dead, err := s.inbox.ListDead(ctx, inboxstore.DeadFilter{})
 	for _, d := range dead {
 		if slices.Contains(consumers, d.Consumer) {
 			snap.dead = append(snap.dead, row{id: idOf(d.Envelope.Message), seq: d.Seq})
 		}
 	}
+
 	return err
 }
 
@@ -135,5 +146,6 @@ func (s *system) find(ctx context.Context, consumer, id string, snap *snapshot) 
 			snap.pending = append(snap.pending, row{id: id, seq: f.Seq, backoff: inBackoff(f.At), extra: f.MessageID != id, found: f})
 		}
 	}
+
 	return err
 }

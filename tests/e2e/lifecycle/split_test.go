@@ -33,13 +33,16 @@ func (m *fillMachine) stopAt(point string) (arrived <-chan struct{}, resume func
 	waiting := make(chan struct{})
 	resumed := make(chan struct{})
 	var first sync.Once
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.reached = func(where string) {
 		if where == point {
 			first.Do(func() { close(waiting); <-resumed })
 		}
 	}
+
 	return waiting, sync.OnceFunc(func() { close(resumed) })
 }
 
@@ -60,6 +63,7 @@ func TestA4_FailureAfterAWholeMessageIsAcked(t *testing.T) {
 		m.restart(t, false)
 		m.deliver(t, unsplit, "after")
 		require.True(t, hasError(logger, "middleware_failed_after_commit"))
+
 		m.deliver(t, unsplit, "middleware")
 		m.check(t)
 		require.Empty(t, m.dead)
@@ -73,12 +77,15 @@ func TestA27_StrictKeepsTheFirstSplitMessage(t *testing.T) {
 		m.restart(t, true)
 		m.deliver(t, "a", "after")
 		m.accept(t, "b", "after")
+
 		m.check(t)
 		require.Len(t, m.dead, 2)
+
 		m.restart(t, false)
 		for _, dead := range m.dead {
 			m.replay(t, dead, "")
 		}
+
 		m.check(t)
 		require.ElementsMatch(t, []string{"effect delivered-a", "effect a-2", "effect delivered-b", "effect b-2"}, m.commits)
 	})
@@ -115,12 +122,15 @@ func TestA27_StrictKeepsAnAcceptedMessageAtShutdown(t *testing.T) {
 		m.restart(t, true)
 		arrived, resume := m.stopAt("after")
 		resume()
+
 		m.accept(t, "a", "shutdown")
 		requireSignal(t, arrived)
+
 		_ = m.sys.stop() // reports the timeout
 		m.prepare("a", "")
 		m.configure = nil
 		m.restart(t, false)
+
 		m.check(t)
 		require.Empty(t, m.dead)
 	})
@@ -134,15 +144,19 @@ func TestA19_OutageBetweenPartsKeepsAnAcceptedMessage(t *testing.T) {
 	logger := watermill.NewCaptureLogger()
 	m.logger = logger
 	defer func() { require.NoError(t, m.sys.stop()) }()
+
 	m.accepts = true
 	m.restart(t, true)
 	arrived, resume := m.stopAt("after")
 	defer resume()
+
 	m.accept(t, "a", "after")
 	requireSignal(t, arrived)
+
 	m.sys.db.proxy.Cut()
 	resume()
 	require.Eventually(t, func() bool { return hasError(logger, "database_unavailable") }, *timeout, time.Millisecond)
+
 	m.sys.db.proxy.Restore(t)
 	m.check(t)
 }
@@ -183,11 +197,13 @@ func TestB6_SplittingIsKnownAfterARename(t *testing.T) {
 	m.hasUUID = true
 	m.keepsID = true
 	defer func() { require.NoError(t, m.sys.stop()) }()
+
 	m.restart(t, false)
 	m.deliver(t, "a", "")
 	m.configure = func(cfg *router.Config, _ *router.SubscriberConfig) { cfg.Service = "shop" }
 	m.restart(t, false)
 	m.deliver(t, "b", "after")
+
 	m.check(t)
 	require.Len(t, m.dead, 1)
 }
@@ -202,6 +218,7 @@ func TestB14_NoHookRunsForADuplicateKeyOfASplittingConsumer(t *testing.T) {
 				return "acme", key
 			}
 		}
+
 		m.restart(t, false)
 		m.deliver(t, "a", "")
 		m.deliver(t, unsplit, "")
@@ -220,6 +237,7 @@ func TestF5_RemainderKeepsItsTenant(t *testing.T) {
 		m.check(t)
 		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{Tenant: "acme"})
 		require.NoError(t, err)
+
 		clear(m.delivered) // an erased event is not lost
 		m.check(t)
 		require.Empty(t, m.dead)
@@ -233,6 +251,7 @@ func TestF5_ErasedMessageOfASplittingConsumerIsNotStoredAgain(t *testing.T) {
 		m.deliver(t, unsplit, "handler")
 		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "delivered-" + unsplit})
 		require.NoError(t, err)
+
 		m.deliver(t, unsplit, "middleware")
 		clear(m.delivered) // an erased event is not lost
 		m.check(t)
@@ -259,6 +278,7 @@ func TestB6_SplittingIsKnownAfterARestartAPurgeAndAnErasure(t *testing.T) {
 		m.deliver(t, "a", "")
 		_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: rowformat.SplitMarker})
 		require.NoError(t, err)
+
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			_, err := m.sys.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Millisecond, Stored: time.Millisecond, Dead: time.Hour}, 100)
 			require.NoError(c, err)
@@ -271,6 +291,7 @@ func TestB6_SplittingIsKnownAfterARestartAPurgeAndAnErasure(t *testing.T) {
 		m.deliver(t, "b", "after")
 		m.check(t)
 		require.Len(t, m.dead, 1)
+
 		m.replay(t, m.dead[0], "")
 		m.check(t)
 		require.Equal(t, []string{"effect delivered-a", "effect a-2", "effect delivered-b", "effect b-2"}, m.commits)
@@ -294,8 +315,10 @@ func TestB6_LaterPartOfAStoredMessageBecomesDead(t *testing.T) {
 				}
 				m.restart(t, false)
 				store(t, m)
+
 				m.check(t)
 				require.Len(t, m.dead, 1)
+
 				m.replay(t, m.dead[0], "")
 				m.check(t)
 				require.ElementsMatch(t, []string{"effect delivered-a", "hook a", "effect a-2"}, m.commits)
@@ -313,6 +336,7 @@ func TestB4_AcceptedMessageSurvivesACrashBetweenParts(t *testing.T) {
 			m.keepsID = true
 			m.mode = "leased" // a waiting handler then has no transaction
 			defer func() { require.NoError(t, m.sys.stop()) }()
+
 			m.crashAt(t, "a", "part a-2") // the consumer's first split message
 			m.crashAt(t, "b", "after")
 			m.mode = ""
@@ -326,21 +350,25 @@ func (m *fillMachine) crashAt(t *testing.T, event, point string) {
 	m.restart(t, false)
 	arrived, resume := m.stopAt(point)
 	defer resume()
+
 	m.accept(t, event, "")
 	requireSignal(t, arrived) // the database is now in the same state as after a crash
 
 	waiting, err := m.sys.sql.ListWaiting(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Len(t, waiting, 1)
+
 	m.mu.Lock()
 	m.reached = nil
 	m.mu.Unlock()
+
 	if point != "after" {
 		resume() // the part's lease would delay another delivery
 	} else {
 		_, err = m.sys.sql.RetryNow(t.Context(), waiting[0].Seq)
 		require.NoError(t, err)
 	}
+
 	m.check(t)
 	require.Empty(t, m.dead)
 }
@@ -353,12 +381,15 @@ func TestF5_ErasedMessageLeavesNoRemainder(t *testing.T) {
 				m.deliver(t, "a", "")
 				arrived, resume := m.stopAt(point)
 				defer resume()
+
 				m.accept(t, "b", point)
 				requireSignal(t, arrived)
+
 				_, err := m.sys.inbox.Erase(t.Context(), inbox.Erasure{MessageID: "delivered-b"})
 				require.NoError(t, err)
 				resume()
 				require.NoError(t, m.sys.stop()) // waits for the delivery
+
 				stored, err := m.sys.inbox.Stored(t.Context(), "billing")
 				require.NoError(t, err)
 				require.Zero(t, stored)

@@ -81,6 +81,7 @@ func newSystem(cfg *config, db *database) *system {
 		app:     &application{cfg: *cfg, durable: db != nil, faults: map[string]fault{}, hookFaults: map[string]int{}},
 		backoff: []time.Duration{time.Hour},
 	}
+
 	if db == nil {
 		work := uow.NewMemory()
 		s.inbox, s.outbox = inboxstore.NewMemory(work), outboxstore.NewMemory(work)
@@ -91,6 +92,7 @@ func newSystem(cfg *config, db *database) *system {
 		s.outbox = db.outbox
 		s.app.outbox = db.outbox.Publisher()
 	}
+
 	return s
 }
 
@@ -98,12 +100,14 @@ func (s *system) start() error {
 	for _, topic := range s.cfg.Topics {
 		s.brokers[topic] = newBroker()
 	}
+
 	switch {
 	case s.cfg.Chain:
 		return s.startChain()
 	case s.cfg.OneConsumer:
 		return errors.Join(s.startRouter(s.cfg.Topics[:1]), s.startRouter(s.cfg.Topics[1:]))
 	}
+
 	return s.startRouter(s.cfg.Topics)
 }
 
@@ -121,9 +125,11 @@ func (s *system) launch(run func(context.Context) error, running <-chan struct{}
 	done := make(chan error, 1)
 	go func() { defer close(done); done <- run(ctx) }()
 	s.stops = append(s.stops, func() error { cancel(); return <-done })
+
 	if running == nil {
 		return nil
 	}
+
 	select {
 	case <-running:
 		return nil
@@ -136,11 +142,13 @@ func (s *system) identity() (c middleware.InboxConfig) {
 	if s.cfg.MessageID {
 		c.MessageID = idOf
 	}
+
 	if s.cfg.IdempotencyKeys && s.cfg.Tenants {
 		c.IdempotencyKey = tenantAndKey
 	} else if s.cfg.IdempotencyKeys { // a key that reads the context would be provisional while its message waits
 		c.IdempotencyKey = func(msg *message.Message) (tenant, key string) { return "", body(msg.Payload).key() }
 	}
+
 	return c
 }
 
@@ -165,6 +173,7 @@ func (s *system) startRouter(topics []string) error {
 		Inbox: s.handlerStore(), Outbox: s.outbox, Accepted: s.subscriberConfig(""), OnDead: s.app.deadHook(),
 		Retry: router.Retry{Tries: s.cfg.Tries, Interval: time.Microsecond, Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: router.On},
 	}
+
 	if s.cfg.Unordered || s.cfg.Ordered {
 		cfg.Retry.Aside = router.Auto
 	}
@@ -177,19 +186,23 @@ func (s *system) startRouter(topics []string) error {
 	if s.cfg.DeadLetterTopic {
 		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: s.deadLetters}
 	}
+
 	r, err := router.New(cfg, nil)
 	if err != nil {
 		return err
 	}
+
 	r.AddMiddleware(s.app.middleware)
 	if s.cfg.Decorator {
 		r.AddSubscriberDecorators(message.MessageTransformSubscriberDecorator(decode))
 	}
+
 	for _, topic := range topics {
 		if err := s.addHandler(r, topic); err != nil {
 			return err
 		}
 	}
+
 	return s.launch(r.Run, r.Running())
 }
 
@@ -197,15 +210,18 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	name := s.cfg.bareName(topic)
 	cfg := router.SubscriberConfig{MessageID: s.identity().MessageID, IdempotencyKey: s.identity().IdempotencyKey}
 	cfg.ProbeMiddlewares = s.cfg.Tenants // operators cancel and erase waiting messages by the tenant that the middleware sets
+
 	var source message.Subscriber = s.brokers[topic]
 	if s.cfg.Ordered && s.cfg.Stated {
 		cfg.Transport = transport.Properties{Ordering: transport.OrderedByTopic, AckDeadline: orderedBroker{}.AckDeadline()}
 	} else if s.cfg.Ordered {
 		source = orderedBroker{s.brokers[topic]}
 	}
+
 	if s.cfg.Limited {
 		source = withLimit(source)
 	}
+
 	if s.cfg.InboxSubscriber {
 		if source, err = inboxstore.NewSubscriber(s.inbox, s.subscriberConfig(name)); err != nil {
 			return err
@@ -215,17 +231,20 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 			return strings.TrimPrefix(msg.Metadata.Get("order"), implicitKey(topic))
 		}
 	}
+
 	if s.cfg.Unordered && s.cfg.Stated {
 		cfg.Transport.Ordering = transport.Unordered
 	} else if s.cfg.Unordered {
 		cfg.Ordered = router.Off
 	}
+
 	if s.cfg.Serializable {
 		cfg.Isolation = sql.LevelSerializable
 	}
 	if s.cfg.OtherName {
 		name += "_worker"
 	}
+
 	switch s.cfg.Mode {
 	case "batch":
 		r.AddBatchHandler(name, topic, router.Configure(source, cfg), router.BatchConfig{MaxMessages: 4, PublishTopic: outputTopic}, s.app.batchHandler(topic))
@@ -235,14 +254,17 @@ func (s *system) addHandler(r *router.Router, topic string) (err error) {
 	case "leased":
 		cfg.Mode = router.Leased
 	}
+
 	if !s.cfg.Embedded || !reflect.ValueOf(cfg).IsZero() {
 		source = router.Configure(source, cfg)
 	}
+
 	if s.cfg.Embedded {
 		r.Router.AddHandler(name, topic, source, outputTopic, &fake.Publisher{}, s.app.handler(topic))
 	} else {
 		r.AddHandler(name, topic, source, outputTopic, nil, s.app.handler(topic))
 	}
+
 	return nil
 }
 
@@ -253,22 +275,27 @@ func (s *system) startChain() error {
 		Retry:  middleware.RetryConfig{Tries: s.cfg.Tries, Interval: time.Microsecond},
 		Policy: middleware.RetryPolicy{Pauses: s.backoff, MaxAttempts: s.cfg.MaxAttempts, Aside: true},
 	}
+
 	cfg.Consumer = func(msg *message.Message) string { return s.cfg.consumer(message.SubscribeTopicFromCtx(msg.Context())) }
 	if s.cfg.OrderingKeys {
 		cfg.Policy.OrderingKey = chainOrderingKey
 	}
+
 	if s.cfg.DeadLetterTopic {
 		cfg.DeadLetterTopic = "dead"
 		cfg.DeadLetterPublisher = s.deadLetters
 	}
+
 	chain, err := middleware.Chain(cfg)
 	if err != nil {
 		return err
 	}
+
 	r, err := message.NewRouter(message.RouterConfig{}, watermill.NopLogger{})
 	if err != nil {
 		return err
 	}
+
 	r.AddMiddleware(chain...)
 	var closers []func() error
 	for _, topic := range s.cfg.Topics {
@@ -278,24 +305,31 @@ func (s *system) startChain() error {
 				return err
 			}
 		}
+
 		stored, err := inboxstore.NewSubscriber(s.inbox, s.subscriberConfig(s.cfg.consumer(topic)))
 		if err != nil {
 			return err
 		}
+
 		closers = append(closers, stored.Close)
+
 		// The handlers' own publishers are never read: output only counts if it went through the outbox.
 		r.AddHandler(topic, topic, source, outputTopic, &fake.Publisher{}, s.app.handler(topic))
 		r.AddHandler(topic+"_stored", topic, stored, outputTopic, &fake.Publisher{}, s.app.handler(topic))
 	}
+
 	err = s.launch(r.Run, r.Running())
 	s.stops = append(s.stops, closers...) // Watermill's router does not wait for its subscribers to close
+
 	if err != nil || !s.cfg.Output {
 		return err
 	}
+
 	forwarder, err := outboxstore.NewForwarder(s.outbox, s.output, outboxstore.ForwarderConfig{})
 	if err != nil {
 		return err
 	}
+
 	return s.launch(forwarder.Run, nil)
 }
 

@@ -38,6 +38,7 @@ func TestThrottleIntakeMatchesModelWithOtherEffects(t *testing.T) {
 		content := commandContent{payload: "{}"}
 		return intakeStep{name: "deliver", command: command{source: source, id: id, key: "k", commandContent: content}}
 	}
+
 	var (
 		original = send(capture, "1")
 		sameKey  = send(capture, "2")
@@ -45,6 +46,7 @@ func TestThrottleIntakeMatchesModelWithOtherEffects(t *testing.T) {
 		fail     = intakeStep{name: "run", result: runFails}
 		decline  = intakeStep{name: "run", result: runPermanent}
 	)
+
 	steps := []intakeStep{
 		original, fanOut, decline, sameKey, original, fanOut,
 		{name: "replay"}, fail, {name: "give up"}, sameKey,
@@ -138,5 +140,6 @@ func checkDebitsCommitOnce(debits []string) error {
 			debited = append(debited, name)
 		}
 	}
+
 	return nil
 }

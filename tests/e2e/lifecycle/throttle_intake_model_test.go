@@ -127,9 +127,11 @@ func (m *intakeModel) described(c command) *storedCommand {
 	} else if m.cfg.SetsTenant && key != "" {
 		key = c.source + " " + key // private to the intake
 	}
+
 	if m.cfg.SetsTenant && key != "" {
 		key = c.tenant + " " + key
 	}
+
 	return &storedCommand{command: c, consumer: throttledConsumer, storedID: id, names: append(c.sourceNames(), commandNames(throttledConsumer, id, key)...)}
 }
 
@@ -154,29 +156,35 @@ func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 	if sameID != nil && (!sameID.dead() || !sameID.replaceableBy(r.command)) {
 		rival = sameID
 	}
+
 	switch original := m.holder(r.names); {
 	case original != nil:
 		m.counts["duplicate of "+string(original.state)]++
 	case m.isRetained(r):
 		m.counts["duplicate of a retained message"]++
+
 	case describe != runSucceeds:
 		m.counts["describe "+string(describe)]++
 		m.fail(r, describe == runPermanent)
 		return
+
 	case rival == nil:
 		if sameID != nil {
 			m.counts["replace a dead message"]++
 		}
+
 		// A redelivery replaces its dead message, even if describe has begun to prefix IDs.
 		m.remove(m.first(func(old *storedCommand) bool {
 			return old.throttled() && old.dead() && old.source == r.source && old.id == r.id
 		}))
 		m.store(next)
 		m.commitDebit(r.command)
+
 	case rival.differsFrom(r.command):
 		m.counts["collision"]++
 		r.state = inbox.StateDead
 		return
+
 	default:
 		m.counts["identical content"]++
 		m.commitDebit(r.command) // only the target skips the message, so the intake's handler succeeds
@@ -186,6 +194,7 @@ func (m *intakeModel) runIntake(r *storedCommand, describe runResult) {
 			m.stored = append(m.stored, &storedCommand{command: r.command, names: r.names, state: inbox.StateHandled})
 		}
 	}
+
 	m.remove(r)
 }
 
@@ -218,12 +227,15 @@ func (m *intakeModel) runHandler(r *storedCommand, result runResult) {
 		r.state = inbox.StateDead
 		return
 	}
+
 	m.counts["handler "+string(result)]++
 	m.runs = append(m.runs, formatRun(r.storedID, r.key, r.commandContent))
+
 	if result != runSucceeds {
 		m.fail(r, result != runFails || m.cfg.DeadLetterTopic)
 		return
 	}
+
 	m.effects = append(m.effects, r.String())
 	r.state = inbox.StateHandled
 }
@@ -238,12 +250,14 @@ func (m *intakeModel) fail(r *storedCommand, final bool) {
 	if !final && r.attempts < intakeAttempts {
 		return
 	}
+
 	r.state = inbox.StateDead
 	if shareName(r.names, m.compensated) {
 		m.counts["second death"]++
 	} else {
 		m.hooks = append(m.hooks, r.String())
 	}
+
 	// The intake and the target each record a death that is new to them.
 	for _, names := range [][]commandName{r.sourceNames(), r.names[len(r.sourceNames()):]} {
 		if !shareName(names, m.compensated) {
@@ -258,9 +272,11 @@ func (m *intakeModel) replay(r *storedCommand) bool {
 		m.counts["replay of a duplicate"]++
 		return false
 	}
+
 	r.attempts = 0
 	r.crashes = 0
 	r.replayed = true
 	m.store(r)
+
 	return true
 }

@@ -54,11 +54,13 @@ func (s *intakeSystem) change(step intakeStep, match func(*storedCommand) bool, 
 	if r == nil {
 		return nil
 	}
+
 	s.note("%s (describe %s)", r, step.describeResult())
 	seq, err := s.seq(r)
 	if err == nil {
 		_, err = apply(r, seq)
 	}
+
 	return err
 }
 
@@ -126,10 +128,12 @@ func (s *intakeSystem) run(step intakeStep) error {
 	if len(pending) == 0 {
 		return nil
 	}
+
 	s.note("%v: the handler %s", pending, step.result)
 	for _, r := range pending {
 		s.runHandler(r, step.result)
 	}
+
 	return s.restartWith("due_at = ?")
 }
 
@@ -139,10 +143,12 @@ func (s *intakeSystem) crash(intakeStep) error {
 	if len(pending) == 0 {
 		return nil
 	}
+
 	s.note("%v", pending)
 	for _, r := range pending {
 		r.crashes++
 	}
+
 	return s.restartWith("state = 'leased', attempt = attempt + 1, lease_owner = 'crashed', receipt = '00000000-0000-0000-0000-000000000000', lease_until = ?")
 }
 
@@ -169,12 +175,15 @@ func (s *intakeSystem) cancel(step intakeStep) error {
 	if r == nil {
 		return nil
 	}
+
 	s.note("%s", r)
 	r.state = inbox.StateCanceled
+
 	result, err := s.db.inbox.Cancel(s.ctx, r.consumer, r.storedID)
 	if err == nil && !result.InTime {
 		return fmt.Errorf("in time: %s was not canceled: %+v", r, result)
 	}
+
 	return err
 }
 
@@ -228,9 +237,11 @@ func (s *intakeSystem) edit(step intakeStep) error {
 			edited.trace = "edited"
 			edit.Metadata = edited.message().Metadata
 		}
+
 		if s.replay(r) {
 			r.command = edited
 		}
+
 		return s.db.inbox.EditDead(s.ctx, seq, edit)
 	})
 }

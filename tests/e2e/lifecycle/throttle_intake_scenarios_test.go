@@ -11,6 +11,7 @@ import (
 // A few random sequences can miss a rule, and they stop at the first violation.
 func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 	t.Parallel()
+
 	do := func(name string) intakeStep { return intakeStep{name: name} }
 	run := func(result runResult) intakeStep { return intakeStep{name: "run", result: result} }
 	send := func(source, id, key, payload string) intakeStep {
@@ -27,6 +28,7 @@ func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 	binary.command.trace = binaryText
 
 	type steps = []intakeStep
+
 	plain := intakeConfig{}
 	tenants := intakeConfig{SetsTenant: true}
 	scenarios := map[string]struct {
@@ -61,6 +63,7 @@ func TestThrottleIntakeMatchesModelForEachRule(t *testing.T) {
 		"nil and empty payloads":       {plain, steps{send(capture, "1", "", "nil"), send(capture, "2", "", ""), decline, do("replay all")}},
 		"binary metadata":              {plain, steps{binary, decline, do("edit")}},
 	}
+
 	db := newDatabase(newThrottleDatabase(t, "sqlite"))
 	for i, name := range slices.Sorted(maps.Keys(scenarios)) {
 		t.Run(name, func(t *testing.T) {

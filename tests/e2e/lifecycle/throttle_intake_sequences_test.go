@@ -26,11 +26,13 @@ type intakeConfig struct {
 // The default run has one sequence per engine. Its seeds cover all intake modes.
 func TestThrottleIntakeMatchesModel(t *testing.T) {
 	t.Parallel()
+
 	configs := rapid.Custom(drawIntakeConfig)
 	sequences := rapid.Custom(drawIntakeSteps)
 	for engine, seed := range map[string]int{"sqlite": 27, "postgres": 20, "mariadb": 4} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := newDatabase(newThrottleDatabase(t, engine))
 			ctx := t.Context()
 			counts := coverage{}
@@ -42,10 +44,12 @@ func TestThrottleIntakeMatchesModel(t *testing.T) {
 
 				require.NoError(t, runIntakes(ctx, db, cfg, counts, steps...))
 			}
+
 			if !defaultRun {
 				rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) { check(t, pick(t, intakeModes...), drawIntakeConfig(t), drawIntakeSteps(t)) })
 				return
 			}
+
 			check(t, intakeModes[seed%len(intakeModes)], configs.Example(seed), sequences.Example(seed))
 			counts.require(t, "duplicate of accepted", "replace a dead message", "collision", "second death", "retry intake", "dead after crashes")
 		})
@@ -66,6 +70,7 @@ func drawIntakeSteps(t *rapid.T) (steps []intakeStep) {
 		slices.Sorted(maps.Keys(intakeOperations)),
 		slices.Repeat([]string{"deliver", "deliver", "run"}, 8),
 		slices.Repeat([]string{"redeliver", "replay", "retry intake"}, 3))
+
 	for i, name := range drawDistinct(t, names, len(names)) {
 		first := i / 12 // new IDs and keys replace those that finished messages reserve
 		key := "k" + strconv.Itoa(first+index(t, 2))
@@ -78,9 +83,11 @@ func drawIntakeSteps(t *rapid.T) (steps []intakeStep) {
 			result:   pick(t, runSucceeds, runFails, runFails, runFails, runPermanent, runIgnored),
 			describe: pick(t, runSucceeds, runSucceeds, runSucceeds, runSucceeds, runSucceeds, runSucceeds, runFails, runPermanent),
 		}
+
 		if index(t, 32) > 0 { // lets rapid remove the step
 			steps = append(steps, step)
 		}
 	}
+
 	return steps
 }

@@ -46,9 +46,11 @@ func runIntakes(ctx context.Context, db *database, cfg intakeConfig, counts cove
 			err = s.apply(step)
 		}
 	}
+
 	if err = errors.Join(err, s.intakes.stop()); err != nil {
 		return fmt.Errorf("%w\n%+v\n%s\n%s", err, cfg, strings.Join(s.history, "\n"), s.log)
 	}
+
 	return nil
 }
 
@@ -84,10 +86,12 @@ func (s *intakeSystem) launchIntakes() error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range []string{capture, payout} {
 		s.brokers[name] = newBroker()
 		r.AddConsumerHandler(name, name, configureIntake(s.brokers[name], s.cfg.Intake), s.intakeHandler())
 	}
+
 	return s.intakes.launch(r.Run, r.Running())
 }
 
@@ -105,14 +109,17 @@ func (s *intakeSystem) runTarget() error {
 	if s.cfg.DeadLetterTopic {
 		cfg.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: newSink()}
 	}
+
 	r, err := router.New(cfg, s.log)
 	if err != nil {
 		return err
 	}
+
 	sub, err := throttle.NewSubscriber(s.db.inbox, throttle.Config{Consumer: throttledConsumer, Workers: 1})
 	if err != nil {
 		return err
 	}
+
 	r.AddConsumerHandler(throttledConsumer, throttledConsumer, router.Configure(sub, router.SubscriberConfig{Mode: s.cfg.Mode}), s.handle).
 		AddMiddleware(wm.NewIgnoreErrors([]error{errIgnored}).Middleware)
 	var process system
@@ -147,12 +154,14 @@ func (s *intakeSystem) describe(e *outboxstore.Envelope) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.cfg.SetsTenant {
 		e.Tenant = "tenant-" + e.Message.Metadata["tenant"]
 	}
 	if s.prefixed && e.Topic == payout {
 		e.Message.UUID, e.IdempotencyKey = withPrefix(e.Message.UUID), withPrefix(e.IdempotencyKey)
 	}
+
 	return s.step.describeResult().err()
 }
 
@@ -161,11 +170,13 @@ func (s *intakeSystem) handle(msg *message.Message) error {
 	result := s.step.result
 	s.calls = append(s.calls, formatRun(msg.UUID, msg.Metadata["key"], contentOf(msg)))
 	s.mu.Unlock()
+
 	if s.cfg.Mode != router.Leased {
 		if err := s.write(msg.Context(), "effect "+throttledConsumer+"/"+msg.UUID); err != nil {
 			return err
 		}
 	}
+
 	return result.err()
 }
 
@@ -194,6 +205,7 @@ func (s *intakeSystem) awaitIdle(consumers ...string) error {
 		if err != nil || !slices.ContainsFunc(busy, func(queue string) bool { return slices.Contains(consumers, rowformat.Consumer(queue)) }) {
 			return err
 		}
+
 		if time.Now().After(deadline) {
 			return fmt.Errorf("stuck: %q have due messages", busy)
 		}
@@ -217,28 +229,35 @@ func (s *intakeSystem) compare() error {
 	); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	got := map[string][]string{"run": s.calls}
 	want := map[string][]string{"run": s.runs, "hook": s.hooks, "debit": s.debits}
 	if s.cfg.Mode != router.Leased {
 		want["effect"] = s.effects
 	}
+
 	for _, n := range committed {
 		kind, name, _ := strings.Cut(s.writes[n], " ")
 		got[kind] = append(got[kind], name)
 	}
+
 	for _, row := range rows {
 		got[row.State] = append(got[row.State], rowformat.Consumer(row.Consumer)+"/"+row.ID)
 	}
+
 	for _, r := range s.stored {
 		want[string(r.state)] = append(want[string(r.state)], r.String())
 	}
+
 	err := checkDebitsCommitOnce(got["debit"])
 	for _, kind := range []string{"run", "effect", "hook", "debit", "accepted", "dead"} {
 		if got, want := slices.Sorted(slices.Values(got[kind])), slices.Sorted(slices.Values(want[kind])); !slices.Equal(got, want) {
 			err = errors.Join(err, fmt.Errorf("%s: got %v, want %v", kind, got, want))
 		}
 	}
+
 	return err
 }

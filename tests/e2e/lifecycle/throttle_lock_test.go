@@ -19,9 +19,11 @@ import (
 // SQLite has no such mutation, because every write transaction locks the database.
 func TestThrottleModelFailsWithoutClaimLock(t *testing.T) {
 	t.Parallel()
+
 	for engine, now := range map[string]string{"postgres": "(extract(epoch FROM clock_timestamp()) * 1000000)::bigint", "mariadb": "{now}"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := newThrottleDatabase(t, engine)
 			unlocked := *db
 			unlocked.Dialect.SQL = withoutClaimLock(t, db.Dialect.SQL, now)
@@ -47,10 +49,12 @@ func withoutClaimLock(t *testing.T, files fs.FS, now string) fs.FS {
 	require.NoError(t, err)
 	lock := regexp.MustCompile(`(?s)-- name: lock\n.*?;\n\n`)
 	require.Regexp(t, lock, string(text))
+
 	text = lock.ReplaceAllLiteral(text, []byte("-- name: lock\nSELECT used, started_at, spare_workers, last_tenant, limit_name, limited_at, "+
 		now+", '' FROM inbox_stored_throttles WHERE consumer = $1;\n\n"))
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, files))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "throttle.sql"), text, 0o600))
+
 	return os.DirFS(dir)
 }

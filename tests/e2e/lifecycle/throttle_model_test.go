@@ -87,8 +87,10 @@ func (m *throttleModel) active(j *job) bool {
 func (m *throttleModel) start(id string) *job {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	j := m.job(id)
 	m.logf("    start %s", id)
+
 	switch {
 	case j.running:
 		m.failf("doubled: %s runs twice at the same time", id)
@@ -97,17 +99,20 @@ func (m *throttleModel) start(id string) *job {
 	case j.scheduled:
 		m.failf("early: %s runs before its due time", id)
 	}
+
 	for _, blocker := range m.blockers(j) {
 		blocker.overtaken = true
 		if !blocker.withdrawing {
 			m.failf("order: %s overtakes %s", id, blocker.id)
 		}
 	}
+
 	j.running = true
 	j.runs = j.runs + 1
 	m.starts = m.starts + 1
 	m.checkRunning("the consumer", m.cfg.Total, func(*job) bool { return true })
 	m.checkRunning("tenant "+j.tenant, m.cfg.ruleOf(j.tenant), func(other *job) bool { return other.tenant == j.tenant })
+
 	return j
 }
 
@@ -124,6 +129,7 @@ func (j *job) String() string { return j.id }
 func (m *throttleModel) finish(j *job) (err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	j.running = false
 	j.attempts = j.attempts + 1
 	next := inbox.StateAccepted
@@ -139,10 +145,12 @@ func (m *throttleModel) finish(j *job) (err error) {
 	default:
 		err = errInjected
 	}
+
 	if j.state != inbox.StateCanceled {
 		j.state = next
 		j.died = j.died || next == inbox.StateDead
 	}
+
 	m.logf("    finish %s: %s", j.id, j.state)
 	return err
 }
@@ -171,10 +179,12 @@ func (m *throttleModel) checkClaims(claims []loggedClaim) {
 		byTenant[c.Tenant] = append(byTenant[c.Tenant], c)
 		byID[c.ID]++
 	}
+
 	m.checkRate("the consumer", m.cfg.Total, claims)
 	for tenant, claims := range byTenant {
 		m.checkRate("tenant "+tenant, m.cfg.ruleOf(tenant), claims)
 	}
+
 	for _, j := range m.jobs {
 		if j.runs > byID[j.id] {
 			m.failf("uncounted: %s has %d runs, but %d claims", j.id, j.runs, byID[j.id])
@@ -190,6 +200,7 @@ func (m *throttleModel) checkRate(scope string, rule throttle.Rule, claims []log
 	if rule.Starts == 0 {
 		return
 	}
+
 	const roundingError = 1e-6
 	rate := float64(rule.Starts) / cmp.Or(rule.Per, time.Second).Seconds()
 	burst := cmp.Or(float64(rule.Burst), 1+rate/10)

@@ -50,10 +50,12 @@ func (s *throttleSystem) replica(step throttleStep) *throttleReplica {
 func (s *throttleSystem) target(step throttleStep, match func(*job) bool) *job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	jobs := s.where(match)
 	if len(jobs) == 0 {
 		jobs = s.jobs
 	}
+
 	j := jobs[step.choice%len(jobs)]
 	s.logf("    select %s", j.id)
 	return j
@@ -87,9 +89,11 @@ func (s *throttleSystem) accept(step throttleStep) error {
 		for _, j := range step.jobs {
 			j.id = strconv.Itoa(len(s.jobs))
 			j.state = inbox.StateAccepted
+
 			if j.tenant != "" { // a new tenant replaces an erased tenant
 				j.tenant += strconv.Itoa(s.erasures[j.tenant])
 			}
+
 			j.intake = step.intake
 			if j.intake {
 				j.key = strings.Replace(j.key, "2", binaryText, 1) // Accept takes only text
@@ -100,19 +104,23 @@ func (s *throttleSystem) accept(step throttleStep) error {
 			} else {
 				envelopes = append(envelopes, j.envelope())
 			}
+
 			s.logf("    %s: tenant %q, key %q, scheduled: %t, intake: %t, attempts: %d", j.id, j.tenant, j.key, j.scheduled, j.intake, j.attempts)
 			s.jobs = append(s.jobs, &j)
 		}
 	})
+
 	_, err := s.replica(step).inbox.AcceptOwn(s.ctx, envelopes...)
 	for _, key := range retries {
 		failed := inbox.Postponed{Key: key, UUID: key.MessageID, Payload: []byte("{}"), Error: errInjected.Error()}
 		_, _, postponeErr := s.replica(step).inbox.Postpone(s.ctx, failed, func(int) time.Duration { return time.Millisecond })
 		err = errors.Join(err, postponeErr)
 	}
+
 	for _, msg := range deliveries {
 		err = errors.Join(err, s.replica(step).broker.deliver(msg, false))
 	}
+
 	return err
 }
 
@@ -155,16 +163,20 @@ func (s *throttleSystem) withdraw(jobs []*job, apply call, canceled func(*job) (
 			j.withdrawing = true
 		}
 	})
+
 	if err := apply(); err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		gone, err := canceled(j)
 		if err := errors.Join(err, s.db.Get(&j.finalClaims, s.db.Rebind("SELECT count(*) FROM claims WHERE id = ?"), j.id)); err != nil {
 			return err
 		}
+
 		s.locked(func() {
 			j.withdrawing = false
+
 			switch {
 			case gone:
 				j.state = inbox.StateCanceled
@@ -176,6 +188,7 @@ func (s *throttleSystem) withdraw(jobs []*job, apply call, canceled func(*job) (
 			}
 		})
 	}
+
 	return nil
 }
 
@@ -201,6 +214,7 @@ func (s *throttleSystem) erase(step throttleStep, e inbox.Erasure) error {
 			j.leaseEnded = s.cfg.Mode == router.Leased
 		}
 	})
+
 	return s.withdraw(jobs, func() error {
 		_, err := s.replica(step).inbox.Erase(s.ctx, e)
 		return err
@@ -243,6 +257,7 @@ func (s *throttleSystem) postpone(step throttleStep) error {
 		}
 		j.scheduled = j.scheduled || result.InTime
 	})
+
 	return err
 }
 
@@ -252,11 +267,13 @@ func (s *throttleSystem) advance(step throttleStep) error {
 		if !j.scheduled {
 			continue
 		}
+
 		s.locked(func() { j.scheduled = false })
 		if _, err := s.replica(step).inbox.Reschedule(s.ctx, throttledConsumer, j.id, time.Now().Add(-time.Hour)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -269,6 +286,7 @@ func (s *throttleSystem) replayDead(step throttleStep) error {
 			return err
 		}
 	}
+
 	return err
 }
 
@@ -276,11 +294,14 @@ func (s *throttleSystem) replayDead(step throttleStep) error {
 func (s *throttleSystem) pause(step throttleStep) error {
 	store := s.replica(step).inbox
 	before := len(s.jobs)
+
 	_, err := store.Pause(s.ctx, inbox.Pause{Name: throttledConsumer})
 	if err := errors.Join(err, s.accept(step)); err != nil {
 		return err
 	}
+
 	time.Sleep(50 * time.Millisecond) // lets the replicas poll, and the rates refill
+
 	s.locked(func() {
 		for _, j := range s.jobs[before:] {
 			if j.runs > 0 {
@@ -288,6 +309,7 @@ func (s *throttleSystem) pause(step throttleStep) error {
 			}
 		}
 	})
+
 	_, err = store.Resume(s.ctx, throttledConsumer)
 	return err
 }

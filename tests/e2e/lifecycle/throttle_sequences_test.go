@@ -32,12 +32,14 @@ func (c throttleConfig) ruleOf(tenant string) throttle.Rule {
 // so the default run has only one sequence per engine and mode.
 func TestThrottleMatchesModel(t *testing.T) {
 	t.Parallel()
+
 	modes := []router.Mode{router.Transactional, router.Leased}
 	configs := rapid.Custom(drawThrottleConfig)
 	sequences := rapid.Custom(drawThrottleSteps)
 	for i, engine := range []string{"sqlite", "postgres", "mariadb"} {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
+
 			db := newThrottleDatabase(t, engine)
 			ctx := t.Context()
 			check := func(t require.TestingT, mode router.Mode, cfg throttleConfig, steps []throttleStep) {
@@ -45,10 +47,12 @@ func TestThrottleMatchesModel(t *testing.T) {
 				require.NoError(t, db.Clear())
 				require.NoError(t, runThrottled(ctx, db, cfg, steps...))
 			}
+
 			if !defaultRun {
 				rapid.Check(harness.WithoutDrawLog(t), func(t *rapid.T) { check(t, pick(t, modes...), drawThrottleConfig(t), drawThrottleSteps(t)) })
 				return
 			}
+
 			for j, mode := range modes {
 				seed := i*len(modes) + j
 				check(t, mode, configs.Example(seed), sequences.Example(seed))
@@ -60,6 +64,7 @@ func TestThrottleMatchesModel(t *testing.T) {
 // In a random sequence, another limit or a slow database can hide a broken limit.
 func TestThrottleMatchesModelAtEachLimit(t *testing.T) {
 	t.Parallel()
+
 	db := newThrottleDatabase(t, "sqlite")
 	step := throttleStep{name: "accept", jobs: []job{{work: 100 * time.Millisecond}}, starts: 1}
 	retry := throttleStep{name: "accept", jobs: []job{{work: 100 * time.Millisecond, retry: true}}, starts: 1}
@@ -76,6 +81,7 @@ func TestThrottleMatchesModelAtEachLimit(t *testing.T) {
 // Reschedule waits for the handler's transaction, and then competes with the transaction that records the failure.
 func TestThrottleRecordsFailureDuringReschedule(t *testing.T) {
 	t.Parallel()
+
 	// After its first ack, a subscriber no longer records starts in a separate transaction.
 	steps := []throttleStep{{name: "accept", jobs: []job{{}}, starts: 1}}
 	for i := range 5 {
@@ -83,6 +89,7 @@ func TestThrottleRecordsFailureDuringReschedule(t *testing.T) {
 			throttleStep{name: "accept", jobs: []job{{work: 30 * time.Millisecond, failures: 1, permanent: true}}, starts: 1},
 			throttleStep{name: "postpone", choice: i})
 	}
+
 	cfg := throttleConfig{Mode: router.Transactional, Replicas: 1}
 	require.NoError(t, runThrottled(t.Context(), newThrottleDatabase(t, "sqlite"), cfg, steps...))
 }
@@ -96,6 +103,7 @@ func drawThrottleSteps(t *rapid.T) []throttleStep {
 			steps = append(steps, throttleStep{name: "accept", jobs: step.jobs, intake: step.intake})
 		}
 	}
+
 	return steps
 }
 
@@ -124,9 +132,11 @@ func drawJobs(t *rapid.T, n int) (jobs []job) {
 			tenant: pick(t, "", "a", "a", "b"), key: pick(t, "", "", "k1", "k2"), work: pick[time.Duration](t, 0, 3, 10, 25) * time.Millisecond,
 			failures: pick(t, 0, 0, 0, 0, 0, 1, 1, 3), permanent: oneIn(t, 3), scheduled: oneIn(t, 10),
 		}
+
 		j.retry = j.key == "" && !j.scheduled && oneIn(t, 3)
 		j.backdated = oneIn(t, 4)
 		jobs = append(jobs, j)
 	}
+
 	return jobs
 }

@@ -76,15 +76,18 @@ func runThrottled(ctx context.Context, db *harness.Database, cfg throttleConfig,
 	if err == nil {
 		err = s.run(steps)
 	}
+
 	for _, r := range s.replicas {
 		err = errors.Join(err, r.stop())
 	}
 	if err == nil {
 		err = s.checkStored()
 	}
+
 	if err = errors.Join(append(s.violations, err)...); err != nil {
 		return fmt.Errorf("%w\n%+v\n%s\n%s", err, cfg, strings.Join(s.history, "\n"), s.log)
 	}
+
 	return nil
 }
 
@@ -94,10 +97,12 @@ func (s *throttleSystem) run(steps []throttleStep) error {
 		if err := throttleOperations[step.name](s, step); err != nil {
 			return fmt.Errorf("%s: %w", step.name, err)
 		}
+
 		if err := s.awaitStarts(step.starts); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -112,6 +117,7 @@ func (s *throttleSystem) launch(replica *throttleReplica) error {
 	if err != nil {
 		return err
 	}
+
 	r, err := router.New(router.Config{
 		Inbox: replica.inbox, OnDead: writeHookEffect,
 		Retry: router.Retry{Pauses: []time.Duration{5 * time.Millisecond}, MaxAttempts: s.cfg.MaxAttempts},
@@ -121,11 +127,13 @@ func (s *throttleSystem) launch(replica *throttleReplica) error {
 	if err != nil {
 		return err
 	}
+
 	r.AddConsumerHandler(throttledConsumer, throttledConsumer, router.Configure(sub, router.SubscriberConfig{Mode: s.cfg.Mode}), s.handle)
 	replica.broker = newBroker()
 	r.AddConsumerHandler(capture, capture, configureIntake(replica.broker, s.cfg.Intake), throttle.Intake(replica.inbox, throttledConsumer, s.describe))
 	var process system
 	replica.stop = process.stop
+
 	return process.launch(r.Run, r.Running())
 }
 
@@ -153,9 +161,11 @@ func (s *throttleSystem) handle(msg *message.Message) error {
 	case <-time.After(j.work):
 	case <-msg.Context().Done():
 	}
+
 	if s.cfg.Mode == router.Leased {
 		return s.finish(j)
 	}
+
 	n, err := strconv.Atoi(j.id)
 	return errors.Join(err, writeEffect(msg.Context(), n), s.finish(j))
 }
@@ -169,6 +179,7 @@ func (s *throttleSystem) await(done func() bool) error {
 				active = s.where(s.active)
 			}
 		})
+
 		if len(active) == 0 {
 			return nil
 		}
@@ -199,27 +210,35 @@ func (s *throttleSystem) checkStored() error {
 	); err != nil {
 		return err
 	}
+
 	s.checkClaims(claims)
 	if len(unfinished) > 0 {
 		s.failf("state: %v are unfinished", unfinished)
 	}
+
 	for _, j := range s.jobs {
 		if ok, err := s.isStoredAs(j, j.state); !ok {
 			return errors.Join(err, fmt.Errorf("state: %s is not %s", j.id, j.state))
 		}
+
 		if j.state == inbox.StateHandled && s.cfg.Mode != router.Leased {
 			want = append(want, j.id)
 		}
+
 		n, _ := strconv.Atoi(j.id)
+
 		// Cancel and Erase can finish a message between its last failure and the transaction of its death.
 		if hook := strconv.Itoa(hookEffects + n); j.died && (j.state != inbox.StateCanceled || slices.Contains(effects, hook)) {
 			want = append(want, hook)
 		}
 	}
+
 	slices.Sort(effects)
 	slices.Sort(want)
+
 	if !slices.Equal(effects, want) {
 		s.failf("effects: got %v, want %v", effects, want)
 	}
+
 	return nil
 }

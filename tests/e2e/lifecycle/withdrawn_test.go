@@ -58,11 +58,13 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 	if head.order == "" { // a successor would not wait
 		return m.accept(head, time.Time{})
 	}
+
 	blocked := m.model.isPaused(head) || slices.ContainsFunc(m.model.records, func(r *record) bool { return r.listed && m.model.sameQueue(r, head) })
 	r := m.healthyRecord(t, head.order)
 	r.topic = head.topic
 	name := pick(t, "cancel", "postpone", "erase")
 	m.logf("accept %s and %s, and %s the second while the first is held", head.id, r.id, name)
+
 	for _, each := range []*record{head, r} {
 		each.viaAccept = true
 		each.mainQueue = true
@@ -70,10 +72,12 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 		each.accepted = true
 		each.keyKnown = true
 	}
+
 	apply := m.cancelOf(r)
 	if name == "postpone" {
 		apply = m.rescheduleOf(r, later())
 	}
+
 	return func() error {
 		g := m.sys.app.closeGate("before")
 		_, err := m.sys.inbox.AcceptOwn(m.ctx, m.envelope(head, time.Time{}), m.envelope(r, time.Time{}))
@@ -84,6 +88,7 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 				err = fmt.Errorf("stuck: %s is not delivered", head.id)
 			}
 		}
+
 		var inTime bool
 		if name == "erase" {
 			result, eraseErr := m.sys.inbox.Erase(m.ctx, inbox.Erasure{MessageID: r.id})
@@ -94,11 +99,14 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 			inTime = result.InTime
 			err = errors.Join(err, changeErr)
 		}
+
 		close(g.open)
 		m.counts[name+" a claimed message"]++
+
 		if err == nil && !inTime {
 			err = fmt.Errorf("in time: it was too late to %s %s, which had not started", name, r.id)
 		}
+
 		if name == "postpone" {
 			r.scheduled = true
 			r.postponed = true
@@ -107,11 +115,14 @@ func (m *machine) withdrawClaimed(t *rapid.T) call {
 			m.model.cancel(r)
 			r.erased = name == "erase"
 		}
+
 		m.must(err)
 		m.settle()
+
 		if slices.ContainsFunc(m.last.runs, func(run run) bool { return idOf(run.msg) == r.id }) {
 			return fmt.Errorf("canceled: the handler has started for %s", r.id)
 		}
+
 		return nil
 	}
 }
@@ -122,6 +133,7 @@ func (m *machine) eraseAndCorrect(t *rapid.T) call {
 	if m.cfg.IdempotencyKeys {
 		wrong.body += body("/key-" + wrong.id)
 	}
+
 	m.sys.app.setFault(wrong.id, fault{"permanent", -1})
 	m.must(m.accept(wrong, time.Time{})())
 	m.settle()
@@ -130,6 +142,7 @@ func (m *machine) eraseAndCorrect(t *rapid.T) call {
 	right := m.drawHealthy(t)
 	right.topic, right.order, right.tenant, right.body = wrong.topic, wrong.order, wrong.tenant, right.body+body("/"+wrong.body.key())
 	m.counts["correct an erased message"]++
+
 	return m.accept(right, time.Time{})
 }
 
@@ -137,26 +150,33 @@ func (m *machine) eraseAndCorrect(t *rapid.T) call {
 func (m *machine) eraseInHandler(t *rapid.T) call {
 	r := m.drawHealthy(t)
 	m.logf("the handler of %s erases it", r.id)
+
 	var erase message.NoPublishHandlerFunc = func(msg *message.Message) (err error) {
 		if idOf(msg) == r.id {
 			_, err = m.sys.inbox.Erase(msg.Context(), inbox.Erasure{MessageID: r.id})
 		}
 		return err
 	}
+
 	send := m.sendRecord(t, r)
 	return func() error {
 		m.sys.app.inside.Store(&erase)
 		defer m.sys.app.inside.Store(nil)
+
 		m.must(send())
 		m.settle()
+
 		if r.effects == 0 { // it is paused or blocked
 			return nil
 		}
+
 		m.model.eraseProcessed(r)
 		m.counts["erase in the handler"]++
+
 		if found := m.findings(r); len(found) != 1 || found[0].State != inbox.StateHandled {
 			return fmt.Errorf("erased: %s has erased itself, and its state is %v", r.id, found)
 		}
+
 		return m.checkNoData([]*record{r})
 	}
 }
@@ -170,12 +190,15 @@ func (m *machine) purgePayloads(r *record) error {
 		}
 		return marks
 	}
+
 	m.logf("purge the payloads")
 	before := marks()
 	awaitClockTick()
+
 	_, err := m.sys.inbox.Purge(m.ctx, inboxstore.Retention{Processed: time.Hour, Stored: time.Microsecond}, 1000)
 	if after := marks(); err == nil && after != before {
 		return fmt.Errorf("canceled: the purge changed whether %s is canceled and erased from %v to %v", r.id, before, after)
 	}
+
 	return err
 }

@@ -118,9 +118,11 @@ func (a *application) middleware(p *replica) message.HandlerMiddleware {
 func (a *application) admit(id string, next message.HandlerFunc) message.HandlerFunc {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.rendezvous != nil && (id == "a" || id == neighbor) {
 		next = a.rendezvous.before(next)
 	}
+
 	if id == "a" {
 		a.evidence.fromBroker = append(a.evidence.fromBroker, a.broker.unacked.Load() > 0)
 		if len(a.around) > 0 {
@@ -128,6 +130,7 @@ func (a *application) admit(id string, next message.HandlerFunc) message.Handler
 			a.around = a.around[1:]
 		}
 	}
+
 	return next
 }
 
@@ -153,24 +156,29 @@ func (a *application) handle(msg *message.Message) ([]*message.Message, error) {
 	if !a.broker.newUUIDs && msg.UUID != idOf(msg) {
 		a.see("%s has the UUID %q", idOf(msg), msg.UUID)
 	}
+
 	act := v.action()
 	tx := a.recordTransaction(msg)
 	event := func() *message.Message {
 		return message.NewMessageWithContext(ctx, watermill.NewUUID(), []byte(idOf(msg)))
 	}
+
 	if tx != nil {
 		if err := a.write(ctx, "effect", idOf(msg)); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := v.outbox.Publisher().Publish(published, event()); err != nil {
 		return nil, err
 	}
+
 	c := &call{application: a, visit: v, msg: msg, tx: tx, output: event()}
 	err := act(c)
 	if tx == nil && err == nil { // a remote call
 		err = v.inbox.UnitOfWork().Do(a.t.Context(), func(ctx context.Context) error { return a.write(ctx, "effect", idOf(msg)) })
 	}
+
 	return message.Messages{c.output}, err
 }
 
@@ -178,6 +186,7 @@ func (a *application) handleBatch(_ context.Context, messages []*message.Message
 	for _, msg := range messages { // a failure keeps the later messages from running
 		a.recordTransaction(msg)
 	}
+
 	for i, msg := range messages {
 		events, err := a.handle(msg)
 		if err != nil && a.batchError {
@@ -186,8 +195,10 @@ func (a *application) handleBatch(_ context.Context, messages []*message.Message
 		if err != nil {
 			return nil, err
 		}
+
 		output = append(output, events...)
 	}
+
 	return output, nil
 }
 

@@ -54,6 +54,7 @@ func (*broker) Close() error { return nil }
 func (b *broker) publish(messages ...*message.Message) {
 	for _, msg := range messages {
 		b.unacked.Add(1)
+
 		go func() {
 			defer b.unacked.Add(-1)
 			for b.ctx.Err() == nil && !b.deliver(msg.Copy()) {
@@ -73,14 +74,17 @@ func (b *broker) deliver(msg *message.Message) (removed bool) {
 	if b.newUUIDs {
 		msg.UUID = watermill.NewUUID()
 	}
+
 	// Other messages only prepare the path. If they timed out, a leased handler would repeat their effects.
 	if id := idOf(msg); b.ackDeadline > 0 && (id == "a" || id == neighbor) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, b.ackDeadline)
 		defer cancel()
 	}
+
 	msg.Payload = bytes.Clone(msg.Payload)
 	msg.SetContext(ctx)
+
 	for out := s.messages; ; out = nil {
 		select {
 		case out <- msg:
@@ -92,6 +96,7 @@ func (b *broker) deliver(msg *message.Message) (removed bool) {
 		case <-s.replaced:
 		case <-b.ctx.Done():
 		}
+
 		return false
 	}
 }

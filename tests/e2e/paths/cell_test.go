@@ -51,17 +51,20 @@ func newCell(t *testing.T, at coordinates, db *harness.Database, repetition int)
 		t: t, broker: &broker{}, subscriber: at.mode.config, actions: map[string][]action{"a": at.scenario.handler},
 		stalled: make(chan struct{}, 1), proceed: make(chan struct{}), evidence: evidence{transactions: map[string][]*sql.Tx{}},
 	}}
+
 	c.a, c.finish = c.payment("a"), sync.OnceFunc(func() { close(c.proceed) })
 	c.config = router.Config{
 		OnDead:   c.refund,
 		Retry:    router.Retry{Tries: 1, Pauses: []time.Duration{backoff}, MaxAttempts: at.path.attempts + 3},
 		Accepted: inboxstore.SubscriberConfig{Lease: backoff, MinRetry: 10 * time.Millisecond, Poll: time.Second},
 	}
+
 	c.subscriber.IdempotencyKey = func(msg *message.Message) (string, string) {
 		return msg.Metadata.Get("tenant"), msg.Metadata.Get("key")
 	}
 	c.step(at.path.given)
 	c.step(at.scenario.given)
+
 	return c
 }
 
@@ -86,6 +89,7 @@ func (c *cell) run() bool {
 			c.t.Logf("log:\n%s", c.log)
 		}
 	}()
+
 	c.broker.ctx = ctx
 	messages := []*message.Message{c.a}
 	if c.mode.shares() {
@@ -94,20 +98,26 @@ func (c *cell) run() bool {
 	if c.repetition%2 == 1 { // a failing message is seen to share a transaction only if its neighbor runs first
 		slices.Reverse(messages)
 	}
+
 	c.path.enter(c, messages...)
 	waiting := c.stored("a")
 	require.Equal(c.t, c.path.waits, waiting.StateName(), "the message is not on its path")
 	require.Equal(c.t, c.path.state, waiting.State, "the message is not on its path")
+
 	c.step(c.scenario.waiting)
 
 	c.mu.Lock()
 	c.evidence.fromBroker = nil
+
 	if c.mode.shares() {
 		c.rendezvous = &rendezvous{timeout: c.slack(), both: make(chan struct{})}
 	}
+
 	clear(c.evidence.transactions)
 	c.mu.Unlock()
+
 	c.path.release(c, messages...)
+
 	if c.scenario.running != nil {
 		c.await("a stalled delivery", func() bool { return len(c.stalled) > 0 })
 		c.scenario.running(c)
@@ -116,30 +126,36 @@ func (c *cell) run() bool {
 			replaced.stop() // waits for its deliveries, which the broker has forgotten
 		}
 	}
+
 	c.settle()
 	tookMode := c.checkEvidence()
 	c.step(c.scenario.then)
 	require.Equal(c.t, c.want(), c.outcome())
+
 	return tookMode && (!c.shortTimeouts || len(c.stalled) > 0)
 }
 
 func (c *cell) checkEvidence() (tookMode bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if sources := c.evidence.fromBroker; len(sources) == 0 {
 		require.True(c.t, c.shortTimeouts || c.want().runs == "", "the message was not delivered")
 	} else {
 		require.Equal(c.t, c.path.state == "", sources[0], "whether the broker delivered the message")
 	}
+
 	calls := c.evidence.transactions["a"]
 	shared := false
 	for _, tx := range calls {
 		require.Equal(c.t, c.mode.leased(), tx == nil, "whether the handler ran without a transaction")
 		shared = shared || slices.Contains(c.evidence.transactions[neighbor], tx)
 	}
+
 	if !c.shares() {
 		require.False(c.t, shared, "the message shared a transaction")
 	}
+
 	return shared || !c.shares() || len(calls) == 0 || c.missesNeighbor
 }
 
@@ -204,6 +220,7 @@ func (c *cell) outcome() outcome {
 	if c.shortTimeouts {
 		c.retryExtras()
 	}
+
 	c.stopAll()
 	story := func(ids []string) string {
 		return strings.Join(slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(c.extras, id) }), " ")
@@ -211,15 +228,19 @@ func (c *cell) outcome() outcome {
 	events := func(topic string) []string {
 		return c.query("SELECT payload FROM outbox_messages WHERE topic = '" + topic + "' ORDER BY seq")
 	}
+
 	output := events(returned)
 	require.ElementsMatch(c.t, events(published), output, "published and returned events")
+
 	effects := c.query("SELECT id FROM ledger WHERE kind = 'effect' ORDER BY position")
 	for _, ids := range [][]string{effects, output} {
 		require.ElementsMatch(c.t, append(strings.Fields(story(ids)), c.extras...), ids, "each healthy message takes effect once")
 	}
+
 	if c.shortTimeouts {
 		c.runs = nil
 	}
+
 	return outcome{
 		runs: story(c.runs), effects: story(effects), events: story(output),
 		hooks:   strings.Join(c.query("SELECT id FROM ledger WHERE kind = 'hook' ORDER BY position"), " "),

@@ -174,6 +174,7 @@ func TestEveryDifferenceChangesACell(t *testing.T) {
 	for _, d := range differences {
 		require.NotEmpty(t, d.reason, d.rule)
 		require.True(t, d.separate || len(d.changes) > 0, d.rule)
+
 		for name, changes := range d.changes {
 			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
 			require.GreaterOrEqual(t, i, 0, "no scenario is named %q", name)
@@ -188,6 +189,7 @@ func TestManualListsTheDifferences(t *testing.T) {
 	for _, d := range differences {
 		want += fmt.Sprintf("| %s | %s | %s |\n", cmp.Or(d.paths, "all"), cmp.Or(d.modes, "all"), d.rule)
 	}
+
 	page, err := os.ReadFile("../../../docs/paths.md")
 	require.NoError(t, err)
 	table := regexp.MustCompile(`\| Paths .*\n(\|.*\n)+`).FindString(strings.ReplaceAll(string(page), "\r", ""))

@@ -53,22 +53,26 @@ func (c *cell) start() {
 	if c.unreliable { // a link hides most of the driver's optional methods
 		beginner = p.link
 	}
+
 	work := uow.New(beginner, c.db.Dialect)
 	p.inbox, p.outbox = inboxstore.New(work), outboxstore.New(work)
 	c.config.Inbox = uncheckedInbox{p.inbox}
 	c.config.Outbox = uncheckedOutbox{Store: p.outbox, timesOut: &c.outboxTimesOut}
 	r, err := router.New(c.config, c.log)
 	require.NoError(c.t, err)
+
 	c.addHandler(r, p).AddMiddleware(c.middleware(p))
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(c.t, r, result)
+
 	p.stop = sync.OnceFunc(func() {
 		closeErr := r.Close() // can fail if the shutdown interrupts a handler
 		if err := errors.Join(closeErr, <-result); err != nil {
 			c.t.Log("shutdown:", err)
 		}
 	})
+
 	c.replica = p
 	c.replicas = append(c.replicas, p)
 }
@@ -78,6 +82,7 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 	if c.mode.leased() {
 		settings.Lease = c.config.Accepted.Lease
 	}
+
 	subscriber := router.Configure(c.broker, settings)
 	if c.path.throttled {
 		r.AddConsumerHandler("intake", topic, subscriber, c.intake(p))
@@ -85,9 +90,11 @@ func (c *cell) addHandler(r *router.Router, p *replica) *message.Handler {
 		require.NoError(c.t, err)
 		subscriber = router.Configure(throttled, c.mode.config)
 	}
+
 	if c.mode.batch {
 		return r.AddBatchHandler(consumer, topic, subscriber, router.BatchConfig{MaxMessages: 2, Wait: c.slack() / 20, PublishTopic: returned}, c.handleBatch)
 	}
+
 	return r.AddHandler(consumer, topic, subscriber, returned, nil, c.handle)
 }
 

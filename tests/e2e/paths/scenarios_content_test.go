@@ -32,6 +32,7 @@ var contentScenarios = []scenario{
 		then: func(c *cell) {
 			rows, err := c.outbox.List(c.t.Context(), outboxstore.Filter{})
 			require.NoError(c.t, err)
+
 			for _, row := range rows {
 				row, err := c.outbox.Read(c.t.Context(), row.Seq)
 				require.NoError(c.t, err)
@@ -70,6 +71,7 @@ func keepsContent(name string, needs *requirement, set func(*cell)) scenario {
 		name: name, needs: needs,
 		given: func(c *cell) {
 			set(c)
+
 			modify := func(act action) action {
 				return func(h *call) error {
 					h.see("%s", compare(c.a, h.msg.Payload, h.msg.Metadata))
@@ -77,6 +79,7 @@ func keepsContent(name string, needs *requirement, set func(*cell)) scenario {
 					return act(h)
 				}
 			}
+
 			c.script("a", modify(fail), modify(decline), modify(succeed))
 			c.config.OnDead = func(ctx context.Context, dead inbox.Dead) error {
 				c.see("%s", compare(c.a, dead.Payload, dead.Metadata))
@@ -98,6 +101,7 @@ func keepsNil(name string, payload, other []byte) scenario {
 			return nil
 		}
 	}
+
 	return scenario{
 		name: name, given: func(c *cell) { c.a.Payload = payload }, handler: []action{expect(payload)},
 		then: func(c *cell) {
@@ -116,11 +120,13 @@ func compare(sent *message.Message, payload []byte, metadata map[string]string) 
 	maps.DeleteFunc(metadata, func(key, _ string) bool {
 		return strings.HasPrefix(strings.TrimPrefix(key, "_"), "watermill") || (key == "traceparent" && sent.Metadata[key] == "")
 	})
+
 	switch {
 	case !bytes.Equal(sent.Payload, payload):
 		return fmt.Sprintf("payload %#v", payload)
 	case !maps.Equal(sent.Metadata, metadata):
 		return fmt.Sprintf("metadata %q", metadata)
 	}
+
 	return "unchanged"
 }

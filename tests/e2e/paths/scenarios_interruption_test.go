@@ -131,6 +131,7 @@ func unreliable(c *cell) { c.unreliable = true }
 func poisonQueueWithTimeout(c *cell) {
 	poison, err := builtin.PoisonQueueWithFilter(&c.letters, "dead", middleware.ShouldDeadLetter)
 	require.NoError(c.t, err)
+
 	c.around = append(c.around, func(next message.HandlerFunc) message.HandlerFunc {
 		return poison(func(msg *message.Message) ([]*message.Message, error) {
 			ctx, expire := context.WithCancel(msg.Context())
@@ -173,10 +174,12 @@ func (c *cell) takeOver() {
 	require.True(c.t, c.unreliable, "a takeover needs given: unreliable")
 	c.link.frozen.Lock()
 	defer c.link.frozen.Unlock()
+
 	for _, table := range []string{"inbox_messages", "inbox_stored"} {
 		_, err := c.db.Exec("UPDATE " + table + " SET lease_until = " + c.timestamp(-time.Second) + " WHERE lease_until IS NOT NULL")
 		require.NoError(c.t, err)
 	}
+
 	c.config.Accepted.Lease = backoff
 	c.config.CloseTimeout = 0
 	c.start()
@@ -191,6 +194,7 @@ func loseConnection(end func(uow.Conn, context.Context) error) func(*cell) {
 			c.see("lost")
 			return errors.Join(driver.ErrBadConn, end(conn, c.t.Context()))
 		}
+
 		var first sync.Once
 		c.script("a", func(h *call) error {
 			first.Do(func() { h.link.breaks.Store(&breakage{h, commit}) })

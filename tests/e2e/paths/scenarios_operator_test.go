@@ -67,8 +67,10 @@ func resendErased(c *cell) {
 	for _, payload := range c.query("SELECT payload FROM inbox_stored WHERE message_id = 'a' AND length(payload) > 0") {
 		c.see("payload %s", payload)
 	}
+
 	attempts, err := c.inbox.Attempts(c.t.Context(), consumer, "a")
 	require.NoError(c.t, err)
+
 	for _, attempt := range attempts {
 		c.see("error %s", attempt.Error)
 	}

@@ -136,6 +136,7 @@ func (c *cell) retryNow(ids ...string) int {
 			rows = append(rows, f.Seq)
 		}
 	}
+
 	changed, err := c.inbox.RetryNow(c.t.Context(), rows...)
 	require.NoError(c.t, err)
 	return changed.Changed
@@ -196,9 +197,11 @@ func (c *cell) states() string {
 			if f.StateName() == "retrying" {
 				state += fmt.Sprintf("(%d)", f.Attempts)
 			}
+
 			states = append(states, state)
 		}
 	}
+
 	return strings.Join(states, ", ")
 }
 

@@ -116,11 +116,13 @@ func runTable(t *testing.T, engine string, choose func([]coordinates) []coordina
 	for _, s := range scenarios {
 		cells = append(cells, choose(s.cells())...)
 	}
+
 	t.Run(engine, func(t *testing.T) {
 		slots := make(chan struct{}, 6) // each slot needs a database, which is expensive on a server
 		if engine == "sqlite" {
 			slots = make(chan struct{}, 24)
 		}
+
 		var running sync.WaitGroup
 		for _, at := range cells {
 			slots <- struct{}{}
@@ -129,6 +131,7 @@ func runTable(t *testing.T, engine string, choose func([]coordinates) []coordina
 				t.Run(at.String(), func(t *testing.T) { at.check(t, engine) })
 			})
 		}
+
 		running.Wait()
 	})
 }
@@ -141,6 +144,7 @@ func (at coordinates) check(t *testing.T, engine string) {
 		require.NoError(t, migrate.Throttle(t.Context(), db.DB, db.Dialect))
 		db.Migrate(t)
 	}
+
 	for repetition := range 100 {
 		if newCell(t, at, db, repetition).run() {
 			return
@@ -148,5 +152,6 @@ func (at coordinates) check(t *testing.T, engine string) {
 		t.Log("no shared transaction, or an early timeout; repeating")
 		require.NoError(t, db.Clear())
 	}
+
 	t.Fatal("the message never shared a transaction, or always timed out before its handler stalled")
 }

@@ -20,6 +20,7 @@ import (
 // The test is not parallel, because it measures the heap of the process.
 func TestB18_BacklogCostsNoTurnWriteOrMemory(t *testing.T) {
 	testutil.Extended(t)
+
 	for _, d := range []dialect.Dialect{dialect.SQLite, dialect.Postgres, dialect.MySQL} {
 		t.Run(d.Name, func(t *testing.T) {
 			var heaps []int
@@ -39,12 +40,14 @@ func serveBacklog(t *testing.T, s *site, n int) (heap int) {
 	if s.dialect.Name == dialect.SQLite.Name { // a busy SQLite serves connections unfairly, which delays a claimed message
 		s.db.SetMaxOpenConns(1)
 	}
+
 	for chunk := range slices.Chunk(envelopes("large", "", "large", n), 1000) {
 		for _, e := range chunk {
 			e.Message.Payload = make([]byte, 256)
 		}
 		s.accept(chunk)
 	}
+
 	s.logUpdates()
 	before := liveHeap()
 
@@ -59,16 +62,19 @@ func serveBacklog(t *testing.T, s *site, n int) (heap int) {
 		}
 		return err
 	})
+
 	s.awaitStarts(fixture.Size(10, 500))
 	s.accept(envelopes("small", "", "small", 1))
 	earlier := len(s.started())
 	s.await(func() bool { return slices.Contains(s.started(), "small0") })
+
 	position := slices.Index(s.started(), "small0") + 1 - earlier
 	require.LessOrEqual(t, position, 10, "starts until the other tenant's first message")
 
 	hold.Store(true) // once all slots are held, every claimed message has started
 	s.await(func() bool { return int(held.Load()) == rule.Running })
 	require.Equal(t, len(s.started()), s.count("(SELECT DISTINCT seq FROM updates) AS u"), "updated rows")
+
 	heap = liveHeap() - before
 	t.Logf("the other tenant had start %d; %d rows started and updated; live heap %d KiB", position, len(s.started()), heap>>10)
 	return heap

@@ -26,6 +26,7 @@ func withCooldown(db *sqlx.DB, name string, handle message.NoPublishHandlerFunc)
 	return func(msg *message.Message) error {
 		ctx := msg.Context()
 		var until int64
+
 		err := db.GetContext(ctx, &until, read, name)
 		if err == nil && time.Now().UnixMilli() >= until {
 			handlerErr := handle(msg)
@@ -33,6 +34,7 @@ func withCooldown(db *sqlx.DB, name string, handle message.NoPublishHandlerFunc)
 			if wait <= 0 {
 				return handlerErr
 			}
+
 			log.Printf("cooldown %s: no calls for %v", name, wait)
 			until = time.Now().Add(wait).UnixMilli()
 			_, err = db.ExecContext(ctx, extend, until, name, until) // the latest end time wins
@@ -40,9 +42,11 @@ func withCooldown(db *sqlx.DB, name string, handle message.NoPublishHandlerFunc)
 		if err != nil {
 			log.Printf("cooldown %s: %v", name, err)
 		}
+
 		if !msg.Nack() { // unlike an error, a nack retries the message without using an attempt
 			return errors.New("cooldown: the message is already acked; remove InstantAck and calls of Ack")
 		}
+
 		return nil
 	}
 }

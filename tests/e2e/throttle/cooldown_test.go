@@ -59,26 +59,31 @@ func (s *cooldownSite) start() (deliveries *atomic.Int32, stop func()) {
 	const delay = 20 * time.Millisecond
 	store := s.newInbox()
 	deliveries = new(atomic.Int32)
+
 	r, err := router.New(router.Config{
 		Inbox: store, Retry: router.Retry{MaxAttempts: 1},
 		Accepted: inboxstore.SubscriberConfig{Poll: delay, MinRetry: delay, MaxRetry: delay},
 	}, s.log)
 	require.NoError(s.t, err)
+
 	r.AddMiddleware(func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			defer deliveries.Add(1)
 			return next(msg)
 		}
 	})
+
 	addCharge(r, s.app, s.subscriber(store, throttle.Config{Workers: 1}), router.SubscriberConfig{}, s.call)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
+
 	stop = sync.OnceFunc(func() {
 		assert.NoError(s.t, r.Close())
 		assert.NoError(s.t, <-result)
 	})
 	s.t.Cleanup(stop)
+
 	return deliveries, stop
 }
 
@@ -87,6 +92,7 @@ func TestCooldownStopsAllReplicasAndSurvivesARestart(t *testing.T) {
 		s := newCooldownSite(base)
 		s.failures <- backoff.RetryAfter(3600)
 		s.accept(envelopes("", "account", "a", 2))
+
 		for _, prefix := range []string{"b", "c"} {
 			first, stopFirst := s.start()
 			second, stopSecond := s.start()
@@ -94,9 +100,11 @@ func TestCooldownStopsAllReplicasAndSurvivesARestart(t *testing.T) {
 			s.accept(envelopes("", "", prefix, 2))
 			s.await(func() bool { return (first.Load() > 2 && second.Load() > 2) || len(s.started()) > 1 })
 			stopFirst()
+
 			stopSecond()
 			require.Equal(t, []string{"a0"}, s.started())
 		}
+
 		s.start()
 		s.expire()
 		require.ElementsMatch(t, []string{"a0", "a0", "a1", "b0", "b1", "c0", "c1"}, s.awaitStarts(7))
@@ -120,11 +128,13 @@ func TestCooldownLeavesAnOperatorsPause(t *testing.T) {
 			assert.NoError(t, err)
 			assert.True(t, changed)
 		}
+
 		resume := func() {
 			changed, err := s.inbox.Resume(t.Context(), consumer)
 			require.NoError(t, err)
 			require.True(t, changed)
 		}
+
 		h := routertest.New(t, router.Config{Inbox: s.inbox})
 		addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), router.SubscriberConfig{}, func(msg *message.Message) error {
 			if len(s.started()) == 0 {
@@ -132,27 +142,34 @@ func TestCooldownLeavesAnOperatorsPause(t *testing.T) {
 			}
 			return s.call(msg)
 		})
+
 		newCalls := func() int {
 			before := len(s.started())
 			_ = h.Advance(6 * time.Minute) // reports the nacks
 			return len(s.started()) - before
 		}
+
 		s.failures <- backoff.RetryAfter(3600)
 		s.failures <- backoff.RetryAfter(3600)
 		s.accept(envelopes("", "", "a", 1))
 
 		require.Equal(t, 1, newCalls())
+
 		s.expire()
 		require.Zero(t, newCalls(), "paused before the 429")
+
 		resume()
 
 		require.Equal(t, 1, newCalls())
+
 		pause()
 		resume()
 		require.Zero(t, newCalls(), "resumed during the cooldown")
+
 		pause()
 		s.expire()
 		require.Zero(t, newCalls(), "paused during the cooldown")
+
 		resume()
 		require.Equal(t, 1, newCalls())
 	})
@@ -168,6 +185,7 @@ func TestCooldownKeepsTheLatestEndUpToAnHour(t *testing.T) {
 			})(message.NewMessage("a", nil))
 			require.NoError(t, err)
 		}
+
 		for _, seconds := range [][2]int{{60, 86400}, {86400, 60}} {
 			began := time.Now().Truncate(time.Millisecond)
 			reject(seconds[0], func() { reject(seconds[1], func() {}) })
@@ -179,6 +197,7 @@ func TestCooldownKeepsTheLatestEndUpToAnHour(t *testing.T) {
 
 func TestCooldownUsesNoAttempt(t *testing.T) {
 	t.Parallel()
+
 	for _, source := range []string{"broker", "inbox"} {
 		for _, destination := range []string{"table", "topic"} {
 			t.Run(source+"/dead-letter "+destination, func(t *testing.T) {
@@ -190,9 +209,11 @@ func TestCooldownUsesNoAttempt(t *testing.T) {
 					wantCalls = 2
 					settings.DeadLetter = router.DeadLetter{Topic: "dead", Publisher: publishFunc(nil)} // the harness replaces the publisher
 				}
+
 				h := routertest.New(t, settings)
 				s.failures <- backoff.RetryAfter(3600)
 				s.failures <- errUnavailable
+
 				if source == "broker" {
 					addCharge(h.Router, s.app, h.Subscriber, router.SubscriberConfig{}, s.call)
 					_ = h.Deliver(consumer, message.NewMessage("a0", nil)) // reports the nack
@@ -200,6 +221,7 @@ func TestCooldownUsesNoAttempt(t *testing.T) {
 					addCharge(h.Router, s.app, s.subscriber(s.inbox, throttle.Config{}), router.SubscriberConfig{}, s.call)
 					s.accept(envelopes("", "", "a", 1))
 				}
+
 				_ = h.Advance(time.Minute)
 				s.exec(`DELETE FROM cooldowns`) // makes the read fail
 				_ = h.Advance(10 * time.Minute)
@@ -220,6 +242,7 @@ func TestCooldownUsesNoAttempt(t *testing.T) {
 // Either middleware can keep a nack from reaching the router.
 func TestCooldownLosesNoMessageBehindAMiddleware(t *testing.T) {
 	t.Parallel()
+
 	for name, outer := range map[string]message.HandlerMiddleware{
 		"InstantAck": middleware.InstantAck,
 		"copy": func(next message.HandlerFunc) message.HandlerFunc {
@@ -236,9 +259,11 @@ func TestCooldownLosesNoMessageBehindAMiddleware(t *testing.T) {
 			h.Router.AddMiddleware(outer)
 			addCharge(h.Router, s.app, h.Subscriber, router.SubscriberConfig{}, s.call)
 			s.failures <- backoff.RetryAfter(3600)
+
 			for _, id := range []string{"a", "b"} {
 				require.Error(t, h.Deliver(consumer, message.NewMessage(id, nil)))
 			}
+
 			s.expire()
 			require.NoError(t, h.Advance(time.Minute))
 			require.ElementsMatch(t, []string{"a", "a", "b"}, s.started())

@@ -19,14 +19,17 @@ func TestA20_InterruptedMessageDoesNotTakeTheSlotFirst(t *testing.T) {
 		s.accept(envelopes("", "a", "a", 20), envelopes("", "b", "b", 2), envelopes("", "", "c", 1))
 		r, err := router.New(router.Config{Inbox: s.inbox, CloseTimeout: 100 * time.Millisecond}, s.log)
 		require.NoError(t, err)
+
 		r.AddConsumerHandler(consumer, consumer, router.Configure(s.subscriber(s.inbox, one), router.SubscriberConfig{Mode: router.Leased}),
 			func(msg *message.Message) error {
 				err := s.record(msg)
 				<-t.Context().Done() // ignores the message's context
 				return err
 			})
+
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
+
 		go func() { _ = r.Run(ctx) }() // the shutdown times out
 		s.awaitStarts(1)
 		stop()
@@ -48,6 +51,7 @@ func TestA15_TakeoverCancelsThrottledHandler(t *testing.T) {
 			<-msg.Context().Done()
 			return s.record(message.NewMessage(context.Cause(msg.Context()).Error(), nil))
 		})
+
 		s.awaitStarts(1)
 		s.exec("UPDATE shop_stored SET receipt = 'other'")
 		require.Contains(s.t, s.awaitStarts(2)[1], "lease on the message was lost")

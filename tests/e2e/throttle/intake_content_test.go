@@ -21,32 +21,38 @@ func TestB18_CollisionOfIntakesIsDeadWithoutAHook(t *testing.T) {
 		p := newShop(s)
 		prefix := ""
 		p.intake("capture", cfg, nil)
+
 		p.intake("payout", cfg, func(e *outboxstore.Envelope) error {
 			e.Message.UUID = prefix + e.Message.UUID
 			e.IdempotencyKey = prefix + e.IdempotencyKey
 			return nil
 		})
+
 		s.accept(envelopes("", "", "posted", 1))
 		require.NoError(t, p.Deliver("capture", order("same", "", "a"), order("payload", "", "b"), order("metadata", "", "c"), order("first", "", "d")))
 		p.fail(errDeclined, "capture", order("dead", "", "e"))
 		before := len(s.started())
 
 		require.NoError(t, p.Deliver("payout", order("same", "", "a")))
+
 		for _, msg := range []*message.Message{
 			withPayload(order("payload", "", "b"), "other"), order("metadata", "", "other"), order("key", "", "d"),
 			withPayload(order("dead", "", "e"), "other"), withPayload(order("posted0", "", "f"), "other"),
 		} {
 			require.ErrorIs(t, p.Deliver("payout", msg), outboxstore.ErrConflict)
 		}
+
 		require.Len(t, p.Dead(), 6)
 		for _, row := range p.Dead()[1:] {
 			require.Contains(t, row.LastError, "the dead hook did not run")
 			require.Contains(t, row.LastError, "prefix e.Message.UUID")
 		}
+
 		require.Len(t, p.refunds, 1)
 
 		prefix = "payout/"
 		require.Equal(t, 6, p.replayAll())
+
 		require.NoError(t, p.Advance(0))
 		require.ElementsMatch(t, []string{"dead", "payout/payload", "payout/metadata", "payout/key", "payout/dead", "payout/posted0"}, s.started()[before:])
 	})
@@ -60,6 +66,7 @@ func TestB18_IntakesThatSetTheTenantKeepSeparateKeys(t *testing.T) {
 	long := strings.Repeat("x", outboxstore.MaxText)
 	require.NoError(t, p.Deliver("capture/v1", order("1", "", long)))
 	require.NoError(t, p.Deliver("payout/v1", order("2", "", long)))
+
 	require.NoError(t, p.Deliver("plain", order("3", "", "y")))
 	require.ErrorIs(t, p.Deliver("payout/v1", order("4", "", "y")), outboxstore.ErrConflict)
 	require.Equal(t, []string{"1", "2", "3"}, p.started())
@@ -69,11 +76,13 @@ func TestB18_IntakeUsesTheIDAndKeyOfItsEnvelope(t *testing.T) {
 	p := newShop(newSite(t, dialect.SQLite))
 	p.intake("plain", router.SubscriberConfig{}, nil)
 	p.intake("tenant", router.SubscriberConfig{}, setTenant)
+
 	p.intake("prefix", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
 		e.Message.UUID = "p/" + e.Message.UUID
 		e.IdempotencyKey = "same"
 		return setTenant(e)
 	})
+
 	posted := envelopes("", "", "posted", 1)
 	posted[0].IdempotencyKey = "posted"
 	p.accept(posted)
@@ -82,6 +91,7 @@ func TestB18_IntakeUsesTheIDAndKeyOfItsEnvelope(t *testing.T) {
 
 	p.fail(errDeclined, "plain", order("1", "", "a"), order("p/2", "", "b"))
 	require.ErrorIs(t, p.Deliver("prefix", order("2", "", "c")), outboxstore.ErrConflict)
+
 	require.NoError(t, p.Deliver("prefix", order("1", "", "a"), order("3", "", "d")))
 	require.Len(t, p.Dead(), 3, "the dead messages of the other intake remain")
 	require.Equal(t, []string{"posted0", "keyless1", "keyless2", "p/1"}, p.started())
@@ -91,11 +101,13 @@ func TestB18_IntakeWarnsOfOrderAndUnverifiedDuplicates(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, watermill.NopLogger{})
 	s.exec("INSERT INTO inbox_messages (consumer, message_id) VALUES ('charge', 'purged')")
+
 	s.serve(router.Config{}, func(r *router.Router) {
 		for name, ordered := range map[string]router.Switch{"ordered": router.On, "unordered": router.Off} {
 			r.AddConsumerHandler(name, name, router.Configure(broker, router.SubscriberConfig{Ordered: ordered}), throttle.Intake(s.inbox, consumer, nil))
 		}
 	})
+
 	require.NoError(t, broker.Publish("unordered", message.NewMessage("1", nil)))
 	require.NotContains(t, s.log.String(), "intake_")
 	require.NoError(t, broker.Publish("ordered", message.NewMessage("1", nil), message.NewMessage("2", nil), message.NewMessage("purged", nil)))
@@ -111,10 +123,12 @@ func TestB18_HandlerGetsTheMessageOfTheBroker(t *testing.T) {
 			received = append(received, msg.Copy())
 			return errUnavailable
 		})
+
 		h.Router.AddConsumerHandler("billing", "payments", h.Subscriber, throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
 			e.OrderingKey = "\x00\xff" + e.Message.UUID
 			return nil
 		}))
+
 		sent := map[string]*message.Message{"nil": message.NewMessage("nil", nil), "empty": message.NewMessage("empty", []byte{})}
 		sent["nil"].Metadata.Set("\xfe", strings.Repeat("\x00\xff", outboxstore.MaxMetadata/2-1))
 		sent["empty"].Metadata.Set("k", strings.Repeat("x", outboxstore.MaxMetadata-1))
@@ -123,6 +137,7 @@ func TestB18_HandlerGetsTheMessageOfTheBroker(t *testing.T) {
 		require.Equal(t, 2, s.replayAll())
 		require.ErrorIs(t, h.Advance(0), errUnavailable)
 		require.Len(t, received, 4)
+
 		for _, msg := range received {
 			require.Equal(t, sent[msg.UUID].Payload, msg.Payload)
 			require.True(t, maps.Equal(sent[msg.UUID].Metadata, msg.Metadata), msg.UUID)

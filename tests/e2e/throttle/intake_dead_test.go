@@ -29,6 +29,7 @@ func TestB18_DeathBehindAnIntakeFreesTheIDAndKey(t *testing.T) {
 			e.Tenant = strconv.Itoa(tenants)
 			return nil
 		})
+
 		for name, kill := range map[string]func(...*message.Message){
 			"permanent": func(list ...*message.Message) { p.fail(errDeclined, "billing", list...) },
 			"attempts": func(list ...*message.Message) {
@@ -53,6 +54,7 @@ func TestB18_DeathBehindAnIntakeFreesTheIDAndKey(t *testing.T) {
 			kill(payment("1", "x"), payment("2", "y"), payment("3", "z"))
 			require.NoError(t, p.Deliver("billing", payment("4", "x"), payment("2", "y")))
 			require.Equal(t, 1, p.replayAll(), name)
+
 			require.NoError(t, p.Deliver("billing", payment("5", "z"), payment("1", "x")))
 			require.Equal(t, []string{name + "4", name + "2", name + "3"}, s.started()[before:])
 			require.Zero(t, p.replayAll())
@@ -67,11 +69,13 @@ func TestB18_KeyOfADeadMessageOutlivesTheRetention(t *testing.T) {
 		p.fail(errDeclined, "billing", order("1", "", "x"), order("2", "", "x"))
 		require.Len(t, p.refunds, 1)
 		require.Equal(t, "x", p.refunds[0].IdempotencyKey)
+
 		require.NoError(t, p.Deliver("billing", order("3", "", "x")))
 		s.await(func() bool {
 			_, err := s.inbox.Purge(t.Context(), inboxstore.Retention{Processed: time.Microsecond}, 100)
 			return err == nil && s.count("inbox_messages WHERE consumer = 'billing'") == 0
 		})
+
 		require.Zero(t, p.replayAll())
 		require.Zero(t, s.count("inbox_messages WHERE consumer = 'billing'"), "a skipped replay reserves nothing")
 		require.Equal(t, []string{"3"}, s.started())
@@ -85,8 +89,10 @@ func TestB18_SkippedDuplicateDoesNotKeepTheKeyOfADeadMessage(t *testing.T) {
 		posted := envelopes("", "", "posted", 1)
 		posted[0].IdempotencyKey = "x"
 		s.accept(posted)
+
 		p.fail(errUnavailable, "billing", order("posted0", "", "x"))
 		require.Equal(t, 1, p.giveUpAll())
+
 		require.NoError(t, p.Deliver("billing", order("2", "", "x")))
 		require.Equal(t, []string{"2"}, s.started())
 	})
@@ -135,9 +141,11 @@ func TestB18_DeathDoesNotRestoreTheFailuresOfTheIntake(t *testing.T) {
 	rejection := errUnavailable
 	p.intake("billing", router.SubscriberConfig{}, func(*outboxstore.Envelope) error { return rejection })
 	require.ErrorIs(t, p.Deliver("billing", order("1", "", "x")), errUnavailable)
+
 	rejection = nil
 	p.failure = errDeclined
 	require.ErrorIs(t, p.Advance(time.Minute), errDeclined)
+
 	failing, err := p.inbox.Failing(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, failing)
@@ -162,15 +170,19 @@ func TestB18_ImmediateRequeueFromTheDeadLetterTopicRuns(t *testing.T) {
 			case "moved":
 				topic = "redrive"
 			}
+
 			return broker.Publish(topic, msg)
 		})
+
 		cfg.Ordered = router.Off
 		cfg.IdempotencyKey = func(msg *message.Message) (string, string) { return "", string(msg.Payload) }
+
 		intake := throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
 			e.Message.UUID = "billing/" + e.Message.UUID
 			e.Topic = "other"
 			return nil
 		})
+
 		retry := router.Retry{Pauses: []time.Duration{50 * time.Millisecond}}
 		s.serve(router.Config{DeadLetter: router.DeadLetter{Topic: "poison", Publisher: requeue}, Retry: retry}, func(r *router.Router) {
 			r.AddConsumerHandler("billing", "payments", router.Configure(broker, cfg), intake)
@@ -182,10 +194,12 @@ func TestB18_ImmediateRequeueFromTheDeadLetterTopicRuns(t *testing.T) {
 				return s.record(msg)
 			})
 		})
+
 		for i, id := range []string{"same", "renamed", "moved"} {
 			require.NoError(t, broker.Publish("payments", message.NewMessage(id, []byte(id))))
 			s.awaitStarts(i + 1)
 		}
+
 		require.Equal(t, []string{"billing/same", "billing/new", "billing/moved"}, s.started())
 		require.EqualValues(t, 3, requeues.Load())
 		require.Zero(t, s.replayAll())
@@ -200,6 +214,7 @@ func TestB18_FailedPublishToTheDeadLetterTopicKeepsTheIntakesRecord(t *testing.T
 		r.AddConsumerHandler("billing", "payments", broker, throttle.Intake(s.inbox, consumer, nil))
 		r.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, oneAtATime), func(*message.Message) error { return errUnavailable })
 	})
+
 	require.NoError(t, broker.Publish("payments", message.NewMessage("1", nil)))
 	s.await(func() bool { return s.count("shop_stored WHERE state = 'accepted' AND rejections = 1") == 1 })
 	require.Equal(t, 1, s.count("inbox_messages WHERE consumer = 'billing'"))
@@ -213,16 +228,20 @@ func TestB18_EachMessageOfADeliveryRunsItsDeadHook(t *testing.T) {
 			return setTenant(e)
 		})
 	}
+
 	p.Router.AddConsumerHandler("billing", "billing", router.Configure(p.Subscriber, byMetadata(router.SubscriberConfig{})), func(msg *message.Message) error {
 		return errors.Join(item("a")(msg), item("b")(msg))
 	})
+
 	for range 2 {
 		p.fail(errDeclined, "billing", order("1", "", "x"))
 		require.Len(t, p.refunds, 2)
 	}
+
 	_, err := p.inbox.ReplayDead(t.Context(), p.Dead()[0].Seq)
 	require.NoError(t, err)
 	require.Equal(t, 1, p.replayAll())
+
 	require.NoError(t, p.Deliver("billing", order("2", "", "x")))
 	require.Equal(t, []string{"1a", "1b"}, p.started())
 }

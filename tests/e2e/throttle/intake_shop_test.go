@@ -43,12 +43,14 @@ func newShop(s *site) *shop {
 			return nil
 		},
 	})
+
 	p.Router.AddConsumerHandler(consumer, consumer, s.subscriber(s.inbox, oneAtATime), func(msg *message.Message) error {
 		if p.failure != nil {
 			return p.failure
 		}
 		return s.record(msg)
 	})
+
 	return p
 }
 
@@ -94,10 +96,12 @@ func (s *site) serve(cfg router.Config, add func(*router.Router)) {
 	cfg.Accepted.Poll = 100 * time.Millisecond
 	r, err := router.New(cfg, s.log)
 	require.NoError(s.t, err)
+
 	add(r)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
+
 	s.t.Cleanup(func() {
 		require.NoError(s.t, r.Close())
 		require.NoError(s.t, <-result)

@@ -57,10 +57,12 @@ func TestB18_IntakeRetainsMessagesThatItCannotAccept(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	h := routertest.New(t, router.Config{Inbox: s.inbox})
 	h.Router.AddConsumerHandler("self", "loop", h.Subscriber, throttle.Intake(s.inbox, "self", nil))
+
 	h.Router.AddConsumerHandler("intake", "orders", h.Subscriber, throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error {
 		e.Tenant = string(e.Message.Payload)
 		return nil
 	}))
+
 	s.accept(envelopes("a", "", "a", 1))
 	require.ErrorContains(t, h.Deliver("loop", message.NewMessage("1", nil)), "another consumer name")
 	require.ErrorIs(t, h.Deliver("orders", message.NewMessage("a0", []byte("other"))), outboxstore.ErrConflict)
@@ -76,6 +78,7 @@ func TestB18_IntakeThatSetsTheTenantDeduplicatesEarlierKeys(t *testing.T) {
 				return err
 			}))
 		}
+
 		h := s.harness(oneAtATime, s.record)
 		h.Router.AddConsumerHandler("existing", "orders", router.Configure(h.Subscriber, byMetadata(router.SubscriberConfig{Batch: 5})),
 			throttle.Intake(s.inbox, consumer, func(e *outboxstore.Envelope) error { e.Tenant = "a"; return nil }))
@@ -83,6 +86,7 @@ func TestB18_IntakeThatSetsTheTenantDeduplicatesEarlierKeys(t *testing.T) {
 		accepted := envelopes("", "k", "accepted", 1)
 		accepted[0].Consumer = "existing"
 		s.accept(accepted)
+
 		require.NoError(t, h.Advance(0))
 		require.Equal(t, []string{"2", "accepted0"}, s.started())
 		require.Equal(t, 1, s.count("shop_stored WHERE consumer = 'charge' AND ordering_key = 'k'"))
@@ -95,9 +99,11 @@ func TestB18_IntakeKeepsAMessageThatACrashedReplicaHasLeased(t *testing.T) {
 			_, _, err := s.inbox.TakeLease(ctx, inbox.Key{Consumer: consumer, MessageID: "1"}, time.Hour)
 			return err
 		}))
+
 		intake := throttle.Intake(s.inbox, consumer, nil)
 		msg := message.NewMessage("1", nil)
 		require.ErrorIs(t, intake(msg), inbox.ErrInFlight)
+
 		s.exec("UPDATE inbox_messages SET lease_until = recorded_at")
 		s.await(func() bool { return intake(msg) == nil })
 		require.Equal(t, 1, s.count("shop_stored"))

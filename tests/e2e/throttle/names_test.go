@@ -32,17 +32,21 @@ func (s *site) runService(cfg router.Config, handlers ...addHandler) (stop func(
 	cfg.Accepted.Poll = 20 * time.Millisecond
 	r, err := router.New(cfg, s.log)
 	require.NoError(s.t, err)
+
 	for _, add := range handlers {
 		add(r, store)
 	}
+
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
+
 	stop = sync.OnceFunc(func() {
 		require.NoError(s.t, r.Close())
 		require.NoError(s.t, <-result)
 	})
 	s.t.Cleanup(stop)
+
 	return stop
 }
 
@@ -92,10 +96,12 @@ func TestB18_IntakeIsNotAFormerName(t *testing.T) {
 				cfg := router.Config{Service: "pay", NewService: c.newService}
 				s.runService(cfg, intakeAs("intake", otherName[c.target], c.target, "m0", "m1"))
 				s.await(func() bool { return s.count("shop_stored") == 2 })
+
 				if c.recorded { // by an earlier release
 					_, err := s.inbox.NameConsumer(t.Context(), c.target, otherName[c.target])
 					require.NoError(t, err)
 				}
+
 				s.runService(cfg, s.throttledAs(bareName, c.target))
 				s.awaitDrained()
 				require.ElementsMatch(t, []string{"m0", "m1"}, s.started())
@@ -114,10 +120,12 @@ func TestB18_PauseOfTheIntakeIsNotCopied(t *testing.T) {
 			s := newSite(t, dialect.SQLite)
 			_, err := s.inbox.Pause(t.Context(), inbox.Pause{Name: otherName[c.target]})
 			require.NoError(t, err)
+
 			handlers := []addHandler{s.throttledAs(bareName, c.target)}
 			if c.together {
 				handlers = append(handlers, intakeAs("intake", otherName[c.target], c.target))
 			}
+
 			s.runService(router.Config{Service: "pay", NewService: c.newService}, handlers...)
 			require.Equal(t, 1, s.count("inbox_schema_pauses"))
 		})
@@ -134,9 +142,11 @@ func TestB18_ThrottledConsumerKeepsItsFormerName(t *testing.T) {
 				stop := s.runService(router.Config{}, s.unthrottledAs(otherName[c.name]))
 				s.processAs(otherName[c.name], 1)
 				stop()
+
 				if c.renamedEarlier {
 					s.runService(router.Config{Service: "pay"}, s.unthrottledAs(c.explicit))()
 				}
+
 				s.runService(router.Config{Service: "pay", Strict: true, AcceptWarnings: []string{"database_can_lose_messages"}}, s.throttledAs(bareName, c.name))
 				s.processAs(c.name, 2)
 				require.Equal(t, []string{"m0", "m1"}, s.started())

@@ -66,18 +66,22 @@ WHEN (NEW.consumer = 'charge' AND NEW.state = 'leased' AND NEW.receipt IS DISTIN
 func TestB18_LimitsHoldAcrossProcessesAndFaults(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	for name, mode := range map[string]router.Mode{"transactional": router.Transactional, "leased": router.Leased} {
 		t.Run(name, func(t *testing.T) {
 			if os.Getenv(fleetDSN) != "" {
 				runFleetReplica(t, mode)
 				return
 			}
+
 			t.Parallel()
+
 			server := servicetest.PrivatePostgres(t)
 			f := newFleet(t, server.URL)
 			for range 3 {
 				f.start()
 			}
+
 			f.progress(55)
 			restarts := fixture.Size(1, 8)
 			for round := range restarts {
@@ -92,12 +96,15 @@ func TestB18_LimitsHoldAcrossProcessesAndFaults(t *testing.T) {
 				f.pauseAndResume()
 				f.progress(20)
 			}
+
 			f.await("all messages", func() bool { return f.processed() >= f.published })
 			for _, p := range f.replicas {
 				p.kill()
 			}
+
 			f.checkClaims()
 			f.checkCalls(mode, restarts)
+
 			if mode == router.Transactional {
 				fixture.RequireOnce(t, f.db, consumer, f.published)
 				assert.Zero(t, f.number(`SELECT count(*) FROM (
@@ -121,6 +128,7 @@ func runFleetReplica(t *testing.T, mode router.Mode) {
 		Lease: fleetLease, Poll: 200 * time.Millisecond, MinRetry: 50 * time.Millisecond, MaxRetry: 200 * time.Millisecond,
 	}}, watermill.NewStdLogger(false, false))
 	require.NoError(t, err)
+
 	key := func(msg *message.Message) string { return msg.Metadata["key"] }
 	broker := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: fleetBroker(t), InFlight: 4})
 	r.AddConsumerHandler("intake", os.Getenv(fleetQueue), router.Configure(broker, router.SubscriberConfig{Mode: mode, Lease: fleetLease, OrderingKey: key}),
@@ -128,26 +136,32 @@ func runFleetReplica(t *testing.T, mode router.Mode) {
 			e.Tenant, e.OrderingKey = e.Message.Metadata["tenant"], key(e.Message)
 			return nil
 		}))
+
 	sub, err := throttle.NewSubscriber(store, throttle.Config{Consumer: consumer, Total: fleetTotal, PerTenant: each(fleetTenant)})
 	require.NoError(t, err)
+
 	r.AddConsumerHandler(consumer, consumer, router.Configure(sub, router.SubscriberConfig{Mode: mode}), func(msg *message.Message) error {
 		n, err := strconv.Atoi(string(msg.Payload))
 		fmt.Println("start", os.Getpid(), n)
 		defer fmt.Println("end", os.Getpid(), n)
+
 		if n%80 >= 50 { // slow messages reach Running, and the others reach the rates
 			time.Sleep(250 * time.Millisecond)
 		}
 		if err != nil || mode == router.Leased {
 			return err
 		}
+
 		return fixture.Effect(msg, consumer)
 	})
+
 	go func() {
 		<-r.Running()
 		fmt.Println("ready", os.Getpid(), 0)
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(1)
 	}()
+
 	require.NoError(t, r.Run(context.Background()))
 }
 
@@ -175,14 +189,17 @@ func newFleet(t *testing.T, dsn string) *fleet {
 	channel := fixture.AMQPChannel(t, servicetest.AMQPURL(t))
 	_, err := channel.QueueDeclare(f.queue, true, false, false, false, fleetBroker(t).Queue.Arguments)
 	require.NoError(t, err)
+
 	f.publisher, err = rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: fleetBroker(t)}, watermill.NopLogger{})
 	require.NoError(t, err)
 	f.calls, err = os.OpenFile(filepath.Join(t.TempDir(), "calls"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	require.NoError(t, err)
+
 	t.Cleanup(func() {
 		_, err := channel.QueueDelete(f.queue, false, false, false)
 		require.NoError(t, errors.Join(err, f.publisher.Close(), f.calls.Close()))
 	})
+
 	return f
 }
 
@@ -196,6 +213,7 @@ func (f *fleet) start() {
 	_, err := cmd.StdinPipe()
 	require.NoError(f.t, err)
 	require.NoError(f.t, cmd.Start())
+
 	kill := sync.OnceFunc(func() {
 		_, err := fmt.Fprintln(f.calls, "kill", cmd.Process.Pid, 0)
 		assert.NoError(f.t, errors.Join(err, cmd.Process.Kill()))
@@ -207,6 +225,7 @@ func (f *fleet) start() {
 			f.t.Logf("process %d:\n%s", cmd.Process.Pid, &log)
 		}
 	})
+
 	f.await("a replica's startup", func() bool { return strings.Contains(f.readCalls(), fmt.Sprintln("ready", cmd.Process.Pid, 0)) })
 	f.replicas = append(f.replicas, process{cmd.Process.Pid, kill})
 }
@@ -229,6 +248,7 @@ func (f *fleet) busyReplica() (i int) {
 		})
 		return i >= 0
 	})
+
 	return i
 }
 
@@ -285,11 +305,13 @@ func (f *fleet) pauseAndResume() {
 	store := inboxstore.New(uow.New(uow.SQLX(f.db), dialect.Postgres))
 	_, err := store.Pause(f.t.Context(), inbox.Pause{Name: consumer})
 	require.NoError(f.t, err)
+
 	f.await("the pause", func() bool {
 		f.refill()
 		return f.number(`SELECT count(*) FROM inbox_stored WHERE state = 'leased'`) == 0 &&
 			f.number(`SELECT count(*) FROM leases WHERE until - $1::interval > now() - interval '1s'`, fleetLease.String()) == 0
 	})
+
 	_, err = store.Resume(f.t.Context(), consumer)
 	require.NoError(f.t, err)
 }
@@ -301,12 +323,14 @@ func (f *fleet) checkClaims() {
 		rule            throttle.Rule
 	}{{"total", "", fleetTotal}, {"tenant", "PARTITION BY tenant", fleetTenant}} {
 		peak := f.number(`SELECT max(` + c.name + `_running) FROM leases`)
+
 		// The claims from i to j exceed the rate by 1 + ahead[j] - ahead[i].
 		var excess float64
 		require.NoError(f.t, f.db.Get(&excess, fmt.Sprintf(`WITH
 			claims AS (SELECT *, row_number() OVER (%[1]s ORDER BY until) - $1::int * extract(epoch FROM until - now()) AS ahead FROM leases WHERE NOT expired),
 			periods AS (SELECT 1 + ahead - min(ahead) OVER (%[1]s ORDER BY until) AS excess FROM claims)
 			SELECT round(max(excess)::numeric, 6) FROM periods`, c.partition), c.rule.Starts))
+
 		f.t.Logf("%s: at most %d leased rows, and %g claims above the rate", c.name, peak, excess)
 		assert.LessOrEqual(f.t, peak, c.rule.Running, "%s: leased rows", c.name)
 		assert.LessOrEqual(f.t, excess, float64(c.rule.Burst), "%s: claims above the rate", c.name)
@@ -319,11 +343,13 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 		N       int
 		Expired bool
 	}
+
 	require.NoError(f.t, f.db.Select(&leases, `SELECT n, expired FROM leases`))
 	claims := map[int]int{}
 	expired := map[int]int{}
 	starts := map[int]int{}
 	ends := map[int]int{}
+
 	for _, l := range leases {
 		if l.Expired {
 			expired[l.N]++
@@ -331,6 +357,7 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 			claims[l.N]++
 		}
 	}
+
 	type call struct{ pid, n int }
 	running := map[call]bool{}
 	killed := map[int]bool{}
@@ -340,6 +367,7 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 		var c call
 		_, err := fmt.Sscan(line, &event, &c.pid, &c.n)
 		require.NoError(f.t, err, line)
+
 		switch event {
 		case "kill":
 			killed[c.pid] = true
@@ -347,12 +375,15 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 		case "end":
 			ends[c.n]++
 			delete(running, c)
+
 		case "start":
 			starts[c.n]++
 			require.True(f.t, c.n < fleetKeys || ends[c.n-fleetKeys] > 0, "message %d overtook its predecessor", c.n)
+
 			if killed[c.pid] || (mode == router.Leased && expired[c.n] > 0) { // a leased handler can outlive its lease
 				continue
 			}
+
 			require.Zero(f.t, starts[c.n+fleetKeys], "message %d ran after its successor", c.n)
 			ofTenant := 1
 			for other := range running {
@@ -361,22 +392,27 @@ func (f *fleet) checkCalls(mode router.Mode, restarts int) {
 					ofTenant++
 				}
 			}
+
 			running[c] = true
 			peak = max(peak, len(running))
 			tenantPeak = max(tenantPeak, ofTenant)
 		}
 	}
+
 	for n := range f.published {
 		repeats += starts[n] - 1
 		assert.Positive(f.t, ends[n], "message %d: lost=1", n)
+
 		reruns += max(0, starts[n]-claims[n])
 		if mode == router.Leased {
 			assert.LessOrEqual(f.t, starts[n], claims[n], "message %d ran without a claim", n)
 			assert.LessOrEqual(f.t, starts[n], 1+expired[n], "message %d ran again without an expired lease", n)
 		}
 	}
+
 	f.t.Logf("%d messages, %d with an expired lease, %d repeated calls, %d without a claim; at most %d handlers, and %d per tenant",
 		f.published, len(expired), repeats, reruns, peak, tenantPeak)
+
 	// A transaction that a restart interrupts runs again under the same claim.
 	assert.LessOrEqual(f.t, reruns, restarts*fleetTotal.Running, "calls without a claim")
 	assert.LessOrEqual(f.t, peak, fleetTotal.Running, "running handlers")

@@ -86,6 +86,7 @@ func TestB18_BrokerMessagesFromBeforeTheThrottleAreLimited(t *testing.T) {
 				func(int) time.Duration { return time.Millisecond })
 			require.NoError(t, err)
 		}
+
 		s.accept(envelopes("", "k", "new", 2))
 		require.NoError(t, h.Advance(150*time.Minute))
 		require.Equal(t, []string{"old0", "old1", "new0"}, s.started())
@@ -104,11 +105,13 @@ func TestB18_BrokenRuleStopsOnlyItsTenant(t *testing.T) {
 		}
 		return throttle.Rule{}
 	}}, s.record)
+
 	s.accept(envelopes("a", "", "a", 1), envelopes("b", "", "b", 1), envelopes("c", "", "c", 2))
 	require.NoError(t, h.Advance(0))
 	require.Equal(t, []string{"c0", "c1"}, s.started())
 	require.True(t, s.log.Has("error", "throttle_tenant_rule_failed", "panic: no plan"), s.log)
 	require.True(t, s.log.Has("error", "throttle_tenant_rule_failed", "Running is -1"), s.log)
+
 	broken = false
 	require.NoError(t, h.Advance(0))
 	require.Len(t, s.started(), 4)
@@ -129,21 +132,26 @@ func TestB18_MetricCountsReachedLimits(t *testing.T) {
 	h := routertest.New(t, router.Config{MeterProvider: sdk.NewMeterProvider(sdk.WithReader(reader))})
 	s.inbox = h.Inbox
 	h.Router.AddConsumerHandler(consumer, consumer, s.subscriber(h.Inbox, throttle.Config{PerTenant: each(throttle.Rule{Starts: 1})}), s.record)
+
 	reached := func() (series []string) {
 		require.NoError(t, h.Advance(0))
 		var data metricdata.ResourceMetrics
 		require.NoError(t, reader.Collect(t.Context(), &data))
 		all := data.ScopeMetrics[0].Metrics
+
 		counter := all[slices.IndexFunc(all, func(m metricdata.Metrics) bool { return m.Name == "watermill_inbox.stored.throttled" })]
 		for _, point := range counter.Data.(metricdata.Sum[int64]).DataPoints {
 			if point.Value > 0 {
 				series = append(series, point.Attributes.Encoded(attribute.DefaultEncoder()))
 			}
 		}
+
 		return series
 	}
+
 	s.accept(envelopes("a", "", "a", 1))
 	require.Empty(t, reached())
+
 	s.accept(envelopes("a", "", "b", 1))
 	require.Equal(t, []string{"consumer=charge,limit=tenant_rate"}, reached())
 }
@@ -159,18 +167,22 @@ func TestB18_SmallerBurstDoesNotRefillALargerBurst(t *testing.T) {
 					s.inbox = s.newInbox()
 					return s.harness(limits(throttle.Rule{Starts: 1, Per: time.Hour, Burst: burst}), s.record)
 				}
+
 				bursty := replica(6)
 				smooth := replica(0)
+
 				elapse := func(d time.Duration) {
 					s.exec(fmt.Sprintf("UPDATE shop_stored_throttles SET started_at = started_at - %d", d.Microseconds()))
 					s.exec(fmt.Sprintf("UPDATE shop_stored_rates SET started_at = started_at - %[1]d, expires_at = expires_at - %[1]d", d.Microseconds()))
 				}
+
 				s.accept(envelopes("a", "", "a", 20))
 				require.NoError(t, bursty.Advance(0))
 				elapse(61 * time.Minute)
 				require.NoError(t, smooth.Advance(0))
 				require.Len(t, s.started(), 6+1)
 				require.Zero(t, s.count(fmt.Sprintf("shop_stored_rates WHERE expires_at - started_at < %d", (5*time.Hour).Microseconds())), "a purge would refill the burst")
+
 				elapse(150 * time.Minute)
 				require.NoError(t, bursty.Advance(0))
 				require.Len(t, s.started(), 6+3)

@@ -37,15 +37,19 @@ func TestB18_RunningHoldsAcrossReplicas(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		handler, release := s.holding()
 		s.accept(envelopes("a", "", "a", 9), envelopes("b", "", "b", 9))
+
 		for range 3 {
 			s.replica(router.Config{}, router.Leased, throttle.Config{Total: throttle.Rule{Running: 5}, PerTenant: each(throttle.Rule{Running: 2}), Workers: 2}, handler)
 		}
+
 		s.awaitStarts(4)
 		s.awaitLimit("tenant_running")
 		require.ElementsMatch(t, []string{"a0", "a1", "b0", "b1"}, s.started())
+
 		s.accept(envelopes("c", "", "c", 9))
 		s.awaitLimit("running")
 		require.Equal(t, 5, s.count("shop_stored WHERE attempt > 0"))
+
 		release()
 		require.Len(t, s.awaitStarts(27), 27)
 	})
@@ -60,8 +64,10 @@ func TestB18_TransactionKeepsItsSlotBeyondItsLease(t *testing.T) {
 			s.replica(router.Config{Accepted: inboxstore.SubscriberConfig{Lease: 300 * time.Millisecond}}, router.Transactional, oneAtATime, handler)
 			s.awaitStarts(1)
 			s.await(func() bool { return s.count("shop_stored WHERE lease_until < "+now) == 1 })
+
 			s.awaitLimit("running")
 			require.Len(t, s.started(), 1)
+
 			release()
 			require.ElementsMatch(t, []string{"a0", "a1"}, s.awaitStarts(2))
 		})
@@ -82,12 +88,14 @@ func TestB18_ExpiredLeasesWaitForTheLimitsAgain(t *testing.T) {
 func TestB18_FrozenClaimDoesNotBlockPostgres(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	s := newSite(t, dialect.Postgres)
 	frozen := make(chan struct{})
 	freeze := sync.OnceFunc(func() { close(frozen); <-t.Context().Done() })
 	s.accept(envelopes("a", "", "a", 1))
 	s.replica(router.Config{}, router.Leased, throttle.Config{PerTenant: func(string) throttle.Rule { freeze(); return throttle.Rule{} }}, s.record)
 	<-frozen
+
 	s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
 	require.Equal(t, []string{"a0"}, s.awaitStarts(1))
 }
@@ -116,15 +124,19 @@ func TestB18_RetryBlocksItsKeyAndHoldsASlot(t *testing.T) {
 
 func TestB18_RetryQueueSharesTheSlots(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t, dialect.SQLite)
 	s.accept(envelopes("a", "", "new", 100))
+
 	for _, e := range envelopes("", "", "old", 100) {
 		s.postpone(e.Message.UUID, "", time.Millisecond)
 	}
+
 	s.replica(router.Config{}, router.Leased, oneAtATime, func(msg *message.Message) error {
 		time.Sleep(10 * time.Millisecond)
 		return s.record(msg)
 	})
+
 	s.await(func() bool { return slices.Contains(s.started(), "old5") && slices.Contains(s.started(), "new5") })
 	require.Less(t, len(s.started()), 100)
 }
@@ -132,14 +144,17 @@ func TestB18_RetryQueueSharesTheSlots(t *testing.T) {
 func TestB18_NoClaimsPileUpBehindAFullPool(t *testing.T) {
 	testutil.Extended(t)
 	t.Parallel()
+
 	s := newSite(t, dialect.Postgres)
 	s.db.SetMaxOpenConns(3)
 	handler, release := s.holding()
 	s.accept(envelopes("a", "", "a", 16))
 	s.replica(router.Config{}, router.Transactional, throttle.Config{Total: throttle.Rule{Starts: 8, Burst: 1}}, handler)
 	s.awaitStarts(2)
+
 	time.Sleep(1500 * time.Millisecond) // the rate allows 12 more claims
 	require.Less(t, s.count("shop_stored WHERE attempt > 0"), 10)
+
 	release()
 	s.awaitStarts(16)
 }

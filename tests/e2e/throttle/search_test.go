@@ -20,16 +20,19 @@ var oneAtATime = throttle.Config{Total: throttle.Rule{Running: 1}}
 
 func TestB18_EveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
 	testutil.Extended(t)
+
 	onEachDatabase(t, func(t *testing.T, s *site) {
 		const tenants = 150 // more than a claim lists
 		var all []inboxstore.Envelope
 		for i := range tenants {
 			all = append(all, envelopes(fixture.ID(i), "", fixture.ID(i)+"/", 3)...)
 		}
+
 		s.accept(all)
 		for range 2 {
 			s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
 		}
+
 		for n, id := range s.awaitStarts(tenants + 10)[:tenants+10] {
 			require.Equal(t, fmt.Sprintf("%s/%d", fixture.ID(n%tenants), n/tenants), id)
 		}
@@ -38,6 +41,7 @@ func TestB18_EveryTenantHasATurnBeforeAnyHasTwo(t *testing.T) {
 
 func TestB18_TenantsThatCannotStartHideNoOther(t *testing.T) {
 	testutil.Extended(t)
+
 	for name, c := range map[string]struct{ tenants, due int }{"scheduled": {400, 0}, "blocked": {400, 1}, "long blocked": {40, 20}} {
 		t.Run(name, func(t *testing.T) {
 			onEachDatabase(t, func(t *testing.T, s *site) {
@@ -46,6 +50,7 @@ func TestB18_TenantsThatCannotStartHideNoOther(t *testing.T) {
 				for i := range c.tenants {
 					all = append(all, blocked(fixture.ID(i), fixture.ID(i), c.due)...)
 				}
+
 				s.accept(all)
 				s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
 				require.Subset(t, s.awaitStarts(40)[:10], []string{"z0", "m0"})
@@ -70,9 +75,11 @@ func TestB18_SearchUsesTheNewestMessages(t *testing.T) {
 				for i := range 130 {
 					older = append(older, blocked(fixture.ID(i), fixture.ID(i), c.due)...)
 				}
+
 				for i := range 10 {
 					newer = append(newer, blocked("z"+fixture.ID(i), "z"+fixture.ID(i), 1)...)
 				}
+
 				s.accept(older, envelopes("x", "", "x", 1), envelopes("y", "", "y", 1), newer)
 				s.replica(router.Config{}, router.Leased, oneAtATime, s.record)
 				require.Equal(t, c.want, s.awaitStarts(2))
@@ -115,6 +122,7 @@ func TestB18_LockedMessageUsesNoStart(t *testing.T) {
 			tx, err := s.db.Begin()
 			require.NoError(t, err)
 			defer func() { require.NoError(t, tx.Rollback()) }()
+
 			_, err = tx.Exec(fmt.Sprintf("UPDATE shop_stored SET topic = 'locked' WHERE seq = %d", results[0].Seq))
 			require.NoError(t, err)
 			s.replica(router.Config{}, router.Leased, throttle.Config{Total: throttle.Rule{Starts: 1, Per: time.Hour}}, s.record)
@@ -133,11 +141,13 @@ func TestB18_DueTimeAsText(t *testing.T) {
 
 func TestB18_ActiveKeyDoesNotWaitForBlockedKeys(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t, dialect.SQLite)
 	var all []inboxstore.Envelope
 	for i := range 1000 { // 16 pages
 		all = append(all, blocked("a", fixture.ID(i), 1)...)
 	}
+
 	s.accept(all, envelopes("a", "z", "z", 20))
 	var claims atomic.Int64
 	s.replica(router.Config{}, router.Transactional, throttle.Config{PerTenant: func(string) throttle.Rule {
@@ -146,22 +156,26 @@ func TestB18_ActiveKeyDoesNotWaitForBlockedKeys(t *testing.T) {
 		}
 		return throttle.Rule{Running: 1}
 	}}, s.record)
+
 	s.awaitStarts(20)
 	require.Less(t, claims.Load(), int64(20*16/2))
 }
 
 func TestB18_SearchContinuesWhileTheLimitIsReached(t *testing.T) {
 	t.Parallel()
+
 	s := newSite(t, dialect.SQLite)
 	var scheduled []inboxstore.Envelope
 	for i := range 600 {
 		scheduled = append(scheduled, blocked(fixture.ID(i), fixture.ID(i), 0)...)
 	}
+
 	// The search must also pass the running tenant, which is at its own limit.
 	s.accept(scheduled, envelopes("z", "", "z", 1), envelopes(fixture.ID(300), "", "a", 200))
 	handler, release := s.holding()
 	s.replica(router.Config{}, router.Leased, throttle.Config{Total: oneAtATime.Total, PerTenant: each(oneAtATime.Total)}, handler)
 	s.await(func() bool { return s.count("shop_stored_throttles WHERE last_tenant = '"+fixture.ID(599)+"'") == 1 })
+
 	release()
 	require.Equal(t, []string{"a0", "z0"}, s.awaitStarts(2)[:2])
 }

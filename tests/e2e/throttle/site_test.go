@@ -76,8 +76,10 @@ func newPlainSite(t *testing.T, d dialect.Dialect) *site {
 		s.db, err = mysqluow.Open(servicetest.MySQLDSN(t))
 	}
 	require.NoError(t, err)
+
 	s.db.SetMaxIdleConns(10)
 	t.Cleanup(func() { require.NoError(t, s.db.Close()) })
+
 	require.NoError(t, migrate.Up(t.Context(), s.db, s.dialect))
 	s.inbox = s.newInbox()
 	return s
@@ -162,10 +164,12 @@ func (s *site) replica(settings router.Config, mode router.Mode, cfg throttle.Co
 	settings.Accepted.Poll = 100 * time.Millisecond
 	r, err := router.New(settings, s.log)
 	require.NoError(s.t, err)
+
 	r.AddConsumerHandler(consumer, consumer, router.Configure(s.subscriber(store, cfg), router.SubscriberConfig{Mode: mode}), handler)
 	result := make(chan error, 1)
 	go func() { result <- r.Run(context.Background()) }()
 	testutil.AwaitRunning(s.t, r, result)
+
 	s.t.Cleanup(func() {
 		require.NoError(s.t, r.Close())
 		require.NoError(s.t, <-result)

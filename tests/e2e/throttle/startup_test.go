@@ -35,10 +35,13 @@ func TestB18_InvalidConfigIsRefused(t *testing.T) {
 		_, err := throttle.NewSubscriber(s.inbox, cfg)
 		require.ErrorContains(t, err, want)
 	}
+
 	_, err := throttle.NewSubscriber(nil, throttle.Config{Consumer: consumer})
 	require.ErrorContains(t, err, "store is nil")
+
 	_, err = throttle.NewSubscriber(inboxstore.NewMemory(uow.NewMemory()), throttle.Config{Consumer: consumer})
 	require.ErrorContains(t, err, "memory store")
+
 	_, err = s.subscriber(s.inbox, oneAtATime).Subscribe(t.Context(), consumer)
 	require.ErrorContains(t, err, "router.New")
 }
@@ -70,6 +73,7 @@ func hide(sub message.Subscriber) message.Subscriber { return fake.SubscriberFun
 func TestB18_SettingsThatBreakLimitsFailAtStartup(t *testing.T) {
 	s := newSite(t, dialect.SQLite)
 	s.accept(envelopes("a", "", "a", 1))
+
 	id := func(msg *message.Message) string { return msg.UUID }
 	for want, cfg := range map[string]router.SubscriberConfig{
 		"Retry.Tries is 2":        {Retry: router.Retry{Tries: 2}},
@@ -84,6 +88,7 @@ func TestB18_SettingsThatBreakLimitsFailAtStartup(t *testing.T) {
 			r.AddConsumerHandler(consumer, consumer, router.Configure(hide(router.Configure(sub, router.SubscriberConfig{})), cfg), s.record)
 		}), want)
 	}
+
 	require.ErrorContains(t, s.startupError(func(r *router.Router, sub message.Subscriber) {
 		r.AddConsumerHandler(consumer, consumer, router.Parallel(sub, 2), s.record)
 	}), "cannot use Parallel")
@@ -114,10 +119,12 @@ func TestB18_TimeoutIsNotAMissingMigration(t *testing.T) {
 	tx, err := s.db.Begin()
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tx.Rollback()) }()
+
 	_, err = tx.Exec("LOCK TABLE shop_stored_rates")
 	require.NoError(t, err)
 	s.db.SetMaxOpenConns(2) // the router gets the connection with the timeout
 	s.exec("SET statement_timeout = '1s'")
+
 	err = s.startupError(func(r *router.Router, sub message.Subscriber) {
 		r.AddConsumerHandler(consumer, consumer, sub, s.record)
 	})
