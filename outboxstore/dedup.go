@@ -28,7 +28,13 @@ type sqlDedup struct {
 }
 
 func newSQLDedup(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlDedup {
-	return sqlDedup{db: table.db, sql: chooseDedupStatements(table), table: table, ordering: ordering, marks: extra.marks}
+	return sqlDedup{
+		db:       table.db,
+		sql:      chooseDedupStatements(table),
+		table:    table,
+		ordering: ordering,
+		marks:    extra.marks,
+	}
 }
 
 // Outcome indicates whether an appended envelope was inserted or was a duplicate.
@@ -74,7 +80,9 @@ type Result struct {
 // applyMark adjusts the result for a duplicate of a canceled or erased message.
 func (r *Result) applyMark(m mark) {
 	r.mark = m
-	r.Conflict = m.canceled || (r.Conflict && !m.erased)
+
+	payloadDiffers := r.Conflict && !m.erased // an erased payload cannot be compared
+	r.Conflict = m.canceled || payloadDiffers
 }
 
 // Append inserts envelopes into the outbox in the unit of work of ctx. It accepts any number of
@@ -104,44 +112,50 @@ func (s *Store) Append(ctx context.Context, envelopes ...Envelope) ([]Result, er
 
 func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	if _, err := d.db.Work().Conn(ctx); err != nil {
-		lostcontext.Report(ctx, d.db.Work(), err)
+		lostcontext.Report(ctx, d.db.Work(), err) // logs the call site if the caller has lost its context
 		return nil, err
 	}
 
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := d.check(envelopes); err != nil || len(envelopes) == 0 {
+	if err := d.check(envelopes); err != nil {
 		return nil, err
+	}
+	if len(envelopes) == 0 {
+		return nil, nil
 	}
 
 	b := newBatch(envelopes, d.table.isOutbox())
-	open := b.firsts
-	for try := 0; len(open) > 0; try++ {
+	remaining := b.firsts
+	for try := 0; len(remaining) > 0; try++ {
 		if try == appendTries {
 			return nil, d.explainConflicts(ctx)
 		}
 
-		collided, err := d.insert(ctx, b, open)
+		collided, err := d.insert(ctx, b, remaining)
 		if err != nil {
 			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainNumber(err))
 		}
-
-		b.collided = b.collided || len(collided) > 0
+		if len(collided) > 0 {
+			b.collided = true
+		}
 
 		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
 		// rolled back, the next iteration inserts the envelope again.
-		open, err = d.find(ctx, b, collided)
+		remaining, err = d.find(ctx, b, collided)
 		if err != nil {
 			return nil, wrap("append: read duplicate rows", err)
 		}
 	}
-
 	b.repeat()
-	duplicate := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
-	if err := applyMarks(ctx, d.marks, b.results, duplicate, (*Result).applyMark); err != nil {
+
+	// The stored row of a duplicate may be canceled or erased, which changes whether it is a conflict.
+	mayHaveMark := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
+	if err := applyMarks(ctx, d.marks, b.results, mayHaveMark, (*Result).applyMark); err != nil {
 		return nil, wrap("append", err)
 	}
 
-	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, d.ordering.rewindKeys(b.results)); err != nil {
+	rewindKeys := d.ordering.rewindKeys(b.results)
+	if err := d.ordering.wakeAfterCommit(ctx, b.envelopes, b.due, rewindKeys); err != nil {
 		return nil, err
 	}
 
@@ -151,9 +165,11 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 // check validates envelopes. The inbox validates a message before it adds a delivery header, because that header
 // must not count toward the limits.
 func (d *sqlDedup) check(envelopes []Envelope) error {
-	if !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil && rowformat.ReservedEntry(*d.table.scope, envelopes[0].Message) != "" {
-		return nil
+	singleInboxMessage := !d.table.isOutbox() && len(envelopes) == 1 && envelopes[0].Message != nil
+	if singleInboxMessage && rowformat.ReservedEntry(*d.table.scope, envelopes[0].Message) != "" {
+		return nil // it has a delivery header, so the inbox has validated it
 	}
+
 	return d.table.limits.check(envelopes)
 }
 
@@ -277,7 +293,9 @@ func (d *sqlDedup) insert(ctx context.Context, b *batch, slots []int) (collided 
 	}
 
 	if d.sql.concurrent {
-		slices.SortFunc(rows, func(x, y wireRow) int { return compare(b.identities(slots[x.N]), b.identities(slots[y.N])) })
+		slices.SortFunc(rows, func(x, y wireRow) int {
+			return compare(b.identities(slots[x.N]), b.identities(slots[y.N]))
+		})
 	}
 
 	chunks := splitChunks(rows)
@@ -331,7 +349,9 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 	size := 0
 	for i := range rows {
 		bytes := len(rows[i].payload) + len(rows[i].Metadata)
-		if i-from == chunkRows || (i > from && size+bytes > chunkBytes) {
+		tooManyRows := i-from == chunkRows
+		tooManyBytes := i > from && size+bytes > chunkBytes // a single row may exceed the limit
+		if tooManyRows || tooManyBytes {
 			chunks = append(chunks, rows[from:i])
 			from = i
 			size = 0
@@ -387,11 +407,15 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *batch, rows []wireRow) er
 	}
 
 	return d.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
-		var fresh, restored *string
-		if err := scan(&fresh, &restored); err != nil || fresh == nil {
+		var inserted, restoredLockTimeout *string
+		if err := scan(&inserted, &restoredLockTimeout); err != nil {
 			return err
 		}
-		return b.enqueued(*fresh)
+
+		if inserted == nil { // every row was a duplicate
+			return nil
+		}
+		return b.enqueued(*inserted)
 	})
 }
 
@@ -406,10 +430,11 @@ func (b *batch) enqueued(fresh string) error {
 	}
 
 	for _, row := range rows {
-		i, ok := b.slot(identity{"id", row.topic, row.id})
+		i, ok := b.slot(identity{kind: "id", scope: row.topic, value: row.id})
 		if !ok {
 			return fmt.Errorf("the insert returned row %d, which matches no envelope", row.seq)
 		}
+
 		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: row.seq}
 		b.due = append(b.due, row.due)
 	}
@@ -435,7 +460,13 @@ func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []i
 		wanted := make([]wireIdentity, len(part))
 		for n, i := range part {
 			e := &b.envelopes[i]
-			wanted[n] = wireIdentity{N: i, Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey)}
+			wanted[n] = wireIdentity{
+				N:      i,
+				Topic:  e.Topic,
+				ID:     e.Message.UUID,
+				Tenant: e.Tenant,
+				Key:    nilIfEmpty(e.IdempotencyKey),
+			}
 		}
 
 		list := sqlrun.JSON(wanted)

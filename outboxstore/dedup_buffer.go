@@ -1,7 +1,6 @@
 package outboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -43,10 +42,12 @@ var sharedOutputs sync.Map
 
 // noteAmendment makes Flush fail for each buffer that holds the message of a.
 func noteAmendment(a amendment) {
+	isAmended := func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }
+
 	for key := range sharedOutputs.Range {
 		o := key.(*sharedOutput)
 		o.mu.Lock()
-		if slices.ContainsFunc(o.envelopes, func(e Envelope) bool { return e.Topic == a.topic && e.Message.UUID == a.id }) {
+		if slices.ContainsFunc(o.envelopes, isAmended) {
 			o.err = errOutputAmended
 		}
 		o.mu.Unlock()
@@ -72,14 +73,14 @@ func (d *sqlDedup) outputOf(ctx *output.Context) *sharedOutput {
 		return o
 	}
 
-	unmodified, err := d.unmodified(ctx, schema)
-	if err == nil && !unmodified {
+	// Flush reports a failed check, because an insert without the buffer would not need one.
+	unmodified, checkErr := d.unmodified(ctx, schema)
+	if checkErr == nil && !unmodified {
 		return nil
 	}
 
-	// Flush reports a failed check, because an insert without the buffer would not need one.
-	o := &sharedOutput{dedup: d, tx: uow.Attach(withoutValues{tx}, tx), err: err}
-	if d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }) != nil {
+	o := &sharedOutput{dedup: d, tx: uow.Attach(withoutValues{Context: tx}, tx), err: checkErr}
+	if err := d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }); err != nil {
 		return nil
 	}
 
@@ -106,7 +107,8 @@ func (d *sqlDedup) unmodified(ctx context.Context, schema string) (bool, error) 
 	}
 
 	check := tableCheck{until: time.Now().Add(tableCheckValid)}
-	if err := d.db.Each(ctx, "unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) }); err != nil {
+	err := d.db.Each(ctx, "unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) })
+	if err != nil {
 		return false, err
 	}
 
@@ -140,9 +142,12 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 		return err
 	}
 
-	var err error
-	if o.marker == 0 && slices.ContainsFunc(envelopes, func(e Envelope) bool { return e.OrderingKey != "" }) {
-		err = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.marker) })
+	// Before the first message with an ordering key, draw a sequence number. Flush can then tell
+	// whether the transaction has inserted a message since, which might overtake the buffered one.
+	var reserveErr error
+	hasKey := func(e Envelope) bool { return e.OrderingKey != "" }
+	if o.marker == 0 && slices.ContainsFunc(envelopes, hasKey) {
+		reserveErr = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.marker) })
 	}
 
 	for _, e := range envelopes {
@@ -165,8 +170,13 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	o.envelopes = append(o.envelopes, envelopes...)
+
 	// Flush reports a failed reservation, because an insert without the buffer would not need one.
-	o.envelopes, o.err = append(o.envelopes, envelopes...), cmp.Or(o.err, err)
+	if o.err == nil {
+		o.err = reserveErr
+	}
+
 	return nil
 }
 
@@ -195,7 +205,8 @@ func (o *sharedOutput) Flush() error {
 	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
 	if marker != 0 {
 		var last int64
-		if err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) }); err != nil {
+		err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })
+		if err != nil {
 			return wrap("append", err)
 		}
 
@@ -204,11 +215,16 @@ func (o *sharedOutput) Flush() error {
 		}
 	}
 
-	// The original of a duplicate may come from a later handler, which should have had the duplicate.
 	results, err := o.dedup.append(o.tx, envelopes)
+	if err != nil {
+		return err
+	}
+
+	// The stored row of a duplicate may come from a later handler. Without the buffer, the buffered
+	// message would have been inserted first, and the later one would have been the duplicate.
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Outcome != Enqueued }) {
 		return errOutputDuplicate
 	}
 
-	return err
+	return nil
 }

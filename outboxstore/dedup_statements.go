@@ -51,7 +51,10 @@ func insertBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, [
 func insertOneBinary(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
 	args := make([]any, 0, 13) // with room for the queue name and the payload
-	args = append(args, timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, r.Metadata, r.Type, r.Source, r.Occurred, r.Due)
+	args = append(args,
+		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering,
+		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
+	)
 	return "append_one_binary", t.scoped(args...), joinPayloads(rows), nil
 }
 
@@ -62,5 +65,9 @@ func insertHex(t *sqlTable, timeout string, rows []wireRow) (string, []any, []by
 
 func insertOneHex(t *sqlTable, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	r := &rows[0]
-	return "append_one", t.scoped(timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload), r.Metadata, r.Type, r.Source, r.Occurred, r.Due), nil, nil
+	args := t.scoped(
+		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload),
+		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
+	)
+	return "append_one", args, nil, nil
 }

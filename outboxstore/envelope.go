@@ -97,10 +97,12 @@ func (e Envelope) copySharingPayload() Envelope {
 // tenant. Inbox queues ignore the topic, so their message IDs have an empty scope.
 type identity struct{ kind, scope, value string }
 
+// identities returns the deduplication keys of e: its message ID within topic, followed by its
+// idempotency key if it has one.
 func (e *Envelope) identities(topic string) []identity {
-	ids := []identity{{"id", topic, e.Message.UUID}}
+	ids := []identity{{kind: "id", scope: topic, value: e.Message.UUID}}
 	if e.IdempotencyKey != "" {
-		ids = append(ids, identity{"key", e.Tenant, e.IdempotencyKey})
+		ids = append(ids, identity{kind: "key", scope: e.Tenant, value: e.IdempotencyKey})
 	}
 	return ids
 }

@@ -42,8 +42,14 @@ func withDelays(ctx context.Context, envelopes []Envelope) []Envelope {
 	return envelopes
 }
 
+// withDelay returns e with a delay from the message's context, or else from ctx, in its metadata. An
+// explicit DueAt takes precedence over any delay. An inherited DueAt is cleared if there is a delay.
 func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
-	if e.Message == nil || (!e.DueAt.IsZero() && !e.inheritsDueAt()) {
+	if e.Message == nil {
+		return e, false
+	}
+
+	if explicitDueAt := !e.DueAt.IsZero() && !e.inheritsDueAt(); explicitDueAt {
 		return e, false
 	}
 
@@ -63,7 +69,9 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 		return e, changed
 	}
 
-	if _, valid := parseDelay(e.Message); !valid || !delayed(e.Message).IsZero() { // validation rejects an invalid delay
+	// DueAt is inherited. Clear it for an invalid delay too, which validation rejects only without a DueAt.
+	_, valid := parseDelay(e.Message)
+	if !valid || !delayed(e.Message).IsZero() {
 		e.DueAt = time.Time{}
 		changed = true
 	}
@@ -97,8 +105,13 @@ func parseDelay(msg *message.Message) (until time.Time, valid bool) {
 	}
 
 	// Unlike time.Parse, RFC 3339 allows lowercase letters and a space before the time.
-	until, err := time.Parse(time.RFC3339, strings.Replace(strings.ToUpper(text), " ", "T", 1))
-	if err != nil || until.UTC().Year() > 9999 {
+	normalized := strings.Replace(strings.ToUpper(text), " ", "T", 1)
+	until, err := time.Parse(time.RFC3339, normalized)
+	if err != nil {
+		return time.Time{}, false
+	}
+
+	if until.UTC().Year() > 9999 {
 		return time.Time{}, false
 	}
 
@@ -112,16 +125,21 @@ func delayed(msg *message.Message) time.Time {
 		return until
 	}
 
+	// The metadata has whole seconds, so the exact time is within the second after until.
 	now := time.Now()
-	if !until.Add(time.Second).After(now) {
+	latest := until.Add(time.Second)
+	if !latest.After(now) {
 		return time.Time{}
 	}
 
-	// Recover sub-second precision.
-	if pause, err := time.ParseDuration(msg.Metadata[delayedFor]); err == nil {
-		if exact := now.Add(pause); exact.After(until) && exact.Before(until.Add(time.Second)) {
-			return exact
-		}
+	// Recover sub-second precision from the duration of the delay, if it ends within that second.
+	duration, err := time.ParseDuration(msg.Metadata[delayedFor])
+	if err != nil {
+		return until
+	}
+
+	if exact := now.Add(duration); exact.After(until) && exact.Before(latest) {
+		return exact
 	}
 
 	return until
@@ -134,17 +152,25 @@ func delayMetadata(due time.Time) map[string]string {
 	if due.Before(now) {
 		due = now
 	}
-	return map[string]string{delayedUntil: due.UTC().Format(time.RFC3339), delayedFor: due.Sub(now).String()}
+
+	return map[string]string{
+		delayedUntil: due.UTC().Format(time.RFC3339),
+		delayedFor:   due.Sub(now).String(),
+	}
 }
 
 // redelayEncoded returns a row's metadata with its delay changed to due. It returns "" if the
 // metadata has no delay or cannot be decoded.
 func redelayEncoded(metadata string, due time.Time) string {
 	var fields map[string]json.RawMessage // keeps escapes that the database's encoding may need
-	if json.Unmarshal([]byte(metadata), &fields) != nil || fields[delayedUntil] == nil {
+	if err := json.Unmarshal([]byte(metadata), &fields); err != nil {
+		return ""
+	}
+	if fields[delayedUntil] == nil {
 		return ""
 	}
 
+	// A duration can contain "µ", which is escaped for the same reason.
 	for key, text := range delayMetadata(due) {
 		fields[key] = json.RawMessage(`"` + strings.ReplaceAll(text, "µ", `\u00b5`) + `"`)
 	}
@@ -152,8 +178,7 @@ func redelayEncoded(metadata string, due time.Time) string {
 	var out strings.Builder
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
-
-	if encoder.Encode(fields) != nil {
+	if err := encoder.Encode(fields); err != nil {
 		return ""
 	}
 

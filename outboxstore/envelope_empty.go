@@ -27,14 +27,17 @@ func cutPayloadSuffix(metadata string) (object, suffix string) {
 
 // exactPayload returns the row's payload, which is nil or empty as it was when it was appended.
 func (r *record) exactPayload() []byte {
-	if len(r.payload) == 0 {
-		switch _, suffix := cutPayloadSuffix(r.metadata); suffix {
-		case nilPayloadSuffix:
-			return nil
-		case emptyPayloadSuffix:
-			return []byte{}
-		}
+	if len(r.payload) > 0 {
+		return r.payload
 	}
 
-	return r.payload
+	_, suffix := cutPayloadSuffix(r.metadata)
+	switch suffix {
+	case nilPayloadSuffix:
+		return nil
+	case emptyPayloadSuffix:
+		return []byte{}
+	default:
+		return r.payload
+	}
 }

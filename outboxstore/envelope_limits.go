@@ -82,34 +82,35 @@ func (l limits) check(envelopes []Envelope) error {
 	return errors.Join(errs...)
 }
 
+// faults returns the validation errors of one envelope.
 func (l limits) faults(e *Envelope) (faults []error) {
 	invalid := func(format string, args ...any) {
 		faults = append(faults, fmt.Errorf("%w: "+format, append([]any{ErrInvalid}, args...)...))
 	}
+
 	if e.Topic == "" {
 		invalid("Topic is empty")
 	}
 
-	for _, text := range []struct {
-		field, value string
-		bound        int
-	}{
-		{"Topic", e.Topic, MaxTopic}, {"Tenant", e.Tenant, MaxText}, {"IdempotencyKey", e.IdempotencyKey, MaxText},
-		{"OrderingKey", e.OrderingKey, MaxText}, {"ContentType", e.ContentType, MaxText}, {"Source", e.Source, MaxText},
-	} {
-		if fault := inbox.TextFault(text.value, text.bound); fault != "" {
-			invalid("%s %s", text.field, fault)
+	checkText := func(field, text string, maxBytes int) {
+		if fault := inbox.TextFault(text, maxBytes); fault != "" {
+			invalid("%s %s", field, fault)
 		}
 	}
+	checkText("Topic", e.Topic, MaxTopic)
+	checkText("Tenant", e.Tenant, MaxText)
+	checkText("IdempotencyKey", e.IdempotencyKey, MaxText)
+	checkText("OrderingKey", e.OrderingKey, MaxText)
+	checkText("ContentType", e.ContentType, MaxText)
+	checkText("Source", e.Source, MaxText)
 
-	for _, at := range []struct {
-		field string
-		value time.Time
-	}{{"OccurredAt", e.OccurredAt}, {"DueAt", e.DueAt}} {
-		if year := at.value.UTC().Year(); !at.value.IsZero() && (year < 1 || year > 9999) {
-			invalid("%s must be in the years 1 to 9999, got year %d", at.field, year)
+	checkTime := func(field string, at time.Time) {
+		if year := at.UTC().Year(); !at.IsZero() && (year < 1 || year > 9999) {
+			invalid("%s must be in the years 1 to 9999, got year %d", field, year)
 		}
 	}
+	checkTime("OccurredAt", e.OccurredAt)
+	checkTime("DueAt", e.DueAt)
 
 	if e.Message == nil {
 		invalid("Message is nil")

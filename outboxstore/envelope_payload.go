@@ -15,7 +15,8 @@ import (
 func joinPayloads(rows []wireRow) []byte {
 	size := 0
 	for i := range rows {
-		rows[i].Start, rows[i].Size = size+1, len(rows[i].payload)
+		rows[i].Start = size + 1 // SQL counts from 1
+		rows[i].Size = len(rows[i].payload)
 		size += rows[i].Size
 	}
 

@@ -96,8 +96,12 @@ type record struct {
 	occurred, due                storage.Time
 }
 
+// dest returns the scan destinations, in the order of the columns.
 func (r *record) dest() []any {
-	return []any{&r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering, &r.payload, &r.metadata, &r.ctype, &r.source, &r.occurred, &r.due}
+	return []any{
+		&r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering,
+		&r.payload, &r.metadata, &r.ctype, &r.source, &r.occurred, &r.due,
+	}
 }
 
 // envelope converts the row to an envelope. If the metadata cannot be decoded, which means that

@@ -76,7 +76,10 @@ type forwarderAPI struct{ forwarder *Forwarder }
 
 // RunInRouter is like [Forwarder.Run], but writes no heartbeat, because the router's heartbeat covers
 // its forwarders.
-func (a forwarderAPI) RunInRouter(ctx context.Context) error { return a.forwarder.run(ctx, false) }
+func (a forwarderAPI) RunInRouter(ctx context.Context) error {
+	const standalone = false
+	return a.forwarder.run(ctx, standalone)
+}
 
 // Outage returns the last publish error if the forwarder considers its broker unavailable, and otherwise nil.
 func (a forwarderAPI) Outage() error { return a.forwarder.outageError() }
@@ -150,16 +153,26 @@ func (f *Forwarder) validate() error {
 
 func newForwarder(source Source, deliver Deliver, cfg ForwarderConfig, of subject) *Forwarder {
 	cfg.Logger = logline.Summarizing(cfg.Logger)
-	f := &Forwarder{
-		source: source, deliver: deliver, cfg: cfg, subject: of,
-		metrics: telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label), tracer: telemetry.NewTracer(of.span, of.kind),
-		breakers: outage.NewBreakers(cfg.outage()), paused: newPausedTopics(cfg), refill: refillOf(of, cfg.Batch),
-	}
 
-	f.forwarderHandle = backend.New(forwarderAPI{f})
+	f := &Forwarder{
+		source:   source,
+		deliver:  deliver,
+		cfg:      cfg,
+		subject:  of,
+		metrics:  telemetry.NewQueue(cfg.MeterProvider, of.metrics, of.label),
+		tracer:   telemetry.NewTracer(of.span, of.kind),
+		breakers: outage.NewBreakers(cfg.outage()),
+		paused:   newPausedTopics(cfg),
+		refill:   refillOf(of, cfg.Batch),
+	}
+	f.forwarderHandle = backend.New(forwarderAPI{forwarder: f})
+
 	f.metrics.Announce(of.consumer)
 	return f
 }
+
+// servesInbox reports whether f delivers an inbox queue to a consumer, instead of publishing the outbox.
+func (f *Forwarder) servesInbox() bool { return f.subject.consumer != "" }
 
 // RunOnce claims up to Batch rows, publishes them one by one in the calling goroutine, and returns
 // the number published. If ctx is canceled, it stops before the next message and releases the
@@ -181,7 +194,9 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 	}
 
 	s := newSession(ctx, f) // only this goroutine uses s, so it can read s without the lock
-	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, false)
+
+	const speculative = false
+	items, err := s.claim(ctx, f.cfg.Batch, f.cfg.Batch, speculative)
 	if err != nil {
 		return 0, err
 	}
@@ -194,7 +209,7 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 		}
 	}()
 
-	var failed error
+	var renewErr error
 	for i, it := range items {
 		if ctx.Err() != nil || s.broker.Down() {
 			break
@@ -203,17 +218,19 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 			continue // for example, an earlier row of its ordering key has failed
 		}
 
-		failed = errors.Join(failed, s.renewIfDue(ctx))
-		s.publishFirst(context.WithoutCancel(ctx), followers(items[i:]))
+		renewErr = errors.Join(renewErr, s.renewIfDue(ctx))
+
+		lane := followers(items[i:])
+		s.publishFirst(context.WithoutCancel(ctx), lane)
 	}
 
 	s.resolveSuspects()
 	s.releaseAll()
-	err = s.flush(ctx)
+	flushErr := s.flush(ctx)
 	f.errors.save(ctx)
 	returned = true
 
-	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, failed, err, ctx.Err())
+	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, renewErr, flushErr, ctx.Err())
 }
 
 // followers returns the first item, followed by the later items that have its ordering key. If the

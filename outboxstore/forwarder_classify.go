@@ -97,7 +97,12 @@ func classOf(err error) error {
 // ctx is canceled when the graceful shutdown times out. The classifier is then skipped, because the
 // forwarder itself interrupted the publish call.
 func (f *Forwarder) applyClassify(ctx context.Context, c Claimed, err error) (result error) {
-	if err == nil || f.cfg.Classifier == nil || ctx.Err() != nil || classOf(err) != nil {
+	if err == nil || f.cfg.Classifier == nil {
+		return err
+	}
+
+	interrupted := ctx.Err() != nil
+	if interrupted || classOf(err) != nil {
 		return err
 	}
 

@@ -98,13 +98,27 @@ func (c *ForwarderConfig) setDefaults() {
 		c.Workers = maxDefaultWorkers
 	}
 
-	for field, value := range map[*time.Duration]time.Duration{
-		&c.Poll: time.Second, &c.Lease: time.Minute, &c.PublishTimeout: 30 * time.Second, &c.DrainTimeout: 10 * time.Second,
-		&c.MinRetry: 5 * time.Second, &c.MaxRetry: 5 * time.Minute, &c.MaxPause: 30 * time.Second,
-	} {
-		if *field == 0 {
-			*field = value
-		}
+	if c.Poll == 0 {
+		c.Poll = time.Second
+	}
+	if c.Lease == 0 {
+		c.Lease = time.Minute
+	}
+	if c.PublishTimeout == 0 {
+		c.PublishTimeout = 30 * time.Second
+	}
+	if c.DrainTimeout == 0 {
+		c.DrainTimeout = 10 * time.Second
+	}
+
+	if c.MinRetry == 0 {
+		c.MinRetry = 5 * time.Second
+	}
+	if c.MaxRetry == 0 {
+		c.MaxRetry = 5 * time.Minute
+	}
+	if c.MaxPause == 0 {
+		c.MaxPause = 30 * time.Second
 	}
 
 	if c.Logger == nil {
@@ -131,28 +145,28 @@ func (c ForwarderConfig) validate() error {
 		fault("BatchBytes must not be negative, got %d; use 0 for the default", c.BatchBytes)
 	}
 
-	for _, n := range []struct {
-		field     string
-		value, to int
-	}{{"Batch", c.Batch, 10_000}, {"Workers", c.Workers, 10_000}, {"PerKey", c.PerKey, max(c.Batch, 1)}, {"MaxRejections", c.rejectedPolicy(0).limit, 1_000_000}} {
-		if n.value < 1 || n.value > n.to {
-			fault("%s must be between 1 and %d, got %d", n.field, n.to, n.value)
+	checkCount := func(field string, value, most int) {
+		if value < 1 || value > most {
+			fault("%s must be between 1 and %d, got %d", field, most, value)
 		}
 	}
+	checkCount("Batch", c.Batch, 10_000)
+	checkCount("Workers", c.Workers, 10_000)
+	checkCount("PerKey", c.PerKey, max(c.Batch, 1))
+	checkCount("MaxRejections", c.rejectedPolicy(0).limit, 1_000_000) // the policy applies the default
 
-	for _, d := range []struct {
-		field string
-		value time.Duration
-		least time.Duration
-	}{
-		{"Poll", c.Poll, time.Millisecond}, {"Lease", c.Lease, 100 * time.Millisecond}, {"PublishTimeout", c.PublishTimeout, time.Millisecond},
-		{"DrainTimeout", c.DrainTimeout, time.Millisecond}, {"MinRetry", c.MinRetry, time.Millisecond}, {"MaxRetry", c.MaxRetry, c.MinRetry},
-		{"MaxPause", c.MaxPause, time.Millisecond},
-	} {
-		if d.value < d.least {
-			fault("%s must be at least %s, got %s", d.field, d.least, d.value)
+	checkDuration := func(field string, value, least time.Duration) {
+		if value < least {
+			fault("%s must be at least %s, got %s", field, least, value)
 		}
 	}
+	checkDuration("Poll", c.Poll, time.Millisecond)
+	checkDuration("Lease", c.Lease, 100*time.Millisecond)
+	checkDuration("PublishTimeout", c.PublishTimeout, time.Millisecond)
+	checkDuration("DrainTimeout", c.DrainTimeout, time.Millisecond)
+	checkDuration("MinRetry", c.MinRetry, time.Millisecond)
+	checkDuration("MaxRetry", c.MaxRetry, c.MinRetry)
+	checkDuration("MaxPause", c.MaxPause, time.Millisecond)
 
 	return errors.Join(errs...)
 }
@@ -197,6 +211,12 @@ func (c ForwarderConfig) unclassifiedPolicy() retryPolicy {
 	// attempts span 15 × MinRetry, as do the five attempts with doubling delays that ErrRejected
 	// gets by default.
 	const minLimit = 16
+
 	high := c.outage().MaxPartialBackoff()
-	return retryPolicy{low: c.MinRetry, high: high, limit: max(minLimit, int(unclassifiedWindow/high)), unclassified: true}
+	return retryPolicy{
+		low:          c.MinRetry,
+		high:         high,
+		limit:        max(minLimit, int(unclassifiedWindow/high)),
+		unclassified: true,
+	}
 }

@@ -93,9 +93,15 @@ func (l *errorLog) start(ctx context.Context) (stop func()) {
 
 	return func() {
 		cancel()
+
 		done := make(chan struct{})
-		go func() { defer close(done); saving.Wait() }()
-		timeutil.Sleep(context.WithoutCancel(ctx), errorsTimeout, done) // some drivers ignore a timeout
+		go func() {
+			defer close(done)
+			saving.Wait()
+		}()
+
+		// Limit the wait too, because some drivers ignore the timeout of the save.
+		timeutil.Sleep(context.WithoutCancel(ctx), errorsTimeout, done)
 	}
 }
 
@@ -117,12 +123,17 @@ func (l *errorLog) save(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(uow.Detach(context.WithoutCancel(ctx)), errorsTimeout)
 	defer cancel()
 
-	sorted := slices.SortedFunc(maps.Values(unsaved), func(a, b activity.PublishError) int { return cmp.Compare(a.Seq, b.Seq) })
+	sorted := slices.SortedFunc(maps.Values(unsaved), func(a, b activity.PublishError) int {
+		return cmp.Compare(a.Seq, b.Seq)
+	})
+
 	for chunk := range slices.Chunk(sorted, errorsChunk) {
-		if err := l.table.Record(ctx, chunk); err != nil {
-			if !errors.Is(err, errors.ErrUnsupported) {
-				l.warn.Do(func() { logErrorsNotSaved.Log(l.logger, err, nil) })
-			}
+		err := l.table.Record(ctx, chunk)
+		if errors.Is(err, errors.ErrUnsupported) { // the table is optional
+			return
+		}
+		if err != nil {
+			l.warn.Do(func() { logErrorsNotSaved.Log(l.logger, err, nil) })
 			return
 		}
 	}

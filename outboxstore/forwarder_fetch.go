@@ -21,14 +21,17 @@ import (
 // fetch claims rows and queues them for the workers until ctx is canceled.
 func (r *run) fetch(ctx context.Context) {
 	cfg := r.f.cfg
-	idle := 0
 	maxRows := cfg.Batch
 
+	idleClaims := 0 // the more there are, the longer the wait for the next poll
 	if r.polled {
-		idle = quickPolls // the shared poll covers the startup
+		idleClaims = quickPolls // the inbox's shared poll covers the startup
 	}
 
+	// A claim is speculative if no commit or notification has announced rows. The store may then
+	// check for rows with a cheap read before it opens a transaction.
 	speculative := false
+
 	var failures failureStreak
 	var timeout timeutil.Timeout
 	for ctx.Err() == nil {
@@ -37,57 +40,62 @@ func (r *run) fetch(ctx context.Context) {
 			timeutil.Sleep(ctx, wait, r.room, r.claimNow)
 			continue
 		}
-
 		limit = min(limit, maxRows)
-		limited, done := timeout.Start(ctx)
-		r.unblocked.clear() // this claim sees every outcome that is written by now
-		items, err := r.claim(limited, limit, perKey, speculative)
-		done()
-		speculative = false
 
+		claimCtx, endClaim := timeout.Start(ctx)
+		r.unblocked.clear() // this claim sees every outcome that is written by now
+		items, err := r.claim(claimCtx, limit, perKey, speculative)
+		endClaim()
+		speculative = false
 		if err != nil {
 			if ctx.Err() == nil {
-				timeutil.Sleep(ctx, failures.failed(r.f, logClaimFailed, err))
+				backoff := failures.failed(r.f, logClaimFailed, err)
+				timeutil.Sleep(ctx, backoff)
 			}
 			continue
 		}
-
 		failures.recovered(r.f, logClaimRecovered)
-		full := len(items) == limit
+
+		reachedLimit := len(items) == limit
 		maxRows = cfg.Batch
 		if total, _ := sizes(slices.Values(items)); total >= cfg.BatchBytes {
 			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows
 			// that do not fit is costly: the database locks each of them, and MySQL also reads its
 			// payload to measure it.
-			full = true
+			reachedLimit = true
 			maxRows = 2 * len(items)
 		}
 
 		if len(items) > 0 {
-			idle = 0
+			idleClaims = 0
 			r.keys = distinctKeys(items)
-			if r.recheck.Stop() {
+
+			// Postpone the extra claim that follows a notification, if one is pending; see recheckAfter.
+			if wasPending := r.recheck.Stop(); wasPending {
 				r.recheck.Reset(recheckAfter)
 			}
 		}
 
-		if busy := r.enqueue(ctx, items); len(items) > 0 {
-			r.standby.Claimed(busy)
+		workersBusy := r.enqueue(ctx, items)
+		if len(items) > 0 {
+			r.standby.Claimed(workersBusy)
 		}
 
+		// The gate of a throttled consumer times the claims, to apply its rate and concurrency limits.
 		if r.f.gate != nil {
 			r.awaitGate(ctx)
 			continue
 		}
 
-		if full {
+		if reachedLimit { // more rows may be due
 			continue
 		}
 
 		// Wait until new rows are committed, a row that blocked its ordering key is finished, or the
 		// next poll is due.
-		speculative = !r.awaitRows(ctx, r.pollAfter(idle))
-		idle++
+		announced := r.awaitRows(ctx, r.pollAfter(idleClaims))
+		speculative = !announced
+		idleClaims++
 	}
 }
 
@@ -119,13 +127,16 @@ func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 		return 0, 0, wait
 	}
 
-	room := min(cfg.Batch, r.f.refill.maxHeld-len(r.held))
-	switch {
-	case r.broker.Trips() > 0 && r.queued > 0: // a probe of the broker is in progress
-		return 0, 0, cfg.Poll
-	case r.broker.Trips() > 0:
+	// During a broker outage, claim only a few rows, one per ordering key, to test whether it has ended.
+	if inOutage := r.broker.Trips() > 0; inOutage {
+		if r.queued > 0 { // a probe of the broker is in progress
+			return 0, 0, cfg.Poll
+		}
 		return min(outage.Probes, cfg.Batch), 1, 0
-	case room < r.f.refill.minClaim || r.atByteLimit():
+	}
+
+	room := min(cfg.Batch, r.f.refill.maxHeld-len(r.held))
+	if room < r.f.refill.minClaim || r.atByteLimit() {
 		return 0, 0, cfg.Poll
 	}
 
@@ -144,7 +155,7 @@ func (r *run) atByteLimit() bool {
 
 func sizes(items iter.Seq[*item]) (total, largest int64) {
 	for it := range items {
-		total = total + it.bytes
+		total += it.bytes
 		largest = max(largest, it.bytes)
 	}
 	return total, largest
@@ -191,12 +202,15 @@ func (r *run) watch(ctx context.Context) (stop func()) {
 		r.recheck.Reset(recheckAfter)
 	})
 
-	return func() { unsubscribe(); r.recheck.Stop() }
+	return func() {
+		unsubscribe()
+		r.recheck.Stop()
+	}
 }
 
 // subscribe calls notified for each notification about the forwarder's queue, until stop is called.
 func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
-	if queue, ok := r.f.source.(watchedQueue); ok && r.f.subject.consumer != "" {
+	if queue, ok := r.f.source.(watchedQueue); ok && r.f.servesInbox() {
 		stop, r.polled = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
 		return stop
 	}
@@ -206,7 +220,13 @@ func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
 		return func() {}
 	}
 
-	w := notify.Watcher{Queue: notify.Outbox, Wake: notified, Poll: notified, Standby: r.standby, Logger: r.f.cfg.Logger}
+	w := notify.Watcher{
+		Queue:   notify.Outbox,
+		Wake:    notified,
+		Poll:    notified,
+		Standby: r.standby,
+		Logger:  r.f.cfg.Logger,
+	}
 	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
 		w.Local = r.f.source.Wake()
 	}
@@ -221,9 +241,11 @@ const quickPolls = 4
 // pollAfter returns the time until the next poll, after the given number of claims without rows.
 func (r *run) pollAfter(empty int) time.Duration {
 	if r.polled && empty >= quickPolls {
-		return math.MaxInt64
+		return math.MaxInt64 // the inbox's shared poll wakes the forwarder
 	}
-	return outage.Backoff(max(r.f.cfg.Poll>>quickPolls, time.Millisecond), r.f.cfg.Poll, empty)
+
+	shortest := max(r.f.cfg.Poll>>quickPolls, time.Millisecond)
+	return outage.Backoff(shortest, r.f.cfg.Poll, empty)
 }
 
 // peers are the outbox forwarders that are running on the same store. The store's wake channel
@@ -242,7 +264,7 @@ var peersByStore = struct {
 
 // joinPeers adds the session to the peers of its store until leave is called.
 func (s *session) joinPeers() (leave func()) {
-	if s.f.subject.consumer != "" { // an inbox queue has its own wake channel
+	if s.f.servesInbox() { // an inbox queue has its own wake channel
 		return func() {}
 	}
 

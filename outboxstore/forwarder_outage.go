@@ -13,7 +13,13 @@ import (
 // the leased rows.
 
 func (c ForwarderConfig) outage() outage.Config {
-	return outage.Config{MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxBackoff: c.MaxPause, Poll: c.Poll, WriteLinger: writeAllowance}
+	return outage.Config{
+		MinRetry:    c.MinRetry,
+		MaxRetry:    c.MaxRetry,
+		MaxBackoff:  c.MaxPause,
+		Poll:        c.Poll,
+		WriteLinger: writeAllowance,
+	}
 }
 
 func (it *item) outageRow() outage.Row {
@@ -40,7 +46,8 @@ func (s *session) deferLane(lane []*item) bool {
 	deferred := s.f.breakers.IsOpen(row.Topic, now)
 	var delay time.Duration
 	if deferred {
-		delay = s.f.breakers.Defer(row, false, now)
+		const failed = false // the row was not tried
+		delay = s.f.breakers.Defer(row, failed, now)
 	} else {
 		delay, deferred = s.throttle.Delay(row, s.workerLimit(), now)
 	}
@@ -61,16 +68,21 @@ func (s *session) busy(lane []*item, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
 	s.f.errors.add(c, err)
-	if s.f.breakers.Open(c.Envelope.Topic, now) {
+
+	if shouldLog := s.f.breakers.Open(c.Envelope.Topic, now); shouldLog {
 		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
 	}
-	s.release(lane, s.f.breakers.Defer(lane[0].outageRow(), true, now))
+
+	const failed = true
+	delay := s.f.breakers.Defer(lane[0].outageRow(), failed, now)
+	s.release(lane, delay)
 }
 
 // partitionBusy is like [session.busy], but leaves the topic's breaker closed, so that the other
 // partitions continue.
 func (s *session) partitionBusy(lane []*item, err error, started, now time.Time) {
-	c, row := lane[0].claimed, lane[0].outageRow()
+	c := lane[0].claimed
+	row := lane[0].outageRow()
 	s.f.count(s.f.metrics.Unavailable, c)
 	s.f.errors.add(c, err)
 
@@ -88,9 +100,12 @@ func (s *session) unavailable(lane []*item, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
 	s.f.errors.add(c, err)
+
 	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
+
 	s.f.failing.Store(s)
-	s.brokerDown(err, s.broker.Unavailable(c.Lease.Seq, err, now))
+	tripped := s.broker.Unavailable(c.Lease.Seq, err, now)
+	s.brokerDown(err, tripped)
 }
 
 // suspicion is an unclassified publisher error, which is one not marked as [ErrRejected], [ErrBusy]
@@ -111,13 +126,17 @@ type suspicion struct {
 // suspect handles an unclassified failure of the first of the given rows; see [suspicion].
 func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
+
+	// The rows stay leased, but no worker may publish them.
 	for _, it := range lane {
 		it.done = true
 	}
-
 	s.suspects = append(s.suspects, suspicion{lane: lane, err: err, since: now})
+
 	row := lane[0].outageRow()
-	if tripped := s.broker.Unclassified(row.Seq, err, s.throttle.Failed(row, started, now), now); tripped {
+	failure := s.throttle.Failed(row, started, now)
+	tripped := s.broker.Unclassified(row.Seq, err, failure, now)
+	if tripped {
 		s.brokerDown(err, tripped)
 	} else if s.broker.Down() {
 		s.releaseSuspects()
@@ -130,7 +149,7 @@ func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 
 // brokerResponded records that the broker responded, which ends an outage.
 func (s *session) brokerResponded() {
-	if s.broker.Responded() {
+	if recovered := s.broker.Responded(); recovered {
 		logBrokerRecovered.Log(s.f.cfg.Logger, nil)
 		s.claimNow.signal()
 	}
@@ -157,24 +176,27 @@ func (s *session) rejectSuspects() {
 		s.releaseSuspects()
 	}
 
-	left := s.suspects[:0]
+	undecided := s.suspects[:0]
 	for _, suspect := range s.suspects {
-		if s.published > suspect.lane[0].publishedBefore {
+		brokerWasAvailable := s.published > suspect.lane[0].publishedBefore
+		if brokerWasAvailable {
 			s.reject(suspect.lane, suspect.err, s.f.cfg.unclassifiedPolicy())
 		} else {
-			left = append(left, suspect)
+			undecided = append(undecided, suspect)
 		}
 	}
-
-	s.suspects = left
+	s.suspects = undecided
 }
 
 // releaseSuspects releases the rows that failed to publish for an unknown reason, without counting
 // a rejection. Each gets a backoff delay, so that other rows are tried first.
 func (s *session) releaseSuspects() {
 	for _, suspect := range s.suspects {
-		s.f.errors.add(suspect.lane[0].claimed, suspect.err)
-		s.release(suspect.lane, s.f.cfg.outage().RetryDelay(suspect.lane[0].outageRow()))
+		failed := suspect.lane[0]
+		s.f.errors.add(failed.claimed, suspect.err)
+
+		delay := s.f.cfg.outage().RetryDelay(failed.outageRow())
+		s.release(suspect.lane, delay)
 	}
 	s.suspects = nil
 }
@@ -225,9 +247,10 @@ func (f *Forwarder) outageError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// A retry that has not returned yet must not count as a recovery; see [outage.Detector.Readiness].
 	oldestCall := time.Now()
 	for _, it := range s.held {
-		if !it.started.IsZero() && it.started.Before(oldestCall) {
+		if it.isPublishing() && it.started.Before(oldestCall) {
 			oldestCall = it.started
 		}
 	}

@@ -38,17 +38,16 @@ func outgoing(ctx context.Context, e Envelope) *message.Message {
 func messageOf(e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
-	add := func(key, text string) {
-		if _, own := m.Metadata[key]; text != "" && !own {
+
+	addUnlessSet := func(key, text string) {
+		if _, setByProducer := m.Metadata[key]; text != "" && !setByProducer {
 			m.Metadata[key] = text
 		}
 	}
-
-	add(MetadataContentType, e.ContentType)
-	add(MetadataSource, e.Source)
-
+	addUnlessSet(MetadataContentType, e.ContentType)
+	addUnlessSet(MetadataSource, e.Source)
 	if !e.OccurredAt.IsZero() {
-		add(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
+		addUnlessSet(MetadataOccurredAt, e.OccurredAt.UTC().Format(time.RFC3339Nano))
 	}
 
 	return m
@@ -65,37 +64,38 @@ type subscribedQueue interface{ Subscribed() }
 // The context is not canceled when the publisher returns, because an in-process broker may pass it
 // to a handler. The exception is a [subscribedQueue].
 func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
-	_, subscribed := f.source.(subscribedQueue)
-	subscribed = subscribed && f.subject.consumer != ""
-	var own context.Context
+	_, isSubscribedQueue := f.source.(subscribedQueue)
+	toSubscriber := isSubscribedQueue && f.servesInbox()
+
+	var callCtx context.Context
 	var cancel context.CancelFunc
-	if subscribed {
-		own, cancel = context.WithCancel(ctx)
+	if toSubscriber {
+		callCtx, cancel = context.WithCancel(ctx)
 		defer cancel()
 	} else {
-		own, cancel = context.WithCancel(context.WithoutCancel(ctx))
-		defer context.AfterFunc(ctx, cancel)()
+		// The context can outlive the call, so it follows ctx only until the publisher returns.
+		callCtx, cancel = context.WithCancel(context.WithoutCancel(ctx))
+		stopFollowing := context.AfterFunc(ctx, cancel)
+		defer stopFollowing()
 	}
 
 	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
 
-	own, end := f.span(own, c)
+	callCtx, endSpan := f.span(callCtx, c)
 	outcome := outcomePanic // overwritten if the publisher returns
-	defer func() { end(outcome, err) }()
+	defer func() { endSpan(outcome, err) }()
 
 	var msg *message.Message
-	if subscribed {
+	if toSubscriber {
 		msg = messageOf(c.Envelope)
 	} else {
-		msg = outgoing(own, c.Envelope)
+		msg = outgoing(callCtx, c.Envelope)
 	}
 
-	err = f.applyClassify(ctx, c, f.deliver(own, msg, c))
-	outcome = "published"
-	if err != nil {
-		outcome = "failed"
-	}
+	publishErr := f.deliver(callCtx, msg, c)
+	err = f.applyClassify(ctx, c, publishErr)
+	outcome = spanOutcome(err)
 
 	return err
 }
@@ -119,7 +119,8 @@ type EachPublisher interface {
 // groupSize is the maximum number of rows in one call to an [EachPublisher].
 const groupSize = 64
 
-// publishGroup publishes rows of one topic with a single PublishEach call.
+// publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's
+// result. publishing is canceled only when the graceful shutdown times out.
 func (r *run) publishGroup(publishing context.Context, group []*item) {
 	r.begin()
 	defer r.end()
@@ -129,58 +130,64 @@ func (r *run) publishGroup(publishing context.Context, group []*item) {
 		return
 	}
 
-	group = slices.DeleteFunc(group, func(it *item) bool {
-		if r.deferLane([]*item{it}) {
-			return true
-		}
-		if r.start(it) {
-			return false
-		}
-		r.releaseQueued([]*item{it})
-		return true
-	})
-
+	group = slices.DeleteFunc(group, func(it *item) bool { return !r.startOrRelease(it) })
 	if len(group) == 0 {
 		return
 	}
 
+	// As in [Forwarder.publish], the messages' context is canceled only during the call.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(publishing))
 	timer := time.AfterFunc(r.f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
-	defer context.AfterFunc(publishing, cancel)()
+	stopFollowing := context.AfterFunc(publishing, cancel)
+	defer stopFollowing()
 
 	messages := make([]*message.Message, len(group))
-	ends := make([]func(outcome string, err error), len(group))
+	endSpans := make([]func(outcome string, err error), len(group))
 	for i, it := range group {
 		c := it.claimed
-		var own context.Context
-		own, ends[i] = r.f.span(ctx, c)
-		messages[i] = outgoing(own, c.Envelope)
+		spanCtx, endSpan := r.f.span(ctx, c)
+		endSpans[i] = endSpan
+		messages[i] = outgoing(spanCtx, c.Envelope)
 	}
 
+	// If the publisher panics, end the spans that are still open.
 	ended := 0
 	defer func() {
-		for _, end := range ends[ended:] {
-			end(outcomePanic, nil)
+		for _, endSpan := range endSpans[ended:] {
+			endSpan(outcomePanic, nil)
 		}
 	}()
 
 	errs := r.f.each.PublishEach(group[0].claimed.Envelope.Topic, messages...)
+
 	for i := range group {
 		err := errNoResult
 		if i < len(errs) {
 			err = r.f.applyClassify(publishing, group[i].claimed, errs[i])
 		}
 
-		outcome := "published"
-		if err != nil {
-			outcome = "failed"
-		}
-
-		ends[i](outcome, err)
+		endSpans[i](spanOutcome(err), err)
 		ended++
+
+		// The rows of a group have no ordering key, so each is a lane of one row.
 		r.finish(publishing, group[i:i+1:i+1], err)
 	}
+}
+
+// startOrRelease marks a row of a group as being published. It releases the row instead, and returns
+// false, if its topic is busy or throttled, or if its lease may have expired.
+func (r *run) startOrRelease(it *item) (started bool) {
+	if r.deferLane([]*item{it}) {
+		return false
+	}
+
+	if !r.start(it) {
+		r.releaseQueued([]*item{it})
+		return false
+	}
+
+	return true
 }
 
 // errNoResult is used for a message for which PublishEach returned no result.

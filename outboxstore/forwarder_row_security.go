@@ -15,15 +15,21 @@ import (
 // rowSecurityRetry is the delay before the check is repeated while the database is unavailable.
 const rowSecurityRetry = 10 * time.Second
 
-// warnOfRowSecurity logs a warning if policies may hide messages from the forwarder. It does not log
-// errors, because the claims report those of the database.
+// warnOfRowSecurity logs a warning if PostgreSQL's row-level security may hide messages from the
+// forwarder. It repeats the check while the database is unavailable. It does not log errors, because
+// the claims report those of the database.
 func (f *Forwarder) warnOfRowSecurity(ctx context.Context) {
 	for {
 		active, err := backend.Of(activity.WorkOf(f.source)).RowSecurity(uow.Detach(ctx))
 		if active.Found() {
 			rowsecurity.LogActive.Log(f.cfg.Logger, active.Fields())
 		}
-		if !dialect.Connection(err) || !timeutil.Sleep(ctx, rowSecurityRetry) {
+
+		if unavailable := dialect.Connection(err); !unavailable {
+			return
+		}
+
+		if elapsed := timeutil.Sleep(ctx, rowSecurityRetry); !elapsed {
 			return
 		}
 	}

@@ -29,7 +29,10 @@ import (
 // outbox has a forwarder.
 //
 // Run can be called again after it has returned. A concurrent call returns [ErrRunning].
-func (f *Forwarder) Run(ctx context.Context) error { return f.run(ctx, true) }
+func (f *Forwarder) Run(ctx context.Context) error {
+	const standalone = true
+	return f.run(ctx, standalone)
+}
 
 // run implements Run. standalone is false if a router's heartbeat covers the forwarder.
 func (f *Forwarder) run(ctx context.Context, standalone bool) error {
@@ -42,56 +45,78 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	}
 	defer f.running.Store(false)
 	defer logline.Flush(f.cfg.Logger)
-	defer f.recordActivity()()
-	defer f.errors.start(ctx)()
 
-	if standalone && f.subject.consumer == "" {
-		defer activity.StartStandalone(activity.WorkOf(f.source), f.cfg.Logger)()
+	stopActivity := f.recordActivity()
+	defer stopActivity()
+
+	stopErrorLog := f.errors.start(ctx)
+	defer stopErrorLog()
+
+	if standalone && !f.servesInbox() {
+		stopHeartbeat := activity.StartStandalone(activity.WorkOf(f.source), f.cfg.Logger)
+		defer stopHeartbeat()
 	}
 
-	r := &run{session: newSession(ctx, f), queue: make(chan []*item, 2*f.cfg.Batch), quiet: newWake()}
-	defer r.joinPeers()()
+	r := &run{
+		session: newSession(ctx, f),
+		queue:   make(chan []*item, 2*f.cfg.Batch),
+		quiet:   newWake(),
+	}
+	leavePeers := r.joinPeers()
+	defer leavePeers()
 
-	fetching, stop := context.WithCancel(ctx)
-	defer stop()
+	// A shutdown ends the work in stages, so each stage has a context. Claims stop first: when ctx is
+	// canceled, or when the publisher panics.
+	fetching, stopFetching := context.WithCancel(ctx)
+	defer stopFetching()
 
-	publishing, abort := context.WithCancel(context.WithoutCancel(ctx))
-	defer abort()
+	// Publish calls in progress get DrainTimeout to finish.
+	publishing, abortPublishing := context.WithCancel(context.WithoutCancel(ctx))
+	defer abortPublishing()
 
-	last, giveUp := context.WithCancel(context.WithoutCancel(ctx))
-	defer giveUp()
+	// Writes ignore ordinary cancellation. This context ends them if the database does not respond.
+	writeDeadline, abortWrites := context.WithCancel(context.WithoutCancel(ctx))
+	defer abortWrites()
+	r.abortWrites = writeDeadline
 
-	r.abortWrites = last
-	writing := context.WithoutCancel(ctx)
-	keeping, endKeeping := context.WithCancel(writing)
-	defer endKeeping()
+	// Results are written and leases are renewed for as long as the workers run.
+	uncanceled := context.WithoutCancel(ctx)
+	maintaining, stopMaintaining := context.WithCancel(uncanceled)
+	defer stopMaintaining()
 
-	r.startWorker = func() { r.workers.Go(func() { r.worker(publishing, stop) }) }
-	var keepers sync.WaitGroup
-	keepers.Go(func() { r.writeOutcomes(keeping) })
-	keepers.Go(func() { r.renewLeases(keeping) })
+	r.startWorker = func() {
+		r.workers.Go(func() { r.worker(publishing, stopFetching) })
+	}
 
-	if f.subject.consumer == "" {
-		keepers.Go(func() { r.watchPauses(fetching) })
+	var background sync.WaitGroup
+	background.Go(func() { r.writeOutcomes(maintaining) })
+	background.Go(func() { r.renewLeases(maintaining) })
+	if !f.servesInbox() {
+		background.Go(func() { r.watchPauses(fetching) })
 	}
 	if standalone && f.sqlOutbox { // a router checks its own database
-		keepers.Go(func() { f.warnOfRowSecurity(fetching) })
+		background.Go(func() { f.warnOfRowSecurity(fetching) })
 	}
 
 	stopWatching := r.watch(ctx)
-	r.fetch(fetching)
-	keepers.Go(stopWatching) // concurrently, so that it does not delay the drain
-	end := time.Now().Add(f.cfg.DrainTimeout)
-	defer time.AfterFunc(f.cfg.DrainTimeout+finalWriteTimeout, giveUp).Stop()
+	r.fetch(fetching) // returns when the shutdown begins
+
+	background.Go(stopWatching) // concurrently, so that it does not delay the drain
+	drainEnd := time.Now().Add(f.cfg.DrainTimeout)
+	abortTimer := time.AfterFunc(f.cfg.DrainTimeout+finalWriteTimeout, abortWrites)
+	defer abortTimer.Stop()
 
 	r.stopQueue()
-	r.drain(end, abort)
+	r.drain(drainEnd, abortPublishing)
+
+	// Buffer an outcome for each remaining row, and write all outcomes.
 	r.resolveSuspects()
 	r.releaseAll()
-	endKeeping()
-	keepers.Wait()
-	err := r.lastFlush(writing, end)
+	stopMaintaining()
+	background.Wait()
+	err := r.lastFlush(uncanceled, drainEnd)
 
+	// A worker recovers the publisher's panic, so that the outcomes are written first.
 	if p := r.panicValue(); p != nil {
 		panic(p)
 	}
@@ -143,10 +168,13 @@ func (r *run) stopQueue() {
 // it cancels their publish calls and waits up to one more second.
 func (r *run) drain(end time.Time, abort context.CancelFunc) {
 	done := make(chan struct{})
-	go func() { r.workers.Wait(); close(done) }()
+	go func() {
+		r.workers.Wait()
+		close(done)
+	}()
 
-	const moment = time.Second
-	for _, wait := range []time.Duration{time.Until(end), moment} {
+	const waitAfterAbort = time.Second
+	for _, wait := range []time.Duration{time.Until(end), waitAfterAbort} {
 		timer := time.NewTimer(max(0, wait))
 		select {
 		case <-done:
@@ -163,12 +191,17 @@ func (r *run) drain(end time.Time, abort context.CancelFunc) {
 // lastFlush writes the remaining publish results to the table during shutdown. It always makes one
 // attempt, and retries a failed write until the time end.
 func (r *run) lastFlush(ctx context.Context, end time.Time) error {
+	const retryDelay = 200 * time.Millisecond
 	for {
 		err := r.flush(ctx)
-		if err == nil || time.Now().After(end) {
+		if err == nil {
+			return nil
+		}
+
+		if time.Now().After(end) {
 			return err
 		}
-		timeutil.Sleep(ctx, 200*time.Millisecond)
+		timeutil.Sleep(ctx, retryDelay)
 	}
 }
 
@@ -187,13 +220,17 @@ const maxDatabaseBackoff = 5 * time.Second
 // that is about twice a minute.
 type failureStreak int
 
+// failed counts a failure, logs line unless the streak is long, and returns the delay before the retry.
 func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
 	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
 	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
 	*t++
-	if *t <= 5 || *t%6 == 0 {
+
+	const logFirst, thenLogEvery = 5, 6
+	if *t <= logFirst || *t%thenLogEvery == 0 {
 		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": backoff.String()})
 	}
+
 	return backoff
 }
 

@@ -29,6 +29,9 @@ type item struct {
 // isQueued reports whether the row is still queued for publishing.
 func (it *item) isQueued() bool { return !it.done && it.started.IsZero() }
 
+// isPublishing reports whether a publish call for the row is in progress.
+func (it *item) isPublishing() bool { return !it.started.IsZero() }
+
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
 type session struct {
@@ -66,28 +69,53 @@ type session struct {
 
 func newSession(ctx context.Context, f *Forwarder) *session {
 	return &session{
-		f: f, ending: ctx, held: map[int64]*item{}, broker: outage.NewDetector(f.cfg.outage()), throttle: outage.NewThrottle(f.cfg.outage()),
-		changed: newWake(), room: newWake(), claimNow: newWake(), unblocked: newWake(),
+		f:         f,
+		ending:    ctx,
+		held:      map[int64]*item{},
+		broker:    outage.NewDetector(f.cfg.outage()),
+		throttle:  outage.NewThrottle(f.cfg.outage()),
+		changed:   newWake(),
+		room:      newWake(),
+		claimNow:  newWake(),
+		unblocked: newWake(),
 	}
 }
 
-// claim leases rows and adds them to the session. For speculative, see [storage.Options].
+// heldUnder returns the row that the session holds under lease l, or nil. It compares the lease token,
+// because a released row may already have been claimed again. The caller must hold s.mu.
+func (s *session) heldUnder(l Lease) *item {
+	it := s.held[l.Seq]
+	if it == nil || it.claimed.Lease != l {
+		return nil
+	}
+	return it
+}
+
+// claim leases rows, adds them to the session, and returns those that can be published. It buffers a
+// release for the others. speculative is true if nothing has announced rows, so the claim is likely
+// to find none.
 func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*item, error) {
+	request := ClaimRequest{
+		Owner:    s.f.cfg.Owner,
+		Limit:    limit,
+		Lease:    s.f.cfg.Lease,
+		PerKey:   min(perKey, limit),
+		MaxBytes: s.f.cfg.BatchBytes,
+	}
+
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// lease's expiry is never late.
 	start := time.Now()
-	claimed, state, err := s.f.claimRows(ctx, ClaimRequest{
-		Owner: s.f.cfg.Owner, Limit: limit, Lease: s.f.cfg.Lease, PerKey: min(perKey, limit), MaxBytes: s.f.cfg.BatchBytes,
-	}, speculative)
+	claimed, state, err := s.f.claimRows(ctx, request, speculative)
 	if err != nil {
 		return nil, err
 	}
-
 	s.f.metrics.Claim.Since(ctx, start, s.f.subject.consumer)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.held) == 0 {
+	if len(s.held) == 0 { // no older lease is waiting for a renewal
 		s.renewed = start
 	}
 
@@ -95,7 +123,7 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 	blocked := map[string]bool{} // ordering keys with an earlier row that is not among the items
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
-		if earlier := s.held[c.Lease.Seq]; earlier != nil && !earlier.started.IsZero() {
+		if earlier := s.held[c.Lease.Seq]; earlier != nil && earlier.isPublishing() {
 			// This process has reclaimed a row that it is still publishing, usually because the
 			// publisher is stuck or a lease renewal failed. Publishing the row again could
 			// eventually block every worker, so release it with a delay.
@@ -105,13 +133,16 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 			delay := min(max(time.Since(earlier.started), writeAllowance), s.f.cfg.Lease/4)
 			time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
 			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
+
 			blocked[key] = key != ""
 			s.changed.signal()
 			continue
 		}
 
-		if blocked[key] || s.excludes(state.filter, c) { // a row must not overtake the earlier row of its key
-			if len(state.names) > 0 {
+		// A row must not overtake the earlier row of its key. Nor may it be published if the source
+		// has returned it despite the topic filter or a pause.
+		if blocked[key] || s.excludes(state.filter, c) {
+			if anyPaused := len(state.names) > 0; anyPaused { // a pause must not count as an attempt
 				s.out.unclaim = append(s.out.unclaim, Release{Lease: c.Lease})
 			} else {
 				s.out.release = append(s.out.release, Release{Lease: c.Lease})
@@ -122,8 +153,17 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 			continue
 		}
 
-		age := c.Until.Add(-s.f.cfg.Lease).Sub(c.Envelope.DueAt) // both times come from the database clock
-		it := &item{claimed: c, bytes: c.bytes(), due: start.Add(-age), until: start.Add(s.f.cfg.Lease), publishedBefore: s.published}
+		// Both times come from the database clock, which may differ from the local one.
+		claimedAt := c.Until.Add(-s.f.cfg.Lease)
+		age := claimedAt.Sub(c.Envelope.DueAt)
+
+		it := &item{
+			claimed:         c,
+			bytes:           c.bytes(),
+			due:             start.Add(-age),
+			until:           start.Add(s.f.cfg.Lease),
+			publishedBefore: s.published,
+		}
 		items = append(items, it)
 		s.held[c.Lease.Seq] = it
 	}
@@ -223,10 +263,14 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.busy(lane, err, now)
 	case errors.Is(err, ErrUnavailable):
 		s.unavailable(lane, err, now)
-	case errors.Is(err, context.Canceled) && (ctx.Err() != nil || s.f.subject.consumer != ""):
-		s.release(lane, 0) // an interrupted call is not a rejection
-	case ctx.Err() != nil: // the publisher may report the cancellation with a different error
+
+	case errors.Is(err, context.Canceled) && s.f.servesInbox():
+		s.release(lane, 0) // an interrupted delivery is not a rejection; see [Deliver]
+
+	case ctx.Err() != nil:
+		// The shutdown has interrupted the call, which the publisher may report with any error.
 		s.release(lane, 0)
+
 	default:
 		s.suspect(lane, err, started, now)
 	}
@@ -252,7 +296,12 @@ func (s *session) panicked(lane []*item) {
 
 	it.started = time.Time{}
 	it.done = true
-	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: errPanic.Error(), Allowed: limit, Hold: true})
+	s.out.reject = append(s.out.reject, Rejection{
+		Lease:   it.claimed.Lease,
+		Error:   errPanic.Error(),
+		Allowed: limit,
+		Hold:    true,
+	})
 	s.release(lane[1:], 0)
 }
 
@@ -314,12 +363,16 @@ func (s *session) release(lane []*item, delay time.Duration) {
 		}
 
 		it.done = true
-		list := &s.out.release
-		if !it.tried && it.claimed.Attempt == 1 && s.f.subject.consumer == "" {
-			list = &s.out.unclaim // a message that was never passed to a publisher stays cancelable
-		}
+		release := Release{Lease: it.claimed.Lease, Delay: delay}
 
-		*list = append(*list, Release{Lease: it.claimed.Lease, Delay: delay})
+		// [Store.Cancel] requires a row without attempts. Undo the claim's attempt if the message was
+		// never passed to a publisher, so that it stays cancelable.
+		neverTried := !it.tried && it.claimed.Attempt == 1
+		if neverTried && !s.f.servesInbox() {
+			s.out.unclaim = append(s.out.unclaim, release)
+		} else {
+			s.out.release = append(s.out.release, release)
+		}
 	}
 }
 
@@ -340,7 +393,10 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 
 	lane[0].done = true
 	s.out.reject = append(s.out.reject, Rejection{
-		Lease: c.Lease, Error: err.Error(), Allowed: policy.limit, Delay: outage.Backoff(policy.low, policy.high, c.Rejections-policy.exempt),
+		Lease:        c.Lease,
+		Error:        err.Error(),
+		Allowed:      policy.limit,
+		Delay:        outage.Backoff(policy.low, policy.high, c.Rejections-policy.exempt),
 		unclassified: policy.unclassified,
 	})
 

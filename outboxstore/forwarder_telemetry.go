@@ -27,12 +27,22 @@ type subject struct {
 }
 
 var ofOutbox = subject{
-	noun: "Outbox", metrics: telemetry.Outbox, label: "topic", span: "publish", kind: trace.SpanKindProducer,
+	noun:    "Outbox",
+	metrics: telemetry.Outbox,
+	label:   "topic",
+	span:    "publish",
+	kind:    trace.SpanKindProducer,
 }
 
 func ofConsumer(name string) subject {
 	return subject{
-		noun: "Inbox", metrics: telemetry.Stored, label: "consumer", consumer: name, system: "watermill_inbox", span: "deliver", kind: trace.SpanKindConsumer,
+		noun:     "Inbox",
+		metrics:  telemetry.Stored,
+		label:    "consumer",
+		consumer: name,
+		system:   "watermill_inbox",
+		span:     "deliver",
+		kind:     trace.SpanKindConsumer,
 	}
 }
 
@@ -72,7 +82,10 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 	}
 
 	if s.consumer != "" {
-		attributes = append(attributes, attribute.String("watermill_inbox.consumer", s.consumer), attribute.String("messaging.consumer.group.name", s.consumer))
+		attributes = append(attributes,
+			attribute.String("watermill_inbox.consumer", s.consumer),
+			attribute.String("messaging.consumer.group.name", s.consumer),
+		)
 	}
 
 	return attributes
@@ -130,7 +143,7 @@ func (f *Forwarder) countActivity() {
 
 // recordActivity records this process's activity counts while an outbox forwarder runs.
 func (f *Forwarder) recordActivity() (stop func()) {
-	if f.subject.consumer != "" {
+	if f.servesInbox() {
 		return func() {}
 	}
 	return activity.Start(activity.WorkOf(f.source), f.cfg.Logger)
@@ -138,6 +151,14 @@ func (f *Forwarder) recordActivity() (stop func()) {
 
 // outcomePanic is the outcome of a span whose publisher did not return.
 const outcomePanic = "panic"
+
+// spanOutcome returns the outcome of a span whose publisher has returned err.
+func spanOutcome(err error) string {
+	if err != nil {
+		return "failed"
+	}
+	return "published"
+}
 
 // errorType returns the error.type attribute for err. OpenTelemetry's conventions require a small
 // set of values.

@@ -46,12 +46,23 @@ var errDialectCannotFilter = errors.New("outboxstore: ForwarderConfig.Topics and
 // cannot tell whether a custom Source filters, so [session.excludes] checks every claimed row.
 func checkFilterSupport(source Source) error {
 	s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
-	if _, memory := source.(*Memory); !ok || memory || s.UnitOfWork().Validate() != nil {
+	if !ok {
 		return nil
 	}
-	if db := sqlrun.New(s.UnitOfWork(), "outbox.sql"); db.Err() == nil && !canFilter(db) {
+
+	if _, isMemory := source.(*Memory); isMemory {
+		return nil
+	}
+
+	if s.UnitOfWork().Validate() != nil {
+		return nil // the source's own validation reports that error
+	}
+
+	db := sqlrun.New(s.UnitOfWork(), "outbox.sql")
+	if db.Err() == nil && !canFilter(db) {
 		return errDialectCannotFilter
 	}
+
 	return nil
 }
 
@@ -124,7 +135,8 @@ func (p *pausedTopics) use(store pauses.Source) { p.cache.CompareAndSwap(nil, pa
 func (p *pausedTopics) cached() (state *pauseState, usable bool) {
 	state = p.last.Load()
 	if state.snapshot == nil {
-		return state, p.cache.Load() == nil
+		hasNoStore := p.cache.Load() == nil // then there are no pauses to read
+		return state, hasNoStore
 	}
 	return state, state.snapshot.Usable()
 }
@@ -153,19 +165,21 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	state := &pauseState{snapshot: snapshot}
 	for _, name := range snapshot.Names {
 		// This also skips an invalid name, which only another program can have stored.
-		if !p.topics.And(storage.OnlyTopics(name)).None() {
+		affectsForwarder := !p.topics.And(storage.OnlyTopics(name)).None()
+		if affectsForwarder {
 			state.names = append(state.names, name)
 		}
 	}
-
 	state.filter = p.topics.And(storage.ExceptTopics(state.names...))
+
 	p.logChanges(before, state)
 	p.last.Store(state)
 	return state, nil
 }
 
 func (p *pausedTopics) logChanges(before, after *pauseState) {
-	if err := after.snapshot.Unsupported; err != nil && (before.snapshot == nil || before.snapshot.Unsupported == nil) {
+	wasUnreadable := before.snapshot != nil && before.snapshot.Unsupported != nil
+	if err := after.snapshot.Unsupported; err != nil && !wasUnreadable {
 		logPausesUnreadable.Log(p.logger, watermill.LogFields{"cause": err.Error()})
 	}
 
@@ -196,7 +210,7 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 	}
 
 	opts := storage.Options{Filter: state.filter, Speculative: speculative, Gate: f.gate}
-	if f.subject.consumer == "" && p.cache.Load() == nil {
+	if !f.servesInbox() && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}
 
@@ -234,17 +248,20 @@ func (s *session) paused(it *item) bool {
 	state, usable := s.f.paused.cached()
 	if !usable {
 		s.mu.Lock()
-		waits := it.isQueued()
+		queued := it.isQueued()
 		s.mu.Unlock()
 
-		if !waits { // during a database outage, do not repeat the query for each released row
+		if !queued { // during a database outage, do not repeat the query for each released row
 			return true
 		}
 
 		var err error
-		if state, err = s.f.paused.current(s.ending); err != nil {
+		state, err = s.f.paused.current(s.ending)
+		if err != nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
+
+			// Any topic may be paused, so release all queued rows.
 			s.pauseErr = err
 			s.unclaim(func(*item) bool { return true })
 			return true
@@ -268,9 +285,9 @@ func (s *session) paused(it *item) bool {
 // unclaim releases the queued rows that match, and the later rows of their ordering keys. Their
 // claims are not counted as attempts. The caller must hold s.mu.
 func (s *session) unclaim(match func(*item) bool) {
-	first := map[string]int64{} // the first matching row of each ordering key
-	from := func(it *item) int64 {
-		if seq, found := first[it.claimed.Envelope.OrderingKey]; found {
+	firstMatches := map[string]int64{} // Seq of the first matching row of each ordering key
+	firstMatchOfKey := func(it *item) int64 {
+		if seq, found := firstMatches[it.claimed.Envelope.OrderingKey]; found {
 			return seq
 		}
 		return math.MaxInt64
@@ -278,12 +295,13 @@ func (s *session) unclaim(match func(*item) bool) {
 
 	for seq, it := range s.held {
 		if key := it.claimed.Envelope.OrderingKey; key != "" && it.isQueued() && match(it) {
-			first[key] = min(from(it), seq)
+			firstMatches[key] = min(firstMatchOfKey(it), seq)
 		}
 	}
 
 	for seq, it := range s.held {
-		if it.isQueued() && (match(it) || seq > from(it)) {
+		followsMatch := seq > firstMatchOfKey(it)
+		if it.isQueued() && (match(it) || followsMatch) {
 			it.done = true
 			it.unclaimed = true
 			s.out.unclaim = append(s.out.unclaim, Release{Lease: it.claimed.Lease})

@@ -62,7 +62,8 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 	}()
 
 	for rows := range r.queue {
-		if len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.canGroup(rows[0]) {
+		isGroup := len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.canGroup(rows[0])
+		if isGroup {
 			r.publishGroup(publishing, rows)
 		} else {
 			r.publishLane(publishing, rows)
@@ -127,28 +128,29 @@ func (r *run) mustStop() bool {
 // entries splits claimed rows into entries for the worker queue. An entry contains the rows of one
 // ordering key, a group of rows for an [EachPublisher], or a single row.
 func (r *run) entries(items []*item) (entries [][]*item) {
-	type kind struct{ ordering, topic string }
-	growing := map[kind]int{} // index of the entry that is currently being filled
+	// Rows can share an entry if they have the same ordering key, or no key and the same topic.
+	type entryKey struct{ orderingKey, topic string }
+	filling := map[entryKey]int{} // index of the entry that is currently being filled
+
 	for _, it := range items {
-		k := kind{ordering: it.claimed.Envelope.OrderingKey}
-		most := len(items)
-		if k.ordering == "" {
-			k.topic = it.claimed.Envelope.Topic
-			most = 1
+		key := entryKey{orderingKey: it.claimed.Envelope.OrderingKey}
+		maxRows := len(items)
+		if key.orderingKey == "" {
+			key.topic = it.claimed.Envelope.Topic
+			maxRows = 1
 			if r.canGroup(it) {
-				most = groupSize
+				maxRows = groupSize
 			}
 		}
 
-		if at, found := growing[k]; found && len(entries[at]) < most {
+		if at, found := filling[key]; found && len(entries[at]) < maxRows {
 			entries[at] = append(entries[at], it)
 			continue
 		}
 
-		if most > 1 {
-			growing[k] = len(entries)
+		if maxRows > 1 {
+			filling[key] = len(entries)
 		}
-
 		entries = append(entries, []*item{it})
 	}
 
@@ -226,24 +228,27 @@ func (s *session) workerLimit() int {
 // success adds a worker, so the limit doubles with each round trip. Any other result halves the
 // number of added workers, and slows all later growth. The caller must hold s.mu.
 func (s *session) adjustWorkers(took time.Duration, err error) {
-	if err != nil || took > s.f.cfg.PublishTimeout/slowCallDivisor {
-		s.addedWorkers = s.addedWorkers / 2
+	slow := took > s.f.cfg.PublishTimeout/slowCallDivisor
+	if err != nil || slow {
+		s.addedWorkers /= 2
 		s.backedOff = true
 		s.successes = 0
-	} else {
-		s.successes++
-		if !s.backedOff || s.successes == successesPerWorker {
-			s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
-			s.successes = 0
-		}
+		return
+	}
+
+	s.successes++
+	if !s.backedOff || s.successes == successesPerWorker {
+		s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
+		s.successes = 0
 	}
 }
 
 // startWorkers starts as many workers as the queued entries need, up to the limit. The caller must
 // hold r.mu.
 func (r *run) startWorkers() {
-	for ; !r.stopping && r.started < min(r.queued+r.active, r.workerLimit()); r.started++ {
+	for !r.stopping && r.started < min(r.queued+r.active, r.workerLimit()) {
 		r.startWorker()
+		r.started++
 	}
 }
 

@@ -31,37 +31,50 @@ func (r *run) writeOutcomes(ctx context.Context) {
 		case <-r.changed:
 		}
 
-		for end := time.Now().Add(writeLinger); ctx.Err() == nil && r.shouldLinger(); {
-			if left := time.Until(end); left > 0 {
-				timeutil.Sleep(ctx, left, r.changed, r.quiet)
-			} else {
+		lingerEnd := time.Now().Add(writeLinger)
+		for ctx.Err() == nil && r.shouldLinger() {
+			left := time.Until(lingerEnd)
+			if left <= 0 {
 				break
 			}
+			timeutil.Sleep(ctx, left, r.changed, r.quiet)
 		}
 
 		for r.pending() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
-				timeutil.Sleep(ctx, failures.failed(r.f, logOutcomeWriteFailed, err))
-			} else {
-				failures.recovered(r.f, logOutcomeWriteRecovered)
+				backoff := failures.failed(r.f, logOutcomeWriteFailed, err)
+				timeutil.Sleep(ctx, backoff)
+				continue
 			}
+			failures.recovered(r.f, logOutcomeWriteRecovered)
 		}
 	}
 }
 
-// shouldLinger reports whether to wait for more publish results before writing them to the table. Few
-// results (see [refill]) wait while workers are publishing. In a SQL outbox, they also wait while they
-// delay no other message.
+// shouldLinger reports whether to wait for more publish results before writing them to the table.
 func (r *run) shouldLinger() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.stopping && len(r.out.complete) < r.f.refill.minWrite && (r.active > 0 || (r.f.sqlOutbox && r.delaysNothing()))
+
+	enoughResults := len(r.out.complete) >= r.f.refill.minWrite
+	if r.stopping || enoughResults {
+		return false
+	}
+
+	if r.active > 0 { // workers are publishing, so more results will follow
+		return true
+	}
+
+	// In a SQL outbox, each write costs a commit, so results also wait while they delay no other message.
+	return r.f.sqlOutbox && r.delaysNothing()
 }
 
 // delaysNothing reports whether all leased rows are published and keep no other row from
 // being claimed. A row with an ordering key blocks that key in every process. The caller must hold r.mu.
 func (r *run) delaysNothing() bool {
-	if len(r.held) == 0 || len(r.held) != len(r.out.complete) || r.out.count() != len(r.out.complete) {
+	published := len(r.out.complete)
+	allPublished := len(r.held) == published && r.out.count() == published
+	if len(r.held) == 0 || !allPublished {
 		return false
 	}
 
@@ -118,7 +131,9 @@ func (o *outcomes) count() int {
 // The kinds are written separately. This cannot reorder the messages of an ordering key,
 // because a row that is still leased blocks the later rows of its key.
 func (s *session) flush(ctx context.Context) error {
-	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // renewals wait for s.writing
+	// Lease renewals wait for the lock below, so a full connection pool must not delay these writes either.
+	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
+
 	s.writing.Lock()
 	defer s.writing.Unlock()
 
@@ -128,50 +143,93 @@ func (s *session) flush(ctx context.Context) error {
 	s.mu.Unlock()
 
 	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
-	unclaiming := opts
-	unclaiming.Unclaim = true
+	unclaimOpts := opts
+	unclaimOpts.Unclaim = true
 
-	var errs []error
-	write := func(op string, opts storage.Options, leases []Lease, fn func(context.Context) (int, error), keep func()) {
-		if len(leases) == 0 {
-			return
-		}
+	completeErr := s.writeCompletions(ctx, opts, todo.complete)
+	rejectErr := s.writeRejections(ctx, opts, todo.reject)
+	releaseErr := s.writeReleases(ctx, opts, todo.release, &s.out.release)
+	unclaimErr := s.writeReleases(ctx, unclaimOpts, todo.unclaim, &s.out.unclaim)
 
-		opts.EndedKeys = s.endedKeys(leases)
-		if op != "complete" {
-			opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
-		}
+	return errors.Join(completeErr, rejectErr, releaseErr, unclaimErr)
+}
 
-		_, err := fn(storage.WithOptions(ctx, opts))
-		var lost *LeaseLostError
-		if err != nil && !errors.As(err, &lost) {
-			errs = append(errs, err)
-			s.mu.Lock()
-			keep()
-			s.mu.Unlock()
-			return
-		}
-
-		s.written(op, leases, lost)
+// writeCompletions marks rows as published. If that fails, it buffers them again.
+func (s *session) writeCompletions(ctx context.Context, opts storage.Options, leases []Lease) error {
+	if len(leases) == 0 {
+		return nil
 	}
 
-	write("complete", opts, todo.complete,
-		func(ctx context.Context) (int, error) {
-			return s.f.source.Complete(ctx, todo.complete, !s.f.cfg.DeleteForwarded)
-		},
-		func() { s.out.complete = append(todo.complete, s.out.complete...) })
+	opts.EndedKeys = s.endedKeys(leases)
 
-	write("reject", opts, leasesOf(todo.reject, func(r Rejection) Lease { return r.Lease }),
-		func(ctx context.Context) (int, error) { return s.f.source.Reject(ctx, todo.reject) },
-		func() { s.out.reject = append(todo.reject, s.out.reject...) })
-	write("release", opts, leasesOf(todo.release, func(r Release) Lease { return r.Lease }),
-		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.release) },
-		func() { s.out.release = append(todo.release, s.out.release...) })
-	write("release", unclaiming, leasesOf(todo.unclaim, func(r Release) Lease { return r.Lease }),
-		func(ctx context.Context) (int, error) { return s.f.source.Release(ctx, todo.unclaim) },
-		func() { s.out.unclaim = append(todo.unclaim, s.out.unclaim...) })
+	_, err := s.f.source.Complete(storage.WithOptions(ctx, opts), leases, !s.f.cfg.DeleteForwarded)
+	lost, failure := splitLeaseLost(err)
+	if failure != nil {
+		s.mu.Lock()
+		s.out.complete = append(leases, s.out.complete...)
+		s.mu.Unlock()
+		return failure
+	}
 
-	return errors.Join(errs...)
+	s.written("complete", leases, lost)
+	return nil
+}
+
+// writeRejections counts a rejection for each row. If that fails, it buffers the rejections again.
+func (s *session) writeRejections(ctx context.Context, opts storage.Options, rejections []Rejection) error {
+	if len(rejections) == 0 {
+		return nil
+	}
+
+	leases := leasesOf(rejections, func(r Rejection) Lease { return r.Lease })
+	opts.EndedKeys = s.endedKeys(leases)
+	opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
+
+	_, err := s.f.source.Reject(storage.WithOptions(ctx, opts), rejections)
+	lost, failure := splitLeaseLost(err)
+	if failure != nil {
+		s.mu.Lock()
+		s.out.reject = append(rejections, s.out.reject...)
+		s.mu.Unlock()
+		return failure
+	}
+
+	s.written("reject", leases, lost)
+	return nil
+}
+
+// writeReleases ends leases without a result. If that fails, it returns the releases to buffer,
+// which s.mu guards.
+func (s *session) writeReleases(ctx context.Context, opts storage.Options, releases []Release, buffer *[]Release) error {
+	if len(releases) == 0 {
+		return nil
+	}
+
+	leases := leasesOf(releases, func(r Release) Lease { return r.Lease })
+	opts.EndedKeys = s.endedKeys(leases)
+	opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
+
+	_, err := s.f.source.Release(storage.WithOptions(ctx, opts), releases)
+	lost, failure := splitLeaseLost(err)
+	if failure != nil {
+		s.mu.Lock()
+		*buffer = append(releases, *buffer...)
+		s.mu.Unlock()
+		return failure
+	}
+
+	s.written("release", leases, lost)
+	return nil
+}
+
+// splitLeaseLost separates the two kinds of error of a lease operation. After lost leases, the other
+// rows were updated, so the operation must not be repeated. Any other error is a failure.
+func splitLeaseLost(err error) (*LeaseLostError, error) {
+	var lost *LeaseLostError
+	if err != nil && !errors.As(err, &lost) {
+		return nil, err
+	}
+	return lost, nil
 }
 
 // firstOf returns [storage.Options.FirstDue] and FirstSeq.
@@ -209,15 +267,18 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 
 	unblocked := false
 	for _, l := range leases {
-		// A released row may already have been claimed again under a new lease token.
-		if it := s.held[l.Seq]; it != nil && it.claimed.Lease == l {
-			delete(s.held, l.Seq)
-			if it.claimed.Envelope.OrderingKey != "" || s.f.gate != nil {
-				unblocked = true
-			}
-			if it.unclaimed { // its topic may have been resumed before the release was written
-				s.claimNow.signal()
-			}
+		it := s.heldUnder(l)
+		if it == nil {
+			continue
+		}
+		delete(s.held, l.Seq)
+
+		// The row has blocked its ordering key, or has counted toward a throttled consumer's limit.
+		if it.claimed.Envelope.OrderingKey != "" || s.f.gate != nil {
+			unblocked = true
+		}
+		if it.unclaimed { // its topic may have been resumed before the release was written
+			s.claimNow.signal()
 		}
 	}
 
@@ -242,26 +303,32 @@ func (s *session) pending() bool {
 // yet. It skips a row whose publish call has exceeded PublishTimeout. Because that call may never
 // return, renew also releases the rows that must be published after that row.
 func (s *session) renew(ctx context.Context) error {
-	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
+	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // a full connection pool must not let the leases expire
+
 	s.writing.Lock()
 	defer s.writing.Unlock()
 
+	// Read the local clock before the database reads its clock, so that the local estimate of the
+	// new expiry is never late.
 	start := time.Now()
+
 	s.mu.Lock()
 	var leases []Lease
 	for _, it := range s.held {
-		if !it.started.IsZero() && start.Sub(it.started) >= s.f.cfg.PublishTimeout {
+		timedOut := it.isPublishing() && start.Sub(it.started) >= s.f.cfg.PublishTimeout
+		if timedOut {
 			s.releaseQueuedLocked(it.followers)
-		} else {
-			leases = append(leases, it.claimed.Lease)
+			continue
 		}
+		leases = append(leases, it.claimed.Lease)
 	}
 	s.mu.Unlock()
 
-	_, err := s.f.source.Renew(storage.WithOptions(ctx, storage.Options{Abort: s.abortWrites}), leases, s.f.cfg.Lease)
-	var lost *LeaseLostError
-	if err != nil && !errors.As(err, &lost) {
-		return err
+	opts := storage.Options{Abort: s.abortWrites}
+	_, err := s.f.source.Renew(storage.WithOptions(ctx, opts), leases, s.f.cfg.Lease)
+	lost, failure := splitLeaseLost(err)
+	if failure != nil {
+		return failure
 	}
 
 	s.mu.Lock()
@@ -269,7 +336,7 @@ func (s *session) renew(ctx context.Context) error {
 
 	s.renewed = start
 	for _, l := range leases {
-		if it := s.held[l.Seq]; it != nil && it.claimed.Lease == l {
+		if it := s.heldUnder(l); it != nil {
 			it.until = start.Add(s.f.cfg.Lease)
 		}
 	}
@@ -278,14 +345,10 @@ func (s *session) renew(ctx context.Context) error {
 		return nil
 	}
 
+	// Another forwarder has taken over these rows, so drop those that are still waiting for a worker.
 	for _, l := range lost.Lost {
-		it := s.held[l.Seq]
-		if it == nil || it.claimed.Lease != l {
-			continue
-		}
-
-		if it.isQueued() {
-			it.done = true // another forwarder has taken over the row
+		if it := s.heldUnder(l); it != nil && it.isQueued() {
+			it.done = true
 			delete(s.held, l.Seq)
 		}
 	}
@@ -303,7 +366,10 @@ func (s *session) renewIfDue(ctx context.Context) error {
 	if !due {
 		return nil
 	}
-	return errors.Join(s.flush(ctx), s.renew(ctx))
+
+	flushErr := s.flush(ctx)
+	renewErr := s.renew(ctx)
+	return errors.Join(flushErr, renewErr)
 }
 
 func leasesOf[T any](list []T, lease func(T) Lease) []Lease {

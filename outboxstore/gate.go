@@ -19,23 +19,28 @@ func (a forwarderAPI) SetGate(gate storage.Gate) {
 	a.forwarder.refill = refill{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
 }
 
-// awaitGate waits until the gate's next claim.
+// awaitGate waits until the next claim is due. The gate sets an earliest and a latest time, between
+// which a new message or a finished delivery ends the wait.
 func (r *run) awaitGate(ctx context.Context) {
 	pace := r.f.gate.Pace()
-	var finished wake
+
+	var deliveryFinished wake // stays nil unless that may cause a claim before the earliest time
 	if pace.OnFinish {
-		finished = r.unblocked
+		deliveryFinished = r.unblocked
+	}
+	if elapsed := timeutil.Sleep(ctx, time.Until(pace.Earliest), deliveryFinished); !elapsed {
+		return
 	}
 
-	if timeutil.Sleep(ctx, time.Until(pace.Earliest), finished) {
-		wait := r.pollAfter(quickPolls)
-		if !pace.Latest.IsZero() {
-			wait = time.Until(pace.Latest)
-		}
-		r.awaitRows(ctx, wait)
+	wait := r.pollAfter(quickPolls)
+	if !pace.Latest.IsZero() {
+		wait = time.Until(pace.Latest)
 	}
+	r.awaitRows(ctx, wait)
 }
 
+// claimAtGate is [Store.Claim] for a throttled consumer. The gate runs the statements. This function
+// tells it where the last search stopped, and decodes the rows that it leases.
 func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, opts storage.Options) ([]Claimed, error) {
 	receipt := rand.Text()
 	read := map[int64]Claimed{} // can include the rows of a transaction that was rolled back
@@ -43,7 +48,11 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 	var began time.Time
 
 	seqs, err := opts.Gate.Claim(ctx, storage.GateClaim{
-		Owner: request.Owner, Receipt: receipt, Lease: request.Lease, Workers: request.Limit, Expired: opts.Expired,
+		Owner:   request.Owner,
+		Receipt: receipt,
+		Lease:   request.Lease,
+		Workers: request.Limit,
+		Expired: opts.Expired,
 		Mark: func(now int64) (int64, bool) {
 			began = time.Now()
 			pos = marks.NextAt(began, now)
@@ -54,6 +63,7 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 			if err := scan(row.dest()...); err != nil {
 				return 0, err
 			}
+
 			read[*row.seq] = row.claimed(receipt)
 			return *row.seq, nil
 		},
@@ -62,7 +72,9 @@ func claimAtGate(ctx context.Context, request ClaimRequest, marks *cursor.Scan, 
 		return nil, wrap("claim", err)
 	}
 
-	marks.Finish(pos, time.Since(began), len(seqs) > 0, time.Now())
+	foundRows := len(seqs) > 0
+	marks.Finish(pos, time.Since(began), foundRows, time.Now())
+
 	rows := make([]Claimed, len(seqs))
 	for i, seq := range seqs {
 		rows[i] = read[seq]

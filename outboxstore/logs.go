@@ -170,7 +170,9 @@ var logFilterIgnored = logline.Info{
 // replays. The text then starts with "Inbox" instead of "Outbox", and the event with "inbox", as in
 // inbox_claim_failed. The exceptions are marked "Outbox only".
 func (s subject) variant(event, message string) (string, string) {
-	return strings.ToLower(s.noun) + strings.TrimPrefix(event, "outbox"), s.noun + strings.TrimPrefix(message, "Outbox")
+	event = strings.ToLower(s.noun) + strings.TrimPrefix(event, "outbox")
+	message = s.noun + strings.TrimPrefix(message, "Outbox")
+	return event, message
 }
 
 // logError logs an error line. If f delivers inbox messages, the prefix "Outbox" becomes "Inbox".

@@ -22,7 +22,8 @@ func TestLogLinesNameTheirQueue(t *testing.T) {
 		f.logError(logClaimFailed, errors.New("connection refused"), nil)
 		f.logInfo(logClaimRecovered, nil)
 
-		failed, recovered := logger.Captured()[watermill.ErrorLogLevel][0], logger.Captured()[watermill.InfoLogLevel][0]
+		failed := logger.Captured()[watermill.ErrorLogLevel][0]
+		recovered := logger.Captured()[watermill.InfoLogLevel][0]
 		require.Equal(t, c.noun+" rows could not be claimed", failed.Msg)
 		require.Equal(t, c.event+"_claim_failed", failed.Fields["event"])
 		require.Equal(t, c.consumer, failed.Fields["consumer"])

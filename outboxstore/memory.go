@@ -63,6 +63,19 @@ type memoryRow struct {
 	ended  chan struct{} // closed when that transaction ends
 }
 
+// isUnfinished reports whether the row has yet to be published, and therefore blocks its ordering key.
+func (r *memoryRow) isUnfinished() bool { return r.state == Pending || r.state == Leased }
+
+// inOtherTransaction reports whether an open transaction other than conn has inserted or locked the row.
+func (r *memoryRow) inOtherTransaction(conn uow.Conn) bool {
+	return r.staged != nil && r.staged != conn
+}
+
+// leasedWith reports whether receipt is the row's current lease token, and no transaction has locked the row.
+func (r *memoryRow) leasedWith(receipt string) bool {
+	return r.staged == nil && r.state == Leased && r.receipt == receipt
+}
+
 // NewMemory returns an empty in-memory outbox.
 func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	m := &Memory{
@@ -90,6 +103,14 @@ func (m *Memory) Validate() error {
 		return errors.New("outboxstore: the memory outbox is a zero value; create it with outboxstore.NewMemory(work)")
 	}
 	return m.fault
+}
+
+// checkUsable returns the result of Validate or, as a database would, the error of a canceled ctx.
+func (m *Memory) checkUsable(ctx context.Context) error {
+	if err := m.Validate(); err != nil {
+		return err
+	}
+	return ctx.Err()
 }
 
 // Check returns the result of Validate, because there is no schema to verify.
@@ -147,13 +168,16 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 
 	conn, err := m.work.Conn(ctx)
 	if err != nil {
-		lostcontext.Report(ctx, m.work, err)
+		lostcontext.Report(ctx, m.work, err) // logs the call site if the caller has lost its context
 		return nil, err
 	}
 
 	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
-	if err := m.limits.check(envelopes); err != nil || len(envelopes) == 0 {
+	if err := m.limits.check(envelopes); err != nil {
 		return nil, err
+	}
+	if len(envelopes) == 0 {
+		return nil, nil
 	}
 
 	fresh := &memoryTx{conn: conn, at: time.Now(), ended: make(chan struct{})}
@@ -161,28 +185,31 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
 
-	b := newBatch(envelopes, true)
-	place := map[int]int64{}
+	const byTopic = true
+	b := newBatch(envelopes, byTopic)
+	seqs := map[int]int64{} // by the index of the envelope
 
 	m.mu.Lock()
 	if introspect.Comparable(conn) { // a custom driver's Conn may be unusable as a key
 		fresh.first = cmp.Or(m.firstAppends[conn], fresh)
 		m.firstAppends[conn] = fresh.first
 	}
-
 	for _, i := range b.firsts {
 		m.seq++
-		place[i] = m.seq
+		seqs[i] = m.seq
 	}
 	m.mu.Unlock()
 
+	// As in the SQL store, sequence numbers follow the caller's order, but rows are inserted in the
+	// order of their keys, so that concurrent calls with the same messages cannot deadlock.
 	order := slices.Clone(b.firsts)
 	slices.SortFunc(order, func(i, j int) int { return compare(b.identities(i), b.identities(j)) })
-	bound := time.NewTimer(m.limits.lockWait)
-	defer bound.Stop()
+
+	lockWait := time.NewTimer(m.limits.lockWait)
+	defer lockWait.Stop()
 
 	for _, i := range order {
-		if err := m.put(ctx, b, i, place[i], fresh, bound.C); err != nil {
+		if err := m.put(ctx, b, i, seqs[i], fresh, lockWait.C); err != nil {
 			return nil, err
 		}
 	}
@@ -223,48 +250,61 @@ func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *mem
 	}
 }
 
+// tryPut inserts envelope i of b, or records it as a duplicate. If the conflicting row belongs to another
+// open transaction, it does neither, and returns a channel that is closed when that transaction ends.
 func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *memoryTx) (blocker <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	e := b.envelopes[i]
-
 	for _, id := range b.identities(i) {
 		row, taken := m.taken[id]
-		switch {
-		case taken && row.staged != nil && row.staged != fresh.conn:
-			return row.ended
-		case taken:
-			b.stored(i, row.envelope.copy(), row.seq)
-			b.results[i].applyMark(row.markFor(fresh.conn))
-			return nil
+		if !taken {
+			continue
 		}
+		if row.inOtherTransaction(fresh.conn) {
+			return row.ended
+		}
+
+		b.stored(i, row.envelope.copy(), row.seq)
+		b.results[i].applyMark(row.markFor(fresh.conn))
+		return nil
 	}
 
-	row := &memoryRow{seq: seq, envelope: e.copy(), state: Pending, due: e.dueAt(), staged: fresh.conn, ended: fresh.ended}
+	e := b.envelopes[i]
+	row := &memoryRow{
+		seq:      seq,
+		envelope: e.copy(),
+		state:    Pending,
+		due:      e.dueAt(),
+		staged:   fresh.conn,
+		ended:    fresh.ended,
+	}
+
+	// A stored message has its trace and correlation ID in its metadata, and no context.
 	for key, text := range storedMetadata(ctx, e.Message) {
 		row.envelope.Message.Metadata[key] = text
 	}
-
 	row.envelope.Message.SetContext(context.Background())
 
+	// A message that is not scheduled is due now, or since its event occurred.
 	if row.due.IsZero() {
 		row.due = fresh.at
 		if at := e.OccurredAt; !at.IsZero() && at.Before(fresh.at) {
 			row.due = at
 		}
 	}
-
 	row.envelope.DueAt = row.due
+
 	for _, id := range b.identities(i) {
 		m.taken[id] = row
 	}
-
 	m.rows[seq] = row
 	fresh.rows = append(fresh.rows, row)
 
+	// Hide the row from claims until the hook of the transaction's first Append call has run.
 	if first := fresh.first; first != nil && m.firstAppends[fresh.conn] == first {
-		row.held, first.held = true, append(first.held, row)
+		row.held = true
+		first.held = append(first.held, row)
 	}
 
 	b.results[i] = Result{Outcome: Enqueued, Envelope: e, Seq: seq}
@@ -292,7 +332,10 @@ func (m *Memory) end(tx *memoryTx, committed bool) {
 	m.mu.Unlock()
 
 	close(tx.ended)
-	if (committed && len(tx.rows) > 0) || len(tx.held) > len(tx.rows) {
+
+	committedRows := committed && len(tx.rows) > 0
+	releasedLaterCalls := len(tx.held) > len(tx.rows)
+	if committedRows || releasedLaterCalls {
 		m.wake.signal()
 	}
 }

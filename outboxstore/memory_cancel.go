@@ -68,14 +68,21 @@ func (m *Memory) unlocked(ctx context.Context, try func() (*memoryLock, error)) 
 	}
 }
 
-// tryAmend records a, or returns the lock of another transaction. The caller must hold m.mu.
+// tryAmend adds a to the row's uncommitted amendments, unless it is too late for that. If another
+// transaction has amended the row, tryAmend returns its lock instead. The caller must hold m.mu.
 func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.ChangeResult, blocker *memoryLock, err error) {
 	conn, err := m.work.Conn(ctx)
-	row := m.taken[identity{"id", a.topic, a.id}]
-	switch {
-	case err != nil, row == nil, row.staged != nil && row.staged != conn:
+	if err != nil {
 		return result, nil, err
-	case row.lock != nil && row.lock.conn != conn:
+	}
+
+	// As in a database, the uncommitted row of another transaction is not found.
+	row := m.taken[identity{kind: "id", scope: a.topic, value: a.id}]
+	if row == nil || row.inOtherTransaction(conn) {
+		return result, nil, nil
+	}
+
+	if row.lock != nil && row.lock.conn != conn {
 		return result, row.lock, nil
 	}
 

@@ -17,7 +17,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		return nil, err
 	}
 
-	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 
@@ -62,18 +62,12 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 // due returns the rows that can be leased, in claim order. The caller must hold m.mu.
 func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	claimable := func(row *memoryRow) bool {
-		free := (row.state == Pending && !row.due.After(now)) || (row.state == Leased && row.until.Before(now))
-		if !free || row.staged != nil || row.held || row.lock != nil {
-			return false
-		}
-		limit, limited := limits[row.envelope.OrderingKey]
-		withinLimit := !limited || (row.seq <= limit.Seq && (row.attempt > 0 || !row.due.After(limit.Due)))
-		return withinLimit && filter.Selects(row.envelope.Topic)
+		return row.isFree(now) && row.withinLimit(limits) && filter.Selects(row.envelope.Topic)
 	}
 
 	type candidate struct {
 		row   *memoryRow
-		since time.Time
+		since time.Time // the due time by which the row is sorted
 	}
 
 	var candidates []candidate
@@ -81,7 +75,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 	for _, row := range m.rows {
 		if row.envelope.OrderingKey == "" {
 			if claimable(row) {
-				candidates = append(candidates, candidate{row, row.due})
+				candidates = append(candidates, candidate{row: row, since: row.due})
 			}
 			continue
 		}
@@ -93,6 +87,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 		}
 	}
 
+	// Take each key's rows in sequence order, up to the first that cannot be claimed.
 	slices.SortFunc(keyed, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 
 	type lane struct {
@@ -110,17 +105,18 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 			lanes[key] = l
 		}
 
-		l.closed = l.closed || l.rows == perKey || !claimable(row)
-		if l.closed {
+		if l.closed || l.rows == perKey || !claimable(row) {
+			l.closed = true
 			continue
 		}
 
-		l.rows++
+		// A row counts as due no earlier than the rows before it, so the sort below keeps their order.
 		if row.due.After(l.since) {
 			l.since = row.due
 		}
 
-		candidates = append(candidates, candidate{row, l.since})
+		l.rows++
+		candidates = append(candidates, candidate{row: row, since: l.since})
 	}
 
 	slices.SortFunc(candidates, func(a, b candidate) int {
@@ -133,6 +129,29 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 	}
 
 	return due
+}
+
+// isFree reports whether the row is due or its lease has expired, and no open transaction affects it.
+func (r *memoryRow) isFree(now time.Time) bool {
+	if r.staged != nil || r.held || r.lock != nil {
+		return false
+	}
+
+	isDue := r.state == Pending && !r.due.After(now)
+	leaseExpired := r.state == Leased && r.until.Before(now)
+	return isDue || leaseExpired
+}
+
+// withinLimit reports whether the limit that the inbox has set for the row's ordering key, if any,
+// allows a claim.
+func (r *memoryRow) withinLimit(limits map[string]storage.ClaimLimit) bool {
+	limit, limited := limits[r.envelope.OrderingKey]
+	if !limited {
+		return true
+	}
+
+	claimedBefore := r.attempt > 0
+	return r.seq <= limit.Seq && (claimedBefore || !r.due.After(limit.Due))
 }
 
 // Complete marks leased rows as published. See [Store.Complete].
@@ -188,8 +207,11 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 
 // change applies fn to each row in list whose lease token is still current.
 func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l wireLease, now time.Time)) (int, error) {
-	if err := m.Validate(); err != nil || len(list) == 0 {
+	if err := m.Validate(); err != nil {
 		return 0, err
+	}
+	if len(list) == 0 {
+		return 0, nil
 	}
 
 	m.mu.Lock()
@@ -199,7 +221,7 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 	var changed []int64
 	for _, l := range list {
 		row := m.rows[l.Seq]
-		if row != nil && row.staged == nil && row.state == Leased && row.receipt == l.Receipt {
+		if row != nil && row.leasedWith(l.Receipt) {
 			fn(row, l, now)
 			changed = append(changed, l.Seq)
 		}
@@ -215,7 +237,9 @@ func (r *memoryRow) free(l wireLease, now time.Time) {
 	r.owner = ""
 	r.receipt = ""
 	r.until = time.Time{}
-	if at := now.Add(time.Duration(l.Delay) * time.Microsecond); l.Delay > 0 && at.After(r.due) {
+
+	at := now.Add(time.Duration(l.Delay) * time.Microsecond)
+	if l.Delay > 0 && at.After(r.due) {
 		r.due = at
 		r.envelope.DueAt = at
 	}

@@ -34,12 +34,14 @@ func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 // Read returns one row, including its payload. See [Store.Read].
 func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
 	rows, err := m.list(ctx, Filter{After: seq - 1, Limit: 1})
-	switch {
-	case err != nil:
+	if err != nil {
 		return Row{}, err
-	case len(rows) == 0 || rows[0].Seq != seq:
+	}
+
+	if len(rows) == 0 || rows[0].Seq != seq {
 		return Row{}, ErrNoRow
 	}
+
 	return rows[0], nil
 }
 
@@ -48,7 +50,7 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 		return nil, err
 	}
 
-	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return nil, err
 	}
 
@@ -73,29 +75,42 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 	return rows, nil
 }
 
+// row returns a copy of r in its exported form.
 func (r *memoryRow) row() Row {
-	return Row{
-		Seq: r.seq, State: r.state, Envelope: r.envelope.copy(), Attempt: r.attempt, Rejections: r.rejections,
-		LastError: r.lastError, Owner: r.owner, LeaseUntil: r.until.UTC(), FinishedAt: r.finished.UTC(),
-		Canceled: r.canceled, Erased: r.erased,
-	}.asEdited()
+	row := Row{
+		Seq:        r.seq,
+		State:      r.state,
+		Envelope:   r.envelope.copy(),
+		Attempt:    r.attempt,
+		Rejections: r.rejections,
+		LastError:  r.lastError,
+		Owner:      r.owner,
+		LeaseUntil: r.until.UTC(),
+		FinishedAt: r.finished.UTC(),
+		Canceled:   r.canceled,
+		Erased:     r.erased,
+	}
+	return row.asEdited()
 }
 
+// matches applies the fields of f that a database evaluates, except After and Limit.
 func (r *memoryRow) matches(f Filter, now time.Time) bool {
-	for _, pair := range [][2]string{
-		{string(f.State), string(r.state)}, {f.Topic, r.envelope.Topic}, {f.Tenant, r.envelope.Tenant}, {f.OrderingKey, r.envelope.OrderingKey},
-	} {
-		if pair[0] != "" && pair[0] != pair[1] {
-			return false
-		}
+	excludes := func(want, got string) bool { return want != "" && want != got }
+	if excludes(string(f.State), string(r.state)) ||
+		excludes(f.Topic, r.envelope.Topic) ||
+		excludes(f.Tenant, r.envelope.Tenant) ||
+		excludes(f.OrderingKey, r.envelope.OrderingKey) {
+		return false
 	}
 
+	// The age of an unfinished row is measured from its due time.
 	since := r.finished
 	if since.IsZero() {
 		since = r.due
 	}
+	oldEnough := f.Age == 0 || !since.After(now.Add(-f.Age))
 
-	return strings.Contains(r.lastError, f.Error) && (f.Age == 0 || !since.After(now.Add(-f.Age)))
+	return strings.Contains(r.lastError, f.Error) && oldEnough
 }
 
 // Requeue makes dead rows pending again. See [Store.Requeue].
@@ -140,7 +155,7 @@ func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error)
 func (m *Memory) operate(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
 	seqs = distinct(seqs)
 	changed := Changed{Asked: len(seqs)}
-	if err := cmp.Or(m.Validate(), ctx.Err()); err != nil {
+	if err := m.checkUsable(ctx); err != nil {
 		return changed, err
 	}
 
@@ -168,9 +183,13 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 	now := time.Now()
 
 	m.mu.Lock()
-
 	for _, seq := range seqs {
-		if row := m.rows[seq]; row != nil && row.state == Pending && row.staged == nil && row.due.After(now) {
+		row := m.rows[seq]
+		if row == nil || row.staged != nil {
+			continue
+		}
+
+		if row.state == Pending && row.due.After(now) {
 			row.due = now
 			row.envelope.DueAt = now
 			changed.Changed++
@@ -193,9 +212,14 @@ func (m *Memory) Purge(_ context.Context, policy PurgePolicy) (int64, error) {
 
 	var total int64
 	for _, kind := range policy.kinds() {
+		if kind.age <= 0 { // these rows are retained indefinitely
+			continue
+		}
+
 		deleted := 0
 		for _, row := range m.rows {
-			if row.state == kind.state && kind.age > 0 && time.Since(row.finished) > kind.age && deleted < policy.chunk() {
+			expired := row.state == kind.state && time.Since(row.finished) > kind.age
+			if expired && deleted < policy.chunk() {
 				m.remove(row)
 				deleted++
 			}
@@ -282,18 +306,29 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		}
 
 		f := inbox.Finding{
-			Topic: e.Topic, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, Seq: row.seq,
-			Attempts: row.rejections, LastError: row.lastError, Until: row.until, Now: time.Now(),
+			Topic:          e.Topic,
+			MessageID:      e.Message.UUID,
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+			Seq:            row.seq,
+			Attempts:       row.rejections,
+			LastError:      row.lastError,
+			Until:          row.until,
+			Now:            time.Now(),
 		}
-
 		f.State, f.At = findingState(row.state, row.due, row.finished)
 		found = append(found, f)
 	}
 
-	slices.SortFunc(found, func(a, b inbox.Finding) int { return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq)) })
+	slices.SortFunc(found, func(a, b inbox.Finding) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Seq, b.Seq))
+	})
+
+	// The originals of edited messages and canceled messages are stored as published rows.
 	for i, f := range found {
-		found[i] = asEdited(f, m.rows[f.Seq].due)
-		markFinding(&found[i], m.rows[f.Seq].mark)
+		row := m.rows[f.Seq]
+		found[i] = asEdited(f, row.due)
+		markFinding(&found[i], row.mark)
 	}
 
 	msgstate.Explain(found, paused, m.isBlocked)
@@ -309,7 +344,8 @@ func (m *Memory) isBlocked(f inbox.Finding) bool {
 	}
 
 	for _, row := range m.rows {
-		if row.staged == nil && row.seq < f.Seq && row.envelope.OrderingKey == key && (row.state == Pending || row.state == Leased) {
+		earlierOfKey := row.seq < f.Seq && row.envelope.OrderingKey == key
+		if earlierOfKey && row.staged == nil && row.isUnfinished() {
 			return true
 		}
 	}
@@ -338,13 +374,21 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 				continue
 			}
 
-			f := fingerprint.Failure{Topic: row.Envelope.Topic, MessageID: row.Envelope.Message.UUID, Error: row.LastError, Seq: row.Seq, Dead: row.State == Dead}
+			f := fingerprint.Failure{
+				Topic:     row.Envelope.Topic,
+				MessageID: row.Envelope.Message.UUID,
+				Error:     row.LastError,
+				Seq:       row.Seq,
+				Dead:      row.State == Dead,
+			}
+
+			// The time of a retrying row's last rejection is not stored, so its due time stands in.
 			f.First = row.FinishedAt
 			if !f.Dead {
 				f.First = slices.MinFunc([]time.Time{row.Envelope.DueAt, now}, time.Time.Compare)
 			}
-
 			f.Last = f.First
+
 			groups.Add(f)
 		}
 
@@ -389,16 +433,20 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied := *row
 	copied.envelope = row.envelope.copy()
-	copied.envelope.IdempotencyKey = ""
+	copied.envelope.IdempotencyKey = "" // keys are unique in the outbox
 	copied.original = true
 
+	var id identity
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
-		if m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] == nil {
+		id = copied.envelope.identities(copied.envelope.Topic)[0]
+		if m.taken[id] == nil {
 			break
 		}
 	}
 
+	// The copy is stored as published, so that it is never claimed. Its due time is the time of the
+	// edit, and a finish time in the future extends its retention.
 	m.seq++
 	copied.seq = m.seq
 	copied.state = Forwarded
@@ -406,8 +454,9 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied.finished = time.Now().Add(originalRetention)
 	copied.envelope.DueAt = copied.due
 	copied.lastError = rowformat.EditorLine(by) + row.lastError
+
 	m.rows[copied.seq] = &copied
-	m.taken[copied.envelope.identities(copied.envelope.Topic)[0]] = &copied
+	m.taken[id] = &copied
 }
 
 // originalRetention is the minimum retention of the original version of an edited message.
@@ -415,33 +464,41 @@ const originalRetention = 30 * 24 * time.Hour
 
 // Erase removes the data of the selected messages. See [Store.Erase].
 func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.EraseResult, err error) {
-	if err := cmp.Or(errors.Join(e.Validate(), m.Validate()), ctx.Err()); err != nil {
+	if err := errors.Join(e.Validate(), m.Validate()); err != nil {
+		return result, err
+	}
+	if err := ctx.Err(); err != nil {
 		return result, err
 	}
 
+	// After a wait for a lock, the loop starts again. Rows that it has erased are no longer selected.
 	err = m.unlocked(ctx, func() (*memoryLock, error) {
 		for _, row := range m.rows {
 			r := erasable{
-				topic: row.envelope.Topic, id: row.envelope.Message.UUID, tenant: row.envelope.Tenant,
-				state: string(row.state), original: row.original, mark: row.mark,
+				topic:    row.envelope.Topic,
+				id:       row.envelope.Message.UUID,
+				tenant:   row.envelope.Tenant,
+				state:    string(row.state),
+				original: row.original,
+				mark:     row.mark,
+			}
+			if row.staged != nil || !r.selectedBy(e) {
+				continue
 			}
 
-			switch {
-			case row.staged != nil || !r.selectedBy(e):
-				continue
-			case e.DryRun:
-			case row.lock != nil:
-				return row.lock, nil
-			default:
+			if !e.DryRun {
+				if row.lock != nil {
+					return row.lock, nil
+				}
 				row.erase()
 			}
-
 			countErased(&result, r)
 		}
 
 		return nil, nil
 	})
 
+	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if result.Canceled > 0 && !e.DryRun {
 		m.wake.signal()
 	}

@@ -27,7 +27,7 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	defer m.mu.Unlock()
 
 	row := m.rows[lease.Seq]
-	if row == nil || row.staged != nil || row.state != Leased || row.receipt != lease.Receipt {
+	if row == nil || !row.leasedWith(lease.Receipt) {
 		return false, nil
 	}
 
@@ -37,6 +37,7 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	err = m.work.AfterEnd(ctx, func(committed bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
+
 		row.staged = nil
 		close(row.ended)
 		if committed {
@@ -45,9 +46,10 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 	})
 	if err != nil {
 		row.staged = nil
+		return false, err
 	}
 
-	return err == nil, err
+	return true, nil
 }
 
 // Take removes the [Pending] and [Leased] rows for which fit returns true, and returns them in Seq
@@ -64,7 +66,11 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 
 	var taken []Row
 	for _, row := range m.rows {
-		if r := row.row(); row.staged == nil && (row.state == Pending || row.state == Leased) && fit(r) {
+		if row.staged != nil || !row.isUnfinished() {
+			continue
+		}
+
+		if r := row.row(); fit(r) {
 			m.remove(row)
 			taken = append(taken, r)
 		}
@@ -87,7 +93,7 @@ func (m *Memory) Replace(e Envelope) bool {
 	defer m.mu.Unlock()
 
 	for _, row := range m.rows {
-		if row.staged != nil || (row.state != Pending && row.state != Leased) || row.envelope.Message.UUID != e.Message.UUID {
+		if row.staged != nil || !row.isUnfinished() || row.envelope.Message.UUID != e.Message.UUID {
 			continue
 		}
 

@@ -55,5 +55,6 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 
 // errNoFile returns the error for a command whose statements the dialect lacks.
 func (o *sqlOperator) errNoFile(command, file string) error {
-	return fmt.Errorf("outboxstore: %s requires the file %s, which dialect %s does not have: %w", command, file, o.db.Work().Dialect().Name, errors.ErrUnsupported)
+	return fmt.Errorf("outboxstore: %s requires the file %s, which dialect %s does not have: %w",
+		command, file, o.db.Work().Dialect().Name, errors.ErrUnsupported)
 }

@@ -75,20 +75,24 @@ func (a amendment) op() string {
 
 func (a amendment) validate() error {
 	var errs []error
-	for _, text := range []struct{ field, value string }{{"topic", a.topic}, {"message ID", a.id}} {
-		if text.value == "" {
-			errs = append(errs, fmt.Errorf("the %s is empty; pass the one that the message was published with", text.field))
-		} else if fault := inbox.TextFault(text.value, MaxText); fault != "" {
-			errs = append(errs, fmt.Errorf("the %s %s", text.field, fault))
+	checkText := func(field, text string) {
+		if text == "" {
+			errs = append(errs, fmt.Errorf("the %s is empty; pass the one that the message was published with", field))
+		} else if fault := inbox.TextFault(text, MaxText); fault != "" {
+			errs = append(errs, fmt.Errorf("the %s %s", field, fault))
 		}
 	}
+	checkText("topic", a.topic)
+	checkText("message ID", a.id)
 
-	switch year := a.due.UTC().Year(); {
-	case a.cancel:
-	case a.due.IsZero():
-		errs = append(errs, errors.New("the due time is zero; pass time.Now() to publish the message immediately"))
-	case year < 1 || year > 9999:
-		errs = append(errs, fmt.Errorf("the due time must be in the years 1 to 9999, got year %d", year))
+	if !a.cancel {
+		year := a.due.UTC().Year()
+		switch {
+		case a.due.IsZero():
+			errs = append(errs, errors.New("the due time is zero; pass time.Now() to publish the message immediately"))
+		case year < 1 || year > 9999:
+			errs = append(errs, fmt.Errorf("the due time must be in the years 1 to 9999, got year %d", year))
+		}
 	}
 
 	return errors.Join(errs...)
@@ -108,22 +112,28 @@ func (a amendment) settled(state State, untried, canceled bool) (inbox.ChangeRes
 	if canceled { // Erase also cancels messages that may have reached the broker
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
+
 	found, _ := findingState(state, time.Time{}, time.Time{})
-	return inbox.ChangeResult{State: found}, state != Pending || !untried
+	changeable := state == Pending && untried
+	return inbox.ChangeResult{State: found}, !changeable
 }
 
-// amend applies a to the stored message, or else to the message that is buffered in ctx.
+// amend applies a to the stored message, or else to the message that is buffered in ctx. storeErr is the
+// store's validation error.
 func amend(ctx context.Context, store appender, storeErr error, a amendment) (result inbox.ChangeResult, err error) {
 	if storeErr != nil {
 		return result, storeErr
 	}
-
-	if err = a.validate(); err == nil {
-		noteAmendment(a)
-		result, err = store.amendRow(ctx, a)
+	if err := a.validate(); err != nil {
+		return inbox.ChangeResult{}, wrap(a.op(), err)
 	}
+
+	// A shared transaction may have buffered the message, and must not insert it unchanged afterward.
+	noteAmendment(a)
+
+	result, err = store.amendRow(ctx, a)
 	if err != nil {
-		return inbox.ChangeResult{}, fmt.Errorf("outboxstore: %s: %w", a.op(), err)
+		return inbox.ChangeResult{}, wrap(a.op(), err)
 	}
 
 	if c := collectorOf(ctx, store.UnitOfWork()); c != nil {
@@ -143,10 +153,16 @@ func (o *sqlOperator) amend(ctx context.Context, a amendment) (result inbox.Chan
 		if err := tx.Require(ctx); err != nil {
 			return err
 		}
-		if result, err = o.tryAmend(ctx, tx, a); err == nil && !result.InTime {
+
+		result, err = o.tryAmend(ctx, tx, a)
+		if err != nil {
+			return err
+		}
+		if !result.InTime {
 			return errTooLate
 		}
-		return err
+
+		return nil
 	}, uow.At(sql.LevelReadCommitted))
 	if err == errTooLate { //nolint:errorlint // a wrapped error means that the rollback failed
 		return result, nil
@@ -177,9 +193,13 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			statement = o.findLatest
 		}
 
-		found, err := tx.Row(ctx, statement, []any{a.topic, a.id}, &seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
-		if err != nil || !found {
+		found, err := tx.Row(ctx, statement, []any{a.topic, a.id},
+			&seq, &state, &untried, &key, &metadata, &mark.canceled, &mark.erased)
+		if err != nil {
 			return inbox.ChangeResult{}, err
+		}
+		if !found {
+			return inbox.ChangeResult{}, nil
 		}
 
 		if result, settled := a.settled(State(state), untried, mark.canceled); settled {
@@ -188,15 +208,18 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 
 		args := []any{lockTimeout(o.table.limits.lockWait), seq}
 		if !a.cancel {
-			args = append(args, timeutil.DueMicros(a.due), nilIfEmpty(redelayEncoded(value(metadata), a.due)))
+			newMetadata := nilIfEmpty(redelayEncoded(value(metadata), a.due)) // NULL keeps the old metadata
+			args = append(args, timeutil.DueMicros(a.due), newMetadata)
 		}
 
-		var changed *int64
-		if _, err := tx.Row(ctx, a.op(), args, &changed, new(string)); err != nil {
+		// The statement changes the row only if it is still pending and untried.
+		var changedSeq *int64
+		var ignored string
+		if _, err := tx.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
 			return inbox.ChangeResult{}, err
 		}
 
-		if changed != nil {
+		if changedSeq != nil {
 			return a.applied(), o.amended(ctx, tx, a, seq, key)
 		}
 	}
@@ -208,10 +231,17 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 // commit.
 func (o *sqlOperator) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
-		return o.ordering.wakeAfterCommit(ctx, []Envelope{{Topic: a.topic, OrderingKey: value(key)}}, []int64{timeutil.DueMicros(a.due)})
+		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: value(key)}}
+		return o.ordering.wakeAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
-	if _, err := tx.Exec(ctx, "mark", seq); err != nil || key == nil {
+
+	if _, err := tx.Exec(ctx, "mark", seq); err != nil {
 		return err
 	}
+	if key == nil {
+		return nil
+	}
+
+	// The canceled row no longer blocks its ordering key.
 	return o.ordering.afterCommit(ctx, func() { o.ordering.cursors.Enqueue([]string{*key}) })
 }

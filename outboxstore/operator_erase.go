@@ -41,10 +41,12 @@ type Erasure = inbox.Erasure
 // library's tables, Erase logs the event row_security_active with [log/slog], and returns no error.
 func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	result, err := s.erase(ctx, e)
-	if err == nil {
-		erasure.WarnOfRowSecurity(ctx, s.UnitOfWork())
+	if err != nil {
+		return result, err
 	}
-	return result, err
+
+	erasure.WarnOfRowSecurity(ctx, s.UnitOfWork())
+	return result, nil
 }
 
 func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
@@ -89,12 +91,25 @@ type erasable struct {
 
 // selectedBy reports whether e matches the row, and the row is not yet erased.
 func (r erasable) selectedBy(e inbox.Erasure) bool {
-	topic := e.Topic == "" || e.Topic == r.topic
-	if owner, _ := rowformat.OriginalOwner(r.topic); r.original && !topic {
-		// MySQL truncates the topic to make room for the suffix.
-		topic = e.Topic == owner || (len(r.topic) == MaxTopic && strings.HasPrefix(e.Topic, owner))
+	matchesID := e.MessageID == "" || e.MessageID == r.id
+	matchesTenant := e.Tenant == "" || e.Tenant == r.tenant
+	return !r.erased && matchesID && matchesTenant && r.matchesTopic(e.Topic)
+}
+
+// matchesTopic reports whether the row belongs to topic. An empty topic matches every row.
+func (r erasable) matchesTopic(topic string) bool {
+	if topic == "" || topic == r.topic {
+		return true
 	}
-	return topic && !r.erased && (e.MessageID == "" || e.MessageID == r.id) && (e.Tenant == "" || e.Tenant == r.tenant)
+	if !r.original {
+		return false
+	}
+
+	// The original of an edited message has a suffix on its topic. MySQL truncates the topic to make
+	// room for that suffix.
+	owner, _ := rowformat.OriginalOwner(r.topic)
+	mayBeTruncated := len(r.topic) == MaxTopic
+	return topic == owner || (mayBeTruncated && strings.HasPrefix(topic, owner))
 }
 
 func countErased(result *inbox.EraseResult, rows ...erasable) {
@@ -106,20 +121,27 @@ func countErased(result *inbox.EraseResult, rows ...erasable) {
 	}
 }
 
+// run erases the selected messages, then their saved publish errors, and then their attempts.
 func (x *eraser) run(ctx context.Context) error {
-	err := x.operator.erasures.Require(ctx)
-	switch {
-	case err != nil:
-	case x.MessageID != "":
-		err = x.byID(ctx, x.MessageID)
-	default:
-		err = x.byTenant(ctx)
+	if err := x.operator.erasures.Require(ctx); err != nil {
+		return err
 	}
-	if err == nil && !x.DryRun {
-		err = x.operator.publishErrors.ForgetObsolete(ctx)
+
+	var err error
+	if x.MessageID != "" {
+		err = x.byID(ctx, x.MessageID)
+	} else {
+		err = x.byTenant(ctx)
 	}
 	if err != nil {
 		return err
+	}
+
+	// A row that was discarded or got a new number has left its errors under the old number.
+	if !x.DryRun {
+		if err := x.operator.publishErrors.ForgetObsolete(ctx); err != nil {
+			return err
+		}
 	}
 
 	return x.attempts(ctx) // last, because an erased message cannot fail again
@@ -133,8 +155,12 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 			return err
 		}
 
-		if moved, err := x.erase(ctx, rows); err != nil || len(moved) == 0 {
+		moved, err := x.erase(ctx, rows)
+		if err != nil {
 			return err
+		}
+		if len(moved) == 0 {
+			return nil
 		}
 	}
 }
@@ -142,11 +168,16 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 // idRows returns the sequence numbers of the rows with a message ID.
 func (x *eraser) idRows(ctx context.Context, id string) ([]erasable, error) {
 	found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
+	if err != nil {
+		return nil, err
+	}
+
 	rows := make([]erasable, len(found))
 	for i, f := range found {
 		rows[i] = erasable{seq: f.Seq, id: id}
 	}
-	return rows, err
+
+	return rows, nil
 }
 
 // byTenant scans the table in sequence order. A requeue only raises a row's number, so the scan
@@ -161,26 +192,35 @@ func (x *eraser) byTenant(ctx context.Context) error {
 	// Canceling a message unblocks the later messages of its ordering key, so those come first.
 	slices.Reverse(candidates)
 	moved, err := x.erase(ctx, candidates)
-	for i := 0; err == nil && i < len(moved); i++ {
-		err = x.byID(ctx, moved[i].id)
+	if err != nil {
+		return err
 	}
 
-	return err
+	for _, row := range moved {
+		if err := x.byID(ctx, row.id); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // tenantRows returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
 func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
+	scanCandidate := func(scan sqlrun.Scan) (r erasable, err error) {
+		err = scan(&r.seq, &r.id)
+		return r, err
+	}
+
 	var candidates []erasable
-	for after := int64(-math.MaxInt64); after < math.MaxInt64; { // MinInt64 overflows if a driver writes it into $1::bigint
-		end := int64(math.MaxInt64)
+	after := int64(-math.MaxInt64) // MinInt64 overflows if a driver writes it into $1::bigint
+	for after < math.MaxInt64 {
+		end := int64(math.MaxInt64) // stays unchanged if the table ends within this chunk
 		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err
 		}
 
-		rows, err := optional.Query(ctx, x.operator.erasures, "of_tenant", []any{after, end, x.Tenant}, func(scan sqlrun.Scan) (r erasable, err error) {
-			err = scan(&r.seq, &r.id)
-			return r, err
-		})
+		rows, err := optional.Query(ctx, x.operator.erasures, "of_tenant", []any{after, end, x.Tenant}, scanCandidate)
 		if err != nil {
 			return nil, err
 		}
@@ -222,9 +262,13 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 		}
 
 		err = x.operator.erasures.Do(ctx, write, uow.At(sql.LevelReadCommitted))
-		if work := x.operator.db.Work(); work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
-			err = x.operator.erasures.Do(x.caller, write) // the lock may be the caller's, for example after a Cancel
-			gone = nil                                    // outside that transaction, the rows would be found again
+
+		// The lock may be that of the caller's own transaction, for example after a Cancel. Only that
+		// transaction can then erase the rows.
+		work := x.operator.db.Work()
+		if work.Class(err) == dialect.LockTimeout && optional.InTransaction(x.caller, work) {
+			err = x.operator.erasures.Do(x.caller, write)
+			gone = nil // outside that transaction, the rows would be found again
 		}
 		if err != nil {
 			return nil, err
@@ -254,38 +298,50 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 
 		return nil
 	})
-	return selected, slices.DeleteFunc(slices.Clone(candidates), func(r erasable) bool { return present[r.seq] }), err
+	if err != nil {
+		return nil, nil, err
+	}
+
+	gone = slices.DeleteFunc(slices.Clone(candidates), func(r erasable) bool { return present[r.seq] })
+	return selected, gone, nil
 }
 
 // write locks the candidates, and erases those that are still selected.
 func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasable) (erased, gone []erasable, err error) {
 	if x.operator.eraseLocks {
-		if _, err := tx.Exec(ctx, "lock", lockTimeout(x.operator.table.limits.lockWait), sqlrun.JSON(seqsOf(candidates))); err != nil {
+		timeout := lockTimeout(x.operator.table.limits.lockWait)
+		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
 			return nil, nil, err
 		}
 	}
 
-	if erased, gone, err = x.read(ctx, tx, candidates); err != nil {
+	erased, gone, err = x.read(ctx, tx, candidates)
+	if err != nil {
 		return nil, nil, err
 	}
 
-	var canceled, kept []int64
+	var canceled, published []int64
 	for _, r := range erased {
 		if r.canceled || State(r.state) != Forwarded {
 			canceled = append(canceled, r.seq)
 		} else {
-			kept = append(kept, r.seq)
+			published = append(published, r.seq)
 		}
 	}
 
-	for _, step := range []struct {
-		statement string
-		seqs      []int64
-		more      []any
-	}{{"erase", seqsOf(erased), nil}, {"cancel", canceled, nil}, {"mark", canceled, []any{true}}, {"mark", kept, []any{false}}} {
-		if err := execList(ctx, tx, step.statement, step.seqs, step.more...); err != nil {
-			return nil, nil, err
-		}
+	if err := execList(ctx, tx, "erase", seqsOf(erased)); err != nil {
+		return nil, nil, err
+	}
+	if err := execList(ctx, tx, "cancel", canceled); err != nil {
+		return nil, nil, err
+	}
+
+	// Mark all rows as erased. The last argument is whether they are also canceled.
+	if err := execList(ctx, tx, "mark", canceled, true); err != nil {
+		return nil, nil, err
+	}
+	if err := execList(ctx, tx, "mark", published, false); err != nil {
+		return nil, nil, err
 	}
 
 	if err := x.operator.publishErrors.Forget(ctx, seqsOf(erased)); err != nil {
@@ -297,7 +353,9 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 
 // scan runs a query that returns at most one row. It leaves dest unchanged if there is none.
 func (x *eraser) scan(ctx context.Context, statement string, args []any, dest ...any) error {
-	_, err := optional.Query(ctx, x.operator.erasures, statement, args, func(scan sqlrun.Scan) (struct{}, error) { return struct{}{}, scan(dest...) })
+	_, err := optional.Query(ctx, x.operator.erasures, statement, args, func(scan sqlrun.Scan) (struct{}, error) {
+		return struct{}{}, scan(dest...)
+	})
 	return err
 }
 
@@ -316,10 +374,15 @@ func (x *eraser) attempts(ctx context.Context) error {
 		return x.attemptsOf(ctx, x.Topic)
 	}
 
-	for topic := ""; ; {
+	// Without a topic, visit each topic that has attempts, in sorted order.
+	topic := ""
+	for {
 		var next string
-		if err := x.scan(ctx, "attempts_topic", []any{topic}, &next); err != nil || next <= topic {
+		if err := x.scan(ctx, "attempts_topic", []any{topic}, &next); err != nil {
 			return err
+		}
+		if next <= topic { // there is no further topic
+			return nil
 		}
 
 		if err := x.attemptsOf(ctx, next); err != nil {
@@ -335,10 +398,14 @@ func (x *eraser) attemptsOf(ctx context.Context, topic string) error {
 		return x.attemptsBetween(ctx, topic, x.MessageID, x.MessageID)
 	}
 
-	for after := ""; ; {
+	after := ""
+	for {
 		var first, last *string
-		if err := x.scan(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil || value(last) <= after {
+		if err := x.scan(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil {
 			return err
+		}
+		if value(last) <= after { // there is no further chunk
+			return nil
 		}
 
 		if err := x.attemptsBetween(ctx, topic, *first, *last); err != nil {
@@ -352,26 +419,33 @@ func (x *eraser) attemptsOf(ctx context.Context, topic string) error {
 // attemptsBetween deletes the selected attempts whose message IDs are in the given closed range.
 func (x *eraser) attemptsBetween(ctx context.Context, topic, first, last string) error {
 	args := []any{topic, first, last, x.Tenant}
+
 	var n int64
-	err := x.scan(ctx, "count_attempts", args, &n)
-	if err == nil && n > 0 && !x.DryRun {
-		err = x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+	if err := x.scan(ctx, "count_attempts", args, &n); err != nil {
+		return err
+	}
+
+	if n > 0 && !x.DryRun {
+		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			n, err = tx.Exec(ctx, "erase_attempts", args...)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
-	}
-	if err == nil {
-		x.result.Errors += int(n)
+		if err != nil {
+			return err
+		}
 	}
 
-	return err
+	x.result.Errors += int(n)
+	return nil
 }
 
 func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasure.Sources) error {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return err
 	}
-	err := (&eraser{operator: &s.operator, Erasure: e}).readSources(ctx, sources)
+
+	x := &eraser{operator: &s.operator, Erasure: e}
+	err := x.readSources(ctx, sources)
 	return wrap("erase", err)
 }
 
@@ -382,14 +456,23 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	}
 
 	rows, err := x.sourceRows(ctx)
-	rows = slices.DeleteFunc(rows, func(r erasable) bool { return sources[r.id] != nil })
+	if err != nil {
+		return err
+	}
+
+	alreadyRead := func(r erasable) bool { return sources[r.id] != nil }
+	rows = slices.DeleteFunc(rows, alreadyRead)
+
 	for batch := range slices.Chunk(rows, eraseBatch) {
-		if err == nil {
-			err = x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error { return x.addSources(ctx, tx, sources, batch) }, uow.ReadOnly())
+		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			return x.addSources(ctx, tx, sources, batch)
+		}, uow.ReadOnly())
+		if err != nil {
+			return err
 		}
 	}
 
-	return err
+	return nil
 }
 
 func (x *eraser) sourceRows(ctx context.Context) ([]erasable, error) {
@@ -406,8 +489,12 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
 		var r erasable
 		var erased bool // selectedBy would skip an erased row
-		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased); err != nil || !r.selectedBy(x.Erasure) {
+		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased)
+		if err != nil {
 			return err
+		}
+		if !r.selectedBy(x.Erasure) {
+			return nil
 		}
 
 		if sources[r.id] == nil {
@@ -425,24 +512,38 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 
 		return nil
 	})
-	if err != nil || !x.operator.canReadPayloads { // without payloads, the copies are reported as unverified
+	if err != nil {
 		return err
+	}
+
+	if !x.operator.canReadPayloads { // without payloads, the copies are reported as unverified
+		return nil
 	}
 
 	return tx.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var payload []byte
-		err := scan(&seq, &payload)
-		if r, ok := intact[seq]; ok && err == nil {
+		if err := scan(&seq, &payload); err != nil {
+			return err
+		}
+
+		if r, ok := intact[seq]; ok {
 			sources[r.id].Add(r.topic, payload)
 		}
-		return err
+		return nil
 	})
 }
 
+// newSource returns an empty source for a message ID. The source can check later whether another
+// tenant has a message with that ID.
 func (x *eraser) newSource(id string) *erasure.Source {
 	return erasure.NewSource(id, func(ctx context.Context) (bool, error) {
 		found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
-		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.Tenant != x.Tenant }), err
+		if err != nil {
+			return false, err
+		}
+
+		ofOtherTenant := func(f inbox.Finding) bool { return f.Tenant != x.Tenant }
+		return slices.ContainsFunc(found, ofOtherTenant), nil
 	})
 }

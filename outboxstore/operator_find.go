@@ -33,18 +33,21 @@ func (s *Store) Find(ctx context.Context, l Lookup) (found []inbox.Finding, err 
 
 func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	ctx = o.db.Detach(ctx)
-	if found, err = o.findRows(ctx, l); err != nil {
+
+	found, err = o.findRows(ctx, l)
+	if err != nil {
 		return nil, err
 	}
 
+	// Only finished rows can be marked as canceled or erased.
 	finished := func(f *inbox.Finding) (int64, bool) {
 		return f.Seq, f.State == inbox.StatePublished || f.State == inbox.StateEdited
 	}
-
-	if err = applyMarks(ctx, o.marks, found, finished, markFinding); err == nil {
-		err = o.states.Explain(ctx, found)
+	if err := applyMarks(ctx, o.marks, found, finished, markFinding); err != nil {
+		return nil, wrap("find", err)
 	}
-	if err != nil {
+
+	if err := o.states.Explain(ctx, found); err != nil {
 		return nil, wrap("find", err)
 	}
 
@@ -91,9 +94,14 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time
-	err = scan(&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError, &due, &finished, &until, &now)
+	err = scan(
+		&f.Topic, &f.MessageID, &state, &f.Seq, &f.Tenant, &f.IdempotencyKey,
+		&f.Attempts, &f.LastError, &due, &finished, &until, &now,
+	)
+
 	f.State, f.At = findingState(State(state), due.UTC(), finished.UTC())
-	f.Until, f.Now = until.UTC(), now.UTC()
+	f.Until = until.UTC()
+	f.Now = now.UTC()
 	return asEdited(f, due.UTC()), err
 }
 
@@ -101,13 +109,16 @@ func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 // edited message. Such an original is stored as a published row, with the time of the edit as its
 // due time.
 func asEdited(f inbox.Finding, due time.Time) inbox.Finding {
-	if topic, by, text, copied := rowformat.ParseOriginal(f.Topic, f.LastError); copied && f.State == inbox.StatePublished {
-		f.State = inbox.StateEdited
-		f.Topic = topic
-		f.By = by
-		f.LastError = text
-		f.At = due
+	topic, by, text, isOriginal := rowformat.ParseOriginal(f.Topic, f.LastError)
+	if !isOriginal || f.State != inbox.StatePublished {
+		return f
 	}
+
+	f.State = inbox.StateEdited
+	f.Topic = topic
+	f.By = by
+	f.LastError = text
+	f.At = due
 	return f
 }
 
@@ -163,25 +174,32 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 		return found, o.errNoFile("FailureGroups", "failures.sql")
 	}
 
-	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
-	rows := FailuresRead
-	if filter.Topic != "" || part != "" {
-		rows = FailuresSearched
+	// The database cannot match a group's pattern, so it searches for a fixed part of it.
+	errorPart := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
+	maxRows := FailuresRead
+	if filter.Topic != "" || errorPart != "" {
+		maxRows = FailuresSearched
 	}
 
 	attempted := false // an unfinished row has been attempted
 	err = o.db.Read(ctx, func(ctx context.Context) error {
 		found = inbox.Failures{}
 		var groups fingerprint.Groups
-		err := o.db.Each(ctx, "refused", []any{filter.Topic, part, filter.Age.Microseconds(), rows}, func(scan sqlrun.Scan) error {
+
+		args := []any{filter.Topic, errorPart, filter.Age.Microseconds(), maxRows}
+		err := o.db.Each(ctx, "refused", args, func(scan sqlrun.Scan) error {
 			var f fingerprint.Failure
 			var text *string
 			var since storage.Time
 			err := scan(&f.Seq, &f.Topic, &f.MessageID, &text, &f.Dead, &since)
-			f.First, f.Last = since.UTC(), since.UTC()
+			f.First = since.UTC()
+			f.Last = since.UTC()
 
+			// A row without an error text is not a message. It reports that an unfinished row has been
+			// attempted, or that the statement has reached its limit of dead or retrying rows.
+			const attemptedSeq = 1
 			switch {
-			case text == nil && f.Seq == 1:
+			case text == nil && f.Seq == attemptedSeq:
 				attempted = true
 			case text == nil && f.Dead:
 				found.MoreDead = true
@@ -198,15 +216,31 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 		found.Groups = groups.All()
 		return err
 	})
-	if err == nil && o.table.isOutbox() && (attempted || found.MoreFailing) {
-		found, err = o.publishErrors.AddTo(uow.Detach(ctx), found, rows, filter.selectsFailure)
+	if err != nil {
+		return found, wrap("failure groups", err)
 	}
 
+	// Errors that did not count as rejections are in a separate table. Only attempted rows have them.
+	mayHaveUncounted := attempted || found.MoreFailing
+	if !o.table.isOutbox() || !mayHaveUncounted {
+		return found, nil
+	}
+
+	found, err = o.publishErrors.AddTo(uow.Detach(ctx), found, maxRows, filter.selectsFailure)
 	return found, wrap("failure groups", err)
 }
 
 // selectsFailure applies the fields of f that FailureGroups uses.
 func (f Filter) selectsFailure(failure fingerprint.Failure, now time.Time) bool {
-	return (f.Topic == "" || f.Topic == failure.Topic) && strings.Contains(failure.Error, f.Error) &&
-		(f.Group == "" || fingerprint.Matches(f.Group, failure.Error)) && (f.Age == 0 || now.Sub(failure.Last) >= f.Age)
+	if f.Topic != "" && f.Topic != failure.Topic {
+		return false
+	}
+	if !strings.Contains(failure.Error, f.Error) {
+		return false
+	}
+	if f.Group != "" && !fingerprint.Matches(f.Group, failure.Error) {
+		return false
+	}
+
+	return f.Age == 0 || now.Sub(failure.Last) >= f.Age
 }

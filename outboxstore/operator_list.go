@@ -76,19 +76,23 @@ type Row struct {
 // asEdited converts r to an [Edited] row if it is the original version of an edited message.
 // Originals are stored as published rows, with the time of the edit as their due time.
 func (r Row) asEdited() Row {
-	if topic, by, text, copied := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError); copied && r.State == Forwarded {
-		r.State = Edited
-		r.Envelope.Topic = topic
-		r.By = by
-		r.LastError = text
-		r.FinishedAt = r.Envelope.DueAt
+	topic, by, text, isOriginal := rowformat.ParseOriginal(r.Envelope.Topic, r.LastError)
+	if !isOriginal || r.State != Forwarded {
+		return r
 	}
+
+	r.State = Edited
+	r.Envelope.Topic = topic
+	r.By = by
+	r.LastError = text
+	r.FinishedAt = r.Envelope.DueAt
 	return r
 }
 
 // failed reports whether the row is dead, or has been rejected and is still being retried.
 func (r Row) failed() bool {
-	return r.State == Dead || (r.Rejections > 0 && (r.State == Pending || r.State == Leased))
+	unfinished := r.State == Pending || r.State == Leased
+	return r.State == Dead || (unfinished && r.Rejections > 0)
 }
 
 // ErrNoRow is returned by Read if no row has the given sequence number. The row may have been
@@ -101,20 +105,28 @@ var ErrNoRow = errors.New("outboxstore: row not found")
 // If filter.State is [Pending], [Leased] or [Dead], the cost of List does not depend on the number
 // of published rows.
 func (s *Store) List(ctx context.Context, filter Filter) ([]Row, error) {
-	if err := cmp.Or(filter.prepare(), s.Validate()); err != nil {
+	if err := filter.prepare(); err != nil {
 		return nil, wrap("list", err)
 	}
+	if err := s.Validate(); err != nil {
+		return nil, wrap("list", err)
+	}
+
 	return s.operator.list(ctx, filter)
 }
 
 func (o *sqlOperator) list(ctx context.Context, filter Filter) ([]Row, error) {
-	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) { return o.page(ctx, f, false) })
-	if err == nil {
-		err = o.markRows(ctx, rows)
-	}
+	rows, err := listMatching(ctx, filter, func(ctx context.Context, f Filter) ([]Row, error) {
+		return o.page(ctx, f, withoutPayloads)
+	})
 	if err != nil {
 		return nil, wrap("list", err)
 	}
+
+	if err := o.markRows(ctx, rows); err != nil {
+		return nil, wrap("list", err)
+	}
+
 	return rows, nil
 }
 
@@ -128,29 +140,38 @@ func (s *Store) Read(ctx context.Context, seq int64) (Row, error) {
 }
 
 func (o *sqlOperator) read(ctx context.Context, seq int64) (Row, error) {
-	rows, err := o.page(ctx, Filter{After: seq - 1, Limit: 1}, true)
-	if err == nil {
-		err = o.markRows(ctx, rows)
+	rows, err := o.page(ctx, Filter{After: seq - 1, Limit: 1}, withPayloads)
+	if err != nil {
+		return Row{}, wrap("read", err)
 	}
 
-	switch {
-	case err != nil:
+	if err := o.markRows(ctx, rows); err != nil {
 		return Row{}, wrap("read", err)
-	case len(rows) == 0 || rows[0].Seq != seq:
+	}
+
+	// If the row does not exist, the page starts at a later row.
+	if len(rows) == 0 || rows[0].Seq != seq {
 		return Row{}, ErrNoRow
 	}
 
 	return rows[0], nil
 }
 
+// markRows sets the fields Canceled and Erased, which are stored in a separate table.
 func (o *sqlOperator) markRows(ctx context.Context, rows []Row) error {
-	return applyMarks(uow.Detach(ctx), o.marks, rows,
-		func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited },
-		func(r *Row, m mark) {
-			r.Canceled = m.canceled
-			r.Erased = m.erased
-		})
+	finished := func(r *Row) (int64, bool) { return r.Seq, r.State == Forwarded || r.State == Edited }
+
+	return applyMarks(uow.Detach(ctx), o.marks, rows, finished, func(r *Row, m mark) {
+		r.Canceled = m.canceled
+		r.Erased = m.erased
+	})
 }
+
+// Values for the payload argument of the list statement.
+const (
+	withPayloads    = true
+	withoutPayloads = false
+)
 
 // page returns the rows that the database selects for f, without their marks.
 // page requires a prepared filter.
@@ -170,9 +191,14 @@ func scanRow(scan sqlrun.Scan) (Row, error) {
 		return row, err
 	}
 
-	row.Seq, row.State, row.Owner, row.LastError = r.seq, State(state), value(owner), value(lastError)
-	row.LeaseUntil, row.FinishedAt = until.UTC(), finished.UTC()
+	row.Seq = r.seq
+	row.State = State(state)
+	row.Owner = value(owner)
+	row.LastError = value(lastError)
+	row.LeaseUntil = until.UTC()
+	row.FinishedAt = finished.UTC()
 	row.Envelope, row.Fault = r.envelope()
+
 	return row.asEdited(), nil
 }
 
@@ -214,17 +240,21 @@ func (f *Filter) prepare() error {
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("outboxstore: Filter."+format, args...))
 	}
+
 	if !slices.Contains([]State{"", Pending, Leased, Forwarded, Dead, Edited}, f.State) {
 		fault("State must be pending, leased, forwarded, dead, edited or an empty string, got %q", inbox.Clean(string(f.State), 64))
 	}
 
-	for _, text := range []struct{ field, value string }{
-		{"Topic", f.Topic}, {"Tenant", f.Tenant}, {"OrderingKey", f.OrderingKey}, {"Error", f.Error}, {"Group", f.Group},
-	} {
-		if found := inbox.TextFault(text.value, MaxErrorLength); found != "" {
-			fault("%s %s", text.field, found)
+	checkText := func(field, text string) {
+		if found := inbox.TextFault(text, MaxErrorLength); found != "" {
+			fault("%s %s", field, found)
 		}
 	}
+	checkText("Topic", f.Topic)
+	checkText("Tenant", f.Tenant)
+	checkText("OrderingKey", f.OrderingKey)
+	checkText("Error", f.Error)
+	checkText("Group", f.Group)
 
 	if f.Age < 0 {
 		fault("Age must not be negative, got %s", f.Age)
@@ -289,7 +319,22 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 
 // matches reports whether row matches the parts of the filter that the database cannot evaluate.
 func (f Filter) matches(row Row) bool {
-	return (f.State == "" || f.State == row.State) &&
-		(f.State != Edited || ((f.Topic == "" || f.Topic == row.Envelope.Topic) && time.Since(row.FinishedAt) >= f.Age)) &&
-		(f.Group == "" || (row.failed() && fingerprint.Matches(f.Group, row.LastError)))
+	if f.State != "" && f.State != row.State {
+		return false
+	}
+
+	if f.State == Edited {
+		if f.Topic != "" && f.Topic != row.Envelope.Topic {
+			return false
+		}
+		if time.Since(row.FinishedAt) < f.Age {
+			return false
+		}
+	}
+
+	if f.Group != "" {
+		return row.failed() && fingerprint.Matches(f.Group, row.LastError)
+	}
+
+	return true
 }

@@ -50,19 +50,31 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	return list, wrap("read pauses", err)
 }
 
-// validatePauses also fails if the dialect cannot exclude topics from a claim.
+// validatePauses is like [Store.validateOutbox], but also fails if the dialect cannot exclude topics
+// from a claim.
 func (s *Store) validatePauses() error {
-	if err := s.validateOutbox(); err != nil || s.queue.sql.canFilter {
+	if err := s.validateOutbox(); err != nil {
 		return err
 	}
-	return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+
-		"but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect: %w", errors.ErrUnsupported)
+
+	if !s.queue.sql.canFilter {
+		return fmt.Errorf("outboxstore: pausing topics requires the statements claim_topics, claimable_keys and clock, "+
+			"but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect: %w", errors.ErrUnsupported)
+	}
+
+	return nil
 }
 
 // checkPause returns the store's error, if there is one, or else the error for an invalid name.
 func checkPause(storeErr error, topic string) error {
-	if fault := storage.ExceptTopics(topic).Fault(); storeErr == nil && fault != "" {
+	if storeErr != nil {
+		return storeErr
+	}
+
+	// A pause becomes part of a topic filter, so its name follows the same rules.
+	if fault := storage.ExceptTopics(topic).Fault(); fault != "" {
 		return errors.New("outboxstore: the pause " + fault)
 	}
-	return storeErr
+
+	return nil
 }

@@ -109,31 +109,11 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 		return Changed{}, o.errNoFile("Edit", "edit.sql")
 	}
 
+	// If the database's encoding cannot represent the new text, the edit is repeated with escapes.
 	changed := Changed{Asked: 1}
-	err := storage.RetryEscaped(func(text func(string) string) error {
-		return o.db.Own(ctx, func(ctx context.Context) error {
-			changed.Changed = 0
-			if dead, err := o.db.Exec(ctx, "hold_dead_staged", seq); err != nil || dead == 0 {
-				return err
-			}
-
-			suffixed, err := o.suffixedMetadata(ctx, seq, m)
-			if err != nil {
-				return err
-			}
-
-			err = storage.EditStatements{Keep: "keep_as_was_staged", Edit: "edit_staged", Exec: func(statement string, args ...any) (int64, error) {
-				return o.db.Exec(ctx, statement, args...)
-			}}.Apply(seq, m, text)
-			if err == nil && suffixed != "" {
-				_, err = o.db.Exec(ctx, "edit_staged", seq, nil, text(suffixed))
-			}
-			if err != nil {
-				return err
-			}
-
-			requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
-			changed.Changed = len(requeued)
+	err := storage.RetryEscaped(func(escape func(string) string) error {
+		return o.db.Own(ctx, func(ctx context.Context) (err error) {
+			changed.Changed, err = o.editAndRequeue(ctx, seq, m, escape)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
 	})
@@ -148,31 +128,81 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 	return changed, nil
 }
 
+// editAndRequeue locks row seq, saves its original, applies m and requeues the row, in the transaction
+// of ctx. It returns the number of rows requeued, which is 0 if the row is not dead.
+func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, escape func(string) string) (int, error) {
+	locked, err := o.db.Exec(ctx, "hold_dead_staged", seq)
+	if err != nil {
+		return 0, err
+	}
+	if locked == 0 {
+		return 0, nil
+	}
+
+	// Read the suffix before the edit, which can replace the metadata that holds it.
+	suffixed, err := o.suffixedMetadata(ctx, seq, m)
+	if err != nil {
+		return 0, err
+	}
+
+	statements := storage.EditStatements{
+		Keep: "keep_as_was_staged",
+		Edit: "edit_staged",
+		Exec: func(statement string, args ...any) (int64, error) {
+			return o.db.Exec(ctx, statement, args...)
+		},
+	}
+	if err := statements.Apply(seq, m, escape); err != nil {
+		return 0, err
+	}
+
+	if suffixed != "" {
+		// The nil argument keeps the payload.
+		if _, err := o.db.Exec(ctx, "edit_staged", seq, nil, escape(suffixed)); err != nil {
+			return 0, err
+		}
+	}
+
+	requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
+	return len(requeued), err
+}
+
 // suffixedMetadata returns the metadata that the locked dead row seq must have after edit m, or "" if the
-// row needs no suffix; see [payloadSuffix].
+// row needs no suffix. The suffix tells a nil payload from an empty one; see [payloadSuffix].
 func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string, error) {
 	if len(m.Payload) > 0 {
 		return "", nil
 	}
 
 	var r record
-	err := o.db.Each(ctx, "list", Filter{State: Dead, After: seq - 1, Limit: 1}.listArgs(false), func(scan sqlrun.Scan) error {
-		var skip any
+	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
+	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
+		var skip any // for the columns that describe the row's state
 		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})
-
-	object, suffix := cutPayloadSuffix(r.metadata)
-	if m.Payload != nil {
-		suffix = emptyPayloadSuffix
-	}
-	if err != nil || r.seq != seq || suffix == "" {
+	if err != nil {
 		return "", err
 	}
-	if m.Metadata != nil {
-		object, err = encodeMetadata(m.Metadata)
+	if r.seq != seq {
+		return "", nil
 	}
 
-	return object + suffix, err
+	object, suffix := cutPayloadSuffix(r.metadata)
+	if m.Payload != nil { // the edit empties the payload
+		suffix = emptyPayloadSuffix
+	}
+	if suffix == "" {
+		return "", nil
+	}
+
+	if m.Metadata != nil {
+		object, err = encodeMetadata(m.Metadata)
+		if err != nil {
+			return "", err
+		}
+	}
+
+	return object + suffix, nil
 }
 
 // Republish queues published rows for publishing again, for example after a broker has lost them.
@@ -212,20 +242,26 @@ func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, err
 	return total, nil
 }
 
+// republishPage makes the published rows among seqs pending again, and returns their number.
 func (o *sqlOperator) republishPage(ctx context.Context, tx optional.Tx, seqs []int64) (changed int, err error) {
 	if !o.canRepublish {
-		return 0, fmt.Errorf("dialect %s lacks lock_published or unpublish; copy outbox_cancel.sql from a built-in dialect: %w", o.db.Work().Dialect().Name, errors.ErrUnsupported)
+		return 0, fmt.Errorf("dialect %s lacks lock_published or unpublish; copy outbox_cancel.sql from a built-in dialect: %w",
+			o.db.Work().Dialect().Name, errors.ErrUnsupported)
 	}
 
 	if err := tx.Require(ctx); err != nil {
 		return 0, err
 	}
 
-	if seqs, err = lockPublished(ctx, tx, seqs); err != nil || len(seqs) == 0 {
+	published, err := lockPublished(ctx, tx, seqs)
+	if err != nil {
 		return 0, err
 	}
+	if len(published) == 0 {
+		return 0, nil
+	}
 
-	return len(seqs), execList(ctx, tx, "unpublish", seqs)
+	return len(published), execList(ctx, tx, "unpublish", published)
 }
 
 // lockPublished locks and returns those rows that can be republished. It reads the marks after it
@@ -241,19 +277,28 @@ func lockPublished(ctx context.Context, tx optional.Tx, seqs []int64) (published
 	err = tx.Each(ctx, "marks", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var m mark
-		err := scan(&seq, &m.canceled, &m.erased)
+		if err := scan(&seq, &m.canceled, &m.erased); err != nil {
+			return err
+		}
+
 		marked[seq] = m.canceled || m.erased
-		return err
+		return nil
 	})
-	return slices.DeleteFunc(published, func(seq int64) bool { return marked[seq] }), err
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(published, func(seq int64) bool { return marked[seq] }), nil
 }
 
 // operate runs a statement on the given rows, in one transaction per [MaxPage] rows.
 func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	seqs = distinct(seqs)
 	total := Changed{Asked: len(seqs)}
+
 	for page := range slices.Chunk(seqs, MaxPage) {
-		changed, err := sqlrun.OwnAll(ctx, o.db, statement, []any{sqlrun.JSON(page)}, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
+		args := []any{sqlrun.JSON(page)}
+		changed, err := sqlrun.OwnAll(ctx, o.db, statement, args, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
 		if err != nil {
 			return total, fmt.Errorf("outboxstore: %s: %w", statement, o.table.explainNumber(err))
 		}

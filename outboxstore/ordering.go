@@ -53,11 +53,13 @@ func (w wake) clear() {
 // through repeated notifications, or by polling.
 func (o *sqlOrdering) afterCommit(ctx context.Context, rewind func()) error {
 	err := o.work.AfterEnd(ctx, func(committed bool) {
-		if committed {
-			rewind()
-			o.wake.signal()
-			backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake)
+		if !committed {
+			return
 		}
+
+		rewind()
+		o.wake.signal()
+		backend.Of(o.work).Notifier().AnnounceUnlessLocal(ctx, o.name, o.wake) // wakes other processes
 	})
 	if errors.Is(err, uow.ErrJoined) {
 		backend.Of(o.work).Notifier().AnnounceUncommitted(ctx, o.name)
@@ -117,11 +119,14 @@ func (o *sqlOrdering) rewindFiltered(envelopes []Envelope, earliest int64) (upda
 		var keys []string
 		unkeyed := false
 		for i := range envelopes {
-			switch e := &envelopes[i]; {
-			case !scan.Selects(e.Topic):
-			case e.OrderingKey == "":
+			e := &envelopes[i]
+			if !scan.Selects(e.Topic) {
+				continue
+			}
+
+			if e.OrderingKey == "" {
 				unkeyed = true
-			default:
+			} else {
 				keys = append(keys, e.OrderingKey)
 			}
 		}

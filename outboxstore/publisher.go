@@ -65,11 +65,15 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
 	all := envelopes(topic, messages, nil)
-	if c, ok := ctx.(*output.Context); ok && c.Shared.Outbox == any(s) && s.Validate() == nil {
-		if o := s.dedup.outputOf(c); o != nil {
-			return o.add(ctx, all)
+
+	// In a shared transaction on this outbox, the messages of all handlers can be inserted together.
+	sharedCtx, isShared := ctx.(*output.Context)
+	if isShared && sharedCtx.Shared.Outbox == any(s) && s.Validate() == nil {
+		if buffer := s.dedup.outputOf(sharedCtx); buffer != nil {
+			return buffer.add(ctx, all)
 		}
 	}
+
 	return stage(ctx, s, all)
 }
 
@@ -105,8 +109,12 @@ func newPublisher(store appender, cfg []PublisherConfig) publisher {
 // has a transaction, or a buffer from [Store.Collect], in its context. Consecutive messages of the
 // same transaction are appended in one call.
 func (p publisher) Publish(topic string, messages ...*message.Message) error {
+	// The reply to a failed command may be buffered elsewhere; see [delivery.CollectErrorReply].
 	if slices.ContainsFunc(messages, delivery.IsErrorReply) {
-		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool { return delivery.CollectErrorReply(topic, msg) })
+		messages = slices.DeleteFunc(slices.Clone(messages), func(msg *message.Message) bool {
+			collected := delivery.CollectErrorReply(topic, msg)
+			return collected
+		})
 	}
 
 	all := withDelays(context.Background(), envelopes(topic, messages, p.describe))
@@ -150,24 +158,31 @@ type destination struct {
 	buffer *collector
 }
 
-// destinations returns the destination of each message.
+// destinations returns the destination of each message. It fails if a message has none, except in a
+// dry run, in which that message gets the zero destination. Only the first such message is logged.
 func (p publisher) destinations(topic string, all []Envelope) ([]destination, error) {
 	to := make([]destination, len(all))
 	dryRun := false
 	for i, e := range all {
 		ctx := e.Message.Context()
+
 		var err error
-		if to[i], err = p.destinationOf(ctx); err == nil || dryRun {
+		to[i], err = p.destinationOf(ctx)
+		if err == nil {
+			continue
+		}
+		if dryRun {
 			continue
 		}
 
+		// If another message has a transaction, the caller is in a unit of work, whichever goroutine
+		// it runs in. Otherwise lostcontext must find out whether a context was lost.
 		err = fmt.Errorf("outboxstore: publish to %q: %w", topic, err)
-		if slices.ContainsFunc(all, p.inTransaction) { // this identifies a unit of work in any goroutine
+		if slices.ContainsFunc(all, p.inTransaction) {
 			dryRun = backend.Of(p.store.UnitOfWork()).ReportLostPublish(ctx, err)
 		} else {
 			dryRun = lostcontext.Report(ctx, p.store.UnitOfWork(), err)
 		}
-
 		if !dryRun {
 			return nil, err
 		}
@@ -208,8 +223,13 @@ func (p publisher) write(to destination, group []Envelope) error {
 	default:
 		return p.commitSeparately(group)
 	}
-	// The handler can return while another of its goroutines is publishing.
-	if err != nil && lostcontext.Report(ctx, p.store.UnitOfWork(), err) {
+	if err == nil {
+		return nil
+	}
+
+	// The handler can return while another of its goroutines is publishing, so the destination may
+	// have ended since it was checked. That is a lost context too.
+	if dryRun := lostcontext.Report(ctx, p.store.UnitOfWork(), err); dryRun {
 		return p.commitSeparately(group)
 	}
 
@@ -260,8 +280,10 @@ func stage(ctx context.Context, store appender, all []Envelope) error {
 				ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 
-		sameID := r.Envelope.Topic == all[i].Topic && r.Envelope.Message.UUID == all[i].Message.UUID
-		if (r.Conflict && sameID) || r.Envelope.Topic != all[i].Topic {
+		// With the same idempotency key but another ID, a different payload is an ordinary duplicate.
+		sameTopic := r.Envelope.Topic == all[i].Topic
+		sameID := sameTopic && r.Envelope.Message.UUID == all[i].Message.UUID
+		if (r.Conflict && sameID) || !sameTopic {
 			return fmt.Errorf("%w: topic %q, ID %q, existing row %d", ErrConflict, all[i].Topic, all[i].Message.UUID, r.Seq)
 		}
 	}
@@ -276,16 +298,18 @@ func (p publisher) inTransaction(e Envelope) bool {
 	return backend.Of(p.store.UnitOfWork()).HasAnyTransaction(ctx) || collectorOf(ctx, p.store.UnitOfWork()) != nil
 }
 
-// commit inserts messages whose contexts have no transaction, in one new transaction.
+// commit inserts messages whose contexts have no transaction, in one new transaction. It fails if the
+// caller runs in a handler or a Do callback and has only lost its context, except in a dry run.
 func (p publisher) commit(topic string, all []Envelope) error {
 	mayBeLost := func(e Envelope) bool { return lostcontext.Possible(e.Message.Context()) }
-	if !slices.ContainsFunc(all, mayBeLost) || !lostcontext.InUnitOfWork() {
+	contextLost := slices.ContainsFunc(all, mayBeLost) && lostcontext.InUnitOfWork()
+	if !contextLost {
 		return p.commitIn(groupContext(all[0]), all)
 	}
 
 	err := fmt.Errorf("outboxstore: publish to %q: Publish was called in a handler or a Do callback, but the message does not have its context; "+
 		"set that context on the message, or uow.Detach of it to commit the message separately: %w", topic, uow.ErrNoTransaction)
-	if backend.Of(p.store.UnitOfWork()).ReportLostPublish(all[0].Message.Context(), err) {
+	if dryRun := backend.Of(p.store.UnitOfWork()).ReportLostPublish(all[0].Message.Context(), err); dryRun {
 		return p.commitSeparately(all)
 	}
 

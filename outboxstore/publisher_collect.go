@@ -47,9 +47,10 @@ func (s *Store) Collect(ctx context.Context) (collecting context.Context, stage 
 
 func collect(ctx context.Context, store appender) (context.Context, func(ctx context.Context) error) {
 	c := &collector{work: store.UnitOfWork()}
-	return context.WithValue(ctx, collectorKey{}, c), func(ctx context.Context) error {
+	stageAll := func(ctx context.Context) error {
 		return stageBuffered(output.WithoutDelay(ctx), store, c.end())
 	}
+	return context.WithValue(ctx, collectorKey{}, c), stageAll
 }
 
 // collectorOf returns the message buffer that Collect put in ctx. It returns nil if there is none,
@@ -102,30 +103,39 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	published := func(b buffered) bool {
+	if c.closed {
+		return stored
+	}
+
+	isMessage := func(b buffered) bool {
 		return b.amendment == nil && b.envelope.Topic == a.topic && b.envelope.Message.UUID == a.id
 	}
-	canceled := func(b buffered) bool {
+	isCancellation := func(b buffered) bool {
 		return b.amendment != nil && *b.amendment == amendment{topic: a.topic, id: a.id, cancel: true}
 	}
-	switch {
-	case c.closed:
-		return stored
-	case stored.State != "":
-		if a.cancel && stored.InTime { // the duplicate would conflict with the canceled row
-			c.buffer = slices.DeleteFunc(c.buffer, published)
+
+	if inTable := stored.State != ""; inTable {
+		if a.cancel && stored.InTime { // the buffered duplicate would conflict with the canceled row
+			c.buffer = slices.DeleteFunc(c.buffer, isMessage)
 		}
 		return stored
-	case !slices.ContainsFunc(c.buffer, published):
+	}
+
+	if !slices.ContainsFunc(c.buffer, isMessage) {
 		return stored
-	case slices.ContainsFunc(c.buffer, canceled):
+	}
+	if slices.ContainsFunc(c.buffer, isCancellation) {
 		return inbox.ChangeResult{InTime: a.cancel, State: inbox.StateCanceled}
 	}
 
 	c.buffer = append(c.buffer, buffered{amendment: &a})
-	_ = c.work.AfterEnd(ctx, func(committed bool) { // fails if there is no transaction to observe
+
+	// If ctx has a transaction, its rollback undoes the amendment. AfterEnd fails if there is none to
+	// observe, and the amendment then stays.
+	_ = c.work.AfterEnd(ctx, func(committed bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+
 		if !committed && !c.closed {
 			c.buffer = slices.DeleteFunc(c.buffer, func(b buffered) bool { return b.amendment == &a })
 		}

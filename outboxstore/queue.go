@@ -56,14 +56,24 @@ type completeStatement struct {
 func chooseQueueStatements(t *sqlTable) *queueStatements {
 	claim := func(names ...string) claimStatement {
 		name := t.db.Choose(names...)
-		return claimStatement{name, !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"), t.db.Choose(name + "_one")}
+		return claimStatement{
+			name:    name,
+			expired: !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"),
+			one:     t.db.Choose(name + "_one"),
+		}
 	}
 
 	complete := func(grouped, older string) completeStatement {
-		if t.db.Has(grouped) {
-			return completeStatement{name: grouped, byClaim: true, small: t.db.Choose(older + "_small"), large: t.db.Choose(older + "_large")}
+		if !t.db.Has(grouped) {
+			return completeStatement{name: older}
 		}
-		return completeStatement{name: older}
+
+		return completeStatement{
+			name:    grouped,
+			byClaim: true,
+			small:   t.db.Choose(older + "_small"),
+			large:   t.db.Choose(older + "_large"),
+		}
 	}
 
 	s := &queueStatements{
@@ -87,8 +97,10 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 	return s
 }
 
+// canFilter reports whether the dialect has the statements for a claim with a topic filter.
 func canFilter(db *sqlrun.Runner) bool {
-	return db.Has("claim_topics", "clock") && (db.Has("claimable_keys") || db.Has("claimable_keys_marked"))
+	canSearchKeys := db.Has("claimable_keys") || db.Has("claimable_keys_marked")
+	return db.Has("claim_topics", "clock") && canSearchKeys
 }
 
 // StatsLimit is the number of rows at which [Store.Stats] stops counting, which keeps its cost
@@ -118,9 +130,11 @@ func (s *Store) Stats(ctx context.Context) (Stats, error) {
 func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 	var stats Stats
 	var age sql.NullInt64
-	if _, err := q.db.ReadRow(ctx, "stats", q.table.scoped(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age); err != nil {
+	_, err := q.db.ReadRow(ctx, "stats", q.table.scoped(StatsLimit), &stats.Pending, &stats.Leased, &stats.Dead, &age)
+	if err != nil {
 		return Stats{}, wrap("stats", err)
 	}
+
 	stats.OldestAge = time.Duration(age.Int64) * time.Microsecond
 	return stats, nil
 }
@@ -143,11 +157,16 @@ func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
 
 func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, error), store pauses.Source) (stop func()) {
 	stopDepth := telemetry.Observe(provider, telemetry.Outbox, func(ctx context.Context) ([]telemetry.Depth, error) {
-		now, err := stats(ctx)
-		return []telemetry.Depth{{
-			States:    map[string]int64{string(Pending): now.Pending, string(Leased): now.Leased, string(Dead): now.Dead},
-			OldestAge: now.OldestAge,
-		}}, err
+		current, err := stats(ctx)
+		depth := telemetry.Depth{
+			States: map[string]int64{
+				string(Pending): current.Pending,
+				string(Leased):  current.Leased,
+				string(Dead):    current.Dead,
+			},
+			OldestAge: current.OldestAge,
+		}
+		return []telemetry.Depth{depth}, err
 	})
 
 	stopPaused := telemetry.ObservePausedTopics(provider, func(ctx context.Context) (names []string, err error) {
@@ -158,5 +177,8 @@ func observe(provider metric.MeterProvider, stats func(context.Context) (Stats, 
 		return names, err
 	})
 
-	return func() { stopDepth(); stopPaused() }
+	return func() {
+		stopDepth()
+		stopPaused()
+	}
 }

@@ -74,8 +74,14 @@ type Claimed struct {
 
 	storedBytes  int64 // the size that the store counted against MaxBytes
 	unclassified int   // how many of the Rejections count as unclassified errors
-	leaseExpired int16 // the column lease_expired of stored.sql
+	leaseExpired int16 // the column lease_expired of stored.sql; see the constants below
 }
+
+// Values of Claimed.leaseExpired if the claim has taken over an expired lease in an inbox queue.
+const (
+	expiredBeforeStart = 1
+	expiredAfterStart  = 2 // the start of the earlier delivery was recorded
+)
 
 // Claim leases the oldest due rows in a separate, short transaction. It returns them ordered by due
 // time and then by Seq. A row whose lease has expired can be claimed again. Claim is safe for
@@ -102,14 +108,22 @@ func (s *Store) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, err
 	}
 
 	rows, err := s.queue.claim(ctx, request, filter, opts)
+	if err != nil {
+		return nil, err
+	}
+
 	s.retries.readUnclassified(ctx, rows)
-	return rows, err
+	return rows, nil
 }
 
+// claim leases rows in one of three ways: through the gate of a throttled consumer, with a topic
+// filter, or with the plain scan of type [claim].
 func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter storage.TopicFilter, opts storage.Options) ([]Claimed, error) {
 	if opts.Gate != nil {
 		return claimAtGate(ctx, request, q.cursors.OfTopic(""), opts)
 	}
+
+	// A pause or resume has changed the filter, so the next claims must search all rows.
 	if opts.FormerFilter != nil {
 		q.cursors.Forget(*opts.FormerFilter, filter)
 	}
@@ -130,13 +144,16 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 		if len(c.rows) == 0 {
 			return nil, wrap("claim", err)
 		}
-		// The rows are leased. If the error persists, the next claim reports it.
+		// An earlier statement has leased rows, so return them. If the error persists, the next
+		// claim reports it.
 	}
 
 	sortClaimed(c.rows)
+
 	for i := range c.rows {
-		if expired := c.rows[i].leaseExpired; expired > 0 && opts.Expired != nil {
-			opts.Expired(c.rows[i].Lease.Seq, expired > 1)
+		if expired := c.rows[i].leaseExpired; expired >= expiredBeforeStart && opts.Expired != nil {
+			started := expired >= expiredAfterStart
+			opts.Expired(c.rows[i].Lease.Seq, started)
 		}
 	}
 
@@ -158,23 +175,41 @@ type claimedRow struct {
 	expired                      sql.NullInt16
 }
 
+// dest returns the scan destinations of the columns that every claim statement has.
 func (r *claimedRow) dest() []any {
-	return []any{&r.stopped, &r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering, &r.payload, &r.metadata,
-		&r.ctype, &r.source, &r.occurred, &r.due, &r.attempt, &r.rejections, &r.until}
+	return []any{
+		&r.stopped, &r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering, &r.payload, &r.metadata,
+		&r.ctype, &r.source, &r.occurred, &r.due, &r.attempt, &r.rejections, &r.until,
+	}
 }
 
+// claimed converts a row that is not the row of NULLs. receipt is the claim's lease token.
 func (r *claimedRow) claimed(receipt string) Claimed {
-	plain := record{
-		seq: *r.seq, topic: *r.topic, id: *r.id, tenant: *r.tenant, key: r.key, ordering: r.ordering, ctype: r.ctype,
-		source: r.source, payload: r.payload, metadata: *r.metadata, occurred: r.occurred, due: r.due,
+	columns := record{
+		seq:      *r.seq,
+		topic:    *r.topic,
+		id:       *r.id,
+		tenant:   *r.tenant,
+		key:      r.key,
+		ordering: r.ordering,
+		ctype:    r.ctype,
+		source:   r.source,
+		payload:  r.payload,
+		metadata: *r.metadata,
+		occurred: r.occurred,
+		due:      r.due,
 	}
 
 	c := Claimed{
-		Lease: Lease{Seq: plain.seq, Receipt: receipt}, Attempt: *r.attempt, Rejections: *r.rejections,
-		Until: time.UnixMicro(*r.until).UTC(), storedBytes: int64(len(plain.payload) + len(plain.metadata)), leaseExpired: r.expired.Int16,
+		Lease:        Lease{Seq: columns.seq, Receipt: receipt},
+		Attempt:      *r.attempt,
+		Rejections:   *r.rejections,
+		Until:        time.UnixMicro(*r.until).UTC(),
+		storedBytes:  int64(len(columns.payload) + len(columns.metadata)),
+		leaseExpired: r.expired.Int16,
 	}
+	c.Envelope, c.Fault = columns.envelope()
 
-	c.Envelope, c.Fault = plain.envelope()
 	return c
 }
 
@@ -183,22 +218,23 @@ func (r *claimedRow) claimed(receipt string) Claimed {
 // keeps each key in Seq order.
 func sortClaimed(rows []Claimed) {
 	slices.SortFunc(rows, func(a, b Claimed) int { return cmp.Compare(a.Lease.Seq, b.Lease.Seq) })
-	since := make(map[int64]time.Time, len(rows))
-	latest := map[string]time.Time{}
+
+	effectiveDue := make(map[int64]time.Time, len(rows))
+	latestOfKey := map[string]time.Time{}
 	for _, c := range rows {
 		due := c.Envelope.DueAt
-		key := c.Envelope.OrderingKey
-		if key != "" {
-			if latest[key].After(due) {
-				due = latest[key]
+		if key := c.Envelope.OrderingKey; key != "" {
+			if latestOfKey[key].After(due) {
+				due = latestOfKey[key]
 			}
-			latest[key] = due
+			latestOfKey[key] = due
 		}
-
-		since[c.Lease.Seq] = due
+		effectiveDue[c.Lease.Seq] = due
 	}
 
-	slices.SortStableFunc(rows, func(a, b Claimed) int { return since[a.Lease.Seq].Compare(since[b.Lease.Seq]) })
+	slices.SortStableFunc(rows, func(a, b Claimed) int {
+		return effectiveDue[a.Lease.Seq].Compare(effectiveDue[b.Lease.Seq])
+	})
 }
 
 func cursorRows(claimed []Claimed) []cursor.Row {

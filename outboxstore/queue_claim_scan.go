@@ -30,6 +30,10 @@ type claim struct {
 	prepared  bool // the current transaction has the planner settings
 }
 
+// stoppedIncomplete replaces an ordering key in a statement's first column if the statement may have
+// missed rows, so that the general statement must run too.
+const stoppedIncomplete = "+"
+
 func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
 
 // hasShortcuts reports whether the claim may use the statements for a queue without a backlog, which
@@ -40,51 +44,91 @@ func (c *claim) hasShortcuts() bool { return c.pos.Shortcuts && c.topic == "" }
 // that read if the previous claim may have left rows behind.
 func (c *claim) findsNothing(ctx context.Context) bool {
 	q := c.queue
-	if !q.sql.claimable || !c.hasShortcuts() || c.pos.Expected >= c.room.PerKey {
+	if !q.sql.claimable || !c.hasShortcuts() {
 		return false
 	}
+
+	if mayHaveLeftRows := c.pos.Expected >= c.room.PerKey; mayHaveLeftRows {
+		return false
+	}
+
 	claimable := true
 	_, err := q.db.LookRow(ctx, "claimable", q.table.scoped(c.pos.From, c.pos.KeysFrom), &claimable)
-	return err == nil && !claimable // after an error, the claim runs and reports its own
+	if err != nil {
+		return false // the claim runs, and reports its own error
+	}
+
+	return !claimable
 }
 
+// run leases rows into c.rows. It tries the cheaper statements first, if earlier claims suggest that
+// they are enough, and then scans the ordering keys.
 func (c *claim) run(ctx context.Context) error {
-	// Until the first row arrives, polls keep the general statement prepared, in case that row has an ordering key.
-	if c.pos.Expected > 0 && !c.pos.Keyed && c.queue.sql.keyless.name != sqlrun.Skip {
-		if complete, err := c.claimKeyless(ctx); err != nil || complete {
+	// The keyless statement is used only after a first row has arrived. Until then, polls keep the
+	// general statement prepared, in case that row has an ordering key.
+	onlyKeylessSoFar := c.pos.Expected > 0 && !c.pos.Keyed
+	if onlyKeylessSoFar && c.queue.sql.keyless.name != sqlrun.Skip {
+		complete, err := c.claimKeyless(ctx)
+		if err != nil {
 			return err
+		}
+		if complete {
+			return nil
 		}
 	}
 
-	if c.pos.Sparse {
-		if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
+	if c.pos.Sparse { // an earlier scan has found that most keys are not due
+		complete, err := c.claimDueKeys(ctx)
+		if err != nil {
 			return err
+		}
+		if complete || c.filled() {
+			return nil
 		}
 	}
 
-	tryDue := !c.pos.Sparse
+	return c.scanKeys(ctx)
+}
+
+// scanKeys scans the ordering keys in segments of [cursor.MaxKeys], starting where the last claim
+// stopped, until it has leased rows or has passed all keys.
+func (c *claim) scanKeys(ctx context.Context) error {
+	triedDueKeys := c.pos.Sparse
 	for range cursor.MaxSegments {
 		stopped, err := c.claimNextKeys(ctx)
-		if err != nil || c.filled() {
+		if err != nil {
 			return err
 		}
-
-		if stopped != "" && c.byDueTime && tryDue {
-			if complete, err := c.claimDueKeys(ctx); err != nil || complete || c.filled() {
-				return err
-			}
-			tryDue = false
-		}
-
-		switch found := len(c.rows) > 0; {
-		case found && c.pos.AfterKey != "" && stopped == "": // fill up from the first key
-			c.pos.AfterKey = ""
-			_, err = c.claimNextKeys(ctx)
-			return err
-		case found, c.pos.AfterKey == stopped: // or scanned all keys without finding any
+		if c.filled() {
 			return nil
 		}
 
+		// A whole segment has not filled the claim, so most keys may not be due. Finding keys by due
+		// time keeps scheduled messages from delaying the others.
+		reachedLastKey := stopped == ""
+		if !reachedLastKey && c.byDueTime && !triedDueKeys {
+			complete, err := c.claimDueKeys(ctx)
+			if err != nil {
+				return err
+			}
+			if complete || c.filled() {
+				return nil
+			}
+			triedDueKeys = true
+		}
+
+		if len(c.rows) > 0 {
+			if startedMidway := c.pos.AfterKey != ""; startedMidway && reachedLastKey {
+				c.pos.AfterKey = "" // fill up from the first key
+				_, err := c.claimNextKeys(ctx)
+				return err
+			}
+			return nil
+		}
+
+		if scannedAllKeys := c.pos.AfterKey == stopped; scannedAllKeys {
+			return nil
+		}
 		c.pos.AfterKey = stopped // continue with the next keys, or wrap around to the first key
 	}
 
@@ -96,11 +140,17 @@ func (c *claim) finish() {
 	took := c.took
 	if c.pos.Full && c.room.Limit <= 0 {
 		c.scan.ResumeAfter(cursorRows(c.rows))
-		if !slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 }) {
-			took = min(took, cursor.SlowClaim) // more leases may have expired, and a longer cooldown would delay each batch of them
+
+		// If every row was claimed before, more leases may have expired. Only a full claim finds those,
+		// so a long cooldown after a slow claim would delay each batch of them.
+		anyFirstAttempt := slices.ContainsFunc(c.rows, func(row Claimed) bool { return row.Attempt == 1 })
+		if !anyFirstAttempt {
+			took = min(took, cursor.SlowClaim)
 		}
 	}
-	c.scan.Finish(c.pos, took, len(c.rows) > 0, time.Now())
+
+	foundRows := len(c.rows) > 0
+	c.scan.Finish(c.pos, took, foundRows, time.Now())
 }
 
 // claimKeyless leases rows with a statement that is cheaper because it does not handle ordering keys.
@@ -151,15 +201,14 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 	pos.KeysFrom = cursor.NoKeyMark
 
 	found, err := c.lease(ctx, c.queue.sql.dueKeys, pos)
-	more := found.stopped
-	if c.queue.db.Dropped(err) {
-		more = "+"
-	} else if err != nil {
+	indexDropped := c.queue.db.Dropped(err) // as after a down migration; the scan of the keys takes over
+	if err != nil && !indexDropped {
 		return false, err
 	}
 
-	c.scan.SeenByDueTime(cursorRows(found.rows), more == "", time.Now())
-	return more == "", nil
+	complete = !indexDropped && found.stopped == ""
+	c.scan.SeenByDueTime(cursorRows(found.rows), complete, time.Now())
+	return complete, nil
 }
 
 // claimResult is the result of one claim statement.
@@ -173,16 +222,25 @@ type claimResult struct {
 // claim found a single row, lease first tries the statement's cheaper variant for that case.
 func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
 	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
-		c.prepared = false
+		c.prepared = false // this is a new transaction
+
 		tryOne := c.hasShortcuts() && pos.Expected == 1 && statement.one != sqlrun.Skip
 		if tryOne {
-			if found, err = c.leaseOne(ctx, statement); err != nil || found.stopped == "" {
+			found, err = c.leaseOne(ctx, statement)
+			if err != nil {
 				return err
+			}
+			if found.stopped == "" {
+				return nil
 			}
 		}
 
-		if found, err = c.leaseMany(ctx, statement, pos); tryOne && len(found.rows) == 1 {
-			c.scan.SuspendShortcuts() // blocked or scheduled rows stopped the variant, and they remain
+		found, err = c.leaseMany(ctx, statement, pos)
+
+		// If only one row was free after all, blocked or scheduled rows have stopped the variant. They
+		// remain, so it would fail in the next claim too.
+		if tryOne && len(found.rows) == 1 {
+			c.scan.SuspendShortcuts()
 		}
 
 		return err
@@ -194,7 +252,7 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 	c.room.Limit -= len(found.rows)
 	c.room.MaxBytes -= totalBytes(found.rows)
 	if c.room.MaxBytes <= 0 && pos.Full {
-		c.scan.RepeatFull()
+		c.scan.RepeatFull() // a resumed claim would miss the rows that did not fit
 	}
 
 	if c.rows == nil {
@@ -206,20 +264,24 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 	return found, nil
 }
 
+// leaseMany runs the general form of a claim statement in the transaction of ctx.
 func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cursor.Position) (found claimResult, err error) {
-	q, receipt := c.queue, rand.Text()
+	q := c.queue
+	receipt := rand.Text()
+
 	if err := c.prepare(ctx); err != nil {
 		return found, err
 	}
 
+	// Finding keys by due time requires the indexes of migration 5.
 	if q.sql.dueKeys.name != sqlrun.Skip {
-		if c.byDueTime, err = q.db.Indexed(ctx); err != nil {
+		c.byDueTime, err = q.db.Indexed(ctx)
+		if err != nil {
 			return found, err
 		}
 	}
-
 	if statement == q.sql.dueKeys && !c.byDueTime { // the indexes were dropped
-		return claimResult{stopped: "+"}, nil
+		return claimResult{stopped: stoppedIncomplete}, nil
 	}
 
 	return c.query(ctx, statement, c.args(pos, receipt), receipt)
@@ -228,7 +290,10 @@ func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cur
 // leaseOne runs the statement's variant for a single row. If that is not enough, it leases nothing
 // and sets stopped.
 func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimResult, error) {
-	q, receipt := c.queue, rand.Text()
+	q := c.queue
+	receipt := rand.Text()
+
+	// The variant needs the planner settings only on a small table, so it may save their round trip.
 	if q.sql.beforeOne {
 		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
 			return claimResult{}, err
@@ -288,7 +353,12 @@ func (c *claim) args(pos cursor.Position, receipt string) []any {
 	q := c.queue
 	request := c.room
 
-	args := []any{request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey, pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full}
+	// The order is that of $1 to $9 in the statement claim_marked. Older statements end here.
+	args := []any{
+		request.Owner, receipt, request.Lease.Microseconds(),
+		request.Limit, request.PerKey,
+		pos.AfterKey, cursor.MaxKeys, pos.From, pos.Full,
+	}
 	if !q.sql.bounded {
 		return q.table.scoped(args...)
 	}

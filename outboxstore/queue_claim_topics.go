@@ -30,14 +30,19 @@ func (q *sqlQueue) claimTopics(ctx context.Context, request ClaimRequest, filter
 	scan := q.cursors.OfFilter(filter)
 	for range cursor.MaxSegments {
 		c := &topicClaim{filter: scan.Encoded(encodeFilter), pos: scan.Next(time.Now())}
-		err := q.db.OwnPlain(ctx, func(ctx context.Context) error { return q.runTopicClaim(ctx, request, c) }, uow.At(sql.LevelReadCommitted))
+		err := q.db.OwnPlain(ctx, func(ctx context.Context) error {
+			return q.runTopicClaim(ctx, request, c)
+		}, uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			scan.Restart() // the claim has consumed queued keys
+			scan.Restart() // the claim has consumed queued keys, which only a full search finds again
 			return nil, wrap("claim", err)
 		}
 
-		c.result.Rows, c.result.Filled = cursorRows(c.claimed), request.filledBy(c.claimed)
-		if more := scan.Finish(c.pos, c.result, time.Now()); len(c.claimed) > 0 || !more {
+		c.result.Rows = cursorRows(c.claimed)
+		c.result.Filled = request.filledBy(c.claimed)
+		moreToExamine := scan.Finish(c.pos, c.result, time.Now())
+
+		if len(c.claimed) > 0 || !moreToExamine {
 			sortClaimed(c.claimed)
 			return c.claimed, nil
 		}
@@ -56,76 +61,99 @@ type topicClaim struct {
 
 // runTopicClaim runs the statements of c in the transaction of ctx, and stores their results in c.
 func (q *sqlQueue) runTopicClaim(ctx context.Context, request ClaimRequest, c *topicClaim) error {
-	p := c.pos
-	r := &c.result
-
-	// the transaction may be retried
-	r.Found = nil
+	// The transaction may be retried, so discard the results of an earlier try.
+	c.result.Found = nil
 	c.claimed = nil
 
 	if err := q.prepareClaim(ctx); err != nil {
 		return err
 	}
 
-	if p.Full {
-		if err := q.db.Each(ctx, "clock", nil, func(scan sqlrun.Scan) error { return scan(&r.Clock) }); err != nil {
-			return err
-		}
-	}
-
-	if p.Search {
-		var key *string
-		var oldest sql.NullInt64
-		statement := "claimable_keys"
-
-		args := []any{c.filter, p.AfterKey, cursor.MaxKeys}
-		dest := []any{&key}
-		r.CanMark = q.sql.markedSearch
-		if r.CanMark {
-			statement, args, dest = "claimable_keys_marked", append(args, p.KeysFrom), append(dest, &oldest)
-		}
-
-		start := time.Now()
-
-		err := q.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
-			err := scan(dest...)
-			if key != nil {
-				r.Found = append(r.Found, *key)
-			}
-			return err
-		})
+	// After a full claim, the next claims resume at the time at which it began.
+	if c.pos.Full {
+		err := q.db.Each(ctx, "clock", nil, func(scan sqlrun.Scan) error { return scan(&c.result.Clock) })
 		if err != nil {
 			return err
 		}
-
-		r.Oldest = oldest.Int64
-		r.SearchTook = time.Since(start)
 	}
 
+	if c.pos.Search {
+		if err := q.searchKeys(ctx, c); err != nil {
+			return err
+		}
+	}
+
+	return q.leaseTopicRows(ctx, request, c)
+}
+
+// searchKeys finds ordering keys that have claimable rows of the selected topics, and stores them in
+// c.result.
+func (q *sqlQueue) searchKeys(ctx context.Context, c *topicClaim) error {
+	var key *string
+	var oldest sql.NullInt64
+	statement := "claimable_keys"
+	args := []any{c.filter, c.pos.AfterKey, cursor.MaxKeys}
+	dest := []any{&key}
+
+	// The marked variant skips the rows below a sequence number, and returns the next such mark.
+	c.result.CanMark = q.sql.markedSearch
+	if c.result.CanMark {
+		statement = "claimable_keys_marked"
+		args = append(args, c.pos.KeysFrom)
+		dest = append(dest, &oldest)
+	}
+
+	start := time.Now()
+	err := q.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
+			return err
+		}
+
+		if key != nil {
+			c.result.Found = append(c.result.Found, *key)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	c.result.Oldest = oldest.Int64
+	c.result.SearchTook = time.Since(start)
+	return nil
+}
+
+// leaseTopicRows leases due rows of the selected topics: those without an ordering key, and those of
+// the keys that were queued or that the search has found. It stores them in c.claimed.
+func (q *sqlQueue) leaseTopicRows(ctx context.Context, request ClaimRequest, c *topicClaim) error {
 	// Keys are hex-encoded, because a row written by another program may contain arbitrary bytes.
 	keys := []string{}
-	for _, key := range p.Keys(r.Found) {
+	for _, key := range c.pos.Keys(c.result.Found) {
 		keys = append(keys, hex.EncodeToString([]byte(key)))
 	}
-
 	list := sqlrun.JSON(keys)
+
 	receipt := rand.Text()
 	start := time.Now()
+	args := []any{
+		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
+		list, len(keys) + 1, c.pos.From, c.pos.Full, request.MaxBytes, c.filter,
+	}
 
 	var row claimedRow
 	dest := row.dest()
-	err := q.db.Each(ctx, "claim_topics", []any{
-		request.Owner, receipt, request.Lease.Microseconds(), request.Limit, request.PerKey,
-		list, len(keys) + 1, p.From, p.Full, request.MaxBytes, c.filter,
-	}, func(scan sqlrun.Scan) error {
-		err := scan(dest...)
-		if err == nil && row.seq != nil {
+	err := q.db.Each(ctx, "claim_topics", args, func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
+			return err
+		}
+
+		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
 			c.claimed = append(c.claimed, row.claimed(receipt))
 		}
-		return err
+		return nil
 	})
 
-	r.ClaimTook = time.Since(start)
+	c.result.ClaimTook = time.Since(start)
 	return err
 }
 
@@ -146,7 +174,7 @@ func encodeFilter(filter storage.TopicFilter) string {
 		alternatives := []string{"x"} // matches no hexadecimal text, in case list is empty
 		for _, text := range list {
 			name, prefix := strings.CutSuffix(text, "*")
-			patterns = append(patterns, pattern{name, prefix, selects})
+			patterns = append(patterns, pattern{Name: name, Prefix: prefix, Selects: selects})
 
 			alternative := fmt.Sprintf("%X", name)
 			if !prefix {
@@ -160,6 +188,9 @@ func encodeFilter(filter storage.TopicFilter) string {
 	}
 
 	only, except := filter.Patterns()
-	regexp := "^(?!" + add(except, false) + ")(?:" + add(only, true) + ")"
+	excluded := add(except, false)
+	selected := add(only, true)
+	regexp := "^(?!" + excluded + ")(?:" + selected + ")"
+
 	return sqlrun.JSON(map[string]any{"patterns": patterns, "regexp": regexp})
 }

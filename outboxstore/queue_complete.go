@@ -62,41 +62,51 @@ func (c *completion) missed(label string, now time.Time) {
 	}
 }
 
+// complete marks leased rows as published, or deletes them unless keep is set. It completes a few rows
+// in one round trip if the dialect can, and otherwise uses a transaction.
 func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []Lease, keep bool) (int, error) {
 	statement := q.sql.complete
 	if !keep {
 		statement = q.sql.remove
 	}
 
-	c, list := leaseChange{op: "complete", statement: statement.name}, plain(leases)
+	change := leaseChange{op: "complete", statement: statement.name}
+	list := plain(leases)
 	inTransaction := func(ctx context.Context) ([]int64, error) {
 		if statement.byClaim {
-			return q.write(ctx, c, list, []any{sqlrun.JSON(byClaim(leases))})
+			return q.write(ctx, change, list, []any{sqlrun.JSON(byClaim(leases))})
 		}
-		return q.write(ctx, c, list, []any{sqlrun.JSON(list)})
+		return q.write(ctx, change, list, []any{sqlrun.JSON(list)})
 	}
 
 	name, label := q.completion.next(statement, time.Now())
 	if name == sqlrun.Skip || len(list) > maxAutocommit {
-		return q.settle(ctx, opts, c.op, list, inTransaction)
+		return q.settle(ctx, opts, change.op, list, inTransaction)
 	}
 
-	return q.settle(ctx, opts, c.op, list, func(ctx context.Context) (changed []int64, err error) {
-		failure := q.db.Autocommit(ctx, name, label, []any{sqlrun.JSON(list)}, appendSeq(&changed))
-		switch {
-		case failure == nil && len(changed) == len(list):
-			return changed, nil
-		case errors.Is(failure, errors.ErrUnsupported):
+	return q.settle(ctx, opts, change.op, list, func(ctx context.Context) (changed []int64, err error) {
+		autocommitErr := q.db.Autocommit(ctx, name, label, []any{sqlrun.JSON(list)}, appendSeq(&changed))
+		if errors.Is(autocommitErr, errors.ErrUnsupported) {
 			return inTransaction(ctx)
 		}
+		if autocommitErr == nil && len(changed) == len(list) {
+			return changed, nil
+		}
 
+		// The statement has failed or missed rows. A transaction completes the rest, and also handles
+		// retries and failovers.
 		q.completion.missed(label, time.Now())
-		rest, err := inTransaction(ctx) // it also handles retries and failovers
-		switch {
-		case err != nil, len(rest) == len(list):
+		rest, err := inTransaction(ctx)
+		if err != nil {
 			return rest, err
-		case failure != nil: // the first statement may have committed, so no lease is known to be lost
-			return nil, failure
+		}
+		if len(rest) == len(list) {
+			return rest, nil
+		}
+
+		// The failed statement may have committed, so the missing leases are not known to be lost.
+		if autocommitErr != nil {
+			return nil, autocommitErr
 		}
 
 		return append(changed, rest...), nil

@@ -81,11 +81,20 @@ func (q *sqlQueue) release(ctx context.Context, opts storage.Options, releases [
 
 	list := make([]wireLease, len(releases))
 	for i, r := range releases {
-		list[i] = wireLease{Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()), Unused: unusedClaims(opts)}
+		list[i] = wireLease{
+			Seq:     r.Lease.Seq,
+			Receipt: r.Lease.Receipt,
+			Delay:   max(0, r.Delay.Microseconds()),
+			Unused:  unusedClaims(opts),
+		}
 	}
 
-	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list, list)
-	q.cursors.Released(opts.Filter, opts.FirstDue, opts.FirstSeq) // released rows may be due before the scan position
+	n, err := q.change(ctx, opts, leaseChange{op: "release", statement: "release"}, list)
+
+	// Released rows may be due before the position at which claims resume. Rewind after an error too,
+	// because a failed release may have committed.
+	q.cursors.Released(opts.Filter, opts.FirstDue, opts.FirstSeq)
+
 	return n, err
 }
 
@@ -112,8 +121,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 }
 
 func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lease, lease time.Duration) (int, error) {
-	list := plain(leases)
-	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, list, list, lease.Microseconds())
+	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, plain(leases), lease.Microseconds())
 }
 
 // leaseChange is an operation on leased rows.
@@ -124,12 +132,12 @@ type leaseChange struct {
 	after func(ctx context.Context, list []wireLease, changed []int64) error
 }
 
-// change runs a statement that completes, releases, renews or rejects the leased rows in list, and
-// returns the number of rows changed. sent is the statement's JSON argument: the same leases, in
-// the form that the statement expects.
-func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, sent any, more ...any) (int, error) {
+// change runs a statement that releases, renews or rejects the leased rows in list, and returns the
+// number of rows changed. The statement's arguments are list, as JSON, followed by more.
+func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChange, list []wireLease, more ...any) (int, error) {
 	return q.settle(ctx, opts, c.op, list, func(ctx context.Context) ([]int64, error) {
-		return q.write(ctx, c, list, append([]any{sqlrun.JSON(sent)}, more...))
+		args := append([]any{sqlrun.JSON(list)}, more...)
+		return q.write(ctx, c, list, args)
 	})
 }
 
@@ -137,8 +145,12 @@ func (q *sqlQueue) change(ctx context.Context, opts storage.Options, c leaseChan
 func (q *sqlQueue) write(ctx context.Context, c leaseChange, list []wireLease, args []any) (changed []int64, err error) {
 	err = q.db.Own(ctx, func(ctx context.Context) error {
 		changed = make([]int64, 0, len(list))
-		if err := q.db.Each(ctx, c.statement, args, appendSeq(&changed)); err != nil || c.after == nil {
+		if err := q.db.Each(ctx, c.statement, args, appendSeq(&changed)); err != nil {
 			return err
+		}
+
+		if c.after == nil {
+			return nil
 		}
 		return c.after(ctx, list, changed)
 	}, uow.At(sql.LevelReadCommitted))
@@ -163,7 +175,10 @@ const settleTimeout = 10 * time.Second
 // publish results, which must be written even during shutdown. A message whose publication is not
 // recorded is published again, and a lease that is not released blocks its row until it expires.
 // Canceling opts.Abort, which may be nil, ends the write.
-func (q *sqlQueue) settle(ctx context.Context, opts storage.Options, op string, list []wireLease, write func(context.Context) ([]int64, error)) (int, error) {
+func (q *sqlQueue) settle(
+	ctx context.Context, opts storage.Options, op string, list []wireLease,
+	write func(context.Context) ([]int64, error),
+) (int, error) {
 	if len(list) == 0 {
 		return 0, nil
 	}
@@ -172,7 +187,8 @@ func (q *sqlQueue) settle(ctx context.Context, opts storage.Options, op string, 
 	defer cancel()
 
 	if opts.Abort != nil {
-		defer context.AfterFunc(opts.Abort, cancel)()
+		stopFollowing := context.AfterFunc(opts.Abort, cancel)
+		defer stopFollowing()
 	}
 
 	changed, err := write(ctx)

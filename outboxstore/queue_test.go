@@ -40,7 +40,8 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		stored["claim_due_keys"] = strings.ReplaceAll(mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2"), "q.name", "$11")
 		for _, name := range []string{"reserve", "before_claim", "claim_bounded", "claim_marked", "claim_due_keys", "release", "renew"} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
-			outbox[name], stored[name] = keysAfter.ReplaceAllString(outbox[name], "$4"), keysAfter.ReplaceAllString(stored[name], "$4")
+			outbox[name] = keysAfter.ReplaceAllString(outbox[name], "$4")
+			stored[name] = keysAfter.ReplaceAllString(stored[name], "$4")
 			one := strings.Fields(emptyPart.ReplaceAllString(outbox[name], "$1)"))
 			plain := ofConsumer.ReplaceAllString(asOutbox.Replace(inOrder.ReplaceAllString(stored[name], "")), "")
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark

@@ -27,7 +27,14 @@ func newSQLRetention(table *sqlTable, extra optionalTables) sqlRetention {
 	if table.isOutbox() {
 		purgeSQL = sqlrun.New(table.db.Work(), purge.File)
 	}
-	return sqlRetention{db: table.db, purgeSQL: purgeSQL, extra: extra, resumes: purgeSQL.Has("delete_outbox"), purgeNumbers: table.db.Choose("purge_numbers")}
+
+	return sqlRetention{
+		db:           table.db,
+		purgeSQL:     purgeSQL,
+		extra:        extra,
+		resumes:      purgeSQL.Has("delete_outbox"),
+		purgeNumbers: table.db.Choose("purge_numbers"),
+	}
 }
 
 // PurgePolicy sets the retention of published and dead rows for [Store.Purge]. Ages are measured on
@@ -45,7 +52,10 @@ type PurgePolicy struct {
 }
 
 func (p PurgePolicy) kinds() []purgeKind {
-	return []purgeKind{{Forwarded, p.Forwarded}, {Dead, p.Dead}}
+	return []purgeKind{
+		{state: Forwarded, age: p.Forwarded},
+		{state: Dead, age: p.Dead},
+	}
 }
 
 func (p PurgePolicy) chunk() int {
@@ -94,7 +104,8 @@ func (r *sqlRetention) purge(ctx context.Context, policy PurgePolicy) (int64, er
 		return total, nil
 	}
 
-	return total, r.purgeOptional(ctx, policy, total < int64(policy.chunk()))
+	last := total < int64(policy.chunk()) // callers repeat Purge until it deletes less than a chunk
+	return total, r.purgeOptional(ctx, policy, last)
 }
 
 // purgeOptional deletes the next page of records whose rows are gone. last is true for the last call of
@@ -116,15 +127,21 @@ func (r *sqlRetention) purgeOptional(ctx context.Context, policy PurgePolicy, la
 		return nil
 	}
 
-	return wrap("purge history", r.extra.history.Purge(ctx, policy.Dead, policy.chunk()))
+	err := r.extra.history.Purge(ctx, policy.Dead, policy.chunk())
+	return wrap("purge history", err)
 }
 
 func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 	for _, kind := range policy.kinds() {
 		state := string(kind.state)
 		kinds = append(kinds, purge.Kind{
-			Name: state, Age: kind.age, Oldest: "oldest_outbox", Args: []any{state},
-			Delete: func(ctx context.Context, c *purge.Chunk) (int64, error) { return r.purgeChunk(ctx, c, state) },
+			Name:   state,
+			Age:    kind.age,
+			Oldest: "oldest_outbox",
+			Args:   []any{state},
+			Delete: func(ctx context.Context, c *purge.Chunk) (int64, error) {
+				return r.purgeChunk(ctx, c, state)
+			},
 		})
 	}
 	return kinds
@@ -143,6 +160,8 @@ func (r *sqlRetention) purgeChunk(ctx context.Context, c *purge.Chunk, state str
 	return deleted, err
 }
 
+// lag returns how far the oldest deletable row is past its retention.
 func (r *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	return r.series.Lag(ctx, r.purgeSQL, r.purgeKinds(PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}))
+	policy := PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead}
+	return r.series.Lag(ctx, r.purgeSQL, r.purgeKinds(policy))
 }

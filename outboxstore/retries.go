@@ -57,13 +57,18 @@ func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int
 
 func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejections []Rejection) (changed int, err error) {
 	list := rejected(rejections)
-	err = storage.RetryEscaped(func(text func(string) string) (err error) {
+
+	// If the database's encoding cannot represent an error text, the write is repeated with escapes.
+	err = storage.RetryEscaped(func(escape func(string) string) (err error) {
 		for i := range list {
-			list[i].Error = text(list[i].Error)
+			list[i].Error = escape(list[i].Error)
 		}
-		changed, err = r.queue.change(ctx, opts, leaseChange{op: "reject", statement: "reject", after: r.record}, list, list)
+
+		change := leaseChange{op: "reject", statement: "reject", after: r.record}
+		changed, err = r.queue.change(ctx, opts, change, list)
 		return err
 	})
+
 	return changed, err
 }
 
@@ -146,11 +151,17 @@ func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 		counts[seq] = n
 		return seq, err
 	})
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		// Assume that all rejections are exempt, so that a failed read does not make a row dead early.
+		for i := range claimed {
+			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
+		}
+		return
+	}
 
 	for i := range claimed {
-		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
-		} else if n := counts[claimed[i].Lease.Seq]; n <= claimed[i].Rejections { // a higher count predates a reset of the row
+		n := counts[claimed[i].Lease.Seq]
+		if n <= claimed[i].Rejections { // a higher count predates a reset of the row
 			claimed[i].unclassified = n
 		}
 	}

@@ -43,7 +43,12 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 	db := sqlrun.New(work, "outbox.sql", "failures.sql", "find.sql", "hasten.sql", "edit.sql")
 	table := newSQLTable(db, defaultLimits.with(opts), nil)
 	s := newStore(table, chooseQueueStatements(&table), newOptionalTables(work), table.validate())
-	s.handle = storeapi.Outbox{PurgeLag: s.retention.lag, Erase: &erasure.Outbox{Erase: s.erase, ReadSources: s.readSources}}.Handle()
+
+	s.handle = storeapi.Outbox{
+		PurgeLag: s.retention.lag,
+		Erase:    &erasure.Outbox{Erase: s.erase, ReadSources: s.readSources},
+	}.Handle()
+
 	return s
 }
 
@@ -107,8 +112,13 @@ func (s *Store) Check(ctx context.Context) error {
 
 // validateOutbox is like Validate, but also fails for an inbox queue.
 func (s *Store) validateOutbox() error {
-	if err := s.Validate(); err != nil || s.table.isOutbox() {
+	if err := s.Validate(); err != nil {
 		return err
 	}
-	return fmt.Errorf("outboxstore: %w for an inbox queue; call the method of the inbox store", errors.ErrUnsupported)
+
+	if !s.table.isOutbox() {
+		return fmt.Errorf("outboxstore: %w for an inbox queue; call the method of the inbox store", errors.ErrUnsupported)
+	}
+
+	return nil
 }

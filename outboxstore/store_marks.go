@@ -37,7 +37,10 @@ func readMarks(ctx context.Context, table *optional.Feature, seqs []int64) (map[
 
 // applyMarks calls apply for each item that has a mark. seq returns the item's sequence number, and
 // whether it can have a mark.
-func applyMarks[T any](ctx context.Context, table *optional.Feature, items []T, seq func(*T) (int64, bool), apply func(*T, mark)) error {
+func applyMarks[T any](
+	ctx context.Context, table *optional.Feature, items []T,
+	seq func(*T) (int64, bool), apply func(*T, mark),
+) error {
 	var seqs []int64
 	for i := range items {
 		if n, ok := seq(&items[i]); ok {

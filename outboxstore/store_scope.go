@@ -58,6 +58,7 @@ func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 func (s *Store) Scope(name string) *Store {
 	fault := s.Validate()
 	if s == nil || s.table.db == nil {
+		// Continue with a store whose every statement returns the validation error.
 		s = &Store{table: sqlTable{db: sqlrun.Failed(fault)}}
 	} else if fault == nil && s.table.isOutbox() {
 		fault = errNoQueues

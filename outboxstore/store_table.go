@@ -59,13 +59,18 @@ func (t *sqlTable) scoped(args ...any) []any {
 // the cause, because the insert skips duplicates without an error.
 func (t *sqlTable) explainNumber(err error) error {
 	const uniqueViolation = "23505"
+	if !t.sequenced || introspect.CodeOf(err).SQLState != uniqueViolation {
+		return err
+	}
+
 	// Check the constraint name too, because the violation could come from another table that a
 	// trigger writes to.
-	if t.sequenced && introspect.CodeOf(err).SQLState == uniqueViolation &&
-		strings.Contains(err.Error(), t.db.Work().Dialect().Names().Rewrite(t.name()+"_pkey")) {
-		return fmt.Errorf("%w; %w", t.errStaleSequence(), err)
+	primaryKey := t.db.Work().Dialect().Names().Rewrite(t.name() + "_pkey")
+	if !strings.Contains(err.Error(), primaryKey) {
+		return err
 	}
-	return err
+
+	return fmt.Errorf("%w; %w", t.errStaleSequence(), err)
 }
 
 func (t *sqlTable) errStaleSequence() error {

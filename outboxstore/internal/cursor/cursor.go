@@ -133,10 +133,12 @@ func (s *Set) RewindKeys(seq int64) {
 // Enqueue queues the ordering keys for every filter, because the next row of a key can
 // have any topic.
 func (s *Set) Enqueue(keys []string) {
-	if len(keys) > 0 {
-		for _, scan := range s.Filtered() {
-			scan.Enqueue(keys)
-		}
+	if len(keys) == 0 {
+		return
+	}
+
+	for _, scan := range s.Filtered() {
+		scan.Enqueue(keys)
 	}
 }
 
@@ -146,8 +148,10 @@ func (s *Set) Enqueue(keys []string) {
 func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
 	s.Rewind(due)
 	s.RewindKeys(seq)
+
 	for _, scan := range s.Filtered() {
-		if !scan.filter.And(filter).None() {
+		sharesTopics := !scan.filter.And(filter).None()
+		if sharesTopics {
 			scan.Rewind(due)
 			scan.rewindKeys(seq)
 		}

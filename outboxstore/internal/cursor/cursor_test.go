@@ -13,7 +13,10 @@ import (
 // second is a second of due time.
 const second = 1_000_000
 
-var orders, mail = storage.OnlyTopics("orders"), storage.OnlyTopics("mail")
+var (
+	orders = storage.OnlyTopics("orders")
+	mail   = storage.OnlyTopics("mail")
+)
 
 func TestScan(t *testing.T) {
 	rewind := func(due int64) step { return func(s *scenario) { s.set.Rewind(due) } }

@@ -104,7 +104,9 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 	allowed := !s.cooling || !now.Before(s.searchAt)
 
 	// While the queue has enough work, search only often enough that no key is starved.
-	p.Search = allowed && (len(s.queue) < MaxKeys/2 || now.Sub(s.searchAt) >= FullEvery)
+	queueIsShort := len(s.queue) < MaxKeys/2
+	overdue := now.Sub(s.searchAt) >= FullEvery
+	p.Search = allowed && (queueIsShort || overdue)
 	if p.Search {
 		p.KeysFrom = s.keys.next(now)
 	}
@@ -122,66 +124,85 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 
 // Finish records the results of the claim at p, and reports whether another claim would examine other rows.
 func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (more bool) {
-	filled := r.Filled
-	leased := map[string]bool{}
-	newest := int64(math.MinInt64)
+	leasedKeys := map[string]bool{}
+	newest := int64(math.MinInt64) // the latest due time of the rows without an ordering key
 	for _, row := range r.Rows {
-		if key := row.Key; key != "" {
-			leased[key] = true
+		if row.Key != "" {
+			leasedKeys[row.Key] = true
 		} else {
 			newest = max(newest, row.Due)
 		}
 	}
 
-	if filled { // the other keys may have rows that did not fit
-		s.Enqueue(slices.DeleteFunc(p.Keys(r.Found), func(key string) bool { return leased[key] }))
+	if r.Filled { // the other keys may have rows that did not fit
+		otherKeys := slices.DeleteFunc(p.Keys(r.Found), func(key string) bool { return leasedKeys[key] })
+		s.Enqueue(otherKeys)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	needsFullClaim := false
 	switch {
-	case !p.Full && !filled && s.crowded: // there is now room for the rows that were left
+	case !p.Full && !r.Filled && s.crowded: // there is now room for the rows that the last full claim left
 		s.mark = 0
-		more = true
+		needsFullClaim = true
+
 	case !p.Full:
 		s.mark = max(s.mark, newest)
-	case filled && newest != math.MinInt64: // resume within the backlog of selected rows
+
+	case r.Filled && newest != math.MinInt64: // resume within the backlog of selected rows
 		s.mark = newest
 		s.fullAt = now.Add(FullEvery)
 		s.crowded = false
-	default:
+
+	default: // the full claim has found no backlog without ordering keys, so resume at its start time
 		s.fullAt = now.Add(max(FullEvery, cooldown(r.ClaimTook)))
 		s.mark = r.Clock
-		s.crowded = filled
+		s.crowded = r.Filled
 	}
 
-	s.mark = min(s.mark, s.rewound)
+	s.mark = min(s.mark, s.rewound) // rows may have been added or released while the claim ran
 	s.keys.seen(r.Rows)
 
+	searchWasPartial := false
 	if p.Search {
-		s.cursor = ""
-		s.searchAt = now
-		s.cooling = false
-		if len(r.Found) == MaxKeys {
-			s.cursor = r.Found[MaxKeys-1]
-		} else if p.AfterKey == "" {
-			slow := r.SearchTook >= cheapSearch
-			marks := r.CanMark && p.KeysFrom == NoKeyMark
-			if marks {
-				s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
-			}
-
-			// A new mark may make the next search cheap, so cool down only if that has failed before.
-			s.slow = slow && (s.slow || !marks || s.keys.seq <= 0)
-			if s.slow {
-				s.searchAt = now.Add(cooldown(r.SearchTook))
-				s.cooling = true
-			}
-		}
+		s.finishSearch(p, r, now)
+		searchWasPartial = p.AfterKey != "" || s.cursor != ""
 	}
 
-	return more || len(s.queue) > 0 || (p.Search && (p.AfterKey != "" || s.cursor != ""))
+	return needsFullClaim || len(s.queue) > 0 || searchWasPartial
+}
+
+// finishSearch records where and when the next search for ordering keys begins. The caller must hold s.mu.
+func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Time) {
+	s.cursor = ""
+	s.searchAt = now
+	s.cooling = false
+
+	if len(r.Found) == MaxKeys { // more keys may follow
+		s.cursor = r.Found[MaxKeys-1]
+		return
+	}
+
+	// Only a search that has covered all keys can set a mark or start a cooldown.
+	if p.AfterKey != "" {
+		return
+	}
+
+	setsMark := r.CanMark && p.KeysFrom == NoKeyMark
+	if setsMark {
+		s.keys.set(r.Oldest, now.Add(max(FullEvery, cooldown(r.SearchTook))))
+	}
+
+	// A new mark may make the next search cheap, so cool down only if that has failed before.
+	tookLong := r.SearchTook >= cheapSearch
+	markMayHelp := setsMark && s.keys.seq > 0 && !s.slow
+	s.slow = tookLong && !markMayHelp
+	if s.slow {
+		s.searchAt = now.Add(cooldown(r.SearchTook))
+		s.cooling = true
+	}
 }
 
 // Enqueue makes the next claims examine the given ordering keys.

@@ -66,12 +66,19 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Time) {
 	consecutive := after == "" || after == m.paused
 	m.paused = ""
-	switch {
-	case !consecutive:
-	case stopped == "":
+	if !consecutive { // keys were skipped, so their oldest row is unknown
+		return
+	}
+
+	if reachedLastKey := stopped == ""; reachedLastKey {
 		m.set(oldest, expires)
 		m.rewound = math.MaxInt64 // the same claim may begin the next search
-	case m.seq <= 0: // otherwise the claim has wrapped around after setting the mark
+		return
+	}
+
+	// Carry the oldest row so far over to the search that continues at this key. If there is a mark
+	// already, the claim has only wrapped around after setting it.
+	if m.seq <= 0 {
 		m.rewind(max(oldest, 0) - keyMarkLag)
 		m.paused = stopped
 	}

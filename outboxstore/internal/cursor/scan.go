@@ -1,7 +1,6 @@
 package cursor
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -66,29 +65,39 @@ func (s *Scan) NextAt(now time.Time, clock int64) Position {
 	return p
 }
 
+// next implements Next. The caller must hold s.mu.
 func (s *Scan) next(now time.Time) Position {
+	// Apply a rewind again, because a claim that was running at the time may have advanced the mark.
 	if s.rewound != 0 {
 		s.mark = min(s.mark, s.rewound)
 		s.rewound = 0
 	}
 
 	cooling := now.Before(s.coolUntil) && now.Before(s.busyUntil)
-	periodic := s.full.IsZero() || (now.Sub(s.full) >= FullEvery && !cooling)
+	intervalPassed := now.Sub(s.full) >= FullEvery
+	periodic := s.full.IsZero() || (intervalPassed && !cooling)
 	if periodic {
 		s.full = now
 		s.noShortcuts = false
-		s.keys.expires = now
+		s.keys.expires = now // this claim searches the ordering keys without a mark too
 	}
 
 	p := Position{
-		AfterKey: s.cursor, From: s.mark - markLag.Microseconds(), Full: s.mark == 0 || periodic, periodic: periodic,
-		KeysFrom: s.keys.next(now), Expected: s.found, Keyed: s.keyed, Sparse: now.Before(s.sparseUntil),
+		AfterKey: s.cursor,
+		From:     s.mark - markLag.Microseconds(),
+		Full:     s.mark == 0 || periodic,
+		periodic: periodic,
+		KeysFrom: s.keys.next(now),
+		Expected: s.found,
+		Keyed:    s.keyed,
+		Sparse:   now.Before(s.sparseUntil),
 	}
-
-	p.Shortcuts = !periodic && !s.noShortcuts && s.found > 0 && now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
 	if p.Full {
 		p.From = beforeAnyDue
 	}
+
+	coveredAllKeys := now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
+	p.Shortcuts = !periodic && !s.noShortcuts && s.found > 0 && coveredAllKeys
 
 	return p
 }
@@ -162,10 +171,15 @@ func (s *Scan) ScannedKeys(rows []Row, after, stopped string, oldest int64, now 
 func (s *Scan) ResumeAfter(rows []Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if i := slices.IndexFunc(rows, func(r Row) bool { return r.Key == "" }); i >= 0 {
-		s.mark = rows[i].Due
-		s.advance(rows)
+
+	keyless := slices.IndexFunc(rows, func(r Row) bool { return r.Key == "" })
+	if keyless < 0 {
+		return
 	}
+
+	// Move the mark back to any of these rows, and then forward to the newest of them.
+	s.mark = rows[keyless].Due
+	s.advance(rows)
 }
 
 // RepeatFull makes the next claim search all due rows and expired leases instead of resuming where
@@ -183,16 +197,24 @@ func (s *Scan) RepeatFull() {
 func (s *Scan) Rewind(due int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.mark = min(s.mark, due)
-	s.rewound = min(cmp.Or(s.rewound, due), due)
+	if s.rewound == 0 || due < s.rewound {
+		s.rewound = due
+	}
+
 	if due == 0 {
 		s.full = time.Time{} // a running claim may still advance the mark
 		s.keys.rewind(0)
 	}
 }
 
+// advance records the rows of a claim, and moves the mark to the newest of those without an ordering
+// key. The caller must hold s.mu.
 func (s *Scan) advance(rows []Row) {
-	s.found = cmp.Or(len(rows), s.found)
+	if len(rows) > 0 {
+		s.found = len(rows)
+	}
 	s.keys.seen(rows)
 
 	for _, c := range rows {

@@ -120,10 +120,13 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 
 	tried := t.rows.record(row.Seq, failed, now.Add(wait+b.yield))
 	stalled := t.trips > stalledAfter
+	backlogStalled := t.several && stalled
+	loneRowStalled := !t.several && row.Attempt > stalledAfter
+
 	switch {
-	case t.several && stalled && tried:
+	case backlogStalled && tried: // let the untried rows go first
 		wait += b.yield
-	case t.several && stalled, !t.several && row.Attempt > stalledAfter:
+	case backlogStalled || loneRowStalled:
 		// Add jitter to vary which row is tried first after the backoff. Each forwarder knows only
 		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
 		// helps a forwarder that restarts often, such as a scheduled job.
@@ -191,8 +194,12 @@ func (r *roundRobin) record(seq int64, failed bool, dueBy time.Time) (tried bool
 	if failed {
 		r.failed[seq] = true
 	}
-	if seq <= r.last && !r.failed[seq] && dueBy.After(r.end) {
+
+	// The pass lasts until each of its untried rows has been due again.
+	untriedInPass := seq <= r.last && !r.failed[seq]
+	if untriedInPass && dueBy.After(r.end) {
 		r.end = dueBy
 	}
+
 	return r.failed[seq]
 }

@@ -73,11 +73,15 @@ func (d *Detector) Unclassified(seq int64, err error, failure Failure, now time.
 		d.failures++
 	}
 
-	tripped = d.failures >= Probes && d.trip()
+	if d.failures >= Probes {
+		tripped = d.trip()
+	}
 
 	// A single failing row must not fail readiness. An unready service may get no more traffic, so
 	// no other row would ever show that the broker is available.
-	d.severalRows = d.severalRows || (d.lastSeq != 0 && d.lastSeq != seq)
+	if d.lastSeq != 0 && d.lastSeq != seq {
+		d.severalRows = true
+	}
 	d.lastSeq = seq
 
 	if d.trips > 0 && d.severalRows {

@@ -70,7 +70,8 @@ func Backoff(low, high time.Duration, steps int) time.Duration {
 	}
 
 	d = min(d, high)
-	return min(high, d-d/5+rand.N(d/5*2+1))
+	jitter := d / 5
+	return min(high, d-jitter+rand.N(2*jitter+1))
 }
 
 // clearIfFull limits a map whose entries are safe to forget. Entries accumulate when another

@@ -79,27 +79,34 @@ func (th *Throttle) Published(row Row, now time.Time) {
 func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	clearIfFull(th.failed, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
+
+	// Start again after three backoffs without a failure. An earlier outage says nothing about this one.
 	t, found := th.topics[row.Topic]
-	if !found || started.Sub(t.last)/3 > maxBackoff { // an earlier outage says nothing about this one
+	if !found || started.Sub(t.last)/3 > maxBackoff {
 		clearIfFull(th.topics, maxTopics)
 		t = &topicThrottle{}
 		th.topics[row.Topic] = t
 	}
 
-	t.failures = t.failures + 1
+	t.failures++
 	t.last = now
 	t.cost = now.Sub(started)
 
-	_, seen := th.failed[row.Seq]
-
-	failed, known := th.history(row)
+	_, recorded := th.failed[row.Seq]
+	failedBefore, known := th.history(row)
 	if !known {
 		delete(th.healthy, row.Topic)
 	}
 
-	expected := known || (t.failures > Probes && (now.Sub(t.mixed) < healthyFor || th.anyHealthy(now)))
+	// The failure is no sign of a broker outage if the row is known to fail while others succeed. The
+	// same holds for a topic that keeps failing while its other rows, or other topics, succeed.
+	expected := known
+	if !known && t.failures > Probes {
+		expected = now.Sub(t.mixed) < healthyFor || th.anyHealthy(now)
+	}
+
 	switch {
-	case expected && failed:
+	case expected && failedBefore:
 		t.retry.recordFailure(started, now, th.successes, maxBackoff)
 	case expected && !th.reserved(row):
 		t.first.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
@@ -112,7 +119,7 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 		th.failed[row.Seq] = th.successes
 	}
 
-	return Failure{Expected: expected, First: !seen}
+	return Failure{Expected: expected, First: !recorded}
 }
 
 // MayDelay reports whether the topic has recorded failures. If not, [Throttle.Delay] delays none of
@@ -130,7 +137,8 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 		return 0, false
 	}
 
-	switch failed, _ := th.history(row); {
+	failed, _ := th.history(row)
+	switch {
 	case failed && t.retry.closed(now):
 		delay = th.cfg.RetryDelay(row)
 
@@ -142,9 +150,10 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 		// resumes soon after the outage. A row that does not fit is delayed by MaxBackoff, and may
 		// then be delayed again.
 		delay = max(t.reservation.Sub(now), 0) + 2*t.cost/time.Duration(workers)
-		th.untried[row.Seq] = delay < th.cfg.MaxBackoff
+		fits := delay < th.cfg.MaxBackoff
 
-		if delay < th.cfg.MaxBackoff {
+		th.untried[row.Seq] = fits
+		if fits {
 			t.reservation = now.Add(delay)
 		} else {
 			delay = th.cfg.MaxBackoff
@@ -167,11 +176,17 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 // has had more than [stalledAfter] attempts, for example before a restart. While its topic keeps
 // failing, a known row can wait minutes for its retry.
 func (th *Throttle) history(row Row) (failed, known bool) {
-	if at, ok := th.failed[row.Seq]; ok || row.Rejections > 0 {
-		return true, row.Rejections > 0 || at < th.successes
+	if row.Rejections > 0 {
+		return true, true
 	}
-	_, untried := th.untried[row.Seq]
-	known = !untried && row.Attempt > stalledAfter
+
+	if successesThen, recorded := th.failed[row.Seq]; recorded {
+		return true, successesThen < th.successes
+	}
+
+	// The attempts of a row that a gate has delayed are no sign of failures.
+	_, delayedUntried := th.untried[row.Seq]
+	known = !delayedUntried && row.Attempt > stalledAfter
 	return known, known
 }
 
@@ -213,23 +228,26 @@ func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff
 		g.spent = 0
 	}
 
-	g.fails = g.fails + 1
-	g.spent = g.spent + now.Sub(started)
+	g.fails++
+	g.spent += now.Sub(started)
 	g.last = now
 
 	if g.fails < Probes {
 		return
 	}
-	if published > g.published {
+
+	if published > g.published { // some row has succeeded since the last closing, so reset the backoff
 		g.closings = 0
 	}
 
 	// Delay the rows for at least as long as the failed calls took, up to maxBackoff. Slow failures
 	// then leave the workers time for other rows.
-	g.until = now.Add(max(Backoff(minBackoff, maxBackoff, g.closings), min(g.spent, maxBackoff)))
+	backoff := Backoff(minBackoff, maxBackoff, g.closings)
+	g.until = now.Add(max(backoff, min(g.spent, maxBackoff)))
+
 	g.fails = 0
 	g.spent = 0
-	g.closings = g.closings + 1
+	g.closings++
 	g.published = published
 }
 
