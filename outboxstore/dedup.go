@@ -124,7 +124,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 		return nil, nil
 	}
 
-	b := newBatch(envelopes, d.table.isOutbox())
+	b := newAppendBatch(envelopes, d.table.isOutbox())
 	remaining := b.firsts
 	for try := 0; len(remaining) > 0; try++ {
 		if try == appendTries {
@@ -133,7 +133,7 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 
 		collided, err := d.insert(ctx, b, remaining)
 		if err != nil {
-			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainNumber(err))
+			return nil, fmt.Errorf("outboxstore: append: %w", d.table.explainSeqConflict(err))
 		}
 		if len(collided) > 0 {
 			b.collided = true
@@ -141,12 +141,12 @@ func (d *sqlDedup) append(ctx context.Context, envelopes []Envelope) ([]Result, 
 
 		// Read the rows that the envelopes conflicted with. If such a row has since been purged or
 		// rolled back, the next iteration inserts the envelope again.
-		remaining, err = d.find(ctx, b, collided)
+		remaining, err = d.findDuplicates(ctx, b, collided)
 		if err != nil {
 			return nil, wrap("append: read duplicate rows", err)
 		}
 	}
-	b.repeat()
+	b.resolveRepeats()
 
 	// The stored row of a duplicate may be canceled or erased, which changes whether it is a conflict.
 	mayHaveMark := func(r *Result) (int64, bool) { return r.Seq, b.collided && r.Outcome == AlreadyEnqueued }
@@ -218,35 +218,35 @@ var errVanishing = errors.New("outboxstore: append: conflicting rows were repeat
 
 // The steps of Append follow, in the order in which they run.
 
-// batch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
-type batch struct {
-	envelopes []Envelope
-	byTopic   bool             // whether the topic is part of a message's identity
-	slots     map[identity]int // the first slot with each identity; see [batch.slot]
-	firsts    []int            // slots that do not duplicate an earlier slot
-	earlier   map[int]int      // maps each duplicate slot to the slot that it duplicates
-	results   []Result         // indexed by slot; Outcome is zero until the result is known
-	due       []int64          // due times of the inserted rows, in microseconds
-	collided  bool             // whether an envelope conflicted with a stored row
+// appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
+type appendBatch struct {
+	envelopes   []Envelope
+	byTopic     bool             // whether the topic is part of a message's identity
+	slots       map[identity]int // the first slot with each identity; see [appendBatch.slot]
+	firsts      []int            // slots that do not duplicate an earlier slot
+	duplicateOf map[int]int      // maps each duplicate slot to the slot that it duplicates
+	results     []Result         // indexed by slot; Outcome is zero until the result is known
+	due         []int64          // due times of the inserted rows, in microseconds
+	collided    bool             // whether an envelope conflicted with a stored row
 }
 
-// newBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
+// newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
 // same call.
-func newBatch(envelopes []Envelope, byTopic bool) *batch {
-	b := &batch{envelopes: envelopes, byTopic: byTopic, results: make([]Result, len(envelopes))}
+func newAppendBatch(envelopes []Envelope, byTopic bool) *appendBatch {
+	b := &appendBatch{envelopes: envelopes, byTopic: byTopic, results: make([]Result, len(envelopes))}
 	if len(envelopes) == 1 { // the common case, which needs no maps
 		b.firsts = []int{0}
 		return b
 	}
 
 	b.slots = make(map[identity]int, len(envelopes))
-	b.earlier = map[int]int{}
+	b.duplicateOf = map[int]int{}
 slots:
 	for i := range envelopes {
 		ids := b.identities(i)
 		for _, id := range ids {
 			if first, repeats := b.slots[id]; repeats {
-				b.earlier[i] = first
+				b.duplicateOf[i] = first
 				continue slots
 			}
 		}
@@ -262,7 +262,7 @@ slots:
 }
 
 // slot returns the index of the first envelope that has the deduplication key id.
-func (b *batch) slot(id identity) (i int, ok bool) {
+func (b *appendBatch) slot(id identity) (i int, ok bool) {
 	if len(b.envelopes) == 1 {
 		return 0, slices.Contains(b.identities(0), id)
 	}
@@ -272,7 +272,7 @@ func (b *batch) slot(id identity) (i int, ok bool) {
 
 // identities returns the deduplication keys of envelope i: its message ID and, if it has one, its
 // idempotency key.
-func (b *batch) identities(i int) []identity {
+func (b *appendBatch) identities(i int) []identity {
 	e := &b.envelopes[i]
 	if b.byTopic {
 		return e.identities(e.Topic)
@@ -286,7 +286,7 @@ func (b *batch) identities(i int) []identity {
 // On databases with concurrent writers, rows are inserted in deduplication key order to avoid
 // deadlocks. Their sequence numbers still follow the caller's order: if the rows need several
 // statements, insert reserves all the numbers first.
-func (d *sqlDedup) insert(ctx context.Context, b *batch, slots []int) (collided []int, err error) {
+func (d *sqlDedup) insert(ctx context.Context, b *appendBatch, slots []int) (collided []int, err error) {
 	rows, err := b.encode(ctx, slots)
 	if err != nil {
 		return nil, err
@@ -294,13 +294,13 @@ func (d *sqlDedup) insert(ctx context.Context, b *batch, slots []int) (collided 
 
 	if d.sql.concurrent {
 		slices.SortFunc(rows, func(x, y wireRow) int {
-			return compare(b.identities(slots[x.N]), b.identities(slots[y.N]))
+			return compareInsertOrder(b.identities(slots[x.N]), b.identities(slots[y.N]))
 		})
 	}
 
 	chunks := splitChunks(rows)
 	if d.sql.concurrent && len(chunks) > 1 {
-		if err := d.number(ctx, rows); err != nil {
+		if err := d.reserveSeqs(ctx, rows); err != nil {
 			return nil, err
 		}
 	}
@@ -311,12 +311,12 @@ func (d *sqlDedup) insert(ctx context.Context, b *batch, slots []int) (collided 
 		}
 	}
 
-	return b.open(slots), nil
+	return b.withoutResult(slots), nil
 }
 
 // encode converts the envelopes at the given indexes to rows for the insert statement, in the same
 // order.
-func (b *batch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
+func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
 	rows := make([]wireRow, len(slots))
 	for n, i := range slots {
 		e := &b.envelopes[i]
@@ -364,8 +364,8 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 	return append(chunks, rows[from:])
 }
 
-// number reserves sequence numbers and assigns them to rows in the caller's order.
-func (d *sqlDedup) number(ctx context.Context, rows []wireRow) error {
+// reserveSeqs reserves sequence numbers and assigns them to rows in the caller's order.
+func (d *sqlDedup) reserveSeqs(ctx context.Context, rows []wireRow) error {
 	numbers, err := sqlrun.All(ctx, d.db, "reserve", []any{len(rows)}, sqlrun.Column[int64])
 	if err != nil {
 		return err
@@ -383,7 +383,7 @@ func (d *sqlDedup) number(ctx context.Context, rows []wireRow) error {
 }
 
 // insertChunk inserts rows with one statement and records the results of the new rows.
-func (d *sqlDedup) insertChunk(ctx context.Context, b *batch, rows []wireRow) error {
+func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireRow) error {
 	encode := d.sql.insertMany
 	if len(rows) == 1 && rows[0].Seq == nil {
 		encode = d.sql.insertOne
@@ -415,17 +415,17 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *batch, rows []wireRow) er
 		if inserted == nil { // every row was a duplicate
 			return nil
 		}
-		return b.enqueued(*inserted)
+		return b.recordInserted(*inserted)
 	})
 }
 
 func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
-// enqueued records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
+// recordInserted records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
 // due] arrays.
-func (b *batch) enqueued(fresh string) error {
+func (b *appendBatch) recordInserted(inserted string) error {
 	var rows []insertedRow
-	if err := json.Unmarshal([]byte(fresh), &rows); err != nil {
+	if err := json.Unmarshal([]byte(inserted), &rows); err != nil {
 		return err
 	}
 
@@ -442,8 +442,8 @@ func (b *batch) enqueued(fresh string) error {
 	return nil
 }
 
-// open returns those of the given envelope indexes that have no result yet.
-func (b *batch) open(slots []int) []int {
+// withoutResult returns those of the given envelope indexes that have no result yet.
+func (b *appendBatch) withoutResult(slots []int) []int {
 	var open []int
 	for _, i := range slots {
 		if b.results[i].Outcome == 0 {
@@ -453,9 +453,9 @@ func (b *batch) open(slots []int) []int {
 	return open
 }
 
-// find reads the existing rows that the envelopes at the indexes in collided conflicted with, and
+// findDuplicates reads the existing rows that the envelopes at the indexes in collided conflicted with, and
 // records those envelopes as duplicates. It returns the indexes for which no row was found.
-func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []int, err error) {
+func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided []int) (open []int, err error) {
 	for part := range slices.Chunk(collided, chunkRows) {
 		wanted := make([]wireIdentity, len(part))
 		for n, i := range part {
@@ -476,12 +476,12 @@ func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []i
 
 		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan sqlrun.Scan) error {
 			var i int
-			var r record
+			var r messageColumns
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
 				return err
 			}
 			e, _ := r.envelope() // a decoding error is reported when the row is published
-			b.stored(i, e, r.seq)
+			b.recordDuplicate(i, e, r.seq)
 			return nil
 		})
 		if err != nil {
@@ -489,23 +489,23 @@ func (d *sqlDedup) find(ctx context.Context, b *batch, collided []int) (open []i
 		}
 	}
 
-	return b.open(collided), nil
+	return b.withoutResult(collided), nil
 }
 
-// stored marks envelope i as a duplicate of e, the envelope in row seq, and records whether their
+// recordDuplicate marks envelope i as a duplicate of e, the envelope in row seq, and records whether their
 // payloads differ. A seq of 0 means that e's payload is unknown, so no difference is recorded.
-func (b *batch) stored(i int, e Envelope, seq int64) {
+func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 	b.results[i] = Result{
 		Outcome: AlreadyEnqueued, Envelope: e, Seq: seq,
 		Conflict: seq != 0 && !bytes.Equal(e.Message.Payload, b.envelopes[i].Message.Payload),
 	}
 }
 
-// repeat sets the results of the envelopes that duplicate an earlier envelope of the same Append
+// resolveRepeats sets the results of the envelopes that duplicate an earlier envelope of the same Append
 // call.
-func (b *batch) repeat() {
-	for i, first := range b.earlier {
-		b.stored(i, b.results[first].Envelope, b.results[first].Seq)
+func (b *appendBatch) resolveRepeats() {
+	for i, first := range b.duplicateOf {
+		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)
 		b.results[i].applyMark(b.results[first].mark)
 	}
 }

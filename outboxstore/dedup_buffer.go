@@ -22,8 +22,8 @@ type sharedOutput struct {
 	dedup *sqlDedup
 	tx    context.Context
 
-	bytes  int
-	marker int64 // a sequence number reserved before the first message with an ordering key, or 0
+	bytes       int
+	reservedSeq int64 // a sequence number reserved before the first message with an ordering key, or 0
 
 	mu        sync.Mutex // other transactions call noteAmendment
 	envelopes []Envelope
@@ -79,7 +79,7 @@ func (d *sqlDedup) outputOf(ctx *output.Context) *sharedOutput {
 		return nil
 	}
 
-	o := &sharedOutput{dedup: d, tx: uow.Attach(withoutValues{Context: tx}, tx), err: checkErr}
+	o := &sharedOutput{dedup: d, tx: uow.Attach(valuelessContext{Context: tx}, tx), err: checkErr}
 	if err := d.db.Work().AfterEnd(tx, func(bool) { sharedOutputs.Delete(o) }); err != nil {
 		return nil
 	}
@@ -129,11 +129,11 @@ func (d *sqlDedup) outboxSchema(ctx context.Context) string {
 	return d.db.Work().Dialect().Names().Schema
 }
 
-// withoutValues hides the values of a shared transaction's context. The trace, the correlation ID
+// valuelessContext hides the values of a shared transaction's context. The trace, the correlation ID
 // and the tenant in it belong to the first message only.
-type withoutValues struct{ context.Context }
+type valuelessContext struct{ context.Context }
 
-func (withoutValues) Value(any) any { return nil }
+func (valuelessContext) Value(any) any { return nil }
 
 // add validates the envelopes of one handler, and buffers copies of them with their final metadata.
 func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
@@ -146,8 +146,8 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 	// whether the transaction has inserted a message since, which might overtake the buffered one.
 	var reserveErr error
 	hasKey := func(e Envelope) bool { return e.OrderingKey != "" }
-	if o.marker == 0 && slices.ContainsFunc(envelopes, hasKey) {
-		reserveErr = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.marker) })
+	if o.reservedSeq == 0 && slices.ContainsFunc(envelopes, hasKey) {
+		reserveErr = o.dedup.db.Each(ctx, "reserve", []any{1}, func(scan sqlrun.Scan) error { return scan(&o.reservedSeq) })
 	}
 
 	for _, e := range envelopes {
@@ -191,11 +191,11 @@ func (o *sharedOutput) Full() bool {
 func (o *sharedOutput) Flush() error {
 	o.mu.Lock()
 	envelopes := o.envelopes
-	marker := o.marker
+	reservedSeq := o.reservedSeq
 	err := o.err
 	o.envelopes = nil
 	o.bytes = 0
-	o.marker = 0
+	o.reservedSeq = 0
 	o.mu.Unlock()
 
 	if err != nil {
@@ -203,14 +203,14 @@ func (o *sharedOutput) Flush() error {
 	}
 
 	// Every insert draws a sequence number, so this also detects inserts by triggers and plain SQL.
-	if marker != 0 {
+	if reservedSeq != 0 {
 		var last int64
 		err := o.dedup.db.Each(o.tx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })
 		if err != nil {
 			return wrap("append", err)
 		}
 
-		if last != marker {
+		if last != reservedSeq {
 			return errOutputOvertaken
 		}
 	}

@@ -107,10 +107,10 @@ func (e *Envelope) identities(topic string) []identity {
 	return ids
 }
 
-// compare defines the order in which one Append call inserts its rows. A common order avoids
+// compareInsertOrder defines the order in which one Append call inserts its rows. A common order avoids
 // deadlocks between concurrent calls that append the same messages. A row with an idempotency key
 // is sorted by that key, because its duplicates usually have different IDs.
-func compare(a, b []identity) int {
+func compareInsertOrder(a, b []identity) int {
 	x := a[len(a)-1]
 	y := b[len(b)-1]
 	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.scope, y.scope), cmp.Compare(x.value, y.value))

@@ -71,7 +71,7 @@ func (e Envelope) withDelay(ctx context.Context) (_ Envelope, changed bool) {
 
 	// DueAt is inherited. Clear it for an invalid delay too, which validation rejects only without a DueAt.
 	_, valid := parseDelay(e.Message)
-	if !valid || !delayed(e.Message).IsZero() {
+	if !valid || !delayedDueAt(e.Message).IsZero() {
 		e.DueAt = time.Time{}
 		changed = true
 	}
@@ -94,7 +94,7 @@ func (e *Envelope) dueAt() time.Time {
 	if !e.DueAt.IsZero() || e.Message == nil {
 		return e.DueAt
 	}
-	return delayed(e.Message)
+	return delayedDueAt(e.Message)
 }
 
 // parseDelay returns the due time in the metadata of msg, or the zero time if there is none.
@@ -118,8 +118,8 @@ func parseDelay(msg *message.Message) (until time.Time, valid bool) {
 	return until, true
 }
 
-// delayed returns the due time of a validated message's delay, or the zero time if that has passed.
-func delayed(msg *message.Message) time.Time {
+// delayedDueAt returns the due time of a validated message's delay, or the zero time if that has passed.
+func delayedDueAt(msg *message.Message) time.Time {
 	until, _ := parseDelay(msg)
 	if until.IsZero() {
 		return until

@@ -26,7 +26,7 @@ func cutPayloadSuffix(metadata string) (object, suffix string) {
 }
 
 // exactPayload returns the row's payload, which is nil or empty as it was when it was appended.
-func (r *record) exactPayload() []byte {
+func (r *messageColumns) exactPayload() []byte {
 	if len(r.payload) > 0 {
 		return r.payload
 	}

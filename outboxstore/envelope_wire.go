@@ -86,31 +86,31 @@ func encodeMetadata(metadata map[string]string) (string, error) {
 	return string(bytes.TrimSpace(out.Bytes())), nil
 }
 
-// record holds the columns that the find, claim and list statements have in common.
-type record struct {
-	seq                          int64
-	topic, id, tenant            string
-	key, ordering, ctype, source *string
-	payload                      []byte
-	metadata                     string
-	occurred, due                storage.Time
+// messageColumns holds the columns that the find, claim and list statements have in common.
+type messageColumns struct {
+	seq                                int64
+	topic, id, tenant                  string
+	key, ordering, contentType, source *string
+	payload                            []byte
+	metadata                           string
+	occurred, due                      storage.Time
 }
 
 // dest returns the scan destinations, in the order of the columns.
-func (r *record) dest() []any {
+func (r *messageColumns) dest() []any {
 	return []any{
 		&r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering,
-		&r.payload, &r.metadata, &r.ctype, &r.source, &r.occurred, &r.due,
+		&r.payload, &r.metadata, &r.contentType, &r.source, &r.occurred, &r.due,
 	}
 }
 
 // envelope converts the row to an envelope. If the metadata cannot be decoded, which means that
 // another program wrote it, envelope returns an error and the envelope with empty metadata.
-func (r *record) envelope() (Envelope, error) {
+func (r *messageColumns) envelope() (Envelope, error) {
 	m := message.NewMessage(r.id, r.exactPayload())
 	e := Envelope{
-		Topic: r.topic, Message: m, Tenant: r.tenant, IdempotencyKey: value(r.key), OrderingKey: value(r.ordering),
-		ContentType: value(r.ctype), Source: value(r.source), OccurredAt: r.occurred.UTC(), DueAt: r.due.UTC(),
+		Topic: r.topic, Message: m, Tenant: r.tenant, IdempotencyKey: emptyIfNil(r.key), OrderingKey: emptyIfNil(r.ordering),
+		ContentType: emptyIfNil(r.contentType), Source: emptyIfNil(r.source), OccurredAt: r.occurred.UTC(), DueAt: r.due.UTC(),
 	}
 
 	if r.metadata == "{}" {
@@ -137,7 +137,7 @@ func nilIfEmpty(text string) *string {
 	return &set
 }
 
-func value(text *string) string {
+func emptyIfNil(text *string) string {
 	if text == nil {
 		return ""
 	}
@@ -155,7 +155,7 @@ func micros(t time.Time) *int64 {
 // storedMetadata returns the metadata to store for msg: its own, the trace context, and the
 // correlation ID of the message that is being handled. It does not modify msg.
 func storedMetadata(ctx context.Context, msg *message.Message) map[string]string {
-	metadata := traced(ctx, msg)
+	metadata := withTraceContext(ctx, msg)
 	id, handling := delivery.CorrelationID(msg.Context())
 	if !handling {
 		id, _ = delivery.CorrelationID(ctx)
@@ -175,13 +175,13 @@ func storedMetadata(ctx context.Context, msg *message.Message) map[string]string
 	return correlated
 }
 
-// traced returns the metadata of msg with the producer's trace context added. It uses the span in
+// withTraceContext returns the metadata of msg with the producer's trace context added. It uses the span in
 // the message's context, or else the span in ctx. Metadata that already contains a trace context is
 // returned unchanged.
 //
 // The trace context is written by OpenTelemetry's global propagator, which does nothing unless the
 // program sets one.
-func traced(ctx context.Context, msg *message.Message) map[string]string {
+func withTraceContext(ctx context.Context, msg *message.Message) map[string]string {
 	if own := msg.Context(); trace.SpanContextFromContext(own).IsValid() {
 		ctx = own
 	}

@@ -50,21 +50,21 @@ type Source interface {
 type Forwarder struct {
 	forwarderHandle
 
-	source   Source
-	deliver  Deliver
-	each     EachPublisher // nil unless the publisher implements EachPublisher
-	cfg      ForwarderConfig
-	subject  subject
-	metrics  *telemetry.Queue
-	tracer   *telemetry.Tracer
-	running  atomic.Bool
-	failing  atomic.Pointer[session] // the session that last reported an outage
-	breakers *outage.Breakers
-	paused   *pausedTopics
-	errors   *errorLog    // nil for an inbox queue
-	gate     storage.Gate // nil unless the consumer is throttled
+	source         Source
+	deliver        Deliver
+	eachPublisher  EachPublisher // nil unless the publisher implements EachPublisher
+	cfg            ForwarderConfig
+	subject        subject
+	metrics        *telemetry.Queue
+	tracer         *telemetry.Tracer
+	running        atomic.Bool
+	failingSession atomic.Pointer[session] // the session that last reported an outage
+	breakers       *outage.Breakers
+	paused         *pausedTopics
+	errorLog       *errorLog    // nil for an inbox queue
+	gate           storage.Gate // nil unless the consumer is throttled
 
-	refill          refill
+	refill          refillThresholds
 	sqlOutbox       bool // each write of results costs a commit
 	optionalWorkers int  // see [ForwarderConfig.chooseWorkers]
 }
@@ -129,11 +129,11 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 	of := ofOutbox
 	of.system = transport.PublisherSystem(publisher)
 	f := newForwarder(source, publish, cfg, of)
-	f.each, _ = checked.(EachPublisher)
+	f.eachPublisher, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
 	work := activity.WorkOf(source)
 	f.sqlOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
-	f.errors = newErrorLog(work, cfg.Logger)
+	f.errorLog = newErrorLog(work, cfg.Logger)
 	f.countActivity()
 
 	if store, ok := source.(pauses.Source); ok {
@@ -220,22 +220,22 @@ func (f *Forwarder) RunOnce(ctx context.Context) (int, error) {
 
 		renewErr = errors.Join(renewErr, s.renewIfDue(ctx))
 
-		lane := followers(items[i:])
+		lane := laneOfFirst(items[i:])
 		s.publishFirst(context.WithoutCancel(ctx), lane)
 	}
 
 	s.resolveSuspects()
 	s.releaseAll()
 	flushErr := s.flush(ctx)
-	f.errors.save(ctx)
+	f.errorLog.save(ctx)
 	returned = true
 
 	return int(s.published), errors.Join(s.brokerErr, s.pauseErr, renewErr, flushErr, ctx.Err())
 }
 
-// followers returns the first item, followed by the later items that have its ordering key. If the
+// laneOfFirst returns the first item, followed by the later items that have its ordering key. If the
 // first item fails, the later ones must not be published.
-func followers(items []*item) []*item {
+func laneOfFirst(items []*leasedItem) []*leasedItem {
 	key := items[0].claimed.Envelope.OrderingKey
 	lane := items[:1:1]
 	if key == "" {

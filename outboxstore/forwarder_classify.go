@@ -48,16 +48,16 @@ func classify(err, class error) error {
 	if err == nil {
 		return nil
 	}
-	return &classified{error: err, class: class}
+	return &classifiedError{error: err, class: class}
 }
 
-type classified struct {
+type classifiedError struct {
 	error
 	class error
 }
 
 // Unwrap returns the original error and its class.
-func (c *classified) Unwrap() []error { return []error{c.error, c.class} }
+func (c *classifiedError) Unwrap() []error { return []error{c.error, c.class} }
 
 // Classifier tells the forwarder how to retry after a publish error.
 type Classifier interface {
@@ -108,7 +108,7 @@ func (f *Forwarder) applyClassify(ctx context.Context, c Claimed, err error) (re
 
 	defer func() {
 		if p := recover(); p != nil {
-			logClassifyPanicked.Log(f.cfg.Logger, fmt.Errorf("%v\n%s", p, debug.Stack()), f.fields(c))
+			logClassifyPanicked.Log(f.cfg.Logger, fmt.Errorf("%v\n%s", p, debug.Stack()), f.logFields(c))
 			result = err
 		}
 	}()

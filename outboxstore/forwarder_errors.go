@@ -34,7 +34,7 @@ const (
 type errorLog struct {
 	table  *activity.PublishErrors
 	logger watermill.LoggerAdapter
-	added  wake
+	added  wakeSignal
 	warn   sync.Once
 
 	mu      sync.Mutex
@@ -46,7 +46,7 @@ func newErrorLog(work *uow.UnitOfWork, logger watermill.LoggerAdapter) *errorLog
 	if work.Validate() != nil {
 		return nil
 	}
-	return &errorLog{table: activity.NewPublishErrors(work), logger: logger, added: newWake()}
+	return &errorLog{table: activity.NewPublishErrors(work), logger: logger, added: newWakeSignal()}
 }
 
 // add collects the error of a row, unless the row already stores that of a rejection.

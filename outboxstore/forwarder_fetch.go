@@ -19,12 +19,12 @@ import (
 )
 
 // fetch claims rows and queues them for the workers until ctx is canceled.
-func (r *run) fetch(ctx context.Context) {
+func (r *forwarderRun) fetch(ctx context.Context) {
 	cfg := r.f.cfg
 	maxRows := cfg.Batch
 
 	idleClaims := 0 // the more there are, the longer the wait for the next poll
-	if r.polled {
+	if r.sourcePolls {
 		idleClaims = quickPolls // the inbox's shared poll covers the startup
 	}
 
@@ -37,7 +37,7 @@ func (r *run) fetch(ctx context.Context) {
 	for ctx.Err() == nil {
 		limit, perKey, wait := r.nextClaim()
 		if limit == 0 {
-			timeutil.Sleep(ctx, wait, r.room, r.claimNow)
+			timeutil.Sleep(ctx, wait, r.roomFreed, r.claimNow)
 			continue
 		}
 		limit = min(limit, maxRows)
@@ -58,7 +58,7 @@ func (r *run) fetch(ctx context.Context) {
 
 		reachedLimit := len(items) == limit
 		maxRows = cfg.Batch
-		if total, _ := sizes(slices.Values(items)); total >= cfg.BatchBytes {
+		if total, _ := totalAndLargestBytes(slices.Values(items)); total >= cfg.BatchBytes {
 			// The claim reached its byte limit, so ask for fewer rows next time. Requesting rows
 			// that do not fit is costly: the database locks each of them, and MySQL also reads its
 			// payload to measure it.
@@ -68,7 +68,7 @@ func (r *run) fetch(ctx context.Context) {
 
 		if len(items) > 0 {
 			idleClaims = 0
-			r.keys = distinctKeys(items)
+			r.lastClaimKeys = distinctKeys(items)
 
 			// Postpone the extra claim that follows a notification, if one is pending; see recheckAfter.
 			if wasPending := r.recheck.Stop(); wasPending {
@@ -99,8 +99,8 @@ func (r *run) fetch(ctx context.Context) {
 	}
 }
 
-// refill holds the thresholds that keep the workers supplied with rows.
-type refill struct {
+// refillThresholds holds the thresholds that keep the workers supplied with rows.
+type refillThresholds struct {
 	maxHeld  int // the forwarder leases at most this many rows
 	minClaim int // a claim waits until it can lease this many rows
 	minWrite int // this many published rows are written without waiting for more
@@ -109,16 +109,16 @@ type refill struct {
 // refillOf returns the thresholds for a claim size. A forwarder uses large steps, which save
 // statements. An inbox subscriber uses smaller ones, because its shared transactions shrink when
 // messages run short. Its handlers usually store the results, so most writes need no statement.
-func refillOf(of subject, batch int) refill {
+func refillOf(of subject, batch int) refillThresholds {
 	if of.consumer == "" {
-		return refill{maxHeld: 2 * batch, minClaim: batch, minWrite: (batch + 1) / 2}
+		return refillThresholds{maxHeld: 2 * batch, minClaim: batch, minWrite: (batch + 1) / 2}
 	}
-	return refill{maxHeld: 2 * batch, minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
+	return refillThresholds{maxHeld: 2 * batch, minClaim: (batch + 1) / 2, minWrite: (batch + 7) / 8}
 }
 
 // nextClaim returns the row limits for the next claim. A limit of 0 means that the caller must not claim
 // yet, and should ask again after wait or when leased rows have been finished.
-func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
+func (r *forwarderRun) nextClaim() (limit, perKey int, wait time.Duration) {
 	cfg := r.f.cfg
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,7 +129,7 @@ func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 
 	// During a broker outage, claim only a few rows, one per ordering key, to test whether it has ended.
 	if inOutage := r.broker.Trips() > 0; inOutage {
-		if r.queued > 0 { // a probe of the broker is in progress
+		if r.queuedEntries > 0 { // a probe of the broker is in progress
 			return 0, 0, cfg.Poll
 		}
 		return min(outage.Probes, cfg.Batch), 1, 0
@@ -142,18 +142,18 @@ func (r *run) nextClaim() (limit, perKey int, wait time.Duration) {
 
 	// With few ordering keys, give each key a larger share of the claim. Otherwise a key would
 	// spend more time waiting for claims than publishing.
-	return room, max(cfg.PerKey, cfg.Batch/max(1, r.keys)), 0
+	return room, max(cfg.PerKey, cfg.Batch/max(1, r.lastClaimKeys)), 0
 }
 
 // atByteLimit reports whether the rows that this forwarder has leased add up to BatchBytes, in
 // which case it must not claim more. The largest row is not counted, so that one slow, oversized
 // message does not stop all others. The caller must hold r.mu.
-func (r *run) atByteLimit() bool {
-	total, largest := sizes(maps.Values(r.held))
+func (r *forwarderRun) atByteLimit() bool {
+	total, largest := totalAndLargestBytes(maps.Values(r.held))
 	return total-largest >= r.f.cfg.BatchBytes
 }
 
-func sizes(items iter.Seq[*item]) (total, largest int64) {
+func totalAndLargestBytes(items iter.Seq[*leasedItem]) (total, largest int64) {
 	for it := range items {
 		total += it.bytes
 		largest = max(largest, it.bytes)
@@ -163,7 +163,7 @@ func sizes(items iter.Seq[*item]) (total, largest int64) {
 
 // distinctKeys returns the number of distinct ordering keys in items, or len(items) if any item has
 // no ordering key.
-func distinctKeys(items []*item) int {
+func distinctKeys(items []*leasedItem) int {
 	keys := map[string]bool{}
 	for _, it := range items {
 		key := it.claimed.Envelope.OrderingKey
@@ -192,7 +192,7 @@ type watchedQueue interface {
 const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
-func (r *run) watch(ctx context.Context) (stop func()) {
+func (r *forwarderRun) watch(ctx context.Context) (stop func()) {
 	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal)
 	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
 	unsubscribe := r.subscribe(ctx, func() {
@@ -209,9 +209,9 @@ func (r *run) watch(ctx context.Context) (stop func()) {
 }
 
 // subscribe calls notified for each notification about the forwarder's queue, until stop is called.
-func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
+func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop func()) {
 	if queue, ok := r.f.source.(watchedQueue); ok && r.f.servesInbox() {
-		stop, r.polled = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
+		stop, r.sourcePolls = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
 		return stop
 	}
 
@@ -239,8 +239,8 @@ func (r *run) subscribe(ctx context.Context, notified func()) (stop func()) {
 const quickPolls = 4
 
 // pollAfter returns the time until the next poll, after the given number of claims without rows.
-func (r *run) pollAfter(empty int) time.Duration {
-	if r.polled && empty >= quickPolls {
+func (r *forwarderRun) pollAfter(empty int) time.Duration {
+	if r.sourcePolls && empty >= quickPolls {
 		return math.MaxInt64 // the inbox's shared poll wakes the forwarder
 	}
 
@@ -248,19 +248,19 @@ func (r *run) pollAfter(empty int) time.Duration {
 	return outage.Backoff(shortest, r.f.cfg.Poll, empty)
 }
 
-// peers are the outbox forwarders that are running on the same store. The store's wake channel
+// forwarderPeers are the outbox forwarders that are running on the same store. The store's wake channel
 // delivers each signal to only one of them, which passes it on to the others.
-type peers struct {
+type forwarderPeers struct {
 	mu    sync.Mutex
-	wakes []wake
+	wakes []wakeSignal
 }
 
 // peersByStore holds the peers of each store that has a running forwarder. A store is identified by
 // its wake channel, which a wrapper shares with the store that it wraps.
 var peersByStore = struct {
 	sync.Mutex
-	m map[<-chan struct{}]*peers
-}{m: map[<-chan struct{}]*peers{}}
+	m map[<-chan struct{}]*forwarderPeers
+}{m: map[<-chan struct{}]*forwarderPeers{}}
 
 // joinPeers adds the session to the peers of its store until leave is called.
 func (s *session) joinPeers() (leave func()) {
@@ -277,7 +277,7 @@ func (s *session) joinPeers() (leave func()) {
 	defer peersByStore.Unlock()
 
 	if peersByStore.m[store] == nil {
-		peersByStore.m[store] = &peers{}
+		peersByStore.m[store] = &forwarderPeers{}
 	}
 
 	p := peersByStore.m[store]
@@ -291,7 +291,7 @@ func (s *session) joinPeers() (leave func()) {
 		defer peersByStore.Unlock()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.wakes = slices.DeleteFunc(p.wakes, func(w wake) bool { return w == s.claimNow })
+		p.wakes = slices.DeleteFunc(p.wakes, func(w wakeSignal) bool { return w == s.claimNow })
 		if len(p.wakes) == 0 {
 			delete(peersByStore.m, store)
 		}

@@ -22,14 +22,14 @@ func (c ForwarderConfig) outage() outage.Config {
 	}
 }
 
-func (it *item) outageRow() outage.Row {
+func (it *leasedItem) outageRow() outage.Row {
 	c := &it.claimed
 	return outage.Row{Seq: c.Lease.Seq, Topic: c.Envelope.Topic, Attempt: c.Attempt, Rejections: c.Rejections}
 }
 
-// deferLane releases the given rows without publishing them if the first row's topic is busy or
+// releaseIfDeferred releases the given rows without publishing them if the first row's topic is busy or
 // throttled. It reports whether it released them.
-func (s *session) deferLane(lane []*item) bool {
+func (s *session) releaseIfDeferred(lane []*leasedItem) bool {
 	topic := lane[0].claimed.Envelope.Topic
 	wasBusy := s.f.breakers.MayDefer(topic)
 
@@ -54,23 +54,23 @@ func (s *session) deferLane(lane []*item) bool {
 
 	if deferred {
 		s.release(lane, delay)
-		s.changed.signal()
+		s.outcomesAdded.signal()
 	}
 
 	return deferred
 }
 
-// busy handles an [ErrBusy] failure of the first of the given rows. It opens the breaker of that
+// handleBusy handles an [ErrBusy] failure of the first of the given rows. It opens the breaker of that
 // row's topic and releases all the rows. Only the first row gets a retry delay.
 //
 // The caller must hold s.mu, as for the methods below that do not lock it.
-func (s *session) busy(lane []*item, err error, now time.Time) {
+func (s *session) handleBusy(lane []*leasedItem, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
-	s.f.errors.add(c, err)
+	s.f.errorLog.add(c, err)
 
 	if shouldLog := s.f.breakers.Open(c.Envelope.Topic, now); shouldLog {
-		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
+		s.f.logError(logTopicBusy, truncateError(err), s.f.logFields(c))
 	}
 
 	const failed = true
@@ -78,32 +78,32 @@ func (s *session) busy(lane []*item, err error, now time.Time) {
 	s.release(lane, delay)
 }
 
-// partitionBusy is like [session.busy], but leaves the topic's breaker closed, so that the other
+// handlePartitionBusy is like [session.handleBusy], but leaves the topic's breaker closed, so that the other
 // partitions continue.
-func (s *session) partitionBusy(lane []*item, err error, started, now time.Time) {
+func (s *session) handlePartitionBusy(lane []*leasedItem, err error, started, now time.Time) {
 	c := lane[0].claimed
 	row := lane[0].outageRow()
 	s.f.count(s.f.metrics.Unavailable, c)
-	s.f.errors.add(c, err)
+	s.f.errorLog.add(c, err)
 
-	if now.Sub(s.partitionLogged) > time.Minute {
-		s.partitionLogged = now
-		s.f.logError(logTopicBusy, truncateError(err), s.f.fields(c))
+	if now.Sub(s.partitionLoggedAt) > time.Minute {
+		s.partitionLoggedAt = now
+		s.f.logError(logTopicBusy, truncateError(err), s.f.logFields(c))
 	}
 
 	s.throttle.Failed(row, started, now)
 	s.release(lane, s.f.cfg.outage().RetryDelay(row))
 }
 
-// unavailable handles an [ErrUnavailable] failure of the first of the given rows.
-func (s *session) unavailable(lane []*item, err error, now time.Time) {
+// handleUnavailable handles an [ErrUnavailable] failure of the first of the given rows.
+func (s *session) handleUnavailable(lane []*leasedItem, err error, now time.Time) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Unavailable, c)
-	s.f.errors.add(c, err)
+	s.f.errorLog.add(c, err)
 
 	s.release(lane, 0) // keep the due time, so that the row's age reflects the outage
 
-	s.f.failing.Store(s)
+	s.f.failingSession.Store(s)
 	tripped := s.broker.Unavailable(c.Lease.Seq, err, now)
 	s.brokerDown(err, tripped)
 }
@@ -118,13 +118,13 @@ func (s *session) unavailable(lane []*item, err error, now time.Time) {
 //   - If no other row is left to try, or the decision takes longer than PublishTimeout, the suspect
 //     is retried later, and no rejection is counted.
 type suspicion struct {
-	lane  []*item
+	lane  []*leasedItem
 	err   error
 	since time.Time
 }
 
-// suspect handles an unclassified failure of the first of the given rows; see [suspicion].
-func (s *session) suspect(lane []*item, err error, started, now time.Time) {
+// handleUnclassified handles an unclassified failure of the first of the given rows; see [suspicion].
+func (s *session) handleUnclassified(lane []*leasedItem, err error, started, now time.Time) {
 	s.f.count(s.f.metrics.Unclassified, lane[0].claimed)
 
 	// The rows stay leased, but no worker may publish them.
@@ -143,7 +143,7 @@ func (s *session) suspect(lane []*item, err error, started, now time.Time) {
 	}
 
 	if s.broker.Readiness(now) != nil {
-		s.f.failing.Store(s)
+		s.f.failingSession.Store(s)
 	}
 }
 
@@ -172,7 +172,7 @@ func (s *session) brokerDown(err error, tripped bool) {
 // has been published since its claim, which shows that the broker was available. The other failed
 // rows stay undecided. During shutdown, all of them are released without a rejection instead.
 func (s *session) rejectSuspects() {
-	if s.ending.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
+	if s.runCtx.Err() != nil { // during shutdown, the error may only mean that the publisher was closed
 		s.releaseSuspects()
 	}
 
@@ -193,7 +193,7 @@ func (s *session) rejectSuspects() {
 func (s *session) releaseSuspects() {
 	for _, suspect := range s.suspects {
 		failed := suspect.lane[0]
-		s.f.errors.add(failed.claimed, suspect.err)
+		s.f.errorLog.add(failed.claimed, suspect.err)
 
 		delay := s.f.cfg.outage().RetryDelay(failed.outageRow())
 		s.release(suspect.lane, delay)
@@ -213,13 +213,13 @@ func (s *session) resolveSuspects() {
 func (s *session) resolveSuspectsLocked() {
 	s.rejectSuspects()
 	for _, suspect := range s.suspects {
-		s.f.logRepeating(logFailureUnclassified, truncateError(suspect.err), s.f.fields(suspect.lane[0].claimed))
+		s.f.logRepeating(logFailureUnclassified, truncateError(suspect.err), s.f.logFields(suspect.lane[0].claimed))
 		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
 	}
 
 	if len(s.suspects) > 0 {
 		s.releaseSuspects()
-		s.changed.signal()
+		s.outcomesAdded.signal()
 	}
 }
 
@@ -239,7 +239,7 @@ func (s *session) resolveOverdueSuspects() {
 
 // outageError returns the last publish error during an outage, and otherwise nil.
 func (f *Forwarder) outageError() error {
-	s := f.failing.Load()
+	s := f.failingSession.Load()
 	if s == nil {
 		return nil
 	}
@@ -250,8 +250,8 @@ func (f *Forwarder) outageError() error {
 	// A retry that has not returned yet must not count as a recovery; see [outage.Detector.Readiness].
 	oldestCall := time.Now()
 	for _, it := range s.held {
-		if it.isPublishing() && it.started.Before(oldestCall) {
-			oldestCall = it.started
+		if it.isPublishing() && it.startedAt.Before(oldestCall) {
+			oldestCall = it.startedAt
 		}
 	}
 

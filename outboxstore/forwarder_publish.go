@@ -25,16 +25,16 @@ const (
 	MetadataOccurredAt = "watermill-inbox-occurred-at"
 )
 
-// outgoing builds the message to pass to the publisher. It returns a new copy on each call, because
+// outgoingMessage builds the message to pass to the publisher. It returns a new copy on each call, because
 // publishers may modify the message. The message's context carries the envelope for [FromMessage].
-func outgoing(ctx context.Context, e Envelope) *message.Message {
+func outgoingMessage(ctx context.Context, e Envelope) *message.Message {
 	m := messageOf(e)
 	m.SetContext(ctx)
 	delivery.SetRowOptions(m, e.options(false))
 	return m
 }
 
-// messageOf is like outgoing, but sets no context.
+// messageOf is like outgoingMessage, but sets no context.
 func messageOf(e Envelope) *message.Message {
 	m := message.NewMessage(e.Message.UUID, slices.Clone(e.Message.Payload))
 	m.Metadata = maps.Clone(e.Message.Metadata)
@@ -82,7 +82,7 @@ func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 	timer := time.AfterFunc(f.cfg.PublishTimeout, cancel)
 	defer timer.Stop()
 
-	callCtx, endSpan := f.span(callCtx, c)
+	callCtx, endSpan := f.startSpan(callCtx, c)
 	outcome := outcomePanic // overwritten if the publisher returns
 	defer func() { endSpan(outcome, err) }()
 
@@ -90,7 +90,7 @@ func (f *Forwarder) publish(ctx context.Context, c Claimed) (err error) {
 	if toSubscriber {
 		msg = messageOf(c.Envelope)
 	} else {
-		msg = outgoing(callCtx, c.Envelope)
+		msg = outgoingMessage(callCtx, c.Envelope)
 	}
 
 	publishErr := f.deliver(callCtx, msg, c)
@@ -121,16 +121,16 @@ const groupSize = 64
 
 // publishGroup publishes rows of one topic with a single PublishEach call, and buffers each row's
 // result. publishing is canceled only when the graceful shutdown times out.
-func (r *run) publishGroup(publishing context.Context, group []*item) {
-	r.begin()
-	defer r.end()
+func (r *forwarderRun) publishGroup(publishing context.Context, group []*leasedItem) {
+	r.beginEntry()
+	defer r.endEntry()
 
-	if r.mustStop() || r.paused(group[0]) {
+	if r.mustStop() || r.releaseIfPaused(group[0]) {
 		r.releaseQueued(group)
 		return
 	}
 
-	group = slices.DeleteFunc(group, func(it *item) bool { return !r.startOrRelease(it) })
+	group = slices.DeleteFunc(group, func(it *leasedItem) bool { return !r.startOrRelease(it) })
 	if len(group) == 0 {
 		return
 	}
@@ -146,9 +146,9 @@ func (r *run) publishGroup(publishing context.Context, group []*item) {
 	endSpans := make([]func(outcome string, err error), len(group))
 	for i, it := range group {
 		c := it.claimed
-		spanCtx, endSpan := r.f.span(ctx, c)
+		spanCtx, endSpan := r.f.startSpan(ctx, c)
 		endSpans[i] = endSpan
-		messages[i] = outgoing(spanCtx, c.Envelope)
+		messages[i] = outgoingMessage(spanCtx, c.Envelope)
 	}
 
 	// If the publisher panics, end the spans that are still open.
@@ -159,7 +159,7 @@ func (r *run) publishGroup(publishing context.Context, group []*item) {
 		}
 	}()
 
-	errs := r.f.each.PublishEach(group[0].claimed.Envelope.Topic, messages...)
+	errs := r.f.eachPublisher.PublishEach(group[0].claimed.Envelope.Topic, messages...)
 
 	for i := range group {
 		err := errNoResult
@@ -171,19 +171,19 @@ func (r *run) publishGroup(publishing context.Context, group []*item) {
 		ended++
 
 		// The rows of a group have no ordering key, so each is a lane of one row.
-		r.finish(publishing, group[i:i+1:i+1], err)
+		r.recordResult(publishing, group[i:i+1:i+1], err)
 	}
 }
 
 // startOrRelease marks a row of a group as being published. It releases the row instead, and returns
 // false, if its topic is busy or throttled, or if its lease may have expired.
-func (r *run) startOrRelease(it *item) (started bool) {
-	if r.deferLane([]*item{it}) {
+func (r *forwarderRun) startOrRelease(it *leasedItem) (started bool) {
+	if r.releaseIfDeferred([]*leasedItem{it}) {
 		return false
 	}
 
-	if !r.start(it) {
-		r.releaseQueued([]*item{it})
+	if !r.markPublishing(it) {
+		r.releaseQueued([]*leasedItem{it})
 		return false
 	}
 

@@ -49,7 +49,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 	stopActivity := f.recordActivity()
 	defer stopActivity()
 
-	stopErrorLog := f.errors.start(ctx)
+	stopErrorLog := f.errorLog.start(ctx)
 	defer stopErrorLog()
 
 	if standalone && !f.servesInbox() {
@@ -57,10 +57,10 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 		defer stopHeartbeat()
 	}
 
-	r := &run{
-		session: newSession(ctx, f),
-		queue:   make(chan []*item, 2*f.cfg.Batch),
-		quiet:   newWake(),
+	r := &forwarderRun{
+		session:     newSession(ctx, f),
+		queue:       make(chan []*leasedItem, 2*f.cfg.Batch),
+		workersIdle: newWakeSignal(),
 	}
 	leavePeers := r.joinPeers()
 	defer leavePeers()
@@ -128,33 +128,33 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 // results in the table.
 const finalWriteTimeout = 5 * time.Second
 
-// run is the state of one Run call: its leased rows and its goroutines, which work concurrently:
+// forwarderRun is the state of one Run call: its leased rows and its goroutines, which work concurrently:
 //
-//   - [run.fetch] claims rows and queues them.
+//   - [forwarderRun.fetch] claims rows and queues them.
 //   - The workers publish the queued rows.
-//   - [run.writeOutcomes] records the results in the table.
-//   - [run.renewLeases] renews the leases.
-//   - [run.watchPauses] applies pauses and resumes.
-type run struct {
+//   - [forwarderRun.writeOutcomes] records the results in the table.
+//   - [forwarderRun.renewLeases] renews the leases.
+//   - [forwarderRun.watchPauses] applies pauses and resumes.
+type forwarderRun struct {
 	*session
-	queue chan []*item // rows for the workers; claim limits keep it from filling unless leases are lost
-	quiet wake         // signaled when no worker is publishing
+	queue       chan []*leasedItem // rows for the workers; claim limits keep it from filling unless leases are lost
+	workersIdle wakeSignal         // signaled when no worker is publishing
 
 	workers     sync.WaitGroup
 	startWorker func()
-	polled      bool // the source polls on behalf of this run; see [watchedQueue]
+	sourcePolls bool // the source polls on behalf of this run; see [watchedQueue]
 
 	// Guarded by the session's lock.
-	started        int // number of running workers
-	queued, active int // number of entries in the queue, and being published
-	keys           int // number of ordering keys in the last nonempty claim
-	stopping       bool
-	panicking      any
+	runningWorkers               int // number of running workers
+	queuedEntries, activeEntries int // number of entries in the queue, and being published
+	lastClaimKeys                int // number of ordering keys in the last nonempty claim
+	stopping                     bool
+	firstPanic                   any
 }
 
 // stopQueue closes the queue and releases the rows in it. Each worker exits after its current
 // publish call.
-func (r *run) stopQueue() {
+func (r *forwarderRun) stopQueue() {
 	r.mu.Lock()
 	r.stopping = true
 	r.mu.Unlock()
@@ -166,7 +166,7 @@ func (r *run) stopQueue() {
 
 // drain waits during shutdown until the workers exit. If they are still running at the time end,
 // it cancels their publish calls and waits up to one more second.
-func (r *run) drain(end time.Time, abort context.CancelFunc) {
+func (r *forwarderRun) drain(end time.Time, abort context.CancelFunc) {
 	done := make(chan struct{})
 	go func() {
 		r.workers.Wait()
@@ -190,7 +190,7 @@ func (r *run) drain(end time.Time, abort context.CancelFunc) {
 
 // lastFlush writes the remaining publish results to the table during shutdown. It always makes one
 // attempt, and retries a failed write until the time end.
-func (r *run) lastFlush(ctx context.Context, end time.Time) error {
+func (r *forwarderRun) lastFlush(ctx context.Context, end time.Time) error {
 	const retryDelay = 200 * time.Millisecond
 	for {
 		err := r.flush(ctx)
@@ -205,10 +205,10 @@ func (r *run) lastFlush(ctx context.Context, end time.Time) error {
 	}
 }
 
-func (r *run) panicValue() any {
+func (r *forwarderRun) panicValue() any {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.panicking
+	return r.firstPanic
 }
 
 // maxDatabaseBackoff is the maximum backoff while the database is unavailable. It is short so that work

@@ -11,79 +11,79 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
-// item is a row that this process has leased.
-type item struct {
+// leasedItem is a row that this process has leased.
+type leasedItem struct {
 	claimed         Claimed
-	bytes           int64     // size of payload and metadata when it was claimed
-	due             time.Time // when the row became due, on the local clock
-	until           time.Time // the earliest time at which the lease can expire, on the local clock
-	publishedBefore int64     // the session's count of published rows when this row was claimed
-	started         time.Time // when publishing began; zero unless the row is being published
-	followers       []*item   // the later rows with the same ordering key
-	tried           bool      // publishing has begun under this lease
-	done            bool      // published, failed, released, lost, or blocked by a failed row
+	bytes           int64         // size of payload and metadata when it was claimed
+	dueAt           time.Time     // when the row became due, on the local clock
+	leaseUntil      time.Time     // the earliest time at which the lease can expire, on the local clock
+	publishedBefore int64         // the session's count of published rows when this row was claimed
+	startedAt       time.Time     // when publishing began; zero unless the row is being published
+	followers       []*leasedItem // the later rows with the same ordering key
+	tried           bool          // publishing has begun under this lease
+	done            bool          // published, failed, released, lost, or blocked by a failed row
 
 	unclaimed bool // released by [session.unclaim]
 }
 
 // isQueued reports whether the row is still queued for publishing.
-func (it *item) isQueued() bool { return !it.done && it.started.IsZero() }
+func (it *leasedItem) isQueued() bool { return !it.done && it.startedAt.IsZero() }
 
 // isPublishing reports whether a publish call for the row is in progress.
-func (it *item) isPublishing() bool { return !it.started.IsZero() }
+func (it *leasedItem) isPublishing() bool { return !it.startedAt.IsZero() }
 
 // session is the state of one Run or RunOnce call: the leased rows and their outcomes. It is shared
 // between goroutines and guarded by mu.
 type session struct {
 	f           *Forwarder
-	peers       *peers          // nil in RunOnce and for an inbox queue
+	peers       *forwarderPeers // nil in RunOnce and for an inbox queue
 	standby     *notify.Standby // nil in RunOnce
 	recheck     *time.Timer     // nil in RunOnce; see recheckAfter
 	abortWrites context.Context // canceled at the shutdown deadline; nil in RunOnce
 
-	mu         sync.Mutex
-	held       map[int64]*item // leased rows by Seq, kept until their outcome is written
-	out        outcomes        // outcomes not yet written
-	published  int64
-	suspects   []suspicion
-	broker     *outage.Detector
-	brokerErr  error // the error that stopped publishing; nil once the broker responds
-	throttle   *outage.Throttle
-	ending     context.Context // canceled when the drain begins, before publish calls are canceled
-	renewed    time.Time       // when the leases were last claimed or renewed
-	excludedAt time.Time       // when a row of an excluded topic was last logged
-	pauseErr   error           // why the pauses could not be read before a publish; for RunOnce
+	mu               sync.Mutex
+	held             map[int64]*leasedItem // leased rows by Seq, kept until their outcome is written
+	unwritten        outcomeBuffer         // outcomes not yet written
+	published        int64
+	suspects         []suspicion
+	broker           *outage.Detector
+	brokerErr        error // the error that stopped publishing; nil once the broker responds
+	throttle         *outage.Throttle
+	runCtx           context.Context // canceled when the drain begins, before publish calls are canceled
+	renewedAt        time.Time       // when the leases were last claimed or renewed
+	excludedLoggedAt time.Time       // when a row of an excluded topic was last logged
+	pauseErr         error           // why the pauses could not be read before a publish; for RunOnce
 
 	// See [session.adjustWorkers].
-	addedWorkers, successes int
-	backedOff               bool
+	addedWorkers, quickSuccesses int
+	backedOff                    bool
 
-	writing   sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
-	changed   wake       // signaled when there are outcomes to write
-	room      wake       // signaled when outcomes were written, so fewer rows are held
-	claimNow  wake       // signaled to claim early, such as after a notification or when the broker recovers
-	unblocked wake       // signaled when the outcome of a row with an ordering key or a gate was written
+	writeMu       sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
+	outcomesAdded wakeSignal // signaled when there are outcomes to write
+	roomFreed     wakeSignal // signaled when outcomes were written, so fewer rows are held
+	claimNow      wakeSignal // signaled to claim early, such as after a notification or when the broker recovers
+	unblocked     wakeSignal // signaled when the outcome of a row with an ordering key or a gate was written
 
-	partitionLogged time.Time // when an unavailable partition was last logged
+	partitionLoggedAt time.Time // when an unavailable partition was last logged
 }
 
 func newSession(ctx context.Context, f *Forwarder) *session {
 	return &session{
-		f:         f,
-		ending:    ctx,
-		held:      map[int64]*item{},
-		broker:    outage.NewDetector(f.cfg.outage()),
-		throttle:  outage.NewThrottle(f.cfg.outage()),
-		changed:   newWake(),
-		room:      newWake(),
-		claimNow:  newWake(),
-		unblocked: newWake(),
+		f:             f,
+		runCtx:        ctx,
+		held:          map[int64]*leasedItem{},
+		broker:        outage.NewDetector(f.cfg.outage()),
+		throttle:      outage.NewThrottle(f.cfg.outage()),
+		outcomesAdded: newWakeSignal(),
+		roomFreed:     newWakeSignal(),
+		claimNow:      newWakeSignal(),
+		unblocked:     newWakeSignal(),
 	}
 }
 
 // heldUnder returns the row that the session holds under lease l, or nil. It compares the lease token,
 // because a released row may already have been claimed again. The caller must hold s.mu.
-func (s *session) heldUnder(l Lease) *item {
+func (s *session) heldUnder(l Lease) *leasedItem {
 	it := s.held[l.Seq]
 	if it == nil || it.claimed.Lease != l {
 		return nil
@@ -94,7 +94,7 @@ func (s *session) heldUnder(l Lease) *item {
 // claim leases rows, adds them to the session, and returns those that can be published. It buffers a
 // release for the others. speculative is true if nothing has announced rows, so the claim is likely
 // to find none.
-func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*item, error) {
+func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool) ([]*leasedItem, error) {
 	request := ClaimRequest{
 		Owner:    s.f.cfg.Owner,
 		Limit:    limit,
@@ -116,10 +116,10 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 	defer s.mu.Unlock()
 
 	if len(s.held) == 0 { // no older lease is waiting for a renewal
-		s.renewed = start
+		s.renewedAt = start
 	}
 
-	items := make([]*item, 0, len(claimed))
+	items := make([]*leasedItem, 0, len(claimed))
 	blocked := map[string]bool{} // ordering keys with an earlier row that is not among the items
 	for _, c := range claimed {
 		key := c.Envelope.OrderingKey
@@ -130,12 +130,12 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 			//
 			// The delay starts short and grows with the running call's duration, because a row of
 			// an inbox queue can also be reclaimed just before its delivery returns.
-			delay := min(max(time.Since(earlier.started), writeAllowance), s.f.cfg.Lease/4)
+			delay := min(max(time.Since(earlier.startedAt), writeAllowance), s.f.cfg.Lease/4)
 			time.AfterFunc(delay+2*writeAllowance, s.claimNow.signal)
-			s.out.release = append(s.out.release, Release{Lease: c.Lease, Delay: delay})
+			s.unwritten.release = append(s.unwritten.release, Release{Lease: c.Lease, Delay: delay})
 
 			blocked[key] = key != ""
-			s.changed.signal()
+			s.outcomesAdded.signal()
 			continue
 		}
 
@@ -143,13 +143,13 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 		// has returned it despite the topic filter or a pause.
 		if blocked[key] || s.excludes(state.filter, c) {
 			if anyPaused := len(state.names) > 0; anyPaused { // a pause must not count as an attempt
-				s.out.unclaim = append(s.out.unclaim, Release{Lease: c.Lease})
+				s.unwritten.unclaim = append(s.unwritten.unclaim, Release{Lease: c.Lease})
 			} else {
-				s.out.release = append(s.out.release, Release{Lease: c.Lease})
+				s.unwritten.release = append(s.unwritten.release, Release{Lease: c.Lease})
 			}
 
 			blocked[key] = key != ""
-			s.changed.signal()
+			s.outcomesAdded.signal()
 			continue
 		}
 
@@ -157,11 +157,11 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 		claimedAt := c.Until.Add(-s.f.cfg.Lease)
 		age := claimedAt.Sub(c.Envelope.DueAt)
 
-		it := &item{
+		it := &leasedItem{
 			claimed:         c,
 			bytes:           c.bytes(),
-			due:             start.Add(-age),
-			until:           start.Add(s.f.cfg.Lease),
+			dueAt:           start.Add(-age),
+			leaseUntil:      start.Add(s.f.cfg.Lease),
 			publishedBefore: s.published,
 		}
 		items = append(items, it)
@@ -174,20 +174,20 @@ func (s *session) claim(ctx context.Context, limit, perKey int, speculative bool
 // publishFirst publishes lane[0] and reports whether the caller can continue with the next row. lane holds
 // rows that must be published in order, so if lane[0] fails, the rest are not published. ctx is
 // canceled only when the graceful shutdown times out.
-func (s *session) publishFirst(ctx context.Context, lane []*item) bool {
+func (s *session) publishFirst(ctx context.Context, lane []*leasedItem) bool {
 	it := lane[0]
 	it.followers = lane[1:]
 
-	if s.paused(it) {
+	if s.releaseIfPaused(it) {
 		s.releaseQueued(lane)
 		return false
 	}
 
-	if s.deferLane(lane) {
+	if s.releaseIfDeferred(lane) {
 		return false
 	}
 
-	if !s.start(it) {
+	if !s.markPublishing(it) {
 		s.releaseQueued(lane)
 		return false
 	}
@@ -200,42 +200,42 @@ func (s *session) publishFirst(ctx context.Context, lane []*item) bool {
 	returned := false
 	defer func() {
 		if !returned { // record a panic or runtime.Goexit without recovering from it
-			s.panicked(lane)
+			s.handlePanic(lane)
 		}
 	}()
 
 	err := s.f.publish(ctx, it.claimed)
 	returned = true
-	return s.finish(ctx, lane, err)
+	return s.recordResult(ctx, lane, err)
 }
 
-// start marks the row as being published. It returns false if the row is no longer queued or its
+// markPublishing marks the row as being published. It returns false if the row is no longer queued or its
 // lease may have expired. A process that was suspended for longer than the lease must not publish a
 // row that another process has taken over.
-func (s *session) start(it *item) bool {
+func (s *session) markPublishing(it *leasedItem) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !it.isQueued() || time.Now().After(it.until) {
+	if !it.isQueued() || time.Now().After(it.leaseUntil) {
 		return false
 	}
-	it.started = time.Now()
+	it.startedAt = time.Now()
 	it.tried = true
 	return true
 }
 
-// finish records err as the result of publishing lane[0], and reports whether that row was
+// recordResult records err as the result of publishing lane[0], and reports whether that row was
 // published. After a failure, the later rows in lane are withheld to preserve their order.
-func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn bool) {
+func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err error) (goOn bool) {
 	it := lane[0]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer s.changed.signal()
+	defer s.outcomesAdded.signal()
 
 	s.f.measure(it, err)
-	started := it.started
+	started := it.startedAt
 	now := time.Now()
 	s.adjustWorkers(now.Sub(started), err)
-	it.started = time.Time{}
+	it.startedAt = time.Time{}
 
 	switch {
 	case err == nil:
@@ -246,7 +246,7 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.f.breakers.Published(row)
 		s.throttle.Published(row, now)
 		it.done = true
-		s.out.complete = append(s.out.complete, it.claimed.Lease)
+		s.unwritten.complete = append(s.unwritten.complete, it.claimed.Lease)
 		s.brokerResponded()
 		s.rejectSuspects()
 
@@ -257,12 +257,12 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
 	case errors.Is(err, delivery.ErrPartitionUnavailable):
 		s.brokerResponded()
-		s.partitionBusy(lane, err, started, now)
+		s.handlePartitionBusy(lane, err, started, now)
 	case errors.Is(err, ErrBusy):
 		s.brokerResponded()
-		s.busy(lane, err, now)
+		s.handleBusy(lane, err, now)
 	case errors.Is(err, ErrUnavailable):
-		s.unavailable(lane, err, now)
+		s.handleUnavailable(lane, err, now)
 
 	case errors.Is(err, context.Canceled) && s.f.servesInbox():
 		s.release(lane, 0) // an interrupted delivery is not a rejection; see [Deliver]
@@ -272,19 +272,19 @@ func (s *session) finish(ctx context.Context, lane []*item, err error) (goOn boo
 		s.release(lane, 0)
 
 	default:
-		s.suspect(lane, err, started, now)
+		s.handleUnclassified(lane, err, started, now)
 	}
 
 	return false
 }
 
-// panicked handles a publisher panic on lane[0]. It counts a rejection of that row and releases the
+// handlePanic handles a publisher panic on lane[0]. It counts a rejection of that row and releases the
 // later rows. Unless the rejection makes it dead, the row stays leased until its lease expires, so
 // that it does not immediately crash another process too.
-func (s *session) panicked(lane []*item) {
+func (s *session) handlePanic(lane []*leasedItem) {
 	it := lane[0]
 	s.f.count(s.f.metrics.Panics, it.claimed)
-	s.f.logError(logPublisherPanicked, errPanic, s.f.fields(it.claimed))
+	s.f.logError(logPublisherPanicked, errPanic, s.f.logFields(it.claimed))
 
 	limit := s.f.cfg.rejectedPolicy(it.claimed.unclassified).limit
 	if it.claimed.Rejections+1 >= limit {
@@ -294,9 +294,9 @@ func (s *session) panicked(lane []*item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	it.started = time.Time{}
+	it.startedAt = time.Time{}
 	it.done = true
-	s.out.reject = append(s.out.reject, Rejection{
+	s.unwritten.reject = append(s.unwritten.reject, Rejection{
 		Lease:   it.claimed.Lease,
 		Error:   errPanic.Error(),
 		Allowed: limit,
@@ -308,20 +308,20 @@ func (s *session) panicked(lane []*item) {
 var errPanic = errors.New("outboxstore: the publisher panicked")
 
 // markDead marks a row that cannot be decoded as dead, so that it does not block other rows.
-func (s *session) markDead(it *item, fault error) {
+func (s *session) markDead(it *leasedItem, fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	defer s.changed.signal()
-	it.started = time.Time{}
+	defer s.outcomesAdded.signal()
+	it.startedAt = time.Time{}
 	it.done = true
 	s.f.count(s.f.metrics.Dead, it.claimed)
-	s.f.logError(logMessageUndecodable, fault, s.f.fields(it.claimed))
-	s.out.reject = append(s.out.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
+	s.f.logError(logMessageUndecodable, fault, s.f.logFields(it.claimed))
+	s.unwritten.reject = append(s.unwritten.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
 }
 
 // releaseQueued releases the leases of the items that are still queued for publishing, so that they can
 // be claimed again. It skips items that are being published or already have a result.
-func (s *session) releaseQueued(items []*item) {
+func (s *session) releaseQueued(items []*leasedItem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.releaseQueuedLocked(items)
@@ -335,25 +335,25 @@ func (s *session) releaseAll() {
 	s.releaseSuspects()
 	for _, it := range s.held {
 		if it.isQueued() {
-			s.release([]*item{it}, 0)
+			s.release([]*leasedItem{it}, 0)
 		}
 	}
 }
 
 // releaseQueuedLocked releases the leases of the items that are still queued for publishing. The caller
 // must hold s.mu, as for the methods below.
-func (s *session) releaseQueuedLocked(items []*item) {
+func (s *session) releaseQueuedLocked(items []*leasedItem) {
 	for _, it := range items {
 		if it.isQueued() {
-			s.release([]*item{it}, 0)
+			s.release([]*leasedItem{it}, 0)
 		}
 	}
-	s.changed.signal()
+	s.outcomesAdded.signal()
 }
 
 // release buffers a lease release for each of the rows; the next flush writes them to the table.
 // The first row becomes due again after delay. The others keep their due times.
-func (s *session) release(lane []*item, delay time.Duration) {
+func (s *session) release(lane []*leasedItem, delay time.Duration) {
 	for i, it := range lane {
 		if it.unclaimed {
 			continue
@@ -369,20 +369,20 @@ func (s *session) release(lane []*item, delay time.Duration) {
 		// never passed to a publisher, so that it stays cancelable.
 		neverTried := !it.tried && it.claimed.Attempt == 1
 		if neverTried && !s.f.servesInbox() {
-			s.out.unclaim = append(s.out.unclaim, release)
+			s.unwritten.unclaim = append(s.unwritten.unclaim, release)
 		} else {
-			s.out.release = append(s.out.release, release)
+			s.unwritten.release = append(s.unwritten.release, release)
 		}
 	}
 }
 
 // reject counts a rejection of the first of the given rows, which failed with err. The other rows
 // were queued behind it and are released unpublished.
-func (s *session) reject(lane []*item, err error, policy retryPolicy) {
+func (s *session) reject(lane []*leasedItem, err error, policy retryPolicy) {
 	c := lane[0].claimed
 	s.f.count(s.f.metrics.Rejected, c)
 
-	fields := s.f.fields(c)
+	fields := s.f.logFields(c)
 	fields["rejections"] = c.Rejections + 1 // include this rejection, to match the stored count
 	if c.Rejections+1 >= policy.limit {
 		s.f.count(s.f.metrics.Dead, c)
@@ -392,7 +392,7 @@ func (s *session) reject(lane []*item, err error, policy retryPolicy) {
 	}
 
 	lane[0].done = true
-	s.out.reject = append(s.out.reject, Rejection{
+	s.unwritten.reject = append(s.unwritten.reject, Rejection{
 		Lease:        c.Lease,
 		Error:        err.Error(),
 		Allowed:      policy.limit,

@@ -46,9 +46,9 @@ func ofConsumer(name string) subject {
 	}
 }
 
-// of returns the value that labels a row in metrics and logs: the consumer name for an inbox queue,
+// labelValue returns the value that labels a row in metrics and logs: the consumer name for an inbox queue,
 // or the row's topic for the outbox.
-func (s subject) of(c Claimed) string {
+func (s subject) labelValue(c Claimed) string {
 	if s.consumer != "" {
 		return s.consumer
 	}
@@ -91,32 +91,32 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 	return attributes
 }
 
-// fields returns the log fields of a row. Never add the payload or the lease token to them.
-func (f *Forwarder) fields(c Claimed) watermill.LogFields {
+// logFields returns the log fields of a row. Never add the payload or the lease token to them.
+func (f *Forwarder) logFields(c Claimed) watermill.LogFields {
 	return watermill.LogFields{
-		"topic": c.Envelope.Topic, f.subject.label: f.subject.of(c), "message_uuid": c.Envelope.Message.UUID,
+		"topic": c.Envelope.Topic, f.subject.label: f.subject.labelValue(c), "message_uuid": c.Envelope.Message.UUID,
 		"source": c.Envelope.Source, "seq": c.Lease.Seq, "attempt": c.Attempt, "rejections": c.Rejections,
 	}
 }
 
 // count increments counter for the row's topic or consumer.
 func (f *Forwarder) count(counter telemetry.Counter, c Claimed) {
-	counter.Add(context.Background(), 1, f.subject.of(c))
+	counter.Add(context.Background(), 1, f.subject.labelValue(c))
 }
 
 // measure records the duration of a publish call. After a successful call, it also records the lag
 // since the message became due.
-func (f *Forwarder) measure(it *item, err error) {
+func (f *Forwarder) measure(it *leasedItem, err error) {
 	ctx := context.Background()
-	of := f.subject.of(it.claimed)
+	of := f.subject.labelValue(it.claimed)
 
 	if !f.metrics.Timed(ctx) {
 		return
 	}
 
-	f.metrics.Publish.Since(ctx, it.started, of)
+	f.metrics.Publish.Since(ctx, it.startedAt, of)
 	if err == nil {
-		f.metrics.Lag.Since(ctx, it.due, of)
+		f.metrics.Lag.Since(ctx, it.dueAt, of)
 	}
 }
 
@@ -171,9 +171,9 @@ func errorType(err error) string {
 	return telemetry.ErrorOther
 }
 
-// span starts the span for publishing one row, as a child of the producer's span. The returned
+// startSpan starts the span for publishing one row, as a child of the producer's span. The returned
 // function ends it.
-func (f *Forwarder) span(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
+func (f *Forwarder) startSpan(ctx context.Context, c Claimed) (context.Context, func(outcome string, err error)) {
 	ctx, span := f.tracer.Start(ctx, c.Envelope.Message.Metadata, func() (string, []attribute.KeyValue) {
 		return c.Envelope.Topic, f.subject.attributes(c)
 	})

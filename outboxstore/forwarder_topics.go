@@ -66,13 +66,13 @@ func checkFilterSupport(source Source) error {
 	return nil
 }
 
-// filters reports whether the forwarder claims with a topic filter, because of its configuration or
+// usesFilter reports whether the forwarder claims with a topic filter, because of its configuration or
 // a pause.
-func (f *Forwarder) filters() bool { return !f.paused.last.Load().filter.All() }
+func (f *Forwarder) usesFilter() bool { return !f.paused.last.Load().filter.All() }
 
 // endedKeys returns the ordering keys of the given leases, if the forwarder claims with a filter.
 func (s *session) endedKeys(leases []Lease) []string {
-	if !s.f.filters() {
+	if !s.f.usesFilter() {
 		return nil
 	}
 
@@ -96,8 +96,8 @@ func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
 	if filter.Selects(c.Envelope.Topic) {
 		return false
 	}
-	if time.Since(s.excludedAt) >= time.Minute {
-		s.excludedAt = time.Now()
+	if time.Since(s.excludedLoggedAt) >= time.Minute {
+		s.excludedLoggedAt = time.Now()
 		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
 	}
 	return true
@@ -106,12 +106,12 @@ func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
 // pausedTopics tracks the pauses that apply to one forwarder; see [Store.Pause]. It reports no
 // pauses until it has a store, which is always the case for an inbox queue.
 type pausedTopics struct {
-	topics  storage.TopicFilter // ForwarderConfig.Topics
-	logger  watermill.LoggerAdapter
-	cache   atomic.Pointer[pauses.Cache]
-	mu      sync.Mutex // serializes updates of last, so that each change is logged once
-	last    atomic.Pointer[pauseState]
-	claimed atomic.Pointer[pauseState] // the state that the last claim used
+	topics      storage.TopicFilter // ForwarderConfig.Topics
+	logger      watermill.LoggerAdapter
+	cache       atomic.Pointer[pauses.Cache]
+	mu          sync.Mutex // serializes updates of last, so that each change is logged once
+	last        atomic.Pointer[pauseState]
+	atLastClaim atomic.Pointer[pauseState] // the state that the last claim used
 }
 
 // pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.
@@ -124,7 +124,7 @@ type pauseState struct {
 func newPausedTopics(cfg ForwarderConfig) *pausedTopics {
 	p := &pausedTopics{topics: cfg.Topics.filter(), logger: cfg.Logger}
 	p.last.Store(&pauseState{filter: p.topics})
-	p.claimed.Store(p.last.Load())
+	p.atLastClaim.Store(p.last.Load())
 	return p
 }
 
@@ -196,8 +196,8 @@ func (p *pausedTopics) logChanges(before, after *pauseState) {
 	}
 }
 
-// pauses reports whether the row's topic is paused.
-func (s *pauseState) pauses(it *item) bool {
+// isPaused reports whether the row's topic is paused.
+func (s *pauseState) isPaused(it *leasedItem) bool {
 	return len(s.names) > 0 && !s.filter.Selects(it.claimed.Envelope.Topic)
 }
 
@@ -214,7 +214,7 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 		opts.Unpaused = p.adopt
 	}
 
-	if before := p.claimed.Load().filter; before != state.filter {
+	if before := p.atLastClaim.Load().filter; before != state.filter {
 		opts.FormerFilter = &before
 	}
 
@@ -227,7 +227,7 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 		state = p.last.Load() // the store may have called adopt
 	}
 
-	p.claimed.Store(state)
+	p.atLastClaim.Store(state)
 	return claimed, state, nil
 }
 
@@ -242,9 +242,9 @@ func (p *pausedTopics) adopt(ctx context.Context, store pauses.Source) (storage.
 	return state.filter, nil
 }
 
-// paused reports whether the row must not be published because its topic is paused, or because the
+// releaseIfPaused reports whether the row must not be published because its topic is paused, or because the
 // pauses have expired and cannot be read. It then releases the affected rows.
-func (s *session) paused(it *item) bool {
+func (s *session) releaseIfPaused(it *leasedItem) bool {
 	state, usable := s.f.paused.cached()
 	if !usable {
 		s.mu.Lock()
@@ -256,19 +256,19 @@ func (s *session) paused(it *item) bool {
 		}
 
 		var err error
-		state, err = s.f.paused.current(s.ending)
+		state, err = s.f.paused.current(s.runCtx)
 		if err != nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 
 			// Any topic may be paused, so release all queued rows.
 			s.pauseErr = err
-			s.unclaim(func(*item) bool { return true })
+			s.unclaim(func(*leasedItem) bool { return true })
 			return true
 		}
 	}
 
-	if !state.pauses(it) {
+	if !state.isPaused(it) {
 		return false
 	}
 
@@ -276,7 +276,7 @@ func (s *session) paused(it *item) bool {
 	defer s.mu.Unlock()
 
 	if it.isQueued() {
-		s.unclaim(state.pauses)
+		s.unclaim(state.isPaused)
 	}
 
 	return true
@@ -284,9 +284,9 @@ func (s *session) paused(it *item) bool {
 
 // unclaim releases the queued rows that match, and the later rows of their ordering keys. Their
 // claims are not counted as attempts. The caller must hold s.mu.
-func (s *session) unclaim(match func(*item) bool) {
+func (s *session) unclaim(match func(*leasedItem) bool) {
 	firstMatches := map[string]int64{} // Seq of the first matching row of each ordering key
-	firstMatchOfKey := func(it *item) int64 {
+	firstMatchOfKey := func(it *leasedItem) int64 {
 		if seq, found := firstMatches[it.claimed.Envelope.OrderingKey]; found {
 			return seq
 		}
@@ -304,22 +304,22 @@ func (s *session) unclaim(match func(*item) bool) {
 		if it.isQueued() && (match(it) || followsMatch) {
 			it.done = true
 			it.unclaimed = true
-			s.out.unclaim = append(s.out.unclaim, Release{Lease: it.claimed.Lease})
-			s.changed.signal()
+			s.unwritten.unclaim = append(s.unwritten.unclaim, Release{Lease: it.claimed.Lease})
+			s.outcomesAdded.signal()
 		}
 	}
 }
 
 // watchPauses applies pauses and resumes while the forwarder is not claiming, until ctx is canceled.
 // It queries the database only while a topic is paused or rows are leased.
-func (r *run) watchPauses(ctx context.Context) {
+func (r *forwarderRun) watchPauses(ctx context.Context) {
 	p := r.f.paused
 	for timeutil.Sleep(ctx, pauses.MaxAge/2) {
 		r.mu.Lock()
 		idle := len(r.held) == 0
 		r.mu.Unlock()
 
-		if idle && len(p.claimed.Load().names) == 0 && len(p.last.Load().names) == 0 {
+		if idle && len(p.atLastClaim.Load().names) == 0 && len(p.last.Load().names) == 0 {
 			continue
 		}
 
@@ -330,11 +330,11 @@ func (r *run) watchPauses(ctx context.Context) {
 
 		if len(state.names) > 0 {
 			r.mu.Lock()
-			r.unclaim(state.pauses)
+			r.unclaim(state.isPaused)
 			r.mu.Unlock()
 		}
 
-		if state.filter != p.claimed.Load().filter {
+		if state.filter != p.atLastClaim.Load().filter {
 			r.claimNow.signal()
 		}
 	}

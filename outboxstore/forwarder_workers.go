@@ -16,12 +16,12 @@ import (
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
 // the hundreds and the garbage collector scans every goroutine's stack. It reports whether
 // rows must wait for a worker.
-func (r *run) enqueue(ctx context.Context, items []*item) (busy bool) {
-	entries := r.entries(items)
+func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy bool) {
+	entries := r.splitIntoEntries(items)
 	r.mu.Lock()
-	r.queued += len(entries)
+	r.queuedEntries += len(entries)
 	r.startWorkers()
-	busy = r.queued+r.active > r.started
+	busy = r.queuedEntries+r.activeEntries > r.runningWorkers
 	r.mu.Unlock()
 
 	for _, rows := range entries {
@@ -37,7 +37,7 @@ func (r *run) enqueue(ctx context.Context, items []*item) (busy bool) {
 
 // worker publishes queued entries until the queue is closed. If the publisher panics, worker stops
 // Run.
-func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
+func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFunc) {
 	returned := false
 	defer func() {
 		if returned {
@@ -51,8 +51,8 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 
 		r.f.logError(logForwarderPanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
 		r.mu.Lock()
-		if r.panicking == nil {
-			r.panicking = p
+		if r.firstPanic == nil {
+			r.firstPanic = p
 		}
 
 		r.stopping = true
@@ -79,9 +79,9 @@ func (r *run) worker(publishing context.Context, stop context.CancelFunc) {
 
 // publishLane publishes rows one at a time, in order, and stops at the first failure. The rows usually
 // share an ordering key.
-func (r *run) publishLane(publishing context.Context, lane []*item) {
-	r.begin()
-	defer r.end()
+func (r *forwarderRun) publishLane(publishing context.Context, lane []*leasedItem) {
+	r.beginEntry()
+	defer r.endEntry()
 
 	for len(lane) > 0 {
 		if r.mustStop() {
@@ -97,37 +97,37 @@ func (r *run) publishLane(publishing context.Context, lane []*item) {
 	}
 }
 
-// begin records that a worker has taken a list of rows from the queue. The worker must call
-// [run.end] when it is done with them.
-func (r *run) begin() {
+// beginEntry records that a worker has taken a list of rows from the queue. The worker must call
+// [forwarderRun.endEntry] when it is done with them.
+func (r *forwarderRun) beginEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.queued--
-	r.active++
+	r.queuedEntries--
+	r.activeEntries++
 }
 
-func (r *run) end() {
+func (r *forwarderRun) endEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.active--
-	if r.active == 0 {
-		r.quiet.signal()
-		if r.queued == 0 {
+	r.activeEntries--
+	if r.activeEntries == 0 {
+		r.workersIdle.signal()
+		if r.queuedEntries == 0 {
 			r.resolveSuspectsLocked()
 		}
 	}
 }
 
-func (r *run) mustStop() bool {
+func (r *forwarderRun) mustStop() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.stopping || r.broker.Down()
 }
 
-// entries splits claimed rows into entries for the worker queue. An entry contains the rows of one
+// splitIntoEntries splits claimed rows into entries for the worker queue. An entry contains the rows of one
 // ordering key, a group of rows for an [EachPublisher], or a single row.
-func (r *run) entries(items []*item) (entries [][]*item) {
+func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries [][]*leasedItem) {
 	// Rows can share an entry if they have the same ordering key, or no key and the same topic.
 	type entryKey struct{ orderingKey, topic string }
 	filling := map[entryKey]int{} // index of the entry that is currently being filled
@@ -151,7 +151,7 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 		if maxRows > 1 {
 			filling[key] = len(entries)
 		}
-		entries = append(entries, []*item{it})
+		entries = append(entries, []*leasedItem{it})
 	}
 
 	return r.deprioritize(entries)
@@ -161,13 +161,13 @@ func (r *run) entries(items []*item) (entries [][]*item) {
 // other rows are published first. It selects the entries (lists of rows) whose first row has failed
 // with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
 // most failures.
-func (r *run) deprioritize(entries [][]*item) [][]*item {
+func (r *forwarderRun) deprioritize(entries [][]*leasedItem) [][]*leasedItem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	penalty := func(entry []*item) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
-	var last [][]*item
-	entries = slices.DeleteFunc(entries, func(entry []*item) bool {
+	penalty := func(entry []*leasedItem) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
+	var last [][]*leasedItem
+	entries = slices.DeleteFunc(entries, func(entry []*leasedItem) bool {
 		if penalty(entry) == 0 {
 			return false
 		}
@@ -179,15 +179,15 @@ func (r *run) deprioritize(entries [][]*item) [][]*item {
 		return entries
 	}
 
-	slices.SortStableFunc(last, func(a, b []*item) int { return penalty(a) - penalty(b) })
+	slices.SortStableFunc(last, func(a, b []*leasedItem) int { return penalty(a) - penalty(b) })
 	return append(entries, slices.Concat(last...))
 }
 
 // canGroup reports whether a row can share a PublishEach call with other rows. A row that is being
 // retried cannot, unless only [ErrBusy] delayed it. The row may have made the publisher panic, and
 // a panic in a shared call cannot be attributed to one row.
-func (r *run) canGroup(it *item) bool {
-	return r.f.each != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
+func (r *forwarderRun) canGroup(it *leasedItem) bool {
+	return r.f.eachPublisher != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
 }
 
 // If [ForwarderConfig.Workers] is not set, the number of workers varies between these limits.
@@ -232,29 +232,29 @@ func (s *session) adjustWorkers(took time.Duration, err error) {
 	if err != nil || slow {
 		s.addedWorkers /= 2
 		s.backedOff = true
-		s.successes = 0
+		s.quickSuccesses = 0
 		return
 	}
 
-	s.successes++
-	if !s.backedOff || s.successes == successesPerWorker {
+	s.quickSuccesses++
+	if !s.backedOff || s.quickSuccesses == successesPerWorker {
 		s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
-		s.successes = 0
+		s.quickSuccesses = 0
 	}
 }
 
 // startWorkers starts as many workers as the queued entries need, up to the limit. The caller must
 // hold r.mu.
-func (r *run) startWorkers() {
-	for !r.stopping && r.started < min(r.queued+r.active, r.workerLimit()) {
+func (r *forwarderRun) startWorkers() {
+	for !r.stopping && r.runningWorkers < min(r.queuedEntries+r.activeEntries, r.workerLimit()) {
 		r.startWorker()
-		r.started++
+		r.runningWorkers++
 	}
 }
 
 // keepWorker applies a changed worker limit after a worker has finished an entry. It returns false
 // if that worker must exit.
-func (r *run) keepWorker() bool {
+func (r *forwarderRun) keepWorker() bool {
 	if r.f.optionalWorkers == 0 {
 		return true // the limit is fixed, and hundreds of workers may compete for the lock
 	}
@@ -262,8 +262,8 @@ func (r *run) keepWorker() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.started > r.workerLimit() {
-		r.started--
+	if r.runningWorkers > r.workerLimit() {
+		r.runningWorkers--
 		return false
 	}
 

@@ -21,14 +21,14 @@ const writeLinger = 20 * time.Millisecond
 const writeAllowance = 50 * time.Millisecond
 
 // writeOutcomes records publish results in the table until ctx is canceled. It collects results for up to
-// [writeLinger] and writes them together; see [run.shouldLinger].
-func (r *run) writeOutcomes(ctx context.Context) {
+// [writeLinger] and writes them together; see [forwarderRun.shouldLinger].
+func (r *forwarderRun) writeOutcomes(ctx context.Context) {
 	var failures failureStreak
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.changed:
+		case <-r.outcomesAdded:
 		}
 
 		lingerEnd := time.Now().Add(writeLinger)
@@ -37,10 +37,10 @@ func (r *run) writeOutcomes(ctx context.Context) {
 			if left <= 0 {
 				break
 			}
-			timeutil.Sleep(ctx, left, r.changed, r.quiet)
+			timeutil.Sleep(ctx, left, r.outcomesAdded, r.workersIdle)
 		}
 
-		for r.pending() && ctx.Err() == nil {
+		for r.hasUnwritten() && ctx.Err() == nil {
 			if err := r.flush(ctx); err != nil {
 				backoff := failures.failed(r.f, logOutcomeWriteFailed, err)
 				timeutil.Sleep(ctx, backoff)
@@ -52,16 +52,16 @@ func (r *run) writeOutcomes(ctx context.Context) {
 }
 
 // shouldLinger reports whether to wait for more publish results before writing them to the table.
-func (r *run) shouldLinger() bool {
+func (r *forwarderRun) shouldLinger() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	enoughResults := len(r.out.complete) >= r.f.refill.minWrite
+	enoughResults := len(r.unwritten.complete) >= r.f.refill.minWrite
 	if r.stopping || enoughResults {
 		return false
 	}
 
-	if r.active > 0 { // workers are publishing, so more results will follow
+	if r.activeEntries > 0 { // workers are publishing, so more results will follow
 		return true
 	}
 
@@ -71,9 +71,9 @@ func (r *run) shouldLinger() bool {
 
 // delaysNothing reports whether all leased rows are published and keep no other row from
 // being claimed. A row with an ordering key blocks that key in every process. The caller must hold r.mu.
-func (r *run) delaysNothing() bool {
-	published := len(r.out.complete)
-	allPublished := len(r.held) == published && r.out.count() == published
+func (r *forwarderRun) delaysNothing() bool {
+	published := len(r.unwritten.complete)
+	allPublished := len(r.held) == published && r.unwritten.count() == published
 	if len(r.held) == 0 || !allPublished {
 		return false
 	}
@@ -89,7 +89,7 @@ func (r *run) delaysNothing() bool {
 
 // renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
 // it retries after Lease/8.
-func (r *run) renewLeases(ctx context.Context) {
+func (r *forwarderRun) renewLeases(ctx context.Context) {
 	cfg := r.f.cfg
 	wait := cfg.Lease / 4
 	var failures failureStreak
@@ -111,16 +111,16 @@ func (r *run) renewLeases(ctx context.Context) {
 	}
 }
 
-// outcomes buffers the row updates that the forwarder has not written to the table yet: rows to
+// outcomeBuffer buffers the row updates that the forwarder has not written to the table yet: rows to
 // mark as published, rejections to count, and leases to release.
-type outcomes struct {
+type outcomeBuffer struct {
 	complete []Lease
 	reject   []Rejection
 	release  []Release
 	unclaim  []Release // releases that also undo the attempt; see [session.unclaim]
 }
 
-func (o *outcomes) count() int {
+func (o *outcomeBuffer) count() int {
 	return len(o.complete) + len(o.reject) + len(o.release) + len(o.unclaim)
 }
 
@@ -134,12 +134,12 @@ func (s *session) flush(ctx context.Context) error {
 	// Lease renewals wait for the lock below, so a full connection pool must not delay these writes either.
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease)
 
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 
 	s.mu.Lock()
-	todo := s.out
-	s.out = outcomes{}
+	todo := s.unwritten
+	s.unwritten = outcomeBuffer{}
 	s.mu.Unlock()
 
 	opts := storage.Options{Filter: s.f.cfg.Topics.filter(), Abort: s.abortWrites}
@@ -148,8 +148,8 @@ func (s *session) flush(ctx context.Context) error {
 
 	completeErr := s.writeCompletions(ctx, opts, todo.complete)
 	rejectErr := s.writeRejections(ctx, opts, todo.reject)
-	releaseErr := s.writeReleases(ctx, opts, todo.release, &s.out.release)
-	unclaimErr := s.writeReleases(ctx, unclaimOpts, todo.unclaim, &s.out.unclaim)
+	releaseErr := s.writeReleases(ctx, opts, todo.release, &s.unwritten.release)
+	unclaimErr := s.writeReleases(ctx, unclaimOpts, todo.unclaim, &s.unwritten.unclaim)
 
 	return errors.Join(completeErr, rejectErr, releaseErr, unclaimErr)
 }
@@ -166,12 +166,12 @@ func (s *session) writeCompletions(ctx context.Context, opts storage.Options, le
 	lost, failure := splitLeaseLost(err)
 	if failure != nil {
 		s.mu.Lock()
-		s.out.complete = append(leases, s.out.complete...)
+		s.unwritten.complete = append(leases, s.unwritten.complete...)
 		s.mu.Unlock()
 		return failure
 	}
 
-	s.written("complete", leases, lost)
+	s.forgetWritten("complete", leases, lost)
 	return nil
 }
 
@@ -183,18 +183,18 @@ func (s *session) writeRejections(ctx context.Context, opts storage.Options, rej
 
 	leases := leasesOf(rejections, func(r Rejection) Lease { return r.Lease })
 	opts.EndedKeys = s.endedKeys(leases)
-	opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
+	opts.FirstDue, opts.FirstSeq = s.lowestDueAndSeq(leases)
 
 	_, err := s.f.source.Reject(storage.WithOptions(ctx, opts), rejections)
 	lost, failure := splitLeaseLost(err)
 	if failure != nil {
 		s.mu.Lock()
-		s.out.reject = append(rejections, s.out.reject...)
+		s.unwritten.reject = append(rejections, s.unwritten.reject...)
 		s.mu.Unlock()
 		return failure
 	}
 
-	s.written("reject", leases, lost)
+	s.forgetWritten("reject", leases, lost)
 	return nil
 }
 
@@ -207,7 +207,7 @@ func (s *session) writeReleases(ctx context.Context, opts storage.Options, relea
 
 	leases := leasesOf(releases, func(r Release) Lease { return r.Lease })
 	opts.EndedKeys = s.endedKeys(leases)
-	opts.FirstDue, opts.FirstSeq = s.firstOf(leases)
+	opts.FirstDue, opts.FirstSeq = s.lowestDueAndSeq(leases)
 
 	_, err := s.f.source.Release(storage.WithOptions(ctx, opts), releases)
 	lost, failure := splitLeaseLost(err)
@@ -218,7 +218,7 @@ func (s *session) writeReleases(ctx context.Context, opts storage.Options, relea
 		return failure
 	}
 
-	s.written("release", leases, lost)
+	s.forgetWritten("release", leases, lost)
 	return nil
 }
 
@@ -232,8 +232,8 @@ func splitLeaseLost(err error) (*LeaseLostError, error) {
 	return lost, nil
 }
 
-// firstOf returns [storage.Options.FirstDue] and FirstSeq.
-func (s *session) firstOf(leases []Lease) (due, seq int64) {
+// lowestDueAndSeq returns [storage.Options.FirstDue] and FirstSeq.
+func (s *session) lowestDueAndSeq(leases []Lease) (due, seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -251,8 +251,8 @@ func (s *session) firstOf(leases []Lease) (due, seq int64) {
 	return due, seq
 }
 
-// written stops tracking rows after their result was written to the table or their lease was lost.
-func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
+// forgetWritten stops tracking rows after their result was written to the table or their lease was lost.
+func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -284,19 +284,19 @@ func (s *session) written(op string, leases []Lease, lost *LeaseLostError) {
 
 	if unblocked {
 		s.unblocked.signal()
-		if s.f.filters() { // the key's next row may belong to another forwarder
+		if s.f.usesFilter() { // the key's next row may belong to another forwarder
 			s.wakePeers()
 		}
 	}
 
-	s.room.signal()
+	s.roomFreed.signal()
 }
 
-// pending reports whether any outcomes are buffered.
-func (s *session) pending() bool {
+// hasUnwritten reports whether any outcomes are buffered.
+func (s *session) hasUnwritten() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.out.count() > 0
+	return s.unwritten.count() > 0
 }
 
 // renew extends the leases of this forwarder's rows, including those whose result is not written
@@ -305,8 +305,8 @@ func (s *session) pending() bool {
 func (s *session) renew(ctx context.Context) error {
 	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // a full connection pool must not let the leases expire
 
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 
 	// Read the local clock before the database reads its clock, so that the local estimate of the
 	// new expiry is never late.
@@ -315,7 +315,7 @@ func (s *session) renew(ctx context.Context) error {
 	s.mu.Lock()
 	var leases []Lease
 	for _, it := range s.held {
-		timedOut := it.isPublishing() && start.Sub(it.started) >= s.f.cfg.PublishTimeout
+		timedOut := it.isPublishing() && start.Sub(it.startedAt) >= s.f.cfg.PublishTimeout
 		if timedOut {
 			s.releaseQueuedLocked(it.followers)
 			continue
@@ -334,10 +334,10 @@ func (s *session) renew(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.renewed = start
+	s.renewedAt = start
 	for _, l := range leases {
 		if it := s.heldUnder(l); it != nil {
-			it.until = start.Add(s.f.cfg.Lease)
+			it.leaseUntil = start.Add(s.f.cfg.Lease)
 		}
 	}
 
@@ -361,7 +361,7 @@ func (s *session) renew(ctx context.Context) error {
 // between messages.
 func (s *session) renewIfDue(ctx context.Context) error {
 	s.mu.Lock()
-	due := time.Since(s.renewed) >= s.f.cfg.Lease/4
+	due := time.Since(s.renewedAt) >= s.f.cfg.Lease/4
 	s.mu.Unlock()
 	if !due {
 		return nil

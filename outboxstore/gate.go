@@ -16,15 +16,15 @@ import (
 // leased row counts as running. Call it before the forwarder runs.
 func (a forwarderAPI) SetGate(gate storage.Gate) {
 	a.forwarder.gate = gate
-	a.forwarder.refill = refill{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
+	a.forwarder.refill = refillThresholds{maxHeld: a.forwarder.cfg.Workers, minClaim: 1, minWrite: 1}
 }
 
 // awaitGate waits until the next claim is due. The gate sets an earliest and a latest time, between
 // which a new message or a finished delivery ends the wait.
-func (r *run) awaitGate(ctx context.Context) {
+func (r *forwarderRun) awaitGate(ctx context.Context) {
 	pace := r.f.gate.Pace()
 
-	var deliveryFinished wake // stays nil unless that may cause a claim before the earliest time
+	var deliveryFinished wakeSignal // stays nil unless that may cause a claim before the earliest time
 	if pace.OnFinish {
 		deliveryFinished = r.unblocked
 	}

@@ -26,19 +26,19 @@ import (
 //
 // Use it with uow.NewMemory or any other unit of work. Joined transactions are not supported.
 type Memory struct {
-	work   *uow.UnitOfWork
-	limits limits
-	fault  error
-	wake   wake
-	pauses pauses.Memory
+	work      *uow.UnitOfWork
+	limits    limits
+	configErr error
+	wake      wakeSignal
+	pauses    pauses.Memory
 
-	mu    sync.Mutex
-	seq   int64
-	rows  map[int64]*memoryRow
-	taken map[identity]*memoryRow
+	mu         sync.Mutex
+	seq        int64
+	rows       map[int64]*memoryRow
+	byIdentity map[identity]*memoryRow
 	// firstAppends holds the first Append call of each open transaction. A commit ends the calls in
 	// reverse order, so claims wait for that call to preserve the order of the rows.
-	firstAppends map[uow.Conn]*memoryTx
+	firstAppends map[uow.Conn]*memoryAppend
 }
 
 type memoryRow struct {
@@ -50,7 +50,7 @@ type memoryRow struct {
 	unclassified        int
 	owner, receipt      string
 	lastError           string
-	until               time.Time
+	leaseUntil          time.Time
 	finished            time.Time
 
 	mark
@@ -58,9 +58,9 @@ type memoryRow struct {
 	errorErased bool        // lastError was not empty before the row was erased
 	lock        *memoryLock // set while a Cancel or Reschedule of the row is uncommitted
 
-	held   bool          // the row cannot be claimed yet; see Memory.firstAppends
-	staged uow.Conn      // the open transaction that inserted or locked the row, or nil
-	ended  chan struct{} // closed when that transaction ends
+	awaitsFirstAppend bool          // the row cannot be claimed yet; see Memory.firstAppends
+	openTx            uow.Conn      // the open transaction that inserted or locked the row, or nil
+	ended             chan struct{} // closed when that transaction ends
 }
 
 // isUnfinished reports whether the row has yet to be published, and therefore blocks its ordering key.
@@ -68,21 +68,21 @@ func (r *memoryRow) isUnfinished() bool { return r.state == Pending || r.state =
 
 // inOtherTransaction reports whether an open transaction other than conn has inserted or locked the row.
 func (r *memoryRow) inOtherTransaction(conn uow.Conn) bool {
-	return r.staged != nil && r.staged != conn
+	return r.openTx != nil && r.openTx != conn
 }
 
 // leasedWith reports whether receipt is the row's current lease token, and no transaction has locked the row.
 func (r *memoryRow) leasedWith(receipt string) bool {
-	return r.staged == nil && r.state == Leased && r.receipt == receipt
+	return r.openTx == nil && r.state == Leased && r.receipt == receipt
 }
 
 // NewMemory returns an empty in-memory outbox.
 func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	m := &Memory{
-		work: work, limits: defaultLimits.with(opts), wake: newWake(),
-		rows: map[int64]*memoryRow{}, taken: map[identity]*memoryRow{}, firstAppends: map[uow.Conn]*memoryTx{},
+		work: work, limits: defaultLimits.with(opts), wake: newWakeSignal(),
+		rows: map[int64]*memoryRow{}, byIdentity: map[identity]*memoryRow{}, firstAppends: map[uow.Conn]*memoryAppend{},
 	}
-	m.fault = errors.Join(work.Validate(), m.limits.validate())
+	m.configErr = errors.Join(work.Validate(), m.limits.validate())
 	return m
 }
 
@@ -102,7 +102,7 @@ func (m *Memory) Validate() error {
 	case m.wake == nil:
 		return errors.New("outboxstore: the memory outbox is a zero value; create it with outboxstore.NewMemory(work)")
 	}
-	return m.fault
+	return m.configErr
 }
 
 // checkUsable returns the result of Validate or, as a database would, the error of a canceled ctx.
@@ -130,7 +130,7 @@ func (m *Memory) Publisher(cfg ...PublisherConfig) message.Publisher { return ne
 
 // Stage inserts messages in the unit of work of ctx. See [Store.Stage].
 func (m *Memory) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	return stage(ctx, m, envelopes(topic, messages, nil))
+	return stage(ctx, m, envelopesOf(topic, messages, nil))
 }
 
 // Collect returns a context in which published messages are buffered. See [Store.Collect].
@@ -180,19 +180,19 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 		return nil, nil
 	}
 
-	fresh := &memoryTx{conn: conn, at: time.Now(), ended: make(chan struct{})}
-	if err := m.work.AfterEnd(ctx, func(committed bool) { m.end(fresh, committed) }); err != nil {
+	call := &memoryAppend{conn: conn, at: time.Now(), ended: make(chan struct{})}
+	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endAppend(call, committed) }); err != nil {
 		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
 	}
 
 	const byTopic = true
-	b := newBatch(envelopes, byTopic)
+	b := newAppendBatch(envelopes, byTopic)
 	seqs := map[int]int64{} // by the index of the envelope
 
 	m.mu.Lock()
 	if introspect.Comparable(conn) { // a custom driver's Conn may be unusable as a key
-		fresh.first = cmp.Or(m.firstAppends[conn], fresh)
-		m.firstAppends[conn] = fresh.first
+		call.first = cmp.Or(m.firstAppends[conn], call)
+		m.firstAppends[conn] = call.first
 	}
 	for _, i := range b.firsts {
 		m.seq++
@@ -203,28 +203,28 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 	// As in the SQL store, sequence numbers follow the caller's order, but rows are inserted in the
 	// order of their keys, so that concurrent calls with the same messages cannot deadlock.
 	order := slices.Clone(b.firsts)
-	slices.SortFunc(order, func(i, j int) int { return compare(b.identities(i), b.identities(j)) })
+	slices.SortFunc(order, func(i, j int) int { return compareInsertOrder(b.identities(i), b.identities(j)) })
 
 	lockWait := time.NewTimer(m.limits.lockWait)
 	defer lockWait.Stop()
 
 	for _, i := range order {
-		if err := m.put(ctx, b, i, seqs[i], fresh, lockWait.C); err != nil {
+		if err := m.put(ctx, b, i, seqs[i], call, lockWait.C); err != nil {
 			return nil, err
 		}
 	}
 
-	b.repeat()
+	b.resolveRepeats()
 	return b.results, nil
 }
 
-// memoryTx holds the rows inserted by one Append call.
-type memoryTx struct {
+// memoryAppend holds the rows inserted by one Append call.
+type memoryAppend struct {
 	conn  uow.Conn
 	at    time.Time
 	rows  []*memoryRow
-	first *memoryTx    // the transaction's first call
-	held  []*memoryRow // in the first call, the rows of all calls
+	first *memoryAppend // the transaction's first call
+	held  []*memoryRow  // in the first call, the rows of all calls
 	ended chan struct{}
 }
 
@@ -233,16 +233,16 @@ var errLockWait = errors.New("outboxstore: timed out waiting for another transac
 
 // put inserts envelope i of b, or records it as a duplicate. If another open transaction has
 // inserted the conflicting row, put first waits for that transaction to end.
-func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *memoryTx, bound <-chan time.Time) error {
+func (m *Memory) put(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend, timeout <-chan time.Time) error {
 	for {
-		blocker := m.tryPut(ctx, b, i, seq, fresh)
+		blocker := m.tryPut(ctx, b, i, seq, call)
 		if blocker == nil {
 			return nil
 		}
 
 		select {
 		case <-blocker:
-		case <-bound:
+		case <-timeout:
 			return errLockWait
 		case <-ctx.Done():
 			return ctx.Err()
@@ -252,21 +252,21 @@ func (m *Memory) put(ctx context.Context, b *batch, i int, seq int64, fresh *mem
 
 // tryPut inserts envelope i of b, or records it as a duplicate. If the conflicting row belongs to another
 // open transaction, it does neither, and returns a channel that is closed when that transaction ends.
-func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *memoryTx) (blocker <-chan struct{}) {
+func (m *Memory) tryPut(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend) (blocker <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	for _, id := range b.identities(i) {
-		row, taken := m.taken[id]
+		row, taken := m.byIdentity[id]
 		if !taken {
 			continue
 		}
-		if row.inOtherTransaction(fresh.conn) {
+		if row.inOtherTransaction(call.conn) {
 			return row.ended
 		}
 
-		b.stored(i, row.envelope.copy(), row.seq)
-		b.results[i].applyMark(row.markFor(fresh.conn))
+		b.recordDuplicate(i, row.envelope.copy(), row.seq)
+		b.results[i].applyMark(row.markFor(call.conn))
 		return nil
 	}
 
@@ -276,8 +276,8 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 		envelope: e.copy(),
 		state:    Pending,
 		due:      e.dueAt(),
-		staged:   fresh.conn,
-		ended:    fresh.ended,
+		openTx:   call.conn,
+		ended:    call.ended,
 	}
 
 	// A stored message has its trace and correlation ID in its metadata, and no context.
@@ -288,22 +288,22 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 
 	// A message that is not scheduled is due now, or since its event occurred.
 	if row.due.IsZero() {
-		row.due = fresh.at
-		if at := e.OccurredAt; !at.IsZero() && at.Before(fresh.at) {
+		row.due = call.at
+		if at := e.OccurredAt; !at.IsZero() && at.Before(call.at) {
 			row.due = at
 		}
 	}
 	row.envelope.DueAt = row.due
 
 	for _, id := range b.identities(i) {
-		m.taken[id] = row
+		m.byIdentity[id] = row
 	}
 	m.rows[seq] = row
-	fresh.rows = append(fresh.rows, row)
+	call.rows = append(call.rows, row)
 
 	// Hide the row from claims until the hook of the transaction's first Append call has run.
-	if first := fresh.first; first != nil && m.firstAppends[fresh.conn] == first {
-		row.held = true
+	if first := call.first; first != nil && m.firstAppends[call.conn] == first {
+		row.awaitsFirstAppend = true
 		first.held = append(first.held, row)
 	}
 
@@ -311,30 +311,30 @@ func (m *Memory) tryPut(ctx context.Context, b *batch, i int, seq int64, fresh *
 	return nil
 }
 
-// end makes the rows of one Append call visible on commit, or removes them on rollback.
-func (m *Memory) end(tx *memoryTx, committed bool) {
+// endAppend makes the rows of one Append call visible on commit, or removes them on rollback.
+func (m *Memory) endAppend(call *memoryAppend, committed bool) {
 	m.mu.Lock()
 
-	for _, row := range tx.rows {
-		row.staged = nil
+	for _, row := range call.rows {
+		row.openTx = nil
 		if !committed {
 			m.remove(row)
 		}
 	}
 
-	for _, row := range tx.held {
-		row.held = false
+	for _, row := range call.held {
+		row.awaitsFirstAppend = false
 	}
 
-	if tx.first == tx {
-		delete(m.firstAppends, tx.conn)
+	if call.first == call {
+		delete(m.firstAppends, call.conn)
 	}
 	m.mu.Unlock()
 
-	close(tx.ended)
+	close(call.ended)
 
-	committedRows := committed && len(tx.rows) > 0
-	releasedLaterCalls := len(tx.held) > len(tx.rows)
+	committedRows := committed && len(call.rows) > 0
+	releasedLaterCalls := len(call.held) > len(call.rows)
 	if committedRows || releasedLaterCalls {
 		m.wake.signal()
 	}
@@ -344,8 +344,8 @@ func (m *Memory) end(tx *memoryTx, committed bool) {
 func (m *Memory) remove(row *memoryRow) {
 	delete(m.rows, row.seq)
 	for _, id := range row.envelope.identities(row.envelope.Topic) {
-		if m.taken[id] == row {
-			delete(m.taken, id)
+		if m.byIdentity[id] == row {
+			delete(m.byIdentity, id)
 		}
 	}
 }

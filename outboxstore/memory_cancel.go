@@ -35,7 +35,7 @@ var errRowLocked = errors.New("timed out waiting for another transaction that is
 
 func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
 	err = m.work.Do(ctx, func(ctx context.Context) error {
-		return m.unlocked(ctx, func() (lock *memoryLock, err error) {
+		return m.retryWhileLocked(ctx, func() (lock *memoryLock, err error) {
 			result, lock, err = m.tryAmend(ctx, &a)
 			return lock, err
 		})
@@ -43,11 +43,11 @@ func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.Change
 	return result, err
 }
 
-// unlocked calls try with m.mu held. If try returns a lock, unlocked waits for its release and calls
+// retryWhileLocked calls try with m.mu held. If try returns a lock, it waits for its release and calls
 // try again.
-func (m *Memory) unlocked(ctx context.Context, try func() (*memoryLock, error)) error {
-	bound := time.NewTimer(m.limits.lockWait)
-	defer bound.Stop()
+func (m *Memory) retryWhileLocked(ctx context.Context, try func() (*memoryLock, error)) error {
+	timeout := time.NewTimer(m.limits.lockWait)
+	defer timeout.Stop()
 
 	for {
 		m.mu.Lock()
@@ -60,7 +60,7 @@ func (m *Memory) unlocked(ctx context.Context, try func() (*memoryLock, error)) 
 
 		select {
 		case <-lock.released:
-		case <-bound.C:
+		case <-timeout.C:
 			return errRowLocked
 		case <-ctx.Done():
 			return ctx.Err()
@@ -77,7 +77,7 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 	}
 
 	// As in a database, the uncommitted row of another transaction is not found.
-	row := m.taken[identity{kind: "id", scope: a.topic, value: a.id}]
+	row := m.byIdentity[identity{kind: "id", scope: a.topic, value: a.id}]
 	if row == nil || row.inOtherTransaction(conn) {
 		return result, nil, nil
 	}
@@ -86,7 +86,7 @@ func (m *Memory) tryAmend(ctx context.Context, a *amendment) (result inbox.Chang
 		return result, row.lock, nil
 	}
 
-	if result, settled := a.settled(row.state, row.untried(), row.markFor(conn).canceled); settled {
+	if result, settled := a.resultIfUnchangeable(row.state, row.untried(), row.markFor(conn).canceled); settled {
 		return result, nil, nil
 	}
 

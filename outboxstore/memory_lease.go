@@ -32,7 +32,7 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 
 	now := time.Now()
 	receipt := rand.Text()
-	due := m.due(now, request.PerKey, opts.Limits, filter)
+	due := m.claimableRows(now, request.PerKey, opts.Limits, filter)
 
 	due = due[:min(request.Limit, len(due))]
 	claimed := make([]Claimed, len(due))
@@ -42,11 +42,11 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 		row.owner = request.Owner
 		row.receipt = receipt
 
-		row.until = now.Add(request.Lease)
+		row.leaseUntil = now.Add(request.Lease)
 		row.attempt++
 		claimed[i] = Claimed{
 			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
-			Attempt: row.attempt, Rejections: row.rejections, Until: row.until, unclassified: row.unclassified,
+			Attempt: row.attempt, Rejections: row.rejections, Until: row.leaseUntil, unclassified: row.unclassified,
 		}
 
 		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
@@ -59,8 +59,8 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 	return claimed, nil
 }
 
-// due returns the rows that can be leased, in claim order. The caller must hold m.mu.
-func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
+// claimableRows returns the rows that can be leased, in claim order. The caller must hold m.mu.
+func (m *Memory) claimableRows(now time.Time, perKey int, limits map[string]storage.ClaimLimit, filter storage.TopicFilter) []*memoryRow {
 	claimable := func(row *memoryRow) bool {
 		return row.isFree(now) && row.withinLimit(limits) && filter.Selects(row.envelope.Topic)
 	}
@@ -82,7 +82,7 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 
 		// Include leased rows even while a handler's open transaction has locked them. They cannot
 		// be claimed, but they still block the later rows of their ordering key.
-		if (row.staged == nil && row.state == Pending) || row.state == Leased {
+		if (row.openTx == nil && row.state == Pending) || row.state == Leased {
 			keyed = append(keyed, row)
 		}
 	}
@@ -133,12 +133,12 @@ func (m *Memory) due(now time.Time, perKey int, limits map[string]storage.ClaimL
 
 // isFree reports whether the row is due or its lease has expired, and no open transaction affects it.
 func (r *memoryRow) isFree(now time.Time) bool {
-	if r.staged != nil || r.held || r.lock != nil {
+	if r.openTx != nil || r.awaitsFirstAppend || r.lock != nil {
 		return false
 	}
 
 	isDue := r.state == Pending && !r.due.After(now)
-	leaseExpired := r.state == Leased && r.until.Before(now)
+	leaseExpired := r.state == Leased && r.leaseUntil.Before(now)
 	return isDue || leaseExpired
 }
 
@@ -156,7 +156,7 @@ func (r *memoryRow) withinLimit(limits map[string]storage.ClaimLimit) bool {
 
 // Complete marks leased rows as published. See [Store.Complete].
 func (m *Memory) Complete(_ context.Context, leases []Lease, keep bool) (int, error) {
-	return m.change("complete", plain(leases), func(row *memoryRow, _ wireLease, now time.Time) {
+	return m.change("complete", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
 		if !keep {
 			m.remove(row)
 		}
@@ -174,7 +174,7 @@ func (m *Memory) Release(ctx context.Context, releases []Release) (int, error) {
 
 	return m.change("release", list, func(row *memoryRow, l wireLease, now time.Time) {
 		row.attempt -= unusedClaims(opts)
-		row.free(l, now)
+		row.endLease(l, now)
 	})
 }
 
@@ -183,12 +183,12 @@ func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
-	return m.change("renew", plain(leases), func(row *memoryRow, _ wireLease, now time.Time) { row.until = now.Add(lease) })
+	return m.change("renew", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) { row.leaseUntil = now.Add(lease) })
 }
 
 // Reject records a rejection for each row. See [Store.Reject].
 func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) {
-	return m.change("reject", rejected(rejections), func(row *memoryRow, l wireLease, now time.Time) {
+	return m.change("reject", wireRejections(rejections), func(row *memoryRow, l wireLease, now time.Time) {
 		row.rejections++
 		if l.unclassified {
 			row.unclassified++
@@ -200,7 +200,7 @@ func (m *Memory) Reject(_ context.Context, rejections []Rejection) (int, error) 
 		case row.rejections >= l.Allowed:
 			row.finish(Dead, now)
 		case !l.Held:
-			row.free(l, now)
+			row.endLease(l, now)
 		}
 	})
 }
@@ -227,16 +227,16 @@ func (m *Memory) change(op string, list []wireLease, fn func(row *memoryRow, l w
 		}
 	}
 
-	return len(changed), lost(op, list, changed)
+	return len(changed), lostLeasesError(op, list, changed)
 }
 
-// free ends the row's lease. A positive l.Delay postpones the row's due time to now plus that
+// endLease ends the row's lease. A positive l.Delay postpones the row's due time to now plus that
 // delay.
-func (r *memoryRow) free(l wireLease, now time.Time) {
+func (r *memoryRow) endLease(l wireLease, now time.Time) {
 	r.state = Pending
 	r.owner = ""
 	r.receipt = ""
-	r.until = time.Time{}
+	r.leaseUntil = time.Time{}
 
 	at := now.Add(time.Duration(l.Delay) * time.Microsecond)
 	if l.Delay > 0 && at.After(r.due) {
@@ -249,6 +249,6 @@ func (r *memoryRow) finish(state State, now time.Time) {
 	r.state = state
 	r.owner = ""
 	r.receipt = ""
-	r.until = time.Time{}
+	r.leaseUntil = time.Time{}
 	r.finished = now
 }

@@ -60,7 +60,7 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 	now := time.Now()
 	var found []*memoryRow
 	for _, row := range m.rows {
-		if row.staged == nil && row.seq > f.After && row.matches(f, now) {
+		if row.openTx == nil && row.seq > f.After && row.matches(f, now) {
 			found = append(found, row)
 		}
 	}
@@ -85,7 +85,7 @@ func (r *memoryRow) row() Row {
 		Rejections: r.rejections,
 		LastError:  r.lastError,
 		Owner:      r.owner,
-		LeaseUntil: r.until.UTC(),
+		LeaseUntil: r.leaseUntil.UTC(),
 		FinishedAt: r.finished.UTC(),
 		Canceled:   r.canceled,
 		Erased:     r.erased,
@@ -138,7 +138,7 @@ func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 
 // RequeueAll requeues one page of the dead rows that match filter. See [Store.RequeueAll].
 func (m *Memory) RequeueAll(ctx context.Context, filter Filter) (Changed, error) {
-	return onDead(ctx, filter, m.List, m.Requeue)
+	return applyToDeadPage(ctx, filter, m.List, m.Requeue)
 }
 
 // Discard deletes dead rows. See [Store.Discard].
@@ -148,7 +148,7 @@ func (m *Memory) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 
 // DiscardAll deletes one page of the dead rows that match filter. See [Store.DiscardAll].
 func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error) {
-	return onDead(ctx, filter, m.List, m.Discard)
+	return applyToDeadPage(ctx, filter, m.List, m.Discard)
 }
 
 // operate applies fn to each of the given rows that is dead.
@@ -185,7 +185,7 @@ func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
 	m.mu.Lock()
 	for _, seq := range seqs {
 		row := m.rows[seq]
-		if row == nil || row.staged != nil {
+		if row == nil || row.openTx != nil {
 			continue
 		}
 
@@ -243,7 +243,7 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 	var stats Stats
 	for _, row := range m.rows {
 		switch {
-		case row.staged != nil:
+		case row.openTx != nil:
 		case row.state == Pending:
 			stats.Pending++
 			stats.OldestAge = max(stats.OldestAge, time.Since(row.due))
@@ -301,7 +301,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 		if l.MessageID == "" {
 			named = e.IdempotencyKey == l.IdempotencyKey && e.Tenant == l.Tenant
 		}
-		if row.staged != nil || !named {
+		if row.openTx != nil || !named {
 			continue
 		}
 
@@ -313,7 +313,7 @@ func (m *Memory) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Findin
 			Seq:            row.seq,
 			Attempts:       row.rejections,
 			LastError:      row.lastError,
-			Until:          row.until,
+			Until:          row.leaseUntil,
 			Now:            time.Now(),
 		}
 		f.State, f.At = findingState(row.state, row.due, row.finished)
@@ -345,7 +345,7 @@ func (m *Memory) isBlocked(f inbox.Finding) bool {
 
 	for _, row := range m.rows {
 		earlierOfKey := row.seq < f.Seq && row.envelope.OrderingKey == key
-		if earlierOfKey && row.staged == nil && row.isUnfinished() {
+		if earlierOfKey && row.openTx == nil && row.isUnfinished() {
 			return true
 		}
 	}
@@ -440,7 +440,7 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	for n := 1; ; n++ {
 		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
 		id = copied.envelope.identities(copied.envelope.Topic)[0]
-		if m.taken[id] == nil {
+		if m.byIdentity[id] == nil {
 			break
 		}
 	}
@@ -456,7 +456,7 @@ func (m *Memory) saveOriginal(row *memoryRow, by string) {
 	copied.lastError = rowformat.EditorLine(by) + row.lastError
 
 	m.rows[copied.seq] = &copied
-	m.taken[id] = &copied
+	m.byIdentity[id] = &copied
 }
 
 // originalRetention is the minimum retention of the original version of an edited message.
@@ -472,9 +472,9 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 	}
 
 	// After a wait for a lock, the loop starts again. Rows that it has erased are no longer selected.
-	err = m.unlocked(ctx, func() (*memoryLock, error) {
+	err = m.retryWhileLocked(ctx, func() (*memoryLock, error) {
 		for _, row := range m.rows {
-			r := erasable{
+			r := erasableRow{
 				topic:    row.envelope.Topic,
 				id:       row.envelope.Message.UUID,
 				tenant:   row.envelope.Tenant,
@@ -482,7 +482,7 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 				original: row.original,
 				mark:     row.mark,
 			}
-			if row.staged != nil || !r.selectedBy(e) {
+			if row.openTx != nil || !r.selectedBy(e) {
 				continue
 			}
 

@@ -31,21 +31,21 @@ func (m *Memory) CompleteIn(ctx context.Context, lease Lease) (bool, error) {
 		return false, nil
 	}
 
-	row.staged = conn
+	row.openTx = conn
 	row.ended = make(chan struct{})
 
 	err = m.work.AfterEnd(ctx, func(committed bool) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 
-		row.staged = nil
+		row.openTx = nil
 		close(row.ended)
 		if committed {
 			m.remove(row)
 		}
 	})
 	if err != nil {
-		row.staged = nil
+		row.openTx = nil
 		return false, err
 	}
 
@@ -66,7 +66,7 @@ func (m *Memory) Take(fit func(Row) bool) []Row {
 
 	var taken []Row
 	for _, row := range m.rows {
-		if row.staged != nil || !row.isUnfinished() {
+		if row.openTx != nil || !row.isUnfinished() {
 			continue
 		}
 
@@ -93,19 +93,19 @@ func (m *Memory) Replace(e Envelope) bool {
 	defer m.mu.Unlock()
 
 	for _, row := range m.rows {
-		if row.staged != nil || !row.isUnfinished() || row.envelope.Message.UUID != e.Message.UUID {
+		if row.openTx != nil || !row.isUnfinished() || row.envelope.Message.UUID != e.Message.UUID {
 			continue
 		}
 
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
-			delete(m.taken, id)
+			delete(m.byIdentity, id)
 		}
 
 		row.envelope = e.copy()
 		row.due = e.DueAt
 
 		for _, id := range row.envelope.identities(row.envelope.Topic) {
-			m.taken[id] = row
+			m.byIdentity[id] = row
 		}
 
 		return true

@@ -106,9 +106,9 @@ func (a amendment) applied() inbox.ChangeResult {
 	return inbox.ChangeResult{InTime: true, State: inbox.StateStaged}
 }
 
-// settled returns the result for a message that can no longer be changed. It returns false if the
+// resultIfUnchangeable returns the result for a message that can no longer be changed. It returns false if the
 // message can be changed. untried means that it was never passed to a publisher.
-func (a amendment) settled(state State, untried, canceled bool) (inbox.ChangeResult, bool) {
+func (a amendment) resultIfUnchangeable(state State, untried, canceled bool) (inbox.ChangeResult, bool) {
 	if canceled { // Erase also cancels messages that may have reached the broker
 		return inbox.ChangeResult{InTime: a.cancel && untried, State: inbox.StateCanceled}, true
 	}
@@ -202,13 +202,13 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 			return inbox.ChangeResult{}, nil
 		}
 
-		if result, settled := a.settled(State(state), untried, mark.canceled); settled {
+		if result, settled := a.resultIfUnchangeable(State(state), untried, mark.canceled); settled {
 			return result, nil
 		}
 
 		args := []any{lockTimeout(o.table.limits.lockWait), seq}
 		if !a.cancel {
-			newMetadata := nilIfEmpty(redelayEncoded(value(metadata), a.due)) // NULL keeps the old metadata
+			newMetadata := nilIfEmpty(redelayEncoded(emptyIfNil(metadata), a.due)) // NULL keeps the old metadata
 			args = append(args, timeutil.DueMicros(a.due), newMetadata)
 		}
 
@@ -220,18 +220,18 @@ func (o *sqlOperator) tryAmend(ctx context.Context, tx optional.Tx, a amendment)
 		}
 
 		if changedSeq != nil {
-			return a.applied(), o.amended(ctx, tx, a, seq, key)
+			return a.applied(), o.afterAmendment(ctx, tx, a, seq, key)
 		}
 	}
 
 	return inbox.ChangeResult{State: inbox.StatePublishing}, nil // forwarders keep claiming the row
 }
 
-// amended marks a canceled row, and makes this store's forwarders notice the change after the
+// afterAmendment marks a canceled row, and makes this store's forwarders notice the change after the
 // commit.
-func (o *sqlOperator) amended(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
+func (o *sqlOperator) afterAmendment(ctx context.Context, tx optional.Tx, a amendment, seq int64, key *string) error {
 	if !a.cancel {
-		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: value(key)}}
+		rescheduled := []Envelope{{Topic: a.topic, OrderingKey: emptyIfNil(key)}}
 		return o.ordering.wakeAfterCommit(ctx, rescheduled, []int64{timeutil.DueMicros(a.due)})
 	}
 

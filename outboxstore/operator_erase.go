@@ -80,8 +80,8 @@ type eraser struct {
 	caller   context.Context // may carry a transaction
 }
 
-// erasable holds the fields by which an erasure selects a row.
-type erasable struct {
+// erasableRow holds the fields by which an erasure selects a row.
+type erasableRow struct {
 	seq               int64
 	topic, id, tenant string
 	state             string
@@ -90,14 +90,14 @@ type erasable struct {
 }
 
 // selectedBy reports whether e matches the row, and the row is not yet erased.
-func (r erasable) selectedBy(e inbox.Erasure) bool {
+func (r erasableRow) selectedBy(e inbox.Erasure) bool {
 	matchesID := e.MessageID == "" || e.MessageID == r.id
 	matchesTenant := e.Tenant == "" || e.Tenant == r.tenant
 	return !r.erased && matchesID && matchesTenant && r.matchesTopic(e.Topic)
 }
 
 // matchesTopic reports whether the row belongs to topic. An empty topic matches every row.
-func (r erasable) matchesTopic(topic string) bool {
+func (r erasableRow) matchesTopic(topic string) bool {
 	if topic == "" || topic == r.topic {
 		return true
 	}
@@ -112,7 +112,7 @@ func (r erasable) matchesTopic(topic string) bool {
 	return topic == owner || (mayBeTruncated && strings.HasPrefix(topic, owner))
 }
 
-func countErased(result *inbox.EraseResult, rows ...erasable) {
+func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	for _, r := range rows {
 		result.Messages++
 		if State(r.state) != Forwarded {
@@ -129,9 +129,9 @@ func (x *eraser) run(ctx context.Context) error {
 
 	var err error
 	if x.MessageID != "" {
-		err = x.byID(ctx, x.MessageID)
+		err = x.eraseByID(ctx, x.MessageID)
 	} else {
-		err = x.byTenant(ctx)
+		err = x.eraseByTenant(ctx)
 	}
 	if err != nil {
 		return err
@@ -144,11 +144,11 @@ func (x *eraser) run(ctx context.Context) error {
 		}
 	}
 
-	return x.attempts(ctx) // last, because an erased message cannot fail again
+	return x.eraseAttempts(ctx) // last, because an erased message cannot fail again
 }
 
-// byID erases the selected rows that have the given message ID.
-func (x *eraser) byID(ctx context.Context, id string) error {
+// eraseByID erases the selected rows that have the given message ID.
+func (x *eraser) eraseByID(ctx context.Context, id string) error {
 	for {
 		rows, err := x.idRows(ctx, id)
 		if err != nil {
@@ -166,24 +166,24 @@ func (x *eraser) byID(ctx context.Context, id string) error {
 }
 
 // idRows returns the sequence numbers of the rows with a message ID.
-func (x *eraser) idRows(ctx context.Context, id string) ([]erasable, error) {
+func (x *eraser) idRows(ctx context.Context, id string) ([]erasableRow, error) {
 	found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
 	if err != nil {
 		return nil, err
 	}
 
-	rows := make([]erasable, len(found))
+	rows := make([]erasableRow, len(found))
 	for i, f := range found {
-		rows[i] = erasable{seq: f.Seq, id: id}
+		rows[i] = erasableRow{seq: f.Seq, id: id}
 	}
 
 	return rows, nil
 }
 
-// byTenant scans the table in sequence order. A requeue only raises a row's number, so the scan
+// eraseByTenant scans the table in sequence order. A requeue only raises a row's number, so the scan
 // sees every row under its old or its new number. If the row moves after the scan has seen it, it is
 // looked up by its ID.
-func (x *eraser) byTenant(ctx context.Context) error {
+func (x *eraser) eraseByTenant(ctx context.Context) error {
 	candidates, err := x.tenantRows(ctx)
 	if err != nil {
 		return err
@@ -197,7 +197,7 @@ func (x *eraser) byTenant(ctx context.Context) error {
 	}
 
 	for _, row := range moved {
-		if err := x.byID(ctx, row.id); err != nil {
+		if err := x.eraseByID(ctx, row.id); err != nil {
 			return err
 		}
 	}
@@ -206,17 +206,17 @@ func (x *eraser) byTenant(ctx context.Context) error {
 }
 
 // tenantRows returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
-func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
-	scanCandidate := func(scan sqlrun.Scan) (r erasable, err error) {
+func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
+	scanCandidate := func(scan sqlrun.Scan) (r erasableRow, err error) {
 		err = scan(&r.seq, &r.id)
 		return r, err
 	}
 
-	var candidates []erasable
+	var candidates []erasableRow
 	after := int64(-math.MaxInt64) // MinInt64 overflows if a driver writes it into $1::bigint
 	for after < math.MaxInt64 {
 		end := int64(math.MaxInt64) // stays unchanged if the table ends within this chunk
-		if err := x.scan(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
+		if err := x.queryRow(ctx, "chunk_end", []any{after, eraseChunk - 1}, &end); err != nil {
 			return nil, err
 		}
 
@@ -234,9 +234,9 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasable, error) {
 
 // erase erases the selected rows among the candidates, of which it needs only seq and id. It
 // returns the candidates that were requeued or deleted in the meantime, except in a dry run.
-func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []erasable, err error) {
+func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []erasableRow, err error) {
 	for batch := range slices.Chunk(candidates, eraseBatch) {
-		var rows, gone []erasable
+		var rows, gone []erasableRow
 		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			rows, gone, err = x.read(ctx, tx, batch)
 			return err
@@ -255,7 +255,7 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 			continue
 		}
 
-		var erased []erasable
+		var erased []erasableRow
 		write := func(ctx context.Context, tx optional.Tx) (err error) {
 			erased, gone, err = x.write(ctx, tx, rows)
 			return err
@@ -282,11 +282,11 @@ func (x *eraser) erase(ctx context.Context, candidates []erasable) (moved []eras
 }
 
 // read returns the current versions of the selected candidates, and the candidates that are gone.
-func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable) (selected, gone []erasable, err error) {
+func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasableRow) (selected, gone []erasableRow, err error) {
 	list := sqlrun.JSON(seqsOf(candidates))
 	present := map[int64]bool{}
 	err = tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
-		var r erasable
+		var r erasableRow
 		if err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &r.erased); err != nil {
 			return err
 		}
@@ -302,12 +302,12 @@ func (x *eraser) read(ctx context.Context, tx optional.Tx, candidates []erasable
 		return nil, nil, err
 	}
 
-	gone = slices.DeleteFunc(slices.Clone(candidates), func(r erasable) bool { return present[r.seq] })
+	gone = slices.DeleteFunc(slices.Clone(candidates), func(r erasableRow) bool { return present[r.seq] })
 	return selected, gone, nil
 }
 
 // write locks the candidates, and erases those that are still selected.
-func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasable) (erased, gone []erasable, err error) {
+func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasableRow) (erased, gone []erasableRow, err error) {
 	if x.operator.eraseLocks {
 		timeout := lockTimeout(x.operator.table.limits.lockWait)
 		if _, err := tx.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
@@ -351,15 +351,15 @@ func (x *eraser) write(ctx context.Context, tx optional.Tx, candidates []erasabl
 	return erased, gone, nil
 }
 
-// scan runs a query that returns at most one row. It leaves dest unchanged if there is none.
-func (x *eraser) scan(ctx context.Context, statement string, args []any, dest ...any) error {
+// queryRow runs a query that returns at most one row. It leaves dest unchanged if there is none.
+func (x *eraser) queryRow(ctx context.Context, statement string, args []any, dest ...any) error {
 	_, err := optional.Query(ctx, x.operator.erasures, statement, args, func(scan sqlrun.Scan) (struct{}, error) {
 		return struct{}{}, scan(dest...)
 	})
 	return err
 }
 
-func seqsOf(rows []erasable) []int64 {
+func seqsOf(rows []erasableRow) []int64 {
 	seqs := make([]int64, len(rows))
 	for i, r := range rows {
 		seqs[i] = r.seq
@@ -367,25 +367,25 @@ func seqsOf(rows []erasable) []int64 {
 	return distinct(seqs)
 }
 
-// attempts deletes the selected entries of the attempt history. They can outlive their messages, so
+// eraseAttempts deletes the selected entries of the attempt history. They can outlive their messages, so
 // it does not depend on the rows that were erased.
-func (x *eraser) attempts(ctx context.Context) error {
+func (x *eraser) eraseAttempts(ctx context.Context) error {
 	if x.Topic != "" {
-		return x.attemptsOf(ctx, x.Topic)
+		return x.eraseAttemptsOfTopic(ctx, x.Topic)
 	}
 
 	// Without a topic, visit each topic that has attempts, in sorted order.
 	topic := ""
 	for {
 		var next string
-		if err := x.scan(ctx, "attempts_topic", []any{topic}, &next); err != nil {
+		if err := x.queryRow(ctx, "attempts_topic", []any{topic}, &next); err != nil {
 			return err
 		}
 		if next <= topic { // there is no further topic
 			return nil
 		}
 
-		if err := x.attemptsOf(ctx, next); err != nil {
+		if err := x.eraseAttemptsOfTopic(ctx, next); err != nil {
 			return err
 		}
 
@@ -393,22 +393,22 @@ func (x *eraser) attempts(ctx context.Context) error {
 	}
 }
 
-func (x *eraser) attemptsOf(ctx context.Context, topic string) error {
+func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 	if x.MessageID != "" {
-		return x.attemptsBetween(ctx, topic, x.MessageID, x.MessageID)
+		return x.eraseAttemptsBetween(ctx, topic, x.MessageID, x.MessageID)
 	}
 
 	after := ""
 	for {
 		var first, last *string
-		if err := x.scan(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil {
+		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil {
 			return err
 		}
-		if value(last) <= after { // there is no further chunk
+		if emptyIfNil(last) <= after { // there is no further chunk
 			return nil
 		}
 
-		if err := x.attemptsBetween(ctx, topic, *first, *last); err != nil {
+		if err := x.eraseAttemptsBetween(ctx, topic, *first, *last); err != nil {
 			return err
 		}
 
@@ -416,12 +416,12 @@ func (x *eraser) attemptsOf(ctx context.Context, topic string) error {
 	}
 }
 
-// attemptsBetween deletes the selected attempts whose message IDs are in the given closed range.
-func (x *eraser) attemptsBetween(ctx context.Context, topic, first, last string) error {
+// eraseAttemptsBetween deletes the selected attempts whose message IDs are in the given closed range.
+func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last string) error {
 	args := []any{topic, first, last, x.Tenant}
 
 	var n int64
-	if err := x.scan(ctx, "count_attempts", args, &n); err != nil {
+	if err := x.queryRow(ctx, "count_attempts", args, &n); err != nil {
 		return err
 	}
 
@@ -460,7 +460,7 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 		return err
 	}
 
-	alreadyRead := func(r erasable) bool { return sources[r.id] != nil }
+	alreadyRead := func(r erasableRow) bool { return sources[r.id] != nil }
 	rows = slices.DeleteFunc(rows, alreadyRead)
 
 	for batch := range slices.Chunk(rows, eraseBatch) {
@@ -475,19 +475,19 @@ func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error
 	return nil
 }
 
-func (x *eraser) sourceRows(ctx context.Context) ([]erasable, error) {
+func (x *eraser) sourceRows(ctx context.Context) ([]erasableRow, error) {
 	if x.MessageID != "" {
 		return x.idRows(ctx, x.MessageID)
 	}
 	return x.tenantRows(ctx)
 }
 
-func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasable) error {
+func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasableRow) error {
 	list := sqlrun.JSON(seqsOf(candidates))
-	intact := map[int64]erasable{}
+	intact := map[int64]erasableRow{}
 
 	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
-		var r erasable
+		var r erasableRow
 		var erased bool // selectedBy would skip an erased row
 		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased)
 		if err != nil {

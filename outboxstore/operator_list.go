@@ -180,7 +180,7 @@ func (o *sqlOperator) page(ctx context.Context, f Filter, payload bool) (found [
 }
 
 func scanRow(scan sqlrun.Scan) (Row, error) {
-	var r record
+	var r messageColumns
 	var row Row
 	var state string
 	var owner, lastError *string
@@ -193,8 +193,8 @@ func scanRow(scan sqlrun.Scan) (Row, error) {
 
 	row.Seq = r.seq
 	row.State = State(state)
-	row.Owner = value(owner)
-	row.LastError = value(lastError)
+	row.Owner = emptyIfNil(owner)
+	row.LastError = emptyIfNil(lastError)
 	row.LeaseUntil = until.UTC()
 	row.FinishedAt = finished.UTC()
 	row.Envelope, row.Fault = r.envelope()

@@ -51,7 +51,7 @@ func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int6
 // repeatedly until Asked is less than the filter's Limit. If requeued rows can become dead again
 // during the loop, set the filter's Age to exclude them.
 func (s *Store) RequeueAll(ctx context.Context, filter Filter) (Changed, error) {
-	return onDead(ctx, filter, s.List, s.Requeue)
+	return applyToDeadPage(ctx, filter, s.List, s.Requeue)
 }
 
 // Discard deletes dead rows. Rows that are not dead are skipped and not counted as changed.
@@ -65,7 +65,7 @@ func (s *Store) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 // DiscardAll deletes one page of the dead rows that match filter. To delete all of them, call it
 // repeatedly until Asked is less than the filter's Limit.
 func (s *Store) DiscardAll(ctx context.Context, filter Filter) (Changed, error) {
-	return onDead(ctx, filter, s.List, s.Discard)
+	return applyToDeadPage(ctx, filter, s.List, s.Discard)
 }
 
 // RetryNow makes scheduled and retrying rows due immediately. A row keeps its position within its
@@ -118,7 +118,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, err
 		}, uow.At(sql.LevelReadCommitted))
 	})
 	if err != nil {
-		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", o.table.explainNumber(err))
+		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", o.table.explainSeqConflict(err))
 	}
 
 	if changed.Changed > 0 {
@@ -174,7 +174,7 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (
 		return "", nil
 	}
 
-	var r record
+	var r messageColumns
 	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
 	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
 		var skip any // for the columns that describe the row's state
@@ -300,7 +300,7 @@ func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int6
 		args := []any{sqlrun.JSON(page)}
 		changed, err := sqlrun.OwnAll(ctx, o.db, statement, args, sqlrun.Column[int64], uow.At(sql.LevelReadCommitted))
 		if err != nil {
-			return total, fmt.Errorf("outboxstore: %s: %w", statement, o.table.explainNumber(err))
+			return total, fmt.Errorf("outboxstore: %s: %w", statement, o.table.explainSeqConflict(err))
 		}
 		total.Changed += len(changed)
 	}
@@ -308,8 +308,8 @@ func (o *sqlOperator) operate(ctx context.Context, statement string, seqs []int6
 	return total, nil
 }
 
-// onDead applies operation to one page of the dead rows that match filter.
-func onDead(
+// applyToDeadPage applies operation to one page of the dead rows that match filter.
+func applyToDeadPage(
 	ctx context.Context, filter Filter,
 	list func(context.Context, Filter) ([]Row, error), operation func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {

@@ -16,7 +16,7 @@ import (
 type sqlOrdering struct {
 	work    *uow.UnitOfWork
 	name    string // of the queue, in notifications
-	wake    wake
+	wake    wakeSignal
 	cursors cursor.Set
 }
 
@@ -25,22 +25,22 @@ func newSQLOrdering(table *sqlTable) sqlOrdering {
 	if !table.isOutbox() {
 		name = *table.scope
 	}
-	return sqlOrdering{work: table.db.Work(), name: name, wake: newWake()}
+	return sqlOrdering{work: table.db.Work(), name: name, wake: newWakeSignal()}
 }
 
-// wake is a notification channel that buffers at most one signal.
-type wake chan struct{}
+// wakeSignal is a notification channel that buffers at most one signal.
+type wakeSignal chan struct{}
 
-func newWake() wake { return make(wake, 1) }
+func newWakeSignal() wakeSignal { return make(wakeSignal, 1) }
 
-func (w wake) signal() {
+func (w wakeSignal) signal() {
 	select {
 	case w <- struct{}{}:
 	default: // a signal is already buffered
 	}
 }
 
-func (w wake) clear() {
+func (w wakeSignal) clear() {
 	select {
 	case <-w:
 	default:

@@ -64,7 +64,7 @@ func (s *Store) Publisher(cfg ...PublisherConfig) message.Publisher {
 // Stage inserts messages into the outbox in the unit of work of ctx, ignoring any unit of work in
 // the messages' contexts. It treats duplicates as [Store.Publisher] does.
 func (s *Store) Stage(ctx context.Context, topic string, messages ...*message.Message) error {
-	all := envelopes(topic, messages, nil)
+	all := envelopesOf(topic, messages, nil)
 
 	// In a shared transaction on this outbox, the messages of all handlers can be inserted together.
 	sharedCtx, isShared := ctx.(*output.Context)
@@ -117,7 +117,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 		})
 	}
 
-	all := withDelays(context.Background(), envelopes(topic, messages, p.describe))
+	all := withDelays(context.Background(), envelopesOf(topic, messages, p.describe))
 	if err := p.store.CheckEnvelopes(all...); err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (p publisher) destinationOf(ctx context.Context) (destination, error) {
 		return destination{}, fmt.Errorf("the message's context has no transaction; create the message with message.NewMessageWithContext, passing the context of the Do callback or of the handler's message: %w", err)
 	}
 
-	if err := buffer.open(); err != nil {
+	if err := buffer.checkOpen(); err != nil {
 		return destination{}, err
 	}
 
@@ -245,7 +245,7 @@ func groupContext(first Envelope) context.Context {
 // Close does nothing, because the store holds no resources.
 func (publisher) Close() error { return nil }
 
-func envelopes(topic string, messages []*message.Message, describe []func(*Envelope)) []Envelope {
+func envelopesOf(topic string, messages []*message.Message, describe []func(*Envelope)) []Envelope {
 	all := make([]Envelope, len(messages))
 	for i, msg := range messages {
 		if msg == nil {

@@ -17,12 +17,12 @@ type collector struct {
 	work *uow.UnitOfWork
 
 	mu     sync.Mutex
-	buffer []buffered
+	buffer []bufferedEntry
 	closed bool
 }
 
-// buffered is a message or, if amendment is set, a change to an earlier message in the buffer.
-type buffered struct {
+// bufferedEntry is a message or, if amendment is set, a change to an earlier message in the buffer.
+type bufferedEntry struct {
 	envelope  Envelope
 	amendment *amendment
 }
@@ -62,9 +62,9 @@ func collectorOf(ctx context.Context, work *uow.UnitOfWork) *collector {
 	return nil
 }
 
-// open returns [uow.ErrEnded] if the collector no longer accepts messages because the handler has
+// checkOpen returns [uow.ErrEnded] if the collector no longer accepts messages because the handler has
 // finished.
-func (c *collector) open() error {
+func (c *collector) checkOpen() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -74,7 +74,7 @@ func (c *collector) open() error {
 }
 
 // add buffers copies of the envelopes, so that later changes by the caller do not affect them. It
-// returns [uow.ErrEnded] if the handler has finished since the call of open.
+// returns [uow.ErrEnded] if the handler has finished since the call of checkOpen.
 func (c *collector) add(envelopes []Envelope) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -84,13 +84,13 @@ func (c *collector) add(envelopes []Envelope) error {
 	}
 
 	for _, e := range envelopes {
-		c.buffer = append(c.buffer, buffered{envelope: e.copy()})
+		c.buffer = append(c.buffer, bufferedEntry{envelope: e.copy()})
 	}
 
 	return nil
 }
 
-func (c *collector) end() []buffered {
+func (c *collector) end() []bufferedEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
@@ -107,10 +107,10 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 		return stored
 	}
 
-	isMessage := func(b buffered) bool {
+	isMessage := func(b bufferedEntry) bool {
 		return b.amendment == nil && b.envelope.Topic == a.topic && b.envelope.Message.UUID == a.id
 	}
-	isCancellation := func(b buffered) bool {
+	isCancellation := func(b bufferedEntry) bool {
 		return b.amendment != nil && *b.amendment == amendment{topic: a.topic, id: a.id, cancel: true}
 	}
 
@@ -128,7 +128,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 		return inbox.ChangeResult{InTime: a.cancel, State: inbox.StateCanceled}
 	}
 
-	c.buffer = append(c.buffer, buffered{amendment: &a})
+	c.buffer = append(c.buffer, bufferedEntry{amendment: &a})
 
 	// If ctx has a transaction, its rollback undoes the amendment. AfterEnd fails if there is none to
 	// observe, and the amendment then stays.
@@ -137,7 +137,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 		defer c.mu.Unlock()
 
 		if !committed && !c.closed {
-			c.buffer = slices.DeleteFunc(c.buffer, func(b buffered) bool { return b.amendment == &a })
+			c.buffer = slices.DeleteFunc(c.buffer, func(b bufferedEntry) bool { return b.amendment == &a })
 		}
 	})
 
@@ -146,7 +146,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 
 // stageBuffered inserts the buffered messages and repeats the buffered amendments, in their
 // original order.
-func stageBuffered(ctx context.Context, store appender, buffer []buffered) error {
+func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) error {
 	var run []Envelope
 	for _, b := range buffer {
 		a := b.amendment

@@ -42,9 +42,9 @@ type queueStatements struct {
 }
 
 type claimStatement struct {
-	name    string // [sqlrun.Skip] if the dialect lacks the statement
-	expired bool   // it returns the column lease_expired, which custom dialects can lack
-	one     string // its variant for a single row, or [sqlrun.Skip]
+	name           string // [sqlrun.Skip] if the dialect lacks the statement
+	returnsExpired bool   // it returns the column lease_expired, which custom dialects can lack
+	singleRow      string // its variant for a single row, or [sqlrun.Skip]
 }
 
 type completeStatement struct {
@@ -57,9 +57,9 @@ func chooseQueueStatements(t *sqlTable) *queueStatements {
 	claim := func(names ...string) claimStatement {
 		name := t.db.Choose(names...)
 		return claimStatement{
-			name:    name,
-			expired: !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"),
-			one:     t.db.Choose(name + "_one"),
+			name:           name,
+			returnsExpired: !t.isOutbox() && strings.Contains(t.db.Text(name), "AS lease_expired"),
+			singleRow:      t.db.Choose(name + "_one"),
 		}
 	}
 

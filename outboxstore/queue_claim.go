@@ -132,7 +132,7 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 	}
 
 	scan := q.cursors.OfTopic(opts.Topic)
-	c := &claim{queue: q, room: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
+	c := &claim{queue: q, remaining: request, topic: opts.Topic, scan: scan, pos: scan.Next(time.Now())}
 	if opts.Speculative && c.findsNothing(ctx) {
 		return nil, nil
 	}
@@ -163,41 +163,41 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 // claimedRow is a result row of the claim statement. Its fields are nullable because the statement
 // returns a row of NULLs when no row is due.
 type claimedRow struct {
-	stopped                      *string
-	seq                          *int64
-	topic, id, tenant            *string
-	key, ordering, ctype, source *string
-	payload                      []byte
-	metadata                     *string
-	occurred, due                storage.Time
-	attempt, rejections          *int
-	until                        *int64
-	expired                      sql.NullInt16
+	stopped                            *string
+	seq                                *int64
+	topic, id, tenant                  *string
+	key, ordering, contentType, source *string
+	payload                            []byte
+	metadata                           *string
+	occurred, due                      storage.Time
+	attempt, rejections                *int
+	until                              *int64
+	expired                            sql.NullInt16
 }
 
 // dest returns the scan destinations of the columns that every claim statement has.
 func (r *claimedRow) dest() []any {
 	return []any{
 		&r.stopped, &r.seq, &r.topic, &r.id, &r.tenant, &r.key, &r.ordering, &r.payload, &r.metadata,
-		&r.ctype, &r.source, &r.occurred, &r.due, &r.attempt, &r.rejections, &r.until,
+		&r.contentType, &r.source, &r.occurred, &r.due, &r.attempt, &r.rejections, &r.until,
 	}
 }
 
 // claimed converts a row that is not the row of NULLs. receipt is the claim's lease token.
 func (r *claimedRow) claimed(receipt string) Claimed {
-	columns := record{
-		seq:      *r.seq,
-		topic:    *r.topic,
-		id:       *r.id,
-		tenant:   *r.tenant,
-		key:      r.key,
-		ordering: r.ordering,
-		ctype:    r.ctype,
-		source:   r.source,
-		payload:  r.payload,
-		metadata: *r.metadata,
-		occurred: r.occurred,
-		due:      r.due,
+	columns := messageColumns{
+		seq:         *r.seq,
+		topic:       *r.topic,
+		id:          *r.id,
+		tenant:      *r.tenant,
+		key:         r.key,
+		ordering:    r.ordering,
+		contentType: r.contentType,
+		source:      r.source,
+		payload:     r.payload,
+		metadata:    *r.metadata,
+		occurred:    r.occurred,
+		due:         r.due,
 	}
 
 	c := Claimed{

@@ -18,23 +18,23 @@ import (
 // It finds ordering keys by scanning them in sorted order, which passes any number of blocked rows
 // cheaply. If most keys are not due, it finds them by due time instead.
 type claim struct {
-	queue *sqlQueue
-	room  ClaimRequest // the limits that remain
-	topic string       // see [storage.Options]
-	scan  *cursor.Scan
-	pos   cursor.Position
-	rows  []Claimed
-	took  time.Duration // by the claim statements
+	queue     *sqlQueue
+	remaining ClaimRequest // the limits that remain
+	topic     string       // see [storage.Options]
+	scan      *cursor.Scan
+	pos       cursor.Position
+	rows      []Claimed
+	took      time.Duration // by the claim statements
 
-	byDueTime bool // the database can find ordering keys by due time
-	prepared  bool // the current transaction has the planner settings
+	canFindByDueTime bool // the database can find ordering keys by due time
+	prepared         bool // the current transaction has the planner settings
 }
 
 // stoppedIncomplete replaces an ordering key in a statement's first column if the statement may have
 // missed rows, so that the general statement must run too.
 const stoppedIncomplete = "+"
 
-func (c *claim) filled() bool { return c.room.Limit <= 0 || c.room.MaxBytes <= 0 }
+func (c *claim) filled() bool { return c.remaining.Limit <= 0 || c.remaining.MaxBytes <= 0 }
 
 // hasShortcuts reports whether the claim may use the statements for a queue without a backlog, which
 // cannot filter by topic.
@@ -48,7 +48,7 @@ func (c *claim) findsNothing(ctx context.Context) bool {
 		return false
 	}
 
-	if mayHaveLeftRows := c.pos.Expected >= c.room.PerKey; mayHaveLeftRows {
+	if mayHaveLeftRows := c.pos.Expected >= c.remaining.PerKey; mayHaveLeftRows {
 		return false
 	}
 
@@ -106,7 +106,7 @@ func (c *claim) scanKeys(ctx context.Context) error {
 		// A whole segment has not filled the claim, so most keys may not be due. Finding keys by due
 		// time keeps scheduled messages from delaying the others.
 		reachedLastKey := stopped == ""
-		if !reachedLastKey && c.byDueTime && !triedDueKeys {
+		if !reachedLastKey && c.canFindByDueTime && !triedDueKeys {
 			complete, err := c.claimDueKeys(ctx)
 			if err != nil {
 				return err
@@ -138,7 +138,7 @@ func (c *claim) scanKeys(ctx context.Context) error {
 // finish tells the scan where the next claim resumes, and how long this claim took.
 func (c *claim) finish() {
 	took := c.took
-	if c.pos.Full && c.room.Limit <= 0 {
+	if c.pos.Full && c.remaining.Limit <= 0 {
 		c.scan.ResumeAfter(cursorRows(c.rows))
 
 		// If every row was claimed before, more leases may have expired. Only a full claim finds those,
@@ -224,7 +224,7 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 	err = c.queue.db.OwnPlain(ctx, func(ctx context.Context) (err error) {
 		c.prepared = false // this is a new transaction
 
-		tryOne := c.hasShortcuts() && pos.Expected == 1 && statement.one != sqlrun.Skip
+		tryOne := c.hasShortcuts() && pos.Expected == 1 && statement.singleRow != sqlrun.Skip
 		if tryOne {
 			found, err = c.leaseOne(ctx, statement)
 			if err != nil {
@@ -249,9 +249,9 @@ func (c *claim) lease(ctx context.Context, statement claimStatement, pos cursor.
 		return claimResult{}, err
 	}
 
-	c.room.Limit -= len(found.rows)
-	c.room.MaxBytes -= totalBytes(found.rows)
-	if c.room.MaxBytes <= 0 && pos.Full {
+	c.remaining.Limit -= len(found.rows)
+	c.remaining.MaxBytes -= totalBytes(found.rows)
+	if c.remaining.MaxBytes <= 0 && pos.Full {
 		c.scan.RepeatFull() // a resumed claim would miss the rows that did not fit
 	}
 
@@ -269,18 +269,18 @@ func (c *claim) leaseMany(ctx context.Context, statement claimStatement, pos cur
 	q := c.queue
 	receipt := rand.Text()
 
-	if err := c.prepare(ctx); err != nil {
+	if err := c.prepareOnce(ctx); err != nil {
 		return found, err
 	}
 
 	// Finding keys by due time requires the indexes of migration 5.
 	if q.sql.dueKeys.name != sqlrun.Skip {
-		c.byDueTime, err = q.db.Indexed(ctx)
+		c.canFindByDueTime, err = q.db.Indexed(ctx)
 		if err != nil {
 			return found, err
 		}
 	}
-	if statement == q.sql.dueKeys && !c.byDueTime { // the indexes were dropped
+	if statement == q.sql.dueKeys && !c.canFindByDueTime { // the indexes were dropped
 		return claimResult{stopped: stoppedIncomplete}, nil
 	}
 
@@ -298,15 +298,15 @@ func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimRe
 		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
 			return claimResult{}, err
 		}
-	} else if err := c.prepare(ctx); err != nil {
+	} else if err := c.prepareOnce(ctx); err != nil {
 		return claimResult{}, err
 	}
 
-	args := q.table.scoped(c.room.Owner, receipt, c.room.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
-	return c.query(ctx, claimStatement{name: statement.one}, args, receipt)
+	args := q.table.scoped(c.remaining.Owner, receipt, c.remaining.Lease.Microseconds(), c.pos.From, c.pos.KeysFrom)
+	return c.query(ctx, claimStatement{name: statement.singleRow}, args, receipt)
 }
 
-func (c *claim) prepare(ctx context.Context) error {
+func (c *claim) prepareOnce(ctx context.Context) error {
 	if c.prepared {
 		return nil
 	}
@@ -318,7 +318,7 @@ func (c *claim) prepare(ctx context.Context) error {
 func (c *claim) query(ctx context.Context, statement claimStatement, args []any, receipt string) (found claimResult, err error) {
 	var row claimedRow
 	dest := row.dest()
-	if statement.expired {
+	if statement.returnsExpired {
 		dest = append(dest, &row.expired)
 	}
 	if c.queue.sql.marked {
@@ -332,11 +332,11 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 			return err
 		}
 
-		found.stopped = max(found.stopped, value(row.stopped))
+		found.stopped = max(found.stopped, emptyIfNil(row.stopped))
 
 		if row.seq != nil {
 			if found.rows == nil {
-				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.room.Limit))
+				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.remaining.Limit))
 			}
 			found.rows = append(found.rows, row.claimed(receipt))
 		}
@@ -351,7 +351,7 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 // args returns the arguments of the claim statement, which claim_due_keys and claim_keyless share.
 func (c *claim) args(pos cursor.Position, receipt string) []any {
 	q := c.queue
-	request := c.room
+	request := c.remaining
 
 	// The order is that of $1 to $9 in the statement claim_marked. Older statements end here.
 	args := []any{

@@ -71,10 +71,10 @@ func (q *sqlQueue) complete(ctx context.Context, opts storage.Options, leases []
 	}
 
 	change := leaseChange{op: "complete", statement: statement.name}
-	list := plain(leases)
+	list := wireLeases(leases)
 	inTransaction := func(ctx context.Context) ([]int64, error) {
 		if statement.byClaim {
-			return q.write(ctx, change, list, []any{sqlrun.JSON(byClaim(leases))})
+			return q.write(ctx, change, list, []any{sqlrun.JSON(groupByClaim(leases))})
 		}
 		return q.write(ctx, change, list, []any{sqlrun.JSON(list)})
 	}
@@ -120,7 +120,7 @@ type wireClaim struct {
 	Seqs    []int64 `json:"seqs"`
 }
 
-func byClaim(leases []Lease) (claims []wireClaim) {
+func groupByClaim(leases []Lease) (claims []wireClaim) {
 	at := map[string]int{}
 	for _, l := range leases {
 		i, known := at[l.Receipt]

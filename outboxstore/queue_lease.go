@@ -121,7 +121,7 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 }
 
 func (q *sqlQueue) renew(ctx context.Context, opts storage.Options, leases []Lease, lease time.Duration) (int, error) {
-	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, plain(leases), lease.Microseconds())
+	return q.change(ctx, opts, leaseChange{op: "renew", statement: "renew"}, wireLeases(leases), lease.Microseconds())
 }
 
 // leaseChange is an operation on leased rows.
@@ -200,12 +200,12 @@ func (q *sqlQueue) settle(
 	}
 
 	q.cursors.Enqueue(opts.EndedKeys)
-	return len(changed), lost(op, list, changed)
+	return len(changed), lostLeasesError(op, list, changed)
 }
 
 var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
 
-func lost(op string, list []wireLease, changed []int64) error {
+func lostLeasesError(op string, list []wireLease, changed []int64) error {
 	if len(changed) == len(list) {
 		return nil
 	}
@@ -229,7 +229,7 @@ func lost(op string, list []wireLease, changed []int64) error {
 	return e
 }
 
-func plain(leases []Lease) []wireLease {
+func wireLeases(leases []Lease) []wireLease {
 	list := make([]wireLease, len(leases))
 	for i, l := range leases {
 		list[i] = wireLease{Seq: l.Seq, Receipt: l.Receipt}

@@ -30,10 +30,12 @@ func TestC8_ExpiredLeasesDoNotWaitForCooldowns(t *testing.T) {
 }
 
 func TestC8_ReleaseRewindsToItsFirstRow(t *testing.T) {
-	dueAt := func(due int64) *item { return &item{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}} }
-	s := &session{held: map[int64]*item{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
-	due, seq := s.firstOf([]Lease{{Seq: 2}, {Seq: 3}})
+	dueAt := func(due int64) *leasedItem {
+		return &leasedItem{claimed: Claimed{Envelope: Envelope{DueAt: time.UnixMicro(due)}}}
+	}
+	s := &session{held: map[int64]*leasedItem{1: dueAt(10), 2: dueAt(30), 3: dueAt(20)}}
+	due, seq := s.lowestDueAndSeq([]Lease{{Seq: 2}, {Seq: 3}})
 	require.Equal(t, []int64{20, 2}, []int64{due, seq})
-	due, seq = s.firstOf([]Lease{{Seq: 2}, {Seq: 4}})
+	due, seq = s.lowestDueAndSeq([]Lease{{Seq: 2}, {Seq: 4}})
 	require.Equal(t, []int64{0, 0}, []int64{due, seq}, "with an unknown row")
 }

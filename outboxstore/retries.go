@@ -56,7 +56,7 @@ func (s *Store) Reject(ctx context.Context, rejections []Rejection) (changed int
 }
 
 func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejections []Rejection) (changed int, err error) {
-	list := rejected(rejections)
+	list := wireRejections(rejections)
 
 	// If the database's encoding cannot represent an error text, the write is repeated with escapes.
 	err = storage.RetryEscaped(func(escape func(string) string) (err error) {
@@ -72,7 +72,7 @@ func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejection
 	return changed, err
 }
 
-func rejected(rejections []Rejection) []wireLease {
+func wireRejections(rejections []Rejection) []wireLease {
 	list := make([]wireLease, len(rejections))
 	for i, r := range rejections {
 		list[i] = wireLease{

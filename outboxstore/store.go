@@ -22,8 +22,8 @@ import (
 // FailureGroups, Stats, Requeue, RetryNow, Edit and Discard. A [Forwarder] calls Claim, Complete,
 // Release, Renew and Reject.
 type Store struct {
-	table sqlTable
-	fault error
+	table     sqlTable
+	configErr error
 
 	dedup     sqlDedup
 	queue     sqlQueue
@@ -57,7 +57,7 @@ func New(work *uow.UnitOfWork, opts ...Option) *Store {
 // The inbox may call [Store.Scope] for every message. The components are therefore values, their
 // constructors allocate nothing for an inbox queue, and all scopes share queueSQL.
 func newStore(table sqlTable, queueSQL *queueStatements, extra optionalTables, fault error) *Store {
-	s := &Store{table: table, fault: fault}
+	s := &Store{table: table, configErr: fault}
 	s.ordering = newSQLOrdering(&s.table)
 	s.dedup = newSQLDedup(&s.table, &s.ordering, extra)
 	s.queue = sqlQueue{db: table.db, sql: queueSQL, table: &s.table, cursors: &s.ordering.cursors}
@@ -75,7 +75,7 @@ func (s *Store) Validate() error {
 	case s.ordering.wake == nil:
 		return errors.New("outboxstore: the store is a zero value; create it with outboxstore.New(work)")
 	}
-	return s.fault
+	return s.configErr
 }
 
 // UnitOfWork returns the unit of work that the store was created with.

@@ -54,10 +54,10 @@ func (t *sqlTable) scoped(args ...any) []any {
 	return append(args, *t.scope)
 }
 
-// explainNumber adds a remedy to a primary key violation during an append. Such a violation means
+// explainSeqConflict adds a remedy to a primary key violation during an append. Such a violation means
 // that the table's sequence issues numbers that are already in use. A duplicate message cannot be
 // the cause, because the insert skips duplicates without an error.
-func (t *sqlTable) explainNumber(err error) error {
+func (t *sqlTable) explainSeqConflict(err error) error {
 	const uniqueViolation = "23505"
 	if !t.sequenced || introspect.CodeOf(err).SQLState != uniqueViolation {
 		return err

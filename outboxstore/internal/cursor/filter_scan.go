@@ -31,18 +31,18 @@ type FilterScan struct {
 	encodeOnce sync.Once
 	encoded    string
 
-	mu       sync.Mutex
-	mark     int64     // due time at which the next claim resumes, in microseconds; 0 forces a full claim
-	rewound  int64     // the earliest due time passed to Rewind since the last claim began
-	fullAt   time.Time // when the next claim searches all due times and expired leases
-	crowded  bool      // rows with ordering keys filled the last full claim, so it may have left others
-	searchAt time.Time // when the next claim searches for ordering keys
-	cooling  bool      // searchAt is the end of a cooldown, rather than the time of the last search
-	cursor   string    // that search resumes after this key
-	queue    []string
-	queued   map[string]bool
-	keys     keyMark
-	slow     bool // searches for ordering keys are slow, even with a mark
+	mu              sync.Mutex
+	mark            int64     // due time at which the next claim resumes, in microseconds; 0 forces a full claim
+	rewound         int64     // the earliest due time passed to Rewind since the last claim began
+	nextFullAt      time.Time // when the next claim searches all due times and expired leases
+	crowded         bool      // rows with ordering keys filled the last full claim, so it may have left others
+	searchAt        time.Time // when the next claim searches for ordering keys
+	cooling         bool      // searchAt is the end of a cooldown, rather than the time of the last search
+	afterKey        string    // that search resumes after this key
+	queue           []string
+	queued          map[string]bool
+	keys            keyMark
+	searchesAreSlow bool // searches for ordering keys are slow, even with a mark
 }
 
 // FilterPosition holds the parameters of one claim with a topic filter.
@@ -92,8 +92,8 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	p := FilterPosition{From: s.mark - markLag.Microseconds(), AfterKey: s.cursor}
-	p.Full = s.mark == 0 || !now.Before(s.fullAt)
+	p := FilterPosition{From: s.mark - markLag.Microseconds(), AfterKey: s.afterKey}
+	p.Full = s.mark == 0 || !now.Before(s.nextFullAt)
 	if p.Full {
 		p.From = beforeAnyDue
 	}
@@ -153,11 +153,11 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 
 	case r.Filled && newest != math.MinInt64: // resume within the backlog of selected rows
 		s.mark = newest
-		s.fullAt = now.Add(FullEvery)
+		s.nextFullAt = now.Add(FullEvery)
 		s.crowded = false
 
 	default: // the full claim has found no backlog without ordering keys, so resume at its start time
-		s.fullAt = now.Add(max(FullEvery, cooldown(r.ClaimTook)))
+		s.nextFullAt = now.Add(max(FullEvery, cooldown(r.ClaimTook)))
 		s.mark = r.Clock
 		s.crowded = r.Filled
 	}
@@ -168,7 +168,7 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 	searchWasPartial := false
 	if p.Search {
 		s.finishSearch(p, r, now)
-		searchWasPartial = p.AfterKey != "" || s.cursor != ""
+		searchWasPartial = p.AfterKey != "" || s.afterKey != ""
 	}
 
 	return needsFullClaim || len(s.queue) > 0 || searchWasPartial
@@ -176,12 +176,12 @@ func (s *FilterScan) Finish(p FilterPosition, r FilterResult, now time.Time) (mo
 
 // finishSearch records where and when the next search for ordering keys begins. The caller must hold s.mu.
 func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Time) {
-	s.cursor = ""
+	s.afterKey = ""
 	s.searchAt = now
 	s.cooling = false
 
 	if len(r.Found) == MaxKeys { // more keys may follow
-		s.cursor = r.Found[MaxKeys-1]
+		s.afterKey = r.Found[MaxKeys-1]
 		return
 	}
 
@@ -197,9 +197,9 @@ func (s *FilterScan) finishSearch(p FilterPosition, r FilterResult, now time.Tim
 
 	// A new mark may make the next search cheap, so cool down only if that has failed before.
 	tookLong := r.SearchTook >= cheapSearch
-	markMayHelp := setsMark && s.keys.seq > 0 && !s.slow
-	s.slow = tookLong && !markMayHelp
-	if s.slow {
+	markMayHelp := setsMark && s.keys.seq > 0 && !s.searchesAreSlow
+	s.searchesAreSlow = tookLong && !markMayHelp
+	if s.searchesAreSlow {
 		s.searchAt = now.Add(cooldown(r.SearchTook))
 		s.cooling = true
 	}

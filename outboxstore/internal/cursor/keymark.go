@@ -23,11 +23,11 @@ const (
 //
 // The lock of the owning scan guards a keyMark.
 type keyMark struct {
-	seq     int64
-	expires time.Time
-	rewound int64  // the lowest argument of rewind since the last search without a mark began
-	claimed int64  // the highest sequence number in the last nonempty claim
-	paused  string // the key at which the search without a mark has stopped, or ""
+	seq            int64
+	expires        time.Time
+	rewound        int64  // the lowest argument of rewind since the last search without a mark began
+	highestClaimed int64  // the highest sequence number in the last nonempty claim
+	stoppedAt      string // the key at which the search without a mark has stopped, or ""
 }
 
 // next returns the mark for a search that is about to begin, or NoKeyMark.
@@ -36,7 +36,7 @@ func (m *keyMark) next(now time.Time) int64 {
 		return m.seq
 	}
 	m.seq = 0
-	if m.paused == "" {
+	if m.stoppedAt == "" {
 		m.rewound = math.MaxInt64
 	}
 	return NoKeyMark
@@ -45,8 +45,8 @@ func (m *keyMark) next(now time.Time) int64 {
 // seen records the rows of a claim.
 func (m *keyMark) seen(rows []Row) {
 	for i := range rows {
-		if seq := rows[i].Seq; i == 0 || seq > m.claimed {
-			m.claimed = seq
+		if seq := rows[i].Seq; i == 0 || seq > m.highestClaimed {
+			m.highestClaimed = seq
 		}
 	}
 }
@@ -55,7 +55,7 @@ func (m *keyMark) seen(rows []Row) {
 // number that the mark must include, or 0 if there is none.
 func (m *keyMark) set(oldest int64, expires time.Time) {
 	if oldest == 0 {
-		oldest = m.claimed
+		oldest = m.highestClaimed
 	}
 	m.seq = min(max(oldest, 0)-keyMarkLag, m.rewound)
 	m.expires = expires
@@ -64,8 +64,8 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 // searched records a search without a mark, from the key after to the key stopped. Each is "" at its end of the
 // index. Consecutive searches count together, because a claim stops early while the queue has a backlog.
 func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Time) {
-	consecutive := after == "" || after == m.paused
-	m.paused = ""
+	consecutive := after == "" || after == m.stoppedAt
+	m.stoppedAt = ""
 	if !consecutive { // keys were skipped, so their oldest row is unknown
 		return
 	}
@@ -80,7 +80,7 @@ func (m *keyMark) searched(after, stopped string, oldest int64, expires time.Tim
 	// already, the claim has only wrapped around after setting it.
 	if m.seq <= 0 {
 		m.rewind(max(oldest, 0) - keyMarkLag)
-		m.paused = stopped
+		m.stoppedAt = stopped
 	}
 }
 

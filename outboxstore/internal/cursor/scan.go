@@ -11,14 +11,14 @@ import (
 // another process. A periodic full claim, which searches all due times, finds them; see
 // [FullEvery].
 type Scan struct {
-	mu      sync.Mutex
-	cursor  string    // the next claim resumes after this ordering key
-	mark    int64     // due time of the newest row seen, in microseconds
-	rewound int64     // the earliest argument of Rewind since the last claim began, which may have advanced the mark
-	full    time.Time // time of the last full claim
-	found   int       // number of rows in the last nonempty claim
-	keys    keyMark
-	keyed   bool // a claim has found a row with an ordering key
+	mu         sync.Mutex
+	afterKey   string    // the next claim resumes after this ordering key
+	mark       int64     // due time of the newest row seen, in microseconds
+	rewound    int64     // the earliest argument of Rewind since the last claim began, which may have advanced the mark
+	lastFullAt time.Time // time of the last full claim
+	lastFound  int       // number of rows in the last nonempty claim
+	keys       keyMark
+	sawKeys    bool // a claim has found a row with an ordering key
 
 	noShortcuts bool      // see [Scan.SuspendShortcuts]
 	sparseUntil time.Time // see sparseFor
@@ -74,22 +74,22 @@ func (s *Scan) next(now time.Time) Position {
 	}
 
 	cooling := now.Before(s.coolUntil) && now.Before(s.busyUntil)
-	intervalPassed := now.Sub(s.full) >= FullEvery
-	periodic := s.full.IsZero() || (intervalPassed && !cooling)
+	intervalPassed := now.Sub(s.lastFullAt) >= FullEvery
+	periodic := s.lastFullAt.IsZero() || (intervalPassed && !cooling)
 	if periodic {
-		s.full = now
+		s.lastFullAt = now
 		s.noShortcuts = false
 		s.keys.expires = now // this claim searches the ordering keys without a mark too
 	}
 
 	p := Position{
-		AfterKey: s.cursor,
+		AfterKey: s.afterKey,
 		From:     s.mark - markLag.Microseconds(),
 		Full:     s.mark == 0 || periodic,
 		periodic: periodic,
 		KeysFrom: s.keys.next(now),
-		Expected: s.found,
-		Keyed:    s.keyed,
+		Expected: s.lastFound,
+		Keyed:    s.sawKeys,
 		Sparse:   now.Before(s.sparseUntil),
 	}
 	if p.Full {
@@ -97,7 +97,7 @@ func (s *Scan) next(now time.Time) Position {
 	}
 
 	coveredAllKeys := now.Before(s.keys.expires) && p.AfterKey == "" && !p.Sparse
-	p.Shortcuts = !periodic && !s.noShortcuts && s.found > 0 && coveredAllKeys
+	p.Shortcuts = !periodic && !s.noShortcuts && s.lastFound > 0 && coveredAllKeys
 
 	return p
 }
@@ -132,7 +132,7 @@ func (s *Scan) SuspendShortcuts() {
 func (s *Scan) Seen(rows []Row, stopped string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cursor = stopped
+	s.afterKey = stopped
 	s.advance(rows)
 }
 
@@ -140,7 +140,7 @@ func (s *Scan) Seen(rows []Row, stopped string) {
 func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keyed = s.keyed || keyed
+	s.sawKeys = s.sawKeys || keyed
 	s.advance(rows)
 }
 
@@ -188,7 +188,7 @@ func (s *Scan) ResumeAfter(rows []Row) {
 func (s *Scan) RepeatFull() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.full = time.Time{}
+	s.lastFullAt = time.Time{}
 }
 
 // Rewind moves the start of the next claim's index scan back, if necessary, so that the claim
@@ -204,7 +204,7 @@ func (s *Scan) Rewind(due int64) {
 	}
 
 	if due == 0 {
-		s.full = time.Time{} // a running claim may still advance the mark
+		s.lastFullAt = time.Time{} // a running claim may still advance the mark
 		s.keys.rewind(0)
 	}
 }
@@ -213,7 +213,7 @@ func (s *Scan) Rewind(due int64) {
 // key. The caller must hold s.mu.
 func (s *Scan) advance(rows []Row) {
 	if len(rows) > 0 {
-		s.found = len(rows)
+		s.lastFound = len(rows)
 	}
 	s.keys.seen(rows)
 
@@ -221,7 +221,7 @@ func (s *Scan) advance(rows []Row) {
 		if c.Key == "" {
 			s.mark = max(s.mark, c.Due)
 		} else {
-			s.keyed = true
+			s.sawKeys = true
 		}
 	}
 }

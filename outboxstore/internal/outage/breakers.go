@@ -18,19 +18,19 @@ type Breakers struct {
 	// interval are claimed together.
 	yield time.Duration
 
-	mu       sync.Mutex
-	topics   map[string]*breaker
-	deferred map[int64]int // by Seq, the last attempt of each row that was deferred on every claim
+	mu               sync.Mutex
+	topics           map[string]*breaker
+	deferredAttempts map[int64]int // by Seq, the last attempt of each row that was deferred on every claim
 }
 
 // breaker is the circuit breaker of one topic.
 type breaker struct {
-	trips    int       // consecutive busy probes since the last successful publish
-	until    time.Time // the breaker is open until this time
-	deferred int       // rows deferred since until was set
-	several  bool      // whether more than one row was deferred in the previous open period
-	logged   time.Time // when the busy topic was last logged
-	rows     roundRobin
+	trips           int       // consecutive busy probes since the last successful publish
+	until           time.Time // the breaker is open until this time
+	deferred        int       // rows deferred since until was set
+	deferredSeveral bool      // whether more than one row was deferred in the previous open period
+	loggedAt        time.Time // when the busy topic was last logged
+	rows            roundRobin
 }
 
 // stalledAfter is the number of consecutive busy probes after which a topic counts as stalled.
@@ -42,7 +42,7 @@ const stalledAfter = 3
 func NewBreakers(cfg Config) *Breakers {
 	return &Breakers{
 		cfg: cfg, yield: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
-		topics: map[string]*breaker{}, deferred: map[int64]int{},
+		topics: map[string]*breaker{}, deferredAttempts: map[int64]int{},
 	}
 }
 
@@ -69,14 +69,14 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 		limit := min(max(b.cfg.MaxPartialBackoff(), t.spread()), b.cfg.MaxRetry)
 		t.until = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
 		t.trips++
-		t.several = t.deferred > 1
+		t.deferredSeveral = t.deferred > 1
 		t.deferred = 0
 		t.rows.probed(now)
 	}
 
-	log = now.Sub(t.logged) > time.Minute
+	log = now.Sub(t.loggedAt) > time.Minute
 	if log {
-		t.logged = now
+		t.loggedAt = now
 	}
 
 	return log
@@ -105,9 +105,9 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	clearIfFull(b.deferred, maxRows)
+	clearIfFull(b.deferredAttempts, maxRows)
 	if b.onlyDeferred(row) {
-		b.deferred[row.Seq] = row.Attempt
+		b.deferredAttempts[row.Seq] = row.Attempt
 	}
 
 	t, found := b.topics[row.Topic]
@@ -120,8 +120,8 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 
 	tried := t.rows.record(row.Seq, failed, now.Add(wait+b.yield))
 	stalled := t.trips > stalledAfter
-	backlogStalled := t.several && stalled
-	loneRowStalled := !t.several && row.Attempt > stalledAfter
+	backlogStalled := t.deferredSeveral && stalled
+	loneRowStalled := !t.deferredSeveral && row.Attempt > stalledAfter
 
 	switch {
 	case backlogStalled && tried: // let the untried rows go first
@@ -131,7 +131,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 		// its own failed attempts, so with a fixed order, some row might never be tried. The jitter also
 		// helps a forwarder that restarts often, such as a scheduled job.
 		wait += rand.N(2 * b.cfg.WriteLinger)
-	case t.several && failed:
+	case t.deferredSeveral && failed:
 		wait += b.cfg.MinRetry
 	}
 
@@ -142,7 +142,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 func (b *Breakers) Published(row Row) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.deferred, row.Seq)
+	delete(b.deferredAttempts, row.Seq)
 	if t, found := b.topics[row.Topic]; found {
 		t.trips = 0
 		t.until = time.Time{}
@@ -158,7 +158,7 @@ func (b *Breakers) OnlyDeferred(row Row) bool {
 }
 
 func (b *Breakers) onlyDeferred(row Row) bool {
-	return row.Attempt == 1 || b.deferred[row.Seq] == row.Attempt-1
+	return row.Attempt == 1 || b.deferredAttempts[row.Seq] == row.Attempt-1
 }
 
 // spread returns the time over which the deferred rows become due. It is 1 s per 1,000 rows, up to

@@ -7,31 +7,31 @@ import "time"
 // were tried whenever it became due, they would occupy the workers and look like an outage of the
 // whole broker.
 //
-// Each topic has two circuit breakers (see [gate]), which delay rows after a series of failures:
+// Each topic has two circuit breakers (see [failureGate]), which delay rows after a series of failures:
 //
-//   - topicThrottle.retry delays rows that have failed before, for as long as they keep failing.
-//   - topicThrottle.first spreads out a burst of rows that were never tried, so that other topics
+//   - topicThrottle.retryGate delays rows that have failed before, for as long as they keep failing.
+//   - topicThrottle.untriedGate spreads out a burst of rows that were never tried, so that other topics
 //     are not queued behind them. Such a row may be publishable, so it is given a later time (its
 //     reservation) at which it is tried regardless of the breakers.
 //
 // A Throttle is not safe for concurrent use.
 type Throttle struct {
-	cfg       Config
-	successes int64                // number of published rows
-	healthy   map[string]time.Time // last success of each topic that has had no new failure since
-	failed    map[int64]int64      // by Seq, the value of successes at a row's first unclassified error
-	untried   map[int64]bool       // by Seq, the rows that a first gate delayed; true if the row has a reservation
-	topics    map[string]*topicThrottle
-	slot      time.Time // spreads the due times of delayed rows; see [Throttle.Delay]
+	cfg                Config
+	successes          int64                // number of published rows
+	healthy            map[string]time.Time // last success of each topic that has had no new failure since
+	successesAtFailure map[int64]int64      // by Seq, the value of successes at a row's first unclassified error
+	untried            map[int64]bool       // by Seq, the rows that an untriedGate delayed; true if the row has a reservation
+	topics             map[string]*topicThrottle
+	lastDueSlot        time.Time // spreads the due times of delayed rows; see [Throttle.Delay]
 }
 
 type topicThrottle struct {
-	failures     int           // since a row that had failed was last published
-	last         time.Time     // when the last failed publish call ended
-	cost         time.Duration // the duration of that call
-	reservation  time.Time     // the last reservation given to an untried row
-	mixed        time.Time     // the topic's last success after more than [Probes] failures
-	retry, first gate
+	failures               int           // since a row that had failed was last published
+	lastFailure            time.Time     // when the last failed publish call ended
+	lastCallTook           time.Duration // the duration of that call
+	reservation            time.Time     // the last reservation given to an untried row
+	lastMixedSuccess       time.Time     // the topic's last success after more than [Probes] failures
+	retryGate, untriedGate failureGate
 }
 
 // healthyFor is how long a successful publish counts as evidence that only some topics or messages
@@ -52,7 +52,7 @@ type Failure struct {
 func NewThrottle(cfg Config) *Throttle {
 	return &Throttle{
 		cfg: cfg, healthy: map[string]time.Time{}, topics: map[string]*topicThrottle{},
-		failed: map[int64]int64{}, untried: map[int64]bool{},
+		successesAtFailure: map[int64]int64{}, untried: map[int64]bool{},
 	}
 }
 
@@ -62,13 +62,13 @@ func (th *Throttle) Published(row Row, now time.Time) {
 	if failed, _ := th.history(row); failed {
 		delete(th.topics, row.Topic)
 	} else if t, found := th.topics[row.Topic]; found {
-		t.first = gate{}
+		t.untriedGate = failureGate{}
 		if t.failures > Probes {
-			t.mixed = now
+			t.lastMixedSuccess = now
 		}
 	}
 
-	delete(th.failed, row.Seq)
+	delete(th.successesAtFailure, row.Seq)
 	delete(th.untried, row.Seq)
 	th.successes++
 	clearIfFull(th.healthy, maxTopics)
@@ -77,22 +77,22 @@ func (th *Throttle) Published(row Row, now time.Time) {
 
 // Failed records an unclassified error of a publish call that began at started.
 func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
-	clearIfFull(th.failed, maxRows)
+	clearIfFull(th.successesAtFailure, maxRows)
 	maxBackoff := th.cfg.MaxBackoff
 
 	// Start again after three backoffs without a failure. An earlier outage says nothing about this one.
 	t, found := th.topics[row.Topic]
-	if !found || started.Sub(t.last)/3 > maxBackoff {
+	if !found || started.Sub(t.lastFailure)/3 > maxBackoff {
 		clearIfFull(th.topics, maxTopics)
 		t = &topicThrottle{}
 		th.topics[row.Topic] = t
 	}
 
 	t.failures++
-	t.last = now
-	t.cost = now.Sub(started)
+	t.lastFailure = now
+	t.lastCallTook = now.Sub(started)
 
-	_, recorded := th.failed[row.Seq]
+	_, recorded := th.successesAtFailure[row.Seq]
 	failedBefore, known := th.history(row)
 	if !known {
 		delete(th.healthy, row.Topic)
@@ -102,21 +102,21 @@ func (th *Throttle) Failed(row Row, started, now time.Time) Failure {
 	// same holds for a topic that keeps failing while its other rows, or other topics, succeed.
 	expected := known
 	if !known && t.failures > Probes {
-		expected = now.Sub(t.mixed) < healthyFor || th.anyHealthy(now)
+		expected = now.Sub(t.lastMixedSuccess) < healthyFor || th.anyHealthy(now)
 	}
 
 	switch {
 	case expected && failedBefore:
-		t.retry.recordFailure(started, now, th.successes, maxBackoff)
+		t.retryGate.recordFailure(started, now, th.successes, maxBackoff)
 	case expected && !th.reserved(row):
-		t.first.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
+		t.untriedGate.recordFailure(started, now, th.successes, min(time.Second, maxBackoff))
 	}
 
 	delete(th.untried, row.Seq)
 	if known {
-		th.failed[row.Seq] = -1 // below any count of successes, so the row stays known
+		th.successesAtFailure[row.Seq] = -1 // below any count of successes, so the row stays known
 	} else {
-		th.failed[row.Seq] = th.successes
+		th.successesAtFailure[row.Seq] = th.successes
 	}
 
 	return Failure{Expected: expected, First: !recorded}
@@ -139,17 +139,17 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 
 	failed, _ := th.history(row)
 	switch {
-	case failed && t.retry.closed(now):
+	case failed && t.retryGate.closed(now):
 		delay = th.cfg.RetryDelay(row)
 
-	case !failed && t.first.closed(now) && !th.reserved(row):
+	case !failed && t.untriedGate.closed(now) && !th.reserved(row):
 		clearIfFull(th.untried, maxRows)
 
 		// Schedule the untried rows one after another, spaced so that their publish calls occupy
 		// half of the workers. The schedule reaches at most MaxBackoff ahead, so that publishing
 		// resumes soon after the outage. A row that does not fit is delayed by MaxBackoff, and may
 		// then be delayed again.
-		delay = max(t.reservation.Sub(now), 0) + 2*t.cost/time.Duration(workers)
+		delay = max(t.reservation.Sub(now), 0) + 2*t.lastCallTook/time.Duration(workers)
 		fits := delay < th.cfg.MaxBackoff
 
 		th.untried[row.Seq] = fits
@@ -165,8 +165,8 @@ func (th *Throttle) Delay(row Row, workers int, now time.Time) (delay time.Durat
 
 	// Space the due times of delayed rows 1 ms apart, up to MaxRetry ahead. A large backlog that
 	// became due all together would delay other topics.
-	queued := min(max(th.slot.Sub(now), 0)+groupInterval/groupSize, th.cfg.MaxRetry)
-	th.slot = now.Add(queued)
+	queued := min(max(th.lastDueSlot.Sub(now), 0)+groupInterval/groupSize, th.cfg.MaxRetry)
+	th.lastDueSlot = now.Add(queued)
 	return max(delay, queued), true
 }
 
@@ -180,7 +180,7 @@ func (th *Throttle) history(row Row) (failed, known bool) {
 		return true, true
 	}
 
-	if successesThen, recorded := th.failed[row.Seq]; recorded {
+	if successesThen, recorded := th.successesAtFailure[row.Seq]; recorded {
 		return true, successesThen < th.successes
 	}
 
@@ -203,11 +203,11 @@ func (th *Throttle) anyHealthy(now time.Time) bool {
 	return false
 }
 
-// gate is a circuit breaker for some of a topic's rows. It closes for a short time after 10
+// failureGate is a circuit breaker for some of a topic's rows. It closes for a short time after 10
 // ([Probes]) back-to-back failures. While the gate is closed, those rows are not published: their
 // leases are released, and they become due again after a delay.
-type gate struct {
-	fails     int           // back-to-back failures since the gate last closed
+type failureGate struct {
+	failures  int           // back-to-back failures since the gate last closed
 	spent     time.Duration // total duration of those publish calls
 	last      time.Time     // when the last of them ended
 	until     time.Time     // the gate is closed until this time
@@ -217,22 +217,22 @@ type gate struct {
 
 // recordFailure records a failed publish call that began at started. published is the number of
 // rows published so far.
-func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
+func (g *failureGate) recordFailure(started, now time.Time, published int64, maxBackoff time.Duration) {
 	minBackoff := min(time.Second, maxBackoff)
 	if g.closed(now) {
 		return
 	}
 
 	if started.Sub(g.last) > minBackoff { // occasional failures need no throttling
-		g.fails = 0
+		g.failures = 0
 		g.spent = 0
 	}
 
-	g.fails++
+	g.failures++
 	g.spent += now.Sub(started)
 	g.last = now
 
-	if g.fails < Probes {
+	if g.failures < Probes {
 		return
 	}
 
@@ -245,10 +245,10 @@ func (g *gate) recordFailure(started, now time.Time, published int64, maxBackoff
 	backoff := Backoff(minBackoff, maxBackoff, g.closings)
 	g.until = now.Add(max(backoff, min(g.spent, maxBackoff)))
 
-	g.fails = 0
+	g.failures = 0
 	g.spent = 0
 	g.closings++
 	g.published = published
 }
 
-func (g *gate) closed(now time.Time) bool { return now.Before(g.until) }
+func (g *failureGate) closed(now time.Time) bool { return now.Before(g.until) }
