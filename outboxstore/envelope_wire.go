@@ -2,18 +2,12 @@ package outboxstore
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
-	"go.opentelemetry.io/otel"
-	"go.opentelemetry.io/otel/propagation"
-	"go.opentelemetry.io/otel/trace"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
@@ -150,55 +144,4 @@ func micros(t time.Time) *int64 {
 	}
 	us := t.UnixMicro()
 	return &us
-}
-
-// storedMetadata returns the metadata to store for msg: its own, the trace context, and the
-// correlation ID of the message that is being handled. It does not modify msg.
-func storedMetadata(ctx context.Context, msg *message.Message) map[string]string {
-	metadata := withTraceContext(ctx, msg)
-	id, handling := delivery.CorrelationID(msg.Context())
-	if !handling {
-		id, _ = delivery.CorrelationID(ctx)
-	}
-	if id == "" || metadata[delivery.CorrelationKey] != "" {
-		return metadata
-	}
-
-	correlated := make(map[string]string, len(metadata)+1)
-	maps.Copy(correlated, metadata)
-
-	correlated[delivery.CorrelationKey] = id
-	if metadataFault(correlated) != "" { // another service's bad ID must not fail the handler
-		return metadata
-	}
-
-	return correlated
-}
-
-// withTraceContext returns the metadata of msg with the producer's trace context added. It uses the span in
-// the message's context, or else the span in ctx. Metadata that already contains a trace context is
-// returned unchanged.
-//
-// The trace context is written by OpenTelemetry's global propagator, which does nothing unless the
-// program sets one.
-func withTraceContext(ctx context.Context, msg *message.Message) map[string]string {
-	if own := msg.Context(); trace.SpanContextFromContext(own).IsValid() {
-		ctx = own
-	}
-
-	if !trace.SpanContextFromContext(ctx).IsValid() {
-		return msg.Metadata
-	}
-
-	propagator := otel.GetTextMapPropagator()
-	for _, field := range propagator.Fields() {
-		if _, own := msg.Metadata[field]; own {
-			return msg.Metadata
-		}
-	}
-
-	carrier := propagation.MapCarrier{}
-	propagator.Inject(ctx, carrier)
-	maps.Copy(carrier, msg.Metadata)
-	return carrier
 }

@@ -2,20 +2,13 @@ package outboxstore
 
 import (
 	"context"
-	"fmt"
 	"iter"
 	"maps"
-	"math"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/notify"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // fetch claims rows and queues them for the workers until ctx is canceled.
@@ -174,158 +167,4 @@ func distinctKeys(items []*leasedItem) int {
 	}
 
 	return len(keys)
-}
-
-// watchedQueue is an inbox queue whose store watches the database on the forwarder's behalf.
-type watchedQueue interface {
-	// Watch calls notified for each notification, and wake when the queue may have due rows for
-	// another reason, until stop is called. If polled is true, the store also polls for the queue, so
-	// an idle forwarder does not have to.
-	Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool)
-}
-
-// recheckAfter is the time from the last notification to one more claim. The claim that directly
-// follows a notification may resume an earlier scan, and then skips backdated or replayed rows. By
-// this time, the scan's marks have expired; see [cursor.FullEvery]. This claim also covers the
-// notifications that a forwarder on standby has skipped. A claim that finds rows postpones it,
-// because the marks of a busy queue can last longer.
-const recheckAfter = cursor.FullEvery * 5 / 4
-
-// watch makes the commits of other processes wake the forwarder, until stop is called.
-func (r *forwarderRun) watch(ctx context.Context) (stop func()) {
-	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal)
-	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
-	unsubscribe := r.subscribe(ctx, func() {
-		if r.standby.Notified() {
-			r.claimNow.signal()
-		}
-		r.recheck.Reset(recheckAfter)
-	})
-
-	return func() {
-		unsubscribe()
-		r.recheck.Stop()
-	}
-}
-
-// subscribe calls notified for each notification about the forwarder's queue, until stop is called.
-func (r *forwarderRun) subscribe(ctx context.Context, notified func()) (stop func()) {
-	if queue, ok := r.f.source.(watchedQueue); ok && r.f.servesInbox() {
-		stop, r.sourcePolls = queue.Watch(ctx, r.standby, notified, r.claimNow.signal)
-		return stop
-	}
-
-	store, ok := r.f.source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
-	if !ok || store.UnitOfWork() == nil {
-		return func() {}
-	}
-
-	w := notify.Watcher{
-		Queue:   notify.Outbox,
-		Wake:    notified,
-		Poll:    notified,
-		Standby: r.standby,
-		Logger:  r.f.cfg.Logger,
-	}
-	if r.f.cfg.Topics.filter().All() { // otherwise another process may forward the store's rows
-		w.Local = r.f.source.Wake()
-	}
-
-	return backend.Of(store.UnitOfWork()).Notifier().Watch(uow.Detach(ctx), w)
-}
-
-// quickPolls is the number of polls that follow a claim that found rows. Their interval doubles
-// from Poll/16.
-const quickPolls = 4
-
-// pollAfter returns the time until the next poll, after the given number of claims without rows.
-func (r *forwarderRun) pollAfter(empty int) time.Duration {
-	if r.sourcePolls && empty >= quickPolls {
-		return math.MaxInt64 // the inbox's shared poll wakes the forwarder
-	}
-
-	shortest := max(r.f.cfg.Poll>>quickPolls, time.Millisecond)
-	return outage.Backoff(shortest, r.f.cfg.Poll, empty)
-}
-
-// forwarderPeers are the outbox forwarders that are running on the same store. The store's wake channel
-// delivers each signal to only one of them, which passes it on to the others.
-type forwarderPeers struct {
-	mu    sync.Mutex
-	wakes []wakeSignal
-}
-
-// peersByStore holds the peers of each store that has a running forwarder. A store is identified by
-// its wake channel, which a wrapper shares with the store that it wraps.
-var peersByStore = struct {
-	sync.Mutex
-	m map[<-chan struct{}]*forwarderPeers
-}{m: map[<-chan struct{}]*forwarderPeers{}}
-
-// joinPeers adds the session to the peers of its store until leave is called.
-func (s *session) joinPeers() (leave func()) {
-	if s.f.servesInbox() { // an inbox queue has its own wake channel
-		return func() {}
-	}
-
-	store := s.f.source.Wake()
-	if store == nil {
-		return func() {}
-	}
-
-	peersByStore.Lock()
-	defer peersByStore.Unlock()
-
-	if peersByStore.m[store] == nil {
-		peersByStore.m[store] = &forwarderPeers{}
-	}
-
-	p := peersByStore.m[store]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	s.peers = p
-	p.wakes = append(p.wakes, s.claimNow)
-	return func() {
-		peersByStore.Lock()
-		defer peersByStore.Unlock()
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.wakes = slices.DeleteFunc(p.wakes, func(w wakeSignal) bool { return w == s.claimNow })
-		if len(p.wakes) == 0 {
-			delete(peersByStore.m, store)
-		}
-	}
-}
-
-// wakePeers makes the other forwarders of the store claim early.
-func (s *session) wakePeers() {
-	if s.peers == nil {
-		return
-	}
-
-	s.peers.mu.Lock()
-	defer s.peers.mu.Unlock()
-
-	for _, w := range s.peers.wakes {
-		if w != s.claimNow {
-			w.signal()
-		}
-	}
-}
-
-// awaitRows waits until new rows may be due, for at most d. It reports whether a signal has announced them.
-func (s *session) awaitRows(ctx context.Context, d time.Duration) (announced bool) {
-	select {
-	case <-s.f.source.Wake():
-		s.wakePeers()
-		return true
-	case <-s.claimNow:
-		return true
-	case <-s.unblocked:
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-
-	return false
 }

@@ -5,12 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
-
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
 // Run publishes messages until ctx is canceled. If the database or the broker is unavailable, Run
@@ -209,34 +206,4 @@ func (r *forwarderRun) panicValue() any {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.firstPanic
-}
-
-// maxDatabaseBackoff is the maximum backoff while the database is unavailable. It is short so that work
-// resumes quickly after a failover.
-const maxDatabaseBackoff = 5 * time.Second
-
-// failureStreak counts consecutive failures of one database operation. To limit logging during a long
-// outage, only the first five failures and then every sixth are logged. At the maximum backoff,
-// that is about twice a minute.
-type failureStreak int
-
-// failed counts a failure, logs line unless the streak is long, and returns the delay before the retry.
-func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (backoff time.Duration) {
-	high := min(maxDatabaseBackoff, f.cfg.MaxPause)
-	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
-	*t++
-
-	const logFirst, thenLogEvery = 5, 6
-	if *t <= logFirst || *t%thenLogEvery == 0 {
-		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": backoff.String()})
-	}
-
-	return backoff
-}
-
-func (t *failureStreak) recovered(f *Forwarder, line logline.Info) {
-	if *t > 0 {
-		f.logInfo(line, watermill.LogFields{"failures": int(*t)})
-	}
-	*t = 0
 }

@@ -6,11 +6,6 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"time"
-
-	"github.com/ThreeDotsLabs/watermill/message"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
@@ -188,85 +183,4 @@ func (r *forwarderRun) deprioritize(entries [][]*leasedItem) [][]*leasedItem {
 // a panic in a shared call cannot be attributed to one row.
 func (r *forwarderRun) canGroup(it *leasedItem) bool {
 	return r.f.eachPublisher != nil && it.claimed.Fault == nil && r.f.breakers.OnlyDeferred(it.outageRow())
-}
-
-// If [ForwarderConfig.Workers] is not set, the number of workers varies between these limits.
-const (
-	minDefaultWorkers = 8
-	maxDefaultWorkers = 64
-)
-
-// slowCallDivisor defines a slow publish call as one that takes more than PublishTimeout divided by
-// this number. A publisher that serializes its calls gets slower with each added worker, and must
-// stay far from the timeout.
-const slowCallDivisor = 30
-
-// successesPerWorker is the number of quick successes that add one worker after the first failed or
-// slow call. A destination that limits concurrent requests refuses a call whenever the forwarder
-// exceeds that limit, and each refusal can count as a rejection of the message.
-const successesPerWorker = 64
-
-// chooseWorkers adapts an unset Workers to the publisher. It returns how many of the workers may
-// run only while publish calls succeed quickly. Call it before setDefaults.
-func (c *ForwarderConfig) chooseWorkers(publisher message.Publisher) (optional int) {
-	if c.Workers != 0 {
-		return 0
-	}
-	if transport.UsesDatabase(publisher) { // each call takes a connection that the application may need
-		c.Workers = minDefaultWorkers
-		return 0
-	}
-	return maxDefaultWorkers - minDefaultWorkers
-}
-
-// workerLimit returns the current maximum number of workers. The caller must hold s.mu.
-func (s *session) workerLimit() int {
-	return s.f.cfg.Workers - s.f.optionalWorkers + s.addedWorkers
-}
-
-// adjustWorkers updates the worker limit with the result of a publish call. At first, each quick
-// success adds a worker, so the limit doubles with each round trip. Any other result halves the
-// number of added workers, and slows all later growth. The caller must hold s.mu.
-func (s *session) adjustWorkers(took time.Duration, err error) {
-	slow := took > s.f.cfg.PublishTimeout/slowCallDivisor
-	if err != nil || slow {
-		s.addedWorkers /= 2
-		s.backedOff = true
-		s.quickSuccesses = 0
-		return
-	}
-
-	s.quickSuccesses++
-	if !s.backedOff || s.quickSuccesses == successesPerWorker {
-		s.addedWorkers = min(s.addedWorkers+1, s.f.optionalWorkers)
-		s.quickSuccesses = 0
-	}
-}
-
-// startWorkers starts as many workers as the queued entries need, up to the limit. The caller must
-// hold r.mu.
-func (r *forwarderRun) startWorkers() {
-	for !r.stopping && r.runningWorkers < min(r.queuedEntries+r.activeEntries, r.workerLimit()) {
-		r.startWorker()
-		r.runningWorkers++
-	}
-}
-
-// keepWorker applies a changed worker limit after a worker has finished an entry. It returns false
-// if that worker must exit.
-func (r *forwarderRun) keepWorker() bool {
-	if r.f.optionalWorkers == 0 {
-		return true // the limit is fixed, and hundreds of workers may compete for the lock
-	}
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	if r.runningWorkers > r.workerLimit() {
-		r.runningWorkers--
-		return false
-	}
-
-	r.startWorkers()
-	return true
 }

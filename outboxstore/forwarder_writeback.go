@@ -87,30 +87,6 @@ func (r *forwarderRun) delaysNothing() bool {
 	return !r.atByteLimit()
 }
 
-// renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
-// it retries after Lease/8.
-func (r *forwarderRun) renewLeases(ctx context.Context) {
-	cfg := r.f.cfg
-	wait := cfg.Lease / 4
-	var failures failureStreak
-	for {
-		timeutil.Sleep(ctx, wait)
-		if ctx.Err() != nil {
-			return
-		}
-
-		r.resolveOverdueSuspects()
-
-		if err := r.renew(ctx); err != nil {
-			failures.failed(r.f, logLeaseRenewalFailed, err)
-			wait = cfg.Lease / 8
-		} else {
-			failures.recovered(r.f, logLeaseRenewalRecovered)
-			wait = cfg.Lease / 4
-		}
-	}
-}
-
 // outcomeBuffer buffers the row updates that the forwarder has not written to the table yet: rows to
 // mark as published, rejections to count, and leases to release.
 type outcomeBuffer struct {
@@ -297,79 +273,6 @@ func (s *session) hasUnwritten() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unwritten.count() > 0
-}
-
-// renew extends the leases of this forwarder's rows, including those whose result is not written
-// yet. It skips a row whose publish call has exceeded PublishTimeout. Because that call may never
-// return, renew also releases the rows that must be published after that row.
-func (s *session) renew(ctx context.Context) error {
-	ctx = connpool.ForLease(ctx, s.f.cfg.Lease) // a full connection pool must not let the leases expire
-
-	s.writeMu.Lock()
-	defer s.writeMu.Unlock()
-
-	// Read the local clock before the database reads its clock, so that the local estimate of the
-	// new expiry is never late.
-	start := time.Now()
-
-	s.mu.Lock()
-	var leases []Lease
-	for _, it := range s.held {
-		timedOut := it.isPublishing() && start.Sub(it.startedAt) >= s.f.cfg.PublishTimeout
-		if timedOut {
-			s.releaseQueuedLocked(it.followers)
-			continue
-		}
-		leases = append(leases, it.claimed.Lease)
-	}
-	s.mu.Unlock()
-
-	opts := storage.Options{Abort: s.abortWrites}
-	_, err := s.f.source.Renew(storage.WithOptions(ctx, opts), leases, s.f.cfg.Lease)
-	lost, failure := splitLeaseLost(err)
-	if failure != nil {
-		return failure
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	s.renewedAt = start
-	for _, l := range leases {
-		if it := s.heldUnder(l); it != nil {
-			it.leaseUntil = start.Add(s.f.cfg.Lease)
-		}
-	}
-
-	if lost == nil {
-		return nil
-	}
-
-	// Another forwarder has taken over these rows, so drop those that are still waiting for a worker.
-	for _, l := range lost.Lost {
-		if it := s.heldUnder(l); it != nil && it.isQueued() {
-			it.done = true
-			delete(s.held, l.Seq)
-		}
-	}
-
-	return err
-}
-
-// renewIfDue writes the buffered publish results and renews the leases, if Lease/4 has passed
-// since the last claim or renewal. RunOnce has no background goroutines, so it calls renewIfDue
-// between messages.
-func (s *session) renewIfDue(ctx context.Context) error {
-	s.mu.Lock()
-	due := time.Since(s.renewedAt) >= s.f.cfg.Lease/4
-	s.mu.Unlock()
-	if !due {
-		return nil
-	}
-
-	flushErr := s.flush(ctx)
-	renewErr := s.renew(ctx)
-	return errors.Join(flushErr, renewErr)
 }
 
 func leasesOf[T any](list []T, lease func(T) Lease) []Lease {

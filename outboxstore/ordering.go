@@ -28,25 +28,6 @@ func newSQLOrdering(table *sqlTable) sqlOrdering {
 	return sqlOrdering{work: table.db.Work(), name: name, wake: newWakeSignal()}
 }
 
-// wakeSignal is a notification channel that buffers at most one signal.
-type wakeSignal chan struct{}
-
-func newWakeSignal() wakeSignal { return make(wakeSignal, 1) }
-
-func (w wakeSignal) signal() {
-	select {
-	case w <- struct{}{}:
-	default: // a signal is already buffered
-	}
-}
-
-func (w wakeSignal) clear() {
-	select {
-	case <-w:
-	default:
-	}
-}
-
 // afterCommit calls rewind and wakes the forwarders after the transaction of ctx commits.
 //
 // A joined transaction has no commit hook, so rewind is never called. Forwarders then find the rows

@@ -1,0 +1,325 @@
+package outboxstore
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+)
+
+// The steps of Append follow, in the order in which they run.
+
+// appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
+type appendBatch struct {
+	envelopes   []Envelope
+	byTopic     bool             // whether the topic is part of a message's identity
+	slots       map[identity]int // the first slot with each identity; see [appendBatch.slot]
+	firsts      []int            // slots that do not duplicate an earlier slot
+	duplicateOf map[int]int      // maps each duplicate slot to the slot that it duplicates
+	results     []Result         // indexed by slot; Outcome is zero until the result is known
+	due         []int64          // due times of the inserted rows, in microseconds
+	collided    bool             // whether an envelope conflicted with a stored row
+}
+
+// newAppendBatch separates the envelopes to insert from those that duplicate an earlier envelope of the
+// same call.
+func newAppendBatch(envelopes []Envelope, byTopic bool) *appendBatch {
+	b := &appendBatch{envelopes: envelopes, byTopic: byTopic, results: make([]Result, len(envelopes))}
+	if len(envelopes) == 1 { // the common case, which needs no maps
+		b.firsts = []int{0}
+		return b
+	}
+
+	b.slots = make(map[identity]int, len(envelopes))
+	b.duplicateOf = map[int]int{}
+slots:
+	for i := range envelopes {
+		ids := b.identities(i)
+		for _, id := range ids {
+			if first, repeats := b.slots[id]; repeats {
+				b.duplicateOf[i] = first
+				continue slots
+			}
+		}
+
+		for _, id := range ids {
+			b.slots[id] = i
+		}
+
+		b.firsts = append(b.firsts, i)
+	}
+
+	return b
+}
+
+// slot returns the index of the first envelope that has the deduplication key id.
+func (b *appendBatch) slot(id identity) (i int, ok bool) {
+	if len(b.envelopes) == 1 {
+		return 0, slices.Contains(b.identities(0), id)
+	}
+	i, ok = b.slots[id]
+	return i, ok
+}
+
+// identities returns the deduplication keys of envelope i: its message ID and, if it has one, its
+// idempotency key.
+func (b *appendBatch) identities(i int) []identity {
+	e := &b.envelopes[i]
+	if b.byTopic {
+		return e.identities(e.Topic)
+	}
+	return e.identities("")
+}
+
+// insert inserts the envelopes at the given indexes (slots). It returns the indexes of those that
+// conflicted with existing rows.
+//
+// On databases with concurrent writers, rows are inserted in deduplication key order to avoid
+// deadlocks. Their sequence numbers still follow the caller's order: if the rows need several
+// statements, insert reserves all the numbers first.
+func (d *sqlDedup) insert(ctx context.Context, b *appendBatch, slots []int) (collided []int, err error) {
+	rows, err := b.encode(ctx, slots)
+	if err != nil {
+		return nil, err
+	}
+
+	if d.sql.concurrent {
+		slices.SortFunc(rows, func(x, y wireRow) int {
+			return compareInsertOrder(b.identities(slots[x.N]), b.identities(slots[y.N]))
+		})
+	}
+
+	chunks := splitChunks(rows)
+	if d.sql.concurrent && len(chunks) > 1 {
+		if err := d.reserveSeqs(ctx, rows); err != nil {
+			return nil, err
+		}
+	}
+
+	for _, chunk := range chunks {
+		if err := d.insertChunk(ctx, b, chunk); err != nil {
+			return nil, err
+		}
+	}
+
+	return b.withoutResult(slots), nil
+}
+
+// encode converts the envelopes at the given indexes to rows for the insert statement, in the same
+// order.
+func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error) {
+	rows := make([]wireRow, len(slots))
+	for n, i := range slots {
+		e := &b.envelopes[i]
+		metadata, err := encodeMetadata(storedMetadata(ctx, e.Message))
+		if err != nil {
+			return nil, err
+		}
+
+		if b.byTopic { // the outbox; the inbox records a nil payload in its row header
+			metadata += payloadSuffix(e.Message.Payload)
+		}
+
+		rows[n] = encodeRow(e, metadata)
+		rows[n].N = n
+	}
+
+	return rows, nil
+}
+
+// chunkRows and chunkBytes limit the size of one insert statement. They balance throughput against
+// the server's memory use.
+const (
+	chunkRows  = 1000
+	chunkBytes = 4 << 20
+)
+
+// splitChunks splits rows into chunks, one per statement, and sets each row's Place within its chunk.
+func splitChunks(rows []wireRow) (chunks [][]wireRow) {
+	from := 0
+	size := 0
+	for i := range rows {
+		bytes := len(rows[i].payload) + len(rows[i].Metadata)
+		tooManyRows := i-from == chunkRows
+		tooManyBytes := i > from && size+bytes > chunkBytes // a single row may exceed the limit
+		if tooManyRows || tooManyBytes {
+			chunks = append(chunks, rows[from:i])
+			from = i
+			size = 0
+		}
+
+		rows[i].Place = i - from
+		size += bytes
+	}
+
+	return append(chunks, rows[from:])
+}
+
+// reserveSeqs reserves sequence numbers and assigns them to rows in the caller's order.
+func (d *sqlDedup) reserveSeqs(ctx context.Context, rows []wireRow) error {
+	numbers, err := sqlrun.All(ctx, d.db, "reserve", []any{len(rows)}, sqlrun.Column[int64])
+	if err != nil {
+		return err
+	}
+	if len(numbers) != len(rows) {
+		return fmt.Errorf("the database reserved %d sequence numbers, expected %d", len(numbers), len(rows))
+	}
+
+	slices.Sort(numbers)
+	for i := range rows {
+		rows[i].Seq = &numbers[rows[i].N]
+	}
+
+	return nil
+}
+
+// insertChunk inserts rows with one statement and records the results of the new rows.
+func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireRow) error {
+	encode := d.sql.insertMany
+	if len(rows) == 1 && rows[0].Seq == nil {
+		encode = d.sql.insertOne
+	}
+
+	statement, args, payloads, err := encode(d.table, lockTimeout(d.table.limits.lockWait), rows)
+	if err != nil {
+		return err
+	}
+
+	// A message that is added to the durable inbox also needs a deduplication record in
+	// inbox_messages. If the database cannot write both tables in one statement, the "ledger"
+	// statement inserts those records first.
+	if err := d.db.Run(ctx, d.sql.ledger, args...); err != nil {
+		return err
+	}
+
+	if payloads != nil {
+		// The payloads come last, because a further argument could make the driver copy its buffer.
+		args = append(args, payloads)
+	}
+
+	return d.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+		var inserted, restoredLockTimeout *string
+		if err := scan(&inserted, &restoredLockTimeout); err != nil {
+			return err
+		}
+
+		if inserted == nil { // every row was a duplicate
+			return nil
+		}
+		return b.recordInserted(*inserted)
+	})
+}
+
+func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
+
+// recordInserted records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
+// due] arrays.
+func (b *appendBatch) recordInserted(inserted string) error {
+	var rows []insertedRow
+	if err := json.Unmarshal([]byte(inserted), &rows); err != nil {
+		return err
+	}
+
+	for _, row := range rows {
+		i, ok := b.slot(identity{kind: "id", scope: row.topic, value: row.id})
+		if !ok {
+			return fmt.Errorf("the insert returned row %d, which matches no envelope", row.seq)
+		}
+
+		b.results[i] = Result{Outcome: Enqueued, Envelope: b.envelopes[i], Seq: row.seq}
+		b.due = append(b.due, row.due)
+	}
+
+	return nil
+}
+
+// withoutResult returns those of the given envelope indexes that have no result yet.
+func (b *appendBatch) withoutResult(slots []int) []int {
+	var open []int
+	for _, i := range slots {
+		if b.results[i].Outcome == 0 {
+			open = append(open, i)
+		}
+	}
+	return open
+}
+
+// findDuplicates reads the existing rows that the envelopes at the indexes in collided conflicted with, and
+// records those envelopes as duplicates. It returns the indexes for which no row was found.
+func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided []int) (open []int, err error) {
+	for part := range slices.Chunk(collided, chunkRows) {
+		wanted := make([]wireIdentity, len(part))
+		for n, i := range part {
+			e := &b.envelopes[i]
+			wanted[n] = wireIdentity{
+				N:      i,
+				Topic:  e.Topic,
+				ID:     e.Message.UUID,
+				Tenant: e.Tenant,
+				Key:    nilIfEmpty(e.IdempotencyKey),
+			}
+		}
+
+		list := sqlrun.JSON(wanted)
+		if err := d.db.Run(ctx, d.sql.beforeFind, d.table.scoped(list)...); err != nil {
+			return nil, err
+		}
+
+		err = d.db.Each(ctx, "find", d.table.scoped(list), func(scan sqlrun.Scan) error {
+			var i int
+			var r messageColumns
+			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
+				return err
+			}
+			e, _ := r.envelope() // a decoding error is reported when the row is published
+			b.recordDuplicate(i, e, r.seq)
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	return b.withoutResult(collided), nil
+}
+
+// recordDuplicate marks envelope i as a duplicate of e, the envelope in row seq, and records whether their
+// payloads differ. A seq of 0 means that e's payload is unknown, so no difference is recorded.
+func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
+	b.results[i] = Result{
+		Outcome: AlreadyEnqueued, Envelope: e, Seq: seq,
+		Conflict: seq != 0 && !bytes.Equal(e.Message.Payload, b.envelopes[i].Message.Payload),
+	}
+}
+
+// resolveRepeats sets the results of the envelopes that duplicate an earlier envelope of the same Append
+// call.
+func (b *appendBatch) resolveRepeats() {
+	for i, first := range b.duplicateOf {
+		b.recordDuplicate(i, b.results[first].Envelope, b.results[first].Seq)
+		b.results[i].applyMark(b.results[first].mark)
+	}
+}
+
+// explainConflicts returns the error for an append that repeatedly conflicted with rows that it could not
+// find. It checks whether the cause is a sequence that issues numbers already in use.
+func (d *sqlDedup) explainConflicts(ctx context.Context) error {
+	if !d.table.sequenced {
+		return errVanishing
+	}
+
+	var behind *bool
+	if err := d.db.Each(ctx, "behind", nil, func(scan sqlrun.Scan) error { return scan(&behind) }); err != nil {
+		return fmt.Errorf("%w: %w", errVanishing, err)
+	}
+
+	if behind != nil && *behind {
+		return fmt.Errorf("outboxstore: append: %w", d.table.errStaleSequence())
+	}
+
+	return errVanishing
+}

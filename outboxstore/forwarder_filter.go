@@ -1,0 +1,97 @@
+package outboxstore
+
+import (
+	"errors"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// TopicFilter selects the topics that a forwarder publishes; see [ForwarderConfig.Topics]. Create
+// it with [OnlyTopics] or [ExceptTopics]. The zero value selects every topic.
+//
+// A name in a filter matches a topic exactly and case-sensitively. A name that ends in "*" matches
+// every topic that starts with the text before the "*". [NewForwarder] rejects an empty name, a
+// name that is not a valid topic, and a "*" in any other position.
+//
+// A filter applies only to publishing. [Store.Stats] and the backlog gauges count all topics, so
+// use [Store.List] to inspect one. When a forwarder finishes a message, the other forwarders of the
+// same store continue with its ordering key immediately. Those in other processes continue at their
+// next poll.
+type TopicFilter storage.TopicFilter
+
+// OnlyTopics returns a filter that selects only the named topics. It requires at least one name.
+func OnlyTopics(names ...string) TopicFilter { return TopicFilter(storage.OnlyTopics(names...)) }
+
+// ExceptTopics returns a filter that selects every topic except the named ones.
+func ExceptTopics(names ...string) TopicFilter { return TopicFilter(storage.ExceptTopics(names...)) }
+
+func (f TopicFilter) filter() storage.TopicFilter { return storage.TopicFilter(f) }
+
+var errDialectCannotFilter = errors.New("outboxstore: ForwarderConfig.Topics and router.Config.Routes require the statements " +
+	"claim_topics, claimable_keys and clock, but the custom SQL dialect lacks them; copy them and their parts from a built-in dialect")
+
+// checkFilterSupport returns an error if the SQL dialect of source cannot filter by topic. It
+// cannot tell whether a custom Source filters, so [session.excludes] checks every claimed row.
+func checkFilterSupport(source Source) error {
+	s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }) // also matches a wrapped store
+	if !ok {
+		return nil
+	}
+
+	if _, isMemory := source.(*Memory); isMemory {
+		return nil
+	}
+
+	if s.UnitOfWork().Validate() != nil {
+		return nil // the source's own validation reports that error
+	}
+
+	db := sqlrun.New(s.UnitOfWork(), "outbox.sql")
+	if db.Err() == nil && !canFilter(db) {
+		return errDialectCannotFilter
+	}
+
+	return nil
+}
+
+// usesFilter reports whether the forwarder claims with a topic filter, because of its configuration or
+// a pause.
+func (f *Forwarder) usesFilter() bool { return !f.paused.last.Load().filter.All() }
+
+// endedKeys returns the ordering keys of the given leases, if the forwarder claims with a filter.
+func (s *session) endedKeys(leases []Lease) []string {
+	if !s.f.usesFilter() {
+		return nil
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	var keys []string
+	for _, l := range leases {
+		if it := s.held[l.Seq]; it != nil && it.claimed.Envelope.OrderingKey != "" {
+			keys = append(keys, it.claimed.Envelope.OrderingKey)
+		}
+	}
+
+	return keys
+}
+
+// excludes reports whether the filter of a claim excludes a claimed row, which means that the
+// source has ignored the filter. It logs that at most once a minute. The caller must hold s.mu. The
+// claim of such a row counts as an attempt, but not as a rejection.
+func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
+	if filter.Selects(c.Envelope.Topic) {
+		return false
+	}
+	if time.Since(s.excludedLoggedAt) >= time.Minute {
+		s.excludedLoggedAt = time.Now()
+		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
+	}
+	return true
+}

@@ -1,0 +1,211 @@
+package outboxstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/lostcontext"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// AppendOwn inserts envelopes in a new transaction. See [Store.AppendOwn].
+func (m *Memory) AppendOwn(ctx context.Context, envelopes ...Envelope) (results []Result, err error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+
+	err = m.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
+		results, err = m.Append(ctx, envelopes...)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return results, nil
+}
+
+// Append inserts envelopes in the unit of work of ctx. See [Store.Append].
+func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, error) {
+	if err := m.Validate(); err != nil {
+		return nil, err
+	}
+
+	conn, err := m.work.Conn(ctx)
+	if err != nil {
+		lostcontext.Report(ctx, m.work, err) // logs the call site if the caller has lost its context
+		return nil, err
+	}
+
+	envelopes = withTenants(ctx, withDelays(ctx, envelopes))
+	if err := m.limits.check(envelopes); err != nil {
+		return nil, err
+	}
+	if len(envelopes) == 0 {
+		return nil, nil
+	}
+
+	call := &memoryAppend{conn: conn, at: time.Now(), ended: make(chan struct{})}
+	if err := m.work.AfterEnd(ctx, func(committed bool) { m.endAppend(call, committed) }); err != nil {
+		return nil, fmt.Errorf("outboxstore: the memory outbox requires a transaction started by UnitOfWork.Do: %w", err)
+	}
+
+	const byTopic = true
+	b := newAppendBatch(envelopes, byTopic)
+	seqs := map[int]int64{} // by the index of the envelope
+
+	m.mu.Lock()
+	if introspect.Comparable(conn) { // a custom driver's Conn may be unusable as a key
+		call.first = cmp.Or(m.firstAppends[conn], call)
+		m.firstAppends[conn] = call.first
+	}
+	for _, i := range b.firsts {
+		m.seq++
+		seqs[i] = m.seq
+	}
+	m.mu.Unlock()
+
+	// As in the SQL store, sequence numbers follow the caller's order, but rows are inserted in the
+	// order of their keys, so that concurrent calls with the same messages cannot deadlock.
+	order := slices.Clone(b.firsts)
+	slices.SortFunc(order, func(i, j int) int { return compareInsertOrder(b.identities(i), b.identities(j)) })
+
+	lockWait := time.NewTimer(m.limits.lockWait)
+	defer lockWait.Stop()
+
+	for _, i := range order {
+		if err := m.put(ctx, b, i, seqs[i], call, lockWait.C); err != nil {
+			return nil, err
+		}
+	}
+
+	b.resolveRepeats()
+	return b.results, nil
+}
+
+// memoryAppend holds the rows inserted by one Append call.
+type memoryAppend struct {
+	conn  uow.Conn
+	at    time.Time
+	rows  []*memoryRow
+	first *memoryAppend // the transaction's first call
+	held  []*memoryRow  // in the first call, the rows of all calls
+	ended chan struct{}
+}
+
+// errLockWait is the in-memory equivalent of a database's lock timeout error.
+var errLockWait = errors.New("outboxstore: timed out waiting for another transaction that appended the same message")
+
+// put inserts envelope i of b, or records it as a duplicate. If another open transaction has
+// inserted the conflicting row, put first waits for that transaction to end.
+func (m *Memory) put(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend, timeout <-chan time.Time) error {
+	for {
+		blocker := m.tryPut(ctx, b, i, seq, call)
+		if blocker == nil {
+			return nil
+		}
+
+		select {
+		case <-blocker:
+		case <-timeout:
+			return errLockWait
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// tryPut inserts envelope i of b, or records it as a duplicate. If the conflicting row belongs to another
+// open transaction, it does neither, and returns a channel that is closed when that transaction ends.
+func (m *Memory) tryPut(ctx context.Context, b *appendBatch, i int, seq int64, call *memoryAppend) (blocker <-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, id := range b.identities(i) {
+		row, taken := m.byIdentity[id]
+		if !taken {
+			continue
+		}
+		if row.inOtherTransaction(call.conn) {
+			return row.ended
+		}
+
+		b.recordDuplicate(i, row.envelope.copy(), row.seq)
+		b.results[i].applyMark(row.markFor(call.conn))
+		return nil
+	}
+
+	e := b.envelopes[i]
+	row := &memoryRow{
+		seq:      seq,
+		envelope: e.copy(),
+		state:    Pending,
+		due:      e.dueAt(),
+		openTx:   call.conn,
+		ended:    call.ended,
+	}
+
+	// A stored message has its trace and correlation ID in its metadata, and no context.
+	for key, text := range storedMetadata(ctx, e.Message) {
+		row.envelope.Message.Metadata[key] = text
+	}
+	row.envelope.Message.SetContext(context.Background())
+
+	// A message that is not scheduled is due now, or since its event occurred.
+	if row.due.IsZero() {
+		row.due = call.at
+		if at := e.OccurredAt; !at.IsZero() && at.Before(call.at) {
+			row.due = at
+		}
+	}
+	row.envelope.DueAt = row.due
+
+	for _, id := range b.identities(i) {
+		m.byIdentity[id] = row
+	}
+	m.rows[seq] = row
+	call.rows = append(call.rows, row)
+
+	// Hide the row from claims until the hook of the transaction's first Append call has run.
+	if first := call.first; first != nil && m.firstAppends[call.conn] == first {
+		row.awaitsFirstAppend = true
+		first.held = append(first.held, row)
+	}
+
+	b.results[i] = Result{Outcome: Enqueued, Envelope: e, Seq: seq}
+	return nil
+}
+
+// endAppend makes the rows of one Append call visible on commit, or removes them on rollback.
+func (m *Memory) endAppend(call *memoryAppend, committed bool) {
+	m.mu.Lock()
+
+	for _, row := range call.rows {
+		row.openTx = nil
+		if !committed {
+			m.remove(row)
+		}
+	}
+
+	for _, row := range call.held {
+		row.awaitsFirstAppend = false
+	}
+
+	if call.first == call {
+		delete(m.firstAppends, call.conn)
+	}
+	m.mu.Unlock()
+
+	close(call.ended)
+
+	committedRows := committed && len(call.rows) > 0
+	releasedLaterCalls := len(call.held) > len(call.rows)
+	if committedRows || releasedLaterCalls {
+		m.wake.signal()
+	}
+}

@@ -1,0 +1,82 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// Erase removes the data of the selected messages. See [Store.Erase].
+func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.EraseResult, err error) {
+	if err := errors.Join(e.Validate(), m.Validate()); err != nil {
+		return result, err
+	}
+	if err := ctx.Err(); err != nil {
+		return result, err
+	}
+
+	// After a wait for a lock, the loop starts again. Rows that it has erased are no longer selected.
+	err = m.retryWhileLocked(ctx, func() (*memoryLock, error) {
+		for _, row := range m.rows {
+			r := erasableRow{
+				topic:    row.envelope.Topic,
+				id:       row.envelope.Message.UUID,
+				tenant:   row.envelope.Tenant,
+				state:    string(row.state),
+				original: row.original,
+				mark:     row.mark,
+			}
+			if row.openTx != nil || !r.selectedBy(e) {
+				continue
+			}
+
+			if !e.DryRun {
+				if row.lock != nil {
+					return row.lock, nil
+				}
+				row.erase()
+			}
+			countErased(&result, r)
+		}
+
+		return nil, nil
+	})
+
+	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
+	if result.Canceled > 0 && !e.DryRun {
+		m.wake.signal()
+	}
+	if err != nil {
+		return result, fmt.Errorf("outboxstore: erase: %w", err)
+	}
+
+	return result, nil
+}
+
+func (r *memoryRow) erase() {
+	e := &r.envelope
+	e.Message = message.NewMessage(e.Message.UUID, nil)
+	e.ContentType = ""
+	e.Source = ""
+	e.OrderingKey = ""
+	editor, _, _ := strings.Cut(r.lastError, "\n")
+	r.erased = true
+	r.errorErased = r.lastError != ""
+
+	r.lastError = ""
+	if r.original {
+		r.lastError = rowformat.EditorLine(editor)
+	}
+
+	if r.state != Forwarded {
+		r.finish(Forwarded, time.Now())
+		r.canceled = true
+	}
+}

@@ -1,0 +1,105 @@
+package outboxstore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// List returns one page of the rows that match filter. It does not return payloads; use
+// [Memory.Read] for those. See [Store.List].
+func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
+	rows, err := listMatching(ctx, filter, m.list)
+	if err != nil {
+		return nil, fmt.Errorf("outboxstore: list: %w", err)
+	}
+	for i := range rows {
+		rows[i].Envelope.Message.Payload = nil
+	}
+	return rows, nil
+}
+
+// Read returns one row, including its payload. See [Store.Read].
+func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
+	rows, err := m.list(ctx, Filter{After: seq - 1, Limit: 1})
+	if err != nil {
+		return Row{}, err
+	}
+
+	if len(rows) == 0 || rows[0].Seq != seq {
+		return Row{}, ErrNoRow
+	}
+
+	return rows[0], nil
+}
+
+func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
+	if err := f.prepare(); err != nil {
+		return nil, err
+	}
+
+	if err := m.checkUsable(ctx); err != nil {
+		return nil, err
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	now := time.Now()
+	var found []*memoryRow
+	for _, row := range m.rows {
+		if row.openTx == nil && row.seq > f.After && row.matches(f, now) {
+			found = append(found, row)
+		}
+	}
+
+	slices.SortFunc(found, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
+	found = found[:min(f.Limit, len(found))]
+	rows := make([]Row, len(found))
+	for i, row := range found {
+		rows[i] = row.row()
+	}
+
+	return rows, nil
+}
+
+// row returns a copy of r in its exported form.
+func (r *memoryRow) row() Row {
+	row := Row{
+		Seq:        r.seq,
+		State:      r.state,
+		Envelope:   r.envelope.copy(),
+		Attempt:    r.attempt,
+		Rejections: r.rejections,
+		LastError:  r.lastError,
+		Owner:      r.owner,
+		LeaseUntil: r.leaseUntil.UTC(),
+		FinishedAt: r.finished.UTC(),
+		Canceled:   r.canceled,
+		Erased:     r.erased,
+	}
+	return row.asEdited()
+}
+
+// matches applies the fields of f that a database evaluates, except After and Limit.
+func (r *memoryRow) matches(f Filter, now time.Time) bool {
+	excludes := func(want, got string) bool { return want != "" && want != got }
+	if excludes(string(f.State), string(r.state)) ||
+		excludes(f.Topic, r.envelope.Topic) ||
+		excludes(f.Tenant, r.envelope.Tenant) ||
+		excludes(f.OrderingKey, r.envelope.OrderingKey) {
+		return false
+	}
+
+	// The age of an unfinished row is measured from its due time.
+	since := r.finished
+	if since.IsZero() {
+		since = r.due
+	}
+	oldEnough := f.Age == 0 || !since.After(now.Add(-f.Age))
+
+	return strings.Contains(r.lastError, f.Error) && oldEnough
+}

@@ -1,0 +1,164 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// Requeue makes dead rows pending again. See [Store.Requeue].
+func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
+	changed, err := m.operate(ctx, seqs, func(row *memoryRow) {
+		delete(m.rows, row.seq)
+		m.seq++
+		row.seq = m.seq
+		row.state = Pending
+		row.due = time.Now()
+		row.finished = time.Time{}
+		row.envelope.DueAt = row.due
+		row.attempt = 0
+		row.rejections = 0
+		row.unclassified = 0
+		m.rows[row.seq] = row
+	})
+
+	if changed.Changed > 0 {
+		m.wake.signal()
+	}
+
+	return changed, err
+}
+
+// RequeueAll requeues one page of the dead rows that match filter. See [Store.RequeueAll].
+func (m *Memory) RequeueAll(ctx context.Context, filter Filter) (Changed, error) {
+	return applyToDeadPage(ctx, filter, m.List, m.Requeue)
+}
+
+// Discard deletes dead rows. See [Store.Discard].
+func (m *Memory) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
+	return m.operate(ctx, seqs, m.remove)
+}
+
+// DiscardAll deletes one page of the dead rows that match filter. See [Store.DiscardAll].
+func (m *Memory) DiscardAll(ctx context.Context, filter Filter) (Changed, error) {
+	return applyToDeadPage(ctx, filter, m.List, m.Discard)
+}
+
+// operate applies fn to each of the given rows that is dead.
+func (m *Memory) operate(ctx context.Context, seqs []int64, fn func(row *memoryRow)) (Changed, error) {
+	seqs = distinct(seqs)
+	changed := Changed{Asked: len(seqs)}
+	if err := m.checkUsable(ctx); err != nil {
+		return changed, err
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, seq := range seqs {
+		if row := m.rows[seq]; row != nil && row.state == Dead {
+			fn(row)
+			changed.Changed++
+		}
+	}
+
+	return changed, nil
+}
+
+// RetryNow makes scheduled and retrying rows due immediately. See [Store.RetryNow].
+func (m *Memory) RetryNow(_ context.Context, seqs ...int64) (Changed, error) {
+	if err := m.Validate(); err != nil {
+		return Changed{}, err
+	}
+
+	seqs = distinct(seqs)
+	changed := Changed{Asked: len(seqs)}
+	now := time.Now()
+
+	m.mu.Lock()
+	for _, seq := range seqs {
+		row := m.rows[seq]
+		if row == nil || row.openTx != nil {
+			continue
+		}
+
+		if row.state == Pending && row.due.After(now) {
+			row.due = now
+			row.envelope.DueAt = now
+			changed.Changed++
+		}
+	}
+	m.mu.Unlock()
+
+	m.WakeUp()
+	return changed, nil
+}
+
+// Edit changes a dead message and requeues it. See [Store.Edit].
+func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Changed, error) {
+	if err := m.Validate(); err != nil {
+		return Changed{}, err
+	}
+
+	if err := errors.Join(change.Validate(), m.limits.checkEdit(change)); err != nil {
+		return Changed{}, err
+	}
+
+	m.mu.Lock()
+	row := m.rows[seq]
+	if row == nil || row.state != Dead {
+		m.mu.Unlock()
+		return Changed{Asked: 1}, nil
+	}
+
+	m.saveOriginal(row, change.By)
+	row.envelope = row.envelope.copy()
+	if change.Payload != nil {
+		row.envelope.Message.Payload = slices.Clone(change.Payload)
+	}
+	if change.Metadata != nil {
+		row.envelope.Message.Metadata = maps.Clone(change.Metadata)
+	}
+	m.mu.Unlock()
+	return m.Requeue(ctx, seq)
+}
+
+// saveOriginal saves a copy of a dead row before it is edited. The copy's topic gets a suffix such as
+// " (as it was 1)", with the first unused number, so that the copy is not a duplicate of the edited
+// row. The caller must hold m.mu.
+func (m *Memory) saveOriginal(row *memoryRow, by string) {
+	copied := *row
+	copied.envelope = row.envelope.copy()
+	copied.envelope.IdempotencyKey = "" // keys are unique in the outbox
+	copied.original = true
+
+	var id identity
+	for n := 1; ; n++ {
+		copied.envelope.Topic = row.envelope.Topic + rowformat.OriginalSuffix(n)
+		id = copied.envelope.identities(copied.envelope.Topic)[0]
+		if m.byIdentity[id] == nil {
+			break
+		}
+	}
+
+	// The copy is stored as published, so that it is never claimed. Its due time is the time of the
+	// edit, and a finish time in the future extends its retention.
+	m.seq++
+	copied.seq = m.seq
+	copied.state = Forwarded
+	copied.due = time.Now()
+	copied.finished = time.Now().Add(originalRetention)
+	copied.envelope.DueAt = copied.due
+	copied.lastError = rowformat.EditorLine(by) + row.lastError
+
+	m.rows[copied.seq] = &copied
+	m.byIdentity[id] = &copied
+}
+
+// originalRetention is the minimum retention of the original version of an edited message.
+const originalRetention = 30 * 24 * time.Hour

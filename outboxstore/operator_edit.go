@@ -1,0 +1,133 @@
+package outboxstore
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// Edit describes a change to a dead message. See [Store.Edit].
+type Edit = inbox.Edit
+
+// Edit replaces the payload or metadata of a dead row, and requeues the row as [Store.Requeue]
+// does. The message ID does not change. A row that is not dead is skipped and not counted as
+// changed.
+//
+// The original version and the editor's name are retained for at least 30 days, in an [Edited] row.
+// Use [Store.Find] to get that row's sequence number and [Store.Read] to read it.
+func (s *Store) Edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
+	if err := s.Validate(); err != nil {
+		return Changed{}, err
+	}
+	if err := errors.Join(m.Validate(), s.table.limits.checkEdit(m)); err != nil {
+		return Changed{}, err
+	}
+	return s.operator.edit(ctx, seq, m)
+}
+
+func (o *sqlOperator) edit(ctx context.Context, seq int64, m Edit) (Changed, error) {
+	if !o.canEdit {
+		return Changed{}, o.errNoFile("Edit", "edit.sql")
+	}
+
+	// If the database's encoding cannot represent the new text, the edit is repeated with escapes.
+	changed := Changed{Asked: 1}
+	err := storage.RetryEscaped(func(escape func(string) string) error {
+		return o.db.Own(ctx, func(ctx context.Context) (err error) {
+			changed.Changed, err = o.editAndRequeue(ctx, seq, m, escape)
+			return err
+		}, uow.At(sql.LevelReadCommitted))
+	})
+	if err != nil {
+		return Changed{Asked: 1}, fmt.Errorf("outboxstore: edit: %w", o.table.explainSeqConflict(err))
+	}
+
+	if changed.Changed > 0 {
+		o.ordering.wakeEverywhere(ctx)
+	}
+
+	return changed, nil
+}
+
+// editAndRequeue locks row seq, saves its original, applies m and requeues the row, in the transaction
+// of ctx. It returns the number of rows requeued, which is 0 if the row is not dead.
+func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, m Edit, escape func(string) string) (int, error) {
+	locked, err := o.db.Exec(ctx, "hold_dead_staged", seq)
+	if err != nil {
+		return 0, err
+	}
+	if locked == 0 {
+		return 0, nil
+	}
+
+	// Read the suffix before the edit, which can replace the metadata that holds it.
+	suffixed, err := o.suffixedMetadata(ctx, seq, m)
+	if err != nil {
+		return 0, err
+	}
+
+	statements := storage.EditStatements{
+		Keep: "keep_as_was_staged",
+		Edit: "edit_staged",
+		Exec: func(statement string, args ...any) (int64, error) {
+			return o.db.Exec(ctx, statement, args...)
+		},
+	}
+	if err := statements.Apply(seq, m, escape); err != nil {
+		return 0, err
+	}
+
+	if suffixed != "" {
+		// The nil argument keeps the payload.
+		if _, err := o.db.Exec(ctx, "edit_staged", seq, nil, escape(suffixed)); err != nil {
+			return 0, err
+		}
+	}
+
+	requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
+	return len(requeued), err
+}
+
+// suffixedMetadata returns the metadata that the locked dead row seq must have after edit m, or "" if the
+// row needs no suffix. The suffix tells a nil payload from an empty one; see [payloadSuffix].
+func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, m Edit) (string, error) {
+	if len(m.Payload) > 0 {
+		return "", nil
+	}
+
+	var r messageColumns
+	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
+	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
+		var skip any // for the columns that describe the row's state
+		return scan(append(r.dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
+	})
+	if err != nil {
+		return "", err
+	}
+	if r.seq != seq {
+		return "", nil
+	}
+
+	object, suffix := cutPayloadSuffix(r.metadata)
+	if m.Payload != nil { // the edit empties the payload
+		suffix = emptyPayloadSuffix
+	}
+	if suffix == "" {
+		return "", nil
+	}
+
+	if m.Metadata != nil {
+		object, err = encodeMetadata(m.Metadata)
+		if err != nil {
+			return "", err
+		}
+	}
+
+	return object + suffix, nil
+}

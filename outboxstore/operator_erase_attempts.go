@@ -1,0 +1,81 @@
+package outboxstore
+
+import (
+	"context"
+	"database/sql"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// eraseAttempts deletes the selected entries of the attempt history. They can outlive their messages, so
+// it does not depend on the rows that were erased.
+func (x *eraser) eraseAttempts(ctx context.Context) error {
+	if x.Topic != "" {
+		return x.eraseAttemptsOfTopic(ctx, x.Topic)
+	}
+
+	// Without a topic, visit each topic that has attempts, in sorted order.
+	topic := ""
+	for {
+		var next string
+		if err := x.queryRow(ctx, "attempts_topic", []any{topic}, &next); err != nil {
+			return err
+		}
+		if next <= topic { // there is no further topic
+			return nil
+		}
+
+		if err := x.eraseAttemptsOfTopic(ctx, next); err != nil {
+			return err
+		}
+
+		topic = next
+	}
+}
+
+func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
+	if x.MessageID != "" {
+		return x.eraseAttemptsBetween(ctx, topic, x.MessageID, x.MessageID)
+	}
+
+	after := ""
+	for {
+		var first, last *string
+		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseChunk}, &first, &last); err != nil {
+			return err
+		}
+		if emptyIfNil(last) <= after { // there is no further chunk
+			return nil
+		}
+
+		if err := x.eraseAttemptsBetween(ctx, topic, *first, *last); err != nil {
+			return err
+		}
+
+		after = *last
+	}
+}
+
+// eraseAttemptsBetween deletes the selected attempts whose message IDs are in the given closed range.
+func (x *eraser) eraseAttemptsBetween(ctx context.Context, topic, first, last string) error {
+	args := []any{topic, first, last, x.Tenant}
+
+	var n int64
+	if err := x.queryRow(ctx, "count_attempts", args, &n); err != nil {
+		return err
+	}
+
+	if n > 0 && !x.DryRun {
+		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+			n, err = tx.Exec(ctx, "erase_attempts", args...)
+			return err
+		}, uow.At(sql.LevelReadCommitted))
+		if err != nil {
+			return err
+		}
+	}
+
+	x.result.Errors += int(n)
+	return nil
+}

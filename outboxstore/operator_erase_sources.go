@@ -1,0 +1,123 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasure.Sources) error {
+	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
+		return err
+	}
+
+	x := &eraser{operator: &s.operator, Erasure: e}
+	err := x.readSources(ctx, sources)
+	return wrap("erase", err)
+}
+
+// readSources reads the tenant's selected messages, so that the inbox can recognize their copies.
+func (x *eraser) readSources(ctx context.Context, sources erasure.Sources) error {
+	if err := x.operator.erasures.Require(ctx); err != nil {
+		return err
+	}
+
+	rows, err := x.sourceRows(ctx)
+	if err != nil {
+		return err
+	}
+
+	alreadyRead := func(r erasableRow) bool { return sources[r.id] != nil }
+	rows = slices.DeleteFunc(rows, alreadyRead)
+
+	for batch := range slices.Chunk(rows, eraseBatch) {
+		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+			return x.addSources(ctx, tx, sources, batch)
+		}, uow.ReadOnly())
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+func (x *eraser) sourceRows(ctx context.Context) ([]erasableRow, error) {
+	if x.MessageID != "" {
+		return x.idRows(ctx, x.MessageID)
+	}
+	return x.tenantRows(ctx)
+}
+
+func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasableRow) error {
+	list := sqlrun.JSON(seqsOf(candidates))
+	intact := map[int64]erasableRow{}
+
+	err := tx.Each(ctx, "read", []any{list}, func(scan sqlrun.Scan) error {
+		var r erasableRow
+		var erased bool // selectedBy would skip an erased row
+		err := scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.original, &r.canceled, &erased)
+		if err != nil {
+			return err
+		}
+		if !r.selectedBy(x.Erasure) {
+			return nil
+		}
+
+		if sources[r.id] == nil {
+			sources[r.id] = x.newSource(r.id)
+		}
+		if r.original {
+			r.topic, _ = rowformat.OriginalOwner(r.topic)
+		}
+
+		if erased {
+			sources[r.id].Erased = true
+		} else {
+			intact[r.seq] = r
+		}
+
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	if !x.operator.canReadPayloads { // without payloads, the copies are reported as unverified
+		return nil
+	}
+
+	return tx.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
+		var seq int64
+		var payload []byte
+		if err := scan(&seq, &payload); err != nil {
+			return err
+		}
+
+		if r, ok := intact[seq]; ok {
+			sources[r.id].Add(r.topic, payload)
+		}
+		return nil
+	})
+}
+
+// newSource returns an empty source for a message ID. The source can check later whether another
+// tenant has a message with that ID.
+func (x *eraser) newSource(id string) *erasure.Source {
+	return erasure.NewSource(id, func(ctx context.Context) (bool, error) {
+		found, err := x.operator.findRows(ctx, inbox.Lookup{MessageID: id})
+		if err != nil {
+			return false, err
+		}
+
+		ofOtherTenant := func(f inbox.Finding) bool { return f.Tenant != x.Tenant }
+		return slices.ContainsFunc(found, ofOtherTenant), nil
+	})
+}

@@ -1,0 +1,94 @@
+package outboxstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
+	"github.com/watermill-inbox/watermill-inbox/uow"
+)
+
+// A row counts all of its rejections. The table of migration 7 records how many of them were
+// unclassified errors, which the forwarder exempts from the default limit of 5. If the table or its
+// privileges are missing, nothing is exempt.
+
+// maxAssumedUnclassified limits how many rejections are exempt after a failed read of the counts. A row
+// therefore becomes dead even if every read fails.
+const maxAssumedUnclassified = 1000
+
+// unclassifiedTimeout limits how long claimed rows wait for their counts.
+const unclassifiedTimeout = 2 * time.Second
+
+// readUnclassified adds the counts to claimed rows. It runs no query unless a row has failed before.
+func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
+	if r.unclassified == nil {
+		return
+	}
+
+	var failed []int64
+	for i := range claimed {
+		if claimed[i].Rejections > 0 {
+			failed = append(failed, claimed[i].Lease.Seq)
+		}
+	}
+
+	if len(failed) == 0 {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(uow.Detach(ctx), unclassifiedTimeout)
+	defer cancel()
+
+	list := sqlrun.JSON(failed)
+	counts := map[int64]int{}
+	_, err := optional.Query(ctx, r.unclassified, "read", []any{list}, func(scan sqlrun.Scan) (seq int64, err error) {
+		var n int
+		err = scan(&seq, &n)
+		counts[seq] = n
+		return seq, err
+	})
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		// Assume that all rejections are exempt, so that a failed read does not make a row dead early.
+		for i := range claimed {
+			claimed[i].unclassified = min(claimed[i].Rejections, maxAssumedUnclassified)
+		}
+		return
+	}
+
+	for i := range claimed {
+		n := counts[claimed[i].Lease.Seq]
+		if n <= claimed[i].Rejections { // a higher count predates a reset of the row
+			claimed[i].unclassified = n
+		}
+	}
+}
+
+// countUnclassified updates the counts of the rows that the transaction of ctx has rejected. It
+// fails only if the database has rolled back that transaction.
+func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, rejected []int64) error {
+	unclassified := make(map[int64]bool, len(list))
+	for _, l := range list {
+		unclassified[l.Seq] = l.unclassified
+	}
+
+	var seqs []int64
+	for _, seq := range rejected {
+		if unclassified[seq] {
+			seqs = append(seqs, seq)
+		}
+	}
+
+	err := r.unclassified.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		if err := execList(ctx, tx, "reset", rejected); err != nil {
+			return err
+		}
+		return execList(ctx, tx, "add", seqs)
+	})
+	if errors.Is(err, uow.ErrRollbackOnly) {
+		return err
+	}
+
+	return nil
+}
