@@ -20,7 +20,7 @@ type sqlDedup struct {
 	ordering *sqlOrdering
 	marks    *optional.Feature // nil in an inbox queue
 
-	tableChecks sync.Map // schema name to tableCheck
+	tableChecks sync.Map // schema name to tableCheck; see [sqlDedup.unmodified]
 }
 
 func newSQLDedup(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlDedup {
@@ -178,6 +178,7 @@ func (s *Store) AppendTx(ctx context.Context, tx any, envelopes ...Envelope) (re
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
+
 	err = s.UnitOfWork().Join(ctx, tx, func(ctx context.Context) error {
 		results, err = s.dedup.append(ctx, envelopes)
 		return err

@@ -12,17 +12,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// sharedOutput buffers the messages that the handlers of a shared transaction return. It implements
-// [output.Buffer].
+// sharedOutput buffers the messages that the handlers of a shared transaction return, so that they are
+// inserted together. It implements [output.Buffer].
 //
 // The buffer is never flushed while a handler runs, because the handler could roll the rows back to
 // a savepoint. Instead, Flush detects the operations that should have come after a buffered
 // message, and fails.
 type sharedOutput struct {
 	dedup *sqlDedup
-	tx    context.Context
+	tx    context.Context // carries the shared transaction, and no other values
 
-	bytes       int
+	bytes       int   // total size of the buffered payloads
 	reservedSeq int64 // a sequence number reserved before the first message with an ordering key, or 0
 
 	mu        sync.Mutex // other transactions call noteAmendment
@@ -123,6 +123,7 @@ func (d *sqlDedup) outboxSchema(ctx context.Context) string {
 	if err != nil {
 		return ""
 	}
+
 	if pinned, ok := conn.(output.Pinned); ok {
 		return pinned.OutboxSchema()
 	}
@@ -161,6 +162,7 @@ func (o *sharedOutput) add(ctx context.Context, envelopes []Envelope) error {
 			e = e.copySharingPayload()
 		}
 
+		// Flush runs without this handler's context, so resolve now what depends on it.
 		e.DueAt = e.dueAt()
 		e.Message.Metadata = storedMetadata(ctx, e.Message)
 		e.Message.SetContext(context.Background())

@@ -11,7 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// The steps of Append follow, in the order in which they run.
+// This file contains the steps of Append, in the order in which they run. Append inserts all
+// envelopes first. The insert skips duplicates, so Append then reads the rows that caused those.
 
 // appendBatch holds the state of one Append call. A slot is an envelope's index in the call's arguments.
 type appendBatch struct {
@@ -36,6 +37,7 @@ func newAppendBatch(envelopes []Envelope, byTopic bool) *appendBatch {
 
 	b.slots = make(map[identity]int, len(envelopes))
 	b.duplicateOf = map[int]int{}
+
 slots:
 	for i := range envelopes {
 		ids := b.identities(i)
@@ -120,7 +122,9 @@ func (b *appendBatch) encode(ctx context.Context, slots []int) ([]wireRow, error
 			return nil, err
 		}
 
-		if b.byTopic { // the outbox; the inbox records a nil payload in its row header
+		// Only the outbox needs a suffix to tell a nil payload from an empty one. The inbox records
+		// that in its row header.
+		if b.byTopic {
 			metadata += payloadSuffix(e.Message.Payload)
 		}
 
@@ -214,6 +218,7 @@ func (d *sqlDedup) insertChunk(ctx context.Context, b *appendBatch, rows []wireR
 	})
 }
 
+// lockTimeout formats d as the lock timeout argument of a statement.
 func lockTimeout(d time.Duration) string { return fmt.Sprintf("%dms", d.Milliseconds()) }
 
 // recordInserted records the results of newly inserted rows. fresh is a JSON array of [seq, topic, id,
@@ -275,6 +280,7 @@ func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided 
 			if err := scan(append([]any{&i}, r.dest()...)...); err != nil {
 				return err
 			}
+
 			e, _ := r.envelope() // a decoding error is reported when the row is published
 			b.recordDuplicate(i, e, r.seq)
 			return nil
@@ -291,7 +297,9 @@ func (d *sqlDedup) findDuplicates(ctx context.Context, b *appendBatch, collided 
 // payloads differ. A seq of 0 means that e's payload is unknown, so no difference is recorded.
 func (b *appendBatch) recordDuplicate(i int, e Envelope, seq int64) {
 	b.results[i] = Result{
-		Outcome: AlreadyEnqueued, Envelope: e, Seq: seq,
+		Outcome:  AlreadyEnqueued,
+		Envelope: e,
+		Seq:      seq,
 		Conflict: seq != 0 && !bytes.Equal(e.Message.Payload, b.envelopes[i].Message.Payload),
 	}
 }

@@ -9,7 +9,7 @@ type dedupStatements struct {
 	concurrent bool   // the database has concurrent writers, and can reserve sequence numbers
 	ledger     string // inserts the deduplication records, if they need a separate statement
 	beforeFind string // precedes the statement find
-	canBuffer  bool   // see [sharedOutput]
+	canBuffer  bool   // the messages of a shared transaction can be inserted together; see [sharedOutput]
 }
 
 // chooseDedupStatements prefers a hexadecimal statement to its binary variant, because a custom dialect

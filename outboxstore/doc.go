@@ -61,3 +61,20 @@
 //     [Store.Reject], [Store.Wake].
 //   - Store a handler's output: [Store.Stage], [Store.Collect].
 package outboxstore
+
+// Where to start reading
+//
+// store.go connects the components of the SQL store. Each component's files start with its name:
+//
+//   - dedup appends messages. Applications reach it through publisher.go.
+//   - queue claims rows, and renews and ends their leases.
+//   - retries records rejections.
+//   - ordering records where claims resume, and wakes the forwarders.
+//   - retention purges rows.
+//   - operator lists, finds and changes messages without a lease.
+//
+// The memory files repeat those rules for Memory. The envelope files validate and encode a message.
+//
+// For the forwarder, start at forwarder_run.go. A row then passes through forwarder_fetch.go,
+// forwarder_workers.go, forwarder_publish.go and forwarder_writeback.go, while forwarder_session.go
+// tracks its state. The inbox's queues use the same store and forwarder; see store_scope.go.

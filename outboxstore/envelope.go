@@ -76,6 +76,7 @@ func (e Envelope) copy() Envelope {
 	if e.Message == nil {
 		return e
 	}
+
 	e = e.copySharingPayload()
 	e.Message.Payload = slices.Clone(e.Message.Payload)
 	return e
@@ -89,6 +90,7 @@ func (e Envelope) copySharingPayload() Envelope {
 	if m.Metadata == nil {
 		m.Metadata = message.Metadata{}
 	}
+
 	e.Message = m
 	return e
 }
@@ -164,7 +166,8 @@ func FromMessage(topic string, msg *message.Message) Envelope {
 	return e
 }
 
-// options returns the fields of e that can be attached to a message.
+// options returns the fields of e that can be attached to a message. keyInherited is true if the
+// idempotency key was copied from the message's row in the inbox. Publishers ignore such a key.
 func (e Envelope) options(keyInherited bool) delivery.Options {
 	e.Topic = ""
 	e.Message = nil

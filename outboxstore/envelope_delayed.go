@@ -14,6 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 )
 
+// This file schedules messages that were delayed with Watermill's delay package, whose delay is in a
+// context or in the message's metadata.
+
 // Metadata keys of Watermill's delay package: the due time, with one-second precision, and the
 // duration of the delay.
 const (

@@ -10,6 +10,7 @@ const (
 	emptyPayloadSuffix = " "
 )
 
+// payloadSuffix returns the text to append to the JSON metadata of a row with this payload.
 func payloadSuffix(payload []byte) string {
 	switch {
 	case payload == nil:
@@ -20,6 +21,7 @@ func payloadSuffix(payload []byte) string {
 	return ""
 }
 
+// cutPayloadSuffix splits a row's metadata into its JSON object and its suffix, which may be empty.
 func cutPayloadSuffix(metadata string) (object, suffix string) {
 	object = strings.TrimRight(metadata, nilPayloadSuffix+emptyPayloadSuffix)
 	return object, metadata[len(object):]

@@ -131,6 +131,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 		invalid("Message.Metadata %s", fault)
 	}
 
+	// DueAt takes precedence over a delay, so an invalid delay matters only without it.
 	if _, valid := parseDelay(e.Message); !valid && e.DueAt.IsZero() {
 		invalid("Message.Metadata at key %q must be an RFC 3339 time with a time zone and a year up to 9999, got %q; correct the delay, or remove the key",
 			delayedUntil, inbox.Clean(e.Message.Metadata[delayedUntil], 64))
@@ -151,6 +152,7 @@ func (l limits) checkEdit(m inbox.Edit) error {
 	return errors.Join(errs...)
 }
 
+// payloadFault describes why payload is invalid, or returns "" if it is valid.
 func (l limits) payloadFault(payload []byte) string {
 	if len(payload) <= l.payload {
 		return ""
@@ -158,6 +160,7 @@ func (l limits) payloadFault(payload []byte) string {
 	return fmt.Sprintf("has %d bytes, at most %d are allowed; send a reference to the data instead, or raise %s.MaxPayload", len(payload), l.payload, l.owner)
 }
 
+// metadataFault describes why metadata is invalid, or returns "" if it is valid.
 func metadataFault(metadata map[string]string) string {
 	total := 0
 	var bad []string

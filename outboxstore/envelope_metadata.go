@@ -16,6 +16,7 @@ import (
 // correlation ID of the message that is being handled. It does not modify msg.
 func storedMetadata(ctx context.Context, msg *message.Message) map[string]string {
 	metadata := withTraceContext(ctx, msg)
+
 	id, handling := delivery.CorrelationID(msg.Context())
 	if !handling {
 		id, _ = delivery.CorrelationID(ctx)
@@ -26,8 +27,8 @@ func storedMetadata(ctx context.Context, msg *message.Message) map[string]string
 
 	correlated := make(map[string]string, len(metadata)+1)
 	maps.Copy(correlated, metadata)
-
 	correlated[delivery.CorrelationKey] = id
+
 	if metadataFault(correlated) != "" { // another service's bad ID must not fail the handler
 		return metadata
 	}

@@ -43,6 +43,7 @@ func encodeHexList(rows []wireRow) (string, error) {
 		if err != nil {
 			return "", err
 		}
+
 		objects[i] = object[:len(object)-1] // without the closing brace
 		size += len(object) + len(field) + hex.EncodedLen(len(rows[i].payload)) + len(end)
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file converts between envelopes and the arguments and result columns of SQL statements.
+
 // wireRow is the JSON form of a row to insert. The field names must match those in outbox.sql.
 type wireRow struct {
 	N        int     `json:"n"`     // position in the caller's order
@@ -45,9 +47,17 @@ type wireIdentity struct {
 
 func encodeRow(e *Envelope, metadata string) wireRow {
 	return wireRow{
-		Topic: e.Topic, ID: e.Message.UUID, Tenant: e.Tenant, Key: nilIfEmpty(e.IdempotencyKey), Ordering: nilIfEmpty(e.OrderingKey),
-		payload: e.Message.Payload, Metadata: metadata,
-		Type: nilIfEmpty(e.ContentType), Source: nilIfEmpty(e.Source), Occurred: micros(e.OccurredAt), Due: micros(e.dueAt()),
+		Topic:    e.Topic,
+		ID:       e.Message.UUID,
+		Tenant:   e.Tenant,
+		Key:      nilIfEmpty(e.IdempotencyKey),
+		Ordering: nilIfEmpty(e.OrderingKey),
+		payload:  e.Message.Payload,
+		Metadata: metadata,
+		Type:     nilIfEmpty(e.ContentType),
+		Source:   nilIfEmpty(e.Source),
+		Occurred: micros(e.OccurredAt),
+		Due:      micros(e.dueAt()),
 	}
 }
 
@@ -103,8 +113,15 @@ func (r *messageColumns) dest() []any {
 func (r *messageColumns) envelope() (Envelope, error) {
 	m := message.NewMessage(r.id, r.exactPayload())
 	e := Envelope{
-		Topic: r.topic, Message: m, Tenant: r.tenant, IdempotencyKey: emptyIfNil(r.key), OrderingKey: emptyIfNil(r.ordering),
-		ContentType: emptyIfNil(r.contentType), Source: emptyIfNil(r.source), OccurredAt: r.occurred.UTC(), DueAt: r.due.UTC(),
+		Topic:          r.topic,
+		Message:        m,
+		Tenant:         r.tenant,
+		IdempotencyKey: emptyIfNil(r.key),
+		OrderingKey:    emptyIfNil(r.ordering),
+		ContentType:    emptyIfNil(r.contentType),
+		Source:         emptyIfNil(r.source),
+		OccurredAt:     r.occurred.UTC(),
+		DueAt:          r.due.UTC(),
 	}
 
 	if r.metadata == "{}" {
@@ -116,7 +133,7 @@ func (r *messageColumns) envelope() (Envelope, error) {
 		return e, fmt.Errorf("outboxstore: metadata of row %d cannot be decoded: %w", r.seq, err)
 	}
 
-	if m.Metadata == nil {
+	if m.Metadata == nil { // the JSON was null
 		m.Metadata = message.Metadata{}
 	}
 

@@ -51,7 +51,7 @@ type Forwarder struct {
 	forwarderHandle
 
 	source         Source
-	deliver        Deliver
+	deliver        Deliver       // calls the broker's publisher, or the handler of an inbox queue
 	eachPublisher  EachPublisher // nil unless the publisher implements EachPublisher
 	cfg            ForwarderConfig
 	subject        subject
@@ -65,10 +65,12 @@ type Forwarder struct {
 	gate           storage.Gate // nil unless the consumer is throttled
 
 	refill          refillThresholds
-	sqlOutbox       bool // each write of results costs a commit
-	optionalWorkers int  // see [ForwarderConfig.chooseWorkers]
+	sqlOutbox       bool // the source is a SQL outbox, so each write of results costs a commit
+	optionalWorkers int  // how many of cfg.Workers may run only while publish calls succeed quickly
 }
 
+// forwarderHandle lets the library's other packages call the methods of [forwarderAPI], without
+// exporting them to users.
 type forwarderHandle = backend.Handle[forwarderAPI]
 
 // forwarderAPI is the result of [backend.Of] for a forwarder, which must not be nil or a zero value.
@@ -113,11 +115,14 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 		return nil, err
 	}
 
+	// A publisher for SQS or SNS is wrapped, to reject the messages that those services cannot take.
 	checked := transport.CheckAWS(publisher, cfg.Logger, Rejected)
 	publish := func(_ context.Context, msg *message.Message, row Claimed) error {
 		return checked.Publish(row.Envelope.Topic, msg)
 	}
 
+	// Declare that this process forwards the outbox. That decides which outbox table a handler writes
+	// to after it has changed PostgreSQL's search_path.
 	if s, ok := source.(interface{ UnitOfWork() *uow.UnitOfWork }); ok { // also matches a wrapped store
 		s.UnitOfWork().Forwards()
 	}
@@ -128,9 +133,11 @@ func NewForwarder(source Source, publisher message.Publisher, cfg ForwarderConfi
 
 	of := ofOutbox
 	of.system = transport.PublisherSystem(publisher)
+
 	f := newForwarder(source, publish, cfg, of)
 	f.eachPublisher, _ = checked.(EachPublisher)
 	f.optionalWorkers = optionalWorkers
+
 	work := activity.WorkOf(source)
 	f.sqlOutbox = work.Validate() == nil && work.Dialect().Name != "memory"
 	f.errorLog = newErrorLog(work, cfg.Logger)

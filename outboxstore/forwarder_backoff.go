@@ -32,6 +32,7 @@ func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (bac
 	return backoff
 }
 
+// recovered ends the streak after a success, and logs line if there were failures.
 func (t *failureStreak) recovered(f *Forwarder, line logline.Info) {
 	if *t > 0 {
 		f.logInfo(line, watermill.LogFields{"failures": int(*t)})

@@ -51,6 +51,7 @@ func classify(err, class error) error {
 	return &classifiedError{error: err, class: class}
 }
 
+// classifiedError is a publish error together with its class. It has the text of the error alone.
 type classifiedError struct {
 	error
 	class error

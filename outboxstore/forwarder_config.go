@@ -131,6 +131,7 @@ func (c ForwarderConfig) validate() error {
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("outboxstore: ForwarderConfig."+format, args...))
 	}
+
 	if text := inbox.TextFault(c.Owner, MaxText); text != "" {
 		fault("Owner %s", text)
 	}

@@ -35,10 +35,10 @@ type errorLog struct {
 	table  *activity.PublishErrors
 	logger watermill.LoggerAdapter
 	added  wakeSignal
-	warn   sync.Once
+	warn   sync.Once // a failed save is logged only once
 
 	mu      sync.Mutex
-	unsaved map[int64]activity.PublishError
+	unsaved map[int64]activity.PublishError // by Seq
 }
 
 // newErrorLog returns nil if work is not that of a SQL store.
@@ -62,6 +62,7 @@ func (l *errorLog) add(c Claimed, err error) {
 		l.unsaved = map[int64]activity.PublishError{}
 	}
 
+	// FailureGroups reads a limited number of rows, and the same limit applies to this buffer.
 	if len(l.unsaved) < FailuresRead {
 		text := cmp.Or(inbox.Clean(err.Error(), MaxErrorLength), "the publisher returned an empty error")
 		l.unsaved[c.Lease.Seq] = activity.PublishError{Seq: c.Lease.Seq, Attempt: c.Attempt, Error: text}

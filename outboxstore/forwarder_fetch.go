@@ -11,6 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
+// This file contains the forwarder's claim loop: when it claims, and how many rows.
+
 // fetch claims rows and queues them for the workers until ctx is canceled.
 func (r *forwarderRun) fetch(ctx context.Context) {
 	cfg := r.f.cfg

@@ -63,7 +63,8 @@ func checkFilterSupport(source Source) error {
 // a pause.
 func (f *Forwarder) usesFilter() bool { return !f.paused.last.Load().filter.All() }
 
-// endedKeys returns the ordering keys of the given leases, if the forwarder claims with a filter.
+// endedKeys returns the ordering keys of the given leases, if the forwarder claims with a filter. The
+// store then finds the next rows of those keys without a search, which is slow with a filter.
 func (s *session) endedKeys(leases []Lease) []string {
 	if !s.f.usesFilter() {
 		return nil
@@ -89,9 +90,11 @@ func (s *session) excludes(filter storage.TopicFilter, c Claimed) bool {
 	if filter.Selects(c.Envelope.Topic) {
 		return false
 	}
+
 	if time.Since(s.excludedLoggedAt) >= time.Minute {
 		s.excludedLoggedAt = time.Now()
 		logFilterIgnored.Log(s.f.cfg.Logger, watermill.LogFields{"topic": c.Envelope.Topic})
 	}
+
 	return true
 }

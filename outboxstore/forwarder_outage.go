@@ -10,7 +10,8 @@ import (
 )
 
 // This file reports publish results to the policy in package outage, and applies its decisions to
-// the leased rows.
+// the leased rows. A lane is a list of rows that must be published in order, so a failure or delay
+// of its first row also releases the others.
 
 func (c ForwarderConfig) outage() outage.Config {
 	return outage.Config{
@@ -212,6 +213,7 @@ func (s *session) resolveSuspects() {
 
 func (s *session) resolveSuspectsLocked() {
 	s.rejectSuspects()
+
 	for _, suspect := range s.suspects {
 		s.f.logRepeating(logFailureUnclassified, truncateError(suspect.err), s.f.logFields(suspect.lane[0].claimed))
 		s.brokerErr = fmt.Errorf("outboxstore: no message could be published: %w", suspect.err)
@@ -229,6 +231,7 @@ func (s *session) resolveSuspectsLocked() {
 func (s *session) resolveOverdueSuspects() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, suspect := range s.suspects {
 		if time.Since(suspect.since) > s.f.cfg.PublishTimeout {
 			s.resolveSuspectsLocked()

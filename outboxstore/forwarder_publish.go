@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file passes leased rows to the publisher, one at a time or in groups. No transaction is open
+// during those calls.
+
 // Metadata keys that the forwarder adds to a published message. A key is added only if the
 // corresponding envelope field is set. It never overwrites an entry that the producer set. These
 // keys and the trace context count toward the attribute limit of SQS and SNS.

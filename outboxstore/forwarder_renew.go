@@ -10,6 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file renews the forwarder's leases, so that no other forwarder claims a row that is queued,
+// being published, or waiting for its result to be written.
+
 // renewLeases renews the forwarder's leases every Lease/4 until ctx is canceled. After a failed renewal,
 // it retries after Lease/8.
 func (r *forwarderRun) renewLeases(ctx context.Context) {

@@ -142,11 +142,11 @@ type forwarderRun struct {
 	sourcePolls bool // the source polls on behalf of this run; see [watchedQueue]
 
 	// Guarded by the session's lock.
-	runningWorkers               int // number of running workers
-	queuedEntries, activeEntries int // number of entries in the queue, and being published
-	lastClaimKeys                int // number of ordering keys in the last nonempty claim
-	stopping                     bool
-	firstPanic                   any
+	runningWorkers               int  // number of running workers
+	queuedEntries, activeEntries int  // number of entries in the queue, and being published
+	lastClaimKeys                int  // number of ordering keys in the last nonempty claim
+	stopping                     bool // workers must start no further publish call
+	firstPanic                   any  // the value of the publisher's first panic
 }
 
 // stopQueue closes the queue and releases the rows in it. Each worker exits after its current
@@ -155,6 +155,7 @@ func (r *forwarderRun) stopQueue() {
 	r.mu.Lock()
 	r.stopping = true
 	r.mu.Unlock()
+
 	close(r.queue)
 	for rows := range r.queue {
 		r.releaseQueued(rows)

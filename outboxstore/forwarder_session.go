@@ -11,6 +11,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/outage"
 )
 
+// This file tracks the rows that a forwarder has leased, from the claim to the result. Its methods
+// only buffer a result in the session. [session.flush] writes it to the table later.
+//
+// A lane is a list of rows that must be published in order, usually because they share an ordering
+// key. If its first row fails, the others are released unpublished.
+
 // leasedItem is a row that this process has leased.
 type leasedItem struct {
 	claimed         Claimed
@@ -23,7 +29,7 @@ type leasedItem struct {
 	tried           bool          // publishing has begun under this lease
 	done            bool          // published, failed, released, lost, or blocked by a failed row
 
-	unclaimed bool // released by [session.unclaim]
+	unclaimed bool // released by [session.unclaim] because of a pause; it must not be released again
 }
 
 // isQueued reports whether the row is still queued for publishing.
@@ -44,8 +50,8 @@ type session struct {
 	mu               sync.Mutex
 	held             map[int64]*leasedItem // leased rows by Seq, kept until their outcome is written
 	unwritten        outcomeBuffer         // outcomes not yet written
-	published        int64
-	suspects         []suspicion
+	published        int64                 // number of rows published so far
+	suspects         []suspicion           // failures that may be due to the message or to the broker
 	broker           *outage.Detector
 	brokerErr        error // the error that stopped publishing; nil once the broker responds
 	throttle         *outage.Throttle
@@ -54,9 +60,9 @@ type session struct {
 	excludedLoggedAt time.Time       // when a row of an excluded topic was last logged
 	pauseErr         error           // why the pauses could not be read before a publish; for RunOnce
 
-	// See [session.adjustWorkers].
+	// These fields adapt the number of workers; see [session.adjustWorkers].
 	addedWorkers, quickSuccesses int
-	backedOff                    bool
+	backedOff                    bool // a publish call has failed or was slow
 
 	writeMu       sync.Mutex // serializes renewals and outcome writes, which lock rows in different orders
 	outcomesAdded wakeSignal // signaled when there are outcomes to write
@@ -215,9 +221,11 @@ func (s *session) publishFirst(ctx context.Context, lane []*leasedItem) bool {
 func (s *session) markPublishing(it *leasedItem) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !it.isQueued() || time.Now().After(it.leaseUntil) {
 		return false
 	}
+
 	it.startedAt = time.Now()
 	it.tried = true
 	return true
@@ -241,26 +249,32 @@ func (s *session) recordResult(ctx context.Context, lane []*leasedItem, err erro
 	case err == nil:
 		s.f.count(s.f.metrics.Published, it.claimed)
 		s.published++
+
 		row := it.outageRow()
 		s.broker.Forget(row.Seq)
 		s.f.breakers.Published(row)
 		s.throttle.Published(row, now)
+
 		it.done = true
 		s.unwritten.complete = append(s.unwritten.complete, it.claimed.Lease)
+
+		// The broker is available, so earlier unexplained failures were due to their messages.
 		s.brokerResponded()
 		s.rejectSuspects()
-
 		return true
 
 	case errors.Is(err, ErrRejected):
 		s.brokerResponded()
 		s.reject(lane, err, s.f.cfg.rejectedPolicy(it.claimed.unclassified))
+
 	case errors.Is(err, delivery.ErrPartitionUnavailable):
 		s.brokerResponded()
 		s.handlePartitionBusy(lane, err, started, now)
+
 	case errors.Is(err, ErrBusy):
 		s.brokerResponded()
 		s.handleBusy(lane, err, now)
+
 	case errors.Is(err, ErrUnavailable):
 		s.handleUnavailable(lane, err, now)
 
@@ -312,10 +326,14 @@ func (s *session) markDead(it *leasedItem, fault error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.outcomesAdded.signal()
+
 	it.startedAt = time.Time{}
 	it.done = true
+
 	s.f.count(s.f.metrics.Dead, it.claimed)
 	s.f.logError(logMessageUndecodable, fault, s.f.logFields(it.claimed))
+
+	// With a limit of one rejection, this one makes the row dead.
 	s.unwritten.reject = append(s.unwritten.reject, Rejection{Lease: it.claimed.Lease, Error: fault.Error(), Allowed: 1})
 }
 
@@ -332,7 +350,9 @@ func (s *session) releaseQueued(items []*leasedItem) {
 func (s *session) releaseAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.releaseSuspects()
+
 	for _, it := range s.held {
 		if it.isQueued() {
 			s.release([]*leasedItem{it}, 0)

@@ -94,8 +94,13 @@ func (s subject) attributes(c Claimed) []attribute.KeyValue {
 // logFields returns the log fields of a row. Never add the payload or the lease token to them.
 func (f *Forwarder) logFields(c Claimed) watermill.LogFields {
 	return watermill.LogFields{
-		"topic": c.Envelope.Topic, f.subject.label: f.subject.labelValue(c), "message_uuid": c.Envelope.Message.UUID,
-		"source": c.Envelope.Source, "seq": c.Lease.Seq, "attempt": c.Attempt, "rejections": c.Rejections,
+		"topic":         c.Envelope.Topic,
+		f.subject.label: f.subject.labelValue(c),
+		"message_uuid":  c.Envelope.Message.UUID,
+		"source":        c.Envelope.Source,
+		"seq":           c.Lease.Seq,
+		"attempt":       c.Attempt,
+		"rejections":    c.Rejections,
 	}
 }
 
@@ -129,12 +134,14 @@ func truncateError(err error) error {
 	return err
 }
 
-// countActivity makes the counters of an outbox forwarder also count its activity.
+// countActivity makes the metric counters of an outbox forwarder also update the activity counts that
+// the console shows.
 func (f *Forwarder) countActivity() {
 	work := activity.WorkOf(f.source)
 	count := func(kind activity.Kind) telemetry.Listener {
 		return func(n int64, _ string) { activity.Count(work, "", kind, n) }
 	}
+
 	f.metrics.Published.Listen(count(activity.Processed))
 	f.metrics.Rejected.Listen(count(activity.Failed))
 	f.metrics.Panics.Listen(count(activity.Failed))

@@ -15,15 +15,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file applies paused topics to a forwarder. Claims exclude those topics, and rows that were
+// claimed before the pause are released without counting an attempt.
+
 // pausedTopics tracks the pauses that apply to one forwarder; see [Store.Pause]. It reports no
 // pauses until it has a store, which is always the case for an inbox queue.
 type pausedTopics struct {
 	topics      storage.TopicFilter // ForwarderConfig.Topics
 	logger      watermill.LoggerAdapter
-	cache       atomic.Pointer[pauses.Cache]
-	mu          sync.Mutex // serializes updates of last, so that each change is logged once
-	last        atomic.Pointer[pauseState]
-	atLastClaim atomic.Pointer[pauseState] // the state that the last claim used
+	cache       atomic.Pointer[pauses.Cache] // nil until there is a store
+	mu          sync.Mutex                   // serializes updates of last, so that each change is logged once
+	last        atomic.Pointer[pauseState]   // the newest state
+	atLastClaim atomic.Pointer[pauseState]   // the state that the last claim used
 }
 
 // pauseState is a snapshot of the cache, applied to the forwarder's topics. It is immutable.
@@ -67,7 +70,7 @@ func (p *pausedTopics) current(ctx context.Context) (*pauseState, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	// read under the lock, so that no state replaces a newer one
+	// Read both under the lock, so that no state replaces a newer one.
 	before := p.last.Load()
 	snapshot := cache.Last()
 	if snapshot == before.snapshot {
@@ -113,7 +116,8 @@ func (s *pauseState) isPaused(it *leasedItem) bool {
 	return len(s.names) > 0 && !s.filter.Selects(it.claimed.Envelope.Topic)
 }
 
-// claimRows calls the source's Claim method for the topics that are not paused.
+// claimRows calls the source's Claim method for the topics that are not paused. It also returns the
+// pauses that applied to the claim.
 func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, speculative bool) ([]Claimed, *pauseState, error) {
 	p := f.paused
 	state, err := p.current(ctx)
@@ -122,10 +126,13 @@ func (f *Forwarder) claimRows(ctx context.Context, request ClaimRequest, specula
 	}
 
 	opts := storage.Options{Filter: state.filter, Speculative: speculative, Gate: f.gate}
+
+	// A wrapper may hide the store's Pauses method. The store then passes itself to this function.
 	if !f.servesInbox() && p.cache.Load() == nil {
 		opts.Unpaused = p.adopt
 	}
 
+	// After a pause or resume, the store must drop its scan positions, which belong to a filter.
 	if before := p.atLastClaim.Load().filter; before != state.filter {
 		opts.FormerFilter = &before
 	}
@@ -231,6 +238,7 @@ func (r *forwarderRun) watchPauses(ctx context.Context) {
 		idle := len(r.held) == 0
 		r.mu.Unlock()
 
+		// The last claim's pauses count too, because their end must wake the forwarder.
 		if idle && len(p.atLastClaim.Load().names) == 0 && len(p.last.Load().names) == 0 {
 			continue
 		}

@@ -15,6 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file wakes an idle forwarder when rows may have become due: after a commit in this process,
+// after a notification from another process, or when another forwarder has unblocked an ordering key.
+
 // watchedQueue is an inbox queue whose store watches the database on the forwarder's behalf.
 type watchedQueue interface {
 	// Watch calls notified for each notification, and wake when the queue may have due rows for
@@ -32,8 +35,11 @@ const recheckAfter = cursor.FullEvery * 5 / 4
 
 // watch makes the commits of other processes wake the forwarder, until stop is called.
 func (r *forwarderRun) watch(ctx context.Context) (stop func()) {
-	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal)
+	r.recheck = time.AfterFunc(math.MaxInt64, r.claimNow.signal) // does not fire until a notification resets it
+
+	// The standby decides whether this replica claims after a notification, or leaves that to others.
 	r.standby = notify.NewStandby(fmt.Sprintf("%#v", r.f.cfg.Topics.filter()))
+
 	unsubscribe := r.subscribe(ctx, func() {
 		if r.standby.Notified() {
 			r.claimNow.signal()
@@ -125,11 +131,13 @@ func (s *session) joinPeers() (leave func()) {
 
 	s.peers = p
 	p.wakes = append(p.wakes, s.claimNow)
+
 	return func() {
 		peersByStore.Lock()
 		defer peersByStore.Unlock()
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		p.wakes = slices.DeleteFunc(p.wakes, func(w wakeSignal) bool { return w == s.claimNow })
 		if len(p.wakes) == 0 {
 			delete(peersByStore.m, store)

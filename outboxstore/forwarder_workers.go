@@ -8,11 +8,15 @@ import (
 	"slices"
 )
 
+// This file distributes claimed rows among the worker goroutines. An entry of their queue is a list
+// of rows that one worker publishes.
+
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
 // the hundreds and the garbage collector scans every goroutine's stack. It reports whether
 // rows must wait for a worker.
 func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy bool) {
 	entries := r.splitIntoEntries(items)
+
 	r.mu.Lock()
 	r.queuedEntries += len(entries)
 	r.startWorkers()
@@ -45,11 +49,12 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 		}
 
 		r.f.logError(logForwarderPanicked, fmt.Errorf("%v\n%s", p, debug.Stack()), nil)
+
+		// Run raises the panic again after it has written the outcomes.
 		r.mu.Lock()
 		if r.firstPanic == nil {
 			r.firstPanic = p
 		}
-
 		r.stopping = true
 		r.mu.Unlock()
 
@@ -101,6 +106,8 @@ func (r *forwarderRun) beginEntry() {
 	r.activeEntries++
 }
 
+// endEntry records that a worker is done with its entry. If no other row is left to publish, no further
+// result can explain an unclassified failure, so those failures are decided now.
 func (r *forwarderRun) endEntry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -114,6 +121,7 @@ func (r *forwarderRun) endEntry() {
 	}
 }
 
+// mustStop reports whether workers must release their rows, because of a shutdown or a broker outage.
 func (r *forwarderRun) mustStop() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

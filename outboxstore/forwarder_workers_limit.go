@@ -8,6 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file adapts the number of workers to how quickly the publisher's calls succeed.
+
 // If [ForwarderConfig.Workers] is not set, the number of workers varies between these limits.
 const (
 	minDefaultWorkers = 8

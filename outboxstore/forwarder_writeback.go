@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file writes publish results to the table. The workers only buffer them in the session. A row
+// stays leased, and blocks its ordering key, until its result is written.
+
 // writeLinger is how long the forwarder waits for more publish results, so that it can record several
 // in one database transaction. This saves commits, which dominate the cost of a small write.
 const writeLinger = 20 * time.Millisecond
@@ -208,7 +211,9 @@ func splitLeaseLost(err error) (*LeaseLostError, error) {
 	return lost, nil
 }
 
-// lowestDueAndSeq returns [storage.Options.FirstDue] and FirstSeq.
+// lowestDueAndSeq returns the lowest due time, in microseconds, and the lowest sequence number of the leased
+// rows. A claim resumes where the last one stopped, so the store must rewind that far to find released
+// rows again. If a row is no longer tracked, both results are 0, and the next claim searches all rows.
 func (s *session) lowestDueAndSeq(leases []Lease) (due, seq int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -228,6 +233,7 @@ func (s *session) lowestDueAndSeq(leases []Lease) (due, seq int64) {
 }
 
 // forgetWritten stops tracking rows after their result was written to the table or their lease was lost.
+// It then wakes the claim loop, which may be waiting for room or for an ordering key.
 func (s *session) forgetWritten(op string, leases []Lease, lost *LeaseLostError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

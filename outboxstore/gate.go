@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore/internal/cursor"
 )
 
-// This file connects a [storage.Gate] to a forwarder and to its queue.
+// This file connects a [storage.Gate] to a forwarder and to its queue. A gate applies the rate and
+// concurrency limits of a throttled consumer: it decides when the forwarder claims, and which rows.
 
 // SetGate passes all claims to gate. The forwarder then leases a row only for a free worker, because a
 // leased row counts as running. Call it before the forwarder runs.

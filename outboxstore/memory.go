@@ -28,25 +28,29 @@ type Memory struct {
 	pauses    pauses.Memory
 
 	mu         sync.Mutex
-	seq        int64
-	rows       map[int64]*memoryRow
-	byIdentity map[identity]*memoryRow
-	// firstAppends holds the first Append call of each open transaction. A commit ends the calls in
-	// reverse order, so claims wait for that call to preserve the order of the rows.
+	seq        int64                   // the last sequence number issued
+	rows       map[int64]*memoryRow    // by sequence number
+	byIdentity map[identity]*memoryRow // the unique indexes on message IDs and idempotency keys
+
+	// firstAppends holds the first Append call of each open transaction. A commit runs the hooks of the
+	// calls in reverse order. To preserve the order of the rows, none can be claimed until the hook of
+	// the first call has run.
 	firstAppends map[uow.Conn]*memoryAppend
 }
 
+// memoryRow is a row of the outbox table, together with the state that a database keeps in its
+// transactions and locks.
 type memoryRow struct {
 	seq                 int64
 	envelope            Envelope
 	due                 time.Time
 	state               State
 	attempt, rejections int
-	unclassified        int
-	owner, receipt      string
+	unclassified        int    // how many of the rejections were unclassified errors
+	owner, receipt      string // the holder of the lease, and its token
 	lastError           string
-	leaseUntil          time.Time
-	finished            time.Time
+	leaseUntil          time.Time // when the lease expires
+	finished            time.Time // when the row was published or became dead
 
 	mark
 	original    bool        // the row is the original of an edited message
@@ -74,8 +78,12 @@ func (r *memoryRow) leasedWith(receipt string) bool {
 // NewMemory returns an empty in-memory outbox.
 func NewMemory(work *uow.UnitOfWork, opts ...Option) *Memory {
 	m := &Memory{
-		work: work, limits: defaultLimits.with(opts), wake: newWakeSignal(),
-		rows: map[int64]*memoryRow{}, byIdentity: map[identity]*memoryRow{}, firstAppends: map[uow.Conn]*memoryAppend{},
+		work:         work,
+		limits:       defaultLimits.with(opts),
+		wake:         newWakeSignal(),
+		rows:         map[int64]*memoryRow{},
+		byIdentity:   map[identity]*memoryRow{},
+		firstAppends: map[uow.Conn]*memoryAppend{},
 	}
 	m.configErr = errors.Join(work.Validate(), m.limits.validate())
 	return m

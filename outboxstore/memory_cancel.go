@@ -27,12 +27,14 @@ func (m *Memory) Reschedule(ctx context.Context, topic, messageID string, due ti
 type memoryLock struct {
 	conn       uow.Conn
 	amendments []*amendment
-	open       int // the number of amendments that are neither committed nor rolled back
-	released   chan struct{}
+	open       int           // the number of amendments that are neither committed nor rolled back
+	released   chan struct{} // closed when the transaction has ended
 }
 
 var errRowLocked = errors.New("timed out waiting for another transaction that is changing the same message")
 
+// amendRow cancels or reschedules a stored message. It first waits for any other transaction that is
+// changing the same row.
 func (m *Memory) amendRow(ctx context.Context, a amendment) (result inbox.ChangeResult, err error) {
 	err = m.work.Do(ctx, func(ctx context.Context) error {
 		return m.retryWhileLocked(ctx, func() (lock *memoryLock, err error) {
@@ -128,7 +130,7 @@ func (m *Memory) endAmendment(row *memoryRow, a *amendment, committed bool) {
 			continue
 		}
 
-		row.due = slices.MaxFunc([]time.Time{a.due, now}, time.Time.Compare)
+		row.due = slices.MaxFunc([]time.Time{a.due, now}, time.Time.Compare) // a past time means now
 		row.envelope.DueAt = row.due
 
 		if _, delayed := row.envelope.Message.Metadata[delayedUntil]; delayed {

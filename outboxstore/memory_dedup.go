@@ -91,11 +91,11 @@ func (m *Memory) Append(ctx context.Context, envelopes ...Envelope) ([]Result, e
 // memoryAppend holds the rows inserted by one Append call.
 type memoryAppend struct {
 	conn  uow.Conn
-	at    time.Time
+	at    time.Time // when the call began; the default due time of its rows
 	rows  []*memoryRow
 	first *memoryAppend // the transaction's first call
 	held  []*memoryRow  // in the first call, the rows of all calls
-	ended chan struct{}
+	ended chan struct{} // closed when the transaction ends
 }
 
 // errLockWait is the in-memory equivalent of a database's lock timeout error.

@@ -60,16 +60,19 @@ func (m *Memory) Erase(ctx context.Context, e inbox.Erasure) (result inbox.Erase
 	return result, nil
 }
 
+// erase removes the row's data, and cancels the message unless it is published.
 func (r *memoryRow) erase() {
 	e := &r.envelope
 	e.Message = message.NewMessage(e.Message.UUID, nil)
 	e.ContentType = ""
 	e.Source = ""
 	e.OrderingKey = ""
+
+	// Two facts in the error text must remain: that the message was passed to a publisher, and, in the
+	// first line of an edited message's original, the editor's name.
 	editor, _, _ := strings.Cut(r.lastError, "\n")
 	r.erased = true
 	r.errorErased = r.lastError != ""
-
 	r.lastError = ""
 	if r.original {
 		r.lastError = rowformat.EditorLine(editor)

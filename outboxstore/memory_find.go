@@ -90,7 +90,9 @@ func (m *Memory) FailureGroups(ctx context.Context, filter Filter) (inbox.Failur
 		return inbox.Failures{}, err
 	}
 
+	// FailureGroups ignores the filter's other fields.
 	filter = Filter{Topic: filter.Topic, Error: filter.Error, Group: filter.Group, Age: filter.Age, Limit: MaxPage}
+
 	var groups fingerprint.Groups
 	now := time.Now()
 	for {

@@ -32,21 +32,26 @@ func (m *Memory) Claim(ctx context.Context, request ClaimRequest) ([]Claimed, er
 
 	now := time.Now()
 	receipt := rand.Text()
-	due := m.claimableRows(now, request.PerKey, opts.Limits, filter)
 
+	due := m.claimableRows(now, request.PerKey, opts.Limits, filter)
 	due = due[:min(request.Limit, len(due))]
+
 	claimed := make([]Claimed, len(due))
 	var total int64
 	for i, row := range due {
 		row.state = Leased
 		row.owner = request.Owner
 		row.receipt = receipt
-
 		row.leaseUntil = now.Add(request.Lease)
 		row.attempt++
+
 		claimed[i] = Claimed{
-			Lease: Lease{Seq: row.seq, Receipt: receipt}, Envelope: row.envelope.copy(),
-			Attempt: row.attempt, Rejections: row.rejections, Until: row.leaseUntil, unclassified: row.unclassified,
+			Lease:        Lease{Seq: row.seq, Receipt: receipt},
+			Envelope:     row.envelope.copy(),
+			Attempt:      row.attempt,
+			Rejections:   row.rejections,
+			Until:        row.leaseUntil,
+			unclassified: row.unclassified,
 		}
 
 		claimed[i].storedBytes = claimed[i].bytes() // a Source that wraps this one may change the message
@@ -183,7 +188,10 @@ func (m *Memory) Renew(_ context.Context, leases []Lease, lease time.Duration) (
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
-	return m.change("renew", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) { row.leaseUntil = now.Add(lease) })
+
+	return m.change("renew", wireLeases(leases), func(row *memoryRow, _ wireLease, now time.Time) {
+		row.leaseUntil = now.Add(lease)
+	})
 }
 
 // Reject records a rejection for each row. See [Store.Reject].
@@ -245,6 +253,7 @@ func (r *memoryRow) endLease(l wireLease, now time.Time) {
 	}
 }
 
+// finish ends any lease, and makes the row published or dead.
 func (r *memoryRow) finish(state State, now time.Time) {
 	r.state = state
 	r.owner = ""

@@ -16,6 +16,7 @@ func (m *Memory) List(ctx context.Context, filter Filter) ([]Row, error) {
 	if err != nil {
 		return nil, fmt.Errorf("outboxstore: list: %w", err)
 	}
+
 	for i := range rows {
 		rows[i].Envelope.Message.Payload = nil
 	}
@@ -36,6 +37,7 @@ func (m *Memory) Read(ctx context.Context, seq int64) (Row, error) {
 	return rows[0], nil
 }
 
+// list returns the committed rows that the SQL store's list statement would select, with their payloads.
 func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
@@ -58,6 +60,7 @@ func (m *Memory) list(ctx context.Context, f Filter) ([]Row, error) {
 
 	slices.SortFunc(found, func(a, b *memoryRow) int { return cmp.Compare(a.seq, b.seq) })
 	found = found[:min(f.Limit, len(found))]
+
 	rows := make([]Row, len(found))
 	for i, row := range found {
 		rows[i] = row.row()

@@ -49,7 +49,7 @@ func (m *Memory) Stats(context.Context) (Stats, error) {
 	var stats Stats
 	for _, row := range m.rows {
 		switch {
-		case row.openTx != nil:
+		case row.openTx != nil: // an open transaction has inserted the row, or is completing it
 		case row.state == Pending:
 			stats.Pending++
 			stats.OldestAge = max(stats.OldestAge, time.Since(row.due))

@@ -14,16 +14,20 @@ import (
 // Requeue makes dead rows pending again. See [Store.Requeue].
 func (m *Memory) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	changed, err := m.operate(ctx, seqs, func(row *memoryRow) {
+		// A new sequence number moves the row behind the others of its ordering key.
 		delete(m.rows, row.seq)
 		m.seq++
 		row.seq = m.seq
+
 		row.state = Pending
 		row.due = time.Now()
 		row.finished = time.Time{}
 		row.envelope.DueAt = row.due
+
 		row.attempt = 0
 		row.rejections = 0
 		row.unclassified = 0
+
 		m.rows[row.seq] = row
 	})
 
@@ -117,6 +121,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 	}
 
 	m.saveOriginal(row, change.By)
+
 	row.envelope = row.envelope.copy()
 	if change.Payload != nil {
 		row.envelope.Message.Payload = slices.Clone(change.Payload)
@@ -125,6 +130,7 @@ func (m *Memory) Edit(ctx context.Context, seq int64, change inbox.Edit) (Change
 		row.envelope.Message.Metadata = maps.Clone(change.Metadata)
 	}
 	m.mu.Unlock()
+
 	return m.Requeue(ctx, seq)
 }
 

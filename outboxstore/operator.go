@@ -34,8 +34,15 @@ type sqlOperator struct {
 func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables) sqlOperator {
 	db := table.db
 	o := sqlOperator{
-		db: db, table: table, ordering: ordering, marks: extra.marks, publishErrors: extra.publishErrors,
-		canFind: db.Has("find_staged"), canGroup: db.Has("refused"), canRetryNow: db.Has("hasten"), canEdit: db.Has("edit_staged"),
+		db:            db,
+		table:         table,
+		ordering:      ordering,
+		marks:         extra.marks,
+		publishErrors: extra.publishErrors,
+		canFind:       db.Has("find_staged"),
+		canGroup:      db.Has("refused"),
+		canRetryNow:   db.Has("hasten"),
+		canEdit:       db.Has("edit_staged"),
 	}
 
 	if !table.isOutbox() {
@@ -44,9 +51,11 @@ func newSQLOperator(table *sqlTable, ordering *sqlOrdering, extra optionalTables
 
 	o.states = msgstate.NewReader(db.Work(), optional.Outbox)
 	o.pauses = pauses.NewTable(db.Work(), optional.Outbox)
+
 	o.erasures = optional.New(db.Work(), "outbox_erase.sql")
 	o.eraseLocks = o.erasures.Has("lock")
 	o.canReadPayloads = o.erasures.Has("payloads")
+
 	o.canRepublish = o.marks.Has("lock_published", "unpublish")
 	o.findLatest = o.marks.Choose("find_latest", "find")
 

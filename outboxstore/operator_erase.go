@@ -59,9 +59,12 @@ func (s *Store) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 func (o *sqlOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, error) {
 	x := &eraser{operator: o, Erasure: e, caller: ctx}
 	err := x.run(optional.Apart(ctx, o.db.Work()))
+
+	// Canceled rows may have unblocked ordering keys, even if the erasure then failed.
 	if x.result.Canceled > 0 && !e.DryRun {
-		o.ordering.wakeEverywhere(ctx) // ordering keys may be unblocked
+		o.ordering.wakeEverywhere(ctx)
 	}
+
 	return x.result, wrap("erase", err)
 }
 
@@ -112,6 +115,7 @@ func (r erasableRow) matchesTopic(topic string) bool {
 	return topic == owner || (mayBeTruncated && strings.HasPrefix(topic, owner))
 }
 
+// countErased adds rows to result. They must have the state from before the erasure.
 func countErased(result *inbox.EraseResult, rows ...erasableRow) {
 	for _, r := range rows {
 		result.Messages++
@@ -147,7 +151,8 @@ func (x *eraser) run(ctx context.Context) error {
 	return x.eraseAttempts(ctx) // last, because an erased message cannot fail again
 }
 
-// eraseByID erases the selected rows that have the given message ID.
+// eraseByID erases the selected rows that have the given message ID. A concurrent requeue gives a row a new
+// number, so the lookup is repeated until no row has moved.
 func (x *eraser) eraseByID(ctx context.Context, id string) error {
 	for {
 		rows, err := x.idRows(ctx, id)
@@ -236,6 +241,7 @@ func (x *eraser) tenantRows(ctx context.Context) ([]erasableRow, error) {
 // returns the candidates that were requeued or deleted in the meantime, except in a dry run.
 func (x *eraser) erase(ctx context.Context, candidates []erasableRow) (moved []erasableRow, err error) {
 	for batch := range slices.Chunk(candidates, eraseBatch) {
+		// Read without locks first, so that only the selected rows are locked.
 		var rows, gone []erasableRow
 		err := x.operator.erasures.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			rows, gone, err = x.read(ctx, tx, batch)
@@ -359,6 +365,7 @@ func (x *eraser) queryRow(ctx context.Context, statement string, args []any, des
 	return err
 }
 
+// seqsOf returns the distinct sequence numbers of rows, sorted.
 func seqsOf(rows []erasableRow) []int64 {
 	seqs := make([]int64, len(rows))
 	for i, r := range rows {

@@ -34,6 +34,7 @@ func (x *eraser) eraseAttempts(ctx context.Context) error {
 	}
 }
 
+// eraseAttemptsOfTopic deletes the selected attempts of one topic, in chunks of message IDs.
 func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 	if x.MessageID != "" {
 		return x.eraseAttemptsBetween(ctx, topic, x.MessageID, x.MessageID)

@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file serves an erasure that covers both stores. The inbox can hold copies of outbox messages,
+// and recognizes them by their IDs, topics and payloads. The functions here only read those.
+
 func (s *Store) readSources(ctx context.Context, e inbox.Erasure, sources erasure.Sources) error {
 	if err := errors.Join(e.Validate(), s.validateOutbox()); err != nil {
 		return err
@@ -56,6 +59,7 @@ func (x *eraser) sourceRows(ctx context.Context) ([]erasableRow, error) {
 	return x.tenantRows(ctx)
 }
 
+// addSources adds the selected candidates to sources, with the payloads of those that are not yet erased.
 func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure.Sources, candidates []erasableRow) error {
 	list := sqlrun.JSON(seqsOf(candidates))
 	intact := map[int64]erasableRow{}
@@ -74,7 +78,7 @@ func (x *eraser) addSources(ctx context.Context, tx optional.Tx, sources erasure
 		if sources[r.id] == nil {
 			sources[r.id] = x.newSource(r.id)
 		}
-		if r.original {
+		if r.original { // the saved original of an edited message has a suffix on its topic
 			r.topic, _ = rowformat.OriginalOwner(r.topic)
 		}
 

@@ -76,6 +76,8 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 		return err
 	}
 
+	// The library's shared read transaction already has the planner settings. Any other transaction in
+	// ctx may be the application's, so Borrowed restores its settings after the query.
 	if o.db.Sharing(ctx) {
 		err = find(ctx)
 	} else {

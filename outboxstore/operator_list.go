@@ -202,6 +202,7 @@ func scanRow(scan sqlrun.Scan) (Row, error) {
 	return row.asEdited(), nil
 }
 
+// listArgs returns the arguments of the list statement.
 func (f Filter) listArgs(payload bool) []any {
 	return []any{string(f.State), f.After, f.Topic, f.Tenant, f.OrderingKey, f.Error, f.Age.Microseconds(), f.Limit, payload}
 }
@@ -231,6 +232,7 @@ type Filter struct {
 // MaxPage is the maximum page size for List, RequeueAll and DiscardAll.
 const MaxPage = 1000
 
+// prepare applies the default limit to f, and returns its validation errors, joined.
 func (f *Filter) prepare() error {
 	if f.Limit == 0 {
 		f.Limit = 100
@@ -285,6 +287,8 @@ func listMatching(ctx context.Context, f Filter, list func(context.Context, Filt
 		wider.Limit = MaxPage
 	}
 
+	// An original is stored with a suffix on its topic, the editor's line in its error, and a finish
+	// time in the future. Its topic and age can therefore be compared only after decoding.
 	if f.State == Edited {
 		wider.State = Forwarded
 		wider.Topic = ""

@@ -29,6 +29,7 @@ func (s *Store) Republish(ctx context.Context, seqs ...int64) (Changed, error) {
 func (o *sqlOperator) republish(ctx context.Context, seqs []int64) (Changed, error) {
 	ctx = uow.Detach(ctx)
 	seqs = distinct(seqs)
+
 	total := Changed{Asked: len(seqs)}
 	for page := range slices.Chunk(seqs, MaxPage) {
 		var changed int

@@ -73,6 +73,7 @@ func (o *sqlOrdering) wakeAfterCommit(ctx context.Context, envelopes []Envelope,
 
 	earliest := slices.Min(due)
 	updates = append(o.rewindFiltered(envelopes, earliest), updates...)
+
 	return o.afterCommit(ctx, func() {
 		o.cursors.Rewind(earliest)
 		for _, update := range updates {
@@ -89,6 +90,7 @@ func (o *sqlOrdering) rewindKeys(results []Result) func() {
 	if first < 0 {
 		return func() {}
 	}
+
 	seq := results[first].Seq
 	return func() { o.cursors.RewindKeys(seq) }
 }

@@ -85,6 +85,7 @@ type appender interface {
 	amendRow(ctx context.Context, a amendment) (inbox.ChangeResult, error)
 }
 
+// publisher is the result of [Store.Publisher]. Its fields merge all of its [PublisherConfig] values.
 type publisher struct {
 	store            appender
 	describe         []func(*Envelope)
@@ -191,7 +192,8 @@ func (p publisher) destinations(topic string, all []Envelope) ([]destination, er
 	return to, nil
 }
 
-// destinationOf returns the zero value with any error.
+// destinationOf returns the transaction in ctx or, if there is none, the buffer that [Store.Collect] put
+// there. With an error, it returns the zero destination.
 func (p publisher) destinationOf(ctx context.Context) (destination, error) {
 	conn, err := p.store.UnitOfWork().Conn(ctx)
 	if !errors.Is(err, uow.ErrNoTransaction) {
@@ -245,6 +247,8 @@ func groupContext(first Envelope) context.Context {
 // Close does nothing, because the store holds no resources.
 func (publisher) Close() error { return nil }
 
+// envelopesOf returns an envelope for each message, with the message's attached fields and the changes
+// of the describe functions.
 func envelopesOf(topic string, messages []*message.Message, describe []func(*Envelope)) []Envelope {
 	all := make([]Envelope, len(messages))
 	for i, msg := range messages {
@@ -254,6 +258,9 @@ func envelopesOf(topic string, messages []*message.Message, describe []func(*Env
 		}
 
 		all[i] = FromMessage(topic, msg)
+
+		// A key that was copied from the inbox is unique only within one consumer. In the outbox, it
+		// could make an unrelated message look like a duplicate.
 		if delivery.OptionsOf(msg).KeyInherited {
 			all[i].IdempotencyKey = ""
 		}
@@ -262,12 +269,13 @@ func envelopesOf(topic string, messages []*message.Message, describe []func(*Env
 			fn(&all[i])
 		}
 
-		all[i].Message = msg
+		all[i].Message = msg // a describe function cannot replace the message
 	}
 
 	return all
 }
 
+// stage appends envelopes, and returns [ErrConflict] if a different message would be dropped as a duplicate.
 func stage(ctx context.Context, store appender, all []Envelope) error {
 	results, err := store.Append(ctx, all...)
 	if err != nil {

@@ -90,6 +90,7 @@ func (c *collector) add(envelopes []Envelope) error {
 	return nil
 }
 
+// end stops the buffering, and returns the buffer. It can be called again.
 func (c *collector) end() []bufferedEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,7 +148,7 @@ func (c *collector) amend(ctx context.Context, a amendment, stored inbox.ChangeR
 // stageBuffered inserts the buffered messages and repeats the buffered amendments, in their
 // original order.
 func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) error {
-	var run []Envelope
+	var run []Envelope // the messages since the last amendment, which are inserted together
 	for _, b := range buffer {
 		a := b.amendment
 		if a == nil {
@@ -158,8 +159,8 @@ func stageBuffered(ctx context.Context, store appender, buffer []bufferedEntry) 
 		if err := stage(ctx, store, run); err != nil {
 			return err
 		}
-
 		run = nil
+
 		result, err := store.amendRow(ctx, *a)
 		if err != nil {
 			return fmt.Errorf("outboxstore: %s: %w", a.op(), err)

@@ -17,7 +17,8 @@ type sqlQueue struct {
 	completion completion
 }
 
-// queueStatements describes how a dialect claims and completes rows.
+// queueStatements describes how a dialect claims and completes rows. A custom dialect can lack newer
+// statements, so the store chooses among them once.
 type queueStatements struct {
 	// The statements of a [claim]. They take the same arguments. Only nextKeys is required.
 	nextKeys, dueKeys, keyless claimStatement
@@ -30,7 +31,7 @@ type queueStatements struct {
 	canFilter    bool // a claim can have a topic filter
 	markedSearch bool // such a claim searches with claimable_keys_marked
 
-	complete, remove completeStatement
+	complete, remove completeStatement // remove deletes the published rows instead of retaining them
 }
 
 type claimStatement struct {

@@ -33,6 +33,7 @@ type ClaimRequest struct {
 	MaxBytes int64
 }
 
+// validate applies the defaults to r, and returns its validation errors, joined.
 func (r *ClaimRequest) validate() error {
 	if r.PerKey == 0 {
 		r.PerKey = r.Limit
@@ -163,7 +164,7 @@ func (q *sqlQueue) claim(ctx context.Context, request ClaimRequest, filter stora
 // claimedRow is a result row of the claim statement. Its fields are nullable because the statement
 // returns a row of NULLs when no row is due.
 type claimedRow struct {
-	stopped                            *string
+	stopped                            *string // see [claimResult]
 	seq                                *int64
 	topic, id, tenant                  *string
 	key, ordering, contentType, source *string
@@ -274,7 +275,8 @@ func (r *ClaimRequest) filledBy(rows []Claimed) bool {
 	return len(rows) >= r.Limit || totalBytes(rows) >= r.MaxBytes
 }
 
-// prepareClaim must precede the other statements of a claim's transaction.
+// prepareClaim sets the planner options of a claim's transaction, if the dialect has any. It must
+// precede the other statements.
 func (q *sqlQueue) prepareClaim(ctx context.Context) error {
 	if !q.sql.beforeClaim {
 		return nil

@@ -19,12 +19,12 @@ import (
 // cheaply. If most keys are not due, it finds them by due time instead.
 type claim struct {
 	queue     *sqlQueue
-	remaining ClaimRequest // the limits that remain
-	topic     string       // see [storage.Options]
-	scan      *cursor.Scan
-	pos       cursor.Position
-	rows      []Claimed
-	took      time.Duration // by the claim statements
+	remaining ClaimRequest    // the request, with its limits reduced by the rows leased so far
+	topic     string          // limits an inbox queue to one topic; see [storage.Options]
+	scan      *cursor.Scan    // remembers between claims where they stopped
+	pos       cursor.Position // where this claim searches
+	rows      []Claimed       // the rows leased so far
+	took      time.Duration   // total duration of the claim statements
 
 	canFindByDueTime bool // the database can find ordering keys by due time
 	prepared         bool // the current transaction has the planner settings
@@ -164,6 +164,8 @@ func (c *claim) claimKeyless(ctx context.Context) (complete bool, err error) {
 
 	rows := cursorRows(found.rows)
 	keyed := found.stopped != ""
+
+	// No unfinished row has a key, which is as good as a scan of all keys that has found none.
 	if c.pos.KeysFrom == cursor.NoKeyMark && !keyed {
 		c.scan.ScannedKeys(rows, "", "", 0, time.Now())
 	}
@@ -213,9 +215,13 @@ func (c *claim) claimDueKeys(ctx context.Context) (complete bool, err error) {
 
 // claimResult is the result of one claim statement.
 type claimResult struct {
-	rows    []Claimed
-	stopped string        // the first column
-	oldest  sql.NullInt64 // the last column
+	rows []Claimed
+	// stopped is the statement's first column: the ordering key at which its scan stopped early, or
+	// stoppedIncomplete. It is empty if the statement has examined everything.
+	stopped string
+	// oldest is the last column: the lowest sequence number among the first unfinished rows of the
+	// scanned keys. Later scans can skip the rows below it.
+	oldest sql.NullInt64
 }
 
 // lease runs a claim statement in a transaction of its own, and adds its rows to c. If the previous
@@ -306,6 +312,7 @@ func (c *claim) leaseOne(ctx context.Context, statement claimStatement) (claimRe
 	return c.query(ctx, claimStatement{name: statement.singleRow}, args, receipt)
 }
 
+// prepareOnce applies the planner settings, unless the current transaction already has them.
 func (c *claim) prepareOnce(ctx context.Context) error {
 	if c.prepared {
 		return nil
@@ -326,7 +333,6 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 	}
 
 	began := time.Now()
-
 	err = c.queue.db.Each(ctx, statement.name, args, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err
@@ -334,7 +340,7 @@ func (c *claim) query(ctx context.Context, statement claimStatement, args []any,
 
 		found.stopped = max(found.stopped, emptyIfNil(row.stopped))
 
-		if row.seq != nil {
+		if row.seq != nil { // a statement that leases nothing returns one row of NULLs
 			if found.rows == nil {
 				found.rows = make([]Claimed, 0, min(max(1, c.pos.Expected), c.remaining.Limit))
 			}

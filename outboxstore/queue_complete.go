@@ -53,9 +53,9 @@ func (c *completion) missed(label string, now time.Time) {
 
 	switch {
 	case label != c.label: // a concurrent call has changed the statement
-	case label == "":
+	case label == "": // the table may have grown
 		c.label = rand.Text()
-	default:
+	default: // return to the statement for small tables, and delay the next label
 		c.label = ""
 		c.notBefore = now.Add(c.backoff)
 		c.backoff = max(time.Second, 2*c.backoff)
@@ -120,6 +120,7 @@ type wireClaim struct {
 	Seqs    []int64 `json:"seqs"`
 }
 
+// groupByClaim groups leases by their token, in the order in which the tokens first appear.
 func groupByClaim(leases []Lease) (claims []wireClaim) {
 	at := map[string]int{}
 	for _, l := range leases {

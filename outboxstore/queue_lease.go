@@ -34,16 +34,17 @@ type Release struct {
 	Delay time.Duration
 }
 
+// wireLease is the JSON form of a lease and of the change to its row.
 type wireLease struct {
 	Seq     int64  `json:"seq"`
 	Receipt string `json:"receipt"`
-	Delay   int64  `json:"delay,omitempty"`
+	Delay   int64  `json:"delay,omitempty"` // in microseconds
 	Error   string `json:"error,omitempty"`
-	Allowed int    `json:"allowed,omitempty"`
-	Unused  int    `json:"unused,omitempty"`
-	Held    bool   `json:"held"`
+	Allowed int    `json:"allowed,omitempty"` // see [Rejection.Allowed]
+	Unused  int    `json:"unused,omitempty"`  // subtracted from the row's attempts
+	Held    bool   `json:"held"`              // see [Rejection.Hold]
 
-	unclassified bool
+	unclassified bool // the rejection is due to an unclassified error
 }
 
 // Complete marks leased rows as published and returns the number of rows changed. If keep is true,
@@ -113,9 +114,11 @@ func (s *Store) Renew(ctx context.Context, leases []Lease, lease time.Duration) 
 	if lease < time.Millisecond {
 		return 0, fmt.Errorf("outboxstore: renew: the lease must be at least 1ms, got %s", lease)
 	}
+
 	if err := s.Validate(); err != nil {
 		return 0, err
 	}
+
 	ctx, opts := storage.TakeOptions(ctx)
 	return s.queue.renew(ctx, opts, leases, lease)
 }
@@ -199,12 +202,16 @@ func (q *sqlQueue) settle(
 		return 0, fmt.Errorf("outboxstore: %s: %w", op, err)
 	}
 
+	// The next rows of these ordering keys may be claimable now, and filtered claims must examine them.
 	q.cursors.Enqueue(opts.EndedKeys)
+
 	return len(changed), lostLeasesError(op, list, changed)
 }
 
 var errShutdownTimeout = errors.New("the database did not respond before the forwarder's shutdown deadline")
 
+// lostLeasesError returns a [*LeaseLostError] for the leases in list whose rows have not changed, or nil if there
+// are none.
 func lostLeasesError(op string, list []wireLease, changed []int64) error {
 	if len(changed) == len(list) {
 		return nil

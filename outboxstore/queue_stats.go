@@ -60,7 +60,7 @@ func (q *sqlQueue) stats(ctx context.Context) (Stats, error) {
 // Until stop is called, Observe also saves the activity counts that the console shows, as
 // [Forwarder.Run] does. It writes them every 10 seconds if there are any.
 func (s *Store) Observe(provider metric.MeterProvider) (stop func()) {
-	defer activity.Accompany(s.UnitOfWork(), &stop)
+	defer activity.Accompany(s.UnitOfWork(), &stop) // deferred, because it wraps the result
 	return observe(provider, s.Stats, s)
 }
 

@@ -13,11 +13,12 @@ import (
 // sqlRetention deletes expired rows, and the records that refer to them.
 type sqlRetention struct {
 	db           *sqlrun.Runner
-	purgeSQL     *sqlrun.Runner
+	purgeSQL     *sqlrun.Runner // runs the statements of purge.sql
 	extra        optionalTables
-	resumes      bool // a chunk starts at a cursor; false for an older dialect, or a custom purge statement
-	purgeNumbers string
+	resumes      bool   // a chunk starts at a cursor; false for an older dialect, or a custom purge statement
+	purgeNumbers string // the statement that deletes used sequence numbers, if a table issues them (MySQL)
 
+	// These remember where the previous call of Purge ended.
 	series                            purge.Series
 	marksSweeper, unclassifiedSweeper optional.Sweeper
 }
@@ -65,6 +66,7 @@ func (p PurgePolicy) chunk() int {
 	return p.Chunk
 }
 
+// purgeKind is a state whose rows are purged, and their retention.
 type purgeKind struct {
 	state State
 	age   time.Duration

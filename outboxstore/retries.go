@@ -69,12 +69,18 @@ func (r *sqlRetries) reject(ctx context.Context, opts storage.Options, rejection
 	return changed, err
 }
 
+// wireRejections converts rejections to the argument of the reject statement.
 func wireRejections(rejections []Rejection) []wireLease {
 	list := make([]wireLease, len(rejections))
 	for i, r := range rejections {
 		list[i] = wireLease{
-			Seq: r.Lease.Seq, Receipt: r.Lease.Receipt, Delay: max(0, r.Delay.Microseconds()),
-			Error: inbox.Clean(r.Error, MaxErrorLength), Allowed: max(1, r.Allowed), Held: r.Hold, unclassified: r.unclassified,
+			Seq:          r.Lease.Seq,
+			Receipt:      r.Lease.Receipt,
+			Delay:        max(0, r.Delay.Microseconds()),
+			Error:        inbox.Clean(r.Error, MaxErrorLength),
+			Allowed:      max(1, r.Allowed),
+			Held:         r.Hold,
+			unclassified: r.unclassified,
 		}
 
 		if list[i].Error == "" {
@@ -90,9 +96,11 @@ func (r *sqlRetries) record(ctx context.Context, list []wireLease, rejected []in
 	if r.history == nil || len(rejected) == 0 {
 		return nil
 	}
+
 	if err := r.countUnclassified(ctx, list, rejected); err != nil {
 		return err
 	}
+
 	return r.history.RecordRejections(ctx, rejected)
 }
 

@@ -21,7 +21,8 @@ const maxAssumedUnclassified = 1000
 // unclassifiedTimeout limits how long claimed rows wait for their counts.
 const unclassifiedTimeout = 2 * time.Second
 
-// readUnclassified adds the counts to claimed rows. It runs no query unless a row has failed before.
+// readUnclassified sets how many of each claimed row's rejections were unclassified errors. It runs no
+// query unless a row has failed before. It returns no error, because the rows are already leased.
 func (r *sqlRetries) readUnclassified(ctx context.Context, claimed []Claimed) {
 	if r.unclassified == nil {
 		return
@@ -81,6 +82,7 @@ func (r *sqlRetries) countUnclassified(ctx context.Context, list []wireLease, re
 	}
 
 	err := r.unclassified.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+		// A republished row, or one with a reused number, may still have an obsolete count.
 		if err := execList(ctx, tx, "reset", rejected); err != nil {
 			return err
 		}

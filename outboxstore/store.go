@@ -23,7 +23,7 @@ import (
 // Release, Renew and Reject.
 type Store struct {
 	table     sqlTable
-	configErr error
+	configErr error // the configuration errors, which Validate returns
 
 	dedup     sqlDedup
 	queue     sqlQueue
@@ -35,6 +35,7 @@ type Store struct {
 	handle
 }
 
+// handle lets the library's other packages call internal operations, without exporting them to users.
 type handle = storeapi.OutboxHandle
 
 // New returns an outbox in the database of work. It does not connect to the database. Invalid
@@ -103,6 +104,7 @@ func (s *Store) Check(ctx context.Context) error {
 	if err := s.Validate(); err != nil {
 		return err
 	}
+
 	db := s.table.db
 	if err := db.Work().CheckSchema(ctx, db.Text("version"), db.Text("probe")); err != nil {
 		return fmt.Errorf("outboxstore: %w", err)

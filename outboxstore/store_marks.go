@@ -9,7 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// mark records that a row in the state [Forwarded] was canceled or erased.
+// mark records that a row in the state [Forwarded] was canceled or erased. A canceled row has that
+// state so that no release publishes it. Only its mark, in a table of migration 3, distinguishes it
+// from a published row.
 type mark struct{ canceled, erased bool }
 
 // readMarks returns the marks of the given rows, read in the transaction of ctx if there is one. It

@@ -44,6 +44,7 @@ type QueueConfig struct {
 func NewQueue(work *uow.UnitOfWork, cfg QueueConfig, opts ...Option) *Store {
 	limits := defaultLimits
 	limits.owner = cfg.Package
+
 	table := newSQLTable(sqlrun.New(work, cfg.Statements), limits.with(opts), &cfg.Scope)
 	return newStore(table, chooseQueueStatements(&table), optionalTables{}, table.validate())
 }

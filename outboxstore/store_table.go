@@ -30,10 +30,12 @@ func (t *sqlTable) validate() error {
 	if err := t.db.Work().Validate(); err != nil {
 		return err
 	}
+
 	err := t.db.Err()
 	if err != nil && t.isOutbox() && t.db.Work().Dialect().Name == "memory" {
 		err = fmt.Errorf("%w; use outboxstore.NewMemory with an in-memory unit of work", err)
 	}
+
 	return errors.Join(t.limits.validate(), err)
 }
 
@@ -81,10 +83,10 @@ func (t *sqlTable) errStaleSequence() error {
 // optionalTables holds the tables of migrations 3, 7 and 8 that several components use. A database may
 // lack them. The fields are nil in an inbox queue.
 type optionalTables struct {
-	marks         *optional.Feature // of canceled and erased rows
-	unclassified  *optional.Feature
-	history       *activity.History
-	publishErrors *activity.PublishErrors
+	marks         *optional.Feature       // of canceled and erased rows
+	unclassified  *optional.Feature       // how many of a row's rejections were unclassified errors
+	history       *activity.History       // the errors of earlier attempts
+	publishErrors *activity.PublishErrors // the errors that did not count as rejections
 }
 
 func newOptionalTables(work *uow.UnitOfWork) optionalTables {

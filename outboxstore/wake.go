@@ -5,6 +5,7 @@ type wakeSignal chan struct{}
 
 func newWakeSignal() wakeSignal { return make(wakeSignal, 1) }
 
+// signal wakes the receiver. It never blocks.
 func (w wakeSignal) signal() {
 	select {
 	case w <- struct{}{}:
@@ -12,6 +13,7 @@ func (w wakeSignal) signal() {
 	}
 }
 
+// clear discards a buffered signal.
 func (w wakeSignal) clear() {
 	select {
 	case <-w:

@@ -5,6 +5,9 @@
 // holds them in a [Set]. Every position is only a hint: a wrong one delays a row until the next full
 // claim, but never loses or reorders it.
 //
+// A mark is such a position: a due time for rows without an ordering key, and a sequence number
+// (see [keyMark]) for rows with one. A full claim ignores the due time.
+//
 // The package does no I/O and reads no clock. Due times are in microseconds, on the database clock.
 // Set, Scan and FilterScan are safe for concurrent use.
 package cursor
@@ -29,7 +32,8 @@ const (
 	// latest due time claimed so far. This skips the index entries of published rows, which
 	// accumulate while a long transaction prevents their removal. Slow full claims run less often; see [Scan.Finish].
 	FullEvery = time.Second
-	markLag   = time.Second
+	// markLag is how far before the mark a claim resumes.
+	markLag = time.Second
 	// searchCooldown is the cooldown after a search of the whole backlog, as a multiple of the search's
 	// duration. It limits such searches to 5% of one connection's time.
 	searchCooldown = 20
@@ -45,6 +49,7 @@ const (
 	beforeAnyDue = -1 << 56
 )
 
+// cooldown returns the wait before the next search of the whole backlog, after one that lasted took.
 func cooldown(took time.Duration) time.Duration { return min(searchCooldown*took, maxSearchCooldown) }
 
 // Row describes a claimed row.
@@ -162,7 +167,12 @@ func (s *Set) Released(filter storage.TopicFilter, due, seq int64) {
 // keeps the filters of past pauses from accumulating.
 func (s *Set) Forget(filters ...storage.TopicFilter) {
 	s.Rewind(0)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.filtered = slices.DeleteFunc(slices.Clone(s.filtered), func(scan *FilterScan) bool { return slices.Contains(filters, scan.filter) })
+
+	// Change a copy, because callers of Filtered read the slice without the lock.
+	s.filtered = slices.DeleteFunc(slices.Clone(s.filtered), func(scan *FilterScan) bool {
+		return slices.Contains(filters, scan.filter)
+	})
 }

@@ -32,15 +32,15 @@ type FilterScan struct {
 	encoded    string
 
 	mu              sync.Mutex
-	mark            int64     // due time at which the next claim resumes, in microseconds; 0 forces a full claim
-	rewound         int64     // the earliest due time passed to Rewind since the last claim began
-	nextFullAt      time.Time // when the next claim searches all due times and expired leases
-	crowded         bool      // rows with ordering keys filled the last full claim, so it may have left others
-	searchAt        time.Time // when the next claim searches for ordering keys
-	cooling         bool      // searchAt is the end of a cooldown, rather than the time of the last search
-	afterKey        string    // that search resumes after this key
-	queue           []string
-	queued          map[string]bool
+	mark            int64           // due time at which the next claim resumes, in microseconds; 0 forces a full claim
+	rewound         int64           // the earliest due time passed to Rewind since the last claim began
+	nextFullAt      time.Time       // when the next claim searches all due times and expired leases
+	crowded         bool            // rows with ordering keys filled the last full claim, so it may have left others
+	searchAt        time.Time       // when the next claim searches for ordering keys
+	cooling         bool            // searchAt is the end of a cooldown, rather than the time of the last search
+	afterKey        string          // that search resumes after this key
+	queue           []string        // ordering keys that the next claims examine without a search
+	queued          map[string]bool // the keys in queue
 	keys            keyMark
 	searchesAreSlow bool // searches for ordering keys are slow, even with a mark
 }
@@ -98,7 +98,7 @@ func (s *FilterScan) Next(now time.Time) FilterPosition {
 		p.From = beforeAnyDue
 	}
 
-	s.rewound = math.MaxInt64
+	s.rewound = math.MaxInt64 // Finish applies the rewinds that happen during this claim
 
 	// A concurrent Finish may have set searchAt after the caller read now, which is not a cooldown.
 	allowed := !s.cooling || !now.Before(s.searchAt)

@@ -23,7 +23,7 @@ const (
 //
 // The lock of the owning scan guards a keyMark.
 type keyMark struct {
-	seq            int64
+	seq            int64 // the mark; there is none unless it is positive
 	expires        time.Time
 	rewound        int64  // the lowest argument of rewind since the last search without a mark began
 	highestClaimed int64  // the highest sequence number in the last nonempty claim
@@ -35,6 +35,9 @@ func (m *keyMark) next(now time.Time) int64 {
 	if m.seq > 0 && now.Before(m.expires) {
 		return m.seq
 	}
+
+	// A search without a mark will set the next one. Unless it continues an earlier search, it sees
+	// the rows of all rewinds so far.
 	m.seq = 0
 	if m.stoppedAt == "" {
 		m.rewound = math.MaxInt64
@@ -57,6 +60,8 @@ func (m *keyMark) set(oldest int64, expires time.Time) {
 	if oldest == 0 {
 		oldest = m.highestClaimed
 	}
+
+	// The search may have missed the rows of a rewind that happened while it ran.
 	m.seq = min(max(oldest, 0)-keyMarkLag, m.rewound)
 	m.expires = expires
 }

@@ -20,11 +20,11 @@ type Scan struct {
 	keys       keyMark
 	sawKeys    bool // a claim has found a row with an ordering key
 
-	noShortcuts bool      // see [Scan.SuspendShortcuts]
-	sparseUntil time.Time // see sparseFor
+	noShortcuts bool      // set by [Scan.SuspendShortcuts] until the next periodic full claim
+	sparseUntil time.Time // until then, claims find ordering keys by due time
 
-	// See [Scan.Finish].
-	fullTook             time.Duration
+	// Slow full claims are postponed until coolUntil, but not beyond busyUntil; see [Scan.Finish].
+	fullTook             time.Duration // duration of the last periodic full claim
 	coolUntil, busyUntil time.Time
 }
 
@@ -42,7 +42,7 @@ type Position struct {
 	// They also require a recent scan that has covered all ordering keys.
 	Shortcuts bool
 
-	periodic bool
+	periodic bool // the claim is full because [FullEvery] has passed
 }
 
 // Next returns the position of a claim that is about to begin.
@@ -57,9 +57,11 @@ func (s *Scan) Next(now time.Time) Position {
 func (s *Scan) NextAt(now time.Time, clock int64) Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if clock < s.mark { // the clock has gone back
+
+	if clock < s.mark { // the clock has gone back, so search all due times
 		s.mark = 0
 	}
+
 	p := s.next(now)
 	s.mark = clock
 	return p
@@ -104,8 +106,9 @@ func (s *Scan) next(now time.Time) Position {
 
 // Finish records that the statements of the claim at p took some time, and whether they found rows.
 //
-// Beside an old snapshot, full claims become slower until they would leave no time for other claims. After two
-// slow full claims in a row, the next therefore waits for a cooldown, but only while claims keep finding rows.
+// While a long transaction prevents the removal of old index entries, full claims become slower until
+// they would leave no time for other claims. After two slow full claims in a row, the next therefore
+// waits for a cooldown, but only while claims keep finding rows.
 func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,6 +118,7 @@ func (s *Scan) Finish(p Position, took time.Duration, found bool, now time.Time)
 	}
 
 	if p.periodic {
+		// The shorter of the last two durations counts, so a single slow claim causes no long cooldown.
 		s.coolUntil = now.Add(cooldown(min(took, s.fullTook)))
 		s.fullTook = took
 	}
@@ -136,7 +140,8 @@ func (s *Scan) Seen(rows []Row, stopped string) {
 	s.advance(rows)
 }
 
-// SeenKeyless records the result of claim_keyless.
+// SeenKeyless records the result of claim_keyless, the statement for a queue without ordering keys.
+// keyed is true if that statement has found an unfinished row with a key.
 func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -149,11 +154,13 @@ func (s *Scan) SeenKeyless(rows []Row, keyed bool) {
 func (s *Scan) SeenByDueTime(rows []Row, complete bool, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !complete {
 		s.sparseUntil = time.Time{}
 	} else if now.After(s.sparseUntil) {
 		s.sparseUntil = now.Add(sparseFor)
 	}
+
 	s.advance(rows)
 }
 

@@ -41,8 +41,10 @@ const stalledAfter = 3
 // NewBreakers returns breakers that are all closed.
 func NewBreakers(cfg Config) *Breakers {
 	return &Breakers{
-		cfg: cfg, yield: min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
-		topics: map[string]*breaker{}, deferredAttempts: map[int64]int{},
+		cfg:              cfg,
+		yield:            min(max(cfg.MinRetry, 2*cfg.Poll), cfg.MaxRetry),
+		topics:           map[string]*breaker{},
+		deferredAttempts: map[int64]int{},
 	}
 }
 
@@ -69,6 +71,7 @@ func (b *Breakers) Open(topic string, now time.Time) (log bool) {
 		limit := min(max(b.cfg.MaxPartialBackoff(), t.spread()), b.cfg.MaxRetry)
 		t.until = now.Add(Backoff(b.cfg.MinRetry, limit, t.trips))
 		t.trips++
+
 		t.deferredSeveral = t.deferred > 1
 		t.deferred = 0
 		t.rows.probed(now)
@@ -115,6 +118,7 @@ func (b *Breakers) Defer(row Row, failed bool, now time.Time) time.Duration {
 		return 0
 	}
 
+	// The row waits until the breaker closes, and longer the more rows were deferred before it.
 	wait := min(max(t.until.Sub(now), 0)+t.spread(), b.cfg.MaxRetry)
 	t.deferred++
 

@@ -13,7 +13,7 @@ import "time"
 // A Detector is not safe for concurrent use.
 type Detector struct {
 	cfg         Config
-	backoffEnd  time.Time
+	backoffEnd  time.Time     // zero unless a backoff has begun
 	interrupted map[int64]int // by Seq, how often an unpublished row found the broker unavailable
 	evidence
 }
@@ -27,10 +27,10 @@ type evidence struct {
 	shortBackoffs int  // the trips that did not advance the backoff, because firstFailure was set
 
 	// These fields serve [Detector.Readiness].
-	cause       error
-	retryBy     time.Time
-	lastSeq     int64 // the row of the last unclassified failure
-	severalRows bool  // more than one row has had an unclassified failure
+	cause       error     // the last publish error of the outage
+	retryBy     time.Time // when the next retry will have begun
+	lastSeq     int64     // the row of the last unclassified failure
+	severalRows bool      // more than one row has had an unclassified failure
 }
 
 // maxInterrupted limits Detector.interrupted. An entry is not removed when another forwarder
@@ -151,6 +151,7 @@ func (d *Detector) Readiness(oldestCall time.Time) error {
 	return nil
 }
 
+// trip takes the detector down, and reports whether it was up.
 func (d *Detector) trip() bool {
 	if d.down {
 		return false
@@ -160,8 +161,10 @@ func (d *Detector) trip() bool {
 	return true
 }
 
+// failReadiness makes [Detector.Readiness] return err until the next retry is overdue.
 func (d *Detector) failReadiness(err error, now time.Time) {
-	// No backoff exceeds MaxBackoff. The rest allows for the next poll and the claim.
 	d.cause = err
+
+	// No backoff exceeds MaxBackoff. The rest allows for the next poll and the claim.
 	d.retryBy = now.Add(d.cfg.MaxBackoff + d.cfg.Poll + time.Second)
 }

@@ -25,6 +25,7 @@ type Throttle struct {
 	lastDueSlot        time.Time // spreads the due times of delayed rows; see [Throttle.Delay]
 }
 
+// topicThrottle is the state of a topic whose rows have failed.
 type topicThrottle struct {
 	failures               int           // since a row that had failed was last published
 	lastFailure            time.Time     // when the last failed publish call ended
@@ -51,8 +52,11 @@ type Failure struct {
 // NewThrottle returns a throttle that delays no row.
 func NewThrottle(cfg Config) *Throttle {
 	return &Throttle{
-		cfg: cfg, healthy: map[string]time.Time{}, topics: map[string]*topicThrottle{},
-		successesAtFailure: map[int64]int64{}, untried: map[int64]bool{},
+		cfg:                cfg,
+		healthy:            map[string]time.Time{},
+		topics:             map[string]*topicThrottle{},
+		successesAtFailure: map[int64]int64{},
+		untried:            map[int64]bool{},
 	}
 }
 
@@ -62,6 +66,7 @@ func (th *Throttle) Published(row Row, now time.Time) {
 	if failed, _ := th.history(row); failed {
 		delete(th.topics, row.Topic)
 	} else if t, found := th.topics[row.Topic]; found {
+		// An untried row has succeeded, so stop delaying those. The rows that have failed stay delayed.
 		t.untriedGate = failureGate{}
 		if t.failures > Probes {
 			t.lastMixedSuccess = now
@@ -70,6 +75,7 @@ func (th *Throttle) Published(row Row, now time.Time) {
 
 	delete(th.successesAtFailure, row.Seq)
 	delete(th.untried, row.Seq)
+
 	th.successes++
 	clearIfFull(th.healthy, maxTopics)
 	th.healthy[row.Topic] = now
@@ -193,6 +199,8 @@ func (th *Throttle) history(row Row) (failed, known bool) {
 // reserved reports whether the row was given a time at which it is tried regardless of the gates.
 func (th *Throttle) reserved(row Row) bool { return th.untried[row.Seq] }
 
+// anyHealthy reports whether some topic has succeeded within [healthyFor] and has not failed since. It
+// drops the older entries that it passes.
 func (th *Throttle) anyHealthy(now time.Time) bool {
 	for topic, last := range th.healthy {
 		if now.Sub(last) < healthyFor {
