@@ -26,42 +26,68 @@ type node struct {
 // parseNodes returns the nodes that Connection.AmqpURI lists. Its errors never quote the address.
 func parseNodes(c wmamqp.ConnectionConfig) ([]node, error) {
 	customDial := c.AmqpConfig != nil && c.AmqpConfig.Dial != nil
+	overridesVhost := c.AmqpConfig != nil && c.AmqpConfig.Vhost != ""
+
+	addresses, err := splitAddresses(c.AmqpURI, customDial)
+	if err != nil {
+		return nil, err
+	}
+
+	nodes := make([]node, len(addresses))
+	for i, address := range addresses {
+		uri, err := amqp.ParseURI(address)
+		if err != nil {
+			return nil, invalidAddressError(addresses, i) // err can quote the password
+		}
+
+		dialable := !strings.Contains(uri.Host, ",") && isPort(uri.Port)
+		if !dialable && !customDial {
+			return nil, invalidAddressError(addresses, i)
+		}
+
+		u, _ := url.Parse(address) // ParseURI has checked the address
+		nodes[i] = node{address: address, uri: uri, hasUser: u.User != nil}
+
+		first := nodes[0].uri
+		if uri.Scheme != first.Scheme {
+			return nil, errors.New("rabbitmq: Connection.AmqpURI mixes amqp:// and amqps://, so a failover could turn encryption off; use the same scheme in every address")
+		}
+		if uri.Vhost != first.Vhost && !overridesVhost {
+			return nil, fmt.Errorf("rabbitmq: Connection.AmqpURI has different virtual hosts in addresses 1 and %d, so a failover would switch to other queues; use the same virtual host in every address", i+1)
+		}
+	}
+
+	return nodes, nil
+}
+
+// splitAddresses returns one URL for each node. list can hold several URLs, each with several hosts.
+func splitAddresses(list string, customDial bool) ([]string, error) {
 	var addresses []string
-	for _, address := range amqpurl.Split(c.AmqpURI) {
+	for _, address := range amqpurl.Split(list) {
 		if isMalformedList(address) {
 			return nil, errors.New("rabbitmq: Connection.AmqpURI " + listFault)
 		}
 
 		// A custom Dial may interpret a host name such as "a,b" itself.
-		if uri, err := amqp.ParseURI(address); customDial && err == nil && !strings.Contains(uri.Host, ":") {
+		uri, err := amqp.ParseURI(address)
+		isOneHostName := err == nil && !strings.Contains(uri.Host, ":")
+		if customDial && isOneHostName {
 			addresses = append(addresses, address)
 		} else {
 			addresses = append(addresses, amqpurl.ExpandHosts(address)...)
 		}
 	}
 
-	nodes := make([]node, len(addresses))
-	for i, address := range addresses {
-		uri, err := amqp.ParseURI(address) // err is not reported, because it can quote the password
-		if err != nil || (!customDial && (strings.Contains(uri.Host, ",") || !isPort(uri.Port))) {
-			position := ""
-			if len(addresses) > 1 {
-				position = fmt.Sprintf(" (address %d of %d)", i+1, len(addresses))
-			}
-			return nil, fmt.Errorf("rabbitmq: Connection.AmqpURI%s %s", position, syntaxFault(address))
-		}
+	return addresses, nil
+}
 
-		u, _ := url.Parse(address) // ParseURI has checked the address
-		nodes[i] = node{address: address, uri: uri, hasUser: u.User != nil}
-		switch first := nodes[0].uri; {
-		case uri.Scheme != first.Scheme:
-			return nil, errors.New("rabbitmq: Connection.AmqpURI mixes amqp:// and amqps://, so a failover could turn encryption off; use the same scheme in every address")
-		case uri.Vhost != first.Vhost && (c.AmqpConfig == nil || c.AmqpConfig.Vhost == ""):
-			return nil, fmt.Errorf("rabbitmq: Connection.AmqpURI has different virtual hosts in addresses 1 and %d, so a failover would switch to other queues; use the same virtual host in every address", i+1)
-		}
+// invalidAddressError describes what is wrong with addresses[i], without quoting it.
+func invalidAddressError(addresses []string, i int) error {
+	position := ""
+	if len(addresses) > 1 {
+		position = fmt.Sprintf(" (address %d of %d)", i+1, len(addresses))
 	}
-
-	return nodes, nil
+	return fmt.Errorf("rabbitmq: Connection.AmqpURI%s %s", position, syntaxFault(addresses[i]))
 }
 
 // String returns the node's URL without its password.
@@ -94,11 +120,16 @@ func (n node) redactError(err error) error {
 	if !hasStrayAt(n.address) {
 		return err
 	}
-	text := strings.NewReplacer(n.uri.Host, mask, ":"+strconv.Itoa(n.uri.Port), ":"+mask).Replace
-	if n.uri.Vhost == "/" {
-		return redactedError{text(err.Error()), err}
+
+	text := err.Error()
+	if n.uri.Vhost != "/" {
+		text = strings.ReplaceAll(text, n.uri.Vhost, mask)
 	}
-	return redactedError{text(strings.ReplaceAll(err.Error(), n.uri.Vhost, mask)), err}
+
+	port := ":" + strconv.Itoa(n.uri.Port)
+	text = strings.NewReplacer(n.uri.Host, mask, port, ":"+mask).Replace(text)
+
+	return redactedError{text: text, err: err}
 }
 
 // redactedError replaces the text of an error.

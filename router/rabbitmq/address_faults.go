@@ -41,13 +41,15 @@ func isMalformedList(address string) bool {
 	if parts == nil {
 		return false
 	}
-
 	userInfo := parts[1]
 	rest := parts[3]
+
+	// In amqp://u:p@a,u:p@b/, the user info is "u:p@a,u:p": the same credentials around a host.
 	credentials, after, _ := strings.Cut(userInfo, "@")
 	between, repeated := strings.CutSuffix(after, credentials)
+	repeatsCredentials := repeated && hostAndSeparator.MatchString(between)
 
-	return (repeated && hostAndSeparator.MatchString(between)) || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
+	return repeatsCredentials || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
 }
 
 // syntaxFault returns the most likely fault of an invalid address.
@@ -56,13 +58,17 @@ func syntaxFault(address string) string {
 	if parts == nil {
 		return schemeFault
 	}
-
 	host := parts[2]
 	rest := parts[3]
-	_, port, _ := strings.Cut(host[strings.LastIndex(host, "]")+1:], ":")
+
+	// The colons within the brackets of an IPv6 address do not start the port.
+	afterBrackets := host[strings.LastIndex(host, "]")+1:]
+	_, port, _ := strings.Cut(afterBrackets, ":")
+	number, err := strconv.Atoi(port)
+	validPort := port == "" || (err == nil && isPort(number))
 
 	// If an @ follows, the supposed port is probably the start of a password that contains a slash.
-	if n, err := strconv.Atoi(port); port != "" && (err != nil || !isPort(n)) && !strings.Contains(rest, "@") {
+	if !validPort && !strings.Contains(rest, "@") {
 		return portFault
 	}
 

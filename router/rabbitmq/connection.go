@@ -62,8 +62,13 @@ type attempt struct {
 func newConnection(cfg wmamqp.ConnectionConfig, credentials credentialsFunc, writeTimeout time.Duration, logger watermill.LoggerAdapter) *connection {
 	nodes, _ := parseNodes(cfg) // validate has checked the addresses
 	c := &connection{
-		cfg: cfg, credentials: credentials, nodes: nodes, clustered: len(nodes) > 1,
-		writeTimeout: writeTimeout, logger: logger, pauses: backoff.NewConstantBackOff(redialAfter),
+		cfg:          cfg,
+		credentials:  credentials,
+		nodes:        nodes,
+		clustered:    len(nodes) > 1,
+		writeTimeout: writeTimeout,
+		logger:       logger,
+		pauses:       backoff.NewConstantBackOff(redialAfter),
 	}
 
 	if r := cfg.Reconnect; r != nil {
@@ -85,7 +90,9 @@ func (c *connection) channel(ctx context.Context) (*amqp.Channel, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer c.bound()()
+
+	stopTimeout := c.bound()
+	defer stopTimeout()
 
 	channel, err := conn.Channel()
 	if err != nil {
@@ -221,9 +228,7 @@ func (c *connection) current() *wire {
 // send heartbeats.
 func (c *connection) cutAfter(w *wire, d time.Duration) (stop func()) {
 	timer := time.AfterFunc(d, func() {
-		logTimeout.Log(c.logger, watermill.LogFields{
-			"waited": d.String(), "broker": w.broker,
-		})
+		logTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.broker})
 		_ = w.Close()
 	})
 	return func() { timer.Stop() }
@@ -238,9 +243,7 @@ func (c *connection) closeWithin(d time.Duration) (end func()) {
 	timer := time.AfterFunc(d+grace, func() {
 		c.stopDialing()
 		if w := c.current(); w != nil {
-			logCloseTimeout.Log(c.logger, watermill.LogFields{
-				"waited": d.String(), "broker": w.broker,
-			})
+			logCloseTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.broker})
 			_ = w.Close()
 		}
 	})
@@ -258,7 +261,10 @@ func (c *connection) disconnect(conn *amqp.Connection, w *wire) error {
 	if c.blocked.Load() {
 		_ = w.Close()
 	}
-	defer c.cutAfter(w, min(disconnectTimeout, c.writeTimeout))()
+
+	stopTimeout := c.cutAfter(w, min(disconnectTimeout, c.writeTimeout))
+	defer stopTimeout()
+
 	return conn.Close()
 }
 
@@ -282,34 +288,37 @@ func (c *connection) frame() int {
 // watch records and logs whether the broker is blocking publishers. When the connection ends, watch
 // logs the loss unless Close caused it.
 func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closing <-chan *amqp.Error) {
+	// The driver closes blockings when the connection ends.
 	for b := range blockings {
 		c.blocked.Store(b.Active)
 
 		if b.Active {
-			logBlocked.Log(c.logger, errors.New(b.Reason),
-				watermill.LogFields{"reason": b.Reason, "broker": broker})
+			logBlocked.Log(c.logger, errors.New(b.Reason), watermill.LogFields{"reason": b.Reason, "broker": broker})
 		} else {
 			logUnblocked.Log(c.logger, watermill.LogFields{"broker": broker})
 		}
 	}
-
 	c.blocked.Store(false)
 
-	if err, lost := <-closing; lost {
-		if undecodable(err) {
-			c.lostOverMessage.Add(1)
-		}
-
-		c.mu.Lock()
-		closed := c.closed
-		c.mu.Unlock()
-
-		if closed { // expected: Close cuts an unresponsive connection
-			return
-		}
-
-		logConnectionLost.Log(c.logger, err, watermill.LogFields{"broker": broker})
+	// After a graceful close, the driver sends no error.
+	err, lost := <-closing
+	if !lost {
+		return
 	}
+
+	if undecodable(err) {
+		c.lostOverMessage.Add(1)
+	}
+
+	c.mu.Lock()
+	closed := c.closed
+	c.mu.Unlock()
+
+	if closed { // expected: Close cuts an unresponsive connection
+		return
+	}
+
+	logConnectionLost.Log(c.logger, err, watermill.LogFields{"broker": broker})
 }
 
 // close closes the connection and waits for its goroutines. It is idempotent.

@@ -35,7 +35,8 @@ func credentialFaults(c wmamqp.ConnectionConfig, credentials credentialsFunc) []
 	// Require a user in all addresses or in none. An address without a user would log in as guest,
 	// and that mistake would show only during a failover to its node.
 	nodes, _ := parseNodes(c) // faults reports the error
-	if slices.ContainsFunc(nodes, func(n node) bool { return n.hasUser != nodes[0].hasUser }) {
+	differsFromFirst := func(n node) bool { return n.hasUser != nodes[0].hasUser }
+	if slices.ContainsFunc(nodes, differsFromFirst) {
 		return []error{errors.New("rabbitmq: Connection.AmqpURI has a user in only some of its addresses; repeat <user>:<password>@ in every address, or list the hosts in one URL, as in amqp://<user>:<password>@<host1>:5672,<host2>:5672/")}
 	}
 
@@ -90,8 +91,12 @@ func (e credentialsError) Is(target error) bool {
 // mayHaveExpired reports whether cause is a denial that expired credentials from the Credentials
 // function could explain.
 func (c *connection) mayHaveExpired(cause error) bool {
+	if c.credentials == nil || errors.Is(cause, ErrConnection) {
+		return false
+	}
+
 	var said *amqp.Error
-	return c.credentials != nil && !errors.Is(cause, ErrConnection) && errors.As(cause, &said) && said.Server && said.Code == amqp.AccessRefused
+	return errors.As(cause, &said) && said.Server && said.Code == amqp.AccessRefused
 }
 
 // renewIfDenied closes w if the broker denied an operation and the Credentials function now returns
@@ -110,12 +115,14 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 
 	current, err := c.fetchLogin()
 	if err != nil {
-		return false, credentialsError{err}
+		return false, credentialsError{err: err}
 	}
 	if *current == *w.login {
 		return false, nil
 	}
-	if w.Close() == nil { // log once, although several channels can be denied
+
+	// Several channels can be denied. Only the first Close succeeds, so the line is logged once.
+	if err := w.Close(); err == nil {
 		logAccessDenied.Log(c.logger, watermill.LogFields{"broker": w.broker, "reason": cause.Error()})
 	}
 

@@ -25,6 +25,14 @@ const (
 
 var errSlowNode = errors.New("the node did not respond before another node connected")
 
+// dialResult is the result of dialing one node.
+type dialResult struct {
+	index int // of the node in this round
+	conn  *amqp.Connection
+	wire  *wire
+	err   error
+}
+
 // dialNodes makes one round of the nodes and returns the first connection that opens. It dials the
 // next node as soon as a dial fails, or after nextNodeAfter. The round starts after the node that
 // was connected last, because that node has probably just failed.
@@ -35,66 +43,74 @@ var errSlowNode = errors.New("the node did not respond before another node conne
 func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 	l, err := c.fetchLogin()
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", ErrConnection, credentialsError{err})
+		return nil, nil, fmt.Errorf("%w: %w", ErrConnection, credentialsError{err: err})
 	}
 
 	ctx, cancel := context.WithCancel(c.dialing)
 	defer cancel()
 
-	type result struct {
-		index int
-		conn  *amqp.Connection
-		wire  *wire
-		err   error
-	}
-
 	nodes := c.nodes
-	results := make(chan result)
-	errs := make([]error, len(nodes))
+	results := make(chan dialResult)
 	roundOver := make(chan struct{})
 	defer close(roundOver)
 
-	for started, failed := 0, 0; failed < len(nodes); {
-		var slow <-chan time.Time
-		if started < len(nodes) {
-			r := result{index: started}
-			c.watchers.Go(func() {
-				r.conn, r.wire, r.err = c.dialNode(ctx, nodes[r.index], l)
-				select {
-				case results <- r:
-				case <-roundOver:
-					if r.err == nil { // another node was faster
-						_ = r.wire.Close()
-					}
-				}
-			})
+	dial := func(index int) {
+		r := dialResult{index: index}
+		r.conn, r.wire, r.err = c.dialNode(ctx, nodes[index], l)
 
-			errs[started], slow = errSlowNode, time.After(nextNodeAfter)
+		select {
+		case results <- r:
+		case <-roundOver:
+			if r.err == nil { // another node was faster
+				_ = r.wire.Close()
+			}
+		}
+	}
+
+	errs := make([]error, len(nodes))
+	started := 0
+	failed := 0
+	for failed < len(nodes) {
+		var slow <-chan time.Time // nil once every node has been dialed
+		if started < len(nodes) {
+			index := started
+			c.watchers.Go(func() { dial(index) })
+
+			errs[index] = errSlowNode // until its result arrives
+			slow = time.After(nextNodeAfter)
 			started++
 		}
 
 		select {
 		case <-slow:
+
 		case r := <-results:
-			if r.err == nil {
-				for i, n := range nodes[:r.index] {
-					logNodeSkipped.Log(c.logger, watermill.LogFields{"broker": n.String(), "reason": errs[i].Error()})
-				}
-				c.nodes = slices.Concat(nodes[r.index+1:], nodes[:r.index+1])
-				return r.conn, r.wire, nil
+			if r.err != nil {
+				errs[r.index] = nodes[r.index].redactError(r.err)
+				failed++
+				continue
 			}
 
-			errs[r.index] = nodes[r.index].redactError(r.err)
-			failed++
+			for i, n := range nodes[:r.index] {
+				logNodeSkipped.Log(c.logger, watermill.LogFields{"broker": n.String(), "reason": errs[i].Error()})
+			}
+
+			// Rotate the list, so that the next round tries this node last.
+			c.nodes = slices.Concat(nodes[r.index+1:], nodes[:r.index+1])
+			return r.conn, r.wire, nil
 		}
 	}
 
-	err = fmt.Errorf("%w at %s: %w", ErrConnection, nodes[0], errs[0])
+	return nil, nil, allNodesError(nodes, errs)
+}
+
+// allNodesError returns an [ErrConnection] that names each node with its error.
+func allNodesError(nodes []node, errs []error) error {
+	err := fmt.Errorf("%w at %s: %w", ErrConnection, nodes[0], errs[0])
 	for i := 1; i < len(nodes); i++ {
 		err = fmt.Errorf("%w; at %s: %w", err, nodes[i], errs[i])
 	}
-
-	return nil, nil, err
+	return err
 }
 
 // dialNode opens a connection to one node. Canceling ctx interrupts the TLS and AMQP handshakes by
@@ -103,8 +119,10 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 	cfg := c.driverConfig()
 	customDial := cfg.Dial
 	if timeout := c.dialTimeout(n, customDial != nil); timeout > 0 {
+		cause := fmt.Errorf("no response within %s: %w", timeout, os.ErrDeadlineExceeded)
+
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no response within %s: %w", timeout, os.ErrDeadlineExceeded))
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, cause)
 		defer cancel()
 	}
 
@@ -126,7 +144,8 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 	}
 
 	conn, err := amqp.DialConfig(l.apply(n), cfg)
-	if !stop() {
+	interrupted := !stop()
+	if interrupted {
 		err = context.Cause(ctx) // the driver would report the closed socket as a wrong password
 	}
 	if err != nil && w != nil {

@@ -51,7 +51,7 @@ func (w *wire) hold() (send func()) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.holders--
-		if w.flush() != nil {
+		if err := w.flush(); err != nil {
 			_ = w.Close() // Write reported success, so this is how the driver sees the failure
 		}
 	}

@@ -57,7 +57,11 @@ const headerOverhead = 6
 // represent properties. If the message cannot be encoded in AMQP, the error wraps [ErrInvalid] and
 // names the cause.
 func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
-	p := amqp.Publishing{Body: msg.Payload, Headers: make(amqp.Table, len(msg.Metadata)+1), DeliveryMode: amqp.Persistent}
+	p := amqp.Publishing{
+		Body:         msg.Payload,
+		Headers:      make(amqp.Table, len(msg.Metadata)+1),
+		DeliveryMode: amqp.Persistent,
+	}
 	if m.Transient {
 		p.DeliveryMode = amqp.Transient
 	}
@@ -74,7 +78,8 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 			}
 		case brokersHeaders[key]:
 		case copies[key]:
-			return amqp.Publishing{}, fmt.Errorf("%w: the metadata key %s is reserved by RabbitMQ for a list of routing keys; rename the key", ErrInvalid, key)
+			return amqp.Publishing{}, fmt.Errorf("%w: the metadata key %s is reserved by RabbitMQ for a list of routing keys; rename the key",
+				ErrInvalid, key)
 		default:
 			p.Headers[key] = value
 		}
@@ -105,16 +110,19 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 func headersFit(headers amqp.Table) error {
 	for key := range headers {
 		if len(key) > maxShort {
-			return fmt.Errorf("%w: a metadata key has %d bytes, but the limit is %d; shorten the key", ErrInvalid, len(key), maxShort)
+			return fmt.Errorf("%w: a metadata key has %d bytes, but the limit is %d; shorten the key",
+				ErrInvalid, len(key), maxShort)
 		}
 	}
 
 	if len(headers) > maxKeys {
-		return fmt.Errorf("%w: the message has %d headers, but the Go AMQP driver's limit is %d; move metadata to the payload", ErrInvalid, len(headers), maxKeys)
+		return fmt.Errorf("%w: the message has %d headers, but the Go AMQP driver's limit is %d; move metadata to the payload",
+			ErrInvalid, len(headers), maxKeys)
 	}
 
 	if size := headersSize(headers); size > maxHeaders {
-		return fmt.Errorf("%w: the encoded metadata has %d bytes, but the limit is %d; move metadata to the payload", ErrInvalid, size, maxHeaders)
+		return fmt.Errorf("%w: the encoded metadata has %d bytes, but the limit is %d; move metadata to the payload",
+			ErrInvalid, size, maxHeaders)
 	}
 
 	return nil
@@ -133,10 +141,19 @@ func headersSize(headers amqp.Table) (size int) {
 
 // frameOfHeaders returns the size of the frame that carries a message's properties and headers.
 func frameOfHeaders(p amqp.Publishing) int {
-	size := 8 + 14 + 4 + 10 // framing, content header, table length, fixed-size properties
+	const (
+		framing             = 8
+		contentHeader       = 14
+		tableLength         = 4
+		fixedSizeProperties = 10
+		stringLength        = 1
+	)
+
+	size := framing + contentHeader + tableLength + fixedSizeProperties
 	for _, value := range texts(&p) {
-		size += 1 + len(*value)
+		size += stringLength + len(*value)
 	}
+
 	return size + headersSize(p.Headers)
 }
 

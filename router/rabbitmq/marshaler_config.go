@@ -50,9 +50,20 @@ type tolerant struct {
 // fromBroker holds the metadata keys under which Unmarshal stores AMQP properties and delivery
 // details. They are removed from the headers that a watermill-amqp marshaler produces.
 var fromBroker = map[string]bool{
-	MetadataMessageID: true, MetadataCorrelationID: true, MetadataContentType: true, MetadataContentEncoding: true, MetadataType: true,
-	MetadataAppID: true, MetadataReplyTo: true, MetadataExpiration: true, MetadataPriority: true, MetadataTimestamp: true,
-	MetadataRedelivered: true, MetadataExchange: true, MetadataRoutingKey: true, MetadataUserID: true,
+	MetadataMessageID:       true,
+	MetadataCorrelationID:   true,
+	MetadataContentType:     true,
+	MetadataContentEncoding: true,
+	MetadataType:            true,
+	MetadataAppID:           true,
+	MetadataReplyTo:         true,
+	MetadataExpiration:      true,
+	MetadataPriority:        true,
+	MetadataTimestamp:       true,
+	MetadataRedelivered:     true,
+	MetadataExchange:        true,
+	MetadataRoutingKey:      true,
+	MetadataUserID:          true,
 }
 
 // Marshal calls the wrapped marshaler. If the message was received from RabbitMQ, its metadata can
@@ -71,8 +82,13 @@ func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 // Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
 func (t tolerant) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	msg, err := t.reader.Unmarshal(d)
+	if err != nil {
+		return nil, err
+	}
+
 	if t.correlated && d.CorrelationId != "" {
 		msg.UUID = readable(d.CorrelationId)
 	}
-	return msg, err
+
+	return msg, nil
 }

@@ -60,9 +60,15 @@ const (
 // brokersHeaders are the headers that record a message's delivery history. They are not
 // republished, because that history does not apply to the new message.
 var brokersHeaders = map[string]bool{
-	"x-death": true, "x-delivery-count": true, "x-acquired-count": true,
-	"x-first-death-exchange": true, "x-first-death-queue": true, "x-first-death-reason": true,
-	"x-last-death-exchange": true, "x-last-death-queue": true, "x-last-death-reason": true,
+	"x-death":                true,
+	"x-delivery-count":       true,
+	"x-acquired-count":       true,
+	"x-first-death-exchange": true,
+	"x-first-death-queue":    true,
+	"x-first-death-reason":   true,
+	"x-last-death-exchange":  true,
+	"x-last-death-queue":     true,
+	"x-last-death-reason":    true,
 	transport.RedeliveredKey: true,
 }
 
@@ -76,8 +82,10 @@ const metadataName = "name"
 // substitutes maps the metadata key of an AMQP property to the metadata key that supplies its
 // default. For example, amqp.type defaults to the value of "name".
 var substitutes = map[string]string{
-	MetadataContentType: outboxstore.MetadataContentType, MetadataAppID: outboxstore.MetadataSource,
-	MetadataTimestamp: outboxstore.MetadataOccurredAt, MetadataType: metadataName,
+	MetadataContentType: outboxstore.MetadataContentType,
+	MetadataAppID:       outboxstore.MetadataSource,
+	MetadataTimestamp:   outboxstore.MetadataOccurredAt,
+	MetadataType:        metadataName,
 }
 
 // Redelivered reports whether the broker has delivered the message before. It reads
@@ -87,9 +95,14 @@ func Redelivered(msg *message.Message) bool { return msg.Metadata[MetadataRedeli
 // texts returns pointers to the string properties of p, by metadata key.
 func texts(p *amqp.Publishing) map[string]*string {
 	return map[string]*string{
-		MetadataMessageID: &p.MessageId, MetadataCorrelationID: &p.CorrelationId, MetadataContentType: &p.ContentType,
-		MetadataContentEncoding: &p.ContentEncoding, MetadataType: &p.Type, MetadataAppID: &p.AppId,
-		MetadataReplyTo: &p.ReplyTo, MetadataExpiration: &p.Expiration,
+		MetadataMessageID:       &p.MessageId,
+		MetadataCorrelationID:   &p.CorrelationId,
+		MetadataContentType:     &p.ContentType,
+		MetadataContentEncoding: &p.ContentEncoding,
+		MetadataType:            &p.Type,
+		MetadataAppID:           &p.AppId,
+		MetadataReplyTo:         &p.ReplyTo,
+		MetadataExpiration:      &p.Expiration,
 	}
 }
 

@@ -86,8 +86,9 @@ func number(v float64, original any) any {
 
 // decimal formats Value / 10^Scale without losing digits.
 func decimal(d amqp.Decimal) string {
-	unscaled := big.NewInt(int64(d.Value))
-	return new(big.Rat).SetFrac(unscaled, new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(d.Scale)), nil)).FloatString(int(d.Scale))
+	numerator := big.NewInt(int64(d.Value))
+	denominator := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(d.Scale)), nil)
+	return new(big.Rat).SetFrac(numerator, denominator).FloatString(int(d.Scale))
 }
 
 // instant formats a time in UTC with layout, or as Unix seconds if its year is outside 0 to 9999.
@@ -109,12 +110,22 @@ func parseInstant(text string) (time.Time, error) {
 
 // asSent reverses readable.
 func asSent(text string) string {
-	if encoded, ok := strings.CutPrefix(text, base64Prefix); ok {
-		if raw, err := base64.StdEncoding.DecodeString(encoded); err == nil && readable(string(raw)) == text {
-			return string(raw)
-		}
+	encoded, hasPrefix := strings.CutPrefix(text, base64Prefix)
+	if !hasPrefix {
+		return text
 	}
-	return text
+
+	raw, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return text
+	}
+
+	// Ordinary text can start with the prefix too. Decode only what this package would have encoded.
+	if readable(string(raw)) != text {
+		return text
+	}
+
+	return string(raw)
 }
 
 const base64Prefix = "base64:"
@@ -132,7 +143,9 @@ func readable(s string) string {
 // have a special meaning if the message were republished: a name that starts with "amqp." would
 // become an AMQP property, and CC or BCC would make the broker route extra copies again.
 func key(name string) string {
-	name = strings.ReplaceAll(strings.ToValidUTF8(name, "?"), "\x00", "?")
+	name = strings.ToValidUTF8(name, "?")
+	name = strings.ReplaceAll(name, "\x00", "?")
+
 	if strings.HasPrefix(name, reserved) || copies[name] {
 		return "header." + name
 	}

@@ -63,9 +63,13 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	}
 
 	return &Publisher{
-		cfg: cfg, logger: logger, connection: newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
-		places: semaphore.NewWeighted(int64(cfg.MaxInFlight)), opening: make(chan struct{}, 1),
-		suspects: map[returnKey]bool{}, unknown: map[string]unknown{},
+		cfg:        cfg,
+		logger:     logger,
+		connection: newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
+		places:     semaphore.NewWeighted(int64(cfg.MaxInFlight)),
+		opening:    make(chan struct{}, 1),
+		suspects:   map[returnKey]bool{},
+		unknown:    map[string]unknown{},
 	}, nil
 }
 
@@ -129,18 +133,24 @@ func (p *Publisher) send(b *batch) (left int) {
 	}
 
 	n := int64(len(b.publications))
-	if p.places.Acquire(b.ctx, n) != nil {
-		return b.fail(b.unconfirmed())
+	if err := p.places.Acquire(b.ctx, n); err != nil {
+		b.fail(b.unconfirmed())
+		return 0
 	}
+	releaseSlots := func() { p.places.Release(n) }
 
-	b.release = append(b.release, func() { p.places.Release(n) }, p.admit(b))
+	endAdmission := p.admit(b)
+	b.release = append(b.release, releaseSlots, endAdmission)
+
 	if p.connection.blocked.Load() {
-		return b.fail(outboxstore.Unavailable(ErrBlocked))
+		b.fail(outboxstore.Unavailable(ErrBlocked))
+		return 0
 	}
 
 	channel, err := p.open(b)
 	if err != nil {
-		return b.fail(err)
+		b.fail(err)
+		return 0
 	}
 
 	b.dropOversized(channel.frame)
@@ -150,7 +160,8 @@ func (p *Publisher) send(b *batch) (left int) {
 
 	// Do not set the mandatory flag for a delayed-message exchange. That plugin returns every
 	// delayed message as unroutable, although it delivers the message later.
-	return channel.publish(b, !p.cfg.AllowUnroutable && p.cfg.Exchange.Type != "x-delayed-message")
+	mandatory := !p.cfg.AllowUnroutable && p.cfg.Exchange.Type != "x-delayed-message"
+	return channel.publish(b, mandatory)
 }
 
 // open returns the channel, after opening it and declaring the batch's exchange if necessary. Only
@@ -177,7 +188,8 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 
 	if channel == nil || channel.IsClosed() {
 		var err error
-		if channel, err = newConfirmChannel(b.ctx, p.connection); err != nil {
+		channel, err = newConfirmChannel(b.ctx, p.connection)
+		if err != nil {
 			return nil, outboxstore.Unavailable(err)
 		}
 
@@ -240,7 +252,10 @@ func (p *Publisher) Close() error {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
-	defer p.connection.closeWithin(p.cfg.ConfirmTimeout)()
+
+	stopTimeout := p.connection.closeWithin(p.cfg.ConfirmTimeout)
+	defer stopTimeout()
+
 	p.inFlight.Wait()
 	p.connection.close()
 	return nil

@@ -47,15 +47,27 @@ const maxBatch = 64
 // batch ends at the size limit, or before a message whose context has a different Done channel. A
 // message that may have made the broker close an AMQP channel earlier gets a batch to itself.
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
-	b := &batch{publisher: p, exchange: p.cfg.Exchange.GenerateName(topic), key: p.cfg.Publish.GenerateRoutingKey(topic)}
+	b := &batch{
+		publisher: p,
+		exchange:  p.cfg.Exchange.GenerateName(topic),
+		key:       p.cfg.Publish.GenerateRoutingKey(topic),
+	}
+
 	ctx, cancel := context.WithTimeout(messages[0].Context(), p.cfg.ConfirmTimeout)
 	b.ctx = ctx
 	b.release = append(b.release, cancel)
 
-	size := min(len(messages), maxBatch, max(1, p.cfg.MaxInFlight/4))
+	quarterOfSlots := max(1, p.cfg.MaxInFlight/4)
+	size := min(len(messages), maxBatch, quarterOfSlots)
 	b.publications = make([]*publication, 0, size)
+
 	for i, msg := range messages {
-		if len(b.publications) == size || msg.Context().Done() != messages[0].Context().Done() {
+		if len(b.publications) == size {
+			break
+		}
+
+		// The batch waits with the first message's context, so the others must be canceled with it.
+		if msg.Context().Done() != messages[0].Context().Done() {
 			break
 		}
 
@@ -66,17 +78,19 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 			continue
 		}
 
+		// A suspect needs a separate batch, so it is left for the next one unless it is the first.
 		k := returnKey{id: written.MessageId, exchange: b.exchange, key: b.key}
-		suspected := p.suspected(k, len(b.publications) == 0)
-		if suspected && len(b.publications) > 0 {
+		isFirst := len(b.publications) == 0
+		suspected := p.suspected(k, isFirst)
+		if suspected && !isFirst {
 			break
 		}
 
 		b.publications = append(b.publications, &publication{returnKey: k, at: i, written: written, result: &results[i]})
 		b.taken++
-		b.exclusive = suspected
 
 		if suspected {
+			b.exclusive = true
 			break
 		}
 	}
@@ -92,19 +106,26 @@ func (p *Publisher) write(b *batch, msg *message.Message) (amqp.Publishing, erro
 	}
 
 	written, err := p.cfg.Marshaler.Marshal(msg)
-	if err == nil {
-		err = written.Headers.Validate()
+	if err != nil {
+		return amqp.Publishing{}, err
 	}
 
-	if _, checked := p.cfg.Marshaler.(Marshaler); err == nil && !checked {
-		err = fits(written)
+	if err := written.Headers.Validate(); err != nil {
+		return amqp.Publishing{}, err
+	}
+
+	// This package's Marshaler has already checked the limits.
+	if _, checked := p.cfg.Marshaler.(Marshaler); !checked {
+		if err := fits(written); err != nil {
+			return amqp.Publishing{}, err
+		}
 	}
 
 	if written.MessageId == "" && len(msg.UUID) <= maxShort {
 		written.MessageId = msg.UUID // identifies the message if the broker returns it
 	}
 
-	return written, err
+	return written, nil
 }
 
 // dropOversized rejects messages whose headers and properties exceed the negotiated frame size. The
@@ -116,11 +137,14 @@ func (b *batch) dropOversized(frame int) {
 
 	b.publications = slices.DeleteFunc(b.publications, func(m *publication) bool {
 		size := frameOfHeaders(m.written)
-		if size > frame {
-			*m.result = outboxstore.Rejected(fmt.Errorf("%w: the metadata needs a frame of %d bytes, but the connection's limit is %d; move data to the payload, or raise the broker's frame_max and Connection.AmqpConfig.FrameSize",
-				ErrInvalid, size, frame))
+		if size <= frame {
+			return false
 		}
-		return size > frame
+
+		err := fmt.Errorf("%w: the metadata needs a frame of %d bytes, but the connection's limit is %d; move data to the payload, or raise the broker's frame_max and Connection.AmqpConfig.FrameSize",
+			ErrInvalid, size, frame)
+		*m.result = outboxstore.Rejected(err)
+		return true
 	})
 }
 
@@ -166,18 +190,18 @@ func (b *batch) outcome(m *publication) error {
 	case !m.confirmed.Acked():
 		return outboxstore.Busy(fmt.Errorf("%w: %s", ErrNacked, b))
 	case b.channel.hasReturned(m):
-		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections", ErrUnroutable, b))
+		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections",
+			ErrUnroutable, b))
 	}
 
 	return nil
 }
 
-// fail sets err as the result of every message. It returns 0, because no message is left to send.
-func (b *batch) fail(err error) (left int) {
+// fail sets err as the result of every message.
+func (b *batch) fail(err error) {
 	for _, m := range b.publications {
 		*m.result = err
 	}
-	return 0
 }
 
 // finish releases the batch's resources in reverse order of acquisition.

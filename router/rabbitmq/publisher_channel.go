@@ -42,16 +42,23 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	if err != nil {
 		return nil, err
 	}
-	defer conn.bound()()
 
-	if err := channel.Confirm(false); err != nil {
+	stopTimeout := conn.bound()
+	defer stopTimeout()
+
+	const noWait = false
+	if err := channel.Confirm(noWait); err != nil {
 		_ = channel.Close()
 		return nil, fmt.Errorf("%w: enable publisher confirms: %w", ErrConnection, err)
 	}
 
 	c := &confirmChannel{
-		Channel: channel, wire: conn.current(), frame: conn.frame(), inFlight: map[returnKey]*publication{}, returnsRead: make(chan struct{}),
-		closing: channel.NotifyClose(make(chan *amqp.Error, 1)),
+		Channel:     channel,
+		wire:        conn.current(),
+		frame:       conn.frame(),
+		inFlight:    map[returnKey]*publication{},
+		returnsRead: make(chan struct{}),
+		closing:     channel.NotifyClose(make(chan *amqp.Error, 1)),
 	}
 
 	c.freed = sync.NewCond(&c.mu)
@@ -66,10 +73,14 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
 	b.channel = c
 	left = c.enter(b)
-	defer c.wire.hold()()
 
+	// Send the whole batch in as few network writes as possible.
+	flush := c.wire.hold()
+	defer flush()
+
+	const immediate = false
 	for _, m := range b.publications {
-		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.key, mandatory, false, m.written)
+		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.key, mandatory, immediate, m.written)
 		if err != nil {
 			// The message was not sent completely, so it cannot have caused the channel to close.
 			*m.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))
@@ -132,8 +143,9 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 				return
 			}
 
+			k := returnKey{id: r.MessageId, exchange: r.Exchange, key: r.RoutingKey}
 			c.mu.Lock()
-			if m := c.inFlight[returnKey{r.MessageId, r.Exchange, r.RoutingKey}]; m != nil {
+			if m := c.inFlight[k]; m != nil {
 				m.returned = true
 			}
 			c.mu.Unlock()
@@ -157,7 +169,9 @@ func (c *confirmChannel) hasReturned(m *publication) bool {
 func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.unawaited = append(slices.DeleteFunc(c.unawaited, (*amqp.DeferredConfirmation).Acked), confirmed)
+
+	c.unawaited = slices.DeleteFunc(c.unawaited, (*amqp.DeferredConfirmation).Acked)
+	c.unawaited = append(c.unawaited, confirmed)
 }
 
 // whyClosed returns the number of messages that were unconfirmed when the channel closed, and the

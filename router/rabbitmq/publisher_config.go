@@ -44,17 +44,28 @@ type PublisherConfig struct {
 	MaxInFlight int
 }
 
+const (
+	defaultConfirmTimeout = 30 * time.Second
+	defaultMaxInFlight    = 1000
+)
+
 func (c *PublisherConfig) setDefaults() {
 	c.Marshaler = marshalerOf(c.Config)
-	c.ConfirmTimeout = cmp.Or(c.ConfirmTimeout, 30*time.Second)
-	c.MaxInFlight = cmp.Or(c.MaxInFlight, 1000)
-	c.TopologyBuilder = cmp.Or[wmamqp.TopologyBuilder](c.TopologyBuilder, &wmamqp.DefaultTopologyBuilder{})
+	c.ConfirmTimeout = cmp.Or(c.ConfirmTimeout, defaultConfirmTimeout)
+	c.MaxInFlight = cmp.Or(c.MaxInFlight, defaultMaxInFlight)
+
+	if c.TopologyBuilder == nil {
+		c.TopologyBuilder = &wmamqp.DefaultTopologyBuilder{}
+	}
 }
 
 // validate returns all errors in the configuration.
 func (c PublisherConfig) validate() error {
 	errs := append(faults(c.Config), credentialFaults(c.Connection, c.Credentials)...)
-	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...)) }
+	fault := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...))
+	}
+
 	if c.Publish.GenerateRoutingKey == nil {
 		fault("Publish.GenerateRoutingKey is nil; set it to a function that returns a topic's routing key")
 	}
@@ -77,16 +88,24 @@ func (c PublisherConfig) validate() error {
 
 // faults returns the errors in the settings that the publisher and the subscriber have in common.
 func faults(c wmamqp.Config) (errs []error) {
-	fault := func(text string) { errs = append(errs, errors.New("rabbitmq: "+text)) }
+	fault := func(text string) {
+		errs = append(errs, errors.New("rabbitmq: "+text))
+	}
+
 	driver := amqp.Config{}
 	if c.Connection.AmqpConfig != nil {
 		driver = *c.Connection.AmqpConfig
 	}
 
-	switch nodes, err := parseNodes(c.Connection); {
-	case err != nil:
+	nodes, err := parseNodes(c.Connection)
+	if err != nil {
 		errs = append(errs, err)
-	case nodes[0].uri.Scheme == "amqp" && driver.Dial == nil && (c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil):
+	}
+
+	// A custom Dial can set up TLS itself.
+	unencrypted := err == nil && nodes[0].uri.Scheme == "amqp" && driver.Dial == nil
+	hasTLSConfig := c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil
+	if unencrypted && hasTLSConfig {
 		fault("Connection has a TLS configuration, but AmqpURI starts with amqp://, which sends the password and all messages unencrypted; use amqps://, or remove the TLS configuration")
 	}
 

@@ -15,42 +15,55 @@ import (
 // channel if the declaration fails.
 func (p *Publisher) declare(b *batch) error {
 	p.mu.Lock()
-	u := p.unknown[b.exchange]
+	cached := p.unknown[b.exchange]
 	p.mu.Unlock()
 
-	if time.Now().Before(u.until) {
-		return u.err
+	if time.Now().Before(cached.until) {
+		return cached.err
 	}
 
 	channel, err := p.connection.channel(b.ctx)
 	if err != nil {
 		return outboxstore.Unavailable(err)
 	}
-	defer p.connection.bound()()
+
+	stopTimeout := p.connection.bound()
+	defer stopTimeout()
 	defer func() { _ = channel.Close() }()
 
 	if err := p.cfg.TopologyBuilder.ExchangeDeclare(channel, b.exchange, p.cfg.Config); err != nil {
-		_, renewalErr := p.connection.renewIfDenied(p.connection.current(), err)
-		err = errors.Join(err, renewalErr)
-		name := inbox.Clean(b.exchange, maxShort)
-		if refusal(err) || unknownType(err) { // every message for this exchange would fail
-			busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's permissions, or use ExistingTopology", ErrRefused, name, err))
-			if unknownType(err) {
-				p.mu.Lock()
-				p.unknown[b.exchange] = unknown{busy, time.Now().Add(askUnknownAgain)}
-				p.mu.Unlock()
-			}
-
-			return busy
-		}
-
-		return outboxstore.Unavailable(fmt.Errorf("%w: declare exchange %q: %w", ErrConnection, name, err))
+		return p.handleDeclareError(b.exchange, err)
 	}
 
 	p.mu.Lock()
 	p.declared[b.exchange] = true
 	p.mu.Unlock()
+
 	return nil
+}
+
+// handleDeclareError classifies a failed declaration for the outbox forwarder. It also reconnects if
+// the credentials have expired, and caches the error if the exchange's type is unsupported.
+func (p *Publisher) handleDeclareError(exchange string, err error) error {
+	_, renewalErr := p.connection.renewIfDenied(p.connection.current(), err)
+	err = errors.Join(err, renewalErr)
+
+	name := inbox.Clean(exchange, maxShort)
+	if !refusal(err) && !unknownType(err) {
+		return outboxstore.Unavailable(fmt.Errorf("%w: declare exchange %q: %w", ErrConnection, name, err))
+	}
+
+	// Every message for this exchange would fail, so the error is not a rejection of the message.
+	busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's permissions, or use ExistingTopology",
+		ErrRefused, name, err))
+
+	if unknownType(err) {
+		p.mu.Lock()
+		p.unknown[exchange] = unknown{err: busy, until: time.Now().Add(askUnknownAgain)}
+		p.mu.Unlock()
+	}
+
+	return busy
 }
 
 // unknown is the cached error for an exchange whose type the broker does not support. Each attempt

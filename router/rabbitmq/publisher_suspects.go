@@ -23,36 +23,58 @@ import (
 // closeError returns the error for a message that was in flight when the channel closed.
 func (c *confirmChannel) closeError(b *batch, m *publication) error {
 	unanswered, cause := c.whyClosed()
-	c.renewal.Do(func() { c.renewed, c.renewalErr = b.publisher.connection.renewIfDenied(c.wire, cause) })
+	wasAlone := unanswered == 1
 
-	switch {
-	// The broker closed the connection with an error while only this message was unconfirmed. The
-	// cause may be the message or an internal broker error, so leave the error unclassified. The
-	// outbox forwarder has to determine whether it is a rejection or an outage.
-	case fatal(cause) && unanswered == 1:
-		return fmt.Errorf("%w: the broker closed the connection because of either an internal error or this message of %d bytes to %s: %w", ErrConnection, len(m.written.Body), b, cause)
-	case fatal(cause):
+	c.renewal.Do(func() {
+		c.renewed, c.renewalErr = b.publisher.connection.renewIfDenied(c.wire, cause)
+	})
+
+	if fatal(cause) {
+		// The broker closed the connection with an error while only this message was unconfirmed.
+		// The cause may be the message or an internal broker error, so leave the error unclassified.
+		// The outbox forwarder has to determine whether it is a rejection or an outage.
+		if wasAlone {
+			return fmt.Errorf("%w: the broker closed the connection because of either an internal error or this message of %d bytes to %s: %w",
+				ErrConnection, len(m.written.Body), b, cause)
+		}
+
 		b.publisher.suspect(m.returnKey)
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
-	case !refusal(cause):
+	}
+
+	// No message is the cause: the network has failed, for example, or the broker is shutting down.
+	if !refusal(cause) {
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
+	}
 
-	case isAbout(cause.Error(), m), unanswered == 1:
-		err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.written.Body), b, cause)
-		if c.renewed || c.renewalErr != nil { // the next credentials may be allowed to publish the message
-			return outboxstore.Busy(errors.Join(err, c.renewalErr))
-		}
-		if b.publisher.connection.mayHaveExpired(cause) {
-			return err // unclassified, so that the forwarder retries the message for hours
-		}
+	// The broker has rejected one of the messages in flight.
+	if isAbout(cause.Error(), m) || wasAlone {
+		return c.rejectionError(b, m, cause)
+	}
 
-		return outboxstore.Rejected(err)
-
-	case !saysWhich(cause.Error()):
+	if !saysWhich(cause.Error()) {
 		b.publisher.suspect(m.returnKey)
 	}
 
-	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of an unconfirmed message, not necessarily this one: %w", ErrConnection, cause))
+	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of an unconfirmed message, not necessarily this one: %w",
+		ErrConnection, cause))
+}
+
+// rejectionError returns the error for the message that made the broker close the channel. It is
+// classified as a rejection unless expired credentials could be the cause.
+func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) error {
+	err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.written.Body), b, cause)
+
+	// The next credentials may be allowed to publish the message.
+	if c.renewed || c.renewalErr != nil {
+		return outboxstore.Busy(errors.Join(err, c.renewalErr))
+	}
+
+	if b.publisher.connection.mayHaveExpired(cause) {
+		return err // unclassified, so that the forwarder retries the message for hours
+	}
+
+	return outboxstore.Rejected(err)
 }
 
 // These patterns match the broker's reasons for closing a channel. A reason names the routing key
@@ -72,6 +94,7 @@ func saysWhich(words string) bool {
 // isAbout reports whether the broker's error text refers to m.
 func isAbout(words string, m *publication) bool {
 	exchange := cmp.Or(m.exchange, "amq.default") // the broker's name for the default exchange
+
 	if match := aboutTopic.FindStringSubmatch(words); match != nil {
 		return match[1] == m.key && match[2] == exchange
 	}
@@ -82,7 +105,10 @@ func isAbout(words string, m *publication) bool {
 
 	if match := aboutSize.FindStringSubmatch(words); match != nil {
 		limit, err := strconv.Atoi(match[2])
-		return err == nil && len(m.written.Body) > limit
+		if err != nil {
+			return false
+		}
+		return len(m.written.Body) > limit
 	}
 
 	return false
@@ -92,9 +118,13 @@ func isAbout(words string, m *publication) bool {
 func (p *Publisher) suspect(k returnKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.suspects) >= 10*p.cfg.MaxInFlight { // drop suspects that were never published again
+
+	// Suspects that are never published again would otherwise accumulate.
+	maxSuspects := 10 * p.cfg.MaxInFlight
+	if len(p.suspects) >= maxSuspects {
 		clear(p.suspects)
 	}
+
 	p.suspects[k] = true
 }
 
@@ -144,5 +174,8 @@ func refusal(err error) bool {
 // count.
 func fatal(err error) bool {
 	var said *amqp.Error
-	return errors.As(err, &said) && said.Server && !refusal(err) && !unknownType(err) && said.Code != amqp.ConnectionForced
+	if !errors.As(err, &said) || !said.Server {
+		return false
+	}
+	return !refusal(err) && !unknownType(err) && said.Code != amqp.ConnectionForced
 }

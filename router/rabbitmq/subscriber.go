@@ -51,9 +51,10 @@ type Subscriber struct {
 // invalid, the error lists every problem. If logger is nil,
 // only warnings about an unsafe setup are logged, with [log/slog].
 func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
+	// After setDefaults, a default limit could not be told from an explicit one.
 	sized := cfg.InFlight != 0 || cfg.Consume.Qos.PrefetchCount > 1
-	cfg.setDefaults()
 
+	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -63,10 +64,13 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	}
 
 	s := &Subscriber{
-		cfg: cfg, sized: sized, logger: logger, connection: newSubscriberConnection(cfg, logger),
-		closing: make(chan struct{}), consumers: map[*subscription]consumerState{},
+		cfg:        cfg,
+		sized:      sized,
+		logger:     logger,
+		connection: newSubscriberConnection(cfg, logger),
+		closing:    make(chan struct{}),
+		consumers:  map[*subscription]consumerState{},
 	}
-
 	s.inherited = transport.Inherit(s.TransportProperties(""))
 	return s, nil
 }
@@ -84,25 +88,18 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return s.subscribe(ctx, topic, s.cfg.InFlight)
 }
 
+// subscribe implements Subscribe for the given in-flight limit.
 func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) (<-chan *message.Message, error) {
 	if !s.enter() {
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
 
-	q := &subscription{subscriber: s, connection: s.connection, topic: topic, places: make(chan struct{}, inFlight), out: make(chan *message.Message), keepsUnreadable: transport.OfferDecoder(ctx, s.reread)}
-	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
-	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	q.rescue, q.checkConsumers = transport.OfferRescue(ctx), transport.HasOrderingKey(ctx)
+	q := s.newSubscription(ctx, topic, inFlight)
 
-	if !s.sized {
-		transport.ReportDefaultInFlight(ctx)
-	}
-	if !q.inOrder() {
-		q.keyOf = transport.OfferKeyOrder(ctx)
-	}
-
+	// Clean up unless a goroutine takes the subscription over. This is deferred, because a function
+	// in the configuration may panic.
 	running := false
-	defer func() { // deferred, because a function in the configuration may panic
+	defer func() {
 		if !running {
 			q.cancel()
 			q.endScan()
@@ -121,27 +118,21 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	q.warnOfSharedQueue(policy)
 	q.warnOfSettings()
 
+	// If a warning is about to fail the router's startup, do not consume. Prefetched messages would
+	// move closer to the delivery limit.
 	if policy.Failing() {
-		// The router is about to fail. Prefetched messages would move closer to the delivery limit.
 		running = true
 		go q.idle()
 		return q.out, nil
 	}
 
-	before := q.connection.lostOverMessages()
-	first, err := q.consume(q.ctx)
-	if err != nil && q.connection.lostOverMessages() > before {
-		q.isolate(err)
-		if first, err = q.consume(q.ctx); err != nil && q.connection.lostOverMessages() > 0 {
-			err = nil // this queue has the undecodable message; run keeps retrying
-		}
-	}
+	first, err := q.startFirstConsumer()
 	if err != nil {
 		return nil, fmt.Errorf("rabbitmq: subscribe to topic %q, queue %q: %w", topic, q.queue, err)
 	}
 
 	running = true
-	q.report(first, ErrConnection) // first is nil if an undecodable message ended the connection
+	q.report(first, ErrConnection) // the error applies only if first is nil
 
 	go func() {
 		defer s.subscriptions.Done()
@@ -149,10 +140,67 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		defer q.unreport()
 		defer q.cancel()
 		defer q.rejoin()
+
 		q.run(first)
 	}()
 
 	return q.out, nil
+}
+
+// newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
+// the calls of package transport agree with the router on the features that the subscription uses.
+func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight int) *subscription {
+	q := &subscription{
+		subscriber: s,
+		connection: s.connection,
+		topic:      topic,
+		places:     make(chan struct{}, inFlight),
+		out:        make(chan *message.Message),
+	}
+
+	q.keepsUnreadable = transport.OfferDecoder(ctx, s.reread)
+	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
+	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
+	q.rescue = transport.OfferRescue(ctx)
+	q.checkConsumers = transport.HasOrderingKey(ctx)
+
+	if !s.sized {
+		transport.ReportDefaultInFlight(ctx)
+	}
+	if !q.inOrder() {
+		q.keyOf = transport.OfferKeyOrder(ctx)
+	}
+
+	return q
+}
+
+// startFirstConsumer starts consuming for Subscribe. It returns neither a consumer nor an error if
+// the queue holds a message that the AMQP driver cannot decode. [subscription.run] then keeps retrying.
+func (q *subscription) startFirstConsumer() (*consumer, error) {
+	lossesBefore := q.connection.lostOverMessages()
+	first, err := q.consume(q.ctx)
+	if err == nil {
+		return first, nil
+	}
+
+	lostToMessage := q.connection.lostOverMessages() > lossesBefore
+	if !lostToMessage {
+		return nil, err
+	}
+
+	// An undecodable message has ended the shared connection, but it can be in another
+	// subscription's queue. Retry on a dedicated connection.
+	q.isolate(err)
+
+	first, err = q.consume(q.ctx)
+	if err != nil {
+		if q.connection.lostOverMessages() > 0 { // the message is in this queue
+			return nil, nil
+		}
+		return nil, err
+	}
+
+	return first, nil
 }
 
 // idle waits for the end of a subscription that does not consume its queue.
@@ -170,6 +218,9 @@ func (q *subscription) idle() {
 	close(q.out)
 }
 
+// initializeTimeout limits the wait for a connection in SubscribeInitialize, which takes no context.
+const initializeTimeout = 30 * time.Second
+
 // SubscribeInitialize declares the topology for topic, so that its queue receives messages before
 // the first subscription.
 //
@@ -181,7 +232,7 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 	}
 	defer s.subscriptions.Done()
 
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), initializeTimeout)
 	defer cancel()
 
 	if err := s.declare(ctx, s.connection, topic, s.cfg.Queue.GenerateName(topic)); err != nil {
@@ -195,7 +246,10 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 // a declaration fails.
 func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
 	exchange := s.cfg.Exchange.GenerateName(topic)
-	if _, binds := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder); binds && exchange != "" && s.cfg.QueueBind.GenerateRoutingKey == nil {
+
+	_, isDefaultBuilder := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder)
+	bindsQueue := isDefaultBuilder && exchange != ""
+	if bindsQueue && s.cfg.QueueBind.GenerateRoutingKey == nil {
 		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
 	}
 
@@ -203,14 +257,20 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 	if err != nil {
 		return err
 	}
-	defer c.bound()()
 
-	err = s.buildTopology(channel, topic, queue, exchange)
-	if closed := channel.Close(); err == nil && !errors.Is(closed, amqp.ErrClosed) {
-		err = closed
+	stopTimeout := c.bound()
+	defer stopTimeout()
+
+	if err := s.buildTopology(channel, topic, queue, exchange); err != nil {
+		_ = channel.Close()
+		return err
 	}
 
-	return err
+	if err := channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) {
+		return err
+	}
+
+	return nil
 }
 
 // enter registers an operation that Close must wait for. It returns false if the subscriber is
@@ -233,16 +293,19 @@ func (s *Subscriber) Close() error {
 		s.closed = true
 		close(s.closing)
 	}
-
 	connections := append([]*connection{s.connection}, s.isolated...)
 	s.mu.Unlock()
 
+	// The subscriptions still need their connections for the last acks. The timeout keeps an
+	// unresponsive broker from blocking them.
 	for _, c := range connections {
 		c.stopDialing()
-		defer c.closeWithin(s.cfg.CloseTimeout)()
+		stopTimeout := c.closeWithin(s.cfg.CloseTimeout)
+		defer stopTimeout()
 	}
 
 	s.subscriptions.Wait()
+
 	for _, c := range connections {
 		c.close()
 	}
@@ -271,7 +334,9 @@ func (*Subscriber) GiveBack(msg *message.Message) {
 
 // WithInFlight returns a subscriber that shares the connection of s and has an in-flight limit of
 // n. router.Parallel calls it. Closing either subscriber closes both.
-func (s *Subscriber) WithInFlight(n int) message.Subscriber { return &window{s, n} }
+func (s *Subscriber) WithInFlight(n int) message.Subscriber {
+	return &window{Subscriber: s, n: n}
+}
 
 // WithBatches returns a subscriber that shares the connection of s and has an in-flight limit of
 // twice maxMessages, so that one batch can fill while another is handled. If the configuration sets
@@ -297,8 +362,13 @@ func (s *Subscriber) InOrder() bool { return s.cfg.InFlight == 1 }
 // failed the given number of attempts. That is the case if Consume.NoRequeueOnNack is set, or if
 // Queue.Arguments has a dead-letter exchange and an x-delivery-limit below attempts.
 func (s *Subscriber) DeadLetters(attempts int) bool {
-	limit, limited := integer(s.cfg.Queue.Arguments["x-delivery-limit"])
-	return s.cfg.Consume.NoRequeueOnNack || (limited && s.cfg.hasDeadLetterExchange() && limit >= 0 && limit < int64(attempts))
+	if s.cfg.Consume.NoRequeueOnNack {
+		return true
+	}
+
+	limit, configured := integer(s.cfg.Queue.Arguments["x-delivery-limit"])
+	limited := configured && limit >= 0
+	return limited && s.cfg.hasDeadLetterExchange() && limit < int64(attempts)
 }
 
 // integer converts a queue argument of any built-in integer type to int64.
@@ -363,9 +433,14 @@ type subscription struct {
 // inOrder reports whether the subscription delivers one message at a time.
 func (q *subscription) inOrder() bool { return cap(q.places) == 1 }
 
+// backOffResetAfter is how long a consumer must run for the reconnect backoff to start over.
+const backOffResetAfter = time.Minute
+
 // run runs c, and replaces it whenever it stops, until the subscription ends.
 func (q *subscription) run(c *consumer) {
-	s, delays := q.subscriber, pausesOf(*q.subscriber.cfg.Connection.Reconnect)
+	delays := pausesOf(*q.subscriber.cfg.Connection.Reconnect)
+
+	// Subscribe could not start a consumer. The router's handlers must not wait for its scan.
 	if c == nil {
 		q.endScan()
 		c = q.again(delays)
@@ -378,6 +453,7 @@ func (q *subscription) run(c *consumer) {
 			return
 		}
 
+		// The consumer has closed its channel on purpose, so its successor needs no backoff.
 		if errors.Is(why, errSuspended) {
 			c, why = q.consume(q.ctx)
 			if why == nil {
@@ -387,7 +463,7 @@ func (q *subscription) run(c *consumer) {
 		}
 
 		q.report(nil, why)
-		if time.Since(began) > time.Minute {
+		if time.Since(began) > backOffResetAfter {
 			delays.Reset()
 		}
 
@@ -400,7 +476,7 @@ func (q *subscription) run(c *consumer) {
 			if q.narrow == 0 && q.connection.lost() {
 				q.rejoin()
 			}
-			logConsumerStopped.Log(s.logger, why, q.fields())
+			logConsumerStopped.Log(q.subscriber.logger, why, q.fields())
 		}
 
 		// Before consuming again, wait until the router has stored the messages near the delivery
@@ -432,7 +508,8 @@ func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
 		// subscriptions on the connection, and Credentials may return a new token on every call.
 		if time.Since(renewed) > time.Minute {
 			changed, renewalErr := q.connection.renewIfDenied(q.connection.current(), err)
-			if err = errors.Join(err, renewalErr); changed {
+			err = errors.Join(err, renewalErr)
+			if changed {
 				renewed = time.Now()
 			}
 		}

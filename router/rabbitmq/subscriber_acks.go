@@ -40,10 +40,20 @@ type acks struct {
 	ready []uint64            // tags waiting to be acked
 }
 
+// These are the values of the multiple flag of an AMQP ack or nack.
+const (
+	onlyThisTag = false
+	upToThisTag = true
+)
+
 func newAcks(channel settler, window int) *acks {
 	a := &acks{
-		channel: channel, window: window, open: map[uint64]struct{}{},
-		done: make(chan struct{}), wake: make(chan struct{}, 1), over: make(chan struct{}),
+		channel: channel,
+		window:  window,
+		open:    map[uint64]struct{}{},
+		done:    make(chan struct{}),
+		wake:    make(chan struct{}, 1),
+		over:    make(chan struct{}),
 	}
 	go a.run()
 	return a
@@ -57,7 +67,14 @@ func (a *acks) handed(tag uint64) {
 }
 
 // ack queues the ack for a message that was handled.
-func (a *acks) ack(tag uint64) { a.settle(tag, tag) }
+func (a *acks) ack(tag uint64) {
+	a.mu.Lock()
+	delete(a.open, tag)
+	a.ready = append(a.ready, tag)
+	a.mu.Unlock()
+
+	a.wakeSender()
+}
 
 // reject immediately sends basic.reject for a message that has failed, so that the failure counts
 // toward a quorum queue's delivery limit. Since RabbitMQ 4.3, basic.nack does not count
@@ -69,15 +86,23 @@ func (a *acks) reject(tag uint64, requeue bool) {
 
 // giveBack immediately requeues a message that has not failed.
 func (a *acks) giveBack(tag uint64) {
-	_ = a.channel.Nack(tag, false, true)
+	const requeue = true
+	_ = a.channel.Nack(tag, onlyThisTag, requeue)
 	a.settle(tag)
 }
 
-func (a *acks) settle(tag uint64, ready ...uint64) {
+// settle forgets a message that was nacked or rejected. One ack may now cover the queued acks of
+// later messages.
+func (a *acks) settle(tag uint64) {
 	a.mu.Lock()
 	delete(a.open, tag)
-	a.ready = append(a.ready, ready...)
 	a.mu.Unlock()
+
+	a.wakeSender()
+}
+
+// wakeSender makes run check the queued acks.
+func (a *acks) wakeSender() {
 	select {
 	case a.wake <- struct{}{}:
 	default: // a wake-up is already pending
@@ -88,26 +113,29 @@ func (a *acks) settle(tag uint64, ready ...uint64) {
 // in the next send.
 func (a *acks) run() {
 	defer close(a.over)
+
 	timer := time.NewTimer(straggle)
 	defer timer.Stop()
 
-	for waits := false; ; { // waits is true while the timer runs for delayed acks
+	hadDelayedAcks := false
+	for {
 		late := false
 		select {
 		case <-a.wake:
 		case <-timer.C:
 			late = true
 		case <-a.done:
-			a.flush(true)
+			late = true // no later flush follows
+			a.flush(late)
 			return
 		}
 
-		left := a.flush(late)
-		if left && !waits {
+		// The delay counts from the first ack that has to wait, so later acks do not extend it.
+		hasDelayedAcks := a.flush(late)
+		if hasDelayedAcks && !hadDelayedAcks {
 			timer.Reset(straggle)
 		}
-
-		waits = left
+		hadDelayedAcks = hasDelayedAcks
 	}
 }
 
@@ -121,11 +149,11 @@ func (a *acks) flush(late bool) (left bool) {
 
 	upTo, single, left := a.collect(late)
 	if upTo > 0 {
-		_ = a.channel.Ack(upTo, true)
+		_ = a.channel.Ack(upTo, upToThisTag)
 	}
 
 	for _, tag := range single {
-		_ = a.channel.Ack(tag, false)
+		_ = a.channel.Ack(tag, onlyThisTag)
 	}
 
 	return left

@@ -41,48 +41,67 @@ type SubscriberConfig struct {
 	DeliveryLimit int
 }
 
+const (
+	defaultInFlight     = 16
+	defaultCloseTimeout = 5 * time.Second
+)
+
 func (c *SubscriberConfig) setDefaults() {
 	c.Marshaler = marshalerOf(c.Config)
 
 	if c.InFlight == 0 {
-		c.InFlight = c.Consume.Qos.PrefetchCount
-		if c.InFlight <= 1 {
-			c.InFlight = 16
+		c.InFlight = defaultInFlight
+		if c.Consume.Qos.PrefetchCount > 1 {
+			c.InFlight = c.Consume.Qos.PrefetchCount
 		}
 	}
 
-	c.CloseTimeout = cmp.Or(c.CloseTimeout, 5*time.Second)
-	c.TopologyBuilder = cmp.Or[wmamqp.TopologyBuilder](c.TopologyBuilder, &wmamqp.DefaultTopologyBuilder{})
+	c.CloseTimeout = cmp.Or(c.CloseTimeout, defaultCloseTimeout)
 
-	c.Connection.Reconnect = cmp.Or(c.Connection.Reconnect, &wmamqp.ReconnectConfig{
-		BackoffInitialInterval: 100 * time.Millisecond, BackoffRandomizationFactor: 0.5,
-		BackoffMultiplier: 2, BackoffMaxInterval: 10 * time.Second,
-	})
+	if c.TopologyBuilder == nil {
+		c.TopologyBuilder = &wmamqp.DefaultTopologyBuilder{}
+	}
+
+	if c.Connection.Reconnect == nil {
+		c.Connection.Reconnect = &wmamqp.ReconnectConfig{
+			BackoffInitialInterval:     100 * time.Millisecond,
+			BackoffRandomizationFactor: 0.5,
+			BackoffMultiplier:          2,
+			BackoffMaxInterval:         10 * time.Second,
+		}
+	}
 }
 
 // validate returns all errors in the configuration.
 func (c SubscriberConfig) validate() error {
 	errs := append(faults(c.Config), credentialFaults(c.Connection, c.Credentials)...)
-	fault := func(format string, args ...any) { errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...)) }
+	fault := func(format string, args ...any) {
+		errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...))
+	}
+
 	if c.Queue.GenerateName == nil {
 		fault("Queue.GenerateName is nil; set it to a function that returns a topic's queue name")
 	}
-	if c.InFlight < 1 || c.InFlight > 65535 {
+	if c.InFlight < 1 || c.InFlight > maxPrefetch {
 		fault("InFlight must be between 1 and 65535, got %d; use 0 for the default", c.InFlight)
 	}
 	if c.CloseTimeout < 0 {
 		fault("CloseTimeout must not be negative, got %s; use 0 for the default", c.CloseTimeout)
 	}
 	if c.Consume.Qos.PrefetchSize != 0 {
-		fault("Consume.Qos.PrefetchSize must be 0, got %d; RabbitMQ does not support a prefetch limit in bytes", c.Consume.Qos.PrefetchSize)
+		fault("Consume.Qos.PrefetchSize must be 0, got %d; RabbitMQ does not support a prefetch limit in bytes",
+			c.Consume.Qos.PrefetchSize)
 	}
 
-	if r := c.Connection.Reconnect; r.BackoffInitialInterval <= 0 || r.BackoffMaxInterval < r.BackoffInitialInterval || r.BackoffMultiplier < 1 {
+	r := c.Connection.Reconnect
+	invalidIntervals := r.BackoffInitialInterval <= 0 || r.BackoffMaxInterval < r.BackoffInitialInterval
+	if invalidIntervals || r.BackoffMultiplier < 1 {
 		fault("Connection.Reconnect needs a positive BackoffInitialInterval (got %s), a BackoffMultiplier of at least 1 (got %g) and a BackoffMaxInterval of at least the initial interval (got %s)",
 			r.BackoffInitialInterval, r.BackoffMultiplier, r.BackoffMaxInterval)
 	}
 
-	if _, offset := c.Consume.Arguments["x-stream-offset"]; offset || c.Queue.Arguments["x-queue-type"] == "stream" {
+	_, hasStreamOffset := c.Consume.Arguments["x-stream-offset"]
+	if hasStreamOffset || c.Queue.Arguments["x-queue-type"] == "stream" {
 		fault("Queue.Arguments or Consume.Arguments select a stream, which never redelivers, so a failed message would be lost; use a quorum queue")
 	}
 

@@ -20,6 +20,10 @@ import (
 // maxPrefetch is the highest prefetch count that AMQP allows.
 const maxPrefetch = 65535
 
+// cancellationGrace is how long [consumer.stop] waits beyond CloseTimeout before it reports unacked
+// messages. It covers handlers that return as soon as their contexts are canceled.
+const cancellationGrace = 50 * time.Millisecond
+
 // errCancelled is returned when the broker cancels a consumer.
 var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usually because its queue was deleted or has moved, or because a message exceeded the consumer timeout")
 
@@ -58,24 +62,33 @@ type consumer struct {
 
 // consume declares the topology and starts a consumer.
 func (q *subscription) consume(ctx context.Context) (*consumer, error) {
-	s := q.subscriber
-	if err := s.declare(ctx, q.connection, q.topic, q.queue); err != nil {
+	if err := q.subscriber.declare(ctx, q.connection, q.topic, q.queue); err != nil {
 		return nil, err
 	}
 
 	q.warnOfCompetingConsumers(ctx)
+
 	channel, err := q.connection.channel(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	c := &consumer{subscription: q, channel: channel, timeout: q.ownTimeout(), cancelled: make(chan struct{}), gone: make(chan struct{})}
+	c := &consumer{
+		subscription: q,
+		channel:      channel,
+		timeout:      q.ownTimeout(),
+		cancelled:    make(chan struct{}),
+		gone:         make(chan struct{}),
+	}
 	c.closing = channel.NotifyClose(make(chan *amqp.Error, 1))
 
-	if c.ready, err = c.countReady(); err == nil {
-		err = c.startUnlessSuspended()
-	}
+	c.ready, err = c.countReady()
 	if err != nil {
+		_ = channel.Close()
+		return nil, err
+	}
+
+	if err := c.startUnlessSuspended(); err != nil {
 		_ = channel.Close()
 		return nil, err
 	}
@@ -98,25 +111,32 @@ func (q *subscription) prefetch() int {
 	return min(2*cap(q.places), maxPrefetch)
 }
 
+// start sets the prefetch count and registers the consumer at the broker, which then sends messages
+// to c.deliveries.
 func (c *consumer) start() (err error) {
-	defer c.connection.bound()()
-	cfg := c.subscriber.cfg
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
 
+	cfg := c.subscriber.cfg.Consume
+
+	// The queue holds a message that the driver cannot decode, and each attempt to receive it ends
+	// the connection. That counts as a delivery of every prefetched message.
 	prefetch := c.prefetch()
 	if c.narrow > 0 {
 		prefetch = 1
 	}
 
-	if err := c.channel.Qos(prefetch, cfg.Consume.Qos.PrefetchSize, cfg.Consume.Qos.Global); err != nil {
+	if err := c.channel.Qos(prefetch, cfg.Qos.PrefetchSize, cfg.Qos.Global); err != nil {
 		return fmt.Errorf("set the prefetch count: %w", err)
 	}
 
-	c.tag = cfg.Consume.Consumer
+	c.tag = cfg.Consumer
 	if c.tag == "" {
 		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
 	}
 
-	c.deliveries, err = c.channel.Consume(c.queue, c.tag, false, cfg.Consume.Exclusive, cfg.Consume.NoLocal, cfg.Consume.NoWait, c.arguments())
+	const autoAck = false
+	c.deliveries, err = c.channel.Consume(c.queue, c.tag, autoAck, cfg.Exclusive, cfg.NoLocal, cfg.NoWait, c.arguments())
 	return err
 }
 
@@ -126,24 +146,33 @@ func (c *consumer) start() (err error) {
 func (c *consumer) run() error {
 	awaitWatcher := c.watchTimeout()
 	why := c.handOver()
-	if why != nil && c.byKey() {
-		c.awaitRescued() // halting first would drop the rescues that wait in a lane
-	}
 
+	// Halting drops the messages that wait for their ordering key. Let the router first store those
+	// that are near the queue's delivery limit.
+	if why != nil && c.byKey() {
+		c.awaitRescued()
+	}
 	c.halt()
+
+	// If the channel still works, give the running handlers time to finish.
 	if why == nil {
 		c.stop()
 	} else if errors.Is(why, errSuspended) {
 		c.finishRunning()
 	}
 
+	// Stop waiting for handlers, and send the queued acks before the channel closes.
 	close(c.gone)
 	awaitWatcher()
 	c.handed.Wait()
 	c.acks.close()
-	defer c.connection.bound()()
 
-	if err := c.channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) && why == nil {
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
+
+	err := c.channel.Close()
+	closeFailed := err != nil && !errors.Is(err, amqp.ErrClosed)
+	if closeFailed && why == nil {
 		logChannelCloseFailed.Log(c.subscriber.logger, err, c.fields())
 	}
 
@@ -154,47 +183,60 @@ func (c *consumer) run() error {
 // when the subscription ends. It returns an error if the driver closes the deliveries channel,
 // which happens when the broker cancels the consumer or the AMQP channel closes.
 func (c *consumer) handOver() error {
-	if !c.scanned && !c.passAll(c.scan()) {
-		return nil
+	// A subscription's first consumer begins with the messages near the queue's delivery limit.
+	if !c.scanned {
+		others := c.scan()
+		if !c.passAll(others) {
+			return nil
+		}
 	}
 
-	idle := time.NewTicker(pauses.Tick)
-	defer idle.Stop()
+	// A pause sends no signal, so the loop must also check for one while no messages arrive.
+	pauseCheck := time.NewTicker(pauses.Tick)
+	defer pauseCheck.Stop()
 
-	for c.suspend() {
+	for {
+		if !c.suspend() {
+			return nil
+		}
+
+		// A paused consumer that may not be canceled closes its channel instead.
 		deliveries := c.deliveries
 		if c.mustClose() && !c.channel.IsClosed() {
 			if c.byKey() || c.acks.idle() {
 				c.sole = soleConsumer{} // any replica can be the first to resume
 				return errSuspended
 			}
-			deliveries = nil // closing now would make the broker repeat the messages in flight
+
+			// Closing now would make the broker repeat the messages in flight. Receive no further
+			// messages until those have finished.
+			deliveries = nil
 		}
 
 		select {
-		case <-idle.C:
+		case <-pauseCheck.C:
+
 		case d, open := <-deliveries:
+			// The deliveries have ended only because the consumer must wait, usually for a pause.
 			if !open && c.suspended.Load() {
-				if resumed, err := c.resume(); !resumed {
+				resumed, err := c.resume()
+				if err != nil {
 					return err
+				}
+				if !resumed {
+					return nil
 				}
 				continue
 			}
-
 			if !open {
 				return c.reason()
 			}
+
 			if !c.pass(d) {
 				return nil
 			}
-
-			if c.narrow > 0 {
-				c.narrow--
-				if c.narrow == 0 && !c.inOrder() {
-					if err := c.widen(); err != nil {
-						return err
-					}
-				}
+			if err := c.countSingleFetch(); err != nil {
+				return err
 			}
 
 		case <-c.ctx.Done():
@@ -203,8 +245,21 @@ func (c *consumer) handOver() error {
 			return nil
 		}
 	}
+}
 
-	return nil
+// countSingleFetch counts a delivery if messages are being fetched one at a time, as they are after
+// an undecodable message. After the last of them, it restores the normal prefetch count.
+func (c *consumer) countSingleFetch() error {
+	if c.narrow == 0 {
+		return nil
+	}
+
+	c.narrow--
+	if c.narrow > 0 || c.inOrder() { // an ordered subscription always prefetches 1
+		return nil
+	}
+
+	return c.widen()
 }
 
 // passAll calls pass for each delivery. It returns false if the subscription ends first.
@@ -258,15 +313,15 @@ func (c *consumer) reason() error {
 // pass unmarshals a delivery and sends it to the handler once the in-flight limit allows. It
 // returns false if the subscription ends first.
 func (c *consumer) pass(d amqp.Delivery) bool {
-	s := c.subscriber
-	msg, err := s.cfg.Marshaler.Unmarshal(d)
-	if err != nil && !c.keepsUnreadable {
-		c.refuse(d, err)
-		return true
-	}
-
 	var unread *delivery.Unreadable
+	msg, err := c.subscriber.cfg.Marshaler.Unmarshal(d)
 	if err != nil {
+		if !c.keepsUnreadable {
+			c.refuse(d, err)
+			return true
+		}
+
+		// The router dead-letters the message. It needs the original delivery for a replay.
 		msg, _ = Marshaler{}.Unmarshal(d) // never fails
 		unread = &delivery.Unreadable{Err: err, Original: original(d)}
 	}
@@ -276,12 +331,12 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		return true
 	}
 
-	p := &passed{msg: msg, tag: d.DeliveryTag, headers: d.Headers}
-	var ctx context.Context
-	ctx, p.cancel = context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(c.ctx)
+	p := &passed{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
 	rescue := c.needsRescue(d)
 	transport.MarkRedelivered(msg, d.Redelivered)
 	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unread, Rescue: rescue}))
+
 	c.acks.handed(p.tag)
 
 	if rescue {
@@ -289,6 +344,7 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 		return true
 	}
 
+	// Rescues get the free slots first, because the broker may soon drop their messages.
 	c.rescuesWaiting.Wait()
 	if !c.hand(msg) {
 		p.cancel()
@@ -355,8 +411,7 @@ func (c *consumer) hand(msg *message.Message) bool {
 // stop cancels the consumer and requeues the messages that it has not delivered. It then waits up
 // to CloseTimeout for the delivered messages to be acked or nacked.
 func (c *consumer) stop() {
-	s := c.subscriber
-	over := time.After(s.cfg.CloseTimeout)
+	closeTimeout := time.After(c.subscriber.cfg.CloseTimeout)
 
 	// Cancel the consumer before requeuing its prefetched messages. Otherwise the broker would
 	// immediately redeliver them to this consumer, which can count toward the queue's delivery
@@ -366,33 +421,44 @@ func (c *consumer) stop() {
 	// On a queue with a single active consumer, canceling first would let the standby consumer
 	// receive the next message before the current one is requeued.
 	if c.cancelsAtStop() {
-		for _, tag := range append(c.waiting, c.endConsuming()...) {
+		prefetched := c.endConsuming()
+		for _, tag := range append(c.waiting, prefetched...) {
 			c.acks.giveBack(tag)
 		}
 	}
 
 	close(c.cancelled)
 	c.cancel() // Close must also cancel the handlers' contexts
-	settled := make(chan struct{})
-	go func() { c.handed.Wait(); close(settled) }()
 
+	settled := c.notifySettled()
 	select {
 	case <-settled:
 		return
-	case <-over:
+	case <-closeTimeout:
 	}
 
 	select {
 	case <-settled: // no handler was running, or it returned on cancellation
-	case <-time.After(50 * time.Millisecond):
-		logEndedWithUnacked.Log(s.logger, c.fields())
-		// The goroutine that waits on c.handed does not leak: it exits when the handlers return, or
-		// when run closes c.gone.
+	case <-time.After(cancellationGrace):
+		logEndedWithUnacked.Log(c.subscriber.logger, c.fields())
 	}
 }
 
+// notifySettled returns a Go channel that is closed when every delivered message is acked or nacked.
+// Its goroutine does not leak: the wait ends when the handlers return, or when run gives up on them.
+func (c *consumer) notifySettled() <-chan struct{} {
+	settled := make(chan struct{})
+	go func() {
+		c.handed.Wait()
+		close(settled)
+	}()
+	return settled
+}
+
 // cancelsAtStop reports whether [consumer.stop] cancels the consumer before the channel closes.
-func (c *consumer) cancelsAtStop() bool { return !c.inOrder() && c.mayCancel() }
+func (c *consumer) cancelsAtStop() bool {
+	return !c.inOrder() && c.mayCancel()
+}
 
 // endConsuming cancels the consumer at the broker and returns the tags of the prefetched messages.
 func (c *consumer) endConsuming() (waiting []uint64) {
@@ -404,11 +470,16 @@ func (c *consumer) endConsuming() (waiting []uint64) {
 
 // cancelConsumer cancels the consumer at the broker and returns the prefetched messages.
 func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
-	defer c.connection.bound()()
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
+
+	// Cancel can block until the deliveries are drained, so it runs beside the loop below.
 	cancelled := make(chan struct{})
-	go func() { // Cancel can block until the deliveries are drained
+	go func() {
 		defer close(cancelled)
-		_ = c.channel.Cancel(c.tag, false)
+
+		const noWait = false
+		_ = c.channel.Cancel(c.tag, noWait)
 	}()
 
 	for d := range c.deliveries {

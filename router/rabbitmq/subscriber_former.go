@@ -27,9 +27,11 @@ func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 	if !c.byKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return false, nil
 	}
-	defer c.connection.bound()()
 
-	queue, err := c.channel.QueueDeclarePassive(c.queue, false, false, false, false, nil)
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
+
+	queue, err := inspectQueue(c.channel, c.queue)
 	if err != nil {
 		return false, err
 	}

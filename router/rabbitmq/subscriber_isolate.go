@@ -10,10 +10,13 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
+// subscriberWriteTimeout limits each write and each driver call on a subscriber's connection.
+const subscriberWriteTimeout = 30 * time.Second
+
 func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
 	connection := cfg.Connection
 	connection.Reconnect = nil // each subscription has a separate backoff
-	return newConnection(connection, cfg.Credentials, 30*time.Second, logger)
+	return newConnection(connection, cfg.Credentials, subscriberWriteTimeout, logger)
 }
 
 // undecodable reports whether the driver closed the connection because it could not decode data

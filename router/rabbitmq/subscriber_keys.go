@@ -63,7 +63,13 @@ func (c *consumer) detach(k *keyed) {
 // enqueue adds a message to its lane. The prefetch count limits the number of waiting messages.
 func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delivery.Unreadable) {
 	transport.MarkRedelivered(msg, d.Redelivered)
-	k := &keyed{template: msg, tag: d.DeliveryTag, arrived: time.Now(), unread: unread, counted: deliveryCount(d)}
+	k := &keyed{
+		template: msg,
+		tag:      d.DeliveryTag,
+		arrived:  time.Now(),
+		unread:   unread,
+		counted:  deliveryCount(d),
+	}
 	if unread == nil {
 		k.key = c.keyOf(msg)
 	}
@@ -105,7 +111,11 @@ func (c *consumer) deliverUntilSettled(k *keyed) {
 	for {
 		delay, again := c.deliverOnce(k)
 		k.template.Nack()
-		if !again || !timeutil.Sleep(c.halted, delay) {
+		if !again {
+			return
+		}
+
+		if !timeutil.Sleep(c.halted, delay) {
 			return
 		}
 		k.nacked = true
@@ -152,11 +162,7 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	case <-c.gone:
 		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
 		c.detach(k)
-		select {
-		case <-msg.Acked():
-		case <-msg.Nacked():
-		case <-c.ctx.Done():
-		}
+		c.awaitHandler(msg)
 	}
 
 	return 0, false
@@ -166,25 +172,41 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 // rejects the message. The broker cannot count deliveries from the process, so failed applies the
 // queue's delivery limit.
 func (c *consumer) failed(k *keyed) (again bool) {
+	const (
+		requeue    = true
+		deadLetter = false
+	)
 	cfg := c.subscriber.cfg
+
 	k.failures++
 	limit, limited := cfg.failureLimit(k.counted > 0)
-
 	exhausted := limited && k.counted+k.failures > limit
-	switch {
-	case cfg.Consume.NoRequeueOnNack, k.unread.Rejected(), exhausted && cfg.hasDeadLetterExchange():
-		c.acks.reject(k.tag, false)
-	case c.ending():
-		return true // the channel's close requeues the message
-	case k.key == "", exhausted && !c.mustStore(k):
-		// A policy may name a dead-letter exchange, so let the broker decide. Otherwise the message
-		// would block its key until consumer timeouts exhaust the limit of all prefetched messages.
-		c.acks.reject(k.tag, true)
-	default:
+
+	neverRequeued := cfg.Consume.NoRequeueOnNack || k.unread.Rejected()
+	if neverRequeued || (exhausted && cfg.hasDeadLetterExchange()) {
+		c.acks.reject(k.tag, deadLetter)
+		return false
+	}
+
+	// The message stays unacked, and the channel's close requeues it.
+	if c.ending() {
 		return true
 	}
 
-	return false
+	// A message without a key has no order to keep.
+	if k.key == "" {
+		c.acks.reject(k.tag, requeue)
+		return false
+	}
+
+	// A policy may name a dead-letter exchange, so let the broker decide. Otherwise the message
+	// would block its key until consumer timeouts exhaust the limit of all prefetched messages.
+	if exhausted && !c.mustStore(k) {
+		c.acks.reject(k.tag, requeue)
+		return false
+	}
+
+	return true
 }
 
 // mustStore reports whether the router must store the message in the inbox instead of handling it.
@@ -196,11 +218,14 @@ func (c *consumer) mustStore(k *keyed) bool {
 	if k.tag <= c.rescueUpTo.Load() {
 		return true
 	}
+
 	cfg := c.subscriber.cfg
 	_, limited := cfg.failureLimit(k.counted > 0)
-	from := cfg.rescueCount()
-	nearLimit := limited && from > 0 && k.counted+k.failures >= from
-	return (nearLimit || time.Since(k.arrived) > maxLaneWait) && c.rescue != nil && c.rescue.Possible(c.ctx)
+	threshold := cfg.rescueCount()
+	nearLimit := limited && threshold > 0 && k.counted+k.failures >= threshold
+
+	atRisk := nearLimit || time.Since(k.arrived) > maxLaneWait
+	return atRisk && c.rescue != nil && c.rescue.Possible(c.ctx)
 }
 
 // copyOf returns the message for one delivery. A handler can modify it without affecting the next.
@@ -214,7 +239,13 @@ func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *rec
 	}
 
 	r := new(receipt)
-	msg.SetContext(r.attach(ctx, delivery.Receipt{Unreadable: k.unread, Rescue: c.mustStore(k), Keyed: true, OrderingKey: k.key, Payload: k.template.Payload}))
+	msg.SetContext(r.attach(ctx, delivery.Receipt{
+		Unreadable:  k.unread,
+		Rescue:      c.mustStore(k),
+		Keyed:       true,
+		OrderingKey: k.key,
+		Payload:     k.template.Payload,
+	}))
 	return msg, r
 }
 
@@ -222,7 +253,7 @@ func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *rec
 // acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
 func (c *consumer) finishRunning() {
 	c.report(nil, nil) // the closed channel is not an outage
-	settled := make(chan struct{})
-	go func() { c.handed.Wait(); close(settled) }()
+
+	settled := c.notifySettled()
 	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, settled)
 }

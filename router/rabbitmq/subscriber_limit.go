@@ -85,23 +85,34 @@ func deliveryCount(d amqp.Delivery) int64 {
 
 // warnOfSettings logs the queue settings that can drop or reorder messages.
 func (q *subscription) warnOfSettings() {
-	s := q.subscriber
-	if !s.cfg.Queue.Durable && s.cfg.declaresQueue() {
+	cfg := q.subscriber.cfg
+
+	if !cfg.Queue.Durable && cfg.declaresQueue() {
 		transport.LogQueueNotDurable.Log(q.riskLogger, q.fields())
 	}
-	if s.cfg.Consume.NoRequeueOnNack && !s.cfg.hasDeadLetterExchange() {
+
+	if cfg.Consume.NoRequeueOnNack && !cfg.hasDeadLetterExchange() {
 		logNoDeadLetterExchange.Log(q.riskLogger, q.fields())
 	}
 
-	if _, configured := s.cfg.deliveryLimit(); !configured && s.cfg.Queue.Arguments["x-queue-type"] == "quorum" && !s.cfg.hasDeadLetterExchange() {
-		logDefaultDeliveryLimit.If(q.rescue == nil || !q.rescue.Planned).Log(q.riskLogger, q.fields())
+	_, limitConfigured := cfg.deliveryLimit()
+	hasDefaultLimit := !limitConfigured && cfg.Queue.Arguments["x-queue-type"] == "quorum"
+	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
+		// Under Strict, this fails startup only if no inbox can store the messages near the limit.
+		cannotRescue := q.rescue == nil || !q.rescue.Planned
+		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.fields())
 	}
 
-	if limit, _ := integer(s.cfg.Queue.Arguments["x-delivery-limit"]); limit < 0 && (q.inOrder() || q.byKey()) {
+	ordered := q.inOrder() || q.byKey()
+
+	limit, _ := integer(cfg.Queue.Arguments["x-delivery-limit"])
+	if ordered && limit < 0 {
 		logUnlimitedReorders.Log(q.riskLogger, q.fields())
 	}
 
-	if retry := s.cfg.Queue.Arguments["x-delayed-retry-type"]; retry != nil && retry != "disabled" && (q.inOrder() || q.byKey()) {
+	retryType := cfg.Queue.Arguments["x-delayed-retry-type"]
+	delaysRetries := retryType != nil && retryType != "disabled"
+	if ordered && delaysRetries {
 		logDelayedRetryReorders.Log(q.riskLogger, q.fields())
 	}
 }
@@ -110,19 +121,21 @@ func (q *subscription) warnOfSettings() {
 // it now. That is so if the message has used half of its delivery limit and the handler has an
 // inbox that can store it.
 func (c *consumer) needsRescue(d amqp.Delivery) bool {
-	s := c.subscriber
 	count := deliveryCount(d)
 	if count == 0 {
 		return false
 	}
 
-	if from := s.cfg.rescueCount(); from == 0 || count < from {
+	threshold := c.subscriber.cfg.rescueCount()
+	if threshold == 0 || count < threshold {
 		return false
 	}
 
 	possible := c.rescue != nil && c.rescue.Possible(c.ctx)
+
 	if !c.loggedLimit {
 		c.loggedLimit = true
+
 		var line logline.Line = logNearDeliveryLimit
 		if possible {
 			line = logRescued
@@ -140,8 +153,11 @@ func (c *consumer) countReady() (int, error) {
 	if c.rescue == nil || c.scanned || c.subscriber.cfg.rescueCount() == 0 {
 		return 0, nil
 	}
-	defer c.connection.bound()()
-	queue, err := c.channel.QueueDeclarePassive(c.queue, false, false, false, false, nil)
+
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
+
+	queue, err := inspectQueue(c.channel, c.queue)
 	return queue.Messages, err
 }
 
@@ -152,7 +168,8 @@ func (c *consumer) countReady() (int, error) {
 func (c *consumer) scan() (others []amqp.Delivery) {
 	defer c.endScan()
 
-	for left := c.ready; left > 0 && len(others) < c.prefetch(); {
+	left := c.ready
+	for left > 0 && len(others) < c.prefetch() {
 		select {
 		case d, open := <-c.deliveries:
 			if !open {
@@ -181,7 +198,10 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 			}
 
 		case <-time.After(scanTimeout):
-			if !c.awaitRescued() { // otherwise their acks make room for more deliveries
+			// Unacked rescues can have filled the prefetch window. Their acks then make room for
+			// more deliveries, so the scan continues.
+			hadRescues := c.awaitRescued()
+			if !hadRescues {
 				return others
 			}
 
@@ -224,15 +244,18 @@ func (q *subscription) awaitRescued() bool {
 
 // trackRescue adds msg to the messages that awaitRescued waits for.
 func (q *subscription) trackRescue(msg *message.Message) {
-	q.rescuing = append(slices.DeleteFunc(q.rescuing, settled), msg)
+	q.rescuing = slices.DeleteFunc(q.rescuing, settled)
+	q.rescuing = append(q.rescuing, msg)
 }
 
+// settled reports whether msg is acked or nacked.
 func settled(msg *message.Message) bool {
 	select {
 	case <-msg.Acked():
+		return true
 	case <-msg.Nacked():
+		return true
 	default:
 		return false
 	}
-	return true
 }

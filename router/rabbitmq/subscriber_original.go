@@ -4,7 +4,6 @@ import (
 	"compress/gzip"
 	"encoding/base64"
 	"encoding/gob"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -28,12 +27,21 @@ func original(d amqp.Delivery) string {
 	d.Acknowledger = nil
 	d.Body = nil
 	d.Headers, _ = replace(d.Headers, nil, void{}).(amqp.Table)
-	var written strings.Builder
 
+	var written strings.Builder
 	text := base64.NewEncoder(base64.StdEncoding, &written)
 	packed := gzip.NewWriter(text) // compressed, because the size of metadata is limited
-	if err := errors.Join(gob.NewEncoder(packed).Encode(d), packed.Close(), text.Close()); err != nil {
-		return "" // a header type is not registered with gob; reread reports the error
+
+	// Encoding fails if a header's type is not registered with gob. A replay then reports the empty
+	// result as an error.
+	if err := gob.NewEncoder(packed).Encode(d); err != nil {
+		return ""
+	}
+	if err := packed.Close(); err != nil {
+		return ""
+	}
+	if err := text.Close(); err != nil {
+		return ""
 	}
 
 	return written.String()
@@ -68,16 +76,27 @@ func replace(in, from, to any) any {
 //
 // The router has stored such a message as dead, under a generated ID that starts with "invalid-".
 func (s *Subscriber) reread(payload []byte, original string) (*message.Message, error) {
-	var d amqp.Delivery
-	packed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(original)))
-	if err == nil {
-		err = gob.NewDecoder(packed).Decode(&d)
-	}
+	d, err := decodeOriginal(original)
 	if err != nil {
 		return nil, fmt.Errorf("the stored AMQP headers are missing or truncated: %w", err)
 	}
 
-	d.Headers, _ = replace(d.Headers, void{}, nil).(amqp.Table)
 	d.Body = payload
 	return s.cfg.Marshaler.Unmarshal(d)
+}
+
+// decodeOriginal returns the stored delivery, without its payload.
+func decodeOriginal(encoded string) (amqp.Delivery, error) {
+	packed, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, strings.NewReader(encoded)))
+	if err != nil {
+		return amqp.Delivery{}, err
+	}
+
+	var d amqp.Delivery
+	if err := gob.NewDecoder(packed).Decode(&d); err != nil {
+		return amqp.Delivery{}, err
+	}
+
+	d.Headers, _ = replace(d.Headers, void{}, nil).(amqp.Table)
+	return d, nil
 }

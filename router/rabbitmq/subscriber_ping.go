@@ -13,10 +13,15 @@ import (
 //
 // The router's readiness check calls Ping.
 func (s *Subscriber) Ping(ctx context.Context) error {
-	if subscribed, err := s.checkConsumers(); subscribed || err != nil {
+	subscribed, err := s.checkConsumers()
+	if err != nil {
 		return err
 	}
-	_, err := s.connection.open(ctx)
+	if subscribed {
+		return nil
+	}
+
+	_, err = s.connection.open(ctx)
 	return err
 }
 

@@ -12,7 +12,9 @@ func (s *Subscriber) TransportProperties(string) transport.Properties {
 }
 
 // TransportProperties implements [transport.Describer].
-func (w *window) TransportProperties(string) transport.Properties { return w.properties(w.n) }
+func (w *window) TransportProperties(string) transport.Properties {
+	return w.properties(w.n)
+}
 
 func (s *Subscriber) properties(inFlight int) transport.Properties {
 	p := transport.Properties{Ordering: transport.Unordered, InFlight: inFlight, Nack: transport.NackRequeues}

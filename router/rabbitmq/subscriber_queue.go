@@ -30,7 +30,7 @@ func queueOf(address, name string) queue {
 		urls = append(urls, amqpurl.ExpandHosts(url)...)
 	}
 	u, _ := amqp.ParseURI(slices.Min(urls)) // validate has checked the addresses
-	return queue{u.Host, u.Port, u.Vhost, name}
+	return queue{host: u.Host, port: u.Port, vhost: u.Vhost, name: name}
 }
 
 // consumed holds the subscriptions of this process. It is global, because handlers with
@@ -71,7 +71,12 @@ func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 
 // warnOfSharedQueue logs a warning if another subscription in this process consumes the queue.
 func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
-	own := queueUser{queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue), policy, q.riskLogger, q.fields()}
+	own := queueUser{
+		queue:  queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue),
+		policy: policy,
+		logger: q.riskLogger,
+		fields: q.fields(),
+	}
 	others := own.subscribe(q.ctx.Done())
 
 	q.shared = len(others) > 0
@@ -81,11 +86,17 @@ func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 
 	logQueueShared.Log(own.logger, own.fields)
 
-	// Handlers subscribe in random order, so a handler that accepts the warning must not hide it for an earlier one.
-	// That must not fail the startup of another router.
+	// If this handler accepts the warning, the line above is suppressed. Handlers subscribe in random
+	// order, so an earlier handler that does not accept the warning must still get it.
+	event := logQueueShared.Event
 	for _, other := range others {
-		hidden := policy.Accepts(logQueueShared.Event) && other.policy != nil && !other.policy.Accepts(logQueueShared.Event)
-		if hidden && (policy.SharesStartup(other.policy) || other.policy.Started()) {
+		hidden := policy.Accepts(event) && other.policy != nil && !other.policy.Accepts(event)
+		if !hidden {
+			continue
+		}
+
+		// The warning must not fail the startup of another router.
+		if policy.SharesStartup(other.policy) || other.policy.Started() {
 			logQueueShared.Log(other.logger, other.fields)
 		}
 	}
@@ -106,28 +117,34 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 	if !q.checkConsumers || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return
 	}
-
 	q.checkConsumers = false
+
 	channel, err := q.connection.channel(ctx)
 	if err != nil {
 		return
 	}
-
 	defer func() {
-		defer q.connection.bound()()
+		stopTimeout := q.connection.bound()
+		defer stopTimeout()
+
 		_ = channel.Close()
 	}()
 
 	for recounts := 0; ; recounts++ {
-		end := q.connection.bound()
-		state, err := channel.QueueDeclarePassive(q.queue, false, false, false, false, nil)
-		end()
-		if err != nil || state.Consumers == 0 {
+		stopTimeout := q.connection.bound()
+		state, err := inspectQueue(channel, q.queue)
+		stopTimeout()
+		if err != nil {
+			return
+		}
+		if state.Consumers == 0 {
 			return
 		}
 
-		if q.shared || recounts == consumerRecounts { // a subscription of this process will not disappear
-			transport.LogCompetingConsumers.Log(q.riskLogger, q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}))
+		// If the other consumer is a subscription of this process, it will not disappear.
+		if q.shared || recounts == consumerRecounts {
+			fields := q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}) // including this one
+			transport.LogCompetingConsumers.Log(q.riskLogger, fields)
 			return
 		}
 
@@ -135,4 +152,16 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// inspectQueue returns the numbers of ready messages and of consumers of an existing queue.
+func inspectQueue(channel *amqp.Channel, name string) (amqp.Queue, error) {
+	// A passive declaration creates nothing, so the queue's settings are left empty.
+	const (
+		durable    = false
+		autoDelete = false
+		exclusive  = false
+		noWait     = false
+	)
+	return channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
 }

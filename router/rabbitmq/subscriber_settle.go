@@ -39,49 +39,61 @@ type passed struct {
 // await waits for the handler's ack or nack and sends it to the broker.
 func (c *consumer) await(p *passed) {
 	defer p.cancel()
-	msg := p.msg
 
-	tag := p.tag
-	gone := false
-	back := false
 	select {
-	case <-msg.Acked():
+	case <-p.msg.Acked():
 		c.suspendBeforeAck()
-		c.acks.ack(tag)
-	case <-msg.Nacked():
-		back = p.givenBack.Load()
-		if !back {
-			c.fail(tag, !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected())
-		}
-	case <-c.gone:
-		gone = true
-	}
-
-	if back { // delay in a goroutine, so that the message's slot is freed
-		go func() {
-			defer c.handed.Done()
-			c.delayRequeue(redeliveryDelay(p.headers))
-			if !c.returnsOnClose() && !c.suspendByClosing() {
-				c.acks.giveBack(tag)
-			}
-		}()
-	} else {
+		c.acks.ack(p.tag)
 		c.handed.Done()
-	}
 
-	if gone {
+	case <-p.msg.Nacked():
+		if p.givenBack.Load() {
+			// The delay runs in a goroutine, so that the message's slot is freed.
+			go func() {
+				defer c.handed.Done()
+				c.requeueUnhandled(p)
+			}()
+		} else {
+			// The router rejects an unreadable message if it has no place to store it.
+			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected()
+			c.fail(p.tag, requeue)
+			c.handed.Done()
+		}
+
+	case <-c.gone:
 		// The channel is closed or CloseTimeout has expired, so the broker redelivers the message.
 		// The handler may still commit, which makes the redelivery a duplicate. The message counts
 		// toward the in-flight limit until its handler finishes, so that a reconnect does not start
 		// more handlers than the limit allows.
-		select {
-		case <-msg.Acked():
-		case <-msg.Nacked():
-		case <-c.ctx.Done():
-		}
+		c.handed.Done()
+		c.awaitHandler(p.msg)
 	}
 
 	<-c.places
+}
+
+// awaitHandler waits until msg is acked or nacked, or the subscription's context is canceled.
+func (c *consumer) awaitHandler(msg *message.Message) {
+	select {
+	case <-msg.Acked():
+	case <-msg.Nacked():
+	case <-c.ctx.Done():
+	}
+}
+
+// requeueUnhandled returns a message to its queue, after a delay, on behalf of [Subscriber.GiveBack].
+func (c *consumer) requeueUnhandled(p *passed) {
+	c.delayRequeue(redeliveryDelay(p.headers))
+
+	// In both cases, the channel's close requeues the message.
+	if c.returnsOnClose() {
+		return
+	}
+	if c.suspendByClosing() {
+		return
+	}
+
+	c.acks.giveBack(p.tag)
 }
 
 // These limits apply to the delay before GiveBack requeues a message. Without a delay, the broker
@@ -97,8 +109,11 @@ const (
 // message can be requeued repeatedly while a handler is still processing an earlier delivery of it,
 // and a fixed delay could then exhaust the queue's delivery limit.
 func redeliveryDelay(headers amqp.Table) time.Duration {
+	const maxDoublings = 16 // keeps the shift from overflowing
+
 	count, _ := strconv.Atoi(text(headers["x-delivery-count"]))
-	return min(minRedeliveryDelay<<min(max(count, 0), 16), maxRedeliveryDelay)
+	doublings := min(max(count, 0), maxDoublings)
+	return min(minRedeliveryDelay<<doublings, maxRedeliveryDelay)
 }
 
 // delayRequeue delays a requeue by d. If the subscription is ending, it instead waits until the AMQP
@@ -107,28 +122,30 @@ func redeliveryDelay(headers amqp.Table) time.Duration {
 func (c *consumer) delayRequeue(d time.Duration) {
 	select {
 	case <-time.After(d):
-		if !c.ending() {
-			return
-		}
+	case <-c.cancelled:
+		return
+	case <-c.gone:
+		return
+	}
 
+	if c.ending() {
 		select {
 		case <-c.cancelled:
 		case <-c.gone:
 		}
-
-	case <-c.cancelled:
-	case <-c.gone:
 	}
 }
 
+// ending reports whether the subscription's context is canceled or the subscriber is being closed.
 func (c *consumer) ending() bool {
 	select {
 	case <-c.ctx.Done():
+		return true
 	case <-c.subscriber.closing:
+		return true
 	default:
 		return false
 	}
-	return true
 }
 
 // fail rejects a message whose handler has failed.
@@ -144,12 +161,16 @@ func (c *consumer) fail(tag uint64, requeue bool) {
 
 // returnsOnClose reports whether a message must be left for the channel's close to requeue. A
 // consumer that is not canceled when it stops would receive a nacked message again.
-func (c *consumer) returnsOnClose() bool { return !c.cancelsAtStop() && c.ending() }
+func (c *consumer) returnsOnClose() bool {
+	return !c.cancelsAtStop() && c.ending()
+}
 
 // refuse rejects a message that a custom marshaler cannot decode, when there is no router to store
 // it. The message is not requeued, because it would be redelivered in an endless loop.
 func (c *consumer) refuse(d amqp.Delivery, err error) {
-	logUnmarshalFailed.Log(c.subscriber.logger, err,
-		c.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(d.MessageId, inbox.MaxID)}))
-	c.acks.reject(d.DeliveryTag, false)
+	fields := c.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(d.MessageId, inbox.MaxID)})
+	logUnmarshalFailed.Log(c.subscriber.logger, err, fields)
+
+	const requeue = false
+	c.acks.reject(d.DeliveryTag, requeue)
 }

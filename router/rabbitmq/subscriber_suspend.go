@@ -23,8 +23,13 @@ var errSuspended = errors.New("rabbitmq: the subscription is suspended")
 // keepsBacklog reports whether the queue is known to keep its messages while nothing consumes it.
 func (c SubscriberConfig) keepsBacklog() bool {
 	has := func(argument string) bool { return c.Queue.Arguments[argument] != nil }
-	dropsOverflow := (has("x-max-length") || has("x-max-length-bytes")) && c.Queue.Arguments["x-overflow"] != "reject-publish"
-	return !c.Queue.AutoDelete && !c.Queue.Exclusive && !has("x-expires") && !has("x-message-ttl") && !dropsOverflow
+
+	queueMayDisappear := c.Queue.AutoDelete || c.Queue.Exclusive || has("x-expires")
+	messagesExpire := has("x-message-ttl")
+	hasMaxLength := has("x-max-length") || has("x-max-length-bytes")
+	dropsOverflow := hasMaxLength && c.Queue.Arguments["x-overflow"] != "reject-publish"
+
+	return !queueMayDisappear && !messagesExpire && !dropsOverflow
 }
 
 // mayCancel reports whether the subscription may cancel its AMQP consumer. Otherwise it must close
@@ -34,9 +39,14 @@ func (c SubscriberConfig) keepsBacklog() bool {
 // without sending it the backlog, and crashes at the next publish. An ordered subscription is likely
 // to have a standby, even if a custom topology builder hides the queue's arguments.
 func (q *subscription) mayCancel() bool {
+	// The messages that wait for their ordering key return in order only if the channel closes.
+	if q.byKey() {
+		return false
+	}
+
 	arguments := q.subscriber.cfg.Queue.Arguments
 	mayHaveStandby := q.inOrder() || arguments["x-single-active-consumer"] == true
-	return !q.byKey() && (!mayHaveStandby || arguments["x-queue-type"] == "quorum")
+	return !mayHaveStandby || arguments["x-queue-type"] == "quorum"
 }
 
 // mustClose reports whether c must close its channel, because the subscription is suspended.
@@ -54,12 +64,15 @@ func (c *consumer) mustWait() (bool, error) {
 
 // startUnlessSuspended starts consuming, unless c must wait. [consumer.resume] then starts it.
 func (c *consumer) startUnlessSuspended() error {
-	if wait, err := c.mustWait(); err != nil {
+	wait, err := c.mustWait()
+	if err != nil {
 		return err
-	} else if !wait {
+	}
+	if !wait {
 		return c.start()
 	}
 
+	// Take on the state of a consumer that a pause has canceled: its deliveries have ended.
 	none := make(chan amqp.Delivery)
 	close(none)
 	c.deliveries = none
@@ -71,14 +84,16 @@ func (c *consumer) startUnlessSuspended() error {
 // suspend cancels an unordered consumer if the subscription is suspended, and passes the prefetched
 // messages on. It returns false if the subscription ends first.
 func (c *consumer) suspend() bool {
-	if c.inOrder() || !c.mayCancel() || c.suspended.Load() || !c.suspension.Active() {
+	cancelsForPause := !c.inOrder() && c.mayCancel()
+	if !cancelsForPause || c.suspended.Load() || !c.suspension.Active() {
 		return true
 	}
 
 	c.suspended.Store(true)
 
 	// At a cancel, a quorum queue takes back the messages that are on their way to the consumer, and
-	// counts a delivery for each. No message is on its way while the prefetch window is full.
+	// counts a delivery for each. No message is on its way while the prefetch window is full, so
+	// withhold the acks and let the window fill first.
 	unacked, release := c.acks.withhold()
 	prefetched := c.receive(c.prefetch() - unacked)
 	prefetched = append(prefetched, c.cancelConsumer()...)
@@ -89,7 +104,8 @@ func (c *consumer) suspend() bool {
 
 // receive returns the next n deliveries, or those that arrive within fillTimeout.
 func (c *consumer) receive(n int) (received []amqp.Delivery) {
-	for timeout := time.After(fillTimeout); len(received) < n; {
+	timeout := time.After(fillTimeout)
+	for len(received) < n {
 		select {
 		case d, open := <-c.deliveries:
 			if !open {
@@ -108,11 +124,17 @@ func (c *consumer) receive(n int) (received []amqp.Delivery) {
 // an ack is the only safe one: the unacked message is finished, and it keeps the broker from sending
 // another. At any other time, a standby consumer could overtake a message that was sent to c.
 func (c *consumer) suspendBeforeAck() {
-	if c.inOrder() && c.mayCancel() && c.suspension.Active() {
-		defer c.connection.bound()()
-		c.suspended.Store(true)
-		_ = c.channel.Cancel(c.tag, false) // fails only if the channel is closed
+	cancelsBeforeAck := c.inOrder() && c.mayCancel()
+	if !cancelsBeforeAck || !c.suspension.Active() {
+		return
 	}
+
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
+
+	const noWait = false
+	c.suspended.Store(true)
+	_ = c.channel.Cancel(c.tag, noWait) // fails only if the channel is closed
 }
 
 // suspendByClosing closes the channel of an ordered consumer if the subscription is suspended, and
@@ -121,7 +143,10 @@ func (c *consumer) suspendByClosing() bool {
 	if !c.inOrder() || !c.suspension.Active() {
 		return false
 	}
-	defer c.connection.bound()()
+
+	stopTimeout := c.connection.bound()
+	defer stopTimeout()
+
 	c.closedToSuspend.Store(true)
 	c.report(nil, nil) // the closed channel is not an outage
 	_ = c.channel.Close()
@@ -132,9 +157,11 @@ func (c *consumer) suspendByClosing() bool {
 // subscription ends or the channel is lost.
 func (c *consumer) resume() (bool, error) {
 	for !c.channel.IsClosed() {
-		if wait, err := c.mustWait(); err != nil {
+		wait, err := c.mustWait()
+		if err != nil {
 			return false, err
-		} else if !wait {
+		}
+		if !wait {
 			break
 		}
 
@@ -148,6 +175,9 @@ func (c *consumer) resume() (bool, error) {
 	}
 
 	c.suspended.Store(false)
-	err := c.start()
-	return err == nil, err
+	if err := c.start(); err != nil {
+		return false, err
+	}
+
+	return true, nil
 }

@@ -32,7 +32,10 @@ var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost 
 
 // timeoutReorders reports whether the broker's consumer timeout could change the order of a key.
 func (q *subscription) timeoutReorders() bool {
-	return q.byKey() && q.subscriber.cfg.Queue.Arguments["x-queue-type"] != "classic" && !closesAtTimeout(q.connection.serverVersion())
+	if !q.byKey() || q.subscriber.cfg.Queue.Arguments["x-queue-type"] == "classic" {
+		return false
+	}
+	return !closesAtTimeout(q.connection.serverVersion())
 }
 
 // ownTimeout returns the consumer timeout that the subscription must apply, or 0. It has no default,
@@ -57,8 +60,10 @@ func (q *subscription) ownTimeout() time.Duration {
 // closesAtTimeout reports whether a version of RabbitMQ is known to close the channel at a consumer timeout.
 func closesAtTimeout(version string) bool {
 	var major, minor int
-	_, err := fmt.Sscanf(version, "%d.%d", &major, &minor)
-	return err == nil && (major < 4 || (major == 4 && minor < 3))
+	if _, err := fmt.Sscanf(version, "%d.%d", &major, &minor); err != nil {
+		return false
+	}
+	return major < 4 || (major == 4 && minor < 3)
 }
 
 // arguments returns the arguments of basic.consume. They override a timeout that could change the
@@ -88,11 +93,16 @@ func (c *consumer) watchTimeout() (wait func()) {
 
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		if c.acks.awaitOverdue(c.timeout, c.gone) {
-			defer c.connection.bound()()
-			c.timedOut.Store(true)
-			_ = c.channel.Close()
+		overdue := c.acks.awaitOverdue(c.timeout, c.gone)
+		if !overdue {
+			return
 		}
+
+		stopTimeout := c.connection.bound()
+		defer stopTimeout()
+
+		c.timedOut.Store(true)
+		_ = c.channel.Close()
 	})
 
 	return watching.Wait

@@ -23,7 +23,7 @@ func newTopology(cfg v3.Config) topology {
 	if cfg.TopologyBuilder == nil {
 		cfg.TopologyBuilder = &v3.DefaultTopologyBuilder{}
 	}
-	return topology{cfg.TopologyBuilder, cfg.Marshaler}
+	return topology{builder: cfg.TopologyBuilder, marshaler: cfg.Marshaler}
 }
 
 func (t topology) config(cfg v2.Config) v3.Config {
@@ -38,9 +38,14 @@ func (t topology) BuildTopicTopology(channel *amqp.Channel, topic, queueName, ex
 	if config.QueueBind.GenerateRoutingKey == nil {
 		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
 	}
-	return t.builder.BuildTopology(channel, v3.BuildTopologyParams{
-		Topic: topic, QueueName: queueName, ExchangeName: exchangeName, RoutingKey: config.QueueBind.GenerateRoutingKey(topic),
-	}, t.config(config), logger)
+
+	params := v3.BuildTopologyParams{
+		Topic:        topic,
+		QueueName:    queueName,
+		ExchangeName: exchangeName,
+		RoutingKey:   config.QueueBind.GenerateRoutingKey(topic),
+	}
+	return t.builder.BuildTopology(channel, params, t.config(config), logger)
 }
 
 // BuildTopology uses the queue name as the topic. It serves callers that do not pass the topic,
