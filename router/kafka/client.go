@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,11 +33,18 @@ func validateBrokers(brokers []string) error {
 	return nil
 }
 
+// validateTopic returns an error unless Kafka allows the topic's name.
 func validateTopic(topic string) error {
-	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-	if topic == "" || len(topic) > 249 || strings.TrimLeft(topic, allowed) != "" {
+	const (
+		allowed   = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+		maxLength = 249
+	)
+
+	hasOtherCharacters := strings.TrimLeft(topic, allowed) != ""
+	if topic == "" || len(topic) > maxLength || hasOtherCharacters {
 		return errors.New("a topic name must consist of 1 to 249 ASCII letters, digits, dots, underscores and hyphens")
 	}
+
 	return nil
 }
 
@@ -63,7 +69,11 @@ const (
 
 // askAny returns the first response to a metadata request, and the index of its sender in brokers. The client
 // itself tries brokers in turn, so a broker that hangs would look like an outage.
-func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataRequest) (_ *kmsg.MetadataResponse, sender int, err error) {
+func askAny(
+	ctx context.Context,
+	brokers []*kgo.Broker,
+	request kmsg.MetadataRequest,
+) (_ *kmsg.MetadataResponse, sender int, err error) {
 	type result struct {
 		response kmsg.Response
 		sender   int
@@ -75,11 +85,13 @@ func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataReq
 		// A slow request outlives the call, because canceling it would close a shared connection.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout)
 		defer cancel()
-		own := request // the client sets its version
+
+		own := request // a copy, because the client sets the request's version
 		response, err := brokers[i].Request(ctx, &own)
-		results <- result{response, i, err}
+		results <- result{response: response, sender: i, err: err}
 	}
 
+	// Ask one random broker. Ask all others only if it is slow or fails.
 	order := rand.Perm(len(brokers))
 	go ask(order[0])
 
@@ -88,22 +100,31 @@ func askAny(ctx context.Context, brokers []*kgo.Broker, request kmsg.MetadataReq
 			go ask(i)
 		}
 	})
-	defer time.AfterFunc(firstBrokerWait, askOthers).Stop()
+	timer := time.AfterFunc(firstBrokerWait, askOthers)
+	defer timer.Stop()
 
+	var firstErr error
 	for range brokers {
 		select {
 		case r := <-results:
 			if r.err == nil {
 				return r.response.(*kmsg.MetadataResponse), r.sender, nil
 			}
-			err = cmp.Or(err, r.err)
+
+			if firstErr == nil {
+				firstErr = r.err
+			}
 			askOthers()
+
 		case <-ctx.Done():
-			return nil, 0, cmp.Or(err, ctx.Err())
+			if firstErr != nil {
+				return nil, 0, firstErr
+			}
+			return nil, 0, ctx.Err()
 		}
 	}
 
-	return nil, 0, err
+	return nil, 0, firstErr
 }
 
 // allBrokers returns the brokers that the client knows. The seeds are included, because the others may have moved.

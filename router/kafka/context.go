@@ -33,9 +33,11 @@ func MessageTimestampFromCtx(ctx context.Context) (timestamp time.Time, ok bool)
 	return r.Timestamp, ok
 }
 
-func recordIn(ctx context.Context) (none modapi.Record, ok bool) {
-	if r := modapi.RecordIn(ctx); r != nil {
-		return *r, true
+// recordIn returns the Kafka record that a message's context describes, if any.
+func recordIn(ctx context.Context) (modapi.Record, bool) {
+	r := modapi.RecordIn(ctx)
+	if r == nil {
+		return modapi.Record{}, false
 	}
-	return none, false
+	return *r, true
 }

@@ -32,7 +32,8 @@ func (DefaultMarshaler) Marshal(topic string, msg *message.Message) (*kgo.Record
 		return nil, fmt.Errorf("kafka: the metadata key %s is reserved for the message ID; remove it", UUIDHeaderKey)
 	}
 
-	headers := append(make([]kgo.RecordHeader, 0, len(msg.Metadata)+1), kgo.RecordHeader{Key: UUIDHeaderKey, Value: []byte(msg.UUID)})
+	headers := make([]kgo.RecordHeader, 0, len(msg.Metadata)+1)
+	headers = append(headers, kgo.RecordHeader{Key: UUIDHeaderKey, Value: []byte(msg.UUID)})
 	for key, value := range msg.Metadata {
 		if key != UUIDHeaderKey {
 			headers = append(headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
@@ -70,5 +71,7 @@ func cloneEntry(h kgo.RecordHeader) entry {
 	b.Grow(len(h.Key) + len(h.Value))
 	b.WriteString(h.Key)
 	b.Write(h.Value)
-	return entry{b.String()[:len(h.Key)], b.String()[len(h.Key):]}
+
+	both := b.String()
+	return entry{key: both[:len(h.Key)], value: both[len(h.Key):]}
 }

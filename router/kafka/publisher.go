@@ -45,7 +45,7 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 		return nil, err
 	}
 
-	cfg.Timeout = cmp.Or(cfg.Timeout, 10*time.Second)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultPublishTimeout)
 	if cfg.Timeout < time.Millisecond {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Timeout must be at least 1ms, got %s; use 0 for the default", cfg.Timeout)
 	}
@@ -69,12 +69,23 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 		return nil, err
 	}
 
-	return &Publisher{cfg: cfg, logger: logger, client: client, seeds: newSeedChoice(client, cfg.Timeout), topics: map[string]*publishTopic{}}, nil
+	return &Publisher{
+		cfg:    cfg,
+		logger: logger,
+		client: client,
+		seeds:  newSeedChoice(client, cfg.Timeout),
+		topics: map[string]*publishTopic{},
+	}, nil
 }
 
 // Publish is like [Publisher.PublishEach], but returns the error of the first message that failed.
 func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
-	return cmp.Or(p.PublishEach(topic, messages...)...)
+	for _, err := range p.PublishEach(topic, messages...) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // PublishEach publishes messages and returns one error per message, which is nil if Kafka has acknowledged it.
@@ -137,10 +148,13 @@ func (p *Publisher) Ping(ctx context.Context) error {
 func (p *Publisher) enter() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.closed {
-		p.calls.Add(1)
+
+	if p.closed {
+		return false
 	}
-	return !p.closed
+
+	p.calls.Add(1)
+	return true
 }
 
 // Close waits up to [PublisherConfig.Timeout] for the calls in progress, and then closes the connections.
@@ -151,7 +165,11 @@ func (p *Publisher) Close() error {
 		p.closed = true
 		closeClient := sync.OnceFunc(p.client.Close)
 		p.mu.Unlock()
-		defer time.AfterFunc(p.cfg.Timeout, closeClient).Stop()
+
+		// Closing the client fails the calls that are still in progress, which ends the wait.
+		timer := time.AfterFunc(p.cfg.Timeout, closeClient)
+		defer timer.Stop()
+
 		p.calls.Wait()
 		closeClient()
 	})

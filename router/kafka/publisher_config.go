@@ -29,12 +29,14 @@ type PublisherConfig struct {
 	Options []kgo.Opt
 }
 
+const defaultPublishTimeout = 10 * time.Second
+
 // defaultMessageMaxBytes is the default of the broker setting message.max.bytes.
 const defaultMessageMaxBytes = 1<<20 + 12
 
 // newClient returns a client that has not connected yet.
 func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client, error) {
-	options := slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
+	defaults := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), // as in watermill-kafka
 		kgo.RecordPartitioner(&saramaPartitioner{}),
 		kgo.WithHooks(partitionHook{}, &throttleHook{logger: logger}),
@@ -44,39 +46,53 @@ func (c PublisherConfig) newClient(logger watermill.LoggerAdapter) (*kgo.Client,
 		kgo.MetadataMinAge(250 * time.Millisecond), // finds a new leader well within Timeout
 		// Without this option, records that have timed out would accumulate during an outage.
 		kgo.AllowIdempotentProduceCancellation(),
-	}, c.Options)
+	}
+	options := slices.Concat(defaultOptions(c.Brokers), defaults, c.Options)
 
-	// Publishers that count different numbers of partitions send a key to different partitions.
-	if fresh := append([]kgo.Opt{kgo.MetadataMaxAge(metadataMaxAge)}, options...); kgo.ValidateOpts(fresh...) == nil {
-		options = fresh // otherwise Options has a higher kgo.MetadataMinAge
+	// Refresh the metadata often, because publishers that count different numbers of partitions send
+	// a key to different partitions. This is invalid if Options has a higher kgo.MetadataMinAge.
+	withFreshMetadata := append([]kgo.Opt{kgo.MetadataMaxAge(metadataMaxAge)}, options...)
+	if kgo.ValidateOpts(withFreshMetadata...) == nil {
+		options = withFreshMetadata
 	}
 
+	// In combination with the defaults, franz-go itself rejects fewer acknowledgments and transactions.
 	client, err := kgo.NewClient(options...)
-	if err != nil { // franz-go rejects fewer acknowledgments and transactions in combination with these defaults
+	if err != nil {
 		return nil, fmt.Errorf("kafka: PublisherConfig.Brokers or Options is invalid for an idempotent publisher without transactions: %w", err)
 	}
 
-	var errs []error
-	for _, option := range []struct {
+	if err := checkPublisherOptions(client); err != nil {
+		client.Close()
+		return nil, err
+	}
+
+	return client, nil
+}
+
+// checkPublisherOptions returns an error for each option that franz-go accepts, but the publisher does not.
+func checkPublisherOptions(client *kgo.Client) error {
+	forbidden := []struct {
 		name string
 		key  any
 		why  string
 	}{
-		{"DisableIdempotentWrite", kgo.DisableIdempotentWrite, "retries could duplicate and reorder records"},
-		{"ManualFlushing", kgo.ManualFlushing, "no record would be sent"},
-		{"ConsumerGroup", kgo.ConsumerGroup, "the publisher would take partitions from the subscribers"},
-	} {
-		if value := client.OptValue(option.key); value != false && value != "" {
-			errs = append(errs, fmt.Errorf("kafka: PublisherConfig.Options contains kgo.%s, so %s; remove it", option.name, option.why))
+		{name: "DisableIdempotentWrite", key: kgo.DisableIdempotentWrite, why: "retries could duplicate and reorder records"},
+		{name: "ManualFlushing", key: kgo.ManualFlushing, why: "no record would be sent"},
+		{name: "ConsumerGroup", key: kgo.ConsumerGroup, why: "the publisher would take partitions from the subscribers"},
+	}
+
+	var errs []error
+	for _, option := range forbidden {
+		value := client.OptValue(option.key)
+		isSet := value != false && value != ""
+		if isSet {
+			errs = append(errs, fmt.Errorf("kafka: PublisherConfig.Options contains kgo.%s, so %s; remove it",
+				option.name, option.why))
 		}
 	}
 
-	if len(errs) > 0 {
-		client.Close()
-		return nil, errors.Join(errs...)
-	}
-
-	return client, nil
+	return errors.Join(errs...)
 }
 
 // saramaPartitioner assigns a key to the same partition as sarama's default, which watermill-kafka uses.

@@ -24,41 +24,65 @@ const outageCheckTimeout = 2 * time.Second
 // classify returns the publications' errors, with their classes for the forwarder. Only a defect of the
 // message counts as a rejection, so a missing topic or permission never makes a message dead.
 func (p *Publisher) classify(publications []publication) []error {
+	// All failures of a call share one ping.
 	outage := sync.OnceValue(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), outageCheckTimeout)
 		defer cancel()
+
 		return p.Ping(ctx)
 	})
 
 	errs := make([]error, len(publications))
 	for i := range publications {
 		pub := &publications[i]
-		err := pub.err
-		switch {
-		case err == nil:
+		if pub.err == nil {
 			continue
-		case isClassified(err):
-		case errors.Is(err, kerr.InvalidRecord) && pub.record.Key == nil:
-			err = outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
-		case rejectsBatch(err), errors.Is(err, kerr.InvalidTopicException):
-			err = outboxstore.Rejected(err)
-		case pub.msg.Context().Err() != nil && errors.Is(err, kerr.UnknownTopicOrPartition):
-			err = outboxstore.Busy(fmt.Errorf("%w: %w", pub.msg.Context().Err(), err))
-		case pub.msg.Context().Err() != nil: // the caller cannot wait for a ping
-			p.seeds.restore()
-			err = outboxstore.Unavailable(pub.msg.Context().Err())
-		case outage() != nil:
-			err = outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outage()))
-		case errors.Is(err, context.DeadlineExceeded) && pub.partition.Load() != nil:
-			err = outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d, and the producer's quota: %w", modapi.ErrPartitionUnavailable, pub.partition.Load(), err))
-		default:
-			err = outboxstore.Busy(err)
 		}
 
+		err := p.classifyFailure(pub, outage)
 		errs[i] = fmt.Errorf("kafka: publishing message %q to topic %q: %w", pub.msg.UUID, pub.record.Topic, err)
 	}
 
 	return errs
+}
+
+// classifyFailure returns pub.err with its class. outage returns an error if no broker responds.
+func (p *Publisher) classifyFailure(pub *publication, outage func() error) error {
+	err := pub.err
+	if isClassified(err) {
+		return err
+	}
+
+	if errors.Is(err, kerr.InvalidRecord) && pub.record.Key == nil {
+		return outboxstore.Rejected(fmt.Errorf("the record has no key, which a compacted topic requires; call outboxstore.SetOrderingKey: %w", err))
+	}
+	if rejectsBatch(err) || errors.Is(err, kerr.InvalidTopicException) {
+		return outboxstore.Rejected(err)
+	}
+
+	// A caller whose context is canceled cannot wait for a ping. Assume an outage, unless a broker
+	// has reported the topic as missing.
+	if ctxErr := pub.msg.Context().Err(); ctxErr != nil {
+		if errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return outboxstore.Busy(fmt.Errorf("%w: %w", ctxErr, err))
+		}
+
+		p.seeds.restore()
+		return outboxstore.Unavailable(ctxErr)
+	}
+
+	if outageErr := outage(); outageErr != nil {
+		return outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outageErr))
+	}
+
+	// A broker responds, so only the topic or the partition is affected.
+	partition := pub.partition.Load()
+	if errors.Is(err, context.DeadlineExceeded) && partition != nil {
+		return outboxstore.Busy(fmt.Errorf("%w; check the leader and in-sync replicas of partition %d, and the producer's quota: %w",
+			modapi.ErrPartitionUnavailable, partition, err))
+	}
+
+	return outboxstore.Busy(err)
 }
 
 // marshalError treats a Marshaler's error as a rejection, unless the Marshaler has classified it.
@@ -71,7 +95,13 @@ func marshalError(err error) error {
 
 // rejectsBatch reports whether err is caused by the content of a record batch.
 func rejectsBatch(err error) bool {
-	return matchesAny(err, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.CorruptMessage)
+	return matchesAny(err,
+		kerr.MessageTooLarge,
+		kerr.RecordListTooLarge,
+		kerr.InvalidRecord,
+		kerr.InvalidTimestamp,
+		kerr.CorruptMessage,
+	)
 }
 
 func isClassified(err error) bool {

@@ -35,28 +35,39 @@ type publication struct {
 	abandon   context.CancelFunc // stops the client's retries, but not a request in flight
 }
 
+// marshal returns the publication for msg. If the message is invalid, the publication has an error.
 func (p *Publisher) marshal(topic string, msg *message.Message) publication {
 	pub := publication{msg: msg, record: kgo.Record{Topic: topic}}
-	record, err := p.cfg.Marshaler.Marshal(topic, msg)
-	switch {
-	case err != nil:
-		pub.err = marshalError(err)
-	case record == nil:
-		pub.err = outboxstore.Rejected(errors.New("the Marshaler returned neither a record nor an error"))
-	default:
-		pub.record = *record
-		pub.record.Topic = cmp.Or(record.Topic, topic)
-		pub.record.Value = slices.Clone(record.Value) // the client can still read it after a failed call
-		if err := validateTopic(pub.record.Topic); err != nil {
-			pub.err = outboxstore.Rejected(err)
-		}
-	}
+	pub.err = p.fillRecord(&pub.record, topic, msg)
 
-	if key := outboxstore.FromMessage(topic, msg).OrderingKey; key != "" && pub.record.Key == nil {
-		pub.record.Key = []byte(key)
+	// An invalid message gets its key too, so that the later messages with that key are not sent.
+	orderingKey := outboxstore.FromMessage(topic, msg).OrderingKey
+	if orderingKey != "" && pub.record.Key == nil {
+		pub.record.Key = []byte(orderingKey)
 	}
 
 	return pub
+}
+
+// fillRecord sets record to the Marshaler's result for msg. Its errors are classified.
+func (p *Publisher) fillRecord(record *kgo.Record, topic string, msg *message.Message) error {
+	marshaled, err := p.cfg.Marshaler.Marshal(topic, msg)
+	if err != nil {
+		return marshalError(err)
+	}
+	if marshaled == nil {
+		return outboxstore.Rejected(errors.New("the Marshaler returned neither a record nor an error"))
+	}
+
+	*record = *marshaled
+	record.Topic = cmp.Or(marshaled.Topic, topic)
+	record.Value = slices.Clone(marshaled.Value) // the client can still read it after a failed call
+
+	if err := validateTopic(record.Topic); err != nil {
+		return outboxstore.Rejected(err)
+	}
+
+	return nil
 }
 
 // chainByKey links the publications that have the same key, and returns the start of each chain.
@@ -81,19 +92,27 @@ func chainByKey(publications []publication) (starts []*publication) {
 
 // finishChain waits for pub, which has been sent, and then publishes the rest of its chain.
 func (p *Publisher) finishChain(pub *publication) {
-	for p.await(pub); pub.next != nil; pub = pub.next {
+	p.await(pub)
+
+	for pub.next != nil {
+		next := pub.next
 		if pub.err != nil {
-			pub.next.err = errEarlierFailed
-			continue
+			next.err = errEarlierFailed
+		} else {
+			p.send(next, time.Now().Add(p.cfg.Timeout))
+			p.await(next)
 		}
-		p.send(pub.next, time.Now().Add(p.cfg.Timeout))
-		p.await(pub.next)
+		pub = next
 	}
 }
 
 // send passes a record to the client.
 func (p *Publisher) send(pub *publication, deadline time.Time) {
-	if pub.err = cmp.Or(pub.err, pub.msg.Context().Err()); pub.err != nil {
+	if pub.err != nil {
+		return
+	}
+	if err := pub.msg.Context().Err(); err != nil {
+		pub.err = err
 		return
 	}
 
@@ -140,40 +159,33 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 // await waits for the result of a record that has been sent, and sets pub.err if it fails.
 func (p *Publisher) await(pub *publication) {
 	timedOut := false
-	defer func() {
-		if pub.abandon != nil {
-			pub.abandon() // a late copy could follow the key's next records from another publisher
-		}
-		if pub.err == nil || pub.topic == nil {
-			return
-		}
+	defer func() { p.finishRecord(pub, timedOut) }()
 
-		partition := pub.partition.Load()
-		timedOut = timedOut || time.Until(pub.deadline) <= 0
-		switch gaveUp := timedOut || pub.msg.Context().Err() != nil; {
-		case gaveUp && partition == nil && pub.unknown:
-			pub.topic.missing.Store(true)
-			pub.err = kerr.UnknownTopicOrPartition
-		case timedOut && partition != nil:
-			pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
-		}
-	}()
-
-	for began := time.Now(); pub.err == nil; {
+	began := time.Now()
+	for pub.err == nil {
+		// A partition that has recently timed out gets only a fraction of the timeout.
 		wait := time.Until(pub.deadline)
 		if pub.topic.isStalled(pub.partition.Load()) {
-			wait = min(wait, p.cfg.Timeout/stalledDivisor-time.Since(began))
+			stalledTimeout := p.cfg.Timeout / stalledDivisor
+			wait = min(wait, stalledTimeout-time.Since(began))
 		}
 
 		select {
 		case err := <-pub.result:
-			if err == nil || !p.prepareRetry(pub, err) {
+			if err == nil {
+				return
+			}
+
+			retry := p.prepareRetry(pub, err)
+			if !retry {
 				pub.err = err
 				return
 			}
 			p.send(pub, pub.deadline)
+
 		case <-pub.msg.Context().Done():
 			pub.err = pub.msg.Context().Err()
+
 		case <-time.After(wait):
 			pub.err = context.DeadlineExceeded
 			timedOut = true
@@ -181,23 +193,57 @@ func (p *Publisher) await(pub *publication) {
 	}
 }
 
+// finishRecord stops the client's retries of a record. If the record has waited in vain, it marks the
+// topic as missing or the partition as stalled, so that later messages fail sooner.
+func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
+	// A late copy of the record could follow the key's next records from another publisher.
+	if pub.abandon != nil {
+		pub.abandon()
+	}
+
+	if pub.err == nil {
+		return
+	}
+	if pub.topic == nil { // the record was never sent
+		return
+	}
+
+	partition := pub.partition.Load()
+	timedOut = timedOut || time.Until(pub.deadline) <= 0
+	gaveUp := timedOut || pub.msg.Context().Err() != nil
+
+	switch {
+	case gaveUp && partition == nil && pub.unknown:
+		pub.topic.missing.Store(true)
+		pub.err = kerr.UnknownTopicOrPartition
+	case timedOut && partition != nil:
+		pub.topic.stalled.Store(partition, time.Now().Add(stalledTimeouts*p.cfg.Timeout))
+	}
+}
+
 // prepareRetry handles the failures that the client does not recover from, and reports whether to send
 // the record again.
 func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 	switch {
-	case rejectsBatch(err): // the cause can be another record
-		shared := !pub.alone
+	case rejectsBatch(err):
+		// The cause can be another record of the batch, so retry once in a separate batch.
+		hadSharedBatch := !pub.alone
 		pub.alone = true
-		return shared
+		return hadSharedBatch
 
-	case pub.client.Context().Err() != nil: // the client is closed
+	case pub.client.Context().Err() != nil:
+		// The client is closed. Another call may have replaced it.
+		return p.isReplaced(pub.client)
+
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return true // an older record of the partition has expired or was abandoned
+		// An older record of the partition has expired or was abandoned.
+		return true
 
 	case errors.Is(err, kerr.UnknownTopicID):
 		// The topic was deleted or recreated. Purging it from the client would reuse sequence numbers, and
 		// Kafka could then discard new records as duplicates.
 		p.replaceClient(pub.client, err)
+		return p.isReplaced(pub.client)
 
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() == nil:
 		// The client gives up after about a second, but a busy broker needs longer to create a topic.
@@ -211,17 +257,23 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 		return true
 
 	default:
-		// The client never repeats a request for a producer ID that Kafka has denied.
+		// The client never repeats a request for a producer ID that Kafka has denied. If that is the
+		// cause, later messages need a new client.
 		ctx, cancel := context.WithDeadline(pub.msg.Context(), pub.deadline)
 		defer cancel()
-		if _, _, denied := pub.client.ProducerID(ctx); errors.Is(denied, err) {
+
+		_, _, producerIDErr := pub.client.ProducerID(ctx)
+		if errors.Is(producerIDErr, err) {
 			p.replaceClient(pub.client, err)
 		}
 		return false
 	}
+}
 
+// isReplaced reports whether the publisher now uses another client.
+func (p *Publisher) isReplaced(client *kgo.Client) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	return p.client != pub.client
+	return p.client != client
 }

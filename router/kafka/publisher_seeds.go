@@ -20,7 +20,12 @@ type seedChoice struct {
 }
 
 func newSeedChoice(client *kgo.Client, timeout time.Duration) *seedChoice {
-	return &seedChoice{client: client, all: client.OptValue(kgo.SeedBrokers).([]string), timeout: timeout, chosen: make(chan struct{})}
+	return &seedChoice{
+		client:  client,
+		all:     client.OptValue(kgo.SeedBrokers).([]string),
+		timeout: timeout,
+		chosen:  make(chan struct{}),
+	}
 }
 
 // await returns when the choice is made or ctx is canceled. The first call starts the search.
@@ -35,15 +40,23 @@ func (c *seedChoice) await(ctx context.Context) {
 	}
 }
 
+// choose limits the client to the seed that answers first. If none answers, the client keeps all seeds.
 func (c *seedChoice) choose() {
 	defer close(c.chosen)
+
 	ctx, cancel := context.WithTimeout(c.client.Context(), c.timeout)
 	defer cancel()
-	if _, sender, err := askAny(ctx, c.client.SeedBrokers(), noTopics()); err == nil {
-		_ = c.client.UpdateSeedBrokers(c.all[sender]) // the client has accepted it before
-		request := noTopics()
-		_, _ = c.client.Request(ctx, &request) // the client learns the brokers, so it can outlive the seed
+
+	_, sender, err := askAny(ctx, c.client.SeedBrokers(), noTopics())
+	if err != nil {
+		return
 	}
+
+	_ = c.client.UpdateSeedBrokers(c.all[sender]) // the client has accepted this address before
+
+	// The response tells the client about the other brokers, so that it can outlive the chosen seed.
+	request := noTopics()
+	_, _ = c.client.Request(ctx, &request)
 }
 
 // restore gives the client all seeds again, because the chosen seed may be gone.

@@ -84,14 +84,17 @@ func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 		return values, errors.New("kafka: a subscription reads one topic; remove kgo.ConsumeRegex from Options")
 	}
 
-	if client.OptValue(kgo.ConsumeStartOffset) != atStart || client.OptValue(kgo.ConsumeResetOffset) != atStart {
+	startsAtOldest := client.OptValue(kgo.ConsumeStartOffset) == atStart &&
+		client.OptValue(kgo.ConsumeResetOffset) == atStart
+	if !startsAtOldest {
 		return values, errors.New("kafka: a partition without a committed offset must start at its oldest record, or a restart loses messages; " +
 			"remove kgo.ConsumeStartOffset and kgo.ConsumeResetOffset from Options, and set the group's offsets with kafka-consumer-groups --reset-offsets")
 	}
 
 	values.instanceID, _ = client.OptValue(kgo.InstanceID).(string)
 	values.decompressor = client.OptValue(kgo.WithDecompressor).(kgo.Decompressor)
-	values.fetchBytes, values.partitionBytes = client.OptValue(kgo.FetchMaxBytes).(int32), client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
+	values.fetchBytes = client.OptValue(kgo.FetchMaxBytes).(int32)
+	values.partitionBytes = client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
 	return values, nil
 }
 
@@ -104,21 +107,33 @@ type optionValues struct {
 
 // idleClient returns a client that does not join the group.
 func (c SubscriberConfig) idleClient(ctx context.Context) (*kgo.Client, error) {
-	return kgo.NewClient(append(c.clientOptions(), kgo.ConsumerGroup(c.ConsumerGroup), kgo.ConsumeTopics(), kgo.DisableAutoCommit(), kgo.WithContext(ctx))...)
+	options := append(c.clientOptions(),
+		kgo.ConsumerGroup(c.ConsumerGroup),
+		kgo.ConsumeTopics(), // without topics, the client does not join
+		kgo.DisableAutoCommit(),
+		kgo.WithContext(ctx),
+	)
+	return kgo.NewClient(options...)
 }
 
 // clientOptions returns the defaults, followed by the application's options.
 func (c SubscriberConfig) clientOptions() []kgo.Opt {
-	return slices.Concat(defaultOptions(c.Brokers), []kgo.Opt{
-		kgo.ConsumeStartOffset(atStart), kgo.ConsumeResetOffset(atStart),
+	defaults := []kgo.Opt{
+		kgo.ConsumeStartOffset(atStart),
+		kgo.ConsumeResetOffset(atStart),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.FetchMaxBytes(4 << 20),
-		kgo.FetchMaxWait(250 * time.Millisecond),                            // a resumed partition waits for the current fetch
-		kgo.SessionTimeout(10 * time.Second),                                // as in watermill-kafka
-		kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(metadataMaxAge), // to find new leaders and partitions
+		kgo.FetchMaxWait(250 * time.Millisecond), // a resumed partition waits for the current fetch
+		kgo.SessionTimeout(10 * time.Second),     // as in watermill-kafka
+
+		// These let the client find new leaders and partitions.
+		kgo.MetadataMinAge(time.Second),
+		kgo.MetadataMaxAge(metadataMaxAge),
+
 		// watermill-kafka cannot join a group that rebalances cooperatively.
 		kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer(), kgo.StickyBalancer()),
-	}, c.Options)
+	}
+	return slices.Concat(defaultOptions(c.Brokers), defaults, c.Options)
 }
 
 // Subscriber consumes Kafka topics as a member of a consumer group.
@@ -175,7 +190,12 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 		logger = modapi.UnsetLogger()
 	}
 
-	s := &Subscriber{cfg: cfg, logger: logger, options: options, open: &subscriptions{all: map[*subscription]bool{}}}
+	s := &Subscriber{
+		cfg:     cfg,
+		logger:  logger,
+		options: options,
+		open:    &subscriptions{all: map[*subscription]bool{}},
+	}
 	s.self = modapi.Describe(s)
 	return s, nil
 }
@@ -210,14 +230,18 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return q.out, nil
 }
 
+// add registers a subscription that Close must end and wait for. It returns false if the subscriber is closed.
 func (o *subscriptions) add(q *subscription) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.closed {
-		o.all[q] = true
-		o.running.Add(1)
+
+	if o.closed {
+		return false
 	}
-	return !o.closed
+
+	o.all[q] = true
+	o.running.Add(1)
+	return true
 }
 
 func (o *subscriptions) remove(q *subscription) {
@@ -245,7 +269,8 @@ func (s *Subscriber) Close() error {
 // and while a subscription cannot read its topic or commit its offsets. The router's readiness check calls Ping.
 func (s *Subscriber) Ping(ctx context.Context) error {
 	s.open.mu.Lock()
-	closed, all := s.open.closed, slices.Collect(maps.Keys(s.open.all))
+	closed := s.open.closed
+	all := slices.Collect(maps.Keys(s.open.all))
 	s.open.mu.Unlock()
 
 	if closed {
@@ -260,11 +285,8 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 	var pings errgroup.Group
 	for _, q := range all {
 		pings.Go(func() error {
-			err := errNotJoined
-			if m := q.member.Load(); m != nil {
-				err = m.ping(ctx)
-			}
-			if err != nil && q.ctx.Err() == nil {
+			err := q.pingMember(ctx)
+			if err != nil && q.ctx.Err() == nil { // a canceled subscription is about to end
 				return fmt.Errorf("kafka: topic %q is not being consumed: %w", q.topic, err)
 			}
 			return nil
@@ -272,6 +294,15 @@ func (s *Subscriber) Ping(ctx context.Context) error {
 	}
 
 	return pings.Wait()
+}
+
+// pingMember returns the reason why the subscription is not consuming its topic, or nil.
+func (q *subscription) pingMember(ctx context.Context) error {
+	m := q.member.Load()
+	if m == nil {
+		return errNotJoined
+	}
+	return m.ping(ctx)
 }
 
 // bootstrap is the result of the first contact with a cluster.
@@ -309,7 +340,11 @@ func (s *Subscriber) contact(ctx context.Context, request kmsg.MetadataRequest) 
 
 // TransportProperties implements [transport.Describer].
 func (s *Subscriber) TransportProperties(string) transport.Properties {
-	return transport.Properties{Ordering: transport.OrderedByGroup, InFlight: s.inFlight(), Nack: transport.NackRequeues}
+	return transport.Properties{
+		Ordering: transport.OrderedByGroup,
+		InFlight: s.inFlight(),
+		Nack:     transport.NackRequeues,
+	}
 }
 
 func (s *Subscriber) inFlight() int { return cmp.Or(s.cfg.InFlight, defaultInFlight) }
@@ -328,7 +363,9 @@ func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 // WithBatches is like WithInFlight with twice maxMessages, so that one batch can fill while another is
 // handled. It does not change an InFlight that is set. The router calls it for batch handlers and shared transactions.
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
-	batching := s.WithInFlight(cmp.Or(s.cfg.InFlight, 2*maxMessages)).(*Subscriber)
+	limit := cmp.Or(s.cfg.InFlight, 2*maxMessages)
+
+	batching := s.WithInFlight(limit).(*Subscriber)
 	batching.forBatches = true
 	batching.defaultLimit = s.cfg.InFlight == 0 || s.defaultLimit
 	return batching

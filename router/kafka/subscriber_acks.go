@@ -65,24 +65,37 @@ func (q *subscription) pollAcks() {
 			pending = append(pending, <-q.polled)
 		}
 
-		kept := pending[:0]
-		ending := q.ctx.Err() != nil
-		for _, d := range pending {
-			d.polls++
-			switch {
-			case isClosed(d.acked):
-				d.cancel()
-				q.scheduler.finish(d.record)
-			case ending, d.polls == maxAckPolls, d.polls%nackPolls == 0 && isClosed(d.nacked):
-				q.startWatcher(d)
-			default:
-				kept = append(kept, d)
-			}
+		pending = q.pollOnce(pending)
+	}
+}
+
+// pollOnce finishes the acked deliveries, and passes nacked and slow ones to a watcher. It returns
+// the others, in the same array.
+func (q *subscription) pollOnce(pending []sent) []sent {
+	kept := pending[:0]
+	ending := q.ctx.Err() != nil
+
+	for _, d := range pending {
+		d.polls++
+
+		if isClosed(d.acked) {
+			d.cancel()
+			q.scheduler.finish(d.record)
+			continue
 		}
 
-		clear(pending[len(kept):])
-		pending = kept
+		slow := d.polls == maxAckPolls
+		nacked := d.polls%nackPolls == 0 && isClosed(d.nacked)
+		if ending || slow || nacked {
+			q.startWatcher(d)
+			continue
+		}
+
+		kept = append(kept, d)
 	}
+
+	clear(pending[len(kept):]) // the array must not keep finished records in memory
+	return kept
 }
 
 // awaitAcks settles d, and then further deliveries. A new goroutine for each would start with a stack
@@ -90,7 +103,7 @@ func (q *subscription) pollAcks() {
 func (q *subscription) awaitAcks(d sent) {
 	for {
 		acked := q.awaitAck(d)
-		surplus := q.watchers.Add(-1) >= maxWatchers && q.forBatches
+		otherWatchers := q.watchers.Add(-1)
 		d.cancel()
 
 		if !acked {
@@ -99,6 +112,9 @@ func (q *subscription) awaitAcks(d sent) {
 		}
 
 		q.scheduler.finish(d.record)
+
+		// With that many busy watchers, a subscription for batches polls its further deliveries.
+		surplus := otherWatchers >= maxWatchers && q.forBatches
 		if surplus {
 			return
 		}
@@ -123,11 +139,17 @@ func (q *subscription) awaitAck(d sent) (acked bool) {
 	return false
 }
 
+// redeliver frees the slot of a record that was not acked, and lets the record start again after a
+// delay. The record blocks its key meanwhile.
 func (q *subscription) redeliver(r *record) {
 	q.scheduler.fail(r)
-	delay := nackDelay * time.Duration(1+(q.nacked.Add(1)-1)/int64(q.inFlight()))
+
+	othersWaiting := q.nacked.Add(1) - 1
 	defer q.nacked.Add(-1)
+
+	delay := nackDelay * time.Duration(1+othersWaiting/int64(q.inFlight()))
 	r.nacks++
+
 	if sleep(r.partition.ctx, delay) {
 		q.scheduler.retry(r)
 	}

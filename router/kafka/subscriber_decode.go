@@ -20,8 +20,13 @@ import (
 // decode returns the record to schedule for fetched.
 func (q *subscription) decode(fetched *kgo.Record) *record {
 	r := new(record)
-	if id := idHeader(fetched); len(id) > 0 && q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil {
-		r.decodeDefault(fetched, id) // no function needs a message yet
+
+	// The common case builds no Watermill message yet, because no function needs one: the record has
+	// an ID, its format is the default, and its key is the ordering key.
+	id := idHeader(fetched)
+	isCommonCase := len(id) > 0 && q.cfg.Unmarshaler == (DefaultMarshaler{}) && q.rules.KeyOf == nil
+	if isCommonCase {
+		r.decodeDefault(fetched, id)
 	} else {
 		q.decodeMessage(r, fetched)
 	}
@@ -40,8 +45,11 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 	r.Offset = fetched.Offset
 	r.Timestamp = fetched.Timestamp
 	r.Key, r.payload = cloneBoth(fetched.Key, fetched.Value)
+
+	// The two strings share one allocation.
 	text := string(fetched.Key) + string(id)
-	r.orderingKey, r.uuid = text[:len(fetched.Key)], text[len(fetched.Key):]
+	r.orderingKey = text[:len(fetched.Key)]
+	r.uuid = text[len(fetched.Key):]
 
 	r.metadata = make([]entry, 0, len(fetched.Headers)-1)
 	for _, h := range fetched.Headers {
@@ -56,12 +64,14 @@ func (r *record) setMessage(msg *message.Message) {
 	r.payload = msg.Payload
 	r.metadata = make([]entry, 0, len(msg.Metadata))
 	for key, value := range msg.Metadata {
-		r.metadata = append(r.metadata, entry{key, value})
+		r.metadata = append(r.metadata, entry{key: key, value: value})
 	}
 }
 
 func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
-	r.Record, r.orderingKey = describe(fetched), string(fetched.Key)
+	r.Record = describe(fetched)
+	r.orderingKey = string(fetched.Key)
+
 	msg, err := q.unmarshal(fetched)
 	if err != nil {
 		r.unreadable = &modapi.Unreadable{Err: err, Original: encodeOriginal(fetched), Position: recordID(fetched)}
@@ -80,10 +90,13 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 
 // retryDecoding runs the unmarshaler again for an unreadable record.
 func (q *subscription) retryDecoding(r *record) {
-	if msg, err := q.decodeAgain(r.payload, r.unreadable.Original); err == nil {
-		r.setMessage(msg)
-		r.unreadable = nil
+	msg, err := q.decodeAgain(r.payload, r.unreadable.Original)
+	if err != nil {
+		return // the record keeps its first error
 	}
+
+	r.setMessage(msg)
+	r.unreadable = nil
 }
 
 // unmarshal calls the unmarshaler with a copy of r, and gives the message an ID if it has none.
@@ -95,12 +108,15 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 		}
 	}()
 
-	switch msg, err = q.cfg.Unmarshaler.Unmarshal(cloneRecord(r)); {
-	case err != nil:
+	msg, err = q.cfg.Unmarshaler.Unmarshal(cloneRecord(r))
+	if err != nil {
 		return nil, err
-	case msg == nil:
+	}
+	if msg == nil {
 		return nil, errors.New("the Unmarshaler returned neither a message nor an error")
-	case msg.UUID == "":
+	}
+
+	if msg.UUID == "" {
 		q.setID(msg, r)
 	}
 
@@ -129,8 +145,11 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
 	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
 	// Strict does not reject the record, because a reset of the offsets looks like a switch.
-	if needed && q.switched.Load() && !q.switchReported.Swap(true) {
-		logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.fields())
+	if needed && q.switched.Load() {
+		alreadyReported := q.switchReported.Swap(true)
+		if !alreadyReported {
+			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.fields())
+		}
 	}
 }
 
@@ -183,7 +202,13 @@ type original struct {
 }
 
 func encodeOriginal(r *kgo.Record) string {
-	o := original{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UnixMilli(), Key: r.Key}
+	o := original{
+		Topic:     r.Topic,
+		Partition: r.Partition,
+		Offset:    r.Offset,
+		Timestamp: r.Timestamp.UnixMilli(),
+		Key:       r.Key,
+	}
 	for _, h := range r.Headers {
 		o.Headers = append(o.Headers, [2][]byte{[]byte(h.Key), h.Value})
 	}
@@ -198,7 +223,14 @@ func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Mes
 		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)
 	}
 
-	r := &kgo.Record{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Timestamp: time.UnixMilli(o.Timestamp), Key: o.Key, Value: payload}
+	r := &kgo.Record{
+		Topic:     o.Topic,
+		Partition: o.Partition,
+		Offset:    o.Offset,
+		Timestamp: time.UnixMilli(o.Timestamp),
+		Key:       o.Key,
+		Value:     payload,
+	}
 	for _, h := range o.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h[0]), Value: h[1]})
 	}

@@ -43,7 +43,9 @@ func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 					require.NoError(t, msg.Context().Err())
 					require.True(t, earlier == nil || earlier.Err() != nil)
 
-					earlier, msg.UUID, msg.Metadata["a"] = msg.Context(), "changed", "changed"
+					earlier = msg.Context()
+					msg.UUID = "changed"
+					msg.Metadata["a"] = "changed"
 					clear(msg.Payload)
 					_ = append(got.Key, 'x')
 					cancel()

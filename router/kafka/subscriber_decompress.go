@@ -38,8 +38,8 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 
 	batch, err := d.inner.Decompress(src, codec)
 	d.buffered += len(batch)
-	d.in = d.in + int64(len(src))
-	d.out = d.out + int64(len(batch))
+	d.in += int64(len(src))
+	d.out += int64(len(batch))
 
 	return batch, err
 }
@@ -52,8 +52,13 @@ func (d *decompressor) fetchBytes(limit int32) (size int32, ok bool) {
 	if d.out < decompressedFetchBytes {
 		return 0, false
 	}
-	size = int32(min(int64(limit), 1+decompressedFetchBytes*d.in/d.out)) //nolint:gosec // at most limit
-	d.in, d.out = 0, 0
+
+	// At the latest compression ratio, a fetch of this size expands to decompressedFetchBytes.
+	compressed := 1 + decompressedFetchBytes*d.in/d.out
+	size = int32(min(int64(limit), compressed)) //nolint:gosec // at most limit
+
+	d.in = 0
+	d.out = 0
 	return size, true
 }
 

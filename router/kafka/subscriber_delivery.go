@@ -45,11 +45,22 @@ type subscription struct {
 	ended      chan struct{} // closed when acks can no longer be committed
 }
 
+// newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
+// the calls of package modapi agree with the router on the features that the subscription uses.
 func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
 	q := &subscription{
-		Subscriber: s, topic: topic, out: make(chan *message.Message), unacked: make(chan sent), ended: make(chan struct{}), scheduler: newScheduler(s.inFlight()),
-		rules: modapi.OfferRecordOrder(ctx, fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, slices.Sorted(slices.Values(s.cfg.Brokers)))),
+		Subscriber: s,
+		topic:      topic,
+		out:        make(chan *message.Message),
+		unacked:    make(chan sent),
+		ended:      make(chan struct{}),
+		scheduler:  newScheduler(s.inFlight()),
 	}
+
+	// The router recognizes subscriptions that divide the same records by their equal sources.
+	brokers := slices.Sorted(slices.Values(s.cfg.Brokers))
+	source := fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, brokers)
+	q.rules = modapi.OfferRecordOrder(ctx, source)
 
 	q.keepsUnreadable = modapi.OfferDecoder(ctx, q.decodeAgain)
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
@@ -62,23 +73,34 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	return q
 }
 
-func (q *subscription) connect() (err error) {
-	if q.bootstrap, err = q.contact(q.ctx, q.topicRequest()); err != nil {
+// connect finds a broker that answers, and creates the subscription's first member.
+func (q *subscription) connect() error {
+	var err error
+	q.bootstrap, err = q.contact(q.ctx, q.topicRequest())
+	if err != nil {
 		return err
 	}
-	return q.join(q.answering) // the client would wait 10 s whenever it chose a silent seed
+
+	// Pass only the seed that has answered. The client would wait 10 s whenever it chose a silent seed.
+	return q.join(q.answering)
 }
 
 // topicRequest requests the topic's metadata. As in watermill-kafka, the broker may create a missing topic. A
 // deleted topic is not created again, because its operator may be about to create it with other settings.
 func (q *subscription) topicRequest() kmsg.MetadataRequest {
-	return kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &q.topic}}, AllowAutoTopicCreation: !q.topicExisted.Load()}
+	return kmsg.MetadataRequest{
+		Topics:                 []kmsg.MetadataRequestTopic{{Topic: &q.topic}},
+		AllowAutoTopicCreation: !q.topicExisted.Load(),
+	}
 }
 
 // run returns when the subscription has ended.
 func (q *subscription) run() {
 	defer close(q.out)
-	defer modapi.ObserveLag(q.ctx, q.cfg.MeterProvider, q.cfg.ConsumerGroup, q.topic, func() map[int32]int64 { return q.member.Load().lag() })()
+
+	lag := func() map[int32]int64 { return q.member.Load().lag() }
+	stopObserving := modapi.ObserveLag(q.ctx, q.cfg.MeterProvider, q.cfg.ConsumerGroup, q.topic, lag)
+	defer stopObserving()
 
 	if q.forBatches {
 		q.polled = make(chan sent, q.inFlight())
@@ -110,13 +132,17 @@ func (q *subscription) dispatch() {
 	for q.ctx.Err() == nil {
 		if q.suspension.Active() {
 			sleep(q.ctx, modapi.SuspensionTick)
-		} else if r := q.scheduler.start(); r != nil {
+			continue
+		}
+
+		if r := q.scheduler.start(); r != nil {
 			q.deliver(r)
-		} else {
-			select {
-			case <-q.scheduler.startable:
-			case <-q.ctx.Done():
-			}
+			continue
+		}
+
+		select {
+		case <-q.scheduler.startable:
+		case <-q.ctx.Done():
 		}
 	}
 }
@@ -134,10 +160,13 @@ func (q *subscription) deliver(r *record) {
 
 // send passes a copy of the record's message to the handler, and awaits the result in the background.
 func (q *subscription) send(r *record) {
+	// If the router cannot store an unreadable record, it is retried like a nacked one.
 	if r.unreadable != nil && !q.keepsUnreadable {
 		if q.member.Load().isNew(logUnmarshalFailed.Event, r.unreadable.Err) {
-			logUnmarshalFailed.Log(q.logger, r.unreadable.Err, q.fields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset}))
+			fields := q.fields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})
+			logUnmarshalFailed.Log(q.logger, r.unreadable.Err, fields)
 		}
+
 		q.deliveries.Go(func() { q.redeliver(r) })
 		return
 	}
@@ -151,6 +180,7 @@ func (q *subscription) send(r *record) {
 	case <-q.ctx.Done():
 	}
 
+	// The handler has not received the message. It stays unfinished, so its offset is not committed.
 	cancel()
 	q.scheduler.fail(r)
 }
@@ -166,8 +196,14 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(r.partition.ctx)
 	d := &r.slot.delivered
 	ctx = d.layers.Init(ctx, r.Record, modapi.Receipt{
-		Payload: r.payload, Unreadable: r.unreadable, Keyed: r.keyed, OrderingKey: r.orderingKey,
-		MayRepeat: r.mayRepeat || r.nacks > 0, Nacked: r.nacks > 0, Slot: r.slot, Arrived: r.arrived,
+		Payload:     r.payload,
+		Unreadable:  r.unreadable,
+		Keyed:       r.keyed,
+		OrderingKey: r.orderingKey,
+		MayRepeat:   r.mayRepeat || r.nacks > 0,
+		Nacked:      r.nacks > 0,
+		Slot:        r.slot,
+		Arrived:     r.arrived,
 	})
 
 	d.msg = *message.NewMessageWithContext(ctx, r.uuid, bytes.Clone(r.payload))

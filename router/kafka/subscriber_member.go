@@ -68,67 +68,105 @@ type assignment struct {
 // topicID is zero before Kafka 3.1.
 type topicID [16]byte
 
+func (id topicID) isKnown() bool { return id != topicID{} }
+
 // join gives the subscription a new member. Its client gets the remaining seeds if no broker answers.
 func (q *subscription) join(seeds ...string) error {
+	// The client's context is separate, because the last commit follows the end of the subscription.
 	ctx, abort := context.WithCancel(context.Background())
-	m := &member{subscription: q, abort: abort, created: make(chan struct{}), assigned: map[int32]*assignment{}, logged: map[string]time.Time{}}
+	m := &member{
+		subscription: q,
+		abort:        abort,
+		created:      make(chan struct{}),
+		assigned:     map[int32]*assignment{},
+		logged:       map[string]time.Time{},
+	}
 	m.decompressor.inner = q.options.decompressor
 
 	options := append([]kgo.Opt{kgo.WithDecompressor(&m.decompressor)}, q.cfg.clientOptions()...)
+
+	// Each subscription is a member of the group, so each needs a separate instance ID.
 	if q.options.instanceID != "" {
 		options = append(options, kgo.InstanceID(q.options.instanceID+"."+q.topic))
 	}
 
-	client, err := kgo.NewClient(append(options,
-		kgo.SeedBrokers(seeds...), kgo.WithContext(ctx), kgo.ConsumerGroup(q.cfg.ConsumerGroup), kgo.ConsumeTopics(q.topic),
-		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+	// These options come last, so that they override those of the application.
+	options = append(options,
+		kgo.SeedBrokers(seeds...),
+		kgo.WithContext(ctx),
+		kgo.ConsumerGroup(q.cfg.ConsumerGroup),
+		kgo.ConsumeTopics(q.topic),
+		kgo.DisableAutoCommit(),
+		kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), // franz-go would skip deleted records silently
 		kgo.KeepControlRecords(),                    // so that the offset passes a final transaction marker
-		kgo.OnPartitionsAssigned(m.onAssigned), kgo.OnOffsetsFetched(m.onOffsetsFetched),
-		kgo.OnPartitionsRevoked(m.onRevoked), kgo.OnPartitionsLost(m.onLost), kgo.WithHooks(m),
-	)...)
+		kgo.OnPartitionsAssigned(m.onAssigned),
+		kgo.OnOffsetsFetched(m.onOffsetsFetched),
+		kgo.OnPartitionsRevoked(m.onRevoked),
+		kgo.OnPartitionsLost(m.onLost),
+		kgo.WithHooks(m),
+	)
+
+	client, err := kgo.NewClient(options...)
 	if err != nil {
 		abort()
 		return err
 	}
 
-	m.step = min(maxStep, client.OptValue(kgo.RebalanceTimeout).(time.Duration)/4)
+	// All waits of a revocation must fit into the group's rebalance timeout.
+	const revocationWaits = 4
+	rebalanceTimeout := client.OptValue(kgo.RebalanceTimeout).(time.Duration)
+	m.step = min(maxStep, rebalanceTimeout/revocationWaits)
 	m.client = client
 	close(m.created)
-	q.member.Store(m)
 
+	q.member.Store(m)
 	return nil
 }
 
 // run consumes until the subscription ends or the topic is deleted, and then leaves the group.
 func (m *member) run() {
 	ctx, cancel := context.WithCancel(m.ctx)
+
 	var background sync.WaitGroup
-	background.Go(func() {
-		for sleep(ctx, commitInterval) {
-			m.commit(ctx)
-		}
-	})
-
-	background.Go(func() {
-		_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
-		for wait := commitInterval; sleep(ctx, wait); wait = monitorInterval {
-			m.monitor(ctx)
-		}
-	})
-
-	if m.client.OptValue(kgo.ServerSideBalancer) == true {
+	background.Go(func() { m.commitPeriodically(ctx) })
+	background.Go(func() { m.monitorPeriodically(ctx) })
+	if m.client.OptValue(kgo.ServerSideBalancer) == true { // the group protocol of KIP-848
 		background.Go(func() { m.keepOffsets(ctx) })
 	}
 
 	m.fetch()
 	cancel()
-	defer m.abort()
-	defer time.AfterFunc(maxStep, m.abort).Stop() // the brokers may be unavailable
 
-	m.release(slices.Collect(maps.Keys(m.assignments())), 0, true)
+	// The brokers may be unavailable, so limit the time for the last commit and for leaving the group.
+	defer m.abort()
+	timer := time.AfterFunc(maxStep, m.abort)
+	defer timer.Stop()
+
+	m.release(m.assignedNumbers(), noGrace, withCommit)
 	m.client.CloseAllowingRebalance()
 	background.Wait()
+}
+
+func (m *member) commitPeriodically(ctx context.Context) {
+	for sleep(ctx, commitInterval) {
+		m.commit(ctx)
+	}
+}
+
+func (m *member) monitorPeriodically(ctx context.Context) {
+	_, _ = m.findTopic(ctx) // notes the topic's ID; monitor reports errors
+
+	wait := commitInterval // only before the first check
+	for sleep(ctx, wait) {
+		m.monitor(ctx)
+		wait = monitorInterval
+	}
+}
+
+// assignedNumbers returns the numbers of the assigned partitions.
+func (m *member) assignedNumbers() []int32 {
+	return slices.Collect(maps.Keys(m.assignments()))
 }
 
 func (m *member) assignments() map[int32]*assignment {
@@ -137,8 +175,10 @@ func (m *member) assignments() map[int32]*assignment {
 	return maps.Clone(m.assigned)
 }
 
+// onAssigned is the client's callback for partitions that the group has given to this member.
 func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[string][]int32) {
 	logAssigned.Log(m.logger, m.fields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -147,55 +187,80 @@ func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[str
 	m.topicExisted.Store(true)
 
 	for _, number := range added[m.topic] {
-		one := map[string][]int32{m.topic: {number}}
 		if m.assigned[number] == nil {
-			m.assigned[number] = &assignment{committed: -1, end: -1, partition: newPartition(m.ctx, func(full bool) {
-				if full {
-					client.PauseFetchPartitions(one)
-				} else {
-					client.ResumeFetchPartitions(one)
-				}
-			})}
+			m.assigned[number] = m.newAssignment(client, number)
 		}
 	}
 }
 
+// newAssignment returns the state of a newly assigned partition. The client does not fetch the
+// partition while the scheduler reports it as full.
+func (m *member) newAssignment(client *kgo.Client, number int32) *assignment {
+	thisPartition := map[string][]int32{m.topic: {number}}
+	setFull := func(full bool) {
+		if full {
+			client.PauseFetchPartitions(thisPartition)
+		} else {
+			client.ResumeFetchPartitions(thisPartition)
+		}
+	}
+
+	return &assignment{
+		partition: newPartition(m.ctx, setFull),
+		committed: unknownOffset,
+		end:       unknownOffset,
+	}
+}
+
+// onOffsetsFetched is the client's callback for the group's commits, which it reads after an
+// assignment. It records where each partition starts.
 func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *kmsg.OffsetFetchResponse) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	for _, topic := range response.Topics {
 		for _, p := range topic.Partitions {
-			if err := kerr.ErrorForCode(p.ErrorCode); err != nil { // franz-go would ignore the partition until the next rebalance
+			// Without an error, franz-go would ignore the partition until the next rebalance.
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 				return fmt.Errorf("read the offset of partition %d: %w", p.Partition, err)
 			}
 
-			if a := m.assigned[p.Partition]; a != nil {
-				a.committed = p.Offset
-				a.resumed = p.Offset >= 0
-				if p.Metadata != nil {
-					a.metadata = *p.Metadata
-				}
-				m.scheduler.seek(a.partition, kgo.EpochOffset{Epoch: -1, Offset: p.Offset})
+			a := m.assigned[p.Partition]
+			if a == nil {
+				continue
 			}
+
+			a.committed = p.Offset
+			a.resumed = p.Offset >= 0
+			if p.Metadata != nil {
+				a.metadata = *p.Metadata
+			}
+			m.scheduler.seek(a.partition, kgo.EpochOffset{Epoch: unknownEpoch, Offset: p.Offset})
 		}
 	}
 
 	return nil
 }
 
+// onRevoked is the client's callback for partitions that are about to move to another member. Their
+// running handlers get time to finish, and their offsets are committed.
 func (m *member) onRevoked(_ context.Context, _ *kgo.Client, revoked map[string][]int32) {
 	<-m.created
+
+	// During a pause, the deliveries wait for its end, so they would not finish in time.
 	grace := m.step
-	if m.suspension.Active() { // deliveries wait for the end of the pause
-		grace = 0
+	if m.suspension.Active() {
+		grace = noGrace
 	}
-	m.release(revoked[m.topic], grace, true)
+
+	m.release(revoked[m.topic], grace, withCommit)
 }
 
+// onLost is the client's callback for a member that the group has removed. Other members may already
+// own its partitions, so it cancels their deliveries immediately and commits nothing.
 func (m *member) onLost(context.Context, *kgo.Client, map[string][]int32) {
 	<-m.created
-	m.release(slices.Collect(maps.Keys(m.assignments())), 0, false)
+	m.release(m.assignedNumbers(), noGrace, withoutCommit)
 }
 
 // OnGroupManageError implements [kgo.HookGroupManageError]. Polls also return these errors, but late.
@@ -210,36 +275,49 @@ func (m *member) OnGroupManageError(err error) {
 	m.logFailure(err)
 }
 
+// These are arguments of [member.release].
+const (
+	noGrace       = 0
+	withCommit    = true
+	withoutCommit = false
+)
+
 // release stops the partitions, and cancels the deliveries that are still running after grace.
 func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	m.releasing.Lock()
 	defer m.releasing.Unlock()
 
 	released := m.assignments()
-	maps.DeleteFunc(released, func(number int32, _ *assignment) bool { return !slices.Contains(numbers, number) })
-
+	maps.DeleteFunc(released, func(number int32, _ *assignment) bool {
+		return !slices.Contains(numbers, number)
+	})
 	if len(released) == 0 {
 		return
 	}
 
+	// Start no further records, and let the running handlers finish.
 	for _, a := range released {
 		m.scheduler.stop(a.partition)
 	}
-
-	if grace > 0 && !awaitIdle(m.ctx, released, grace) {
-		logRevocationCanceled.Log(m.logger, m.fields())
+	if grace > 0 {
+		finished := awaitIdle(m.ctx, released, grace)
+		if !finished {
+			logRevocationCanceled.Log(m.logger, m.fields())
+		}
 	}
 
+	// Cancel the remaining handlers, and wait briefly for them to return.
 	for _, a := range released {
 		a.cancel()
 	}
-
 	awaitIdle(context.Background(), released, m.step/5)
+
 	if commit {
 		m.commit(context.Background())
 	}
 
-	m.committing.Lock() // a commit in progress must not continue under the next assignment
+	// A commit in progress must not continue under the next assignment.
+	m.committing.Lock()
 	defer m.committing.Unlock()
 
 	m.mu.Lock()

@@ -20,30 +20,47 @@ const (
 // commitMetadata names the topic in a commit. Most brokers store commits by the topic's name, so
 // they would apply a late commit for a deleted topic to its successor.
 func (m *member) commitMetadata() string {
-	switch {
-	case m.topicID == topicID{}:
+	if !m.topicID.isKnown() {
 		return ""
-	case m.switched.Load() && !m.switchReported.Load():
+	}
+
+	if m.switched.Load() && !m.switchReported.Load() {
 		return switchedPrefix + m.topicMetadata()
 	}
+
 	return m.topicMetadata()
 }
 
-func (m *member) topicMetadata() string { return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:]) }
+// topicMetadata identifies the member's topic by the IDs of the cluster and the topic.
+func (m *member) topicMetadata() string {
+	return fmt.Sprintf("%s%x", m.metadataPrefix(), m.topicID[:])
+}
 
-func (m *member) metadataPrefix() string { return commitPrefix + m.cluster + " topic " }
+// metadataPrefix is the part of topicMetadata that all topics of the cluster share.
+func (m *member) metadataPrefix() string {
+	return commitPrefix + m.cluster + " topic "
+}
 
 // isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
 // valid, because a mirroring tool has translated it. The caller holds the mutex.
 func (m *member) isStale(metadata string) bool {
+	if !m.topicID.isKnown() {
+		return false
+	}
+
 	metadata = strings.TrimPrefix(metadata, switchedPrefix)
-	return m.topicID != topicID{} && strings.HasPrefix(metadata, m.metadataPrefix()) && metadata != m.topicMetadata()
+	sameCluster := strings.HasPrefix(metadata, m.metadataPrefix())
+	return sameCluster && metadata != m.topicMetadata()
 }
 
 // isForeign reports whether a has started from the commit of another client, such as watermill-kafka.
 // The caller holds the mutex.
 func (m *member) isForeign(a *assignment) bool {
-	return a.resumed && m.topicID != topicID{} && !strings.HasPrefix(a.metadata, commitPrefix)
+	// Without a topic ID, this package's own commits have no metadata either.
+	if !a.resumed || !m.topicID.isKnown() {
+		return false
+	}
+	return !strings.HasPrefix(a.metadata, commitPrefix)
 }
 
 // commit commits the positions that have changed.
@@ -61,7 +78,8 @@ func (m *member) commit(ctx context.Context) {
 	}
 
 	m.mu.Lock()
-	if m.commitErr = err; err == nil {
+	m.commitErr = err
+	if err == nil {
 		m.failedCommits = 0
 	} else {
 		m.failedCommits++
@@ -73,16 +91,18 @@ func (m *member) commit(ctx context.Context) {
 	}
 }
 
+// commitPositions sends one commit with the partitions whose positions differ from their committed
+// offsets. The caller holds m.committing.
 func (m *member) commitPositions(ctx context.Context) error {
 	positions := map[int32]kgo.EpochOffset{}
-	m.mu.Lock()
 
+	m.mu.Lock()
 	for number, a := range m.assigned {
-		if position := m.scheduler.position(a.partition); position.Offset >= 0 && position.Offset != a.committed {
+		position := m.scheduler.position(a.partition)
+		if position.Offset >= 0 && position.Offset != a.committed {
 			positions[number] = position
 		}
 	}
-
 	metadata := m.commitMetadata()
 	m.mu.Unlock()
 
@@ -93,11 +113,17 @@ func (m *member) commitPositions(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, m.step)
 	defer cancel()
 
-	if err := m.checkTopic(ctx); err != nil || m.deleted.Load() {
+	// The offsets of a deleted topic must not be committed for its successor.
+	if err := m.checkTopic(ctx); err != nil {
 		return err
 	}
+	if m.deleted.Load() {
+		return nil
+	}
 
+	// The broker can accept some partitions although the commit fails for others.
 	accepted, err := commitOffsets(ctx, m.client, m.topic, positions, func(int32) string { return metadata })
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -122,10 +148,9 @@ func (m *member) checkTopic(ctx context.Context) error {
 		return err
 	}
 
-	var committed []int32
 	m.mu.Lock()
-	replaced := id != topicID{} && id != m.listedID
-
+	replaced := id.isKnown() && id != m.listedID
+	var committed []int32
 	for number, a := range m.assigned {
 		if a.committed >= 0 {
 			committed = append(committed, number)
@@ -133,8 +158,12 @@ func (m *member) checkTopic(ctx context.Context) error {
 	}
 	m.mu.Unlock()
 
-	if !replaced { // Kafka deletes a group's offsets with their topic, which is the only sign before version 2.8
+	// Kafka deletes a group's offsets with their topic, which is the only sign before version 2.8.
+	if !replaced {
 		replaced, err = lacksCommit(ctx, m.client, m.cfg.ConsumerGroup, m.topic, committed)
+		if err != nil {
+			return err
+		}
 	}
 
 	if replaced {
@@ -142,5 +171,5 @@ func (m *member) checkTopic(ctx context.Context) error {
 		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicReplaced, m.fields())
 	}
 
-	return err
+	return nil
 }

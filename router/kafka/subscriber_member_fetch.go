@@ -17,19 +17,30 @@ import (
 // fetch passes records to the scheduler until the subscription ends or the topic is deleted.
 func (m *member) fetch() {
 	for m.ctx.Err() == nil && !m.deleted.Load() {
-		switch {
-		case m.suspension.Active():
-			m.client.PauseFetchTopics(m.topic)
-			for m.ctx.Err() == nil && m.suspension.Active() {
-				sleep(m.ctx, modapi.SuspensionTick)
-			}
-			m.client.ResumeFetchTopics(m.topic)
-		case !m.scheduler.needsRecords():
+		if m.suspension.Active() {
+			m.waitOutPause()
+			continue
+		}
+
+		if !m.scheduler.needsRecords() {
 			sleepOrWake(m.ctx, modapi.SuspensionTick, m.scheduler.drained)
-		case !m.poll():
+			continue
+		}
+
+		topicExists := m.poll()
+		if !topicExists {
 			return
 		}
 	}
+}
+
+// waitOutPause stops the client's fetches until the handler's consumer is resumed or the subscription ends.
+func (m *member) waitOutPause() {
+	m.client.PauseFetchTopics(m.topic)
+	for m.ctx.Err() == nil && m.suspension.Active() {
+		sleep(m.ctx, modapi.SuspensionTick)
+	}
+	m.client.ResumeFetchTopics(m.topic)
 }
 
 // fetched holds the polled records of one partition.
@@ -38,10 +49,14 @@ type fetched struct {
 	records []*kgo.Record
 }
 
+// poll takes up to pollRecords records from the client and passes them to the scheduler. It returns
+// false if the topic was deleted.
 func (m *member) poll() (exists bool) {
 	ctx, cancel := context.WithTimeout(m.ctx, modapi.SuspensionTick) // to notice a pause
 	defer cancel()
 
+	// The client blocks rebalances from PollRecords to AllowRebalance, so the records are matched with
+	// the assignment under which they were fetched.
 	var batches []fetched
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
 		for _, topic := range fetch.Topics {
@@ -52,26 +67,38 @@ func (m *member) poll() (exists bool) {
 					return false
 				}
 
-				if topic.Topic != m.topic || errors.Is(p.Err, errBufferFull) { // timeouts and errors of the group have no topic
+				// The poll's timeout and the errors of the group have no topic.
+				if topic.Topic != m.topic {
 					continue
 				}
 
-				if a := m.receive(topic.TopicID, &p); a != nil && len(p.Records) > 0 {
-					batches = append(batches, fetched{a, p.Records})
+				// The decompressor has rejected the batch, and the client fetches it again.
+				if errors.Is(p.Err, errBufferFull) {
+					continue
+				}
+
+				a := m.receive(topic.TopicID, &p)
+				if a != nil && len(p.Records) > 0 {
+					batches = append(batches, fetched{assignment: a, records: p.Records})
 				}
 			}
 		}
 	}
 
-	m.client.AllowRebalance() // before the application's code runs
+	// Decoding runs the application's code, which must not hold up a rebalance.
+	m.client.AllowRebalance()
+
 	taken := 0
 	for _, batch := range batches {
 		taken += m.schedule(batch)
 	}
 
+	// Adapt the size of the next fetches to how much the latest records have expanded.
 	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
 	if size, ok := m.decompressor.fetchBytes(m.options.fetchBytes); ok {
-		m.client.UpdateFetchMaxBytes(size, min(1+size/4, m.options.partitionBytes)) // as by default, four partitions fit
+		const partitionsPerFetch = 4 // as with the default sizes
+		partitionSize := min(1+size/partitionsPerFetch, m.options.partitionBytes)
+		m.client.UpdateFetchMaxBytes(size, partitionSize)
 	}
 
 	return true
@@ -81,47 +108,51 @@ func (m *member) poll() (exists bool) {
 func (m *member) isDeleted(id topicID) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, m.step)
 	defer cancel()
+
 	current, err := m.findTopic(ctx)
-	return errors.Is(err, kerr.UnknownTopicOrPartition) || (err == nil && current != id)
+	if err != nil {
+		return errors.Is(err, kerr.UnknownTopicOrPartition)
+	}
+
+	return current != id // the topic was recreated
 }
 
 // receive notes the state of a polled partition. It returns nil if the records must be ignored.
 func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
-	var truncated *kgo.ErrDataLoss
 	err := p.Err
 
-	m.mu.Lock()
-	m.topicID = cmp.Or(m.topicID, id)
+	// If fetching has started from a commit for a deleted topic, it has skipped the first records of
+	// the new topic. Drop the fetched records, and start over at the oldest offset.
+	a, startedFromStaleCommit := m.noteFetch(id, p)
+	if startedFromStaleCommit {
+		err = kerr.OffsetOutOfRange
+		p.Records = nil
+	}
 
-	a := m.assigned[p.Partition]
-	if a != nil && len(p.Records) > 0 {
-		a.end = p.HighWatermark
-		a.backlog = cmp.Or(a.backlog, p.HighWatermark)
-
-		if m.isForeign(a) {
-			m.switched.Store(true)
-		}
-
-		if m.isStale(a.metadata) {
-			err = kerr.OffsetOutOfRange
-			p.Records = nil
+	if len(p.Records) > 0 && !id.isKnown() {
+		alreadyLogged := m.withoutTopicIDs.Swap(true)
+		if !alreadyLogged {
+			logBrokerTooOld.Log(m.logger, m.fields())
 		}
 	}
-	m.mu.Unlock()
 
-	if len(p.Records) > 0 && id == (topicID{}) && !m.withoutTopicIDs.Swap(true) {
-		logBrokerTooOld.Log(m.logger, m.fields())
+	var truncated *kgo.ErrDataLoss
+	isTruncated := errors.As(err, &truncated)
+
+	// The partition is not assigned. Errors of the whole topic are left for monitor to report.
+	if a == nil {
+		if isTruncated {
+			fields := m.fields().Add(watermill.LogFields{"partition": p.Partition})
+			logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), err, fields)
+		}
+		return nil
 	}
 
 	switch {
-	case a == nil && errors.As(err, &truncated):
-		logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), err, m.fields().Add(watermill.LogFields{"partition": p.Partition}))
-		return nil
-	case a == nil:
-		return nil // monitor reports the errors of the whole topic
-	case errors.As(err, &truncated):
+	case isTruncated:
 		// The error can stem from an earlier assignment, so it must not move the position forward.
-		m.seek(p.Partition, a, min(truncated.ResetTo, max(m.scheduler.position(a.partition).Offset, 0)), err)
+		position := max(m.scheduler.position(a.partition).Offset, 0)
+		m.seek(p.Partition, a, min(truncated.ResetTo, position), err)
 		err = nil
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		err = m.seekOldest(p.Partition, a)
@@ -134,8 +165,35 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	a.err = err
+	a.err = err // for Ping; a success clears an earlier error
 	return a
+}
+
+// noteFetch records the topic's ID and the partition's end. It returns the partition's assignment, or
+// nil, and reports whether the records follow a commit that belongs to a deleted topic.
+func (m *member) noteFetch(id topicID, p *kgo.FetchPartition) (a *assignment, stale bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if !m.topicID.isKnown() {
+		m.topicID = id
+	}
+
+	a = m.assigned[p.Partition]
+	if a == nil || len(p.Records) == 0 {
+		return a, false
+	}
+
+	a.end = p.HighWatermark
+	if a.backlog == 0 {
+		a.backlog = p.HighWatermark
+	}
+
+	if m.isForeign(a) {
+		m.switched.Store(true)
+	}
+
+	return a, m.isStale(a.metadata)
 }
 
 func (m *member) seekOldest(number int32, a *assignment) error {
@@ -152,18 +210,22 @@ func (m *member) seekOldest(number int32, a *assignment) error {
 // seek reports that the broker lacks records, and continues at offset.
 func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.fields().Add(watermill.LogFields{
-		"partition": number, "offset": m.scheduler.position(a.partition).Offset, "resume_offset": offset,
+		"partition":     number,
+		"offset":        m.scheduler.position(a.partition).Offset,
+		"resume_offset": offset,
 	}))
-	to := kgo.EpochOffset{Epoch: -1, Offset: offset}
+
+	to := kgo.EpochOffset{Epoch: unknownEpoch, Offset: offset}
 	m.scheduler.seek(a.partition, to)
 	m.client.SetOffsets(map[string]map[int32]kgo.EpochOffset{m.topic: {number: to}})
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	// The partition no longer continues from its commit.
 	a.metadata = ""
 	a.resumed = false
-	a.committed = -1
+	a.committed = unknownOffset
 	a.backlog = 0
 }
 
@@ -172,21 +234,28 @@ func (m *member) schedule(batch fetched) (size int) {
 	now := time.Now()
 	records := make([]*record, 0, len(batch.records))
 	for _, f := range batch.records {
-		if batch.ctx.Err() != nil { // the unmarshaler can be slow
+		// The unmarshaler can be slow, so stop as soon as the partition is released.
+		if batch.ctx.Err() != nil {
 			return size
 		}
 
-		if !f.Attrs.IsControl() {
-			r := m.decode(f)
-			r.mayRepeat = f.Offset < batch.backlog
-			r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
-			r.arrived = now
-			size = size + r.size
-			records = append(records, r)
+		// A transaction marker is not delivered. It only advances the position.
+		if f.Attrs.IsControl() {
+			continue
 		}
+
+		r := m.decode(f)
+		r.mayRepeat = f.Offset < batch.backlog
+		r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
+		r.arrived = now
+
+		size += r.size
+		records = append(records, r)
 	}
 
 	last := batch.records[len(batch.records)-1]
-	m.scheduler.add(batch.partition, records, kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1})
+	next := kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1}
+	m.scheduler.add(batch.partition, records, next)
+
 	return size
 }

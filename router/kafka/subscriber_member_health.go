@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +20,7 @@ func (m *member) monitor(ctx context.Context) {
 		return
 	}
 
+	// Commits also check whether the topic was recreated, but an idle member commits nothing.
 	if m.withoutTopicIDs.Load() {
 		m.committing.Lock()
 		_ = m.checkTopic(ctx) // the next commit repeats the check, and reports its error
@@ -28,34 +28,55 @@ func (m *member) monitor(ctx context.Context) {
 	}
 
 	assigned := m.assignments()
+	failing := m.refreshEnds(ctx, assigned)
+	m.clearRecovered(ctx, assigned, failing)
+}
+
+// refreshEnds reads the offsets from which the lag is computed. It returns the partitions that have
+// answered, but whose last fetch has failed.
+func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment) (failing []int32) {
 	ends, err := listOffsets(ctx, m.client, m.topic, slices.Collect(maps.Keys(assigned)), highWatermark)
 	if err != nil {
-		m.logFailure(err)
+		m.logFailure(err) // ends still has the partitions that have answered
 	}
 
-	unread := slices.DeleteFunc(slices.Collect(maps.Keys(ends)), func(number int32) bool { return m.scheduler.position(assigned[number].partition).Offset >= 0 })
+	// The lag of a partition without a position counts from its oldest record.
+	var unread []int32
+	for number := range ends {
+		if m.scheduler.position(assigned[number].partition).Offset < 0 {
+			unread = append(unread, number)
+		}
+	}
 	oldest, _ := listOffsets(ctx, m.client, m.topic, unread, oldestOffset) // a failure only overstates the lag
-	var failing []int32
 
 	m.mu.Lock()
+	defer m.mu.Unlock()
 
 	for number, end := range ends {
 		a := assigned[number]
 		a.end = end
 		a.oldest = oldest[number]
+
 		if a.err != nil {
 			failing = append(failing, number)
 		}
 	}
-	m.mu.Unlock()
 
+	return failing
+}
+
+// clearRecovered clears the error of each failing partition that answers and has nothing left to read.
+// Only records would otherwise clear it, because an empty fetch does not show that it has recovered.
+func (m *member) clearRecovered(ctx context.Context, assigned map[int32]*assignment, failing []int32) {
 	readable, _ := listOffsets(ctx, m.client, m.topic, failing, stableOffset)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	for number, end := range readable {
-		if a := assigned[number]; m.distance(a, end) == 0 {
-			a.err = nil // an empty fetch does not show that the partition has recovered
+		a := assigned[number]
+		if m.distance(a, end) == 0 {
+			a.err = nil
 		}
 	}
 }
@@ -74,8 +95,10 @@ func (m *member) lag() map[int32]int64 {
 	return lags
 }
 
+// distance returns the number of offsets from the partition's position to end. The caller holds m.mu.
 func (m *member) distance(a *assignment, end int64) int64 {
-	return max(end-max(m.scheduler.position(a.partition).Offset, a.oldest), 0)
+	from := max(m.scheduler.position(a.partition).Offset, a.oldest)
+	return max(end-from, 0)
 }
 
 var errNotJoined = errors.New("the subscription has not joined its consumer group yet")
@@ -83,32 +106,56 @@ var errNotJoined = errors.New("the subscription has not joined its consumer grou
 // maxFailedCommits lets readiness pass during a rebalance or a quick change of the group's coordinator.
 const maxFailedCommits = 5
 
+// ping returns an error unless the member has joined its group, can read its topic and can commit.
 func (m *member) ping(ctx context.Context) error {
 	m.mu.Lock()
-	err := m.groupErr
 	joined := m.joined
-
-	for _, a := range m.assigned {
-		err = cmp.Or(err, a.err)
-	}
-	if err == nil && m.failedCommits >= maxFailedCommits {
-		err = fmt.Errorf("the last %d commits of consumer group %q have failed: %w", m.failedCommits, m.cfg.ConsumerGroup, m.commitErr)
-	}
+	err := m.recordedFailure()
 	m.mu.Unlock()
-
 	if err != nil {
 		return err
 	}
 
-	if _, err = m.findTopic(ctx); err == nil && !joined { // the client does not join while the topic is missing
+	// Check the topic first, because the client does not join while the topic is missing.
+	if _, err := m.findTopic(ctx); err != nil {
+		return err
+	}
+	if !joined {
 		return errNotJoined
 	}
 
-	return err
+	return nil
 }
 
+// recordedFailure returns the current error of the group, of a partition or of the commits, if any.
+// The caller holds m.mu.
+func (m *member) recordedFailure() error {
+	if m.groupErr != nil {
+		return m.groupErr
+	}
+
+	for _, a := range m.assigned {
+		if a.err != nil {
+			return a.err
+		}
+	}
+
+	if m.failedCommits >= maxFailedCommits {
+		return fmt.Errorf("the last %d commits of consumer group %q have failed: %w",
+			m.failedCommits, m.cfg.ConsumerGroup, m.commitErr)
+	}
+
+	return nil
+}
+
+// logFailure logs that the topic cannot be consumed, at most once per minute for each error. It
+// ignores cancellations, and all errors once the subscription is ending.
 func (m *member) logFailure(err error) {
-	if m.ctx.Err() == nil && !errors.Is(err, context.Canceled) && m.isNew(logConsumeFailed.Event, err) {
+	if m.ctx.Err() != nil || errors.Is(err, context.Canceled) {
+		return
+	}
+
+	if m.isNew(logConsumeFailed.Event, err) {
 		logConsumeFailed.Log(m.logger, err, m.fields())
 	}
 }
@@ -117,10 +164,16 @@ func (m *member) logFailure(err error) {
 func (m *member) isNew(event string, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	maps.DeleteFunc(m.logged, func(_ string, at time.Time) bool { return time.Since(at) > time.Minute })
-	_, known := m.logged[event+err.Error()]
-	if !known {
-		m.logged[event+err.Error()] = time.Now()
+
+	maps.DeleteFunc(m.logged, func(_ string, at time.Time) bool {
+		return time.Since(at) > time.Minute
+	})
+
+	line := event + err.Error()
+	if _, known := m.logged[line]; known {
+		return false
 	}
-	return !known
+
+	m.logged[line] = time.Now()
+	return true
 }

@@ -23,12 +23,14 @@ const recommitInterval = 10 * time.Second
 func (m *member) keepOffsets(ctx context.Context) {
 	for sleep(ctx, commitInterval) {
 		err := m.recommit(ctx)
-
-		// A failure does not affect readiness, because no offset expires while this member is in the group.
-		if err == nil || ctx.Err() != nil || isMembershipChange(err) {
+		if err == nil {
+			continue
+		}
+		if ctx.Err() != nil || isMembershipChange(err) {
 			continue
 		}
 
+		// A failure does not affect readiness, because no offset expires while this member is in the group.
 		err = fmt.Errorf("recommit the offsets of quiet partitions: %w", err)
 		if m.isNew(logCommitFailed.Event, err) {
 			logCommitFailed.Log(m.logger, err, m.fields())

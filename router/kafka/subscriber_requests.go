@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -14,13 +13,17 @@ import (
 func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
 	if err != nil {
-		m.reseed.Do(func() { _ = m.client.UpdateSeedBrokers(m.seeds...) }) // an earlier client has accepted them
+		// The client may have started with only one seed, which may be gone. Give it all seeds.
+		m.reseed.Do(func() {
+			_ = m.client.UpdateSeedBrokers(m.seeds...) // an earlier client has accepted these addresses
+		})
 		return id, fmt.Errorf("no broker answers: %w", err)
 	}
 
+	// The request names a single topic.
 	for _, t := range response.Topics {
-		err = kerr.ErrorForCode(t.ErrorCode)
 		id = t.TopicID
+		err = kerr.ErrorForCode(t.ErrorCode)
 		if err == nil {
 			m.topicExisted.Store(true)
 		}
@@ -29,7 +32,11 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.listedID = cmp.Or(m.listedID, id)
+	// Retain the first ID, so that a recreated topic can be recognized.
+	if !m.listedID.isKnown() {
+		m.listedID = id
+	}
+
 	return id, err
 }
 
@@ -46,7 +53,13 @@ var (
 )
 
 // listOffsets returns an offset for each partition that answers, and an error if any does not.
-func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitions []int32, kind offsetKind) (offsets map[int32]int64, err error) {
+func listOffsets(
+	ctx context.Context,
+	client *kgo.Client,
+	topic string,
+	partitions []int32,
+	kind offsetKind,
+) (offsets map[int32]int64, err error) {
 	offsets = map[int32]int64{}
 	if len(partitions) == 0 {
 		return offsets, nil
@@ -82,32 +95,49 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, partitio
 }
 
 // commitOffsets returns the partitions whose positions were committed, and an error if any was not.
-func commitOffsets(ctx context.Context, client *kgo.Client, topic string, positions map[int32]kgo.EpochOffset, metadata func(partition int32) string) (accepted []int32, err error) {
+func commitOffsets(
+	ctx context.Context,
+	client *kgo.Client,
+	topic string,
+	positions map[int32]kgo.EpochOffset,
+	metadata func(partition int32) string,
+) (accepted []int32, err error) {
+	// CommitOffsetsSync takes no metadata, so a hook adds it to the request.
 	ctx = kgo.PreCommitFnContext(ctx, func(request *kmsg.OffsetCommitRequest) error {
 		for _, t := range request.Topics {
 			for i := range t.Partitions {
-				t.Partitions[i].Metadata = new(metadata(t.Partitions[i].Partition))
+				p := &t.Partitions[i]
+				p.Metadata = new(metadata(p.Partition))
 			}
 		}
 		return nil
 	})
 
-	client.CommitOffsetsSync(ctx, map[string]map[int32]kgo.EpochOffset{topic: positions},
-		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failure error) {
-			if err = failure; err != nil {
-				return
-			}
-
-			for _, t := range response.Topics {
-				for _, p := range t.Partitions {
-					if err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode)); p.ErrorCode == 0 {
-						accepted = append(accepted, p.Partition)
-					}
-				}
-			}
-		})
+	onDone := func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failure error) {
+		if failure != nil {
+			err = failure
+			return
+		}
+		accepted, err = acceptedPartitions(response)
+	}
+	client.CommitOffsetsSync(ctx, map[string]map[int32]kgo.EpochOffset{topic: positions}, onDone)
 
 	return accepted, err
+}
+
+// acceptedPartitions returns the partitions whose commits have succeeded, and the first error of the others.
+func acceptedPartitions(response *kmsg.OffsetCommitResponse) (accepted []int32, firstErr error) {
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 {
+				accepted = append(accepted, p.Partition)
+			} else if firstErr == nil {
+				firstErr = kerr.ErrorForCode(p.ErrorCode)
+			}
+		}
+	}
+
+	return accepted, firstErr
 }
 
 // lacksCommit reports whether the group has no committed offset for at least one of the partitions.

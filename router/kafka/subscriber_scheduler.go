@@ -23,6 +23,12 @@ const (
 	pollRecords = 256
 )
 
+// Kafka uses -1 for an offset or a leader epoch that is unknown or absent.
+const (
+	unknownOffset = -1
+	unknownEpoch  = -1
+)
+
 // scheduler holds the unfinished records of a subscription. It decides which record runs next, and
 // which offset may be committed. It is safe for concurrent use.
 type scheduler struct {
@@ -94,11 +100,20 @@ type slot struct {
 }
 
 func newScheduler(inFlight int) *scheduler {
-	return &scheduler{inFlight: inFlight, startable: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
+	return &scheduler{
+		inFlight:  inFlight,
+		startable: make(chan struct{}, 1),
+		drained:   make(chan struct{}, 1),
+	}
 }
 
 func newPartition(ctx context.Context, setFull func(bool)) *partition {
-	p := &partition{stopped: make(chan struct{}), idle: make(chan struct{}), setFull: setFull, next: kgo.EpochOffset{Epoch: -1, Offset: -1}}
+	p := &partition{
+		stopped: make(chan struct{}),
+		idle:    make(chan struct{}),
+		setFull: setFull,
+		next:    kgo.EpochOffset{Epoch: unknownEpoch, Offset: unknownOffset},
+	}
 	p.ctx, p.cancel = context.WithCancel(ctx)
 	return p
 }
@@ -153,7 +168,9 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	}
 
 	p.next = next
-	if !p.full && (p.unfinished.len >= s.maxRecords() || p.bytes >= maxPartitionBytes) {
+
+	atLimit := p.unfinished.len >= s.maxRecords() || p.bytes >= maxPartitionBytes
+	if atLimit && !p.full {
 		p.full = true
 		p.setFull(true)
 	}
@@ -223,7 +240,8 @@ func (s *scheduler) finish(r *record) {
 		s.bytes -= r.size
 	}
 
-	if p.full && p.unfinished.len <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2 {
+	halfEmpty := p.unfinished.len <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2
+	if p.full && halfEmpty {
 		p.full = false
 		p.setFull(false)
 	}
@@ -267,6 +285,7 @@ func (l *slot) Resume(ctx context.Context) bool {
 	return false
 }
 
+// request asks for the slot again after Yield. The returned channel is closed when the delivery may continue.
 func (l *slot) request() (granted <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -276,9 +295,14 @@ func (l *slot) request() (granted <-chan struct{}) {
 	}
 
 	l.granted = make(chan struct{})
-	if l.held || l.record.slot != l {
+
+	deliveryEnded := l.record.slot != l
+	if l.held || deliveryEnded {
 		close(l.granted)
-	} else if !l.record.partition.isStopped() {
+		return l.granted
+	}
+
+	if !l.record.partition.isStopped() {
 		l.resuming = append(l.resuming, l)
 		l.grant()
 	}
@@ -292,7 +316,8 @@ func (l *slot) Stall() bool {
 	defer l.mu.Unlock()
 
 	p := l.record.partition
-	if p.stalledBy != nil || l.record.slot != l || p.isStopped() {
+	deliveryEnded := l.record.slot != l
+	if p.stalledBy != nil || deliveryEnded || p.isStopped() {
 		return false
 	}
 
@@ -396,12 +421,16 @@ func (l *slot) release() {
 	l.signalStartable()
 }
 
+// grant gives a free slot to the delivery that has waited longest to resume, if any.
 func (s *scheduler) grant() {
-	if len(s.resuming) > 0 && s.running < s.inFlight {
-		s.resuming[0].take()
-		close(s.resuming[0].granted)
-		s.resuming = slices.Delete(s.resuming, 0, 1)
+	if len(s.resuming) == 0 || s.running >= s.inFlight {
+		return
 	}
+
+	first := s.resuming[0]
+	first.take()
+	close(first.granted)
+	s.resuming = slices.Delete(s.resuming, 0, 1)
 }
 
 func signal(c chan<- struct{}) {
@@ -459,7 +488,11 @@ type readyRecord struct {
 func (h *oldestFirst) Len() int           { return len(*h) }
 func (h *oldestFirst) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
 func (h *oldestFirst) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-func (h *oldestFirst) Push(r any)         { *h = append(*h, readyRecord{r.(*record).arrival, r.(*record)}) }
+
+func (h *oldestFirst) Push(element any) {
+	r := element.(*record)
+	*h = append(*h, readyRecord{arrival: r.arrival, record: r})
+}
 
 func (h *oldestFirst) Pop() any {
 	last := len(*h) - 1

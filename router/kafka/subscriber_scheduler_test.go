@@ -69,7 +69,9 @@ func TestB16_SchedulerMatchesModel(t *testing.T) {
 
 		for range 300 {
 			i := random.IntN(len(partitions))
-			switch op, p := random.IntN(40), partitions[i]; {
+			op := random.IntN(40)
+			p := partitions[i]
+			switch {
 			case op < 10:
 				unfinished = append(unfinished, addRecord(s, p, ends[p], []string{"", "a", "b", "c"}[random.IntN(4)], 1))
 				ends[p]++
