@@ -66,12 +66,12 @@ func idHeader(r *kgo.Record) (id []byte) {
 }
 
 // cloneEntry copies a header, whose key can refer to the whole fetch response.
-func cloneEntry(h kgo.RecordHeader) entry {
+func cloneEntry(h kgo.RecordHeader) metadataEntry {
 	var b strings.Builder
 	b.Grow(len(h.Key) + len(h.Value))
 	b.WriteString(h.Key)
 	b.Write(h.Value)
 
 	both := b.String()
-	return entry{key: both[:len(h.Key)], value: both[len(h.Key):]}
+	return metadataEntry{key: both[:len(h.Key)], value: both[len(h.Key):]}
 }

@@ -25,15 +25,15 @@ import (
 //   - [outboxstore.ErrBusy]: a broker responds, but the topic or partition does not accept records.
 //   - [outboxstore.ErrUnavailable]: no broker responds, or the publisher is closed.
 type Publisher struct {
-	cfg    PublisherConfig
-	logger watermill.LoggerAdapter
-	calls  sync.WaitGroup
-	close  sync.Once
-	seeds  *seedChoice
+	cfg       PublisherConfig
+	logger    watermill.LoggerAdapter
+	calls     sync.WaitGroup
+	closeOnce sync.Once
+	seeds     *seedChoice
 
 	mu     sync.Mutex
 	client *kgo.Client
-	topics map[string]*publishTopic
+	topics map[string]*topicState
 	closed bool
 }
 
@@ -74,7 +74,7 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 		logger: logger,
 		client: client,
 		seeds:  newSeedChoice(client, cfg.Timeout),
-		topics: map[string]*publishTopic{},
+		topics: map[string]*topicState{},
 	}, nil
 }
 
@@ -160,7 +160,7 @@ func (p *Publisher) enter() bool {
 // Close waits up to [PublisherConfig.Timeout] for the calls in progress, and then closes the connections.
 // It is safe to call more than once.
 func (p *Publisher) Close() error {
-	p.close.Do(func() {
+	p.closeOnce.Do(func() {
 		p.mu.Lock()
 		p.closed = true
 		closeClient := sync.OnceFunc(p.client.Close)

@@ -25,7 +25,7 @@ const outageCheckTimeout = 2 * time.Second
 // message counts as a rejection, so a missing topic or permission never makes a message dead.
 func (p *Publisher) classify(publications []publication) []error {
 	// All failures of a call share one ping.
-	outage := sync.OnceValue(func() error {
+	checkOutage := sync.OnceValue(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), outageCheckTimeout)
 		defer cancel()
 
@@ -39,7 +39,7 @@ func (p *Publisher) classify(publications []publication) []error {
 			continue
 		}
 
-		err := p.classifyFailure(pub, outage)
+		err := p.classifyFailure(pub, checkOutage)
 		errs[i] = fmt.Errorf("kafka: publishing message %q to topic %q: %w", pub.msg.UUID, pub.record.Topic, err)
 	}
 
@@ -47,7 +47,7 @@ func (p *Publisher) classify(publications []publication) []error {
 }
 
 // classifyFailure returns pub.err with its class. outage returns an error if no broker responds.
-func (p *Publisher) classifyFailure(pub *publication, outage func() error) error {
+func (p *Publisher) classifyFailure(pub *publication, checkOutage func() error) error {
 	err := pub.err
 	if isClassified(err) {
 		return err
@@ -71,7 +71,7 @@ func (p *Publisher) classifyFailure(pub *publication, outage func() error) error
 		return outboxstore.Unavailable(ctxErr)
 	}
 
-	if outageErr := outage(); outageErr != nil {
+	if outageErr := checkOutage(); outageErr != nil {
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", err, outageErr))
 	}
 
@@ -116,16 +116,16 @@ func matchesAny(err error, targets ...error) bool {
 type throttleHook struct {
 	logger watermill.LoggerAdapter
 
-	mu     sync.Mutex
-	logged time.Time
+	mu         sync.Mutex
+	lastLogged time.Time
 }
 
 // OnBrokerThrottle implements [kgo.HookBrokerThrottle].
 func (h *throttleHook) OnBrokerThrottle(broker kgo.BrokerMetadata, delay time.Duration, _ bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if time.Since(h.logged) >= time.Minute {
-		h.logged = time.Now()
+	if time.Since(h.lastLogged) >= time.Minute {
+		h.lastLogged = time.Now()
 		logThrottled.Log(h.logger, watermill.LogFields{"broker": broker.NodeID, "delay": delay.String()})
 	}
 }

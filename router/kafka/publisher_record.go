@@ -18,17 +18,17 @@ import (
 
 // publication is one message of a publish call.
 type publication struct {
-	msg     *message.Message
-	record  kgo.Record
-	next    *publication // the call's next message with the same key
-	alone   bool         // whether the record must have a separate batch
-	resent  bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
-	unknown bool         // whether it has waited for its topic to appear
-	err     error
+	msg                     *message.Message
+	record                  kgo.Record
+	next                    *publication // the call's next message with the same key
+	needsOwnBatch           bool         // whether the record must have a separate batch
+	resentAfterUnknownTopic bool         // whether it was sent again after UNKNOWN_TOPIC_OR_PARTITION
+	waitedForTopic          bool         // whether it has waited for its topic to appear
+	err                     error
 
 	// These fields describe the latest attempt.
 	client    *kgo.Client
-	topic     *publishTopic
+	topic     *topicState
 	partition atomic.Value // an int32, or nil until the client has chosen
 	deadline  time.Time
 	result    chan error
@@ -116,12 +116,12 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		return
 	}
 
-	client, topic := p.route(pub.record.Topic)
+	client, topic := p.clientAndTopic(pub.record.Topic)
 	pub.client = client
 	pub.topic = topic
 
 	units := int64(1)
-	if pub.alone {
+	if pub.needsOwnBatch {
 		units = math.MaxInt64
 	}
 
@@ -213,7 +213,7 @@ func (p *Publisher) finishRecord(pub *publication, timedOut bool) {
 	gaveUp := timedOut || pub.msg.Context().Err() != nil
 
 	switch {
-	case gaveUp && partition == nil && pub.unknown:
+	case gaveUp && partition == nil && pub.waitedForTopic:
 		pub.topic.missing.Store(true)
 		pub.err = kerr.UnknownTopicOrPartition
 	case timedOut && partition != nil:
@@ -227,8 +227,8 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 	switch {
 	case rejectsBatch(err):
 		// The cause can be another record of the batch, so retry once in a separate batch.
-		hadSharedBatch := !pub.alone
-		pub.alone = true
+		hadSharedBatch := !pub.needsOwnBatch
+		pub.needsOwnBatch = true
 		return hadSharedBatch
 
 	case pub.client.Context().Err() != nil:
@@ -247,13 +247,13 @@ func (p *Publisher) prepareRetry(pub *publication, err error) bool {
 
 	case errors.Is(err, kerr.UnknownTopicOrPartition) && pub.partition.Load() == nil:
 		// The client gives up after about a second, but a busy broker needs longer to create a topic.
-		pub.unknown = true
+		pub.waitedForTopic = true
 		return !pub.topic.missing.Load()
 
-	case errors.Is(err, kerr.UnknownTopicOrPartition) && !pub.resent:
+	case errors.Is(err, kerr.UnknownTopicOrPartition) && !pub.resentAfterUnknownTopic:
 		// The client counts these errors until the partition's next success. After earlier failures, a single
 		// response from before the topic was recreated therefore fails the record.
-		pub.resent = true
+		pub.resentAfterUnknownTopic = true
 		return true
 
 	default:

@@ -15,8 +15,8 @@ type seedChoice struct {
 	all     []string
 	timeout time.Duration
 
-	start, end sync.Once
-	chosen     chan struct{}
+	chooseOnce, restoreOnce sync.Once
+	chosen                  chan struct{}
 }
 
 func newSeedChoice(client *kgo.Client, timeout time.Duration) *seedChoice {
@@ -33,7 +33,7 @@ func (c *seedChoice) await(ctx context.Context) {
 	if len(c.all) == 1 || isClosed(c.chosen) {
 		return
 	}
-	c.start.Do(func() { go c.choose() })
+	c.chooseOnce.Do(func() { go c.choose() })
 	select {
 	case <-c.chosen:
 	case <-ctx.Done():
@@ -62,6 +62,6 @@ func (c *seedChoice) choose() {
 // restore gives the client all seeds again, because the chosen seed may be gone.
 func (c *seedChoice) restore() {
 	if isClosed(c.chosen) {
-		c.end.Do(func() { _ = c.client.UpdateSeedBrokers(c.all...) })
+		c.restoreOnce.Do(func() { _ = c.client.UpdateSeedBrokers(c.all...) })
 	}
 }

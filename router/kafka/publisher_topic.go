@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// publishTopic is the publisher's state for one topic.
-type publishTopic struct {
+// topicState is the publisher's state for one topic.
+type topicState struct {
 	// Each record in flight holds one unit. A record that must have a separate batch holds all units.
 	inFlight *semaphore.Weighted
 	// stalled has the partitions that have acknowledged no record since a timeout, and when each mark expires.
@@ -30,17 +30,17 @@ const (
 	stalledTimeouts = 5
 )
 
-func (t *publishTopic) isStalled(partition any) bool {
+func (t *topicState) isStalled(partition any) bool {
 	expiry, ok := t.stalled.Load(partition)
 	return ok && time.Now().Before(expiry.(time.Time))
 }
 
-// route returns the current client and the state of a topic.
-func (p *Publisher) route(name string) (*kgo.Client, *publishTopic) {
+// clientAndTopic returns the current client and the state of a topic.
+func (p *Publisher) clientAndTopic(name string) (*kgo.Client, *topicState) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.topics[name] == nil {
-		p.topics[name] = &publishTopic{inFlight: semaphore.NewWeighted(math.MaxInt64)}
+		p.topics[name] = &topicState{inFlight: semaphore.NewWeighted(math.MaxInt64)}
 	}
 	return p.client, p.topics[name]
 }

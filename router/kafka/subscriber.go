@@ -153,18 +153,18 @@ func (c SubscriberConfig) clientOptions() []kgo.Opt {
 type Subscriber struct {
 	self
 
-	cfg    SubscriberConfig
-	logger watermill.LoggerAdapter
-	open   *subscriptions // shared with the results of WithInFlight
+	cfg           SubscriberConfig
+	logger        watermill.LoggerAdapter
+	subscriptions *subscriptionSet // shared with the results of WithInFlight
 
-	forBatches   bool // many messages are unacked together; see pollAcks
-	defaultLimit bool // cfg.InFlight comes from WithBatches
-	options      optionValues
+	forBatches       bool // many messages are unacked together; see pollAcks
+	limitFromBatches bool // cfg.InFlight comes from WithBatches
+	options          optionValues
 }
 
 type self = modapi.Described
 
-type subscriptions struct {
+type subscriptionSet struct {
 	mu      sync.Mutex
 	closed  bool
 	all     map[*subscription]bool
@@ -191,10 +191,10 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	}
 
 	s := &Subscriber{
-		cfg:     cfg,
-		logger:  logger,
-		options: options,
-		open:    &subscriptions{all: map[*subscription]bool{}},
+		cfg:           cfg,
+		logger:        logger,
+		options:       options,
+		subscriptions: &subscriptionSet{all: map[*subscription]bool{}},
 	}
 	s.self = modapi.Describe(s)
 	return s, nil
@@ -212,18 +212,18 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	}
 
 	q := newSubscription(ctx, s, topic)
-	if !s.open.add(q) {
+	if !s.subscriptions.add(q) {
 		q.cancel()
 		return nil, fmt.Errorf("%w; a router closes its subscribers at shutdown, so create a new subscriber for each router", ErrClosed)
 	}
 
 	if err := q.connect(); err != nil {
-		s.open.remove(q)
+		s.subscriptions.remove(q)
 		return nil, fmt.Errorf("kafka: subscribe to topic %q: %w", topic, err)
 	}
 
 	go func() {
-		defer s.open.remove(q)
+		defer s.subscriptions.remove(q)
 		q.run()
 	}()
 
@@ -231,7 +231,7 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 }
 
 // add registers a subscription that Close must end and wait for. It returns false if the subscriber is closed.
-func (o *subscriptions) add(q *subscription) bool {
+func (o *subscriptionSet) add(q *subscription) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -244,7 +244,7 @@ func (o *subscriptions) add(q *subscription) bool {
 	return true
 }
 
-func (o *subscriptions) remove(q *subscription) {
+func (o *subscriptionSet) remove(q *subscription) {
 	q.cancel()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -255,23 +255,23 @@ func (o *subscriptions) remove(q *subscription) {
 // Close ends all subscriptions as if their contexts were canceled: each cancels its deliveries,
 // commits its offsets and leaves the group. It is safe to call at any time and more than once.
 func (s *Subscriber) Close() error {
-	s.open.mu.Lock()
-	s.open.closed = true
-	for q := range s.open.all {
+	s.subscriptions.mu.Lock()
+	s.subscriptions.closed = true
+	for q := range s.subscriptions.all {
 		q.cancel()
 	}
-	s.open.mu.Unlock()
-	s.open.running.Wait()
+	s.subscriptions.mu.Unlock()
+	s.subscriptions.running.Wait()
 	return nil
 }
 
 // Ping returns an error if no broker answers. It also fails until each subscription has joined its group,
 // and while a subscription cannot read its topic or commit its offsets. The router's readiness check calls Ping.
 func (s *Subscriber) Ping(ctx context.Context) error {
-	s.open.mu.Lock()
-	closed := s.open.closed
-	all := slices.Collect(maps.Keys(s.open.all))
-	s.open.mu.Unlock()
+	s.subscriptions.mu.Lock()
+	closed := s.subscriptions.closed
+	all := slices.Collect(maps.Keys(s.subscriptions.all))
+	s.subscriptions.mu.Unlock()
 
 	if closed {
 		return ErrClosed
@@ -356,7 +356,7 @@ func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 	sized.self = modapi.Describe(&sized)
 	sized.cfg.InFlight = min(max(n, 1), maxInFlight)
 	sized.forBatches = false
-	sized.defaultLimit = false
+	sized.limitFromBatches = false
 	return &sized
 }
 
@@ -367,7 +367,7 @@ func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
 
 	batching := s.WithInFlight(limit).(*Subscriber)
 	batching.forBatches = true
-	batching.defaultLimit = s.cfg.InFlight == 0 || s.defaultLimit
+	batching.limitFromBatches = s.cfg.InFlight == 0 || s.limitFromBatches
 	return batching
 }
 

@@ -12,14 +12,14 @@ const nackDelay = 100 * time.Millisecond
 // Batches keep hundreds of messages unacked. A goroutine for each would cost several context switches per
 // message, and would make the runtime start the handlers' goroutines with stacks that are too small.
 const (
-	maxWatchers = 32 // further messages are polled
-	ackPoll     = 2 * time.Millisecond
-	nackPolls   = 10  // nacks are rare, so they are checked less often
-	maxAckPolls = 100 // a slower message gets a goroutine
+	maxWatchers       = 32 // further messages are polled
+	ackPollInterval   = 2 * time.Millisecond
+	pollsPerNackCheck = 10  // nacks are rare, so they are checked less often
+	maxAckPolls       = 100 // a slower message gets a goroutine
 )
 
-// sent is a delivery that awaits its ack.
-type sent struct {
+// pendingAck is a delivery that awaits its ack.
+type pendingAck struct {
 	record        *record
 	acked, nacked <-chan struct{}
 	cancel        context.CancelFunc
@@ -27,10 +27,10 @@ type sent struct {
 }
 
 // watch settles d in the background.
-func (q *subscription) watch(d sent) {
-	if q.watchers.Load() >= maxWatchers {
+func (q *subscription) watch(d pendingAck) {
+	if q.busyWatchers.Load() >= maxWatchers {
 		select {
-		case q.polled <- d:
+		case q.toPoller <- d:
 			return
 		default:
 		}
@@ -38,31 +38,31 @@ func (q *subscription) watch(d sent) {
 	q.startWatcher(d)
 }
 
-func (q *subscription) startWatcher(d sent) {
-	q.watchers.Add(1)
+func (q *subscription) startWatcher(d pendingAck) {
+	q.busyWatchers.Add(1)
 	select {
-	case q.unacked <- d:
+	case q.toWatcher <- d:
 	default:
-		q.deliveries.Go(func() { q.awaitAcks(d) })
+		q.deliveries.Go(func() { q.runWatcher(d) })
 	}
 }
 
 // pollAcks settles the deliveries from q.polled.
 func (q *subscription) pollAcks() {
-	var pending []sent
+	var pending []pendingAck
 	for {
 		if len(pending) == 0 {
 			select {
-			case d := <-q.polled:
+			case d := <-q.toPoller:
 				pending = append(pending, d)
 			case <-q.ended:
 				return
 			}
 		}
 
-		time.Sleep(ackPoll)
-		for range len(q.polled) {
-			pending = append(pending, <-q.polled)
+		time.Sleep(ackPollInterval)
+		for range len(q.toPoller) {
+			pending = append(pending, <-q.toPoller)
 		}
 
 		pending = q.pollOnce(pending)
@@ -71,7 +71,7 @@ func (q *subscription) pollAcks() {
 
 // pollOnce finishes the acked deliveries, and passes nacked and slow ones to a watcher. It returns
 // the others, in the same array.
-func (q *subscription) pollOnce(pending []sent) []sent {
+func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 	kept := pending[:0]
 	ending := q.ctx.Err() != nil
 
@@ -85,7 +85,7 @@ func (q *subscription) pollOnce(pending []sent) []sent {
 		}
 
 		slow := d.polls == maxAckPolls
-		nacked := d.polls%nackPolls == 0 && isClosed(d.nacked)
+		nacked := d.polls%pollsPerNackCheck == 0 && isClosed(d.nacked)
 		if ending || slow || nacked {
 			q.startWatcher(d)
 			continue
@@ -98,12 +98,12 @@ func (q *subscription) pollOnce(pending []sent) []sent {
 	return kept
 }
 
-// awaitAcks settles d, and then further deliveries. A new goroutine for each would start with a stack
+// runWatcher settles d, and then further deliveries. A new goroutine for each would start with a stack
 // as large as those of the handlers.
-func (q *subscription) awaitAcks(d sent) {
+func (q *subscription) runWatcher(d pendingAck) {
 	for {
 		acked := q.awaitAck(d)
-		otherWatchers := q.watchers.Add(-1)
+		otherWatchers := q.busyWatchers.Add(-1)
 		d.cancel()
 
 		if !acked {
@@ -120,7 +120,7 @@ func (q *subscription) awaitAcks(d sent) {
 		}
 
 		select {
-		case d = <-q.unacked:
+		case d = <-q.toWatcher:
 		case <-q.ended:
 			return
 		}
@@ -129,7 +129,7 @@ func (q *subscription) awaitAcks(d sent) {
 
 // awaitAck keeps waiting after a revocation. If the partition returns, the record's redelivery must not
 // run beside a handler that ignores its context.
-func (q *subscription) awaitAck(d sent) (acked bool) {
+func (q *subscription) awaitAck(d pendingAck) (acked bool) {
 	select {
 	case <-d.acked:
 		return true
@@ -144,8 +144,8 @@ func (q *subscription) awaitAck(d sent) (acked bool) {
 func (q *subscription) redeliver(r *record) {
 	q.scheduler.fail(r)
 
-	othersWaiting := q.nacked.Add(1) - 1
-	defer q.nacked.Add(-1)
+	othersWaiting := q.awaitingRedelivery.Add(1) - 1
+	defer q.awaitingRedelivery.Add(-1)
 
 	delay := nackDelay * time.Duration(1+othersWaiting/int64(q.inFlight()))
 	r.nacks++

@@ -51,7 +51,7 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 	r.orderingKey = text[:len(fetched.Key)]
 	r.uuid = text[len(fetched.Key):]
 
-	r.metadata = make([]entry, 0, len(fetched.Headers)-1)
+	r.metadata = make([]metadataEntry, 0, len(fetched.Headers)-1)
 	for _, h := range fetched.Headers {
 		if h.Key != UUIDHeaderKey {
 			r.metadata = append(r.metadata, cloneEntry(h))
@@ -62,14 +62,14 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 func (r *record) setMessage(msg *message.Message) {
 	r.uuid = msg.UUID
 	r.payload = msg.Payload
-	r.metadata = make([]entry, 0, len(msg.Metadata))
+	r.metadata = make([]metadataEntry, 0, len(msg.Metadata))
 	for key, value := range msg.Metadata {
-		r.metadata = append(r.metadata, entry{key: key, value: value})
+		r.metadata = append(r.metadata, metadataEntry{key: key, value: value})
 	}
 }
 
 func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
-	r.Record = describe(fetched)
+	r.Record = describeRecord(fetched)
 	r.orderingKey = string(fetched.Key)
 
 	msg, err := q.unmarshal(fetched)
@@ -82,7 +82,7 @@ func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	if q.rules.KeyOf != nil {
 		msg.SetContext(modapi.WithRecord(q.ctx, r.Record))
 		r.orderingKey = q.rules.KeyOf(msg)
-		r.keyed = err == nil
+		r.hasRouterKey = err == nil
 	}
 
 	r.setMessage(msg)
@@ -131,7 +131,7 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 	msg.UUID = recordID(r)
 
 	if q.rules.MessageID != nil {
-		msg.SetContext(modapi.WithRecord(q.ctx, describe(r)))
+		msg.SetContext(modapi.WithRecord(q.ctx, describeRecord(r)))
 		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
 	}
 
@@ -140,22 +140,22 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 		return
 	}
 
-	q.idNotice.Do(func() { logIDDerived.Log(q.logger, q.fields()) })
+	q.logDerivedOnce.Do(func() { logIDDerived.Log(q.logger, q.logFields()) })
 
 	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
 	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
 	// Strict does not reject the record, because a reset of the offsets looks like a switch.
-	if needed && q.switched.Load() {
+	if needed && q.switchedClients.Load() {
 		alreadyReported := q.switchReported.Swap(true)
 		if !alreadyReported {
-			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.fields())
+			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.logFields())
 		}
 	}
 }
 
 var errSwitched = errors.New("the group has used another client before, or its offsets were reset")
 
-func describe(r *kgo.Record) modapi.Record {
+func describeRecord(r *kgo.Record) modapi.Record {
 	return modapi.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
 }
 
@@ -190,9 +190,9 @@ func recordID(r *kgo.Record) string {
 	return modapi.DerivedUUID(r.Topic, r.Partition, r.Offset, [8]byte(digest.Sum(nil)))
 }
 
-// original is an undecodable record without its value. Dead messages contain it, so its format must
+// originalRecord is an undecodable record without its value. Dead messages contain it, so its format must
 // not change.
-type original struct {
+type originalRecord struct {
 	Topic     string      `json:"topic"`
 	Partition int32       `json:"partition"`
 	Offset    int64       `json:"offset"`
@@ -202,7 +202,7 @@ type original struct {
 }
 
 func encodeOriginal(r *kgo.Record) string {
-	o := original{
+	o := originalRecord{
 		Topic:     r.Topic,
 		Partition: r.Partition,
 		Offset:    r.Offset,
@@ -218,7 +218,7 @@ func encodeOriginal(r *kgo.Record) string {
 
 // decodeAgain decodes an unreadable record from its value and the result of encodeOriginal.
 func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
-	var o original
+	var o originalRecord
 	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
 		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)
 	}

@@ -39,7 +39,7 @@ func TestEachDeliveryHasTheUnmarshalersResult(t *testing.T) {
 					require.Equal(t, string(key), r.orderingKey)
 
 					got, _ := recordIn(msg.Context())
-					require.Equal(t, describe(original), got)
+					require.Equal(t, describeRecord(original), got)
 					require.NoError(t, msg.Context().Err())
 					require.True(t, earlier == nil || earlier.Err() != nil)
 

@@ -21,10 +21,10 @@ var errBufferFull = errors.New("the buffer of decompressed records is full")
 type decompressor struct {
 	inner kgo.Decompressor
 
-	mu       sync.Mutex
-	buffered int // an estimate, because franz-go does not report the records that it discards
-	refused  bool
-	in, out  int64 // the bytes before and after decompression since the last result of fetchBytes
+	mu                             sync.Mutex
+	buffered                       int // an estimate, because franz-go does not report the records that it discards
+	hasRejected                    bool
+	compressedBytes, expandedBytes int64 // the bytes before and after decompression since the last result of nextFetchSize
 }
 
 func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
@@ -32,33 +32,33 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 	defer d.mu.Unlock()
 
 	if d.buffered >= maxDecompressedBytes {
-		d.refused = true
+		d.hasRejected = true
 		return nil, errBufferFull
 	}
 
 	batch, err := d.inner.Decompress(src, codec)
 	d.buffered += len(batch)
-	d.in += int64(len(src))
-	d.out += int64(len(batch))
+	d.compressedBytes += int64(len(src))
+	d.expandedBytes += int64(len(batch))
 
 	return batch, err
 }
 
-// fetchBytes returns the fetch size that suits the latest batches, or false if there are too few. A broker
+// nextFetchSize returns the fetch size that suits the latest batches, or false if there are too few. A broker
 // serves the partitions of a limited fetch in turn, whereas refusals always affect the last partitions.
-func (d *decompressor) fetchBytes(limit int32) (size int32, ok bool) {
+func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.out < decompressedFetchBytes {
+	if d.expandedBytes < decompressedFetchBytes {
 		return 0, false
 	}
 
 	// At the latest compression ratio, a fetch of this size expands to decompressedFetchBytes.
-	compressed := 1 + decompressedFetchBytes*d.in/d.out
+	compressed := 1 + decompressedFetchBytes*d.compressedBytes/d.expandedBytes
 	size = int32(min(int64(limit), compressed)) //nolint:gosec // at most limit
 
-	d.in = 0
-	d.out = 0
+	d.compressedBytes = 0
+	d.expandedBytes = 0
 	return size, true
 }
 
@@ -68,8 +68,8 @@ func (d *decompressor) notePoll(taken, left int) {
 	defer d.mu.Unlock()
 	// left omits a fetch that is still being decompressed, so it counts only after a refusal has ended that.
 	d.buffered = max(d.buffered-taken, 0)
-	if d.refused {
+	if d.hasRejected {
 		d.buffered = left
-		d.refused = false
+		d.hasRejected = false
 	}
 }

@@ -31,18 +31,18 @@ type subscription struct {
 
 	topicExisted    atomic.Bool // see topicRequest
 	withoutTopicIDs atomic.Bool // the broker is older than Kafka 3.1
-	idNotice        sync.Once   // see setID
-	switched        atomic.Bool // a partition has started from a foreign commit; see member.isForeign
+	logDerivedOnce  sync.Once   // see setID
+	switchedClients atomic.Bool // a partition has started from a foreign commit; see member.startedFromForeignCommit
 	switchReported  atomic.Bool
 
-	scheduler  *scheduler
-	member     atomic.Pointer[member] // nil until connect has succeeded
-	nacked     atomic.Int64           // see nackDelay
-	unacked    chan sent              // to an idle call of awaitAcks
-	watchers   atomic.Int64           // the busy calls of awaitAcks
-	polled     chan sent              // to pollAcks; nil unless the subscription fills batches
-	deliveries sync.WaitGroup
-	ended      chan struct{} // closed when acks can no longer be committed
+	scheduler          *scheduler
+	member             atomic.Pointer[member] // nil until connect has succeeded
+	awaitingRedelivery atomic.Int64           // see nackDelay
+	toWatcher          chan pendingAck        // to an idle call of runWatcher
+	busyWatchers       atomic.Int64           // the busy calls of runWatcher
+	toPoller           chan pendingAck        // to pollAcks; nil unless the subscription fills batches
+	deliveries         sync.WaitGroup
+	ended              chan struct{} // closed when acks can no longer be committed
 }
 
 // newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
@@ -52,7 +52,7 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 		Subscriber: s,
 		topic:      topic,
 		out:        make(chan *message.Message),
-		unacked:    make(chan sent),
+		toWatcher:  make(chan pendingAck),
 		ended:      make(chan struct{}),
 		scheduler:  newScheduler(s.inFlight()),
 	}
@@ -66,7 +66,7 @@ func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscrip
 	ctx, q.suspension = modapi.OfferSuspension(ctx)
 	q.ctx, q.cancel = context.WithCancel(ctx)
 
-	if s.cfg.InFlight == 0 || s.defaultLimit {
+	if s.cfg.InFlight == 0 || s.limitFromBatches {
 		modapi.ReportDefaultInFlight(ctx)
 	}
 
@@ -103,7 +103,7 @@ func (q *subscription) run() {
 	defer stopObserving()
 
 	if q.forBatches {
-		q.polled = make(chan sent, q.inFlight())
+		q.toPoller = make(chan pendingAck, q.inFlight())
 		q.deliveries.Go(q.pollAcks)
 	}
 
@@ -117,7 +117,7 @@ func (q *subscription) run() {
 
 		// A franz-go client does not follow a topic that is recreated.
 		if err := q.join(q.seeds...); err != nil {
-			logConsumeFailed.Log(q.logger, err, q.fields())
+			logConsumeFailed.Log(q.logger, err, q.logFields())
 			break
 		}
 	}
@@ -162,8 +162,8 @@ func (q *subscription) deliver(r *record) {
 func (q *subscription) send(r *record) {
 	// If the router cannot store an unreadable record, it is retried like a nacked one.
 	if r.unreadable != nil && !q.keepsUnreadable {
-		if q.member.Load().isNew(logUnmarshalFailed.Event, r.unreadable.Err) {
-			fields := q.fields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})
+		if q.member.Load().shouldLog(logUnmarshalFailed.Event, r.unreadable.Err) {
+			fields := q.logFields().Add(watermill.LogFields{"partition": r.Partition, "offset": r.Offset})
 			logUnmarshalFailed.Log(q.logger, r.unreadable.Err, fields)
 		}
 
@@ -174,7 +174,7 @@ func (q *subscription) send(r *record) {
 	msg, cancel := r.newMessage()
 	select {
 	case q.out <- msg:
-		q.watch(sent{record: r, acked: msg.Acked(), nacked: msg.Nacked(), cancel: cancel})
+		q.watch(pendingAck{record: r, acked: msg.Acked(), nacked: msg.Nacked(), cancel: cancel})
 		return
 	case <-r.partition.stopped:
 	case <-q.ctx.Done():
@@ -185,8 +185,8 @@ func (q *subscription) send(r *record) {
 	q.scheduler.fail(r)
 }
 
-// delivered is a message with the layers of its context. It is a field of slot, which saves allocations.
-type delivered struct {
+// deliveredMessage is a message with the layers of its context. It is a field of slot, which saves allocations.
+type deliveredMessage struct {
 	msg    message.Message
 	layers modapi.ContextLayers
 }
@@ -198,7 +198,7 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	ctx = d.layers.Init(ctx, r.Record, modapi.Receipt{
 		Payload:     r.payload,
 		Unreadable:  r.unreadable,
-		Keyed:       r.keyed,
+		Keyed:       r.hasRouterKey,
 		OrderingKey: r.orderingKey,
 		MayRepeat:   r.mayRepeat || r.nacks > 0,
 		Nacked:      r.nacks > 0,
@@ -214,6 +214,6 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	return &d.msg, cancel
 }
 
-func (q *subscription) fields() watermill.LogFields {
+func (q *subscription) logFields() watermill.LogFields {
 	return watermill.LogFields{"topic": q.topic, "group": q.cfg.ConsumerGroup}
 }

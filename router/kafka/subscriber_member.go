@@ -19,48 +19,48 @@ import (
 const (
 	commitInterval  = time.Second
 	monitorInterval = 5 * time.Second
-	// maxStep limits a request to the brokers, and each of the four waits of a revocation: for the
+	// maxStepTimeout limits a request to the brokers, and each of the four waits of a revocation: for the
 	// running handlers, for the canceled handlers, for an earlier commit and for the last commit.
-	maxStep = 5 * time.Second
+	maxStepTimeout = 5 * time.Second
 )
 
 // member is a subscription's member of the consumer group. It follows the assignment, fetches records
 // for the scheduler and commits their offsets.
 type member struct {
 	*subscription
-	client  *kgo.Client
-	abort   context.CancelFunc // fails the client's requests
-	created chan struct{}      // closed once client and step are set
-	step    time.Duration      // maxStep, or less with a short rebalance timeout
+	client      *kgo.Client
+	abort       context.CancelFunc // fails the client's requests
+	created     chan struct{}      // closed once client and step are set
+	stepTimeout time.Duration      // maxStepTimeout, or less with a short rebalance timeout
 
 	decompressor decompressor
 
-	releasing  sync.Mutex
-	committing sync.Mutex  // held from reading the positions to the broker's response
-	deleted    atomic.Bool // see checkTopic
-	reseed     sync.Once   // see join
+	releasing    sync.Mutex
+	committing   sync.Mutex  // held from reading the positions to the broker's response
+	topicDeleted atomic.Bool // see checkTopic
+	reseedOnce   sync.Once   // see join
 
 	mu            sync.Mutex
 	assigned      map[int32]*assignment
 	topicID       topicID // from the first fetch
-	listedID      topicID // from the first metadata, which has it since Kafka 2.8
+	listedTopicID topicID // from the first metadata, which has it since Kafka 2.8
 	joined        bool    // the group has sent an assignment, which can be empty
 	groupErr      error
 	commitErr     error
 	failedCommits int                  // in a row
-	logged        map[string]time.Time // see isNew
+	loggedAt      map[string]time.Time // see shouldLog
 }
 
 // assignment is an assigned partition. The member's mutex guards its own fields.
 type assignment struct {
 	*partition
-	committed int64
-	metadata  string // of the commit from which fetching has started
-	resumed   bool   // fetching has started from a commit
-	oldest    int64  // the partition's first offset; read only while the position is unknown
-	end       int64  // -1 if unknown
-	backlog   int64  // the end at the first fetch; earlier records may have been delivered before
-	err       error  // why fetching fails
+	committed         int64
+	commitMetadata    string // of the commit from which fetching has started
+	startedFromCommit bool   // fetching has started from a commit
+	oldest            int64  // the partition's first offset; read only while the position is unknown
+	end               int64  // -1 if unknown
+	backlogEnd        int64  // the end at the first fetch; earlier records may have been delivered before
+	fetchErr          error  // why fetching fails
 
 	nextRecommit time.Time // see keepOffsets
 }
@@ -79,7 +79,7 @@ func (q *subscription) join(seeds ...string) error {
 		abort:        abort,
 		created:      make(chan struct{}),
 		assigned:     map[int32]*assignment{},
-		logged:       map[string]time.Time{},
+		loggedAt:     map[string]time.Time{},
 	}
 	m.decompressor.inner = q.options.decompressor
 
@@ -116,7 +116,7 @@ func (q *subscription) join(seeds ...string) error {
 	// All waits of a revocation must fit into the group's rebalance timeout.
 	const revocationWaits = 4
 	rebalanceTimeout := client.OptValue(kgo.RebalanceTimeout).(time.Duration)
-	m.step = min(maxStep, rebalanceTimeout/revocationWaits)
+	m.stepTimeout = min(maxStepTimeout, rebalanceTimeout/revocationWaits)
 	m.client = client
 	close(m.created)
 
@@ -140,7 +140,7 @@ func (m *member) run() {
 
 	// The brokers may be unavailable, so limit the time for the last commit and for leaving the group.
 	defer m.abort()
-	timer := time.AfterFunc(maxStep, m.abort)
+	timer := time.AfterFunc(maxStepTimeout, m.abort)
 	defer timer.Stop()
 
 	m.release(m.assignedNumbers(), noGrace, withCommit)
@@ -177,7 +177,7 @@ func (m *member) assignments() map[int32]*assignment {
 
 // onAssigned is the client's callback for partitions that the group has given to this member.
 func (m *member) onAssigned(_ context.Context, client *kgo.Client, added map[string][]int32) {
-	logAssigned.Log(m.logger, m.fields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
+	logAssigned.Log(m.logger, m.logFields().Add(watermill.LogFields{"partitions": fmt.Sprint(added[m.topic])}))
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -231,9 +231,9 @@ func (m *member) onOffsetsFetched(_ context.Context, _ *kgo.Client, response *km
 			}
 
 			a.committed = p.Offset
-			a.resumed = p.Offset >= 0
+			a.startedFromCommit = p.Offset >= 0
 			if p.Metadata != nil {
-				a.metadata = *p.Metadata
+				a.commitMetadata = *p.Metadata
 			}
 			m.scheduler.seek(a.partition, kgo.EpochOffset{Epoch: unknownEpoch, Offset: p.Offset})
 		}
@@ -248,7 +248,7 @@ func (m *member) onRevoked(_ context.Context, _ *kgo.Client, revoked map[string]
 	<-m.created
 
 	// During a pause, the deliveries wait for its end, so they would not finish in time.
-	grace := m.step
+	grace := m.stepTimeout
 	if m.suspension.Active() {
 		grace = noGrace
 	}
@@ -302,7 +302,7 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	if grace > 0 {
 		finished := awaitIdle(m.ctx, released, grace)
 		if !finished {
-			logRevocationCanceled.Log(m.logger, m.fields())
+			logRevocationCanceled.Log(m.logger, m.logFields())
 		}
 	}
 
@@ -310,7 +310,7 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	for _, a := range released {
 		a.cancel()
 	}
-	awaitIdle(context.Background(), released, m.step/5)
+	awaitIdle(context.Background(), released, m.stepTimeout/5)
 
 	if commit {
 		m.commit(context.Background())

@@ -24,7 +24,7 @@ func (m *member) commitMetadata() string {
 		return ""
 	}
 
-	if m.switched.Load() && !m.switchReported.Load() {
+	if m.switchedClients.Load() && !m.switchReported.Load() {
 		return switchedPrefix + m.topicMetadata()
 	}
 
@@ -41,9 +41,9 @@ func (m *member) metadataPrefix() string {
 	return commitPrefix + m.cluster + " topic "
 }
 
-// isStale reports whether a commit belongs to a deleted topic. A commit from another cluster is
+// isForDeletedTopic reports whether a commit belongs to a deleted topic. A commit from another cluster is
 // valid, because a mirroring tool has translated it. The caller holds the mutex.
-func (m *member) isStale(metadata string) bool {
+func (m *member) isForDeletedTopic(metadata string) bool {
 	if !m.topicID.isKnown() {
 		return false
 	}
@@ -53,14 +53,14 @@ func (m *member) isStale(metadata string) bool {
 	return sameCluster && metadata != m.topicMetadata()
 }
 
-// isForeign reports whether a has started from the commit of another client, such as watermill-kafka.
+// startedFromForeignCommit reports whether a has started from the commit of another client, such as watermill-kafka.
 // The caller holds the mutex.
-func (m *member) isForeign(a *assignment) bool {
+func (m *member) startedFromForeignCommit(a *assignment) bool {
 	// Without a topic ID, this package's own commits have no metadata either.
-	if !a.resumed || !m.topicID.isKnown() {
+	if !a.startedFromCommit || !m.topicID.isKnown() {
 		return false
 	}
-	return !strings.HasPrefix(a.metadata, commitPrefix)
+	return !strings.HasPrefix(a.commitMetadata, commitPrefix)
 }
 
 // commit commits the positions that have changed.
@@ -68,7 +68,7 @@ func (m *member) commit(ctx context.Context) {
 	m.committing.Lock()
 	defer m.committing.Unlock()
 
-	if m.deleted.Load() {
+	if m.topicDeleted.Load() {
 		return
 	}
 
@@ -86,8 +86,8 @@ func (m *member) commit(ctx context.Context) {
 	}
 	m.mu.Unlock()
 
-	if err != nil && m.isNew(logCommitFailed.Event, err) {
-		logCommitFailed.Log(m.logger, err, m.fields())
+	if err != nil && m.shouldLog(logCommitFailed.Event, err) {
+		logCommitFailed.Log(m.logger, err, m.logFields())
 	}
 }
 
@@ -110,14 +110,14 @@ func (m *member) commitPositions(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, m.step)
+	ctx, cancel := context.WithTimeout(ctx, m.stepTimeout)
 	defer cancel()
 
 	// The offsets of a deleted topic must not be committed for its successor.
 	if err := m.checkTopic(ctx); err != nil {
 		return err
 	}
-	if m.deleted.Load() {
+	if m.topicDeleted.Load() {
 		return nil
 	}
 
@@ -139,7 +139,7 @@ var errTopicReplaced = errors.New("the topic has a new ID, or the group's commit
 // checkTopic ends the member if its topic was recreated on a broker before Kafka 3.1. Such a broker serves
 // fetches at the old offsets without an error. The caller holds m.committing.
 func (m *member) checkTopic(ctx context.Context) error {
-	if !m.withoutTopicIDs.Load() || m.deleted.Load() {
+	if !m.withoutTopicIDs.Load() || m.topicDeleted.Load() {
 		return nil
 	}
 
@@ -149,7 +149,7 @@ func (m *member) checkTopic(ctx context.Context) error {
 	}
 
 	m.mu.Lock()
-	replaced := id.isKnown() && id != m.listedID
+	replaced := id.isKnown() && id != m.listedTopicID
 	var committed []int32
 	for number, a := range m.assigned {
 		if a.committed >= 0 {
@@ -167,8 +167,8 @@ func (m *member) checkTopic(ctx context.Context) error {
 	}
 
 	if replaced {
-		m.deleted.Store(true)
-		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicReplaced, m.fields())
+		m.topicDeleted.Store(true)
+		logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), errTopicReplaced, m.logFields())
 	}
 
 	return nil

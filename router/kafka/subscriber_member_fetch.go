@@ -16,7 +16,7 @@ import (
 
 // fetch passes records to the scheduler until the subscription ends or the topic is deleted.
 func (m *member) fetch() {
-	for m.ctx.Err() == nil && !m.deleted.Load() {
+	for m.ctx.Err() == nil && !m.topicDeleted.Load() {
 		if m.suspension.Active() {
 			m.waitOutPause()
 			continue
@@ -43,8 +43,8 @@ func (m *member) waitOutPause() {
 	m.client.ResumeFetchTopics(m.topic)
 }
 
-// fetched holds the polled records of one partition.
-type fetched struct {
+// fetchedBatch holds the polled records of one partition.
+type fetchedBatch struct {
 	*assignment
 	records []*kgo.Record
 }
@@ -57,13 +57,13 @@ func (m *member) poll() (exists bool) {
 
 	// The client blocks rebalances from PollRecords to AllowRebalance, so the records are matched with
 	// the assignment under which they were fetched.
-	var batches []fetched
+	var batches []fetchedBatch
 	for _, fetch := range m.client.PollRecords(ctx, pollRecords) {
 		for _, topic := range fetch.Topics {
 			for _, p := range topic.Partitions {
 				if errors.Is(p.Err, kerr.UnknownTopicID) && m.isDeleted(cmp.Or(m.topicID, topic.TopicID)) {
 					m.client.AllowRebalance()
-					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.fields())
+					logTopicDeleted.Log(modapi.LoggerOrDefault(m.logger), p.Err, m.logFields())
 					return false
 				}
 
@@ -79,7 +79,7 @@ func (m *member) poll() (exists bool) {
 
 				a := m.receive(topic.TopicID, &p)
 				if a != nil && len(p.Records) > 0 {
-					batches = append(batches, fetched{assignment: a, records: p.Records})
+					batches = append(batches, fetchedBatch{assignment: a, records: p.Records})
 				}
 			}
 		}
@@ -95,7 +95,7 @@ func (m *member) poll() (exists bool) {
 
 	// Adapt the size of the next fetches to how much the latest records have expanded.
 	m.decompressor.notePoll(taken, int(m.client.BufferedFetchBytes()))
-	if size, ok := m.decompressor.fetchBytes(m.options.fetchBytes); ok {
+	if size, ok := m.decompressor.nextFetchSize(m.options.fetchBytes); ok {
 		const partitionsPerFetch = 4 // as with the default sizes
 		partitionSize := min(1+size/partitionsPerFetch, m.options.partitionBytes)
 		m.client.UpdateFetchMaxBytes(size, partitionSize)
@@ -106,7 +106,7 @@ func (m *member) poll() (exists bool) {
 
 // isDeleted confirms a deletion. A broker also denies a topic's ID until it has learned of the topic.
 func (m *member) isDeleted(id topicID) bool {
-	ctx, cancel := context.WithTimeout(m.ctx, m.step)
+	ctx, cancel := context.WithTimeout(m.ctx, m.stepTimeout)
 	defer cancel()
 
 	current, err := m.findTopic(ctx)
@@ -132,7 +132,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	if len(p.Records) > 0 && !id.isKnown() {
 		alreadyLogged := m.withoutTopicIDs.Swap(true)
 		if !alreadyLogged {
-			logBrokerTooOld.Log(m.logger, m.fields())
+			logBrokerTooOld.Log(m.logger, m.logFields())
 		}
 	}
 
@@ -142,7 +142,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	// The partition is not assigned. Errors of the whole topic are left for monitor to report.
 	if a == nil {
 		if isTruncated {
-			fields := m.fields().Add(watermill.LogFields{"partition": p.Partition})
+			fields := m.logFields().Add(watermill.LogFields{"partition": p.Partition})
 			logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), err, fields)
 		}
 		return nil
@@ -165,7 +165,7 @@ func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	a.err = err // for Ping; a success clears an earlier error
+	a.fetchErr = err // for Ping; a success clears an earlier error
 	return a
 }
 
@@ -185,19 +185,19 @@ func (m *member) noteFetch(id topicID, p *kgo.FetchPartition) (a *assignment, st
 	}
 
 	a.end = p.HighWatermark
-	if a.backlog == 0 {
-		a.backlog = p.HighWatermark
+	if a.backlogEnd == 0 {
+		a.backlogEnd = p.HighWatermark
 	}
 
-	if m.isForeign(a) {
-		m.switched.Store(true)
+	if m.startedFromForeignCommit(a) {
+		m.switchedClients.Store(true)
 	}
 
-	return a, m.isStale(a.metadata)
+	return a, m.isForDeletedTopic(a.commitMetadata)
 }
 
 func (m *member) seekOldest(number int32, a *assignment) error {
-	ctx, cancel := context.WithTimeout(m.ctx, m.step)
+	ctx, cancel := context.WithTimeout(m.ctx, m.stepTimeout)
 	defer cancel()
 	oldest, err := listOffsets(ctx, m.client, m.topic, []int32{number}, oldestOffset)
 	if err != nil {
@@ -209,7 +209,7 @@ func (m *member) seekOldest(number int32, a *assignment) error {
 
 // seek reports that the broker lacks records, and continues at offset.
 func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
-	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.fields().Add(watermill.LogFields{
+	logOutOfRange.Log(modapi.LoggerOrDefault(m.logger), cause, m.logFields().Add(watermill.LogFields{
 		"partition":     number,
 		"offset":        m.scheduler.position(a.partition).Offset,
 		"resume_offset": offset,
@@ -223,14 +223,14 @@ func (m *member) seek(number int32, a *assignment, offset int64, cause error) {
 	defer m.mu.Unlock()
 
 	// The partition no longer continues from its commit.
-	a.metadata = ""
-	a.resumed = false
+	a.commitMetadata = ""
+	a.startedFromCommit = false
 	a.committed = unknownOffset
-	a.backlog = 0
+	a.backlogEnd = 0
 }
 
 // schedule decodes the records for the scheduler, and returns their size.
-func (m *member) schedule(batch fetched) (size int) {
+func (m *member) schedule(batch fetchedBatch) (size int) {
 	now := time.Now()
 	records := make([]*record, 0, len(batch.records))
 	for _, f := range batch.records {
@@ -245,7 +245,7 @@ func (m *member) schedule(batch fetched) (size int) {
 		}
 
 		r := m.decode(f)
-		r.mayRepeat = f.Offset < batch.backlog
+		r.mayRepeat = f.Offset < batch.backlogEnd
 		r.position = kgo.EpochOffset{Epoch: f.LeaderEpoch, Offset: f.Offset}
 		r.arrived = now
 

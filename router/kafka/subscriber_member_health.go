@@ -12,7 +12,7 @@ import (
 // monitor logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
 // which fetches do not show during a pause.
 func (m *member) monitor(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maxStep)
+	ctx, cancel := context.WithTimeout(ctx, maxStepTimeout)
 	defer cancel()
 
 	if _, err := m.findTopic(ctx); err != nil {
@@ -57,7 +57,7 @@ func (m *member) refreshEnds(ctx context.Context, assigned map[int32]*assignment
 		a.end = end
 		a.oldest = oldest[number]
 
-		if a.err != nil {
+		if a.fetchErr != nil {
 			failing = append(failing, number)
 		}
 	}
@@ -75,8 +75,8 @@ func (m *member) clearRecovered(ctx context.Context, assigned map[int32]*assignm
 
 	for number, end := range readable {
 		a := assigned[number]
-		if m.distance(a, end) == 0 {
-			a.err = nil
+		if m.lagBehind(a, end) == 0 {
+			a.fetchErr = nil
 		}
 	}
 }
@@ -88,15 +88,15 @@ func (m *member) lag() map[int32]int64 {
 	lags := map[int32]int64{}
 	for number, a := range m.assigned {
 		if a.end >= 0 {
-			lags[number] = m.distance(a, a.end)
+			lags[number] = m.lagBehind(a, a.end)
 		}
 	}
 
 	return lags
 }
 
-// distance returns the number of offsets from the partition's position to end. The caller holds m.mu.
-func (m *member) distance(a *assignment, end int64) int64 {
+// lagBehind returns the number of offsets from the partition's position to end. The caller holds m.mu.
+func (m *member) lagBehind(a *assignment, end int64) int64 {
 	from := max(m.scheduler.position(a.partition).Offset, a.oldest)
 	return max(end-from, 0)
 }
@@ -135,8 +135,8 @@ func (m *member) recordedFailure() error {
 	}
 
 	for _, a := range m.assigned {
-		if a.err != nil {
-			return a.err
+		if a.fetchErr != nil {
+			return a.fetchErr
 		}
 	}
 
@@ -155,25 +155,25 @@ func (m *member) logFailure(err error) {
 		return
 	}
 
-	if m.isNew(logConsumeFailed.Event, err) {
-		logConsumeFailed.Log(m.logger, err, m.fields())
+	if m.shouldLog(logConsumeFailed.Event, err) {
+		logConsumeFailed.Log(m.logger, err, m.logFields())
 	}
 }
 
-// isNew reports whether the event has not been logged with this error within the last minute.
-func (m *member) isNew(event string, err error) bool {
+// shouldLog reports whether the event has not been logged with this error within the last minute.
+func (m *member) shouldLog(event string, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	maps.DeleteFunc(m.logged, func(_ string, at time.Time) bool {
+	maps.DeleteFunc(m.loggedAt, func(_ string, at time.Time) bool {
 		return time.Since(at) > time.Minute
 	})
 
 	line := event + err.Error()
-	if _, known := m.logged[line]; known {
+	if _, known := m.loggedAt[line]; known {
 		return false
 	}
 
-	m.logged[line] = time.Now()
+	m.loggedAt[line] = time.Now()
 	return true
 }

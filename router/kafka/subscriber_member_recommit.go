@@ -32,8 +32,8 @@ func (m *member) keepOffsets(ctx context.Context) {
 
 		// A failure does not affect readiness, because no offset expires while this member is in the group.
 		err = fmt.Errorf("recommit the offsets of quiet partitions: %w", err)
-		if m.isNew(logCommitFailed.Event, err) {
-			logCommitFailed.Log(m.logger, err, m.fields())
+		if m.shouldLog(logCommitFailed.Event, err) {
+			logCommitFailed.Log(m.logger, err, m.logFields())
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (m *member) recommit(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, m.step)
+	ctx, cancel := context.WithTimeout(ctx, m.stepTimeout)
 	defer cancel()
 
 	// The commits are read from the broker, because Kafka deletes them with their topic. A commit that

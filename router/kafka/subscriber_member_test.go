@@ -42,11 +42,11 @@ func TestB16_OnlyACommitForADeletedTopicIsStale(t *testing.T) {
 	}
 	m := of("a", 1)
 	require.Equal(t, "cluster a topic 01000000000000000000000000000000", m.commitMetadata())
-	require.True(t, m.isStale(of("a", 2).commitMetadata()))
-	require.False(t, m.isStale(m.commitMetadata()))
-	require.True(t, m.isStale("switched "+of("a", 2).commitMetadata()))
-	require.False(t, m.isStale("switched "+m.commitMetadata()))
-	require.False(t, m.isStale(of("mirror", 2).commitMetadata()))
-	require.False(t, m.isStale(of("a", 0).commitMetadata()), "a broker without topic IDs")
-	require.False(t, of("a", 0).isStale(m.commitMetadata()))
+	require.True(t, m.isForDeletedTopic(of("a", 2).commitMetadata()))
+	require.False(t, m.isForDeletedTopic(m.commitMetadata()))
+	require.True(t, m.isForDeletedTopic("switched "+of("a", 2).commitMetadata()))
+	require.False(t, m.isForDeletedTopic("switched "+m.commitMetadata()))
+	require.False(t, m.isForDeletedTopic(of("mirror", 2).commitMetadata()))
+	require.False(t, m.isForDeletedTopic(of("a", 0).commitMetadata()), "a broker without topic IDs")
+	require.False(t, of("a", 0).isForDeletedTopic(m.commitMetadata()))
 }

@@ -14,7 +14,7 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
 	if err != nil {
 		// The client may have started with only one seed, which may be gone. Give it all seeds.
-		m.reseed.Do(func() {
+		m.reseedOnce.Do(func() {
 			_ = m.client.UpdateSeedBrokers(m.seeds...) // an earlier client has accepted these addresses
 		})
 		return id, fmt.Errorf("no broker answers: %w", err)
@@ -33,8 +33,8 @@ func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	defer m.mu.Unlock()
 
 	// Retain the first ID, so that a recreated topic can be recognized.
-	if !m.listedID.isKnown() {
-		m.listedID = id
+	if !m.listedTopicID.isKnown() {
+		m.listedTopicID = id
 	}
 
 	return id, err

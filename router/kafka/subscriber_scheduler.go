@@ -17,8 +17,8 @@ import (
 const (
 	maxPartitionRecords = 2048 // plus four times the in-flight limit
 	maxPartitionBytes   = 8 << 20
-	// maxBytes stops fetching for the whole subscription.
-	maxBytes = 128 << 20
+	// maxSubscriptionBytes stops fetching for the whole subscription.
+	maxSubscriptionBytes = 128 << 20
 	// pollRecords is the size of a poll, and so the most by which a partition exceeds its limits.
 	pollRecords = 256
 )
@@ -36,13 +36,13 @@ type scheduler struct {
 	startable chan struct{} // signals that start may return a record
 	drained   chan struct{} // signals that needsRecords may return true
 
-	mu       sync.Mutex
-	keys     modapi.KeyQueues[*record]
-	ready    oldestFirst // records that wait only for an in-flight slot
-	resuming []*slot     // deliveries that get the next free slots
-	running  int
-	bytes    int // of the partitions that have not stopped
-	arrivals uint64
+	mu              sync.Mutex
+	keys            modapi.KeyQueues[*record]
+	ready           readyHeap // records that wait only for an in-flight slot
+	resuming        []*slot   // deliveries that get the next free slots
+	running         int
+	unfinishedBytes int // of the partitions that have not stopped
+	arrivals        uint64
 }
 
 // partition is the state of a partition from its assignment to its revocation.
@@ -54,40 +54,40 @@ type partition struct {
 	setFull func(bool)    // stops or resumes fetching
 
 	// The scheduler's mutex guards the remaining fields.
-	unfinished recordList      // in order of arrival
-	next       kgo.EpochOffset // the position after the last record; the offset is -1 if unknown
-	bytes      int
-	running    int
-	full       bool
-	stalledBy  *slot
-	parked     []*record // records that are ready once the stall ends
+	unfinished      recordList      // in order of arrival
+	next            kgo.EpochOffset // the position after the last record; the offset is -1 if unknown
+	unfinishedBytes int
+	running         int
+	full            bool
+	stalledBy       *slot
+	parked          []*record // records that are ready once the stall ends
 }
 
 // record is a decoded record from its arrival to its ack.
 type record struct {
 	modapi.Record
-	uuid        string
-	payload     []byte
-	metadata    []entry
-	unreadable  *modapi.Unreadable
-	orderingKey string
-	keyed       bool // orderingKey comes from the router, for the decoded message
-	size        int
-	mayRepeat   bool
-	arrived     time.Time
-	nacks       int
-	partition   *partition
+	uuid         string
+	payload      []byte
+	metadata     []metadataEntry
+	unreadable   *modapi.Unreadable
+	orderingKey  string
+	hasRouterKey bool // orderingKey comes from the router, for the decoded message
+	size         int
+	mayRepeat    bool
+	arrived      time.Time
+	nacks        int
+	partition    *partition
 
 	// The scheduler's mutex guards the remaining fields.
 	arrival      uint64
 	position     kgo.EpochOffset // fetching from here delivers the record again
 	older, newer *record         // see recordList
-	inKey        modapi.KeyEntry[*record]
+	keyEntry     modapi.KeyEntry[*record]
 	slot         *slot // nil unless the record is delivered
 }
 
-// entry is an entry of a message's metadata.
-type entry struct{ key, value string }
+// metadataEntry is an entry of a message's metadata.
+type metadataEntry struct{ key, value string }
 
 // slot implements [modapi.Slot] for one delivery of a record.
 type slot struct {
@@ -96,7 +96,7 @@ type slot struct {
 	held    bool
 	granted chan struct{} // see Resume
 
-	delivered delivered // not used by the scheduler
+	delivered deliveredMessage // not used by the scheduler
 }
 
 func newScheduler(inFlight int) *scheduler {
@@ -133,12 +133,12 @@ func isClosed(c <-chan struct{}) bool {
 func (s *scheduler) needsRecords() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.isLow()
+	return s.isLowOnRecords()
 }
 
-// isLow keeps enough records waiting that the library's recent delivery.Summary usually answers their lookups.
-func (s *scheduler) isLow() bool {
-	return len(s.ready) < 2*s.inFlight+pollRecords && s.bytes < maxBytes
+// isLowOnRecords keeps enough records waiting that the library's recent delivery.Summary usually answers their lookups.
+func (s *scheduler) isLowOnRecords() bool {
+	return len(s.ready) < 2*s.inFlight+pollRecords && s.unfinishedBytes < maxSubscriptionBytes
 }
 
 // add appends records to a partition. next is the position after them and any transaction markers.
@@ -157,19 +157,19 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 		s.arrivals++
 		r.partition = p
 		r.arrival = s.arrivals
-		r.inKey.Value = r
+		r.keyEntry.Value = r
 		p.unfinished.push(r)
-		p.bytes += r.size
-		s.bytes += r.size
+		p.unfinishedBytes += r.size
+		s.unfinishedBytes += r.size
 
-		if s.keys.Push(r.orderingKey, &r.inKey) {
+		if s.keys.Push(r.orderingKey, &r.keyEntry) {
 			s.enqueue(r)
 		}
 	}
 
 	p.next = next
 
-	atLimit := p.unfinished.len >= s.maxRecords() || p.bytes >= maxPartitionBytes
+	atLimit := p.unfinished.len >= s.maxRecords() || p.unfinishedBytes >= maxPartitionBytes
 	if atLimit && !p.full {
 		p.full = true
 		p.setFull(true)
@@ -210,7 +210,7 @@ func (s *scheduler) start() *record {
 
 	for s.canStart() {
 		r := heap.Pop(&s.ready).(*record)
-		if s.isLow() {
+		if s.isLowOnRecords() {
 			signal(s.drained)
 		}
 
@@ -234,13 +234,13 @@ func (s *scheduler) finish(r *record) {
 
 	p := r.partition
 	p.unfinished.remove(r)
-	p.bytes -= r.size
+	p.unfinishedBytes -= r.size
 
 	if !p.isStopped() {
-		s.bytes -= r.size
+		s.unfinishedBytes -= r.size
 	}
 
-	halfEmpty := p.unfinished.len <= s.maxRecords()/2 && p.bytes <= maxPartitionBytes/2
+	halfEmpty := p.unfinished.len <= s.maxRecords()/2 && p.unfinishedBytes <= maxPartitionBytes/2
 	if p.full && halfEmpty {
 		p.full = false
 		p.setFull(false)
@@ -331,7 +331,7 @@ func (s *scheduler) stop(p *partition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.bytes -= p.bytes
+	s.unfinishedBytes -= p.unfinishedBytes
 	close(p.stopped)
 
 	if p.running == 0 {
@@ -374,7 +374,7 @@ func (s *scheduler) signalStartable() {
 }
 
 func (s *scheduler) releaseKey(r *record) {
-	if next, ok := s.keys.Remove(&r.inKey); ok {
+	if next, ok := s.keys.Remove(&r.keyEntry); ok {
 		s.enqueue(next)
 	}
 }
@@ -476,8 +476,8 @@ func (l *recordList) remove(r *record) {
 	l.len--
 }
 
-// oldestFirst implements [heap.Interface].
-type oldestFirst []readyRecord
+// readyHeap implements [heap.Interface].
+type readyHeap []readyRecord
 
 // readyRecord repeats a record's arrival, because reading the records would miss the CPU's cache.
 type readyRecord struct {
@@ -485,16 +485,16 @@ type readyRecord struct {
 	record  *record
 }
 
-func (h *oldestFirst) Len() int           { return len(*h) }
-func (h *oldestFirst) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
-func (h *oldestFirst) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *readyHeap) Len() int           { return len(*h) }
+func (h *readyHeap) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
+func (h *readyHeap) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
 
-func (h *oldestFirst) Push(element any) {
+func (h *readyHeap) Push(element any) {
 	r := element.(*record)
 	*h = append(*h, readyRecord{arrival: r.arrival, record: r})
 }
 
-func (h *oldestFirst) Pop() any {
+func (h *readyHeap) Pop() any {
 	last := len(*h) - 1
 	r := (*h)[last].record
 	*h = slices.Delete(*h, last, last+1)

@@ -162,16 +162,16 @@ func TestB16_PartitionIsFullAtEitherLimit(t *testing.T) {
 func TestB16_AllPartitionsShareALimitInBytes(t *testing.T) {
 	s := newScheduler(1)
 	p := newPartition(t.Context(), func(bool) {})
-	addRecord(s, p, 0, "a", maxBytes/2)
+	addRecord(s, p, 0, "a", maxSubscriptionBytes/2)
 	require.True(t, s.needsRecords())
 
-	addRecord(s, newPartition(t.Context(), func(bool) {}), 0, "b", maxBytes/2)
+	addRecord(s, newPartition(t.Context(), func(bool) {}), 0, "b", maxSubscriptionBytes/2)
 	require.False(t, s.needsRecords())
 
 	running := s.start()
 	s.stop(p)
 	s.finish(running)
-	require.Equal(t, maxBytes/2, s.bytes)
+	require.Equal(t, maxSubscriptionBytes/2, s.unfinishedBytes)
 }
 
 func TestB16_TruncatedRecordDoesNotCommitPastItsReplacement(t *testing.T) {

@@ -65,7 +65,7 @@ func splitAddresses(list string, customDial bool) ([]string, error) {
 	var addresses []string
 	for _, address := range amqpurl.Split(list) {
 		if isMalformedList(address) {
-			return nil, errors.New("rabbitmq: Connection.AmqpURI " + listFault)
+			return nil, errors.New("rabbitmq: Connection.AmqpURI " + listProblem)
 		}
 
 		// A custom Dial may interpret a host name such as "a,b" itself.
@@ -87,7 +87,7 @@ func invalidAddressError(addresses []string, i int) error {
 	if len(addresses) > 1 {
 		position = fmt.Sprintf(" (address %d of %d)", i+1, len(addresses))
 	}
-	return fmt.Errorf("rabbitmq: Connection.AmqpURI%s %s", position, syntaxFault(addresses[i]))
+	return fmt.Errorf("rabbitmq: Connection.AmqpURI%s %s", position, syntaxProblem(addresses[i]))
 }
 
 // String returns the node's URL without its password.

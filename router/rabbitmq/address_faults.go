@@ -9,10 +9,10 @@ import (
 // The faults of an address. Each completes a sentence about Connection.AmqpURI. The angle brackets
 // prevent log filters, including the CLI's, from masking the example as a password.
 const (
-	schemeFault   = "is not a valid AMQP URI; use amqp:// or amqps:// as its prefix (the scheme is missing or mistyped)"
-	portFault     = "is not a valid AMQP URI; its port must be a number from 1 to 65535"
-	encodingFault = "is not a valid AMQP URI; use amqp://<user>:<password>@<host>:5672/, and percent-encode characters such as / # ? % in the credentials (%2F for /)"
-	listFault     = "is a malformed list of addresses; use amqp://<user>:<password>@<host1>:5672,<host2>:5672/<vhost>, or separate complete URLs with commas; if it is a single address, percent-encode the commas and semicolons in its password or virtual host (%2C and %3B)"
+	schemeProblem   = "is not a valid AMQP URI; use amqp:// or amqps:// as its prefix (the scheme is missing or mistyped)"
+	portProblem     = "is not a valid AMQP URI; its port must be a number from 1 to 65535"
+	encodingProblem = "is not a valid AMQP URI; use amqp://<user>:<password>@<host>:5672/, and percent-encode characters such as / # ? % in the credentials (%2F for /)"
+	listProblem     = "is a malformed list of addresses; use amqp://<user>:<password>@<host1>:5672,<host2>:5672/<vhost>, or separate complete URLs with commas; if it is a single address, percent-encode the commas and semicolons in its password or virtual host (%2C and %3B)"
 )
 
 const (
@@ -52,11 +52,11 @@ func isMalformedList(address string) bool {
 	return repeatsCredentials || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
 }
 
-// syntaxFault returns the most likely fault of an invalid address.
-func syntaxFault(address string) string {
+// syntaxProblem returns the most likely fault of an invalid address.
+func syntaxProblem(address string) string {
 	parts := addressParts.FindStringSubmatch(address)
 	if parts == nil {
-		return schemeFault
+		return schemeProblem
 	}
 	host := parts[2]
 	rest := parts[3]
@@ -69,10 +69,10 @@ func syntaxFault(address string) string {
 
 	// If an @ follows, the supposed port is probably the start of a password that contains a slash.
 	if !validPort && !strings.Contains(rest, "@") {
-		return portFault
+		return portProblem
 	}
 
-	return encodingFault
+	return encodingProblem
 }
 
 func isPort(n int) bool { return n >= 1 && n <= 65535 }

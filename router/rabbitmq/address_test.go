@@ -46,8 +46,8 @@ func TestAddressLists(t *testing.T) {
 		require.Equal(t, want, got, address)
 	}
 
-	require.Equal(t, queueOf("amqp://u:p@a,b/v", "q"), queueOf("amqp://b/v,amqp://a/v", "q"))
-	require.NotEqual(t, queueOf("amqp://a:1,b:1/v", "q"), queueOf("amqp://c:1,d:1/v", "q"))
+	require.Equal(t, queueIDOf("amqp://u:p@a,b/v", "q"), queueIDOf("amqp://b/v,amqp://a/v", "q"))
+	require.NotEqual(t, queueIDOf("amqp://a:1,b:1/v", "q"), queueIDOf("amqp://c:1,d:1/v", "q"))
 }
 
 func TestCustomDialMayInterpretAHostList(t *testing.T) {
@@ -77,19 +77,19 @@ func TestD6_InvalidAddressListIsRejected(t *testing.T) {
 
 func TestD6_AddressErrorNamesTheFault(t *testing.T) {
 	for want, addresses := range map[string][]string{
-		listFault: {
+		listProblem: {
 			"amqp://u:secret@127.0.0.1:21465,u:secret@127.0.0.1:21466/", "amqp://u:secret@a:5672;v:secret@b:5672/",
 			"amqp://u:secret@a,u:secret@b/", "amqp://u:secret@[::1]:1, u:secret@[::1]:2/",
 			"amqp://u:secret@a:1/shop,b:2/shop", "amqp://u:secret@a/shop,b:5672", "amqp://a/v,b:5672/",
 			"amqp://u:secret@a:1/,u:secret@b:2/", "amqp://u:secret@a:1/,amqp:/u:secret@b:2/", "amqp://a/,amqp//u:secret@b/",
 			"amqp://a/,amqp://u:secret@b/,127.0.0.1:3",
 		},
-		portFault: {
+		portProblem: {
 			"amqp://u:secret@a:1,127.0.0.1:214650/", "amqp://u:secret@a:2146x/", "amqp://u:secret@a:1,b:2146x/",
 			"amqp://u:secret@[::1]:65536", "amqp://a:0/", "amqp://u:secret",
 		},
-		schemeFault:   {"u:secret@a:5672/", "a:5672,b:5672", "http://u:secret@a/", "a:5672,amqp://b:5672"},
-		encodingFault: {"amqp://u:secret/x@a:5672/", "amqp://u:secret%@a:5672/"},
+		schemeProblem:   {"u:secret@a:5672/", "a:5672,b:5672", "http://u:secret@a/", "a:5672,amqp://b:5672"},
+		encodingProblem: {"amqp://u:secret/x@a:5672/", "amqp://u:secret%@a:5672/"},
 	} {
 		for _, address := range addresses {
 			_, err := parseNodes(wmamqp.ConnectionConfig{AmqpURI: address})

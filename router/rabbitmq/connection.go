@@ -38,41 +38,41 @@ type connection struct {
 	dialing      context.Context // canceled by stopDialing during Close
 	stopDialing  context.CancelFunc
 
-	mu              sync.Mutex
-	conn            *amqp.Connection
-	wire            *wire // the network connection of conn
-	attempt         *attempt
-	pauses          backoff.BackOff // backoff between dials; only one dial runs at a time
-	closed          bool
-	watchers        sync.WaitGroup
-	watched         chan struct{} // closed when watch has finished with conn
-	lostOverMessage atomic.Int64  // connections lost to a message that the driver cannot decode
+	mu                sync.Mutex
+	conn              *amqp.Connection
+	wire              *wire // the network connection of conn
+	attempt           *dialAttempt
+	redialBackOff     backoff.BackOff // backoff between dials; only one dial runs at a time
+	closed            bool
+	goroutines        sync.WaitGroup
+	watched           chan struct{} // closed when watch has finished with conn
+	undecodableLosses atomic.Int64  // connections lost to a message that the driver cannot decode
 
 	blocked atomic.Bool
 }
 
-// attempt is a single dial, which tries each node once. Several callers can wait for its result.
-type attempt struct {
-	done chan struct{}
-	conn *amqp.Connection
-	err  error
-	next time.Time // after a failure, the earliest time for the next dial
+// dialAttempt is a single dial, which tries each node once. Several callers can wait for its result.
+type dialAttempt struct {
+	done    chan struct{}
+	conn    *amqp.Connection
+	err     error
+	retryAt time.Time // after a failure, the earliest time for the next dial
 }
 
 func newConnection(cfg wmamqp.ConnectionConfig, credentials credentialsFunc, writeTimeout time.Duration, logger watermill.LoggerAdapter) *connection {
 	nodes, _ := parseNodes(cfg) // validate has checked the addresses
 	c := &connection{
-		cfg:          cfg,
-		credentials:  credentials,
-		nodes:        nodes,
-		clustered:    len(nodes) > 1,
-		writeTimeout: writeTimeout,
-		logger:       logger,
-		pauses:       backoff.NewConstantBackOff(redialAfter),
+		cfg:           cfg,
+		credentials:   credentials,
+		nodes:         nodes,
+		clustered:     len(nodes) > 1,
+		writeTimeout:  writeTimeout,
+		logger:        logger,
+		redialBackOff: backoff.NewConstantBackOff(redialAfter),
 	}
 
 	if r := cfg.Reconnect; r != nil {
-		c.pauses = pausesOf(wmamqp.ReconnectConfig{
+		c.redialBackOff = newBackOff(wmamqp.ReconnectConfig{
 			BackoffInitialInterval:     min(max(r.BackoffInitialInterval, redialAfter), slowestRedial),
 			BackoffMaxInterval:         slowestRedial,
 			BackoffMultiplier:          max(r.BackoffMultiplier, 1),
@@ -84,14 +84,14 @@ func newConnection(cfg wmamqp.ConnectionConfig, credentials credentialsFunc, wri
 	return c
 }
 
-// channel opens a channel, and connects first if necessary. It does not retry.
-func (c *connection) channel(ctx context.Context) (*amqp.Channel, error) {
+// openChannel opens a channel, and connects first if necessary. It does not retry.
+func (c *connection) openChannel(ctx context.Context) (*amqp.Channel, error) {
 	conn, err := c.open(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	stopTimeout := c.bound()
+	stopTimeout := c.startCallTimeout()
 	defer stopTimeout()
 
 	channel, err := conn.Channel()
@@ -117,9 +117,9 @@ func (c *connection) serverVersion() string {
 // The reason can be received only once; later calls return amqp.ErrClosed.
 func whyClosed(closing <-chan *amqp.Error) error {
 	select {
-	case said := <-closing:
-		if said != nil {
-			return said
+	case amqpErr := <-closing:
+		if amqpErr != nil {
+			return amqpErr
 		}
 	default:
 	}
@@ -140,10 +140,10 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 	}
 
 	a := c.attempt
-	if a == nil || a.over() {
-		a = &attempt{done: make(chan struct{})}
+	if a == nil || a.isExpired() {
+		a = &dialAttempt{done: make(chan struct{})}
 		c.attempt = a
-		c.watchers.Go(func() { c.dial(a) })
+		c.goroutines.Go(func() { c.dial(a) })
 	}
 	c.mu.Unlock()
 
@@ -155,27 +155,27 @@ func (c *connection) open(ctx context.Context) (*amqp.Connection, error) {
 	}
 }
 
-// over reports whether the dial has finished and its result should no longer be reused.
-func (a *attempt) over() bool {
+// isExpired reports whether the dial has finished and its result should no longer be reused.
+func (a *dialAttempt) isExpired() bool {
 	select {
 	case <-a.done:
-		return a.err == nil || time.Now().After(a.next)
+		return a.err == nil || time.Now().After(a.retryAt)
 	default:
 		return false
 	}
 }
 
 // dial connects to the broker and stores the result in the attempt that callers are waiting on.
-func (c *connection) dial(a *attempt) {
+func (c *connection) dial(a *dialAttempt) {
 	defer close(a.done)
 	conn, w, err := c.dialNodes()
 	if err != nil {
-		a.next = time.Now().Add(c.pauses.NextBackOff())
+		a.retryAt = time.Now().Add(c.redialBackOff.NextBackOff())
 		a.err = err
 		return
 	}
 
-	c.pauses.Reset()
+	c.redialBackOff.Reset()
 	c.mu.Lock()
 
 	if c.closed {
@@ -196,7 +196,7 @@ func (c *connection) dial(a *attempt) {
 	watched := make(chan struct{})
 	c.watched = watched
 
-	c.watchers.Go(func() {
+	c.goroutines.Go(func() {
 		defer close(watched)
 		c.watch(w.broker, blockings, closing)
 	})
@@ -205,28 +205,28 @@ func (c *connection) dial(a *attempt) {
 	logConnected.Log(c.logger, watermill.LogFields{"broker": w.broker})
 }
 
-// bound starts a timeout for driver calls that take no context, such as opening a channel or
+// startCallTimeout starts a timeout for driver calls that take no context, such as opening a channel or
 // declaring an exchange. If end is not called within writeTimeout, the network connection is
 // closed. This detects a frozen broker much sooner than heartbeats do.
-func (c *connection) bound() (end func()) {
-	w := c.current()
+func (c *connection) startCallTimeout() (end func()) {
+	w := c.currentWire()
 	if w == nil {
 		return func() {}
 	}
-	return c.cutAfter(w, c.writeTimeout)
+	return c.closeWireAfter(w, c.writeTimeout)
 }
 
-// current returns the network connection that was opened last, or nil before the first.
-func (c *connection) current() *wire {
+// currentWire returns the network connection that was opened last, or nil before the first.
+func (c *connection) currentWire() *wire {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.wire
 }
 
-// cutAfter closes w after d, unless stop is called first. A read deadline would not work: the
+// closeWireAfter closes w after d, unless stop is called first. A read deadline would not work: the
 // driver extends the deadline at each heartbeat, and a broker that has stopped reading can still
 // send heartbeats.
-func (c *connection) cutAfter(w *wire, d time.Duration) (stop func()) {
+func (c *connection) closeWireAfter(w *wire, d time.Duration) (stop func()) {
 	timer := time.AfterFunc(d, func() {
 		logTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.broker})
 		_ = w.Close()
@@ -234,15 +234,15 @@ func (c *connection) cutAfter(w *wire, d time.Duration) (stop func()) {
 	return func() { timer.Stop() }
 }
 
-// grace is the extra time after Close's timeout before the connection is closed forcibly.
-const grace = 500 * time.Millisecond
+// closeGrace is the extra time after Close's timeout before the connection is closed forcibly.
+const closeGrace = 500 * time.Millisecond
 
-// closeWithin starts the timeout for Close. If end is not called within d plus grace, dialing is
+// startCloseTimeout starts the timeout for Close. If end is not called within d plus grace, dialing is
 // stopped and the network connection is closed.
-func (c *connection) closeWithin(d time.Duration) (end func()) {
-	timer := time.AfterFunc(d+grace, func() {
+func (c *connection) startCloseTimeout(d time.Duration) (end func()) {
+	timer := time.AfterFunc(d+closeGrace, func() {
 		c.stopDialing()
-		if w := c.current(); w != nil {
+		if w := c.currentWire(); w != nil {
 			logCloseTimeout.Log(c.logger, watermill.LogFields{"waited": d.String(), "broker": w.broker})
 			_ = w.Close()
 		}
@@ -262,21 +262,21 @@ func (c *connection) disconnect(conn *amqp.Connection, w *wire) error {
 		_ = w.Close()
 	}
 
-	stopTimeout := c.cutAfter(w, min(disconnectTimeout, c.writeTimeout))
+	stopTimeout := c.closeWireAfter(w, min(disconnectTimeout, c.writeTimeout))
 	defer stopTimeout()
 
 	return conn.Close()
 }
 
-// lost reports whether the most recent connection was lost.
-func (c *connection) lost() bool {
+// isLost reports whether the most recent connection was lost.
+func (c *connection) isLost() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.conn != nil && c.conn.IsClosed()
 }
 
-// frame returns the maximum frame size negotiated with the broker, in bytes. 0 means no limit.
-func (c *connection) frame() int {
+// maxFrameSize returns the maximum frame size negotiated with the broker, in bytes. 0 means no limit.
+func (c *connection) maxFrameSize() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conn == nil {
@@ -306,8 +306,8 @@ func (c *connection) watch(broker string, blockings <-chan amqp.Blocking, closin
 		return
 	}
 
-	if undecodable(err) {
-		c.lostOverMessage.Add(1)
+	if isUndecodable(err) {
+		c.undecodableLosses.Add(1)
 	}
 
 	c.mu.Lock()
@@ -339,5 +339,5 @@ func (c *connection) close() {
 		}
 	}
 
-	c.watchers.Wait()
+	c.goroutines.Wait()
 }

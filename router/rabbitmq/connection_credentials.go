@@ -22,8 +22,8 @@ type credentialsFunc = func(ctx context.Context) (username, password string, err
 // credentialsTimeout limits each call of the Credentials function.
 const credentialsTimeout = 10 * time.Second
 
-// credentialFaults returns the errors in the settings that select the user and the password.
-func credentialFaults(c wmamqp.ConnectionConfig, credentials credentialsFunc) []error {
+// validateCredentials returns the errors in the settings that select the user and the password.
+func validateCredentials(c wmamqp.ConnectionConfig, credentials credentialsFunc) []error {
 	customSASL := c.AmqpConfig != nil && c.AmqpConfig.SASL != nil
 	if customSASL && credentials != nil {
 		return []error{errors.New("rabbitmq: Credentials and Connection.AmqpConfig.SASL are both set; set only one of them")}
@@ -95,8 +95,8 @@ func (c *connection) mayHaveExpired(cause error) bool {
 		return false
 	}
 
-	var said *amqp.Error
-	return errors.As(cause, &said) && said.Server && said.Code == amqp.AccessRefused
+	var amqpErr *amqp.Error
+	return errors.As(cause, &amqpErr) && amqpErr.Server && amqpErr.Code == amqp.AccessRefused
 }
 
 // renewIfDenied closes w if the broker denied an operation and the Credentials function now returns
@@ -129,9 +129,9 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 	return true, nil
 }
 
-// apply returns the node's URL with the login's credentials. Passing them in the URL lets the
+// urlFor returns the node's URL with the login's credentials. Passing them in the URL lets the
 // driver honor the auth_mechanism parameter.
-func (l *login) apply(n node) string {
+func (l *login) urlFor(n node) string {
 	if l == nil {
 		return n.address
 	}

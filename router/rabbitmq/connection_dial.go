@@ -74,7 +74,7 @@ func (c *connection) dialNodes() (*amqp.Connection, *wire, error) {
 		var slow <-chan time.Time // nil once every node has been dialed
 		if started < len(nodes) {
 			index := started
-			c.watchers.Go(func() { dial(index) })
+			c.goroutines.Go(func() { dial(index) })
 
 			errs[index] = errSlowNode // until its result arrives
 			slow = time.After(nextNodeAfter)
@@ -143,7 +143,7 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 		return w, nil
 	}
 
-	conn, err := amqp.DialConfig(l.apply(n), cfg)
+	conn, err := amqp.DialConfig(l.urlFor(n), cfg)
 	interrupted := !stop()
 	if interrupted {
 		err = context.Cause(ctx) // the driver would report the closed socket as a wrong password

@@ -15,42 +15,42 @@ type wire struct {
 	broker  string // the URL of the node, without its password
 	login   *login // the credentials of this connection; nil without a Credentials function
 
-	mu      sync.Mutex
-	holders int
-	held    []byte
+	mu          sync.Mutex
+	bufferUsers int
+	buffer      []byte
 }
 
-// maxHeld is the number of buffered bytes at which the buffer is flushed.
-const maxHeld = 32 << 10
+// maxBuffered is the number of buffered bytes at which the buffer is flushed.
+const maxBuffered = 32 << 10
 
-// Write sends p to the broker, or buffers it if [wire.hold] has turned buffering on.
+// Write sends p to the broker, or buffers it if [wire.bufferWrites] has turned buffering on.
 func (w *wire) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.holders == 0 && len(w.held) == 0 {
+	if w.bufferUsers == 0 && len(w.buffer) == 0 {
 		return w.send(p)
 	}
 
-	w.held = append(w.held, p...)
-	if w.holders > 0 && len(w.held) < maxHeld {
+	w.buffer = append(w.buffer, p...)
+	if w.bufferUsers > 0 && len(w.buffer) < maxBuffered {
 		return len(p), nil
 	}
 
 	return len(p), w.flush()
 }
 
-// hold buffers the writes of all goroutines until send is called. The caller must not wait for the
+// bufferWrites buffers the writes of all goroutines until send is called. The caller must not wait for the
 // broker in between, because the request may still be in the buffer.
-func (w *wire) hold() (send func()) {
+func (w *wire) bufferWrites() (flush func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.holders++
+	w.bufferUsers++
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.holders--
+		w.bufferUsers--
 		if err := w.flush(); err != nil {
 			_ = w.Close() // Write reported success, so this is how the driver sees the failure
 		}
@@ -58,11 +58,11 @@ func (w *wire) hold() (send func()) {
 }
 
 func (w *wire) flush() error {
-	if len(w.held) == 0 {
+	if len(w.buffer) == 0 {
 		return nil
 	}
-	_, err := w.send(w.held)
-	w.held = w.held[:0]
+	_, err := w.send(w.buffer)
+	w.buffer = w.buffer[:0]
 	return err
 }
 

@@ -35,20 +35,20 @@ func (m Marshaler) uuidHeader() string {
 	return wmamqp.DefaultMessageUUIDHeaderKey
 }
 
-const reserved = "amqp."
+const propertyPrefix = "amqp."
 
-// maxHeaders is the size limit for metadata, in bytes. The headers and properties of a message must
+// maxHeaderBytes is the size limit for metadata, in bytes. The headers and properties of a message must
 // fit in one frame. RabbitMQ allows frames of 128 KiB, and closes the connection if it receives a
 // larger frame.
-const maxHeaders = 124 << 10
+const maxHeaderBytes = 124 << 10
 
-// maxTexts is the space, in bytes, that is reserved for a message's AMQP properties in the frame
+// maxPropertyBytes is the space, in bytes, that is reserved for a message's AMQP properties in the frame
 // that they share with its headers.
-const maxTexts = 4 << 10
+const maxPropertyBytes = 4 << 10
 
-// maxKeys is the maximum number of headers. The driver closes the connection if it receives a
+// maxHeaderCount is the maximum number of headers. The driver closes the connection if it receives a
 // message with more.
-const maxKeys = 8192
+const maxHeaderCount = 8192
 
 // headerOverhead is the size of a header's type tag and two length prefixes, in bytes.
 const headerOverhead = 6
@@ -72,12 +72,12 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 			// Omit the expiration from a message that Watermill's poison queue is dead-lettering,
 			// because the dead letter would be lost when it expires. RabbitMQ's own dead-lettering
 			// does the same.
-		case strings.HasPrefix(key, reserved):
-			if err := property(&p, key, value); err != nil {
+		case strings.HasPrefix(key, propertyPrefix):
+			if err := setProperty(&p, key, value); err != nil {
 				return amqp.Publishing{}, err
 			}
-		case brokersHeaders[key]:
-		case copies[key]:
+		case historyHeaders[key]:
+		case routingHeaders[key]:
 			return amqp.Publishing{}, fmt.Errorf("%w: the metadata key %s is reserved by RabbitMQ for a list of routing keys; rename the key",
 				ErrInvalid, key)
 		default:
@@ -85,44 +85,44 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 		}
 	}
 
-	for key, from := range substitutes {
+	for key, from := range propertyDefaults {
 		// If the default for a property is invalid, for example too long, leave the property unset.
 		// The value is still sent as a header under its original metadata key.
 		if value := msg.Metadata[from]; value != "" && msg.Metadata[key] == "" {
-			_ = property(&p, key, value)
+			_ = setProperty(&p, key, value)
 		}
 	}
 
 	p.Headers[m.uuidHeader()] = msg.UUID
-	if p.MessageId == "" && len(msg.UUID) <= maxShort {
+	if p.MessageId == "" && len(msg.UUID) <= maxShortString {
 		p.MessageId = msg.UUID
 	}
 
-	if err := headersFit(p.Headers); err != nil {
+	if err := checkHeaderLimits(p.Headers); err != nil {
 		return amqp.Publishing{}, err
 	}
 
 	return p, nil
 }
 
-// headersFit returns an error for headers that would make the driver or the broker close the
+// checkHeaderLimits returns an error for headers that would make the driver or the broker close the
 // connection.
-func headersFit(headers amqp.Table) error {
+func checkHeaderLimits(headers amqp.Table) error {
 	for key := range headers {
-		if len(key) > maxShort {
+		if len(key) > maxShortString {
 			return fmt.Errorf("%w: a metadata key has %d bytes, but the limit is %d; shorten the key",
-				ErrInvalid, len(key), maxShort)
+				ErrInvalid, len(key), maxShortString)
 		}
 	}
 
-	if len(headers) > maxKeys {
+	if len(headers) > maxHeaderCount {
 		return fmt.Errorf("%w: the message has %d headers, but the Go AMQP driver's limit is %d; move metadata to the payload",
-			ErrInvalid, len(headers), maxKeys)
+			ErrInvalid, len(headers), maxHeaderCount)
 	}
 
-	if size := headersSize(headers); size > maxHeaders {
+	if size := headersSize(headers); size > maxHeaderBytes {
 		return fmt.Errorf("%w: the encoded metadata has %d bytes, but the limit is %d; move metadata to the payload",
-			ErrInvalid, size, maxHeaders)
+			ErrInvalid, size, maxHeaderBytes)
 	}
 
 	return nil
@@ -130,17 +130,17 @@ func headersFit(headers amqp.Table) error {
 
 func headersSize(headers amqp.Table) (size int) {
 	for key, value := range headers {
-		written, is := value.(string)
-		if !is {
-			written = text(value)
+		written, isString := value.(string)
+		if !isString {
+			written = headerText(value)
 		}
 		size += len(key) + len(written) + headerOverhead
 	}
 	return size
 }
 
-// frameOfHeaders returns the size of the frame that carries a message's properties and headers.
-func frameOfHeaders(p amqp.Publishing) int {
+// headerFrameSize returns the size of the frame that carries a message's properties and headers.
+func headerFrameSize(p amqp.Publishing) int {
 	const (
 		framing             = 8
 		contentHeader       = 14
@@ -150,21 +150,21 @@ func frameOfHeaders(p amqp.Publishing) int {
 	)
 
 	size := framing + contentHeader + tableLength + fixedSizeProperties
-	for _, value := range texts(&p) {
+	for _, value := range stringProperties(&p) {
 		size += stringLength + len(*value)
 	}
 
 	return size + headersSize(p.Headers)
 }
 
-// fits checks the properties and headers from a custom marshaler against the AMQP limits.
-func fits(p amqp.Publishing) error {
-	for key, value := range texts(&p) {
-		if len(*value) > maxShort {
-			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(*value), maxShort)
+// checkLimits checks the properties and headers from a custom marshaler against the AMQP limits.
+func checkLimits(p amqp.Publishing) error {
+	for key, value := range stringProperties(&p) {
+		if len(*value) > maxShortString {
+			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(*value), maxShortString)
 		}
 	}
-	return headersFit(p.Headers)
+	return checkHeaderLimits(p.Headers)
 }
 
 // Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
@@ -174,23 +174,23 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 	id := ""
 	for name, value := range d.Headers {
 		if name == m.uuidHeader() {
-			id = text(value)
+			id = headerText(value)
 			continue
 		}
-		metadata[key(name)] = text(value)
+		metadata[metadataKey(name)] = headerText(value)
 	}
 
 	if id == "" {
-		id = readable(d.MessageId)
+		id = storableText(d.MessageId)
 	}
 
 	set := func(key, value string) {
 		if value != "" {
-			metadata[key] = readable(value)
+			metadata[key] = storableText(value)
 		}
 	}
 
-	if readable(d.MessageId) != id {
+	if storableText(d.MessageId) != id {
 		set(MetadataMessageID, d.MessageId)
 	}
 
@@ -209,7 +209,7 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		set(MetadataPriority, strconv.Itoa(int(d.Priority)))
 	}
 	if !d.Timestamp.IsZero() {
-		set(MetadataTimestamp, instant(d.Timestamp, time.RFC3339))
+		set(MetadataTimestamp, formatTime(d.Timestamp, time.RFC3339))
 	}
 	if d.Redelivered {
 		set(MetadataRedelivered, "true")

@@ -34,7 +34,7 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 		if m.PostprocessPublishing == nil {
 			return own
 		}
-		return tolerant{Marshaler: m, reader: own}
+		return tolerant{Marshaler: m, unmarshaler: own}
 	}
 
 	return cfg.Marshaler
@@ -43,13 +43,13 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 // tolerant marshals with a watermill-amqp marshaler and unmarshals with [Marshaler].
 type tolerant struct {
 	wmamqp.Marshaler
-	reader     Marshaler
-	correlated bool // the message ID is in the correlation-id property
+	unmarshaler Marshaler
+	correlated  bool // the message ID is in the correlation-id property
 }
 
-// fromBroker holds the metadata keys under which Unmarshal stores AMQP properties and delivery
+// deliveryMetadataKeys holds the metadata keys under which Unmarshal stores AMQP properties and delivery
 // details. They are removed from the headers that a watermill-amqp marshaler produces.
-var fromBroker = map[string]bool{
+var deliveryMetadataKeys = map[string]bool{
 	MetadataMessageID:       true,
 	MetadataCorrelationID:   true,
 	MetadataContentType:     true,
@@ -72,7 +72,7 @@ var fromBroker = map[string]bool{
 func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 	p, err := t.Marshaler.Marshal(msg)
 	for name := range p.Headers {
-		if fromBroker[name] || brokersHeaders[name] {
+		if deliveryMetadataKeys[name] || historyHeaders[name] {
 			delete(p.Headers, name)
 		}
 	}
@@ -81,13 +81,13 @@ func (t tolerant) Marshal(msg *message.Message) (amqp.Publishing, error) {
 
 // Unmarshal converts an AMQP delivery to a Watermill message. It never fails.
 func (t tolerant) Unmarshal(d amqp.Delivery) (*message.Message, error) {
-	msg, err := t.reader.Unmarshal(d)
+	msg, err := t.unmarshaler.Unmarshal(d)
 	if err != nil {
 		return nil, err
 	}
 
 	if t.correlated && d.CorrelationId != "" {
-		msg.UUID = readable(d.CorrelationId)
+		msg.UUID = storableText(d.CorrelationId)
 	}
 
 	return msg, nil

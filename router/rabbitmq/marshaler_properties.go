@@ -57,9 +57,9 @@ const (
 	MetadataUserID = "amqp.user-id"
 )
 
-// brokersHeaders are the headers that record a message's delivery history. They are not
+// historyHeaders are the headers that record a message's delivery history. They are not
 // republished, because that history does not apply to the new message.
-var brokersHeaders = map[string]bool{
+var historyHeaders = map[string]bool{
 	"x-death":                true,
 	"x-delivery-count":       true,
 	"x-acquired-count":       true,
@@ -72,16 +72,16 @@ var brokersHeaders = map[string]bool{
 	transport.RedeliveredKey: true,
 }
 
-// copies are the headers that RabbitMQ interprets as additional routing keys.
-var copies = map[string]bool{"CC": true, "BCC": true}
+// routingHeaders are the headers that RabbitMQ interprets as additional routing keys.
+var routingHeaders = map[string]bool{"CC": true, "BCC": true}
 
 // metadataName is the key under which Watermill's cqrs marshalers store the name of an event or
 // command.
 const metadataName = "name"
 
-// substitutes maps the metadata key of an AMQP property to the metadata key that supplies its
+// propertyDefaults maps the metadata key of an AMQP property to the metadata key that supplies its
 // default. For example, amqp.type defaults to the value of "name".
-var substitutes = map[string]string{
+var propertyDefaults = map[string]string{
 	MetadataContentType: outboxstore.MetadataContentType,
 	MetadataAppID:       outboxstore.MetadataSource,
 	MetadataTimestamp:   outboxstore.MetadataOccurredAt,
@@ -92,8 +92,8 @@ var substitutes = map[string]string{
 // [MetadataRedelivered], so it works only for messages that [Marshaler] has unmarshaled.
 func Redelivered(msg *message.Message) bool { return msg.Metadata[MetadataRedelivered] == "true" }
 
-// texts returns pointers to the string properties of p, by metadata key.
-func texts(p *amqp.Publishing) map[string]*string {
+// stringProperties returns pointers to the string properties of p, by metadata key.
+func stringProperties(p *amqp.Publishing) map[string]*string {
 	return map[string]*string{
 		MetadataMessageID:       &p.MessageId,
 		MetadataCorrelationID:   &p.CorrelationId,
@@ -109,13 +109,13 @@ func texts(p *amqp.Publishing) map[string]*string {
 // maxExpiration is the longest message TTL that RabbitMQ allows: ten years, in milliseconds.
 const maxExpiration = 10 * 365 * 24 * 3600 * 1000
 
-// maxShort is the maximum length of an AMQP short string, such as a property or a header name.
-const maxShort = 255
+// maxShortString is the maximum length of an AMQP short string, such as a property or a header name.
+const maxShortString = 255
 
-// property sets the property of p that the metadata key represents.
-func property(p *amqp.Publishing, key, value string) error {
-	if text, ok := texts(p)[key]; ok {
-		value = asSent(value)
+// setProperty sets the property of p that the metadata key represents.
+func setProperty(p *amqp.Publishing, key, value string) error {
+	if text, ok := stringProperties(p)[key]; ok {
+		value = fromStorableText(value)
 		if key == MetadataExpiration {
 			ms, err := strconv.ParseUint(value, 10, 64)
 			if err != nil && !errors.Is(err, strconv.ErrRange) {
@@ -124,8 +124,8 @@ func property(p *amqp.Publishing, key, value string) error {
 			value = strconv.FormatUint(min(ms, maxExpiration), 10)
 		}
 
-		if len(value) > maxShort {
-			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(value), maxShort)
+		if len(value) > maxShortString {
+			return fmt.Errorf("%w: %s has %d bytes, but the limit is %d", ErrInvalid, key, len(value), maxShortString)
 		}
 
 		*text = value
@@ -140,7 +140,7 @@ func property(p *amqp.Publishing, key, value string) error {
 		}
 		p.Priority = uint8(n)
 	case MetadataTimestamp:
-		at, err := parseInstant(value)
+		at, err := parseTime(value)
 		if err != nil {
 			return fmt.Errorf("%w: %s must be an RFC 3339 time or Unix seconds", ErrInvalid, key)
 		}

@@ -15,20 +15,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// text converts a header value of any AMQP type to a string:
+// headerText converts a header value of any AMQP type to a string:
 //
 //   - A string or byte slice that is valid text is unchanged. Otherwise it is base64-encoded and
 //     prefixed with "base64:".
 //   - A number is decimal, a time is RFC 3339, a boolean is "true" or "false", and nil is empty.
 //   - A table is a JSON object, and an array is a JSON array.
-func text(value any) string {
+func headerText(value any) string {
 	switch v := value.(type) {
 	case nil:
 		return ""
 	case string:
-		return readable(v)
+		return storableText(v)
 	case []byte:
-		return readable(string(v))
+		return storableText(string(v))
 	case bool:
 		return strconv.FormatBool(v)
 	case float32:
@@ -36,80 +36,80 @@ func text(value any) string {
 	case float64:
 		return strconv.FormatFloat(v, 'g', -1, 64)
 	case amqp.Decimal:
-		return decimal(v)
+		return formatDecimal(v)
 	case time.Time:
-		return instant(v, time.RFC3339Nano)
+		return formatTime(v, time.RFC3339Nano)
 	case amqp.Table, []any:
-		written, err := json.Marshal(plain(v))
+		written, err := json.Marshal(jsonValue(v))
 		if err != nil { // unexpected: plain returns only values that JSON can encode
-			return readable(fmt.Sprint(v))
+			return storableText(fmt.Sprint(v))
 		}
-		return readable(string(written))
+		return storableText(string(written))
 	default: // integer types
-		return readable(fmt.Sprint(v))
+		return storableText(fmt.Sprint(v))
 	}
 }
 
-// plain converts a header value to a value that JSON can encode.
-func plain(value any) any {
+// jsonValue converts a header value to a value that JSON can encode.
+func jsonValue(value any) any {
 	switch v := value.(type) {
 	case nil, bool, int, int8, int16, int32, int64, uint8, uint16, uint32, uint64:
 		return v
 	case float32:
-		return number(float64(v), v)
+		return jsonNumber(float64(v), v)
 	case float64:
-		return number(v, v)
+		return jsonNumber(v, v)
 	case amqp.Table:
 		object := make(map[string]any, len(v))
 		for key, element := range v {
-			object[readable(key)] = plain(element)
+			object[storableText(key)] = jsonValue(element)
 		}
 		return object
 	case []any:
 		array := make([]any, len(v))
 		for i, element := range v {
-			array[i] = plain(element)
+			array[i] = jsonValue(element)
 		}
 		return array
 	default:
-		return text(v)
+		return headerText(v)
 	}
 }
 
-// number returns original, or a string if its value v is NaN or infinite, which JSON cannot encode.
-func number(v float64, original any) any {
+// jsonNumber returns original, or a string if its value v is NaN or infinite, which JSON cannot encode.
+func jsonNumber(v float64, original any) any {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
-		return text(v)
+		return headerText(v)
 	}
 	return original
 }
 
-// decimal formats Value / 10^Scale without losing digits.
-func decimal(d amqp.Decimal) string {
+// formatDecimal formats Value / 10^Scale without losing digits.
+func formatDecimal(d amqp.Decimal) string {
 	numerator := big.NewInt(int64(d.Value))
 	denominator := new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(d.Scale)), nil)
 	return new(big.Rat).SetFrac(numerator, denominator).FloatString(int(d.Scale))
 }
 
-// instant formats a time in UTC with layout, or as Unix seconds if its year is outside 0 to 9999.
+// formatTime formats a time in UTC with layout, or as Unix seconds if its year is outside 0 to 9999.
 // Such years occur when a producer puts milliseconds in the AMQP timestamp, which is in seconds.
-func instant(at time.Time, layout string) string {
+func formatTime(at time.Time, layout string) string {
 	if year := at.UTC().Year(); year < 0 || year > 9999 {
 		return strconv.FormatInt(at.Unix(), 10)
 	}
 	return at.UTC().Format(layout)
 }
 
-// parseInstant parses the output of instant.
-func parseInstant(text string) (time.Time, error) {
+// parseTime parses the output of instant.
+func parseTime(text string) (time.Time, error) {
 	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return time.Unix(seconds, 0).UTC(), nil
 	}
 	return time.Parse(time.RFC3339Nano, text)
 }
 
-// asSent reverses readable.
-func asSent(text string) string {
+// fromStorableText reverses readable.
+func fromStorableText(text string) string {
 	encoded, hasPrefix := strings.CutPrefix(text, base64Prefix)
 	if !hasPrefix {
 		return text
@@ -121,7 +121,7 @@ func asSent(text string) string {
 	}
 
 	// Ordinary text can start with the prefix too. Decode only what this package would have encoded.
-	if readable(string(raw)) != text {
+	if storableText(string(raw)) != text {
 		return text
 	}
 
@@ -130,23 +130,23 @@ func asSent(text string) string {
 
 const base64Prefix = "base64:"
 
-// readable returns s if every database can store it as text. Otherwise it returns s in base64,
+// storableText returns s if every database can store it as text. Otherwise it returns s in base64,
 // prefixed with base64Prefix.
-func readable(s string) string {
+func storableText(s string) string {
 	if inbox.TextFault(s, math.MaxInt) == "" {
 		return s
 	}
 	return base64Prefix + base64.StdEncoding.EncodeToString([]byte(s))
 }
 
-// key converts a header name to a metadata key. It adds the prefix "header." to names that would
+// metadataKey converts a header name to a metadata key. It adds the prefix "header." to names that would
 // have a special meaning if the message were republished: a name that starts with "amqp." would
 // become an AMQP property, and CC or BCC would make the broker route extra copies again.
-func key(name string) string {
+func metadataKey(name string) string {
 	name = strings.ToValidUTF8(name, "?")
 	name = strings.ReplaceAll(name, "\x00", "?")
 
-	if strings.HasPrefix(name, reserved) || copies[name] {
+	if strings.HasPrefix(name, propertyPrefix) || routingHeaders[name] {
 		return "header." + name
 	}
 	return name

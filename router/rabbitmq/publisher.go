@@ -36,17 +36,17 @@ type Publisher struct {
 	cfg        PublisherConfig
 	logger     watermill.LoggerAdapter
 	connection *connection
-	places     *semaphore.Weighted // one slot per message in flight
+	slots      *semaphore.Weighted // one slot per message in flight
 	exclusive  sync.RWMutex        // write-locked while a suspect is in flight; see admit
 	opening    chan struct{}       // held by the caller that opens the channel
 
-	mu       sync.Mutex
-	channel  *confirmChannel
-	declared map[string]bool    // exchanges declared since the channel was opened
-	unknown  map[string]unknown // exchanges whose type the broker does not support
-	suspects map[returnKey]bool // messages that may have caused a channel to close
-	closed   bool
-	inFlight sync.WaitGroup
+	mu          sync.Mutex
+	channel     *confirmChannel
+	declared    map[string]bool                // exchanges declared since the channel was opened
+	unsupported map[string]unsupportedExchange // exchanges whose type the broker does not support
+	suspects    map[returnKey]bool             // messages that may have caused a channel to close
+	closed      bool
+	inFlight    sync.WaitGroup
 }
 
 // NewPublisher returns a publisher. It does not connect to the broker. If the configuration is
@@ -63,13 +63,13 @@ func NewPublisher(cfg PublisherConfig, logger watermill.LoggerAdapter) (*Publish
 	}
 
 	return &Publisher{
-		cfg:        cfg,
-		logger:     logger,
-		connection: newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
-		places:     semaphore.NewWeighted(int64(cfg.MaxInFlight)),
-		opening:    make(chan struct{}, 1),
-		suspects:   map[returnKey]bool{},
-		unknown:    map[string]unknown{},
+		cfg:         cfg,
+		logger:      logger,
+		connection:  newConnection(cfg.Connection, cfg.Credentials, cfg.ConfirmTimeout, logger),
+		slots:       semaphore.NewWeighted(int64(cfg.MaxInFlight)),
+		opening:     make(chan struct{}, 1),
+		suspects:    map[returnKey]bool{},
+		unsupported: map[string]unsupportedExchange{},
 	}, nil
 }
 
@@ -108,12 +108,12 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 
 	errs := make([]error, len(messages))
 	var waits sync.WaitGroup
-	for at := 0; at < len(messages); {
-		b := p.nextBatch(topic, messages[at:], errs[at:])
-		left := p.send(b)
+	for next := 0; next < len(messages); {
+		b := p.nextBatch(topic, messages[next:], errs[next:])
+		unsent := p.send(b)
 
-		at += b.taken - left
-		if at < len(messages) {
+		next += b.taken - unsent
+		if next < len(messages) {
 			waits.Go(b.wait) // the next batch may need the slots that this batch holds
 		} else {
 			b.wait()
@@ -127,33 +127,33 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 // send publishes a batch. It first opens the channel and declares the exchange if necessary. It
 // returns the number of messages at the end of the batch that the caller must send in the next
 // batch; see [confirmChannel.publish].
-func (p *Publisher) send(b *batch) (left int) {
+func (p *Publisher) send(b *batch) (unsent int) {
 	if len(b.publications) == 0 {
 		return 0
 	}
 
 	n := int64(len(b.publications))
-	if err := p.places.Acquire(b.ctx, n); err != nil {
-		b.fail(b.unconfirmed())
+	if err := p.slots.Acquire(b.ctx, n); err != nil {
+		b.fail(b.unconfirmedError())
 		return 0
 	}
-	releaseSlots := func() { p.places.Release(n) }
+	releaseSlots := func() { p.slots.Release(n) }
 
 	endAdmission := p.admit(b)
-	b.release = append(b.release, releaseSlots, endAdmission)
+	b.cleanups = append(b.cleanups, releaseSlots, endAdmission)
 
 	if p.connection.blocked.Load() {
 		b.fail(outboxstore.Unavailable(ErrBlocked))
 		return 0
 	}
 
-	channel, err := p.open(b)
+	channel, err := p.prepareChannel(b)
 	if err != nil {
 		b.fail(err)
 		return 0
 	}
 
-	b.dropOversized(channel.frame)
+	b.dropOversized(channel.maxFrameSize)
 	if len(b.publications) == 0 {
 		return 0
 	}
@@ -164,10 +164,10 @@ func (p *Publisher) send(b *batch) (left int) {
 	return channel.publish(b, mandatory)
 }
 
-// open returns the channel, after opening it and declaring the batch's exchange if necessary. Only
+// prepareChannel returns the channel, after opening it and declaring the batch's exchange if necessary. Only
 // one caller at a time does either.
-func (p *Publisher) open(b *batch) (*confirmChannel, error) {
-	if channel := p.ready(b.exchange); channel != nil {
+func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
+	if channel := p.readyChannel(b.exchange); channel != nil {
 		return channel, nil
 	}
 
@@ -175,10 +175,10 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 	case p.opening <- struct{}{}:
 		defer func() { <-p.opening }()
 	case <-b.ctx.Done():
-		return nil, b.unconfirmed()
+		return nil, b.unconfirmedError()
 	}
 
-	if channel := p.ready(b.exchange); channel != nil {
+	if channel := p.readyChannel(b.exchange); channel != nil {
 		return channel, nil
 	}
 
@@ -209,8 +209,8 @@ func (p *Publisher) open(b *batch) (*confirmChannel, error) {
 	return channel, nil
 }
 
-// ready returns the channel if it is open and the exchange is declared. Otherwise it returns nil.
-func (p *Publisher) ready(exchange string) *confirmChannel {
+// readyChannel returns the channel if it is open and the exchange is declared. Otherwise it returns nil.
+func (p *Publisher) readyChannel(exchange string) *confirmChannel {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.channel == nil || p.channel.IsClosed() || !p.declared[exchange] {
@@ -253,7 +253,7 @@ func (p *Publisher) Close() error {
 	p.closed = true
 	p.mu.Unlock()
 
-	stopTimeout := p.connection.closeWithin(p.cfg.ConfirmTimeout)
+	stopTimeout := p.connection.startCloseTimeout(p.cfg.ConfirmTimeout)
 	defer stopTimeout()
 
 	p.inFlight.Wait()

@@ -15,30 +15,30 @@ import (
 // batch is a group of messages from one Publish call that are sent together. They share the
 // overhead of sending and of waiting for confirmations.
 type batch struct {
-	publisher     *Publisher
-	ctx           context.Context // the messages' context, limited by ConfirmTimeout
-	exchange, key string
-	publications  []*publication
-	taken         int  // messages taken from the call, including invalid messages
-	exclusive     bool // the batch is a single suspect; see [Publisher.admit]
-	channel       *confirmChannel
-	release       []func()
+	publisher            *Publisher
+	ctx                  context.Context // the messages' context, limited by ConfirmTimeout
+	exchange, routingKey string
+	publications         []*publication
+	taken                int  // messages taken from the call, including invalid messages
+	exclusive            bool // the batch is a single suspect; see [Publisher.admit]
+	channel              *confirmChannel
+	cleanups             []func()
 }
 
 // publication is one message of a publish call.
 type publication struct {
 	returnKey
-	at        int // index of the message in the call
-	written   amqp.Publishing
-	result    *error
-	confirmed *amqp.DeferredConfirmation // confirmed and returned are guarded by confirmChannel.mu
-	returned  bool
+	index        int // index of the message in the call
+	publishing   amqp.Publishing
+	result       *error
+	confirmation *amqp.DeferredConfirmation // confirmed and returned are guarded by confirmChannel.mu
+	returned     bool
 }
 
 // returnKey identifies a message that the broker returns as unroutable: its ID, exchange and
 // routing key. Messages with equal returnKeys are sent one at a time, so that a return matches only
 // one of them.
-type returnKey struct{ id, exchange, key string }
+type returnKey struct{ id, exchange, routingKey string }
 
 // maxBatch is the maximum number of messages in a batch. Larger batches are barely more efficient.
 const maxBatch = 64
@@ -48,14 +48,14 @@ const maxBatch = 64
 // message that may have made the broker close an AMQP channel earlier gets a batch to itself.
 func (p *Publisher) nextBatch(topic string, messages []*message.Message, results []error) *batch {
 	b := &batch{
-		publisher: p,
-		exchange:  p.cfg.Exchange.GenerateName(topic),
-		key:       p.cfg.Publish.GenerateRoutingKey(topic),
+		publisher:  p,
+		exchange:   p.cfg.Exchange.GenerateName(topic),
+		routingKey: p.cfg.Publish.GenerateRoutingKey(topic),
 	}
 
 	ctx, cancel := context.WithTimeout(messages[0].Context(), p.cfg.ConfirmTimeout)
 	b.ctx = ctx
-	b.release = append(b.release, cancel)
+	b.cleanups = append(b.cleanups, cancel)
 
 	quarterOfSlots := max(1, p.cfg.MaxInFlight/4)
 	size := min(len(messages), maxBatch, quarterOfSlots)
@@ -71,7 +71,7 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 			break
 		}
 
-		written, err := p.write(b, msg)
+		publishing, err := p.marshal(b, msg)
 		if err != nil {
 			results[i] = outboxstore.Rejected(err)
 			b.taken++
@@ -79,14 +79,14 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 		}
 
 		// A suspect needs a separate batch, so it is left for the next one unless it is the first.
-		k := returnKey{id: written.MessageId, exchange: b.exchange, key: b.key}
+		k := returnKey{id: publishing.MessageId, exchange: b.exchange, routingKey: b.routingKey}
 		isFirst := len(b.publications) == 0
-		suspected := p.suspected(k, isFirst)
+		suspected := p.checkSuspect(k, isFirst)
 		if suspected && !isFirst {
 			break
 		}
 
-		b.publications = append(b.publications, &publication{returnKey: k, at: i, written: written, result: &results[i]})
+		b.publications = append(b.publications, &publication{returnKey: k, index: i, publishing: publishing, result: &results[i]})
 		b.taken++
 
 		if suspected {
@@ -98,51 +98,51 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 	return b
 }
 
-// write marshals a message and checks it against the AMQP limits.
-func (p *Publisher) write(b *batch, msg *message.Message) (amqp.Publishing, error) {
-	if len(b.exchange) > maxShort || len(b.key) > maxShort {
+// marshal marshals a message and checks it against the AMQP limits.
+func (p *Publisher) marshal(b *batch, msg *message.Message) (amqp.Publishing, error) {
+	if len(b.exchange) > maxShortString || len(b.routingKey) > maxShortString {
 		return amqp.Publishing{}, fmt.Errorf("%w: the exchange name has %d bytes and the routing key has %d, but the limit for each is %d",
-			ErrInvalid, len(b.exchange), len(b.key), maxShort)
+			ErrInvalid, len(b.exchange), len(b.routingKey), maxShortString)
 	}
 
-	written, err := p.cfg.Marshaler.Marshal(msg)
+	publishing, err := p.cfg.Marshaler.Marshal(msg)
 	if err != nil {
 		return amqp.Publishing{}, err
 	}
 
-	if err := written.Headers.Validate(); err != nil {
+	if err := publishing.Headers.Validate(); err != nil {
 		return amqp.Publishing{}, err
 	}
 
 	// This package's Marshaler has already checked the limits.
 	if _, checked := p.cfg.Marshaler.(Marshaler); !checked {
-		if err := fits(written); err != nil {
+		if err := checkLimits(publishing); err != nil {
 			return amqp.Publishing{}, err
 		}
 	}
 
-	if written.MessageId == "" && len(msg.UUID) <= maxShort {
-		written.MessageId = msg.UUID // identifies the message if the broker returns it
+	if publishing.MessageId == "" && len(msg.UUID) <= maxShortString {
+		publishing.MessageId = msg.UUID // identifies the message if the broker returns it
 	}
 
-	return written, nil
+	return publishing, nil
 }
 
 // dropOversized rejects messages whose headers and properties exceed the negotiated frame size. The
 // broker would close the connection if it received such a message.
-func (b *batch) dropOversized(frame int) {
-	if frame <= 0 || frame >= maxHeaders+maxTexts { // no limit, or every valid message fits
+func (b *batch) dropOversized(maxFrameSize int) {
+	if maxFrameSize <= 0 || maxFrameSize >= maxHeaderBytes+maxPropertyBytes { // no limit, or every valid message fits
 		return
 	}
 
 	b.publications = slices.DeleteFunc(b.publications, func(m *publication) bool {
-		size := frameOfHeaders(m.written)
-		if size <= frame {
+		size := headerFrameSize(m.publishing)
+		if size <= maxFrameSize {
 			return false
 		}
 
 		err := fmt.Errorf("%w: the metadata needs a frame of %d bytes, but the connection's limit is %d; move data to the payload, or raise the broker's frame_max and Connection.AmqpConfig.FrameSize",
-			ErrInvalid, size, frame)
+			ErrInvalid, size, maxFrameSize)
 		*m.result = outboxstore.Rejected(err)
 		return true
 	})
@@ -159,9 +159,9 @@ func (b *batch) wait() {
 	// Start with the last message. Its confirmation usually arrives last, so the loop blocks only
 	// once.
 	for _, m := range slices.Backward(b.publications) {
-		if m.confirmed != nil {
+		if m.confirmation != nil {
 			select {
-			case <-m.confirmed.Done():
+			case <-m.confirmation.Done():
 			case <-b.ctx.Done():
 			}
 		}
@@ -169,7 +169,7 @@ func (b *batch) wait() {
 
 	<-b.channel.returnsRead
 	for _, m := range b.publications {
-		if m.confirmed != nil {
+		if m.confirmation != nil {
 			*m.result = b.outcome(m)
 		}
 	}
@@ -178,16 +178,16 @@ func (b *batch) wait() {
 // outcome returns the result of a message that was sent.
 func (b *batch) outcome(m *publication) error {
 	select {
-	case <-m.confirmed.Done():
+	case <-m.confirmation.Done():
 	default:
-		b.channel.keepUnawaited(m.confirmed)
-		return b.unconfirmed()
+		b.channel.keepUnawaited(m.confirmation)
+		return b.unconfirmedError()
 	}
 
 	switch {
-	case !m.confirmed.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
+	case !m.confirmation.Acked() && b.channel.IsClosed(): // the driver nacks all unconfirmed messages on close
 		return b.channel.closeError(b, m)
-	case !m.confirmed.Acked():
+	case !m.confirmation.Acked():
 		return outboxstore.Busy(fmt.Errorf("%w: %s", ErrNacked, b))
 	case b.channel.hasReturned(m):
 		return outboxstore.Rejected(fmt.Errorf("%w: %s; bind a queue, or set AllowUnroutable; to let an outbox message wait longer for its queue, raise ForwarderConfig.MaxRejections",
@@ -206,18 +206,18 @@ func (b *batch) fail(err error) {
 
 // finish releases the batch's resources in reverse order of acquisition.
 func (b *batch) finish() {
-	for _, release := range slices.Backward(b.release) {
+	for _, release := range slices.Backward(b.cleanups) {
 		release()
 	}
 }
 
-// unconfirmed returns the error for messages whose context was done before their confirmation. The
+// unconfirmedError returns the error for messages whose context was done before their confirmation. The
 // broker may still have received them.
-func (b *batch) unconfirmed() error {
+func (b *batch) unconfirmedError() error {
 	return outboxstore.Unavailable(fmt.Errorf("%w: %s: %w", ErrUnconfirmed, b, b.ctx.Err()))
 }
 
 // String returns the batch's exchange and routing key, for error messages.
 func (b *batch) String() string {
-	return fmt.Sprintf("exchange %q, routing key %q", inbox.Clean(b.exchange, maxShort), inbox.Clean(b.key, maxShort))
+	return fmt.Sprintf("exchange %q, routing key %q", inbox.Clean(b.exchange, maxShortString), inbox.Clean(b.routingKey, maxShortString))
 }

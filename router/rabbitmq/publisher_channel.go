@@ -14,21 +14,21 @@ import (
 // confirmChannel is a channel in confirm mode, with the messages that are in flight on it.
 type confirmChannel struct {
 	*amqp.Channel
-	wire    *wire
-	frame   int // the connection's maximum frame size in bytes; 0 means no limit
-	closing chan *amqp.Error
+	wire         *wire
+	maxFrameSize int // the connection's maximum frame size in bytes; 0 means no limit
+	closeReason  chan *amqp.Error
 	// returnsRead synchronizes with the readReturns goroutine. The broker returns an unroutable
 	// message before it confirms that message. After a confirmation, a receive from returnsRead
 	// guarantees that any such return has been recorded. returnsRead is closed when the AMQP
 	// channel closes.
 	returnsRead chan struct{}
 
-	mu         sync.Mutex
-	inFlight   map[returnKey]*publication
-	freed      *sync.Cond                   // signaled when messages leave inFlight
-	unawaited  []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
-	cause      error                        // why the channel was closed
-	unanswered int                          // unconfirmed messages when the channel was closed
+	mu          sync.Mutex
+	inFlight    map[returnKey]*publication
+	freed       *sync.Cond                   // signaled when messages leave inFlight
+	unawaited   []*amqp.DeferredConfirmation // confirmations that callers stopped waiting for
+	cause       error                        // why the channel was closed
+	unconfirmed int                          // unconfirmed messages when the channel was closed
 
 	// If the broker closes the channel, [connection.renewIfDenied] checks for new credentials. It
 	// runs once, and all messages in flight share the result in these fields.
@@ -38,12 +38,12 @@ type confirmChannel struct {
 }
 
 func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, error) {
-	channel, err := conn.channel(ctx)
+	channel, err := conn.openChannel(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	stopTimeout := conn.bound()
+	stopTimeout := conn.startCallTimeout()
 	defer stopTimeout()
 
 	const noWait = false
@@ -53,52 +53,52 @@ func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, 
 	}
 
 	c := &confirmChannel{
-		Channel:     channel,
-		wire:        conn.current(),
-		frame:       conn.frame(),
-		inFlight:    map[returnKey]*publication{},
-		returnsRead: make(chan struct{}),
-		closing:     channel.NotifyClose(make(chan *amqp.Error, 1)),
+		Channel:      channel,
+		wire:         conn.currentWire(),
+		maxFrameSize: conn.maxFrameSize(),
+		inFlight:     map[returnKey]*publication{},
+		returnsRead:  make(chan struct{}),
+		closeReason:  channel.NotifyClose(make(chan *amqp.Error, 1)),
 	}
 
 	c.freed = sync.NewCond(&c.mu)
 	returns := channel.NotifyReturn(make(chan amqp.Return))
-	conn.watchers.Go(func() { c.readReturns(returns) })
+	conn.goroutines.Go(func() { c.readReturns(returns) })
 	return c, nil
 }
 
 // publish sends the messages of a batch. It stops before a message that has the same ID, exchange
 // and routing key as a message in flight, because the two could not be told apart if the broker
 // returned one as unroutable. It returns the number of messages left for the next batch.
-func (c *confirmChannel) publish(b *batch, mandatory bool) (left int) {
+func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 	b.channel = c
-	left = c.enter(b)
+	unsent = c.addInFlight(b)
 
 	// Send the whole batch in as few network writes as possible.
-	flush := c.wire.hold()
+	flush := c.wire.bufferWrites()
 	defer flush()
 
 	const immediate = false
 	for _, m := range b.publications {
-		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.key, mandatory, immediate, m.written)
+		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.routingKey, mandatory, immediate, m.publishing)
 		if err != nil {
 			// The message was not sent completely, so it cannot have caused the channel to close.
 			*m.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))
 		}
 
 		c.mu.Lock()
-		m.confirmed = confirmed
+		m.confirmation = confirmed
 		c.mu.Unlock()
 	}
 
-	return left
+	return unsent
 }
 
-// enter adds a batch's messages to c.inFlight until the batch finishes. A message conflicts if one
+// addInFlight adds a batch's messages to c.inFlight until the batch finishes. A message conflicts if one
 // with the same ID, exchange and routing key is already there. If the first message conflicts,
 // enter waits. If a later message conflicts, enter truncates the batch before that message and
 // returns the number of messages removed.
-func (c *confirmChannel) enter(b *batch) (left int) {
+func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -108,18 +108,18 @@ func (c *confirmChannel) enter(b *batch) (left int) {
 
 	for i, m := range b.publications {
 		if c.inFlight[m.returnKey] != nil {
-			left = b.taken - m.at
+			unsent = b.taken - m.index
 			b.publications = b.publications[:i]
 			break
 		}
 		c.inFlight[m.returnKey] = m
 	}
 
-	b.release = append(b.release, func() { c.leave(b.publications) })
-	return left
+	b.cleanups = append(b.cleanups, func() { c.removeInFlight(b.publications) })
+	return unsent
 }
 
-func (c *confirmChannel) leave(publications []*publication) {
+func (c *confirmChannel) removeInFlight(publications []*publication) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range publications {
@@ -143,7 +143,7 @@ func (c *confirmChannel) readReturns(returns <-chan amqp.Return) {
 				return
 			}
 
-			k := returnKey{id: r.MessageId, exchange: r.Exchange, key: r.RoutingKey}
+			k := returnKey{id: r.MessageId, exchange: r.Exchange, routingKey: r.RoutingKey}
 			c.mu.Lock()
 			if m := c.inFlight[k]; m != nil {
 				m.returned = true
@@ -176,24 +176,24 @@ func (c *confirmChannel) keepUnawaited(confirmed *amqp.DeferredConfirmation) {
 
 // whyClosed returns the number of messages that were unconfirmed when the channel closed, and the
 // reason why it closed. The number includes messages whose callers had stopped waiting.
-func (c *confirmChannel) whyClosed() (unanswered int, cause error) {
+func (c *confirmChannel) whyClosed() (unconfirmed int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if c.cause == nil {
-		c.cause = whyClosed(c.closing)
+		c.cause = whyClosed(c.closeReason)
 		for _, m := range c.inFlight {
-			if m.confirmed == nil || !m.confirmed.Acked() {
-				c.unanswered++
+			if m.confirmation == nil || !m.confirmation.Acked() {
+				c.unconfirmed++
 			}
 		}
 
 		for _, confirmed := range c.unawaited {
 			if !confirmed.Acked() {
-				c.unanswered++
+				c.unconfirmed++
 			}
 		}
 	}
 
-	return c.unanswered, c.cause
+	return c.unconfirmed, c.cause
 }

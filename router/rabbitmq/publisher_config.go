@@ -61,34 +61,34 @@ func (c *PublisherConfig) setDefaults() {
 
 // validate returns all errors in the configuration.
 func (c PublisherConfig) validate() error {
-	errs := append(faults(c.Config), credentialFaults(c.Connection, c.Credentials)...)
-	fault := func(format string, args ...any) {
+	errs := append(validateCommon(c.Config), validateCredentials(c.Connection, c.Credentials)...)
+	addError := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...))
 	}
 
 	if c.Publish.GenerateRoutingKey == nil {
-		fault("Publish.GenerateRoutingKey is nil; set it to a function that returns a topic's routing key")
+		addError("Publish.GenerateRoutingKey is nil; set it to a function that returns a topic's routing key")
 	}
 	if c.Publish.Transactional {
-		fault("Publish.Transactional is not supported, because AMQP cannot combine transactions with publisher confirms; set it to false")
+		addError("Publish.Transactional is not supported, because AMQP cannot combine transactions with publisher confirms; set it to false")
 	}
 	if c.Publish.Immediate {
-		fault("Publish.Immediate is not supported by RabbitMQ; set it to false")
+		addError("Publish.Immediate is not supported by RabbitMQ; set it to false")
 	}
 	if c.ConfirmTimeout < time.Millisecond {
-		fault("ConfirmTimeout must be at least 1ms, got %s; use 0 for the default", c.ConfirmTimeout)
+		addError("ConfirmTimeout must be at least 1ms, got %s; use 0 for the default", c.ConfirmTimeout)
 	}
 
 	if c.MaxInFlight < 1 || c.MaxInFlight > 65535 {
-		fault("MaxInFlight must be between 1 and 65535, got %d; use 0 for the default", c.MaxInFlight)
+		addError("MaxInFlight must be between 1 and 65535, got %d; use 0 for the default", c.MaxInFlight)
 	}
 
 	return errors.Join(errs...)
 }
 
-// faults returns the errors in the settings that the publisher and the subscriber have in common.
-func faults(c wmamqp.Config) (errs []error) {
-	fault := func(text string) {
+// validateCommon returns the errors in the settings that the publisher and the subscriber have in common.
+func validateCommon(c wmamqp.Config) (errs []error) {
+	addError := func(text string) {
 		errs = append(errs, errors.New("rabbitmq: "+text))
 	}
 
@@ -106,20 +106,20 @@ func faults(c wmamqp.Config) (errs []error) {
 	unencrypted := err == nil && nodes[0].uri.Scheme == "amqp" && driver.Dial == nil
 	hasTLSConfig := c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil
 	if unencrypted && hasTLSConfig {
-		fault("Connection has a TLS configuration, but AmqpURI starts with amqp://, which sends the password and all messages unencrypted; use amqps://, or remove the TLS configuration")
+		addError("Connection has a TLS configuration, but AmqpURI starts with amqp://, which sends the password and all messages unencrypted; use amqps://, or remove the TLS configuration")
 	}
 
 	if c.Connection.TLSConfig != nil && driver.TLSClientConfig != nil {
-		fault("Connection.TLSConfig and Connection.AmqpConfig.TLSClientConfig are both set; set only one of them")
+		addError("Connection.TLSConfig and Connection.AmqpConfig.TLSClientConfig are both set; set only one of them")
 	}
 	if driver.ChannelMax == 1 {
-		fault("Connection.AmqpConfig.ChannelMax must be at least 2, got 1: declaring exchanges and queues needs a separate channel; use 0 for the broker's limit")
+		addError("Connection.AmqpConfig.ChannelMax must be at least 2, got 1: declaring exchanges and queues needs a separate channel; use 0 for the broker's limit")
 	}
 	if driver.Recovery != nil {
-		fault("Connection.AmqpConfig.Recovery is not supported, because this package already reconnects automatically; set it to nil")
+		addError("Connection.AmqpConfig.Recovery is not supported, because this package already reconnects automatically; set it to nil")
 	}
 	if c.Exchange.GenerateName == nil {
-		fault("Exchange.GenerateName is nil; set it to a function that returns a topic's exchange name (return \"\" for the default exchange)")
+		addError("Exchange.GenerateName is nil; set it to a function that returns a topic's exchange name (return \"\" for the default exchange)")
 	}
 
 	return errs

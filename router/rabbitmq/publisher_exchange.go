@@ -15,19 +15,19 @@ import (
 // channel if the declaration fails.
 func (p *Publisher) declare(b *batch) error {
 	p.mu.Lock()
-	cached := p.unknown[b.exchange]
+	cached := p.unsupported[b.exchange]
 	p.mu.Unlock()
 
 	if time.Now().Before(cached.until) {
 		return cached.err
 	}
 
-	channel, err := p.connection.channel(b.ctx)
+	channel, err := p.connection.openChannel(b.ctx)
 	if err != nil {
 		return outboxstore.Unavailable(err)
 	}
 
-	stopTimeout := p.connection.bound()
+	stopTimeout := p.connection.startCallTimeout()
 	defer stopTimeout()
 	defer func() { _ = channel.Close() }()
 
@@ -45,11 +45,11 @@ func (p *Publisher) declare(b *batch) error {
 // handleDeclareError classifies a failed declaration for the outbox forwarder. It also reconnects if
 // the credentials have expired, and caches the error if the exchange's type is unsupported.
 func (p *Publisher) handleDeclareError(exchange string, err error) error {
-	_, renewalErr := p.connection.renewIfDenied(p.connection.current(), err)
+	_, renewalErr := p.connection.renewIfDenied(p.connection.currentWire(), err)
 	err = errors.Join(err, renewalErr)
 
-	name := inbox.Clean(exchange, maxShort)
-	if !refusal(err) && !unknownType(err) {
+	name := inbox.Clean(exchange, maxShortString)
+	if !isChannelException(err) && !isUnsupportedType(err) {
 		return outboxstore.Unavailable(fmt.Errorf("%w: declare exchange %q: %w", ErrConnection, name, err))
 	}
 
@@ -57,29 +57,29 @@ func (p *Publisher) handleDeclareError(exchange string, err error) error {
 	busy := outboxstore.Busy(fmt.Errorf("%w: exchange %q cannot be declared: %w; fix the configuration or the user's permissions, or use ExistingTopology",
 		ErrRefused, name, err))
 
-	if unknownType(err) {
+	if isUnsupportedType(err) {
 		p.mu.Lock()
-		p.unknown[exchange] = unknown{err: busy, until: time.Now().Add(askUnknownAgain)}
+		p.unsupported[exchange] = unsupportedExchange{err: busy, until: time.Now().Add(unsupportedRetryDelay)}
 		p.mu.Unlock()
 	}
 
 	return busy
 }
 
-// unknown is the cached error for an exchange whose type the broker does not support. Each attempt
+// unsupportedExchange is the cached error for an exchange whose type the broker does not support. Each attempt
 // to declare such an exchange makes the broker close the shared connection, so the declaration is
-// retried only after askUnknownAgain.
-type unknown struct {
+// retried only after unsupportedRetryDelay.
+type unsupportedExchange struct {
 	err   error
 	until time.Time
 }
 
-const askUnknownAgain = 30 * time.Second
+const unsupportedRetryDelay = 30 * time.Second
 
-// unknownType reports whether err means that the broker does not support an exchange type, usually
+// isUnsupportedType reports whether err means that the broker does not support an exchange type, usually
 // because a plugin is missing. The broker closes the connection in that case, which would otherwise
 // look like an outage.
-func unknownType(err error) bool {
-	var said *amqp.Error
-	return errors.As(err, &said) && said.Server && said.Code == amqp.CommandInvalid
+func isUnsupportedType(err error) bool {
+	var amqpErr *amqp.Error
+	return errors.As(err, &amqpErr) && amqpErr.Server && amqpErr.Code == amqp.CommandInvalid
 }

@@ -22,28 +22,28 @@ import (
 
 // closeError returns the error for a message that was in flight when the channel closed.
 func (c *confirmChannel) closeError(b *batch, m *publication) error {
-	unanswered, cause := c.whyClosed()
-	wasAlone := unanswered == 1
+	unconfirmed, cause := c.whyClosed()
+	wasAlone := unconfirmed == 1
 
 	c.renewal.Do(func() {
 		c.renewed, c.renewalErr = b.publisher.connection.renewIfDenied(c.wire, cause)
 	})
 
-	if fatal(cause) {
+	if isConnectionException(cause) {
 		// The broker closed the connection with an error while only this message was unconfirmed.
 		// The cause may be the message or an internal broker error, so leave the error unclassified.
 		// The outbox forwarder has to determine whether it is a rejection or an outage.
 		if wasAlone {
 			return fmt.Errorf("%w: the broker closed the connection because of either an internal error or this message of %d bytes to %s: %w",
-				ErrConnection, len(m.written.Body), b, cause)
+				ErrConnection, len(m.publishing.Body), b, cause)
 		}
 
-		b.publisher.suspect(m.returnKey)
+		b.publisher.addSuspect(m.returnKey)
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
 	}
 
 	// No message is the cause: the network has failed, for example, or the broker is shutting down.
-	if !refusal(cause) {
+	if !isChannelException(cause) {
 		return outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, cause))
 	}
 
@@ -52,8 +52,8 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 		return c.rejectionError(b, m, cause)
 	}
 
-	if !saysWhich(cause.Error()) {
-		b.publisher.suspect(m.returnKey)
+	if !identifiesMessages(cause.Error()) {
+		b.publisher.addSuspect(m.returnKey)
 	}
 
 	return outboxstore.Unavailable(fmt.Errorf("%w: the broker closed the channel because of an unconfirmed message, not necessarily this one: %w",
@@ -63,7 +63,7 @@ func (c *confirmChannel) closeError(b *batch, m *publication) error {
 // rejectionError returns the error for the message that made the broker close the channel. It is
 // classified as a rejection unless expired credentials could be the cause.
 func (c *confirmChannel) rejectionError(b *batch, m *publication, cause error) error {
-	err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.written.Body), b, cause)
+	err := fmt.Errorf("%w: message of %d bytes to %s: %w", ErrRefused, len(m.publishing.Body), b, cause)
 
 	// The next credentials may be allowed to publish the message.
 	if c.renewed || c.renewalErr != nil {
@@ -85,37 +85,37 @@ var (
 	aboutSize     = regexp.MustCompile(`message size (\d+) is larger than (?:configured )?max(?:imum)? size (\d+)`)
 )
 
-// saysWhich reports whether the broker's error text names an exchange or a size limit, which shows
+// identifiesMessages reports whether the broker's error text names an exchange or a size limit, which shows
 // which messages it rejected.
-func saysWhich(words string) bool {
-	return aboutExchange.MatchString(words) || aboutSize.MatchString(words)
+func identifiesMessages(reason string) bool {
+	return aboutExchange.MatchString(reason) || aboutSize.MatchString(reason)
 }
 
 // isAbout reports whether the broker's error text refers to m.
-func isAbout(words string, m *publication) bool {
+func isAbout(reason string, m *publication) bool {
 	exchange := cmp.Or(m.exchange, "amq.default") // the broker's name for the default exchange
 
-	if match := aboutTopic.FindStringSubmatch(words); match != nil {
-		return match[1] == m.key && match[2] == exchange
+	if match := aboutTopic.FindStringSubmatch(reason); match != nil {
+		return match[1] == m.routingKey && match[2] == exchange
 	}
 
-	if match := aboutExchange.FindStringSubmatch(words); match != nil {
+	if match := aboutExchange.FindStringSubmatch(reason); match != nil {
 		return match[1] == exchange
 	}
 
-	if match := aboutSize.FindStringSubmatch(words); match != nil {
+	if match := aboutSize.FindStringSubmatch(reason); match != nil {
 		limit, err := strconv.Atoi(match[2])
 		if err != nil {
 			return false
 		}
-		return len(m.written.Body) > limit
+		return len(m.publishing.Body) > limit
 	}
 
 	return false
 }
 
-// suspect records a message that may have caused the broker to close the channel.
-func (p *Publisher) suspect(k returnKey) {
+// addSuspect records a message that may have caused the broker to close the channel.
+func (p *Publisher) addSuspect(k returnKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -128,14 +128,14 @@ func (p *Publisher) suspect(k returnKey) {
 	p.suspects[k] = true
 }
 
-// suspected reports whether the message may have caused an earlier channel or connection close, and
+// checkSuspect reports whether the message may have caused an earlier channel or connection close, and
 // must therefore be published with no other message in flight. If now is true, the caller is about
 // to do that, so the message is removed from p.suspects.
-func (p *Publisher) suspected(k returnKey, now bool) bool {
+func (p *Publisher) checkSuspect(k returnKey, remove bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	suspected := p.suspects[k]
-	if now {
+	if remove {
 		delete(p.suspects, k)
 	}
 	return suspected
@@ -153,15 +153,15 @@ func (p *Publisher) admit(b *batch) (end func()) {
 	return p.exclusive.RUnlock
 }
 
-// refusal reports whether err is a channel exception: the broker rejected an operation, and the
+// isChannelException reports whether err is a channel exception: the broker rejected an operation, and the
 // connection remains open.
-func refusal(err error) bool {
-	var said *amqp.Error
-	if !errors.As(err, &said) || !said.Server {
+func isChannelException(err error) bool {
+	var amqpErr *amqp.Error
+	if !errors.As(err, &amqpErr) || !amqpErr.Server {
 		return false
 	}
 
-	switch said.Code {
+	switch amqpErr.Code {
 	case amqp.ContentTooLarge, amqp.AccessRefused, amqp.NotFound, amqp.ResourceLocked, amqp.PreconditionFailed:
 		return true
 	}
@@ -169,13 +169,13 @@ func refusal(err error) bool {
 	return false
 }
 
-// fatal reports whether the broker closed the connection because of an error, such as a header that
+// isConnectionException reports whether the broker closed the connection because of an error, such as a header that
 // it cannot parse. A shutdown, a close by an operator and an unsupported exchange type do not
 // count.
-func fatal(err error) bool {
-	var said *amqp.Error
-	if !errors.As(err, &said) || !said.Server {
+func isConnectionException(err error) bool {
+	var amqpErr *amqp.Error
+	if !errors.As(err, &amqpErr) || !amqpErr.Server {
 		return false
 	}
-	return !refusal(err) && !unknownType(err) && said.Code != amqp.ConnectionForced
+	return !isChannelException(err) && !isUnsupportedType(err) && amqpErr.Code != amqp.ConnectionForced
 }

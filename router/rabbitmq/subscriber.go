@@ -34,16 +34,16 @@ import (
 type Subscriber struct {
 	inherited
 
-	cfg        SubscriberConfig
-	sized      bool // the in-flight limit was set explicitly
-	logger     watermill.LoggerAdapter
-	connection *connection
+	cfg              SubscriberConfig
+	hasExplicitLimit bool // the in-flight limit was set explicitly
+	logger           watermill.LoggerAdapter
+	connection       *connection
 
 	mu            sync.Mutex
 	closed        bool
 	closing       chan struct{}
 	subscriptions sync.WaitGroup
-	isolated      []*connection // dedicated connections; see subscription.isolate
+	dedicated     []*connection // dedicated connections; see subscription.isolate
 	consumers     map[*subscription]consumerState
 }
 
@@ -52,7 +52,7 @@ type Subscriber struct {
 // only warnings about an unsafe setup are logged, with [log/slog].
 func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subscriber, error) {
 	// After setDefaults, a default limit could not be told from an explicit one.
-	sized := cfg.InFlight != 0 || cfg.Consume.Qos.PrefetchCount > 1
+	hasExplicitLimit := cfg.InFlight != 0 || cfg.Consume.Qos.PrefetchCount > 1
 
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -64,12 +64,12 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	}
 
 	s := &Subscriber{
-		cfg:        cfg,
-		sized:      sized,
-		logger:     logger,
-		connection: newSubscriberConnection(cfg, logger),
-		closing:    make(chan struct{}),
-		consumers:  map[*subscription]consumerState{},
+		cfg:              cfg,
+		hasExplicitLimit: hasExplicitLimit,
+		logger:           logger,
+		connection:       newSubscriberConnection(cfg, logger),
+		closing:          make(chan struct{}),
+		consumers:        map[*subscription]consumerState{},
 	}
 	s.inherited = transport.Inherit(s.TransportProperties(""))
 	return s, nil
@@ -103,7 +103,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 		if !running {
 			q.cancel()
 			q.endScan()
-			q.rejoin()
+			q.useSharedConnection()
 			s.subscriptions.Done()
 		}
 	}()
@@ -122,7 +122,7 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	// move closer to the delivery limit.
 	if policy.Failing() {
 		running = true
-		go q.idle()
+		go q.idleUntilEnd()
 		return q.out, nil
 	}
 
@@ -132,14 +132,14 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	}
 
 	running = true
-	q.report(first, ErrConnection) // the error applies only if first is nil
+	q.reportState(first, ErrConnection) // the error applies only if first is nil
 
 	go func() {
 		defer s.subscriptions.Done()
 		defer close(q.out)
-		defer q.unreport()
+		defer q.removeState()
 		defer q.cancel()
-		defer q.rejoin()
+		defer q.useSharedConnection()
 
 		q.run(first)
 	}()
@@ -154,17 +154,17 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 		subscriber: s,
 		connection: s.connection,
 		topic:      topic,
-		places:     make(chan struct{}, inFlight),
+		slots:      make(chan struct{}, inFlight),
 		out:        make(chan *message.Message),
 	}
 
-	q.keepsUnreadable = transport.OfferDecoder(ctx, s.reread)
+	q.keepsUnreadable = transport.OfferDecoder(ctx, s.unmarshalAgain)
 	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
 	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
 	q.rescue = transport.OfferRescue(ctx)
-	q.checkConsumers = transport.HasOrderingKey(ctx)
+	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)
 
-	if !s.sized {
+	if !s.hasExplicitLimit {
 		transport.ReportDefaultInFlight(ctx)
 	}
 	if !q.inOrder() {
@@ -177,13 +177,13 @@ func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight
 // startFirstConsumer starts consuming for Subscribe. It returns neither a consumer nor an error if
 // the queue holds a message that the AMQP driver cannot decode. [subscription.run] then keeps retrying.
 func (q *subscription) startFirstConsumer() (*consumer, error) {
-	lossesBefore := q.connection.lostOverMessages()
+	lossesBefore := q.connection.countUndecodableLosses()
 	first, err := q.consume(q.ctx)
 	if err == nil {
 		return first, nil
 	}
 
-	lostToMessage := q.connection.lostOverMessages() > lossesBefore
+	lostToMessage := q.connection.countUndecodableLosses() > lossesBefore
 	if !lostToMessage {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (q *subscription) startFirstConsumer() (*consumer, error) {
 
 	first, err = q.consume(q.ctx)
 	if err != nil {
-		if q.connection.lostOverMessages() > 0 { // the message is in this queue
+		if q.connection.countUndecodableLosses() > 0 { // the message is in this queue
 			return nil, nil
 		}
 		return nil, err
@@ -203,8 +203,8 @@ func (q *subscription) startFirstConsumer() (*consumer, error) {
 	return first, nil
 }
 
-// idle waits for the end of a subscription that does not consume its queue.
-func (q *subscription) idle() {
+// idleUntilEnd waits for the end of a subscription that does not consume its queue.
+func (q *subscription) idleUntilEnd() {
 	defer q.subscriber.subscriptions.Done()
 	q.endScan()
 
@@ -213,7 +213,7 @@ func (q *subscription) idle() {
 	case <-q.subscriber.closing:
 	}
 
-	q.rejoin()
+	q.useSharedConnection()
 	q.cancel()
 	close(q.out)
 }
@@ -253,12 +253,12 @@ func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue st
 		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
 	}
 
-	channel, err := c.channel(ctx)
+	channel, err := c.openChannel(ctx)
 	if err != nil {
 		return err
 	}
 
-	stopTimeout := c.bound()
+	stopTimeout := c.startCallTimeout()
 	defer stopTimeout()
 
 	if err := s.buildTopology(channel, topic, queue, exchange); err != nil {
@@ -293,14 +293,14 @@ func (s *Subscriber) Close() error {
 		s.closed = true
 		close(s.closing)
 	}
-	connections := append([]*connection{s.connection}, s.isolated...)
+	connections := append([]*connection{s.connection}, s.dedicated...)
 	s.mu.Unlock()
 
 	// The subscriptions still need their connections for the last acks. The timeout keeps an
 	// unresponsive broker from blocking them.
 	for _, c := range connections {
 		c.stopDialing()
-		stopTimeout := c.closeWithin(s.cfg.CloseTimeout)
+		stopTimeout := c.startCloseTimeout(s.cfg.CloseTimeout)
 		defer stopTimeout()
 	}
 
@@ -335,7 +335,7 @@ func (*Subscriber) GiveBack(msg *message.Message) {
 // WithInFlight returns a subscriber that shares the connection of s and has an in-flight limit of
 // n. router.Parallel calls it. Closing either subscriber closes both.
 func (s *Subscriber) WithInFlight(n int) message.Subscriber {
-	return &window{Subscriber: s, n: n}
+	return &window{Subscriber: s, inFlight: n}
 }
 
 // WithBatches returns a subscriber that shares the connection of s and has an in-flight limit of
@@ -345,7 +345,7 @@ func (s *Subscriber) WithInFlight(n int) message.Subscriber {
 // The router calls it for batch handlers and shared transactions. Closing either subscriber closes
 // both.
 func (s *Subscriber) WithBatches(maxMessages int) message.Subscriber {
-	if s.sized {
+	if s.hasExplicitLimit {
 		return s
 	}
 	return s.WithInFlight(2 * maxMessages)
@@ -366,13 +366,13 @@ func (s *Subscriber) DeadLetters(attempts int) bool {
 		return true
 	}
 
-	limit, configured := integer(s.cfg.Queue.Arguments["x-delivery-limit"])
+	limit, configured := integerArgument(s.cfg.Queue.Arguments["x-delivery-limit"])
 	limited := configured && limit >= 0
 	return limited && s.cfg.hasDeadLetterExchange() && limit < int64(attempts)
 }
 
-// integer converts a queue argument of any built-in integer type to int64.
-func integer(argument any) (n int64, ok bool) {
+// integerArgument converts a queue argument of any built-in integer type to int64.
+func integerArgument(argument any) (n int64, ok bool) {
 	switch v := argument.(type) {
 	case int:
 		return int64(v), true
@@ -391,7 +391,7 @@ func integer(argument any) (n int64, ok bool) {
 	case uint32:
 		return int64(v), true
 	case uint:
-		return integer(uint64(v))
+		return integerArgument(uint64(v))
 	case uint64:
 		return int64(min(v, math.MaxInt64)), true
 	}
@@ -407,7 +407,7 @@ type subscription struct {
 	subscriber   *Subscriber
 	connection   *connection // shared with the subscriber, or dedicated; see isolate
 	topic, queue string
-	places       chan struct{} // a semaphore with one slot per message in flight
+	slots        chan struct{} // a semaphore with one slot per message in flight
 	out          chan *message.Message
 	ctx          context.Context // parent of the message contexts; canceled when the subscription ends
 	cancel       context.CancelFunc
@@ -415,15 +415,15 @@ type subscription struct {
 	suspension *transport.Suspension
 	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy
 
-	keyOf transport.KeyFunc // nil unless the subscription orders by key
-	lanes transport.Lanes   // outlives a consumer, as its running handlers do
-	sole  soleConsumer
+	keyOf          transport.KeyFunc // nil unless the subscription orders by key
+	lanes          transport.Lanes   // outlives a consumer, as its running handlers do
+	formerConsumer formerConsumerCheck
 
-	checkConsumers bool // see warnOfCompetingConsumers
-	shared         bool // an earlier subscription in this process consumes the queue
+	mustCheckCompetitors bool // see warnOfCompetingConsumers
+	sharesQueue          bool // an earlier subscription in this process consumes the queue
 
-	narrow          int  // messages still to be fetched one at a time; see isolate
-	keepsUnreadable bool // the router accepts messages that the marshaler cannot decode
+	singleFetchesLeft int  // messages still to be fetched one at a time; see isolate
+	keepsUnreadable   bool // the router accepts messages that the marshaler cannot decode
 
 	rescue   *transport.Rescue  // nil without a router
 	rescuing []*message.Message // delivered for a rescue; can include acked and nacked messages
@@ -431,19 +431,19 @@ type subscription struct {
 }
 
 // inOrder reports whether the subscription delivers one message at a time.
-func (q *subscription) inOrder() bool { return cap(q.places) == 1 }
+func (q *subscription) inOrder() bool { return cap(q.slots) == 1 }
 
 // backOffResetAfter is how long a consumer must run for the reconnect backoff to start over.
 const backOffResetAfter = time.Minute
 
 // run runs c, and replaces it whenever it stops, until the subscription ends.
 func (q *subscription) run(c *consumer) {
-	delays := pausesOf(*q.subscriber.cfg.Connection.Reconnect)
+	delays := newBackOff(*q.subscriber.cfg.Connection.Reconnect)
 
 	// Subscribe could not start a consumer. The router's handlers must not wait for its scan.
 	if c == nil {
 		q.endScan()
-		c = q.again(delays)
+		c = q.consumeAgain(delays)
 	}
 
 	for c != nil {
@@ -457,46 +457,46 @@ func (q *subscription) run(c *consumer) {
 		if errors.Is(why, errSuspended) {
 			c, why = q.consume(q.ctx)
 			if why == nil {
-				q.report(c, nil)
+				q.reportState(c, nil)
 				continue
 			}
 		}
 
-		q.report(nil, why)
+		q.reportState(nil, why)
 		if time.Since(began) > backOffResetAfter {
 			delays.Reset()
 		}
 
-		if undecodable(why) {
+		if isUndecodable(why) {
 			q.isolate(why)
 		} else {
 			// The subscription may be on a dedicated connection because of an undecodable message;
 			// see isolate. If that connection was lost for another reason, and messages are not
 			// being fetched one at a time, return to the shared connection.
-			if q.narrow == 0 && q.connection.lost() {
-				q.rejoin()
+			if q.singleFetchesLeft == 0 && q.connection.isLost() {
+				q.useSharedConnection()
 			}
-			logConsumerStopped.Log(q.subscriber.logger, why, q.fields())
+			logConsumerStopped.Log(q.subscriber.logger, why, q.logFields())
 		}
 
 		// Before consuming again, wait until the router has stored the messages near the delivery
 		// limit. Otherwise, during a database outage, each new consumer would receive them, exceed
 		// the broker's consumer timeout and return them, until the broker drops them.
 		q.awaitRescued()
-		c = q.again(delays)
+		c = q.consumeAgain(delays)
 	}
 }
 
-// again retries with backoff until it has started a new consumer. It returns nil if the
+// consumeAgain retries with backoff until it has started a new consumer. It returns nil if the
 // subscription ends first.
-func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
+func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consumer {
 	var renewed time.Time
 	for q.sleep(delays.NextBackOff()) {
 		c, err := q.consume(q.ctx)
-		q.report(c, err)
+		q.reportState(c, err)
 
 		if err == nil {
-			logConsumerResumed.Log(q.subscriber.logger, q.fields())
+			logConsumerResumed.Log(q.subscriber.logger, q.logFields())
 			return c
 		}
 
@@ -507,20 +507,20 @@ func (q *subscription) again(delays *backoff.ExponentialBackOff) *consumer {
 		// Reconnect with new credentials at most once per minute. A reconnect interrupts the other
 		// subscriptions on the connection, and Credentials may return a new token on every call.
 		if time.Since(renewed) > time.Minute {
-			changed, renewalErr := q.connection.renewIfDenied(q.connection.current(), err)
+			changed, renewalErr := q.connection.renewIfDenied(q.connection.currentWire(), err)
 			err = errors.Join(err, renewalErr)
 			if changed {
 				renewed = time.Now()
 			}
 		}
 
-		logConsumeFailed.Log(q.subscriber.logger, err, q.fields())
+		logConsumeFailed.Log(q.subscriber.logger, err, q.logFields())
 	}
 
 	return nil
 }
 
-func pausesOf(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
+func newBackOff(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval = r.BackoffInitialInterval
 	b.MaxInterval = r.BackoffMaxInterval
@@ -535,6 +535,6 @@ func (q *subscription) sleep(d time.Duration) bool {
 	return timeutil.Sleep(q.ctx, d, q.subscriber.closing)
 }
 
-func (q *subscription) fields() watermill.LogFields {
+func (q *subscription) logFields() watermill.LogFields {
 	return watermill.LogFields{"topic": q.topic, "queue": inbox.Clean(q.queue, inbox.MaxID)}
 }

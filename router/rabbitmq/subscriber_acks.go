@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// straggle is how long an ack may wait for earlier messages to finish, so that one AMQP ack can
+// maxAckDelay is how long an ack may wait for earlier messages to finish, so that one AMQP ack can
 // cover them all.
-const straggle = 20 * time.Millisecond
+const maxAckDelay = 20 * time.Millisecond
 
 // settler holds the methods of an AMQP channel that ack, nack or reject a delivery.
 type settler interface {
@@ -17,7 +17,7 @@ type settler interface {
 	Reject(tag uint64, requeue bool) error
 }
 
-// acks combines acknowledgments and sends them to the broker.
+// ackBatcher combines acknowledgments and sends them to the broker.
 //
 // An AMQP ack with the multiple flag covers every delivery tag up to the given tag, but messages
 // finish in any order. Only the tags below the oldest unfinished message can therefore share one
@@ -26,18 +26,18 @@ type settler interface {
 //
 // Send errors are ignored. They mean that the channel is closed, so the broker redelivers the
 // messages.
-type acks struct {
-	channel settler
-	window  int
-	done    chan struct{}
-	wake    chan struct{}
-	over    chan struct{}
+type ackBatcher struct {
+	channel       settler
+	inFlightLimit int
+	stop          chan struct{}
+	wake          chan struct{}
+	stopped       chan struct{}
 
 	sending sync.Mutex // held during a flush, and while acks are withheld
 
-	mu    sync.Mutex
-	open  map[uint64]struct{} // tags of messages that are being handled
-	ready []uint64            // tags waiting to be acked
+	mu        sync.Mutex
+	unsettled map[uint64]struct{} // tags of messages that are being handled
+	queued    []uint64            // tags waiting to be acked
 }
 
 // These are the values of the multiple flag of an AMQP ack or nack.
@@ -46,31 +46,31 @@ const (
 	upToThisTag = true
 )
 
-func newAcks(channel settler, window int) *acks {
-	a := &acks{
-		channel: channel,
-		window:  window,
-		open:    map[uint64]struct{}{},
-		done:    make(chan struct{}),
-		wake:    make(chan struct{}, 1),
-		over:    make(chan struct{}),
+func newAckBatcher(channel settler, inFlightLimit int) *ackBatcher {
+	a := &ackBatcher{
+		channel:       channel,
+		inFlightLimit: inFlightLimit,
+		unsettled:     map[uint64]struct{}{},
+		stop:          make(chan struct{}),
+		wake:          make(chan struct{}, 1),
+		stopped:       make(chan struct{}),
 	}
 	go a.run()
 	return a
 }
 
-// handed records a message that is about to be handled. It must be called in tag order.
-func (a *acks) handed(tag uint64) {
+// track records a message that is about to be handled. It must be called in tag order.
+func (a *ackBatcher) track(tag uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.open[tag] = struct{}{}
+	a.unsettled[tag] = struct{}{}
 }
 
 // ack queues the ack for a message that was handled.
-func (a *acks) ack(tag uint64) {
+func (a *ackBatcher) ack(tag uint64) {
 	a.mu.Lock()
-	delete(a.open, tag)
-	a.ready = append(a.ready, tag)
+	delete(a.unsettled, tag)
+	a.queued = append(a.queued, tag)
 	a.mu.Unlock()
 
 	a.wakeSender()
@@ -79,30 +79,30 @@ func (a *acks) ack(tag uint64) {
 // reject immediately sends basic.reject for a message that has failed, so that the failure counts
 // toward a quorum queue's delivery limit. Since RabbitMQ 4.3, basic.nack does not count
 // (https://www.rabbitmq.com/docs/4.3/nack).
-func (a *acks) reject(tag uint64, requeue bool) {
+func (a *ackBatcher) reject(tag uint64, requeue bool) {
 	_ = a.channel.Reject(tag, requeue)
-	a.settle(tag)
+	a.forget(tag)
 }
 
-// giveBack immediately requeues a message that has not failed.
-func (a *acks) giveBack(tag uint64) {
+// requeue immediately requeues a message that has not failed.
+func (a *ackBatcher) requeue(tag uint64) {
 	const requeue = true
 	_ = a.channel.Nack(tag, onlyThisTag, requeue)
-	a.settle(tag)
+	a.forget(tag)
 }
 
-// settle forgets a message that was nacked or rejected. One ack may now cover the queued acks of
+// forget forgets a message that was nacked or rejected. One ack may now cover the queued acks of
 // later messages.
-func (a *acks) settle(tag uint64) {
+func (a *ackBatcher) forget(tag uint64) {
 	a.mu.Lock()
-	delete(a.open, tag)
+	delete(a.unsettled, tag)
 	a.mu.Unlock()
 
 	a.wakeSender()
 }
 
 // wakeSender makes run check the queued acks.
-func (a *acks) wakeSender() {
+func (a *ackBatcher) wakeSender() {
 	select {
 	case a.wake <- struct{}{}:
 	default: // a wake-up is already pending
@@ -111,29 +111,29 @@ func (a *acks) wakeSender() {
 
 // run sends the queued acks whenever it is woken. Acks that are queued during a send are combined
 // in the next send.
-func (a *acks) run() {
-	defer close(a.over)
+func (a *ackBatcher) run() {
+	defer close(a.stopped)
 
-	timer := time.NewTimer(straggle)
+	timer := time.NewTimer(maxAckDelay)
 	defer timer.Stop()
 
 	hadDelayedAcks := false
 	for {
-		late := false
+		sendAll := false
 		select {
 		case <-a.wake:
 		case <-timer.C:
-			late = true
-		case <-a.done:
-			late = true // no later flush follows
-			a.flush(late)
+			sendAll = true
+		case <-a.stop:
+			sendAll = true // no later flush follows
+			a.flush(sendAll)
 			return
 		}
 
 		// The delay counts from the first ack that has to wait, so later acks do not extend it.
-		hasDelayedAcks := a.flush(late)
+		hasDelayedAcks := a.flush(sendAll)
 		if hasDelayedAcks && !hadDelayedAcks {
-			timer.Reset(straggle)
+			timer.Reset(maxAckDelay)
 		}
 		hadDelayedAcks = hasDelayedAcks
 	}
@@ -143,11 +143,11 @@ func (a *acks) run() {
 // flag covers the delivery tags below the oldest unfinished message. The other tags stay queued,
 // unless late is true or their number reaches half of the in-flight limit. They are then acked
 // individually.
-func (a *acks) flush(late bool) (left bool) {
+func (a *ackBatcher) flush(sendAll bool) (hasDelayed bool) {
 	a.sending.Lock()
 	defer a.sending.Unlock()
 
-	upTo, single, left := a.collect(late)
+	upTo, single, hasDelayed := a.takeDue(sendAll)
 	if upTo > 0 {
 		_ = a.channel.Ack(upTo, upToThisTag)
 	}
@@ -156,54 +156,54 @@ func (a *acks) flush(late bool) (left bool) {
 		_ = a.channel.Ack(tag, onlyThisTag)
 	}
 
-	return left
+	return hasDelayed
 }
 
-func (a *acks) collect(late bool) (upTo uint64, single []uint64, left bool) {
+func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDelayed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	first := uint64(math.MaxUint64)
-	for tag := range a.open {
-		first = min(first, tag)
+	oldestUnsettled := uint64(math.MaxUint64)
+	for tag := range a.unsettled {
+		oldestUnsettled = min(oldestUnsettled, tag)
 	}
 
-	behind := a.ready[:0]
-	for _, tag := range a.ready {
-		if tag < first {
+	behind := a.queued[:0]
+	for _, tag := range a.queued {
+		if tag < oldestUnsettled {
 			upTo = max(upTo, tag)
 		} else {
 			behind = append(behind, tag)
 		}
 	}
 
-	if late || 2*len(behind) >= a.window {
-		a.ready = nil
+	if sendAll || 2*len(behind) >= a.inFlightLimit {
+		a.queued = nil
 		return upTo, behind, false
 	}
 
-	a.ready = behind
+	a.queued = behind
 	return upTo, nil, len(behind) > 0
 }
 
-// idle reports whether every handed message has been acked or nacked.
-func (a *acks) idle() bool {
+// allSettled reports whether every handed message has been acked or nacked.
+func (a *ackBatcher) allSettled() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.open) == 0
+	return len(a.unsettled) == 0
 }
 
 // withhold stops sending acks until release is called. It returns the number of messages that the
 // broker has delivered and that are not yet acked.
-func (a *acks) withhold() (unacked int, release func()) {
+func (a *ackBatcher) withhold() (unacked int, release func()) {
 	a.sending.Lock()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.open) + len(a.ready), a.sending.Unlock
+	return len(a.unsettled) + len(a.queued), a.sending.Unlock
 }
 
 // close sends the remaining acks and stops run.
-func (a *acks) close() {
-	close(a.done)
-	<-a.over
+func (a *ackBatcher) close() {
+	close(a.stop)
+	<-a.stopped
 }

@@ -81,7 +81,7 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 		}
 
 		b := newBroker(n)
-		a := newAcks(b, rapid.IntRange(1, 40).Draw(t, "window"))
+		a := newAckBatcher(b, rapid.IntRange(1, 40).Draw(t, "window"))
 		handOver(a, n)
 
 		var all sync.WaitGroup
@@ -114,7 +114,7 @@ func TestA4_AcksInAnyOrder(t *testing.T) {
 func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 	const n = 100
 	b := newBroker(n)
-	a := newAcks(b, 10)
+	a := newAckBatcher(b, 10)
 	handOver(a, n)
 
 	open := map[uint64]bool{3: true, 50: true, 51: true, 100: true}
@@ -133,7 +133,7 @@ func TestA4_AcksSpareWhatIsBeingHandled(t *testing.T) {
 // Consecutive acks are sent in one frame.
 func TestAcksAreBatched(t *testing.T) {
 	b := newBroker(1000)
-	a := &acks{channel: b, window: 1000, open: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
+	a := &ackBatcher{channel: b, inFlightLimit: 1000, unsettled: map[uint64]struct{}{}, wake: make(chan struct{}, 1)}
 	handOver(a, 1000)
 
 	for _, tag := range tags(1000) {
@@ -149,13 +149,13 @@ func TestAcksAreBatched(t *testing.T) {
 func TestAcksBehindASlowMessageDoNotWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBroker(100)
-		a := newAcks(b, 1000)
+		a := newAckBatcher(b, 1000)
 		defer a.close()
 
 		handOver(a, 100)
 		for _, tag := range tags(100)[1:] {
 			a.ack(tag)
-			time.Sleep(straggle / 4)
+			time.Sleep(maxAckDelay / 4)
 		}
 
 		synctest.Wait()
@@ -164,16 +164,16 @@ func TestAcksBehindASlowMessageDoNotWaitForEachOther(t *testing.T) {
 		b.mu.Unlock()
 
 		require.GreaterOrEqual(t, meanwhile, 99-5, "each has waited for as long as others came")
-		time.Sleep(straggle)
+		time.Sleep(maxAckDelay)
 		synctest.Wait()
 		require.Len(t, b.acked, 99)
-		require.Empty(t, a.ready, "nothing is kept for as long as the slow one takes")
+		require.Empty(t, a.queued, "nothing is kept for as long as the slow one takes")
 	})
 }
 
-func handOver(a *acks, n int) {
+func handOver(a *ackBatcher, n int) {
 	for _, tag := range tags(n) {
-		a.handed(tag)
+		a.track(tag)
 	}
 }
 

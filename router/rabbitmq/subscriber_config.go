@@ -74,35 +74,35 @@ func (c *SubscriberConfig) setDefaults() {
 
 // validate returns all errors in the configuration.
 func (c SubscriberConfig) validate() error {
-	errs := append(faults(c.Config), credentialFaults(c.Connection, c.Credentials)...)
-	fault := func(format string, args ...any) {
+	errs := append(validateCommon(c.Config), validateCredentials(c.Connection, c.Credentials)...)
+	addError := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("rabbitmq: "+format, args...))
 	}
 
 	if c.Queue.GenerateName == nil {
-		fault("Queue.GenerateName is nil; set it to a function that returns a topic's queue name")
+		addError("Queue.GenerateName is nil; set it to a function that returns a topic's queue name")
 	}
 	if c.InFlight < 1 || c.InFlight > maxPrefetch {
-		fault("InFlight must be between 1 and 65535, got %d; use 0 for the default", c.InFlight)
+		addError("InFlight must be between 1 and 65535, got %d; use 0 for the default", c.InFlight)
 	}
 	if c.CloseTimeout < 0 {
-		fault("CloseTimeout must not be negative, got %s; use 0 for the default", c.CloseTimeout)
+		addError("CloseTimeout must not be negative, got %s; use 0 for the default", c.CloseTimeout)
 	}
 	if c.Consume.Qos.PrefetchSize != 0 {
-		fault("Consume.Qos.PrefetchSize must be 0, got %d; RabbitMQ does not support a prefetch limit in bytes",
+		addError("Consume.Qos.PrefetchSize must be 0, got %d; RabbitMQ does not support a prefetch limit in bytes",
 			c.Consume.Qos.PrefetchSize)
 	}
 
 	r := c.Connection.Reconnect
 	invalidIntervals := r.BackoffInitialInterval <= 0 || r.BackoffMaxInterval < r.BackoffInitialInterval
 	if invalidIntervals || r.BackoffMultiplier < 1 {
-		fault("Connection.Reconnect needs a positive BackoffInitialInterval (got %s), a BackoffMultiplier of at least 1 (got %g) and a BackoffMaxInterval of at least the initial interval (got %s)",
+		addError("Connection.Reconnect needs a positive BackoffInitialInterval (got %s), a BackoffMultiplier of at least 1 (got %g) and a BackoffMaxInterval of at least the initial interval (got %s)",
 			r.BackoffInitialInterval, r.BackoffMultiplier, r.BackoffMaxInterval)
 	}
 
 	_, hasStreamOffset := c.Consume.Arguments["x-stream-offset"]
 	if hasStreamOffset || c.Queue.Arguments["x-queue-type"] == "stream" {
-		fault("Queue.Arguments or Consume.Arguments select a stream, which never redelivers, so a failed message would be lost; use a quorum queue")
+		addError("Queue.Arguments or Consume.Arguments select a stream, which never redelivers, so a failed message would be lost; use a quorum queue")
 	}
 
 	return errors.Join(errs...)

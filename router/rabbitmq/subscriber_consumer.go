@@ -31,15 +31,15 @@ var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usual
 // ends.
 type consumer struct {
 	*subscription
-	channel    *amqp.Channel
-	tag        string
-	deliveries <-chan amqp.Delivery
-	closing    chan *amqp.Error
-	acks       *acks
-	handed     sync.WaitGroup // delivered messages that are not yet acked or nacked
-	waiting    []uint64       // tags received but not delivered when the subscription ended
-	cancelled  chan struct{}  // closed when stop has canceled the consumer at the broker
-	gone       chan struct{}  // closed when the channel is lost or about to be closed
+	channel         *amqp.Channel
+	consumerTag     string
+	deliveries      <-chan amqp.Delivery
+	closeReason     chan *amqp.Error
+	acks            *ackBatcher
+	unsettled       sync.WaitGroup // delivered messages that are not yet acked or nacked
+	undeliveredTags []uint64       // tags received but not delivered when the subscription ended
+	canceledAtStop  chan struct{}  // closed when stop has canceled the consumer at the broker
+	channelGone     chan struct{}  // closed when the channel is lost or about to be closed
 
 	halted context.Context // canceled when messages that wait in a lane must no longer start
 	halt   context.CancelFunc
@@ -47,11 +47,11 @@ type consumer struct {
 	suspended       atomic.Bool // the consumer is canceled, or not yet started, because it must wait
 	closedToSuspend atomic.Bool // see suspendByClosing
 
-	timeout  time.Duration // see ownTimeout
-	timedOut atomic.Bool   // watchTimeout has closed the channel
+	consumerTimeout time.Duration // see enforcedTimeout
+	timedOut        atomic.Bool   // watchTimeout has closed the channel
 
-	ready       int  // the number of messages for scan to expect
-	loggedLimit bool // a message near the delivery limit has been logged
+	readyMessages   int  // the number of messages for scan to expect
+	loggedNearLimit bool // a message near the delivery limit has been logged
 
 	rescuesWaiting sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
 
@@ -68,21 +68,21 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 
 	q.warnOfCompetingConsumers(ctx)
 
-	channel, err := q.connection.channel(ctx)
+	channel, err := q.connection.openChannel(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	c := &consumer{
-		subscription: q,
-		channel:      channel,
-		timeout:      q.ownTimeout(),
-		cancelled:    make(chan struct{}),
-		gone:         make(chan struct{}),
+		subscription:    q,
+		channel:         channel,
+		consumerTimeout: q.enforcedTimeout(),
+		canceledAtStop:  make(chan struct{}),
+		channelGone:     make(chan struct{}),
 	}
-	c.closing = channel.NotifyClose(make(chan *amqp.Error, 1))
+	c.closeReason = channel.NotifyClose(make(chan *amqp.Error, 1))
 
-	c.ready, err = c.countReady()
+	c.readyMessages, err = c.countReady()
 	if err != nil {
 		_ = channel.Close()
 		return nil, err
@@ -93,7 +93,7 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 		return nil, err
 	}
 
-	c.acks = newAcks(channel, cap(q.places))
+	c.acks = newAckBatcher(channel, cap(q.slots))
 	c.halted, c.halt = context.WithCancel(q.ctx)
 	return c, nil
 }
@@ -105,16 +105,16 @@ func (q *subscription) prefetch() int {
 	if q.inOrder() {
 		return 1
 	}
-	if q.byKey() {
-		return min(keyedPrefetch*cap(q.places), maxPrefetch)
+	if q.ordersByKey() {
+		return min(keyedPrefetch*cap(q.slots), maxPrefetch)
 	}
-	return min(2*cap(q.places), maxPrefetch)
+	return min(2*cap(q.slots), maxPrefetch)
 }
 
 // start sets the prefetch count and registers the consumer at the broker, which then sends messages
 // to c.deliveries.
 func (c *consumer) start() (err error) {
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	cfg := c.subscriber.cfg.Consume
@@ -122,7 +122,7 @@ func (c *consumer) start() (err error) {
 	// The queue holds a message that the driver cannot decode, and each attempt to receive it ends
 	// the connection. That counts as a delivery of every prefetched message.
 	prefetch := c.prefetch()
-	if c.narrow > 0 {
+	if c.singleFetchesLeft > 0 {
 		prefetch = 1
 	}
 
@@ -130,13 +130,13 @@ func (c *consumer) start() (err error) {
 		return fmt.Errorf("set the prefetch count: %w", err)
 	}
 
-	c.tag = cfg.Consumer
-	if c.tag == "" {
-		c.tag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
+	c.consumerTag = cfg.Consumer
+	if c.consumerTag == "" {
+		c.consumerTag = "watermill-inbox-" + watermill.NewShortUUID() // needed to cancel the consumer
 	}
 
 	const autoAck = false
-	c.deliveries, err = c.channel.Consume(c.queue, c.tag, autoAck, cfg.Exclusive, cfg.NoLocal, cfg.NoWait, c.arguments())
+	c.deliveries, err = c.channel.Consume(c.queue, c.consumerTag, autoAck, cfg.Exclusive, cfg.NoLocal, cfg.NoWait, c.consumeArguments())
 	return err
 }
 
@@ -145,11 +145,11 @@ func (c *consumer) start() (err error) {
 // ends, run returns nil.
 func (c *consumer) run() error {
 	awaitWatcher := c.watchTimeout()
-	why := c.handOver()
+	why := c.passDeliveries()
 
 	// Halting drops the messages that wait for their ordering key. Let the router first store those
 	// that are near the queue's delivery limit.
-	if why != nil && c.byKey() {
+	if why != nil && c.ordersByKey() {
 		c.awaitRescued()
 	}
 	c.halt()
@@ -162,27 +162,27 @@ func (c *consumer) run() error {
 	}
 
 	// Stop waiting for handlers, and send the queued acks before the channel closes.
-	close(c.gone)
+	close(c.channelGone)
 	awaitWatcher()
-	c.handed.Wait()
+	c.unsettled.Wait()
 	c.acks.close()
 
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	err := c.channel.Close()
 	closeFailed := err != nil && !errors.Is(err, amqp.ErrClosed)
 	if closeFailed && why == nil {
-		logChannelCloseFailed.Log(c.subscriber.logger, err, c.fields())
+		logChannelCloseFailed.Log(c.subscriber.logger, err, c.logFields())
 	}
 
 	return why
 }
 
-// handOver passes the broker's deliveries to the Go channel that Subscribe returned. It returns nil
+// passDeliveries passes the broker's deliveries to the Go channel that Subscribe returned. It returns nil
 // when the subscription ends. It returns an error if the driver closes the deliveries channel,
 // which happens when the broker cancels the consumer or the AMQP channel closes.
-func (c *consumer) handOver() error {
+func (c *consumer) passDeliveries() error {
 	// A subscription's first consumer begins with the messages near the queue's delivery limit.
 	if !c.scanned {
 		others := c.scan()
@@ -202,9 +202,9 @@ func (c *consumer) handOver() error {
 
 		// A paused consumer that may not be canceled closes its channel instead.
 		deliveries := c.deliveries
-		if c.mustClose() && !c.channel.IsClosed() {
-			if c.byKey() || c.acks.idle() {
-				c.sole = soleConsumer{} // any replica can be the first to resume
+		if c.mustCloseToSuspend() && !c.channel.IsClosed() {
+			if c.ordersByKey() || c.acks.allSettled() {
+				c.formerConsumer = formerConsumerCheck{} // any replica can be the first to resume
 				return errSuspended
 			}
 
@@ -229,7 +229,7 @@ func (c *consumer) handOver() error {
 				continue
 			}
 			if !open {
-				return c.reason()
+				return c.whyDeliveriesEnded()
 			}
 
 			if !c.pass(d) {
@@ -250,16 +250,16 @@ func (c *consumer) handOver() error {
 // countSingleFetch counts a delivery if messages are being fetched one at a time, as they are after
 // an undecodable message. After the last of them, it restores the normal prefetch count.
 func (c *consumer) countSingleFetch() error {
-	if c.narrow == 0 {
+	if c.singleFetchesLeft == 0 {
 		return nil
 	}
 
-	c.narrow--
-	if c.narrow > 0 || c.inOrder() { // an ordered subscription always prefetches 1
+	c.singleFetchesLeft--
+	if c.singleFetchesLeft > 0 || c.inOrder() { // an ordered subscription always prefetches 1
 		return nil
 	}
 
-	return c.widen()
+	return c.restorePrefetch()
 }
 
 // passAll calls pass for each delivery. It returns false if the subscription ends first.
@@ -267,7 +267,7 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 	for i, d := range deliveries {
 		if !c.pass(d) {
 			for _, rest := range deliveries[i+1:] {
-				c.waiting = append(c.waiting, rest.DeliveryTag)
+				c.undeliveredTags = append(c.undeliveredTags, rest.DeliveryTag)
 			}
 			return false
 		}
@@ -276,27 +276,27 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 	return true
 }
 
-// widen restores the normal prefetch count, which was lowered to 1 after an undecodable message. It
+// restorePrefetch restores the normal prefetch count, which was lowered to 1 after an undecodable message. It
 // restarts the consumer, because the broker applies a new prefetch count only to new consumers.
-func (c *consumer) widen() error {
+func (c *consumer) restorePrefetch() error {
 	if !c.mayCancel() {
 		return errSuspended
 	}
 
-	for _, tag := range c.endConsuming() {
-		c.acks.giveBack(tag)
+	for _, tag := range c.cancelAndCollectTags() {
+		c.acks.requeue(tag)
 	}
 
 	err := c.start()
 	if err != nil && c.channel.IsClosed() {
-		return whyClosed(c.closing)
+		return whyClosed(c.closeReason)
 	}
 
 	return err
 }
 
-// reason returns the reason why the deliveries channel was closed.
-func (c *consumer) reason() error {
+// whyDeliveriesEnded returns the reason why the deliveries channel was closed.
+func (c *consumer) whyDeliveriesEnded() error {
 	if c.closedToSuspend.Load() {
 		return errSuspended
 	}
@@ -307,65 +307,65 @@ func (c *consumer) reason() error {
 		return errCancelled
 	}
 
-	return whyClosed(c.closing)
+	return whyClosed(c.closeReason)
 }
 
 // pass unmarshals a delivery and sends it to the handler once the in-flight limit allows. It
 // returns false if the subscription ends first.
 func (c *consumer) pass(d amqp.Delivery) bool {
-	var unread *delivery.Unreadable
+	var unreadable *delivery.Unreadable
 	msg, err := c.subscriber.cfg.Marshaler.Unmarshal(d)
 	if err != nil {
 		if !c.keepsUnreadable {
-			c.refuse(d, err)
+			c.rejectUnreadable(d, err)
 			return true
 		}
 
 		// The router dead-letters the message. It needs the original delivery for a replay.
 		msg, _ = Marshaler{}.Unmarshal(d) // never fails
-		unread = &delivery.Unreadable{Err: err, Original: original(d)}
+		unreadable = &delivery.Unreadable{Err: err, Original: encodeOriginal(d)}
 	}
 
-	if c.byKey() {
-		c.enqueue(d, msg, unread)
+	if c.ordersByKey() {
+		c.enqueue(d, msg, unreadable)
 		return true
 	}
 
 	ctx, cancel := context.WithCancel(c.ctx)
-	p := &passed{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
+	p := &unkeyedDelivery{msg: msg, tag: d.DeliveryTag, headers: d.Headers, cancel: cancel}
 	rescue := c.needsRescue(d)
 	transport.MarkRedelivered(msg, d.Redelivered)
-	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unread, Rescue: rescue}))
+	msg.SetContext(p.attach(ctx, delivery.Receipt{Unreadable: unreadable, Rescue: rescue}))
 
-	c.acks.handed(p.tag)
+	c.acks.track(p.tag)
 
 	if rescue {
-		c.handRescue(p)
+		c.sendRescue(p)
 		return true
 	}
 
 	// Rescues get the free slots first, because the broker may soon drop their messages.
 	c.rescuesWaiting.Wait()
-	if !c.hand(msg) {
+	if !c.sendToHandler(msg) {
 		p.cancel()
-		c.waiting = append(c.waiting, p.tag)
+		c.undeliveredTags = append(c.undeliveredTags, p.tag)
 		return false
 	}
 
-	c.handed.Add(1)
+	c.unsettled.Add(1)
 	go c.await(p)
 	return true
 }
 
-// handRescue calls hand and then await in the background. Blocking would leave later rescues in the
+// sendRescue calls hand and then await in the background. Blocking would leave later rescues in the
 // driver's buffer, which is discarded if the channel is lost.
-func (c *consumer) handRescue(p *passed) {
+func (c *consumer) sendRescue(p *unkeyedDelivery) {
 	c.trackRescue(p.msg)
-	c.handed.Add(1)
+	c.unsettled.Add(1)
 	c.rescuesWaiting.Add(1)
 
 	go func() {
-		sent := c.hand(p.msg)
+		sent := c.sendToHandler(p.msg)
 		c.rescuesWaiting.Done()
 
 		if sent {
@@ -373,20 +373,20 @@ func (c *consumer) handRescue(p *passed) {
 			return
 		}
 
-		defer c.handed.Done()
+		defer c.unsettled.Done()
 		c.delayRequeue(0)
 
-		if !c.returnsOnClose() {
-			c.acks.giveBack(p.tag)
+		if !c.requeuesByClosing() {
+			c.acks.requeue(p.tag)
 		}
 	}()
 }
 
-// hand waits until the in-flight limit allows another message, and then sends msg to the handler.
+// sendToHandler waits until the in-flight limit allows another message, and then sends msg to the handler.
 // It returns false if the subscription ends first.
-func (c *consumer) hand(msg *message.Message) bool {
+func (c *consumer) sendToHandler(msg *message.Message) bool {
 	select {
-	case c.places <- struct{}{}:
+	case c.slots <- struct{}{}:
 	case <-c.ctx.Done():
 		return false
 	case <-c.subscriber.closing:
@@ -404,7 +404,7 @@ func (c *consumer) hand(msg *message.Message) bool {
 		}
 	}
 
-	<-c.places
+	<-c.slots
 	return false
 }
 
@@ -421,13 +421,13 @@ func (c *consumer) stop() {
 	// On a queue with a single active consumer, canceling first would let the standby consumer
 	// receive the next message before the current one is requeued.
 	if c.cancelsAtStop() {
-		prefetched := c.endConsuming()
-		for _, tag := range append(c.waiting, prefetched...) {
-			c.acks.giveBack(tag)
+		prefetched := c.cancelAndCollectTags()
+		for _, tag := range append(c.undeliveredTags, prefetched...) {
+			c.acks.requeue(tag)
 		}
 	}
 
-	close(c.cancelled)
+	close(c.canceledAtStop)
 	c.cancel() // Close must also cancel the handlers' contexts
 
 	settled := c.notifySettled()
@@ -440,7 +440,7 @@ func (c *consumer) stop() {
 	select {
 	case <-settled: // no handler was running, or it returned on cancellation
 	case <-time.After(cancellationGrace):
-		logEndedWithUnacked.Log(c.subscriber.logger, c.fields())
+		logEndedWithUnacked.Log(c.subscriber.logger, c.logFields())
 	}
 }
 
@@ -449,7 +449,7 @@ func (c *consumer) stop() {
 func (c *consumer) notifySettled() <-chan struct{} {
 	settled := make(chan struct{})
 	go func() {
-		c.handed.Wait()
+		c.unsettled.Wait()
 		close(settled)
 	}()
 	return settled
@@ -460,17 +460,17 @@ func (c *consumer) cancelsAtStop() bool {
 	return !c.inOrder() && c.mayCancel()
 }
 
-// endConsuming cancels the consumer at the broker and returns the tags of the prefetched messages.
-func (c *consumer) endConsuming() (waiting []uint64) {
+// cancelAndCollectTags cancels the consumer at the broker and returns the tags of the prefetched messages.
+func (c *consumer) cancelAndCollectTags() (tags []uint64) {
 	for _, d := range c.cancelConsumer() {
-		waiting = append(waiting, d.DeliveryTag)
+		tags = append(tags, d.DeliveryTag)
 	}
-	return waiting
+	return tags
 }
 
 // cancelConsumer cancels the consumer at the broker and returns the prefetched messages.
 func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	// Cancel can block until the deliveries are drained, so it runs beside the loop below.
@@ -479,7 +479,7 @@ func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
 		defer close(cancelled)
 
 		const noWait = false
-		_ = c.channel.Cancel(c.tag, noWait)
+		_ = c.channel.Cancel(c.consumerTag, noWait)
 	}()
 
 	for d := range c.deliveries {
@@ -493,19 +493,19 @@ func (c *consumer) cancelConsumer() (prefetched []amqp.Delivery) {
 // window is a Subscriber with a different in-flight limit.
 type window struct {
 	*Subscriber
-	n int
+	inFlight int
 }
 
 // Subscribe is like [Subscriber.Subscribe], but delivers up to w.n messages concurrently.
 func (w *window) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	return w.subscribe(ctx, topic, w.n)
+	return w.subscribe(ctx, topic, w.inFlight)
 }
 
 // InFlight returns the maximum number of messages that a subscription delivers concurrently.
-func (w *window) InFlight() int { return w.n }
+func (w *window) InFlight() int { return w.inFlight }
 
 // InOrder reports whether messages are delivered in order, which requires an in-flight limit of 1.
-func (w *window) InOrder() bool { return w.n == 1 }
+func (w *window) InOrder() bool { return w.inFlight == 1 }
 
 // WithBatches returns w unchanged, because w already has its own in-flight limit.
 func (w *window) WithBatches(int) message.Subscriber { return w }

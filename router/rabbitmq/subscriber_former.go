@@ -10,10 +10,10 @@ import "time"
 // in which the broker detects missing heartbeats at the default interval of 10 seconds.
 const formerConsumerTimeout = time.Minute
 
-// soleConsumer is the state of [consumer.mayHaveFormerConsumer].
-type soleConsumer struct {
-	was       bool      // the queue had no other consumer when the previous consumer started
-	waitUntil time.Time // zero unless the subscription is waiting
+// formerConsumerCheck is the state of [consumer.mayHaveFormerConsumer].
+type formerConsumerCheck struct {
+	wasOnlyConsumer bool      // the queue had no other consumer when the previous consumer started
+	waitUntil       time.Time // zero unless the subscription is waiting
 }
 
 // mayHaveFormerConsumer reports whether a subscription that orders by key must not consume yet. A
@@ -24,11 +24,11 @@ type soleConsumer struct {
 // consumer after a reconnect. It stays ready meanwhile. If that consumer is a competing replica,
 // later reconnects do not wait. A restarted process does not wait.
 func (c *consumer) mayHaveFormerConsumer() (bool, error) {
-	if !c.byKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
+	if !c.ordersByKey() || c.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return false, nil
 	}
 
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	queue, err := inspectQueue(c.channel, c.queue)
@@ -36,15 +36,15 @@ func (c *consumer) mayHaveFormerConsumer() (bool, error) {
 		return false, err
 	}
 
-	if c.sole.was && queue.Consumers == 1 {
-		if c.sole.waitUntil.IsZero() {
-			c.sole.waitUntil = time.Now().Add(formerConsumerTimeout)
+	if c.formerConsumer.wasOnlyConsumer && queue.Consumers == 1 {
+		if c.formerConsumer.waitUntil.IsZero() {
+			c.formerConsumer.waitUntil = time.Now().Add(formerConsumerTimeout)
 		}
-		if time.Now().Before(c.sole.waitUntil) {
+		if time.Now().Before(c.formerConsumer.waitUntil) {
 			return true, nil
 		}
 	}
 
-	c.sole = soleConsumer{was: queue.Consumers == 0}
+	c.formerConsumer = formerConsumerCheck{wasOnlyConsumer: queue.Consumers == 0}
 	return false, nil
 }

@@ -19,16 +19,16 @@ func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapte
 	return newConnection(connection, cfg.Credentials, subscriberWriteTimeout, logger)
 }
 
-// undecodable reports whether the driver closed the connection because it could not decode data
+// isUndecodable reports whether the driver closed the connection because it could not decode data
 // from the broker, such as a message with too many headers.
-func undecodable(why error) bool {
-	var said *amqp.Error
-	if !errors.As(why, &said) || said.Server {
+func isUndecodable(why error) bool {
+	var amqpErr *amqp.Error
+	if !errors.As(why, &amqpErr) || amqpErr.Server {
 		return false
 	}
 
 	for _, cause := range []error{amqp.ErrSyntax, amqp.ErrFrame, amqp.ErrFrameTooLarge, amqp.ErrUnexpectedFrame} {
-		if strings.Contains(said.Reason, cause.Error()) {
+		if strings.Contains(amqpErr.Reason, cause.Error()) {
 			return true
 		}
 	}
@@ -36,8 +36,8 @@ func undecodable(why error) bool {
 	return false
 }
 
-// lostOverMessages counts the connection losses caused by messages that the driver cannot decode.
-func (c *connection) lostOverMessages() int64 {
+// countUndecodableLosses counts the connection losses caused by messages that the driver cannot decode.
+func (c *connection) countUndecodableLosses() int64 {
 	c.mu.Lock()
 	conn := c.conn
 	watched := c.watched
@@ -45,7 +45,7 @@ func (c *connection) lostOverMessages() int64 {
 	if conn != nil && conn.IsClosed() {
 		<-watched
 	}
-	return c.lostOverMessage.Load()
+	return c.undecodableLosses.Load()
 }
 
 // isolate handles a connection that the AMQP driver closed because it could not decode a message.
@@ -64,25 +64,25 @@ func (q *subscription) isolate(why error) {
 		// Auto-delete and exclusive queues keep their prefetch count, because restoring it later
 		// requires canceling the consumer, which could delete such a queue.
 		if !s.cfg.Queue.AutoDelete && !s.cfg.Queue.Exclusive {
-			q.narrow = q.prefetch()
+			q.singleFetchesLeft = q.prefetch()
 		}
-		logQueueBlocked.Log(s.logger, why, q.fields())
+		logQueueBlocked.Log(s.logger, why, q.logFields())
 		return
 	}
 
-	logUndecodable.Log(s.logger, why, q.fields())
+	logUndecodable.Log(s.logger, why, q.logFields())
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if !s.closed {
 		q.connection = newSubscriberConnection(s.cfg, s.logger)
-		s.isolated = append(s.isolated, q.connection)
+		s.dedicated = append(s.dedicated, q.connection)
 	}
 }
 
-// rejoin closes the subscription's dedicated connection, if any, and returns to the shared
+// useSharedConnection closes the subscription's dedicated connection, if any, and returns to the shared
 // connection.
-func (q *subscription) rejoin() {
+func (q *subscription) useSharedConnection() {
 	s := q.subscriber
 	if q.connection == s.connection {
 		return
@@ -95,5 +95,5 @@ func (q *subscription) rejoin() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.isolated = slices.DeleteFunc(s.isolated, func(c *connection) bool { return c == own })
+	s.dedicated = slices.DeleteFunc(s.dedicated, func(c *connection) bool { return c == own })
 }

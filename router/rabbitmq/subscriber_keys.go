@@ -18,7 +18,7 @@ import (
 //
 //   - A message waits in its key's lane until the previous message is acked.
 //   - A nacked message is delivered again from the process. If it were requeued, the prefetched
-//     messages with its key would overtake it. See [consumer.failed] for the exceptions.
+//     messages with its key would overtake it. See [consumer.handleFailure] for the exceptions.
 //   - Waiting messages return to the broker only when the channel closes. That requeues them in
 //     order, before a standby consumer becomes active. See [consumer.watchTimeout].
 
@@ -34,43 +34,43 @@ const (
 	maxLaneWait = 10 * time.Minute
 )
 
-// byKey reports whether the subscription delivers concurrently and keeps the order of each key.
-func (q *subscription) byKey() bool { return q.keyOf != nil }
+// ordersByKey reports whether the subscription delivers concurrently and keeps the order of each key.
+func (q *subscription) ordersByKey() bool { return q.keyOf != nil }
 
-// keyed is a message of a subscription that orders by key, from its arrival to its ack.
-type keyed struct {
+// keyedMessage is a message of a subscription that orders by key, from its arrival to its ack.
+type keyedMessage struct {
 	// template is copied for each delivery. It is nacked when the first delivery has ended, for
 	// [subscription.awaitRescued].
-	template *message.Message
-	tag      uint64
-	key      string
-	arrived  time.Time
-	unread   *delivery.Unreadable
-	counted  int64 // the delivery count that the broker has reported
-	failures int64 // failed deliveries from the process, which the broker has not counted
-	nacked   bool
-	detached bool
+	template      *message.Message
+	tag           uint64
+	key           string
+	arrived       time.Time
+	unreadable    *delivery.Unreadable
+	deliveryCount int64 // the delivery count that the broker has reported
+	failures      int64 // failed deliveries from the process, which the broker has not counted
+	wasNacked     bool
+	detached      bool
 }
 
 // detach tells the consumer that the message no longer needs the channel. Only the message's goroutine calls it.
-func (c *consumer) detach(k *keyed) {
+func (c *consumer) detach(k *keyedMessage) {
 	if !k.detached {
 		k.detached = true
-		c.handed.Done()
+		c.unsettled.Done()
 	}
 }
 
 // enqueue adds a message to its lane. The prefetch count limits the number of waiting messages.
-func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delivery.Unreadable) {
+func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *delivery.Unreadable) {
 	transport.MarkRedelivered(msg, d.Redelivered)
-	k := &keyed{
-		template: msg,
-		tag:      d.DeliveryTag,
-		arrived:  time.Now(),
-		unread:   unread,
-		counted:  deliveryCount(d),
+	k := &keyedMessage{
+		template:      msg,
+		tag:           d.DeliveryTag,
+		arrived:       time.Now(),
+		unreadable:    unreadable,
+		deliveryCount: deliveryCount(d),
 	}
-	if unread == nil {
+	if unreadable == nil {
 		k.key = c.keyOf(msg)
 	}
 	if c.needsRescue(d) {
@@ -88,8 +88,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delive
 		}
 	}
 
-	c.acks.handed(k.tag)
-	c.handed.Add(1)
+	c.acks.track(k.tag)
+	c.unsettled.Add(1)
 
 	turn, leave := c.lanes.Join(k.key)
 	go func() {
@@ -107,7 +107,7 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unread *delive
 }
 
 // deliverUntilSettled delivers a message until it is acked or rejected, or the consumer is halted.
-func (c *consumer) deliverUntilSettled(k *keyed) {
+func (c *consumer) deliverUntilSettled(k *keyedMessage) {
 	for {
 		delay, again := c.deliverOnce(k)
 		k.template.Nack()
@@ -118,7 +118,7 @@ func (c *consumer) deliverUntilSettled(k *keyed) {
 		if !timeutil.Sleep(c.halted, delay) {
 			return
 		}
-		k.nacked = true
+		k.wasNacked = true
 	}
 }
 
@@ -127,10 +127,10 @@ func (c *consumer) deliverUntilSettled(k *keyed) {
 //
 // The delay is 100 ms, or a second if the message was not handled or the router overrides the
 // queue's dead-lettering. A failed message with an empty key is requeued immediately.
-func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
+func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool) {
 	select {
-	case c.places <- struct{}{}:
-		defer func() { <-c.places }()
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
 	case <-c.halted.Done():
 		return 0, false
 	}
@@ -138,8 +138,8 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 
-	msg, r := c.copyOf(ctx, k)
-	if c.halted.Err() != nil || c.ending() { // select does not prefer this case
+	msg, r := c.copyForDelivery(ctx, k)
+	if c.halted.Err() != nil || c.isEnding() { // select does not prefer this case
 		return 0, false
 	}
 
@@ -157,9 +157,9 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 		if r.givenBack.Load() {
 			return minRedeliveryDelay, true
 		}
-		return nackDelay, c.failed(k)
+		return nackDelay, c.handleFailure(k)
 
-	case <-c.gone:
+	case <-c.channelGone:
 		// The broker redelivers the message. The redelivery waits in the lane until this handler ends.
 		c.detach(k)
 		c.awaitHandler(msg)
@@ -168,10 +168,10 @@ func (c *consumer) deliverOnce(k *keyed) (delay time.Duration, again bool) {
 	return 0, false
 }
 
-// failed reports whether a failed message must be delivered again from the process. If not, it
+// handleFailure reports whether a failed message must be delivered again from the process. If not, it
 // rejects the message. The broker cannot count deliveries from the process, so failed applies the
 // queue's delivery limit.
-func (c *consumer) failed(k *keyed) (again bool) {
+func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	const (
 		requeue    = true
 		deadLetter = false
@@ -179,17 +179,17 @@ func (c *consumer) failed(k *keyed) (again bool) {
 	cfg := c.subscriber.cfg
 
 	k.failures++
-	limit, limited := cfg.failureLimit(k.counted > 0)
-	exhausted := limited && k.counted+k.failures > limit
+	limit, limited := cfg.failureLimit(k.deliveryCount > 0)
+	exhausted := limited && k.deliveryCount+k.failures > limit
 
-	neverRequeued := cfg.Consume.NoRequeueOnNack || k.unread.Rejected()
+	neverRequeued := cfg.Consume.NoRequeueOnNack || k.unreadable.Rejected()
 	if neverRequeued || (exhausted && cfg.hasDeadLetterExchange()) {
 		c.acks.reject(k.tag, deadLetter)
 		return false
 	}
 
 	// The message stays unacked, and the channel's close requeues it.
-	if c.ending() {
+	if c.isEnding() {
 		return true
 	}
 
@@ -214,33 +214,33 @@ func (c *consumer) failed(k *keyed) (again bool) {
 // That is so after 10 minutes without an ack, even if Retry.Aside is off. Without a dead-letter
 // exchange, it is also so when failures have used half of a known delivery limit. To make the limit
 // known, declare the queue's type or set DeliveryLimit.
-func (c *consumer) mustStore(k *keyed) bool {
+func (c *consumer) mustStore(k *keyedMessage) bool {
 	if k.tag <= c.rescueUpTo.Load() {
 		return true
 	}
 
 	cfg := c.subscriber.cfg
-	_, limited := cfg.failureLimit(k.counted > 0)
-	threshold := cfg.rescueCount()
-	nearLimit := limited && threshold > 0 && k.counted+k.failures >= threshold
+	_, limited := cfg.failureLimit(k.deliveryCount > 0)
+	threshold := cfg.rescueThreshold()
+	nearLimit := limited && threshold > 0 && k.deliveryCount+k.failures >= threshold
 
 	atRisk := nearLimit || time.Since(k.arrived) > maxLaneWait
 	return atRisk && c.rescue != nil && c.rescue.Possible(c.ctx)
 }
 
-// copyOf returns the message for one delivery. A handler can modify it without affecting the next.
-func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *receipt) {
+// copyForDelivery returns the message for one delivery. A handler can modify it without affecting the next.
+func (c *consumer) copyForDelivery(ctx context.Context, k *keyedMessage) (*message.Message, *deliveryState) {
 	msg := k.template.Copy()
 	msg.Payload = bytes.Clone(msg.Payload)
 
-	if k.nacked { // the router then keeps the message out of shared transactions
+	if k.wasNacked { // the router then keeps the message out of shared transactions
 		transport.MarkRedelivered(msg, true)
 		msg.Metadata[MetadataRedelivered] = "true"
 	}
 
-	r := new(receipt)
+	r := new(deliveryState)
 	msg.SetContext(r.attach(ctx, delivery.Receipt{
-		Unreadable:  k.unread,
+		Unreadable:  k.unreadable,
 		Rescue:      c.mustStore(k),
 		Keyed:       true,
 		OrderingKey: k.key,
@@ -252,7 +252,7 @@ func (c *consumer) copyOf(ctx context.Context, k *keyed) (*message.Message, *rec
 // finishRunning gives the running handlers of a halted consumer up to CloseTimeout, so that their
 // acks are sent before the channel closes. A slower handler continues, and its message is redelivered.
 func (c *consumer) finishRunning() {
-	c.report(nil, nil) // the closed channel is not an outage
+	c.reportState(nil, nil) // the closed channel is not an outage
 
 	settled := c.notifySettled()
 	timeutil.Sleep(context.Background(), c.subscriber.cfg.CloseTimeout, settled)

@@ -30,7 +30,7 @@ func (c SubscriberConfig) deliveryLimit() (limit int64, configured bool) {
 	if c.DeliveryLimit != 0 {
 		return int64(c.DeliveryLimit), true
 	}
-	return integer(c.Queue.Arguments["x-delivery-limit"])
+	return integerArgument(c.Queue.Arguments["x-delivery-limit"])
 }
 
 func (c SubscriberConfig) hasDeadLetterExchange() bool {
@@ -41,24 +41,24 @@ func (c SubscriberConfig) hasDeadLetterExchange() bool {
 // failureLimit returns how often the broker redelivers a failed message. limited is false unless the
 // queue is known to have a limit. counts is set if the broker has reported a delivery count, as only
 // a quorum queue does.
-func (c SubscriberConfig) failureLimit(counts bool) (limit int64, limited bool) {
+func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limited bool) {
 	if c.DeliveryLimit > 0 {
 		return int64(c.DeliveryLimit), true
 	}
-	if limit, configured := integer(c.Queue.Arguments["x-delivery-limit"]); configured {
+	if limit, configured := integerArgument(c.Queue.Arguments["x-delivery-limit"]); configured {
 		return limit, limit >= 0
 	}
-	return defaultDeliveryLimit, counts || c.Queue.Arguments["x-queue-type"] == "quorum"
+	return defaultDeliveryLimit, hasDeliveryCount || c.Queue.Arguments["x-queue-type"] == "quorum"
 }
 
-// rescueCount returns the delivery count at which a message is moved into the inbox: half of the
+// rescueThreshold returns the delivery count at which a message is moved into the inbox: half of the
 // delivery limit. It returns 0 if the queue is classic, is unlimited or has a dead-letter exchange.
 // A queue without a type is treated as a quorum queue, because that may be the virtual host's
 // default.
 //
 // A limit of 6 leaves only four deliveries for the move, and a large prefetch count takes longer to
 // store.
-func (c SubscriberConfig) rescueCount() int64 {
+func (c SubscriberConfig) rescueThreshold() int64 {
 	limit, configured := c.deliveryLimit()
 	if !configured {
 		limit = defaultDeliveryLimit
@@ -79,7 +79,7 @@ func deliveryCount(d amqp.Delivery) int64 {
 	if !d.Redelivered { // a republished message can carry the header of its former queue
 		return 0
 	}
-	count, _ := strconv.ParseInt(text(d.Headers["x-delivery-count"]), 10, 64)
+	count, _ := strconv.ParseInt(headerText(d.Headers["x-delivery-count"]), 10, 64)
 	return count
 }
 
@@ -88,11 +88,11 @@ func (q *subscription) warnOfSettings() {
 	cfg := q.subscriber.cfg
 
 	if !cfg.Queue.Durable && cfg.declaresQueue() {
-		transport.LogQueueNotDurable.Log(q.riskLogger, q.fields())
+		transport.LogQueueNotDurable.Log(q.riskLogger, q.logFields())
 	}
 
 	if cfg.Consume.NoRequeueOnNack && !cfg.hasDeadLetterExchange() {
-		logNoDeadLetterExchange.Log(q.riskLogger, q.fields())
+		logNoDeadLetterExchange.Log(q.riskLogger, q.logFields())
 	}
 
 	_, limitConfigured := cfg.deliveryLimit()
@@ -100,20 +100,20 @@ func (q *subscription) warnOfSettings() {
 	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
 		// Under Strict, this fails startup only if no inbox can store the messages near the limit.
 		cannotRescue := q.rescue == nil || !q.rescue.Planned
-		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.fields())
+		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.logFields())
 	}
 
-	ordered := q.inOrder() || q.byKey()
+	ordered := q.inOrder() || q.ordersByKey()
 
-	limit, _ := integer(cfg.Queue.Arguments["x-delivery-limit"])
+	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])
 	if ordered && limit < 0 {
-		logUnlimitedReorders.Log(q.riskLogger, q.fields())
+		logUnlimitedReorders.Log(q.riskLogger, q.logFields())
 	}
 
 	retryType := cfg.Queue.Arguments["x-delayed-retry-type"]
 	delaysRetries := retryType != nil && retryType != "disabled"
 	if ordered && delaysRetries {
-		logDelayedRetryReorders.Log(q.riskLogger, q.fields())
+		logDelayedRetryReorders.Log(q.riskLogger, q.logFields())
 	}
 }
 
@@ -126,21 +126,21 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 		return false
 	}
 
-	threshold := c.subscriber.cfg.rescueCount()
+	threshold := c.subscriber.cfg.rescueThreshold()
 	if threshold == 0 || count < threshold {
 		return false
 	}
 
 	possible := c.rescue != nil && c.rescue.Possible(c.ctx)
 
-	if !c.loggedLimit {
-		c.loggedLimit = true
+	if !c.loggedNearLimit {
+		c.loggedNearLimit = true
 
 		var line logline.Line = logNearDeliveryLimit
 		if possible {
 			line = logRescued
 		}
-		line.Log(c.riskLogger, c.fields().Add(watermill.LogFields{"delivery_count": count}))
+		line.Log(c.riskLogger, c.logFields().Add(watermill.LogFields{"delivery_count": count}))
 	}
 
 	return possible
@@ -150,11 +150,11 @@ func (c *consumer) needsRescue(d amqp.Delivery) bool {
 // [consumer.scan] reads. It returns 0 if no scan is needed. Only the first consumer of a
 // subscription scans the queue.
 func (c *consumer) countReady() (int, error) {
-	if c.rescue == nil || c.scanned || c.subscriber.cfg.rescueCount() == 0 {
+	if c.rescue == nil || c.scanned || c.subscriber.cfg.rescueThreshold() == 0 {
 		return 0, nil
 	}
 
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	queue, err := inspectQueue(c.channel, c.queue)
@@ -168,7 +168,7 @@ func (c *consumer) countReady() (int, error) {
 func (c *consumer) scan() (others []amqp.Delivery) {
 	defer c.endScan()
 
-	left := c.ready
+	left := c.readyMessages
 	for left > 0 && len(others) < c.prefetch() {
 		select {
 		case d, open := <-c.deliveries:
@@ -179,7 +179,7 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 			left--
 
 			if !c.needsRescue(d) {
-				c.acks.handed(d.DeliveryTag) // keeps the acks of later messages from covering it
+				c.acks.track(d.DeliveryTag) // keeps the acks of later messages from covering it
 				others = append(others, d)
 				if !d.Redelivered {
 					return others
@@ -187,7 +187,7 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 				continue
 			}
 
-			if c.byKey() { // store the earlier messages too, because d must not overtake them
+			if c.ordersByKey() { // store the earlier messages too, because d must not overtake them
 				c.rescueUpTo.Store(d.DeliveryTag)
 				c.passAll(others)
 				others = nil
@@ -244,12 +244,12 @@ func (q *subscription) awaitRescued() bool {
 
 // trackRescue adds msg to the messages that awaitRescued waits for.
 func (q *subscription) trackRescue(msg *message.Message) {
-	q.rescuing = slices.DeleteFunc(q.rescuing, settled)
+	q.rescuing = slices.DeleteFunc(q.rescuing, isSettled)
 	q.rescuing = append(q.rescuing, msg)
 }
 
-// settled reports whether msg is acked or nacked.
-func settled(msg *message.Message) bool {
+// isSettled reports whether msg is acked or nacked.
+func isSettled(msg *message.Message) bool {
 	select {
 	case <-msg.Acked():
 		return true

@@ -21,12 +21,12 @@ func init() {
 	}
 }
 
-// original encodes an AMQP delivery, without its payload, as a string. [Subscriber.reread] uses the
+// encodeOriginal encodes an AMQP delivery, without its payload, as a string. [Subscriber.unmarshalAgain] uses the
 // string to unmarshal the message again when it is replayed.
-func original(d amqp.Delivery) string {
+func encodeOriginal(d amqp.Delivery) string {
 	d.Acknowledger = nil
 	d.Body = nil
-	d.Headers, _ = replace(d.Headers, nil, void{}).(amqp.Table)
+	d.Headers, _ = replaceNested(d.Headers, nil, void{}).(amqp.Table)
 
 	var written strings.Builder
 	text := base64.NewEncoder(base64.StdEncoding, &written)
@@ -47,19 +47,19 @@ func original(d amqp.Delivery) string {
 	return written.String()
 }
 
-// replace copies the header value in, replacing from (nil or void{}) with to at any nesting depth.
-func replace(in, from, to any) any {
+// replaceNested copies the header value in, replacing from (nil or void{}) with to at any nesting depth.
+func replaceNested(in, from, to any) any {
 	switch value := in.(type) {
 	case amqp.Table:
 		table := make(amqp.Table, len(value))
 		for key, v := range value {
-			table[key] = replace(v, from, to)
+			table[key] = replaceNested(v, from, to)
 		}
 		return table
 	case []any:
 		list := make([]any, len(value))
 		for i, v := range value {
-			list[i] = replace(v, from, to)
+			list[i] = replaceNested(v, from, to)
 		}
 		return list
 	case nil, void:
@@ -71,11 +71,11 @@ func replace(in, from, to any) any {
 	return in
 }
 
-// reread rebuilds a delivery that could not be unmarshaled, and passes it to the configured
+// unmarshalAgain rebuilds a delivery that could not be unmarshaled, and passes it to the configured
 // marshaler again.
 //
 // The router has stored such a message as dead, under a generated ID that starts with "invalid-".
-func (s *Subscriber) reread(payload []byte, original string) (*message.Message, error) {
+func (s *Subscriber) unmarshalAgain(payload []byte, original string) (*message.Message, error) {
 	d, err := decodeOriginal(original)
 	if err != nil {
 		return nil, fmt.Errorf("the stored AMQP headers are missing or truncated: %w", err)
@@ -97,6 +97,6 @@ func decodeOriginal(encoded string) (amqp.Delivery, error) {
 		return amqp.Delivery{}, err
 	}
 
-	d.Headers, _ = replace(d.Headers, void{}, nil).(amqp.Table)
+	d.Headers, _ = replaceNested(d.Headers, void{}, nil).(amqp.Table)
 	return d, nil
 }

@@ -40,12 +40,12 @@ func TestD6_RereadAsItCame(t *testing.T) {
 	s, err := NewSubscriber(SubscriberConfig{Config: cfg}, nil)
 	require.NoError(t, err)
 
-	msg, err := s.reread(came.Body, original(came))
+	msg, err := s.unmarshalAgain(came.Body, encodeOriginal(came))
 	require.NoError(t, err)
 	require.Equal(t, "m", msg.UUID)
 	require.Equal(t, came, seen)
 
-	_, err = s.reread(nil, "unknown")
+	_, err = s.unmarshalAgain(nil, "unknown")
 	require.Error(t, err)
 	require.NoError(t, s.Close())
 }

@@ -52,8 +52,8 @@ func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 	return len(s.consumers) > 0, nil
 }
 
-// report records for Ping that c is consuming. If c is nil, it records err as the reason.
-func (q *subscription) report(c *consumer, err error) {
+// reportState records for Ping that c is consuming. If c is nil, it records err as the reason.
+func (q *subscription) reportState(c *consumer, err error) {
 	state := consumerState{err: err}
 	if c != nil {
 		state = consumerState{channel: c.channel}
@@ -64,8 +64,8 @@ func (q *subscription) report(c *consumer, err error) {
 	s.consumers[q] = state
 }
 
-// unreport removes an ended subscription from those that Ping checks.
-func (q *subscription) unreport() {
+// removeState removes an ended subscription from those that Ping checks.
+func (q *subscription) removeState() {
 	s := q.subscriber
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,7 +13,7 @@ func (s *Subscriber) TransportProperties(string) transport.Properties {
 
 // TransportProperties implements [transport.Describer].
 func (w *window) TransportProperties(string) transport.Properties {
-	return w.properties(w.n)
+	return w.properties(w.inFlight)
 }
 
 func (s *Subscriber) properties(inFlight int) transport.Properties {

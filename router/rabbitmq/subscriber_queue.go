@@ -14,50 +14,50 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// queue identifies a queue on a broker, regardless of the user or subscriber that consumes it.
-type queue struct {
+// queueID identifies a queue on a broker, regardless of the user or subscriber that consumes it.
+type queueID struct {
 	host  string
 	port  int
 	vhost string
 	name  string
 }
 
-// queueOf returns the identity of the named queue at address. If address lists several nodes, it
+// queueIDOf returns the identity of the named queue at address. If address lists several nodes, it
 // uses the URL that sorts first, so that the order of the nodes does not matter.
-func queueOf(address, name string) queue {
+func queueIDOf(address, name string) queueID {
 	var urls []string
 	for _, url := range amqpurl.Split(address) {
 		urls = append(urls, amqpurl.ExpandHosts(url)...)
 	}
 	u, _ := amqp.ParseURI(slices.Min(urls)) // validate has checked the addresses
-	return queue{host: u.Host, port: u.Port, vhost: u.Vhost, name: name}
+	return queueID{host: u.Host, port: u.Port, vhost: u.Vhost, name: name}
 }
 
-// consumed holds the subscriptions of this process. It is global, because handlers with
+// queueUsers holds the subscriptions of this process. It is global, because handlers with
 // separate subscribers can still share a queue.
-var consumed = struct {
+var queueUsers = struct {
 	sync.Mutex
 	queues map[<-chan struct{}]queueUser // by the subscription's Done channel
 }{queues: map[<-chan struct{}]queueUser{}}
 
 // queueUser describes a subscription for warnOfSharedQueue.
 type queueUser struct {
-	queue  queue
+	queue  queueID
 	policy *logline.Policy
 	logger watermill.LoggerAdapter
 	fields watermill.LogFields
 }
 
-// subscribe records a subscription that lasts until done is closed, and returns the queue's other
+// register records a subscription that lasts until done is closed, and returns the queue's other
 // subscriptions.
-func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
-	consumed.Lock()
-	defer consumed.Unlock()
+func (u queueUser) register(done <-chan struct{}) (others []queueUser) {
+	queueUsers.Lock()
+	defer queueUsers.Unlock()
 
-	for ended, other := range consumed.queues {
+	for ended, other := range queueUsers.queues {
 		select {
 		case <-ended:
-			delete(consumed.queues, ended)
+			delete(queueUsers.queues, ended)
 		default:
 			if other.queue == u.queue {
 				others = append(others, other)
@@ -65,22 +65,22 @@ func (u queueUser) subscribe(done <-chan struct{}) (others []queueUser) {
 		}
 	}
 
-	consumed.queues[done] = u
+	queueUsers.queues[done] = u
 	return others
 }
 
 // warnOfSharedQueue logs a warning if another subscription in this process consumes the queue.
 func (q *subscription) warnOfSharedQueue(policy *logline.Policy) {
 	own := queueUser{
-		queue:  queueOf(q.subscriber.cfg.Connection.AmqpURI, q.queue),
+		queue:  queueIDOf(q.subscriber.cfg.Connection.AmqpURI, q.queue),
 		policy: policy,
 		logger: q.riskLogger,
-		fields: q.fields(),
+		fields: q.logFields(),
 	}
-	others := own.subscribe(q.ctx.Done())
+	others := own.register(q.ctx.Done())
 
-	q.shared = len(others) > 0
-	if !q.shared {
+	q.sharesQueue = len(others) > 0
+	if !q.sharesQueue {
 		return
 	}
 
@@ -114,24 +114,24 @@ const (
 //
 // It uses a separate channel and ignores errors, so that the check cannot fail the subscription.
 func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
-	if !q.checkConsumers || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
+	if !q.mustCheckCompetitors || q.subscriber.cfg.Queue.Arguments["x-single-active-consumer"] == true {
 		return
 	}
-	q.checkConsumers = false
+	q.mustCheckCompetitors = false
 
-	channel, err := q.connection.channel(ctx)
+	channel, err := q.connection.openChannel(ctx)
 	if err != nil {
 		return
 	}
 	defer func() {
-		stopTimeout := q.connection.bound()
+		stopTimeout := q.connection.startCallTimeout()
 		defer stopTimeout()
 
 		_ = channel.Close()
 	}()
 
 	for recounts := 0; ; recounts++ {
-		stopTimeout := q.connection.bound()
+		stopTimeout := q.connection.startCallTimeout()
 		state, err := inspectQueue(channel, q.queue)
 		stopTimeout()
 		if err != nil {
@@ -142,8 +142,8 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 		}
 
 		// If the other consumer is a subscription of this process, it will not disappear.
-		if q.shared || recounts == consumerRecounts {
-			fields := q.fields().Add(watermill.LogFields{"consumers": state.Consumers + 1}) // including this one
+		if q.sharesQueue || recounts == consumerRecounts {
+			fields := q.logFields().Add(watermill.LogFields{"consumers": state.Consumers + 1}) // including this one
 			transport.LogCompetingConsumers.Log(q.riskLogger, fields)
 			return
 		}

@@ -14,22 +14,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// receipt is the state of one delivery that its context carries.
-type receipt struct {
+// deliveryState is the state of one delivery that its context carries.
+type deliveryState struct {
 	ctx       delivery.ReceiptContext
 	givenBack atomic.Bool
 }
 
 // attach returns the context of the delivery. It must be called only once.
-func (r *receipt) attach(ctx context.Context, info delivery.Receipt) context.Context {
+func (r *deliveryState) attach(ctx context.Context, info delivery.Receipt) context.Context {
 	info.GivenBack = &r.givenBack
 	r.ctx = delivery.ReceiptContext{Context: ctx, Receipt: info}
 	return &r.ctx
 }
 
-// passed is a delivery of a subscription that does not order by key.
-type passed struct {
-	receipt
+// unkeyedDelivery is a delivery of a subscription that does not order by key.
+type unkeyedDelivery struct {
+	deliveryState
 	msg     *message.Message
 	tag     uint64
 	headers amqp.Table
@@ -37,39 +37,39 @@ type passed struct {
 }
 
 // await waits for the handler's ack or nack and sends it to the broker.
-func (c *consumer) await(p *passed) {
+func (c *consumer) await(p *unkeyedDelivery) {
 	defer p.cancel()
 
 	select {
 	case <-p.msg.Acked():
 		c.suspendBeforeAck()
 		c.acks.ack(p.tag)
-		c.handed.Done()
+		c.unsettled.Done()
 
 	case <-p.msg.Nacked():
 		if p.givenBack.Load() {
 			// The delay runs in a goroutine, so that the message's slot is freed.
 			go func() {
-				defer c.handed.Done()
+				defer c.unsettled.Done()
 				c.requeueUnhandled(p)
 			}()
 		} else {
 			// The router rejects an unreadable message if it has no place to store it.
 			requeue := !c.subscriber.cfg.Consume.NoRequeueOnNack && !p.ctx.Receipt.Unreadable.Rejected()
-			c.fail(p.tag, requeue)
-			c.handed.Done()
+			c.rejectFailed(p.tag, requeue)
+			c.unsettled.Done()
 		}
 
-	case <-c.gone:
+	case <-c.channelGone:
 		// The channel is closed or CloseTimeout has expired, so the broker redelivers the message.
 		// The handler may still commit, which makes the redelivery a duplicate. The message counts
 		// toward the in-flight limit until its handler finishes, so that a reconnect does not start
 		// more handlers than the limit allows.
-		c.handed.Done()
+		c.unsettled.Done()
 		c.awaitHandler(p.msg)
 	}
 
-	<-c.places
+	<-c.slots
 }
 
 // awaitHandler waits until msg is acked or nacked, or the subscription's context is canceled.
@@ -82,18 +82,18 @@ func (c *consumer) awaitHandler(msg *message.Message) {
 }
 
 // requeueUnhandled returns a message to its queue, after a delay, on behalf of [Subscriber.GiveBack].
-func (c *consumer) requeueUnhandled(p *passed) {
+func (c *consumer) requeueUnhandled(p *unkeyedDelivery) {
 	c.delayRequeue(redeliveryDelay(p.headers))
 
 	// In both cases, the channel's close requeues the message.
-	if c.returnsOnClose() {
+	if c.requeuesByClosing() {
 		return
 	}
 	if c.suspendByClosing() {
 		return
 	}
 
-	c.acks.giveBack(p.tag)
+	c.acks.requeue(p.tag)
 }
 
 // These limits apply to the delay before GiveBack requeues a message. Without a delay, the broker
@@ -111,7 +111,7 @@ const (
 func redeliveryDelay(headers amqp.Table) time.Duration {
 	const maxDoublings = 16 // keeps the shift from overflowing
 
-	count, _ := strconv.Atoi(text(headers["x-delivery-count"]))
+	count, _ := strconv.Atoi(headerText(headers["x-delivery-count"]))
 	doublings := min(max(count, 0), maxDoublings)
 	return min(minRedeliveryDelay<<doublings, maxRedeliveryDelay)
 }
@@ -122,22 +122,22 @@ func redeliveryDelay(headers amqp.Table) time.Duration {
 func (c *consumer) delayRequeue(d time.Duration) {
 	select {
 	case <-time.After(d):
-	case <-c.cancelled:
+	case <-c.canceledAtStop:
 		return
-	case <-c.gone:
+	case <-c.channelGone:
 		return
 	}
 
-	if c.ending() {
+	if c.isEnding() {
 		select {
-		case <-c.cancelled:
-		case <-c.gone:
+		case <-c.canceledAtStop:
+		case <-c.channelGone:
 		}
 	}
 }
 
-// ending reports whether the subscription's context is canceled or the subscriber is being closed.
-func (c *consumer) ending() bool {
+// isEnding reports whether the subscription's context is canceled or the subscriber is being closed.
+func (c *consumer) isEnding() bool {
 	select {
 	case <-c.ctx.Done():
 		return true
@@ -148,27 +148,27 @@ func (c *consumer) ending() bool {
 	}
 }
 
-// fail rejects a message whose handler has failed.
-func (c *consumer) fail(tag uint64, requeue bool) {
+// rejectFailed rejects a message whose handler has failed.
+func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 	if requeue {
 		c.delayRequeue(0)
-		if c.returnsOnClose() {
+		if c.requeuesByClosing() {
 			return
 		}
 	}
 	c.acks.reject(tag, requeue)
 }
 
-// returnsOnClose reports whether a message must be left for the channel's close to requeue. A
+// requeuesByClosing reports whether a message must be left for the channel's close to requeue. A
 // consumer that is not canceled when it stops would receive a nacked message again.
-func (c *consumer) returnsOnClose() bool {
-	return !c.cancelsAtStop() && c.ending()
+func (c *consumer) requeuesByClosing() bool {
+	return !c.cancelsAtStop() && c.isEnding()
 }
 
-// refuse rejects a message that a custom marshaler cannot decode, when there is no router to store
+// rejectUnreadable rejects a message that a custom marshaler cannot decode, when there is no router to store
 // it. The message is not requeued, because it would be redelivered in an endless loop.
-func (c *consumer) refuse(d amqp.Delivery, err error) {
-	fields := c.fields().Add(watermill.LogFields{"message_uuid": inbox.Clean(d.MessageId, inbox.MaxID)})
+func (c *consumer) rejectUnreadable(d amqp.Delivery, err error) {
+	fields := c.logFields().Add(watermill.LogFields{"message_uuid": inbox.Clean(d.MessageId, inbox.MaxID)})
 	logUnmarshalFailed.Log(c.subscriber.logger, err, fields)
 
 	const requeue = false

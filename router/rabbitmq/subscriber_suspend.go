@@ -40,7 +40,7 @@ func (c SubscriberConfig) keepsBacklog() bool {
 // to have a standby, even if a custom topology builder hides the queue's arguments.
 func (q *subscription) mayCancel() bool {
 	// The messages that wait for their ordering key return in order only if the channel closes.
-	if q.byKey() {
+	if q.ordersByKey() {
 		return false
 	}
 
@@ -49,8 +49,8 @@ func (q *subscription) mayCancel() bool {
 	return !mayHaveStandby || arguments["x-queue-type"] == "quorum"
 }
 
-// mustClose reports whether c must close its channel, because the subscription is suspended.
-func (c *consumer) mustClose() bool {
+// mustCloseToSuspend reports whether c must close its channel, because the subscription is suspended.
+func (c *consumer) mustCloseToSuspend() bool {
 	return !c.mayCancel() && !c.suspended.Load() && c.suspension.Active()
 }
 
@@ -95,15 +95,15 @@ func (c *consumer) suspend() bool {
 	// counts a delivery for each. No message is on its way while the prefetch window is full, so
 	// withhold the acks and let the window fill first.
 	unacked, release := c.acks.withhold()
-	prefetched := c.receive(c.prefetch() - unacked)
+	prefetched := c.receiveUpTo(c.prefetch() - unacked)
 	prefetched = append(prefetched, c.cancelConsumer()...)
 	release()
 
 	return c.passAll(prefetched)
 }
 
-// receive returns the next n deliveries, or those that arrive within fillTimeout.
-func (c *consumer) receive(n int) (received []amqp.Delivery) {
+// receiveUpTo returns the next n deliveries, or those that arrive within fillTimeout.
+func (c *consumer) receiveUpTo(n int) (received []amqp.Delivery) {
 	timeout := time.After(fillTimeout)
 	for len(received) < n {
 		select {
@@ -129,12 +129,12 @@ func (c *consumer) suspendBeforeAck() {
 		return
 	}
 
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	const noWait = false
 	c.suspended.Store(true)
-	_ = c.channel.Cancel(c.tag, noWait) // fails only if the channel is closed
+	_ = c.channel.Cancel(c.consumerTag, noWait) // fails only if the channel is closed
 }
 
 // suspendByClosing closes the channel of an ordered consumer if the subscription is suspended, and
@@ -144,11 +144,11 @@ func (c *consumer) suspendByClosing() bool {
 		return false
 	}
 
-	stopTimeout := c.connection.bound()
+	stopTimeout := c.connection.startCallTimeout()
 	defer stopTimeout()
 
 	c.closedToSuspend.Store(true)
-	c.report(nil, nil) // the closed channel is not an outage
+	c.reportState(nil, nil) // the closed channel is not an outage
 	_ = c.channel.Close()
 	return true
 }
@@ -171,7 +171,7 @@ func (c *consumer) resume() (bool, error) {
 	}
 
 	if c.channel.IsClosed() {
-		return false, c.reason()
+		return false, c.whyDeliveriesEnded()
 	}
 
 	c.suspended.Store(false)

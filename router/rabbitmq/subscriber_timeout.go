@@ -32,24 +32,24 @@ var errConsumerTimeout = errors.New("rabbitmq: a message was unacked for almost 
 
 // timeoutReorders reports whether the broker's consumer timeout could change the order of a key.
 func (q *subscription) timeoutReorders() bool {
-	if !q.byKey() || q.subscriber.cfg.Queue.Arguments["x-queue-type"] == "classic" {
+	if !q.ordersByKey() || q.subscriber.cfg.Queue.Arguments["x-queue-type"] == "classic" {
 		return false
 	}
 	return !closesAtTimeout(q.connection.serverVersion())
 }
 
-// ownTimeout returns the consumer timeout that the subscription must apply, or 0. It has no default,
+// enforcedTimeout returns the consumer timeout that the subscription must apply, or 0. It has no default,
 // because each close counts toward the delivery limit, and the broker's timeout may be much longer.
 //
 // It is x-consumer-timeout, in milliseconds, of Consume.Arguments or Queue.Arguments.
-func (q *subscription) ownTimeout() time.Duration {
+func (q *subscription) enforcedTimeout() time.Duration {
 	cfg := q.subscriber.cfg
 	if !q.timeoutReorders() {
 		return 0
 	}
 
 	for _, arguments := range []amqp.Table{cfg.Consume.Arguments, cfg.Queue.Arguments} {
-		if millis, _ := integer(arguments[timeoutArgument]); millis > 0 {
+		if millis, _ := integerArgument(arguments[timeoutArgument]); millis > 0 {
 			return time.Duration(min(millis, maxTimeoutMillis)) * time.Millisecond
 		}
 	}
@@ -66,12 +66,12 @@ func closesAtTimeout(version string) bool {
 	return major < 4 || (major == 4 && minor < 3)
 }
 
-// arguments returns the arguments of basic.consume. They override a timeout that could change the
+// consumeArguments returns the arguments of basic.consume. They override a timeout that could change the
 // order. Only quorum queues accept that argument.
 //
 // If Queue.Arguments declares a quorum queue, the timeout of the server or a policy is thus raised
 // to almost 25 days.
-func (c *consumer) arguments() amqp.Table {
+func (c *consumer) consumeArguments() amqp.Table {
 	cfg := c.subscriber.cfg
 	quorum := cfg.Queue.Arguments["x-queue-type"] == "quorum" || cfg.Consume.Arguments[timeoutArgument] != nil
 	if !quorum || !c.timeoutReorders() {
@@ -85,20 +85,20 @@ func (c *consumer) arguments() amqp.Table {
 }
 
 // watchTimeout closes the channel when a message is overdue, until c.gone is closed. It needs a
-// separate goroutine, because [consumer.handOver] blocks while a rescue waits for the database.
+// separate goroutine, because [consumer.passDeliveries] blocks while a rescue waits for the database.
 func (c *consumer) watchTimeout() (wait func()) {
-	if c.timeout == 0 {
+	if c.consumerTimeout == 0 {
 		return func() {}
 	}
 
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		overdue := c.acks.awaitOverdue(c.timeout, c.gone)
+		overdue := c.acks.awaitOverdue(c.consumerTimeout, c.channelGone)
 		if !overdue {
 			return
 		}
 
-		stopTimeout := c.connection.bound()
+		stopTimeout := c.connection.startCallTimeout()
 		defer stopTimeout()
 
 		c.timedOut.Store(true)
@@ -110,7 +110,7 @@ func (c *consumer) watchTimeout() (wait func()) {
 
 // awaitOverdue waits until a message has been unacked for almost timeout. It returns false if stop
 // is closed first.
-func (a *acks) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
+func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
 	ticker := time.NewTicker(timeout / timeoutSamples)
 	defer ticker.Stop()
 
@@ -122,7 +122,7 @@ func (a *acks) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
 			return false
 		}
 
-		oldest, newest := a.openRange()
+		oldest, newest := a.unsettledRange()
 		if oldest <= history[i] {
 			return true
 		}
@@ -131,12 +131,12 @@ func (a *acks) awaitOverdue(timeout time.Duration, stop <-chan struct{}) bool {
 	}
 }
 
-// openRange returns the lowest and the highest unsettled tag, or math.MaxUint64 and 0 if there is none.
-func (a *acks) openRange() (oldest, newest uint64) {
+// unsettledRange returns the lowest and the highest unsettled tag, or math.MaxUint64 and 0 if there is none.
+func (a *ackBatcher) unsettledRange() (oldest, newest uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	oldest = math.MaxUint64
-	for tag := range a.open {
+	for tag := range a.unsettled {
 		oldest = min(oldest, tag)
 		newest = max(newest, tag)
 	}

@@ -43,24 +43,24 @@ func TestB15_ConsumerTimeoutSettings(t *testing.T) {
 			q.keyOf = func(*message.Message) string { return "key" }
 		}
 
-		c := &consumer{subscription: q, timeout: q.ownTimeout()}
-		assert.Equal(t, test.timeout, c.timeout, name)
-		assert.Equal(t, test.overrides, c.arguments()[timeoutArgument] == int32(maxTimeoutMillis), name)
-		assert.Equal(t, test.consume["x-priority"], c.arguments()["x-priority"], name)
+		c := &consumer{subscription: q, consumerTimeout: q.enforcedTimeout()}
+		assert.Equal(t, test.timeout, c.consumerTimeout, name)
+		assert.Equal(t, test.overrides, c.consumeArguments()[timeoutArgument] == int32(maxTimeoutMillis), name)
+		assert.Equal(t, test.consume["x-priority"], c.consumeArguments()["x-priority"], name)
 		assert.Equal(t, test.consume, s.cfg.Consume.Arguments, name)
 	}
 }
 
 func TestB15_OnlyAnOverdueMessageTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &acks{open: map[uint64]struct{}{}}
+		a := &ackBatcher{unsettled: map[uint64]struct{}{}}
 		overdue := make(chan bool, 1)
 		go func() { overdue <- a.awaitOverdue(30*time.Minute, t.Context().Done()) }()
 		time.Sleep(time.Hour)
 
 		for tag := range uint64(10) {
-			a.handed(tag + 1)
-			a.settle(tag)
+			a.track(tag + 1)
+			a.forget(tag)
 			time.Sleep(25 * time.Minute) // the longest regular wait; see maxLaneWait
 			require.Empty(t, overdue)
 		}
@@ -81,8 +81,8 @@ func TestA23_ScanContinuesPastAnUncountedRedelivery(t *testing.T) {
 		deliveries <- amqp.Delivery{DeliveryTag: 4}
 
 		c := &consumer{
-			subscription: &subscription{subscriber: &Subscriber{}, ctx: t.Context(), places: make(chan struct{}, 4)},
-			deliveries:   deliveries, ready: 4, acks: &acks{open: map[uint64]struct{}{}},
+			subscription: &subscription{subscriber: &Subscriber{}, ctx: t.Context(), slots: make(chan struct{}, 4)},
+			deliveries:   deliveries, readyMessages: 4, acks: &ackBatcher{unsettled: map[uint64]struct{}{}},
 		}
 
 		require.Len(t, c.scan(), 3)

@@ -19,7 +19,7 @@ type TopicTopologyBuilder interface {
 
 // buildTopology declares the exchange, queue and binding for a subscription to topic.
 func (s *Subscriber) buildTopology(channel *amqp.Channel, topic, queue, exchange string) error {
-	if builder, told := s.cfg.TopologyBuilder.(TopicTopologyBuilder); told {
+	if builder, takesTopic := s.cfg.TopologyBuilder.(TopicTopologyBuilder); takesTopic {
 		return builder.BuildTopicTopology(channel, topic, queue, exchange, s.cfg.Config, s.logger)
 	}
 	return s.cfg.TopologyBuilder.BuildTopology(channel, queue, exchange, s.cfg.Config, s.logger)

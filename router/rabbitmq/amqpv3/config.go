@@ -26,7 +26,7 @@ func Config(cfg v3.Config) v2.Config {
 			AmqpConfig: cfg.Connection.AmqpConfig,
 			Reconnect:  (*v2.ReconnectConfig)(cfg.Connection.Reconnect),
 		},
-		Marshaler: marshaler(cfg.Marshaler),
+		Marshaler: marshalerToV2(cfg.Marshaler),
 		Exchange: v2.ExchangeConfig{
 			GenerateName: cfg.Exchange.GenerateName,
 			Type:         cfg.Exchange.Type,
@@ -59,9 +59,9 @@ func Config(cfg v3.Config) v2.Config {
 	}
 }
 
-// original converts a configuration back to v3, for a topology builder. It leaves Marshaler and
+// toV3 converts a configuration back to v3, for a topology builder. It leaves Marshaler and
 // TopologyBuilder unset, because their types are specific to each version.
-func original(cfg v2.Config) v3.Config {
+func toV3(cfg v2.Config) v3.Config {
 	return v3.Config{
 		Connection: v3.ConnectionConfig{
 			AmqpURI:    cfg.Connection.AmqpURI,
@@ -100,10 +100,10 @@ func original(cfg v2.Config) v3.Config {
 	}
 }
 
-// marshaler converts the built-in marshalers of watermill-amqp v3 to their v2 equivalents. Package
+// marshalerToV2 converts the built-in marshalers of watermill-amqp v3 to their v2 equivalents. Package
 // rabbitmq recognizes only those, and replaces their unmarshaling with its own. A custom marshaler
 // is returned unchanged.
-func marshaler(m v3.Marshaler) v2.Marshaler {
+func marshalerToV2(m v3.Marshaler) v2.Marshaler {
 	switch m := m.(type) {
 	case v3.DefaultMarshaler:
 		return v2.DefaultMarshaler(m)

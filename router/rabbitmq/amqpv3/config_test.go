@@ -29,7 +29,7 @@ func TestA14_EveryFieldIsCarried(t *testing.T) {
 
 	given := leaves("", reflect.ValueOf(cfg), map[string]any{})
 	require.Equal(t, given, leaves("", reflect.ValueOf(converted), carried), "v3's fields, and v2's")
-	require.Equal(t, given, leaves("", reflect.ValueOf(original(converted)), back), "on the way back")
+	require.Equal(t, given, leaves("", reflect.ValueOf(toV3(converted)), back), "on the way back")
 	require.Greater(t, len(given), 30)
 }
 

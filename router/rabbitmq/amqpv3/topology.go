@@ -26,8 +26,8 @@ func newTopology(cfg v3.Config) topology {
 	return topology{builder: cfg.TopologyBuilder, marshaler: cfg.Marshaler}
 }
 
-func (t topology) config(cfg v2.Config) v3.Config {
-	c := original(cfg)
+func (t topology) builderConfig(cfg v2.Config) v3.Config {
+	c := toV3(cfg)
 	c.Marshaler = t.marshaler
 	c.TopologyBuilder = t.builder
 	return c
@@ -45,7 +45,7 @@ func (t topology) BuildTopicTopology(channel *amqp.Channel, topic, queueName, ex
 		ExchangeName: exchangeName,
 		RoutingKey:   config.QueueBind.GenerateRoutingKey(topic),
 	}
-	return t.builder.BuildTopology(channel, params, t.config(config), logger)
+	return t.builder.BuildTopology(channel, params, t.builderConfig(config), logger)
 }
 
 // BuildTopology uses the queue name as the topic. It serves callers that do not pass the topic,
@@ -56,5 +56,5 @@ func (t topology) BuildTopology(channel *amqp.Channel, queueName, exchangeName s
 
 // ExchangeDeclare calls the builder's ExchangeDeclare.
 func (t topology) ExchangeDeclare(channel *amqp.Channel, exchangeName string, config v2.Config) error {
-	return t.builder.ExchangeDeclare(channel, exchangeName, t.config(config))
+	return t.builder.ExchangeDeclare(channel, exchangeName, t.builderConfig(config))
 }
