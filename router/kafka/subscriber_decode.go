@@ -3,13 +3,10 @@ package kafka
 import (
 	"bytes"
 	"cmp"
-	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -123,38 +120,6 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 	return msg, nil
 }
 
-// setID gives msg the ID of its record, unless that would displace the fallback that the application's
-// MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
-func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
-	needed := true
-	replaced := false
-	msg.UUID = recordID(r)
-
-	if q.rules.MessageID != nil {
-		msg.SetContext(modapi.WithRecord(q.ctx, describeRecord(r)))
-		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
-	}
-
-	if replaced {
-		msg.UUID = ""
-		return
-	}
-
-	q.logDerivedOnce.Do(func() { logIDDerived.Log(q.logger, q.logFields()) })
-
-	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
-	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
-	// Strict does not reject the record, because a reset of the offsets looks like a switch.
-	if needed && q.switchedClients.Load() {
-		alreadyReported := q.switchReported.Swap(true)
-		if !alreadyReported {
-			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.logFields())
-		}
-	}
-}
-
-var errSwitched = errors.New("the group has used another client before, or its offsets were reset")
-
 func describeRecord(r *kgo.Record) modapi.Record {
 	return modapi.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
 }
@@ -179,61 +144,4 @@ func cloneBoth(a, b []byte) (_, _ []byte) {
 	}
 	both := slices.Concat(a, b)
 	return both[:len(a):len(a)], both[len(a):]
-}
-
-// recordID returns the ID of a record that has none. The digest distinguishes records that have the
-// same offset because their topic was recreated or truncated. Inbox rows contain it, so it must not change.
-func recordID(r *kgo.Record) string {
-	digest := sha256.New()
-	digest.Write(fmt.Appendf(nil, "%s %d %x ", r.Topic, r.Timestamp.UnixMilli(), r.Key))
-	digest.Write(r.Value)
-	return modapi.DerivedUUID(r.Topic, r.Partition, r.Offset, [8]byte(digest.Sum(nil)))
-}
-
-// originalRecord is an undecodable record without its value. Dead messages contain it, so its format must
-// not change.
-type originalRecord struct {
-	Topic     string      `json:"topic"`
-	Partition int32       `json:"partition"`
-	Offset    int64       `json:"offset"`
-	Timestamp int64       `json:"timestamp_ms"`
-	Key       []byte      `json:"key"`
-	Headers   [][2][]byte `json:"headers"`
-}
-
-func encodeOriginal(r *kgo.Record) string {
-	o := originalRecord{
-		Topic:     r.Topic,
-		Partition: r.Partition,
-		Offset:    r.Offset,
-		Timestamp: r.Timestamp.UnixMilli(),
-		Key:       r.Key,
-	}
-	for _, h := range r.Headers {
-		o.Headers = append(o.Headers, [2][]byte{[]byte(h.Key), h.Value})
-	}
-	encoded, _ := json.Marshal(o) // these types cannot fail
-	return string(encoded)
-}
-
-// decodeAgain decodes an unreadable record from its value and the result of encodeOriginal.
-func (q *subscription) decodeAgain(payload []byte, encoded string) (*message.Message, error) {
-	var o originalRecord
-	if err := json.Unmarshal([]byte(encoded), &o); err != nil {
-		return nil, fmt.Errorf("the message does not come from a Kafka record: %w", err)
-	}
-
-	r := &kgo.Record{
-		Topic:     o.Topic,
-		Partition: o.Partition,
-		Offset:    o.Offset,
-		Timestamp: time.UnixMilli(o.Timestamp),
-		Key:       o.Key,
-		Value:     payload,
-	}
-	for _, h := range o.Headers {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h[0]), Value: h[1]})
-	}
-
-	return q.unmarshal(r)
 }

@@ -3,129 +3,12 @@ package kafka
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
-
-// subscription delivers the records of one topic. Its [member] fetches them, and its [scheduler]
-// decides which may run.
-type subscription struct {
-	*Subscriber
-	topic  string
-	out    chan *message.Message
-	ctx    context.Context // parent of the message contexts
-	cancel context.CancelFunc
-
-	bootstrap
-	rules           modapi.RecordRules
-	keepsUnreadable bool // the router stores records that cannot be decoded
-	suspension      modapi.Suspension
-
-	topicExisted    atomic.Bool // see topicRequest
-	withoutTopicIDs atomic.Bool // the broker is older than Kafka 3.1
-	logDerivedOnce  sync.Once   // see setID
-	switchedClients atomic.Bool // a partition has started from a foreign commit; see member.startedFromForeignCommit
-	switchReported  atomic.Bool
-
-	scheduler          *scheduler
-	member             atomic.Pointer[member] // nil until connect has succeeded
-	awaitingRedelivery atomic.Int64           // see nackDelay
-	toWatcher          chan pendingAck        // to an idle call of runWatcher
-	busyWatchers       atomic.Int64           // the busy calls of runWatcher
-	toPoller           chan pendingAck        // to pollAcks; nil unless the subscription fills batches
-	deliveries         sync.WaitGroup
-	ended              chan struct{} // closed when acks can no longer be committed
-}
-
-// newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
-// the calls of package modapi agree with the router on the features that the subscription uses.
-func newSubscription(ctx context.Context, s *Subscriber, topic string) *subscription {
-	q := &subscription{
-		Subscriber: s,
-		topic:      topic,
-		out:        make(chan *message.Message),
-		toWatcher:  make(chan pendingAck),
-		ended:      make(chan struct{}),
-		scheduler:  newScheduler(s.inFlight()),
-	}
-
-	// The router recognizes subscriptions that divide the same records by their equal sources.
-	brokers := slices.Sorted(slices.Values(s.cfg.Brokers))
-	source := fmt.Sprintf("topic %q in group %q at %v", topic, s.cfg.ConsumerGroup, brokers)
-	q.rules = modapi.OfferRecordOrder(ctx, source)
-
-	q.keepsUnreadable = modapi.OfferDecoder(ctx, q.decodeAgain)
-	ctx, q.suspension = modapi.OfferSuspension(ctx)
-	q.ctx, q.cancel = context.WithCancel(ctx)
-
-	if s.cfg.InFlight == 0 || s.limitFromBatches {
-		modapi.ReportDefaultInFlight(ctx)
-	}
-
-	return q
-}
-
-// connect finds a broker that answers, and creates the subscription's first member.
-func (q *subscription) connect() error {
-	var err error
-	q.bootstrap, err = q.contact(q.ctx, q.topicRequest())
-	if err != nil {
-		return err
-	}
-
-	// Pass only the seed that has answered. The client would wait 10 s whenever it chose a silent seed.
-	return q.join(q.answering)
-}
-
-// topicRequest requests the topic's metadata. As in watermill-kafka, the broker may create a missing topic. A
-// deleted topic is not created again, because its operator may be about to create it with other settings.
-func (q *subscription) topicRequest() kmsg.MetadataRequest {
-	return kmsg.MetadataRequest{
-		Topics:                 []kmsg.MetadataRequestTopic{{Topic: &q.topic}},
-		AllowAutoTopicCreation: !q.topicExisted.Load(),
-	}
-}
-
-// run returns when the subscription has ended.
-func (q *subscription) run() {
-	defer close(q.out)
-
-	lag := func() map[int32]int64 { return q.member.Load().lag() }
-	stopObserving := modapi.ObserveLag(q.ctx, q.cfg.MeterProvider, q.cfg.ConsumerGroup, q.topic, lag)
-	defer stopObserving()
-
-	if q.forBatches {
-		q.toPoller = make(chan pendingAck, q.inFlight())
-		q.deliveries.Go(q.pollAcks)
-	}
-
-	q.deliveries.Go(q.dispatch)
-
-	for {
-		q.member.Load().run()
-		if q.ctx.Err() != nil {
-			break
-		}
-
-		// A franz-go client does not follow a topic that is recreated.
-		if err := q.join(q.seeds...); err != nil {
-			logConsumeFailed.Log(q.logger, err, q.logFields())
-			break
-		}
-	}
-
-	q.cancel()
-	close(q.ended)
-	q.deliveries.Wait()
-}
 
 // dispatch sends the records to the handler, oldest first.
 func (q *subscription) dispatch() {
@@ -212,8 +95,4 @@ func (r *record) newMessage() (*message.Message, context.CancelFunc) {
 	}
 
 	return &d.msg, cancel
-}
-
-func (q *subscription) logFields() watermill.LogFields {
-	return watermill.LogFields{"topic": q.topic, "group": q.cfg.ConsumerGroup}
 }

@@ -89,16 +89,6 @@ type record struct {
 // metadataEntry is an entry of a message's metadata.
 type metadataEntry struct{ key, value string }
 
-// slot implements [modapi.Slot] for one delivery of a record.
-type slot struct {
-	*scheduler
-	record  *record
-	held    bool
-	granted chan struct{} // see Resume
-
-	delivered deliveredMessage // not used by the scheduler
-}
-
 func newScheduler(inFlight int) *scheduler {
 	return &scheduler{
 		inFlight:  inFlight,
@@ -119,15 +109,6 @@ func newPartition(ctx context.Context, setFull func(bool)) *partition {
 }
 
 func (p *partition) isStopped() bool { return isClosed(p.stopped) }
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
 
 // needsRecords reports whether the handlers are about to run out of records.
 func (s *scheduler) needsRecords() bool {
@@ -267,65 +248,6 @@ func (s *scheduler) retry(r *record) {
 	s.enqueue(r)
 }
 
-// Yield implements [modapi.Slot].
-func (l *slot) Yield() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.release()
-}
-
-// Resume implements [modapi.Slot].
-func (l *slot) Resume(ctx context.Context) bool {
-	select {
-	case <-l.request():
-		return true
-	case <-l.record.partition.stopped:
-	case <-ctx.Done():
-	}
-	return false
-}
-
-// request asks for the slot again after Yield. The returned channel is closed when the delivery may continue.
-func (l *slot) request() (granted <-chan struct{}) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
-	if slices.Contains(l.resuming, l) { // the parts of a split message share their slot
-		return l.granted
-	}
-
-	l.granted = make(chan struct{})
-
-	deliveryEnded := l.record.slot != l
-	if l.held || deliveryEnded {
-		close(l.granted)
-		return l.granted
-	}
-
-	if !l.record.partition.isStopped() {
-		l.resuming = append(l.resuming, l)
-		l.grant()
-	}
-
-	return l.granted
-}
-
-// Stall implements [modapi.Slot].
-func (l *slot) Stall() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
-	p := l.record.partition
-	deliveryEnded := l.record.slot != l
-	if p.stalledBy != nil || deliveryEnded || p.isStopped() {
-		return false
-	}
-
-	p.stalledBy = l
-	l.release()
-	return true
-}
-
 // stop keeps the partition's waiting records from starting. They remain unfinished.
 func (s *scheduler) stop(p *partition) {
 	s.mu.Lock()
@@ -395,108 +317,4 @@ func (s *scheduler) endDelivery(r *record) {
 	}
 
 	r.slot = nil
-}
-
-func (l *slot) take() {
-	l.held = true
-	l.running++
-	l.record.partition.running++
-}
-
-func (l *slot) release() {
-	if !l.held {
-		return
-	}
-
-	l.held = false
-	l.running--
-
-	p := l.record.partition
-	p.running--
-	if p.running == 0 && p.isStopped() {
-		close(p.idle)
-	}
-
-	l.grant()
-	l.signalStartable()
-}
-
-// grant gives a free slot to the delivery that has waited longest to resume, if any.
-func (s *scheduler) grant() {
-	if len(s.resuming) == 0 || s.running >= s.inFlight {
-		return
-	}
-
-	first := s.resuming[0]
-	first.take()
-	close(first.granted)
-	s.resuming = slices.Delete(s.resuming, 0, 1)
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-// recordList is a linked list. Unlike container/list, it does not allocate.
-type recordList struct {
-	oldest, newest *record
-	len            int
-}
-
-func (l *recordList) push(r *record) {
-	r.older = l.newest
-	if r.older == nil {
-		l.oldest = r
-	} else {
-		r.older.newer = r
-	}
-	l.newest = r
-	l.len++
-}
-
-func (l *recordList) remove(r *record) {
-	if r.older == nil {
-		l.oldest = r.newer
-	} else {
-		r.older.newer = r.newer
-	}
-
-	if r.newer == nil {
-		l.newest = r.older
-	} else {
-		r.newer.older = r.older
-	}
-
-	// a retained context must not keep other records in memory
-	r.older = nil
-	r.newer = nil
-	l.len--
-}
-
-// readyHeap implements [heap.Interface].
-type readyHeap []readyRecord
-
-// readyRecord repeats a record's arrival, because reading the records would miss the CPU's cache.
-type readyRecord struct {
-	arrival uint64
-	record  *record
-}
-
-func (h *readyHeap) Len() int           { return len(*h) }
-func (h *readyHeap) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
-func (h *readyHeap) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-
-func (h *readyHeap) Push(element any) {
-	r := element.(*record)
-	*h = append(*h, readyRecord{arrival: r.arrival, record: r})
-}
-
-func (h *readyHeap) Pop() any {
-	last := len(*h) - 1
-	r := (*h)[last].record
-	*h = slices.Delete(*h, last, last+1)
-	return r
 }

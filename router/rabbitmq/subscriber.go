@@ -2,21 +2,14 @@ package rabbitmq
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"math"
 	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
-	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/cenkalti/backoff/v5"
-	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
@@ -147,77 +140,6 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, inFlight int) 
 	return q.out, nil
 }
 
-// newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
-// the calls of package transport agree with the router on the features that the subscription uses.
-func (s *Subscriber) newSubscription(ctx context.Context, topic string, inFlight int) *subscription {
-	q := &subscription{
-		subscriber: s,
-		connection: s.connection,
-		topic:      topic,
-		slots:      make(chan struct{}, inFlight),
-		out:        make(chan *message.Message),
-	}
-
-	q.keepsUnreadable = transport.OfferDecoder(ctx, s.unmarshalAgain)
-	q.suspension = &transport.Suspension{Safe: s.cfg.keepsBacklog(), Requeue: s.GiveBack}
-	q.ctx, q.cancel = context.WithCancel(transport.OfferSuspension(ctx, q.suspension))
-	q.rescue = transport.OfferRescue(ctx)
-	q.mustCheckCompetitors = transport.HasOrderingKey(ctx)
-
-	if !s.hasExplicitLimit {
-		transport.ReportDefaultInFlight(ctx)
-	}
-	if !q.inOrder() {
-		q.keyOf = transport.OfferKeyOrder(ctx)
-	}
-
-	return q
-}
-
-// startFirstConsumer starts consuming for Subscribe. It returns neither a consumer nor an error if
-// the queue holds a message that the AMQP driver cannot decode. [subscription.run] then keeps retrying.
-func (q *subscription) startFirstConsumer() (*consumer, error) {
-	lossesBefore := q.connection.countUndecodableLosses()
-	first, err := q.consume(q.ctx)
-	if err == nil {
-		return first, nil
-	}
-
-	lostToMessage := q.connection.countUndecodableLosses() > lossesBefore
-	if !lostToMessage {
-		return nil, err
-	}
-
-	// An undecodable message has ended the shared connection, but it can be in another
-	// subscription's queue. Retry on a dedicated connection.
-	q.isolate(err)
-
-	first, err = q.consume(q.ctx)
-	if err != nil {
-		if q.connection.countUndecodableLosses() > 0 { // the message is in this queue
-			return nil, nil
-		}
-		return nil, err
-	}
-
-	return first, nil
-}
-
-// idleUntilEnd waits for the end of a subscription that does not consume its queue.
-func (q *subscription) idleUntilEnd() {
-	defer q.subscriber.subscriptions.Done()
-	q.endScan()
-
-	select {
-	case <-q.ctx.Done():
-	case <-q.subscriber.closing:
-	}
-
-	q.useSharedConnection()
-	q.cancel()
-	close(q.out)
-}
-
 // initializeTimeout limits the wait for a connection in SubscribeInitialize, which takes no context.
 const initializeTimeout = 30 * time.Second
 
@@ -237,37 +159,6 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 
 	if err := s.declare(ctx, s.connection, topic, s.cfg.Queue.GenerateName(topic)); err != nil {
 		return fmt.Errorf("rabbitmq: declare topic %q: %w", topic, err)
-	}
-
-	return nil
-}
-
-// declare builds the topology. It uses a separate channel, because the broker closes the channel if
-// a declaration fails.
-func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
-	exchange := s.cfg.Exchange.GenerateName(topic)
-
-	_, isDefaultBuilder := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder)
-	bindsQueue := isDefaultBuilder && exchange != ""
-	if bindsQueue && s.cfg.QueueBind.GenerateRoutingKey == nil {
-		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
-	}
-
-	channel, err := c.openChannel(ctx)
-	if err != nil {
-		return err
-	}
-
-	stopTimeout := c.startCallTimeout()
-	defer stopTimeout()
-
-	if err := s.buildTopology(channel, topic, queue, exchange); err != nil {
-		_ = channel.Close()
-		return err
-	}
-
-	if err := channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) {
-		return err
 	}
 
 	return nil
@@ -371,170 +262,14 @@ func (s *Subscriber) DeadLetters(attempts int) bool {
 	return limited && s.cfg.hasDeadLetterExchange() && limit < int64(attempts)
 }
 
-// integerArgument converts a queue argument of any built-in integer type to int64.
-func integerArgument(argument any) (n int64, ok bool) {
-	switch v := argument.(type) {
-	case int:
-		return int64(v), true
-	case int8:
-		return int64(v), true
-	case int16:
-		return int64(v), true
-	case int32:
-		return int64(v), true
-	case int64:
-		return v, true
-	case uint8:
-		return int64(v), true
-	case uint16:
-		return int64(v), true
-	case uint32:
-		return int64(v), true
-	case uint:
-		return integerArgument(uint64(v))
-	case uint64:
-		return int64(min(v, math.MaxInt64)), true
-	}
-
-	return 0, false
-}
-
 // String returns the subscriber's name for Watermill's logs and metrics.
 func (*Subscriber) String() string { return "rabbitmq.Subscriber" }
 
-// subscription consumes one queue. It starts a new consumer whenever its channel is lost.
-type subscription struct {
-	subscriber   *Subscriber
-	connection   *connection // shared with the subscriber, or dedicated; see isolate
-	topic, queue string
-	slots        chan struct{} // a semaphore with one slot per message in flight
-	out          chan *message.Message
-	ctx          context.Context // parent of the message contexts; canceled when the subscription ends
-	cancel       context.CancelFunc
+// subscriberWriteTimeout limits each write and each driver call on a subscriber's connection.
+const subscriberWriteTimeout = 30 * time.Second
 
-	suspension *transport.Suspension
-	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy
-
-	keyOf          transport.KeyFunc // nil unless the subscription orders by key
-	lanes          transport.Lanes   // outlives a consumer, as its running handlers do
-	formerConsumer formerConsumerCheck
-
-	mustCheckCompetitors bool // see warnOfCompetingConsumers
-	sharesQueue          bool // an earlier subscription in this process consumes the queue
-
-	singleFetchesLeft int  // messages still to be fetched one at a time; see isolate
-	keepsUnreadable   bool // the router accepts messages that the marshaler cannot decode
-
-	rescue   *transport.Rescue  // nil without a router
-	rescuing []*message.Message // delivered for a rescue; can include acked and nacked messages
-	scanned  bool               // the first consumer's scan has ended
-}
-
-// inOrder reports whether the subscription delivers one message at a time.
-func (q *subscription) inOrder() bool { return cap(q.slots) == 1 }
-
-// backOffResetAfter is how long a consumer must run for the reconnect backoff to start over.
-const backOffResetAfter = time.Minute
-
-// run runs c, and replaces it whenever it stops, until the subscription ends.
-func (q *subscription) run(c *consumer) {
-	delays := newBackOff(*q.subscriber.cfg.Connection.Reconnect)
-
-	// Subscribe could not start a consumer. The router's handlers must not wait for its scan.
-	if c == nil {
-		q.endScan()
-		c = q.consumeAgain(delays)
-	}
-
-	for c != nil {
-		began := time.Now()
-		why := c.run()
-		if why == nil {
-			return
-		}
-
-		// The consumer has closed its channel on purpose, so its successor needs no backoff.
-		if errors.Is(why, errSuspended) {
-			c, why = q.consume(q.ctx)
-			if why == nil {
-				q.reportState(c, nil)
-				continue
-			}
-		}
-
-		q.reportState(nil, why)
-		if time.Since(began) > backOffResetAfter {
-			delays.Reset()
-		}
-
-		if isUndecodable(why) {
-			q.isolate(why)
-		} else {
-			// The subscription may be on a dedicated connection because of an undecodable message;
-			// see isolate. If that connection was lost for another reason, and messages are not
-			// being fetched one at a time, return to the shared connection.
-			if q.singleFetchesLeft == 0 && q.connection.isLost() {
-				q.useSharedConnection()
-			}
-			logConsumerStopped.Log(q.subscriber.logger, why, q.logFields())
-		}
-
-		// Before consuming again, wait until the router has stored the messages near the delivery
-		// limit. Otherwise, during a database outage, each new consumer would receive them, exceed
-		// the broker's consumer timeout and return them, until the broker drops them.
-		q.awaitRescued()
-		c = q.consumeAgain(delays)
-	}
-}
-
-// consumeAgain retries with backoff until it has started a new consumer. It returns nil if the
-// subscription ends first.
-func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consumer {
-	var renewed time.Time
-	for q.sleep(delays.NextBackOff()) {
-		c, err := q.consume(q.ctx)
-		q.reportState(c, err)
-
-		if err == nil {
-			logConsumerResumed.Log(q.subscriber.logger, q.logFields())
-			return c
-		}
-
-		if q.ctx.Err() != nil {
-			continue
-		}
-
-		// Reconnect with new credentials at most once per minute. A reconnect interrupts the other
-		// subscriptions on the connection, and Credentials may return a new token on every call.
-		if time.Since(renewed) > time.Minute {
-			changed, renewalErr := q.connection.renewIfDenied(q.connection.currentWire(), err)
-			err = errors.Join(err, renewalErr)
-			if changed {
-				renewed = time.Now()
-			}
-		}
-
-		logConsumeFailed.Log(q.subscriber.logger, err, q.logFields())
-	}
-
-	return nil
-}
-
-func newBackOff(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
-	b := backoff.NewExponentialBackOff()
-	b.InitialInterval = r.BackoffInitialInterval
-	b.MaxInterval = r.BackoffMaxInterval
-	b.Multiplier = r.BackoffMultiplier
-	b.RandomizationFactor = r.BackoffRandomizationFactor
-	b.Reset()
-	return b
-}
-
-// sleep waits for d. It returns false if the subscription ends first.
-func (q *subscription) sleep(d time.Duration) bool {
-	return timeutil.Sleep(q.ctx, d, q.subscriber.closing)
-}
-
-func (q *subscription) logFields() watermill.LogFields {
-	return watermill.LogFields{"topic": q.topic, "queue": inbox.Clean(q.queue, inbox.MaxID)}
+func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
+	connection := cfg.Connection
+	connection.Reconnect = nil // each subscription has a separate backoff
+	return newConnection(connection, cfg.Credentials, subscriberWriteTimeout, logger)
 }

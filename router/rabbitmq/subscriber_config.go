@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
@@ -106,4 +107,32 @@ func (c SubscriberConfig) validate() error {
 	}
 
 	return errors.Join(errs...)
+}
+
+// integerArgument converts a queue argument of any built-in integer type to int64.
+func integerArgument(argument any) (n int64, ok bool) {
+	switch v := argument.(type) {
+	case int:
+		return int64(v), true
+	case int8:
+		return int64(v), true
+	case int16:
+		return int64(v), true
+	case int32:
+		return int64(v), true
+	case int64:
+		return v, true
+	case uint8:
+		return int64(v), true
+	case uint16:
+		return int64(v), true
+	case uint32:
+		return int64(v), true
+	case uint:
+		return integerArgument(uint64(v))
+	case uint64:
+		return int64(min(v, math.MaxInt64)), true
+	}
+
+	return 0, false
 }

@@ -4,20 +4,9 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
 	amqp "github.com/rabbitmq/amqp091-go"
 )
-
-// subscriberWriteTimeout limits each write and each driver call on a subscriber's connection.
-const subscriberWriteTimeout = 30 * time.Second
-
-func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
-	connection := cfg.Connection
-	connection.Reconnect = nil // each subscription has a separate backoff
-	return newConnection(connection, cfg.Credentials, subscriberWriteTimeout, logger)
-}
 
 // isUndecodable reports whether the driver closed the connection because it could not decode data
 // from the broker, such as a message with too many headers.

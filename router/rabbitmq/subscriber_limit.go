@@ -10,7 +10,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
 // A quorum queue drops a message that has been returned to it more often than its delivery limit.
@@ -81,40 +80,6 @@ func deliveryCount(d amqp.Delivery) int64 {
 	}
 	count, _ := strconv.ParseInt(headerText(d.Headers["x-delivery-count"]), 10, 64)
 	return count
-}
-
-// warnOfSettings logs the queue settings that can drop or reorder messages.
-func (q *subscription) warnOfSettings() {
-	cfg := q.subscriber.cfg
-
-	if !cfg.Queue.Durable && cfg.declaresQueue() {
-		transport.LogQueueNotDurable.Log(q.riskLogger, q.logFields())
-	}
-
-	if cfg.Consume.NoRequeueOnNack && !cfg.hasDeadLetterExchange() {
-		logNoDeadLetterExchange.Log(q.riskLogger, q.logFields())
-	}
-
-	_, limitConfigured := cfg.deliveryLimit()
-	hasDefaultLimit := !limitConfigured && cfg.Queue.Arguments["x-queue-type"] == "quorum"
-	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
-		// Under Strict, this fails startup only if no inbox can store the messages near the limit.
-		cannotRescue := q.rescue == nil || !q.rescue.Planned
-		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.logFields())
-	}
-
-	ordered := q.inOrder() || q.ordersByKey()
-
-	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])
-	if ordered && limit < 0 {
-		logUnlimitedReorders.Log(q.riskLogger, q.logFields())
-	}
-
-	retryType := cfg.Queue.Arguments["x-delayed-retry-type"]
-	delaysRetries := retryType != nil && retryType != "disabled"
-	if ordered && delaysRetries {
-		logDelayedRetryReorders.Log(q.riskLogger, q.logFields())
-	}
 }
 
 // needsRescue reports whether the router must store the delivery in the inbox instead of handling

@@ -1,6 +1,9 @@
 package rabbitmq
 
 import (
+	"context"
+	"errors"
+
 	"github.com/ThreeDotsLabs/watermill"
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -47,3 +50,46 @@ func (ExistingTopology) BuildTopology(*amqp.Channel, string, string, wmamqp.Conf
 
 // ExchangeDeclare does nothing.
 func (ExistingTopology) ExchangeDeclare(*amqp.Channel, string, wmamqp.Config) error { return nil }
+
+// declare builds the topology. It uses a separate channel, because the broker closes the channel if
+// a declaration fails.
+func (s *Subscriber) declare(ctx context.Context, c *connection, topic, queue string) error {
+	exchange := s.cfg.Exchange.GenerateName(topic)
+
+	_, isDefaultBuilder := s.cfg.TopologyBuilder.(*wmamqp.DefaultTopologyBuilder)
+	bindsQueue := isDefaultBuilder && exchange != ""
+	if bindsQueue && s.cfg.QueueBind.GenerateRoutingKey == nil {
+		return errors.New("QueueBind.GenerateRoutingKey is nil; set it to a function that returns the queue's binding key (return \"\" for a fanout exchange)")
+	}
+
+	channel, err := c.openChannel(ctx)
+	if err != nil {
+		return err
+	}
+
+	stopTimeout := c.startCallTimeout()
+	defer stopTimeout()
+
+	if err := s.buildTopology(channel, topic, queue, exchange); err != nil {
+		_ = channel.Close()
+		return err
+	}
+
+	if err := channel.Close(); err != nil && !errors.Is(err, amqp.ErrClosed) {
+		return err
+	}
+
+	return nil
+}
+
+// inspectQueue returns the numbers of ready messages and of consumers of an existing queue.
+func inspectQueue(channel *amqp.Channel, name string) (amqp.Queue, error) {
+	// A passive declaration creates nothing, so the queue's settings are left empty.
+	const (
+		durable    = false
+		autoDelete = false
+		exclusive  = false
+		noWait     = false
+	)
+	return channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
+}

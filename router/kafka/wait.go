@@ -18,3 +18,19 @@ func sleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) boo
 	}
 	return false
 }
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

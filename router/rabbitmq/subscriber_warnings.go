@@ -154,14 +154,36 @@ func (q *subscription) warnOfCompetingConsumers(ctx context.Context) {
 	}
 }
 
-// inspectQueue returns the numbers of ready messages and of consumers of an existing queue.
-func inspectQueue(channel *amqp.Channel, name string) (amqp.Queue, error) {
-	// A passive declaration creates nothing, so the queue's settings are left empty.
-	const (
-		durable    = false
-		autoDelete = false
-		exclusive  = false
-		noWait     = false
-	)
-	return channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
+// warnOfSettings logs the queue settings that can drop or reorder messages.
+func (q *subscription) warnOfSettings() {
+	cfg := q.subscriber.cfg
+
+	if !cfg.Queue.Durable && cfg.declaresQueue() {
+		transport.LogQueueNotDurable.Log(q.riskLogger, q.logFields())
+	}
+
+	if cfg.Consume.NoRequeueOnNack && !cfg.hasDeadLetterExchange() {
+		logNoDeadLetterExchange.Log(q.riskLogger, q.logFields())
+	}
+
+	_, limitConfigured := cfg.deliveryLimit()
+	hasDefaultLimit := !limitConfigured && cfg.Queue.Arguments["x-queue-type"] == "quorum"
+	if hasDefaultLimit && !cfg.hasDeadLetterExchange() {
+		// Under Strict, this fails startup only if no inbox can store the messages near the limit.
+		cannotRescue := q.rescue == nil || !q.rescue.Planned
+		logDefaultDeliveryLimit.If(cannotRescue).Log(q.riskLogger, q.logFields())
+	}
+
+	ordered := q.inOrder() || q.ordersByKey()
+
+	limit, _ := integerArgument(cfg.Queue.Arguments["x-delivery-limit"])
+	if ordered && limit < 0 {
+		logUnlimitedReorders.Log(q.riskLogger, q.logFields())
+	}
+
+	retryType := cfg.Queue.Arguments["x-delayed-retry-type"]
+	delaysRetries := retryType != nil && retryType != "disabled"
+	if ordered && delaysRetries {
+		logDelayedRetryReorders.Log(q.riskLogger, q.logFields())
+	}
 }

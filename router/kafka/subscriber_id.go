@@ -1,0 +1,53 @@
+package kafka
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
+)
+
+// setID gives msg the ID of its record, unless that would displace the fallback that the application's
+// MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
+func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
+	needed := true
+	replaced := false
+	msg.UUID = recordID(r)
+
+	if q.rules.MessageID != nil {
+		msg.SetContext(modapi.WithRecord(q.ctx, describeRecord(r)))
+		needed, replaced = modapi.UUIDUse(q.rules.MessageID, msg)
+	}
+
+	if replaced {
+		msg.UUID = ""
+		return
+	}
+
+	q.logDerivedOnce.Do(func() { logIDDerived.Log(q.logger, q.logFields()) })
+
+	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
+	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
+	// Strict does not reject the record, because a reset of the offsets looks like a switch.
+	if needed && q.switchedClients.Load() {
+		alreadyReported := q.switchReported.Swap(true)
+		if !alreadyReported {
+			logIDsChanged.Log(modapi.LoggerOrDefault(q.logger), errSwitched, q.logFields())
+		}
+	}
+}
+
+var errSwitched = errors.New("the group has used another client before, or its offsets were reset")
+
+// recordID returns the ID of a record that has none. The digest distinguishes records that have the
+// same offset because their topic was recreated or truncated. Inbox rows contain it, so it must not change.
+func recordID(r *kgo.Record) string {
+	digest := sha256.New()
+	digest.Write(fmt.Appendf(nil, "%s %d %x ", r.Topic, r.Timestamp.UnixMilli(), r.Key))
+	digest.Write(r.Value)
+	return modapi.DerivedUUID(r.Topic, r.Partition, r.Offset, [8]byte(digest.Sum(nil)))
+}

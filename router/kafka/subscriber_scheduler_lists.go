@@ -1,0 +1,68 @@
+package kafka
+
+import (
+	"slices"
+)
+
+// recordList is a linked list. Unlike container/list, it does not allocate.
+type recordList struct {
+	oldest, newest *record
+	len            int
+}
+
+func (l *recordList) push(r *record) {
+	r.older = l.newest
+	if r.older == nil {
+		l.oldest = r
+	} else {
+		r.older.newer = r
+	}
+	l.newest = r
+	l.len++
+}
+
+func (l *recordList) remove(r *record) {
+	if r.older == nil {
+		l.oldest = r.newer
+	} else {
+		r.older.newer = r.newer
+	}
+
+	if r.newer == nil {
+		l.newest = r.older
+	} else {
+		r.newer.older = r.older
+	}
+
+	// a retained context must not keep other records in memory
+	r.older = nil
+	r.newer = nil
+	l.len--
+}
+
+// readyHeap implements [heap.Interface].
+type readyHeap []readyRecord
+
+// readyRecord repeats a record's arrival, because reading the records would miss the CPU's cache.
+type readyRecord struct {
+	arrival uint64
+	record  *record
+}
+
+func (h *readyHeap) Len() int { return len(*h) }
+
+func (h *readyHeap) Less(i, j int) bool { return (*h)[i].arrival < (*h)[j].arrival }
+
+func (h *readyHeap) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+
+func (h *readyHeap) Push(element any) {
+	r := element.(*record)
+	*h = append(*h, readyRecord{arrival: r.arrival, record: r})
+}
+
+func (h *readyHeap) Pop() any {
+	last := len(*h) - 1
+	r := (*h)[last].record
+	*h = slices.Delete(*h, last, last+1)
+	return r
+}
