@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// This file holds what the publisher and the subscriber share in their use of the franz-go client.
+
 // ErrClosed is returned by a publisher or subscriber that has been closed.
 var ErrClosed = errors.New("kafka: closed")
 

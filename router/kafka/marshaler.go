@@ -65,7 +65,8 @@ func idHeader(r *kgo.Record) (id []byte) {
 	return id
 }
 
-// cloneEntry copies a header, whose key can refer to the whole fetch response.
+// cloneEntry copies a header with one allocation. The header's key can refer to the whole fetch
+// response, which a waiting message must not keep in memory.
 func cloneEntry(h kgo.RecordHeader) metadataEntry {
 	var b strings.Builder
 	b.Grow(len(h.Key) + len(h.Value))

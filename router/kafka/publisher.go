@@ -27,12 +27,12 @@ import (
 type Publisher struct {
 	cfg       PublisherConfig
 	logger    watermill.LoggerAdapter
-	calls     sync.WaitGroup
+	calls     sync.WaitGroup // Close waits for them
 	closeOnce sync.Once
 	seeds     *seedChoice
 
 	mu     sync.Mutex
-	client *kgo.Client
+	client *kgo.Client // replaced if it cannot recover from an error
 	topics map[string]*topicState
 	closed bool
 }
@@ -106,6 +106,8 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 		publications[i] = p.marshal(topic, msg)
 	}
 
+	// The messages with the same key form a chain. Send the first message of each chain now, and
+	// let a goroutine send the rest one at a time. A single message needs no goroutine.
 	var chains sync.WaitGroup
 	deadline := time.Now().Add(p.cfg.Timeout)
 	for _, first := range chainByKey(publications) {
@@ -137,7 +139,7 @@ func (p *Publisher) Ping(ctx context.Context) error {
 
 	p.seeds.await(ctx)
 	if _, _, err := askAny(ctx, allBrokers(client), noTopics()); err != nil {
-		p.seeds.restore()
+		p.seeds.restore() // the chosen seed broker may be gone
 		return fmt.Errorf("kafka: no broker is available: %w", err)
 	}
 

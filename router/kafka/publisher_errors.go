@@ -124,6 +124,7 @@ type throttleHook struct {
 func (h *throttleHook) OnBrokerThrottle(broker kgo.BrokerMetadata, delay time.Duration, _ bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if time.Since(h.lastLogged) >= time.Minute {
 		h.lastLogged = time.Now()
 		logThrottled.Log(h.logger, watermill.LogFields{"broker": broker.NodeID, "delay": delay.String()})

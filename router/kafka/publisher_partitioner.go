@@ -12,10 +12,12 @@ import (
 // partition until its batch is full.
 type saramaPartitioner struct{ next int }
 
+// ForTopic implements [kgo.Partitioner]. The round-robin of each topic starts at a random partition.
 func (*saramaPartitioner) ForTopic(string) kgo.TopicPartitioner {
 	return &saramaPartitioner{next: rand.IntN(1 << 30)}
 }
 
+// RequiresConsistency makes a record with a key wait for its partition, even if that is unavailable.
 func (*saramaPartitioner) RequiresConsistency(r *kgo.Record) bool { return r.Key != nil }
 
 func (p *saramaPartitioner) Partition(r *kgo.Record, n int) int {

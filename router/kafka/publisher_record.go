@@ -16,6 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file sends a single record and waits for its result. The franz-go client retries most failures
+// itself; prepareRetry handles the others.
+
 // publication is one message of a publish call.
 type publication struct {
 	msg                     *message.Message
@@ -106,7 +109,8 @@ func (p *Publisher) finishChain(pub *publication) {
 	}
 }
 
-// send passes a record to the client.
+// send passes a record to the client, whose result arrives on pub.result. If the record cannot be
+// passed on, send sets pub.err. It does nothing if pub has already failed.
 func (p *Publisher) send(pub *publication, deadline time.Time) {
 	if pub.err != nil {
 		return
@@ -120,13 +124,16 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 	pub.client = client
 	pub.topic = topic
 
+	// A record that needs a separate batch takes the whole semaphore, so that no other record of the
+	// topic is in flight with it.
 	units := int64(1)
 	if pub.needsOwnBatch {
 		units = math.MaxInt64
 	}
 
 	// Canceling the context of Produce closes a shared connection, so it has only the deadline. The
-	// client checks the record's own context between requests.
+	// client checks the record's own context between requests. The message's context cancels ctx only
+	// during the two waits before Produce.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(pub.msg.Context()), deadline)
 	stop := context.AfterFunc(pub.msg.Context(), cancel)
 	p.seeds.await(ctx)
@@ -139,6 +146,7 @@ func (p *Publisher) send(pub *publication, deadline time.Time) {
 		return
 	}
 
+	// Each attempt gives the client a copy, because the client modifies the record.
 	record := pub.record
 	result := make(chan error, 1)
 	record.Context, pub.abandon = context.WithCancel(withPartitionReport(ctx, pub))

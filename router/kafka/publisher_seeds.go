@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// A seed broker is an address from Brokers, through which the client discovers the cluster.
+
 // seedChoice limits a client to the seed broker that answers first, until a call fails. The client takes
 // turns among its seeds, and a seed that does not answer would use up a message's timeout.
 type seedChoice struct {

@@ -30,6 +30,8 @@ const (
 	stalledTimeouts = 5
 )
 
+// isStalled reports whether the partition has recently timed out, and has acknowledged no record since.
+// partition is an int32, or nil if the client has not chosen one yet.
 func (t *topicState) isStalled(partition any) bool {
 	expiry, ok := t.stalled.Load(partition)
 	return ok && time.Now().Before(expiry.(time.Time))
@@ -39,6 +41,7 @@ func (t *topicState) isStalled(partition any) bool {
 func (p *Publisher) clientAndTopic(name string) (*kgo.Client, *topicState) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.topics[name] == nil {
 		p.topics[name] = &topicState{inFlight: semaphore.NewWeighted(math.MaxInt64)}
 	}
@@ -49,10 +52,12 @@ func (p *Publisher) clientAndTopic(name string) (*kgo.Client, *topicState) {
 // way to pass a value to a hook.
 type partitionHook struct{}
 
+// withPartitionReport returns a context for a record, with which partitionHook sets pub.partition.
 func withPartitionReport(ctx context.Context, pub *publication) context.Context {
 	return context.WithValue(ctx, partitionHook{}, pub)
 }
 
+// OnProduceRecordPartitioned is the client's hook for a record whose partition it has chosen.
 func (partitionHook) OnProduceRecordPartitioned(r *kgo.Record, _ int32) {
 	if pub, ok := r.Context.Value(partitionHook{}).(*publication); ok {
 		pub.partition.Store(r.Partition)

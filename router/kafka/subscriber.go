@@ -39,13 +39,15 @@ type Subscriber struct {
 	logger        watermill.LoggerAdapter
 	subscriptions *subscriptionSet // shared with the results of WithInFlight
 
-	forBatches       bool // many messages are unacked together; see pollAcks
-	limitFromBatches bool // cfg.InFlight comes from WithBatches
+	forBatches       bool // many messages are unacked together, so their acks are polled
+	limitFromBatches bool // cfg.InFlight is a default that WithBatches has chosen
 	options          optionValues
 }
 
+// self is an alias, so that the field that Subscriber embeds is not exported.
 type self = modapi.Described
 
+// subscriptionSet holds the running subscriptions of a subscriber, for Close and Ping.
 type subscriptionSet struct {
 	mu      sync.Mutex
 	closed  bool
@@ -126,10 +128,12 @@ func (o *subscriptionSet) add(q *subscription) bool {
 	return true
 }
 
+// remove cancels a subscription, and ends Close's wait for it.
 func (o *subscriptionSet) remove(q *subscription) {
 	q.cancel()
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	delete(o.all, q)
 	o.running.Done()
 }
@@ -143,6 +147,7 @@ func (s *Subscriber) Close() error {
 		q.cancel()
 	}
 	s.subscriptions.mu.Unlock()
+
 	s.subscriptions.running.Wait()
 	return nil
 }

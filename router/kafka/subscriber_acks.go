@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// This file waits for the acks and nacks of delivered messages, and reports them to the scheduler. A
+// watcher is a goroutine that waits for one message at a time. If a subscription for batches already has
+// many busy watchers, a single goroutine polls its further messages instead.
+
 // nackDelay is the wait before a nacked message is delivered again. It grows with the number of waiting
 // messages, so that about InFlight of them are repeated in that time and the others can still run.
 const nackDelay = 100 * time.Millisecond
@@ -26,18 +30,20 @@ type pendingAck struct {
 	polls         int
 }
 
-// watch settles d in the background.
+// watch passes a delivery to the poller or to a watcher. It does not block.
 func (q *subscription) watch(d pendingAck) {
 	if q.busyWatchers.Load() >= maxWatchers {
 		select {
 		case q.toPoller <- d:
 			return
-		default:
+		default: // the poller is full, or the subscription has none
 		}
 	}
+
 	q.startWatcher(d)
 }
 
+// startWatcher passes a delivery to an idle watcher, or else to a new one.
 func (q *subscription) startWatcher(d pendingAck) {
 	q.busyWatchers.Add(1)
 	select {
@@ -47,7 +53,7 @@ func (q *subscription) startWatcher(d pendingAck) {
 	}
 }
 
-// pollAcks settles the deliveries from q.polled.
+// pollAcks checks the deliveries from q.toPoller at short intervals, until the subscription has ended.
 func (q *subscription) pollAcks() {
 	var pending []pendingAck
 	for {
@@ -98,8 +104,8 @@ func (q *subscription) pollOnce(pending []pendingAck) []pendingAck {
 	return kept
 }
 
-// runWatcher settles d, and then further deliveries. A new goroutine for each would start with a stack
-// as large as those of the handlers.
+// runWatcher waits for the result of d, and then for further deliveries from q.toWatcher. Watchers are
+// reused, because a new goroutine would start with a stack as large as those of the handlers.
 func (q *subscription) runWatcher(d pendingAck) {
 	for {
 		acked := q.awaitAck(d)
@@ -127,8 +133,10 @@ func (q *subscription) runWatcher(d pendingAck) {
 	}
 }
 
-// awaitAck keeps waiting after a revocation. If the partition returns, the record's redelivery must not
-// run beside a handler that ignores its context.
+// awaitAck reports whether d is acked. It returns false after a nack, or when the subscription has ended.
+//
+// It keeps waiting after the partition is revoked. If the partition returns, the record's redelivery
+// must not run beside a handler that ignores its context.
 func (q *subscription) awaitAck(d pendingAck) (acked bool) {
 	select {
 	case <-d.acked:

@@ -61,6 +61,8 @@ var atStart = kgo.NewOffset().AtStart()
 
 // inspectOptions validates Options, and returns the values that a member adapts.
 func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
+	// Options are opaque, so their values are read from a client. Its context is canceled, so that it
+	// does not connect.
 	offline, cancel := context.WithCancel(context.Background())
 	cancel()
 
@@ -88,6 +90,7 @@ func (c SubscriberConfig) inspectOptions() (values optionValues, _ error) {
 	return values, nil
 }
 
+// optionValues holds the settings from Options that each subscription adapts for its own client.
 type optionValues struct {
 	instanceID   string
 	decompressor kgo.Decompressor // enforces kgo.MaxDecompressBatchBytes

@@ -14,6 +14,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
+// This file converts a fetched record to the [record] that the scheduler holds. The result is a copy,
+// because a fetched record refers to its whole fetch response.
+
 // decode returns the record to schedule for fetched.
 func (q *subscription) decode(fetched *kgo.Record) *record {
 	r := new(record)
@@ -56,6 +59,7 @@ func (r *record) decodeDefault(fetched *kgo.Record, id []byte) {
 	}
 }
 
+// setMessage stores the content of msg, from which each delivery builds a new message.
 func (r *record) setMessage(msg *message.Message) {
 	r.uuid = msg.UUID
 	r.payload = msg.Payload
@@ -65,6 +69,8 @@ func (r *record) setMessage(msg *message.Message) {
 	}
 }
 
+// decodeMessage fills r through the Unmarshaler and the router's function for ordering keys. If the
+// Unmarshaler fails, r is marked as unreadable and gets the default format, so that the router can store it.
 func (q *subscription) decodeMessage(r *record, fetched *kgo.Record) {
 	r.Record = describeRecord(fetched)
 	r.orderingKey = string(fetched.Key)
@@ -120,6 +126,7 @@ func (q *subscription) unmarshal(r *kgo.Record) (msg *message.Message, err error
 	return msg, nil
 }
 
+// describeRecord returns the details of a record that a message's context carries.
 func describeRecord(r *kgo.Record) modapi.Record {
 	return modapi.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, Key: bytes.Clone(r.Key)}
 }

@@ -16,17 +16,18 @@ const decompressedFetchBytes = maxDecompressedBytes / 4
 
 var errBufferFull = errors.New("the buffer of decompressed records is full")
 
-// decompressor refuses batches while the buffer is full. franz-go then keeps the partition's earlier
+// decompressor rejects batches while the buffer is full. franz-go then keeps the partition's earlier
 // batches, and fetches the others again.
 type decompressor struct {
 	inner kgo.Decompressor
 
 	mu                             sync.Mutex
-	buffered                       int // an estimate, because franz-go does not report the records that it discards
-	hasRejected                    bool
+	buffered                       int   // an estimate, because franz-go does not report the records that it discards
+	hasRejected                    bool  // a batch was rejected since the last poll
 	compressedBytes, expandedBytes int64 // the bytes before and after decompression since the last result of nextFetchSize
 }
 
+// Decompress implements [kgo.Decompressor].
 func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -45,10 +46,11 @@ func (d *decompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([
 }
 
 // nextFetchSize returns the fetch size that suits the latest batches, or false if there are too few. A broker
-// serves the partitions of a limited fetch in turn, whereas refusals always affect the last partitions.
+// serves the partitions of a limited fetch in turn, whereas rejections always affect the last partitions.
 func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.expandedBytes < decompressedFetchBytes {
 		return 0, false
 	}
@@ -62,12 +64,15 @@ func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 	return size, true
 }
 
-// notePoll records that a poll has taken bytes from the client's buffer.
+// notePoll updates the estimate of the client's buffer after a poll. taken is the size of the polled
+// records, and left is the size that the client reports for its buffer.
 func (d *decompressor) notePoll(taken, left int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	// left omits a fetch that is still being decompressed, so it counts only after a refusal has ended that.
 	d.buffered = max(d.buffered-taken, 0)
+
+	// left omits a fetch that is still being decompressed. A rejection ends that decompression, so
+	// only then can left replace the estimate.
 	if d.hasRejected {
 		d.buffered = left
 		d.hasRejected = false

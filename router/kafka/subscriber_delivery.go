@@ -10,6 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
+// This file turns the records that the scheduler starts into messages, and sends them to the handler.
+
 // dispatch sends the records to the handler, oldest first.
 func (q *subscription) dispatch() {
 	for q.ctx.Err() == nil {
@@ -30,8 +32,10 @@ func (q *subscription) dispatch() {
 	}
 }
 
+// deliver sends a record to the handler. Before a redelivery of an unreadable record, it runs the
+// Unmarshaler again in the background, because the cause may be temporary.
 func (q *subscription) deliver(r *record) {
-	if r.unreadable != nil && r.nacks > 0 { // the cause may be temporary
+	if r.unreadable != nil && r.nacks > 0 {
 		q.deliveries.Go(func() {
 			q.retryDecoding(r)
 			q.send(r)

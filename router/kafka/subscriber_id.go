@@ -11,9 +11,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
+// A record from a producer that does not use Watermill has no message ID, but the inbox needs one. This
+// file derives an ID from the record. Under watermill-kafka, such a message had an empty UUID.
+
 // setID gives msg the ID of its record, unless that would displace the fallback that the application's
 // MessageID has for an empty UUID. The fallback has identified the message under watermill-kafka.
 func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
+	// needed: MessageID gives no usable ID without the UUID.
+	// replaced: MessageID puts another value in the place of an empty UUID.
 	needed := true
 	replaced := false
 	msg.UUID = recordID(r)
@@ -30,8 +35,12 @@ func (q *subscription) setID(msg *message.Message, r *kgo.Record) {
 
 	q.logDerivedOnce.Do(func() { logIDDerived.Log(q.logger, q.logFields()) })
 
-	// A middleware that fills in an empty UUID needs that UUID, but a middleware that adds a prefix would lose
-	// messages with it. Telling them apart takes a second run, which is unsafe if they have side effects.
+	// After a switch from another client, a middleware that fills in empty UUIDs stops working, because
+	// the UUID is no longer empty. Leaving it empty is no solution: with a middleware that only adds a
+	// prefix, all such messages would get the same ID and be lost as duplicates. Telling the two apart
+	// takes a second run, which is unsafe if they have side effects. The subscriber therefore only logs
+	// an error.
+	//
 	// Strict does not reject the record, because a reset of the offsets looks like a switch.
 	if needed && q.switchedClients.Load() {
 		alreadyReported := q.switchReported.Swap(true)

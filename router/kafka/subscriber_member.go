@@ -30,42 +30,42 @@ type member struct {
 	*subscription
 	client      *kgo.Client
 	abort       context.CancelFunc // fails the client's requests
-	created     chan struct{}      // closed once client and step are set
+	created     chan struct{}      // closed once client and stepTimeout are set; callbacks can run before that
 	stepTimeout time.Duration      // maxStepTimeout, or less with a short rebalance timeout
 
 	decompressor decompressor
 
-	releasing    sync.Mutex
+	releasing    sync.Mutex  // held throughout release
 	committing   sync.Mutex  // held from reading the positions to the broker's response
-	topicDeleted atomic.Bool // see checkTopic
-	reseedOnce   sync.Once   // see join
+	topicDeleted atomic.Bool // the topic was recreated on a broker before Kafka 3.1, so the member must end
+	reseedOnce   sync.Once   // gives the client all seed brokers after the first failure
 
 	mu            sync.Mutex
 	assigned      map[int32]*assignment
-	topicID       topicID // from the first fetch
-	listedTopicID topicID // from the first metadata, which has it since Kafka 2.8
-	joined        bool    // the group has sent an assignment, which can be empty
-	groupErr      error
-	commitErr     error
+	topicID       topicID              // from the first fetch
+	listedTopicID topicID              // from the first metadata, which has it since Kafka 2.8
+	joined        bool                 // the group has sent an assignment, which can be empty
+	groupErr      error                // why the member cannot join; cleared by the next assignment
+	commitErr     error                // the result of the latest commit
 	failedCommits int                  // in a row
-	loggedAt      map[string]time.Time // see shouldLog
+	loggedAt      map[string]time.Time // by event and error, to limit repeated log lines
 }
 
 // assignment is an assigned partition. The member's mutex guards its own fields.
 type assignment struct {
 	*partition
-	committed         int64
+	committed         int64  // the group's offset at the broker, or unknownOffset
 	commitMetadata    string // of the commit from which fetching has started
 	startedFromCommit bool   // fetching has started from a commit
 	oldest            int64  // the partition's first offset; read only while the position is unknown
-	end               int64  // -1 if unknown
+	end               int64  // the high watermark, or unknownOffset
 	backlogEnd        int64  // the end at the first fetch; earlier records may have been delivered before
 	fetchErr          error  // why fetching fails
 
-	nextRecommit time.Time // see keepOffsets
+	nextRecommit time.Time // when keepOffsets repeats the commit of a quiet partition
 }
 
-// topicID is zero before Kafka 3.1.
+// topicID distinguishes a recreated topic from its predecessor. Before Kafka 3.1, it is zero in fetches.
 type topicID [16]byte
 
 func (id topicID) isKnown() bool { return id != topicID{} }
@@ -272,6 +272,7 @@ func (m *member) OnGroupManageError(err error) {
 	m.mu.Lock()
 	m.groupErr = err
 	m.mu.Unlock()
+
 	m.logFailure(err)
 }
 
@@ -282,7 +283,8 @@ const (
 	withoutCommit = false
 )
 
-// release stops the partitions, and cancels the deliveries that are still running after grace.
+// release gives up partitions. It stops their records, and cancels the deliveries that are still
+// running after grace. If commit is set, it then commits the offsets of the acked records.
 func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	m.releasing.Lock()
 	defer m.releasing.Unlock()
@@ -328,6 +330,8 @@ func (m *member) release(numbers []int32, grace time.Duration, commit bool) {
 	}
 }
 
+// awaitIdle waits until the stopped partitions have no running delivery. It returns false if the
+// timeout expires or ctx is canceled first.
 func awaitIdle(ctx context.Context, stopped map[int32]*assignment, timeout time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

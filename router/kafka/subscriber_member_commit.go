@@ -11,9 +11,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
+// This file commits offsets. Kafka stores a metadata string with each commit, in which the member writes
+// "cluster <ID> topic <ID>". The partition's next owner can then recognize a commit for a deleted topic,
+// and a foreign commit, which comes from another client such as watermill-kafka.
+
 const (
 	commitPrefix = "cluster "
-	// switchedPrefix keeps a commit foreign until the switch is reported, which needs a record without an ID.
+
+	// switchedPrefix makes this package's own commits look foreign until the switch from another client
+	// has been logged. That happens only at the first record without an ID, and a restart before then
+	// would otherwise erase the only sign of the switch.
 	switchedPrefix = "switched "
 )
 
@@ -63,7 +70,7 @@ func (m *member) startedFromForeignCommit(a *assignment) bool {
 	return !strings.HasPrefix(a.commitMetadata, commitPrefix)
 }
 
-// commit commits the positions that have changed.
+// commit commits the positions that have changed. It logs a failure, and counts it for Ping.
 func (m *member) commit(ctx context.Context) {
 	m.committing.Lock()
 	defer m.committing.Unlock()

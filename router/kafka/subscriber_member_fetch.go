@@ -104,7 +104,8 @@ func (m *member) poll() (exists bool) {
 	return true
 }
 
-// isDeleted confirms a deletion. A broker also denies a topic's ID until it has learned of the topic.
+// isDeleted checks whether the topic with this ID was really deleted. A fetch's UNKNOWN_TOPIC_ID does
+// not prove that, because a broker also returns it until it has learned of a new topic.
 func (m *member) isDeleted(id topicID) bool {
 	ctx, cancel := context.WithTimeout(m.ctx, m.stepTimeout)
 	defer cancel()
@@ -117,7 +118,8 @@ func (m *member) isDeleted(id topicID) bool {
 	return current != id // the topic was recreated
 }
 
-// receive notes the state of a polled partition. It returns nil if the records must be ignored.
+// receive records the state of a polled partition, and moves its position if the broker no longer has
+// that offset. It returns the partition's assignment, or nil if the records must be ignored.
 func (m *member) receive(id topicID, p *kgo.FetchPartition) *assignment {
 	err := p.Err
 
@@ -196,9 +198,11 @@ func (m *member) noteFetch(id topicID, p *kgo.FetchPartition) (a *assignment, st
 	return a, m.isForDeletedTopic(a.commitMetadata)
 }
 
+// seekOldest continues at the partition's oldest record, after an offset that is out of range.
 func (m *member) seekOldest(number int32, a *assignment) error {
 	ctx, cancel := context.WithTimeout(m.ctx, m.stepTimeout)
 	defer cancel()
+
 	oldest, err := listOffsets(ctx, m.client, m.topic, []int32{number}, oldestOffset)
 	if err != nil {
 		return fmt.Errorf("%w; find the oldest offset: %w", kerr.OffsetOutOfRange, err)

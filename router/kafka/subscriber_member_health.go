@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+// This file observes a member for the readiness check, the lag metric and the log.
+
 // monitor logs an outage, which franz-go retries silently. It also reads the ends of the partitions,
 // which fetches do not show during a pause.
 func (m *member) monitor(ctx context.Context) {
@@ -81,6 +83,7 @@ func (m *member) clearRecovered(ctx context.Context, assigned map[int32]*assignm
 	}
 }
 
+// lag returns the lag of each assigned partition whose end is known.
 func (m *member) lag() map[int32]int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,6 +164,7 @@ func (m *member) logFailure(err error) {
 }
 
 // shouldLog reports whether the event has not been logged with this error within the last minute.
+// If so, it records that the caller logs it now.
 func (m *member) shouldLog(event string, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -69,6 +69,7 @@ func (m *member) recommit(ctx context.Context) error {
 		}
 	}
 	m.mu.Unlock()
+
 	if len(positions) == 0 {
 		return nil
 	}

@@ -9,6 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// If the Unmarshaler cannot decode a record, the router stores the message as dead. This file encodes
+// the record for that row, so that a replay can run the Unmarshaler again.
+
 // originalRecord is an undecodable record without its value. Dead messages contain it, so its format must
 // not change.
 type originalRecord struct {

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// This file holds the subscriber's requests for topics and offsets.
+
 // findTopic returns the topic's ID. It fails unless a broker answers and the topic exists.
 func (m *member) findTopic(ctx context.Context) (id topicID, err error) {
 	response, _, err := askAny(ctx, allBrokers(m.client), m.topicRequest())
@@ -46,6 +48,8 @@ type offsetKind struct {
 	isolation int8
 }
 
+// In the protocol, the timestamps -2 and -1 select the earliest and the latest offset, and isolation
+// level 1 is READ_COMMITTED.
 var (
 	oldestOffset  = offsetKind{timestamp: -2}
 	highWatermark = offsetKind{timestamp: -1}
@@ -76,6 +80,7 @@ func listOffsets(
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
 
+	// The client splits the request among the leaders, so a partial response can come with an error.
 	response, err := request.RequestWith(ctx, client)
 	if response == nil {
 		return offsets, err

@@ -12,6 +12,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/modapi"
 )
 
+// A fetched record is unfinished until it is acked. Meanwhile it moves through these states:
+//
+//  1. It waits in scheduler.keys for the earlier records with its key (add).
+//  2. It waits in scheduler.ready for an in-flight slot (enqueue).
+//  3. It is delivered (start).
+//  4. An ack removes it (finish). After a nack (fail), it blocks its key until it is ready again (retry).
+//
+// A partition's offset is committed only up to its oldest unfinished record.
+
 // A partition is not fetched while its unfinished records reach either limit. Finished records take no
 // memory, so a slow record stops its partition only after the records with its key have filled it.
 const (
@@ -32,7 +41,7 @@ const (
 // scheduler holds the unfinished records of a subscription. It decides which record runs next, and
 // which offset may be committed. It is safe for concurrent use.
 type scheduler struct {
-	inFlight  int
+	inFlight  int           // the number of slots
 	startable chan struct{} // signals that start may return a record
 	drained   chan struct{} // signals that needsRecords may return true
 
@@ -40,9 +49,9 @@ type scheduler struct {
 	keys            modapi.KeyQueues[*record]
 	ready           readyHeap // records that wait only for an in-flight slot
 	resuming        []*slot   // deliveries that get the next free slots
-	running         int
-	unfinishedBytes int // of the partitions that have not stopped
-	arrivals        uint64
+	running         int       // the slots in use
+	unfinishedBytes int       // of the partitions that have not stopped
+	arrivals        uint64    // counts the records, to order them across partitions
 }
 
 // partition is the state of a partition from its assignment to its revocation.
@@ -58,8 +67,8 @@ type partition struct {
 	next            kgo.EpochOffset // the position after the last record; the offset is -1 if unknown
 	unfinishedBytes int
 	running         int
-	full            bool
-	stalledBy       *slot
+	full            bool      // fetching is paused, because the unfinished records have reached a limit
+	stalledBy       *slot     // the delivery that keeps the other records from starting, if any; see [slot.Stall]
 	parked          []*record // records that are ready once the stall ends
 }
 
@@ -69,19 +78,19 @@ type record struct {
 	uuid         string
 	payload      []byte
 	metadata     []metadataEntry
-	unreadable   *modapi.Unreadable
+	unreadable   *modapi.Unreadable // nil unless the Unmarshaler has failed
 	orderingKey  string
 	hasRouterKey bool // orderingKey comes from the router, for the decoded message
-	size         int
-	mayRepeat    bool
+	size         int  // in bytes, for the limits on memory
+	mayRepeat    bool // the record may have been delivered before the partition was assigned
 	arrived      time.Time
 	nacks        int
 	partition    *partition
 
 	// The scheduler's mutex guards the remaining fields.
-	arrival      uint64
+	arrival      uint64          // the record's number in scheduler.arrivals
 	position     kgo.EpochOffset // fetching from here delivers the record again
-	older, newer *record         // see recordList
+	older, newer *record         // the neighbors in the partition's unfinished list
 	keyEntry     modapi.KeyEntry[*record]
 	slot         *slot // nil unless the record is delivered
 }
@@ -117,7 +126,10 @@ func (s *scheduler) needsRecords() bool {
 	return s.isLowOnRecords()
 }
 
-// isLowOnRecords keeps enough records waiting that the library's recent delivery.Summary usually answers their lookups.
+// isLowOnRecords reports whether few records are ready, and memory allows more. The caller holds the mutex.
+//
+// More records wait than the handlers need, because the inbox's lookups for all records that have
+// already arrived can share one query (see delivery.Summary).
 func (s *scheduler) isLowOnRecords() bool {
 	return len(s.ready) < 2*s.inFlight+pollRecords && s.unfinishedBytes < maxSubscriptionBytes
 }
@@ -130,6 +142,8 @@ func (s *scheduler) add(p *partition, records []*record, next kgo.EpochOffset) {
 	if p.isStopped() {
 		return
 	}
+
+	// Offsets go back if the broker has truncated its log.
 	if len(records) > 0 && records[0].Offset < p.next.Offset {
 		p.rewind(records[0].position)
 	}
@@ -163,11 +177,13 @@ func (s *scheduler) maxRecords() int { return maxPartitionRecords + 4*s.inFlight
 func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	p.rewind(next)
 	p.next = next
 }
 
-// rewind keeps the unfinished records of a truncated log from committing past the records that replace them.
+// rewind lowers the positions of the unfinished records to at most to. After the broker has truncated
+// its log, new records reuse their offsets, and a commit must not skip those new records.
 func (p *partition) rewind(to kgo.EpochOffset) {
 	for r := p.unfinished.newest; r != nil && r.position.Offset > to.Offset; r = r.older {
 		r.position = to
@@ -178,6 +194,7 @@ func (p *partition) rewind(to kgo.EpochOffset) {
 func (s *scheduler) position(p *partition) kgo.EpochOffset {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if oldest := p.unfinished.oldest; oldest != nil {
 		return oldest.position
 	}
@@ -217,7 +234,7 @@ func (s *scheduler) finish(r *record) {
 	p.unfinished.remove(r)
 	p.unfinishedBytes -= r.size
 
-	if !p.isStopped() {
+	if !p.isStopped() { // stop has subtracted all bytes of the partition
 		s.unfinishedBytes -= r.size
 	}
 
@@ -235,6 +252,7 @@ func (s *scheduler) finish(r *record) {
 func (s *scheduler) fail(r *record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.endDelivery(r)
 	if r.partition.isStopped() {
 		s.releaseKey(r)
@@ -260,7 +278,8 @@ func (s *scheduler) stop(p *partition) {
 		close(p.idle)
 	}
 
-	if p.full { // franz-go would remember that across assignments
+	// Resume fetching, because franz-go would keep the partition paused in its next assignment.
+	if p.full {
 		p.full = false
 		p.setFull(false)
 	}
@@ -269,6 +288,8 @@ func (s *scheduler) stop(p *partition) {
 	s.resuming = slices.DeleteFunc(s.resuming, func(l *slot) bool { return l.record.partition == p })
 	heap.Init(&s.ready)
 
+	// Only a running record keeps its key. If the partition is assigned again, the record's redelivery
+	// must wait for that handler.
 	for r := p.unfinished.oldest; r != nil; r = r.newer {
 		if r.slot == nil {
 			s.releaseKey(r)
@@ -280,6 +301,7 @@ func (s *scheduler) stop(p *partition) {
 
 // The callers of the following methods hold the mutex.
 
+// enqueue makes a record ready, unless its partition has stopped.
 func (s *scheduler) enqueue(r *record) {
 	if !r.partition.isStopped() {
 		heap.Push(&s.ready, r)
@@ -295,12 +317,14 @@ func (s *scheduler) signalStartable() {
 	}
 }
 
+// releaseKey removes r from the queue of its key, and makes the next record ready if it is now the first.
 func (s *scheduler) releaseKey(r *record) {
 	if next, ok := s.keys.Remove(&r.keyEntry); ok {
 		s.enqueue(next)
 	}
 }
 
+// endDelivery frees the record's slot. If the delivery has stalled its partition, the stall ends.
 func (s *scheduler) endDelivery(r *record) {
 	if i := slices.Index(s.resuming, r.slot); i >= 0 {
 		s.resuming = slices.Delete(s.resuming, i, i+1)

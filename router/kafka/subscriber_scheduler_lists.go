@@ -4,6 +4,8 @@ import (
 	"slices"
 )
 
+// This file holds the scheduler's containers for records.
+
 // recordList is a linked list. Unlike container/list, it does not allocate.
 type recordList struct {
 	oldest, newest *record
@@ -34,13 +36,14 @@ func (l *recordList) remove(r *record) {
 		r.newer.older = r.older
 	}
 
-	// a retained context must not keep other records in memory
+	// A handler may retain the message's context, which refers to r. That must not keep other records
+	// in memory.
 	r.older = nil
 	r.newer = nil
 	l.len--
 }
 
-// readyHeap implements [heap.Interface].
+// readyHeap implements [heap.Interface]. The record that has arrived first is at its top.
 type readyHeap []readyRecord
 
 // readyRecord repeats a record's arrival, because reading the records would miss the CPU's cache.

@@ -5,24 +5,25 @@ import (
 	"slices"
 )
 
-// slot implements [modapi.Slot] for one delivery of a record.
+// slot is one delivery's place in the in-flight limit. It implements [modapi.Slot], with which the
+// router lets other records run while a message waits unacked.
 type slot struct {
 	*scheduler
 	record  *record
-	held    bool
-	granted chan struct{} // see Resume
+	held    bool          // the delivery counts toward the in-flight limit
+	granted chan struct{} // closed when the delivery may continue after Resume
 
-	delivered deliveredMessage // not used by the scheduler
+	delivered deliveredMessage // the delivery's message, which shares the slot's allocation
 }
 
-// Yield implements [modapi.Slot].
+// Yield frees the slot. The record still blocks its key.
 func (l *slot) Yield() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.release()
 }
 
-// Resume implements [modapi.Slot].
+// Resume waits for a free slot after Yield. It returns false if the partition stops or ctx is canceled first.
 func (l *slot) Resume(ctx context.Context) bool {
 	select {
 	case <-l.request():
@@ -58,7 +59,9 @@ func (l *slot) request() (granted <-chan struct{}) {
 	return l.granted
 }
 
-// Stall implements [modapi.Slot].
+// Stall is like Yield, but also keeps the partition's other records from starting until this delivery
+// ends. It returns false, and does nothing, if the partition is already stalled or has stopped, or if
+// the delivery has ended.
 func (l *slot) Stall() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,12 +77,15 @@ func (l *slot) Stall() bool {
 	return true
 }
 
+// take counts the delivery toward the in-flight limit. The caller holds the mutex.
 func (l *slot) take() {
 	l.held = true
 	l.running++
 	l.record.partition.running++
 }
 
+// release reverses take, if the slot is held. A delivery that waits to resume gets the slot before a
+// new record does. The caller holds the mutex.
 func (l *slot) release() {
 	if !l.held {
 		return
@@ -98,7 +104,8 @@ func (l *slot) release() {
 	l.signalStartable()
 }
 
-// grant gives a free slot to the delivery that has waited longest to resume, if any.
+// grant gives a free slot to the delivery that has waited longest to resume, if any. The caller holds
+// the mutex.
 func (s *scheduler) grant() {
 	if len(s.resuming) == 0 || s.running >= s.inFlight {
 		return

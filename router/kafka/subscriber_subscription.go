@@ -19,29 +19,29 @@ import (
 type subscription struct {
 	*Subscriber
 	topic  string
-	out    chan *message.Message
-	ctx    context.Context // parent of the message contexts
+	out    chan *message.Message // the result of Subscribe
+	ctx    context.Context       // parent of the message contexts
 	cancel context.CancelFunc
 
 	bootstrap
-	rules           modapi.RecordRules
-	keepsUnreadable bool // the router stores records that cannot be decoded
-	suspension      modapi.Suspension
+	rules           modapi.RecordRules // the router's functions for ordering keys and message IDs
+	keepsUnreadable bool               // the router stores records that cannot be decoded
+	suspension      modapi.Suspension  // active while an operator has paused the handler
 
-	topicExisted    atomic.Bool // see topicRequest
+	topicExisted    atomic.Bool // if the topic is missing now, it was deleted
 	withoutTopicIDs atomic.Bool // the broker is older than Kafka 3.1
-	logDerivedOnce  sync.Once   // see setID
-	switchedClients atomic.Bool // a partition has started from a foreign commit; see member.startedFromForeignCommit
-	switchReported  atomic.Bool
+	logDerivedOnce  sync.Once   // for the first record without an ID
+	switchedClients atomic.Bool // a partition has started from a commit of another client, such as watermill-kafka
+	switchReported  atomic.Bool // logIDsChanged has been logged
 
 	scheduler          *scheduler
 	member             atomic.Pointer[member] // nil until connect has succeeded
-	awaitingRedelivery atomic.Int64           // see nackDelay
-	toWatcher          chan pendingAck        // to an idle call of runWatcher
-	busyWatchers       atomic.Int64           // the busy calls of runWatcher
-	toPoller           chan pendingAck        // to pollAcks; nil unless the subscription fills batches
-	deliveries         sync.WaitGroup
-	ended              chan struct{} // closed when acks can no longer be committed
+	awaitingRedelivery atomic.Int64           // the nacked records that wait out their delay
+	toWatcher          chan pendingAck        // received by idle calls of runWatcher
+	busyWatchers       atomic.Int64           // the calls of runWatcher that wait for an ack
+	toPoller           chan pendingAck        // received by pollAcks; nil unless the subscription fills batches
+	deliveries         sync.WaitGroup         // the goroutines that deliver records or await their acks
+	ended              chan struct{}          // closed when acks can no longer be committed
 }
 
 // newSubscription returns a subscription that does not consume yet. If ctx comes from package router,
@@ -93,7 +93,7 @@ func (q *subscription) topicRequest() kmsg.MetadataRequest {
 	}
 }
 
-// run returns when the subscription has ended.
+// run consumes the topic until the subscription ends, and then waits for its goroutines.
 func (q *subscription) run() {
 	defer close(q.out)
 
@@ -114,7 +114,8 @@ func (q *subscription) run() {
 			break
 		}
 
-		// A franz-go client does not follow a topic that is recreated.
+		// The member has ended because the topic was deleted. A franz-go client does not follow a
+		// topic that is recreated, so a new member takes over.
 		if err := q.join(q.seeds...); err != nil {
 			logConsumeFailed.Log(q.logger, err, q.logFields())
 			break

@@ -19,6 +19,7 @@ func sleepOrWake(ctx context.Context, d time.Duration, wake <-chan struct{}) boo
 	return false
 }
 
+// isClosed reports whether c is closed, without blocking. Nothing may be sent on c.
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -28,6 +29,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
+// signal wakes the receiver of c, without blocking. c has a buffer of 1, so signals are combined.
 func signal(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

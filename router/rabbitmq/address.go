@@ -98,6 +98,8 @@ func (n node) String() string { return redacted(n.address) }
 func redacted(address string) string {
 	u, _ := url.Parse(address) // validate has checked the address
 	shown := u.Redacted()
+
+	// Everything before the last @ may be part of a password.
 	if hasStrayAt(address) {
 		shown = u.Scheme + "://" + mask + shown[strings.LastIndex(shown, "@"):]
 	}

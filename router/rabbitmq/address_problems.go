@@ -6,7 +6,10 @@ import (
 	"strings"
 )
 
-// The faults of an address. Each completes a sentence about Connection.AmqpURI. The angle brackets
+// This file explains why an address is invalid. The parser's own error cannot be shown, because it can
+// quote the password.
+
+// The problems of an address. Each completes a sentence about Connection.AmqpURI. The angle brackets
 // prevent log filters, including the CLI's, from masking the example as a password.
 const (
 	schemeProblem   = "is not a valid AMQP URI; use amqp:// or amqps:// as its prefix (the scheme is missing or mistyped)"
@@ -52,7 +55,7 @@ func isMalformedList(address string) bool {
 	return repeatsCredentials || hostInUserInfo.MatchString(userInfo) || hostInPath.MatchString(rest)
 }
 
-// syntaxProblem returns the most likely fault of an invalid address.
+// syntaxProblem returns the most likely problem of an invalid address.
 func syntaxProblem(address string) string {
 	parts := addressParts.FindStringSubmatch(address)
 	if parts == nil {

@@ -23,7 +23,7 @@ func validateCommon(c wmamqp.Config) (errs []error) {
 		errs = append(errs, err)
 	}
 
-	// A custom Dial can set up TLS itself.
+	// With a custom Dial, the scheme does not show whether the connection is encrypted.
 	unencrypted := err == nil && nodes[0].uri.Scheme == "amqp" && driver.Dial == nil
 	hasTLSConfig := c.Connection.TLSConfig != nil || driver.TLSClientConfig != nil
 	if unencrypted && hasTLSConfig {

@@ -29,7 +29,7 @@ const (
 type connection struct {
 	cfg         wmamqp.ConnectionConfig
 	credentials credentialsFunc
-	nodes       []node // in the order of the next round; only one round runs at a time
+	nodes       []node // in the order in which the next dial tries them; only one dial runs at a time
 	clustered   bool   // there are several nodes
 	logger      watermill.LoggerAdapter
 	// writeTimeout limits each write. A broker that blocks publishers stops reading, and the
@@ -40,15 +40,15 @@ type connection struct {
 
 	mu                sync.Mutex
 	conn              *amqp.Connection
-	wire              *wire // the network connection of conn
-	attempt           *dialAttempt
+	wire              *wire           // the network connection of conn
+	attempt           *dialAttempt    // the latest dial
 	redialBackOff     backoff.BackOff // backoff between dials; only one dial runs at a time
 	closed            bool
-	goroutines        sync.WaitGroup
-	watched           chan struct{} // closed when watch has finished with conn
-	undecodableLosses atomic.Int64  // connections lost to a message that the driver cannot decode
+	goroutines        sync.WaitGroup // close waits for them
+	watched           chan struct{}  // closed when watch has finished with conn
+	undecodableLosses atomic.Int64   // connections lost to a message that the driver cannot decode
 
-	blocked atomic.Bool
+	blocked atomic.Bool // the broker has blocked publishers, because it is low on memory or disk space
 }
 
 // dialAttempt is a single dial, which tries each node once. Several callers can wait for its result.
@@ -106,6 +106,7 @@ func (c *connection) openChannel(ctx context.Context) (*amqp.Channel, error) {
 func (c *connection) serverVersion() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.conn == nil {
 		return ""
 	}
@@ -168,6 +169,7 @@ func (a *dialAttempt) isExpired() bool {
 // dial connects to the broker and stores the result in the attempt that callers are waiting on.
 func (c *connection) dial(a *dialAttempt) {
 	defer close(a.done)
+
 	conn, w, err := c.dialNodes()
 	if err != nil {
 		a.retryAt = time.Now().Add(c.redialBackOff.NextBackOff())
@@ -176,9 +178,9 @@ func (c *connection) dial(a *dialAttempt) {
 	}
 
 	c.redialBackOff.Reset()
-	c.mu.Lock()
 
-	if c.closed {
+	c.mu.Lock()
+	if c.closed { // close was called during the dial
 		c.mu.Unlock()
 		_ = c.disconnect(conn, w)
 		a.err = ErrClosed
@@ -237,7 +239,7 @@ func (c *connection) closeWireAfter(w *wire, d time.Duration) (stop func()) {
 // closeGrace is the extra time after Close's timeout before the connection is closed forcibly.
 const closeGrace = 500 * time.Millisecond
 
-// startCloseTimeout starts the timeout for Close. If end is not called within d plus grace, dialing is
+// startCloseTimeout starts the timeout for Close. If end is not called within d plus closeGrace, dialing is
 // stopped and the network connection is closed.
 func (c *connection) startCloseTimeout(d time.Duration) (end func()) {
 	timer := time.AfterFunc(d+closeGrace, func() {
@@ -279,6 +281,7 @@ func (c *connection) isLost() bool {
 func (c *connection) maxFrameSize() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.conn == nil {
 		return 0
 	}

@@ -34,7 +34,7 @@ func validateCredentials(c wmamqp.ConnectionConfig, credentials credentialsFunc)
 
 	// Require a user in all addresses or in none. An address without a user would log in as guest,
 	// and that mistake would show only during a failover to its node.
-	nodes, _ := parseNodes(c) // faults reports the error
+	nodes, _ := parseNodes(c) // validateCommon reports the error
 	differsFromFirst := func(n node) bool { return n.hasUser != nodes[0].hasUser }
 	if slices.ContainsFunc(nodes, differsFromFirst) {
 		return []error{errors.New("rabbitmq: Connection.AmqpURI has a user in only some of its addresses; repeat <user>:<password>@ in every address, or list the hosts in one URL, as in amqp://<user>:<password>@<host1>:5672,<host2>:5672/")}
@@ -56,6 +56,7 @@ func (c *connection) fetchLogin() (*login, error) {
 	ctx, cancel := context.WithTimeout(c.dialing, credentialsTimeout)
 	defer cancel()
 
+	// The function runs in a goroutine, because it may ignore its context.
 	var l login
 	done := make(chan error, 1)
 	go func() {
@@ -130,7 +131,7 @@ func (c *connection) renewIfDenied(w *wire, cause error) (changed bool, err erro
 }
 
 // urlFor returns the node's URL with the login's credentials. Passing them in the URL lets the
-// driver honor the auth_mechanism parameter.
+// driver honor the auth_mechanism parameter. A nil login leaves the URL unchanged.
 func (l *login) urlFor(n node) string {
 	if l == nil {
 		return n.address

@@ -126,6 +126,8 @@ func (c *connection) dialNode(ctx context.Context, n node, l *login) (*amqp.Conn
 		defer cancel()
 	}
 
+	// Wrap the driver's network connection in a wire, and close it if ctx is canceled during the
+	// handshakes. stop ends that watch, and returns false if it has already closed the connection.
 	var w *wire
 	stop := func() bool { return true }
 	cfg.Dial = func(network, address string) (conn net.Conn, err error) {
@@ -204,6 +206,7 @@ func dialInterruptibly(ctx context.Context, dial func(network, address string) (
 	case <-ctx.Done():
 	}
 
+	// Dial is still running. Close the connection that it may yet return.
 	go func() {
 		<-returned
 		if err == nil {

@@ -16,7 +16,7 @@ type wire struct {
 	login   *login // the credentials of this connection; nil without a Credentials function
 
 	mu          sync.Mutex
-	bufferUsers int
+	bufferUsers int // calls of bufferWrites that have not flushed yet
 	buffer      []byte
 }
 
@@ -40,7 +40,7 @@ func (w *wire) Write(p []byte) (int, error) {
 	return len(p), w.flush()
 }
 
-// bufferWrites buffers the writes of all goroutines until send is called. The caller must not wait for the
+// bufferWrites buffers the writes of all goroutines until flush is called. The caller must not wait for the
 // broker in between, because the request may still be in the buffer.
 func (w *wire) bufferWrites() (flush func()) {
 	w.mu.Lock()
@@ -50,6 +50,7 @@ func (w *wire) bufferWrites() (flush func()) {
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
+
 		w.bufferUsers--
 		if err := w.flush(); err != nil {
 			_ = w.Close() // Write reported success, so this is how the driver sees the failure
@@ -57,6 +58,7 @@ func (w *wire) bufferWrites() (flush func()) {
 	}
 }
 
+// flush sends the buffer. The caller holds w.mu.
 func (w *wire) flush() error {
 	if len(w.buffer) == 0 {
 		return nil
@@ -66,6 +68,7 @@ func (w *wire) flush() error {
 	return err
 }
 
+// send writes p to the network within the write timeout. The caller holds w.mu.
 func (w *wire) send(p []byte) (int, error) {
 	if err := w.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
 		return 0, err

@@ -34,3 +34,13 @@
 //
 // Logs name the node in the field broker. Logs and errors never contain the password.
 package rabbitmq
+
+// Where to start reading:
+//
+//   - The subscriber has three levels: a Subscriber (subscriber.go) has a subscription for each call
+//     of Subscribe (subscriber_subscription.go), which runs one AMQP consumer after another
+//     (subscriber_consumer.go). Follow a message from consumer.pass to consumer.await
+//     (subscriber_settle.go). The other subscriber_*.go files each add one feature to that path.
+//   - The publisher starts at Publisher.PublishEach (publisher.go). It divides the messages into
+//     batches (publisher_batch.go) and sends them on one channel (publisher_channel.go).
+//   - Both use a connection (connection.go) and a marshaler (marshaler.go).

@@ -35,6 +35,7 @@ func (m Marshaler) uuidHeader() string {
 	return wmamqp.DefaultMessageUUIDHeaderKey
 }
 
+// propertyPrefix starts the metadata keys that represent AMQP properties and delivery details.
 const propertyPrefix = "amqp."
 
 // maxHeaderBytes is the size limit for metadata, in bytes. The headers and properties of a message must
@@ -77,6 +78,7 @@ func (m Marshaler) Marshal(msg *message.Message) (amqp.Publishing, error) {
 				return amqp.Publishing{}, err
 			}
 		case historyHeaders[key]:
+			// The history of a received message does not apply to the new message.
 		case routingHeaders[key]:
 			return amqp.Publishing{}, fmt.Errorf("%w: the metadata key %s is reserved by RabbitMQ for a list of routing keys; rename the key",
 				ErrInvalid, key)
@@ -128,6 +130,8 @@ func checkHeaderLimits(headers amqp.Table) error {
 	return nil
 }
 
+// headersSize returns the encoded size of headers, in bytes. A value that is not a string counts with
+// the length of its text.
 func headersSize(headers amqp.Table) (size int) {
 	for key, value := range headers {
 		written, isString := value.(string)
@@ -180,6 +184,7 @@ func (m Marshaler) Unmarshal(d amqp.Delivery) (*message.Message, error) {
 		metadata[metadataKey(name)] = headerText(value)
 	}
 
+	// A producer that does not use Watermill sets no ID header.
 	if id == "" {
 		id = storableText(d.MessageId)
 	}

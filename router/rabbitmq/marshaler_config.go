@@ -40,7 +40,8 @@ func marshalerOf(cfg wmamqp.Config) wmamqp.Marshaler {
 	return cfg.Marshaler
 }
 
-// tolerant marshals with a watermill-amqp marshaler and unmarshals with [Marshaler].
+// tolerant marshals with a watermill-amqp marshaler and unmarshals with [Marshaler], which accepts
+// headers of every type. Package introspect recognizes this type by its name.
 type tolerant struct {
 	wmamqp.Marshaler
 	unmarshaler Marshaler

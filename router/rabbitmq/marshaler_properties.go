@@ -117,6 +117,7 @@ func setProperty(p *amqp.Publishing, key, value string) error {
 	if text, ok := stringProperties(p)[key]; ok {
 		value = fromStorableText(value)
 		if key == MetadataExpiration {
+			// A number that is too large is not an error. It is lowered to RabbitMQ's maximum.
 			ms, err := strconv.ParseUint(value, 10, 64)
 			if err != nil && !errors.Is(err, strconv.ErrRange) {
 				return fmt.Errorf("%w: %s must be a non-negative whole number of milliseconds", ErrInvalid, key)

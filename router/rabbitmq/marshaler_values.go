@@ -15,6 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// AMQP headers have types and can hold any bytes, whereas Watermill's metadata holds strings, which
+// the inbox may have to store as text. This file converts between the two.
+
 // headerText converts a header value of any AMQP type to a string:
 //
 //   - A string or byte slice that is valid text is unchanged. Otherwise it is base64-encoded and
@@ -100,7 +103,7 @@ func formatTime(at time.Time, layout string) string {
 	return at.UTC().Format(layout)
 }
 
-// parseTime parses the output of instant.
+// parseTime parses the output of formatTime.
 func parseTime(text string) (time.Time, error) {
 	if seconds, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return time.Unix(seconds, 0).UTC(), nil
@@ -108,7 +111,7 @@ func parseTime(text string) (time.Time, error) {
 	return time.Parse(time.RFC3339Nano, text)
 }
 
-// fromStorableText reverses readable.
+// fromStorableText reverses storableText.
 func fromStorableText(text string) string {
 	encoded, hasPrefix := strings.CutPrefix(text, base64Prefix)
 	if !hasPrefix {

@@ -37,7 +37,7 @@ type Publisher struct {
 	logger     watermill.LoggerAdapter
 	connection *connection
 	slots      *semaphore.Weighted // one slot per message in flight
-	exclusive  sync.RWMutex        // write-locked while a suspect is in flight; see admit
+	exclusive  sync.RWMutex        // write-locked while one of the suspects is in flight, otherwise read-locked
 	opening    chan struct{}       // held by the caller that opens the channel
 
 	mu          sync.Mutex
@@ -46,7 +46,7 @@ type Publisher struct {
 	unsupported map[string]unsupportedExchange // exchanges whose type the broker does not support
 	suspects    map[returnKey]bool             // messages that may have caused a channel to close
 	closed      bool
-	inFlight    sync.WaitGroup
+	inFlight    sync.WaitGroup // the calls that Close waits for
 }
 
 // NewPublisher returns a publisher. It does not connect to the broker. If the configuration is
@@ -124,9 +124,11 @@ func (p *Publisher) PublishEach(topic string, messages ...*message.Message) []er
 	return errs
 }
 
-// send publishes a batch. It first opens the channel and declares the exchange if necessary. It
-// returns the number of messages at the end of the batch that the caller must send in the next
-// batch; see [confirmChannel.publish].
+// send publishes a batch without waiting for its confirmations. It first opens the channel and declares
+// the exchange if necessary. A failure becomes the result of the batch's messages.
+//
+// It returns the number of messages at the end of the batch that the caller must send in the next
+// batch, because a message with the same ID and destination is still in flight.
 func (p *Publisher) send(b *batch) (unsent int) {
 	if len(b.publications) == 0 {
 		return 0
@@ -178,6 +180,7 @@ func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
 		return nil, b.unconfirmedError()
 	}
 
+	// Another caller may have done the work during the wait.
 	if channel := p.readyChannel(b.exchange); channel != nil {
 		return channel, nil
 	}
@@ -194,9 +197,8 @@ func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
 		}
 
 		p.mu.Lock()
-		// the default exchange always exists
 		p.channel = channel
-		p.declared = map[string]bool{"": true}
+		p.declared = map[string]bool{"": true} // the default exchange always exists
 		p.mu.Unlock()
 	}
 
@@ -213,6 +215,7 @@ func (p *Publisher) prepareChannel(b *batch) (*confirmChannel, error) {
 func (p *Publisher) readyChannel(exchange string) *confirmChannel {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.channel == nil || p.channel.IsClosed() || !p.declared[exchange] {
 		return nil
 	}
@@ -238,6 +241,7 @@ func (p *Publisher) Ping(ctx context.Context) error {
 func (p *Publisher) enter() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed {
 		return false
 	}

@@ -19,20 +19,20 @@ type batch struct {
 	ctx                  context.Context // the messages' context, limited by ConfirmTimeout
 	exchange, routingKey string
 	publications         []*publication
-	taken                int  // messages taken from the call, including invalid messages
-	exclusive            bool // the batch is a single suspect; see [Publisher.admit]
-	channel              *confirmChannel
-	cleanups             []func()
+	taken                int             // messages taken from the call, including invalid messages
+	exclusive            bool            // the batch is a single suspect: a message that may have closed a channel before
+	channel              *confirmChannel // nil until the batch is sent
+	cleanups             []func()        // run by finish
 }
 
 // publication is one message of a publish call.
 type publication struct {
 	returnKey
-	index        int // index of the message in the call
+	index        int // of the message among those that nextBatch has received
 	publishing   amqp.Publishing
-	result       *error
-	confirmation *amqp.DeferredConfirmation // confirmed and returned are guarded by confirmChannel.mu
-	returned     bool
+	result       *error                     // the message's element in the result of PublishEach
+	confirmation *amqp.DeferredConfirmation // nil until sent; guarded by confirmChannel.mu
+	returned     bool                       // the broker has returned it as unroutable; guarded by confirmChannel.mu
 }
 
 // returnKey identifies a message that the broker returns as unroutable: its ID, exchange and
@@ -153,7 +153,7 @@ func (b *batch) dropOversized(maxFrameSize int) {
 func (b *batch) wait() {
 	defer b.finish()
 	if b.channel == nil {
-		return // the message was not sent
+		return // the batch was not sent
 	}
 
 	// Start with the last message. Its confirmation usually arrives last, so the loop blocks only
@@ -167,7 +167,10 @@ func (b *batch) wait() {
 		}
 	}
 
+	// The broker returns an unroutable message before it confirms it. This receive ensures that such
+	// returns have been recorded.
 	<-b.channel.returnsRead
+
 	for _, m := range b.publications {
 		if m.confirmation != nil {
 			*m.result = b.outcome(m)

@@ -37,6 +37,7 @@ type confirmChannel struct {
 	renewalErr error
 }
 
+// newConfirmChannel opens a channel, enables publisher confirms and starts reading returned messages.
 func newConfirmChannel(ctx context.Context, conn *connection) (*confirmChannel, error) {
 	channel, err := conn.openChannel(ctx)
 	if err != nil {
@@ -119,9 +120,11 @@ func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	return unsent
 }
 
+// removeInFlight ends a batch's use of its keys, and wakes the batches that wait for one of them.
 func (c *confirmChannel) removeInFlight(publications []*publication) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, m := range publications {
 		delete(c.inFlight, m.returnKey)
 	}
@@ -180,6 +183,7 @@ func (c *confirmChannel) whyClosed() (unconfirmed int, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// The first caller records the result for all, because the driver reports the reason only once.
 	if c.cause == nil {
 		c.cause = whyClosed(c.closeReason)
 		for _, m := range c.inFlight {

@@ -129,11 +129,12 @@ func (p *Publisher) addSuspect(k returnKey) {
 }
 
 // checkSuspect reports whether the message may have caused an earlier channel or connection close, and
-// must therefore be published with no other message in flight. If now is true, the caller is about
-// to do that, so the message is removed from p.suspects.
+// must therefore be published with no other message in flight. A caller that is about to do that
+// sets remove, which removes the message from p.suspects.
 func (p *Publisher) checkSuspect(k returnKey, remove bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	suspected := p.suspects[k]
 	if remove {
 		delete(p.suspects, k)

@@ -36,8 +36,8 @@ type Subscriber struct {
 	closed        bool
 	closing       chan struct{}
 	subscriptions sync.WaitGroup
-	dedicated     []*connection // dedicated connections; see subscription.isolate
-	consumers     map[*subscription]consumerState
+	dedicated     []*connection                   // of subscriptions that an undecodable message has interrupted
+	consumers     map[*subscription]consumerState // for Ping
 }
 
 // NewSubscriber returns a subscriber. It does not connect to the broker. If the configuration is
@@ -68,6 +68,7 @@ func NewSubscriber(cfg SubscriberConfig, logger watermill.LoggerAdapter) (*Subsc
 	return s, nil
 }
 
+// inherited is an alias, so that the field that Subscriber embeds is not exported.
 type inherited = transport.Inherited
 
 var _ message.SubscribeInitializer = (*Subscriber)(nil)
@@ -169,6 +170,7 @@ func (s *Subscriber) SubscribeInitialize(topic string) error {
 func (s *Subscriber) enter() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		return false
 	}
@@ -268,6 +270,7 @@ func (*Subscriber) String() string { return "rabbitmq.Subscriber" }
 // subscriberWriteTimeout limits each write and each driver call on a subscriber's connection.
 const subscriberWriteTimeout = 30 * time.Second
 
+// newSubscriberConnection returns a connection that is opened on first use.
 func newSubscriberConnection(cfg SubscriberConfig, logger watermill.LoggerAdapter) *connection {
 	connection := cfg.Connection
 	connection.Reconnect = nil // each subscription has a separate backoff

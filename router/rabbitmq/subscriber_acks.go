@@ -29,9 +29,9 @@ type settler interface {
 type ackBatcher struct {
 	channel       settler
 	inFlightLimit int
-	stop          chan struct{}
-	wake          chan struct{}
-	stopped       chan struct{}
+	stop          chan struct{} // closed to end run
+	wake          chan struct{} // tells run that a message was settled
+	stopped       chan struct{} // closed when run has returned
 
 	sending sync.Mutex // held during a flush, and while acks are withheld
 
@@ -59,7 +59,8 @@ func newAckBatcher(channel settler, inFlightLimit int) *ackBatcher {
 	return a
 }
 
-// track records a message that is about to be handled. It must be called in tag order.
+// track records a message that is about to be handled, so that no ack of a later message covers it.
+// It must be called in tag order.
 func (a *ackBatcher) track(tag uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -141,7 +142,7 @@ func (a *ackBatcher) run() {
 
 // flush sends the queued acks, and reports whether any remain queued. One ack with the multiple
 // flag covers the delivery tags below the oldest unfinished message. The other tags stay queued,
-// unless late is true or their number reaches half of the in-flight limit. They are then acked
+// unless sendAll is true or their number reaches half of the in-flight limit. They are then acked
 // individually.
 func (a *ackBatcher) flush(sendAll bool) (hasDelayed bool) {
 	a.sending.Lock()
@@ -159,6 +160,8 @@ func (a *ackBatcher) flush(sendAll bool) (hasDelayed bool) {
 	return hasDelayed
 }
 
+// takeDue removes the acks that flush must send from the queue. One ack covers all tags up to upTo,
+// which is 0 if there are none. The tags in single are behind an unsettled message.
 func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDelayed bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -186,7 +189,7 @@ func (a *ackBatcher) takeDue(sendAll bool) (upTo uint64, single []uint64, hasDel
 	return upTo, nil, len(behind) > 0
 }
 
-// allSettled reports whether every handed message has been acked or nacked.
+// allSettled reports whether every tracked message has been acked or nacked.
 func (a *ackBatcher) allSettled() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,6 +17,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
+// This file receives messages from the broker and delivers them to the handler. A message is settled
+// when it is acked or nacked; subscriber_settle.go reports that to the broker.
+//
+// Three features change the plain path:
+//
+//   - Ordering by key: a message waits for the previous message with its key (subscriber_keys.go).
+//   - Rescues: the router stores a message in the inbox, without handling it, if the broker is about
+//     to drop it at the queue's delivery limit (subscriber_limit.go).
+//   - Suspension: consuming stops while an operator has paused the handler (subscriber_suspend.go).
+
 // maxPrefetch is the highest prefetch count that AMQP allows.
 const maxPrefetch = 65535
 
@@ -31,26 +41,30 @@ var errCancelled = errors.New("rabbitmq: the broker canceled the consumer, usual
 // ends.
 type consumer struct {
 	*subscription
-	channel         *amqp.Channel
-	consumerTag     string
-	deliveries      <-chan amqp.Delivery
-	closeReason     chan *amqp.Error
+
+	channel     *amqp.Channel
+	consumerTag string               // the consumer's name at the broker
+	deliveries  <-chan amqp.Delivery // closed by the driver when the consumer or the channel ends
+	closeReason chan *amqp.Error     // receives the error that has closed the channel
+
 	acks            *ackBatcher
 	unsettled       sync.WaitGroup // delivered messages that are not yet acked or nacked
-	undeliveredTags []uint64       // tags received but not delivered when the subscription ended
-	canceledAtStop  chan struct{}  // closed when stop has canceled the consumer at the broker
-	channelGone     chan struct{}  // closed when the channel is lost or about to be closed
+	undeliveredTags []uint64       // received, but not delivered when the subscription ended
 
-	halted context.Context // canceled when messages that wait in a lane must no longer start
+	canceledAtStop chan struct{} // closed when stop has canceled the consumer, or has skipped that step
+	channelGone    chan struct{} // closed when the channel is lost or about to be closed
+
+	// halted is canceled when the messages that wait for their ordering key must no longer start.
+	halted context.Context
 	halt   context.CancelFunc
 
 	suspended       atomic.Bool // the consumer is canceled, or not yet started, because it must wait
-	closedToSuspend atomic.Bool // see suspendByClosing
+	closedToSuspend atomic.Bool // the channel was closed on purpose, because of a pause
 
-	consumerTimeout time.Duration // see enforcedTimeout
-	timedOut        atomic.Bool   // watchTimeout has closed the channel
+	consumerTimeout time.Duration // how long a message may stay unacked, or 0 to leave that to the broker
+	timedOut        atomic.Bool   // the channel was closed because of consumerTimeout
 
-	readyMessages   int  // the number of messages for scan to expect
+	readyMessages   int  // the length of the queue at startup, which limits the search for rescues
 	loggedNearLimit bool // a message near the delivery limit has been logged
 
 	rescuesWaiting sync.WaitGroup // rescues that wait for an in-flight slot; later messages go after them
@@ -100,7 +114,8 @@ func (q *subscription) consume(ctx context.Context) (*consumer, error) {
 
 // prefetch returns the channel's prefetch count. It is twice the in-flight limit, so that handlers
 // are not idle while acks travel to the broker. With a limit of 1 it is 1, because a prefetched
-// message would overtake a requeued message.
+// message would overtake a requeued message. It is higher with ordering keys, because the messages
+// that wait for their key are unacked too.
 func (q *subscription) prefetch() int {
 	if q.inOrder() {
 		return 1
@@ -179,9 +194,9 @@ func (c *consumer) run() error {
 	return why
 }
 
-// passDeliveries passes the broker's deliveries to the Go channel that Subscribe returned. It returns nil
-// when the subscription ends. It returns an error if the driver closes the deliveries channel,
-// which happens when the broker cancels the consumer or the AMQP channel closes.
+// passDeliveries passes the broker's deliveries to the Go channel that Subscribe returned. It returns
+// nil when the subscription ends, and errSuspended if the AMQP channel must close because of a pause.
+// It returns another error if the broker cancels the consumer or the AMQP channel is lost.
 func (c *consumer) passDeliveries() error {
 	// A subscription's first consumer begins with the messages near the queue's delivery limit.
 	if !c.scanned {
@@ -276,8 +291,9 @@ func (c *consumer) passAll(deliveries []amqp.Delivery) bool {
 	return true
 }
 
-// restorePrefetch restores the normal prefetch count, which was lowered to 1 after an undecodable message. It
-// restarts the consumer, because the broker applies a new prefetch count only to new consumers.
+// restorePrefetch restores the normal prefetch count, which was lowered to 1 after an undecodable
+// message. It restarts the consumer, because the broker applies a new prefetch count only to new
+// consumers. If the consumer may not be canceled, it returns errSuspended, which replaces the channel.
 func (c *consumer) restorePrefetch() error {
 	if !c.mayCancel() {
 		return errSuspended
@@ -357,8 +373,8 @@ func (c *consumer) pass(d amqp.Delivery) bool {
 	return true
 }
 
-// sendRescue calls hand and then await in the background. Blocking would leave later rescues in the
-// driver's buffer, which is discarded if the channel is lost.
+// sendRescue delivers a message that the router must store, and awaits its ack, in the background.
+// Blocking would leave later rescues in the driver's buffer, which is discarded if the channel is lost.
 func (c *consumer) sendRescue(p *unkeyedDelivery) {
 	c.trackRescue(p.msg)
 	c.unsettled.Add(1)
@@ -373,17 +389,19 @@ func (c *consumer) sendRescue(p *unkeyedDelivery) {
 			return
 		}
 
+		// The subscription has ended first. Requeue the message once that cannot bring it back to
+		// this consumer.
 		defer c.unsettled.Done()
-		c.delayRequeue(0)
 
+		c.delayRequeue(0)
 		if !c.requeuesByClosing() {
 			c.acks.requeue(p.tag)
 		}
 	}()
 }
 
-// sendToHandler waits until the in-flight limit allows another message, and then sends msg to the handler.
-// It returns false if the subscription ends first.
+// sendToHandler takes an in-flight slot, and then sends msg to the handler. await frees the slot.
+// It returns false, without a slot, if the subscription ends first.
 func (c *consumer) sendToHandler(msg *message.Message) bool {
 	select {
 	case c.slots <- struct{}{}:

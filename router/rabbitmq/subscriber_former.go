@@ -10,7 +10,7 @@ import "time"
 // in which the broker detects missing heartbeats at the default interval of 10 seconds.
 const formerConsumerTimeout = time.Minute
 
-// formerConsumerCheck is the state of [consumer.mayHaveFormerConsumer].
+// formerConsumerCheck is what [consumer.mayHaveFormerConsumer] remembers from one consumer to the next.
 type formerConsumerCheck struct {
 	wasOnlyConsumer bool      // the queue had no other consumer when the previous consumer started
 	waitUntil       time.Time // zero unless the subscription is waiting

@@ -8,6 +8,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
+// The AMQP driver closes the whole connection if it cannot decode a message, and the broker delivers
+// that message again after each reconnect. This file confines the damage to the message's queue.
+
 // isUndecodable reports whether the driver closed the connection because it could not decode data
 // from the broker, such as a message with too many headers.
 func isUndecodable(why error) bool {
@@ -16,6 +19,7 @@ func isUndecodable(why error) bool {
 		return false
 	}
 
+	// The driver passes on only the text of the cause.
 	for _, cause := range []error{amqp.ErrSyntax, amqp.ErrFrame, amqp.ErrFrameTooLarge, amqp.ErrUnexpectedFrame} {
 		if strings.Contains(amqpErr.Reason, cause.Error()) {
 			return true
@@ -31,6 +35,8 @@ func (c *connection) countUndecodableLosses() int64 {
 	conn := c.conn
 	watched := c.watched
 	c.mu.Unlock()
+
+	// The goroutine that watches the connection may not have counted the latest loss yet.
 	if conn != nil && conn.IsClosed() {
 		<-watched
 	}

@@ -39,8 +39,8 @@ func (q *subscription) ordersByKey() bool { return q.keyOf != nil }
 
 // keyedMessage is a message of a subscription that orders by key, from its arrival to its ack.
 type keyedMessage struct {
-	// template is copied for each delivery. It is nacked when the first delivery has ended, for
-	// [subscription.awaitRescued].
+	// template is copied for each delivery. No handler receives it. It is nacked only as a signal to
+	// [subscription.awaitRescued] that the first delivery has ended.
 	template      *message.Message
 	tag           uint64
 	key           string
@@ -48,11 +48,12 @@ type keyedMessage struct {
 	unreadable    *delivery.Unreadable
 	deliveryCount int64 // the delivery count that the broker has reported
 	failures      int64 // failed deliveries from the process, which the broker has not counted
-	wasNacked     bool
-	detached      bool
+	wasNacked     bool  // an earlier delivery from the process was nacked
+	detached      bool  // the consumer no longer waits for this message
 }
 
-// detach tells the consumer that the message no longer needs the channel. Only the message's goroutine calls it.
+// detach removes the message from those that the consumer waits for before it closes its channel. It
+// is idempotent. Only the message's goroutine calls it.
 func (c *consumer) detach(k *keyedMessage) {
 	if !k.detached {
 		k.detached = true
@@ -83,6 +84,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 		c.trackRescue(msg)
 	} else {
 		c.awaitRescued()
+
+		// If the channel was lost meanwhile, the broker redelivers the waiting messages.
 		if c.channel.IsClosed() {
 			c.halt()
 		}
@@ -97,7 +100,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 		// cannot start.
 		defer c.detach(k)
 		defer leave()
-		defer msg.Nack()
+		defer msg.Nack() // the template: ends a wait in awaitRescued
+
 		select {
 		case <-turn:
 			c.deliverUntilSettled(k)
@@ -139,7 +143,9 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 	defer cancel()
 
 	msg, r := c.copyForDelivery(ctx, k)
-	if c.halted.Err() != nil || c.isEnding() { // select does not prefer this case
+
+	// Check first: select picks randomly among ready cases, and could deliver after a halt.
+	if c.halted.Err() != nil || c.isEnding() {
 		return 0, false
 	}
 
@@ -154,7 +160,7 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 		c.acks.ack(k.tag)
 
 	case <-msg.Nacked():
-		if r.givenBack.Load() {
+		if r.givenBack.Load() { // the router has not handled the message, so this is no failure
 			return minRedeliveryDelay, true
 		}
 		return nackDelay, c.handleFailure(k)
@@ -169,7 +175,7 @@ func (c *consumer) deliverOnce(k *keyedMessage) (delay time.Duration, again bool
 }
 
 // handleFailure reports whether a failed message must be delivered again from the process. If not, it
-// rejects the message. The broker cannot count deliveries from the process, so failed applies the
+// rejects the message. The broker cannot count deliveries from the process, so handleFailure applies the
 // queue's delivery limit.
 func (c *consumer) handleFailure(k *keyedMessage) (again bool) {
 	const (

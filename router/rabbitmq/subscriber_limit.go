@@ -38,8 +38,8 @@ func (c SubscriberConfig) hasDeadLetterExchange() bool {
 }
 
 // failureLimit returns how often the broker redelivers a failed message. limited is false unless the
-// queue is known to have a limit. counts is set if the broker has reported a delivery count, as only
-// a quorum queue does.
+// queue is known to have a limit. hasDeliveryCount is set if the broker has reported a delivery
+// count, as only a quorum queue does.
 func (c SubscriberConfig) failureLimit(hasDeliveryCount bool) (limit int64, limited bool) {
 	if c.DeliveryLimit > 0 {
 		return int64(c.DeliveryLimit), true
@@ -180,6 +180,8 @@ func (c *consumer) scan() (others []amqp.Delivery) {
 	return others
 }
 
+// endScan waits for the rescues, and then tells the router that the scan is over. The router delays
+// the handlers until then, because a handler could crash the process before the messages are stored.
 func (q *subscription) endScan() {
 	q.scanned = true
 	if q.rescue != nil {

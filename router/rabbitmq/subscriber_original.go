@@ -12,7 +12,11 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// void represents a nil header value, which package gob cannot encode.
+// If a custom marshaler cannot decode a delivery, the router stores the message as dead. This file
+// encodes the AMQP headers and properties for that row, so that a replay can run the marshaler again.
+
+// void represents a nil header value, which package gob cannot encode. Stored messages contain the
+// type's name, so it must not change.
 type void struct{}
 
 func init() {

@@ -31,6 +31,8 @@ type consumerState struct {
 	err     error
 }
 
+// checkConsumers returns an error if a subscription is not consuming its queue. It reports whether
+// there is any subscription.
 func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,12 +54,14 @@ func (s *Subscriber) checkConsumers() (subscribed bool, err error) {
 	return len(s.consumers) > 0, nil
 }
 
-// reportState records for Ping that c is consuming. If c is nil, it records err as the reason.
+// reportState records for Ping that c is consuming. If c is nil, it records err as the reason. If both
+// are nil, the subscription has no channel on purpose, and Ping succeeds.
 func (q *subscription) reportState(c *consumer, err error) {
 	state := consumerState{err: err}
 	if c != nil {
 		state = consumerState{channel: c.channel}
 	}
+
 	s := q.subscriber
 	s.mu.Lock()
 	defer s.mu.Unlock()

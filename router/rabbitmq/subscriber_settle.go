@@ -14,10 +14,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// deliveryState is the state of one delivery that its context carries.
+// This file reports a handler's result to the broker. A nack has one of two meanings: the handler has
+// failed, or the router has returned the message unhandled with [Subscriber.GiveBack], for example
+// during a shutdown or a pause. Only a failure should count toward the queue's delivery limit.
+
+// deliveryState is what the subscriber and the router share about one delivery, through the
+// message's context. It contains that context, which saves an allocation.
 type deliveryState struct {
 	ctx       delivery.ReceiptContext
-	givenBack atomic.Bool
+	givenBack atomic.Bool // the nack comes from GiveBack, and is not a failure
 }
 
 // attach returns the context of the delivery. It must be called only once.
@@ -36,12 +41,15 @@ type unkeyedDelivery struct {
 	cancel  context.CancelFunc
 }
 
-// await waits for the handler's ack or nack and sends it to the broker.
+// await waits for the handler's ack or nack and sends it to the broker. It then frees the message's
+// in-flight slot.
 func (c *consumer) await(p *unkeyedDelivery) {
 	defer p.cancel()
 
 	select {
 	case <-p.msg.Acked():
+		// If the handler is paused, an ordered consumer is canceled now, before the ack lets the
+		// broker send the next message.
 		c.suspendBeforeAck()
 		c.acks.ack(p.tag)
 		c.unsettled.Done()
@@ -148,9 +156,11 @@ func (c *consumer) isEnding() bool {
 	}
 }
 
-// rejectFailed rejects a message whose handler has failed.
+// rejectFailed rejects a message whose handler has failed. Without requeue, the broker dead-letters
+// or drops the message.
 func (c *consumer) rejectFailed(tag uint64, requeue bool) {
 	if requeue {
+		// This waits only if the subscription is ending.
 		c.delayRequeue(0)
 		if c.requeuesByClosing() {
 			return

@@ -15,29 +15,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// subscription consumes one queue. It starts a new consumer whenever its channel is lost.
+// subscription consumes one queue for one call of Subscribe. It starts a new [consumer] whenever its
+// channel is lost.
 type subscription struct {
 	subscriber   *Subscriber
-	connection   *connection // shared with the subscriber, or dedicated; see isolate
+	connection   *connection // shared with the subscriber, or dedicated after an undecodable message
 	topic, queue string
-	slots        chan struct{} // a semaphore with one slot per message in flight
-	out          chan *message.Message
-	ctx          context.Context // parent of the message contexts; canceled when the subscription ends
+	slots        chan struct{}         // a semaphore with one slot per message in flight
+	out          chan *message.Message // the result of Subscribe
+	ctx          context.Context       // parent of the message contexts; canceled when the subscription ends
 	cancel       context.CancelFunc
 
-	suspension *transport.Suspension
-	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy
+	suspension *transport.Suspension   // active while an operator has paused the handler
+	riskLogger watermill.LoggerAdapter // the subscriber's logger with the router's policy for warnings
 
 	keyOf          transport.KeyFunc // nil unless the subscription orders by key
-	lanes          transport.Lanes   // outlives a consumer, as its running handlers do
+	lanes          transport.Lanes   // one queue per key; outlives a consumer, as its running handlers do
 	formerConsumer formerConsumerCheck
 
-	mustCheckCompetitors bool // see warnOfCompetingConsumers
+	mustCheckCompetitors bool // the handler has ordering keys, and the queue's other consumers are not counted yet
 	sharesQueue          bool // an earlier subscription in this process consumes the queue
 
-	singleFetchesLeft int  // messages still to be fetched one at a time; see isolate
+	singleFetchesLeft int  // messages still to be fetched one at a time after an undecodable message
 	keepsUnreadable   bool // the router accepts messages that the marshaler cannot decode
 
+	// A rescue is a message that the router stores in the inbox, because it is near the queue's
+	// delivery limit. The first consumer scans the head of the queue for such messages.
 	rescue   *transport.Rescue  // nil without a router
 	rescuing []*message.Message // delivered for a rescue; can include acked and nacked messages
 	scanned  bool               // the first consumer's scan has ended
@@ -152,10 +155,11 @@ func (q *subscription) run(c *consumer) {
 		}
 
 		if isUndecodable(why) {
+			// A message has made the driver close the connection. Keep it from affecting other queues.
 			q.isolate(why)
 		} else {
-			// The subscription may be on a dedicated connection because of an undecodable message;
-			// see isolate. If that connection was lost for another reason, and messages are not
+			// The subscription may be on a dedicated connection because of an undecodable message.
+			// If that connection was lost for another reason, and messages are not
 			// being fetched one at a time, return to the shared connection.
 			if q.singleFetchesLeft == 0 && q.connection.isLost() {
 				q.useSharedConnection()
@@ -204,6 +208,7 @@ func (q *subscription) consumeAgain(delays *backoff.ExponentialBackOff) *consume
 	return nil
 }
 
+// newBackOff returns an exponential backoff with the settings of Connection.Reconnect.
 func newBackOff(r wmamqp.ReconnectConfig) *backoff.ExponentialBackOff {
 	b := backoff.NewExponentialBackOff()
 	b.InitialInterval = r.BackoffInitialInterval

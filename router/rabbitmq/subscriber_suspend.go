@@ -11,6 +11,13 @@ import (
 
 // While its handler's consumer is paused, a subscription is suspended: it has a channel but no AMQP
 // consumer. The backlog then stays in the queue.
+//
+// How the AMQP consumer ends depends on the order that the subscription must keep:
+//
+//   - An unordered consumer is canceled between two deliveries (suspend).
+//   - An ordered consumer is canceled just before an ack (suspendBeforeAck). If the router returns its
+//     message unhandled, it closes its channel (suspendByClosing).
+//   - A consumer that may not be canceled closes its channel (mustCloseToSuspend).
 
 // fillTimeout limits the wait for a full prefetch window, which a short queue never fills.
 // A message that is published to a nearly empty quorum queue during the cancel can use one delivery.
@@ -54,7 +61,8 @@ func (c *consumer) mustCloseToSuspend() bool {
 	return !c.mayCancel() && !c.suspended.Load() && c.suspension.Active()
 }
 
-// mustWait reports whether c must not start consuming yet.
+// mustWait reports whether c must not start consuming yet. That is so during a pause, and while the
+// broker may still hold earlier messages for the consumer of a lost connection.
 func (c *consumer) mustWait() (bool, error) {
 	if c.suspension.Active() {
 		return true, nil

@@ -84,7 +84,7 @@ func (c *consumer) consumeArguments() amqp.Table {
 	return arguments
 }
 
-// watchTimeout closes the channel when a message is overdue, until c.gone is closed. It needs a
+// watchTimeout closes the channel when a message is overdue, until c.channelGone is closed. It needs a
 // separate goroutine, because [consumer.passDeliveries] blocks while a rescue waits for the database.
 func (c *consumer) watchTimeout() (wait func()) {
 	if c.consumerTimeout == 0 {
@@ -122,6 +122,8 @@ func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) b
 			return false
 		}
 
+		// history[i] is from overdueSamples ticks ago. Tags increase, so a message with that tag or
+		// a lower one has been unsettled for at least that long.
 		oldest, newest := a.unsettledRange()
 		if oldest <= history[i] {
 			return true
@@ -135,6 +137,7 @@ func (a *ackBatcher) awaitOverdue(timeout time.Duration, stop <-chan struct{}) b
 func (a *ackBatcher) unsettledRange() (oldest, newest uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	oldest = math.MaxUint64
 	for tag := range a.unsettled {
 		oldest = min(oldest, tag)

@@ -14,6 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file warns of setups that can lose or reorder messages, or divide them among handlers.
+
 // queueID identifies a queue on a broker, regardless of the user or subscriber that consumes it.
 type queueID struct {
 	host  string
@@ -49,7 +51,7 @@ type queueUser struct {
 }
 
 // register records a subscription that lasts until done is closed, and returns the queue's other
-// subscriptions.
+// subscriptions. It also removes the subscriptions that have ended.
 func (u queueUser) register(done <-chan struct{}) (others []queueUser) {
 	queueUsers.Lock()
 	defer queueUsers.Unlock()

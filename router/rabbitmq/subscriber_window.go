@@ -6,13 +6,14 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// window is a Subscriber with a different in-flight limit.
+// window is a Subscriber with a different in-flight limit, as [Subscriber.WithInFlight] returns it.
+// It shares everything else with that subscriber, including the connection.
 type window struct {
 	*Subscriber
 	inFlight int
 }
 
-// Subscribe is like [Subscriber.Subscribe], but delivers up to w.n messages concurrently.
+// Subscribe is like [Subscriber.Subscribe], but delivers up to w.inFlight messages concurrently.
 func (w *window) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	return w.subscribe(ctx, topic, w.inFlight)
 }

@@ -26,6 +26,8 @@ func newTopology(cfg v3.Config) topology {
 	return topology{builder: cfg.TopologyBuilder, marshaler: cfg.Marshaler}
 }
 
+// builderConfig returns the v3 configuration for the builder. It is derived from cfg on each call, so
+// that changes to the result of [Config] take effect.
 func (t topology) builderConfig(cfg v2.Config) v3.Config {
 	c := toV3(cfg)
 	c.Marshaler = t.marshaler
