@@ -92,7 +92,7 @@ func (l limits) faults(e *Envelope) (faults []error) {
 		invalid("Topic is empty")
 	}
 
-	checkText := func(field, text string, maxBytes int) {
+	checkText := func(field, text string, maxBytes int) { //nolint:unparam // the limits are separate, although equal
 		if fault := inbox.TextFault(text, maxBytes); fault != "" {
 			invalid("%s %s", field, fault)
 		}

@@ -35,7 +35,11 @@ func joinPayloads(rows []wireRow) []byte {
 // encodeHexList is like sqlrun.JSON, but adds the field payload to each row, in hexadecimal. It
 // encodes the payloads directly into the result, because json.Marshal would copy them several times.
 func encodeHexList(rows []wireRow) (string, error) {
-	const field, end = `,"payload":"`, `"}`
+	const (
+		field = `,"payload":"`
+		end   = `"}`
+	)
+
 	objects := make([][]byte, len(rows))
 	size := len("[]")
 	for i := range rows {

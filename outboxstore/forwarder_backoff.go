@@ -24,7 +24,10 @@ func (t *failureStreak) failed(f *Forwarder, line logline.Error, err error) (bac
 	backoff = outage.Backoff(min(time.Second, high), high, int(*t))
 	*t++
 
-	const logFirst, thenLogEvery = 5, 6
+	const (
+		logFirst     = 5
+		thenLogEvery = 6
+	)
 	if *t <= logFirst || *t%thenLogEvery == 0 {
 		f.logError(line, truncateError(err), watermill.LogFields{"failures": int(*t), "pause": backoff.String()})
 	}

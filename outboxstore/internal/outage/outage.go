@@ -40,7 +40,8 @@ const (
 
 	// Delayed rows become due in groups of 250 rows, 250 ms apart. If they all became due together,
 	// they would delay the other topics.
-	groupSize, groupInterval = 250, 250 * time.Millisecond
+	groupSize     = 250
+	groupInterval = 250 * time.Millisecond
 )
 
 // RetryDelay returns the backoff of a row that is retried without counting a rejection.
