@@ -171,7 +171,12 @@ type storedCommit struct {
 }
 
 // fetchCommits returns the group's commits for the partitions. A partition without a commit has the offset -1.
-func fetchCommits(ctx context.Context, client *kgo.Client, group, topic string, partitions []int32) (map[int32]storedCommit, error) {
+func fetchCommits(
+	ctx context.Context,
+	client *kgo.Client,
+	group, topic string,
+	partitions []int32,
+) (map[int32]storedCommit, error) {
 	request := kmsg.NewPtrOffsetFetchRequest()
 	request.Group = group
 	request.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: topic, Partitions: partitions}}

@@ -59,7 +59,12 @@ type dialAttempt struct {
 	retryAt time.Time // after a failure, the earliest time for the next dial
 }
 
-func newConnection(cfg wmamqp.ConnectionConfig, credentials credentialsFunc, writeTimeout time.Duration, logger watermill.LoggerAdapter) *connection {
+func newConnection(
+	cfg wmamqp.ConnectionConfig,
+	credentials credentialsFunc,
+	writeTimeout time.Duration,
+	logger watermill.LoggerAdapter,
+) *connection {
 	nodes, _ := parseNodes(cfg) // validate has checked the addresses
 	c := &connection{
 		cfg:           cfg,

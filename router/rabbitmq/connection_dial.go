@@ -191,7 +191,11 @@ func (c *connection) driverConfig() (cfg amqp.Config) {
 
 // dialInterruptibly calls an application's Dial function, which takes no context, and returns early
 // if ctx is canceled.
-func dialInterruptibly(ctx context.Context, dial func(network, address string) (net.Conn, error), network, address string) (net.Conn, error) {
+func dialInterruptibly(
+	ctx context.Context,
+	dial func(network, address string) (net.Conn, error),
+	network, address string,
+) (net.Conn, error) {
 	var conn net.Conn
 	var err error
 	returned := make(chan struct{})

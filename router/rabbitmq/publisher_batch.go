@@ -86,7 +86,12 @@ func (p *Publisher) nextBatch(topic string, messages []*message.Message, results
 			break
 		}
 
-		b.publications = append(b.publications, &publication{returnKey: k, index: i, publishing: publishing, result: &results[i]})
+		b.publications = append(b.publications, &publication{
+			returnKey:  k,
+			index:      i,
+			publishing: publishing,
+			result:     &results[i],
+		})
 		b.taken++
 
 		if suspected {
@@ -222,5 +227,6 @@ func (b *batch) unconfirmedError() error {
 
 // String returns the batch's exchange and routing key, for error messages.
 func (b *batch) String() string {
-	return fmt.Sprintf("exchange %q, routing key %q", inbox.Clean(b.exchange, maxShortString), inbox.Clean(b.routingKey, maxShortString))
+	return fmt.Sprintf("exchange %q, routing key %q",
+		inbox.Clean(b.exchange, maxShortString), inbox.Clean(b.routingKey, maxShortString))
 }

@@ -81,7 +81,9 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 
 	const immediate = false
 	for _, m := range b.publications {
-		confirmed, err := c.PublishWithDeferredConfirmWithContext(b.ctx, b.exchange, b.routingKey, mandatory, immediate, m.publishing)
+		confirmed, err := c.PublishWithDeferredConfirmWithContext(
+			b.ctx, b.exchange, b.routingKey, mandatory, immediate, m.publishing,
+		)
 		if err != nil {
 			// The message was not sent completely, so it cannot have caused the channel to close.
 			*m.result = outboxstore.Unavailable(fmt.Errorf("%w: %w", ErrConnection, err))

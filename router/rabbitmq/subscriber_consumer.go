@@ -151,7 +151,9 @@ func (c *consumer) start() (err error) {
 	}
 
 	const autoAck = false
-	c.deliveries, err = c.channel.Consume(c.queue, c.consumerTag, autoAck, cfg.Exclusive, cfg.NoLocal, cfg.NoWait, c.consumeArguments())
+	c.deliveries, err = c.channel.Consume(
+		c.queue, c.consumerTag, autoAck, cfg.Exclusive, cfg.NoLocal, cfg.NoWait, c.consumeArguments(),
+	)
 	return err
 }
 
