@@ -69,6 +69,7 @@ func (d *decompressor) nextFetchSize(limit int32) (size int32, ok bool) {
 func (d *decompressor) notePoll(taken, left int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.buffered = max(d.buffered-taken, 0)
 
 	// left omits a fetch that is still being decompressed. A rejection ends that decompression, so

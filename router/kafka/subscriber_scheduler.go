@@ -182,8 +182,8 @@ func (s *scheduler) seek(p *partition, next kgo.EpochOffset) {
 	p.next = next
 }
 
-// rewind lowers the positions of the unfinished records to at most to. After the broker has truncated
-// its log, new records reuse their offsets, and a commit must not skip those new records.
+// rewind lowers the positions of the unfinished records that lie beyond the offset to. After the broker
+// has truncated its log, new records reuse their offsets, and a commit must not skip those new records.
 func (p *partition) rewind(to kgo.EpochOffset) {
 	for r := p.unfinished.newest; r != nil && r.position.Offset > to.Offset; r = r.older {
 		r.position = to

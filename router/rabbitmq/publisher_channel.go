@@ -99,7 +99,7 @@ func (c *confirmChannel) publish(b *batch, mandatory bool) (unsent int) {
 
 // addInFlight adds a batch's messages to c.inFlight until the batch finishes. A message conflicts if one
 // with the same ID, exchange and routing key is already there. If the first message conflicts,
-// enter waits. If a later message conflicts, enter truncates the batch before that message and
+// addInFlight waits. If a later message conflicts, it truncates the batch before that message and
 // returns the number of messages removed.
 func (c *confirmChannel) addInFlight(b *batch) (unsent int) {
 	c.mu.Lock()

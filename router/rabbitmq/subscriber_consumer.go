@@ -134,8 +134,8 @@ func (c *consumer) start() (err error) {
 
 	cfg := c.subscriber.cfg.Consume
 
-	// The queue holds a message that the driver cannot decode, and each attempt to receive it ends
-	// the connection. That counts as a delivery of every prefetched message.
+	// Fetch one message at a time if the queue holds a message that the driver cannot decode. Each
+	// attempt to receive it ends the connection, which counts as a delivery of every prefetched message.
 	prefetch := c.prefetch()
 	if c.singleFetchesLeft > 0 {
 		prefetch = 1
@@ -234,7 +234,7 @@ func (c *consumer) passDeliveries() error {
 		case <-pauseCheck.C:
 
 		case d, open := <-deliveries:
-			// The deliveries have ended only because the consumer must wait, usually for a pause.
+			// A suspended consumer's deliveries end on purpose. It starts again when the wait is over.
 			if !open && c.suspended.Load() {
 				resumed, err := c.resume()
 				if err != nil {

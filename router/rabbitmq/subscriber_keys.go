@@ -96,8 +96,8 @@ func (c *consumer) enqueue(d amqp.Delivery, msg *message.Message, unreadable *de
 
 	turn, leave := c.lanes.Join(k.key)
 	go func() {
-		// A message leaves its lane unsettled only if the consumer is halted, so that its successors
-		// cannot start.
+		// A message can leave its lane unsettled only after the consumer is halted. Its successors
+		// then do not start either, so the order holds.
 		defer c.detach(k)
 		defer leave()
 		defer msg.Nack() // the template: ends a wait in awaitRescued
