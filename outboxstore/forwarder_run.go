@@ -56,7 +56,7 @@ func (f *Forwarder) run(ctx context.Context, standalone bool) error {
 
 	r := &forwarderRun{
 		session:     newSession(ctx, f),
-		queue:       make(chan []*leasedItem, 2*f.cfg.Batch),
+		queue:       make(chan queueEntry, 2*f.cfg.Batch),
 		workersIdle: newWakeSignal(),
 	}
 	leavePeers := r.joinPeers()
@@ -134,8 +134,8 @@ const finalWriteTimeout = 5 * time.Second
 //   - [forwarderRun.watchPauses] applies pauses and resumes.
 type forwarderRun struct {
 	*session
-	queue       chan []*leasedItem // rows for the workers; claim limits keep it from filling unless leases are lost
-	workersIdle wakeSignal         // signaled when no worker is publishing
+	queue       chan queueEntry // rows for the workers; claim limits keep it from filling unless leases are lost
+	workersIdle wakeSignal      // signaled when no worker is publishing
 
 	workers     sync.WaitGroup
 	startWorker func()
@@ -157,8 +157,8 @@ func (r *forwarderRun) stopQueue() {
 	r.mu.Unlock()
 
 	close(r.queue)
-	for rows := range r.queue {
-		r.releaseQueued(rows)
+	for entry := range r.queue {
+		r.releaseQueued(entry.rows)
 	}
 }
 

@@ -8,8 +8,16 @@ import (
 	"slices"
 )
 
-// This file distributes claimed rows among the worker goroutines. An entry of their queue is a list
-// of rows that one worker publishes.
+// This file distributes claimed rows among the worker goroutines.
+
+// queueEntry is a list of rows that one worker publishes.
+type queueEntry struct {
+	rows []*leasedItem
+
+	// isGroup is true if the rows can share a PublishEach call: they have one topic and no ordering key,
+	// and [forwarderRun.canGroup] has accepted each of them. Otherwise they are published one at a time.
+	isGroup bool
+}
 
 // enqueue queues rows for the workers. It starts workers only on demand, because Workers can be in
 // the hundreds and the garbage collector scans every goroutine's stack. It reports whether
@@ -23,11 +31,11 @@ func (r *forwarderRun) enqueue(ctx context.Context, items []*leasedItem) (busy b
 	busy = r.queuedEntries+r.activeEntries > r.runningWorkers
 	r.mu.Unlock()
 
-	for _, rows := range entries {
+	for _, entry := range entries {
 		select {
-		case r.queue <- rows:
+		case r.queue <- entry:
 		case <-ctx.Done(): // the queue can fill with rows whose leases expired while all workers were stuck
-			r.releaseQueued(rows)
+			r.releaseQueued(entry.rows)
 		}
 	}
 
@@ -61,12 +69,11 @@ func (r *forwarderRun) worker(publishing context.Context, stop context.CancelFun
 		stop()
 	}()
 
-	for rows := range r.queue {
-		isGroup := len(rows) > 1 && rows[0].claimed.Envelope.OrderingKey == "" && r.canGroup(rows[0])
-		if isGroup {
-			r.publishGroup(publishing, rows)
+	for entry := range r.queue {
+		if entry.isGroup {
+			r.publishGroup(publishing, entry.rows)
 		} else {
-			r.publishLane(publishing, rows)
+			r.publishLane(publishing, entry.rows)
 		}
 
 		if !r.keepWorker() {
@@ -130,7 +137,7 @@ func (r *forwarderRun) mustStop() bool {
 
 // splitIntoEntries splits claimed rows into entries for the worker queue. An entry contains the rows of one
 // ordering key, a group of rows for an [EachPublisher], or a single row.
-func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries [][]*leasedItem) {
+func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries []queueEntry) {
 	// Rows can share an entry if they have the same ordering key, or no key and the same topic.
 	type entryKey struct{ orderingKey, topic string }
 	filling := map[entryKey]int{} // index of the entry that is currently being filled
@@ -146,31 +153,32 @@ func (r *forwarderRun) splitIntoEntries(items []*leasedItem) (entries [][]*lease
 			}
 		}
 
-		if at, found := filling[key]; found && len(entries[at]) < maxRows {
-			entries[at] = append(entries[at], it)
+		if at, found := filling[key]; found && len(entries[at].rows) < maxRows {
+			entries[at].rows = append(entries[at].rows, it)
+			entries[at].isGroup = key.orderingKey == ""
 			continue
 		}
 
 		if maxRows > 1 {
 			filling[key] = len(entries)
 		}
-		entries = append(entries, []*leasedItem{it})
+		entries = append(entries, queueEntry{rows: []*leasedItem{it}})
 	}
 
 	return r.deprioritize(entries)
 }
 
 // deprioritize moves rows that may be causing a broker outage to the end of the worker queue, so that
-// other rows are published first. It selects the entries (lists of rows) whose first row has failed
+// other rows are published first. It selects the entries whose first row has failed
 // with [ErrUnavailable] at least twice. It merges them into one final entry, ordered from fewest to
 // most failures.
-func (r *forwarderRun) deprioritize(entries [][]*leasedItem) [][]*leasedItem {
+func (r *forwarderRun) deprioritize(entries []queueEntry) []queueEntry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	penalty := func(entry []*leasedItem) int { return r.broker.Penalty(entry[0].claimed.Lease.Seq) }
-	var last [][]*leasedItem
-	entries = slices.DeleteFunc(entries, func(entry []*leasedItem) bool {
+	penalty := func(entry queueEntry) int { return r.broker.Penalty(entry.rows[0].claimed.Lease.Seq) }
+	var last []queueEntry
+	entries = slices.DeleteFunc(entries, func(entry queueEntry) bool {
 		if penalty(entry) == 0 {
 			return false
 		}
@@ -182,8 +190,15 @@ func (r *forwarderRun) deprioritize(entries [][]*leasedItem) [][]*leasedItem {
 		return entries
 	}
 
-	slices.SortStableFunc(last, func(a, b []*leasedItem) int { return penalty(a) - penalty(b) })
-	return append(entries, slices.Concat(last...))
+	slices.SortStableFunc(last, func(a, b queueEntry) int { return penalty(a) - penalty(b) })
+
+	// The merged rows can have different topics and ordering keys, so they are never a group.
+	var merged []*leasedItem
+	for _, entry := range last {
+		merged = append(merged, entry.rows...)
+	}
+
+	return append(entries, queueEntry{rows: merged})
 }
 
 // canGroup reports whether a row can share a PublishEach call with other rows. A row that is being
