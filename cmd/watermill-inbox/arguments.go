@@ -19,7 +19,8 @@ import (
 func cleanArguments(root *cobra.Command, typed []string) (args []string, selectors []messages.Selector, _ error) {
 	args = make([]string, len(typed))
 	for i, arg := range typed {
-		if _, value, _ := strings.Cut(arg, "="); isUTF16(arg) || isUTF16(value) {
+		_, value, _ := strings.Cut(arg, "=")
+		if isUTF16(arg) || isUTF16(value) {
 			return nil, nil, cli.Usagef("argument %d has a UTF-16 byte order mark; save its file as UTF-8", i+1)
 		}
 		args[i] = cli.RemoveStray(arg)
@@ -31,7 +32,8 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 	}
 
 	for _, v := range findValues(cmd, typed) {
-		if v.flag == "" && v.text != "" && args[v.index] == "" {
+		onlyStrayCharacters := v.text != "" && args[v.index] == ""
+		if v.flag == "" && onlyStrayCharacters {
 			return nil, nil, cli.StrayError(fmt.Sprint("argument ", v.index+1), v.text)
 		}
 
@@ -39,7 +41,9 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 		if selects {
 			selectors = append(selectors, selector)
 		}
-		if selects || messages.IsSearchFlag(cmd, v.flag) || v.namesFile() {
+
+		keepAsTyped := selects || messages.IsSearchFlag(cmd, v.flag) || v.namesFile()
+		if keepAsTyped {
 			args[v.index] = v.prefix + v.text
 		}
 	}
@@ -66,8 +70,12 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 	for i := 0; i < len(typed); i++ {
 		arg := cli.RemoveStray(typed[i])
 		name, _, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
-		switch flag := cmd.Flag(name); {
-		case flagsEnded || arg == "-" || !strings.HasPrefix(arg, "-"):
+		flag := cmd.Flag(name)
+		positional := flagsEnded || arg == "-" || !strings.HasPrefix(arg, "-")
+
+		switch {
+		case positional:
+			// The first words, such as "inbox list", name the command.
 			commandWords--
 			if commandWords < 0 {
 				values = append(values, argumentValue{index: i, text: typed[i]})
@@ -75,6 +83,7 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 		case arg == "--":
 			flagsEnded = true
 		case flag == nil || flag.NoOptDefVal != "":
+			// The flag is unknown, or needs no value.
 		case inline:
 			_, text, _ := strings.Cut(typed[i], "=")
 			values = append(values, argumentValue{index: i, flag: name, prefix: "--" + name + "=", text: text})

@@ -59,12 +59,16 @@ const (
 func addCommands(root *cobra.Command, messages, setup []*cobra.Command) {
 	root.Long = introduction
 	root.Example = rootExamples
-	root.AddGroup(&cobra.Group{ID: groupMessages, Title: "Message Commands:"}, &cobra.Group{ID: groupSetup, Title: "Setup and Service Commands:"})
+	root.AddGroup(
+		&cobra.Group{ID: groupMessages, Title: "Message Commands:"},
+		&cobra.Group{ID: groupSetup, Title: "Setup and Service Commands:"},
+	)
 
-	for group, commands := range map[string][]*cobra.Command{groupMessages: messages, groupSetup: setup} {
-		for _, cmd := range commands {
-			cmd.GroupID = group
-		}
+	for _, cmd := range messages {
+		cmd.GroupID = groupMessages
+	}
+	for _, cmd := range setup {
+		cmd.GroupID = groupSetup
 	}
 
 	root.AddCommand(messages...)
@@ -82,6 +86,9 @@ func usageTemplate(root *cobra.Command) string {
 			shown.AddFlag(flag)
 		}
 	})
-	text := fmt.Sprintf("{{%q}}", shown.FlagUsages()+"      --table-...       custom table names; see watermill-inbox --help")
-	return strings.Replace(root.UsageTemplate(), "{{.InheritedFlags.FlagUsages | trimTrailingWhitespaces}}", text, 1)
+
+	// The template prints the text as a quoted constant, in place of cobra's list of inherited flags.
+	usages := shown.FlagUsages() + "      --table-...       custom table names; see watermill-inbox --help"
+	const inheritedFlags = "{{.InheritedFlags.FlagUsages | trimTrailingWhitespaces}}"
+	return strings.Replace(root.UsageTemplate(), inheritedFlags, fmt.Sprintf("{{%q}}", usages), 1)
 }

@@ -34,10 +34,10 @@ func run(ctx context.Context, app *cli.App, args []string) int {
 	root.SetErr(app.Stderr)
 
 	cmd, err := execute(ctx, app, root, args)
-	switch {
-	case err == nil:
+	if err == nil {
 		return exitOK
-	case errors.Is(err, cli.ErrReported):
+	}
+	if errors.Is(err, cli.ErrReported) {
 		return exitFailed
 	}
 
@@ -86,25 +86,17 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	showVersion := root.Flags().Bool("version", false, version.Short)
 	runGroup := root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {
-		if *showVersion {
-			if err := cli.NoArgs(version, args); err != nil {
-				return err
-			}
-			return version.RunE(cmd, args)
+		if !*showVersion {
+			return runGroup(cmd, args)
 		}
-		return runGroup(cmd, args)
+
+		if err := cli.NoArgs(version, args); err != nil {
+			return err
+		}
+		return version.RunE(cmd, args)
 	}
 
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		var invalid *pflag.InvalidValueError
-		if errors.As(err, &invalid) {
-			if err := cli.RejectJoinedLines("--"+invalid.GetFlag().Name, invalid.GetValue()); err != nil {
-				return err
-			}
-			return config.InvalidValue(fmt.Sprintf("--%s %q", invalid.GetFlag().Name, output.Clean(invalid.GetValue(), 64)), invalid.GetFlag(), err)
-		}
-		return err
-	})
+	root.SetFlagErrorFunc(explainFlagError)
 
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd != version && !*showVersion { // the version must be available even with a broken settings file
@@ -122,30 +114,64 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 		return nil
 	}
 
-	flags := root.PersistentFlags()
-	flags.StringVar(&app.DSN, "dsn", "", "database connection string: a postgres:// or mysql:// URL, PostgreSQL's host=... dbname=..., a DSN of Go's MySQL driver, or the path of a SQLite file")
-	flags.StringVar(&app.Names.Schema, "schema", "", "PostgreSQL schema or MySQL database that contains the tables (default: the connection's)")
+	addGlobalFlags(app, root.PersistentFlags())
 
-	for name, table := range map[string]struct {
-		value       *string
-		defaultName string
-		contents    string
-	}{
-		"table-inbox":    {&app.Names.Inbox, "inbox_messages", "deduplication records"},
-		"table-stored":   {&app.Names.Stored, "inbox_stored", "stored inbox messages"},
-		"table-failures": {&app.Names.Failures, "inbox_failures", "delivery failures"},
-		"table-outbox":   {&app.Names.Outbox, "outbox_messages", "outbox messages"},
-		"table-version":  {&app.Names.Version, "inbox_schema", "the schema version"},
-	} {
-		flags.StringVar(table.value, name, table.defaultName, "name of the table for "+table.contents)
+	messageCommands := []*cobra.Command{
+		messages.FindCommand(app),
+		messages.FailuresCommand(app),
+		messages.StatsCommand(app),
+		messages.InboxCommand(app),
+		messages.OutboxCommand(app),
+		messages.EraseCommand(app),
+		server.ConsoleCommand(app),
 	}
-
-	flags.VisitAll(config.BindEnv)
-	flags.StringVar(&app.ConfigFile, "config", "", "YAML or JSON file whose keys are flag names: dsn, schema, table-... and the flags of forward [$"+cli.EnvName("config")+"]")
-	flags.BoolVar(&app.JSON, "json", false, "print the result as JSON")
-	addCommands(root,
-		[]*cobra.Command{messages.FindCommand(app), messages.FailuresCommand(app), messages.StatsCommand(app), messages.InboxCommand(app), messages.OutboxCommand(app), messages.EraseCommand(app), server.ConsoleCommand(app)},
-		[]*cobra.Command{migration.Command(app), check.Command(app), server.ForwardCommand(app, currentVersion().Version), version})
+	setupCommands := []*cobra.Command{
+		migration.Command(app),
+		check.Command(app),
+		server.ForwardCommand(app, currentVersion().Version),
+		version,
+	}
+	addCommands(root, messageCommands, setupCommands)
 
 	return root
+}
+
+// explainFlagError replaces the parser's error for an invalid value with one that gives the expected format.
+func explainFlagError(_ *cobra.Command, err error) error {
+	var invalid *pflag.InvalidValueError
+	if !errors.As(err, &invalid) {
+		return err
+	}
+
+	flag := invalid.GetFlag()
+	if err := cli.RejectJoinedLines("--"+flag.Name, invalid.GetValue()); err != nil {
+		return err
+	}
+
+	source := fmt.Sprintf("--%s %q", flag.Name, output.Clean(invalid.GetValue(), output.MaxQuoted))
+	return config.InvalidValue(source, flag, err)
+}
+
+// addGlobalFlags defines the flags that every command accepts.
+func addGlobalFlags(app *cli.App, flags *pflag.FlagSet) {
+	flags.StringVar(&app.DSN, "dsn", "",
+		"database connection string: a postgres:// or mysql:// URL, PostgreSQL's host=... dbname=..., a DSN of Go's MySQL driver, or the path of a SQLite file")
+	flags.StringVar(&app.Names.Schema, "schema", "",
+		"PostgreSQL schema or MySQL database that contains the tables (default: the connection's)")
+
+	addTableFlag := func(value *string, name, defaultName, contents string) {
+		flags.StringVar(value, name, defaultName, "name of the table for "+contents)
+	}
+	addTableFlag(&app.Names.Inbox, "table-inbox", "inbox_messages", "deduplication records")
+	addTableFlag(&app.Names.Stored, "table-stored", "inbox_stored", "stored inbox messages")
+	addTableFlag(&app.Names.Failures, "table-failures", "inbox_failures", "delivery failures")
+	addTableFlag(&app.Names.Outbox, "table-outbox", "outbox_messages", "outbox messages")
+	addTableFlag(&app.Names.Version, "table-version", "inbox_schema", "the schema version")
+
+	// Only the flags above are settings, which the environment or the settings file can also set.
+	flags.VisitAll(config.BindEnv)
+
+	flags.StringVar(&app.ConfigFile, "config", "",
+		"YAML or JSON file whose keys are flag names: dsn, schema, table-... and the flags of forward [$"+cli.EnvName("config")+"]")
+	flags.BoolVar(&app.JSON, "json", false, "print the result as JSON")
 }

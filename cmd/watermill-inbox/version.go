@@ -32,7 +32,9 @@ type versionJSON struct {
 
 func versionCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Show the program version and the required schema version", Args: cli.NoArgs,
+		Use:   "version",
+		Short: "Show the program version and the required schema version",
+		Args:  cli.NoArgs,
 		Long: `Show the versions of the program, the library and the required schema.
 
 The program and the library are separate Go modules. Installing a tagged version builds the program
@@ -77,8 +79,11 @@ func currentVersion() versionJSON {
 // versionFromBuildInfo converts info, which is nil if the binary has no build information.
 func versionFromBuildInfo(info *debug.BuildInfo) versionJSON {
 	v := versionJSON{
-		Version: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-		Tables: dialect.SchemaVersion, Migrations: map[string]int{},
+		Version:    "unknown",
+		Go:         runtime.Version(),
+		Platform:   runtime.GOOS + "/" + runtime.GOARCH,
+		Tables:     dialect.SchemaVersion,
+		Migrations: map[string]int{},
 	}
 
 	for _, d := range dialects {

@@ -42,16 +42,23 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
+				continue
 			case len(handlers) > 0:
-				found = append(found, warn(check, cause+", and no --handler matches them", remedy))
+				cause += ", and no --handler matches them"
 			case b.Pending > 0 && paused:
-				found = append(found, warn(check, cause+", and is paused", "see watermill-inbox stats for the reason, and end the pause with watermill-inbox inbox resume"))
+				cause += ", and is paused"
+				remedy = "see watermill-inbox stats for the reason, and end the pause with watermill-inbox inbox resume"
 			case b.Pending > 0 && b.Stalled > overdueAfter:
-				found = append(found, warn(check, fmt.Sprintf("%s; among all of the consumer's messages, the most overdue has been due for %s", cause, b.Stalled.Round(time.Second)),
-					remedy+", or look for a failed message that blocks an ordering key; watermill-inbox stats shows whether the consumer is only throttled"))
+				cause = fmt.Sprintf("%s; among all of the consumer's messages, the most overdue has been due for %s",
+					cause, b.Stalled.Round(time.Second))
+				remedy += ", or look for a failed message that blocks an ordering key; watermill-inbox stats shows whether the consumer is only throttled"
 			case b.Dead > 0:
-				found = append(found, warn(check, cause, "replay or discard the dead messages; to verify that a handler would receive them, list the deployed handlers with --handler"))
+				remedy = "replay or discard the dead messages; to verify that a handler would receive them, list the deployed handlers with --handler"
+			default:
+				continue
 			}
+
+			found = append(found, warn(check, cause, remedy))
 		}
 
 		if len(found) == 0 && len(handlers) > 0 {
@@ -74,7 +81,8 @@ func ValidateHandlers(handlers []string) error {
 	for _, handler := range handlers {
 		for _, part := range strings.SplitN(handler, "=", 2) {
 			if part == "" || part != strings.TrimSpace(part) {
-				return cli.Usagef("--handler is %q; use CONSUMER or CONSUMER=TOPIC, without surrounding spaces", output.Clean(handler, inbox.MaxID))
+				return cli.Usagef("--handler is %q; use CONSUMER or CONSUMER=TOPIC, without surrounding spaces",
+					output.Clean(handler, inbox.MaxID))
 			}
 		}
 	}

@@ -47,8 +47,10 @@ const checkTimeout = 30 * time.Second
 
 func Command(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "Check the database setup and suggest fixes", Args: cli.NoArgs,
-		Long: help,
+		Use:   "check",
+		Short: "Check the database setup and suggest fixes",
+		Args:  cli.NoArgs,
+		Long:  help,
 		Example: cli.Examples(
 			"check --retention 7d --retry-horizon 2d", "Also check that deduplication records outlive redeliveries",
 			"check --handler billing=orders --handler mailing", "Find stored messages that neither handler would receive",
@@ -56,11 +58,14 @@ func Command(app *cli.App) *cobra.Command {
 	}
 
 	flags := retentionFlags{
-		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour, "how long the service retains deduplication records (its Retention.Processed)"),
-		retry:     config.AgeFlag(cmd.Flags(), "retry-horizon", 0, "maximum delay before a message can be redelivered, including consumer downtime and dead-letter replays"),
+		processed: config.AgeFlag(cmd.Flags(), "retention", 7*24*time.Hour,
+			"how long the service retains deduplication records (its Retention.Processed)"),
+		retry: config.AgeFlag(cmd.Flags(), "retry-horizon", 0,
+			"maximum delay before a message can be redelivered, including consumer downtime and dead-letter replays"),
 	}
 
-	handlers := cmd.Flags().StringArray("handler", nil, "a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat for every handler to find stored messages that no handler would receive")
+	handlers := cmd.Flags().StringArray("handler", nil,
+		"a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat for every handler to find stored messages that no handler would receive")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := ValidateHandlers(*handlers); err != nil {
 			return err
@@ -99,16 +104,33 @@ func Command(app *cli.App) *cobra.Command {
 // depends on those before it.
 func runChecks(ctx context.Context, app *cli.App, flags retentionFlags, handlers []string) ([]Finding, error) {
 	found := []Finding{checkRetention(flags)}
-	db, err := database.Open(app, false)
+
+	const createFile = false
+	db, err := database.Open(app, createFile)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = db.Close() }()
 
-	for _, step := range []func(context.Context, *database.DB) []Finding{
-		checkConnection, checkEngine, checkTransactions, checkRowSecurity, checkVersion, checkPrivileges, checkStores, checkControls, checkThrottling,
-		checkWarnings, checkCharsets(app), checkCluster, checkNotices, checkIndexes, checkPooler, Backlog(handlers),
-	} {
+	steps := []func(context.Context, *database.DB) []Finding{
+		checkConnection,
+		checkEngine,
+		checkTransactions,
+		checkRowSecurity,
+		checkVersion,
+		checkPrivileges,
+		checkStores,
+		checkControls,
+		checkThrottling,
+		checkWarnings,
+		checkCharsets(app),
+		checkCluster,
+		checkNotices,
+		checkIndexes,
+		checkPooler,
+		Backlog(handlers),
+	}
+	for _, step := range steps {
 		results := step(ctx, db)
 		found = append(found, results...)
 		if slices.ContainsFunc(results, func(f Finding) bool { return !f.OK }) {
@@ -143,7 +165,8 @@ func checkRetention(flags retentionFlags) Finding {
 		return pass("retention")
 	}
 	return fail("retention",
-		fmt.Sprintf("deduplication records are retained for %s, but a message can be redelivered after %s and would then be handled twice", flags.processed, flags.retry),
+		fmt.Sprintf("deduplication records are retained for %s, but a message can be redelivered after %s and would then be handled twice",
+			flags.processed, flags.retry),
 		fmt.Sprintf("set Retention.Processed to more than %s, or shorten the retry horizon", flags.retry))
 }
 
@@ -152,22 +175,36 @@ func checkRetention(flags retentionFlags) Finding {
 func checkVersion(ctx context.Context, db *database.DB) []Finding {
 	const check = "schema version"
 	migrateUp := "run: watermill-inbox migrate up"
-	v, err := db.SchemaVersion(ctx)
-	switch {
-	case database.SQLState(err) == "42501":
-		return []Finding{fail("privileges", fmt.Sprintf("this role lacks SELECT on table %s or USAGE on its schema (%v)", db.Dialect.Names().Version, err),
-			"run as the table owner: "+grantStatements(ctx, db))}
-	case err != nil:
-		return []Finding{fail(check, fmt.Sprintf("cannot read the schema version (%v)", err), "check that this is the right database, and check its log")}
-	case v == nil:
+
+	version, err := db.SchemaVersion(ctx)
+	if database.SQLState(err) == database.InsufficientPrivilege {
+		cause := fmt.Sprintf("this role lacks SELECT on table %s or USAGE on its schema (%v)",
+			db.Dialect.Names().Version, err)
+		return []Finding{fail("privileges", cause, "run as the table owner: "+grantStatements(ctx, db))}
+	}
+	if err != nil {
+		cause := fmt.Sprintf("cannot read the schema version (%v)", err)
+		return []Finding{fail(check, cause, "check that this is the right database, and check its log")}
+	}
+
+	if version == nil {
 		if active := db.RowSecurity(ctx); active.OnVersion {
-			return []Finding{fail(check, "the schema version is not visible, because row-level security is active on its table",
-				"apply the remedy of the warning about row security, then run this check again")}
+			return []Finding{fail(
+				check,
+				"the schema version is not visible, because row-level security is active on its table",
+				"apply the remedy of the warning about row security, then run this check again",
+			)}
 		}
-		return []Finding{fail(check, "the tables do not exist in this schema under the configured names",
-			migrateUp+"; or set --schema and the --table-… flags to the names that the service uses")}
-	case *v < dialect.SchemaVersion:
-		return []Finding{fail(check, fmt.Sprintf("the schema version is %d, but this release requires %d", *v, dialect.SchemaVersion), migrateUp)}
+		return []Finding{fail(
+			check,
+			"the tables do not exist in this schema under the configured names",
+			migrateUp+"; or set --schema and the --table-… flags to the names that the service uses",
+		)}
+	}
+
+	if *version < dialect.SchemaVersion {
+		cause := fmt.Sprintf("the schema version is %d, but this release requires %d", *version, dialect.SchemaVersion)
+		return []Finding{fail(check, cause, migrateUp)}
 	}
 
 	return []Finding{pass(check)}
@@ -175,11 +212,14 @@ func checkVersion(ctx context.Context, db *database.DB) []Finding {
 
 // checkStores runs the stores' own checks: columns, isolation level and SQLite's busy timeout.
 func checkStores(ctx context.Context, db *database.DB) []Finding {
+	const remedy = "fix the problem described in the cause, then run this check again"
+
 	if err := db.Inbox.Check(ctx); err != nil {
-		return []Finding{fail("inbox and isolation", err.Error(), "fix the problem described in the cause, then run this check again")}
+		return []Finding{fail("inbox and isolation", err.Error(), remedy)}
 	}
 	if err := db.Outbox.Check(ctx); err != nil {
-		return []Finding{fail("outbox", err.Error(), "fix the problem described in the cause, then run this check again")}
+		return []Finding{fail("outbox", err.Error(), remedy)}
 	}
+
 	return []Finding{pass("inbox and isolation"), pass("outbox")}
 }

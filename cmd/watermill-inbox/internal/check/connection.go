@@ -30,10 +30,16 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 
 	// Query outside a transaction, because a standby rejects the driver's read-write BEGIN.
 	var standby, readOnly bool
-	err := db.QueryRowContext(ctx, "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean").Scan(&standby, &readOnly)
+	const query = "SELECT pg_is_in_recovery(), current_setting('default_transaction_read_only')::boolean"
+	if err := db.QueryRowContext(ctx, query).Scan(&standby, &readOnly); err != nil {
+		return []Finding{fail(
+			"transactions",
+			fmt.Sprintf("a query failed (%v)", err),
+			"check the database and pooler logs",
+		)}
+	}
+
 	switch {
-	case err != nil:
-		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "check the database and pooler logs")}
 	case standby:
 		return []Finding{fail("transactions", "this server is a read-only standby", "connect to the primary")}
 	case readOnly:
@@ -44,21 +50,38 @@ func checkTransactions(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{checkBegin(ctx, db)}
 }
 
+// checkBegin verifies that a transaction can begin and end.
 func checkBegin(ctx context.Context, db *database.DB) Finding {
 	tx, err := db.BeginTx(ctx, nil)
-	if err == nil {
-		err = tx.Rollback()
+	if err != nil {
+		return diagnoseTransaction(ctx, db, err)
 	}
 
-	switch {
-	case err == nil:
-		return pass("transactions")
-	case dialect.MySQLNumber(err) == mysqlNodeNotReady:
-		return fail("cluster", fmt.Sprintf("this Galera node is not synchronized with its cluster (%v)", err), "connect to a node whose wsrep_ready status is ON")
-	case errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil, strings.Contains(err.Error(), "statement pooling mode"):
-		// PgBouncer in statement mode closes the connection at BEGIN. lib/pq reports only ErrBadConn.
-		return fail("pooler mode", "single statements succeed but BEGIN closes the connection, which indicates a pooler in statement mode",
-			"set pool_mode = transaction (or session) for this database in pgbouncer.ini")
+	if err := tx.Rollback(); err != nil {
+		return diagnoseTransaction(ctx, db, err)
+	}
+
+	return pass("transactions")
+}
+
+// diagnoseTransaction explains why an empty transaction failed.
+func diagnoseTransaction(ctx context.Context, db *database.DB, err error) Finding {
+	if dialect.MySQLNumber(err) == mysqlNodeNotReady {
+		return fail(
+			"cluster",
+			fmt.Sprintf("this Galera node is not synchronized with its cluster (%v)", err),
+			"connect to a node whose wsrep_ready status is ON",
+		)
+	}
+
+	// PgBouncer in statement mode closes the connection at BEGIN. lib/pq reports only ErrBadConn.
+	onlyBeginFails := errors.Is(err, driver.ErrBadConn) && db.PingContext(ctx) == nil
+	if onlyBeginFails || strings.Contains(err.Error(), "statement pooling mode") {
+		return fail(
+			"pooler mode",
+			"single statements succeed but BEGIN closes the connection, which indicates a pooler in statement mode",
+			"set pool_mode = transaction (or session) for this database in pgbouncer.ini",
+		)
 	}
 
 	return fail("transactions", fmt.Sprintf("cannot begin a transaction (%v)", err), "check the database and pooler logs")

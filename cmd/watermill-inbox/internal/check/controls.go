@@ -13,13 +13,22 @@ import (
 )
 
 // controlTables returns the tables of migrations 3, 4 and 6 to 9, which a service can run without.
+// They are in the order of their migrations, so the first absent table identifies the first missing migration.
 func controlTables(names dialect.Names) []probedTable {
 	return []probedTable{
-		{names.Version + "_pauses", "box"}, {names.Version + "_activity", "box"}, {names.Version + "_attempts", "box"},
-		{names.Stored + "_marks", "seq"}, {names.Outbox + "_marks", "seq"}, {names.Outbox + "_schedules", "name"},
-		{names.Outbox + "_recurring", "name"}, {names.Version + "_routers", "id"}, {names.Outbox + "_unclassified", "seq"},
-		{names.Version + "_reports", "id"}, {names.Outbox + "_errors", "seq"}, {names.Stored + "_expiries", "seq"},
-		{names.Stored + "_overruns", "id"},
+		{name: names.Version + "_pauses", column: "box"},
+		{name: names.Version + "_activity", column: "box"},
+		{name: names.Version + "_attempts", column: "box"},
+		{name: names.Stored + "_marks", column: "seq"},
+		{name: names.Outbox + "_marks", column: "seq"},
+		{name: names.Outbox + "_schedules", column: "name"},
+		{name: names.Outbox + "_recurring", column: "name"},
+		{name: names.Version + "_routers", column: "id"},
+		{name: names.Outbox + "_unclassified", column: "seq"},
+		{name: names.Version + "_reports", column: "id"},
+		{name: names.Outbox + "_errors", column: "seq"},
+		{name: names.Stored + "_expiries", column: "seq"},
+		{name: names.Stored + "_overruns", column: "id"},
 	}
 }
 
@@ -31,12 +40,30 @@ type minorTable struct {
 
 func minorTables(names dialect.Names) map[string]minorTable {
 	return map[string]minorTable{
-		names.Version + "_routers":     {6, "the console and stats cannot show whether a consumer has a live process"},
-		names.Outbox + "_unclassified": {7, "unclassified publish errors count toward the limit of 5 rejections"},
-		names.Version + "_reports":     {8, "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler"},
-		names.Stored + "_expiries":     {8, "a stored message that crashes its process is redelivered indefinitely"},
-		names.Outbox + "_errors":       {8, "the console, stats and failures omit publish errors that are not rejections"},
-		names.Stored + "_overruns":     {9, "the console and stats cannot show messages that run longer than HandleTimeout"},
+		names.Version + "_routers": {
+			migration: 6,
+			effect:    "the console and stats cannot show whether a consumer has a live process",
+		},
+		names.Outbox + "_unclassified": {
+			migration: 7,
+			effect:    "unclassified publish errors count toward the limit of 5 rejections",
+		},
+		names.Version + "_reports": {
+			migration: 8,
+			effect:    "the console and stats cannot show stopped forwarders, or deliveries that time out before their handler",
+		},
+		names.Stored + "_expiries": {
+			migration: 8,
+			effect:    "a stored message that crashes its process is redelivered indefinitely",
+		},
+		names.Outbox + "_errors": {
+			migration: 8,
+			effect:    "the console, stats and failures omit publish errors that are not rejections",
+		},
+		names.Stored + "_overruns": {
+			migration: 9,
+			effect:    "the console and stats cannot show messages that run longer than HandleTimeout",
+		},
 	}
 }
 
@@ -70,9 +97,23 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 		effect = "; a service ignores pauses without access to these tables, and cannot cancel, reschedule or erase messages, send recurring messages or record activity"
 	)
 
+	cannotCheck := func(err error) []Finding {
+		return []Finding{warn(
+			check,
+			fmt.Sprintf("cannot check the tables of migration 3 (%v)", err),
+			"check the database log",
+		)}
+	}
+
 	minor := minorTables(db.Dialect.Names())
 	grants := strings.Join(controlGrants(db, nil), "; ") + ";"
+
 	absent, err := absentControlTables(ctx, db)
+	if err != nil {
+		return cannotCheck(err)
+	}
+
+	// If only minor tables are absent, the privileges on the other tables are still checked.
 	var unmigrated []Finding
 	if len(absent) > 0 {
 		remedy := "run watermill-inbox migrate up"
@@ -80,38 +121,45 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 			remedy += " as the table owner; if the service uses another role, then run: " + grants
 		}
 		if absent[0] == db.Dialect.Names().Outbox+"_recurring" {
-			return []Finding{warn(check, "migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name", remedy)}
+			return []Finding{warn(
+				check,
+				"migration 4 is not applied, so a recurring message can send past ticks after a change of its expression or service name",
+				remedy,
+			)}
 		}
 
-		table, ok := minor[absent[0]]
-		if !ok {
-			return []Finding{warn(check, "migration 3 is not applied; these tables do not exist: "+strings.Join(absent, ", ")+effect, remedy)}
+		table, isMinor := minor[absent[0]]
+		if !isMinor {
+			cause := "migration 3 is not applied; these tables do not exist: " + strings.Join(absent, ", ") + effect
+			return []Finding{warn(check, cause, remedy)}
 		}
 
-		unmigrated = []Finding{warn(check, fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.effect), remedy)}
+		cause := fmt.Sprintf("migration %d is not applied, so %s", table.migration, table.effect)
+		unmigrated = []Finding{warn(check, cause, remedy)}
 		grants = strings.Join(controlGrants(db, absent), "; ") + ";"
 	}
 
 	var missing []string
 	var remedy string
 	tables := controlTablesExcept(db.Dialect.Names(), absent)
-	switch {
-	case err != nil:
-	case db.Dialect.Name == dialect.MySQL.Name:
+	switch db.Dialect.Name {
+	case dialect.MySQL.Name:
 		missing, err = missingMySQLPrivileges(ctx, db, tables)
 		// MySQL does not tell a user without privileges whether a table exists.
 		remedy = "if the tables do not exist, run watermill-inbox migrate up as their owner; then run as a user with GRANT OPTION: "
-	case db.Dialect.Name == dialect.Postgres.Name:
+	case dialect.Postgres.Name:
 		missing, err = missingPostgresPrivileges(ctx, db, readWriteOn(tables))
 		remedy = "run as the table owner: "
 	}
+	if err != nil {
+		return cannotCheck(err)
+	}
 
-	switch {
-	case err != nil:
-		return []Finding{warn(check, fmt.Sprintf("cannot check the tables of migration 3 (%v)", err), "check the database log")}
-	case len(missing) > 0:
-		return append(unmigrated, warn(check, "this role lacks "+strings.Join(missing, ", ")+cmp.Or(minorEffects(minor, missing), effect), remedy+grants))
-	case len(unmigrated) > 0:
+	if len(missing) > 0 {
+		cause := "this role lacks " + strings.Join(missing, ", ") + cmp.Or(minorEffects(minor, missing), effect)
+		return append(unmigrated, warn(check, cause, remedy+grants))
+	}
+	if len(unmigrated) > 0 {
 		return unmigrated
 	}
 
@@ -124,16 +172,20 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 	for _, table := range controlTables(names) {
 		exists := true
 		if db.Dialect.Name == dialect.Postgres.Name { // the catalog is readable without USAGE on the schema
-			err = db.QueryRowContext(ctx, `SELECT EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
-				WHERE c.relname = $1 AND (n.nspname = $2 OR $2 = '' AND pg_table_is_visible(c.oid)))`, table.name, names.Schema).Scan(&exists)
+			const query = `SELECT EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+				WHERE c.relname = $1 AND (n.nspname = $2 OR $2 = '' AND pg_table_is_visible(c.oid)))`
+			err = db.QueryRowContext(ctx, query, table.name, names.Schema).Scan(&exists)
 		} else { // SQLite also accepts MySQL's quotes
-			err = db.QueryRowContext(ctx, "SELECT count(*) FROM "+qualifiedMySQLName(names, table.name)+" WHERE false").Scan(new(int))
+			query := "SELECT count(*) FROM " + qualifiedMySQLName(names, table.name) + " WHERE false"
+			err = db.QueryRowContext(ctx, query).Scan(new(int))
 		}
 
 		switch {
 		case !exists, db.Dialect.Classify(err) == dialect.Missing:
 			absent = append(absent, table.name)
-		case err != nil && !optional.Denied(err):
+		case optional.Denied(err):
+		// The table may exist. The caller reports the missing privilege.
+		case err != nil:
 			return nil, err
 		}
 	}
@@ -172,11 +224,15 @@ func readWriteGrants(db *database.DB, tables []probedTable) []string {
 // tables, unless a table is known to be absent. They come last, so that the other statements
 // still take effect if they fail.
 func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
-	if absent, _ := absentControlTables(ctx, db); len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{}) {
+	absent, _ := absentControlTables(ctx, db)
+	hasMainTables := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
+	if hasMainTables {
 		statements = append(statements, controlGrants(db, absent)...)
 	}
+
 	if exists, _ := db.HasThrottleTables(ctx); exists {
 		statements = append(statements, readWriteGrants(db, throttleTables(db.Dialect.Names()))...)
 	}
+
 	return strings.Join(statements, "; ") + ";"
 }

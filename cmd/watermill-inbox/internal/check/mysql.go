@@ -27,12 +27,17 @@ func checkMySQLTransactions(ctx context.Context, db *database.DB) []Finding {
 	var readOnly bool
 
 	// Most servers return a number. Newer MariaDB versions return OFF, ON or the name of a stricter mode.
-	if err := db.QueryRowContext(ctx, `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`).Scan(&readOnly); err != nil {
+	const query = `SELECT CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')`
+	if err := db.QueryRowContext(ctx, query).Scan(&readOnly); err != nil {
 		return []Finding{fail("transactions", fmt.Sprintf("a query failed (%v)", err), "check the database log")}
 	}
 
 	if readOnly {
-		return []Finding{fail("transactions", "this server has read_only enabled and is probably a replica", "connect to the primary")}
+		return []Finding{fail(
+			"transactions",
+			"this server has read_only enabled and is probably a replica",
+			"connect to the primary",
+		)}
 	}
 
 	return []Finding{checkBegin(ctx, db)}
@@ -65,7 +70,8 @@ func checkCharsets(app *cli.App) func(context.Context, *database.DB) []Finding {
 
 		charsets, err := readCharsets(ctx, app)
 		if err != nil {
-			return []Finding{warn(mysqlserver.CharsetCheck, fmt.Sprintf("cannot read the character sets on a second connection (%v)", err), "check the database log")}
+			cause := fmt.Sprintf("cannot read the character sets on a second connection (%v)", err)
+			return []Finding{warn(mysqlserver.CharsetCheck, cause, "check the database log")}
 		}
 
 		if p, wrong := charsets.Problem(); wrong {
@@ -94,24 +100,37 @@ func readCharsets(ctx context.Context, app *cli.App) (c mysqlserver.Charsets, er
 }
 
 // probedTable is a table, with a column that a statement can name to test a privilege.
-type probedTable struct{ name, column string }
+type probedTable struct {
+	name   string
+	column string
+}
 
 func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
 	tables := []probedTable{
-		{names.Inbox, "consumer"}, {names.Stored, "seq"}, {names.Failures, "consumer"},
-		{names.Outbox, "seq"}, {names.Outbox + "_ids", "seq"}, {names.Outbox + "_numbers", "id"}, {names.Stored + "_numbers", "id"},
+		{name: names.Inbox, column: "consumer"},
+		{name: names.Stored, column: "seq"},
+		{name: names.Failures, column: "consumer"},
+		{name: names.Outbox, column: "seq"},
+		{name: names.Outbox + "_ids", column: "seq"},
+		{name: names.Outbox + "_numbers", column: "id"},
+		{name: names.Stored + "_numbers", column: "id"},
 	}
 
 	missing, err := missingMySQLPrivileges(ctx, db, tables)
-	switch p := mysqlserver.StatementLogging; {
-	case dialect.MySQLNumber(err) == mysqlStatementLogging:
-		return []Finding{fail(p.Check, p.Cause, p.Remedy)}
-	case err != nil:
+	if dialect.MySQLNumber(err) == mysqlStatementLogging {
+		problem := mysqlserver.StatementLogging
+		return []Finding{fail(problem.Check, problem.Cause, problem.Remedy)}
+	}
+	if err != nil {
 		return []Finding{fail("privileges", err.Error(), "check that the table exists, and check the database log")}
-	case len(missing) > 0:
-		grants := append(mysqlGrants(names, tables), "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
-		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), "run as a user with GRANT OPTION: "+withControlGrants(ctx, db, grants))}
+	}
+
+	if len(missing) > 0 {
+		grants := mysqlGrants(names, tables)
+		grants = append(grants, "GRANT SELECT ON "+qualifiedMySQLName(names, names.Version)+" TO <user>")
+		remedy := "run as a user with GRANT OPTION: " + withControlGrants(ctx, db, grants)
+		return []Finding{fail("privileges", "this user lacks "+strings.Join(missing, ", "), remedy)}
 	}
 
 	return []Finding{pass("privileges")}
@@ -119,9 +138,18 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 
 func mysqlGrants(names dialect.Names, tables []probedTable) (grants []string) {
 	for _, table := range tables {
-		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+qualifiedMySQLName(names, table.name)+" TO <user>")
+		quoted := qualifiedMySQLName(names, table.name)
+		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+quoted+" TO <user>")
 	}
 	return grants
+}
+
+// mysqlProbes are statements that need one privilege and change no row. Each format takes a table and a column.
+var mysqlProbes = []struct{ privilege, format string }{
+	{privilege: "SELECT", format: "SELECT 1 FROM %[1]s WHERE false"},
+	{privilege: "INSERT", format: "INSERT IGNORE INTO %[1]s (%[2]s) SELECT 1 FROM DUAL WHERE false"},
+	{privilege: "UPDATE", format: withoutSafeUpdates + "UPDATE %[1]s SET %[2]s = 1 WHERE false LIMIT 1"},
+	{privilege: "DELETE", format: withoutSafeUpdates + "DELETE FROM %[1]s WHERE false LIMIT 1"},
 }
 
 // missingMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
@@ -145,13 +173,8 @@ func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probe
 
 	for _, table := range tables {
 		quoted := qualifiedMySQLName(db.Dialect.Names(), table.name)
-		for _, s := range []struct{ privilege, text string }{
-			{"SELECT", "SELECT 1 FROM %[1]s WHERE false"},
-			{"INSERT", "INSERT IGNORE INTO %[1]s (%[2]s) SELECT 1 FROM DUAL WHERE false"},
-			{"UPDATE", withoutSafeUpdates + "UPDATE %[1]s SET %[2]s = 1 WHERE false LIMIT 1"},
-			{"DELETE", withoutSafeUpdates + "DELETE FROM %[1]s WHERE false LIMIT 1"},
-		} {
-			if err := try(s.privilege, table.name, fmt.Sprintf(s.text, quoted, table.column)); err != nil {
+		for _, probe := range mysqlProbes {
+			if err := try(probe.privilege, table.name, fmt.Sprintf(probe.format, quoted, table.column)); err != nil {
 				return nil, fmt.Errorf("cannot test the privileges on %s (%w)", table.name, err)
 			}
 		}

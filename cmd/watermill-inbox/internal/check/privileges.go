@@ -21,10 +21,12 @@ type privileges struct {
 var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 
 func requiredPrivileges(names dialect.Names) []privileges {
-	all := readWrite
 	return []privileges{
-		{names.Inbox, all, false}, {names.Stored, all, true}, {names.Failures, all, false}, {names.Outbox, all, true},
-		{names.Version, []string{"SELECT"}, false},
+		{table: names.Inbox, needed: readWrite},
+		{table: names.Stored, needed: readWrite, sequence: true},
+		{table: names.Failures, needed: readWrite},
+		{table: names.Outbox, needed: readWrite, sequence: true},
+		{table: names.Version, needed: []string{"SELECT"}},
 	}
 }
 
@@ -39,12 +41,16 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	}
 
 	missing, err := missingPostgresPrivileges(ctx, db, requiredPrivileges(db.Dialect.Names()))
-	switch {
-	case err != nil:
-		return []Finding{fail("privileges", err.Error(),
-			"if the table is missing, check the --table-… flags; if a newer release removed the table, upgrade this program; if the table exists, run as the table owner: "+grantStatements(ctx, db))}
-	case len(missing) > 0:
-		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), "run as the table owner: "+grantStatements(ctx, db))}
+	if err != nil {
+		remedy := "if the table is missing, check the --table-… flags; " +
+			"if a newer release removed the table, upgrade this program; " +
+			"if the table exists, run as the table owner: " + grantStatements(ctx, db)
+		return []Finding{fail("privileges", err.Error(), remedy)}
+	}
+
+	if len(missing) > 0 {
+		remedy := "run as the table owner: " + grantStatements(ctx, db)
+		return []Finding{fail("privileges", "this role lacks "+strings.Join(missing, ", "), remedy)}
 	}
 
 	return []Finding{pass("privileges")}
@@ -56,7 +62,8 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 		table := qualifiedName(names, p.table)
 		for _, privilege := range p.needed {
 			var has bool
-			if err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has); err != nil {
+			err := db.QueryRowContext(ctx, "SELECT has_table_privilege($1, $2)", table, privilege).Scan(&has)
+			if err != nil {
 				return nil, fmt.Errorf("cannot read the privileges on %s (%w)", p.table, err)
 			}
 
@@ -67,8 +74,10 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 
 		if p.sequence {
 			var has bool
-			err := db.QueryRowContext(ctx, "SELECT has_sequence_privilege(pg_get_serial_sequence($1, 'seq'), 'USAGE')", table).Scan(&has)
-			if err != nil || !has {
+			const query = "SELECT has_sequence_privilege(pg_get_serial_sequence($1, 'seq'), 'USAGE')"
+			err := db.QueryRowContext(ctx, query, table).Scan(&has)
+			confirmed := err == nil && has
+			if !confirmed {
 				missing = append(missing, "USAGE on the sequence of "+p.table)
 			}
 		}
@@ -80,24 +89,27 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 // grantStatements returns the SQL that grants a role all required privileges.
 func grantStatements(ctx context.Context, db *database.DB) string {
 	names := db.Dialect.Names()
-	var tables, statements []string
+
+	var writable, sequenceGrants []string
 	for _, p := range requiredPrivileges(names) {
 		if slices.Contains(p.needed, "INSERT") {
-			tables = append(tables, qualifiedName(names, p.table))
+			writable = append(writable, qualifiedName(names, p.table))
 		}
 		if p.sequence {
-			statements = append(statements, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", qualifiedName(names, p.table+"_seq_seq")))
+			sequence := qualifiedName(names, p.table+"_seq_seq")
+			sequenceGrants = append(sequenceGrants, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", sequence))
 		}
 	}
 
-	statements = append([]string{
-		"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(tables, ", ") + " TO <role>",
-		"GRANT SELECT ON " + qualifiedName(names, names.Version) + " TO <role>",
-	}, statements...)
-
+	var statements []string
 	if names.Schema != "" {
-		statements = append([]string{"GRANT USAGE ON SCHEMA " + quoteIdentifier(names.Schema) + " TO <role>"}, statements...)
+		statements = append(statements, "GRANT USAGE ON SCHEMA "+quoteIdentifier(names.Schema)+" TO <role>")
 	}
+	statements = append(statements,
+		"GRANT SELECT, INSERT, UPDATE, DELETE ON "+strings.Join(writable, ", ")+" TO <role>",
+		"GRANT SELECT ON "+qualifiedName(names, names.Version)+" TO <role>",
+	)
+	statements = append(statements, sequenceGrants...)
 
 	return withControlGrants(ctx, db, statements)
 }

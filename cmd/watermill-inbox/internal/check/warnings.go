@@ -30,8 +30,12 @@ func checkWarnings(ctx context.Context, db *database.DB) []Finding {
 	found := []Finding{}
 	durable := true
 	for _, w := range warnings {
-		durable = durable && w.Check != check
-		if w.Check != engine.Check && w.Check != rowsecurity.Check { // see checkEngine and checkRowSecurity
+		if w.Check == check {
+			durable = false
+		}
+
+		alreadyReported := w.Check == engine.Check || w.Check == rowsecurity.Check // by checkEngine and checkRowSecurity
+		if !alreadyReported {
 			found = append(found, warn(w.Check, w.Cause, w.Remedy))
 		}
 	}
@@ -59,16 +63,18 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 			return err
 		}
 
-		if check != "search path" || db.Dialect.Names().Schema == "" {
+		// With --schema, the search path does not decide which tables are used.
+		irrelevant := check == "search path" && db.Dialect.Names().Schema != ""
+		if !irrelevant {
 			found = append(found, warn(check, cause, remedy))
 		}
 
 		return nil
 	})
-	if err != nil && !started {
-		err = fmt.Errorf("cannot read the grants (%w)", err)
-	}
 	if err != nil {
+		if !started {
+			err = fmt.Errorf("cannot read the grants (%w)", err)
+		}
 		found = append(found, fail("access", err.Error(), "check the database log"))
 	}
 
@@ -79,15 +85,17 @@ func checkNotices(ctx context.Context, db *database.DB) (found []Finding) {
 // statements slow down as the tables grow.
 func checkIndexes(ctx context.Context, db *database.DB) []Finding {
 	missing, err := migrate.MissingIndexes(ctx, db.DB, db.Dialect)
-	switch {
-	case err != nil:
+	if err != nil {
 		return []Finding{fail("index", err.Error(), "check the database log")}
-	case len(missing) == 0:
+	}
+	if len(missing) == 0 {
 		return nil
 	}
 
-	return []Finding{warn("index", "indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow",
-		"run watermill-inbox migrate up as the table owner; if another tool created the tables, run each of these statements separately: "+strings.Join(missing, "; "))}
+	const cause = "indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow"
+	remedy := "run watermill-inbox migrate up as the table owner; " +
+		"if another tool created the tables, run each of these statements separately: " + strings.Join(missing, "; ")
+	return []Finding{warn("index", cause, remedy)}
 }
 
 // checkPooler warns if a connection pooler shares prepared statements between clients. This program
@@ -97,10 +105,14 @@ func checkPooler(ctx context.Context, db *database.DB) []Finding {
 		return nil
 	}
 
+	// Only shared statements matter here. The earlier checks report problems with the schema.
 	queries, err := db.Dialect.Queries("inbox.sql")
-	if err == nil {
-		err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
+	if err != nil {
+		return nil
 	}
+
+	// Unlike db.UnitOfWork, this unit of work prepares its statements.
+	err = uow.New(uow.SQL(db.DB), db.Dialect).CheckSchema(ctx, queries["version"], queries["probe"])
 	if errors.Is(err, uow.ErrStatementsShared) {
 		return []Finding{warn("prepared statements", "the pooler shares prepared statements between clients",
 			"enable prepared statement tracking in the pooler, or configure the driver: with lib/pq, use uow.Unprepared() and binary_parameters=yes; with pgx, use default_query_exec_mode=exec, or prefer_simple_protocol=true in v4")}

@@ -68,7 +68,12 @@ func (app *App) Print(result any, text func(w io.Writer)) error {
 		return encoder.Encode(result)
 	}
 
-	w := tabwriter.NewWriter(app.Stdout, 0, 0, 2, ' ', tabwriter.StripEscape)
+	const (
+		minWidth = 0
+		tabWidth = 0
+		padding  = 2
+	)
+	w := tabwriter.NewWriter(app.Stdout, minWidth, tabWidth, padding, ' ', tabwriter.StripEscape)
 	text(w)
 	return w.Flush()
 }
@@ -82,19 +87,21 @@ func (app *App) Notef(format string, args ...any) {
 func (app *App) Logger(level string) (watermill.LoggerAdapter, error) {
 	var minLevel slog.Level
 	if err := minLevel.UnmarshalText([]byte(level)); err != nil {
-		return nil, Usagef("%s is %q; use debug, info, warn or error", app.Source("log-level"), output.Clean(level, 64))
+		return nil, Usagef("%s is %q; use debug, info, warn or error",
+			app.Source("log-level"), output.Clean(level, output.MaxQuoted))
 	}
 
-	return watermill.NewSlogLogger(slog.New(slog.NewJSONHandler(app.Stderr, &slog.HandlerOptions{
-		Level: minLevel,
-		ReplaceAttr: func(_ []string, attr slog.Attr) slog.Attr {
-			switch value := attr.Value.Any().(type) {
-			case string:
-				attr.Value = slog.StringValue(app.Secrets.Redact(value))
-			case error:
-				attr.Value = slog.StringValue(app.Secrets.Redact(value.Error()))
-			}
-			return attr
-		},
-	}))), nil
+	options := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: app.redactAttr}
+	return watermill.NewSlogLogger(slog.New(slog.NewJSONHandler(app.Stderr, options))), nil
+}
+
+// redactAttr removes secrets from a log field that holds a string or an error.
+func (app *App) redactAttr(_ []string, attr slog.Attr) slog.Attr {
+	switch value := attr.Value.Any().(type) {
+	case string:
+		attr.Value = slog.StringValue(app.Secrets.Redact(value))
+	case error:
+		attr.Value = slog.StringValue(app.Secrets.Redact(value.Error()))
+	}
+	return attr
 }

@@ -11,7 +11,8 @@ import (
 
 // Audit writes one line to Stderr that records who changed what. count is the number of changes.
 func (app *App) Audit(action, target string, count int) {
-	app.Notef("audit: user=%q action=%q target=%q count=%d time=%s", app.User(), action, target, count, time.Now().UTC().Format(time.RFC3339))
+	app.Notef("audit: user=%q action=%q target=%q count=%d time=%s",
+		app.User(), action, target, count, time.Now().UTC().Format(time.RFC3339))
 }
 
 // AuditCommand is like Audit, with the command's name as the action, and its arguments and flags as
@@ -23,5 +24,7 @@ func (app *App) AuditCommand(cmd *cobra.Command, count int) {
 			target = append(target, "--"+f.Name+"="+f.Value.String())
 		}
 	})
-	app.Audit(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" "), strings.Join(target, " "), count)
+
+	action := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
+	app.Audit(action, strings.Join(target, " "), count)
 }

@@ -23,27 +23,31 @@ var ErrReported = errors.New("command failed")
 // error, whereas cobra would print the help and succeed. The error omits the argument, which may be
 // a connection string.
 func Group(name, short string) *cobra.Command {
-	return &cobra.Command{Use: name, Short: short, Args: cobra.ArbitraryArgs, RunE: func(cmd *cobra.Command, args []string) error {
-		path := cmd.CommandPath()
-		cmd.SuggestionsMinimumDistance = 2
+	return &cobra.Command{Use: name, Short: short, Args: cobra.ArbitraryArgs, RunE: rejectSubcommand}
+}
 
-		if len(args) == 0 {
-			return Usagef("missing command; see %s --help", path)
-		}
+// rejectSubcommand runs when the arguments of a group name none of its subcommands.
+func rejectSubcommand(cmd *cobra.Command, args []string) error {
+	path := cmd.CommandPath()
+	cmd.SuggestionsMinimumDistance = 2
 
-		if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
-			return Usagef("unknown command; did you mean %s %s?", path, suggestions[0])
-		}
+	if len(args) == 0 {
+		return Usagef("missing command; see %s --help", path)
+	}
 
-		return Usagef("unknown command; see %s --help", path)
-	}}
+	if suggestions := cmd.SuggestionsFor(args[0]); len(suggestions) > 0 {
+		return Usagef("unknown command; did you mean %s %s?", path, suggestions[0])
+	}
+
+	return Usagef("unknown command; see %s --help", path)
 }
 
 // NoArgs rejects positional arguments. The error omits them, because they may include a connection
 // string meant for --dsn.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return Usagef("%s takes no arguments; to pass a connection string, use --dsn or %s", cmd.CommandPath(), EnvName("dsn"))
+		return Usagef("%s takes no arguments; to pass a connection string, use --dsn or %s",
+			cmd.CommandPath(), EnvName("dsn"))
 	}
 	return nil
 }

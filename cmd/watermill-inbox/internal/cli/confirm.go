@@ -11,7 +11,8 @@ import (
 
 // WithYesFlag adds --yes, which skips the prompt of Confirm, and returns cmd.
 func (app *App) WithYesFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVarP(&app.Yes, "yes", "y", false, "skip the confirmation prompt; required if standard input is not a terminal")
+	cmd.Flags().BoolVarP(&app.Yes, "yes", "y", false,
+		"skip the confirmation prompt; required if standard input is not a terminal")
 	return cmd
 }
 
@@ -27,11 +28,16 @@ func (app *App) CanConfirm() error {
 // error if the action is not confirmed.
 func (app *App) Confirm(ctx context.Context, format string, args ...any) error {
 	app.Notef("This will "+format+".", args...)
-	if err := app.CanConfirm(); err != nil || app.Yes {
+	if app.Yes {
+		return nil
+	}
+	if err := app.CanConfirm(); err != nil {
 		return err
 	}
 
 	app.Notef("Type yes to continue:")
+
+	// A read of standard input cannot be canceled, so it runs in a goroutine.
 	answer := make(chan string, 1)
 	go func() {
 		const maxAnswer = 4096

@@ -15,8 +15,12 @@ type Filter struct {
 func (f *Filter) Set(text string) error {
 	previous := f.String()
 	err := f.Value.Set(text)
-	f.Overridden = f.Overridden || (f.set && f.String() != previous)
+
+	if f.set && f.String() != previous {
+		f.Overridden = true
+	}
 	f.set = true
+
 	return err
 }
 

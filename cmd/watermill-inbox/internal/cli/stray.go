@@ -9,7 +9,9 @@ func HasStray(value string) bool { return strings.ContainsAny(value, "\r"+byteOr
 
 // RemoveStray removes byte order marks, and a trailing carriage return with or without a line feed.
 func RemoveStray(value string) string {
-	return strings.TrimRight(strings.TrimSuffix(strings.ReplaceAll(value, byteOrderMark, ""), "\r\n"), "\r")
+	value = strings.ReplaceAll(value, byteOrderMark, "")
+	value = strings.TrimSuffix(value, "\r\n")
+	return strings.TrimRight(value, "\r")
 }
 
 // DescribeStray names the characters for which value satisfies [HasStray].
@@ -37,5 +39,6 @@ func RejectJoinedLines(source, value string) error {
 	if !strings.Contains(RemoveStray(value), "\r") {
 		return nil
 	}
-	return Usagef("%s has several lines that a carriage return separates; save the list with LF line endings, and pass each line as a separate argument; nothing was changed", source)
+	return Usagef("%s has several lines that a carriage return separates; save the list with LF line endings, and pass each line as a separate argument; nothing was changed",
+		source)
 }

@@ -40,43 +40,56 @@ func Load(app *cli.App, cmd *cobra.Command) error {
 		return err
 	}
 
+	// Report all invalid settings together.
 	flags := cmd.Flags()
 	flags.VisitAll(func(flag *pflag.Flag) {
-		names := flag.Annotations[EnvAnnotation]
-		if len(names) == 0 {
+		if len(flag.Annotations[EnvAnnotation]) == 0 {
 			return
 		}
 
-		value := flag.Value.String()
-		if !flag.Changed {
-			source := names[0]
-			value = unquote(app.Getenv(names[0]))
-			if value == "" {
-				source = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, file[flag.Name].line)
-				value = file[flag.Name].value
-			}
-
-			if value != "" {
-				app.Sources[flag.Name] = source
-			}
+		if flagErr := loadFlag(app, flags, flag, file[flag.Name]); flagErr != nil {
+			err = errors.Join(err, flagErr)
 		}
 
-		switch {
-		case value == "":
-		case isVariableReference(flag, value):
-			err = errors.Join(err, unexpandedVariableError(app.Source(flag.Name), names[0], value))
-		case !flag.Changed:
-			if setErr := flags.Set(flag.Name, value); setErr != nil {
-				err = errors.Join(err, InvalidValue(app.Source(flag.Name), flag, setErr))
-			}
-		}
-
+		// 0 selects the flag's default. The library would otherwise apply its own, which may differ.
 		if flag.Value.Type() == "int" && flag.Value.String() == "0" {
-			_ = flag.Value.Set(flag.DefValue) // the library's default may differ
+			_ = flag.Value.Set(flag.DefValue)
 		}
 	})
 
 	return err
+}
+
+// loadFlag sets a flag that is not on the command line from its environment variable, or else from
+// fromFile, and records that source in app.Sources. It rejects a variable reference from any source.
+func loadFlag(app *cli.App, flags *pflag.FlagSet, flag *pflag.Flag, fromFile setting) error {
+	variable := flag.Annotations[EnvAnnotation][0]
+
+	value := flag.Value.String()
+	if !flag.Changed {
+		source := variable
+		value = unquote(app.Getenv(variable))
+		if value == "" {
+			source = fmt.Sprintf("%s in %s, line %d,", flag.Name, app.ConfigFile, fromFile.line)
+			value = fromFile.value
+		}
+
+		if value != "" {
+			app.Sources[flag.Name] = source
+		}
+	}
+
+	if isVariableReference(flag, value) {
+		return unexpandedVariableError(app.Source(flag.Name), variable, value)
+	}
+	if value == "" || flag.Changed {
+		return nil
+	}
+
+	if err := flags.Set(flag.Name, value); err != nil {
+		return InvalidValue(app.Source(flag.Name), flag, err)
+	}
+	return nil
 }
 
 // unquote trims whitespace, such as the final newline of a secret file, and the surrounding quotes
@@ -112,7 +125,8 @@ func unexpandedVariableError(source, name, value string) error {
 	if strings.Contains(value, "://") {
 		escape = "; write a literal $ in a URL as %24"
 	}
-	return cli.Usagef("%s contains a variable reference, but variables are not expanded; set the environment variable %s to the actual value instead%s", source, name, escape)
+	return cli.Usagef("%s contains a variable reference, but variables are not expanded; set the environment variable %s to the actual value instead%s",
+		source, name, escape)
 }
 
 // InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.

@@ -38,12 +38,20 @@ func DecodeText(file []byte) (string, error) {
 // utf16Order returns the byte order of a UTF-16 file, or nil for other encodings. Without a byte
 // order mark, it assumes that the first character is ASCII.
 func utf16Order(file []byte) binary.ByteOrder {
-	switch {
-	case len(file) < 2:
+	if len(file) < 2 {
 		return nil
-	case (file[0] == 0xff && file[1] == 0xfe) || (file[0] != 0 && file[1] == 0):
+	}
+
+	first := file[0]
+	second := file[1]
+	switch {
+	case first == 0xff && second == 0xfe: // byte order mark
 		return binary.LittleEndian
-	case (file[0] == 0xfe && file[1] == 0xff) || (file[0] == 0 && file[1] != 0):
+	case first == 0xfe && second == 0xff: // byte order mark
+		return binary.BigEndian
+	case first != 0 && second == 0: // ASCII character
+		return binary.LittleEndian
+	case first == 0 && second != 0: // ASCII character
 		return binary.BigEndian
 	}
 

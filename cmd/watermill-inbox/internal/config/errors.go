@@ -45,9 +45,13 @@ func TranslateError(app *cli.App, cmd *cobra.Command, err error) error {
 // flagForField returns the flag that sets a library field, or nil.
 func flagForField(flags *pflag.FlagSet, field string) *pflag.Flag {
 	parts := libraryField.FindStringSubmatch(field)
-	name := strings.ToLower(wordBoundary.ReplaceAllString(parts[2], "$1-$2"))
+	structName := parts[1]
+	fieldName := parts[2]
+
+	// Most flags are named after their field, as --drain-timeout is after DrainTimeout.
+	name := strings.ToLower(wordBoundary.ReplaceAllString(fieldName, "$1-$2"))
 	switch {
-	case parts[1] == "Names" && name != "schema":
+	case structName == "Names" && name != "schema":
 		name = "table-" + name
 	case name == "amqp-uri":
 		name = "amqp-url"

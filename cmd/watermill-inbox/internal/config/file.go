@@ -37,7 +37,11 @@ func readFile(app *cli.App, root *cobra.Command) (map[string]setting, error) {
 
 	known := map[string]bool{}
 	for _, cmd := range append(root.Commands(), root) {
-		cmd.Flags().VisitAll(func(flag *pflag.Flag) { known[flag.Name] = known[flag.Name] || flag.Annotations[EnvAnnotation] != nil })
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+			if flag.Annotations[EnvAnnotation] != nil {
+				known[flag.Name] = true
+			}
+		})
 	}
 
 	text, err := DecodeText(file)
@@ -103,25 +107,25 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 			value = value.Alias
 		}
 
-		name := settingName(key.Value)
-		previous, duplicate := settings[name]
-		duplicate = duplicate && !previous.merged
-
 		var merged map[string]string
 		if key.Tag == "!!merge" && value.Decode(&merged) == nil {
-			for name, text := range merged {
-				if _, exists := settings[settingName(name)]; !exists {
-					settings[settingName(name)] = setting{text, key.Line, true}
-				}
-			}
+			addMerged(settings, merged, key.Line)
 			continue
 		}
+
+		name := settingName(key.Value)
+		previous, exists := settings[name]
+		duplicate := exists && !previous.merged
 
 		switch {
 		case value.Kind == yaml.MappingNode && value.Style&yaml.FlowStyle == 0:
 			addError(key.Line, "has nested keys; use full flag names at the top level, as in table-inbox: inbox_messages")
 		case !known[name]:
-			addError(key.Line, "has the unknown setting %q; the settings are dsn, schema, table-… and the flags of forward (see watermill-inbox forward --help)", output.Clean(key.Value, 64))
+			addError(
+				key.Line,
+				"has the unknown setting %q; the settings are dsn, schema, table-… and the flags of forward (see watermill-inbox forward --help)",
+				output.Clean(key.Value, output.MaxQuoted),
+			)
 		case value.Kind != yaml.ScalarNode:
 			addError(key.Line, "sets %s to a list or a map; put the value in quotes if it begins with [ or {", name)
 		case duplicate:
@@ -138,10 +142,21 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 	}
 
 	if invalid > maxErrors {
-		errs = append(errs, fmt.Errorf("only the first %d of %d errors are shown; check that this is the settings file", maxErrors, invalid))
+		errs = append(errs, fmt.Errorf("only the first %d of %d errors are shown; check that this is the settings file",
+			maxErrors, invalid))
 	}
 
 	return settings, errors.Join(errs...)
+}
+
+// addMerged adds the entries of a YAML merge key (<<) on the given line, unless they are already set.
+func addMerged(settings map[string]setting, merged map[string]string, line int) {
+	for key, value := range merged {
+		name := settingName(key)
+		if _, exists := settings[name]; !exists {
+			settings[name] = setting{value: value, line: line, merged: true}
+		}
+	}
 }
 
 // settingName converts a key to its flag name. The key may be spelled like the environment variable.
@@ -169,22 +184,34 @@ const blank = `[\s\p{Zs}\p{Cf}]*`
 func normalizeLines(lines []string, known map[string]bool) []string {
 	inSettings := false
 	for i, line := range lines {
-		if m := settingLine.FindStringSubmatch(line); m != nil && known[settingName(m[1])] {
-			inSettings = true
-			value := m[2]
-			if strings.HasPrefix(value, `"`) {
-				value = yamlEscapes(value)
-			} else if !strings.HasPrefix(value, "'") {
-				value = wideComment.ReplaceAllString(value, " #")
+		if match := settingLine.FindStringSubmatch(line); match != nil {
+			name := settingName(match[1])
+			if known[name] {
+				inSettings = true
+				lines[i] = name + ": " + normalizeValue(match[2])
+				continue
 			}
+		}
 
-			lines[i] = settingName(m[1]) + ": " + smartQuotes.ReplaceAllString(value, `"$1"$2`)
-		} else if codeFence.MatchString(line) || (!inSettings && documentMarker.MatchString(line)) {
+		leadingMarker := !inSettings && documentMarker.MatchString(line)
+		if codeFence.MatchString(line) || leadingMarker {
 			lines[i] = ""
 		}
 	}
 
 	return lines
+}
+
+// normalizeValue makes the text after a setting's name valid YAML. It rewrites JSON escapes, Unicode
+// spaces before a comment, and smart quotes.
+func normalizeValue(value string) string {
+	if strings.HasPrefix(value, `"`) {
+		value = yamlEscapes(value)
+	} else if !strings.HasPrefix(value, "'") {
+		value = wideComment.ReplaceAllString(value, " #")
+	}
+
+	return smartQuotes.ReplaceAllString(value, `"$1"$2`)
 }
 
 // syntaxError converts a YAML parser error to one that names the faulty line. The parser's line
@@ -202,16 +229,11 @@ func syntaxError(lines []string, err error) error {
 		}
 
 		var node yaml.Node
-		switch err := yaml.Unmarshal([]byte(line), &node); {
-		case err == nil && (node.IsZero() || node.Content[0].Kind == yaml.MappingNode):
-		case err == nil:
+		if err := yaml.Unmarshal([]byte(line), &node); err != nil {
+			return lineError(line, i+1, err)
+		}
+		if !node.IsZero() && node.Content[0].Kind != yaml.MappingNode {
 			return fmt.Errorf(noSettingFormat, i+1)
-		case strings.Contains(err.Error(), "escape"), strings.Contains(err.Error(), "hexdecimal"): // the parser's spelling
-			return fmt.Errorf("line %d has an invalid escape sequence; double each backslash, or use single quotes", i+1)
-		case openQuote.MatchString(line):
-			return fmt.Errorf("line %d has unbalanced quotes", i+1)
-		default:
-			return fmt.Errorf("line %d has special characters; put its value in quotes", i+1)
 		}
 	}
 
@@ -220,6 +242,18 @@ func syntaxError(lines []string, err error) error {
 	}
 
 	return errors.New("invalid YAML or JSON; write one setting per line, as in dsn: app.db")
+}
+
+// lineError explains err, the parser's error for a single line, without quoting the line.
+func lineError(line string, number int, err error) error {
+	switch {
+	case strings.Contains(err.Error(), "escape"), strings.Contains(err.Error(), "hexdecimal"): // the parser's spelling
+		return fmt.Errorf("line %d has an invalid escape sequence; double each backslash, or use single quotes", number)
+	case openQuote.MatchString(line):
+		return fmt.Errorf("line %d has unbalanced quotes", number)
+	default:
+		return fmt.Errorf("line %d has special characters; put its value in quotes", number)
+	}
 }
 
 const noSettingFormat = "line %d is not a key-value pair; write one setting per line, as in dsn: app.db"

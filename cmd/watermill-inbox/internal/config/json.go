@@ -21,11 +21,14 @@ func parseJSON(text string) *yaml.Node {
 	_, _ = decoder.Token() // text is valid, so the decoder cannot fail
 
 	object := &yaml.Node{Kind: yaml.MappingNode}
-	for line, counted := 1, 0; decoder.More(); {
+	line := 1
+	counted := 0 // the offset up to which line counts the line breaks
+	for decoder.More() {
 		token, _ := decoder.Token()
 		name, _ := token.(string)
+
 		end := int(decoder.InputOffset())
-		line = line + strings.Count(text[counted:end], "\n")
+		line += strings.Count(text[counted:end], "\n")
 		counted = end
 
 		var raw json.RawMessage
@@ -53,10 +56,15 @@ var escape = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\
 // yamlEscapes rewrites the JSON escapes in a double-quoted value that the YAML parser does not know.
 func yamlEscapes(value string) string {
 	return escape.ReplaceAllStringFunc(value, func(sequence string) string {
-		var text string
-		if (sequence == `\/` || strings.Count(sequence, `\u`) == 2) && json.Unmarshal([]byte(`"`+sequence+`"`), &text) == nil {
-			return fmt.Sprintf(`\U%08X`, []rune(text)[0])
+		isSurrogatePair := strings.Count(sequence, `\u`) == 2
+		if sequence != `\/` && !isSurrogatePair {
+			return sequence
 		}
-		return sequence
+
+		var text string
+		if err := json.Unmarshal([]byte(`"`+sequence+`"`), &text); err != nil {
+			return sequence
+		}
+		return fmt.Sprintf(`\U%08X`, []rune(text)[0])
 	})
 }

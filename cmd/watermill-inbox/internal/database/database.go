@@ -61,7 +61,8 @@ func ParseAddress(app *cli.App) (Address, error) {
 	scheme = strings.ToLower(scheme)
 	switch {
 	case app.DSN == "":
-		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file", cli.EnvName("dsn"))
+		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file",
+			cli.EnvName("dsn"))
 	case isURL && secondURL.MatchString(app.DSN):
 		return Address{}, cli.Usagef("%s is a list of URLs; use one URL", app.Source("dsn"))
 	case isURL && (scheme == "postgres" || scheme == "postgresql"):
@@ -73,7 +74,8 @@ func ParseAddress(app *cli.App) (Address, error) {
 	case isMySQLDSN:
 		return parseMySQLDSN(app)
 	case isURL && scheme != "file":
-		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file",
+			app.Source("dsn"))
 	}
 
 	return parseSQLiteDSN(app)
@@ -87,7 +89,8 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	file := path
 	if !strings.HasPrefix(path, "file:") {
 		if strings.Contains(path, "=") {
-			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file", app.Source("dsn"))
+			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file",
+				app.Source("dsn"))
 		}
 
 		if !strings.Contains(parameters, "=") {
@@ -100,13 +103,20 @@ func parseSQLiteDSN(app *cli.App) (Address, error) {
 	}
 
 	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
-	for name, parameter := range map[string]string{"_txlock=": "_txlock=immediate", "busy_timeout": "_pragma=busy_timeout(5000)"} {
-		if !strings.Contains(parameters, name) {
-			parameters += "&" + parameter
-		}
+
+	if !strings.Contains(parameters, "_txlock=") {
+		parameters += "&_txlock=immediate"
+	}
+	if !strings.Contains(parameters, "busy_timeout") {
+		parameters += "&_pragma=busy_timeout(5000)"
 	}
 
-	return Address{driver: "sqlite", DSN: path + "?" + strings.TrimPrefix(parameters, "&"), file: file, Dialect: dialect.SQLite}, nil
+	return Address{
+		driver:  "sqlite",
+		DSN:     path + "?" + strings.TrimPrefix(parameters, "&"),
+		file:    file,
+		Dialect: dialect.SQLite,
+	}, nil
 }
 
 // fileMode matches the mode parameter of a SQLite DSN.
@@ -115,10 +125,19 @@ var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
 // withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an
 // empty database. Read-only and in-memory modes are preserved.
 func (a Address) withoutCreate() Address {
-	modes := fileMode.FindAllStringSubmatch(a.DSN, -1)
-	if writesNoFile := len(modes) > 0 && (modes[len(modes)-1][1] == "ro" || modes[len(modes)-1][1] == "memory"); a.file != "" && !writesNoFile {
-		a.DSN += "&mode=rw" // the last mode takes precedence
+	if a.file == "" {
+		return a
 	}
+
+	// The last mode takes precedence.
+	if modes := fileMode.FindAllStringSubmatch(a.DSN, -1); len(modes) > 0 {
+		mode := modes[len(modes)-1][1]
+		if mode == "ro" || mode == "memory" {
+			return a
+		}
+	}
+
+	a.DSN += "&mode=rw"
 	return a
 }
 
@@ -134,10 +153,14 @@ func Open(app *cli.App, create bool) (*DB, error) {
 		return nil, cli.Usagef("%w", err)
 	}
 
-	if !create {
+	if create {
+		// Do not create a SQLite file with a name such as localhost:5432.
+		if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
+			return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database or mysql://host:port/database",
+				app.Source("dsn"))
+		}
+	} else {
 		a = a.withoutCreate()
-	} else if _, err := os.Stat(a.file); err != nil && serverAddress.MatchString(a.file) {
-		return nil, cli.Usagef("%s looks like a server address without a scheme; use postgres://host:port/database or mysql://host:port/database", app.Source("dsn"))
 	}
 
 	db, err := a.connect()
@@ -159,7 +182,8 @@ func Open(app *cli.App, create bool) (*DB, error) {
 
 // With opens an existing database, calls fn with it and closes it. See [DB.Run].
 func With(ctx context.Context, app *cli.App, fn func(context.Context, *DB) error) error {
-	db, err := Open(app, false)
+	const createFile = false
+	db, err := Open(app, createFile)
 	if err != nil {
 		return err
 	}
@@ -182,7 +206,9 @@ func (db *DB) Run(ctx context.Context, fn func(context.Context, *DB) error) erro
 	if err != nil && ctx.Err() != nil && !errors.Is(err, cli.ErrUsage) {
 		return fmt.Errorf("interrupted: %w", err)
 	}
-	if SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other {
+
+	isDatabaseError := SQLState(err) != "" || dialect.Connection(err) || db.Dialect.Classify(err) != dialect.Other
+	if isDatabaseError {
 		return fmt.Errorf("%w; to diagnose the problem, run: watermill-inbox check", err)
 	}
 

@@ -10,6 +10,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
+// InsufficientPrivilege is PostgreSQL's SQLSTATE for a missing privilege.
+const InsufficientPrivilege = "42501"
+
+// The SQLSTATEs of connection errors: https://www.postgresql.org/docs/current/errcodes-appendix.html
+const (
+	postgresInvalidAuthorization = "28000"
+	postgresInvalidPassword      = "28P01"
+	postgresNoDatabase           = "3D000"
+	postgresUndefinedObject      = "42704"
+	postgresTooManyConnections   = "53300"
+	postgresShutdownPrefix       = "57P"
+)
+
 // SQLState returns the SQLSTATE of a Postgres error, or "" for other errors.
 func SQLState(err error) string {
 	var pgErr interface{ SQLState() string }
@@ -21,9 +34,11 @@ func SQLState(err error) string {
 
 // isCannotOpen reports whether a SQLite file is missing or inaccessible.
 func isCannotOpen(err error) bool {
-	const cantOpen = 14 // https://sqlite.org/rescode.html#cantopen
+	const cantOpen = 14          // https://sqlite.org/rescode.html#cantopen
+	const primaryCodeMask = 0xff // the higher bits hold the extended code
+
 	var coded interface{ Code() int }
-	return errors.As(err, &coded) && coded.Code()&0xff == cantOpen
+	return errors.As(err, &coded) && coded.Code()&primaryCodeMask == cantOpen
 }
 
 // serverAddress matches a host:port address without a scheme.
@@ -49,27 +64,37 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 		return fmt.Sprintf("the database file %s does not exist or is not accessible", db.file),
 			"check the path and permissions, or run watermill-inbox migrate up, which creates the file but not its directory"
 	case db.file != "":
-		return detail("the database file cannot be opened"), "check that it is a SQLite database, and check the parameters after the question mark"
-	case code == "42704" || strings.Contains(text, "unsupported startup parameter"): // the latter is PgBouncer's
-		return detail("the server rejected a parameter of the connection string"), "remove that parameter; to select a schema, use search_path or --schema"
-	case code == "28P01" || strings.Contains(text, "password authentication failed"):
+		return detail("the database file cannot be opened"),
+			"check that it is a SQLite database, and check the parameters after the question mark"
+	case code == postgresUndefinedObject || strings.Contains(text, "unsupported startup parameter"): // the latter is PgBouncer's
+		return detail("the server rejected a parameter of the connection string"),
+			"remove that parameter; to select a schema, use search_path or --schema"
+	case code == postgresInvalidPassword || strings.Contains(text, "password authentication failed"):
 		return detail("authentication failed: the password is wrong or the role does not exist"),
 			"check the user and password in the connection string; percent-encode special characters in the password (%XX)"
-	case code == "28000":
-		return detail("this role is not allowed to connect"), "create the role, or allow it in the server's pg_hba.conf"
-	case code == "3D000" || strings.Contains(text, "no such database"):
-		return detail("the database does not exist"), "check the database name in the connection string, or run CREATE DATABASE"
-	case code == "53300":
-		return detail("the server has reached its connection limit"), "raise max_connections, use smaller pools, or use a pooler such as PgBouncer"
-	case strings.HasPrefix(code, "57P"):
-		return detail("the server is starting or shutting down"), "try again when the server is available"
+	case code == postgresInvalidAuthorization:
+		return detail("this role is not allowed to connect"),
+			"create the role, or allow it in the server's pg_hba.conf"
+	case code == postgresNoDatabase || strings.Contains(text, "no such database"):
+		return detail("the database does not exist"),
+			"check the database name in the connection string, or run CREATE DATABASE"
+	case code == postgresTooManyConnections:
+		return detail("the server has reached its connection limit"),
+			"raise max_connections, use smaller pools, or use a pooler such as PgBouncer"
+	case strings.HasPrefix(code, postgresShutdownPrefix):
+		return detail("the server is starting or shutting down"),
+			"try again when the server is available"
 	case tlsFailure.MatchString(text) && db.Dialect.Name == dialect.MySQL.Name:
-		return detail("TLS negotiation failed"), "enable TLS on the server, and set SSL_CERT_FILE for a private CA; on a trusted network, you can use tls=false"
+		return detail("TLS negotiation failed"),
+			"enable TLS on the server, and set SSL_CERT_FILE for a private CA; on a trusted network, you can use tls=false"
 	case tlsFailure.MatchString(text):
-		return detail("TLS negotiation failed"), "enable TLS on the server, and set sslrootcert for a private CA; on a trusted network, you can use sslmode=disable"
+		return detail("TLS negotiation failed"),
+			"enable TLS on the server, and set sslrootcert for a private CA; on a trusted network, you can use sslmode=disable"
 	case errors.Is(err, context.DeadlineExceeded) || dialect.Connection(err):
-		return detail("the database is unreachable"), "check that the server is running, and check the host, port and firewall"
+		return detail("the database is unreachable"),
+			"check that the server is running, and check the host, port and firewall"
 	}
 
-	return detail("the database cannot be opened"), "check that the connection string matches the database type, and check the database log"
+	return detail("the database cannot be opened"),
+		"check that the connection string matches the database type, and check the database log"
 }

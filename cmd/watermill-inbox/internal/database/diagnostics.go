@@ -12,7 +12,8 @@ import (
 // LookEach work with every driver, so a diagnosis does not depend on a transaction. Use them only for
 // statements without arguments, which take one round trip and are therefore safe behind a pooler.
 func (db *DB) Diagnostics(file string) *sqlrun.Runner {
-	return sqlrun.New(uow.New(directPool{uow.SQL(db.DB, uow.Unprepared()), db.DB}, db.Dialect), file)
+	pool := directPool{Beginner: uow.SQL(db.DB, uow.Unprepared()), db: db.DB}
+	return sqlrun.New(uow.New(pool, db.Dialect), file)
 }
 
 // directPool is a [uow.Looker] that passes every query to the pool.

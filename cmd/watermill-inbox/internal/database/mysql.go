@@ -22,24 +22,31 @@ var registeredName = regexp.MustCompile(`unknown (config|server pub key) name`)
 // parseMySQLDSN parses the driver's own format, user:password@tcp(host:port)/database.
 func parseMySQLDSN(app *cli.App) (Address, error) {
 	cfg, err := mysql.ParseDSN(app.DSN)
-	if err != nil && registeredName.MatchString(err.Error()) {
-		return Address{}, cli.Usagef("%s has a tls or serverPubKey value that only the service has registered; remove serverPubKey, use tls=true, and set SSL_CERT_FILE for a private CA", app.Source("dsn"))
+	if err != nil {
+		if registeredName.MatchString(err.Error()) {
+			return Address{}, cli.Usagef("%s has a tls or serverPubKey value that only the service has registered; remove serverPubKey, use tls=true, and set SSL_CERT_FILE for a private CA",
+				app.Source("dsn"))
+		}
+
+		// Omit err, which may contain part of the password.
+		return Address{}, cli.Usagef("%s is invalid; use mysql://<user>:<password>@<host>:<port>/<database> or the Go driver's format, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in a parameter",
+			app.Source("dsn"))
 	}
-	if err != nil { // err may contain part of the password
-		return Address{}, cli.Usagef("%s is invalid; use mysql://<user>:<password>@<host>:<port>/<database> or the Go driver's format, <user>:<password>@tcp(<host>:<port>)/<database>, with %%2F for a slash in a parameter", app.Source("dsn"))
-	}
+
 	return mysqlAddress(app, cfg)
 }
 
 // parseMySQLURL parses a mysql:// or mariadb:// URL whose query holds driver parameters.
 func parseMySQLURL(app *cli.App) (Address, error) {
 	if strings.Contains(app.DSN, "@tcp(") || strings.Contains(app.DSN, "@unix(") {
-		return Address{}, cli.Usagef("%s mixes a URL with the Go driver's format; remove the scheme, or use mysql://<user>:<password>@<host>:<port>/<database>", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s mixes a URL with the Go driver's format; remove the scheme, or use mysql://<user>:<password>@<host>:<port>/<database>",
+			app.Source("dsn"))
 	}
 
 	u, err := url.Parse(app.DSN)
 	if err != nil {
-		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)",
+			app.Source("dsn"))
 	}
 
 	// Escape slashes, because the driver reads the database name after the last slash.
@@ -71,9 +78,11 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	switch {
 	case cfg.DBName == "":
-		return Address{}, cli.Usagef("%s has no database name; add it after the address, as in /<database>", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s has no database name; add it after the address, as in /<database>",
+			app.Source("dsn"))
 	case !slices.Contains([]string{"tcp", "tcp4", "tcp6", "unix"}, cfg.Net):
-		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>) or unix(<path>)", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s uses a custom network type, which this program does not support; use tcp(<host>:<port>) or unix(<path>)",
+			app.Source("dsn"))
 	}
 
 	if cfg.Timeout == 0 {
@@ -114,25 +123,31 @@ const (
 
 // diagnoseMySQL explains the connection errors of MySQL and MariaDB.
 func diagnoseMySQL(err error) (cause, remedy string, known bool) {
-	detail := func(text string) string { return fmt.Sprintf("%s (%v)", text, err) }
 	switch dialect.MySQLNumber(err) {
 	case mysqlUserDenied:
-		return detail("authentication failed: the password is wrong, the user does not exist, or the user may not connect from this host"),
-			"check the user and password in the connection string; in a URL, percent-encode special characters in the password (%XX)", true
+		cause = "authentication failed: the password is wrong, the user does not exist, or the user may not connect from this host"
+		remedy = "check the user and password in the connection string; in a URL, percent-encode special characters in the password (%XX)"
 	case mysqlNoDatabase:
-		return detail("the database does not exist"), "check the database name in the connection string, or run CREATE DATABASE", true
+		cause = "the database does not exist"
+		remedy = "check the database name in the connection string, or run CREATE DATABASE"
 	case mysqlDatabaseDenied:
-		return detail("this user has no access to the database, or the database does not exist"), "check the database name in the connection string, or grant the user privileges on the database", true
+		cause = "this user has no access to the database, or the database does not exist"
+		remedy = "check the database name in the connection string, or grant the user privileges on the database"
 	case mysqlTooManyConnections:
-		return detail("the server has reached its connection limit"), "raise max_connections, or use smaller pools", true
+		cause = "the server has reached its connection limit"
+		remedy = "raise max_connections, or use smaller pools"
 	case mysqlUnknownVariable, mysqlSyntax: // the driver sends unknown parameters in a SET statement
-		return detail("the server rejected a parameter of the connection string"),
-			"remove the parameters of other drivers; Go's MySQL driver configures encryption with tls=true or tls=false", true
+		cause = "the server rejected a parameter of the connection string"
+		remedy = "remove the parameters of other drivers; Go's MySQL driver configures encryption with tls=true or tls=false"
 	case mysqlTLSRequired:
-		return detail("the server requires TLS"), "set tls=true in the connection string", true
+		cause = "the server requires TLS"
+		remedy = "set tls=true in the connection string"
 	case mysqlShutdown:
-		return detail("the server is shutting down"), "try again when the server is available", true
+		cause = "the server is shutting down"
+		remedy = "try again when the server is available"
+	default:
+		return "", "", false
 	}
 
-	return "", "", false
+	return fmt.Sprintf("%s (%v)", cause, err), remedy, true
 }

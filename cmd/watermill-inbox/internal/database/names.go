@@ -23,41 +23,49 @@ type nameIndex struct {
 // but includes a name that starts with wanted if one exists.
 func (db *DB) Consumers(ctx context.Context, wanted string) ([]string, error) {
 	return db.names(ctx, wanted,
-		nameIndex{"inbox_messages", "consumer", ""}, nameIndex{"inbox_stored", "consumer", ""}, nameIndex{"inbox_failures", "consumer", ""})
+		nameIndex{table: "inbox_messages", column: "consumer"},
+		nameIndex{table: "inbox_stored", column: "consumer"},
+		nameIndex{table: "inbox_failures", column: "consumer"},
+	)
 }
 
 // Topics is like [DB.Consumers] for the topics of the outbox.
 func (db *DB) Topics(ctx context.Context, wanted string) ([]string, error) {
 	if db.Dialect.Name == dialect.MySQL.Name { // its message table has no index on the topic
-		return db.names(ctx, wanted, nameIndex{"outbox_messages_ids", "identity", "i"})
+		return db.names(ctx, wanted, nameIndex{table: "outbox_messages_ids", column: "identity", prefix: "i"})
 	}
-	return db.names(ctx, wanted, nameIndex{"outbox_messages", "topic", ""})
+	return db.names(ctx, wanted, nameIndex{table: "outbox_messages", column: "topic"})
 }
 
 // names skips from one name to the next in each index, so its cost does not depend on the number
 // of messages.
 func (db *DB) names(ctx context.Context, wanted string, indexes ...nameIndex) (names []string, err error) {
-	for _, index := range indexes {
-		add := func(from string) (name string, err error) {
-			if name, err = db.firstName(ctx, index, from); name != "" && !rowformat.IsDeadHookConsumer(name) {
-				owner, _ := rowformat.OriginalOwner(rowformat.Consumer(name))
-				names = append(names, owner)
-			}
-			return name, err
+	// The column also holds internal names, such as that of a retry queue. List their owners instead.
+	add := func(name string) {
+		if name != "" && !rowformat.IsDeadHookConsumer(name) {
+			owner, _ := rowformat.OriginalOwner(rowformat.Consumer(name))
+			names = append(names, owner)
 		}
+	}
 
-		if _, err := add(wanted); err != nil {
+	for _, index := range indexes {
+		// The loop below may reach its limit before it reaches wanted.
+		nearest, err := db.firstName(ctx, index, wanted)
+		if err != nil {
 			return nil, err
 		}
+		add(nearest)
 
 		name := ""
 		for range maxNames {
-			if name, err = add(name + "\x01"); err != nil {
+			name, err = db.firstName(ctx, index, name+"\x01") // the first name after this one
+			if err != nil {
 				return nil, err
 			}
 			if name == "" {
 				break
 			}
+			add(name)
 		}
 	}
 
@@ -71,9 +79,10 @@ func (db *DB) firstName(ctx context.Context, index nameIndex, from string) (stri
 		placeholder = "?"
 	}
 
-	query := "SELECT " + index.column + " FROM " + index.table + " WHERE " + index.column + " >= " + placeholder + " ORDER BY 1 LIMIT 1"
-	var value string
+	query := "SELECT " + index.column + " FROM " + index.table +
+		" WHERE " + index.column + " >= " + placeholder + " ORDER BY 1 LIMIT 1"
 
+	var value string
 	err := db.QueryRowContext(ctx, db.Dialect.Rewrite(query), index.prefix+from).Scan(&value)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return "", err

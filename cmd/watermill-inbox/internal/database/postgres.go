@@ -38,11 +38,16 @@ var pgxParameters = []string{
 func parsePostgresURL(app *cli.App) (Address, error) {
 	scheme, rest, _ := strings.Cut(app.DSN, "://")
 	dsn := strings.ToLower(scheme) + "://" + rest
+
 	u, err := url.Parse(dsn)
-	switch {
-	case err != nil:
-		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)", app.Source("dsn"))
-	case strings.Count(u.Host, ":") > 1 && strings.Contains(u.Host, ","): // lib/pq reads only one port from a URL
+	if err != nil {
+		return Address{}, cli.Usagef("%s is not a valid URL; percent-encode special characters in the password (%%XX)",
+			app.Source("dsn"))
+	}
+
+	// lib/pq reads only one port from a URL.
+	hasSeveralPorts := strings.Count(u.Host, ":") > 1 && strings.Contains(u.Host, ",")
+	if hasSeveralPorts {
 		return parsePgx(app, dsn)
 	}
 
@@ -53,12 +58,11 @@ func parsePostgresURL(app *cli.App) (Address, error) {
 // disable protections such as channel_binding.
 func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	cfg, err := pq.NewConfig(dsn)
-	if err != nil && strings.HasPrefix(err.Error(), "pq: environment variable") {
-		// pgx would ignore a protection such as PGREQUIRESSL. lib/pq reports it when it connects.
-		return Address{driver: "postgres", DSN: dsn, Dialect: dialect.Postgres}, nil
-	}
-
 	if err != nil {
+		if strings.HasPrefix(err.Error(), "pq: environment variable") {
+			// pgx would ignore a protection such as PGREQUIRESSL. lib/pq reports it when it connects.
+			return Address{driver: "postgres", DSN: dsn, Dialect: dialect.Postgres}, nil
+		}
 		return parsePgx(app, dsn)
 	}
 
@@ -82,20 +86,26 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 }
 
 func isLocal(cfg pq.Config) bool {
-	return len(cfg.Multi) == 0 && !cfg.Hostaddr.IsValid() && (cfg.Host == "localhost" || net.ParseIP(cfg.Host).IsLoopback())
+	if len(cfg.Multi) > 0 || cfg.Hostaddr.IsValid() {
+		return false
+	}
+	return cfg.Host == "localhost" || net.ParseIP(cfg.Host).IsLoopback()
 }
 
 // invalidParameter finds the subject of a parse error of pgx. The error itself can quote part of a password.
-var invalidParameter = regexp.MustCompile(`\b(pool_[a-z_]+|ssl[a-z]+|connect_timeout|target_session_attrs|port|service|TLS|` + strings.Join(pgxParameters, "|") + `)\b`)
+var invalidParameter = regexp.MustCompile(`\b(pool_[a-z_]+|ssl[a-z]+|connect_timeout|target_session_attrs|port|service|TLS|` +
+	strings.Join(pgxParameters, "|") + `)\b`)
 
 func parsePgx(app *cli.App, dsn string) (Address, error) {
 	pool, err := pgxpool.ParseConfig(dsn)
 	if err != nil {
 		reason := err.Error()[strings.LastIndex(err.Error(), "`")+1:] // follows the quoted connection string
 		if names := invalidParameter.FindAllString(reason, -1); len(names) > 0 {
-			return Address{}, cli.Usagef("%s has an invalid %s setting; check its value and any file that it names", app.Source("dsn"), names[len(names)-1])
+			return Address{}, cli.Usagef("%s has an invalid %s setting; check its value and any file that it names",
+				app.Source("dsn"), names[len(names)-1])
 		}
-		return Address{}, cli.Usagef("%s is not a valid PostgreSQL connection string; percent-encode special characters in a URL, or put single quotes around a value with spaces", app.Source("dsn"))
+		return Address{}, cli.Usagef("%s is not a valid PostgreSQL connection string; percent-encode special characters in a URL, or put single quotes around a value with spaces",
+			app.Source("dsn"))
 	}
 
 	cfg := pool.ConnConfig

@@ -29,7 +29,8 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 func Read(r io.Reader, limit int64) ([]byte, error) {
 	tooLarge := fmt.Errorf("the input is larger than the limit of %d MiB; use a smaller file", limit>>20)
 	if file, ok := r.(*os.File); ok {
-		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > limit {
+		info, err := file.Stat()
+		if err == nil && info.Mode().IsRegular() && info.Size() > limit {
 			return nil, tooLarge
 		}
 	}

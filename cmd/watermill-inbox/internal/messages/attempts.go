@@ -29,7 +29,12 @@ type attemptsReader interface {
 
 // readAttempts returns the last failed attempts of a message. It does not fail the command, because
 // the other details of the message are still useful.
-func readAttempts(ctx context.Context, app *cli.App, store attemptsReader, consumerOrTopic, messageID string) (list attemptsJSON) {
+func readAttempts(
+	ctx context.Context,
+	app *cli.App,
+	store attemptsReader,
+	consumerOrTopic, messageID string,
+) (list attemptsJSON) {
 	attempts, err := store.Attempts(ctx, consumerOrTopic, messageID)
 	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		app.Notef("The errors of earlier attempts could not be read: %v", err)

@@ -38,26 +38,48 @@ type messageBox struct {
 }
 
 var inboxBox = messageBox{
-	name: "inbox", noun: "consumer", example: "billing",
-	store: func(db *database.DB) controls { return db.Inbox }, names: (*database.DB).Consumers,
-	problem: rowformat.ConsumerProblem,
-	identify: func(ctx context.Context, db *database.DB, seq int64) (target, error) {
-		row, err := readStoredRow(ctx, db, seq)
-		consumer, original := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
-		return target{seq: seq, name: consumer, id: row.MessageID, original: original && row.State == "processed"}, err
-	},
+	name:     "inbox",
+	noun:     "consumer",
+	example:  "billing",
+	store:    func(db *database.DB) controls { return db.Inbox },
+	names:    (*database.DB).Consumers,
+	problem:  rowformat.ConsumerProblem,
+	identify: identifyInboxRow,
 }
 
 var outboxBox = messageBox{
-	name: "outbox", noun: "topic", example: "orders", prefixes: true,
-	store: func(db *database.DB) controls { return db.Outbox }, names: (*database.DB).Topics,
-	problem: func(name string) string { return storage.ExceptTopics(name).Fault() },
-	identify: func(ctx context.Context, db *database.DB, seq int64) (target, error) {
-		rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1})
-		if err != nil || len(rows) == 0 || rows[0].Seq != seq {
-			return target{seq: seq}, err
-		}
-		m := newMessageJSON(rows[0].Envelope, false, false)
-		return target{seq: seq, name: m.Topic, id: m.MessageID, original: rows[0].State == outboxstore.Edited}, nil
-	},
+	name:     "outbox",
+	noun:     "topic",
+	example:  "orders",
+	prefixes: true,
+	store:    func(db *database.DB) controls { return db.Outbox },
+	names:    (*database.DB).Topics,
+	problem:  func(name string) string { return storage.ExceptTopics(name).Fault() },
+	identify: identifyOutboxRow,
+}
+
+func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (target, error) {
+	row, err := readStoredRow(ctx, db, seq)
+	if err != nil {
+		return target{seq: seq}, err
+	}
+
+	// The original version of an edited message is a processed row whose consumer has a suffix.
+	consumer, hasSuffix := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
+	isOriginal := hasSuffix && row.State == "processed"
+
+	return target{seq: seq, name: consumer, id: row.MessageID, original: isOriginal}, nil
+}
+
+func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (target, error) {
+	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1})
+	if err != nil {
+		return target{seq: seq}, err
+	}
+	if len(rows) == 0 || rows[0].Seq != seq {
+		return target{seq: seq}, nil
+	}
+
+	m := newMessageJSON(rows[0].Envelope, messageParts{})
+	return target{seq: seq, name: m.Topic, id: m.MessageID, original: rows[0].State == outboxstore.Edited}, nil
 }

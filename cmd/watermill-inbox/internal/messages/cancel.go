@@ -61,8 +61,10 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s selection
 
 	cmd := &cobra.Command{
-		Use: "cancel [NUMBER...]", Short: "Cancel pending or scheduled messages",
-		Long: "Cancel messages, so that they are never delivered. This cannot be undone. The ID of a canceled\nmessage stays in use until its row is purged. Canceling a canceled message succeeds." + b.amendHelp(),
+		Use:   "cancel [NUMBER...]",
+		Short: "Cancel pending or scheduled messages",
+		Long: "Cancel messages, so that they are never delivered. This cannot be undone. The ID of a canceled\n" +
+			"message stays in use until its row is purged. Canceling a canceled message succeeds." + b.amendHelp(),
 		Example: cli.Examples(
 			b.name+" cancel 17", "Cancel message number 17",
 			b.name+" cancel --"+b.noun+" "+b.example+" --id timeout-4711", "Cancel a message by its ID",
@@ -84,7 +86,14 @@ type amendment struct {
 
 // runAmendment reschedules the selected messages to the time that due returns, or cancels them if
 // due is nil.
-func runAmendment(cmd *cobra.Command, args []string, app *cli.App, b messageBox, s selection, due func(now time.Time) time.Time) error {
+func runAmendment(
+	cmd *cobra.Command,
+	args []string,
+	app *cli.App,
+	b messageBox,
+	s selection,
+	due func(now time.Time) time.Time,
+) error {
 	if err := s.parse(cmd, b, args); err != nil {
 		return err
 	}
@@ -122,7 +131,8 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target,
 	}
 
 	for _, t := range candidates {
-		app.Notef("%s: %s", t.label(), output.Clean(strings.ReplaceAll(t.finding.String(), "\n", " "), 1000))
+		state := strings.ReplaceAll(t.finding.String(), "\n", " ")
+		app.Notef("%s: %s", t.label(), output.Clean(state, output.MaxSentence))
 	}
 
 	count := pluralize(len(candidates), "messages")
@@ -141,7 +151,11 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target,
 
 // run changes each message in its own transaction. After an error, it prints the results so far.
 func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) error {
-	result := amendmentsJSON{changedJSON: changedJSON{Asked: len(targets)}, DueAt: output.JSONTime(a.due), Messages: []amendmentJSON{}}
+	result := amendmentsJSON{
+		changedJSON: changedJSON{Asked: len(targets)},
+		DueAt:       output.JSONTime(a.due),
+		Messages:    []amendmentJSON{},
+	}
 	var failure error
 	for _, t := range targets {
 		j, changed, err := a.apply(ctx, app, t)
@@ -171,7 +185,10 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) err
 		app.Notef("%s", pollingHint)
 	}
 
-	return cmp.Or(err, failure)
+	if err != nil {
+		return err
+	}
+	return failure
 }
 
 // apply changes one message and describes its state afterward.
@@ -193,17 +210,23 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendm
 			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
 		}
 
-		if _, err := t.lookUp(ctx, a.store, result.State); err != nil { // the result is still valid
+		// Read the message again to describe it. If that fails, the result of the change is still valid.
+		if _, err := t.lookUp(ctx, a.store, result.State); err != nil {
 			app.Notef("%v", err)
 			t.finding = inbox.Finding{}
 		}
 	}
 
-	j = amendmentJSON{Seq: cmp.Or(t.seq, t.finding.Seq), MessageID: t.id, InTime: result.InTime, State: string(result.State)}
-	j.Consumer = t.name
+	j = amendmentJSON{
+		Seq:       cmp.Or(t.seq, t.finding.Seq),
+		MessageID: t.id,
+		InTime:    result.InTime,
+		State:     string(result.State),
+	}
 	if a.box.name == "outbox" {
-		j.Consumer = ""
 		j.Topic = t.name
+	} else {
+		j.Consumer = t.name
 	}
 
 	j.Sentence = a.describe(t, result, changed)
@@ -216,6 +239,10 @@ func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) 
 		state = "its state is " + string(result.State)
 	}
 
+	// For such a message, the outbox is too late only if a forwarder may have passed it to the broker.
+	looksUnpublished := result.State == inbox.StateStaged ||
+		(result.State == inbox.StateCanceled && a.verb == "cancel")
+
 	switch {
 	case result.State == "":
 		return "not found"
@@ -227,7 +254,7 @@ func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) 
 		return "rescheduled; " + state
 	case result.InTime:
 		return "already " + state
-	case a.box.name == "outbox" && (result.State == inbox.StateStaged || (result.State == inbox.StateCanceled && a.verb == "cancel")):
+	case a.box.name == "outbox" && looksUnpublished:
 		return "too late, because the broker may already have received it; " + state
 	}
 

@@ -45,18 +45,23 @@ type selection struct {
 
 func (s *selection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
-	cmd.Flags().Var(&onceValue{value: &s.name}, b.noun, b.noun+" of the messages that --id selects; required if an ID has several")
+	cmd.Flags().Var(
+		&onceValue{value: &s.name},
+		b.noun,
+		b.noun+" of the messages that --id selects; required if an ID has several",
+	)
 }
 
 func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
-	names := cmd.Flags().Lookup(b.noun).Value.(*onceValue).times
-	named := names > 0
+	timesNamed := cmd.Flags().Lookup(b.noun).Value.(*onceValue).times
+	named := timesNamed > 0
 	switch {
 	case len(args) == 0 && len(s.ids) == 0:
 		return cli.Usagef("no messages selected; specify message numbers or --id; see %s --help", cmd.CommandPath())
 	case len(args) > 0 && (len(s.ids) > 0 || named):
-		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID", b.noun)
-	case names > 1: // the last value would apply to every ID
+		return cli.Usagef("arguments are message numbers, which cannot be combined with --id or --%s; to select by ID, put --id before each ID",
+			b.noun)
+	case timesNamed > 1: // the last value would apply to every ID
 		return cli.Usagef("--%s is repeated; run the command once for each %[1]s", b.noun)
 	case named && s.name == "":
 		return cli.Usagef("--%s is empty; set a value, or omit the flag", b.noun)
@@ -68,11 +73,15 @@ func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err 
 		}
 	}
 
-	if s.seqs, err = parseSeqs(args); err != nil && !slices.ContainsFunc(args, cli.HasStray) {
+	s.seqs, err = parseSeqs(args)
+	if err != nil {
+		if slices.ContainsFunc(args, cli.HasStray) {
+			return err // the cause is a carriage return or a byte order mark, not an ID
+		}
 		return cli.Usagef("arguments must be message numbers; to select by ID, put --id before each ID")
 	}
 
-	return err
+	return nil
 }
 
 // textProblem describes why value cannot be an ID, tenant, consumer or topic, or returns "".
@@ -84,7 +93,12 @@ func textProblem(value string) string {
 }
 
 // targets looks up the selected messages.
-func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, b messageBox) (targets []target, err error) {
+func (s *selection) targets(
+	ctx context.Context,
+	app *cli.App,
+	db *database.DB,
+	b messageBox,
+) (targets []target, err error) {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(s.seqs))) {
 		t, err := b.identify(ctx, db, seq)
 		if err != nil {
@@ -99,7 +113,8 @@ func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, 
 	}
 
 	for i, id := range s.ids {
-		if slices.Index(s.ids, id) == i {
+		isRepeated := slices.Index(s.ids, id) < i
+		if !isRepeated {
 			targets = append(targets, target{name: s.name, id: id})
 		}
 	}
@@ -114,7 +129,8 @@ func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, 
 		list := strings.Join(convert(others, strconv.Quote), ", ")
 		switch {
 		case t.name == "" && len(others) > 1:
-			return nil, cli.Usagef("%s has several %ss: %s; choose one with --%s; nothing was changed", t.label(), b.noun, list, b.noun)
+			return nil, cli.Usagef("%s has several %ss: %s; choose one with --%s; nothing was changed",
+				t.label(), b.noun, list, b.noun)
 		case t.finding.State == "" && len(others) > 0:
 			app.Notef("%s was not found for %s %q, but exists for %s.", t.label(), b.noun, t.name, list)
 		}
@@ -128,14 +144,19 @@ func (s *selection) targets(ctx context.Context, app *cli.App, db *database.DB, 
 func (t target) rejectIfAlsoID(ctx context.Context, store controls) error {
 	number := strconv.FormatInt(t.seq, 10)
 	found, err := findOwn(ctx, store, inbox.Lookup{MessageID: number})
-	switch {
-	case err != nil || len(found) == 0 || t.id == number:
+	if err != nil {
 		return err
-	case t.id == "":
+	}
+
+	if len(found) == 0 || t.id == number {
+		return nil
+	}
+	if t.id == "" {
 		return cli.Usagef("%s is a message ID, not a message number; use --id %[1]s; nothing was changed", number)
 	}
 
-	return cli.Usagef("%s is both a message ID and the number of the message with ID %q; use --id with one of these IDs; nothing was changed", number, t.id)
+	return cli.Usagef("%s is both a message ID and the number of the message with ID %q; use --id with one of these IDs; nothing was changed",
+		number, t.id)
 }
 
 // lookUp sets t.finding, and prefers one with the given state. It returns the consumers or topics
@@ -152,6 +173,7 @@ func (t *target) lookUp(ctx context.Context, store controls, prefer inbox.State)
 
 	nameOf := func(f inbox.Finding) string { return cmp.Or(f.Consumer, f.Topic) }
 
+	// An edited message shares its ID with its original versions. Keep only what t refers to.
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
 		if t.original {
 			return f.Seq != t.seq
@@ -166,7 +188,8 @@ func (t *target) lookUp(ctx context.Context, store controls, prefer inbox.State)
 
 	t.finding = inbox.Finding{}
 	for _, f := range found {
-		if nameOf(f) == t.name && (t.finding.State == "" || f.State == prefer) {
+		isBest := t.finding.State == "" || f.State == prefer
+		if nameOf(f) == t.name && isBest {
 			t.finding = f
 		}
 	}

@@ -34,7 +34,10 @@ type editor struct {
 func inboxEditCommand(app *cli.App) *cobra.Command {
 	return editCommand(app, "inbox", "Replay a dead message with a new payload or metadata", func(db *database.DB) editor {
 		return editor{
-			verb: "replay", resend: inboxReplay(db), status: readInboxStatus, edit: db.Inbox.EditDead,
+			verb:   "replay",
+			resend: inboxReplay(db),
+			status: readInboxStatus,
+			edit:   db.Inbox.EditDead,
 			read: func(ctx context.Context, seq int64) (*message.Message, error) {
 				row, err := db.Inbox.ReadDead(ctx, seq)
 				return row.Envelope.Message, err
@@ -46,7 +49,10 @@ func inboxEditCommand(app *cli.App) *cobra.Command {
 func outboxEditCommand(app *cli.App) *cobra.Command {
 	return editCommand(app, "outbox", "Requeue a dead message with a new payload or metadata", func(db *database.DB) editor {
 		return editor{
-			verb: "requeue", resend: outboxRequeue(db), status: readOutboxStatus, edit: db.Outbox.Edit,
+			verb:   "requeue",
+			resend: outboxRequeue(db),
+			status: readOutboxStatus,
+			edit:   db.Outbox.Edit,
 			read: func(ctx context.Context, seq int64) (*message.Message, error) {
 				row, err := db.Outbox.Read(ctx, seq)
 				return row.Envelope.Message, err
@@ -56,12 +62,12 @@ func outboxEditCommand(app *cli.App) *cobra.Command {
 }
 
 func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) editor) *cobra.Command {
-	var file, by string
-	var set, without []string
-	var force bool
+	var flags editFlags
 
 	cmd := &cobra.Command{
-		Use: "edit NUMBER", Short: short, Args: exactlyOneArg,
+		Use:   "edit NUMBER",
+		Short: short,
+		Args:  exactlyOneArg,
 		Long: short + ". The message ID does not change.\n\n" +
 			"If the old payload is a JSON object or array, the new payload must be valid JSON. A byte order mark is\n" +
 			"removed, and UTF-16 and UTF-32 are converted to UTF-8. Any other payload is stored byte for byte.\n" +
@@ -74,12 +80,13 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 		),
 	}
 
-	flags := cmd.Flags()
-	flags.StringVar(&file, "payload", "", "file that contains the new payload, or - for standard input; at most 256 MiB")
-	flags.BoolVar(&force, "force", false, "store the new payload byte for byte, even if it replaces JSON and is not valid JSON")
-	flags.StringArrayVar(&set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
-	flags.StringArrayVar(&without, "without", nil, "metadata key to remove (repeatable)")
-	flags.StringVar(&by, "by", "", "name to record as the editor (default: the current user)")
+	cmd.Flags().StringVar(&flags.payloadFile, "payload", "",
+		"file that contains the new payload, or - for standard input; at most 256 MiB")
+	cmd.Flags().BoolVar(&flags.force, "force", false,
+		"store the new payload byte for byte, even if it replaces JSON and is not valid JSON")
+	cmd.Flags().StringArrayVar(&flags.set, "metadata", nil, "metadata to add or change, as key=value (repeatable)")
+	cmd.Flags().StringArrayVar(&flags.without, "without", nil, "metadata key to remove (repeatable)")
+	cmd.Flags().StringVar(&flags.by, "by", "", "name to record as the editor (default: the current user)")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
@@ -87,98 +94,154 @@ func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) e
 			return err
 		}
 
-		edit := inbox.Edit{By: cmp.Or(by, app.User())}
-		switch {
-		case file == "" && len(set) == 0 && len(without) == 0:
-			return cli.Usagef("specify --payload, --metadata or --without; to send the message again unchanged, use \"inbox replay\" or \"outbox requeue\"")
-		case slices.ContainsFunc(set, func(entry string) bool { return !strings.Contains(entry, "=") }):
-			return cli.Usagef("--metadata must have the form key=value")
-		case edit.By == "":
-			return cli.Usagef("cannot determine the current user; set --by")
-		case file != "":
-			if edit.Payload, err = readPayload(app, file); err != nil {
-				return err
-			}
+		edit, err := flags.newEdit(app)
+		if err != nil {
+			return err
 		}
 
+		// The audit line omits the flags, which can contain message data.
+		audit := func(changed int) { app.Audit(box+" edit", args[0], changed) }
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			store := newEditor(db)
-			store.resend.participle = "edited and " + store.resend.participle
-
-			msg, readErr := store.read(ctx, seqs[0])
-			missing := errors.Is(readErr, inboxstore.ErrNoRow) || errors.Is(readErr, outboxstore.ErrNoRow)
-			if readErr != nil && !missing {
-				return fmt.Errorf("read message %d: %w", seqs[0], readErr)
-			}
-
-			status, err := store.status(ctx, db, seqs[0])
-			if err != nil {
-				return fmt.Errorf("read message %d: %w", seqs[0], err)
-			}
-
-			if missing {
-				store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
-				return cli.ErrReported
-			}
-
-			if len(set) > 0 || len(without) > 0 {
-				edit.Metadata = rowformat.TextMetadata(msg.Metadata) // the store keeps the bytes of unchanged entries
-				for _, entry := range set {
-					key, value, _ := strings.Cut(entry, "=")
-					edit.Metadata[key] = value
-				}
-
-				for _, key := range without {
-					if _, found := msg.Metadata[key]; !found && cli.HasStray(key) {
-						return cli.StrayError("--without", key)
-					}
-					delete(edit.Metadata, key)
-				}
-			}
-
-			if err := edit.Validate(); err != nil {
-				return cli.Usagef("%w", err)
-			}
-
-			if !isDead(status) {
-				store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
-				if err := app.CanConfirm(); err != nil {
-					return err
-				}
-				return showEditResult(app, store, 0)
-			}
-
-			if edit.Payload != nil {
-				if edit.Payload, err = preparePayload(app, msg.Payload, edit.Payload, force); err != nil {
-					return err
-				}
-			}
-
-			store.resend.warnOfReused(app, []rowStatus{status})
-			if err := app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
-				store.verb, seqs[0], output.Clean(msg.UUID, inbox.MaxID), describeEdit(edit, set, without), edit.By); err != nil {
-				return err
-			}
-
-			changed, err := store.edit(ctx, seqs[0], edit)
-			if err != nil {
-				return err
-			}
-
-			app.Audit(box+" edit", args[0], changed.Changed) // the flags can contain message data
-
-			if changed.Changed == 0 {
-				if status, err = store.status(ctx, db, seqs[0]); err != nil {
-					return fmt.Errorf("message %d was not edited: %w", seqs[0], err)
-				}
-				store.resend.reportUnchanged(app, []rowStatus{status}, 1, 1)
-			}
-
-			return showEditResult(app, store, changed.Changed)
+			request := editRequest{seq: seqs[0], edit: edit, flags: flags, audit: audit}
+			return request.run(ctx, app, db, newEditor(db))
 		})
 	}
 
 	return app.WithYesFlag(cmd)
+}
+
+// editFlags holds the flags of edit.
+type editFlags struct {
+	payloadFile string
+	force       bool
+	set         []string // key=value entries of --metadata
+	without     []string // metadata keys to remove
+	by          string
+}
+
+// newEdit validates the flags, and returns an edit with the editor's name and the new payload, if
+// any. The metadata is added later, because it depends on the stored message.
+func (f editFlags) newEdit(app *cli.App) (inbox.Edit, error) {
+	edit := inbox.Edit{By: cmp.Or(f.by, app.User())}
+	switch {
+	case f.payloadFile == "" && !f.changesMetadata():
+		return inbox.Edit{}, cli.Usagef("specify --payload, --metadata or --without; to send the message again unchanged, use \"inbox replay\" or \"outbox requeue\"")
+	case slices.ContainsFunc(f.set, func(entry string) bool { return !strings.Contains(entry, "=") }):
+		return inbox.Edit{}, cli.Usagef("--metadata must have the form key=value")
+	case edit.By == "":
+		return inbox.Edit{}, cli.Usagef("cannot determine the current user; set --by")
+	}
+
+	if f.payloadFile != "" {
+		payload, err := readPayload(app, f.payloadFile)
+		if err != nil {
+			return inbox.Edit{}, err
+		}
+		edit.Payload = payload
+	}
+
+	return edit, nil
+}
+
+func (f editFlags) changesMetadata() bool { return len(f.set) > 0 || len(f.without) > 0 }
+
+// editedMetadata returns a copy of stored with --metadata and --without applied.
+func (f editFlags) editedMetadata(stored message.Metadata) (map[string]string, error) {
+	metadata := rowformat.TextMetadata(stored) // the store keeps the bytes of unchanged entries
+	for _, entry := range f.set {
+		key, value, _ := strings.Cut(entry, "=")
+		metadata[key] = value
+	}
+
+	for _, key := range f.without {
+		if _, found := stored[key]; !found && cli.HasStray(key) {
+			return nil, cli.StrayError("--without", key)
+		}
+		delete(metadata, key)
+	}
+
+	return metadata, nil
+}
+
+// editRequest is a validated command line of edit.
+type editRequest struct {
+	seq   int64
+	edit  inbox.Edit
+	flags editFlags
+	audit func(changed int)
+}
+
+// run reads the message, completes the edit, asks for confirmation, and stores the edit.
+func (r editRequest) run(ctx context.Context, app *cli.App, db *database.DB, store editor) error {
+	store.resend.participle = "edited and " + store.resend.participle
+
+	msg, err := store.read(ctx, r.seq)
+	missing := errors.Is(err, inboxstore.ErrNoRow) || errors.Is(err, outboxstore.ErrNoRow)
+	if err != nil && !missing {
+		return fmt.Errorf("read message %d: %w", r.seq, err)
+	}
+
+	// The status also explains a missing message, because the inbox reads only dead messages.
+	status, err := store.status(ctx, db, r.seq)
+	if err != nil {
+		return fmt.Errorf("read message %d: %w", r.seq, err)
+	}
+	if missing {
+		store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
+		return cli.ErrReported
+	}
+
+	if r.flags.changesMetadata() {
+		r.edit.Metadata, err = r.flags.editedMetadata(msg.Metadata)
+		if err != nil {
+			return err
+		}
+	}
+
+	if err := r.edit.Validate(); err != nil {
+		return cli.Usagef("%w", err)
+	}
+
+	if !isDead(status) {
+		store.resend.reportSkipped(app, []rowStatus{status}, 1, "nothing was edited")
+		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails, as it does for a dead message
+			return err
+		}
+		return showEditResult(app, store, 0)
+	}
+
+	if r.edit.Payload != nil {
+		r.edit.Payload, err = preparePayload(app, msg.Payload, r.edit.Payload, r.flags.force)
+		if err != nil {
+			return err
+		}
+	}
+
+	store.resend.warnOfReused(app, []rowStatus{status})
+	changes := describeEdit(r.edit, r.flags.set, r.flags.without)
+	err = app.Confirm(ctx, "%s message %d (ID %s) with %s, and record %s as the editor",
+		store.verb, r.seq, output.Clean(msg.UUID, inbox.MaxID), changes, r.edit.By)
+	if err != nil {
+		return err
+	}
+
+	result, err := store.edit(ctx, r.seq, r.edit)
+	if err != nil {
+		return err
+	}
+	r.audit(result.Changed)
+
+	// The store reports only a count, so read the state again to explain an unchanged message.
+	if result.Changed == 0 {
+		status, err = store.status(ctx, db, r.seq)
+		if err != nil {
+			return fmt.Errorf("message %d was not edited: %w", r.seq, err)
+		}
+		store.resend.reportUnchanged(app, []rowStatus{status}, 1, 1)
+	}
+
+	return showEditResult(app, store, result.Changed)
 }
 
 // preparePayload returns the bytes that replace the payload old, and reports any conversion.
@@ -195,11 +258,13 @@ func preparePayload(app *cli.App, old, edited []byte, force bool) ([]byte, error
 
 // showEditResult prints the result of an edit. It fails the command if nothing was changed.
 func showEditResult(app *cli.App, store editor, changed int) error {
-	err := showChanged(app, store.resend, changedJSON{Asked: 1, Changed: changed})
-	if err == nil && changed == 0 {
+	if err := showChanged(app, store.resend, changedJSON{Asked: 1, Changed: changed}); err != nil {
+		return err
+	}
+	if changed == 0 {
 		return cli.ErrReported
 	}
-	return err
+	return nil
 }
 
 // describeEdit summarizes an edit for the confirmation prompt.
@@ -231,7 +296,7 @@ func readPayload(app *cli.App, file string) (payload []byte, err error) {
 		return nil, cli.Usagef("cannot read --payload: %w", err)
 	}
 
-	if payload == nil {
+	if payload == nil { // a nil payload would leave the stored payload unchanged
 		payload = []byte{}
 	}
 

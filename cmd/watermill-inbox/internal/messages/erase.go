@@ -43,7 +43,8 @@ type erasedJSON struct {
 func EraseCommand(app *cli.App) *cobra.Command {
 	var e inbox.Erasure
 	cmd := &cobra.Command{
-		Use: "erase", Short: "Erase the data of a message or a tenant",
+		Use:   "erase",
+		Short: "Erase the data of a message or a tenant",
 		Long: `Erase the payloads, metadata and error texts of messages in the inbox and the outbox, in every state.
 IDs, tenants and idempotency keys are kept, so duplicates are still skipped. A processed message
 without stored data is not counted, but is marked as erased, so that it is also skipped after inbox forget.
@@ -84,32 +85,48 @@ are possible copies and messages with an unknown tenant, which the command skips
 	flags := cmd.Flags()
 	flags.Var(&onceValue{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
 	flags.Var(&onceValue{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
-	flags.Var(&onceValue{value: &e.Consumer}, "consumer", "erase only in this inbox consumer, and in --topic if that is set")
+	flags.Var(&onceValue{value: &e.Consumer}, "consumer",
+		"erase only in this inbox consumer, and in --topic if that is set")
 	flags.Var(&onceValue{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
 	flags.BoolVar(&e.DryRun, "dry-run", false, "count the data, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var selectors []string
-		for _, name := range []string{"id", "tenant", "consumer", "topic"} {
-			value := flags.Lookup(name).Value.(*onceValue)
-			switch problem := textProblem(value.String()); {
-			case value.times == 0:
-				continue
-			case value.times > 1:
-				return cli.Usagef("--%s is repeated; run erase once for each value", name)
-			case problem != "": // an unset variable in a script would widen the selection
-				return cli.Usagef("--%s %s", name, problem)
-			}
-			selectors = append(selectors, name+"="+value.String())
+		selectors, err := erasureSelectors(cmd)
+		if err != nil {
+			return err
 		}
 		if e.MessageID == "" && e.Tenant == "" {
 			return cli.Usagef("no messages selected; specify --id or --tenant; see watermill-inbox erase --help")
 		}
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			noteFilters(app, cmd)
-			return runErasure(ctx, app, db, e, strings.Join(selectors, " "))
+			return runErasure(ctx, app, db, e, selectors)
 		})
 	}
 	return app.WithYesFlag(cmd)
+}
+
+// erasureSelectors validates the flags that select messages. It returns them as text such as
+// "id=order-4711 consumer=billing", for the prompt and the audit line.
+func erasureSelectors(cmd *cobra.Command) (string, error) {
+	var selectors []string
+	for _, name := range []string{"id", "tenant", "consumer", "topic"} {
+		value := cmd.Flags().Lookup(name).Value.(*onceValue)
+		if value.times == 0 {
+			continue
+		}
+		if value.times > 1 {
+			return "", cli.Usagef("--%s is repeated; run erase once for each value", name)
+		}
+
+		// Reject an empty value, because an unset variable in a script would widen the selection.
+		if problem := textProblem(value.String()); problem != "" {
+			return "", cli.Usagef("--%s %s", name, problem)
+		}
+
+		selectors = append(selectors, name+"="+value.String())
+	}
+
+	return strings.Join(selectors, " "), nil
 }
 
 // onceValue is a string flag that counts its uses. An ordinary flag keeps only its last value, so
@@ -132,10 +149,10 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 	boxes := []messageBox{inboxBox, outboxBox}
 	switch {
 	case e.Consumer != "" && e.Topic == "":
-		boxes = boxes[:1]
+		boxes = []messageBox{inboxBox}
 		app.Notef("The outbox is not included, because --consumer is set without --topic.")
 	case e.Topic != "" && e.Consumer == "":
-		boxes = boxes[1:]
+		boxes = []messageBox{outboxBox}
 		app.Notef("The inbox is not included, because --topic is set without --consumer.")
 	}
 
@@ -153,40 +170,52 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 
 	total := counted.total()
 	if total == (erasedJSON{}) {
-		if err := app.CanConfirm(); err != nil && !e.DryRun { // a script that lacks --yes fails with any data
-			return err
+		if !e.DryRun {
+			if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails with any data
+				return err
+			}
 		}
 
-		if len(counted.Unverified) == 0 && counted.unattributed() == 0 {
-			err = explainNoData(ctx, app, db, boxes, e)
+		// Without data, the command can end with the counts as its result. That shows whether --dry-run was set.
+		final := counted
+		final.DryRun = e.DryRun
+
+		skipsMessages := len(counted.Unverified) > 0 || counted.unattributed() != 0
+		if !skipsMessages {
+			if err := explainNoData(ctx, app, db, boxes, e); err != nil {
+				return final.showAndFail(app, err)
+			}
 		}
-		if err != nil || e.DryRun || counted.Inbox == nil {
-			counted.DryRun = e.DryRun
-			return cmp.Or(counted.show(app), err)
+
+		// Only the inbox can have something to erase that the counts omit.
+		if e.DryRun || counted.Inbox == nil {
+			return final.show(app)
 		}
 
 		app.Notef("The counts omit processed messages without stored data. Erasing marks them, so that a rebuild skips them.")
 	}
 
 	if total.Canceled > 0 {
-		app.Notef("WARNING: erasing cancels %s. A canceled message is never delivered and cannot be replayed.", pluralize(total.Canceled, "unfinished or dead messages"))
+		app.Notef("WARNING: erasing cancels %s. A canceled message is never delivered and cannot be replayed.",
+			pluralize(total.Canceled, "unfinished or dead messages"))
 	}
 	if e.DryRun {
 		return counted.show(app)
 	}
 
 	app.Notef("%s", strings.Join(counted.lines(), "\n"))
-	if err := app.Confirm(ctx, "permanently erase the data that matches %q, including that of messages added since this count", selectors); err != nil {
+	err = app.Confirm(ctx, "permanently erase the data that matches %q, including that of messages added since this count", selectors)
+	if err != nil {
 		return err
 	}
 
 	erased, err := eraseBoxes(ctx, db, boxes, e)
 	app.Audit("erase", selectors, erased.total().Messages)
 	if err != nil {
-		err = fmt.Errorf("the erasure is incomplete; run the command again: %w", err)
+		return erased.showAndFail(app, fmt.Errorf("the erasure is incomplete; run the command again: %w", err))
 	}
 
-	return cmp.Or(erased.show(app), err)
+	return erased.show(app)
 }
 
 // eraseBoxes runs an erasure or a dry run. After an error, the result counts the work that was done.
@@ -198,8 +227,13 @@ func eraseBoxes(ctx context.Context, db *database.DB, boxes []messageBox, e inbo
 
 	r := storeapi.Erase(ctx, stores["inbox"], stores["outbox"], e)
 	return erasureJSON{
-		DryRun: e.DryRun, Complete: r.Err() == nil, Inbox: newErasedJSON(r.Inbox), Outbox: newErasedJSON(r.Outbox),
-		Unverified: r.Unverified, NotReached: r.NotReached, RowSecurity: r.RowSecurity,
+		DryRun:      e.DryRun,
+		Complete:    r.Err() == nil,
+		Inbox:       newErasedJSON(r.Inbox),
+		Outbox:      newErasedJSON(r.Outbox),
+		Unverified:  r.Unverified,
+		NotReached:  r.NotReached,
+		RowSecurity: r.RowSecurity,
 	}, r.Err()
 }
 
@@ -224,9 +258,13 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 		}
 
 		for _, f := range found {
-			if name := cmp.Or(f.Consumer, f.Topic); ((e.Consumer == "" && e.Topic == "") || name == e.Consumer || name == e.Topic) &&
-				(e.Tenant == "" || e.Tenant == f.Tenant) {
-				app.Notef("The message has no data to erase: %s", output.Clean(f.String(), 1000))
+			name := cmp.Or(f.Consumer, f.Topic)
+			anyName := e.Consumer == "" && e.Topic == ""
+			nameMatches := anyName || name == e.Consumer || name == e.Topic
+			tenantMatches := e.Tenant == "" || e.Tenant == f.Tenant
+
+			if nameMatches && tenantMatches {
+				app.Notef("The message has no data to erase: %s", output.Clean(f.String(), output.MaxSentence))
 				return nil
 			}
 		}
@@ -239,13 +277,21 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 func (r erasureJSON) total() (total erasedJSON) {
 	for _, j := range []*erasedJSON{r.Inbox, r.Outbox} {
 		if j != nil {
-			total = erasedJSON{Messages: total.Messages + j.Messages, Canceled: total.Canceled + j.Canceled, Errors: total.Errors + j.Errors}
+			total.Messages += j.Messages
+			total.Canceled += j.Canceled
+			total.Errors += j.Errors
 		}
 	}
 	return total
 }
 
-func (r erasureJSON) unattributed() int { return cmp.Or(r.Inbox, &erasedJSON{}).Unattributed }
+// unattributed returns the number of inbox messages that were skipped because their tenant is unknown.
+func (r erasureJSON) unattributed() int {
+	if r.Inbox == nil {
+		return 0
+	}
+	return r.Inbox.Unattributed
+}
 
 // lines describes the result of each box.
 func (r erasureJSON) lines() (lines []string) {
@@ -259,7 +305,10 @@ func (r erasureJSON) lines() (lines []string) {
 			lines = append(lines, box+": not changed")
 			return
 		}
-		lines = append(lines, fmt.Sprintf(format, box, pluralize(j.Messages, "messages"), pluralize(j.Errors, "error texts"), j.Canceled))
+
+		messages := pluralize(j.Messages, "messages")
+		errorTexts := pluralize(j.Errors, "error texts")
+		lines = append(lines, fmt.Sprintf(format, box, messages, errorTexts, j.Canceled))
 	}
 
 	add("inbox", r.Inbox)
@@ -272,15 +321,26 @@ func (r erasureJSON) lines() (lines []string) {
 	return lines
 }
 
+// showAndFail prints the counts so far and returns failure, unless printing fails.
+func (r erasureJSON) showAndFail(app *cli.App, failure error) error {
+	if err := r.show(app); err != nil {
+		return err
+	}
+	return failure
+}
+
+// show warns about skipped messages, and prints the result.
 func (r erasureJSON) show(app *cli.App) error {
 	if n := len(r.Unverified); n > 0 {
 		app.Notef("WARNING: the erasure skips %s with the ID of one of the tenant's outbox messages, which may belong to another tenant. "+
-			"Check each message, and erase a copy with --id and --consumer, without --tenant.", pluralize(n, "inbox messages"))
+			"Check each message, and erase a copy with --id and --consumer, without --tenant.",
+			pluralize(n, "inbox messages"))
 	}
 
 	if n := r.unattributed(); n > 0 {
 		app.Notef("WARNING: the erasure skips %s whose tenant is unknown until the service's middlewares have run. "+
-			"Repeat the erasure after these messages have run, or erase them with --id, without --tenant.", pluralize(n, "inbox messages"))
+			"Repeat the erasure after these messages have run, or erase them with --id, without --tenant.",
+			pluralize(n, "inbox messages"))
 	}
 
 	return app.Print(r, func(w io.Writer) {

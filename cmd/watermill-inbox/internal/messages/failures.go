@@ -41,7 +41,9 @@ type failureGroupJSON struct {
 func FailuresCommand(app *cli.App) *cobra.Command {
 	var consumer, topic string
 	cmd := &cobra.Command{
-		Use: "failures", Short: "Count dead and retrying messages by error", Args: cli.NoArgs,
+		Use:   "failures",
+		Short: "Count dead and retrying messages by error",
+		Args:  cli.NoArgs,
 		Long: `Count dead and retrying messages by error, for each inbox consumer and outbox topic.
 
 Errors that differ only in numbers, IDs and e-mail addresses form one group, with # signs in place of
@@ -77,15 +79,20 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			warnAboutConsumerFilter(ctx, app, db, consumer)
+
 			found, err := db.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: consumer, Topic: topic})
-			if err == nil && consumer == "" {
-				var rejected inbox.Failures
-				rejected, err = db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
-				found = fingerprint.Join(found, rejected)
-			}
 			if err != nil {
 				return err
 			}
+
+			if consumer == "" { // outbox messages have no consumer
+				rejected, err := db.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: topic})
+				if err != nil {
+					return err
+				}
+				found = fingerprint.Join(found, rejected)
+			}
+
 			return showFailures(app, found)
 		})
 	}
@@ -96,8 +103,17 @@ func showFailures(app *cli.App, found inbox.Failures) error {
 	list := make([]failureGroupJSON, len(found.Groups))
 	for i, g := range found.Groups {
 		list[i] = failureGroupJSON{
-			Consumer: g.Consumer, Topic: g.Topic, Error: g.Error, Dead: g.Dead, Failing: g.Failing, Uncounted: g.Uncounted,
-			First: output.JSONTime(g.First), Last: output.JSONTime(g.Last), MessageID: g.MessageID, Seq: g.Seq, LastError: g.LastError,
+			Consumer:  g.Consumer,
+			Topic:     g.Topic,
+			Error:     g.Error,
+			Dead:      g.Dead,
+			Failing:   g.Failing,
+			Uncounted: g.Uncounted,
+			First:     output.JSONTime(g.First),
+			Last:      output.JSONTime(g.Last),
+			MessageID: g.MessageID,
+			Seq:       g.Seq,
+			LastError: g.LastError,
 		}
 	}
 

@@ -25,10 +25,13 @@ func setFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
 // selection. Spaces count as empty, because --error "$A $B" would match nearly every error.
 func rejectEmptyFilters(cmd *cobra.Command) error {
 	for _, flag := range setFilters(cmd) {
-		problem := "is empty"
-		switch value := flag.Value.String(); {
-		case strings.TrimSpace(cli.RemoveStray(value)) != "":
+		value := flag.Value.String()
+		if strings.TrimSpace(cli.RemoveStray(value)) != "" {
 			continue
+		}
+
+		problem := "is empty"
+		switch {
 		case cli.HasStray(value):
 			problem += " except for " + cli.DescribeStray(value)
 		case value != "":
@@ -45,7 +48,10 @@ func rejectEmptyFilters(cmd *cobra.Command) error {
 // because some commands reject an empty filter.
 func warnAboutFilters(app *cli.App, cmd *cobra.Command) {
 	for _, flag := range setFilters(cmd) {
-		switch empty, overridden := flag.Value.String() == "", flag.Value.(*cli.Filter).Overridden; {
+		empty := flag.Value.String() == ""
+		overridden := flag.Value.(*cli.Filter).Overridden
+
+		switch {
 		case empty && overridden:
 			app.Notef("WARNING: --%s is repeated and its last value is empty, so the flag is ignored.", flag.Name)
 		case empty:
@@ -75,6 +81,7 @@ func describeFilters(cmd *cobra.Command) string {
 		case *cli.Filter, *onceValue:
 			switch value := quoteValue(flag); value {
 			case `""`, "false":
+				// The filter does not apply.
 			case "true":
 				filters = append(filters, "--"+flag.Name)
 			default:

@@ -42,9 +42,21 @@ func newFindingJSON(f inbox.Finding) findingJSON {
 	displayed := f
 	displayed.LastError = msgstate.DisplayError(f.LastError)
 	return findingJSON{
-		Sentence: displayed.String(), State: string(f.State), Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Tenant: f.Tenant,
-		IdempotencyKey: f.IdempotencyKey, Seq: f.Seq, At: output.JSONTime(f.At), LeaseUntil: output.JSONTime(f.Until), Attempts: f.Attempts, LastError: f.LastError,
-		StateName: f.StateName(), By: f.By, Erased: f.Erased,
+		Sentence:       displayed.String(),
+		State:          string(f.State),
+		Consumer:       f.Consumer,
+		Topic:          f.Topic,
+		MessageID:      f.MessageID,
+		Tenant:         f.Tenant,
+		IdempotencyKey: f.IdempotencyKey,
+		Seq:            f.Seq,
+		At:             output.JSONTime(f.At),
+		LeaseUntil:     output.JSONTime(f.Until),
+		Attempts:       f.Attempts,
+		LastError:      f.LastError,
+		StateName:      f.StateName(),
+		By:             f.By,
+		Erased:         f.Erased,
 	}
 }
 
@@ -52,7 +64,8 @@ func FindCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
 
 	cmd := &cobra.Command{
-		Use: "find [ID]", Short: "Show the state of a message by its ID or idempotency key",
+		Use:   "find [ID]",
+		Short: "Show the state of a message by its ID or idempotency key",
 		Long: `Show the state of a message. The ID is the value of the message_uuid field in the logs.
 
 The output has a line for each consumer that has a record of the message and for each outbox topic
@@ -109,16 +122,20 @@ duplicate, so its replay may repeat the message's effect.`,
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			found, err := db.Inbox.Find(ctx, l)
-			if err == nil && l.Consumer == "" {
-				var outboxFindings []inbox.Finding
-				outboxFindings, err = db.Outbox.Find(ctx, l)
-				found = append(found, outboxFindings...)
-			}
 			if err != nil {
 				return err
 			}
 
-			return showFindings(app, found, l.MessageID == "")
+			if l.Consumer == "" { // outbox messages have no consumer
+				outboxFindings, err := db.Outbox.Find(ctx, l)
+				if err != nil {
+					return err
+				}
+				found = append(found, outboxFindings...)
+			}
+
+			byKey := l.MessageID == ""
+			return showFindings(app, found, byKey)
 		})
 	}
 
@@ -141,18 +158,20 @@ func showFindings(app *cli.App, found []inbox.Finding, showIDs bool) error {
 			output.Row(w, f.Sentence)
 		}
 	})
-	if err == nil && len(found) == 0 {
-		app.Notef("The message was not found. Possible reasons:\n- It has not been delivered yet, or its first delivery is still in progress.")
-		app.Notef("- It is still in the broker, possibly behind a failed message that is being retried. Run: watermill-inbox failures")
-
-		if !showIDs {
-			app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY (add --tenant if the key has a tenant)")
-		}
-
-		app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
-		app.Notef(`To search payloads, such as for an order number, run: watermill-inbox inbox list --state any --payload-contains TEXT (or "outbox list")`)
-		return cli.ErrReported
+	if err != nil {
+		return err
+	}
+	if len(found) > 0 {
+		return nil
 	}
 
-	return err
+	app.Notef("The message was not found. Possible reasons:\n- It has not been delivered yet, or its first delivery is still in progress.")
+	app.Notef("- It is still in the broker, possibly behind a failed message that is being retried. Run: watermill-inbox failures")
+	if !showIDs {
+		app.Notef("- It was skipped because an earlier message has the same idempotency key. Run: watermill-inbox find --key KEY (add --tenant if the key has a tenant)")
+	}
+	app.Notef("- " + invalidIDHint + "\n- It was discarded, or purged after its retention period.")
+	app.Notef(`To search payloads, such as for an order number, run: watermill-inbox inbox list --state any --payload-contains TEXT (or "outbox list")`)
+
+	return cli.ErrReported
 }

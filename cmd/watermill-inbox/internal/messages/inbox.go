@@ -35,8 +35,23 @@ seconds by default. The messages of a paused consumer wait until it is resumed.`
 		"inbox retry --consumer billing", "Retry a consumer's retrying messages now",
 		"inbox pause billing", "Stop a consumer on every replica",
 	)
-	cmd.AddCommand(inboxListCommand(app), inboxShowCommand(app), inboxReplayCommand(app), inboxEditCommand(app), inboxDiscardCommand(app), inboxRetryCommand(app), inboxGiveUpCommand(app), inboxPurgeCommand(app), inboxForgetCommand(app))
-	cmd.AddCommand(pauseCommand(app, inboxBox), resumeCommand(app, inboxBox), cancelCommand(app, inboxBox), rescheduleCommand(app, inboxBox))
+
+	cmd.AddCommand(
+		inboxListCommand(app),
+		inboxShowCommand(app),
+		inboxReplayCommand(app),
+		inboxEditCommand(app),
+		inboxDiscardCommand(app),
+		inboxRetryCommand(app),
+		inboxGiveUpCommand(app),
+		inboxPurgeCommand(app),
+		inboxForgetCommand(app),
+		pauseCommand(app, inboxBox),
+		resumeCommand(app, inboxBox),
+		cancelCommand(app, inboxBox),
+		rescheduleCommand(app, inboxBox),
+	)
+
 	return cmd
 }
 
@@ -48,7 +63,8 @@ func addInboxFilterFlags(cmd *cobra.Command) func() inboxstore.DeadFilter {
 	flags.StringVar(&f.Topic, "topic", "", "filter by topic")
 	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
-	older := config.AgeFlag(flags, "older-than", 0, "select messages that died or last failed at least this long ago, such as 36h or 7d; never matches a pending message")
+	older := config.AgeFlag(flags, "older-than", 0,
+		"select messages that died or last failed at least this long ago, such as 36h or 7d; never matches a pending message")
 	cli.MarkFilters(flags, "consumer", "topic", "error", "group", "older-than")
 
 	return func() inboxstore.DeadFilter {
@@ -88,15 +104,26 @@ type editedJSON struct {
 
 func newEditedJSON(row inboxstore.EditedRow, payload bool) editedJSON {
 	return editedJSON{
-		Seq: row.Seq, State: "edited", Consumer: row.Consumer, messageJSON: newMessageJSON(row.Envelope, true, payload),
-		Attempts: row.Attempts, LastError: row.LastError, EditedAt: output.JSONTime(row.DiedAt), By: row.By,
+		Seq:         row.Seq,
+		State:       "edited",
+		Consumer:    row.Consumer,
+		messageJSON: newMessageJSON(row.Envelope, messageParts{metadata: true, payload: payload}),
+		Attempts:    row.Attempts,
+		LastError:   row.LastError,
+		EditedAt:    output.JSONTime(row.DiedAt),
+		By:          row.By,
 	}
 }
 
-func newDeadJSON(row inboxstore.DeadRow, metadata, payload bool) deadJSON {
+func newDeadJSON(row inboxstore.DeadRow, include messageParts) deadJSON {
 	return deadJSON{
-		Seq: row.Seq, State: "dead", Consumer: row.Consumer, messageJSON: newMessageJSON(row.Envelope, metadata, payload),
-		Attempts: row.Attempts, LastError: row.LastError, DiedAt: output.JSONTime(row.DiedAt),
+		Seq:         row.Seq,
+		State:       "dead",
+		Consumer:    row.Consumer,
+		messageJSON: newMessageJSON(row.Envelope, include),
+		Attempts:    row.Attempts,
+		LastError:   row.LastError,
+		DiedAt:      output.JSONTime(row.DiedAt),
 	}
 }
 
@@ -125,16 +152,28 @@ type waitingJSON struct {
 	NextTryAt    *time.Time `json:"next_try_at"`
 }
 
-func newWaitingJSON(row inboxstore.WaitingRow, metadata, payload bool) waitingJSON {
+func newWaitingJSON(row inboxstore.WaitingRow, include messageParts) waitingJSON {
 	return waitingJSON{
-		Seq: row.Seq, State: "waiting", Consumer: row.Consumer, messageJSON: newMessageJSON(row.Envelope, metadata, payload),
-		Attempts: row.Attempts, LastError: row.LastError, LastFailedAt: output.JSONTime(row.FailedAt), NextTryAt: output.JSONTime(row.Envelope.DueAt),
+		Seq:          row.Seq,
+		State:        "waiting",
+		Consumer:     row.Consumer,
+		messageJSON:  newMessageJSON(row.Envelope, include),
+		Attempts:     row.Attempts,
+		LastError:    row.LastError,
+		LastFailedAt: output.JSONTime(row.FailedAt),
+		NextTryAt:    output.JSONTime(row.Envelope.DueAt),
 	}
 }
 
 func newFailingJSON(f inboxstore.Failing) failingJSON {
 	return failingJSON{
-		State: "failing", Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Attempts: f.Attempts,
-		LastError: f.LastError, FirstFailedAt: output.JSONTime(f.FirstFailedAt), LastFailedAt: output.JSONTime(f.LastFailedAt),
+		State:         "failing",
+		Consumer:      f.Consumer,
+		Topic:         f.Topic,
+		MessageID:     f.MessageID,
+		Attempts:      f.Attempts,
+		LastError:     f.LastError,
+		FirstFailedAt: output.JSONTime(f.FirstFailedAt),
+		LastFailedAt:  output.JSONTime(f.LastFailedAt),
 	}
 }

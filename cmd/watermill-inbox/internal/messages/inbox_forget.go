@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -29,7 +27,9 @@ type forgetJSON struct {
 
 func inboxForgetCommand(app *cli.App) *cobra.Command {
 	return app.WithYesFlag(&cobra.Command{
-		Use: "forget CONSUMER", Short: "Let a consumer handle its processed messages again", Args: inboxBox.oneName,
+		Use:   "forget CONSUMER",
+		Short: "Let a consumer handle its processed messages again",
+		Args:  inboxBox.oneName,
 		Long: `Delete the deduplication records and stored copies of a consumer's processed messages, to rebuild a
 projection. The consumer's name includes its service prefix, as in shop/timeline. Rebuild only a
 consumer that publishes no messages and has no dead hook.
@@ -50,7 +50,9 @@ If the database has no message for the name, the command warns, suggests similar
 with code 0.`,
 		Example: cli.Examples("inbox forget shop/timeline", "Forget the processed messages of a stopped consumer"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return forget(ctx, app, db, args[0]) })
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+				return forget(ctx, app, db, args[0])
+			})
 		},
 	})
 }
@@ -73,7 +75,8 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 		"Stop the consumer; on Kafka, a pause is not enough. After this command, rewind the broker before you empty the projection.")
 
 	err = app.Confirm(ctx, "permanently delete the deduplication records and stored copies of all processed messages of consumer %q.\n"+
-		"If one of them is redelivered, its handler repeats its writes, calls and outgoing messages", consumer)
+		"If one of them is redelivered, its handler repeats its writes, calls and outgoing messages",
+		consumer)
 	if err != nil {
 		return err
 	}
@@ -93,19 +96,28 @@ func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string)
 	}
 
 	if after != (inboxstore.Stored{}) {
-		result.Stored = &inboxStatsJSON{consumer, after.Accepted, after.Leased, after.Dead, after.Waiting}
+		counts := newInboxStatsJSON(consumer, after)
+		result.Stored = &counts
+
 		if after != before {
 			app.Notef("The counts of stored messages have changed.")
 			warnAboutStored(app, consumer, after)
 		}
 	}
 
-	return app.Print(result, func(w io.Writer) { output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", count, consumer)) })
+	return app.Print(result, func(w io.Writer) {
+		output.Row(w, fmt.Sprintf("%s of consumer %q forgotten", count, consumer))
+	})
 }
 
 // warnAboutForgottenName warns if the name may be wrong, and returns similar names. It cannot reject an
 // unknown name, because a consumer that was just forgotten has no rows either.
-func warnAboutForgottenName(ctx context.Context, app *cli.App, db *database.DB, consumer string) (unknown bool, suggestions []string) {
+func warnAboutForgottenName(
+	ctx context.Context,
+	app *cli.App,
+	db *database.DB,
+	consumer string,
+) (unknown bool, suggestions []string) {
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
 
@@ -116,13 +128,16 @@ func warnAboutForgottenName(ctx context.Context, app *cli.App, db *database.DB, 
 	}
 
 	if !slices.Contains(names, consumer) {
-		app.Notef("WARNING: the database has no messages of consumer %q. If the name is wrong, the rebuild will skip its messages.", consumer)
+		app.Notef("WARNING: the database has no messages of consumer %q. If the name is wrong, the rebuild will skip its messages.",
+			consumer)
 		return true, suggestNames(app, consumer, names)
 	}
 
-	suggestions = slices.DeleteFunc(similarNames(consumer, names), func(name string) bool { return !strings.HasSuffix(name, "/"+consumer) })
+	// Rows of the former name remain after Config.Service has renamed a consumer.
+	suggestions = withServicePrefix(consumer, names)
 	if len(suggestions) > 0 {
-		app.Notef("WARNING: this does not delete the records of %s. If Config.Service is set, forget that name too.", strings.Join(convert(suggestions, strconv.Quote), " or "))
+		app.Notef("WARNING: this does not delete the records of %s. If Config.Service is set, forget that name too.",
+			quoteAlternatives(suggestions))
 	}
 
 	return false, suggestions

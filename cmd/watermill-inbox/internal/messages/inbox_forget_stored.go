@@ -13,13 +13,15 @@ import (
 // warnAboutStored reports the stored messages that would spoil a rebuild, and how to resolve them.
 func warnAboutStored(app *cli.App, consumer string, stored inboxstore.Stored) {
 	warn := func(n int64, noun, effect string) {
+		if n <= 0 {
+			return
+		}
+
 		count := pluralize(int(n), noun)
 		if n >= outboxstore.StatsLimit {
 			count = "at least " + count
 		}
-		if n > 0 {
-			app.Notef("WARNING: consumer %q has %s, which %s.", consumer, count, effect)
-		}
+		app.Notef("WARNING: consumer %q has %s, which %s.", consumer, count, effect)
 	}
 
 	const overtakes = "can run before the older messages of the rebuild"

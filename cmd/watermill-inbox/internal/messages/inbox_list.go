@@ -21,7 +21,9 @@ const inboxStates = "pending, blocked, paused, scheduled, running, retrying, dea
 
 func inboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List inbox messages by state", Args: cli.NoArgs,
+		Use:   "list",
+		Short: "List inbox messages by state",
+		Args:  cli.NoArgs,
 		Long: `List inbox messages by state, without payloads.
 
 --state accepts these values in any letter case:
@@ -69,9 +71,10 @@ messages without a number, because the inbox does not store their payload or met
 	cli.MarkFilters(cmd.Flags(), "state")
 	addPagingFlags(cmd, &after, &limit)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		list := listDead
+		var list func(context.Context, *cli.App, *database.DB, inboxstore.DeadFilter, *searcher) error
 		switch strings.ToLower(state) {
 		case stateDead:
+			list = listDead
 		case stateRetrying:
 			list = listRetrying
 		case "waiting":
@@ -86,13 +89,14 @@ messages without a number, because the inbox does not store their payload or met
 			list = listFailing
 		case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
 			if f := filter(); f.Group != "" || f.Age != 0 {
-				return cli.Usagef("--group and --older-than select failures, so they cannot be used with --state %s; use --consumer, --topic or --error", state)
+				return cli.Usagef("--group and --older-than select failures, so they cannot be used with --state %s; use --consumer, --topic or --error",
+					state)
 			}
 			list = storedList(strings.ToLower(state)).show
 		case statePublished:
 			return cli.Usagef(`only outbox messages are published; use --state processed, or "watermill-inbox outbox list --state published"`)
 		default:
-			return cli.Usagef("--state is %q; use %s", output.Clean(state, 64), inboxStates)
+			return cli.Usagef("--state is %q; use %s", output.Clean(state, output.MaxQuoted), inboxStates)
 		}
 		if err := validateLimit(limit); err != nil {
 			return err
@@ -104,7 +108,8 @@ messages without a number, because the inbox does not store their payload or met
 			f.After = after
 			f.Limit = limit
 			s := newSearcher(app, db, optional.Inbox, *query)
-			return s.explainList(ctx, strings.ToLower(state), list(ctx, app, db, f, s))
+			err := list(ctx, app, db, f, s)
+			return s.explainList(ctx, strings.ToLower(state), err)
 		})
 	}
 	return cmd
@@ -131,32 +136,53 @@ func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.D
 
 	list := make([]deadJSON, len(rows))
 	for i, row := range rows {
-		list[i] = newDeadJSON(row, false, false)
+		list[i] = newDeadJSON(row, messageParts{})
 	}
 
 	err = app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "NUMBER", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DIED AT", "LAST ERROR")
 		for i, row := range rows {
-			output.Row(w, row.Seq, row.Consumer, list[i].Topic, list[i].MessageID, row.Attempts, output.Time(row.DiedAt), errorCell(msgstate.DisplayError(row.LastError)))
+			output.Row(
+				w,
+				row.Seq,
+				row.Consumer,
+				list[i].Topic,
+				list[i].MessageID,
+				row.Attempts,
+				output.Time(row.DiedAt),
+				errorCell(msgstate.DisplayError(row.LastError)),
+			)
 		}
 	})
 
 	if len(rows) == f.Limit {
 		noteNextPage(app, rows[len(rows)-1].Seq)
 	}
-	if err != nil || len(rows) > 0 || f.After != 0 || s != nil {
+	if err != nil {
 		return err
 	}
 
+	isEmptyList := len(rows) == 0 && f.After == 0
+	if isEmptyList && s == nil {
+		return suggestOtherState(ctx, app, db, f)
+	}
+
+	return nil
+}
+
+// suggestOtherState names another value of --state if messages match f that are unfinished, but not dead.
+func suggestOtherState(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter) error {
 	f.Limit = 1
 	waiting, err := db.Inbox.ListWaiting(ctx, f)
 	if err != nil {
 		return err
 	}
 
+	// The waiting rows justify a hint even if the failure records are unreadable, so err is returned last.
 	failing, err := db.Inbox.Failing(ctx, f)
+	hasStoredRetry := len(waiting) > 0 && waiting[0].Attempts > 0
 	switch {
-	case len(failing) > 0 || (len(waiting) > 0 && waiting[0].Attempts > 0):
+	case len(failing) > 0 || hasStoredRetry:
 		app.Notef("No dead messages match, but some messages are retrying. To list them, add --state retrying")
 	case len(waiting) > 0:
 		app.Notef("No dead messages match, but some messages are waiting after a replay, a pause or an earlier message with their ordering key. To list them, add --state waiting")
@@ -177,7 +203,7 @@ func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 // the page has room left, it adds failed messages that are not stored and that the broker will
 // redeliver.
 func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
-	rows, err := listInbox(ctx, s, f, func(ctx context.Context, f inboxstore.DeadFilter) (rows []inboxstore.WaitingRow, err error) {
+	listFailed := func(ctx context.Context, f inboxstore.DeadFilter) (rows []inboxstore.WaitingRow, err error) {
 		err = eachWaiting(ctx, db, f, func(row inboxstore.WaitingRow) bool {
 			if row.Attempts > 0 { // excludes replayed, blocked and paused messages
 				rows = append(rows, row)
@@ -185,7 +211,9 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 			return len(rows) < f.Limit
 		})
 		return rows, err
-	}, waitingSeq)
+	}
+
+	rows, err := listInbox(ctx, s, f, listFailed, waitingSeq)
 	if err != nil {
 		return err
 	}
@@ -212,7 +240,12 @@ func listRetrying(ctx context.Context, app *cli.App, db *database.DB, f inboxsto
 // unstoredFailures returns the recent failure records of messages that the broker will redeliver
 // and the inbox does not store. more reports whether there may be older records. The messages in
 // listed are known to be stored, so they are skipped without a query.
-func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, listed []inboxstore.WaitingRow) (records []inboxstore.Failing, more bool, err error) {
+func unstoredFailures(
+	ctx context.Context,
+	db *database.DB,
+	f inboxstore.DeadFilter,
+	listed []inboxstore.WaitingRow,
+) (records []inboxstore.Failing, more bool, err error) {
 	f.After = 0
 	f.Limit = inboxstore.MaxPage
 
@@ -251,7 +284,12 @@ func unstoredFailures(ctx context.Context, db *database.DB, f inboxstore.DeadFil
 }
 
 // eachWaiting calls yield for each row of Store.ListWaiting that matches f, until yield returns false.
-func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, yield func(inboxstore.WaitingRow) bool) error {
+func eachWaiting(
+	ctx context.Context,
+	db *database.DB,
+	f inboxstore.DeadFilter,
+	yield func(inboxstore.WaitingRow) bool,
+) error {
 	f.Limit = inboxstore.MaxPage
 	for {
 		page, err := db.Inbox.ListWaiting(ctx, f)
@@ -274,23 +312,55 @@ func eachWaiting(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, 
 
 // showRetries prints the stored messages in rows, followed by the failed messages in unstored,
 // which the broker will redeliver.
-func showRetries(ctx context.Context, app *cli.App, db *database.DB, rows []inboxstore.WaitingRow, unstored []inboxstore.Failing, limit int) error {
+func showRetries(
+	ctx context.Context,
+	app *cli.App,
+	db *database.DB,
+	rows []inboxstore.WaitingRow,
+	unstored []inboxstore.Failing,
+	limit int,
+) error {
 	statuses, err := waitingStatuses(ctx, db, rows)
 	if err != nil {
 		return err
 	}
 
-	list := slices.Concat(
-		convert(rows, func(row inboxstore.WaitingRow) any { return newWaitingJSON(row, false, false) }),
-		convert(unstored, func(record inboxstore.Failing) any { return newFailingJSON(record) }))
-	err = app.Print(newListJSON(append([]any{}, list...)), func(w io.Writer) { // [] instead of null
+	list := []any{} // [] instead of null in JSON
+	for _, row := range rows {
+		list = append(list, newWaitingJSON(row, messageParts{}))
+	}
+	for _, record := range unstored {
+		list = append(list, newFailingJSON(record))
+	}
+
+	err = app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "DUE AT", "LAST ERROR")
 		for i, row := range rows {
-			m := newMessageJSON(row.Envelope, false, false)
-			output.Row(w, row.Seq, statuses[i].state, row.Consumer, m.Topic, m.MessageID, row.Attempts, output.Time(row.Envelope.DueAt), errorCell(realError(row.LastError)))
+			m := newMessageJSON(row.Envelope, messageParts{})
+			output.Row(
+				w,
+				row.Seq,
+				statuses[i].state,
+				row.Consumer,
+				m.Topic,
+				m.MessageID,
+				row.Attempts,
+				output.Time(row.Envelope.DueAt),
+				errorCell(realError(row.LastError)),
+			)
 		}
 		for _, record := range unstored {
-			output.Row(w, "-", stateRetrying, record.Consumer, record.Topic, record.MessageID, record.Attempts, "-", errorCell(record.LastError))
+			output.Row(
+				w,
+				"-",
+				stateRetrying,
+				record.Consumer,
+				record.Topic,
+				record.MessageID,
+				record.Attempts,
+				"-",
+				errorCell(record.LastError),
+			)
 		}
 	})
 
@@ -315,7 +385,15 @@ func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstor
 	return app.Print(newListJSON(list), func(w io.Writer) {
 		output.Row(w, "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", "LAST FAILED AT", "LAST ERROR")
 		for _, row := range rows {
-			output.Row(w, row.Consumer, row.Topic, row.MessageID, row.Attempts, output.Time(row.LastFailedAt), errorCell(row.LastError))
+			output.Row(
+				w,
+				row.Consumer,
+				row.Topic,
+				row.MessageID,
+				row.Attempts,
+				output.Time(row.LastFailedAt),
+				errorCell(row.LastError),
+			)
 		}
 	})
 }

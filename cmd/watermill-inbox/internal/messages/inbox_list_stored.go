@@ -1,7 +1,6 @@
 package messages
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -36,10 +35,19 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 	}
 
 	err = app.Print(newListJSON(convert(found, newFindingJSON)), func(w io.Writer) {
-		timeHeading := cmp.Or(map[storedList]string{stateProcessed: "PROCESSED AT", stateCanceled: "CANCELED AT", stateEdited: "EDITED AT", stateAny: "TIME"}[l], "DUE AT")
-		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", timeHeading, "LAST ERROR")
+		output.Row(w, "NUMBER", "STATE", "CONSUMER", "TOPIC", "MESSAGE ID", "ATTEMPTS", l.timeHeading(), "LAST ERROR")
 		for _, m := range found {
-			output.Row(w, m.Seq, m.StateName(), m.Consumer, m.Topic, m.MessageID, m.Attempts, output.Time(m.At), errorCell(m.LastError))
+			output.Row(
+				w,
+				m.Seq,
+				m.StateName(),
+				m.Consumer,
+				m.Topic,
+				m.MessageID,
+				m.Attempts,
+				output.Time(m.At),
+				errorCell(m.LastError),
+			)
 		}
 	})
 
@@ -50,7 +58,31 @@ func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f i
 	return err
 }
 
-func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) (found []inbox.Finding, err error) {
+// timeHeading names the column of a message's time, whose meaning depends on the state.
+func (l storedList) timeHeading() string {
+	switch l {
+	case stateProcessed:
+		return "PROCESSED AT"
+	case stateCanceled:
+		return "CANCELED AT"
+	case stateEdited:
+		return "EDITED AT"
+	case stateAny:
+		return "TIME"
+	default:
+		return "DUE AT"
+	}
+}
+
+// read returns up to f.Limit messages that have the list's state and match f and s. The cheap tests
+// come first: only a row that passes them is looked up for its current state.
+func (l storedList) read(
+	ctx context.Context,
+	app *cli.App,
+	db *database.DB,
+	f inboxstore.DeadFilter,
+	s *searcher,
+) (found []inbox.Finding, err error) {
 	progress := app.NewProgress("read")
 	read := 0
 	for page, err := range l.pages(ctx, db, f.After) {
@@ -59,7 +91,8 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 		}
 
 		read += len(page)
-		if page, err = l.candidates(ctx, db, f, page); err != nil {
+		page, err = l.candidates(ctx, db, f, page)
+		if err != nil {
 			return nil, err
 		}
 
@@ -98,15 +131,11 @@ func (l storedList) read(ctx context.Context, app *cli.App, db *database.DB, f i
 // processed, so only the lists that include those read the table itself.
 func (l storedList) pages(ctx context.Context, db *database.DB, after int64) iter.Seq2[[]inbox.Finding, error] {
 	statements := optional.New(db.UnitOfWork, "state.sql")
-	return func(yield func([]inbox.Finding, error) bool) {
-		for l == stateProcessed || l == stateAny {
-			page, err := optional.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
-			if !yield(slices.Clone(page), err) || len(page) < inboxstore.MaxPage {
-				return
-			}
-			after = page[len(page)-1].Seq
-		}
+	if l == stateProcessed || l == stateAny {
+		return tablePages(ctx, statements, after)
+	}
 
+	return func(yield func([]inbox.Finding, error) bool) {
 		seqs, err := l.numbers(ctx, db)
 		if err != nil {
 			yield(nil, err)
@@ -114,12 +143,33 @@ func (l storedList) pages(ctx context.Context, db *database.DB, after int64) ite
 		}
 
 		slices.Sort(seqs)
+		seqs = slices.DeleteFunc(seqs, func(seq int64) bool { return seq <= after })
 
-		for page := range slices.Chunk(slices.DeleteFunc(seqs, func(seq int64) bool { return seq <= after }), inboxstore.MaxPage) {
-			list, _ := json.Marshal(page) // cannot fail
-			if !yield(optional.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)) {
+		for chunk := range slices.Chunk(seqs, inboxstore.MaxPage) {
+			list, _ := json.Marshal(chunk) // cannot fail
+			page, err := optional.Query(ctx, statements, "inbox_rows", []any{string(list)}, scanStored)
+			if !yield(page, err) {
 				return
 			}
+		}
+	}
+}
+
+// tablePages yields all stored inbox rows after the given number, in order.
+func tablePages(ctx context.Context, statements *optional.Feature, after int64) iter.Seq2[[]inbox.Finding, error] {
+	return func(yield func([]inbox.Finding, error) bool) {
+		for {
+			page, err := optional.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
+
+			// Yield a copy, because the caller filters the page in place.
+			if !yield(slices.Clone(page), err) {
+				return
+			}
+			if len(page) < inboxstore.MaxPage {
+				return
+			}
+
+			after = page[len(page)-1].Seq
 		}
 	}
 }
@@ -127,10 +177,7 @@ func (l storedList) pages(ctx context.Context, db *database.DB, after int64) ite
 // numbers returns the numbers of all rows that can have the list's state. No index has them in order.
 func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, error) {
 	query := func(file, name string, args ...any) ([]int64, error) {
-		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, func(scan sqlrun.Scan) (seq int64, err error) {
-			err = scan(&seq)
-			return seq, err
-		})
+		return optional.Query(ctx, optional.New(db.UnitOfWork, file), name, args, scanSeq)
 	}
 
 	switch l {
@@ -146,13 +193,24 @@ func (l storedList) numbers(ctx context.Context, db *database.DB) ([]int64, erro
 	return query("state.sql", "inbox_unfinished", "accepted")
 }
 
+func scanSeq(scan sqlrun.Scan) (seq int64, err error) {
+	err = scan(&seq)
+	return seq, err
+}
+
 func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time
 	err = scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &state, &f.Attempts, &f.LastError, &due, &now)
 
-	f.State, f.Consumer, f.At, f.Now = msgstate.Of(state), rowformat.Consumer(f.Consumer), due.UTC(), now.UTC()
-	if owner, _, _, original := rowformat.ParseOriginal(f.Consumer, f.LastError); original && f.State == inbox.StateHandled {
+	f.State = msgstate.Of(state)
+	f.Consumer = rowformat.Consumer(f.Consumer)
+	f.At = due.UTC()
+	f.Now = now.UTC()
+
+	// The original version of an edited message is a processed row whose consumer has a suffix.
+	owner, _, _, isOriginal := rowformat.ParseOriginal(f.Consumer, f.LastError)
+	if isOriginal && f.State == inbox.StateHandled {
 		f.State = inbox.StateEdited
 		f.Consumer = owner
 	}
@@ -161,10 +219,20 @@ func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 }
 
 // candidates returns the rows of page that match f and have the list's state.
-func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstore.DeadFilter, page []inbox.Finding) (_ []inbox.Finding, err error) {
+func (l storedList) candidates(
+	ctx context.Context,
+	db *database.DB,
+	f inboxstore.DeadFilter,
+	page []inbox.Finding,
+) (_ []inbox.Finding, err error) {
 	page = slices.DeleteFunc(page, func(m inbox.Finding) bool {
-		return (f.Consumer != "" && m.Consumer != f.Consumer) || (f.Topic != "" && m.Topic != f.Topic) || !strings.Contains(m.LastError, f.Error)
+		otherConsumer := f.Consumer != "" && m.Consumer != f.Consumer
+		otherTopic := f.Topic != "" && m.Topic != f.Topic
+		return otherConsumer || otherTopic || !strings.Contains(m.LastError, f.Error)
 	})
+
+	// The row alone does not show whether a pending message is blocked or paused, or whether a
+	// processed message was canceled.
 	switch {
 	case isHealthyAndDue(string(l)):
 		err = msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, page)
@@ -179,7 +247,8 @@ func (l storedList) candidates(ctx context.Context, db *database.DB, f inboxstor
 		}
 	}
 
-	return slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) }), optional.IgnoreUnsupported(err)
+	page = slices.DeleteFunc(page, func(m inbox.Finding) bool { return !l.includes(m) })
+	return page, optional.IgnoreUnsupported(err)
 }
 
 // current returns the result of Find for a stored row, or the zero value if there is none. A
@@ -192,7 +261,9 @@ func current(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Fin
 
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
-		if f.Seq == row.Seq || (f.Seq == 0 && row.State != inbox.StateEdited) {
+		// A finding without a number describes a delivery from the broker.
+		supersedes := f.Seq == 0 && row.State != inbox.StateEdited
+		if f.Seq == row.Seq || supersedes {
 			f.Seq = row.Seq
 			f.Topic = row.Topic
 			return f, nil

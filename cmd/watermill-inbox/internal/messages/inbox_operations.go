@@ -17,34 +17,59 @@ import (
 )
 
 func inboxReplayCommand(app *cli.App) *cobra.Command {
-	return inboxOperationCommand(app, "replay [NUMBER...]", "Deliver dead messages to their consumer again",
-		`Deliver dead messages to their consumer again. The running service handles them. Each message gets
+	const long = `Deliver dead messages to their consumer again. The running service handles them. Each message gets
 a new number, and its attempt count is reset. If the messages have ordering keys, pause the consumer
 until the replay is complete. A message that dies again would otherwise be replayed after later ones.
 
 A row whose ID starts with "reused-" holds a payload that arrived with the ID of another message, so
 its replay may repeat that message's effect. Filters and --all skip such rows, and report their count.
-To replay such a row, give its number.`, inboxReplay)
+To replay such a row, give its number.`
+
+	return inboxOperationCommand(
+		app,
+		"replay [NUMBER...]",
+		"Deliver dead messages to their consumer again",
+		long,
+		inboxReplay,
+	)
 }
 
 func inboxReplay(db *database.DB) operation {
 	return operation{
-		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true, guardsReused: true,
-		apply: db.Inbox.ReplayDead, page: deadPager(db), changedHint: pollingHint, pauseHint: pauseHint(db),
-		refusedHint: "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
+		action:       "replay %s",
+		participle:   "replayed",
+		wanted:       stateDead,
+		accepts:      isDead,
+		removes:      true,
+		guardsReused: true,
+		apply:        db.Inbox.ReplayDead,
+		page:         deadPager(db),
+		changedHint:  pollingHint,
+		pauseHint:    pauseHint(db),
+		refusedHint:  "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 	}
 }
 
 func inboxDiscardCommand(app *cli.App) *cobra.Command {
-	return asDeletion(inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
-		"Permanently delete dead messages. A deleted message cannot be replayed. For a pending or scheduled\nmessage, use \"inbox cancel\".",
-		func(db *database.DB) operation {
-			return operation{
-				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: hasDeadRow, removes: true,
-				apply: db.Inbox.DiscardDead, page: deadPager(db),
-				refusedHint: lockedHint, cancelHint: cancelHint("inbox"),
-			}
-		}))
+	const long = "Permanently delete dead messages. A deleted message cannot be replayed. For a pending or scheduled\n" +
+		"message, use \"inbox cancel\"."
+
+	discard := func(db *database.DB) operation {
+		return operation{
+			action:      "permanently delete %s",
+			participle:  "deleted",
+			wanted:      stateDead,
+			accepts:     hasDeadRow,
+			removes:     true,
+			apply:       db.Inbox.DiscardDead,
+			page:        deadPager(db),
+			refusedHint: lockedHint,
+			cancelHint:  cancelHint("inbox"),
+		}
+	}
+
+	cmd := inboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
+	return asDeletion(cmd)
 }
 
 const lockedHint = "A delivery in progress may have locked the message. Run the command again."
@@ -58,7 +83,8 @@ func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 		var lines []string
 		for _, p := range pauses {
 			if consumers[p.Name] {
-				lines = append(lines, fmt.Sprintf(`Consumer %q is paused, so its messages wait until you run "inbox resume".`, p.Name))
+				lines = append(lines, fmt.Sprintf(`Consumer %q is paused, so its messages wait until you run "inbox resume".`,
+					p.Name))
 			}
 		}
 		return strings.Join(lines, "\n")
@@ -69,7 +95,13 @@ func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
 		return convert(rows, func(row inboxstore.DeadRow) rowStatus {
-			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: stateDead, dead: true, reused: rowformat.IsReused(row.Envelope.Message.UUID)}
+			return rowStatus{
+				seq:      row.Seq,
+				consumer: row.Consumer,
+				state:    stateDead,
+				dead:     true,
+				reused:   rowformat.IsReused(row.Envelope.Message.UUID),
+			}
 		}), err
 	}
 }
@@ -95,34 +127,49 @@ func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) 
 		now := dbTime.Add(time.Since(readAt))
 		return convert(rows, func(row inboxstore.WaitingRow) rowStatus {
 			due := row.Envelope.DueAt
-			state := inbox.Finding{State: inbox.StateWaiting, Seq: row.Seq, Attempts: row.Attempts, At: due, Now: now}.StateName()
-			return rowStatus{seq: row.Seq, consumer: row.Consumer, state: state, delayed: due.After(now), waiting: true, failed: row.Attempts > 0}
+			finding := inbox.Finding{State: inbox.StateWaiting, Seq: row.Seq, Attempts: row.Attempts, At: due, Now: now}
+			return rowStatus{
+				seq:      row.Seq,
+				consumer: row.Consumer,
+				state:    finding.StateName(),
+				delayed:  due.After(now),
+				waiting:  true,
+				failed:   row.Attempts > 0,
+			}
 		}), nil
 	}
 }
 
 func inboxRetryCommand(app *cli.App) *cobra.Command {
-	failed := new(bool)
-	return withFailedFlag(failed, inboxOperationCommand(app, "retry [NUMBER...]", "Retry messages now, skipping their backoff",
-		`Make retrying messages due now, skipping the rest of their backoff. The running service handles
+	const long = `Make retrying messages due now, skipping the rest of their backoff. The running service handles
 them. This does not apply to messages that the broker will redeliver, which have no number. For dead
 messages, use "inbox replay".
 
-Without --failed, this command also applies to replayed messages that were rescheduled.`,
-		func(db *database.DB) operation {
-			return operation{
-				action: "skip the backoff of %s", participle: "retried", wanted: stateRetrying, accepts: isDelayed, apply: db.Inbox.RetryNow, page: waitingPager(db),
-				refusedHint: lockedHint, changedHint: pollingHint, pauseHint: pauseHint(db),
-				dueHint:    "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
-				failedFlag: failed,
-			}
-		}))
+Without --failed, this command also applies to replayed messages that were rescheduled.`
+
+	failed := new(bool)
+	retry := func(db *database.DB) operation {
+		return operation{
+			action:      "skip the backoff of %s",
+			participle:  "retried",
+			wanted:      stateRetrying,
+			accepts:     isDelayed,
+			apply:       db.Inbox.RetryNow,
+			page:        waitingPager(db),
+			refusedHint: lockedHint,
+			changedHint: pollingHint,
+			pauseHint:   pauseHint(db),
+			dueHint:     "If a due message is not handled, check that a handler is running for its consumer and topic, and that no earlier message with the same ordering key is blocking it.",
+			failedFlag:  failed,
+		}
+	}
+
+	cmd := inboxOperationCommand(app, "retry [NUMBER...]", "Retry messages now, skipping their backoff", long, retry)
+	return withFailedFlag(failed, cmd)
 }
 
 func inboxGiveUpCommand(app *cli.App) *cobra.Command {
-	failed := new(bool)
-	return withFailedFlag(failed, inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead",
-		`Stop retrying messages and mark them as dead. You can replay them later.
+	const long = `Stop retrying messages and mark them as dead. You can replay them later.
 
 Without --failed, this command also applies to:
 
@@ -138,19 +185,33 @@ It does not apply to:
 A message that has never failed then shows the error "given up before any attempt failed". JSON
 error fields and --error use the stored text, "waits behind a failed message of its ordering key".
 
-To see which messages --all selects, run "inbox list --state waiting".`,
-		func(db *database.DB) operation {
-			return operation{
-				action: "mark %s as dead", participle: "marked as dead", wanted: stateRetrying, apply: db.Inbox.GiveUp, page: waitingPager(db), lastFirst: true,
-				accepts:     func(s rowStatus) bool { return s.waiting },
-				refusedHint: lockedHint,
-				changedHint: pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,
-				failedFlag:  failed,
-			}
-		}))
+To see which messages --all selects, run "inbox list --state waiting".`
+
+	failed := new(bool)
+	giveUp := func(db *database.DB) operation {
+		return operation{
+			action:      "mark %s as dead",
+			participle:  "marked as dead",
+			wanted:      stateRetrying,
+			apply:       db.Inbox.GiveUp,
+			page:        waitingPager(db),
+			lastFirst:   true,
+			accepts:     func(s rowStatus) bool { return s.waiting },
+			refusedHint: lockedHint,
+			changedHint: pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,
+			failedFlag:  failed,
+		}
+	}
+
+	cmd := inboxOperationCommand(app, "give-up [NUMBER...]", "Stop retrying messages and mark them as dead", long, giveUp)
+	return withFailedFlag(failed, cmd)
 }
 
-func inboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
+func inboxOperationCommand(
+	app *cli.App,
+	use, short, long string,
+	newOperation func(*database.DB) operation,
+) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
 	filter := addInboxFilterFlags(cmd)
 	query := addSearchFlags(cmd)

@@ -19,7 +19,9 @@ func inboxShowCommand(app *cli.App) *cobra.Command {
 	var payload bool
 
 	cmd := &cobra.Command{
-		Use: "show NUMBER", Short: "Show the details of a dead or retrying message", Args: exactlyOneArg,
+		Use:   "show NUMBER",
+		Short: "Show the details of a dead or retrying message",
+		Args:  exactlyOneArg,
 		Long: `Show the details of an inbox message, such as its last error. To get the NUMBER of a dead or
 retrying message, run "inbox list".
 
@@ -47,7 +49,7 @@ never failed. Use the console for those.` + rawHelp,
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 
-			j := newDeadJSON(row, true, payload)
+			j := newDeadJSON(row, messageParts{metadata: true, payload: payload})
 			j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
@@ -78,7 +80,7 @@ func showNotDead(ctx context.Context, app *cli.App, db *database.DB, seq int64, 
 	}
 
 	if waiting, err := db.Inbox.ReadWaiting(ctx, seq); err == nil {
-		j := newWaitingJSON(waiting, true, payload)
+		j := newWaitingJSON(waiting, messageParts{metadata: true, payload: payload})
 		j.AttemptErrors = readAttempts(ctx, app, db.Inbox, j.Consumer, j.MessageID)
 		return showWaiting(app, j, waiting, status.state)
 	}
@@ -103,7 +105,8 @@ func cannotShow(app *cli.App, status rowStatus) error {
 		return cli.ErrReported
 	}
 
-	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`, status.seq, status.state)
+	app.Notef(`Message %d is %s, so this command cannot show its details. Use "watermill-inbox console" instead.`,
+		status.seq, status.state)
 	return cli.ErrReported
 }
 

@@ -17,7 +17,8 @@ func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []in
 	}
 
 	list, _ := json.Marshal(seqs) // cannot fail
-	marked, err := optional.Query(ctx, optional.New(db.UnitOfWork, "console_marks.sql"), string(box)+"_marks", []any{string(list)}, msgrow.ScanMarked)
+	statements := optional.New(db.UnitOfWork, "console_marks.sql")
+	marked, err := optional.Query(ctx, statements, string(box)+"_marks", []any{string(list)}, msgrow.ScanMarked)
 	for _, m := range marked {
 		marks[m.Seq] = m.Mark
 	}

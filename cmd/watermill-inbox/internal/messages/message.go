@@ -26,7 +26,9 @@ type listJSON[Entry any] struct {
 	Messages []Entry `json:"messages"`
 }
 
-func newListJSON[Entry any](entries []Entry) listJSON[Entry] { return listJSON[Entry]{entries} }
+func newListJSON[Entry any](entries []Entry) listJSON[Entry] {
+	return listJSON[Entry]{Messages: entries}
+}
 
 // messageJSON holds the JSON fields that inbox and outbox rows share.
 type messageJSON struct {
@@ -47,11 +49,22 @@ type messageJSON struct {
 	AttemptErrors attemptsJSON `json:"attempt_errors,omitempty"`
 }
 
-// newMessageJSON converts an envelope. Metadata and payload are optional, because lists omit them.
-func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON {
+// messageParts selects the optional fields of a messageJSON. Lists omit both.
+type messageParts struct {
+	metadata bool
+	payload  bool
+}
+
+// newMessageJSON converts an envelope.
+func newMessageJSON(e outboxstore.Envelope, include messageParts) messageJSON {
 	m := messageJSON{
-		Topic: e.Topic, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey, OrderingKey: e.OrderingKey,
-		ContentType: e.ContentType, Source: e.Source, OccurredAt: output.JSONTime(e.OccurredAt),
+		Topic:          e.Topic,
+		Tenant:         e.Tenant,
+		IdempotencyKey: e.IdempotencyKey,
+		OrderingKey:    e.OrderingKey,
+		ContentType:    e.ContentType,
+		Source:         e.Source,
+		OccurredAt:     output.JSONTime(e.OccurredAt),
 	}
 
 	if e.Message == nil {
@@ -59,11 +72,11 @@ func newMessageJSON(e outboxstore.Envelope, metadata, payload bool) messageJSON 
 	}
 
 	m.MessageID = e.Message.UUID
-	if metadata {
+	if include.metadata {
 		m.Metadata = e.Message.Metadata
 	}
 
-	if payload {
+	if include.payload {
 		text := string(e.Message.Payload)
 		m.PayloadEncoding = "text"
 		if !utf8.ValidString(text) {

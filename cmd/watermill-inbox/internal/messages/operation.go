@@ -89,7 +89,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 
 	selected, err := selectRows(ctx, app, o, seqs)
 	if err != nil {
-		return fmt.Errorf("nothing was %s: %w", o.participle, cmp.Or(ctx.Err(), err)) // an interrupt also causes driver errors
+		return fmt.Errorf("nothing was %s: %w", o.participle, preferInterrupt(ctx, err))
 	}
 
 	noteFilters(app, cmd)
@@ -103,6 +103,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if total.Asked == 0 {
 		switch {
 		case total.Skipped > 0:
+			// skipReused has reported the rows that matched.
 		case o.search != nil:
 			o.search.explainEmpty(o.wanted)
 		default:
@@ -117,7 +118,10 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
 			return err
 		}
-		return cmp.Or(showChanged(app, o, total), cli.ErrReported)
+		if err := showChanged(app, o, total); err != nil {
+			return err
+		}
+		return cli.ErrReported
 	}
 
 	if err := o.confirm(ctx, app, selected); err != nil {
@@ -127,12 +131,14 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 
 	limit := selected.skipped.limit
 	var unchanged []rowStatus
-	if total.Changed, unchanged, err = o.applyPages(ctx, app, selected.seqs, limit); err != nil {
+	total.Changed, unchanged, err = o.applyPages(ctx, app, selected.seqs, limit)
+	if err != nil {
 		if ctx.Err() != nil {
 			_ = showChanged(app, o, total) // the error below repeats the count
 			app.Notef("To continue, run the command again.")
 		}
-		return fmt.Errorf("stopped after %d of %s %s: %w", total.Changed, pluralize(total.Asked, "messages"), o.participle, err)
+		return fmt.Errorf("stopped after %d of %s %s: %w",
+			total.Changed, pluralize(total.Asked, "messages"), o.participle, err)
 	}
 
 	if err := showChanged(app, o, total); err != nil {
@@ -153,13 +159,23 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	return nil
 }
 
+// preferInterrupt returns the error of ctx instead of err, if there is one, because an interrupt also
+// causes driver errors.
+func preferInterrupt(ctx context.Context, err error) error {
+	if interrupt := ctx.Err(); interrupt != nil {
+		return interrupt
+	}
+	return err
+}
+
 func (o operation) onlyFailed() bool { return o.failedFlag != nil && *o.failedFlag }
 
 // confirm describes the selected rows, and asks for confirmation.
 func (o operation) confirm(ctx context.Context, app *cli.App, selected *selectedRows) error {
 	o.explainSkipped(app, selected.skipped, "it will not be "+o.participle)
 	if o.failedFlag != nil && selected.healthy.n > 0 {
-		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.", selected.healthy.describe())
+		app.Notef("Selected, but not retrying: %s. To select only failed messages, add --failed.",
+			selected.healthy.describe())
 	}
 	if o.warning != "" {
 		app.Notef("%s", o.warning)
@@ -171,10 +187,17 @@ func (o operation) confirm(ctx context.Context, app *cli.App, selected *selected
 
 // applyPages changes the rows page by page, and reports its progress. It returns the number of changed
 // rows, also after an error, and up to limit unchanged rows.
-func (o operation) applyPages(ctx context.Context, app *cli.App, seqs []int64, limit int) (total int, unchanged []rowStatus, _ error) {
+func (o operation) applyPages(
+	ctx context.Context,
+	app *cli.App,
+	seqs []int64,
+	limit int,
+) (total int, unchanged []rowStatus, _ error) {
+	// After an interrupt, the current page gets interruptGrace to commit, and no further page starts.
 	pageCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })()
+	stopWatching := context.AfterFunc(ctx, func() { time.AfterFunc(interruptGrace, cancel) })
+	defer stopWatching()
 
 	pages := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage))
 	p := app.NewProgress(o.participle)
@@ -244,11 +267,14 @@ func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome str
 	}
 
 	// The hints depend only on the states.
-	rows := slices.Concat(skipped.first, convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} }))
+	rest := convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} })
+	rows := slices.Concat(skipped.first, rest)
 	if slices.ContainsFunc(rows, o.alreadyDue) {
 		app.Notef("%s", o.dueHint)
 	}
-	if o.cancelHint != "" && slices.ContainsFunc(rows, func(s rowStatus) bool { return isHealthyAndDue(s.state) || s.state == stateScheduled }) {
+
+	isCancelable := func(s rowStatus) bool { return isHealthyAndDue(s.state) || s.state == stateScheduled }
+	if o.cancelHint != "" && slices.ContainsFunc(rows, isCancelable) {
 		app.Notef("%s", o.cancelHint)
 	}
 
@@ -272,12 +298,13 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 		app.Notef("%s", o.explain(row, "it was not "+o.participle))
 	}
 
-	switch rest := pluralize(n-len(rows), "messages"); {
-	case n == len(rows):
-	case len(rows) == limit:
-		app.Notef("Also not %s: %s.", o.participle, rest)
-	default:
-		app.Notef("Another process changed %s before this command did.", rest)
+	if n != len(rows) {
+		rest := pluralize(n-len(rows), "messages")
+		if len(rows) == limit {
+			app.Notef("Also not %s: %s.", o.participle, rest)
+		} else { // findUnchanged had room for these rows, but did not find them
+			app.Notef("Another process changed %s before this command did.", rest)
+		}
 	}
 
 	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
@@ -308,7 +335,8 @@ func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
 
 // withFailedFlag adds --failed to a command that also applies to healthy messages, and returns cmd.
 func withFailedFlag(failed *bool, cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVar(failed, "failed", false, "limit the selection to messages that have failed since they were stored, replayed or requeued")
+	cmd.Flags().BoolVar(failed, "failed", false,
+		"limit the selection to messages that have failed since they were stored, replayed or requeued")
 	cli.MarkFilters(cmd.Flags(), "failed")
 	return cmd
 }
@@ -342,7 +370,8 @@ func parseSeqs(args []string) ([]int64, error) {
 
 		n, err := strconv.ParseInt(arg, 10, 64)
 		if err != nil || n < 1 {
-			return nil, cli.Usagef("argument %d is not a message number; use \"list\" or \"watermill-inbox find ID\" to look up the number", i+1)
+			return nil, cli.Usagef("argument %d is not a message number; use \"list\" or \"watermill-inbox find ID\" to look up the number",
+				i+1)
 		}
 
 		seqs[i] = n
@@ -357,24 +386,28 @@ func validateSelection(cmd *cobra.Command, filters []string, seqs []int64, all b
 	filtered := false
 	empty := ""
 	for _, name := range filters {
-		switch {
-		case !cmd.Flags().Changed(name):
-		case cmd.Flags().Lookup(name).Value.String() == "":
+		if !cmd.Flags().Changed(name) {
+			continue
+		}
+
+		if cmd.Flags().Lookup(name).Value.String() == "" {
 			empty = name
-		default:
+		} else {
 			filtered = true
 		}
 	}
 
+	nothingSelected := len(seqs) == 0 && !filtered && !all
 	switch {
-	case empty != "" && len(seqs) == 0 && !filtered && !all: // an unset variable in a script would select everything
+	case nothingSelected && empty != "": // an unset variable in a script would select everything
 		return cli.Usagef("--%s is empty; set a value, or use --all to select all messages", empty)
 	case len(seqs) > 0 && (filtered || all):
 		return cli.Usagef("message numbers cannot be combined with filters or --all")
-	case len(seqs) == 0 && !filtered && !all && cmd.Flags().Changed("failed"):
+	case nothingSelected && cmd.Flags().Changed("failed"):
 		return cli.Usagef("--failed only narrows a selection; add --all, --%s or message numbers", filters[0])
-	case len(seqs) == 0 && !filtered && !all:
-		return cli.Usagef("no messages selected; specify message numbers, a filter such as --%s, or --all; see %s --help", filters[0], cmd.CommandPath())
+	case nothingSelected:
+		return cli.Usagef("no messages selected; specify message numbers, a filter such as --%s, or --all; see %s --help",
+			filters[0], cmd.CommandPath())
 	}
 
 	return nil

@@ -29,39 +29,59 @@ type selectedRows struct {
 // selectRows reads the rows with the numbers seqs or, if seqs is empty, those that match the filter.
 func selectRows(ctx context.Context, app *cli.App, o operation, seqs []int64) (*selectedRows, error) {
 	s := &selectedRows{skipped: skippedRows{limit: maxListed}, consumers: map[string]bool{}}
-	p := app.NewProgress("found")
+	progress := app.NewProgress("found")
+
 	if len(seqs) > 0 {
-		s.skipped.limit = len(seqs)
-
-		return s, o.readNumbered(ctx, seqs, func(row rowStatus) {
-			if o.guardsReused && row.reused && o.accepts(row) {
-				s.reused = append(s.reused, row)
-			}
-			s.add(o, row)
-			p.Report(int64(s.asked), 0)
-		})
+		return s, s.addNumbered(ctx, o, seqs, progress)
 	}
+	return s, s.addMatching(ctx, o, progress)
+}
 
-	for after := int64(0); ; {
+// addNumbered adds the rows that the user named. Each skipped row is reported individually. A "reused-"
+// row is selected, and recorded for a warning.
+func (s *selectedRows) addNumbered(ctx context.Context, o operation, seqs []int64, progress *cli.Progress) error {
+	s.skipped.limit = len(seqs)
+
+	return o.readNumbered(ctx, seqs, func(row rowStatus) {
+		if o.guardsReused && row.reused && o.accepts(row) {
+			s.reused = append(s.reused, row)
+		}
+		s.add(o, row)
+		progress.Report(int64(s.asked), 0)
+	})
+}
+
+// addMatching adds the rows that match the filters and the search. A "reused-" row is recorded, but
+// not selected.
+func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *cli.Progress) error {
+	var after int64
+	for {
 		page, err := o.list(ctx, after)
-		if err != nil || len(page) == 0 {
-			return s, err
+		if err != nil {
+			return err
+		}
+		if len(page) == 0 {
+			return nil
+		}
+		after = page[len(page)-1].seq
+
+		if o.onlyFailed() {
+			page = slices.DeleteFunc(page, func(row rowStatus) bool { return !row.failed })
 		}
 
-		after = page[len(page)-1].seq
-		page = slices.DeleteFunc(page, func(row rowStatus) bool { return o.onlyFailed() && !row.failed })
 		for row, err := range matching(ctx, o.search, page, func(row rowStatus) int64 { return row.seq }) {
-			switch {
-			case err != nil:
-				return s, err
-			case o.guardsReused && row.reused:
+			if err != nil {
+				return err
+			}
+
+			if o.guardsReused && row.reused {
 				s.reused = append(s.reused, row)
-			default:
+			} else {
 				s.add(o, row)
 			}
 		}
 
-		p.Report(int64(s.asked), 0)
+		progress.Report(int64(s.asked), 0)
 	}
 }
 
@@ -84,7 +104,10 @@ func (s *selectedRows) add(o operation, row rowStatus) {
 // readNumbered calls fn with the status of each distinct row, in order of their numbers.
 func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowStatus)) (err error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
-	var page []rowStatus
+
+	// With many numbers, one query for a page of the list replaces a query for each row. A row that the
+	// list omits, for example because of its state, is still read individually.
+	var page []rowStatus // the listed rows from seq on
 	listing := o.pagesByNumber && len(seqs) > maxReadSingly
 	for _, seq := range seqs {
 		for len(page) > 0 && page[0].seq < seq {
@@ -92,7 +115,8 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 		}
 
 		if listing && len(page) == 0 {
-			if page, err = o.list(ctx, seq-1); err != nil {
+			page, err = o.list(ctx, seq-1)
+			if err != nil {
 				return err
 			}
 			listing = len(page) > 0
@@ -120,7 +144,8 @@ func (o operation) readNumbered(ctx context.Context, seqs []int64, fn func(rowSt
 func (o operation) findUnchanged(ctx context.Context, page []int64, changed, limit int) (rows []rowStatus, err error) {
 	limit = min(len(page)-changed, limit)
 	if limit > 0 && changed > 0 && len(page) > maxReadSingly {
-		if page, err = o.stillListed(ctx, page); err != nil {
+		page, err = o.stillListed(ctx, page)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -134,7 +159,10 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 		if err != nil {
 			return nil, err
 		}
-		if changed == 0 || o.accepts(row) || (o.removes && row.state != "") {
+
+		// A changed row has left the accepted states or, if the operation removes rows, no longer exists.
+		notRemoved := o.removes && row.state != ""
+		if changed == 0 || o.accepts(row) || notRemoved {
 			rows = append(rows, row)
 		}
 	}
@@ -148,20 +176,28 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 		return page[:maxReadSingly], nil
 	}
 
-	for after := page[0] - 1; ; {
+	after := page[0] - 1
+	for {
 		rows, err := o.list(ctx, after)
+		if err != nil {
+			return nil, err
+		}
+
 		for _, row := range rows {
 			if _, selected := slices.BinarySearch(page, row.seq); selected && o.accepts(row) {
 				seqs = append(seqs, row.seq)
 			}
 		}
 
-		// The matches of a search can span many pages of the list.
-		if err != nil || o.search == nil || len(rows) == 0 || rows[len(rows)-1].seq >= page[len(page)-1] {
-			return seqs, err
+		// Only the matches of a search can span many pages of the list.
+		if o.search == nil || len(rows) == 0 {
+			return seqs, nil
 		}
 
 		after = rows[len(rows)-1].seq
+		if after >= page[len(page)-1] {
+			return seqs, nil
+		}
 	}
 }
 

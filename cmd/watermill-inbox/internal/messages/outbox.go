@@ -36,8 +36,21 @@ Commands identify a message by its number, which "outbox list" and "find" show.`
 		"outbox cancel --id timeout-4711", "Cancel a scheduled message by its ID",
 	)
 
-	cmd.AddCommand(outboxListCommand(app), outboxShowCommand(app), outboxRequeueCommand(app), outboxRepublishCommand(app), outboxEditCommand(app), outboxDiscardCommand(app), outboxRetryCommand(app), outboxPurgeCommand(app))
-	cmd.AddCommand(pauseCommand(app, outboxBox), resumeCommand(app, outboxBox), cancelCommand(app, outboxBox), rescheduleCommand(app, outboxBox))
+	cmd.AddCommand(
+		outboxListCommand(app),
+		outboxShowCommand(app),
+		outboxRequeueCommand(app),
+		outboxRepublishCommand(app),
+		outboxEditCommand(app),
+		outboxDiscardCommand(app),
+		outboxRetryCommand(app),
+		outboxPurgeCommand(app),
+		pauseCommand(app, outboxBox),
+		resumeCommand(app, outboxBox),
+		cancelCommand(app, outboxBox),
+		rescheduleCommand(app, outboxBox),
+	)
+
 	return cmd
 }
 
@@ -50,7 +63,8 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 	flags.StringVar(&f.OrderingKey, "ordering-key", "", "filter by ordering key")
 	flags.StringVar(&f.Error, "error", "", "filter by a substring of the last error")
 	flags.StringVar(&f.Group, "group", "", "filter by error group, as shown in the ERROR column of \"failures\"")
-	older := config.AgeFlag(flags, "older-than", 0, "select messages that died, were published or became due at least this long ago, such as 36h or 7d")
+	older := config.AgeFlag(flags, "older-than", 0,
+		"select messages that died, were published or became due at least this long ago, such as 36h or 7d")
 	cli.MarkFilters(flags, "topic", "tenant", "ordering-key", "error", "group", "older-than")
 
 	return func() outboxstore.Filter {
@@ -60,7 +74,16 @@ func addOutboxFilterFlags(cmd *cobra.Command) func() outboxstore.Filter {
 }
 
 // outboxFilterFlags lists the flags that addOutboxFilterFlags and addSearchFlags define.
-var outboxFilterFlags = []string{"topic", "tenant", "ordering-key", "error", "group", "older-than", payloadFlag, metadataFlag}
+var outboxFilterFlags = []string{
+	"topic",
+	"tenant",
+	"ordering-key",
+	"error",
+	"group",
+	"older-than",
+	payloadFlag,
+	metadataFlag,
+}
 
 // outboxJSON is the JSON form of an outbox row.
 type outboxJSON struct {
@@ -78,11 +101,19 @@ type outboxJSON struct {
 	Fault      string     `json:"fault,omitempty"` // decoding error
 }
 
-func newOutboxJSON(row outboxstore.Row, metadata, payload bool) outboxJSON {
+func newOutboxJSON(row outboxstore.Row, include messageParts) outboxJSON {
 	j := outboxJSON{
-		Seq: row.Seq, State: string(row.State), messageJSON: newMessageJSON(row.Envelope, metadata, payload),
-		DueAt: output.JSONTime(row.Envelope.DueAt), Attempt: row.Attempt, Rejections: row.Rejections, LastError: row.LastError,
-		Owner: row.Owner, LeaseUntil: output.JSONTime(row.LeaseUntil), FinishedAt: output.JSONTime(row.FinishedAt), By: row.By,
+		Seq:         row.Seq,
+		State:       string(row.State),
+		messageJSON: newMessageJSON(row.Envelope, include),
+		DueAt:       output.JSONTime(row.Envelope.DueAt),
+		Attempt:     row.Attempt,
+		Rejections:  row.Rejections,
+		LastError:   row.LastError,
+		Owner:       row.Owner,
+		LeaseUntil:  output.JSONTime(row.LeaseUntil),
+		FinishedAt:  output.JSONTime(row.FinishedAt),
+		By:          row.By,
 	}
 
 	j.Erased = row.Erased

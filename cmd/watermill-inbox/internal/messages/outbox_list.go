@@ -28,15 +28,15 @@ type outboxSelection struct {
 var outboxSelections = map[string]outboxSelection{
 	stateAny:       {states: []outboxstore.State{""}},
 	statePending:   {states: []outboxstore.State{outboxstore.Pending}}, // the stored state, which scripts rely on
-	stateBlocked:   {[]outboxstore.State{outboxstore.Pending}, inState(stateBlocked)},
-	statePaused:    {[]outboxstore.State{outboxstore.Pending}, inState(statePaused)},
-	stateScheduled: {[]outboxstore.State{outboxstore.Pending}, inState(stateScheduled)},
-	stateRetrying:  {[]outboxstore.State{outboxstore.Pending, outboxstore.Leased}, hasFailed},
+	stateBlocked:   {states: []outboxstore.State{outboxstore.Pending}, keep: inState(stateBlocked)},
+	statePaused:    {states: []outboxstore.State{outboxstore.Pending}, keep: inState(statePaused)},
+	stateScheduled: {states: []outboxstore.State{outboxstore.Pending}, keep: inState(stateScheduled)},
+	stateRetrying:  {states: []outboxstore.State{outboxstore.Pending, outboxstore.Leased}, keep: hasFailed},
 	stateRunning:   {states: []outboxstore.State{outboxstore.Leased}},
 	"leased":       {states: []outboxstore.State{outboxstore.Leased}},
-	statePublished: {[]outboxstore.State{outboxstore.Forwarded}, inState(statePublished)},
-	"forwarded":    {[]outboxstore.State{outboxstore.Forwarded}, inState(statePublished)},
-	stateCanceled:  {[]outboxstore.State{outboxstore.Forwarded}, inState(stateCanceled)},
+	statePublished: {states: []outboxstore.State{outboxstore.Forwarded}, keep: inState(statePublished)},
+	"forwarded":    {states: []outboxstore.State{outboxstore.Forwarded}, keep: inState(statePublished)},
+	stateCanceled:  {states: []outboxstore.State{outboxstore.Forwarded}, keep: inState(stateCanceled)},
 	stateDead:      {states: []outboxstore.State{outboxstore.Dead}},
 	stateEdited:    {states: []outboxstore.State{outboxstore.Edited}},
 }
@@ -49,7 +49,9 @@ const outboxStates = "pending, blocked, paused, scheduled, running, retrying, de
 
 func outboxListCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Short: "List outbox messages", Args: cli.NoArgs,
+		Use:   "list",
+		Short: "List outbox messages",
+		Args:  cli.NoArgs,
 		Long: `List outbox messages in order of their numbers, without payloads.
 
 --state accepts these values in any letter case:
@@ -87,7 +89,7 @@ is full, which is slow if few messages match.` + searchHelp,
 			if strings.EqualFold(state, stateProcessed) {
 				hint = `. Only inbox messages are processed; for finished outbox messages, use --state published`
 			}
-			return cli.Usagef("--state is %q; use %s%s", output.Clean(state, 64), outboxStates, hint)
+			return cli.Usagef("--state is %q; use %s%s", output.Clean(state, output.MaxQuoted), outboxStates, hint)
 		}
 
 		if err := validateLimit(limit); err != nil {
@@ -98,17 +100,19 @@ is full, which is slow if few messages match.` + searchHelp,
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
-			s := newSearcher(app, db, optional.Outbox, *query)
-			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, func(after int64, limit int) ([]outboxRow, error) {
+			listPage := func(after int64, limit int) ([]outboxRow, error) {
 				f.After = after
 				f.Limit = limit
 				return selection.list(ctx, db, f)
-			})
+			}
+
+			s := newSearcher(app, db, optional.Outbox, *query)
+			rows, err := listMatches(ctx, s, after, limit, func(row outboxRow) int64 { return row.Seq }, listPage)
 			if err != nil {
 				return s.explainList(ctx, name, err)
 			}
 
-			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, false, false) })
+			list := convert(rows, func(row outboxRow) outboxJSON { return newOutboxJSON(row.Row, messageParts{}) })
 			if err := app.Print(newListJSON(list), func(w io.Writer) { writeOutbox(w, rows) }); err != nil {
 				return err
 			}
@@ -141,7 +145,12 @@ func (s outboxSelection) list(ctx context.Context, db *database.DB, f outboxstor
 }
 
 // listOutbox returns up to f.Limit rows that match f and keep.
-func listOutbox(ctx context.Context, db *database.DB, f outboxstore.Filter, keep func(rowStatus) bool) (rows []outboxRow, err error) {
+func listOutbox(
+	ctx context.Context,
+	db *database.DB,
+	f outboxstore.Filter,
+	keep func(rowStatus) bool,
+) (rows []outboxRow, err error) {
 	limit := f.Limit
 	if keep != nil {
 		f.Limit = outboxstore.MaxPage
@@ -197,7 +206,7 @@ func writeOutbox(w io.Writer, rows []outboxRow) {
 	output.Row(w, "NUMBER", "STATE", "TOPIC", "MESSAGE ID", "REJECTIONS", "TIME", "LAST ERROR")
 
 	for _, row := range rows {
-		m := newOutboxJSON(row.Row, false, false)
+		m := newOutboxJSON(row.Row, messageParts{})
 		failure := cmp.Or(m.Fault, row.LastError)
 		if row.State == outboxstore.Edited {
 			failure = fmt.Sprintf("edited by %s; original error: %s", row.By, failure)

@@ -19,40 +19,67 @@ new number, and its rejection count is reset.`, outboxRequeue)
 }
 
 func outboxRequeue(db *database.DB) operation {
-	return operation{action: "requeue %s", participle: "requeued", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Requeue}
+	return operation{
+		action:     "requeue %s",
+		participle: "requeued",
+		wanted:     stateDead,
+		accepts:    isDead,
+		removes:    true,
+		apply:      db.Outbox.Requeue,
+	}
 }
 
 func outboxRetryCommand(app *cli.App) *cobra.Command {
-	failed := new(bool)
-	return withFailedFlag(failed, outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now",
-		`Make scheduled or retrying messages due now. A running forwarder publishes them. For dead messages,
+	const long = `Make scheduled or retrying messages due now. A running forwarder publishes them. For dead messages,
 use "outbox requeue". Each retry uses an attempt.
 
 Without --failed, filters and --all also select scheduled messages that have never failed. Publishing
-them early cannot be undone.`,
-		func(db *database.DB) operation {
-			return operation{
-				action: "publish %s ahead of schedule. This cannot be undone", participle: "queued for publishing", wanted: "scheduled or retrying",
-				accepts: isDelayed, apply: db.Outbox.RetryNow, state: outboxstore.Pending,
-				dueHint:    "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
-				warning:    "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
-				failedFlag: failed,
-			}
-		}))
+them early cannot be undone.`
+
+	failed := new(bool)
+	retry := func(db *database.DB) operation {
+		return operation{
+			action:     "publish %s ahead of schedule. This cannot be undone",
+			participle: "queued for publishing",
+			wanted:     "scheduled or retrying",
+			accepts:    isDelayed,
+			apply:      db.Outbox.RetryNow,
+			state:      outboxstore.Pending,
+			dueHint:    "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
+			warning:    "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
+			failedFlag: failed,
+		}
+	}
+
+	cmd := outboxOperationCommand(app, "retry [NUMBER...]", "Publish scheduled or retrying messages now", long, retry)
+	return withFailedFlag(failed, cmd)
 }
 
 func outboxDiscardCommand(app *cli.App) *cobra.Command {
-	return asDeletion(outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages",
-		"Permanently delete dead messages. A deleted message cannot be requeued. For a pending or scheduled\nmessage, use \"outbox cancel\".",
-		func(db *database.DB) operation {
-			return operation{
-				action: "permanently delete %s", participle: "deleted", wanted: stateDead, accepts: isDead, removes: true, apply: db.Outbox.Discard,
-				cancelHint: cancelHint("outbox"),
-			}
-		}))
+	const long = "Permanently delete dead messages. A deleted message cannot be requeued. For a pending or scheduled\n" +
+		"message, use \"outbox cancel\"."
+
+	discard := func(db *database.DB) operation {
+		return operation{
+			action:     "permanently delete %s",
+			participle: "deleted",
+			wanted:     stateDead,
+			accepts:    isDead,
+			removes:    true,
+			apply:      db.Outbox.Discard,
+			cancelHint: cancelHint("outbox"),
+		}
+	}
+
+	cmd := outboxOperationCommand(app, "discard [NUMBER...]", "Permanently delete dead messages", long, discard)
+	return asDeletion(cmd)
 }
 
-func outboxOperationCommand(app *cli.App, use, short, long string, newOperation func(*database.DB) operation) *cobra.Command {
+func outboxOperationCommand(
+	app *cli.App,
+	use, short, long string,
+	newOperation func(*database.DB) operation,
+) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short, Long: long + selectionHelp}
 	filter := addOutboxFilterFlags(cmd)
 	query := addSearchFlags(cmd)

@@ -25,7 +25,8 @@ retrying message, but not a dead or discarded message.`
 
 func outboxRepublishCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "republish [NUMBER...]", Short: "Send published messages again",
+		Use:   "republish [NUMBER...]",
+		Short: "Send published messages again",
 		Long: `Send published messages again, after a broker has lost them or a consumer's database has lost
 commits. A running forwarder publishes them with their original IDs, so a consumer with an inbox skips
 those that it has processed.
@@ -46,24 +47,33 @@ narrow. A second run also selects the messages that the first run has sent.`,
 		),
 	}
 
-	since := cmd.Flags().String("since", "", "select messages published since this time: an age such as 90m, or a time such as 2026-03-02T10:00:00Z")
+	since := cmd.Flags().String("since", "",
+		"select messages published since this time: an age such as 90m, or a time such as 2026-03-02T10:00:00Z")
 	topic := cmd.Flags().String("topic", "", "limit --since to this topic")
 	cli.MarkFilters(cmd.Flags(), "since", "topic")
 
 	query := addSearchFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		seqs, err := parseSeqs(args)
-		selection := publishedSince{topic: *topic}
-		switch hasTopic := cmd.Flags().Changed("topic"); {
-		case err != nil:
+		if err != nil {
 			return err
-		case (len(seqs) > 0) == cmd.Flags().Changed("since"), len(seqs) > 0 && hasTopic:
-			return cli.Usagef("specify either message numbers, or --since with an optional --topic; see %s --help", cmd.CommandPath())
-		case len(seqs) > 0 && query.Active():
+		}
+
+		byNumber := len(seqs) > 0
+		hasSince := cmd.Flags().Changed("since")
+		hasTopic := cmd.Flags().Changed("topic")
+		switch {
+		case byNumber == hasSince, byNumber && hasTopic:
+			return cli.Usagef("specify either message numbers, or --since with an optional --topic; see %s --help",
+				cmd.CommandPath())
+		case byNumber && query.Active():
 			return cli.Usagef("message numbers cannot be combined with --payload-contains or --metadata; use --since")
 		case hasTopic && textProblem(*topic) != "":
 			return cli.Usagef("--topic %s", textProblem(*topic))
-		case len(seqs) == 0:
+		}
+
+		selection := publishedSince{topic: *topic}
+		if hasSince {
 			if err := selection.parse(*since); err != nil {
 				return err
 			}
@@ -72,20 +82,26 @@ narrow. A second run also selects the messages that the first run has sent.`,
 		warnAboutFilters(app, cmd)
 
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			return runOperation(ctx, app, cmd, operation{
-				action: "send %s again. This cannot be undone", participle: "queued for publishing", wanted: statePublished,
-				accepts: func(s rowStatus) bool { return s.state == statePublished && !s.erased },
-				apply:   db.Outbox.Republish,
-				warning: republishWarning,
-				search:  newSearcher(app, db, optional.Outbox, *query),
-				read:    func(ctx context.Context, seq int64) (rowStatus, error) { return readOutboxStatus(ctx, db, seq) },
+			republish := operation{
+				action:     "send %s again. This cannot be undone",
+				participle: "queued for publishing",
+				wanted:     statePublished,
+				accepts:    func(s rowStatus) bool { return s.state == statePublished && !s.erased },
+				apply:      db.Outbox.Republish,
+				warning:    republishWarning,
+				search:     newSearcher(app, db, optional.Outbox, *query),
+				read: func(ctx context.Context, seq int64) (rowStatus, error) {
+					return readOutboxStatus(ctx, db, seq)
+				},
 				list: func(ctx context.Context, after int64) ([]rowStatus, error) {
 					if after > 0 { // the first page has all rows
 						return nil, nil
 					}
 					return selection.list(ctx, db)
 				},
-			}, seqs)
+			}
+
+			return runOperation(ctx, app, cmd, republish, seqs)
 		})
 	}
 
@@ -99,33 +115,63 @@ type publishedSince struct {
 	age   time.Duration
 }
 
-func (s *publishedSince) parse(since string) (err error) {
-	if strings.Contains(since, ":") {
-		if s.start, err = parseTime("--since", since); err == nil && s.start.After(time.Now()) {
+// parse sets the start time or the age from the value of --since.
+func (s *publishedSince) parse(since string) error {
+	isTime := strings.Contains(since, ":")
+	if isTime {
+		start, err := parseTime("--since", since)
+		if err != nil {
+			return err
+		}
+		if start.After(time.Now()) {
 			return cli.Usagef("--since is in the future; use a past time, or an age such as 90m")
 		}
-		return err
+
+		s.start = start
+		return nil
 	}
 
-	if s.age, err = timeutil.ParseAge(since); err != nil || s.age <= 0 {
+	age, err := timeutil.ParseAge(since)
+	if err != nil || age <= 0 {
 		return cli.Usagef("--since must be a positive age such as 90m or 2d, or a time such as 2026-03-02T10:00:00Z")
 	}
 
+	s.age = age
 	return nil
+}
+
+// includes reports whether a row that is stored as published matches --since and --topic. The original
+// version of an edited message is also stored as published, and never matches.
+func (s *publishedSince) includes(row msgrow.Row) bool {
+	_, _, _, isOriginal := rowformat.ParseOriginal(row.Topic, row.LastError)
+	topicMatches := s.topic == "" || s.topic == row.Topic
+	return !isOriginal && !row.At.Before(s.start) && topicMatches
 }
 
 // list returns the selected rows in order of their numbers. It reads the published rows from the
 // newest to the start time, so older rows cost nothing.
 func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []rowStatus, err error) {
 	statements := optional.New(db.UnitOfWork, "console.sql")
-	for cursor := (msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)}); !cursor.At.Before(s.start); {
-		args := []any{string(outboxstore.Forwarded), "", "", "", 0, cursor.At.UnixMicro(), cursor.Seq, outboxstore.MaxPage}
+
+	cursor := msgrow.Row{At: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)} // after every row
+	for !cursor.At.Before(s.start) {
+		args := []any{
+			string(outboxstore.Forwarded),
+			"", // any consumer
+			"", // any topic; includes applies --topic
+			"", // any error
+			0,  // any age
+			cursor.At.UnixMicro(),
+			cursor.Seq,
+			outboxstore.MaxPage,
+		}
 		page, err := optional.Query(ctx, statements, "outbox_finished", args, msgrow.Scan)
 		if err != nil {
 			return nil, err
 		}
 
-		page = slices.DeleteFunc(page, func(f msgrow.Row) bool { return f.State == "" }) // repeats the last row's position
+		// The statement adds a row without a state to a full page, which repeats the last row's position.
+		page = slices.DeleteFunc(page, func(row msgrow.Row) bool { return row.State == "" })
 		if len(page) == 0 {
 			break
 		}
@@ -136,9 +182,9 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 		}
 
 		var seqs []int64
-		for _, f := range page {
-			if _, _, _, original := rowformat.ParseOriginal(f.Topic, f.LastError); !original && !f.At.Before(s.start) && (s.topic == "" || s.topic == f.Topic) {
-				seqs = append(seqs, f.Seq)
+		for _, row := range page {
+			if s.includes(row) {
+				seqs = append(seqs, row.Seq)
 			}
 		}
 
@@ -148,7 +194,7 @@ func (s *publishedSince) list(ctx context.Context, db *database.DB) (selected []
 		}
 
 		for _, seq := range seqs {
-			if marks[seq] == (msgrow.Mark{}) {
+			if marks[seq] == (msgrow.Mark{}) { // neither canceled nor erased
 				selected = append(selected, rowStatus{seq: seq, state: statePublished})
 			}
 		}

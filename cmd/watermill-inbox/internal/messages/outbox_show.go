@@ -40,7 +40,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 
-			j := newOutboxJSON(row, true, payload)
+			j := newOutboxJSON(row, messageParts{metadata: true, payload: payload})
 			if row.State != outboxstore.Edited { // the errors belong to the edited message
 				j.AttemptErrors = readAttempts(ctx, app, db.Outbox, j.Topic, j.MessageID)
 			}

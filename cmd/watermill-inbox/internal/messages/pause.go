@@ -56,8 +56,11 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 	}
 
 	cmd := &cobra.Command{
-		Use: "pause " + strings.ToUpper(b.noun), Short: "Pause a " + b.noun + " on every replica", Args: b.oneName, Example: cli.Examples(examples...),
-		Long: long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
+		Use:     "pause " + strings.ToUpper(b.noun),
+		Short:   "Pause a " + b.noun + " on every replica",
+		Args:    b.oneName,
+		Example: cli.Examples(examples...),
+		Long:    long + "\n\nThe pause survives restarts. \"stats\" lists all pauses." + pauseNameHelp + "\n\n" + pauseScopeNote,
 	}
 
 	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
@@ -67,7 +70,9 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 		if p.By == "" {
 			p.By = app.User()
 		}
-		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return b.pause(ctx, app, db, p) })
+		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+			return b.pause(ctx, app, db, p)
+		})
 	}
 
 	return app.WithYesFlag(cmd)
@@ -111,12 +116,16 @@ func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p 
 
 func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
 	return app.WithYesFlag(&cobra.Command{
-		Use: "resume " + strings.ToUpper(b.noun), Short: "End the pause of a " + b.noun, Args: b.oneName,
+		Use:   "resume " + strings.ToUpper(b.noun),
+		Short: "End the pause of a " + b.noun,
+		Args:  b.oneName,
 		Long: "End a pause on every replica within 5 seconds. Use the exact name of the pause, which \"stats\" shows.\n\n" +
 			"If there is no pause with that name, the command lists the pauses and exits with code 1.",
 		Example: cli.Examples(b.name+" resume "+b.example, "Resume a "+b.noun),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return b.resume(ctx, app, db, args[0]) })
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+				return b.resume(ctx, app, db, args[0])
+			})
 		},
 	})
 }
@@ -133,7 +142,9 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 
 	result := pauseResultJSON{Name: name}
 	summary := fmt.Sprintf("there is no pause named %q", name)
-	if i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name }); i >= 0 {
+
+	i := slices.IndexFunc(pauses, func(p pauseJSON) bool { return p.Name == name })
+	if i >= 0 {
 		if err := app.Confirm(ctx, "resume %s %q, which was %s", b.noun, name, pauses[i].describe()); err != nil {
 			return err
 		}
@@ -151,7 +162,8 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 		app.Audit(b.name+" resume", name, result.Changed)
 	}
 
-	if pauses, err = b.showPauseResult(ctx, app, db, result, summary); err != nil {
+	pauses, err = b.showPauseResult(ctx, app, db, result, summary)
+	if err != nil {
 		return err
 	}
 
@@ -169,8 +181,15 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 }
 
 // showPauseResult prints summary and the box's current pauses, and returns those pauses.
-func (b messageBox) showPauseResult(ctx context.Context, app *cli.App, db *database.DB, result pauseResultJSON, summary string) (pauses []pauseJSON, err error) {
-	if result.Pauses, err = b.readPauses(ctx, db); err != nil {
+func (b messageBox) showPauseResult(
+	ctx context.Context,
+	app *cli.App,
+	db *database.DB,
+	result pauseResultJSON,
+	summary string,
+) (pauses []pauseJSON, err error) {
+	result.Pauses, err = b.readPauses(ctx, db)
+	if err != nil {
 		return nil, fmt.Errorf("%s, but the pauses could not be listed: %w", summary, err)
 	}
 
@@ -237,10 +256,12 @@ func (p pauseJSON) describe() string {
 
 // writePauses prints an empty line and a table, unless there are no pauses.
 func writePauses(w io.Writer, pauses []pauseJSON) {
-	if len(pauses) > 0 {
-		output.Row(w)
-		output.Row(w, "PAUSED", "NAME", "SINCE", "BY", "REASON")
+	if len(pauses) == 0 {
+		return
 	}
+
+	output.Row(w)
+	output.Row(w, "PAUSED", "NAME", "SINCE", "BY", "REASON")
 	for _, p := range pauses {
 		output.Row(w, p.Box, p.Name, p.since(), p.By, p.Reason)
 	}

@@ -19,7 +19,12 @@ const (
 
 // warnIfUnknown warns if no stored message matches the name of a pause, and returns similar names.
 // It cannot reject the name, because a new or idle consumer or topic has no rows.
-func (b messageBox) warnIfUnknown(ctx context.Context, app *cli.App, db *database.DB, pause string) (unknown bool, suggestions []string) {
+func (b messageBox) warnIfUnknown(
+	ctx context.Context,
+	app *cli.App,
+	db *database.DB,
+	pause string,
+) (unknown bool, suggestions []string) {
 	if b.prefixes && pause == "*" {
 		return false, nil
 	}
@@ -36,14 +41,18 @@ func (b messageBox) warnIfUnknown(ctx context.Context, app *cli.App, db *databas
 
 	if slices.ContainsFunc(names, func(name string) bool { return b.matches(pause, name) }) {
 		// Rows of the former name remain after Config.Service has renamed a consumer.
-		suggestions = slices.DeleteFunc(similarNames(pause, names), func(name string) bool { return b.prefixes || !strings.HasSuffix(name, "/"+pause) })
+		if b.name == inboxBox.name {
+			suggestions = withServicePrefix(pause, names)
+		}
 		if len(suggestions) > 0 {
-			app.Notef("WARNING: this pause does not stop %s. If Config.Service is set, pause that name.", strings.Join(convert(suggestions, strconv.Quote), " or "))
+			app.Notef("WARNING: this pause does not stop %s. If Config.Service is set, pause that name.",
+				quoteAlternatives(suggestions))
 		}
 		return false, suggestions
 	}
 
-	app.Notef("WARNING: the database has no messages of %s %q. If the name is wrong, this pause stops nothing.", b.noun, pause)
+	app.Notef("WARNING: the database has no messages of %s %q. If the name is wrong, this pause stops nothing.",
+		b.noun, pause)
 	if !b.prefixes && wanted != pause {
 		app.Notef("A * is not a wildcard in a consumer's name. Pause each consumer separately.")
 	}
@@ -61,7 +70,12 @@ func warnAboutConsumerFilter(ctx context.Context, app *cli.App, db *database.DB,
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
 
-	if names, err := db.Consumers(ctx, consumer); err == nil && !slices.Contains(names, consumer) {
+	names, err := db.Consumers(ctx, consumer)
+	if err != nil {
+		return
+	}
+
+	if !slices.Contains(names, consumer) {
 		app.Notef("WARNING: the database has no messages of consumer %q.", consumer)
 		suggestNames(app, consumer, names)
 	}
@@ -71,20 +85,36 @@ func warnAboutConsumerFilter(ctx context.Context, app *cli.App, db *database.DB,
 func suggestNames(app *cli.App, wanted string, names []string) []string {
 	similar := similarNames(wanted, names)
 	if len(similar) > 0 {
-		app.Notef("Did you mean %s?", strings.Join(convert(similar, strconv.Quote), " or "))
+		app.Notef("Did you mean %s?", quoteAlternatives(similar))
 	}
 	return similar
+}
+
+// quoteAlternatives returns a text such as `"a" or "b"`.
+func quoteAlternatives(names []string) string {
+	return strings.Join(convert(names, strconv.Quote), " or ")
+}
+
+// withServicePrefix returns the names that consist of a service prefix and consumer, such as shop/billing for billing.
+func withServicePrefix(consumer string, names []string) []string {
+	similar := similarNames(consumer, names)
+	return slices.DeleteFunc(similar, func(name string) bool { return !strings.HasSuffix(name, "/"+consumer) })
 }
 
 // similarNames returns the names that start with wanted or differ from it by up to two characters,
 // closest first. It ignores letter case, surrounding spaces and service prefixes.
 func similarNames(wanted string, names []string) []string {
+	const maxDistance = 2
+
 	short := func(name string) string {
-		return strings.ToLower(strings.TrimSpace(name[strings.LastIndex(name, "/")+1:]))
+		withoutPrefix := name[strings.LastIndex(name, "/")+1:]
+		return strings.ToLower(strings.TrimSpace(withoutPrefix))
 	}
 	distance := func(name string) int { return editDistance([]rune(short(name)), []rune(short(wanted))) }
-	similar := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(name string) bool {
-		return distance(name) > 2 && !strings.HasPrefix(short(name), short(wanted))
+
+	distinct := slices.Compact(slices.Sorted(slices.Values(names)))
+	similar := slices.DeleteFunc(distinct, func(name string) bool {
+		return distance(name) > maxDistance && !strings.HasPrefix(short(name), short(wanted))
 	})
 	slices.SortStableFunc(similar, func(a, b string) int { return distance(a) - distance(b) })
 
@@ -93,6 +123,7 @@ func similarNames(wanted string, names []string) []string {
 
 // editDistance returns the Levenshtein distance between a and b.
 func editDistance(a, b []rune) int {
+	// row[j] is the distance between the part of a that was read so far and b[:j].
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
@@ -102,10 +133,15 @@ func editDistance(a, b []rune) int {
 		diagonal := row[0]
 		row[0] = i + 1
 		for j := range b {
+			substitution := diagonal
 			if a[i] != b[j] {
-				diagonal++
+				substitution++
 			}
-			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
+			insertion := row[j] + 1
+			deletion := row[j+1] + 1
+
+			diagonal = row[j+1]
+			row[j+1] = min(substitution, insertion, deletion)
 		}
 	}
 

@@ -33,40 +33,58 @@ type purgeKind struct {
 
 func inboxPurgeCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "purge", Short: "Delete old processed and dead messages", Args: cli.NoArgs}
-	kinds := []purgeKind{
-		{flag: "processed", noun: "deduplication records of processed messages", warning: "If a message is redelivered after its deduplication record is deleted, it is handled again"},
-		{flag: "stored", noun: "stored copies of processed messages"},
-		{flag: "dead", noun: "dead messages and failure records"},
+	processed := &purgeKind{
+		flag:    "processed",
+		noun:    "deduplication records of processed messages",
+		warning: "If a message is redelivered after its deduplication record is deleted, it is handled again",
 	}
+	stored := &purgeKind{flag: "stored", noun: "stored copies of processed messages"}
+	dead := &purgeKind{flag: "dead", noun: "dead messages and failure records"}
+	kinds := []*purgeKind{processed, stored, dead}
 
 	return purgeCommand(app, cmd, kinds, func(ctx context.Context, db *database.DB) (int64, error) {
-		return db.Inbox.Purge(ctx, inboxstore.Retention{
-			Processed: time.Duration(*kinds[0].age), Stored: time.Duration(*kinds[1].age), Dead: time.Duration(*kinds[2].age),
-		}, database.PurgeChunk)
+		retention := inboxstore.Retention{
+			Processed: time.Duration(*processed.age),
+			Stored:    time.Duration(*stored.age),
+			Dead:      time.Duration(*dead.age),
+		}
+		return db.Inbox.Purge(ctx, retention, database.PurgeChunk)
 	})
 }
 
 func outboxPurgeCommand(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{Use: "purge", Short: "Delete old published and dead messages", Args: cli.NoArgs}
-	kinds := []purgeKind{
-		{flag: "forwarded", noun: "published messages", warning: "If a published message is deleted and then added to the outbox again, it is published again"},
-		{flag: "dead", noun: "dead messages"},
+	forwarded := &purgeKind{
+		flag:    "forwarded",
+		noun:    "published messages",
+		warning: "If a published message is deleted and then added to the outbox again, it is published again",
 	}
+	dead := &purgeKind{flag: "dead", noun: "dead messages"}
+	kinds := []*purgeKind{forwarded, dead}
 
 	return purgeCommand(app, cmd, kinds, func(ctx context.Context, db *database.DB) (int64, error) {
 		return db.Outbox.Purge(ctx, outboxstore.PurgePolicy{
-			Forwarded: time.Duration(*kinds[0].age), Dead: time.Duration(*kinds[1].age), Chunk: database.PurgeChunk,
+			Forwarded: time.Duration(*forwarded.age),
+			Dead:      time.Duration(*dead.age),
+			Chunk:     database.PurgeChunk,
 		})
 	})
 }
 
-func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk func(context.Context, *database.DB) (int64, error)) *cobra.Command {
+// purgeCommand completes cmd with a flag for each kind, which sets that kind's age. chunk deletes one
+// chunk of rows, and returns their number.
+func purgeCommand(
+	app *cli.App,
+	cmd *cobra.Command,
+	kinds []*purgeKind,
+	chunk func(context.Context, *database.DB) (int64, error),
+) *cobra.Command {
 	cmd.Long = cmd.Short + ". Specify at least one age."
-	for i, kind := range kinds {
+	for _, kind := range kinds {
 		if kind.warning != "" {
 			cmd.Long += "\n\n" + kind.warning + "."
 		}
-		kinds[i].age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
+		kind.age = config.AgeFlag(cmd.Flags(), kind.flag, 0, "delete "+kind.noun+" older than this, such as 7d")
 		cli.MarkFilters(cmd.Flags(), kind.flag)
 	}
 
@@ -92,7 +110,9 @@ func purgeCommand(app *cli.App, cmd *cobra.Command, kinds []purgeKind, chunk fun
 			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
 				return err
 			}
-			return purgeAll(ctx, app, cmd, purge.NewPace(db.Inbox.UnitOfWork()), func() (int64, error) { return chunk(ctx, db) })
+
+			pace := purge.NewPace(db.Inbox.UnitOfWork())
+			return purgeAll(ctx, app, cmd, pace, func() (int64, error) { return chunk(ctx, db) })
 		})
 	}
 
@@ -112,17 +132,23 @@ func purgeAll(ctx context.Context, app *cli.App, cmd *cobra.Command, pace *purge
 			var n int64
 			n, err = chunk()
 			total += n
-			if err != nil || n < database.PurgeChunk {
+			if err != nil {
 				return false
 			}
+			if n < database.PurgeChunk {
+				return false
+			}
+
 			p.Report(total, 0)
 			return true
 		})
 
-		if err = errors.Join(err, ctx.Err()); err != nil {
+		if err := errors.Join(err, ctx.Err()); err != nil {
 			return fmt.Errorf("purge stopped after deleting %s: %w", pluralize(int(total), "rows"), err)
 		}
 	}
 
-	return app.Print(purgeJSON{Deleted: total}, func(w io.Writer) { output.Row(w, pluralize(int(total), "rows")+" deleted") })
+	return app.Print(purgeJSON{Deleted: total}, func(w io.Writer) {
+		output.Row(w, pluralize(int(total), "rows")+" deleted")
+	})
 }

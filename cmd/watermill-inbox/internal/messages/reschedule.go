@@ -15,7 +15,8 @@ func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
 	var s selection
 
 	cmd := &cobra.Command{
-		Use: "reschedule [NUMBER...]", Short: "Change the due time of pending or scheduled messages",
+		Use:   "reschedule [NUMBER...]",
+		Short: "Change the due time of pending or scheduled messages",
 		Long: `Change the due time of messages with --at or --in. A time in the past means now. A message keeps its
 position in its ordering key, so later messages with that key wait for it.` + b.amendHelp(),
 		Example: cli.Examples(
@@ -26,7 +27,8 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 
 	s.addFlags(cmd, b)
 	at := cmd.Flags().String("at", "", "new due time in RFC 3339 format, with a time zone, such as 2030-03-02T10:00:00Z")
-	in := config.AgeFlag(cmd.Flags(), "in", 0, "new due time as a delay from the database's time before the prompt, such as 90m or 7d; 0 means now")
+	in := config.AgeFlag(cmd.Flags(), "in", 0,
+		"new due time as a delay from the database's time before the prompt, such as 90m or 7d; 0 means now")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("at") == cmd.Flags().Changed("in") {
 			return cli.Usagef("specify either --at or --in; see %s --help", cmd.CommandPath())
@@ -72,5 +74,5 @@ func parseTime(flag, text string) (time.Time, error) {
 	}
 
 	return time.Time{}, cli.Usagef("%s %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
-		flag, output.Clean(text, 64), problem)
+		flag, output.Clean(text, output.MaxQuoted), problem)
 }

@@ -24,7 +24,8 @@ func (o operation) skipReused(app *cli.App, rows []rowStatus) (rest []rowStatus,
 	if len(reused) == 0 {
 		return rows, 0
 	}
-	app.Notef("Skipping %s with a reused- ID. %s Check each row, and then discard it or replay it by number.", describeRows(reused), msgstate.ReusedRisk)
+	app.Notef("Skipping %s with a reused- ID. %s Check each row, and then discard it or replay it by number.",
+		describeRows(reused), msgstate.ReusedRisk)
 	return slices.DeleteFunc(rows, isReused), len(reused)
 }
 
@@ -39,5 +40,8 @@ func (o operation) warnOfReused(app *cli.App, rows []rowStatus) {
 // is not the message's state.
 func findOwn(ctx context.Context, store controls, l inbox.Lookup) ([]inbox.Finding, error) {
 	found, err := store.Find(ctx, l)
-	return slices.DeleteFunc(found, func(f inbox.Finding) bool { return f.MessageID != l.MessageID && rowformat.IsReused(f.MessageID) }), err
+	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
+		return f.MessageID != l.MessageID && rowformat.IsReused(f.MessageID)
+	})
+	return found, err
 }

@@ -64,7 +64,8 @@ func (t *searchText) parse(flag string) (string, error) {
 	case values[0] == "": // an unset variable in a script would select everything
 		return "", cli.Usagef("--%s is empty; set a value, or omit the flag", flag)
 	case values[0] != cli.RemoveStray(values[0]):
-		return "", cli.Usagef("--%s has a trailing carriage return or a byte order mark; save the script or list as plain UTF-8 with LF line endings", flag)
+		return "", cli.Usagef("--%s has a trailing carriage return or a byte order mark; save the script or list as plain UTF-8 with LF line endings",
+			flag)
 	default:
 		return values[0], nil
 	}
@@ -78,22 +79,27 @@ func IsSearchFlag(cmd *cobra.Command, flag string) bool {
 // addSearchFlags defines the search flags. The query is valid when cmd runs.
 func addSearchFlags(cmd *cobra.Command) *search.Query {
 	var payload, metadata searchText
-	cmd.Flags().Var(&payload, payloadFlag, "filter by literal text in the payload; case-sensitive unless --ignore-case is set")
+	cmd.Flags().Var(&payload, payloadFlag,
+		"filter by literal text in the payload; case-sensitive unless --ignore-case is set")
 	cmd.Flags().Var(&metadata, metadataFlag, "filter by a whole metadata entry, as KEY=VALUE")
 	var q search.Query
-	cmd.Flags().BoolVar(&q.IgnoreCase, ignoreCaseFlag, false, "make --payload-contains and --metadata ignore letter case, outer spaces and Unicode normalization")
+	cmd.Flags().BoolVar(&q.IgnoreCase, ignoreCaseFlag, false,
+		"make --payload-contains and --metadata ignore letter case, outer spaces and Unicode normalization")
 
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
-		if q.Payload, err = payload.parse(payloadFlag); err != nil {
+		q.Payload, err = payload.parse(payloadFlag)
+		if err != nil {
 			return err
 		}
 
-		if q.Metadata, err = metadata.parse(metadataFlag); err != nil {
+		q.Metadata, err = metadata.parse(metadataFlag)
+		if err != nil {
 			return err
 		}
 
 		if q.IgnoreCase && !q.Active() {
-			return cli.Usagef("--%s applies only to --%s and --%s; add one of them, or omit the flag", ignoreCaseFlag, payloadFlag, metadataFlag)
+			return cli.Usagef("--%s applies only to --%s and --%s; add one of them, or omit the flag",
+				ignoreCaseFlag, payloadFlag, metadataFlag)
 		}
 
 		if err := q.Validate("--"+payloadFlag, "--"+metadataFlag); err != nil {
@@ -131,7 +137,14 @@ func newSearcher(app *cli.App, db *database.DB, box optional.Box, q search.Query
 	if !q.Active() {
 		return nil
 	}
-	return &searcher{app: app, box: box, query: q, matcher: q.Matcher(), reader: search.NewReader(db.UnitOfWork, box), progress: app.NewProgress("searched")}
+	return &searcher{
+		app:      app,
+		box:      box,
+		query:    q,
+		matcher:  q.Matcher(),
+		reader:   search.NewReader(db.UnitOfWork, box),
+		progress: app.NewProgress("searched"),
+	}
 }
 
 // matching yields the rows of page that match. seq returns a row's number. An error ends the sequence.
@@ -146,6 +159,7 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 			return
 		}
 
+		// The reader yields one message for each row, in order.
 		i := 0
 		for m, err := range s.reader.Messages(ctx, convert(page, seq)) {
 			row := page[i]
@@ -154,12 +168,14 @@ func matching[Row any](ctx context.Context, s *searcher, page []Row, seq func(Ro
 				return
 			}
 
-			if s.matcher.MatchesMetadata(m) && s.matcher.MatchesPayload(m.Payload) && !yield(row, nil) {
+			matches := s.matcher.MatchesMetadata(m) && s.matcher.MatchesPayload(m.Payload)
+			if matches && !yield(row, nil) {
 				return
 			}
 
 			i++
-			s.searched, s.last = s.searched+1, seq(row)
+			s.searched++
+			s.last = seq(row)
 			s.progress.Report(int64(s.searched), 0)
 		}
 	}
@@ -209,29 +225,40 @@ func (s *searcher) addListed(seq int64) {
 
 // explainList explains the result of a list, which may have failed with err, and returns the command's error.
 func (s *searcher) explainList(ctx context.Context, state string, err error) error {
-	switch {
-	case s == nil:
+	if s == nil {
 		return err
-	case err == nil:
-		s.noteExact()
-		if len(s.listed) == 0 {
-			s.explainEmpty(state)
-		}
-		return nil
-	case s.searched > 0:
-		s.noteExact()
-		numbers := strings.Join(convert(s.listed, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
-		s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
-			s.describe(state), cmp.Or(numbers, "none"), s.last)
 	}
 
-	return cmp.Or(ctx.Err(), err) // an interrupt also causes driver errors
+	if err != nil {
+		s.explainStop(state)
+		return preferInterrupt(ctx, err)
+	}
+
+	s.noteExact()
+	if len(s.listed) == 0 {
+		s.explainEmpty(state)
+	}
+
+	return nil
+}
+
+// explainStop reports the matches of a search that has failed or was interrupted, and how to continue it.
+func (s *searcher) explainStop(state string) {
+	if s.searched == 0 {
+		return
+	}
+
+	s.noteExact()
+	numbers := strings.Join(convert(s.listed, func(seq int64) string { return strconv.FormatInt(seq, 10) }), ", ")
+	s.app.Notef("The search stopped after %s. Numbers of the matches so far: %s. To continue, add --after %d",
+		s.describe(state), cmp.Or(numbers, "none"), s.last)
 }
 
 // noteExact offers --ignore-case after an exact search. A search with matches can also have missed some.
 func (s *searcher) noteExact() {
 	if s != nil && !s.query.IgnoreCase {
-		s.app.Notef("The search was exact. To ignore letter case, outer spaces and Unicode normalization, add --%s", ignoreCaseFlag)
+		s.app.Notef("The search was exact. To ignore letter case, outer spaces and Unicode normalization, add --%s",
+			ignoreCaseFlag)
 	}
 }
 

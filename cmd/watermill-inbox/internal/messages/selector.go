@@ -26,6 +26,10 @@ type Selector struct {
 	value  string
 }
 
+// selectorKinds lists the flags that take a selector. A positional argument has the kind that its
+// placeholder in the command's usage line names, such as ID in "find [ID]".
+var selectorKinds = []string{"id", "key", "tenant", "consumer", "topic", "ordering-key", "error", "group", "without"}
+
 // NewSelector reports whether a value of cmd is a selector. flag is empty for a positional argument.
 func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
 	s := Selector{cmd: cmd, kind: flag, source: "--" + flag, value: value}
@@ -34,7 +38,8 @@ func NewSelector(cmd *cobra.Command, flag, value string) (Selector, bool) {
 		s.kind = strings.ToLower(placeholder)
 		s.source = "the " + placeholder + " argument"
 	}
-	return s, slices.Contains([]string{"id", "key", "tenant", "consumer", "topic", "ordering-key", "error", "group", "without"}, s.kind)
+
+	return s, slices.Contains(selectorKinds, s.kind)
 }
 
 // Check rejects a value with a carriage return or a byte order mark, unless the database has it. The
@@ -86,28 +91,44 @@ func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
 	return slices.ContainsFunc(pauses, func(p inbox.Pause) bool { return p.Name == s.value }), err
 }
 
+// inOutbox reports whether the selector applies to the outbox and matches something there.
 func (s Selector) inOutbox(ctx context.Context, db *database.DB) (bool, error) {
-	switch l, isLookup := s.lookup(); {
-	case s.kind == "consumer" || s.cmd.Parent().Name() == inboxBox.name:
+	inboxOnly := s.kind == "consumer" || s.cmd.Parent().Name() == inboxBox.name
+	if inboxOnly {
 		return false, nil
+	}
+
+	l, isLookup := s.lookup()
+	switch {
 	case isLookup:
 		return nonEmpty(db.Outbox.Find(ctx, l))
 	case s.kind == "topic":
 		names, err := db.Topics(ctx, s.value)
-		return slices.ContainsFunc(names, func(name string) bool {
-			return name == s.value || (s.cmd.Name() == "pause" && outboxBox.matches(s.value, name))
-		}), err
+		matches := func(name string) bool {
+			isPaused := s.cmd.Name() == "pause" && outboxBox.matches(s.value, name) // a pause can name a prefix
+			return name == s.value || isPaused
+		}
+		return slices.ContainsFunc(names, matches), err
 	}
 
 	return nonEmpty(db.Outbox.List(ctx, outboxstore.Filter{
-		Tenant: s.valueOf("tenant"), OrderingKey: s.valueOf("ordering-key"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1,
+		Tenant:      s.valueOf("tenant"),
+		OrderingKey: s.valueOf("ordering-key"),
+		Error:       s.valueOf("error"),
+		Group:       s.valueOf("group"),
+		Limit:       1,
 	}))
 }
 
+// inInbox reports whether the selector applies to the inbox and matches something there.
 func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (bool, error) {
-	switch l, isLookup := s.lookup(); {
-	case s.cmd.Parent().Name() == outboxBox.name || (s.cmd.Name() == "erase" && s.kind == "topic"):
+	outboxOnly := s.cmd.Parent().Name() == outboxBox.name || (s.cmd.Name() == "erase" && s.kind == "topic")
+	if outboxOnly {
 		return false, nil
+	}
+
+	l, isLookup := s.lookup()
+	switch {
 	case isLookup:
 		return nonEmpty(db.Inbox.Find(ctx, l))
 	case s.kind == "consumer":
@@ -159,19 +180,28 @@ func nonEmpty[T any](rows []T, err error) (bool, error) { return len(rows) > 0, 
 func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, error) {
 	counts, err := db.Inbox.Erase(ctx, inbox.Erasure{Tenant: tenant, DryRun: true})
 	found := counts.Messages+counts.Errors > 0
+	if err != nil {
+		return found, err
+	}
 
 	// The counts omit erased messages, and processed messages without stored data.
 	statements := optional.New(db.UnitOfWork, "inbox_erase.sql")
-	for last := (inbox.Key{}); err == nil && !found; {
-		var page []inbox.Key
-		args := []any{last.Consumer, last.MessageID, inboxstore.MaxPage}
-		page, err = optional.Query(ctx, statements, "scan_processed", args, func(scan sqlrun.Scan) (key inbox.Key, err error) {
-			var owner *string
-			err = scan(&key.Consumer, &key.MessageID, &owner)
-			found = found || (owner != nil && *owner == tenant)
-			return key, err
-		})
+	scanKey := func(scan sqlrun.Scan) (key inbox.Key, err error) {
+		var owner *string
+		err = scan(&key.Consumer, &key.MessageID, &owner)
+		if owner != nil && *owner == tenant {
+			found = true
+		}
+		return key, err
+	}
 
+	var last inbox.Key
+	for !found {
+		args := []any{last.Consumer, last.MessageID, inboxstore.MaxPage}
+		page, err := optional.Query(ctx, statements, "scan_processed", args, scanKey)
+		if err != nil {
+			return found, err
+		}
 		if len(page) < inboxstore.MaxPage {
 			break
 		}
@@ -179,5 +209,5 @@ func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, 
 		last = page[len(page)-1]
 	}
 
-	return found, err
+	return found, nil
 }

@@ -26,7 +26,8 @@ func withRawFlags(app *cli.App, cmd *cobra.Command, box string, read payloadRead
 	var raw bool
 	var file string
 	cmd.Flags().BoolVar(&raw, "raw", false, "write only the payload, byte for byte, to standard output")
-	cmd.Flags().StringVar(&file, "output", "", "write only the payload, byte for byte, to this file; use it in PowerShell, where > can re-encode --raw")
+	cmd.Flags().StringVar(&file, "output", "",
+		"write only the payload, byte for byte, to this file; use it in PowerShell, where > can re-encode --raw")
 
 	cmd.Example = cli.Examples(
 		box+" show 17 --payload", "Show a message with its payload",
@@ -81,39 +82,52 @@ func writeRaw(app *cli.App, payload []byte, file string) error {
 
 // safeForTerminal reports whether text is UTF-8 without controls other than tabs and line endings.
 func safeForTerminal(text string) bool {
-	return utf8.ValidString(text) && !strings.ContainsFunc(strings.ReplaceAll(text, "\r\n", "\n"), func(r rune) bool {
-		return r != '\n' && r != '\t' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r))
-	})
+	if !utf8.ValidString(text) {
+		return false
+	}
+
+	isUnsafe := func(r rune) bool {
+		isControl := unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
+		return isControl && r != '\n' && r != '\t'
+	}
+	return !strings.ContainsFunc(strings.ReplaceAll(text, "\r\n", "\n"), isUnsafe)
 }
 
+// readInboxPayload tries each state in which the store can read a message: dead, waiting and edited.
 func readInboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {
 	dead, err := db.Inbox.ReadDead(ctx, seq)
-	envelope := dead.Envelope
+	if err == nil {
+		return dead.Envelope.Message.Payload, nil
+	}
+	if !errors.Is(err, inboxstore.ErrNoRow) {
+		return nil, fmt.Errorf("read message %d: %w", seq, err)
+	}
 
-	if errors.Is(err, inboxstore.ErrNoRow) {
-		var waiting inboxstore.WaitingRow
-		waiting, err = db.Inbox.ReadWaiting(ctx, seq)
-		envelope = waiting.Envelope
+	waiting, err := db.Inbox.ReadWaiting(ctx, seq)
+	if err == nil {
+		return waiting.Envelope.Message.Payload, nil
 	}
-	if errors.Is(err, inboxstore.ErrNoRow) {
-		var status rowStatus
-		switch status, err = readInboxStatus(ctx, db, seq); {
-		case err != nil:
-		case status.state == "":
-			return nil, notFound(app, seq)
-		case status.state != stateEdited || status.erased:
-			return nil, cannotShow(app, status)
-		default:
-			var original inboxstore.EditedRow
-			original, err = db.Inbox.ReadEdited(ctx, seq)
-			envelope = original.Envelope
-		}
+	if !errors.Is(err, inboxstore.ErrNoRow) {
+		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
+
+	status, err := readInboxStatus(ctx, db, seq)
+	if err != nil {
+		return nil, fmt.Errorf("read message %d: %w", seq, err)
+	}
+	if status.state == "" {
+		return nil, notFound(app, seq)
+	}
+	if status.state != stateEdited || status.erased {
+		return nil, cannotShow(app, status)
+	}
+
+	original, err := db.Inbox.ReadEdited(ctx, seq)
 	if err != nil {
 		return nil, fmt.Errorf("read message %d: %w", seq, err)
 	}
 
-	return envelope.Message.Payload, nil
+	return original.Envelope.Message.Payload, nil
 }
 
 func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq int64) ([]byte, error) {

@@ -86,7 +86,14 @@ type outboxRow struct {
 func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.Row) ([]outboxRow, error) {
 	now := outboxTime(ctx, db, rows...)
 	found := convert(rows, func(row outboxstore.Row) inbox.Finding {
-		f := inbox.Finding{State: msgstate.Of(string(row.State)), Seq: row.Seq, Topic: row.Envelope.Topic, Attempts: row.Rejections, At: row.Envelope.DueAt, Now: now}
+		f := inbox.Finding{
+			State:    msgstate.Of(string(row.State)),
+			Seq:      row.Seq,
+			Topic:    row.Envelope.Topic,
+			Attempts: row.Rejections,
+			At:       row.Envelope.DueAt,
+			Now:      now,
+		}
 		if row.Canceled && row.State == outboxstore.Forwarded {
 			f.State = inbox.StateCanceled
 		}
@@ -99,10 +106,15 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 
 	result := make([]outboxRow, len(rows))
 	for i, row := range rows {
-		result[i] = outboxRow{row, rowStatus{
-			seq: row.Seq, state: found[i].StateName(), dead: row.State == outboxstore.Dead, failed: row.Rejections > 0, erased: row.Erased,
+		status := rowStatus{
+			seq:     row.Seq,
+			state:   found[i].StateName(),
+			dead:    row.State == outboxstore.Dead,
+			failed:  row.Rejections > 0,
+			erased:  row.Erased,
 			delayed: row.State == outboxstore.Pending && row.Envelope.DueAt.After(now),
-		}}
+		}
+		result[i] = outboxRow{Row: row, status: status}
 	}
 
 	return result, nil
@@ -111,17 +123,39 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.WaitingRow) ([]rowStatus, error) {
 	now := waitingTime(ctx, db, rows...)
 	found := convert(rows, func(row inboxstore.WaitingRow) inbox.Finding {
-		return inbox.Finding{State: inbox.StateWaiting, Seq: row.Seq, Consumer: row.Consumer, Attempts: row.Attempts, At: row.Envelope.DueAt, Now: now}
+		return inbox.Finding{
+			State:    inbox.StateWaiting,
+			Seq:      row.Seq,
+			Consumer: row.Consumer,
+			Attempts: row.Attempts,
+			At:       row.Envelope.DueAt,
+			Now:      now,
+		}
 	})
-	err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, found)
+
+	if err := msgstate.NewReader(db.UnitOfWork, optional.Inbox).Explain(ctx, found); err != nil {
+		return nil, err
+	}
+
 	return convert(found, func(f inbox.Finding) rowStatus {
-		return rowStatus{seq: f.Seq, consumer: f.Consumer, state: f.StateName(), delayed: f.At.After(now), waiting: true, failed: f.Attempts > 0}
-	}), err
+		return rowStatus{
+			seq:      f.Seq,
+			consumer: f.Consumer,
+			state:    f.StateName(),
+			delayed:  f.At.After(now),
+			waiting:  true,
+			failed:   f.Attempts > 0,
+		}
+	}), nil
 }
 
 // databaseTime returns the database's current time, which find reports when it looks up the message
 // ID. It falls back to the local time.
-func databaseTime(ctx context.Context, find func(context.Context, inbox.Lookup) ([]inbox.Finding, error), id string) time.Time {
+func databaseTime(
+	ctx context.Context,
+	find func(context.Context, inbox.Lookup) ([]inbox.Finding, error),
+	id string,
+) time.Time {
 	if found, err := find(ctx, inbox.Lookup{MessageID: id}); err == nil && len(found) > 0 {
 		return found[0].Now
 	}
@@ -149,8 +183,11 @@ func waitingTime(ctx context.Context, db *database.DB, rows ...inboxstore.Waitin
 
 func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
 	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1}) // Read would load the payload
-	if err != nil || len(rows) == 0 || rows[0].Seq != seq {
+	if err != nil {
 		return rowStatus{seq: seq}, err
+	}
+	if len(rows) == 0 || rows[0].Seq != seq {
+		return rowStatus{seq: seq}, nil
 	}
 
 	named, err := withOutboxStatus(ctx, db, rows...)
@@ -164,8 +201,11 @@ func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatu
 func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
 	s := rowStatus{seq: seq}
 	row, err := readStoredRow(ctx, db, seq)
-	if err != nil || row.State == "" {
+	if err != nil {
 		return s, err
+	}
+	if row.State == "" {
+		return s, nil
 	}
 
 	s.consumer = rowformat.Consumer(row.Queue)
@@ -179,9 +219,12 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 		return withMarks(ctx, db, s, row)
 	}
 
+	// Find adds what the row does not show: the database's time, a block or pause, and a redelivery.
 	var found []inbox.Finding
-	if l := (inbox.Lookup{MessageID: row.MessageID, Consumer: rowformat.Consumer(row.Queue)}); l.Validate() == nil {
-		if found, err = findOwn(ctx, db.Inbox, l); err != nil {
+	lookup := inbox.Lookup{MessageID: row.MessageID, Consumer: rowformat.Consumer(row.Queue)}
+	if lookup.Validate() == nil { // a row with an invalid ID cannot be looked up
+		found, err = findOwn(ctx, db.Inbox, lookup)
+		if err != nil {
 			return s, err
 		}
 	}
@@ -222,7 +265,8 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 
 	found, err := findOwn(ctx, db.Inbox, l)
 	for _, f := range found {
-		if f.Seq == s.seq || (f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)) {
+		isItsRecord := f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)
+		if f.Seq == s.seq || isItsRecord {
 			s.erased = f.Erased
 			if f.State == inbox.StateCanceled {
 				s.state = stateCanceled
@@ -238,7 +282,8 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 func readStoredRow(ctx context.Context, db *database.DB, seq int64) (row msgrow.Row, err error) {
 	statements := sqlrun.New(db.UnitOfWork, "console.sql")
 	err = db.UnitOfWork.Do(ctx, func(ctx context.Context) error {
-		return statements.Each(ctx, "inbox_row", []any{seq, false}, func(scan sqlrun.Scan) (err error) {
+		const withPayload = false
+		return statements.Each(ctx, "inbox_row", []any{seq, withPayload}, func(scan sqlrun.Scan) (err error) {
 			row, _, err = msgrow.ScanDetails(scan)
 			return err
 		})

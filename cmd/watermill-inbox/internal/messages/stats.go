@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -42,10 +43,22 @@ type inboxStatsJSON struct {
 	Waiting  int64  `json:"waiting"` // the column RETRYING+BLOCKED
 }
 
+func newInboxStatsJSON(consumer string, stored inboxstore.Stored) inboxStatsJSON {
+	return inboxStatsJSON{
+		Consumer: consumer,
+		Accepted: stored.Accepted,
+		Leased:   stored.Leased,
+		Dead:     stored.Dead,
+		Waiting:  stored.Waiting,
+	}
+}
+
 func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
-		Use: "stats", Short: "Show what needs attention, and count messages", Args: cli.NoArgs,
+		Use:   "stats",
+		Short: "Show what needs attention, and count messages",
+		Args:  cli.NoArgs,
 		Long: `Print the summary of the console's overview: stopped consumers and forwarders, publish errors,
 timeouts, dead and retrying messages, old backlog, pauses, throttled consumers and purge lag.
 
@@ -95,72 +108,125 @@ The command uses no cache. In JSON output, each line of the summary has one of t
   - unknown_process: A consumer has no heartbeat or was active after its heartbeat expired, or the
     table of heartbeats is empty or unavailable.`,
 	}
-	cmd.Flags().StringArrayVar(&consumers, "consumer", nil, "inbox consumer to count; repeatable (default: all with stored messages)")
+	cmd.Flags().StringArrayVar(&consumers, "consumer", nil,
+		"inbox consumer to count; repeatable (default: all with stored messages)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-			s, err := db.Outbox.Stats(ctx)
-			if err != nil {
-				return err
-			}
-			for _, consumer := range consumers {
-				warnAboutConsumerFilter(ctx, app, db, consumer)
-			}
-			result := statsJSON{CountedUpTo: outboxstore.StatsLimit, Inbox: []inboxStatsJSON{}}
-			result.Outbox = outboxStatsJSON{Pending: s.Pending, Leased: s.Leased, Dead: s.Dead, OldestAgeSeconds: s.OldestAge.Seconds()}
-			if result.Pauses, err = statsPauses(ctx, app, db, consumers); err != nil {
-				return err
-			}
-			result.Summary = readSummary(ctx, app, db, consumers)
-			if len(consumers) == 0 {
-				if consumers, err = db.Inbox.StoredConsumers(ctx); err != nil {
-					return err
-				}
-			}
-			counts, err := db.Inbox.StoredByConsumer(ctx, consumers...)
-			if err != nil {
-				return err
-			}
-			for _, consumer := range consumers {
-				stored := counts[consumer]
-				result.Inbox = append(result.Inbox, inboxStatsJSON{consumer, stored.Accepted, stored.Leased, stored.Dead, stored.Waiting})
-			}
-			return app.Print(result, func(w io.Writer) {
-				writeSummary(w, result.Summary)
-				// The outbox counts retrying messages together with pending ones; the inbox does
-				// not.
-				output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST AGE")
-				output.Row(w, "outbox", formatCount(s.Pending), formatCount(s.Leased), formatCount(s.Dead), s.OldestAge.Round(time.Millisecond))
-				if len(result.Inbox) > 0 {
-					output.Row(w)
-					output.Row(w, "INBOX CONSUMER", "PENDING+SCHEDULED", "RUNNING", "DEAD", "RETRYING+BLOCKED")
-				}
-				for _, c := range result.Inbox {
-					output.Row(w, c.Consumer, formatCount(c.Accepted), formatCount(c.Leased), formatCount(c.Dead), formatCount(c.Waiting))
-				}
-				writePauses(w, result.Pauses)
-			})
+			return showStats(ctx, app, db, consumers)
 		})
 	}
+
 	return cmd
+}
+
+// showStats prints the summary, the counts and the pauses. If consumers is empty, it counts every
+// consumer that has stored messages.
+func showStats(ctx context.Context, app *cli.App, db *database.DB, consumers []string) error {
+	outbox, err := db.Outbox.Stats(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, consumer := range consumers {
+		warnAboutConsumerFilter(ctx, app, db, consumer)
+	}
+
+	result := statsJSON{CountedUpTo: outboxstore.StatsLimit, Inbox: []inboxStatsJSON{}}
+	result.Outbox = outboxStatsJSON{
+		Pending:          outbox.Pending,
+		Leased:           outbox.Leased,
+		Dead:             outbox.Dead,
+		OldestAgeSeconds: outbox.OldestAge.Seconds(),
+	}
+
+	result.Pauses, err = statsPauses(ctx, app, db, consumers)
+	if err != nil {
+		return err
+	}
+	result.Summary = readSummary(ctx, app, db, consumers)
+
+	if len(consumers) == 0 {
+		consumers, err = db.Inbox.StoredConsumers(ctx)
+		if err != nil {
+			return err
+		}
+	}
+
+	counts, err := db.Inbox.StoredByConsumer(ctx, consumers...)
+	if err != nil {
+		return err
+	}
+	for _, consumer := range consumers {
+		result.Inbox = append(result.Inbox, newInboxStatsJSON(consumer, counts[consumer]))
+	}
+
+	return app.Print(result, func(w io.Writer) {
+		writeSummary(w, result.Summary)
+
+		// The outbox counts retrying messages together with pending ones; the inbox does not.
+		oldestAge := outbox.OldestAge.Round(time.Millisecond)
+		output.Row(w, "", "PENDING+SCHEDULED+RETRYING", "RUNNING", "DEAD", "OLDEST AGE")
+		output.Row(
+			w,
+			"outbox",
+			formatCount(outbox.Pending),
+			formatCount(outbox.Leased),
+			formatCount(outbox.Dead),
+			oldestAge,
+		)
+
+		if len(result.Inbox) > 0 {
+			output.Row(w)
+			output.Row(w, "INBOX CONSUMER", "PENDING+SCHEDULED", "RUNNING", "DEAD", "RETRYING+BLOCKED")
+		}
+		for _, c := range result.Inbox {
+			output.Row(
+				w,
+				c.Consumer,
+				formatCount(c.Accepted),
+				formatCount(c.Leased),
+				formatCount(c.Dead),
+				formatCount(c.Waiting),
+			)
+		}
+
+		writePauses(w, result.Pauses)
+	})
 }
 
 // statsPauses returns the pauses of the outbox and of the given consumers, or of all consumers.
 func statsPauses(ctx context.Context, app *cli.App, db *database.DB, consumers []string) ([]pauseJSON, error) {
-	var topics []pauseJSON
 	pauses, err := inboxBox.readPauses(ctx, db)
-	if err == nil {
-		topics, err = outboxBox.readPauses(ctx, db)
-	}
-	if errors.Is(err, errors.ErrUnsupported) {
-		// Without the table there are no pauses. Without the privilege there may be some.
-		if _, err := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false")); optional.Denied(err) {
-			app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")
-		}
-		return nil, nil
+	if err != nil {
+		return nil, tolerateUnavailablePauses(ctx, app, db, err)
 	}
 
-	pauses = slices.DeleteFunc(pauses, func(p pauseJSON) bool { return len(consumers) > 0 && !slices.Contains(consumers, p.Name) })
-	return append(pauses, topics...), err
+	topics, err := outboxBox.readPauses(ctx, db)
+	if err != nil {
+		return nil, tolerateUnavailablePauses(ctx, app, db, err)
+	}
+
+	if len(consumers) > 0 {
+		pauses = slices.DeleteFunc(pauses, func(p pauseJSON) bool { return !slices.Contains(consumers, p.Name) })
+	}
+
+	return append(pauses, topics...), nil
+}
+
+// tolerateUnavailablePauses returns nil if err means that the table of pauses is missing or that the
+// role cannot read it. It returns other errors unchanged.
+func tolerateUnavailablePauses(ctx context.Context, app *cli.App, db *database.DB, err error) error {
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+
+	// Without the table there are no pauses. Without the privilege there may be some.
+	_, probeErr := db.ExecContext(ctx, db.Dialect.Rewrite("SELECT 1 FROM inbox_schema_pauses WHERE false"))
+	if optional.Denied(probeErr) {
+		app.Notef("Pauses are not shown, because this role cannot read them. Run: watermill-inbox check")
+	}
+
+	return nil
 }
 
 // formatCount marks a count that reached the limit as a lower bound.

@@ -16,19 +16,29 @@ import (
 
 // readSummary returns the summary of the console's overview. An error does not fail stats, because the
 // summary reads more tables than the counts, and a monitoring role may lack privileges on them.
-func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers []string) (items []summary.Item) {
-	handler, err := console.New(console.Config{
-		Inbox: db.Inbox, Outbox: db.Outbox, Logger: watermill.NopLogger{}, Access: func(*http.Request) console.Access { return console.ReadOnly },
-	})
-	if err == nil {
-		items, err = handler.(*summary.Console).Summary(ctx, consumers)
-	}
+func readSummary(ctx context.Context, app *cli.App, db *database.DB, consumers []string) []summary.Item {
+	items, err := consoleSummary(ctx, db, consumers)
 	if err != nil {
 		app.Notef("Cannot read the summary: %v. Run: watermill-inbox check", err)
 		return []summary.Item{{Kind: summary.Incomplete, Text: "The summary could not be read"}}
 	}
 
 	return items
+}
+
+// consoleSummary reads the summary through a console that serves no requests.
+func consoleSummary(ctx context.Context, db *database.DB, consumers []string) ([]summary.Item, error) {
+	handler, err := console.New(console.Config{
+		Inbox:  db.Inbox,
+		Outbox: db.Outbox,
+		Logger: watermill.NopLogger{},
+		Access: func(*http.Request) console.Access { return console.ReadOnly },
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return handler.(*summary.Console).Summary(ctx, consumers)
 }
 
 func writeSummary(w io.Writer, items []summary.Item) {

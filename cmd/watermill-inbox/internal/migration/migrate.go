@@ -17,8 +17,16 @@ import (
 // controlMigration is the number of the migration that creates the tables for operator controls.
 const controlMigration = 3
 
-// heartbeatMigration is the number of the migration that creates the table for heartbeats.
-const heartbeatMigration = 6
+// optionalMigrations lists the migrations that [migrate.Up] skips if the role may not create tables.
+// Each text completes "Services run without it, but".
+var optionalMigrations = map[int64]string{
+	controlMigration: "pause, cancel, reschedule, erase and recurring messages are unavailable",
+	4:                "cannot detect changes to recurring messages",
+	6:                "the console cannot show whether they are running",
+	7:                "unclassified publish errors count toward the limit of 5 rejections",
+	8:                "a crash loop does not end, and the summary omits stopped forwarders, timeouts and some publish errors",
+	9:                "the summary omits hung handlers",
+}
 
 func Command(app *cli.App) *cobra.Command {
 	cmd := cli.Group("migrate", "Manage the database schema")
@@ -29,7 +37,9 @@ func Command(app *cli.App) *cobra.Command {
 func upCommand(app *cli.App) *cobra.Command {
 	var skipIndexes bool
 	cmd := &cobra.Command{
-		Use: "up", Short: "Create the tables or apply missing migrations", Args: cli.NoArgs,
+		Use:   "up",
+		Short: "Create the tables or apply missing migrations",
+		Args:  cli.NoArgs,
 		Long: `Create the tables or apply missing migrations, then build any missing indexes.
 
 It is safe to run this command repeatedly or concurrently. A missing SQLite file is created. A
@@ -42,36 +52,18 @@ If the role may not create tables, the command stops before migration 3, 4 or 6 
 services can run without the later migrations. The exit code is then 0, and the owner of the tables
 must apply them. The exit code is 1 if the resulting schema is incompatible with this release.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			db, err := database.Open(app, true)
+			const createFile = true
+			db, err := database.Open(app, createFile)
 			if err != nil {
 				return err
 			}
 
 			return db.Run(cmd.Context(), func(ctx context.Context, db *database.DB) error {
-				if err := audited(ctx, app, db, "migrate up", func() error { return migrate.Up(ctx, db.DB, db.Dialect) }); err != nil {
+				up := func() error { return migrate.Up(ctx, db.DB, db.Dialect) }
+				if err := audited(ctx, app, db, "migrate up", up); err != nil {
 					return err
 				}
-
-				// showStatus reports an unreadable history.
-				if version, err := migrate.Version(ctx, db.DB, db.Dialect); err == nil && version == controlMigration-1 {
-					app.Notef("WARNING: migration 3 was skipped, because this role may not create tables. Services run without it, but pause, cancel, " +
-						"reschedule, erase and recurring messages are unavailable. The owner of the tables must run: watermill-inbox migrate up")
-				} else if err == nil && version == controlMigration {
-					app.Notef("WARNING: migration 4 was skipped, because this role may not create tables. Services run without it, but cannot detect " +
-						"changes to recurring messages. The owner of the tables must run: watermill-inbox migrate up")
-				} else if err == nil && version == heartbeatMigration-1 {
-					app.Notef("WARNING: migration 6 was skipped, because this role may not create tables. Services run without it, but the console " +
-						"cannot show whether they are running. The owner of the tables must run: watermill-inbox migrate up")
-				} else if err == nil && version == heartbeatMigration {
-					app.Notef("WARNING: migration 7 was skipped, because this role may not create tables. Services run without it, but unclassified " +
-						"publish errors count toward the limit of 5 rejections. The owner of the tables must run: watermill-inbox migrate up")
-				} else if err == nil && version == heartbeatMigration+1 {
-					app.Notef("WARNING: migration 8 was skipped, because this role may not create tables. Services run without it, but a crash loop does not end, and the summary " +
-						"omits stopped forwarders, timeouts and some publish errors. The owner of the tables must run: watermill-inbox migrate up")
-				} else if err == nil && version == heartbeatMigration+2 {
-					app.Notef("WARNING: migration 9 was skipped, because this role may not create tables. Services run without it, but the summary " +
-						"omits hung handlers. The owner of the tables must run: watermill-inbox migrate up")
-				}
+				warnIfSkipped(ctx, app, db)
 
 				if !skipIndexes {
 					if err := buildIndexes(ctx, app, db); err != nil {
@@ -86,6 +78,21 @@ must apply them. The exit code is 1 if the resulting schema is incompatible with
 
 	cmd.Flags().BoolVar(&skipIndexes, "skip-indexes", false, "do not build the indexes of large or busy tables")
 	return cmd
+}
+
+// warnIfSkipped warns if [migrate.Up] has stopped before an optional migration.
+func warnIfSkipped(ctx context.Context, app *cli.App, db *database.DB) {
+	version, err := migrate.Version(ctx, db.DB, db.Dialect)
+	if err != nil {
+		return // showStatus reports an unreadable history
+	}
+
+	next := version + 1
+	if effect, skipped := optionalMigrations[next]; skipped {
+		app.Notef("WARNING: migration %d was skipped, because this role may not create tables. "+
+			"Services run without it, but %s. The owner of the tables must run: watermill-inbox migrate up",
+			next, effect)
+	}
 }
 
 // buildIndexes builds the optional indexes. A failed build is an error only if ctx is canceled:
@@ -118,7 +125,9 @@ func downCommand(app *cli.App) *cobra.Command {
 	const all = 0
 	var to int64
 	cmd := app.WithYesFlag(&cobra.Command{
-		Use: "down", Short: "Drop the tables, or roll back migrations with --to", Args: cli.NoArgs,
+		Use:   "down",
+		Short: "Drop the tables, or roll back migrations with --to",
+		Args:  cli.NoArgs,
 		Long: `Drop the tables, including all messages and deduplication records.
 
 With --to, the command instead rolls back the migrations after the given number and keeps all
@@ -126,20 +135,22 @@ messages. Rolling back migration 3 ends all pauses, and deletes the marks of can
 messages.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("to") && to < 1 {
-				return cli.Usagef("--to: %d is out of range; use the number of the last migration to keep (1 or more), or omit --to to drop the tables and all messages", to)
+				return cli.Usagef("--to: %d is out of range; use the number of the last migration to keep (1 or more), or omit --to to drop the tables and all messages",
+					to)
 			}
 
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
-				down := dropTables
-				if to != all {
-					down = func(ctx context.Context, app *cli.App, db *database.DB) error { return rollBackTo(ctx, app, db, to) }
+				var err error
+				if to == all {
+					err = dropTables(ctx, app, db)
+				} else {
+					err = rollBackTo(ctx, app, db, to)
 				}
-
-				if err := down(ctx, app, db); err != nil {
+				if err != nil {
 					return err
 				}
 
-				_, err := showVersion(ctx, app, db)
+				_, err = showVersion(ctx, app, db)
 				return err
 			})
 		},
@@ -151,11 +162,13 @@ messages.`,
 
 func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	names := db.Dialect.Names()
-	if err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
+	err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
 		"All messages and deduplication records will be lost, so redelivered messages will be handled again",
-		names.Inbox, names.Stored, names.Failures, names.Outbox, names.Version); err != nil {
+		names.Inbox, names.Stored, names.Failures, names.Outbox, names.Version)
+	if err != nil {
 		return err
 	}
+
 	return audited(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
 }
 
@@ -175,7 +188,8 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")
 	}
 
-	if err := app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version); err != nil {
+	err = app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version)
+	if err != nil {
 		return err
 	}
 
@@ -184,7 +198,9 @@ func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int6
 
 func statusCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show whether the schema is up to date", Args: cli.NoArgs,
+		Use:   "status",
+		Short: "Show whether the schema is up to date",
+		Args:  cli.NoArgs,
 		Long: `Show whether the schema is up to date.
 
 The exit code is 1 if the tables are missing or incompatible with this release.`,
@@ -199,18 +215,25 @@ The exit code is 1 if the tables are missing or incompatible with this release.`
 // showStatus prints the schema version and fails if the schema is incompatible with this release.
 func showStatus(ctx context.Context, app *cli.App, db *database.DB) error {
 	current, err := showVersion(ctx, app, db)
-	if err == nil && !current {
+	if err != nil {
+		return err
+	}
+	if !current {
 		return cli.ErrReported
 	}
-	return err
+	return nil
 }
 
 // audited runs change, and writes an audit line if the schema version has changed, even after an error.
 func audited(ctx context.Context, app *cli.App, db *database.DB, action string, change func() error) error {
 	before, _ := migrate.Version(ctx, db.DB, db.Dialect) // change reports an unreadable history
 	err := change()
-	if after, unread := migrate.Version(ctx, db.DB, db.Dialect); unread == nil && after != before {
-		app.Audit(action, fmt.Sprintf("version %d to %d", before, after), int(max(after-before, before-after)))
+
+	after, readErr := migrate.Version(ctx, db.DB, db.Dialect)
+	if readErr == nil && after != before {
+		count := max(after-before, before-after)
+		app.Audit(action, fmt.Sprintf("version %d to %d", before, after), int(count))
 	}
+
 	return err
 }

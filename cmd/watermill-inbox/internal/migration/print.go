@@ -26,7 +26,9 @@ func printCommand(app *cli.App) *cobra.Command {
 	var after int
 	var throttle bool
 	cmd := &cobra.Command{
-		Use: "print", Short: "Print the migration SQL for use with another tool", Args: cli.NoArgs,
+		Use:   "print",
+		Short: "Print the migration SQL for use with another tool",
+		Args:  cli.NoArgs,
 		Long: `Print the migration SQL for use with another migration tool.
 
 This command does not connect to a database. It takes the SQL dialect from --dialect or --dsn.
@@ -50,17 +52,19 @@ apply only its CREATE TABLE statements, then run the statements that "migrate st
 
 			text = migrationsAfter(text, after)
 			if throttle {
-				if text, err = throttleSQL(d.WithNames(app.Names)); err != nil {
+				text, err = throttleSQL(d.WithNames(app.Names))
+				if err != nil {
 					return err
 				}
 			}
 
-			return app.Print(printJSON{Dialect: d.Name, Version: dialect.SchemaVersion, SQL: text},
-				func(w io.Writer) { _, _ = io.WriteString(w, text) })
+			result := printJSON{Dialect: d.Name, Version: dialect.SchemaVersion, SQL: text}
+			return app.Print(result, func(w io.Writer) { _, _ = io.WriteString(w, text) })
 		},
 	}
 
-	cmd.Flags().StringVar(&name, "dialect", "", "SQL dialect: postgres, mysql, mariadb or sqlite (default: inferred from --dsn)")
+	cmd.Flags().StringVar(&name, "dialect", "",
+		"SQL dialect: postgres, mysql, mariadb or sqlite (default: inferred from --dsn)")
 	cmd.Flags().IntVar(&after, "after", 0, "print only the migrations after this number")
 	cmd.Flags().BoolVar(&throttle, "throttle", false, "print only the SQL of \"migrate throttle\"")
 	return cmd
@@ -72,8 +76,10 @@ var migrationHeader = regexp.MustCompile(`(?m)^-- (\d+)_\S+\.sql$`)
 // migrationsAfter returns the migrations in text whose number is greater than number.
 func migrationsAfter(text string, number int) string {
 	for _, found := range migrationHeader.FindAllStringSubmatchIndex(text, -1) {
-		if n, err := strconv.Atoi(text[found[2]:found[3]]); err == nil && n > number {
-			return text[found[0]:]
+		headerStart := found[0]
+		digits := text[found[2]:found[3]]
+		if n, err := strconv.Atoi(digits); err == nil && n > number {
+			return text[headerStart:]
 		}
 	}
 	return ""
@@ -92,5 +98,6 @@ func resolveDialect(app *cli.App, name string) (dialect.Dialect, error) {
 		return a.Dialect, err
 	}
 
-	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql, mariadb or sqlite", output.Clean(name, 64))
+	return dialect.Dialect{}, cli.Usagef("--dialect is %q; use postgres, mysql, mariadb or sqlite",
+		output.Clean(name, output.MaxQuoted))
 }

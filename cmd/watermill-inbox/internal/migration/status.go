@@ -44,7 +44,8 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 			s.Fault = fmt.Sprintf("The schema version is not visible: %s. To fix that, %s", active.Cause, active.Remedy)
 		}
 	case *s.Version < s.Wanted:
-		s.Fault = fmt.Sprintf("The schema version is %d, but this release requires %d. Run: watermill-inbox migrate up", *s.Version, s.Wanted)
+		s.Fault = fmt.Sprintf("The schema version is %d, but this release requires %d. Run: watermill-inbox migrate up",
+			*s.Version, s.Wanted)
 	default:
 		problem, err := schemaProblem(ctx, db)
 		if err != nil {
@@ -56,7 +57,7 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 	s.Current = s.Fault == ""
 	if s.Current {
 		s.Migration, err = migrate.Version(ctx, db.DB, db.Dialect)
-		if err != nil && database.SQLState(err) != "42501" {
+		if err != nil && database.SQLState(err) != database.InsufficientPrivilege {
 			return false, err
 		}
 
@@ -70,7 +71,8 @@ func showVersion(ctx context.Context, app *cli.App, db *database.DB) (current bo
 		output.Row(w, s.summary(Latest(db.Dialect)))
 		if len(s.MissingIndexes) > 0 {
 			output.Row(w, "Indexes are missing or incomplete, so purges, claims and lists slow down as the tables grow.")
-			output.Row(w, "Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately, with timeouts disabled:")
+			output.Row(w,
+				"Run watermill-inbox migrate up as the table owner. If another tool created the tables, run each of these statements separately, with timeouts disabled:")
 			for _, statement := range s.MissingIndexes {
 				output.Row(w, statement)
 			}
@@ -87,7 +89,8 @@ func (s schemaJSON) summary(latest int) string {
 	case *s.Version > s.Wanted || s.Migration > int64(latest):
 		return "The schema was migrated by a newer release and is compatible with this release."
 	case s.Migration > 0 && s.Migration < int64(latest):
-		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up", s.Migration)
+		return fmt.Sprintf("The schema is compatible with this release, but the migrations after number %d are not applied. Run: watermill-inbox migrate up",
+			s.Migration)
 	case s.Migration == 0 || len(s.MissingIndexes) > 0:
 		return "The schema is compatible with this release."
 	}
@@ -117,10 +120,10 @@ func schemaProblem(ctx context.Context, db *database.DB) (problem string, err er
 		}
 
 		err = db.Inbox.UnitOfWork().CheckSchema(ctx, queries["version"], queries["probe"])
-		switch {
-		case db.Dialect.Classify(err) == dialect.Missing:
+		if db.Dialect.Classify(err) == dialect.Missing {
 			return "The schema is incompatible with this release: " + err.Error(), nil
-		case err != nil && database.SQLState(err) != "42501":
+		}
+		if err != nil && database.SQLState(err) != database.InsufficientPrivilege {
 			return "", err
 		}
 	}

@@ -14,7 +14,9 @@ import (
 
 func throttleCommand(app *cli.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "throttle", Short: "Create the tables and indexes for throttled consumers", Args: cli.NoArgs,
+		Use:   "throttle",
+		Short: "Create the tables and indexes for throttled consumers",
+		Args:  cli.NoArgs,
 		Long: `Create the tables and indexes for throttled consumers, and build any other missing indexes.
 
 Run this command after "migrate up". It is safe to run it repeatedly or concurrently. An index build

@@ -14,11 +14,12 @@ var rawControl = regexp.MustCompile(`[\x{7f}-\x{9f}\x{61c}\x{200e}\x{200f}\x{202
 type JSONWriter struct{ To io.Writer }
 
 func (w JSONWriter) Write(p []byte) (int, error) {
-	_, err := w.To.Write(rawControl.ReplaceAllFunc(p, func(control []byte) []byte {
+	escaped := rawControl.ReplaceAllFunc(p, func(control []byte) []byte {
 		r, _ := utf8.DecodeRune(control)
 		return fmt.Appendf(nil, `\u%04x`, r)
-	}))
-	if err != nil {
+	})
+
+	if _, err := w.To.Write(escaped); err != nil {
 		return 0, err
 	}
 	return len(p), nil

@@ -21,13 +21,22 @@ const (
 	maxLines = 200
 )
 
+// Limits for [Clean], in bytes.
+const (
+	// MaxQuoted limits an invalid value that an error quotes.
+	MaxQuoted = 64
+	// MaxSentence limits the description of a message's state, which includes its last error.
+	MaxSentence = 1000
+)
+
 // Row writes a table row. It replaces control characters, so a cell cannot break the layout.
 // It truncates long cells, except the last, which causes no padding.
 func Row(w io.Writer, cells ...any) {
 	texts := make([]string, len(cells))
 	for i, cell := range cells {
 		text := fmt.Sprint(cell)
-		if i < len(cells)-1 && len(text) > maxCell {
+		isLast := i == len(cells)-1
+		if !isLast && len(text) > maxCell {
 			text = inbox.Clean(text, maxCell)
 		}
 		texts[i] = printable(text)

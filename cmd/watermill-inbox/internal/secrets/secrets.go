@@ -23,7 +23,8 @@ func (r *Redactor) Add(address string) {
 		return
 	}
 
-	if !strings.Contains(address, "=") && (!strings.Contains(address, "://") || strings.HasPrefix(address, "file:")) {
+	isServerURL := strings.Contains(address, "://") && !strings.HasPrefix(address, "file:")
+	if !strings.Contains(address, "=") && !isServerURL {
 		if match := bareUserinfo.FindStringSubmatch(address); match != nil {
 			r.secrets = append(r.secrets, match[1])
 		}
@@ -67,7 +68,9 @@ func (r *Redactor) Redact(text string) string {
 	text = userinfo.ReplaceAllString(text, "${1}"+Placeholder+"${2}")
 	text = embeddedUserinfo.ReplaceAllString(text, "${1}"+Placeholder+"@")
 	text = passwordParameter.ReplaceAllString(text, "password="+Placeholder)
-	return output.CleanLines(text, 4096)
+
+	const maxLineBytes = 4096
+	return output.CleanLines(text, maxLineBytes)
 }
 
 // mysqlDSN matches the MySQL driver's format, user:password@tcp(host:port)/database. The address of

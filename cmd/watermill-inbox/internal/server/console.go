@@ -26,7 +26,9 @@ type ConsoleConfig struct {
 func ConsoleCommand(app *cli.App) *cobra.Command {
 	var c ConsoleConfig
 	cmd := &cobra.Command{
-		Use: "console", Short: "Serve the web console (admin UI)", Args: cli.NoArgs,
+		Use:   "console",
+		Short: "Serve the web console (admin UI)",
+		Args:  cli.NoArgs,
 		Long: `Serve the web console, where you can inspect, replay, edit and discard messages. The server runs
 until it receives Ctrl-C or SIGTERM.
 
@@ -36,13 +38,16 @@ With --user-header, make sure that only the proxy can reach the console: the hea
 
 By default, the console accepts only localhost or a loopback IP address in the Host header.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runConsole(ctx, app, db, c) })
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+				return runConsole(ctx, app, db, c)
+			})
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address to listen on")
 	f.BoolVar(&c.ReadOnly, "read-only", false, "disable all changes and hide payloads and metadata")
-	f.StringVar(&c.UserHeader, "user-header", "", "header in which an authenticating proxy passes the user name, such as X-Forwarded-User")
+	f.StringVar(&c.UserHeader, "user-header", "",
+		"header in which an authenticating proxy passes the user name, such as X-Forwarded-User")
 	return cmd
 }
 
@@ -72,13 +77,18 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 		server.Handler = LoopbackOnly(handler)
 	}
 
-	if !loopback && !c.ReadOnly && c.UserHeader == "" {
+	allowsAnonymousChanges := !c.ReadOnly && c.UserHeader == ""
+	if !loopback && allowsAnonymousChanges {
 		_ = server.listener.Close()
-		return cli.Usagef("--listen %q would expose the console to other machines without authentication; listen on 127.0.0.1, set --read-only, or use an authenticating proxy with --user-header", output.Clean(c.listen, 64))
+		return cli.Usagef("--listen %q would expose the console to other machines without authentication; listen on 127.0.0.1, set --read-only, or use an authenticating proxy with --user-header",
+			output.Clean(c.listen, output.MaxQuoted))
 	}
 
 	server.WriteTimeout = time.Minute // allows large payload downloads
-	logConsoleListening.Log(logger, watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly})
+	logConsoleListening.Log(
+		logger,
+		watermill.LogFields{"address": "http://" + server.address() + "/", "read_only": c.ReadOnly},
+	)
 	server.serve(ctx, logger, logConsoleFailed)
 	return nil
 }
@@ -107,7 +117,11 @@ func (c ConsoleConfig) Access(r *http.Request) console.Access {
 func LoopbackOnly(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !isLoopback(r.Host) {
-			http.Error(w, "the console accepts only loopback host names; use 127.0.0.1 or localhost in the URL", http.StatusForbidden)
+			http.Error(
+				w,
+				"the console accepts only loopback host names; use 127.0.0.1 or localhost in the URL",
+				http.StatusForbidden,
+			)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -10,6 +10,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 	wmamqp "github.com/ThreeDotsLabs/watermill-amqp/v2/pkg/amqp"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
@@ -39,7 +40,9 @@ const MaxNameLength = 255
 func ForwardCommand(app *cli.App, version string) *cobra.Command {
 	c := ForwardConfig{version: version}
 	cmd := &cobra.Command{
-		Use: "forward", Short: "Run a standalone forwarder that publishes the outbox to RabbitMQ", Args: cli.NoArgs,
+		Use:   "forward",
+		Short: "Run a standalone forwarder that publishes the outbox to RabbitMQ",
+		Args:  cli.NoArgs,
 		Long: `Publish committed outbox messages to RabbitMQ, at least once. The forwarder runs until it receives
 SIGTERM or Ctrl-C.
 
@@ -81,36 +84,67 @@ so expose them only to your process supervisor and Prometheus:
 			"forward --exchange events --listen :9464", "Publish to an exchange, and serve health checks and metrics",
 			"forward --amqp-url amqps://rabbit-1,rabbit-2/shop --amqp-credentials-file /run/secrets/rabbitmq", "Connect to a cluster",
 		),
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			addBrokerSecrets(app, c.URL)
-			if c.Topics, err = topicFilter(app, cmd.Flags()); err != nil {
+
+			topics, err := topicFilter(app, cmd.Flags())
+			if err != nil {
 				return err
 			}
-			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error { return runForwarder(ctx, app, db, c) })
+			c.Topics = topics
+
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+				return runForwarder(ctx, app, db, c)
+			})
 		},
 	}
-	f := cmd.Flags()
-	f.StringVar(&c.URL, "amqp-url", "", "RabbitMQ URL, such as amqp://user:password@host:5672/; for a cluster, separate several URLs or hosts with commas")
+
+	c.addFlags(cmd.Flags())
+	return cmd
+}
+
+// addFlags defines the flags of forward. The environment or the settings file can also set each of them.
+func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&c.URL, "amqp-url", "",
+		"RabbitMQ URL, such as amqp://user:password@host:5672/; for a cluster, separate several URLs or hosts with commas")
 	c.files.addFlags(f)
 	addTopicFlags(f)
-	f.StringVar(&c.Exchange, "exchange", "", "exchange to publish to; "+TopicPlaceholder+" is replaced by the topic (default: the default exchange)")
-	f.StringVar(&c.routingKey, "routing-key", TopicPlaceholder, "routing key, which is the queue name on the default exchange; "+TopicPlaceholder+" is replaced by the topic")
-	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false, "treat a message as published even if it is not routed to any queue")
-	f.StringVar(&c.listen, "listen", "", "address on which to serve /healthz, /readyz and /metrics, such as :9464 (default: disabled)")
+	f.StringVar(
+		&c.Exchange,
+		"exchange",
+		"",
+		"exchange to publish to; "+TopicPlaceholder+" is replaced by the topic (default: the default exchange)",
+	)
+	f.StringVar(
+		&c.routingKey,
+		"routing-key",
+		TopicPlaceholder,
+		"routing key, which is the queue name on the default exchange; "+TopicPlaceholder+" is replaced by the topic",
+	)
+	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false,
+		"treat a message as published even if it is not routed to any queue")
+	f.StringVar(&c.listen, "listen", "",
+		"address on which to serve /healthz, /readyz and /metrics, such as :9464 (default: disabled)")
 	f.StringVar(&c.level, "log-level", "info", "minimum log level: debug, info, warn or error")
-	f.StringVar(&c.Owner, "owner", "", "name recorded on the rows that this forwarder leases (default: host name, process ID and a random suffix)")
+	f.StringVar(&c.Owner, "owner", "",
+		"name recorded on the rows that this forwarder leases (default: host name, process ID and a random suffix)")
 	f.IntVar(&c.Batch, "batch", 200, "maximum number of messages to claim per query, 1 to 10000")
 	f.IntVar(&c.Workers, "workers", 100, "maximum number of messages to publish concurrently, 1 to 10000")
 	f.DurationVar(&c.Poll, "poll", time.Second, "maximum interval between polls for new messages, at least 1ms")
-	f.DurationVar(&c.Lease, "lease", time.Minute, "how long a claim on a message lasts unless it is renewed, at least 100ms")
+	f.DurationVar(&c.Lease, "lease", time.Minute,
+		"how long a claim on a message lasts unless it is renewed, at least 100ms")
 	f.DurationVar(&c.PublishTimeout, "publish-timeout", 30*time.Second, "timeout for publishing one message, at least 1ms")
-	f.DurationVar(&c.DrainTimeout, "drain-timeout", 10*time.Second, "how long shutdown waits for publishes in progress, at least 1ms")
-	f.IntVar(&c.MaxRejections, "max-rejections", 0, "number of broker rejections after which a message is dead, 1 to 1000000 (default 5); unless you set it, errors of unknown cause are retried for about 3 hours")
+	f.DurationVar(&c.DrainTimeout, "drain-timeout", 10*time.Second,
+		"how long shutdown waits for publishes in progress, at least 1ms")
+	f.IntVar(&c.MaxRejections, "max-rejections", 0,
+		"number of broker rejections after which a message is dead, 1 to 1000000 (default 5); unless you set it, errors of unknown cause are retried for about 3 hours")
 	f.BoolVar(&c.DeleteForwarded, "delete-forwarded", false, "delete messages as soon as they are published")
-	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour, "how long to retain published messages; 0 retains them indefinitely")
-	c.keepDead = config.AgeFlag(f, "keep-dead", 30*24*time.Hour, "how long to retain dead messages; 0 retains them indefinitely")
+	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour,
+		"how long to retain published messages; 0 retains them indefinitely")
+	c.keepDead = config.AgeFlag(f, "keep-dead", 30*24*time.Hour,
+		"how long to retain dead messages; 0 retains them indefinitely")
+
 	f.VisitAll(config.BindEnv)
-	return cmd
 }
 
 func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardConfig) (err error) {
@@ -121,7 +155,8 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 
 	for name, pattern := range map[string]string{"exchange": c.Exchange, "routing-key": c.routingKey} {
 		if n := len(strings.ReplaceAll(pattern, TopicPlaceholder, "")); n > MaxNameLength {
-			return cli.Usagef("%s is %d bytes long; the limit is %d (length measured without "+TopicPlaceholder+")", app.Source(name), n, MaxNameLength)
+			return cli.Usagef("%s is %d bytes long; the limit is %d (length measured without "+TopicPlaceholder+")",
+				app.Source(name), n, MaxNameLength)
 		}
 	}
 
@@ -176,7 +211,11 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		}
 	})
 
-	policy := outboxstore.PurgePolicy{Forwarded: time.Duration(*c.keepForwarded), Dead: time.Duration(*c.keepDead), Chunk: database.PurgeChunk}
+	policy := outboxstore.PurgePolicy{
+		Forwarded: time.Duration(*c.keepForwarded),
+		Dead:      time.Duration(*c.keepDead),
+		Chunk:     database.PurgeChunk,
+	}
 	wg.Go(func() { purgeLoop(background, db.Outbox, policy, metrics.provider, logger) })
 	logForwarderStarted.Log(logger, watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)

@@ -18,11 +18,18 @@ import (
 )
 
 // brokerFiles holds the paths of the files that are read for each connection to RabbitMQ.
-type brokerFiles struct{ credentials, ca, cert, key string }
+type brokerFiles struct {
+	credentials string
+	ca          string
+	cert        string
+	key         string
+}
 
 func (b *brokerFiles) addFlags(f *pflag.FlagSet) {
-	f.StringVar(&b.credentials, "amqp-credentials-file", "", "file that contains user:password on one line without percent-encoding, read for each connection (default: the credentials in the URL)")
-	f.StringVar(&b.ca, "amqp-ca-file", "", "PEM file of the CA certificates that verify RabbitMQ, read for each connection (default: the system's)")
+	f.StringVar(&b.credentials, "amqp-credentials-file", "",
+		"file that contains user:password on one line without percent-encoding, read for each connection (default: the credentials in the URL)")
+	f.StringVar(&b.ca, "amqp-ca-file", "",
+		"PEM file of the CA certificates that verify RabbitMQ, read for each connection (default: the system's)")
 	f.StringVar(&b.cert, "amqp-cert-file", "", "PEM file of the TLS client certificate, read for each connection")
 	f.StringVar(&b.key, "amqp-key-file", "", "PEM file of the client certificate's private key, read for each connection")
 }
@@ -31,7 +38,9 @@ func (b *brokerFiles) addFlags(f *pflag.FlagSet) {
 // log lines can name the node.
 func addBrokerSecrets(app *cli.App, list string) {
 	for _, address := range amqpurl.Split(list) {
-		if u, err := url.Parse(address); err != nil || u.Redacted() != u.String() {
+		u, err := url.Parse(address)
+		mayHavePassword := err != nil || u.Redacted() != u.String()
+		if mayHavePassword {
 			app.Secrets.Add(address)
 		}
 	}
@@ -46,11 +55,7 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 	}
 
 	if b.ca != "" {
-		pem, err := input.ReadFile(b.ca, input.MaxSettings)
-		if err == nil && !x509.NewCertPool().AppendCertsFromPEM(pem) {
-			err = errors.New("the file contains no PEM certificate")
-		}
-		if err != nil {
+		if err := b.checkCA(); err != nil {
 			return cli.Usagef("%s cannot be used: %w", app.Source("amqp-ca-file"), withoutPath(err))
 		}
 	}
@@ -67,10 +72,23 @@ func (b *brokerFiles) check(app *cli.App, list string) error {
 		}
 	}
 
-	if b.ca+b.cert != "" && strings.HasPrefix(strings.ToLower(amqpurl.Split(list)[0]), "amqp://") {
+	hasTLSFiles := b.ca != "" || b.cert != ""
+	if hasTLSFiles && strings.HasPrefix(strings.ToLower(amqpurl.Split(list)[0]), "amqp://") {
 		return cli.Usagef("%s starts with amqp://, which does not use the TLS files; use amqps://", app.Source("amqp-url"))
 	}
 
+	return nil
+}
+
+func (b *brokerFiles) checkCA() error {
+	pem, err := input.ReadFile(b.ca, input.MaxSettings)
+	if err != nil {
+		return err
+	}
+
+	if !x509.NewCertPool().AppendCertsFromPEM(pem) {
+		return errors.New("the file contains no PEM certificate")
+	}
 	return nil
 }
 

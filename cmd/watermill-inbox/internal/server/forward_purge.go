@@ -17,12 +17,25 @@ import (
 const purgeInterval = 5 * time.Minute
 
 // purgeLoop periodically deletes outbox messages past their retention, until ctx is canceled.
-func purgeLoop(ctx context.Context, outbox *outboxstore.Store, policy outboxstore.PurgePolicy, provider metric.MeterProvider, logger watermill.LoggerAdapter) {
-	_ = purge.Loop{ // Run passes its errors to Failed
-		Every: purgeInterval, Chunk: policy.Chunk, Pace: purge.NewPace(outbox.UnitOfWork()),
+func purgeLoop(
+	ctx context.Context,
+	outbox *outboxstore.Store,
+	policy outboxstore.PurgePolicy,
+	provider metric.MeterProvider,
+	logger watermill.LoggerAdapter,
+) {
+	retention := purge.Retention{Forwarded: policy.Forwarded, Dead: policy.Dead}
+	loop := purge.Loop{
+		Every:    purgeInterval,
+		Chunk:    policy.Chunk,
+		Pace:     purge.NewPace(outbox.UnitOfWork()),
 		Purge:    func(ctx context.Context) (int64, error) { return outbox.Purge(ctx, policy) },
-		Lag:      storeapi.OutboxOf(outbox).PurgeLag.For(purge.Retention{Forwarded: policy.Forwarded, Dead: policy.Dead}),
+		Lag:      storeapi.OutboxOf(outbox).PurgeLag.For(retention),
 		Failed:   func(err error) { logPurgeFailed.Log(logger, err, nil) },
-		Provider: provider, Gauge: telemetry.OutboxPurgeLag, Purged: telemetry.NewPurged(provider).Outbox,
-	}.Run(ctx)
+		Provider: provider,
+		Gauge:    telemetry.OutboxPurgeLag,
+		Purged:   telemetry.NewPurged(provider).Outbox,
+	}
+
+	_ = loop.Run(ctx) // Run passes its errors to Failed
 }

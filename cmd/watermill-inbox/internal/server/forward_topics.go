@@ -22,17 +22,23 @@ func (l *topicList) Set(names string) error {
 }
 
 func addTopicFlags(f *pflag.FlagSet) {
-	f.Var(new(topicList), "topics", "publish only these topics, separated by commas; a trailing * matches a prefix (default: all topics)")
+	f.Var(new(topicList), "topics",
+		"publish only these topics, separated by commas; a trailing * matches a prefix (default: all topics)")
 	f.Var(new(topicList), "except-topics", "leave these topics to other forwarders; same format as --topics")
 }
 
 // topicFilter returns the filter that --topics and --except-topics describe.
 func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error) {
-	var filter storage.TopicFilter
-	for _, option := range []struct {
+	options := []struct {
 		flag   string
 		create func(...string) storage.TopicFilter
-	}{{"topics", storage.OnlyTopics}, {"except-topics", storage.ExceptTopics}} {
+	}{
+		{flag: "topics", create: storage.OnlyTopics},
+		{flag: "except-topics", create: storage.ExceptTopics},
+	}
+
+	var filter storage.TopicFilter
+	for _, option := range options {
 		flag := f.Lookup(option.flag)
 		if !flag.Changed {
 			continue
@@ -50,7 +56,8 @@ func topicFilter(app *cli.App, f *pflag.FlagSet) (outboxstore.TopicFilter, error
 
 		filter = filter.And(next)
 		if filter.None() {
-			return outboxstore.TopicFilter{}, cli.Usagef("%s leaves no topic to publish; exclude fewer topics", app.Source(option.flag))
+			return outboxstore.TopicFilter{}, cli.Usagef("%s leaves no topic to publish; exclude fewer topics",
+				app.Source(option.flag))
 		}
 	}
 

@@ -28,23 +28,38 @@ type httpServer struct {
 // listen binds the address immediately, so that an unusable address fails at startup.
 func listen(app *cli.App, address string, handler http.Handler) (*httpServer, error) {
 	listener, err := net.Listen("tcp", address)
-	var malformed *net.AddrError
-	var unknown *net.DNSError
-	switch {
-	case errors.As(err, &malformed), errors.As(err, &unknown) && unknown.IsNotFound:
-		example := ":9464"
-		if _, err := strconv.ParseUint(address, 10, 16); err == nil {
-			example = ":" + address
-		}
-		return nil, cli.Usagef("%s is %q, which is not a valid listen address; use HOST:PORT or :PORT, such as %s", app.Source("listen"), output.Clean(address, 64), example)
-	case err != nil: // not wrapped, or it would be classified as a database connection error
-		return nil, fmt.Errorf("%s cannot be used: %v; use a local address and a free port", app.Source("listen"), err) //nolint:errorlint // see above
+	if err != nil {
+		return nil, listenError(app, address, err)
 	}
 
-	return &httpServer{listener: listener, Server: http.Server{
-		Handler:           urllimit.Handler(handler),
-		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 15 * time.Second, IdleTimeout: time.Minute,
-	}}, nil
+	return &httpServer{
+		listener: listener,
+		Server: http.Server{
+			Handler:           urllimit.Handler(handler),
+			ReadHeaderTimeout: 5 * time.Second,
+			ReadTimeout:       30 * time.Second,
+			WriteTimeout:      15 * time.Second,
+			IdleTimeout:       time.Minute,
+		},
+	}, nil
+}
+
+// listenError explains why address cannot be bound. An invalid address is a usage error.
+func listenError(app *cli.App, address string, err error) error {
+	var malformed *net.AddrError
+	var lookup *net.DNSError
+	isUnknownHost := errors.As(err, &lookup) && lookup.IsNotFound
+	if errors.As(err, &malformed) || isUnknownHost {
+		example := ":9464"
+		if _, err := strconv.ParseUint(address, 10, 16); err == nil { // a port without its colon
+			example = ":" + address
+		}
+		return cli.Usagef("%s is %q, which is not a valid listen address; use HOST:PORT or :PORT, such as %s",
+			app.Source("listen"), output.Clean(address, output.MaxQuoted), example)
+	}
+
+	//nolint:errorlint // a wrapped error would be classified as a database connection error
+	return fmt.Errorf("%s cannot be used: %v; use a local address and a free port", app.Source("listen"), err)
 }
 
 func (s *httpServer) address() string { return s.listener.Addr().String() }
