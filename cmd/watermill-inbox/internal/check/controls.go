@@ -198,10 +198,10 @@ func controlGrants(db *database.DB, absent []string) []string {
 	return readWriteGrants(db, controlTablesExcept(db.Dialect.Names(), absent))
 }
 
-func readWriteOn(tables []probedTable) []privileges {
-	needed := make([]privileges, len(tables))
+func readWriteOn(tables []probedTable) []tablePrivileges {
+	needed := make([]tablePrivileges, len(tables))
 	for i, table := range tables {
-		needed[i] = privileges{table: table.name, needed: readWrite}
+		needed[i] = tablePrivileges{table: table.name, needed: readWrite}
 	}
 	return needed
 }

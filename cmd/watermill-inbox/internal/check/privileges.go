@@ -10,9 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// privileges lists the privileges that a service needs on a table. If sequence is set, the service
+// tablePrivileges lists the privileges that a service needs on a table. If sequence is set, the service
 // also needs USAGE on the table's sequence.
-type privileges struct {
+type tablePrivileges struct {
 	table    string
 	needed   []string
 	sequence bool
@@ -20,8 +20,8 @@ type privileges struct {
 
 var readWrite = []string{"SELECT", "INSERT", "UPDATE", "DELETE"}
 
-func requiredPrivileges(names dialect.Names) []privileges {
-	return []privileges{
+func requiredPrivileges(names dialect.Names) []tablePrivileges {
+	return []tablePrivileges{
 		{table: names.Inbox, needed: readWrite},
 		{table: names.Stored, needed: readWrite, sequence: true},
 		{table: names.Failures, needed: readWrite},
@@ -56,7 +56,7 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass("privileges")}
 }
 
-func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []privileges) (missing []string, err error) {
+func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []tablePrivileges) (missing []string, err error) {
 	names := db.Dialect.Names()
 	for _, p := range required {
 		table := qualifiedName(names, p.table)

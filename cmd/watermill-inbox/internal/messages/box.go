@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// controls lists the operator controls that the inbox and the outbox share.
-type controls interface {
+// controlStore lists the operator controls that the inbox and the outbox share.
+type controlStore interface {
 	Find(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error)
 	Pause(ctx context.Context, p inbox.Pause) (changed bool, err error)
 	Resume(ctx context.Context, name string) (changed bool, err error)
@@ -25,61 +25,61 @@ type controls interface {
 
 // messageBox describes the inbox or the outbox to the commands that work on both.
 type messageBox struct {
-	name     string // "inbox" or "outbox"
-	noun     string // "consumer" or "topic"
-	example  string // a consumer or topic for the help
-	prefixes bool   // whether a pause that ends in * matches a prefix
-	store    func(*database.DB) controls
-	names    func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
-	// problem describes what is wrong with the name of a pause, or returns "".
-	problem func(name string) string
+	name           string // "inbox" or "outbox"
+	noun           string // "consumer" or "topic"
+	example        string // a consumer or topic for the help
+	allowsPrefixes bool   // whether a pause that ends in * matches a prefix
+	store          func(*database.DB) controlStore
+	names          func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
+	// nameProblem describes what is wrong with the name of a pause, or returns "".
+	nameProblem func(name string) string
 	// identify returns the target for a message number. Its ID is empty if there is no such row.
-	identify func(ctx context.Context, db *database.DB, seq int64) (target, error)
+	identify func(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error)
 }
 
 var inboxBox = messageBox{
-	name:     "inbox",
-	noun:     "consumer",
-	example:  "billing",
-	store:    func(db *database.DB) controls { return db.Inbox },
-	names:    (*database.DB).Consumers,
-	problem:  rowformat.ConsumerProblem,
-	identify: identifyInboxRow,
+	name:        "inbox",
+	noun:        "consumer",
+	example:     "billing",
+	store:       func(db *database.DB) controlStore { return db.Inbox },
+	names:       (*database.DB).Consumers,
+	nameProblem: rowformat.ConsumerProblem,
+	identify:    identifyInboxRow,
 }
 
 var outboxBox = messageBox{
-	name:     "outbox",
-	noun:     "topic",
-	example:  "orders",
-	prefixes: true,
-	store:    func(db *database.DB) controls { return db.Outbox },
-	names:    (*database.DB).Topics,
-	problem:  func(name string) string { return storage.ExceptTopics(name).Fault() },
-	identify: identifyOutboxRow,
+	name:           "outbox",
+	noun:           "topic",
+	example:        "orders",
+	allowsPrefixes: true,
+	store:          func(db *database.DB) controlStore { return db.Outbox },
+	names:          (*database.DB).Topics,
+	nameProblem:    func(name string) string { return storage.ExceptTopics(name).Fault() },
+	identify:       identifyOutboxRow,
 }
 
-func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (target, error) {
+func identifyInboxRow(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error) {
 	row, err := readStoredRow(ctx, db, seq)
 	if err != nil {
-		return target{seq: seq}, err
+		return amendmentTarget{seq: seq}, err
 	}
 
 	// The original version of an edited message is a processed row whose consumer has a suffix.
 	consumer, hasSuffix := rowformat.OriginalOwner(rowformat.Consumer(row.Queue))
 	isOriginal := hasSuffix && row.State == "processed"
 
-	return target{seq: seq, name: consumer, id: row.MessageID, original: isOriginal}, nil
+	return amendmentTarget{seq: seq, name: consumer, id: row.MessageID, original: isOriginal}, nil
 }
 
-func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (target, error) {
+func identifyOutboxRow(ctx context.Context, db *database.DB, seq int64) (amendmentTarget, error) {
 	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1})
 	if err != nil {
-		return target{seq: seq}, err
+		return amendmentTarget{seq: seq}, err
 	}
 	if len(rows) == 0 || rows[0].Seq != seq {
-		return target{seq: seq}, nil
+		return amendmentTarget{seq: seq}, nil
 	}
 
 	m := newMessageJSON(rows[0].Envelope, messageParts{})
-	return target{seq: seq, name: m.Topic, id: m.MessageID, original: rows[0].State == outboxstore.Edited}, nil
+	return amendmentTarget{seq: seq, name: m.Topic, id: m.MessageID, original: rows[0].State == outboxstore.Edited}, nil
 }

@@ -58,7 +58,7 @@ func cancelHint(box string) string {
 }
 
 func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
-	var s selection
+	var s amendmentSelection
 
 	cmd := &cobra.Command{
 		Use:   "cancel [NUMBER...]",
@@ -79,7 +79,7 @@ func cancelCommand(app *cli.App, b messageBox) *cobra.Command {
 // amendment is one run of cancel or reschedule.
 type amendment struct {
 	box              messageBox
-	store            controls
+	store            controlStore
 	verb, participle string
 	due              time.Time // used by reschedule
 }
@@ -91,8 +91,7 @@ func runAmendment(
 	args []string,
 	app *cli.App,
 	b messageBox,
-	s selection,
-	due func(now time.Time) time.Time,
+	s amendmentSelection, due func(now time.Time) time.Time,
 ) error {
 	if err := s.parse(cmd, b, args); err != nil {
 		return err
@@ -121,11 +120,11 @@ func runAmendment(
 
 // isCandidate reports whether the store must decide about t. Passing it the ID of an edited
 // message's original would change the edited message instead.
-func (t target) isCandidate() bool { return t.finding.State != "" && !t.original }
+func (t amendmentTarget) isCandidate() bool { return t.finding.State != "" && !t.original }
 
 // confirm sets a.due, lists the messages with their states, and asks for confirmation.
-func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target, due func(now time.Time) time.Time) error {
-	candidates := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return !t.isCandidate() })
+func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendmentTarget, due func(now time.Time) time.Time) error {
+	candidates := slices.DeleteFunc(slices.Clone(targets), func(t amendmentTarget) bool { return !t.isCandidate() })
 	if len(candidates) == 0 {
 		return app.CanConfirm() // a script that lacks --yes fails in the same way in every state
 	}
@@ -150,7 +149,7 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []target,
 }
 
 // run changes each message in its own transaction. After an error, it prints the results so far.
-func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) error {
+func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
 	result := amendmentsJSON{
 		changedJSON: changedJSON{Asked: len(targets)},
 		DueAt:       output.JSONTime(a.due),
@@ -192,7 +191,7 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []target) err
 }
 
 // apply changes one message and describes its state afterward.
-func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendmentJSON, changed bool, err error) {
+func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) (j amendmentJSON, changed bool, err error) {
 	before := t.finding.State
 	result := inbox.ChangeResult{State: before}
 	if t.isCandidate() {
@@ -233,7 +232,7 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t target) (j amendm
 	return j, changed, nil
 }
 
-func (a *amendment) describe(t target, result inbox.ChangeResult, changed bool) string {
+func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, changed bool) string {
 	state := t.finding.String()
 	if t.finding.State == "" {
 		state = "its state is " + string(result.State)

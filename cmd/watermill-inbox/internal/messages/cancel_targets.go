@@ -15,8 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// target is a message that cancel or reschedule selected.
-type target struct {
+// amendmentTarget is a message that cancel or reschedule selected.
+type amendmentTarget struct {
 	seq      int64  // 0 if the message was selected by ID
 	name, id string // name is the consumer or topic
 	original bool   // the row is the original version of an edited message
@@ -25,7 +25,7 @@ type target struct {
 }
 
 // label identifies the message in the way that the user selected it.
-func (t target) label() string {
+func (t amendmentTarget) label() string {
 	switch {
 	case t.seq == 0:
 		return fmt.Sprintf("ID %q", t.id)
@@ -35,15 +35,15 @@ func (t target) label() string {
 	return fmt.Sprintf("number %d (ID %q)", t.seq, t.id)
 }
 
-// selection holds the message numbers, or the values of --id and of --consumer or --topic. An
+// amendmentSelection holds the message numbers, or the values of --id and of --consumer or --topic. An
 // argument is never an ID, because an ID can look like a number.
-type selection struct {
+type amendmentSelection struct {
 	seqs []int64
 	ids  []string
 	name string
 }
 
-func (s *selection) addFlags(cmd *cobra.Command, b messageBox) {
+func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	cmd.Flags().StringArrayVar(&s.ids, "id", nil, "select a message by its ID instead of its number (repeatable)")
 	cmd.Flags().Var(
 		&onceValue{value: &s.name},
@@ -52,7 +52,7 @@ func (s *selection) addFlags(cmd *cobra.Command, b messageBox) {
 	)
 }
 
-func (s *selection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
+func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
 	timesNamed := cmd.Flags().Lookup(b.noun).Value.(*onceValue).times
 	named := timesNamed > 0
 	switch {
@@ -93,12 +93,12 @@ func textProblem(value string) string {
 }
 
 // targets looks up the selected messages.
-func (s *selection) targets(
+func (s *amendmentSelection) targets(
 	ctx context.Context,
 	app *cli.App,
 	db *database.DB,
 	b messageBox,
-) (targets []target, err error) {
+) (targets []amendmentTarget, err error) {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(s.seqs))) {
 		t, err := b.identify(ctx, db, seq)
 		if err != nil {
@@ -115,7 +115,7 @@ func (s *selection) targets(
 	for i, id := range s.ids {
 		isRepeated := slices.Index(s.ids, id) < i
 		if !isRepeated {
-			targets = append(targets, target{name: s.name, id: id})
+			targets = append(targets, amendmentTarget{name: s.name, id: id})
 		}
 	}
 
@@ -141,9 +141,9 @@ func (s *selection) targets(
 
 // rejectIfAlsoID returns a usage error if t's number is the ID of another message, because the user
 // may have meant that message.
-func (t target) rejectIfAlsoID(ctx context.Context, store controls) error {
+func (t amendmentTarget) rejectIfAlsoID(ctx context.Context, store controlStore) error {
 	number := strconv.FormatInt(t.seq, 10)
-	found, err := findOwn(ctx, store, inbox.Lookup{MessageID: number})
+	found, err := findWithoutReused(ctx, store, inbox.Lookup{MessageID: number})
 	if err != nil {
 		return err
 	}
@@ -161,12 +161,12 @@ func (t target) rejectIfAlsoID(ctx context.Context, store controls) error {
 
 // lookUp sets t.finding, and prefers one with the given state. It returns the consumers or topics
 // that have the ID. If there is exactly one, it is the default of t.name.
-func (t *target) lookUp(ctx context.Context, store controls, prefer inbox.State) (names []string, err error) {
+func (t *amendmentTarget) lookUp(ctx context.Context, store controlStore, prefer inbox.State) (names []string, err error) {
 	if t.id == "" {
 		return nil, nil
 	}
 
-	found, err := findOwn(ctx, store, inbox.Lookup{MessageID: t.id})
+	found, err := findWithoutReused(ctx, store, inbox.Lookup{MessageID: t.id})
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", t.label(), err)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 )
 
-// setFilters returns the flags on the command line whose value is a [cli.Filter].
-func setFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
+// givenFilters returns the flags on the command line whose value is a [cli.Filter].
+func givenFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if _, isFilter := flag.Value.(*cli.Filter); isFilter {
 			flags = append(flags, flag)
@@ -24,7 +24,7 @@ func setFilters(cmd *cobra.Command) (flags []*pflag.Flag) {
 // rejectEmptyFilters protects a deletion from an unset variable in a script, which would widen the
 // selection. Spaces count as empty, because --error "$A $B" would match nearly every error.
 func rejectEmptyFilters(cmd *cobra.Command) error {
-	for _, flag := range setFilters(cmd) {
+	for _, flag := range givenFilters(cmd) {
 		value := flag.Value.String()
 		if strings.TrimSpace(cli.RemoveStray(value)) != "" {
 			continue
@@ -47,7 +47,7 @@ func rejectEmptyFilters(cmd *cobra.Command) error {
 // warnAboutFilters reports the values that do not apply. Call it after validating the command line,
 // because some commands reject an empty filter.
 func warnAboutFilters(app *cli.App, cmd *cobra.Command) {
-	for _, flag := range setFilters(cmd) {
+	for _, flag := range givenFilters(cmd) {
 		empty := flag.Value.String() == ""
 		overridden := flag.Value.(*cli.Filter).Overridden
 

@@ -267,7 +267,7 @@ func unstoredFailures(
 			continue
 		}
 
-		found, err := findOwn(ctx, db.Inbox, l)
+		found, err := findWithoutReused(ctx, db.Inbox, l)
 		if err != nil {
 			return nil, false, err
 		}
@@ -346,7 +346,7 @@ func showRetries(
 				m.MessageID,
 				row.Attempts,
 				output.Time(row.Envelope.DueAt),
-				errorCell(realError(row.LastError)),
+				errorCell(withoutPlaceholder(row.LastError)),
 			)
 		}
 		for _, record := range unstored {

@@ -101,7 +101,7 @@ func (l storedList) read(
 				return nil, err
 			}
 
-			row, err := current(ctx, db, stored)
+			row, err := currentFinding(ctx, db, stored)
 			if err != nil {
 				return nil, err
 			}
@@ -251,15 +251,15 @@ func (l storedList) candidates(
 	return page, optional.IgnoreUnsupported(err)
 }
 
-// current returns the result of Find for a stored row, or the zero value if there is none. A
+// currentFinding returns the result of Find for a stored row, or the zero value if there is none. A
 // redelivery from the broker may have superseded the row.
-func current(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Finding, error) {
+func currentFinding(ctx context.Context, db *database.DB, row inbox.Finding) (inbox.Finding, error) {
 	l := inbox.Lookup{Consumer: row.Consumer, MessageID: row.MessageID}
 	if l.Validate() != nil {
 		return row, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
 
-	found, err := findOwn(ctx, db.Inbox, l)
+	found, err := findWithoutReused(ctx, db.Inbox, l)
 	for _, f := range found {
 		// A finding without a number describes a delivery from the broker.
 		supersedes := f.Seq == 0 && row.State != inbox.StateEdited

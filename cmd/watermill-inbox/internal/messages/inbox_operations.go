@@ -36,17 +36,17 @@ To replay such a row, give its number.`
 
 func inboxReplay(db *database.DB) operation {
 	return operation{
-		action:       "replay %s",
-		participle:   "replayed",
-		wanted:       stateDead,
-		accepts:      isDead,
-		removes:      true,
-		guardsReused: true,
-		apply:        db.Inbox.ReplayDead,
-		page:         deadPager(db),
-		changedHint:  pollingHint,
-		pauseHint:    pauseHint(db),
-		refusedHint:  "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
+		action:        "replay %s",
+		participle:    "replayed",
+		wanted:        stateDead,
+		accepts:       isDead,
+		removesNumber: true,
+		guardsReused:  true,
+		apply:         db.Inbox.ReplayDead,
+		listInbox:     deadPager(db),
+		changedHint:   pollingHint,
+		pauseHint:     pauseHint(db),
+		refusedHint:   "A dead message cannot be replayed while it is locked by a delivery in progress or while a copy of it is retrying. A replay is also refused if the consumer has a deduplication record with the same ID or idempotency key.",
 	}
 }
 
@@ -56,15 +56,15 @@ func inboxDiscardCommand(app *cli.App) *cobra.Command {
 
 	discard := func(db *database.DB) operation {
 		return operation{
-			action:      "permanently delete %s",
-			participle:  "deleted",
-			wanted:      stateDead,
-			accepts:     hasDeadRow,
-			removes:     true,
-			apply:       db.Inbox.DiscardDead,
-			page:        deadPager(db),
-			refusedHint: lockedHint,
-			cancelHint:  cancelHint("inbox"),
+			action:        "permanently delete %s",
+			participle:    "deleted",
+			wanted:        stateDead,
+			accepts:       hasDeadRow,
+			removesNumber: true,
+			apply:         db.Inbox.DiscardDead,
+			listInbox:     deadPager(db),
+			refusedHint:   lockedHint,
+			cancelHint:    cancelHint("inbox"),
 		}
 	}
 
@@ -155,7 +155,7 @@ Without --failed, this command also applies to replayed messages that were resch
 			wanted:      stateRetrying,
 			accepts:     isDelayed,
 			apply:       db.Inbox.RetryNow,
-			page:        waitingPager(db),
+			listInbox:   waitingPager(db),
 			refusedHint: lockedHint,
 			changedHint: pollingHint,
 			pauseHint:   pauseHint(db),
@@ -190,16 +190,16 @@ To see which messages --all selects, run "inbox list --state waiting".`
 	failed := new(bool)
 	giveUp := func(db *database.DB) operation {
 		return operation{
-			action:      "mark %s as dead",
-			participle:  "marked as dead",
-			wanted:      stateRetrying,
-			apply:       db.Inbox.GiveUp,
-			page:        waitingPager(db),
-			lastFirst:   true,
-			accepts:     func(s rowStatus) bool { return s.waiting },
-			refusedHint: lockedHint,
-			changedHint: pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,
-			failedFlag:  failed,
+			action:        "mark %s as dead",
+			participle:    "marked as dead",
+			wanted:        stateRetrying,
+			apply:         db.Inbox.GiveUp,
+			listInbox:     waitingPager(db),
+			lastPageFirst: true,
+			accepts:       func(s rowStatus) bool { return s.waiting },
+			refusedHint:   lockedHint,
+			changedHint:   pollingHint + "\n" + `Run "watermill-inbox inbox list" to see the dead messages.`,
+			failedFlag:    failed,
 		}
 	}
 
@@ -241,7 +241,7 @@ func inboxOperationCommand(
 				f := filter()
 				f.After = after
 				f.Limit = inboxstore.MaxPage
-				return o.page(ctx, f)
+				return o.listInbox(ctx, f)
 			}
 
 			return runOperation(ctx, app, cmd, o, seqs)

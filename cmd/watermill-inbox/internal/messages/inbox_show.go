@@ -119,7 +119,7 @@ func showWaiting(app *cli.App, j waitingJSON, row inboxstore.WaitingRow, state s
 		output.Field(w, "attempts", j.Attempts)
 		output.Field(w, "due at", output.Time(row.Envelope.DueAt))
 		j.AttemptErrors.write(w)
-		output.Multiline(w, "last error", realError(j.LastError))
+		output.Multiline(w, "last error", withoutPlaceholder(j.LastError))
 		j.writePayload(w)
 	})
 }

@@ -132,9 +132,9 @@ func errorCell(text string) string {
 	return output.Truncate(lineBreaks.Replace(text))
 }
 
-// realError removes the placeholder of an inbox message that has never failed. The state says why
+// withoutPlaceholder removes the placeholder of an inbox message that has never failed. The state says why
 // such a message waits.
-func realError(text string) string {
+func withoutPlaceholder(text string) string {
 	if text == msgstate.NoError {
 		return ""
 	}

@@ -25,11 +25,11 @@ type operation struct {
 	wanted     string // the states that the operation applies to, such as "dead"
 	// accepts reports whether the operation applies to a row in its current state.
 	accepts func(rowStatus) bool
-	// removes is true if the operation deletes a row or moves it to a new number, so that the old
+	// removesNumber is true if the operation deletes a row or moves it to a new number, so that the old
 	// number is no longer found.
-	removes bool
-	// lastFirst is true if changing a row can unblock a later row, which a handler could then take.
-	lastFirst bool
+	removesNumber bool
+	// lastPageFirst is true if changing a row can unblock a later row, which a handler could then take.
+	lastPageFirst bool
 	// pagesByNumber is true if list can start after any number.
 	pagesByNumber bool
 	// search, if not nil, narrows the rows of list.
@@ -38,8 +38,8 @@ type operation struct {
 	list        func(ctx context.Context, after int64) ([]rowStatus, error)
 	read        func(ctx context.Context, seq int64) (rowStatus, error)
 	apply       func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
-	page        func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error) // inbox only
-	state       outboxstore.State                                                            // outbox only; defaults to dead
+	listInbox   func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error) // inbox only
+	outboxState outboxstore.State                                                            // outbox only; defaults to dead
 	refusedHint string                                                                       // why the store may leave an accepted row unchanged
 	dueHint     string                                                                       // printed if a skipped row is already due
 	cancelHint  string                                                                       // printed if a skipped row is pending or scheduled
@@ -202,7 +202,7 @@ func (o operation) applyPages(
 	pages := slices.Collect(slices.Chunk(seqs, outboxstore.MaxPage))
 	p := app.NewProgress(o.participle)
 
-	if o.lastFirst {
+	if o.lastPageFirst {
 		slices.Reverse(pages)
 	}
 

@@ -19,8 +19,8 @@ const maxReadSingly = 100
 type selectedRows struct {
 	asked     int
 	seqs      []int64 // the accepted rows, in ascending order
-	accepted  tally
-	healthy   tally // the accepted rows that have not failed
+	accepted  stateTally
+	healthy   stateTally // the accepted rows that have not failed
 	skipped   skippedRows
 	reused    []rowStatus     // the rows that guardsReused applies to
 	consumers map[string]bool // of the accepted rows
@@ -161,7 +161,7 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 		}
 
 		// A changed row has left the accepted states or, if the operation removes rows, no longer exists.
-		notRemoved := o.removes && row.state != ""
+		notRemoved := o.removesNumber && row.state != ""
 		if changed == 0 || o.accepts(row) || notRemoved {
 			rows = append(rows, row)
 		}
@@ -205,7 +205,7 @@ func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64,
 type skippedRows struct {
 	limit int
 	first []rowStatus
-	rest  tally
+	rest  stateTally
 }
 
 func (s *skippedRows) add(row rowStatus) {
@@ -216,15 +216,15 @@ func (s *skippedRows) add(row rowStatus) {
 	}
 }
 
-// tally counts rows by state.
-type tally struct {
+// stateTally counts rows by state.
+type stateTally struct {
 	n       int
 	states  []string // in order of appearance
 	counts  map[string]int
 	numbers []string // of the first rows
 }
 
-func (t *tally) add(row rowStatus) {
+func (t *stateTally) add(row rowStatus) {
 	t.n++
 	if t.n == 1 {
 		t.counts = map[string]int{}
@@ -240,7 +240,7 @@ func (t *tally) add(row rowStatus) {
 }
 
 // describe returns a text such as "1 scheduled and 2 retrying messages (numbers 4, 7, 9)".
-func (t *tally) describe() string {
+func (t *stateTally) describe() string {
 	states := convert(t.states, func(state string) string { return fmt.Sprintf("%d %s", t.counts[state], state) })
 	format := "%s messages (numbers %s)"
 	list := strings.Join(t.numbers, ", ")
@@ -256,7 +256,7 @@ func (t *tally) describe() string {
 
 // describeRows counts rows by state and lists their first numbers.
 func describeRows(rows []rowStatus) string {
-	var t tally
+	var t stateTally
 	for _, row := range rows {
 		t.add(row)
 	}

@@ -32,7 +32,7 @@ func newDeadRows(n int64) *deadRows {
 func (d *deadRows) replay(ctx context.Context, seqs ...int64) (stdout, stderr string, err error) {
 	status := func(seq int64) rowStatus { return rowStatus{seq: seq, state: stateDead} }
 	o := operation{
-		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removes: true, pagesByNumber: true,
+		action: "replay %s", participle: "replayed", wanted: stateDead, accepts: isDead, removesNumber: true, pagesByNumber: true,
 		list: func(_ context.Context, after int64) ([]rowStatus, error) {
 			d.queries++
 			i, _ := slices.BinarySearch(d.seqs, after+1)
@@ -113,7 +113,7 @@ func TestB7_CommandReadsRowsByThePage(t *testing.T) {
 
 func TestB7_GiveUpStartsWithTheLastPage(t *testing.T) {
 	var firsts []int64
-	o := operation{lastFirst: true, apply: func(_ context.Context, seqs ...int64) (outboxstore.Changed, error) {
+	o := operation{lastPageFirst: true, apply: func(_ context.Context, seqs ...int64) (outboxstore.Changed, error) {
 		firsts = append(firsts, seqs[0])
 		return outboxstore.Changed{Asked: len(seqs), Changed: len(seqs)}, nil
 	}}

@@ -162,12 +162,12 @@ func listOutbox(
 			return nil, err
 		}
 
-		named, err := withOutboxStatus(ctx, db, page...)
+		withStatus, err := withOutboxStatus(ctx, db, page...)
 		if err != nil {
 			return nil, err
 		}
 
-		for _, row := range named {
+		for _, row := range withStatus {
 			f.After = row.Seq
 			if keep != nil && !keep(row.status) {
 				continue

@@ -20,12 +20,12 @@ new number, and its rejection count is reset.`, outboxRequeue)
 
 func outboxRequeue(db *database.DB) operation {
 	return operation{
-		action:     "requeue %s",
-		participle: "requeued",
-		wanted:     stateDead,
-		accepts:    isDead,
-		removes:    true,
-		apply:      db.Outbox.Requeue,
+		action:        "requeue %s",
+		participle:    "requeued",
+		wanted:        stateDead,
+		accepts:       isDead,
+		removesNumber: true,
+		apply:         db.Outbox.Requeue,
 	}
 }
 
@@ -39,15 +39,15 @@ them early cannot be undone.`
 	failed := new(bool)
 	retry := func(db *database.DB) operation {
 		return operation{
-			action:     "publish %s ahead of schedule. This cannot be undone",
-			participle: "queued for publishing",
-			wanted:     "scheduled or retrying",
-			accepts:    isDelayed,
-			apply:      db.Outbox.RetryNow,
-			state:      outboxstore.Pending,
-			dueHint:    "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
-			warning:    "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
-			failedFlag: failed,
+			action:      "publish %s ahead of schedule. This cannot be undone",
+			participle:  "queued for publishing",
+			wanted:      "scheduled or retrying",
+			accepts:     isDelayed,
+			apply:       db.Outbox.RetryNow,
+			outboxState: outboxstore.Pending,
+			dueHint:     "If a due message is not published, check the forwarder, the broker, and earlier messages with the same ordering key.",
+			warning:     "Each retry uses an attempt. A message becomes dead if the broker rejects its last attempt.",
+			failedFlag:  failed,
 		}
 	}
 
@@ -61,13 +61,13 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 
 	discard := func(db *database.DB) operation {
 		return operation{
-			action:     "permanently delete %s",
-			participle: "deleted",
-			wanted:     stateDead,
-			accepts:    isDead,
-			removes:    true,
-			apply:      db.Outbox.Discard,
-			cancelHint: cancelHint("outbox"),
+			action:        "permanently delete %s",
+			participle:    "deleted",
+			wanted:        stateDead,
+			accepts:       isDead,
+			removesNumber: true,
+			apply:         db.Outbox.Discard,
+			cancelHint:    cancelHint("outbox"),
 		}
 	}
 
@@ -106,7 +106,7 @@ func outboxOperationCommand(
 
 			o.list = func(ctx context.Context, after int64) ([]rowStatus, error) {
 				f := filter()
-				f.State = cmp.Or(o.state, outboxstore.Dead)
+				f.State = cmp.Or(o.outboxState, outboxstore.Dead)
 				f.After = after
 				f.Limit = outboxstore.MaxPage
 				rows, err := listOutbox(ctx, db, f, o.accepts)

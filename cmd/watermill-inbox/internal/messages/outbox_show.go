@@ -35,7 +35,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
 
-			named, err := withOutboxStatus(ctx, db, row)
+			withStatus, err := withOutboxStatus(ctx, db, row)
 			if err != nil {
 				return fmt.Errorf("read message %d: %w", seqs[0], err)
 			}
@@ -47,7 +47,7 @@ func outboxShowCommand(app *cli.App) *cobra.Command {
 
 			return app.Print(j, func(w io.Writer) {
 				output.Field(w, "number", j.Seq)
-				output.Field(w, "state", named[0].status.state)
+				output.Field(w, "state", withStatus[0].status.state)
 				j.write(w)
 
 				if row.State != outboxstore.Edited { // the due time of an original is the time of the edit

@@ -49,7 +49,7 @@ func pauseCommand(app *cli.App, b messageBox) *cobra.Command {
 finish. Messages wait, and use no attempts. The consumer's name includes its service prefix, as in
 shop/billing.`
 	examples := []string{b.name + " pause " + b.example + ` --reason "incident 42"`, "Pause a " + b.noun}
-	if b.prefixes {
+	if b.allowsPrefixes {
 		long = `Stop every forwarder from publishing a topic within 5 seconds, until "outbox resume". Producers can
 still add messages. A name that ends in * is a prefix, and * alone pauses all topics.`
 		examples = append(examples, `outbox pause "orders.*"`, "Pause all topics with a prefix")
@@ -206,13 +206,13 @@ func (b messageBox) showPauseResult(
 func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 	if len(args) != 1 {
 		hint := ""
-		if b.prefixes && len(args) > 1 {
+		if b.allowsPrefixes && len(args) > 1 {
 			hint = "; quote a name that contains *, so that the shell does not expand it"
 		}
 		return cli.Usagef("%s requires exactly one %s%s", cmd.CommandPath(), b.noun, hint)
 	}
 
-	if problem := b.problem(args[0]); problem != "" {
+	if problem := b.nameProblem(args[0]); problem != "" {
 		if err := cli.RejectJoinedLines("the "+b.noun+" argument", args[0]); err != nil {
 			return err
 		}
@@ -225,7 +225,7 @@ func (b messageBox) oneName(cmd *cobra.Command, args []string) error {
 // matches reports whether the pause named pause applies to name.
 func (b messageBox) matches(pause, name string) bool {
 	prefix, isPrefix := strings.CutSuffix(pause, "*")
-	return pause == name || (b.prefixes && isPrefix && strings.HasPrefix(name, prefix))
+	return pause == name || (b.allowsPrefixes && isPrefix && strings.HasPrefix(name, prefix))
 }
 
 func (b messageBox) readPauses(ctx context.Context, db *database.DB) ([]pauseJSON, error) {

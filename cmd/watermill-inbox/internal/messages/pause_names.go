@@ -25,7 +25,7 @@ func (b messageBox) warnIfUnknown(
 	db *database.DB,
 	pause string,
 ) (unknown bool, suggestions []string) {
-	if b.prefixes && pause == "*" {
+	if b.allowsPrefixes && pause == "*" {
 		return false, nil
 	}
 
@@ -53,7 +53,7 @@ func (b messageBox) warnIfUnknown(
 
 	app.Notef("WARNING: the database has no messages of %s %q. If the name is wrong, this pause stops nothing.",
 		b.noun, pause)
-	if !b.prefixes && wanted != pause {
+	if !b.allowsPrefixes && wanted != pause {
 		app.Notef("A * is not a wildcard in a consumer's name. Pause each consumer separately.")
 	}
 

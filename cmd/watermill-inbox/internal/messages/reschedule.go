@@ -12,7 +12,7 @@ import (
 )
 
 func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
-	var s selection
+	var s amendmentSelection
 
 	cmd := &cobra.Command{
 		Use:   "reschedule [NUMBER...]",

@@ -36,9 +36,9 @@ func (o operation) warnOfReused(app *cli.App, rows []rowStatus) {
 	}
 }
 
-// findOwn looks up a message ID, and omits the "reused-" rows that Find lists with it. Their state
+// findWithoutReused looks up a message ID, and omits the "reused-" rows that Find lists with it. Their state
 // is not the message's state.
-func findOwn(ctx context.Context, store controls, l inbox.Lookup) ([]inbox.Finding, error) {
+func findWithoutReused(ctx context.Context, store controlStore, l inbox.Lookup) ([]inbox.Finding, error) {
 	found, err := store.Find(ctx, l)
 	found = slices.DeleteFunc(found, func(f inbox.Finding) bool {
 		return f.MessageID != l.MessageID && rowformat.IsReused(f.MessageID)

@@ -140,11 +140,11 @@ func readOutboxPayload(ctx context.Context, app *cli.App, db *database.DB, seq i
 	}
 
 	if row.Erased {
-		named, err := withOutboxStatus(ctx, db, row)
+		withStatus, err := withOutboxStatus(ctx, db, row)
 		if err != nil {
 			return nil, err
 		}
-		return nil, cannotShow(app, named[0].status)
+		return nil, cannotShow(app, withStatus[0].status)
 	}
 
 	return row.Envelope.Message.Payload, nil

@@ -190,12 +190,12 @@ func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatu
 		return rowStatus{seq: seq}, nil
 	}
 
-	named, err := withOutboxStatus(ctx, db, rows...)
+	withStatus, err := withOutboxStatus(ctx, db, rows...)
 	if err != nil {
 		return rowStatus{seq: seq}, err
 	}
 
-	return named[0].status, nil
+	return withStatus[0].status, nil
 }
 
 func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
@@ -223,7 +223,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	var found []inbox.Finding
 	lookup := inbox.Lookup{MessageID: row.MessageID, Consumer: rowformat.Consumer(row.Queue)}
 	if lookup.Validate() == nil { // a row with an invalid ID cannot be looked up
-		found, err = findOwn(ctx, db.Inbox, lookup)
+		found, err = findWithoutReused(ctx, db.Inbox, lookup)
 		if err != nil {
 			return s, err
 		}
@@ -263,7 +263,7 @@ func withMarks(ctx context.Context, db *database.DB, s rowStatus, row msgrow.Row
 		return s, nil //nolint:nilerr // a row with an invalid ID cannot be looked up
 	}
 
-	found, err := findOwn(ctx, db.Inbox, l)
+	found, err := findWithoutReused(ctx, db.Inbox, l)
 	for _, f := range found {
 		isItsRecord := f.State == inbox.StateHandled && f.Consumer == rowformat.Consumer(row.Queue)
 		if f.Seq == s.seq || isItsRecord {
