@@ -193,46 +193,10 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 	return absent, nil
 }
 
-// controlGrants returns the statements that grant the privileges on the optional tables, except absent.
-func controlGrants(db *database.DB, absent []string) []string {
-	return readWriteGrants(db, controlTablesExcept(db.Dialect.Names(), absent))
-}
-
 func readWriteOn(tables []probedTable) []tablePrivileges {
 	needed := make([]tablePrivileges, len(tables))
 	for i, table := range tables {
 		needed[i] = tablePrivileges{table: table.name, needed: readWrite}
 	}
 	return needed
-}
-
-func readWriteGrants(db *database.DB, tables []probedTable) []string {
-	names := db.Dialect.Names()
-	if db.Dialect.Name == dialect.MySQL.Name {
-		return mysqlGrants(names, tables)
-	}
-
-	quoted := make([]string, len(tables))
-	for i, table := range tables {
-		quoted[i] = qualifiedName(names, table.name)
-	}
-
-	return []string{"GRANT SELECT, INSERT, UPDATE, DELETE ON " + strings.Join(quoted, ", ") + " TO <role>"}
-}
-
-// withControlGrants joins statements into a script. It appends the grants on the optional
-// tables, unless a table is known to be absent. They come last, so that the other statements
-// still take effect if they fail.
-func withControlGrants(ctx context.Context, db *database.DB, statements []string) string {
-	absent, _ := absentControlTables(ctx, db)
-	hasMainTables := len(absent) == 0 || minorTables(db.Dialect.Names())[absent[0]] != (minorTable{})
-	if hasMainTables {
-		statements = append(statements, controlGrants(db, absent)...)
-	}
-
-	if exists, _ := db.HasThrottleTables(ctx); exists {
-		statements = append(statements, readWriteGrants(db, throttleTables(db.Dialect.Names()))...)
-	}
-
-	return strings.Join(statements, "; ") + ";"
 }

@@ -136,14 +136,6 @@ func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass("privileges")}
 }
 
-func mysqlGrants(names dialect.Names, tables []probedTable) (grants []string) {
-	for _, table := range tables {
-		quoted := qualifiedMySQLName(names, table.name)
-		grants = append(grants, "GRANT SELECT, INSERT, UPDATE, DELETE ON "+quoted+" TO <user>")
-	}
-	return grants
-}
-
 // mysqlProbes are statements that need one privilege and change no row. Each format takes a table and a column.
 var mysqlProbes = []struct{ privilege, format string }{
 	{privilege: "SELECT", format: "SELECT 1 FROM %[1]s WHERE false"},

@@ -3,7 +3,6 @@ package check
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
@@ -84,34 +83,6 @@ func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []
 	}
 
 	return missing, nil
-}
-
-// grantStatements returns the SQL that grants a role all required privileges.
-func grantStatements(ctx context.Context, db *database.DB) string {
-	names := db.Dialect.Names()
-
-	var writable, sequenceGrants []string
-	for _, p := range requiredPrivileges(names) {
-		if slices.Contains(p.needed, "INSERT") {
-			writable = append(writable, qualifiedName(names, p.table))
-		}
-		if p.sequence {
-			sequence := qualifiedName(names, p.table+"_seq_seq")
-			sequenceGrants = append(sequenceGrants, fmt.Sprintf("GRANT USAGE ON SEQUENCE %s TO <role>", sequence))
-		}
-	}
-
-	var statements []string
-	if names.Schema != "" {
-		statements = append(statements, "GRANT USAGE ON SCHEMA "+quoteIdentifier(names.Schema)+" TO <role>")
-	}
-	statements = append(statements,
-		"GRANT SELECT, INSERT, UPDATE, DELETE ON "+strings.Join(writable, ", ")+" TO <role>",
-		"GRANT SELECT ON "+qualifiedName(names, names.Version)+" TO <role>",
-	)
-	statements = append(statements, sequenceGrants...)
-
-	return withControlGrants(ctx, db, statements)
 }
 
 // qualifiedName returns the quoted table name with its schema. Validated names contain no quotes,

@@ -5,19 +5,14 @@ package database
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
-	"regexp"
-	"strings"
 
 	_ "modernc.org/sqlite" // SQLite, without cgo
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/input"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/secrets"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -40,106 +35,6 @@ const maxConnections = 4
 
 // PurgeChunk is the number of rows of each kind that a purge deletes per transaction.
 const PurgeChunk = 1000
-
-// Address is a parsed connection string.
-type Address struct {
-	driver, DSN string
-	connector   driver.Connector // PostgreSQL only; replaces driver and DSN
-	file        string           // SQLite only; the path as given
-	Dialect     dialect.Dialect
-}
-
-// secondURL detects a list of several URLs, which must be rejected. The driver would send the
-// second URL as part of the database name. A server error could then quote part of that URL's
-// password, which redaction would not recognize.
-var secondURL = regexp.MustCompile(`(?i)[,;\s](postgres|postgresql|mysql|mariadb)://`)
-
-// ParseAddress parses app.DSN. Errors omit the connection string, which may contain a password.
-func ParseAddress(app *cli.App) (Address, error) {
-	scheme, _, isURL := strings.Cut(app.DSN, "://")
-	_, isMySQLDSN := secrets.MySQLPassword(app.DSN)
-	scheme = strings.ToLower(scheme)
-	switch {
-	case app.DSN == "":
-		return Address{}, cli.Usagef("no database is configured; set --dsn or %s to postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file",
-			cli.EnvName("dsn"))
-	case isURL && secondURL.MatchString(app.DSN):
-		return Address{}, cli.Usagef("%s is a list of URLs; use one URL", app.Source("dsn"))
-	case isURL && (scheme == "postgres" || scheme == "postgresql"):
-		return parsePostgresURL(app)
-	case isURL && (scheme == "mysql" || scheme == "mariadb"):
-		return parseMySQLURL(app)
-	case keywordFormat.MatchString(app.DSN) && !semicolonFormat.MatchString(app.DSN):
-		return parsePostgres(app, app.DSN)
-	case isMySQLDSN:
-		return parseMySQLDSN(app)
-	case isURL && scheme != "file":
-		return Address{}, cli.Usagef("%s has an unsupported scheme; use postgres://…, mysql://…, PostgreSQL's host=… dbname=… or the path of a SQLite file",
-			app.Source("dsn"))
-	}
-
-	return parseSQLiteDSN(app)
-}
-
-// parseSQLiteDSN accepts a path or a DSN such as file:app.db?_txlock=immediate, with or without the
-// file: prefix. It adds the parameters that the library requires. The journal mode is left to the
-// application.
-func parseSQLiteDSN(app *cli.App) (Address, error) {
-	path, parameters, _ := strings.Cut(app.DSN, "?")
-	file := path
-	if !strings.HasPrefix(path, "file:") {
-		if strings.Contains(path, "=") {
-			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file",
-				app.Source("dsn"))
-		}
-
-		if !strings.Contains(parameters, "=") {
-			// the question mark is part of the file name
-			file = app.DSN
-			parameters = ""
-		}
-
-		path = "file:" + (&url.URL{Path: file}).EscapedPath()
-	}
-
-	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
-
-	if !strings.Contains(parameters, "_txlock=") {
-		parameters += "&_txlock=immediate"
-	}
-	if !strings.Contains(parameters, "busy_timeout") {
-		parameters += "&_pragma=busy_timeout(5000)"
-	}
-
-	return Address{
-		driver:  "sqlite",
-		DSN:     path + "?" + strings.TrimPrefix(parameters, "&"),
-		file:    file,
-		Dialect: dialect.SQLite,
-	}, nil
-}
-
-// fileMode matches the mode parameter of a SQLite DSN.
-var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
-
-// withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an
-// empty database. Read-only and in-memory modes are preserved.
-func (a Address) withoutCreate() Address {
-	if a.file == "" {
-		return a
-	}
-
-	// The last mode takes precedence.
-	if modes := fileMode.FindAllStringSubmatch(a.DSN, -1); len(modes) > 0 {
-		mode := modes[len(modes)-1][1]
-		if mode == "ro" || mode == "memory" {
-			return a
-		}
-	}
-
-	a.DSN += "&mode=rw"
-	return a
-}
 
 // Open opens the database and its stores. A missing SQLite file is created only if create is set.
 func Open(app *cli.App, create bool) (*DB, error) {

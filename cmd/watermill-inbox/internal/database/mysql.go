@@ -1,7 +1,6 @@
 package database
 
 import (
-	"database/sql"
 	"fmt"
 	"net"
 	"net/url"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
-	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 )
 
 // registeredName matches the driver's errors for the names of RegisterTLSConfig and RegisterServerPubKey.
@@ -90,23 +88,6 @@ func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	}
 
 	return Address{driver: "mysql", DSN: cfg.FormatDSN(), Dialect: dialect.MySQL}, nil
-}
-
-// connect opens the pool.
-func (a Address) connect() (*sql.DB, error) {
-	if a.connector != nil {
-		return sql.OpenDB(a.connector), nil
-	}
-
-	if a.Dialect.Name == dialect.MySQL.Name {
-		// Disable the driver's log, because the returned errors carry the same information.
-		if err := mysql.SetLogger(&mysql.NopLogger{}); err != nil {
-			return nil, err
-		}
-		return mysqluow.Open(a.DSN)
-	}
-
-	return sql.Open(a.driver, a.DSN)
 }
 
 // Server error numbers: https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html

@@ -84,14 +84,6 @@ func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []stri
 	return nil
 }
 
-// textProblem describes why value cannot be an ID, tenant, consumer or topic, or returns "".
-func textProblem(value string) string {
-	if value == "" {
-		return "is empty; set a value, or omit the flag"
-	}
-	return inbox.TextFault(value, inbox.MaxID)
-}
-
 // targets looks up the selected messages.
 func (s *amendmentSelection) targets(
 	ctx context.Context,

@@ -129,22 +129,6 @@ func erasureSelectors(cmd *cobra.Command) (string, error) {
 	return strings.Join(selectors, " "), nil
 }
 
-// onceValue is a string flag that counts its uses. An ordinary flag keeps only its last value, so
-// "--id a --id b" would appear to erase both messages.
-type onceValue struct {
-	value *string
-	times int
-}
-
-func (v *onceValue) Type() string   { return "string" }
-func (v *onceValue) String() string { return *v.value }
-
-func (v *onceValue) Set(value string) error {
-	*v.value = value
-	v.times++
-	return nil
-}
-
 func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Erasure, selectors string) error {
 	boxes := []messageBox{inboxBox, outboxBox}
 	switch {

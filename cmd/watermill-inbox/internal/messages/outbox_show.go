@@ -81,11 +81,3 @@ func notFound(app *cli.App, seq int64) error {
 	app.Notef("%s", renumberedHint)
 	return cli.ErrReported
 }
-
-// exactlyOneArg requires one argument. The error omits the arguments, which may be secrets.
-func exactlyOneArg(cmd *cobra.Command, args []string) error {
-	if len(args) != 1 {
-		return cli.Usagef("%s requires exactly one message number", cmd.CommandPath())
-	}
-	return nil
-}

@@ -1,14 +1,12 @@
 package messages
 
 import (
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/config"
-	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
 )
 
 func rescheduleCommand(app *cli.App, b messageBox) *cobra.Command {
@@ -47,32 +45,4 @@ position in its ordering key, so later messages with that key wait for it.` + b.
 	}
 
 	return app.WithYesFlag(cmd)
-}
-
-// parseTime parses a flag. Besides RFC 3339, it accepts a space instead of the T, a time without
-// seconds, and the shorter offsets that PostgreSQL and date(1) print.
-func parseTime(flag, text string) (time.Time, error) {
-	normal := strings.Replace(strings.ToUpper(strings.TrimSpace(text)), " ", "T", 1)
-	problem := "is not a valid time"
-	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02T15:04"} {
-		for _, zone := range []string{"Z07:00", "Z0700", "Z07"} {
-			t, err := time.Parse(layout+zone, normal)
-			if err != nil {
-				continue
-			}
-
-			if year := t.UTC().Year(); year < 1970 || year > 9999 {
-				return t, cli.Usagef("%s must be in the years 1970 to 9999, got year %d", flag, year)
-			}
-
-			return t, nil
-		}
-
-		if _, err := time.Parse(layout, normal); err == nil {
-			problem = "has no time zone"
-		}
-	}
-
-	return time.Time{}, cli.Usagef("%s %q %s; use RFC 3339 with Z for UTC or with an offset, as in 2030-03-02T10:00:00Z or 2030-03-02T10:00:00+01:00",
-		flag, output.Clean(text, output.MaxQuoted), problem)
 }

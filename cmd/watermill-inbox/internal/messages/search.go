@@ -7,116 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
-
-const (
-	payloadFlag    = "payload-contains"
-	metadataFlag   = "metadata"
-	ignoreCaseFlag = "ignore-case"
-)
-
-// searchHelp ends the help of both lists.
-const searchHelp = `
-
---payload-contains and --metadata search the stored messages that the state and the other filters
-select. The text is literal, and the search is exact by default. With --ignore-case, both flags ignore
-letter case, outer spaces and Unicode normalization; --error and the other filters stay exact.
-
-A JSON payload also matches with its escapes decoded, and with or without a space after its colons.
-Encrypted or compressed payloads cannot be searched.
-
-A search uses no index. It reads messages until it has --limit matches, and reports its progress on
-standard error. If you interrupt it, it reports its matches and the value of --after that continues it.`
-
-// searchText holds each value that a search flag was given.
-type searchText []string
-
-func (*searchText) Type() string { return "string" }
-
-// Set never fails, because the flag parser would quote the text in its error.
-func (t *searchText) Set(text string) error {
-	*t = append(*t, text)
-	return nil
-}
-
-// String hides the text from the audit line.
-func (t *searchText) String() string {
-	if len(*t) == 0 {
-		return ""
-	}
-	return "[hidden]"
-}
-
-// parse returns the text, or "" if the flag is not set.
-func (t *searchText) parse(flag string) (string, error) {
-	switch values := *t; {
-	case len(values) == 0:
-		return "", nil
-	case len(values) > 1:
-		return "", cli.Usagef("--%s is set %d times; set it once", flag, len(values))
-	case values[0] == "": // an unset variable in a script would select everything
-		return "", cli.Usagef("--%s is empty; set a value, or omit the flag", flag)
-	case values[0] != cli.RemoveStray(values[0]):
-		return "", cli.Usagef("--%s has a trailing carriage return or a byte order mark; save the script or list as plain UTF-8 with LF line endings",
-			flag)
-	default:
-		return values[0], nil
-	}
-}
-
-// IsSearchFlag reports whether a flag of cmd takes search text. The --metadata of edit does not.
-func IsSearchFlag(cmd *cobra.Command, flag string) bool {
-	return (flag == payloadFlag || flag == metadataFlag) && cmd.Flag(payloadFlag) != nil
-}
-
-// addSearchFlags defines the search flags. The query is valid when cmd runs.
-func addSearchFlags(cmd *cobra.Command) *search.Query {
-	var payload, metadata searchText
-	cmd.Flags().Var(&payload, payloadFlag,
-		"filter by literal text in the payload; case-sensitive unless --ignore-case is set")
-	cmd.Flags().Var(&metadata, metadataFlag, "filter by a whole metadata entry, as KEY=VALUE")
-	var q search.Query
-	cmd.Flags().BoolVar(&q.IgnoreCase, ignoreCaseFlag, false,
-		"make --payload-contains and --metadata ignore letter case, outer spaces and Unicode normalization")
-
-	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
-		q.Payload, err = payload.parse(payloadFlag)
-		if err != nil {
-			return err
-		}
-
-		q.Metadata, err = metadata.parse(metadataFlag)
-		if err != nil {
-			return err
-		}
-
-		if q.IgnoreCase && !q.Active() {
-			return cli.Usagef("--%s applies only to --%s and --%s; add one of them, or omit the flag",
-				ignoreCaseFlag, payloadFlag, metadataFlag)
-		}
-
-		if err := q.Validate("--"+payloadFlag, "--"+metadataFlag); err != nil {
-			return cli.Usagef("%w", err)
-		}
-
-		return nil
-	}
-
-	return &q
-}
-
-// searchKind names the kind of search that the flags of cmd select.
-func searchKind(cmd *cobra.Command) string {
-	ignoreCase, _ := cmd.Flags().GetBool(ignoreCaseFlag) // defined with the search flags
-	return search.Query{IgnoreCase: ignoreCase}.Kind()
-}
 
 // searcher applies a query to rows in order of their numbers. A nil searcher matches every row.
 type searcher struct {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
@@ -129,4 +131,32 @@ func schemaProblem(ctx context.Context, db *database.DB) (problem string, err er
 	}
 
 	return "", nil
+}
+
+func statusCommand(app *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Show whether the schema is up to date",
+		Args:  cli.NoArgs,
+		Long: `Show whether the schema is up to date.
+
+The exit code is 1 if the tables are missing or incompatible with this release.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+				return showStatus(ctx, app, db)
+			})
+		},
+	}
+}
+
+// showStatus prints the schema version and fails if the schema is incompatible with this release.
+func showStatus(ctx context.Context, app *cli.App, db *database.DB) error {
+	current, err := showVersion(ctx, app, db)
+	if err != nil {
+		return err
+	}
+	if !current {
+		return cli.ErrReported
+	}
+	return nil
 }

@@ -1,0 +1,104 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+var (
+	settingLine = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
+	smartQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
+	wideComment = regexp.MustCompile(`\p{Zs}+#`)
+	codeFence   = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
+	// documentMarker matches a YAML "---" or "..." line.
+	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`)
+	trailingComma  = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
+	openQuote      = regexp.MustCompile(`^[^:]*:\s*["']`)
+	yamlLine       = regexp.MustCompile(`^yaml: line (\d+):`)
+)
+
+// blank matches whitespace and the invisible characters in text copied from web pages.
+const blank = `[\s\p{Zs}\p{Cf}]*`
+
+// normalizeLines corrects unambiguous mistakes: indented settings, separators other than ": ",
+// smart quotes, code fences and leading document markers. It preserves line numbers.
+func normalizeLines(lines []string, known map[string]bool) []string {
+	inSettings := false
+	for i, line := range lines {
+		if match := settingLine.FindStringSubmatch(line); match != nil {
+			name := settingName(match[1])
+			if known[name] {
+				inSettings = true
+				lines[i] = name + ": " + normalizeValue(match[2])
+				continue
+			}
+		}
+
+		leadingMarker := !inSettings && documentMarker.MatchString(line)
+		if codeFence.MatchString(line) || leadingMarker {
+			lines[i] = ""
+		}
+	}
+
+	return lines
+}
+
+// normalizeValue makes the text after a setting's name valid YAML. It rewrites JSON escapes, Unicode
+// spaces before a comment, and smart quotes.
+func normalizeValue(value string) string {
+	if strings.HasPrefix(value, `"`) {
+		value = yamlEscapes(value)
+	} else if !strings.HasPrefix(value, "'") {
+		value = wideComment.ReplaceAllString(value, " #")
+	}
+
+	return smartQuotes.ReplaceAllString(value, `"$1"$2`)
+}
+
+// syntaxError converts a YAML parser error to one that names the faulty line. The parser's line
+// number can be too high, so it first looks for a line that fails to parse alone.
+func syntaxError(lines []string, err error) error {
+	for i, line := range lines {
+		if strings.HasPrefix(strings.TrimSpace(line), "{") {
+			break // JSON spans several lines
+		}
+		if trailingComma.MatchString(line) {
+			return fmt.Errorf("line %d ends with a comma; remove it, or enclose all settings in braces", i+1)
+		}
+		if strings.TrimLeft(line, " \t") != line {
+			continue // continuation of the previous line
+		}
+
+		var node yaml.Node
+		if err := yaml.Unmarshal([]byte(line), &node); err != nil {
+			return lineError(line, i+1, err)
+		}
+		if !node.IsZero() && node.Content[0].Kind != yaml.MappingNode {
+			return fmt.Errorf(noSettingFormat, i+1)
+		}
+	}
+
+	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
+		return fmt.Errorf("invalid YAML or JSON near line %s", m[1])
+	}
+
+	return errors.New("invalid YAML or JSON; write one setting per line, as in dsn: app.db")
+}
+
+// lineError explains err, the parser's error for a single line, without quoting the line.
+func lineError(line string, number int, err error) error {
+	switch {
+	case strings.Contains(err.Error(), "escape"), strings.Contains(err.Error(), "hexdecimal"): // the parser's spelling
+		return fmt.Errorf("line %d has an invalid escape sequence; double each backslash, or use single quotes", number)
+	case openQuote.MatchString(line):
+		return fmt.Errorf("line %d has unbalanced quotes", number)
+	default:
+		return fmt.Errorf("line %d has special characters; put its value in quotes", number)
+	}
+}
+
+const noSettingFormat = "line %d is not a key-value pair; write one setting per line, as in dsn: app.db"

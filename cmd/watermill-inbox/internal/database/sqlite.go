@@ -1,0 +1,70 @@
+package database
+
+import (
+	"net/url"
+	"regexp"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+// parseSQLiteDSN accepts a path or a DSN such as file:app.db?_txlock=immediate, with or without the
+// file: prefix. It adds the parameters that the library requires. The journal mode is left to the
+// application.
+func parseSQLiteDSN(app *cli.App) (Address, error) {
+	path, parameters, _ := strings.Cut(app.DSN, "?")
+	file := path
+	if !strings.HasPrefix(path, "file:") {
+		if strings.Contains(path, "=") {
+			return Address{}, cli.Usagef("%s has an unknown key=value format; use PostgreSQL's host=… dbname=…, a postgres://… or mysql://… URL, or file:… for a SQLite file",
+				app.Source("dsn"))
+		}
+
+		if !strings.Contains(parameters, "=") {
+			// the question mark is part of the file name
+			file = app.DSN
+			parameters = ""
+		}
+
+		path = "file:" + (&url.URL{Path: file}).EscapedPath()
+	}
+
+	path, _, _ = strings.Cut(path, "#") // SQLite ignores the fragment
+
+	if !strings.Contains(parameters, "_txlock=") {
+		parameters += "&_txlock=immediate"
+	}
+	if !strings.Contains(parameters, "busy_timeout") {
+		parameters += "&_pragma=busy_timeout(5000)"
+	}
+
+	return Address{
+		driver:  "sqlite",
+		DSN:     path + "?" + strings.TrimPrefix(parameters, "&"),
+		file:    file,
+		Dialect: dialect.SQLite,
+	}, nil
+}
+
+// fileMode matches the mode parameter of a SQLite DSN.
+var fileMode = regexp.MustCompile(`[?&]mode=([^&#]*)`)
+
+// withoutCreate prevents SQLite from creating the file, because a mistyped path would look like an
+// empty database. Read-only and in-memory modes are preserved.
+func (a Address) withoutCreate() Address {
+	if a.file == "" {
+		return a
+	}
+
+	// The last mode takes precedence.
+	if modes := fileMode.FindAllStringSubmatch(a.DSN, -1); len(modes) > 0 {
+		mode := modes[len(modes)-1][1]
+		if mode == "ro" || mode == "memory" {
+			return a
+		}
+	}
+
+	a.DSN += "&mode=rw"
+	return a
+}

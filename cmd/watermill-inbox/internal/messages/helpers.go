@@ -1,0 +1,23 @@
+package messages
+
+import (
+	"strconv"
+	"strings"
+)
+
+// convert returns the result of f for each row.
+func convert[Row, Result any](rows []Row, f func(Row) Result) []Result {
+	results := make([]Result, len(rows))
+	for i, row := range rows {
+		results[i] = f(row)
+	}
+	return results
+}
+
+// pluralize returns n followed by the plural noun, or by its singular if n is 1.
+func pluralize(n int, noun string) string {
+	if n == 1 {
+		noun = strings.TrimSuffix(noun, "s")
+	}
+	return strconv.Itoa(n) + " " + noun
+}

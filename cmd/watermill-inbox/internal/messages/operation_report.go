@@ -1,0 +1,105 @@
+package messages
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/output"
+)
+
+// explain returns a sentence that reports the state of an unchanged row, followed by outcome.
+func (o operation) explain(row rowStatus, outcome string) string {
+	switch {
+	case row.state == "":
+		return row.describe(o.wanted) + "."
+	case o.accepts(row):
+		return fmt.Sprintf("Message %d is still %s; %s.", row.seq, row.state, outcome)
+	case o.alreadyDue(row):
+		return fmt.Sprintf("Message %d is %s and already due; %s.", row.seq, row.state, outcome)
+	}
+
+	return row.describe(o.wanted) + "; " + outcome + "."
+}
+
+// alreadyDue reports whether o is a retry command that skips row because it is already due.
+func (o operation) alreadyDue(row rowStatus) bool {
+	return o.dueHint != "" && (isHealthyAndDue(row.state) || row.state == stateRetrying)
+}
+
+// reportSkipped explains up to limit rows that the operation does not apply to.
+func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outcome string) {
+	skipped := skippedRows{limit: limit}
+	for _, row := range rows {
+		skipped.add(row)
+	}
+	o.explainSkipped(app, skipped, outcome)
+}
+
+func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome string) {
+	for _, row := range skipped.first {
+		app.Notef("%s", o.explain(row, outcome))
+	}
+
+	if skipped.rest.n > 0 {
+		app.Notef("Also skipped: %s.", skipped.rest.describe())
+	}
+
+	// The hints depend only on the states.
+	rest := convert(skipped.rest.states, func(state string) rowStatus { return rowStatus{state: state} })
+	rows := slices.Concat(skipped.first, rest)
+	if slices.ContainsFunc(rows, o.alreadyDue) {
+		app.Notef("%s", o.dueHint)
+	}
+
+	isCancelable := func(s rowStatus) bool { return isHealthyAndDue(s.state) || s.state == stateScheduled }
+	if o.cancelHint != "" && slices.ContainsFunc(rows, isCancelable) {
+		app.Notef("%s", o.cancelHint)
+	}
+
+	o.noteRenumbering(app, rows)
+}
+
+const renumberedHint = "A message gets a new number when it is replayed or requeued. To look it up by message ID, run: watermill-inbox find ID"
+
+// noteRenumbering explains that a replayed or requeued message gets a new number. It prints this
+// hint if o applies to dead messages and one of rows was not found.
+func (o operation) noteRenumbering(app *cli.App, rows []rowStatus) {
+	if o.wanted == stateDead && slices.ContainsFunc(rows, func(row rowStatus) bool { return row.state == "" }) {
+		app.Notef("%s", renumberedHint)
+	}
+}
+
+// reportUnchanged reports the n messages that the store left unchanged after the user confirmed the
+// operation. It prints the state of those in rows, and only a count for the rest.
+func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int) {
+	for _, row := range rows {
+		app.Notef("%s", o.explain(row, "it was not "+o.participle))
+	}
+
+	if n != len(rows) {
+		rest := pluralize(n-len(rows), "messages")
+		if len(rows) == limit {
+			app.Notef("Also not %s: %s.", o.participle, rest)
+		} else { // findUnchanged had room for these rows, but did not find them
+			app.Notef("Another process changed %s before this command did.", rest)
+		}
+	}
+
+	if o.refusedHint != "" && slices.ContainsFunc(rows, o.accepts) {
+		app.Notef("%s", o.refusedHint)
+	}
+
+	o.noteRenumbering(app, rows)
+}
+
+func showChanged(app *cli.App, o operation, changed changedJSON) error {
+	return app.Print(changed, func(w io.Writer) {
+		line := fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle)
+		if changed.Skipped > 0 {
+			line += ", and " + pluralize(changed.Skipped, "reused- rows") + " skipped"
+		}
+		output.Row(w, line)
+	})
+}

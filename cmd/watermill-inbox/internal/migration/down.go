@@ -1,0 +1,86 @@
+package migration
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/cli"
+	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
+	"github.com/watermill-inbox/watermill-inbox/migrate"
+)
+
+func downCommand(app *cli.App) *cobra.Command {
+	const all = 0
+	var to int64
+	cmd := app.WithYesFlag(&cobra.Command{
+		Use:   "down",
+		Short: "Drop the tables, or roll back migrations with --to",
+		Args:  cli.NoArgs,
+		Long: `Drop the tables, including all messages and deduplication records.
+
+With --to, the command instead rolls back the migrations after the given number and keeps all
+messages. Rolling back migration 3 ends all pauses, and deletes the marks of canceled and erased
+messages.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("to") && to < 1 {
+				return cli.Usagef("--to: %d is out of range; use the number of the last migration to keep (1 or more), or omit --to to drop the tables and all messages",
+					to)
+			}
+
+			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
+				var err error
+				if to == all {
+					err = dropTables(ctx, app, db)
+				} else {
+					err = rollBackTo(ctx, app, db, to)
+				}
+				if err != nil {
+					return err
+				}
+
+				_, err = showVersion(ctx, app, db)
+				return err
+			})
+		},
+	})
+
+	cmd.Flags().Int64Var(&to, "to", all, "number of the last migration to keep, as shown by \"migrate print\"")
+	return cmd
+}
+
+func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
+	names := db.Dialect.Names()
+	err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
+		"All messages and deduplication records will be lost, so redelivered messages will be handled again",
+		names.Inbox, names.Stored, names.Failures, names.Outbox, names.Version)
+	if err != nil {
+		return err
+	}
+
+	return audited(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
+}
+
+func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
+	current, err := migrate.Version(ctx, db.DB, db.Dialect)
+	if err != nil {
+		return err
+	}
+
+	if current > 0 && current <= version {
+		app.Notef("Nothing to roll back: the latest applied migration is %d.", current)
+		return nil
+	}
+
+	if version < controlMigration && current >= controlMigration {
+		app.Notef("WARNING: rolling back migration 3 ends all pauses. The marks of canceled and erased messages are lost, so these messages " +
+			"will appear as processed or published. The activity counts, attempt errors and progress of recurring messages are also deleted.")
+	}
+
+	err = app.Confirm(ctx, "roll back the migrations after number %d. No messages will be deleted", version)
+	if err != nil {
+		return err
+	}
+
+	return audited(ctx, app, db, "migrate down", func() error { return migrate.BackTo(ctx, db.DB, db.Dialect, version) })
+}
