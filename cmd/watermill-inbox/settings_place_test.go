@@ -22,7 +22,8 @@ import (
 // The error for an invalid value names its source and describes the valid values.
 func TestEveryRefusedValueIsNamedByItsPlace(t *testing.T) {
 	long := strings.Repeat("x", 256)
-	const name, number = `is "Bad"; use lower-case letters`, "must be "
+	const name = `is "Bad"; use lower-case letters`
+	const number = "must be "
 	cases := map[string]struct{ value, fault string }{
 		"dsn":                   {"ftp://x", "has an unsupported scheme; use postgres://"},
 		"schema":                {"Bad", name},

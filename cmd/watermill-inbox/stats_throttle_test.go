@@ -16,7 +16,8 @@ func TestE11_StatsAndEraseOfAThrottledConsumer(t *testing.T) {
 	e.exec(t, `INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, due_at) VALUES ('billing', 'm', '', x'', '{}', 1);
 		INSERT INTO inbox_stored_throttles (consumer, limit_name, limited_at) VALUES ('billing', 'running', unixepoch() * 1000000);
 		INSERT INTO inbox_stored_rates VALUES ('billing', 'acme', 1, 1, 1)`)
-	const text, detail = "Throttled by the total concurrency limit", "No message has started under this limit."
+	const text = "Throttled by the total concurrency limit"
+	const detail = "No message has started under this limit."
 
 	e.expect(t, "stats", exitOK, text+": billing\n", detail)
 	require.Equal(t, []any{map[string]any{
