@@ -51,6 +51,7 @@ func cleanArguments(root *cobra.Command, typed []string) (args []string, selecto
 	return args, selectors, nil
 }
 
+// isUTF16 reports whether text starts with a UTF-16 byte order mark.
 func isUTF16(text string) bool {
 	return strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff")
 }
@@ -66,7 +67,9 @@ type argumentValue struct {
 // findValues returns the values on the command line of cmd. No shorthand flag takes a value.
 func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 	commandWords := strings.Count(cmd.CommandPath(), " ")
+
 	flagsEnded := false
+
 	for i := 0; i < len(typed); i++ {
 		arg := cli.RemoveStray(typed[i])
 		name, _, inline := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
@@ -96,6 +99,7 @@ func findValues(cmd *cobra.Command, typed []string) (values []argumentValue) {
 	return values
 }
 
+// namesFile reports whether v belongs to a flag that takes a path, and is, as typed, the name of an existing file.
 func (v argumentValue) namesFile() bool {
 	switch v.flag {
 	case "dsn", "config", "payload", "output", "amqp-credentials-file", "amqp-ca-file", "amqp-cert-file", "amqp-key-file":

@@ -77,6 +77,8 @@ func execute(ctx context.Context, app *cli.App, root *cobra.Command, typed []str
 	return root.ExecuteContextC(ctx)
 }
 
+// newRootCommand builds the tree of commands. It sets *started once cobra has accepted the command
+// line and the settings are loaded, so that run can tell cobra's errors from those of a command.
 func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 	root := cli.Group("watermill-inbox", "Inspect and manage inbox and outbox messages")
 	root.SilenceUsage = true
@@ -84,6 +86,8 @@ func newRootCommand(app *cli.App, started *bool) *cobra.Command {
 
 	version := versionCommand(app)
 	showVersion := root.Flags().Bool("version", false, version.Short)
+
+	// --version is an alias of the version command.
 	runGroup := root.RunE
 	root.RunE = func(cmd *cobra.Command, args []string) error {
 		if !*showVersion {

@@ -42,6 +42,7 @@ func Backlog(handlers []string) func(context.Context, *database.DB) []Finding {
 
 			switch {
 			case slices.ContainsFunc(handlers, func(handler string) bool { return serves(handler, b) }):
+				// A deployed handler receives these messages.
 				continue
 			case len(handlers) > 0:
 				cause += ", and no --handler matches them"

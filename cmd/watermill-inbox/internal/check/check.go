@@ -1,5 +1,3 @@
-// Package check implements the check command, which verifies that a database is ready for the
-// library and suggests a remedy for each problem.
 package check
 
 import (
@@ -34,8 +32,10 @@ type Finding struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
+// pass returns the finding of a check that found no problem.
 func pass(check string) Finding { return Finding{Check: check, OK: true} }
 
+// fail returns a finding that makes the command exit with code 1.
 func fail(check, cause, remedy string) Finding {
 	return Finding{Check: check, Cause: cause, Remedy: remedy}
 }
@@ -45,6 +45,7 @@ type retentionFlags struct{ processed, retry *config.Age }
 
 const checkTimeout = 30 * time.Second
 
+// Command returns the check command.
 func Command(app *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
@@ -66,6 +67,7 @@ func Command(app *cli.App) *cobra.Command {
 
 	handlers := cmd.Flags().StringArray("handler", nil,
 		"a deployed handler, as CONSUMER or CONSUMER=TOPIC; repeat for every handler to find stored messages that no handler would receive")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := ValidateHandlers(*handlers); err != nil {
 			return err
@@ -158,12 +160,14 @@ func writeFindings(w io.Writer, findings []Finding) {
 	}
 }
 
+// checkRetention verifies that a deduplication record outlives the last possible redelivery of its message.
 func checkRetention(flags retentionFlags) Finding {
 	processed := time.Duration(*flags.processed)
 	retry := time.Duration(*flags.retry)
 	if processed == 0 || retry == 0 || processed > retry { // 0 means unlimited retention, or no horizon
 		return pass("retention")
 	}
+
 	return fail("retention",
 		fmt.Sprintf("deduplication records are retained for %s, but a message can be redelivered after %s and would then be handled twice",
 			flags.processed, flags.retry),

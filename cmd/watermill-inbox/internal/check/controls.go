@@ -1,5 +1,8 @@
 package check
 
+// This file checks the optional tables. Those of migration 3 provide the operator controls, such as
+// pausing and canceling. A service runs without any of them, so a problem is only a warning.
+
 import (
 	"cmp"
 	"context"
@@ -38,6 +41,7 @@ type minorTable struct {
 	effect    string // of running without the table
 }
 
+// minorTables returns the tables of migrations 6 to 9 by name.
 func minorTables(names dialect.Names) map[string]minorTable {
 	return map[string]minorTable{
 		names.Version + "_routers": {
@@ -78,6 +82,7 @@ func minorEffects(minor map[string]minorTable, missing []string) string {
 		}
 	}
 
+	// A privilege without an effect is on a table that is not minor.
 	if len(effects) < len(missing) {
 		return ""
 	}
@@ -90,7 +95,8 @@ func controlTablesExcept(names dialect.Names, absent []string) []probedTable {
 	return slices.DeleteFunc(controlTables(names), func(t probedTable) bool { return slices.Contains(absent, t.name) })
 }
 
-// checkControls warns if the tables of migration 3 or the privileges on them are missing.
+// checkControls warns if optional tables or the privileges on them are missing. It names only the
+// first missing migration.
 func checkControls(ctx context.Context, db *database.DB) []Finding {
 	const (
 		check  = "operator controls"
@@ -166,7 +172,7 @@ func checkControls(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass(check)}
 }
 
-// absentControlTables returns the tables of migration 3 that are known not to exist.
+// absentControlTables returns the optional tables that are known not to exist, in the order of controlTables.
 func absentControlTables(ctx context.Context, db *database.DB) (absent []string, err error) {
 	names := db.Dialect.Names()
 	for _, table := range controlTables(names) {
@@ -193,6 +199,7 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 	return absent, nil
 }
 
+// readWriteOn lists the privileges to read and change each of tables.
 func readWriteOn(tables []probedTable) []tablePrivileges {
 	needed := make([]tablePrivileges, len(tables))
 	for i, table := range tables {

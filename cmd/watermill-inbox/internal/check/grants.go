@@ -1,5 +1,7 @@
 package check
 
+// This file builds the GRANT statements that remedies suggest. The command never runs them.
+
 import (
 	"context"
 	"fmt"
@@ -15,6 +17,7 @@ func controlGrants(db *database.DB, absent []string) []string {
 	return readWriteGrants(db, controlTablesExcept(db.Dialect.Names(), absent))
 }
 
+// readWriteGrants returns the statements that allow a role to read and change tables.
 func readWriteGrants(db *database.DB, tables []probedTable) []string {
 	names := db.Dialect.Names()
 	if db.Dialect.Name == dialect.MySQL.Name {
@@ -74,6 +77,7 @@ func grantStatements(ctx context.Context, db *database.DB) string {
 	return withControlGrants(ctx, db, statements)
 }
 
+// mysqlGrants is like readWriteGrants for MySQL, with one statement for each table.
 func mysqlGrants(names dialect.Names, tables []probedTable) (grants []string) {
 	for _, table := range tables {
 		quoted := qualifiedMySQLName(names, table.name)

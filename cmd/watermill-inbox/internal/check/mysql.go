@@ -105,6 +105,8 @@ type probedTable struct {
 	column string
 }
 
+// checkMySQLPrivileges is checkPrivileges for MySQL. Its test statements also reveal a binary log
+// format that rejects the library's writes.
 func checkMySQLPrivileges(ctx context.Context, db *database.DB) []Finding {
 	names := db.Dialect.Names()
 	tables := []probedTable{
@@ -147,6 +149,7 @@ var mysqlProbes = []struct{ privilege, format string }{
 // missingMySQLPrivileges runs no-op statements in transactions that it rolls back. It does not query
 // the grants, because MySQL and MariaDB report role privileges differently.
 func missingMySQLPrivileges(ctx context.Context, db *database.DB, tables []probedTable) (missing []string, err error) {
+	// try runs one statement, and adds the privilege to missing if the server denies it.
 	try := func(privilege, table, statement string) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {

@@ -55,6 +55,8 @@ func checkPrivileges(ctx context.Context, db *database.DB) []Finding {
 	return []Finding{pass("privileges")}
 }
 
+// missingPostgresPrivileges returns the required privileges that the role lacks, such as "SELECT on
+// inbox_messages". A privilege on a sequence also counts as missing if it cannot be read.
 func missingPostgresPrivileges(ctx context.Context, db *database.DB, required []tablePrivileges) (missing []string, err error) {
 	names := db.Dialect.Names()
 	for _, p := range required {

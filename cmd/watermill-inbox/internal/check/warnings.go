@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// warn returns a finding that reports a problem without affecting the exit code.
 func warn(check, cause, remedy string) Finding {
 	return Finding{Check: check, OK: true, Warning: true, Cause: cause, Remedy: remedy}
 }

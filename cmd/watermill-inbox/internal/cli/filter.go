@@ -12,6 +12,7 @@ type Filter struct {
 	set bool
 }
 
+// Set sets the wrapped value, and records whether that replaces a different value from the command line.
 func (f *Filter) Set(text string) error {
 	previous := f.String()
 	err := f.Value.Set(text)

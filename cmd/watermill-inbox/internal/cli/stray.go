@@ -1,5 +1,8 @@
 package cli
 
+// This file handles stray characters: the carriage returns and byte order marks that arguments get
+// from a script or list that was saved on Windows.
+
 import "strings"
 
 const byteOrderMark = "\ufeff"

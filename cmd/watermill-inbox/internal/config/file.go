@@ -83,6 +83,8 @@ func parseMapping(lines []string) (*yaml.Node, error) {
 // maxErrors limits the errors that are reported for one file, which may be the wrong file altogether.
 const maxErrors = 10
 
+// parseFile returns the settings in text by flag name. known holds the valid names. It continues
+// after an invalid setting, so that the error lists up to maxErrors of them.
 func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 	top, err := parseMapping(normalizeLines(strings.Split(text, "\n"), known))
 	if err != nil {
@@ -99,6 +101,7 @@ func parseFile(text string, known map[string]bool) (map[string]setting, error) {
 		}
 	}
 
+	// The content of a mapping alternates between keys and values.
 	for i := 0; i < len(top.Content); i += 2 {
 		key := top.Content[i]
 		value := top.Content[i+1]

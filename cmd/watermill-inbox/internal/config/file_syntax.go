@@ -1,5 +1,8 @@
 package config
 
+// This file handles settings files that are not quite YAML. It corrects unambiguous mistakes before
+// parsing, and explains the others without quoting a value, which may be a secret.
+
 import (
 	"errors"
 	"fmt"
@@ -10,15 +13,22 @@ import (
 )
 
 var (
+	// settingLine captures the name and the value in "name: value" or "name=value".
 	settingLine = regexp.MustCompile(`^` + blank + `([A-Za-z_-]+)` + blank + `[:=]` + blank + `(.*?)` + blank + `$`)
+	// smartQuotes captures the text between typographic quotes, and a comma or comment after them.
 	smartQuotes = regexp.MustCompile(`^[“”„‘’‚]([^“”‘’]*)[“”‘’](,|\s+#.*)?$`)
+	// wideComment matches the start of a comment after any Unicode spaces.
 	wideComment = regexp.MustCompile(`\p{Zs}+#`)
-	codeFence   = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
+	// codeFence matches the first or last line of a Markdown code block.
+	codeFence = regexp.MustCompile("^" + blank + "```\\w*" + blank + "$")
 	// documentMarker matches a YAML "---" or "..." line.
 	documentMarker = regexp.MustCompile(`^` + blank + `(---|\.\.\.)` + blank + `$`)
-	trailingComma  = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
-	openQuote      = regexp.MustCompile(`^[^:]*:\s*["']`)
-	yamlLine       = regexp.MustCompile(`^yaml: line (\d+):`)
+	// trailingComma matches a setting with a quoted value that ends in a comma, as in JSON.
+	trailingComma = regexp.MustCompile(`^\s*["']?[\w-]+["']?\s*:\s*["'].*["']\s*,\s*(#.*)?$`)
+	// openQuote matches a setting whose value starts with a quote.
+	openQuote = regexp.MustCompile(`^[^:]*:\s*["']`)
+	// yamlLine captures the line number in the parser's error.
+	yamlLine = regexp.MustCompile(`^yaml: line (\d+):`)
 )
 
 // blank matches whitespace and the invisible characters in text copied from web pages.

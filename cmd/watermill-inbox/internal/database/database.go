@@ -1,5 +1,3 @@
-// Package database parses connection strings, opens the database with its stores, and diagnoses
-// connection errors.
 package database
 
 import (

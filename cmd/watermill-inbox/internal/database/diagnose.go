@@ -57,6 +57,7 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	code := SQLState(err)
 	text := err.Error()
 	switch {
+	// SQLite
 	case serverAddress.MatchString(db.file) && isCannotOpen(err):
 		return fmt.Sprintf("%s has no URL scheme, so it was treated as a SQLite file, which does not exist", db.file),
 			"for PostgreSQL, use postgres://host:port/database; for MySQL, use mysql://host:port/database"
@@ -66,6 +67,8 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	case db.file != "":
 		return detail("the database file cannot be opened"),
 			"check that it is a SQLite database, and check the parameters after the question mark"
+
+	// PostgreSQL and PgBouncer
 	case code == postgresUndefinedObject || strings.Contains(text, "unsupported startup parameter"): // the latter is PgBouncer's
 		return detail("the server rejected a parameter of the connection string"),
 			"remove that parameter; to select a schema, use search_path or --schema"
@@ -84,6 +87,8 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 	case strings.HasPrefix(code, postgresShutdownPrefix):
 		return detail("the server is starting or shutting down"),
 			"try again when the server is available"
+
+		// Any server
 	case tlsFailure.MatchString(text) && db.Dialect.Name == dialect.MySQL.Name:
 		return detail("TLS negotiation failed"),
 			"enable TLS on the server, and set SSL_CERT_FILE for a private CA; on a trusted network, you can use tls=false"

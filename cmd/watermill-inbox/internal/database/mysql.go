@@ -73,6 +73,7 @@ func parseMySQLURL(app *cli.App) (Address, error) {
 	return mysqlAddress(app, cfg)
 }
 
+// mysqlAddress validates cfg, and adds a connect timeout unless it has one.
 func mysqlAddress(app *cli.App, cfg *mysql.Config) (Address, error) {
 	switch {
 	case cfg.DBName == "":

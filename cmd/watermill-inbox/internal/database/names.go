@@ -1,5 +1,7 @@
 package database
 
+// This file lists the consumers and topics that have rows, so that commands can warn about a mistyped name.
+
 import (
 	"context"
 	"database/sql"

@@ -35,6 +35,7 @@ var pgxParameters = []string{
 	"channel_binding", "require_auth", "servicefile", "sslcertmode", "sslpassword",
 }
 
+// parsePostgresURL parses a postgres:// or postgresql:// URL, whose scheme may be in any letter case.
 func parsePostgresURL(app *cli.App) (Address, error) {
 	scheme, rest, _ := strings.Cut(app.DSN, "://")
 	dsn := strings.ToLower(scheme) + "://" + rest
@@ -85,6 +86,7 @@ func parsePostgres(app *cli.App, dsn string) (Address, error) {
 	return postgresAddress(connector), err
 }
 
+// isLocal reports whether the only server of cfg is a loopback host.
 func isLocal(cfg pq.Config) bool {
 	if len(cfg.Multi) > 0 || cfg.Hostaddr.IsValid() {
 		return false
@@ -96,6 +98,7 @@ func isLocal(cfg pq.Config) bool {
 var invalidParameter = regexp.MustCompile(`\b(pool_[a-z_]+|ssl[a-z]+|connect_timeout|target_session_attrs|port|service|TLS|` +
 	strings.Join(pgxParameters, "|") + `)\b`)
 
+// parsePgx parses dsn with pgx. The pool's parser also accepts the pool_ parameters, which are then ignored.
 func parsePgx(app *cli.App, dsn string) (Address, error) {
 	pool, err := pgxpool.ParseConfig(dsn)
 	if err != nil {

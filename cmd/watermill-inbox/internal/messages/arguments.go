@@ -1,5 +1,7 @@
 package messages
 
+// This file parses the arguments and flag values that several commands share.
+
 import (
 	"fmt"
 	"strconv"

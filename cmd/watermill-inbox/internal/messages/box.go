@@ -30,7 +30,8 @@ type messageBox struct {
 	example        string // a consumer or topic for the help
 	allowsPrefixes bool   // whether a pause that ends in * matches a prefix
 	store          func(*database.DB) controlStore
-	names          func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
+	// names returns the consumers or topics that have rows; see [database.DB.Consumers].
+	names func(db *database.DB, ctx context.Context, wanted string) ([]string, error)
 	// nameProblem describes what is wrong with the name of a pause, or returns "".
 	nameProblem func(name string) string
 	// identify returns the target for a message number. Its ID is empty if there is no such row.

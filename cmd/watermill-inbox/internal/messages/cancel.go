@@ -1,5 +1,8 @@
 package messages
 
+// This file implements cancel, and the part that it shares with reschedule. Both are called
+// amendments: they change messages one by one, and report for each whether the change was in time.
+
 import (
 	"cmp"
 	"context"
@@ -155,6 +158,7 @@ func (a *amendment) run(ctx context.Context, app *cli.App, targets []amendmentTa
 		DueAt:       output.JSONTime(a.due),
 		Messages:    []amendmentJSON{},
 	}
+
 	var failure error
 	for _, t := range targets {
 		j, changed, err := a.apply(ctx, app, t)
@@ -204,6 +208,7 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 			return j, false, err
 		}
 
+		// Canceling a canceled message succeeds, but changes nothing.
 		changed = result.InTime && before != inbox.StateCanceled
 		if changed {
 			app.Audit(a.box.name+" "+a.verb, t.name+" "+t.id, 1)
@@ -232,6 +237,7 @@ func (a *amendment) apply(ctx context.Context, app *cli.App, t amendmentTarget) 
 	return j, changed, nil
 }
 
+// describe returns the sentence that tells the user what happened to t.
 func (a *amendment) describe(t amendmentTarget, result inbox.ChangeResult, changed bool) string {
 	state := t.finding.String()
 	if t.finding.State == "" {

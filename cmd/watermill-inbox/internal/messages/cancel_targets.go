@@ -52,6 +52,7 @@ func (s *amendmentSelection) addFlags(cmd *cobra.Command, b messageBox) {
 	)
 }
 
+// parse validates the selection, and sets s.seqs from args.
 func (s *amendmentSelection) parse(cmd *cobra.Command, b messageBox, args []string) (err error) {
 	timesNamed := cmd.Flags().Lookup(b.noun).Value.(*onceValue).times
 	named := timesNamed > 0

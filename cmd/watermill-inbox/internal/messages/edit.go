@@ -61,6 +61,7 @@ func outboxEditCommand(app *cli.App) *cobra.Command {
 	})
 }
 
+// editCommand returns the edit command of box, which is "inbox" or "outbox".
 func editCommand(app *cli.App, box, short string, newEditor func(*database.DB) editor) *cobra.Command {
 	var flags editFlags
 
@@ -283,6 +284,7 @@ func describeEdit(edit inbox.Edit, set, without []string) string {
 	return strings.Join(parts, " and ")
 }
 
+// readPayload reads the new payload from file, or from standard input if file is "-".
 func readPayload(app *cli.App, file string) (payload []byte, err error) {
 	if file == "-" {
 		if !app.Yes {

@@ -40,6 +40,7 @@ type erasedJSON struct {
 	Unattributed int `json:"unattributed,omitempty"` // unfinished or dead inbox messages that were skipped because their tenant is unknown
 }
 
+// EraseCommand returns the erase command.
 func EraseCommand(app *cli.App) *cobra.Command {
 	var e inbox.Erasure
 	cmd := &cobra.Command{
@@ -82,6 +83,7 @@ are possible copies and messages with an unknown tenant, which the command skips
 			return nil
 		},
 	}
+
 	flags := cmd.Flags()
 	flags.Var(&onceValue{value: &e.MessageID}, "id", "erase the messages with this ID (not a message number)")
 	flags.Var(&onceValue{value: &e.Tenant}, "tenant", "erase the messages of this tenant")
@@ -89,6 +91,7 @@ are possible copies and messages with an unknown tenant, which the command skips
 		"erase only in this inbox consumer, and in --topic if that is set")
 	flags.Var(&onceValue{value: &e.Topic}, "topic", "erase only in this outbox topic, and in --consumer if that is set")
 	flags.BoolVar(&e.DryRun, "dry-run", false, "count the data, and change nothing")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		selectors, err := erasureSelectors(cmd)
 		if err != nil {
@@ -97,11 +100,13 @@ are possible copies and messages with an unknown tenant, which the command skips
 		if e.MessageID == "" && e.Tenant == "" {
 			return cli.Usagef("no messages selected; specify --id or --tenant; see watermill-inbox erase --help")
 		}
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			noteFilters(app, cmd)
 			return runErasure(ctx, app, db, e, selectors)
 		})
 	}
+
 	return app.WithYesFlag(cmd)
 }
 
@@ -129,6 +134,8 @@ func erasureSelectors(cmd *cobra.Command) (string, error) {
 	return strings.Join(selectors, " "), nil
 }
 
+// runErasure counts the data that e selects, asks for confirmation, and erases it. selectors describes
+// e for the prompt and the audit line.
 func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Erasure, selectors string) error {
 	boxes := []messageBox{inboxBox, outboxBox}
 	switch {
@@ -140,6 +147,7 @@ func runErasure(ctx context.Context, app *cli.App, db *database.DB, e inbox.Eras
 		app.Notef("The inbox is not included, because --topic is set without --consumer.")
 	}
 
+	// Count first, so that the user sees what the erasure cancels before confirming it.
 	dryRun := e
 	dryRun.DryRun = true
 
@@ -258,6 +266,7 @@ func explainNoData(ctx context.Context, app *cli.App, db *database.DB, boxes []m
 	return cli.ErrReported
 }
 
+// total adds up the counts of both boxes. It omits Unattributed, which counts skipped messages.
 func (r erasureJSON) total() (total erasedJSON) {
 	for _, j := range []*erasedJSON{r.Inbox, r.Outbox} {
 		if j != nil {

@@ -38,6 +38,7 @@ type failureGroupJSON struct {
 	LastError string     `json:"last_error"`          // of the latest message
 }
 
+// FailuresCommand returns the failures command.
 func FailuresCommand(app *cli.App) *cobra.Command {
 	var consumer, topic string
 	cmd := &cobra.Command{
@@ -72,9 +73,11 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 			`inbox replay --group "order #: rate is missing"`, "Replay the dead messages of a group after fixing the cause",
 		),
 	}
+
 	cmd.Flags().StringVar(&consumer, "consumer", "", "filter by consumer; omits the outbox")
 	cmd.Flags().StringVar(&topic, "topic", "", "filter by topic")
 	cli.MarkFilters(cmd.Flags(), "consumer", "topic")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		warnAboutFilters(app, cmd)
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
@@ -96,6 +99,7 @@ the command reads up to 25,000 messages of each kind and then applies the filter
 			return showFailures(app, found)
 		})
 	}
+
 	return cmd
 }
 

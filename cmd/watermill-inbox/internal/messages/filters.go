@@ -1,5 +1,7 @@
 package messages
 
+// This file validates and reports the filter flags of a command line. [cli.MarkFilters] marks those flags.
+
 import (
 	"cmp"
 	"fmt"
@@ -62,6 +64,7 @@ func warnAboutFilters(app *cli.App, cmd *cobra.Command) {
 	}
 }
 
+// quoteValue returns the value of flag, in quotes if it is a string.
 func quoteValue(flag *pflag.Flag) string {
 	if flag.Value.Type() == "string" {
 		return fmt.Sprintf("%q", flag.Value)

@@ -60,6 +60,7 @@ func newFindingJSON(f inbox.Finding) findingJSON {
 	}
 }
 
+// FindCommand returns the find command.
 func FindCommand(app *cli.App) *cobra.Command {
 	var l inbox.Lookup
 

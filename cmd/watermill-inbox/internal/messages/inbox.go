@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
+// InboxCommand returns the inbox command with its subcommands.
 func InboxCommand(app *cli.App) *cobra.Command {
 	cmd := cli.Group("inbox", "Manage inbox messages and pause consumers")
 	cmd.Long = `Manage received messages that a handler failed to process, cancel or reschedule stored messages,
@@ -26,6 +27,7 @@ that the broker will redeliver is not stored in the database, so it has no numbe
 
 A running service notices retry, give-up and replay through a notification or a poll, within about 5
 seconds by default. The messages of a paused consumer wait until it is resumed.`
+
 	cmd.Example = cli.Examples(
 		"inbox list --consumer billing", "List the dead messages of a consumer",
 		"inbox list --state any --payload-contains order-4711 --ignore-case", "Find the stored messages that mention an order, in any letter case",

@@ -57,6 +57,8 @@ with code 0.`,
 	})
 }
 
+// forget warns about what can spoil a rebuild, asks for confirmation, and deletes the records of the
+// consumer's processed messages.
 func forget(ctx context.Context, app *cli.App, db *database.DB, consumer string) (err error) {
 	if _, err := db.Inbox.Pauses(ctx); err != nil { // report a missing migration before the prompt
 		return err

@@ -1,5 +1,8 @@
 package messages
 
+// This file holds the advice of "inbox forget". That command prepares a rebuild, in which a consumer
+// handles its messages again after the broker is rewound. It leaves dead and unfinished messages stored.
+
 import (
 	"regexp"
 	"strconv"

@@ -62,6 +62,7 @@ Two older values of --state overlap with retrying:
 --after, --payload-contains and --metadata cannot be used with --state failing. A search omits
 messages without a number, because the inbox does not store their payload or metadata.` + searchHelp,
 	}
+
 	filter := addInboxFilterFlags(cmd)
 	query := addSearchFlags(cmd)
 	var state string
@@ -70,6 +71,7 @@ messages without a number, because the inbox does not store their payload or met
 	cmd.Flags().StringVar(&state, "state", "dead", "state to list: "+inboxStates)
 	cli.MarkFilters(cmd.Flags(), "state")
 	addPagingFlags(cmd, &after, &limit)
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var list func(context.Context, *cli.App, *database.DB, inboxstore.DeadFilter, *searcher) error
 		switch strings.ToLower(state) {
@@ -98,20 +100,25 @@ messages without a number, because the inbox does not store their payload or met
 		default:
 			return cli.Usagef("--state is %q; use %s", output.Clean(state, output.MaxQuoted), inboxStates)
 		}
+
 		if err := validateLimit(limit); err != nil {
 			return err
 		}
+
 		warnAboutFilters(app, cmd)
+
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			f := filter()
 			warnAboutConsumerFilter(ctx, app, db, f.Consumer)
 			f.After = after
 			f.Limit = limit
+
 			s := newSearcher(app, db, optional.Inbox, *query)
 			err := list(ctx, app, db, f, s)
 			return s.explainList(ctx, strings.ToLower(state), err)
 		})
 	}
+
 	return cmd
 }
 
@@ -128,6 +135,7 @@ func listInbox[Row any](ctx context.Context, s *searcher, f inboxstore.DeadFilte
 
 func waitingSeq(row inboxstore.WaitingRow) int64 { return row.Seq }
 
+// listDead prints a page of dead messages. It is the default list, so an empty result suggests other states.
 func listDead(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
 	rows, err := listInbox(ctx, s, f, db.Inbox.ListDead, func(row inboxstore.DeadRow) int64 { return row.Seq })
 	if err != nil {
@@ -191,6 +199,7 @@ func suggestOtherState(ctx context.Context, app *cli.App, db *database.DB, f inb
 	return err
 }
 
+// listWaiting prints a page of the messages that "inbox give-up --all" selects.
 func listWaiting(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
 	rows, err := listInbox(ctx, s, f, db.Inbox.ListWaiting, waitingSeq)
 	if err != nil {
@@ -272,6 +281,7 @@ func unstoredFailures(
 			return nil, false, err
 		}
 
+		// The message is stored if it has a numbered row, other than an original version or a processed copy.
 		stored := slices.ContainsFunc(found, func(f inbox.Finding) bool {
 			return f.Seq != 0 && f.State != inbox.StateEdited && f.State != inbox.StateHandled
 		})
@@ -371,6 +381,7 @@ func showRetries(
 	return err
 }
 
+// listFailing prints the most recent failure records. They have no numbers, so the list has one page.
 func listFailing(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, _ *searcher) error {
 	rows, err := db.Inbox.Failing(ctx, f)
 	if err != nil {

@@ -1,5 +1,8 @@
 package messages
 
+// This file implements "inbox list" for the states that the store has no list method for. It reads
+// candidate rows with the library's statements, and confirms the state of each with Find.
+
 import (
 	"context"
 	"encoding/json"
@@ -28,6 +31,7 @@ func (l storedList) includes(m inbox.Finding) bool {
 	return l == stateAny || m.StateName() == string(l)
 }
 
+// show prints one page of the list.
 func (l storedList) show(ctx context.Context, app *cli.App, db *database.DB, f inboxstore.DeadFilter, s *searcher) error {
 	found, err := l.read(ctx, app, db, f, s)
 	if err != nil {
@@ -198,6 +202,7 @@ func scanSeq(scan sqlrun.Scan) (seq int64, err error) {
 	return seq, err
 }
 
+// scanStored converts a row of inbox_page or inbox_rows. The state is only what the row itself shows.
 func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time

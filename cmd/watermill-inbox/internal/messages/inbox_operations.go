@@ -1,5 +1,7 @@
 package messages
 
+// This file defines the bulk changes of the inbox. runOperation runs them.
+
 import (
 	"context"
 	"fmt"
@@ -34,6 +36,7 @@ To replay such a row, give its number.`
 	)
 }
 
+// inboxReplay returns the operation of replay. edit also uses it, to explain an unchanged message.
 func inboxReplay(db *database.DB) operation {
 	return operation{
 		action:        "replay %s",
@@ -91,6 +94,7 @@ func pauseHint(db *database.DB) func(context.Context, map[string]bool) string {
 	}
 }
 
+// deadPager returns a function that lists dead messages.
 func deadPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) ([]rowStatus, error) {
 	return func(ctx context.Context, f inboxstore.DeadFilter) ([]rowStatus, error) {
 		rows, err := db.Inbox.ListDead(ctx, f)
@@ -116,6 +120,7 @@ func waitingPager(db *database.DB) func(context.Context, inboxstore.DeadFilter) 
 			return nil, err
 		}
 
+		// A short first page is the whole list, so it gets exact states.
 		if readAt.IsZero() {
 			if len(rows) < f.Limit {
 				return waitingStatuses(ctx, db, rows)
@@ -207,6 +212,8 @@ To see which messages --all selects, run "inbox list --state waiting".`
 	return withFailedFlag(failed, cmd)
 }
 
+// inboxOperationCommand returns a command that applies the result of newOperation to the inbox
+// messages that its numbers or filters select.
 func inboxOperationCommand(
 	app *cli.App,
 	use, short, long string,

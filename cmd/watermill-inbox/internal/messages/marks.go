@@ -9,7 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// readMarks returns the marks of up to one page of rows. It needs the tables of migration 3.
+// readMarks returns the marks of up to one page of rows, by number. A mark records that a row was
+// canceled or erased. It needs the tables of migration 3.
 func readMarks(ctx context.Context, db *database.DB, box optional.Box, seqs []int64) (map[int64]msgrow.Mark, error) {
 	marks := map[int64]msgrow.Mark{}
 	if len(seqs) == 0 {

@@ -1,5 +1,3 @@
-// Package messages implements the commands that inspect and change messages: find, failures,
-// stats, inbox and outbox.
 package messages
 
 import (

@@ -19,6 +19,7 @@ type operation struct {
 	action     string // completes "This will", with %s for the messages
 	participle string // such as "requeued"
 	wanted     string // the states that the operation applies to, such as "dead"
+
 	// accepts reports whether the operation applies to a row in its current state.
 	accepts func(rowStatus) bool
 	// removesNumber is true if the operation deletes a row or moves it to a new number, so that the old
@@ -28,24 +29,33 @@ type operation struct {
 	lastPageFirst bool
 	// pagesByNumber is true if list can start after any number.
 	pagesByNumber bool
+
 	// search, if not nil, narrows the rows of list.
 	search *searcher
 	// list returns the next page of rows that match the filter.
-	list        func(ctx context.Context, after int64) ([]rowStatus, error)
-	read        func(ctx context.Context, seq int64) (rowStatus, error)
-	apply       func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
-	listInbox   func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error) // inbox only
-	outboxState outboxstore.State                                                            // outbox only; defaults to dead
-	refusedHint string                                                                       // why the store may leave an accepted row unchanged
-	dueHint     string                                                                       // printed if a skipped row is already due
-	cancelHint  string                                                                       // printed if a skipped row is pending or scheduled
-	changedHint string                                                                       // printed if any row was changed
-	warning     string                                                                       // printed before the prompt
+	list func(ctx context.Context, after int64) ([]rowStatus, error)
+	// read returns the status of one row, in any state.
+	read func(ctx context.Context, seq int64) (rowStatus, error)
+	// apply changes up to one page of rows.
+	apply func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
+
+	// listInbox is the query from which inboxOperationCommand builds list.
+	listInbox func(ctx context.Context, filter inboxstore.DeadFilter) ([]rowStatus, error)
+	// outboxState is the stored state from which outboxOperationCommand builds list. It defaults to dead.
+	outboxState outboxstore.State
+
+	refusedHint string // why the store may leave an accepted row unchanged
+	dueHint     string // printed if a skipped row is already due
+	cancelHint  string // printed if a skipped row is pending or scheduled
+	changedHint string // printed if any row was changed
+	warning     string // printed before the prompt
 	// pauseHint, if not nil, returns a text that replaces changedHint, or "" if no consumer is paused.
 	pauseHint func(ctx context.Context, consumers map[string]bool) string
+
 	// failedFlag is the value of --failed, or nil if the command does not have that flag.
 	failedFlag *bool
 	// guardsReused is true if the operation skips "reused-" rows unless they are selected by number.
+	// Such a row holds a payload that arrived with the ID of another message.
 	guardsReused bool
 }
 
@@ -109,6 +119,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 		return showChanged(app, o, total)
 	}
 
+	// Rows were selected, but the operation applies to none of them.
 	if len(selected.seqs) == 0 {
 		o.explainSkipped(app, selected.skipped, "nothing was "+o.participle)
 		if err := app.CanConfirm(); err != nil { // a script that lacks --yes fails in the same way in every state
@@ -145,6 +156,7 @@ func runOperation(ctx context.Context, app *cli.App, cmd *cobra.Command, o opera
 	if total.Changed == 0 {
 		return cli.ErrReported
 	}
+
 	if o.pauseHint != nil {
 		o.changedHint = cmp.Or(o.pauseHint(ctx, selected.consumers), o.changedHint)
 	}

@@ -1,5 +1,8 @@
 package messages
 
+// This file tells the user what a bulk change did. A skipped row is one that the operation did not
+// apply to when it was selected. An unchanged row was passed to the store, which did not change it.
+
 import (
 	"fmt"
 	"io"
@@ -37,6 +40,7 @@ func (o operation) reportSkipped(app *cli.App, rows []rowStatus, limit int, outc
 	o.explainSkipped(app, skipped, outcome)
 }
 
+// explainSkipped prints the state of the first skipped rows, a count of the others, and the hints that apply.
 func (o operation) explainSkipped(app *cli.App, skipped skippedRows, outcome string) {
 	for _, row := range skipped.first {
 		app.Notef("%s", o.explain(row, outcome))
@@ -94,6 +98,7 @@ func (o operation) reportUnchanged(app *cli.App, rows []rowStatus, n, limit int)
 	o.noteRenumbering(app, rows)
 }
 
+// showChanged prints the result of a bulk change, such as "2 of 3 messages replayed".
 func showChanged(app *cli.App, o operation, changed changedJSON) error {
 	return app.Print(changed, func(w io.Writer) {
 		line := fmt.Sprintf("%d of %s %s", changed.Changed, pluralize(changed.Asked, "messages"), o.participle)

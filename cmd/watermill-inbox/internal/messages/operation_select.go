@@ -85,6 +85,7 @@ func (s *selectedRows) addMatching(ctx context.Context, o operation, progress *c
 	}
 }
 
+// add counts row, and records it as accepted or skipped.
 func (s *selectedRows) add(o operation, row rowStatus) {
 	s.asked++
 	if !o.accepts(row) {
@@ -170,7 +171,8 @@ func (o operation) findUnchanged(ctx context.Context, page []int64, changed, lim
 	return rows, nil
 }
 
-// stillListed returns the numbers of page that are worth rereading.
+// stillListed narrows a large page that was partly changed to the numbers that are worth rereading:
+// those that the list still has. If the list cannot start at a number, it returns the first numbers.
 func (o operation) stillListed(ctx context.Context, page []int64) (seqs []int64, _ error) {
 	if !o.pagesByNumber {
 		return page[:maxReadSingly], nil

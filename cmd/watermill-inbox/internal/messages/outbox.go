@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// OutboxCommand returns the outbox command with its subcommands.
 func OutboxCommand(app *cli.App) *cobra.Command {
 	cmd := cli.Group("outbox", "Manage outbox messages and pause topics")
 	cmd.Long = `Manage the messages that the service has stored in the outbox for a forwarder to publish.
@@ -117,7 +118,7 @@ func newOutboxJSON(row outboxstore.Row, include messageParts) outboxJSON {
 	}
 
 	j.Erased = row.Erased
-	if row.Canceled && row.State == outboxstore.Forwarded {
+	if row.Canceled && row.State == outboxstore.Forwarded { // a canceled row is stored as forwarded, with a mark
 		j.State = stateCanceled
 	}
 	if row.Fault != nil {

@@ -152,6 +152,7 @@ func listOutbox(
 	keep func(rowStatus) bool,
 ) (rows []outboxRow, err error) {
 	limit := f.Limit
+	// keep may reject most rows, so read full pages.
 	if keep != nil {
 		f.Limit = outboxstore.MaxPage
 	}

@@ -1,5 +1,7 @@
 package messages
 
+// This file defines the bulk changes of the outbox, except republish. runOperation runs them.
+
 import (
 	"cmp"
 	"context"
@@ -18,6 +20,7 @@ func outboxRequeueCommand(app *cli.App) *cobra.Command {
 new number, and its rejection count is reset.`, outboxRequeue)
 }
 
+// outboxRequeue returns the operation of requeue. edit also uses it, to explain an unchanged message.
 func outboxRequeue(db *database.DB) operation {
 	return operation{
 		action:        "requeue %s",
@@ -75,6 +78,8 @@ func outboxDiscardCommand(app *cli.App) *cobra.Command {
 	return asDeletion(cmd)
 }
 
+// outboxOperationCommand returns a command that applies the result of newOperation to the outbox
+// messages that its numbers or filters select.
 func outboxOperationCommand(
 	app *cli.App,
 	use, short, long string,

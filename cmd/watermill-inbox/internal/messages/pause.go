@@ -65,6 +65,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 
 	reason := cmd.Flags().String("reason", "", "reason to store with the pause")
 	by := cmd.Flags().String("by", "", "name to store with the pause (default: the current user)")
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		p := inbox.Pause{Name: args[0], By: *by, Reason: *reason}
 		if p.By == "" {
@@ -78,6 +79,7 @@ still add messages. A name that ends in * is a prefix, and * alone pauses all to
 	return app.WithYesFlag(cmd)
 }
 
+// pause warns about an unknown name, asks for confirmation, and stores the pause.
 func (b messageBox) pause(ctx context.Context, app *cli.App, db *database.DB, p inbox.Pause) error {
 	if _, err := b.readPauses(ctx, db); err != nil { // report a missing migration before the prompt
 		return err
@@ -130,6 +132,8 @@ func resumeCommand(app *cli.App, b messageBox) *cobra.Command {
 	})
 }
 
+// resume asks for confirmation, and ends the pause with exactly that name. It fails the command if
+// no pause was ended.
 func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, name string) error {
 	pauses, err := b.readPauses(ctx, db)
 	if err != nil {
@@ -168,7 +172,7 @@ func (b messageBox) resume(ctx context.Context, app *cli.App, db *database.DB, n
 	}
 
 	for _, p := range pauses {
-		if b.matches(p.Name, name) {
+		if b.matches(p.Name, name) { // such as the pause of a prefix
 			app.Notef("WARNING: %s %q stays paused, because the pause %q matches it.", b.noun, name, p.Name)
 		}
 	}

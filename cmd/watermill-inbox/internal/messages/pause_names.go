@@ -1,5 +1,7 @@
 package messages
 
+// This file warns about a consumer or topic that may be mistyped, and suggests similar names.
+
 import (
 	"context"
 	"slices"

@@ -1,5 +1,8 @@
 package messages
 
+// This file handles "reused-" rows. Such a row is dead, and holds a payload that arrived with the ID of
+// another message. Its replay may repeat that message's effect, so it must be selected by number.
+
 import (
 	"context"
 	"slices"

@@ -1,5 +1,8 @@
 package messages
 
+// This file applies --payload-contains and --metadata. A search uses no index: it reads each message
+// that the other filters select, and compares it in this process.
+
 import (
 	"cmp"
 	"context"

@@ -1,5 +1,8 @@
 package messages
 
+// This file checks selectors with stray characters, such as the carriage return that a script from
+// Windows adds. Removing them could select other data, so the value must exist as typed.
+
 import (
 	"context"
 	"errors"
@@ -76,7 +79,8 @@ func (s Selector) maxLength() int {
 	return inboxstore.MaxErrorLength
 }
 
-// inPauses applies only to resume, because a pause can have a name that no message has.
+// inPauses reports whether a pause has the value as its name. It applies only to resume, because a
+// pause can have a name that no message has.
 func (s Selector) inPauses(ctx context.Context, db *database.DB) (bool, error) {
 	if s.cmd.Name() != "resume" {
 		return false, nil
@@ -138,6 +142,8 @@ func (s Selector) inInbox(ctx context.Context, app *cli.App, db *database.DB) (b
 		return inboxHasTenant(ctx, db, s.value)
 	}
 
+	// The other kinds are filters. Look for a match in the list that --state names, or else among the
+	// failed messages.
 	f := inboxstore.DeadFilter{Topic: s.valueOf("topic"), Error: s.valueOf("error"), Group: s.valueOf("group"), Limit: 1}
 	switch state := strings.ToLower(s.flag("state")); state {
 	case statePending, stateBlocked, statePaused, stateScheduled, stateRunning, stateProcessed, stateCanceled, stateEdited, stateAny:
@@ -176,7 +182,8 @@ func (s Selector) flag(name string) string {
 
 func nonEmpty[T any](rows []T, err error) (bool, error) { return len(rows) > 0, err }
 
-// inboxHasTenant reads the same pages as an erasure of the tenant.
+// inboxHasTenant reports whether any inbox row belongs to tenant. It reads the same pages as an
+// erasure of the tenant.
 func inboxHasTenant(ctx context.Context, db *database.DB, tenant string) (bool, error) {
 	counts, err := db.Inbox.Erase(ctx, inbox.Erasure{Tenant: tenant, DryRun: true})
 	found := counts.Messages+counts.Errors > 0

@@ -1,5 +1,8 @@
 package messages
 
+// This file reads the state of numbered rows. The stored state is not enough: the due time, pauses,
+// ordering keys, marks and redeliveries from the broker also decide what a user sees.
+
 import (
 	"context"
 	"fmt"
@@ -83,6 +86,7 @@ type outboxRow struct {
 	status rowStatus
 }
 
+// withOutboxStatus adds the status to each row. It queries the database for blocked and paused rows.
 func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.Row) ([]outboxRow, error) {
 	now := outboxTime(ctx, db, rows...)
 	found := convert(rows, func(row outboxstore.Row) inbox.Finding {
@@ -120,6 +124,7 @@ func withOutboxStatus(ctx context.Context, db *database.DB, rows ...outboxstore.
 	return result, nil
 }
 
+// waitingStatuses is like withOutboxStatus for waiting inbox rows.
 func waitingStatuses(ctx context.Context, db *database.DB, rows []inboxstore.WaitingRow) ([]rowStatus, error) {
 	now := waitingTime(ctx, db, rows...)
 	found := convert(rows, func(row inboxstore.WaitingRow) inbox.Finding {
@@ -181,6 +186,7 @@ func waitingTime(ctx context.Context, db *database.DB, rows ...inboxstore.Waitin
 	return databaseTime(ctx, db.Inbox.Find, rows[0].Envelope.Message.UUID)
 }
 
+// readOutboxStatus returns the status of outbox message number seq. Its state is empty if there is no such row.
 func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
 	rows, err := db.Outbox.List(ctx, outboxstore.Filter{After: seq - 1, Limit: 1}) // Read would load the payload
 	if err != nil {
@@ -198,6 +204,7 @@ func readOutboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatu
 	return withStatus[0].status, nil
 }
 
+// readInboxStatus returns the status of inbox message number seq. Its state is empty if there is no such row.
 func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus, error) {
 	s := rowStatus{seq: seq}
 	row, err := readStoredRow(ctx, db, seq)
@@ -211,6 +218,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 	s.consumer = rowformat.Consumer(row.Queue)
 	s.reused = rowformat.IsReused(row.MessageID)
 
+	// Canceled messages and the original versions of edited messages are also stored as processed.
 	if row.State == "processed" {
 		s.state = stateProcessed
 		if _, original := rowformat.OriginalOwner(row.Queue); original {
@@ -248,7 +256,7 @@ func readInboxStatus(ctx context.Context, db *database.DB, seq int64) (rowStatus
 			s.waiting = false
 		case f.State == inbox.StateRunning:
 			s.state = stateRunning
-		case f.Seq == seq && s.state == statePending:
+		case f.Seq == seq && s.state == statePending: // Find knows whether it is blocked or paused
 			s.state = f.StateName()
 		}
 	}

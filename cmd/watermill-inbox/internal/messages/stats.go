@@ -53,6 +53,7 @@ func newInboxStatsJSON(consumer string, stored inboxstore.Stored) inboxStatsJSON
 	}
 }
 
+// StatsCommand returns the stats command.
 func StatsCommand(app *cli.App) *cobra.Command {
 	var consumers []string
 	cmd := &cobra.Command{
@@ -108,8 +109,10 @@ The command uses no cache. In JSON output, each line of the summary has one of t
   - unknown_process: A consumer has no heartbeat or was active after its heartbeat expired, or the
     table of heartbeats is empty or unavailable.`,
 	}
+
 	cmd.Flags().StringArrayVar(&consumers, "consumer", nil,
 		"inbox consumer to count; repeatable (default: all with stored messages)")
+
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 			return showStats(ctx, app, db, consumers)

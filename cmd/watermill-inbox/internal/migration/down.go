@@ -49,6 +49,7 @@ messages.`,
 	return cmd
 }
 
+// dropTables asks for confirmation, and rolls back all migrations.
 func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	names := db.Dialect.Names()
 	err := app.Confirm(ctx, "drop the tables %s, %s, %s, %s and %s.\n"+
@@ -61,6 +62,7 @@ func dropTables(ctx context.Context, app *cli.App, db *database.DB) error {
 	return audited(ctx, app, db, "migrate down", func() error { return migrate.Down(ctx, db.DB, db.Dialect) })
 }
 
+// rollBackTo asks for confirmation, and rolls back the migrations after version.
 func rollBackTo(ctx context.Context, app *cli.App, db *database.DB, version int64) error {
 	current, err := migrate.Version(ctx, db.DB, db.Dialect)
 	if err != nil {

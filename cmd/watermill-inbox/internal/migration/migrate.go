@@ -28,6 +28,7 @@ var optionalMigrations = map[int64]string{
 	9:                "the summary omits hung handlers",
 }
 
+// Command returns the migrate command with its subcommands.
 func Command(app *cli.App) *cobra.Command {
 	cmd := cli.Group("migrate", "Manage the database schema")
 	cmd.AddCommand(upCommand(app), throttleCommand(app), statusCommand(app), printCommand(app), downCommand(app))

@@ -85,6 +85,7 @@ func migrationsAfter(text string, number int) string {
 	return ""
 }
 
+// resolveDialect returns the dialect that --dialect names or, if name is empty, that of the connection string.
 func resolveDialect(app *cli.App, name string) (dialect.Dialect, error) {
 	switch name {
 	case "postgres":

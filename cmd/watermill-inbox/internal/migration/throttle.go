@@ -27,12 +27,15 @@ For another migration tool, use "migrate print --throttle".`,
 			return database.With(cmd.Context(), app, func(ctx context.Context, db *database.DB) error {
 				existed, _ := db.HasThrottleTables(ctx) // Throttle reports an unreadable catalog
 				err := migrate.Throttle(ctx, db.DB, db.Dialect)
+
+				// Audit the creation of the tables even if a later step, such as an index build, has failed.
 				if exists, _ := db.HasThrottleTables(ctx); exists && !existed {
 					app.Audit("migrate throttle", db.Dialect.Names().Stored, 1)
 				}
 				if err != nil {
 					return err
 				}
+
 				app.Notef("The throttle tables and indexes are ready.")
 				return showStatus(ctx, app, db)
 			})

@@ -23,6 +23,7 @@ type ConsoleConfig struct {
 	user               string // the local user
 }
 
+// ConsoleCommand returns the console command.
 func ConsoleCommand(app *cli.App) *cobra.Command {
 	var c ConsoleConfig
 	cmd := &cobra.Command{
@@ -43,6 +44,7 @@ By default, the console accepts only localhost or a loopback IP address in the H
 			})
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9465", "address to listen on")
 	f.BoolVar(&c.ReadOnly, "read-only", false, "disable all changes and hide payloads and metadata")
@@ -51,6 +53,7 @@ By default, the console accepts only localhost or a loopback IP address in the H
 	return cmd
 }
 
+// runConsole serves the console until ctx is canceled.
 func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleConfig) error {
 	logger, err := app.Logger("info")
 	if err != nil {
@@ -72,6 +75,7 @@ func runConsole(ctx context.Context, app *cli.App, db *database.DB, c ConsoleCon
 		return err
 	}
 
+	// The bound address decides, because --listen can be a host name.
 	loopback := server.listener.Addr().(*net.TCPAddr).IP.IsLoopback()
 	if loopback && c.UserHeader == "" {
 		server.Handler = LoopbackOnly(handler)

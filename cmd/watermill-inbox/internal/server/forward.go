@@ -37,6 +37,7 @@ const TopicPlaceholder = "{topic}"
 // MaxNameLength is AMQP's limit for exchange names and routing keys, in bytes.
 const MaxNameLength = 255
 
+// ForwardCommand returns the forward command. version is the program's version, for the startup log.
 func ForwardCommand(app *cli.App, version string) *cobra.Command {
 	c := ForwardConfig{version: version}
 	cmd := &cobra.Command{
@@ -109,6 +110,7 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 		"RabbitMQ URL, such as amqp://user:password@host:5672/; for a cluster, separate several URLs or hosts with commas")
 	c.files.addFlags(f)
 	addTopicFlags(f)
+
 	f.StringVar(
 		&c.Exchange,
 		"exchange",
@@ -123,9 +125,11 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 	)
 	f.BoolVar(&c.allowUnroutable, "allow-unroutable", false,
 		"treat a message as published even if it is not routed to any queue")
+
 	f.StringVar(&c.listen, "listen", "",
 		"address on which to serve /healthz, /readyz and /metrics, such as :9464 (default: disabled)")
 	f.StringVar(&c.level, "log-level", "info", "minimum log level: debug, info, warn or error")
+
 	f.StringVar(&c.Owner, "owner", "",
 		"name recorded on the rows that this forwarder leases (default: host name, process ID and a random suffix)")
 	f.IntVar(&c.Batch, "batch", 200, "maximum number of messages to claim per query, 1 to 10000")
@@ -138,6 +142,7 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 		"how long shutdown waits for publishes in progress, at least 1ms")
 	f.IntVar(&c.MaxRejections, "max-rejections", 0,
 		"number of broker rejections after which a message is dead, 1 to 1000000 (default 5); unless you set it, errors of unknown cause are retried for about 3 hours")
+
 	f.BoolVar(&c.DeleteForwarded, "delete-forwarded", false, "delete messages as soon as they are published")
 	c.keepForwarded = config.AgeFlag(f, "keep-forwarded", 7*24*time.Hour,
 		"how long to retain published messages; 0 retains them indefinitely")
@@ -147,6 +152,8 @@ func (c *ForwardConfig) addFlags(f *pflag.FlagSet) {
 	f.VisitAll(config.BindEnv)
 }
 
+// runForwarder validates the settings, and publishes the outbox until ctx is canceled. The purge loop
+// and the endpoints of --listen run beside the forwarder.
 func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardConfig) (err error) {
 	logger, err := app.Logger(c.level)
 	if err != nil {
@@ -217,6 +224,7 @@ func runForwarder(ctx context.Context, app *cli.App, db *database.DB, c ForwardC
 		Chunk:     database.PurgeChunk,
 	}
 	wg.Go(func() { purgeLoop(background, db.Outbox, policy, metrics.provider, logger) })
+
 	logForwarderStarted.Log(logger, watermill.LogFields{"version": c.version})
 	err = forwarder.Run(ctx)
 	logForwarderStopped.Log(logger, nil)

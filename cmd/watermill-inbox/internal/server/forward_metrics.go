@@ -35,6 +35,7 @@ func NewMetrics(outbox *outboxstore.Store) (*Metrics, error) {
 	}, nil
 }
 
+// Close stops observing the outbox, and shuts down the meter provider.
 func (m *Metrics) Close() {
 	m.stop()
 	_ = m.provider.Shutdown(context.Background())
