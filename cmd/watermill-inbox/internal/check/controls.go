@@ -190,7 +190,7 @@ func absentControlTables(ctx context.Context, db *database.DB) (absent []string,
 		case !exists, db.Dialect.Classify(err) == dialect.Missing:
 			absent = append(absent, table.name)
 		case optional.Denied(err):
-		// The table may exist. The caller reports the missing privilege.
+			// The table may exist. The caller reports the missing privilege.
 		case err != nil:
 			return nil, err
 		}

@@ -88,7 +88,7 @@ func (db *DB) Diagnose(err error) (cause, remedy string) {
 		return detail("the server is starting or shutting down"),
 			"try again when the server is available"
 
-		// Any server
+	// Any server
 	case tlsFailure.MatchString(text) && db.Dialect.Name == dialect.MySQL.Name:
 		return detail("TLS negotiation failed"),
 			"enable TLS on the server, and set SSL_CERT_FILE for a private CA; on a trusted network, you can use tls=false"
