@@ -76,5 +76,7 @@ func (c *console) forbid(w http.ResponseWriter, r *http.Request, a Access, tried
 	if tried != "" {
 		logDenied.Log(c.cfg.Logger, watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})
 	}
-	c.refuse(w, r, a, http.StatusForbidden, "Permission denied", "Ask the administrator of this console for access. Permissions are set in Config.Access.")
+
+	c.refuse(w, r, a, http.StatusForbidden, "Permission denied",
+		"Ask the administrator of this console for access. Permissions are set in Config.Access.")
 }

@@ -37,10 +37,14 @@ func (a action) applies(d detail) bool {
 	if a.Name == "cancel" { // a selected message may have become due since its list was loaded
 		return d.Cancelable()
 	}
+
+	// "delayed" is a list of earlier releases, not a state. It has the messages that are not yet due.
 	state := d.Standing()
-	if a.state == "delayed" && (state == "scheduled" || state == "retrying") && d.At.After(time.Now()) {
+	notYetDue := (state == "scheduled" || state == "retrying") && d.At.After(time.Now())
+	if a.state == "delayed" && notYetDue {
 		state = "delayed"
 	}
+
 	return state == a.state && a.takes(d.row)
 }
 
@@ -83,9 +87,12 @@ const (
 //   - Any other value: retrying messages that are not yet due, and scheduled outbox messages.
 func (c *console) action(box, name, state string) (a action, known bool) {
 	state = strings.ToLower(state)
+	inInbox := c.in != nil && box == "inbox"
+	inOutbox := c.out != nil && box == "outbox"
+
 	if name == "cancel" {
 		a, known = cancelAction(box, state)
-		return a, known && ((c.in != nil && box == "inbox") || (c.out != nil && box == "outbox"))
+		return a, known && (inInbox || inOutbox)
 	}
 
 	if state != "retrying" && state != "scheduled" {
@@ -93,34 +100,101 @@ func (c *console) action(box, name, state string) (a action, known bool) {
 	}
 
 	switch {
-	case c.in != nil && box == "inbox":
-		store := c.cfg.Inbox
-		a, known = map[string]action{
-			"replay":  {"replay", "Replay", "replayed", false, "", "dead", replay, store.ReplayDead},
-			"discard": {"discard", "Discard", "discarded", true, deletes, "dead", discard, store.DiscardDead},
-			"retry":   {"retry", "Retry now", "queued for retry", false, "", state, replay, store.RetryNow},
-			"give-up": {"give-up", "Give up", "marked as dead", false, "", state, discard, store.GiveUp},
-		}[name]
-
-		known = known && a.state != "scheduled"
-
-	case c.out != nil && box == "outbox":
-		store := c.cfg.Outbox
-		retry := action{"retry", "Publish now", "queued for publishing", false, early, state, replay, store.RetryNow}
-		if state == "retrying" {
-			retry.Label = "Retry now"
-			retry.Done = "queued for retry"
-			retry.Warning = ""
-		}
-
-		a, known = map[string]action{
-			"replay":  {"replay", "Requeue", "requeued", false, "", "dead", replay, store.Requeue},
-			"discard": {"discard", "Discard", "discarded", true, deletes, "dead", discard, store.Discard},
-			"retry":   retry,
-		}[name]
+	case inInbox:
+		a, known = c.inboxActions(state)[name]
+		return a, known && a.state != "scheduled"
+	case inOutbox:
+		a, known = c.outboxActions(state)[name]
+		return a, known
 	}
 
-	return a, known
+	return action{}, false
+}
+
+// inboxActions returns the inbox's actions by name, except "cancel". state is the list to which
+// "retry" and "give-up" apply.
+func (c *console) inboxActions(state string) map[string]action {
+	store := c.cfg.Inbox
+
+	return map[string]action{
+		"replay": {
+			Name:  "replay",
+			Label: "Replay",
+			Done:  "replayed",
+			state: "dead",
+			right: replay,
+			do:    store.ReplayDead,
+		},
+		"discard": {
+			Name:    "discard",
+			Label:   "Discard",
+			Done:    "discarded",
+			Loses:   true,
+			Warning: deletes,
+			state:   "dead",
+			right:   discard,
+			do:      store.DiscardDead,
+		},
+		"retry": {
+			Name:  "retry",
+			Label: "Retry now",
+			Done:  "queued for retry",
+			state: state,
+			right: replay,
+			do:    store.RetryNow,
+		},
+		"give-up": {
+			Name:  "give-up",
+			Label: "Give up",
+			Done:  "marked as dead",
+			state: state,
+			right: discard,
+			do:    store.GiveUp,
+		},
+	}
+}
+
+// outboxActions returns the outbox's actions by name, except "cancel". state is the list to which
+// "retry" applies.
+func (c *console) outboxActions(state string) map[string]action {
+	store := c.cfg.Outbox
+
+	retry := action{
+		Name:    "retry",
+		Label:   "Publish now",
+		Done:    "queued for publishing",
+		Warning: early,
+		state:   state,
+		right:   replay,
+		do:      store.RetryNow,
+	}
+	if state == "retrying" { // this list has no scheduled messages to warn about
+		retry.Label = "Retry now"
+		retry.Done = "queued for retry"
+		retry.Warning = ""
+	}
+
+	return map[string]action{
+		"replay": {
+			Name:  "replay",
+			Label: "Requeue",
+			Done:  "requeued",
+			state: "dead",
+			right: replay,
+			do:    store.Requeue,
+		},
+		"discard": {
+			Name:    "discard",
+			Label:   "Discard",
+			Done:    "discarded",
+			Loses:   true,
+			Warning: deletes,
+			state:   "dead",
+			right:   discard,
+			do:      store.Discard,
+		},
+		"retry": retry,
+	}
 }
 
 // offered returns the actions of a tab that the user has permission for.

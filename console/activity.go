@@ -16,7 +16,10 @@ type activityRange struct {
 }
 
 // activityRanges lists the ranges, the default first.
-var activityRanges = []activityRange{{"1h", "Last hour", "minute", activity.Hour}, {"24h", "Last 24 hours", "hour", activity.Day}}
+var activityRanges = []activityRange{
+	{Param: "1h", Label: "Last hour", Period: "minute", span: activity.Hour},
+	{Param: "24h", Label: "Last 24 hours", Period: "hour", span: activity.Day},
+}
 
 // activityRow is the activity of one consumer or of the outbox, prepared for display.
 type activityRow struct {
@@ -32,7 +35,14 @@ func newActivityRow(s activity.Series) activityRow {
 		total = total.Plus(counts)
 	}
 
-	row := activityRow{total[activity.Processed], total[activity.Failed], total[activity.Dead], s.LastActive, barsOf(s.Periods), s.LastActive}
+	row := activityRow{
+		Processed:  total[activity.Processed],
+		Failed:     total[activity.Failed],
+		Dead:       total[activity.Dead],
+		LastActive: s.LastActive,
+		Bars:       barsOf(s.Periods),
+		activeAt:   s.LastActive,
+	}
 	if now := time.Now(); row.LastActive.After(now) { // the database's clock is ahead
 		row.LastActive = now
 	}
@@ -59,7 +69,11 @@ type activityCache struct {
 }
 
 func newActivityCache() *activityCache {
-	return &activityCache{reading: make(chan struct{}, 1), tables: map[*box]*activity.Table{}, views: map[activityRange]activityView{}}
+	return &activityCache{
+		reading: make(chan struct{}, 1),
+		tables:  map[*box]*activity.Table{},
+		views:   map[activityRange]activityView{},
+	}
 }
 
 // view returns the activity in the boxes of page. It queries the database if the cached view has

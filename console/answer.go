@@ -22,7 +22,8 @@ func (c *console) failed(ctx context.Context, w http.ResponseWriter, r *http.Req
 	switch {
 	case r.Context().Err() != nil: // the client has disconnected
 	case errors.Is(err, errNoRow):
-		c.refuse(w, r, a, http.StatusNotFound, "Message "+text(inbox.Clean(r.PathValue("seq"), 32))+" was not found.",
+		seq := text(inbox.Clean(r.PathValue("seq"), maxQuoted))
+		c.refuse(w, r, a, http.StatusNotFound, "Message "+seq+" was not found.",
 			"A message gets a new number when it is replayed or requeued. Search for it by message ID.")
 	case timedOut(ctx, err):
 		c.refuse(w, r, a, http.StatusGatewayTimeout, "Database timeout",
@@ -36,6 +37,9 @@ func (c *console) failed(ctx context.Context, w http.ResponseWriter, r *http.Req
 // maxProblem limits the explanation on an error page, which can quote the request.
 const maxProblem = 4 << 10
 
+// maxQuoted limits the bytes of an invalid parameter that an error message quotes.
+const maxQuoted = 32
+
 // refuse responds with an error page that has the title what and the explanation why.
 func (c *console) refuse(w http.ResponseWriter, r *http.Request, a Access, status int, what, why string) {
 	why = inbox.Clean(why, maxProblem)
@@ -46,11 +50,25 @@ func (c *console) show(w http.ResponseWriter, r *http.Request, a Access, name, t
 	c.write(w, r, a, http.StatusOK, name, title, data)
 }
 
-func (c *console) write(w http.ResponseWriter, r *http.Request, a Access, status int, name, title string, data map[string]any) {
+func (c *console) write(
+	w http.ResponseWriter, r *http.Request, a Access, status int, name, title string, data map[string]any,
+) {
 	var page bytes.Buffer // buffered, so that a template error cannot send a partial page
 	err := templates[name].ExecuteTemplate(&page, "layout", map[string]any{
-		"Title": title, "Access": a, "Timeout": c.cfg.Timeout, "Posted": r.Method == http.MethodPost, "Root": root(r), "Link": c.cfg.Link, "Page": name, "Data": data, "Now": time.Now().UTC(),
-		"MayErase": erase(a), "HasInbox": c.in != nil, "HasOutbox": c.out != nil, "Path": strings.TrimPrefix(r.URL.Path, "/"), "Search": r.URL.Query().Get("id"),
+		"Title":     title,
+		"Access":    a,
+		"Timeout":   c.cfg.Timeout,
+		"Posted":    r.Method == http.MethodPost,
+		"Root":      root(r),
+		"Link":      c.cfg.Link,
+		"Page":      name,
+		"Data":      data,
+		"Now":       time.Now().UTC(),
+		"MayErase":  erase(a),
+		"HasInbox":  c.in != nil,
+		"HasOutbox": c.out != nil,
+		"Path":      strings.TrimPrefix(r.URL.Path, "/"),
+		"Search":    r.URL.Query().Get("id"),
 	})
 	if err != nil {
 		logRenderFailed.Log(c.cfg.Logger, err, nil)

@@ -27,12 +27,16 @@ func (c *console) attempts(ctx context.Context, b *box, d detail) ([]inbox.Attem
 // attemptsView returns the section for the results of attempts, or nil if there is nothing to show.
 // The page is shown even if they could not be read.
 func (c *console) attemptsView(ctx context.Context, d detail, list []inbox.Attempt, err error) *attemptsView {
+	// An error is worth reporting only if the message has failed attempts to show.
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {
 		return nil
 	}
+
 	missing := errors.Is(err, errors.ErrUnsupported)
-	if err != nil && !missing && ctx.Err() == nil {
+	unread := err != nil && !missing
+	if unread && ctx.Err() == nil {
 		logReadFailed.Log(c.cfg.Logger, err, nil)
 	}
-	return &attemptsView{List: list, Missing: missing, Unread: err != nil && !missing}
+
+	return &attemptsView{List: list, Missing: missing, Unread: unread}
 }

@@ -38,17 +38,25 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 	}
 
 	if db.Empty() {
-		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w", work.Dialect().Name, errors.ErrUnsupported)
+		return nil, fmt.Errorf("console: dialect %s has no console.sql; add that file to use the console: %w",
+			work.Dialect().Name, errors.ErrUnsupported)
 	}
 
 	db.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
 
 	return &box{
-		name: name, work: work, db: db, contents: search.NewReader(work, optional.Box(name)),
-		marks: optional.New(work, "console_marks.sql"), states: msgstate.NewReader(work, optional.Box(name)),
-		throttles:      throttlesCache{feature: optional.New(work, "throttle_operator.sql")},
-		hasOpenIndexed: db.Has(name + "_open" + sqlrun.IndexedSuffix), hasDelayed: db.Has(name + "_delayed"),
-		hasPreviews: db.Has(name + "_previews"), hasNextTopic: db.Has(name + "_next_topic"),
+		name:      name,
+		work:      work,
+		db:        db,
+		contents:  search.NewReader(work, optional.Box(name)),
+		marks:     optional.New(work, "console_marks.sql"),
+		states:    msgstate.NewReader(work, optional.Box(name)),
+		throttles: throttlesCache{feature: optional.New(work, "throttle_operator.sql")},
+
+		hasOpenIndexed: db.Has(name + "_open" + sqlrun.IndexedSuffix),
+		hasDelayed:     db.Has(name + "_delayed"),
+		hasPreviews:    db.Has(name + "_previews"),
+		hasNextTopic:   db.Has(name + "_next_topic"),
 	}, nil
 }
 
@@ -91,13 +99,19 @@ func (c *console) share(ctx context.Context, fn func(context.Context) error) err
 
 // eachBox calls fn for the inbox and then the outbox, in as few shared transactions as possible.
 func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) error) error {
-	return c.share(ctx, func(ctx context.Context) (err error) {
+	return c.share(ctx, func(ctx context.Context) error {
 		for _, b := range []*box{c.in, c.out} {
-			if b != nil && err == nil {
-				err = b.db.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
+			if b == nil {
+				continue
+			}
+
+			err := b.db.Share(ctx, func(ctx context.Context) error { return fn(ctx, b) })
+			if err != nil {
+				return err
 			}
 		}
-		return err
+
+		return nil
 	})
 }
 
@@ -135,10 +149,14 @@ const (
 func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end place, err error) {
 	err = b.read(ctx, name, args, func(scan func(...any) error) error {
 		listed, err := msgrow.Scan(scan)
-		r := row{Row: listed}
-		if r.State == "" {
-			end = r.place()
+		if err != nil {
 			return err
+		}
+
+		r := row{Row: listed}
+		if r.State == "" { // not a message: the statement adds this row to report where it stopped
+			end = r.place()
+			return nil
 		}
 
 		if r.State == withRecord {
@@ -147,7 +165,7 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 		}
 
 		found = append(found, r)
-		return err
+		return nil
 	})
 	return found, end, err
 }
@@ -158,6 +176,12 @@ type detail struct {
 	msgrow.Details
 }
 
+// The values of the parameter payload of [box.readMessage].
+const (
+	withPayload    = true
+	withoutPayload = false
+)
+
 // one returns the message with the number seq, or errNoRow.
 func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err error) {
 	found := false
@@ -166,18 +190,20 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 		found = true
 		return err
 	})
-	if err == nil && !found {
-		err = errNoRow
+	if err != nil {
+		return d, err
 	}
-	if err == nil && d.Queue != "" {
+	if !found {
+		return d, errNoRow
+	}
+
+	if d.Queue != "" { // an inbox message
 		d.Metadata = withoutHeader(d)
 	}
 
-	if err == nil {
-		rows := []row{d.row}
-		err = b.readMarks(ctx, rows)
-		d.row = rows[0]
-	}
+	rows := []row{d.row}
+	err = b.readMarks(ctx, rows)
+	d.row = rows[0]
 
 	return d, err
 }
@@ -185,12 +211,15 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 // rows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.
 func (b *box) rows(ctx context.Context, seqs []int64) (found []row, err error) {
 	for _, seq := range seqs {
-		switch d, err := b.one(ctx, seq, false); {
-		case err == nil:
-			found = append(found, d.row)
-		case !errors.Is(err, errNoRow):
+		d, err := b.one(ctx, seq, withoutPayload)
+		if errors.Is(err, errNoRow) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+
+		found = append(found, d.row)
 	}
 
 	return found, nil

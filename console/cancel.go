@@ -15,10 +15,17 @@ import (
 // cancelAction returns the action that cancels the messages of a list, and reports whether the list
 // has that action. It has no do function, because the stores cancel by ID; see cancelEach.
 func cancelAction(box, state string) (action, bool) {
-	return action{
-		Name: "cancel", Label: "Cancel", Done: "canceled", Loses: true, state: state, right: discard,
+	cancel := action{
+		Name:    "cancel",
+		Label:   "Cancel",
+		Done:    "canceled",
+		Loses:   true,
 		Warning: "A canceled message is never delivered, and cannot be replayed. This cannot be undone.",
-	}, cancelable(box == "inbox", state)
+		state:   state,
+		right:   discard,
+	}
+
+	return cancel, cancelable(box == "inbox", state)
 }
 
 // cancelable reports whether a message in this state may be in time for Cancel and Reschedule.
@@ -30,7 +37,10 @@ func cancelable(inInbox bool, state string) bool {
 // Cancelable reports whether the message may be in time for Cancel and Reschedule.
 // That includes an inbox message that is claimed, but not known to have started.
 func (d detail) Cancelable() bool {
-	return cancelable(d.Queue != "", d.Standing()) || (d.Queue != "" && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix))
+	inInbox := d.Queue != ""
+	onlyClaimed := inInbox && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix)
+
+	return cancelable(inInbox, d.Standing()) || onlyClaimed
 }
 
 // cancelEach cancels each message in its own transaction, and adds the results to all.
@@ -38,9 +48,11 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
 		all.Asked++
 		_, unchanged, err := b.amend(ctx, seq, "canceled", c.controls(b).Cancel)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
+		}
+
+		switch {
 		case unchanged == "":
 			all.Changed.Changed++
 		case len(all.Unchanged) < inspected:
@@ -57,11 +69,11 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64
 func (b *box) amend(ctx context.Context, seq int64, done string,
 	change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
 ) (d detail, unchanged string, err error) {
-	d, err = b.one(ctx, seq, false)
-	switch {
-	case errors.Is(err, errNoRow):
+	d, err = b.one(ctx, seq, withoutPayload)
+	if errors.Is(err, errNoRow) {
 		return d, fmt.Sprintf("Message %d was not found.", seq), nil
-	case err != nil:
+	}
+	if err != nil {
 		return d, "", err
 	}
 
@@ -72,9 +84,13 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 		why = "it is the original of an edited message"
 	} else if d.Cancelable() {
 		result, err := change(ctx, cmp.Or(d.Consumer(), d.Topic), d.MessageID)
-		if err != nil || result.InTime {
+		if err != nil {
 			return d, "", err
 		}
+		if result.InTime {
+			return d, "", nil
+		}
+
 		why = tooLate(inbox.Finding{State: result.State}.StateName())
 	}
 

@@ -30,15 +30,20 @@ const (
 // an error page.
 func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) bool {
 	err := r.ParseForm()
-	var tooLong *http.MaxBytesError
-	switch {
-	case errors.As(err, &tooLong):
-		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", fmt.Sprintf("The console accepts forms of up to %d MiB. To save a larger payload, run: watermill-inbox inbox|outbox edit NUMBER --payload FILE", tooLong.Limit>>20))
-	case err != nil:
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+	if err == nil {
+		return true
 	}
 
-	return err == nil
+	var tooLong *http.MaxBytesError
+	if errors.As(err, &tooLong) {
+		why := fmt.Sprintf("The console accepts forms of up to %d MiB. To save a larger payload, run: watermill-inbox inbox|outbox edit NUMBER --payload FILE",
+			tooLong.Limit>>20)
+		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", why)
+		return false
+	}
+
+	c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+	return false
 }
 
 // change runs an action. The result page reports how many messages were changed, and the state of
@@ -49,65 +54,82 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 
 	o, err := c.parseOrder(r.PostForm)
-	switch {
-	case err != nil:
+	if err != nil {
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
-	case !o.allows(a):
+	}
+	if !o.allows(a) {
 		c.forbid(w, r, a, o.Name+" "+o.box.name)
 		return
 	}
 
-	if o.Loses && o.filter.after == (place{}) { // a continued action is already confirmed
+	if o.Loses && !o.filter.Continued() { // a continued action is already confirmed
 		if err := sure(r.PostForm); err != nil {
 			c.question(w, r, a, o, err)
 			return
 		}
 	}
 
+	// An action that fails may have changed some messages, so its result is logged and shown too.
 	answerLater(w)
 	s := newSearcher(c, o.box, o.filter, changeTime, 0)
-	did, err := c.carryOut(r.Context(), o, s)
+	result, err := c.carryOut(r.Context(), o, s)
+	c.audit(a, o.Name, o.box, auditFields(o, result), err)
 
-	fields := watermill.LogFields{"asked": did.Asked, "changed": did.Changed.Changed}
-	if len(o.Seqs) > 0 {
-		fields["numbers"] = fmt.Sprint(o.Seqs)
-	} else {
-		fields["filter"] = string(o.filter.logged().Query())
-	}
-
-	if len(did.ids) > 0 {
-		fields["message_uuids"] = strings.Join(did.ids, " ")
-	}
-
-	c.audit(a, o.Name, o.box, fields, err)
 	status := http.StatusOK
 	why := ""
 	if err != nil {
 		status, why = problem(err)
 	}
 
-	o.Asked = o.Asked + did.Asked
-	o.Ended = o.Ended + did.Changed.Changed
-	o.filter.after = did.next
-	o.Skipped += did.Skipped
+	// The Continue button submits the order again, so the order carries the totals and the position.
+	o.Asked += result.Asked
+	o.Ended += result.Changed.Changed
+	o.Skipped += result.Skipped
+	o.filter.after = result.next
 
-	if o.listed != nil { // a retried message can fail again before the user continues
-		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return did.seen[seq] })
+	// A retried message can fail again before the user continues, and must not be retried twice.
+	if o.listed != nil {
+		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return result.seen[seq] })
 		if len(o.listed) == 0 {
-			did.next = place{}
+			result.next = place{}
 		}
 	}
+	more := !result.next.isZero()
 
+	// The script makes a reload of the result page open this URL, instead of repeating the action.
 	reload := o.Back()
-	if len(did.ids) == 1 && !o.Loses && did.next == (place{}) {
-		reload = "find?" + query("id", did.ids[0])
+	if len(result.ids) == 1 && !o.Loses && !more {
+		reload = "find?" + query("id", result.ids[0])
 	}
 
 	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
-		"Order": o, "More": did.next != (place{}), "IDs": did.ids, "Failed": why, "Search": s, "Reached": did.next.seq,
-		"Unchanged": did.Unchanged, "Others": did.Asked - did.Changed.Changed - len(did.Unchanged), "Reload": reload,
+		"Order":     o,
+		"More":      more,
+		"IDs":       result.ids,
+		"Failed":    why,
+		"Search":    s,
+		"Reached":   result.next.seq,
+		"Unchanged": result.Unchanged,
+		"Others":    result.Asked - result.Changed.Changed - len(result.Unchanged),
+		"Reload":    reload,
 	})
+}
+
+// auditFields returns the log fields that describe the selection of an order and its result.
+func auditFields(o order, result did) watermill.LogFields {
+	fields := watermill.LogFields{"asked": result.Asked, "changed": result.Changed.Changed}
+	if len(o.Seqs) > 0 {
+		fields["numbers"] = fmt.Sprint(o.Seqs)
+	} else {
+		fields["filter"] = string(o.filter.logged().Query())
+	}
+
+	if len(result.ids) > 0 {
+		fields["message_uuids"] = strings.Join(result.ids, " ")
+	}
+
+	return fields
 }
 
 // answerLater extends the write deadline. Otherwise the server's WriteTimeout could cut off the
@@ -126,7 +148,9 @@ func sure(form url.Values) error {
 	}
 
 	many := n > typedAbove || form.Get("more") != ""
-	if typed := strings.NewReplacer(",", "", ".", "", " ", "", "+", "").Replace(form.Get("typed")); many && typed != strconv.Itoa(n) {
+	withoutSeparators := strings.NewReplacer(",", "", ".", "", " ", "", "+", "") // the page shows a count as "10,000+"
+	typed := withoutSeparators.Replace(form.Get("typed"))
+	if many && typed != strconv.Itoa(n) {
 		return errors.New("type the number of messages to confirm") // the page counts them again
 	}
 
@@ -148,39 +172,56 @@ type did struct {
 
 // carryOut applies the action in chunks of up to 1,000 messages. An action on all matching messages
 // stops after changeTime, or when s reaches a limit.
-func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, err error) {
+func (c *console) carryOut(ctx context.Context, o order, s *searcher) (did, error) {
 	if len(o.Seqs) > 0 {
-		seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
-		seqs = seqs[:min(len(seqs), inspected)]
+		return c.applyToSelected(ctx, o)
+	}
+	return c.applyToMatching(ctx, o, s)
+}
 
-		before, err := o.box.rows(ctx, seqs)
-		if err != nil {
-			return all, err
-		}
+// applyToSelected applies the action to the messages that the user has selected by number.
+func (c *console) applyToSelected(ctx context.Context, o order) (all did, err error) {
+	// The stores report only a count. To tell which messages were not changed, the first messages are
+	// read before the action, and compared afterward.
+	seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
+	seqs = seqs[:min(len(seqs), inspected)]
+	before, err := o.box.rows(ctx, seqs)
+	if err != nil {
+		return all, err
+	}
+	all.name(o.applicable(before))
 
-		all.name(o.applicable(before))
-		if o.Name == "cancel" {
-			err = c.cancelEach(ctx, o.box, &all, o.Seqs)
-		} else if all.Changed, err = o.do(ctx, o.Seqs...); err == nil {
-			c.explain(ctx, o, &all, seqs, before, all.Changed)
-		}
-
+	if o.Name == "cancel" {
+		err = c.cancelEach(ctx, o.box, &all, o.Seqs)
 		return all, err
 	}
 
-	until := time.Now().Add(changeTime)
-	chunk := outboxstore.MaxPage
+	all.Changed, err = o.do(ctx, o.Seqs...)
+	if err != nil {
+		return all, err
+	}
+
+	c.explain(ctx, o, &all, seqs, before, all.Changed)
+	return all, nil
+}
+
+// applyToMatching scans the order's list, and applies the action to the confirmed messages that match
+// the filter. If it stops at a limit, the result has the cursor at which to continue.
+func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (all did, err error) {
+	deadline := time.Now().Add(changeTime)
+	chunkSize := outboxstore.MaxPage
 	if o.Name == "cancel" {
-		chunk = 1 // each message takes a transaction, so check the time after each
+		chunkSize = 1 // each message takes a transaction, so check the time after each
 	}
 
 	all.seen = map[int64]bool{}
 	err = c.walk(ctx, o.box, o.source(s), o.settled(), s, func(found []row, end place) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
 		for len(rest) > 0 {
-			passed := rest[:min(len(rest), chunk)]
-			rest = rest[len(passed):]
-			rows, skipped := o.withoutReused(passed)
+			chunk := rest[:min(len(rest), chunkSize)]
+			rest = rest[len(chunk):]
+
+			rows, skipped := o.withoutReused(chunk)
 			all.Skipped += skipped
 			all.name(rows)
 
@@ -196,20 +237,21 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (all did, 
 				return false, err
 			}
 
-			if len(rest) > 0 && time.Now().After(until) {
-				all.next = passed[len(passed)-1].place()
+			if len(rest) > 0 && time.Now().After(deadline) {
+				all.next = chunk[len(chunk)-1].place()
 				return false, nil
 			}
 		}
 
 		all.next = end
-		return time.Now().Before(until), nil
+		return time.Now().Before(deadline), nil
 	})
 	if err != nil {
-		all.next = place{}
+		all.next = place{} // the result page offers no Continue button after an error
+		return all, err
 	}
 
-	return all, err
+	return all, nil
 }
 
 // applyChunk applies the action to the messages seqs, whose rows are before, and adds the result to
@@ -219,15 +261,16 @@ func (c *console) applyChunk(ctx context.Context, o order, all *did, seqs []int6
 		return c.cancelEach(ctx, o.box, all, seqs)
 	}
 
+	// The counts include the changes that the store committed before an error.
 	changed, err := o.do(ctx, seqs...)
 	all.Asked += changed.Asked
 	all.Changed.Changed += changed.Changed
-
-	if err == nil {
-		c.explain(ctx, o, all, seqs, before, changed)
+	if err != nil {
+		return err
 	}
 
-	return err
+	c.explain(ctx, o, all, seqs, before, changed)
+	return nil
 }
 
 func (d *did) name(rows []row) {

@@ -74,7 +74,8 @@ func TestE2_SlowCountStillAsksForTheNumber(t *testing.T) {
 		slow.Store(false)
 
 		form := url.Values{}
-		for i, pairs := 0, fields(question); i < len(pairs); i += 2 {
+		pairs := fields(question)
+		for i := 0; i < len(pairs); i += 2 {
 			form.Add(pairs[i], pairs[i+1])
 		}
 

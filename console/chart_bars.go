@@ -36,6 +36,8 @@ func barsOf(periods []activity.Counts) (b bars) {
 	}
 
 	length := func(n int64) int64 { return max(2, n*barsLength/longest) } // a single failure stays visible
+
+	// Each bar is a closed rectangle that starts beside the axis, and is 2 units narrower than its step.
 	var processed, failed, dead strings.Builder
 	for i, counts := range periods {
 		step := barsWidth / len(periods)
@@ -53,13 +55,17 @@ func barsOf(periods []activity.Counts) (b bars) {
 		}
 	}
 
-	b.Processed, b.Failed, b.Dead = processed.String(), failed.String(), dead.String()
+	b.Processed = processed.String()
+	b.Failed = failed.String()
+	b.Dead = dead.String()
+
 	return b
 }
 
 // barCounts sums adjacent periods, so that at most maxBars remain.
 func barCounts(periods []activity.Counts) (sums []activity.Counts) {
-	for group := range slices.Chunk(periods, max(1, (len(periods)+maxBars-1)/maxBars)) {
+	periodsPerBar := max(1, (len(periods)+maxBars-1)/maxBars)
+	for group := range slices.Chunk(periods, periodsPerBar) {
 		var sum activity.Counts
 		for _, counts := range group {
 			sum = sum.Plus(counts)

@@ -42,56 +42,75 @@ func (t *tally) add(rows []row) {
 //
 // No column records when an unfinished message entered a list, so count lists their numbers beyond
 // the limits of counting. A dead list is ordered by that time, so its newest numbers suffice.
-func (c *console) count(ctx context.Context, o order, s *searcher) (all tally, err error) {
-	if s == nil && !o.Dead() && len(o.Seqs) == 0 {
-		all.rest = o.countFrom
-		err = c.listRest(ctx, o, o.source(nil), &all, all.add)
+func (c *console) count(ctx context.Context, o order, s *searcher) (tally, error) {
+	switch {
+	case len(o.Seqs) > 0:
+		ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
+		defer cancel()
+		return o.countSelected(ctx)
+	case s == nil && !o.Dead():
+		return c.countByListing(ctx, o)
+	default:
+		return c.countUpToLimit(ctx, o, s)
+	}
+}
 
-		all.n = len(all.listed)
-		if all.n == 0 { // a scan can find a message twice
-			all.next = all.rest
-		}
+// countByListing counts unfinished messages without a search. All their numbers must be listed
+// anyway, so that list gives the count.
+func (c *console) countByListing(ctx context.Context, o order) (all tally, err error) {
+	all.rest = o.countFrom
+	err = c.listRest(ctx, o, o.source(nil), &all, all.add)
 
-		return all, err
+	all.n = len(all.listed) // a scan can find a message twice, so the number of rows may be higher
+	if all.n == 0 {
+		all.next = all.rest
 	}
 
+	return all, err
+}
+
+// countUpToLimit counts dead messages or the matches of a search, until it reaches a limit of count
+// or time.
+func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all tally, err error) {
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-
-	if len(o.Seqs) > 0 {
-		return o.countSelected(counting)
-	}
 
 	t, _ := tabOf(o.box, o.state)
 	began := time.Now()
 	f := o.settled()
-	f.after = cmp.Or(o.countFrom, f.after)
 
+	// Continue where an earlier request stopped without finding a match.
+	f.after = cmp.Or(o.countFrom, f.after)
 	all.reused = o.reusedEarlier
+
 	var seqs []int64
 	err = c.walk(counting, o.box, t, f, s, func(found []row, end place) (bool, error) {
 		rows, skipped := o.withoutReused(o.taken(found))
 		all.add(rows)
 		seqs = appendNumbers(seqs, rows)
-		all.reused = all.reused + skipped
+		all.reused += skipped
 		all.next = end
-		return all.n < counted && (all.n == 0 || s != nil || time.Since(began) < countTime), nil
+
+		// A search has its own time limit.
+		hasTime := all.n == 0 || s != nil || time.Since(began) < countTime
+		return all.n < counted && hasTime, nil
 	})
 
-	more := all.next != place{}
-	if paused := s != nil && more && timedOut(counting, err); err != nil && !paused {
+	more := !all.next.isZero()
+	searchCanContinue := s != nil && more && timedOut(counting, err)
+	if err != nil && !searchCanContinue {
 		return all, err
 	}
 
 	all.listed = numbersOf(seqs)
 	all.rest = all.next
-
 	if all.n == 0 || !more || o.Dead() {
 		return all, nil
 	}
 
 	// The content of a number never changes, so the action can search the rest later.
-	return all, c.listRest(ctx, o, t, &all, func([]row) {})
+	err = c.listRest(ctx, o, t, &all, func([]row) {})
+	return all, err
 }
 
 // listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to
@@ -113,7 +132,9 @@ func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each
 	})
 
 	all.listed = numbersOf(seqs)
-	if timedOut(ctx, err) && (len(seqs) > 0 || all.rest != f.after) {
+
+	progressed := len(seqs) > 0 || all.rest != f.after
+	if timedOut(ctx, err) && progressed {
 		return nil
 	}
 
@@ -135,25 +156,28 @@ func (o order) countSelected(ctx context.Context) (all tally, err error) {
 	}
 
 	rows, err := o.box.rows(ctx, seqs)
-	rows = o.applicable(rows)
-	all.add(rows)
-
-	if len(o.Seqs) > shown {
-		all.n = len(o.Seqs)
+	if err != nil {
+		return all, err
 	}
 
+	rows = o.applicable(rows)
+	all.add(rows)
+	if len(o.Seqs) > shown { // only a selection that fits the sample is counted by its current states
+		all.n = len(o.Seqs)
+	}
 	all.reused = o.reusedIn(rows...)
-	return all, err
+
+	return all, nil
 }
 
 // confirm serves the confirmation page of an action.
 func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
 	o, err := c.parseOrder(r.URL.Query())
-	switch {
-	case err != nil:
+	if err != nil {
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
-	case !o.allows(a):
+	}
+	if !o.allows(a) {
 		c.forbid(w, r, a, "")
 		return
 	}
@@ -168,21 +192,22 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
 
-	// a rejected confirmation is counted again
+	// A rejected confirmation is counted again, so drop the numbers that its form had.
 	o.listed = nil
 	o.rest = place{}
 
-	var err error
+	// The action will skip the messages that get a number after this point.
 	if o.Last == 0 && len(o.Seqs) == 0 {
-		o.Last, err = o.box.last(ctx)
+		last, err := o.box.last(ctx)
+		if err != nil {
+			c.failed(ctx, w, r, a, err)
+			return
+		}
+		o.Last = last
 	}
 
-	var all tally
 	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, shown)
-
-	if err == nil {
-		all, err = c.count(r.Context(), o, s)
-	}
+	all, err := c.count(r.Context(), o, s)
 	if err != nil {
 		c.failed(ctx, w, r, a, err)
 		return
@@ -198,13 +223,14 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		return
 	}
 
-	more := all.next != place{}
+	// The page's form and links encode the order, so record in it what was counted.
+	more := !all.next.isZero()
 	switch {
-	case all.n == 0 && more:
+	case all.n == 0 && more: // the page offers to continue searching
 		o.countFrom = all.next
 		o.reusedEarlier = all.reused
-	case all.n == 0:
-	case len(o.Seqs) == 0:
+	case all.n == 0: // there is nothing to confirm
+	case len(o.Seqs) == 0: // restrict the action to the messages that are in the list now
 		o.listed = all.listed
 		o.rest = all.rest
 	case all.n == len(all.first): // omit the selected messages that the page does not count
@@ -217,6 +243,7 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		previews = c.previews(ctx, heads, unread)
 	}
 
+	// If the action applies to none of the selected messages, the page gives the reason for each.
 	var none did
 	if all.n == 0 {
 		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
@@ -227,11 +254,24 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 		status = http.StatusBadRequest
 	}
 
+	// If the page shows every match, the action takes their numbers instead of searching again.
+	byNumber := s != nil && len(o.Seqs) == 0 && !more && all.n == len(all.first)
+
 	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
-		"Order": o, "Count": all.n, "More": more, "First": all.first, "Typed": o.Loses && (all.n > typedAbove || more), "Fault": fault, "Tab": t,
-		"Cut": cut && len(o.Seqs) == 0, "Listed": len(o.listed),
-		"Unchanged": none.Unchanged, "Reused": all.reused, "Previews": previews, "Search": s, "Reached": t.reached(all.next),
-		// If the page shows every match, the action takes their numbers instead of searching again.
-		"ByNumber": s != nil && len(o.Seqs) == 0 && !more && all.n == len(all.first),
+		"Order":     o,
+		"Count":     all.n,
+		"More":      more,
+		"First":     all.first,
+		"Typed":     o.Loses && (all.n > typedAbove || more),
+		"Fault":     fault,
+		"Tab":       t,
+		"Cut":       cut && len(o.Seqs) == 0,
+		"Listed":    len(o.listed),
+		"Unchanged": none.Unchanged,
+		"Reused":    all.reused,
+		"Previews":  previews,
+		"Search":    s,
+		"Reached":   t.reached(all.next),
+		"ByNumber":  byNumber,
 	})
 }

@@ -84,7 +84,7 @@ func (cfg *Config) prepare() error {
 		errs = append(errs, errors.New("console: Config.Access is nil; set it to a function that returns console.ReadOnly, console.Operator or other permissions for each user"))
 	}
 
-	if link, err := url.Parse(cfg.Link); cfg.Link != "" && (err != nil || (link.Scheme != "https" && link.Scheme != "http")) {
+	if cfg.Link != "" && !isHTTPURL(cfg.Link) {
 		errs = append(errs, errors.New("console: Config.Link must be a URL that starts with https:// or http://"))
 	}
 
@@ -98,6 +98,14 @@ func (cfg *Config) prepare() error {
 	}
 
 	return errors.Join(errs...)
+}
+
+func isHTTPURL(text string) bool {
+	link, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return link.Scheme == "https" || link.Scheme == "http"
 }
 
 // console serves the HTTP requests.
@@ -127,21 +135,31 @@ var embedded embed.FS
 // the remedy. It notices the migration within two minutes, without a restart.
 func New(cfg Config) (http.Handler, error) {
 	err := cfg.prepare()
-	c := &console{cfg: cfg, pauses: newPausesCache(), rowSecurity: newRowSecurityCache()}
-
-	if err == nil && cfg.Inbox != nil {
-		c.in, err = newBox("inbox", cfg.Inbox.UnitOfWork())
-	}
-	if err == nil && cfg.Outbox != nil {
-		c.out, err = newBox("outbox", cfg.Outbox.UnitOfWork())
-		c.checks = newOutboxChecks(cfg.Outbox.UnitOfWork())
-	}
 	if err != nil {
 		return nil, err
 	}
 
+	c := &console{cfg: cfg, pauses: newPausesCache(), rowSecurity: newRowSecurityCache()}
+
+	if cfg.Inbox != nil {
+		c.in, err = newBox("inbox", cfg.Inbox.UnitOfWork())
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if cfg.Outbox != nil {
+		c.out, err = newBox("outbox", cfg.Outbox.UnitOfWork())
+		if err != nil {
+			return nil, err
+		}
+		c.checks = newOutboxChecks(cfg.Outbox.UnitOfWork())
+	}
+
 	c.pace = paceOf(c.in, c.out)
-	c.sample = newSampler(c.pace, c.overview, func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) })
+	groupAll := func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) }
+	c.sample = newSampler(c.pace, c.overview, groupAll)
+
 	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
 }
 
@@ -204,8 +222,9 @@ func guarded(next http.Handler) http.Handler {
 		header.Set("Cache-Control", "no-store")
 
 		// Relative links resolve correctly only if the URL of the overview ends with a slash.
-		if asked, _, _ := strings.Cut(r.RequestURI, "?"); r.URL.Path == "" && !strings.HasSuffix(asked, "/") {
-			header.Set("Location", path.Base(asked)+"/")
+		requestedPath, _, _ := strings.Cut(r.RequestURI, "?")
+		if r.URL.Path == "" && !strings.HasSuffix(requestedPath, "/") {
+			header.Set("Location", path.Base(requestedPath)+"/")
 			w.WriteHeader(http.StatusTemporaryRedirect)
 			return
 		}

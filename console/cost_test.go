@@ -217,7 +217,8 @@ func TestE9_SharedTransactionShowsNoNewMessageAsScheduled(t *testing.T) {
 	t.Parallel()
 	b := openBench(t, dialect.Postgres, "postgres", premigrated.PostgresDSN(t))
 	work := uow.New(interleaved{uow.SQL(b.db), func(error) { b.stage(t, "orders", "new-"+rand.Text()) }}, dialect.Postgres)
-	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
+	b.cfg.Inbox = inboxstore.New(work)
+	b.cfg.Outbox = outboxstore.New(work)
 	b.mount(t)
 	b.get(t, "", http.StatusOK) // fills the cache, so the list starts no background query
 	require.NotContains(t, b.get(t, "outbox?state=scheduled", http.StatusOK), "new-")
@@ -243,7 +244,8 @@ func TestE9_SharedTransactionRunsAFailingQueryOnce(t *testing.T) {
 			}
 		}}, dialect.Postgres)
 
-		b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
+		b.cfg.Inbox = inboxstore.New(work)
+		b.cfg.Outbox = outboxstore.New(work)
 		b.mount(t)
 		b.get(t, path, http.StatusServiceUnavailable)
 		require.Equal(t, 1, failed, path)
@@ -284,7 +286,8 @@ func survivesSharedError(t *testing.T, sqlState string) {
 		}
 	}}, dialect.Postgres)
 
-	b.cfg.Inbox, b.cfg.Outbox = inboxstore.New(work), outboxstore.New(work)
+	b.cfg.Inbox = inboxstore.New(work)
+	b.cfg.Outbox = outboxstore.New(work)
 	b.mount(t)
 	require.Contains(t, b.get(t, "outbox?state=pending", http.StatusOK), "orders")
 	require.True(t, ended.Load())

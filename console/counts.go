@@ -42,7 +42,7 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 
 	var sum standing
 	for _, s := range withFailures(all, known.failures, true) {
-		if (s.Consumer == "") == (b == c.out) && (consumer == "" || consumer == s.Consumer) {
+		if c.countsBelongTo(s, b, consumer) {
 			sum.Waiting = sum.Waiting.plus(s.Waiting)
 			sum.Scheduled = sum.Scheduled.plus(s.Scheduled)
 			sum.Running = sum.Running.plus(s.Running)
@@ -66,11 +66,26 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 func (c *console) refreshCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()
+
 	known, err := c.sample.now(ctx, c.pace.tabCounts)
-	if err == nil && time.Since(known.grouped) >= c.pace.tabFailures {
-		_, err = c.sample.grouped(ctx, c.pace.failures)
+	if err != nil {
+		return err
 	}
+	if time.Since(known.grouped) < c.pace.tabFailures {
+		return nil
+	}
+
+	_, err = c.sample.grouped(ctx, c.pace.failures)
 	return err
+}
+
+// countsBelongTo reports whether s counts messages of b and of consumer. An empty consumer selects
+// all of them.
+func (c *console) countsBelongTo(s standing, b *box, consumer string) bool {
+	ofOutbox := s.Consumer == ""
+	sameBox := ofOutbox == (b == c.out)
+
+	return sameBox && (consumer == "" || consumer == s.Consumer)
 }
 
 // reconciled corrects a cached count with the first page of its list, so that the two never

@@ -56,5 +56,10 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 		form.Metadata = r.PostForm.Get("metadata")
 	}
 
-	c.write(w, r, a, http.StatusBadRequest, "message", title, map[string]any{"Box": b.name, "Message": d, "Form": form, "Problem": problem.Error()})
+	c.write(w, r, a, http.StatusBadRequest, "message", title, map[string]any{
+		"Box":     b.name,
+		"Message": d,
+		"Form":    form,
+		"Problem": problem.Error(),
+	})
 }

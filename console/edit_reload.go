@@ -47,7 +47,7 @@ func identified(r *http.Request) bool { return r.URL.Query().Get("id") != "" }
 func (c *console) gone(ctx context.Context, b *box, seq int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	_, err := b.one(ctx, seq, false)
+	_, err := b.one(ctx, seq, withoutPayload)
 	return errors.Is(err, errNoRow)
 }
 
@@ -62,11 +62,18 @@ func (c *console) editOutdated(w http.ResponseWriter, r *http.Request, a Access,
 	var found []inbox.Finding
 	if l.Validate() == nil {
 		var err error
-		if found, err = c.findings(ctx, l); err != nil {
+		found, err = c.findings(ctx, l)
+		if err != nil {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
 	}
 
-	c.write(w, r, a, status, "edited", "Edit a message", map[string]any{"Box": b.name, "Outdated": true, "Message": l, "Findings": found, "Self": ""})
+	c.write(w, r, a, status, "edited", "Edit a message", map[string]any{
+		"Box":      b.name,
+		"Outdated": true,
+		"Message":  l,
+		"Findings": found,
+		"Self":     "",
+	})
 }

@@ -37,11 +37,17 @@ func erasureOf(d detail) erasure {
 	e.MessageID = truncate(e.MessageID, maxField)
 	e.Consumer = truncate(e.Consumer, maxField)
 	e.Topic = truncate(e.Topic, maxField)
-	return erasure{e}
+
+	return erasure{Erasure: e}
 }
 
 func parseErasure(v url.Values) erasure {
-	return erasure{inbox.Erasure{MessageID: v.Get("id"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer"), Topic: v.Get("topic")}}
+	return erasure{Erasure: inbox.Erasure{
+		MessageID: v.Get("id"),
+		Tenant:    v.Get("tenant"),
+		Consumer:  v.Get("consumer"),
+		Topic:     v.Get("topic"),
+	}}
 }
 
 // Fields returns the selection as form fields.
@@ -57,9 +63,14 @@ func (e erasure) validate() error {
 		return errForm
 	}
 
-	for _, field := range [][2]string{{"message ID", e.MessageID}, {"tenant", e.Tenant}, {"consumer", e.Consumer}, {"topic", e.Topic}} {
-		if fault := inbox.TextFault(field[1], inbox.MaxID); fault != "" {
-			return fmt.Errorf("the %s %s", field[0], fault)
+	for _, field := range []struct{ name, value string }{
+		{"message ID", e.MessageID},
+		{"tenant", e.Tenant},
+		{"consumer", e.Consumer},
+		{"topic", e.Topic},
+	} {
+		if fault := inbox.TextFault(field.value, inbox.MaxID); fault != "" {
+			return fmt.Errorf("the %s %s", field.name, fault)
 		}
 	}
 
@@ -117,7 +128,8 @@ func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) 
 	trimmed.MessageID = strings.TrimSpace(e.MessageID)
 	trimmed.Tenant = strings.TrimSpace(e.Tenant)
 
-	if all.Empty() && !all.Failed() && trimmed != e && trimmed.validate() == nil {
+	foundNothing := all.Empty() && !all.Failed()
+	if foundNothing && trimmed != e && trimmed.validate() == nil {
 		e = trimmed
 		all = c.eraseAll(r.Context(), a, trimmed)
 	}
@@ -140,7 +152,11 @@ func (c *console) erase(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 
 	if !strings.EqualFold(strings.TrimSpace(r.PostForm.Get("typed")), eraseWord) {
-		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "confirm", "Erasure": e, "Fault": fmt.Sprintf("type %q to confirm", eraseWord)})
+		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{
+			"Step":    "confirm",
+			"Erasure": e,
+			"Fault":   fmt.Sprintf("type %q to confirm", eraseWord),
+		})
 		return
 	}
 
@@ -158,7 +174,9 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 
 	e = parseErasure(r.PostForm)
 	if err := e.validate(); err != nil {
-		e.MessageID, e.Tenant = inbox.Clean(e.MessageID, inbox.MaxID), inbox.Clean(e.Tenant, inbox.MaxID) // the form repeats them
+		// The form repeats the invalid values.
+		e.MessageID = inbox.Clean(e.MessageID, inbox.MaxID)
+		e.Tenant = inbox.Clean(e.Tenant, inbox.MaxID)
 		c.showErasure(w, r, a, http.StatusBadRequest, map[string]any{"Step": "form", "Erasure": e, "Fault": err.Error()})
 		return e, false
 	}
@@ -189,14 +207,20 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 		err := done.Err
 		if !e.DryRun {
 			c.audit(a, "erase", b, watermill.LogFields{
-				"message_uuids": e.MessageID, "tenant": e.Tenant, "name": cmp.Or(e.Consumer, e.Topic),
-				"changed": result.Messages, "canceled": result.Canceled, "errors": result.Errors,
+				"message_uuids": e.MessageID,
+				"tenant":        e.Tenant,
+				"name":          cmp.Or(e.Consumer, e.Topic),
+				"changed":       result.Messages,
+				"canceled":      result.Canceled,
+				"errors":        result.Errors,
 			}, err)
 		}
 
 		one := erased{EraseResult: result, Box: b.name}
 		if err != nil {
 			status, why := problem(err)
+
+			// A dry run has changed nothing and has no audit line, so its database error is that of a query.
 			if e.DryRun && status == http.StatusServiceUnavailable {
 				why = "A query failed. See the log for the error."
 				if ctx.Err() == nil {

@@ -18,7 +18,7 @@ type groupPage struct {
 func parsePageNumber(text string) (int, error) {
 	number, err := strconv.Atoi(cmp.Or(text, "1"))
 	if err != nil || number < 1 {
-		return 0, fmt.Errorf("the page is %q; use a number from 1", inbox.Clean(text, 32))
+		return 0, fmt.Errorf("the page is %q; use a number from 1", inbox.Clean(text, maxQuoted))
 	}
 	return number, nil
 }
@@ -26,7 +26,9 @@ func parsePageNumber(text string) (int, error) {
 // groupPageOf returns a page of total groups. A number after the last page selects that page, because
 // groups disappear while an operator works through them.
 func groupPageOf(number, total int) groupPage {
-	number = min(number, max(1, (total+pageSize-1)/pageSize))
+	lastPage := max(1, (total+pageSize-1)/pageSize)
+	number = min(number, lastPage)
+
 	p := groupPage{First: (number-1)*pageSize + 1, Last: min(number*pageSize, total), Total: total}
 	if number > 1 {
 		p.Previous = strconv.Itoa(number - 1)

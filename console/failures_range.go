@@ -21,15 +21,19 @@ func (c *console) groupRange(ctx context.Context, f filter) (found failures, err
 		if b == c.in {
 			found.in, err = c.groupScans(ctx, b, f, (*console).failing)
 		} else if f.Consumer == "" {
-			found.out, err = c.groupScans(ctx, b, f, storedRetries("pending", true), storedRetries("pending", false))
+			found.out, err = c.groupScans(ctx, b, f, storedRetries("pending", notYetDue), storedRetries("pending", alreadyDue))
 		}
 		return err
 	})
-	if err == nil && c.out != nil && f.Consumer == "" {
-		found.out, err = c.withPublishErrors(ctx, found.out, f, groupedInRange)
-	}
 	if err != nil {
 		return failures{}, err
+	}
+
+	if c.out != nil && f.Consumer == "" {
+		found.out, err = c.withPublishErrors(ctx, found.out, f, groupedInRange)
+		if err != nil {
+			return failures{}, err
+		}
 	}
 
 	return found, nil
@@ -46,14 +50,26 @@ func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...
 		}
 
 		dead := i == 0
-		more := end != (place{})
-		found.MoreDead = found.MoreDead || (dead && more)
-		found.MoreFailing = found.MoreFailing || (!dead && more)
+		if !end.isZero() { // the scan reached its limit
+			if dead {
+				found.MoreDead = true
+			} else {
+				found.MoreFailing = true
+			}
+		}
 
 		for _, r := range rows {
+			// Without a failure record, a retrying message has only its due time, which can be in the future.
 			at := slices.MinFunc([]time.Time{r.At, f.period.now}, time.Time.Compare)
 			groups.Add(fingerprint.Failure{
-				Consumer: r.Consumer(), Topic: r.Topic, MessageID: r.MessageID, Error: r.LastError, Seq: r.Seq, Dead: dead, First: at, Last: at,
+				Consumer:  r.Consumer(),
+				Topic:     r.Topic,
+				MessageID: r.MessageID,
+				Error:     r.LastError,
+				Seq:       r.Seq,
+				Dead:      dead,
+				First:     at,
+				Last:      at,
 			})
 		}
 	}

@@ -42,10 +42,15 @@ var errForm = errors.New("the URL or form has an invalid parameter; start again 
 // parseFilter parses the query parameters of a filter. Ages in From and To are relative to now.
 func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 	f = filter{
-		State: v.Get("state"), Consumer: v.Get("consumer"), Topic: v.Get("topic"), Error: v.Get("error"),
-		Group: v.Get("group"), Older: strings.TrimSpace(v.Get("older")),
-		From: strings.TrimSpace(v.Get("from")), To: strings.TrimSpace(v.Get("to")),
-		Search: search.Query{Payload: v.Get("payload"), Metadata: v.Get("metadata")},
+		State:    v.Get("state"),
+		Consumer: v.Get("consumer"),
+		Topic:    v.Get("topic"),
+		Error:    v.Get("error"),
+		Group:    v.Get("group"),
+		Older:    strings.TrimSpace(v.Get("older")),
+		From:     strings.TrimSpace(v.Get("from")),
+		To:       strings.TrimSpace(v.Get("to")),
+		Search:   search.Query{Payload: v.Get("payload"), Metadata: v.Get("metadata")},
 	}
 
 	if option := v.Get("ignore-case"); option != "" && option != "1" {
@@ -61,28 +66,38 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 		return f, errors.New(`the parameter "payload" or "metadata" is repeated; use each at most once`)
 	}
 
-	for _, text := range []struct{ name, value string }{{"consumer", f.Consumer}, {"topic", f.Topic}, {"error", f.Error}, {"group", f.Group}} {
+	for _, text := range []struct{ name, value string }{
+		{"consumer", f.Consumer},
+		{"topic", f.Topic},
+		{"error", f.Error},
+		{"group", f.Group},
+	} {
 		if fault := inbox.TextFault(text.value, outboxstore.MaxErrorLength); fault != "" {
 			return f, fmt.Errorf("%s %s", text.name, fault)
 		}
 	}
 
 	if f.Older != "" {
-		if f.older, err = timeutil.ParseAge(f.Older); err != nil {
-			return f, fmt.Errorf("invalid \"Older than\" value %q: %w; use a duration such as 90m, 36h or 7d", inbox.Clean(f.Older, 32), err)
+		f.older, err = timeutil.ParseAge(f.Older)
+		if err != nil {
+			return f, fmt.Errorf("invalid \"Older than\" value %q: %w; use a duration such as 90m, 36h or 7d",
+				inbox.Clean(f.Older, maxQuoted), err)
 		}
 	}
 
-	if f.period, err = parseTimeRange(f.From, f.To, now); err != nil {
+	f.period, err = parseTimeRange(f.From, f.To, now)
+	if err != nil {
 		return f, err
 	}
 
 	if limit := now.Add(-f.older); f.older > 0 && f.period.tooEarly(limit) {
-		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`, utc(f.period.from), utc(limit))
+		return f, fmt.Errorf(`"From" (%s) is later than "Older than" allows (%s); clear one of them`,
+			utc(f.period.from), utc(limit))
 	}
 
 	if after := v.Get("after"); after != "" {
-		if f.after, err = parsePlace(after); err != nil {
+		f.after, err = parsePlace(after)
+		if err != nil {
 			return f, errForm
 		}
 	}
@@ -94,8 +109,16 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 func (f filter) values() url.Values {
 	v := url.Values{}
 	for name, value := range map[string]string{
-		"state": f.State, "consumer": f.Consumer, "topic": f.Topic, "error": f.Error, "group": f.Group, "older": f.Older,
-		"from": f.From, "to": f.To, "payload": f.Search.Payload, "metadata": f.Search.Metadata,
+		"state":    f.State,
+		"consumer": f.Consumer,
+		"topic":    f.Topic,
+		"error":    f.Error,
+		"group":    f.Group,
+		"older":    f.Older,
+		"from":     f.From,
+		"to":       f.To,
+		"payload":  f.Search.Payload,
+		"metadata": f.Search.Metadata,
 	} {
 		if value != "" {
 			v.Set(name, value)
@@ -171,14 +194,17 @@ func (f filter) IgnoringCase() template.URL {
 }
 
 // Continued reports whether the list starts at a cursor.
-func (f filter) Continued() bool { return f.after != place{} }
+func (f filter) Continued() bool { return !f.after.isZero() }
 
 // allows reports whether the user may apply the filter. A match reveals a message's content.
 func (f filter) allows(a Access) bool { return !f.Search.Active() || payloads(a) }
 
 // excludes applies the consumer, topic and error filters to a row whose statement has not.
 func (f filter) excludes(r row) bool {
-	return (f.Consumer != "" && r.Consumer() != f.Consumer) || (f.Topic != "" && r.TopicName() != f.Topic) || !strings.Contains(r.LastError, f.Error)
+	otherConsumer := f.Consumer != "" && r.Consumer() != f.Consumer
+	otherTopic := f.Topic != "" && r.TopicName() != f.Topic
+
+	return otherConsumer || otherTopic || !strings.Contains(r.LastError, f.Error)
 }
 
 // Period describes the time range in UTC. It is empty if there is none.
@@ -225,8 +251,13 @@ type shortcut struct {
 // Shortcuts returns the predefined time ranges. They replace "Older than" too.
 func (f filter) Shortcuts() []shortcut {
 	choice := func(label, from, to string) shortcut {
-		return shortcut{label, f.Query("from", from, "to", to, "older", ""), f.From == from && f.To == to && f.Older == ""}
+		return shortcut{
+			Label:   label,
+			Query:   f.Query("from", from, "to", to, "older", ""),
+			Current: f.From == from && f.To == to && f.Older == "",
+		}
 	}
+
 	all := []shortcut{choice("Last hour", "1h", ""), choice("Last day", "1d", "")}
 	if inFuture(f.State) {
 		all = []shortcut{choice("Next hour", "", "in 1h"), choice("Next day", "", "in 1d")}
@@ -264,32 +295,50 @@ func (p place) String() string {
 	return fmt.Sprintf("%d.0:%s:%s", p.at.UnixMicro(), url.QueryEscape(p.consumer), url.QueryEscape(p.id))
 }
 
+// isZero reports whether the cursor is unset. A scan that gets such a cursor starts at the beginning
+// of its list. A scan that returns one has reached the end.
+func (p place) isZero() bool { return p == place{} }
+
+// parseCursor is the inverse of [cursor.String]. It returns errInvalidForm for invalid text.
 func parsePlace(text string) (p place, err error) {
 	if rest, chained := strings.CutPrefix(text, "p"); chained {
 		var part string
 		part, text, _ = strings.Cut(rest, "-")
-		if p.part, err = strconv.Atoi(part); err != nil {
+		p.part, err = strconv.Atoi(part)
+		if err != nil {
 			return p, errForm
 		}
 	}
 
-	number, names, _ := strings.Cut(text, ":")
+	position, names, _ := strings.Cut(text, ":")
+	at, seq, _ := strings.Cut(position, ".")
 	consumer, id, _ := strings.Cut(names, ":")
-	at, seq, _ := strings.Cut(number, ".")
-	us, err1 := strconv.ParseInt(at, 10, 64)
-	var err2, err3, err4 error
-	p.at = time.UnixMicro(us).UTC()
-	p.seq, err2 = strconv.ParseInt(seq, 10, 64)
-	p.consumer, err3 = url.QueryUnescape(consumer)
-	p.id, err4 = url.QueryUnescape(id)
 
-	if y := p.at.Year(); y < 1 || y > 9999 {
+	micros, err := strconv.ParseInt(at, 10, 64)
+	if err != nil {
+		return p, errForm
+	}
+	p.at = time.UnixMicro(micros).UTC()
+	if year := p.at.Year(); year < 1 || year > 9999 {
 		return p, errForm
 	}
 
+	p.seq, err = strconv.ParseInt(seq, 10, 64)
+	if err != nil {
+		return p, errForm
+	}
+
+	p.consumer, err = url.QueryUnescape(consumer)
+	if err != nil {
+		return p, errForm
+	}
+	p.id, err = url.QueryUnescape(id)
+	if err != nil {
+		return p, errForm
+	}
 	if inbox.TextFault(p.consumer, inbox.MaxID) != "" || inbox.TextFault(p.id, inbox.MaxID) != "" {
 		return p, errForm
 	}
 
-	return p, errors.Join(err1, err2, err3, err4)
+	return p, nil
 }

@@ -46,7 +46,10 @@ func fold(text string) []segment {
 
 	for _, b := range limitBlocks(blocks(text)) {
 		closeUpTo(b.head)
-		segments = append(segments, segment{Text: text[done:b.head]}, segment{Text: text[b.head : b.body-1], Opens: true})
+		segments = append(segments,
+			segment{Text: text[done:b.head]},
+			segment{Text: text[b.head : b.body-1], Opens: true}, // without its newline
+		)
 		done = b.body
 		ends = append(ends, b.end)
 	}
@@ -84,7 +87,10 @@ func blocks(text string) (found []block) {
 			b := open[len(open)-1]
 			open = open[:len(open)-1]
 			b.end = line
-			if blank && b.body > 0 && b.body < b.end && b.depth > 0 && b.depth <= maxFoldDepth {
+
+			// The opening bracket must end its line, and the closing bracket must begin a later one.
+			hasOwnLines := blank && b.body > 0 && b.body < b.end
+			if hasOwnLines && b.depth > 0 && b.depth <= maxFoldDepth {
 				found = append(found, b)
 			}
 		}

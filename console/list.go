@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -16,45 +17,29 @@ import (
 func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		began := time.Now()
-		f, err := parseFilter(r.URL.Query(), began)
-
-		t, known := tabOf(b, f.State)
-		if err == nil && !known {
-			err = fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, 32))
-		}
-		if err == nil {
-			err = f.fits(t)
-		}
-		if err == nil && (f.Search.Active() || t.State == anyState) {
-			err = b.contents.Err()
-		}
+		requested, t, err := parseListFilter(b, r.URL.Query(), began)
 		if err != nil {
 			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 			return
 		}
-
-		if !f.allows(a) {
+		if !requested.allows(a) {
 			c.forbid(w, r, a, "")
 			return
 		}
 
-		f.State = t.State
 		var p page
-		asked, s := f, newSearcher(c, b, f, c.cfg.Timeout/2, 2*pageSize) // a retrying list can find a message twice
-		readPage := func(ctx context.Context) (err error) {
-			f = asked
-			p, err = c.page(ctx, b, t, f, s)
-			if err == nil && len(p.Rows) == 0 && (s == nil || s.Searched == 0) && f != f.trimmed() {
-				f = f.trimmed()
-				p, err = c.page(ctx, b, t, f, s)
-			}
-			return err
-		}
+		f := requested                                                 // becomes the filter that selected p
+		s := newSearcher(c, b, requested, c.cfg.Timeout/2, 2*pageSize) // a retrying list can find a message twice
 
-		if s != nil { // a separate timeout leaves time to show the results
+		// A search runs outside the transaction below, so that Config.Payload does not hold a connection.
+		// Its separate timeout leaves time to show the results.
+		if s != nil {
 			ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 			defer cancel()
-			if err := readPage(ctx); err != nil && (p.Next == "" || !timedOut(ctx, err)) {
+
+			p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, s)
+			canContinue := p.Next != "" && timedOut(ctx, err)
+			if err != nil && !canContinue {
 				c.failed(ctx, w, r, a, err)
 				return
 			}
@@ -64,69 +49,138 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		defer cancel()
 
 		var heads []head
-		var marked bool
-		var unread error // the error of the previews
-		err = b.db.Share(ctx, func(ctx context.Context) (err error) {
+		var marksRead bool
+		var previewsErr error
+		err = b.db.Share(ctx, func(ctx context.Context) error {
+			var pageErr error
 			if s == nil {
-				err = readPage(ctx)
+				p, f, pageErr = c.readPageOrTrimmed(ctx, b, t, requested, s)
 			}
 
-			unmarked := b.readMarks(ctx, p.Rows)
-			marked = unmarked == nil
-
-			if err = errors.Join(err, unmarked); err == nil {
-				err = b.readHolds(ctx, p.Rows)
-			}
-			if err == nil {
-				heads, unread = c.heads(ctx, b, p.Rows, a)
+			// A page that has timed out can have rows, and these need their marks too.
+			marksErr := b.readMarks(ctx, p.Rows)
+			marksRead = marksErr == nil
+			if err := errors.Join(pageErr, marksErr); err != nil {
+				return err
 			}
 
-			return err
+			if err := b.readHolds(ctx, p.Rows); err != nil {
+				return err
+			}
+
+			heads, previewsErr = c.heads(ctx, b, p.Rows, a)
+			return nil
 		})
 
-		if !marked { // canceled messages would look published
-			p = page{}
-		}
-
+		// After a timeout, the page shows what was read, with a warning.
 		late := timedOut(ctx, err)
 		if err != nil && !late {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
-
-		previews := c.previews(ctx, heads, unread)
-		cut, err := c.cut(ctx, b, t, f)
-		if err != nil && !timedOut(ctx, err) {
-			c.failed(ctx, w, r, a, err)
-			return
+		if !marksRead { // canceled messages would look published
+			p = page{}
 		}
 
-		late = late || err != nil
+		previews := c.previews(ctx, heads, previewsErr)
+
+		cut, err := c.cut(ctx, b, t, f)
+		if err != nil {
+			if !timedOut(ctx, err) {
+				c.failed(ctx, w, r, a, err)
+				return
+			}
+			late = true
+		}
+
 		counts := map[string]string{}
 		for state, n := range c.tabCounts(ctx, b, f, began.Add(countsWait)) {
-			if state == t.State && f.after == (place{}) {
-				n = n.reconciled(len(p.Rows), p.Next == "" && !late && !cut)
+			if state == t.State && !f.Continued() {
+				wholeList := p.Next == "" && !late && !cut
+				n = n.reconciled(len(p.Rows), wholeList)
 			}
 			counts[state] = n.String()
 		}
 
-		c.show(w, r, a, "list", strings.ToUpper(b.name[:1])+b.name[1:], map[string]any{
-			"Box": b.name, "Tabs": tabsWith(b, t, f), "Tab": t, "Filter": f, "Page": p, "Late": late, "Cut": cut, "Actions": confirmReused(c.offered(b, t, a), p.Rows...),
-			"Links": pageLinksOf(f, r.URL.Query()[earlierPages], p), "Counts": counts, "Search": s, "Previews": previews, "Pauses": c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
+		title := strings.ToUpper(b.name[:1]) + b.name[1:]
+		c.show(w, r, a, "list", title, map[string]any{
+			"Box":      b.name,
+			"Tabs":     tabsWith(b, t, f),
+			"Tab":      t,
+			"Filter":   f,
+			"Page":     p,
+			"Late":     late,
+			"Cut":      cut,
+			"Actions":  confirmReused(c.offered(b, t, a), p.Rows...),
+			"Links":    pageLinksOf(f, r.URL.Query()[earlierPages], p),
+			"Counts":   counts,
+			"Search":   s,
+			"Previews": previews,
+			"Pauses":   c.pausesAffecting(ctx, b, f.Consumer, f.Topic),
 		})
 	}
+}
+
+// parseListFilter returns the filter and the tab that a list's URL selects.
+func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
+	f, err := parseFilter(v, now)
+	if err != nil {
+		return filter{}, tab{}, err
+	}
+
+	t, known := tabOf(b, f.State)
+	if !known {
+		return filter{}, tab{}, fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, maxQuoted))
+	}
+	if err := f.fits(t); err != nil {
+		return filter{}, tab{}, err
+	}
+
+	// These lists need search.sql, which a custom dialect may lack.
+	if f.Search.Active() || t.State == anyState {
+		if err := b.contents.Err(); err != nil {
+			return filter{}, tab{}, err
+		}
+	}
+
+	f.State = t.State // the URL may have no state, or a name from an earlier release
+	return f, t, nil
+}
+
+// readPageOrTrimmed reads a page of a list. If f selects no message, it tries again without spaces
+// around the consumer and the topic. It also returns the filter that it used last. A page that is
+// returned with an error has the rows that were read before that error.
+func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter, s *searcher) (page, filter, error) {
+	p, err := c.page(ctx, b, t, f, s)
+	if err != nil {
+		return p, f, err
+	}
+
+	selectsNothing := len(p.Rows) == 0 && (s == nil || s.Searched == 0)
+	if !selectsNothing || f == f.trimmed() {
+		return p, f, nil
+	}
+
+	f = f.trimmed()
+	p, err = c.page(ctx, b, t, f, s)
+	return p, f, err
 }
 
 // cut reports whether a list of unfinished messages may be incomplete. Without migration 5, such a list
 // scans only the first 10,000 messages that have an ordering key. They are sorted by that key.
 func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
-	if t.most != mostOpen || t.State == anyState {
+	listsUnfinished := t.most == mostOpen && t.State != anyState
+	if !listsUnfinished {
 		return false, nil
 	}
+
+	// The sampler returns its last counts even with an error.
 	known, err := c.sample.now(ctx, c.pace.tabCounts)
-	return slices.ContainsFunc(known.standings, func(s standing) bool {
-		return s.Cut && (s.Consumer == "") == (b == c.out) && (f.Consumer == "" || f.Consumer == s.Consumer)
-	}) && !b.listsByIndex(ctx), err
+	reachedLimit := slices.ContainsFunc(known.standings, func(s standing) bool {
+		return s.Cut && c.countsBelongTo(s, b, f.Consumer)
+	})
+
+	return reachedLimit && !b.listsByIndex(ctx), err
 }
 
 // listsByIndex reports whether the lists of unfinished messages use the indexes of migration 5.

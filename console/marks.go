@@ -24,14 +24,15 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 		case "processed", "forwarded":
 			seqs = append(seqs, r.Seq)
 		case "handled": // a row of inbox_messages has no number
-			names = append(names, name{r.Queue, r.MessageID})
+			names = append(names, name{Consumer: r.Queue, ID: r.MessageID})
 		}
 	}
 
 	var statement, list string
 	switch {
 	case len(seqs) > 0:
-		statement, list = b.name+"_marks", sqlrun.JSON(seqs)
+		statement = b.name + "_marks"
+		list = sqlrun.JSON(seqs)
 	case len(names) > 0:
 		statement = "handled_marks"
 		list = sqlrun.JSON(names)
@@ -46,7 +47,8 @@ func (b *box) readMarks(ctx context.Context, rows []row) error {
 
 	for _, m := range marked {
 		for i, r := range rows {
-			if r.Seq == m.Seq && (r.Seq != 0 || (r.Queue == m.Queue && r.MessageID == m.MessageID)) {
+			sameName := r.Queue == m.Queue && r.MessageID == m.MessageID
+			if r.Seq == m.Seq && (r.Seq != 0 || sameName) {
 				rows[i].Mark = msgrow.Mark{Canceled: r.Canceled || m.Canceled, Erased: r.Erased || m.Erased}
 			}
 		}

@@ -36,9 +36,14 @@ func matchOf(found search.Match, entry string) *match {
 		after = whole(after)
 	}
 
-	m := &match{Text: leading(found.Text, previewLength, false), After: leading(after, matchContext, cutAfter), wholeWord: found.WholeWord}
-	m.Entry = leading([]byte(entry), previewLength, false)
+	m := &match{
+		Text:      leading(found.Text, previewLength, false),
+		After:     leading(after, matchContext, cutAfter),
+		Entry:     leading([]byte(entry), previewLength, false),
+		wholeWord: found.WholeWord,
+	}
 
+	// Of the text before the match, the end is shown.
 	line := collapsed(bytes.TrimPrefix(before, []byte("\ufeff")))
 	m.Before = string(line[max(0, len(line)-matchContext):])
 	if cutBefore || len(line) > matchContext {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"html/template"
 	"net/http"
 	"slices"
 	"strconv"
@@ -36,48 +35,75 @@ func numbered(r *http.Request) (int64, error) {
 	return seq, nil
 }
 
+// messagePage holds the results of the message page's queries.
+type messagePage struct {
+	message     detail
+	findings    []inbox.Finding // the state of the message's ID in every consumer and topic
+	attempts    []inbox.Attempt
+	attemptsErr error // the page is shown even if the attempts cannot be read
+}
+
+// readMessagePage runs the queries for the message whose number is in the path of r.
+func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access, b *box) (p messagePage, err error) {
+	seq, err := numbered(r)
+	if err != nil {
+		return p, err
+	}
+
+	err = c.share(ctx, func(ctx context.Context) (err error) {
+		p.message, err = b.one(ctx, seq, a.Payloads)
+		if err != nil {
+			return err
+		}
+
+		p.findings, err = c.findings(ctx, inbox.Lookup{MessageID: p.message.MessageID})
+		if err != nil {
+			return err
+		}
+
+		p.attempts, p.attemptsErr = c.attempts(ctx, b, p.message)
+		return nil
+	})
+	return p, err
+}
+
 // message returns the handler of the message page.
 func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
-		var d detail
-		var found []inbox.Finding
-
-		var attempts []inbox.Attempt
-		var unread error // the error of the attempts
-
-		seq, err := numbered(r)
-		if err == nil {
-			err = c.share(ctx, func(ctx context.Context) (err error) {
-				if d, err = b.one(ctx, seq, a.Payloads); err == nil {
-					found, err = c.findings(ctx, inbox.Lookup{MessageID: d.MessageID})
-				}
-				if err == nil {
-					attempts, unread = c.attempts(ctx, b, d)
-				}
-				return err
-			})
-		}
-		if errors.Is(err, errNoRow) {
-			var moved template.URL
-			if moved, err = movedURL(ctx, c, b, r); err == nil {
-				w.Header().Set("Location", root(r)+string(moved)) // http.Redirect would drop the path prefix
-				w.WriteHeader(http.StatusFound)
+		p, err := c.readMessagePage(ctx, r, a, b)
+		if errors.Is(err, errNoRow) { // a replay gives the message a new number
+			moved, err := movedURL(ctx, c, b, r)
+			if err != nil {
+				c.failed(ctx, w, r, a, err)
 				return
 			}
+
+			w.Header().Set("Location", root(r)+string(moved)) // http.Redirect would drop the path prefix
+			w.WriteHeader(http.StatusFound)
+			return
 		}
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
 			return
 		}
 
+		d := p.message
 		t, _ := tabOf(b, d.Standing())
 		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
 
-		data := map[string]any{"Self": fmt.Sprintf("%s/%d", b.name, d.Seq), "Box": b.name, "Message": d, "Findings": found, "Actions": confirmReused(actions, d.row), "Raw": c.cfg.Payload == nil}
-		data["State"], data["CopyID"] = d.label(found), copyID(d.MessageID)
+		data := map[string]any{
+			"Self":     fmt.Sprintf("%s/%d", b.name, d.Seq),
+			"Box":      b.name,
+			"Message":  d,
+			"Findings": p.findings,
+			"Actions":  confirmReused(actions, d.row),
+			"Raw":      c.cfg.Payload == nil,
+			"State":    d.label(p.findings),
+			"CopyID":   copyID(d.MessageID),
+		}
 		if erase(a) && !d.Erased {
 			data["Erasure"] = erasureOf(d)
 		}
@@ -86,13 +112,14 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		}
 
 		if a.Payloads && !d.Erased {
-			data["Metadata"], data["Payload"] = limitMetadata(metadata(d.Metadata)), c.readable(d)
+			data["Metadata"] = limitMetadata(metadata(d.Metadata))
+			data["Payload"] = c.readable(d)
 			data["Correlated"] = correlated(metadata(d.Metadata))
 			data["Edit"] = edit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
 		}
 
-		data["Attempts"] = c.attemptsView(ctx, d, attempts, unread)
+		data["Attempts"] = c.attemptsView(ctx, d, p.attempts, p.attemptsErr)
 		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
 }
@@ -140,10 +167,32 @@ func whole(text []byte) []byte {
 
 // editable reports whether a payload is small enough to edit and a textarea would preserve it.
 func editable(payload string) bool {
-	ends := strings.Count(payload, "\r\n")
-	return len(payload) <= maxShown && utf8.ValidString(payload) &&
-		(ends == 0 || ends == strings.Count(payload, "\n")) && ends == strings.Count(payload, "\r") &&
-		!strings.ContainsFunc(payload, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t' })
+	if len(payload) > maxShown || !utf8.ValidString(payload) {
+		return false
+	}
+
+	// Browsers submit every line ending as CRLF, so only uniform line endings can be restored.
+	crlfs := strings.Count(payload, "\r\n")
+	mixedEndings := crlfs != 0 && crlfs != strings.Count(payload, "\n")
+	hasLoneCR := crlfs != strings.Count(payload, "\r")
+	if mixedEndings || hasLoneCR {
+		return false
+	}
+
+	return !strings.ContainsFunc(payload, func(r rune) bool {
+		return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t'
+	})
+}
+
+// readRequested returns the message whose number is in the path of r, with its payload.
+func (b *box) readRequested(ctx context.Context, r *http.Request) (seq int64, d detail, err error) {
+	seq, err = numbered(r)
+	if err != nil {
+		return 0, detail{}, err
+	}
+
+	d, err = b.one(ctx, seq, withPayload)
+	return seq, d, err
 }
 
 // payload returns the handler that serves a payload as a download.
@@ -153,15 +202,12 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 		defer cancel()
 
 		if c.cfg.Payload != nil {
-			c.refuse(w, r, a, http.StatusForbidden, "Downloads are disabled", "Payloads cannot be downloaded, because Config.Payload is set.")
+			c.refuse(w, r, a, http.StatusForbidden, "Downloads are disabled",
+				"Payloads cannot be downloaded, because Config.Payload is set.")
 			return
 		}
 
-		var d detail
-		seq, err := numbered(r)
-		if err == nil {
-			d, err = b.one(ctx, seq, true)
-		}
+		_, d, err := b.readRequested(ctx, r)
 		if err != nil {
 			c.failed(ctx, w, r, a, err)
 			return
@@ -189,11 +235,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
-		var d detail
-		seq, err := numbered(r)
-		if err == nil {
-			d, err = b.one(ctx, seq, true)
-		}
+		seq, d, err := b.readRequested(ctx, r)
 		if errors.Is(err, errNoRow) && identified(r) {
 			c.editOutdated(w, r, a, b, http.StatusNotFound)
 			return
@@ -204,15 +246,7 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			return
 		}
 
-		change, err := c.edited(d, r, a)
-		var note string
-
-		if err == nil && change.Payload != nil && d.State == "dead" {
-			change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, forced(r))
-		}
-		if err == nil {
-			err = change.Validate()
-		}
+		change, note, err := c.prepareEdit(d, r, a)
 		if err != nil {
 			c.rejectEdit(w, r, a, b, d, err)
 			return
@@ -232,26 +266,66 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 
 		c.sample.forget()
 		fields := watermill.LogFields{
-			"user": a.User, "action": "edit", "box": b.name, "number": seq, "message_uuid": inbox.Clean(d.MessageID, inbox.MaxID), "asked": changed.Asked, "changed": changed.Changed,
-			"payload": change.Payload != nil, "metadata": change.Metadata != nil,
+			"user":         a.User,
+			"action":       "edit",
+			"box":          b.name,
+			"number":       seq,
+			"message_uuid": inbox.Clean(d.MessageID, inbox.MaxID),
+			"asked":        changed.Asked,
+			"changed":      changed.Changed,
+			"payload":      change.Payload != nil,
+			"metadata":     change.Metadata != nil,
 		}
 
 		if err != nil {
 			logEditFailed.Log(c.cfg.Logger, err, fields)
-			c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error", "The edit could not be saved. See the log for the error.")
+			c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error",
+				"The edit could not be saved. See the log for the error.")
 			return
 		}
-
 		logEdited.Log(c.cfg.Logger, fields)
-		if changed.Changed == 0 && identified(r) && c.gone(r.Context(), b, seq) { // a concurrent request won, as after a double click
+
+		// If the number no longer exists, a concurrent request won, as after a double click.
+		if changed.Changed == 0 && identified(r) && c.gone(r.Context(), b, seq) {
 			c.editOutdated(w, r, a, b, http.StatusOK)
 			return
 		}
 
+		// If the store changed nothing, the page gives the message's current state as the reason.
 		var result did
-		c.explain(r.Context(), order{action: action{Done: "edited", state: "dead"}, box: b}, &result, []int64{seq}, nil, changed)
-		c.show(w, r, a, "edited", "Edit a message", map[string]any{"Box": b.name, "Message": d, "Changed": changed.Changed > 0, "Unchanged": result.Unchanged, "Note": note})
+		asOrder := order{action: action{Done: "edited", state: "dead"}, box: b}
+		c.explain(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
+
+		c.show(w, r, a, "edited", "Edit a message", map[string]any{
+			"Box":       b.name,
+			"Message":   d,
+			"Changed":   changed.Changed > 0,
+			"Unchanged": result.Unchanged,
+			"Note":      note,
+		})
 	}
+}
+
+// prepareEdit returns the validated changes that the form makes to d. note is a remark about the new
+// payload for the result page, if there is one.
+func (c *console) prepareEdit(d detail, r *http.Request, a Access) (change inbox.Edit, note string, err error) {
+	change, err = c.edited(d, r, a)
+	if err != nil {
+		return inbox.Edit{}, "", err
+	}
+
+	if change.Payload != nil && d.State == "dead" {
+		change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, forced(r))
+		if err != nil {
+			return inbox.Edit{}, "", err
+		}
+	}
+
+	if err := change.Validate(); err != nil {
+		return inbox.Edit{}, "", err
+	}
+
+	return change, note, nil
 }
 
 // edited returns the changes that the form makes to d. Browsers submit line endings as CRLF, so
@@ -274,11 +348,13 @@ func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err
 
 	if values, sent := r.PostForm["metadata"]; sent {
 		var metadata map[string]string
-		if err := json.Unmarshal([]byte(values[0]), &metadata); err != nil || metadata == nil {
+		isObject := json.Unmarshal([]byte(values[0]), &metadata) == nil && metadata != nil // "null" decodes without an error
+		if !isObject {
 			return m, errors.New(`metadata must be a JSON object of strings, such as {"key": "value"}`)
 		}
 
-		if before, _ := json.Marshal(metadata); string(before) != canonical(d.Metadata) {
+		submitted, _ := json.Marshal(metadata)
+		if string(submitted) != canonical(d.Metadata) {
 			m.Metadata = metadata
 		}
 	}

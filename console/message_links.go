@@ -37,14 +37,19 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 	}
 
 	found, err := c.findings(ctx, l)
+	if err != nil {
+		return "", err
+	}
+
+	owner := cmp.Or(v.Get("consumer"), v.Get("topic"))
 	for _, f := range found {
-		same := boxOf(f) == b.name && f.MessageID == l.MessageID && cmp.Or(f.Consumer, f.Topic) == cmp.Or(v.Get("consumer"), v.Get("topic"))
-		if same && f.Seq != 0 && f.State != inbox.StateEdited {
-			return messageURL(f), err
+		sameMessage := boxOf(f) == b.name && f.MessageID == l.MessageID && cmp.Or(f.Consumer, f.Topic) == owner
+		if sameMessage && f.Seq != 0 && f.State != inbox.StateEdited {
+			return messageURL(f), nil
 		}
 	}
 
-	return "find?" + query("id", l.MessageID), err
+	return "find?" + query("id", l.MessageID), nil
 }
 
 // correlated returns the query string that lists the messages with the correlation ID in metadata.

@@ -35,12 +35,16 @@ func (n numbers) String() string {
 // parseNumbers rejects an empty set, because an order without a set applies to every match.
 func parseNumbers(text string) (n numbers, _ error) {
 	data, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || len(data) == 0 {
+	if err != nil {
+		return nil, errForm
+	}
+	if len(data) == 0 {
 		return nil, errForm
 	}
 
-	for seq := int64(0); len(data) > 0; {
-		difference, size := binary.Uvarint(data)
+	var seq int64
+	for len(data) > 0 {
+		difference, size := binary.Uvarint(data) // the difference is 0 for malformed data
 		if difference == 0 || difference > uint64(math.MaxInt64-seq) {
 			return nil, errForm
 		}

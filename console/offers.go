@@ -32,7 +32,10 @@ func offers(typed string, knownID bool, a Access) (all []offer) {
 		all = append(all, first)
 	}
 
-	bare := strings.TrimFunc(typed, func(r rune) bool { return search.IsSpace(r) || unicode.IsPunct(r) || unicode.IsSymbol(r) })
+	// Also offer the text without the punctuation around it, such as quotes.
+	bare := strings.TrimFunc(typed, func(r rune) bool {
+		return search.IsSpace(r) || unicode.IsPunct(r) || unicode.IsSymbol(r)
+	})
 	if !knownID && bare != typed && bare != "" {
 		second := offerOf(bare, a)
 		second.Bare = true
@@ -44,7 +47,8 @@ func offers(typed string, knownID bool, a Access) (all []offer) {
 
 func offerOf(text string, a Access) offer {
 	link := func(q search.Query) template.URL {
-		if f := (filter{Search: q}); f.allows(a) && q.Validate("", "") == nil {
+		f := filter{Search: q}
+		if f.allows(a) && q.Validate("", "") == nil {
 			return f.Everywhere()
 		}
 		return ""

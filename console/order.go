@@ -50,57 +50,72 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 
 	o.At = time.Now()
 	if at := v.Get("at"); at != "" {
-		us, err := strconv.ParseInt(at, 10, 64)
+		micros, err := strconv.ParseInt(at, 10, 64)
 		if err != nil {
 			return o, errForm
 		}
+		o.At = time.UnixMicro(micros)
 
-		o.At = time.UnixMicro(us)
-		if o.Last, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64); err != nil {
+		o.Last, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64)
+		if err != nil {
 			return o, errForm
 		}
 	}
 
 	// Ages are relative to the confirmation, so the time range does not move while the user decides.
-	if o.filter, err = parseFilter(v, o.At); err != nil {
+	o.filter, err = parseFilter(v, o.At)
+	if err != nil {
 		return o, err
 	}
 
 	o.filter.State = o.state
-	if err := o.box.contents.Err(); err != nil && o.filter.Search.Active() {
-		return o, err
+
+	// A search needs search.sql, which a custom dialect may lack.
+	if o.filter.Search.Active() {
+		if err := o.box.contents.Err(); err != nil {
+			return o, err
+		}
 	}
 
 	if from := v.Get("count-from"); from != "" {
-		if o.countFrom, err = parsePlace(from); err != nil {
+		o.countFrom, err = parsePlace(from)
+		if err != nil {
 			return o, errForm
 		}
 	}
 
 	if rest := v.Get("rest"); rest != "" {
-		if o.rest, err = parsePlace(rest); err != nil {
+		o.rest, err = parsePlace(rest)
+		if err != nil {
 			return o, errForm
 		}
 	}
 
 	if v.Has("listed") {
-		if o.listed, err = parseNumbers(v.Get("listed")); err != nil {
+		o.listed, err = parseNumbers(v.Get("listed"))
+		if err != nil {
 			return o, err
 		}
 	}
 
 	for _, text := range v["seq"] {
 		seq, err := strconv.ParseInt(text, 10, 64)
-		if err != nil || seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
+		if err != nil {
+			return o, errForm
+		}
+		if seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
 			return o, errForm
 		}
 		o.Seqs = append(o.Seqs, seq)
 	}
 
-	if t, _ := tabOf(o.box, o.state); len(o.Seqs) == 0 {
+	// An empty selection means all matching messages only if the form says so.
+	if len(o.Seqs) == 0 {
 		if v.Get("all") == "" && v.Get(o.filter.All()) == "" {
 			return o, errors.New("no message is selected")
 		}
+
+		t, _ := tabOf(o.box, o.state)
 		if err := o.filter.fits(t); err != nil {
 			return o, err
 		}
@@ -123,11 +138,11 @@ func (o order) Form() url.Values {
 	v.Set("at", strconv.FormatInt(o.At.UnixMicro(), 10))
 	v.Set("last", strconv.FormatInt(o.Last, 10))
 
-	if o.filter.after != (place{}) {
+	if o.filter.Continued() {
 		v.Set("after", o.filter.after.String())
 	}
 
-	if o.countFrom != (place{}) {
+	if !o.countFrom.isZero() {
 		v.Set("count-from", o.countFrom.String())
 		v.Set("reused", strconv.Itoa(o.reusedEarlier))
 	}
@@ -135,7 +150,7 @@ func (o order) Form() url.Values {
 	if o.listed != nil {
 		v.Set("listed", o.listed.String())
 	}
-	if o.rest != (place{}) {
+	if !o.rest.isZero() {
 		v.Set("rest", o.rest.String())
 	}
 	if len(o.Seqs) == 0 {
@@ -155,7 +170,7 @@ func (o order) Query() template.URL { return template.URL(o.Form().Encode()) }
 // Rest returns the query string of a new confirmation for the part of the list that o does not cover.
 // It returns "" if o covers the whole list.
 func (o order) Rest() template.URL {
-	if o.rest == (place{}) || o.Dead() {
+	if o.rest.isZero() || o.Dead() {
 		return ""
 	}
 	return o.filter.Query("box", o.box.name, "action", o.Name, o.filter.All(), "1", "count-from", o.rest.String())
@@ -182,8 +197,13 @@ func (o order) Describe() string {
 	}
 
 	for _, part := range []struct{ name, value string }{
-		{"with consumer", o.filter.Consumer}, {"with topic", o.filter.Topic}, {"in the error group", msgstate.DisplayError(o.filter.Group)}, {"whose error contains", o.filter.Error},
-		{"dead for longer than", o.filter.Older}, {"whose payload contains", o.filter.Search.Payload}, {"with the metadata", o.filter.Search.Metadata},
+		{"with consumer", o.filter.Consumer},
+		{"with topic", o.filter.Topic},
+		{"in the error group", msgstate.DisplayError(o.filter.Group)},
+		{"whose error contains", o.filter.Error},
+		{"dead for longer than", o.filter.Older},
+		{"whose payload contains", o.filter.Search.Payload},
+		{"with the metadata", o.filter.Search.Metadata},
 	} {
 		if part.value != "" {
 			text += fmt.Sprintf(", %s “%s”", part.name, part.value)
@@ -194,7 +214,8 @@ func (o order) Describe() string {
 		text += " (" + o.filter.Search.Kind() + " search)"
 	}
 
-	if t, _ := tabOf(o.box, o.state); o.filter.period.set() {
+	if o.filter.period.set() {
+		t, _ := tabOf(o.box, o.state)
 		text += ", " + t.Timed() + " " + o.filter.Period()
 	}
 
@@ -222,8 +243,12 @@ func (o order) confirmed(r row) bool {
 	case o.listed == nil || o.listed.has(r.Seq):
 		return true
 	}
+
 	// The dead list starts with the newest message, so the unlisted part has only earlier deaths.
-	return o.Dead() && o.rest != place{} && cmp.Or(r.At.Compare(o.rest.at), cmp.Compare(r.Seq, o.rest.seq)) < 0
+	if !o.Dead() || o.rest.isZero() {
+		return false
+	}
+	return cmp.Or(r.At.Compare(o.rest.at), cmp.Compare(r.Seq, o.rest.seq)) < 0
 }
 
 // settled returns the filter for an action on all matching messages. For dead messages, it adds the
@@ -236,10 +261,13 @@ func (o order) settled() filter {
 	if o.Dead() {
 		f.older += time.Since(o.At)
 	}
-	if (o.state == "pending" || (o.state == "retrying" && f.period.set())) && !f.period.tooLate(f.period.now) {
+
+	// The filter's now is the time of the confirmation.
+	endsAtConfirmation := o.state == "pending" || (o.state == "retrying" && f.period.set())
+	if endsAtConfirmation && !f.period.tooLate(f.period.now) {
 		f.period.to = f.period.now
 	}
 
-	f.later = o.Name == "retry"
+	f.later = o.Name == "retry" // "Retry now" does not apply to messages that are already due
 	return f
 }

@@ -31,7 +31,11 @@ type outboxChecks struct {
 }
 
 func newOutboxChecks(work *uow.UnitOfWork) *outboxChecks {
-	return &outboxChecks{feature: optional.New(work, "summary.sql"), errors: activity.NewPublishErrors(work), reading: make(chan struct{}, 1)}
+	return &outboxChecks{
+		feature: optional.New(work, "summary.sql"),
+		errors:  activity.NewPublishErrors(work),
+		reading: make(chan struct{}, 1),
+	}
 }
 
 // topicBacklog is how long unclaimed messages of a topic had been due when they were read. head is the
@@ -49,7 +53,9 @@ type cached[T any] struct {
 }
 
 // read returns the rows of a statement in summary.sql, and whether they could be read.
-func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error)) ([]T, bool) {
+func (cache *cached[T]) read(
+	ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error),
+) ([]T, bool) {
 	select {
 	case c.checks.reading <- struct{}{}:
 		defer func() { <-c.checks.reading }()
@@ -70,7 +76,7 @@ func (cache *cached[T]) read(ctx context.Context, c *console, name string, limit
 		return nil, false
 	}
 
-	*cache = cached[T]{rows, time.Now().Add(c.pace.details), changes}
+	*cache = cached[T]{rows: rows, expires: time.Now().Add(c.pace.details), changes: changes}
 	return rows, true
 }
 
@@ -81,10 +87,11 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 		return oldest
 	}
 
-	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, func(scan sqlrun.Scan) (b topicBacklog, err error) {
+	scanBacklog := func(scan sqlrun.Scan) (b topicBacklog, err error) {
 		err = scan(&b.topic, &b.head, &b.micros)
 		return b, err
-	})
+	}
+	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, scanBacklog)
 	if !ok {
 		return oldest
 	}
@@ -111,10 +118,12 @@ func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbea
 		return p
 	}
 
-	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, func(scan sqlrun.Scan) (at storage.Time, err error) {
+	// A recently published message shows that a forwarder runs, even if it records no activity.
+	scanTime := func(scan sqlrun.Scan) (at storage.Time, err error) {
 		err = scan(&at)
 		return at, err
-	})
+	}
+	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, scanTime)
 
 	if len(last) > 0 && last[0].UTC().After(active) {
 		active = last[0].UTC()
@@ -125,7 +134,10 @@ func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbea
 
 // withPublishErrors adds the outbox messages that f selects and whose errors did not count as rejections.
 func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f filter, limit int) (inbox.Failures, error) {
-	return c.checks.errors.AddTo(uow.Detach(ctx), found, limit, func(failure fingerprint.Failure, _ time.Time) bool {
-		return (f.Topic == "" || f.Topic == failure.Topic) && !f.period.tooEarly(failure.Last) && !f.period.tooLate(failure.Last)
-	})
+	selects := func(failure fingerprint.Failure, _ time.Time) bool {
+		inTopic := f.Topic == "" || f.Topic == failure.Topic
+		return inTopic && !f.period.tooEarly(failure.Last) && !f.period.tooLate(failure.Last)
+	}
+
+	return c.checks.errors.AddTo(uow.Detach(ctx), found, limit, selects)
 }

@@ -38,13 +38,18 @@ func (v overrunsView) count(consumer string) (n number) {
 func (v overrunsView) describe(rows []consumerRow) string {
 	var names []string
 	for _, o := range v.list {
-		if len(names) < namedOverruns && slices.ContainsFunc(rows, func(row consumerRow) bool { return row.Consumer == o.Consumer }) {
-			name := fmt.Sprintf("#%d", o.Seq)
-			if id := v.ids[o.Seq]; id != "" {
-				name = id + " (" + name + ")"
-			}
-			names = append(names, name+" for "+short(o.Running))
+		if len(names) == namedOverruns {
+			break
 		}
+		if !slices.ContainsFunc(rows, func(row consumerRow) bool { return row.Consumer == o.Consumer }) {
+			continue
+		}
+
+		name := fmt.Sprintf("#%d", o.Seq)
+		if id := v.ids[o.Seq]; id != "" {
+			name = id + " (" + name + ")"
+		}
+		names = append(names, name+" for "+short(o.Running))
 	}
 
 	return strings.Join(names, ", ")
@@ -53,13 +58,15 @@ func (v overrunsView) describe(rows []consumerRow) string {
 // readWithOverruns returns the heartbeats and the overruns, in one round trip unless a new message must be named.
 func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbeat, overrunsView, error) {
 	if c.overruns != nil && time.Since(c.overrunsMissing) > overrunsRecheck {
-		switch heartbeats, list, err := c.overruns.Read(ctx); {
-		case err == nil:
+		heartbeats, list, err := c.overruns.Read(ctx)
+		if err == nil {
 			return heartbeats, overrunsView{list: list, ids: c.messageIDs(ctx, list)}, nil
-		case !errors.Is(err, errors.ErrUnsupported):
+		}
+		if !errors.Is(err, errors.ErrUnsupported) {
 			return nil, overrunsView{}, err
 		}
 
+		// The database lacks the table of overruns, so read only the heartbeats.
 		c.overrunsMissing = time.Now()
 	}
 
@@ -77,11 +84,17 @@ func (c *routersCache) messageIDs(ctx context.Context, list []activity.Overrun) 
 			continue
 		}
 
+		// Reuse the ID from the previous read, which saves a query.
 		if id, known := c.view.overruns.ids[o.Seq]; known {
 			ids[o.Seq] = id
-		} else if id, err := c.overruns.MessageID(ctx, o.Seq); err == nil {
-			ids[o.Seq] = id
+			continue
 		}
+
+		id, err := c.overruns.MessageID(ctx, o.Seq)
+		if err != nil {
+			continue
+		}
+		ids[o.Seq] = id
 	}
 
 	return ids

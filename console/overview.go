@@ -56,7 +56,13 @@ func (s standing) State() string {
 	for _, state := range []struct {
 		name string
 		n    int64
-	}{{"dead", s.Dead.N}, {"retrying", s.Failing.N}, {"pending", s.Waiting.N}, {"running", s.Running.N}, {"scheduled", s.Scheduled.N}} {
+	}{
+		{"dead", s.Dead.N},
+		{"retrying", s.Failing.N},
+		{"pending", s.Waiting.N},
+		{"running", s.Running.N},
+		{"scheduled", s.Scheduled.N},
+	} {
 		if state.n > 0 {
 			return state.name
 		}
@@ -74,15 +80,9 @@ func (c *console) overview(ctx context.Context) ([]standing, error) {
 	found := map[*box][]standing{}
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {
-			found[b], err = b.consumers(ctx)
-			if err == nil {
-				if err := b.throttles.mark(ctx, found[b]); err != nil && ctx.Err() == nil {
-					logReadFailed.Log(c.cfg.Logger, err, nil) // the counts are still shown, with their backlog alerts
-				}
-			}
+			found[b], err = c.readInboxCounts(ctx)
 		} else {
-			found[b] = make([]standing, 1)
-			err = b.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error { return found[b][0].scan(scan) })
+			found[b], err = c.readOutboxCounts(ctx)
 		}
 		if err != nil {
 			return err
@@ -90,70 +90,145 @@ func (c *console) overview(ctx context.Context) ([]standing, error) {
 
 		return b.splitDelayed(ctx, found[b])
 	})
-	return append(found[c.in], found[c.out]...), err
+	if err != nil {
+		return nil, err
+	}
+
+	return append(found[c.in], found[c.out]...), nil
 }
 
-// splitDelayed counts how many of the messages with a future due time are scheduled, and how many
-// await a retry. No index separates the two, so it must read the rows. To limit the cost, it reads
-// at most mostOpen rows per queue.
+// readInboxCounts returns the counts of each consumer, and marks the consumers that are throttled.
+func (c *console) readInboxCounts(ctx context.Context) ([]standing, error) {
+	all, err := c.in.consumers(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	// After an error, the counts are still shown, with their backlog alerts.
+	if err := c.in.throttles.mark(ctx, all); err != nil && ctx.Err() == nil {
+		logReadFailed.Log(c.cfg.Logger, err, nil)
+	}
+
+	return all, nil
+}
+
+// readOutboxCounts returns a single entry, which has the counts of all topics.
+func (c *console) readOutboxCounts(ctx context.Context) ([]standing, error) {
+	var counts standing
+	err := c.out.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error {
+		return counts.scan(scan)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return []standing{counts}, nil
+}
+
+// delayedSplit breaks down the messages of one consumer, or of the outbox, that are not yet due. The
+// first three counts mean the same as in [messageCounts].
+type delayedSplit struct {
+	scheduled, failed, unrecorded int64
+	read                          int64 // the rows that were examined
+}
+
+// splitDelayed sets Scheduled, failed and unrecorded in each entry of all. It counts how many of the
+// messages with a future due time are scheduled, and how many await a retry. No index separates the
+// two, so it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
 func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
-	type split struct{ scheduled, failed, unrecorded, read int64 }
-	splits := map[string]split{}
+	var splits map[string]delayedSplit
 	var end place
 	switch {
-	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }):
+	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }): // nothing to read
 	case b.hasDelayed:
-		err = b.read(ctx, b.name+"_delayed", []any{mostOpen}, func(scan func(...any) error) error {
-			var queue string
-			var n split
-			err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded)
-			n.read = n.scheduled + n.failed
-
-			if rowformat.IsRetryQueue(queue) {
-				n.failed = 0 // the failure groups count these, and omit copies of processed messages
-			}
-
-			consumer := rowformat.Consumer(queue)
-			other := splits[consumer]
-			splits[consumer] = split{n.scheduled + other.scheduled, n.failed + other.failed, n.unrecorded + other.unrecorded, n.read + other.read}
-			return err
-		})
-
+		splits, err = b.readDelayedSplits(ctx)
 	default: // a dialect copied from an earlier release lacks the statement
-		var rows []row
-		rows, end, err = b.delayed(ctx, filter{}, mostOpen)
-		for _, r := range rows {
-			n := splits[r.Queue]
-			n.read++
-
-			if r.failed() {
-				n.failed++
-			} else {
-				n.scheduled++
-			}
-
-			splits[r.Queue] = n
-		}
+		splits, end, err = b.listDelayedSplits(ctx)
+	}
+	if err != nil {
+		return err
 	}
 
 	for i := range all {
 		s := &all[i]
-		n := splits[all[i].Consumer]
-		limited := end != (place{}) || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
-		uncounted := limited && n.read < s.Delayed.N
-		s.Scheduled = number{N: n.scheduled, More: s.Delayed.More || uncounted}
-		s.failed = n.failed
-		s.unrecorded = n.unrecorded
+		split := splits[s.Consumer]
+
+		mayHaveReachedLimit := !end.isZero() || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
+		uncounted := mayHaveReachedLimit && split.read < s.Delayed.N
+		s.Scheduled = number{N: split.scheduled, More: s.Delayed.More || uncounted}
+		s.failed = split.failed
+		s.unrecorded = split.unrecorded
 	}
 
-	return err
+	return nil
 }
 
+// readDelayedSplits returns the splits by consumer, as the database counts them. It adds up the two
+// queues of each consumer.
+func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, error) {
+	splits := map[string]delayedSplit{}
+	err := b.read(ctx, b.name+"_delayed", []any{mostOpen}, func(scan func(...any) error) error {
+		var queue string
+		var n delayedSplit
+		if err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded); err != nil {
+			return err
+		}
+
+		n.read = n.scheduled + n.failed
+		if rowformat.IsRetryQueue(queue) {
+			n.failed = 0 // the failure groups count these, and omit copies of processed messages
+		}
+
+		consumer := rowformat.Consumer(queue)
+		sum := splits[consumer]
+		sum.scheduled += n.scheduled
+		sum.failed += n.failed
+		sum.unrecorded += n.unrecorded
+		sum.read += n.read
+		splits[consumer] = sum
+
+		return nil
+	})
+	return splits, err
+}
+
+// listDelayedSplits is like readDelayedSplits, but counts the rows of a list. The cursor is set if
+// that list reached its limit.
+func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, place, error) {
+	rows, end, err := b.delayed(ctx, filter{}, mostOpen)
+	if err != nil {
+		return nil, place{}, err
+	}
+
+	splits := map[string]delayedSplit{}
+	for _, r := range rows {
+		n := splits[r.Queue]
+		n.read++
+		if r.failed() {
+			n.failed++
+		} else {
+			n.scheduled++
+		}
+		splits[r.Queue] = n
+	}
+
+	return splits, end, nil
+}
+
+// scan reads a row of inbox_overview or outbox_overview into s. before has the destinations of the
+// columns that precede the counts.
 func (s *standing) scan(scan func(...any) error, before ...any) error {
 	var since storage.Time
-	err := scan(append(before, &s.Waiting.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...)
-	s.Waiting, s.Delayed, s.Running, s.Oldest = bounded(s.Waiting.N, s.Cut), bounded(s.Delayed.N, s.Cut), bounded(s.Running.N, s.Cut), ageOf(since.UTC())
-	return err
+	if err := scan(append(before, &s.Waiting.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {
+		return err
+	}
+
+	s.Waiting = bounded(s.Waiting.N, s.Cut)
+	s.Delayed = bounded(s.Delayed.N, s.Cut)
+	s.Running = bounded(s.Running.N, s.Cut)
+	s.Oldest = ageOf(since.UTC())
+
+	return nil
 }
 
 // consumers returns the message counts of each inbox consumer, in no particular order.
@@ -166,7 +241,8 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 			return err
 		}
 
-		if _, copied := rowformat.OriginalOwner(queue); copied && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
+		_, holdsOriginals := rowformat.OriginalOwner(queue)
+		if holdsOriginals && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
 			return nil // this name holds only originals of edited messages
 		}
 
@@ -174,6 +250,7 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 			return nil // this name holds only the records of dead hooks
 		}
 
+		// A consumer has two queues, whose counts are added up.
 		name := rowformat.Consumer(queue)
 		s := known[name]
 		if s == nil {
@@ -181,19 +258,23 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 			known[name] = s
 		}
 
-		s.Waiting, s.Running = s.Waiting.plus(now.Waiting), s.Running.plus(now.Running)
+		s.Waiting = s.Waiting.plus(now.Waiting)
+		s.Running = s.Running.plus(now.Running)
 		s.Delayed = s.Delayed.plus(now.Delayed)
 		s.Oldest = max(s.Oldest, now.Oldest)
 		s.Cut = s.Cut || now.Cut
 
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	for _, s := range known {
 		all = append(all, *s)
 	}
 
-	return all, err
+	return all, nil
 }
 
 // byName orders by consumer name, with the outbox last.

@@ -19,10 +19,25 @@ type pace struct {
 func paceOf(boxes ...*box) pace {
 	for _, b := range boxes {
 		if b != nil && b.db.HasSettings() {
-			return pace{charts: time.Minute, counts: 15 * time.Second, failures: 30 * time.Second, details: time.Minute, tabCounts: time.Minute, tabFailures: 2 * time.Minute}
+			return pace{
+				charts:      time.Minute,
+				counts:      15 * time.Second,
+				failures:    30 * time.Second,
+				details:     time.Minute,
+				tabCounts:   time.Minute,
+				tabFailures: 2 * time.Minute,
+			}
 		}
 	}
-	return pace{charts: sampleEvery, counts: freshFor, failures: 15 * time.Second, details: 30 * time.Second, tabCounts: freshFor, tabFailures: time.Minute}
+
+	return pace{
+		charts:      sampleEvery,
+		counts:      freshFor,
+		failures:    15 * time.Second,
+		details:     30 * time.Second,
+		tabCounts:   freshFor,
+		tabFailures: time.Minute,
+	}
 }
 
 // failuresWith returns failures, or a longer interval if the overview also reads the limits of the inbox,

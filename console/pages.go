@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -43,10 +44,20 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 
 	newest, groups := found.newestFailures()
 	c.show(w, r, a, "now", "Overview", map[string]any{
-		"Summary": found.summary(), "Failures": newest, "Groups": groups, "Filter": filter{}, "Late": found.failuresUnread,
-		"Age": found.age(), "Retrying": found.hasRetrying(),
-		"Rows": found.rows, "Activity": found.activity, "Charts": lines, "Since": since,
-		"PausedConsumers": found.pausedConsumers, "PausedTopics": found.pausedTopics, "Routers": found.routers,
+		"Summary":         found.summary(),
+		"Failures":        newest,
+		"Groups":          groups,
+		"Filter":          filter{},
+		"Late":            found.failuresUnread,
+		"Age":             found.age(),
+		"Retrying":        found.hasRetrying(),
+		"Rows":            found.rows,
+		"Activity":        found.activity,
+		"Charts":          lines,
+		"Since":           since,
+		"PausedConsumers": found.pausedConsumers,
+		"PausedTopics":    found.pausedTopics,
+		"Routers":         found.routers,
 	})
 }
 
@@ -54,14 +65,20 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 func charts(s sample) map[string]chart {
 	all := map[string]chart{}
 	for name, points := range s.history {
-		if len(points) > 0 {
-			now := chart{Depth: line(points, s.at, depthOf), Oldest: line(points, s.at, oldestOf), Since: points[0].at}
-			for _, p := range points {
-				now.Deepest = max(now.Deepest, p.depth)
-				now.Eldest = max(now.Eldest, p.oldest)
-			}
-			all[name] = now
+		if len(points) == 0 {
+			continue
 		}
+
+		lines := chart{
+			Depth:  line(points, s.at, depthOf),
+			Oldest: line(points, s.at, oldestOf),
+			Since:  points[0].at,
+		}
+		for _, p := range points {
+			lines.Deepest = max(lines.Deepest, p.depth)
+			lines.Eldest = max(lines.Eldest, p.oldest)
+		}
+		all[name] = lines
 	}
 
 	return all
@@ -122,23 +139,17 @@ func (c *console) group(ctx context.Context, f filter) (found failures, err erro
 		found.in, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
 	}
 
-	if err = errors.Join(err, <-outbox); err != nil {
+	outboxErr := <-outbox
+	if err := errors.Join(err, outboxErr); err != nil {
 		return failures{}, err // a partial result would look complete
 	}
 
 	return found, nil
 }
 
+// serveFailures serves the Failures page, which lists the groups of dead and retrying messages.
 func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
-	f, err := parseFilter(r.URL.Query(), time.Now())
-	if err == nil {
-		err = f.fits(tab{Label: "Failures", filters: "consumer topic from to"})
-	}
-
-	number := 1
-	if err == nil {
-		number, err = parsePageNumber(r.URL.Query().Get("page"))
-	}
+	f, pageNumber, err := parseFailuresQuery(r.URL.Query())
 	if err != nil {
 		c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 		return
@@ -148,19 +159,40 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 	defer cancel()
 
 	found, err := c.group(ctx, f)
-	if err == nil && len(found.all().Groups) == 0 && f != f.trimmed() {
-		f = f.trimmed()
-		found, err = c.group(ctx, f)
-	}
 	if err != nil {
 		c.failed(ctx, w, r, a, err)
 		return
 	}
 
+	// The consumer or topic may have been pasted with surrounding spaces.
+	if len(found.all().Groups) == 0 && f != f.trimmed() {
+		f = f.trimmed()
+		found, err = c.group(ctx, f)
+		if err != nil {
+			c.failed(ctx, w, r, a, err)
+			return
+		}
+	}
+
 	all := found.all()
-	p := groupPageOf(number, len(all.Groups))
+	p := groupPageOf(pageNumber, len(all.Groups))
 	all.Groups = all.Groups[p.First-1 : p.Last]
+
 	c.show(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": all, "Late": false, "Page": p})
+}
+
+// parseFailuresQuery returns the filter and the page number that the URL of the Failures page selects.
+func parseFailuresQuery(v url.Values) (f filter, pageNumber int, err error) {
+	f, err = parseFilter(v, time.Now())
+	if err != nil {
+		return f, 0, err
+	}
+	if err := f.fits(tab{Label: "Failures", filters: "consumer topic from to"}); err != nil {
+		return f, 0, err
+	}
+
+	pageNumber, err = parsePageNumber(v.Get("page"))
+	return f, pageNumber, err
 }
 
 // searched limits a search by idempotency key. If no deduplication record has the key, the search
@@ -171,46 +203,80 @@ const searched = 10_000
 // find serves the search by message ID or idempotency key.
 func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
-	l := inbox.Lookup{MessageID: v.Get("id"), IdempotencyKey: v.Get("key"), Tenant: v.Get("tenant"), Consumer: v.Get("consumer")}
-	l.Latest = searched
-
-	data := map[string]any{"Self": "", "Lookup": l, "Asked": l.MessageID != "" || l.IdempotencyKey != ""}
-	if data["Asked"] == true {
-		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
-		defer cancel()
-
-		found, err := c.findings(ctx, l)
-		// The ID may have been pasted with surrounding spaces.
-		if trimmed := strings.TrimSpace(l.MessageID); err == nil && len(found) == 0 && trimmed != "" && trimmed != l.MessageID {
-			l.MessageID = trimmed
-			found, err = c.findings(ctx, l)
-		}
-		if err == nil && len(found) == 0 && l.MessageID != "" { // the header's box also accepts a key
-			byKey := l
-			byKey.MessageID = ""
-			byKey.IdempotencyKey = l.MessageID
-			if found, err = c.findings(ctx, byKey); len(found) > 0 {
-				l = byKey
-			}
-		}
-
-		data["Offers"] = offers(cmp.Or(l.MessageID, l.IdempotencyKey), len(found) > 0 && l.MessageID != "", a)
-		switch {
-		case l.Validate() != nil:
-			data["Why"] = l.Validate().Error()
-			c.write(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
-			return
-		case err != nil:
-			c.failed(ctx, w, r, a, err)
-			return
-		}
-
-		data["Findings"] = found
-		data["Named"] = l.MessageID == ""
-		data["Lookup"] = l
+	l := inbox.Lookup{
+		MessageID:      v.Get("id"),
+		IdempotencyKey: v.Get("key"),
+		Tenant:         v.Get("tenant"),
+		Consumer:       v.Get("consumer"),
+		Latest:         searched,
 	}
 
+	asked := l.MessageID != "" || l.IdempotencyKey != ""
+	data := map[string]any{"Self": "", "Lookup": l, "Asked": asked}
+	if !asked {
+		c.show(w, r, a, "find", "Find a message", data)
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+	defer cancel()
+
+	found, l, err := c.findTyped(ctx, l)
+
+	// Text that is not a valid ID can still be in a payload, so the error page has the offers too.
+	knownID := len(found) > 0 && l.MessageID != ""
+	data["Offers"] = offers(cmp.Or(l.MessageID, l.IdempotencyKey), knownID, a)
+
+	// The stores reject an invalid lookup too, but their error would be reported as a failed query.
+	if invalid := l.Validate(); invalid != nil {
+		data["Why"] = invalid.Error()
+		c.write(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
+		return
+	}
+	if err != nil {
+		c.failed(ctx, w, r, a, err)
+		return
+	}
+
+	data["Findings"] = found
+	data["Named"] = l.MessageID == "" // after a search by key, each result names its message ID
+	data["Lookup"] = l
 	c.show(w, r, a, "find", "Find a message", data)
+}
+
+// findTyped runs a lookup that a user has typed. If its message ID is not found, it tries other
+// readings of that text. It also returns the lookup that the page should show.
+func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, inbox.Lookup, error) {
+	found, err := c.findings(ctx, l)
+	if err != nil {
+		return found, l, err
+	}
+	if len(found) > 0 || l.MessageID == "" {
+		return found, l, nil
+	}
+
+	// The ID may have been pasted with surrounding spaces.
+	if trimmed := strings.TrimSpace(l.MessageID); trimmed != "" && trimmed != l.MessageID {
+		l.MessageID = trimmed
+		found, err = c.findings(ctx, l)
+		if err != nil {
+			return found, l, err
+		}
+		if len(found) > 0 {
+			return found, l, nil
+		}
+	}
+
+	// The search box in the page header also accepts an idempotency key.
+	byKey := l
+	byKey.MessageID = ""
+	byKey.IdempotencyKey = l.MessageID
+	found, err = c.findings(ctx, byKey)
+	if len(found) > 0 {
+		l = byKey
+	}
+
+	return found, l, err
 }
 
 func (c *console) findings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {

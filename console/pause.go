@@ -15,9 +15,12 @@ import (
 
 // pauseForm serves the page that asks for the reason to pause a consumer.
 func (c *console) pauseForm(w http.ResponseWriter, r *http.Request, a Access) {
-	if name := r.URL.Query().Get("name"); c.validPause(w, r, a, c.in, name) {
-		c.show(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
+	name := r.URL.Query().Get("name")
+	if !c.validPause(w, r, a, c.in, name) {
+		return
 	}
+
+	c.show(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
 }
 
 // pause returns the handler that pauses a consumer or an outbox topic. The result warns if no
@@ -28,7 +31,11 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 			return
 		}
 
-		p := inbox.Pause{Name: r.PostForm.Get("name"), By: a.User, Reason: inbox.Clean(strings.TrimSpace(r.PostForm.Get("reason")), inbox.MaxID)}
+		p := inbox.Pause{
+			Name:   r.PostForm.Get("name"),
+			By:     a.User,
+			Reason: inbox.Clean(strings.TrimSpace(r.PostForm.Get("reason")), inbox.MaxID),
+		}
 		note := "Its handlers stop starting within 5 s. Running handlers finish."
 		if b == c.out {
 			p.Name = strings.TrimSpace(p.Name) // the user types a topic, but selects a consumer
@@ -62,11 +69,22 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	if pattern == "*" || !c.out.hasNextTopic {
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
+
+	// The query returns the first topic that does not sort before the prefix. If any topic matches
+	// the pattern, that one does.
 	var next string
-	err := c.out.read(ctx, "outbox_next_topic", []any{strings.TrimSuffix(pattern, "*")}, func(scan func(...any) error) error { return scan(&next) })
-	return err == nil && !storage.OnlyTopics(pattern).Selects(next)
+	prefix := strings.TrimSuffix(pattern, "*")
+	err := c.out.read(ctx, "outbox_next_topic", []any{prefix}, func(scan func(...any) error) error {
+		return scan(&next)
+	})
+	if err != nil {
+		return false
+	}
+
+	return !storage.OnlyTopics(pattern).Selects(next)
 }
 
 // resume returns the handler that ends the pause of a consumer or an outbox topic.
@@ -113,9 +131,10 @@ func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b
 
 	if fault != "" {
 		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", subject+fault+".")
+		return false
 	}
 
-	return fault == ""
+	return true
 }
 
 func (c *console) pauseOutcome(b *box, name, result, note string) outcome {

@@ -62,14 +62,23 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 	}
 
 	list, err := c.controls(b).Pauses(ctx)
-	v := pausesView{List: list, Missing: errors.Is(err, errors.ErrUnsupported), readAt: time.Now(), expires: time.Now().Add(c.pace.details), changes: changes}
-	if v.Missing {
-		v.expires = time.Now().Add(missingFor)
-	} else if err != nil {
+	missing := errors.Is(err, errors.ErrUnsupported)
+	if err != nil && !missing {
 		if ctx.Err() == nil {
 			logReadFailed.Log(c.cfg.Logger, err, nil)
 		}
 		return pausesView{Unread: true}
+	}
+
+	v := pausesView{
+		List:    list,
+		Missing: missing,
+		readAt:  time.Now(),
+		expires: time.Now().Add(c.pace.details),
+		changes: changes,
+	}
+	if missing {
+		v.expires = time.Now().Add(missingFor)
 	}
 
 	c.pauses.views[b] = v
@@ -79,7 +88,9 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 // pausesAffecting returns the pauses of b that can apply to messages with this consumer and topic.
 // An empty name matches every pause.
 func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic string) []inbox.Pause {
-	return slices.DeleteFunc(slices.Clone(c.pausesOf(ctx, b).List), func(p inbox.Pause) bool {
+	all := slices.Clone(c.pausesOf(ctx, b).List) // the cache shares the array
+
+	return slices.DeleteFunc(all, func(p inbox.Pause) bool {
 		if b == c.in {
 			return consumer != "" && consumer != p.Name
 		}

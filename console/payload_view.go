@@ -69,7 +69,10 @@ func (c *console) readable(d detail) payloadView {
 	if !utf8.Valid(payload) {
 		const first = 512
 		dump := fmt.Sprintf("%d bytes of binary data, starting with\n% x", len(d.Payload), payload[:min(len(payload), first)])
-		return payloadView{Segments: []segment{{Text: dump}}, Copy: copyButton{Warning: "A binary payload cannot be copied as text."}}
+		return payloadView{
+			Segments: []segment{{Text: dump}},
+			Copy:     copyButton{Warning: "A binary payload cannot be copied as text."},
+		}
 	}
 
 	if indented, ok := indent(payload, indentLimit(len(payload))); ok {

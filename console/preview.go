@@ -64,19 +64,29 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 		return nil, nil
 	}
 
-	args := []any{sqlrun.JSON(seqs), previewBytes, previewLargest, false}
-	if c.cfg.Payload != nil {
-		args = []any{args[0], previewWhole, previewWhole, true}
+	// Config.Payload must get the whole message, with its metadata.
+	bytesToRead := previewBytes
+	sizeLimit := previewLargest
+	withMetadata := c.cfg.Payload != nil
+	if withMetadata {
+		bytesToRead = previewWhole
+		sizeLimit = previewWhole
 	}
+	args := []any{sqlrun.JSON(seqs), bytesToRead, sizeLimit, withMetadata}
 
 	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
 		var h head
 		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
-		// they identify an original
+		if err != nil {
+			return err
+		}
+
+		// The statement does not return these two, which identify the original of an edited message.
 		h.State = listed[h.Seq].State
 		h.LastError = listed[h.Seq].LastError
 		all = append(all, h)
-		return err
+
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -89,7 +99,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 // Config.Payload does not hold a connection. A page is still useful without previews, so it only logs
 // its errors and unread, the error of heads.
 func (c *console) previews(ctx context.Context, heads []head, unread error) map[int64]preview {
-	var err error
+	var lastPanic error
 	all := map[int64]preview{}
 	for _, h := range heads {
 		if ctx.Err() != nil {
@@ -98,17 +108,23 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 
 		if !h.fits {
 			all[h.Seq] = preview{Note: "Too large for a preview"}
-		} else if c.cfg.Payload == nil {
-			all[h.Seq] = rawPreview(h.detail)
-		} else if text, failure := c.redacted(h.detail); failure == nil {
-			all[h.Seq] = preview{Text: oneLine(truncate(text, maxFormatted), false)}
-		} else {
-			all[h.Seq] = preview{Note: "No preview; see the log"}
-			err = failure
+			continue
 		}
+		if c.cfg.Payload == nil {
+			all[h.Seq] = rawPreview(h.detail)
+			continue
+		}
+
+		text, err := c.redacted(h.detail)
+		if err != nil {
+			all[h.Seq] = preview{Note: "No preview; see the log"}
+			lastPanic = err
+			continue
+		}
+		all[h.Seq] = preview{Text: oneLine(truncate(text, maxFormatted), false)}
 	}
 
-	if err = errors.Join(unread, err); err != nil && ctx.Err() == nil {
+	if err := errors.Join(unread, lastPanic); err != nil && ctx.Err() == nil {
 		logPreviewFailed.Log(c.cfg.Logger, err, nil)
 	}
 
@@ -123,7 +139,8 @@ func rawPreview(d detail) preview {
 	}
 
 	text := string(head)
-	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }) {
+	isControl := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
+	if !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) {
 		return preview{Note: "Binary data, " + size(d.Size)}
 	}
 
@@ -149,7 +166,8 @@ func (c *console) redacted(d detail) (text string, err error) {
 // oneLine collapses white space and truncates text to previewLength. cut reports that text is
 // already incomplete.
 func oneLine(text string, cut bool) string {
-	line := []rune(strings.Join(strings.Fields(strings.TrimPrefix(text, "\ufeff")), " "))
+	words := strings.Fields(strings.TrimPrefix(text, "\ufeff"))
+	line := []rune(strings.Join(words, " "))
 	if cut || len(line) > previewLength {
 		return string(line[:min(len(line), previewLength)]) + "…"
 	}

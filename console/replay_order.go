@@ -69,13 +69,24 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 // retrying scans the inbox's stored messages that have failed.
 func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows int) (found []row, end place, err error) {
 	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
+	if err != nil {
+		return nil, place{}, err
+	}
+
 	for _, r := range page {
 		found = append(found, n.row(r.Envelope, msgrow.Row{
-			Seq: r.Seq, Queue: r.Consumer, State: "accepted", Attempts: r.Attempts, LastError: r.LastError, At: r.Envelope.DueAt,
+			Seq:       r.Seq,
+			Queue:     r.Consumer,
+			State:     "accepted",
+			Attempts:  r.Attempts,
+			LastError: r.LastError,
+			At:        r.Envelope.DueAt,
 		}))
 	}
+
+	// The cursor follows the whole page, so it is computed before rows are removed.
 	end = pageEnd(f, found, rows)
-	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 }), end, err
+	return slices.DeleteFunc(found, func(r row) bool { return r.Attempts == 0 }), end, nil
 }
 
 // dead scans the dead messages.
@@ -89,26 +100,69 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 		n.diedBy = now.Add(-age)
 	}
 
-	if by := n.storeFilter(f, age, rows); b == c.in {
-		var page []inboxstore.DeadRow
-		page, err = c.cfg.Inbox.ListDead(ctx, by)
-		for _, r := range page {
-			found = append(found, n.row(r.Envelope, msgrow.Row{Seq: r.Seq, Queue: r.Consumer, State: "dead", LastError: r.LastError, At: r.DiedAt}))
-		}
+	by := n.storeFilter(f, age, rows)
+	if b == c.in {
+		found, err = n.deadInInbox(ctx, c.cfg.Inbox, by)
 	} else {
-		var page []outboxstore.Row
-		page, err = c.cfg.Outbox.List(ctx, outboxstore.Filter{State: outboxstore.Dead, Topic: by.Topic, Error: by.Error, Age: by.Age, After: by.After, Limit: rows})
-		for _, r := range page {
-			found = append(found, n.row(r.Envelope, msgrow.Row{Seq: r.Seq, State: "dead", LastError: r.LastError, At: r.FinishedAt}))
-		}
+		found, err = n.deadInOutbox(ctx, c.cfg.Outbox, by)
+	}
+	if err != nil {
+		return nil, place{}, err
 	}
 
+	// The cursor follows the whole page, so it is computed before rows are removed.
 	end = pageEnd(f, found, rows)
 	if n.search != nil {
 		found = slices.DeleteFunc(found, func(r row) bool { return f.excludes(r) || r.At.After(n.diedBy) })
 	}
 
-	return f.period.within(found), end, err
+	return f.period.within(found), end, nil
+}
+
+func (n *numberScan) deadInInbox(ctx context.Context, store *inboxstore.Store, by inboxstore.DeadFilter) ([]row, error) {
+	page, err := store.ListDead(ctx, by)
+	if err != nil {
+		return nil, err
+	}
+
+	var found []row
+	for _, r := range page {
+		found = append(found, n.row(r.Envelope, msgrow.Row{
+			Seq:       r.Seq,
+			Queue:     r.Consumer,
+			State:     "dead",
+			LastError: r.LastError,
+			At:        r.DiedAt,
+		}))
+	}
+
+	return found, nil
+}
+
+func (n *numberScan) deadInOutbox(ctx context.Context, store *outboxstore.Store, by inboxstore.DeadFilter) ([]row, error) {
+	page, err := store.List(ctx, outboxstore.Filter{
+		State: outboxstore.Dead,
+		Topic: by.Topic,
+		Error: by.Error,
+		Age:   by.Age,
+		After: by.After,
+		Limit: by.Limit,
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	var found []row
+	for _, r := range page {
+		found = append(found, n.row(r.Envelope, msgrow.Row{
+			Seq:       r.Seq,
+			State:     "dead",
+			LastError: r.LastError,
+			At:        r.FinishedAt,
+		}))
+	}
+
+	return found, nil
 }
 
 // row completes r from its envelope, whose metadata counts toward the byte limit of a search.

@@ -44,7 +44,8 @@ func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
 
 // Quiet reports whether the row has no known messages and needs no attention.
 func (r consumerRow) Quiet() bool {
-	return r.Dead.N+r.Failing.N+r.Waiting.N+r.Scheduled.N+r.Running.N+r.Overruns.N == 0 && !r.Process.Expired && !r.Process.TimingOut
+	messages := r.Dead.N + r.Failing.N + r.Waiting.N + r.Scheduled.N + r.Running.N + r.Overruns.N
+	return messages == 0 && !r.Process.Expired && !r.Process.TimingOut
 }
 
 // unpublished describes the outbox messages whose errors did not count as rejections.
@@ -90,17 +91,22 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	})
 
 	controls := aside(func() error {
-		r.pausedConsumers, r.pausedTopics, r.routers = c.pausesOf(ctx, c.in), c.pausesOf(ctx, c.out), c.readRouters(ctx)
+		r.pausedConsumers = c.pausesOf(ctx, c.in)
+		r.pausedTopics = c.pausesOf(ctx, c.out)
+		r.routers = c.readRouters(ctx)
 		r.rowSecurity = c.readRowSecurity(ctx)
 		return nil
 	})
 
 	r.sample, err = c.sample.now(ctx, c.pace.counts)
+
+	// The goroutines write to r, so wait for all of them before returning, even after an error.
 	err = errors.Join(err, <-controls)
 	groupErr := <-grouped
 	activityErr := <-active
 
-	if err != nil || (groupErr != nil && !timedOut(ctx, groupErr)) {
+	groupsFailed := groupErr != nil && !timedOut(ctx, groupErr)
+	if err != nil || groupsFailed {
 		return report{}, errors.Join(err, groupErr)
 	}
 	if activityErr != nil && ctx.Err() == nil {
@@ -114,14 +120,19 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 
 	var processes map[string]summary.Process
 	if c.in != nil {
-		processes = summary.Processes(r.routers.list, func(name string) time.Time { return r.activity.byName[name].activeAt })
+		lastActive := func(name string) time.Time { return r.activity.byName[name].activeAt }
+		processes = summary.Processes(r.routers.list, lastActive)
 	}
 
 	r.rows = r.consumerRows(processes)
-	if i := slices.IndexFunc(r.rows, func(row consumerRow) bool { return row.Consumer == "" }); i >= 0 && c.out != nil {
-		row := &r.rows[i]
+
+	// The outbox's row has no consumer, and its alerts need further queries.
+	outboxIndex := slices.IndexFunc(r.rows, func(row consumerRow) bool { return row.Consumer == "" })
+	if outboxIndex >= 0 && c.out != nil {
+		row := &r.rows[outboxIndex]
 		row.Process = c.forwarders(ctx, r.routers.list, row.Activity.activeAt)
-		row.backlog, row.Unpublished = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics), r.unpublished()
+		row.backlog = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics)
+		row.Unpublished = r.unpublished()
 	}
 
 	slices.SortStableFunc(r.rows, worstFirst)
@@ -130,7 +141,13 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 
 // age returns the age of the oldest cached counts, failures, pauses or heartbeats.
 func (r report) age() time.Duration {
-	return max(ageOf(r.sample.at), ageOf(r.failures.readAt), ageOf(r.pausedConsumers.readAt), ageOf(r.pausedTopics.readAt), ageOf(r.routers.readAt))
+	return max(
+		ageOf(r.sample.at),
+		ageOf(r.failures.readAt),
+		ageOf(r.pausedConsumers.readAt),
+		ageOf(r.pausedTopics.readAt),
+		ageOf(r.routers.readAt),
+	)
 }
 
 // hasRetrying reports whether the summary counts retrying messages. The failure groups can lack
@@ -159,16 +176,23 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 	}
 
 	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
-		row := consumerRow{standing: s, Process: processes[s.Consumer], Activity: r.activity.byName[s.Consumer], backlog: s.Oldest}
-		row.Overruns = r.routers.overruns.count(s.Consumer)
+		row := consumerRow{
+			standing: s,
+			Process:  processes[s.Consumer],
+			Activity: r.activity.byName[s.Consumer],
+			Overruns: r.routers.overruns.count(s.Consumer),
+			backlog:  s.Oldest,
+		}
 
-		if s.Consumer == "" {
+		// Messages that wait for a pause or a limit do not count as a backlog.
+		switch {
+		case s.Consumer == "":
 			row.pauses = int64(len(r.pausedTopics.List))
-		} else if r.pausedConsumers.Of(s.Consumer) != nil {
+		case r.pausedConsumers.Of(s.Consumer) != nil:
 			row.pauses = 1
 			row.backlog = 0
 			row.Throttle = nil
-		} else if s.Throttle != nil {
+		case s.Throttle != nil:
 			row.backlog = 0
 		}
 
@@ -206,7 +230,11 @@ const overviewGroups = 5
 func (r report) newestFailures() (newest inbox.Failures, total int) {
 	newest = r.failures.all()
 	total = len(newest.Groups)
-	slices.SortStableFunc(newest.Groups, func(a, b inbox.FailureGroup) int { return cmp.Or(b.First.Compare(a.First), b.Last.Compare(a.Last)) })
+
+	slices.SortStableFunc(newest.Groups, func(a, b inbox.FailureGroup) int {
+		return cmp.Or(b.First.Compare(a.First), b.Last.Compare(a.Last))
+	})
 	newest.Groups = newest.Groups[:min(total, overviewGroups)]
+
 	return newest, total
 }

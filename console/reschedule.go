@@ -31,24 +31,33 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 		due, err := parseDue(input, time.Now())
 		if err != nil {
 			c.write(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
-				"Self": fmt.Sprintf("%s/%d", b.name, seq), "Due": inbox.Clean(input, inbox.MaxID), "Problem": inbox.Clean(err.Error(), maxProblem),
+				"Self":    fmt.Sprintf("%s/%d", b.name, seq),
+				"Due":     inbox.Clean(input, inbox.MaxID),
+				"Problem": inbox.Clean(err.Error(), maxProblem),
 			})
 			return
 		}
 
 		answerLater(w)
-		d, unchanged, err := b.amend(r.Context(), seq, "rescheduled", func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
+		setDueTime := func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
 			return c.controls(b).Reschedule(ctx, name, id, due)
-		})
-		fields := watermill.LogFields{"numbers": fmt.Sprint([]int64{seq}), "message_uuids": d.MessageID, "due": due.Format(time.RFC3339)}
-		c.auditOne(a, "reschedule", b, fields, err == nil && unchanged == "", err)
+		}
+		d, unchanged, err := b.amend(r.Context(), seq, "rescheduled", setDueTime)
+
+		changed := err == nil && unchanged == ""
+		fields := watermill.LogFields{
+			"numbers":       fmt.Sprint([]int64{seq}),
+			"message_uuids": d.MessageID,
+			"due":           due.Format(time.RFC3339),
+		}
+		c.auditOne(a, "reschedule", b, fields, changed, err)
 
 		result := outcome{Result: unchanged, Back: fmt.Sprintf("%s/%d", b.name, seq), Label: "Back to the message"}
 		if unchanged == "" {
 			result.Result = fmt.Sprintf("Message %d was rescheduled to %s.", seq, utc(due))
 		}
 
-		if d.Seq == 0 {
+		if d.Seq == 0 { // the message was not found, so it has no page
 			result.Back = b.name
 			result.Label = "Back to the list"
 		}
@@ -66,11 +75,13 @@ var explicitDue = regexp.MustCompile(`(?i)^(now|in\s*\d.*|.*\d:\d\d.*(z|utc|[+-]
 func parseDue(input string, now time.Time) (time.Time, error) {
 	input = strings.TrimSpace(input)
 	due, _, err := parseTime(input, now.UTC())
-	switch {
-	case err != nil || !explicitDue.MatchString(input) || due.Year() > 9999:
+	valid := err == nil && explicitDue.MatchString(input) && due.Year() <= 9999
+	if !valid {
 		return due, errors.New(`the due time must be a valid date and time with a time zone, such as "2026-01-31 14:30 UTC" or ` +
 			`"2026-01-31 16:30 +02:00"; you can also enter "in 2h" or "now"`)
-	case due.Before(now.Add(-time.Minute)):
+	}
+
+	if due.Before(now.Add(-time.Minute)) {
 		return due, fmt.Errorf(`the due time %s is in the past; enter a later time, or "now"`, utc(due))
 	}
 

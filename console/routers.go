@@ -78,20 +78,22 @@ func (c *console) readRouters(ctx context.Context) routersView {
 		}
 	}
 
-	switch list, overruns, err := cache.readWithOverruns(ctx); {
-	case errors.Is(err, errors.ErrUnsupported):
+	list, overruns, err := cache.readWithOverruns(ctx)
+	if errors.Is(err, errors.ErrUnsupported) {
 		cache.view = routersView{Missing: true}
 		cache.expires = time.Now().Add(c.pace.details)
-	case err != nil:
+		return cache.view
+	}
+	if err != nil {
 		if ctx.Err() == nil {
 			logReadFailed.Log(c.cfg.Logger, err, nil)
 		}
 		return routersView{Unread: true}
-	default:
-		list, _ = activity.SplitObsolete(list)
-		cache.view = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}
-		cache.expires = time.Now().Add(freshFor)
 	}
+
+	list, _ = activity.SplitObsolete(list)
+	cache.view = routersView{list: list, overruns: overruns, noReports: cache.table.LacksReports(), readAt: time.Now()}
+	cache.expires = time.Now().Add(freshFor)
 
 	return cache.view
 }

@@ -22,7 +22,8 @@ func (v rowSecurityView) items() []summary.Item {
 	items := []summary.Item{}
 	for _, active := range v.active {
 		items = append(items, summary.Item{
-			Kind: summary.RowSecurity, Text: "Messages may be hidden by row-level security",
+			Kind:   summary.RowSecurity,
+			Text:   "Messages may be hidden by row-level security",
 			Detail: "Cause: " + active.Cause + ". Remedy: " + active.Remedy,
 		})
 	}
@@ -60,15 +61,18 @@ func (c *console) readRowSecurity(ctx context.Context) (view rowSecurityView) {
 			continue
 		}
 
-		checked = b.work
+		checked = b.work // the boxes often share a unit of work
 
-		switch active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx)); {
-		case err != nil:
+		active, err := backend.Of(b.work).RowSecurity(uow.Detach(ctx))
+		if err != nil {
 			view.unread = true
 			if ctx.Err() == nil {
 				logReadFailed.Log(c.cfg.Logger, err, nil)
 			}
-		case active.Found() && !slices.Contains(view.active, active):
+			continue
+		}
+
+		if active.Found() && !slices.Contains(view.active, active) {
 			view.active = append(view.active, active)
 		}
 	}

@@ -25,7 +25,8 @@ const (
 	// mostFinished is the most rows that one query scans in a list of finished messages, such as
 	// dead or processed ones. mostOpen is the limit for unfinished messages. It is lower, because
 	// it applies to each consumer separately. At 10,000 rows, PostgreSQL would compile the query with JIT.
-	mostFinished, mostOpen = 5_000, 1_000
+	mostFinished = 5_000
+	mostOpen     = 1_000
 )
 
 // look is one step in reading a list. It scans the given number of rows after the cursor of f and
@@ -89,20 +90,109 @@ func inFuture(state string) bool { return state == "scheduled" || state == "dela
 // the processed and published lists. The URL selects a list, as in /inbox?state=retrying.
 var tabs = map[string][]tab{
 	"inbox": {
-		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "consumer topic error group older from to", []string{"replay", "discard"}},
-		{"retrying", "Retrying", "Retry due", retrying("accepted", (*console).failing), mostOpen, "consumer topic error group from to", []string{"retry", "give-up"}},
-		{"pending", "Pending", "Due since", open("accepted", false), mostOpen, "consumer topic error group from to", nil},
-		{"scheduled", "Scheduled", "Due", chain((*console).scheduled, (*console).rescheduled), mostOpen, "consumer topic error group from to", nil},
-		{"running", "Running", "Due since", open("leased", false), mostOpen, "consumer topic error group from to", nil},
-		{"processed", "Processed (24 h)", "Finished", (*console).handled, mostFinished, "consumer from to", nil},
+		{
+			State:   "dead",
+			Label:   "Dead",
+			When:    "Dead since",
+			look:    finished("dead"),
+			most:    mostFinished,
+			filters: "consumer topic error group older from to",
+			actions: []string{"replay", "discard"},
+		},
+		{
+			State:   "retrying",
+			Label:   "Retrying",
+			When:    "Retry due",
+			look:    retrying("accepted", (*console).failing),
+			most:    mostOpen,
+			filters: "consumer topic error group from to",
+			actions: []string{"retry", "give-up"},
+		},
+		{
+			State:   "pending",
+			Label:   "Pending",
+			When:    "Due since",
+			look:    open("accepted", alreadyDue),
+			most:    mostOpen,
+			filters: "consumer topic error group from to",
+		},
+		{
+			State:   "scheduled",
+			Label:   "Scheduled",
+			When:    "Due",
+			look:    chain((*console).scheduled, (*console).rescheduled),
+			most:    mostOpen,
+			filters: "consumer topic error group from to",
+		},
+		{
+			State:   "running",
+			Label:   "Running",
+			When:    "Due since",
+			look:    open("leased", alreadyDue),
+			most:    mostOpen,
+			filters: "consumer topic error group from to",
+		},
+		{
+			State:   "processed",
+			Label:   "Processed (24 h)",
+			When:    "Finished",
+			look:    (*console).handled,
+			most:    mostFinished,
+			filters: "consumer from to",
+		},
 	},
 	"outbox": {
-		{"dead", "Dead", "Dead since", finished("dead"), mostFinished, "topic error group older from to", []string{"replay", "discard"}},
-		{"retrying", "Retrying", "Retry due", retrying("pending"), mostOpen, "topic error group from to", []string{"retry"}},
-		{"pending", "Pending", "Due since", open("pending", false), mostOpen, "topic error group from to", nil},
-		{"scheduled", "Scheduled", "Due", (*console).scheduled, mostOpen, "topic error group from to", []string{"retry"}},
-		{"running", "Running", "Due since", open("leased", false), mostOpen, "topic error group from to", nil},
-		{"published", "Published", "Finished", finished("forwarded"), mostFinished, "topic error group older from to", nil},
+		{
+			State:   "dead",
+			Label:   "Dead",
+			When:    "Dead since",
+			look:    finished("dead"),
+			most:    mostFinished,
+			filters: "topic error group older from to",
+			actions: []string{"replay", "discard"},
+		},
+		{
+			State:   "retrying",
+			Label:   "Retrying",
+			When:    "Retry due",
+			look:    retrying("pending"),
+			most:    mostOpen,
+			filters: "topic error group from to",
+			actions: []string{"retry"},
+		},
+		{
+			State:   "pending",
+			Label:   "Pending",
+			When:    "Due since",
+			look:    open("pending", alreadyDue),
+			most:    mostOpen,
+			filters: "topic error group from to",
+		},
+		{
+			State:   "scheduled",
+			Label:   "Scheduled",
+			When:    "Due",
+			look:    (*console).scheduled,
+			most:    mostOpen,
+			filters: "topic error group from to",
+			actions: []string{"retry"},
+		},
+		{
+			State:   "running",
+			Label:   "Running",
+			When:    "Due since",
+			look:    open("leased", alreadyDue),
+			most:    mostOpen,
+			filters: "topic error group from to",
+		},
+		{
+			State:   "published",
+			Label:   "Published",
+			When:    "Finished",
+			look:    finished("forwarded"),
+			most:    mostFinished,
+			filters: "topic error group older from to",
+		},
 	},
 }
 
@@ -114,16 +204,44 @@ var tabs = map[string][]tab{
 // broker will redeliver.
 var formerTabs = map[string][]tab{
 	"inbox": {
-		{"failing", "Retrying, by last failure", "Last failure", (*console).failing, mostFinished, "consumer topic error group older from to", nil},
-		{"delayed", "Scheduled and retrying", "Due", open("accepted", true), mostOpen, "consumer topic error group from to", []string{"retry", "give-up"}},
+		{
+			State:   "failing",
+			Label:   "Retrying, by last failure",
+			When:    "Last failure",
+			look:    (*console).failing,
+			most:    mostFinished,
+			filters: "consumer topic error group older from to",
+		},
+		{
+			State:   "delayed",
+			Label:   "Scheduled and retrying",
+			When:    "Due",
+			look:    open("accepted", notYetDue),
+			most:    mostOpen,
+			filters: "consumer topic error group from to",
+			actions: []string{"retry", "give-up"},
+		},
 	},
 	"outbox": {
-		{"delayed", "Scheduled and retrying", "Due", open("pending", true), mostOpen, "topic error group from to", []string{"retry"}},
+		{
+			State:   "delayed",
+			Label:   "Scheduled and retrying",
+			When:    "Due",
+			look:    open("pending", notYetDue),
+			most:    mostOpen,
+			filters: "topic error group from to",
+			actions: []string{"retry"},
+		},
 	},
 }
 
 // renamed maps the state names of earlier releases, and states without a tab, to their lists.
-var renamed = map[string]string{"waiting": "pending", "handled": "processed", "blocked": "pending", "paused": "pending"}
+var renamed = map[string]string{
+	"waiting": "pending",
+	"handled": "processed",
+	"blocked": "pending",
+	"paused":  "pending",
+}
 
 // tabOf returns the list of a state, and reports whether the state exists. It ignores letter case.
 func tabOf(b *box, state string) (tab, bool) {
@@ -155,7 +273,7 @@ var latest = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 // from returns the filter's pagination cursor. If there is none, it returns a cursor positioned at
 // first, the start time of the list.
 func (f filter) from(first time.Time) place {
-	if f.after == (place{}) {
+	if f.after.isZero() {
 		return place{at: first}
 	}
 	return f.after
@@ -166,46 +284,76 @@ func (f filter) from(first time.Time) place {
 // placeholders for numbers and IDs.
 func (f filter) part() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
+// scanFinished returns the scan of the messages whose state column has the value state, which is
+// "dead", "processed" or "forwarded". The messages that finished last come first.
 func finished(state string) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 		from := f.from(f.period.top())
-		return f.period.descending(b.list(ctx, b.name+"_finished", state, f.Consumer, f.Topic, f.part(), f.older.Microseconds(), from.at.UnixMicro(), from.seq, rows))
+		found, end, err := b.list(ctx, b.name+"_finished",
+			state, f.Consumer, f.Topic, f.part(), f.older.Microseconds(),
+			from.at.UnixMicro(), from.seq, rows)
+		return f.period.descending(found, end, err)
 	}
 }
 
+// The values of the parameter later of the scans of unfinished messages.
+const (
+	notYetDue  = true
+	alreadyDue = false
+)
+
+// scanUnfinished returns the scan of the messages whose state column has the value state, in order of
+// their due time. An unclaimed message has the value "accepted" in the inbox, and "pending" in the
+// outbox. A claimed message has "leased".
 func open(state string, later bool) look {
 	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 		from := f.from(f.period.from)
-		return f.period.ascending(b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), later, from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix))
+		found, end, err := b.list(ctx, b.name+"_open",
+			state, f.Consumer, f.Topic, f.part(), later,
+			from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
+		return f.period.ascending(found, end, err)
 	}
 }
 
 // scheduled scans the messages that are not yet due and have not failed, except those from a broker.
 func (c *console) scheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 	found, end, err := b.delayed(ctx, f, rows)
-	return slices.DeleteFunc(found, func(r row) bool { return r.failed() || rowformat.IsRetryQueue(r.Queue) }), end, err
+	if err != nil {
+		return nil, place{}, err
+	}
+
+	found = slices.DeleteFunc(found, func(r row) bool { return r.failed() || rowformat.IsRetryQueue(r.Queue) })
+	return found, end, nil
 }
 
 // rescheduled scans the scheduled messages that came from a broker. They are listed last, because
 // finding them may mean skipping many retrying messages.
 func (c *console) rescheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	found, end, err := open("accepted", true)(c, ctx, b, f, rows)
-	return slices.DeleteFunc(found, func(r row) bool { return r.failed() || !rowformat.IsRetryQueue(r.Queue) }), end, err
+	scan := open("accepted", notYetDue)
+	found, end, err := scan(c, ctx, b, f, rows)
+	if err != nil {
+		return nil, place{}, err
+	}
+
+	found = slices.DeleteFunc(found, func(r row) bool { return r.failed() || !rowformat.IsRetryQueue(r.Queue) })
+	return found, end, nil
 }
 
 // delayed scans the stored messages that are not yet due. It omits inbox messages that came from a
 // broker and await a retry, unless a custom dialect uses the console.sql of an earlier release.
 func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, error) {
 	state := "accepted"
-	suffix := ""
+	suffix := "" // makes inbox_open skip the retry queues
 	if b.name == "outbox" {
-		// outbox_open requires a suffix
 		state = "pending"
-		suffix = rowformat.RetrySuffix
+		suffix = rowformat.RetrySuffix // outbox_open requires a suffix
 	}
 
 	from := f.from(f.period.from)
-	return f.period.ascending(b.list(ctx, b.name+"_open", state, f.Consumer, f.Topic, f.part(), true, from.at.UnixMicro(), from.seq, rows, suffix))
+	found, end, err := b.list(ctx, b.name+"_open",
+		state, f.Consumer, f.Topic, f.part(), notYetDue,
+		from.at.UnixMicro(), from.seq, rows, suffix)
+	return f.period.ascending(found, end, err)
 }
 
 // retrying returns the scan that lists retrying messages. No index covers all of them, so it reads
@@ -217,28 +365,38 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 //  3. Those that are already due. They come last, because finding them may mean skipping a large
 //     backlog of pending messages.
 func retrying(state string, first ...look) look {
-	return chain(append(first, storedRetries(state, true), storedRetries(state, false))...)
+	return chain(append(first, storedRetries(state, notYetDue), storedRetries(state, alreadyDue))...)
 }
 
 // storedRetries returns the scan of the failed messages that have no failure record. later selects
 // those that are not yet due, instead of those that are.
 func storedRetries(state string, later bool) look {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-		var possible bool
-		f.period, possible = f.period.dueTimes()
-		if !possible || (f.later && !later) {
+		dueTimes, canMatch := f.period.dueTimes()
+		skipped := f.later && !later
+		if !canMatch || skipped {
 			return nil, place{}, nil
 		}
-		found, end, err := open(state, later)(c, ctx, b, f, rows)
-		return slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed() }), end, err
+		f.period = dueTimes
+
+		scan := open(state, later)
+		found, end, err := scan(c, ctx, b, f, rows)
+		if err != nil {
+			return nil, place{}, err
+		}
+
+		found = slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed() })
+		return found, end, nil
 	}
 }
 
 // chain returns a scan that runs parts one after another. The cursor records the current part.
 func chain(parts ...look) look {
 	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ place, _ error) {
-		part := f.after.part
-		for f.after.part = 0; part >= 0 && part < len(parts); part, f.after = part+1, (place{}) {
+		firstPart := f.after.part // from a URL, so it can be out of range
+		f.after.part = 0
+
+		for part := firstPart; part >= 0 && part < len(parts); part++ {
 			found, end, err := parts[part](c, ctx, b, f, rows)
 			if err != nil {
 				return nil, place{}, err
@@ -249,50 +407,76 @@ func chain(parts ...look) look {
 				all = append(all, r)
 			}
 
-			if end != (place{}) {
+			if !end.isZero() {
 				end.part = part
 				return all, end, nil
 			}
+
+			f.after = place{} // the next part starts at its beginning
 		}
 
 		return all, place{}, nil
 	}
 }
 
+// scanFailureRecords scans the inbox's table of failed deliveries, latest failure first.
 func (c *console) failing(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
 	from := f.from(f.period.top())
-	return f.period.descending(b.list(ctx, "inbox_failed", f.Consumer, f.Topic, f.part(), f.older.Microseconds(), from.at.UnixMicro(), from.consumer, from.id, rows))
+	found, end, err := b.list(ctx, "inbox_failed",
+		f.Consumer, f.Topic, f.part(), f.older.Microseconds(),
+		from.at.UnixMicro(), from.consumer, from.id, rows)
+	return f.period.descending(found, end, err)
 }
 
+// scanProcessed scans the inbox rows of the messages that were processed in the last 24 hours, latest
+// first.
 func (c *console) handled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	if f.Search.Active() { // inbox rows have no content, so scan the stored messages of the same period
+	// Inbox rows have no content, so a search scans the stored messages of the same period.
+	if f.Search.Active() {
 		if dayAgo := f.period.now.Add(-24 * time.Hour); f.period.from.Before(dayAgo) {
 			f.period.from = dayAgo
 		}
-		return finished("processed")(c, ctx, b, f, rows)
+		scan := finished("processed")
+		return scan(c, ctx, b, f, rows)
 	}
+
 	from := f.from(f.period.top())
-	return f.period.descending(b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows))
+	found, end, err := b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
+	return f.period.descending(found, end, err)
 }
 
 // walk scans a list in steps of growing size. It passes the matching rows and the cursor of every
 // step to the callback, until that returns false or s reaches a limit.
-func (c *console) walk(ctx context.Context, b *box, t tab, f filter, s *searcher, each func(found []row, end place) (more bool, err error)) error {
-	for rows := pageSize + 1; ; rows = min(8*rows, t.most) {
+func (c *console) walk(
+	ctx context.Context, b *box, t tab, f filter, s *searcher,
+	each func(found []row, end place) (more bool, err error),
+) error {
+	const growth = 8
+
+	// The first step reads one row more than a page holds, which shows whether another page follows.
+	for rows := pageSize + 1; ; rows = min(growth*rows, t.most) {
 		found, end, err := t.look(c, ctx, b, f, s.reserve(rows))
 		if err != nil {
 			return err
 		}
 
+		// The statements compare only a fixed part of an error group's pattern, so compare the rest here.
 		found = slices.DeleteFunc(found, func(r row) bool {
-			return (r.Copied() && t.State != anyState) || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
+			hiddenOriginal := r.Copied() && t.State != anyState
+			return hiddenOriginal || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
 		})
-		if found, end, err = s.narrow(ctx, found, end); err != nil {
+
+		found, end, err = s.narrow(ctx, found, end)
+		if err != nil {
 			return err
 		}
 
-		if more, err := each(found, end); err != nil || !more || end == (place{}) || s.exhausted() {
+		more, err := each(found, end)
+		if err != nil {
 			return err
+		}
+		if !more || end.isZero() || s.exhausted() {
+			return nil
 		}
 
 		f.after = end
@@ -314,9 +498,11 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 
 	// The retrying and scheduled lists must read and skip rows in other states, even without a
 	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
-	brief := (t.State == "retrying" || t.State == "scheduled") && !f.Narrow() && f.after == (place{})
+	skipsRows := t.State == "retrying" || t.State == "scheduled"
+	brief := skipsRows && !f.Narrow() && !f.Continued()
+
 	err = c.walk(ctx, b, t, f, s, func(found []row, end place) (bool, error) {
-		p = page{Rows: append(p.Rows, found...)}
+		p = page{Rows: append(p.Rows, found...)} // clears the previous step's Next and Reached
 		if t.State == "retrying" {
 			p.Rows = merged(p.Rows)
 		}
@@ -327,12 +513,18 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 			return false, nil
 		}
 
-		if end != (place{}) {
-			p.Next, p.Reached = end.String(), t.reached(end)
+		if !end.isZero() {
+			p.Next = end.String()
+			p.Reached = t.reached(end)
 		}
 
 		steps++
-		return s != nil || (time.Since(began) < lookTime && (!brief || steps < briefSteps)), nil
+		if s != nil { // a search has its own limits
+			return true, nil
+		}
+
+		hasStepsLeft := !brief || steps < briefSteps
+		return time.Since(began) < lookTime && hasStepsLeft, nil
 	})
 
 	p.Reordered = wholeWordsFirst(p.Rows)
@@ -343,14 +535,21 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 // the first row. If that row has no message number, it copies the number and due time from the
 // duplicate.
 func merged(rows []row) (unique []row) {
-	index := map[[2]string]int{}
+	type identity struct{ consumerOrTopic, messageID string }
+
+	index := map[identity]int{}
 	for _, r := range rows {
-		key := [2]string{cmp.Or(r.Consumer(), r.Topic), r.MessageID}
-		if i, seen := index[key]; !seen {
+		key := identity{consumerOrTopic: cmp.Or(r.Consumer(), r.Topic), messageID: r.MessageID}
+		i, seen := index[key]
+		if !seen {
 			index[key] = len(unique)
 			unique = append(unique, r)
-		} else if unique[i].Seq == 0 {
-			unique[i].Seq, unique[i].Until = r.Seq, r.due()
+			continue
+		}
+
+		if unique[i].Seq == 0 {
+			unique[i].Seq = r.Seq
+			unique[i].Until = r.due() // a failure record has its due time in Until
 		}
 	}
 

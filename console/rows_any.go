@@ -15,13 +15,31 @@ const anyState = "any"
 
 // anyTabs holds that list for the inbox and the outbox. It has no actions, because they depend on the state.
 var anyTabs = map[string]tab{
-	"inbox":  {anyState, "Any state", "Due or finished", (*console).newest, searchStep, "consumer topic error", nil},
-	"outbox": {anyState, "Any state", "Due or finished", (*console).newest, searchStep, "topic error", nil},
+	"inbox": {
+		State:   anyState,
+		Label:   "Any state",
+		When:    "Due or finished",
+		look:    (*console).newest,
+		most:    searchStep,
+		filters: "consumer topic error",
+	},
+	"outbox": {
+		State:   anyState,
+		Label:   "Any state",
+		When:    "Due or finished",
+		look:    (*console).newest,
+		most:    searchStep,
+		filters: "topic error",
+	},
 }
 
 // newest scans the stored messages in any state, highest number first.
 func (*console) newest(ctx context.Context, b *box, f filter, rows int) (found []row, end place, _ error) {
 	listed, err := b.contents.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
+	if err != nil {
+		return nil, place{}, err
+	}
+
 	for _, stored := range listed {
 		r := row{Row: stored}
 		if r.At.Unix() == 0 || r.Copied() { // the column does not hold a finish time
@@ -34,7 +52,7 @@ func (*console) newest(ctx context.Context, b *box, f filter, rows int) (found [
 		end = found[rows-1].place()
 	}
 
-	return slices.DeleteFunc(found, f.excludes), end, err
+	return slices.DeleteFunc(found, f.excludes), end, nil
 }
 
 // Label returns the state name that the list of all stored messages shows.

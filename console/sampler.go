@@ -57,10 +57,20 @@ type sampler struct {
 	timer  *time.Timer
 }
 
-func newSampler(p pace, look func(context.Context) ([]standing, error), group func(context.Context) (failures, error)) *sampler {
+func newSampler(
+	p pace,
+	look func(context.Context) ([]standing, error),
+	group func(context.Context) (failures, error),
+) *sampler {
 	return &sampler{
-		pace: p, look: look, group: group, activity: newActivityCache(), routers: &routersCache{reading: make(chan struct{}, 1)},
-		looking: make(chan struct{}, 1), grouping: make(chan struct{}, 1), last: sample{history: map[string][]point{}},
+		pace:     p,
+		look:     look,
+		group:    group,
+		activity: newActivityCache(),
+		routers:  &routersCache{reading: make(chan struct{}, 1)},
+		looking:  make(chan struct{}, 1),
+		grouping: make(chan struct{}, 1),
+		last:     sample{history: map[string][]point{}},
 	}
 }
 
@@ -167,7 +177,10 @@ func (s sample) copy() sample {
 // remember appends a point to each chart whose last point is old enough, and drops expired points.
 // The caller holds s.mu.
 func (s *sampler) remember() {
-	maps.DeleteFunc(s.last.history, func(_ string, points []point) bool { return s.last.at.Sub(points[len(points)-1].at) > remembered })
+	maps.DeleteFunc(s.last.history, func(_ string, points []point) bool {
+		newest := points[len(points)-1]
+		return s.last.at.Sub(newest.at) > remembered
+	})
 
 	for _, now := range s.last.standings {
 		points := s.last.history[now.Consumer]
@@ -179,7 +192,11 @@ func (s *sampler) remember() {
 			points = points[1:]
 		}
 
-		s.last.history[now.Consumer] = append(points, point{s.last.at, now.Waiting.N + now.Running.N, now.Oldest})
+		s.last.history[now.Consumer] = append(points, point{
+			at:     s.last.at,
+			depth:  now.Waiting.N + now.Running.N,
+			oldest: now.Oldest,
+		})
 	}
 }
 

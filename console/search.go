@@ -11,7 +11,8 @@ import (
 
 const (
 	// searchRows and searchBytes limit the search of one request.
-	searchRows, searchBytes = 50_000, 64 << 20
+	searchRows  = 50_000
+	searchBytes = 64 << 20
 	// searchStep is the most rows that a search lists before it reads their contents.
 	searchStep = 1_000
 	// searchStepWithMetadata replaces searchStep for a list that returns the metadata of each row.
@@ -41,7 +42,14 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed in
 	if !f.Search.Active() {
 		return nil
 	}
-	s := &searcher{query: f.Search, matcher: f.Search.Matcher(), reader: b.contents, deadline: time.Now().Add(limit), displayed: displayed}
+
+	s := &searcher{
+		query:     f.Search,
+		matcher:   f.Search.Matcher(),
+		reader:    b.contents,
+		deadline:  time.Now().Add(limit),
+		displayed: displayed,
+	}
 	if c.cfg.Payload != nil {
 		s.redact = c.redacted
 	}
@@ -98,7 +106,8 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 
 		if payload, found := s.matches(m); found {
 			if s.displayed > 0 {
-				s.displayed, rows[read].Match = s.displayed-1, matchOf(s.matcher.Locate(payload), s.matcher.Entry(m))
+				s.displayed--
+				rows[read].Match = matchOf(s.matcher.Locate(payload), s.matcher.Entry(m))
 			}
 			matches = append(matches, rows[read])
 		}
@@ -122,7 +131,10 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	}
 
 	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
-		text, err := s.redact(detail{row{Row: m.Row}, msgrow.Details{Metadata: m.Metadata, Payload: m.Payload}})
+		text, err := s.redact(detail{
+			row:     row{Row: m.Row},
+			Details: msgrow.Details{Metadata: m.Metadata, Payload: m.Payload},
+		})
 		if err != nil {
 			s.Unreadable++
 			return nil, false

@@ -151,7 +151,8 @@ func TestE13_ActionsChangeExactlyTheMatches(t *testing.T) {
 				var confirm string
 				for next := linkTo(page, "Continue searching"); next != ""; next = linkTo(page, "Continue searching") {
 					page = b.get(t, next, http.StatusOK)
-					found, confirm = append(found, listedIDs(page)...), cmp.Or(confirm, linkTo(page, c.label+": all matching …"))
+					found = append(found, listedIDs(page)...)
+					confirm = cmp.Or(confirm, linkTo(page, c.label+": all matching …"))
 				}
 
 				require.ElementsMatch(t, want, found)

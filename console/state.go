@@ -11,7 +11,15 @@ import (
 // finding returns the facts that determine the state of a stored message, except for pauses and
 // ordering keys.
 func (r row) finding() inbox.Finding {
-	f := inbox.Finding{State: msgstate.Of(r.State), Seq: r.Seq, Consumer: r.Consumer(), Topic: r.Topic, Attempts: r.Attempts, At: r.At, Now: time.Now()}
+	f := inbox.Finding{
+		State:    msgstate.Of(r.State),
+		Seq:      r.Seq,
+		Consumer: r.Consumer(),
+		Topic:    r.Topic,
+		Attempts: r.Attempts,
+		At:       r.At,
+		Now:      time.Now(),
+	}
 	if r.Canceled {
 		f.State = inbox.StateCanceled
 	}

@@ -32,7 +32,8 @@ func onOldDialect(t *testing.T) *bench {
 	d := dialect.SQLite
 	d.SQL = os.DirFS("../dialect/testdata/20a0752/sqlite")
 	work := uow.New(uow.SQL(b.db), d)
-	b.inbox, b.outbox = inboxstore.New(work), outboxstore.New(work)
+	b.inbox = inboxstore.New(work)
+	b.outbox = outboxstore.New(work)
 	b.cfg.Inbox = b.inbox
 	b.cfg.Outbox = b.outbox
 	b.serve(t)

@@ -35,60 +35,101 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	return r.summary(), nil
 }
 
+// rowRule describes an item of the summary that applies to some rows of the overview.
+type rowRule struct {
+	kind    summary.Kind
+	affects func(consumerRow) bool
+	text    func(totals) string // gets the totals of the affected rows
+	detail  string
+}
+
+// appendItem appends the item of rule to items, unless the rule affects no row.
+func (r report) appendItem(items []summary.Item, rule rowRule) []summary.Item {
+	item := summary.Item{Kind: rule.kind, Detail: rule.detail}
+	var sum totals
+	for _, row := range r.rows {
+		if !rule.affects(row) {
+			continue
+		}
+
+		sum.add(row)
+		if row.Consumer == "" {
+			item.Outbox = true
+		} else {
+			item.Consumers = append(item.Consumers, row.Consumer)
+		}
+	}
+	if sum.rows.N == 0 {
+		return items
+	}
+
+	item.Text = rule.text(sum)
+	return append(items, item)
+}
+
 // summary returns what needs attention, most urgent first.
 func (r report) summary() []summary.Item {
 	items := r.rowSecurity.items() // first, because it makes the other items unreliable
-	details := map[summary.Kind]string{summary.TimingOut: timeoutRemedy, summary.PublishFailing: msgstate.DisplayError(r.unpublished().cause)}
-	details[summary.LongRunning] = r.routers.overruns.describe(r.rows)
-	add := func(kind summary.Kind, affected func(consumerRow) bool, describe func(totals) string) {
-		item := summary.Item{Kind: kind}
-		sum := totals{}
-		for _, row := range r.rows {
-			if !affected(row) {
-				continue
-			}
 
-			sum.add(row)
-			if row.Consumer == "" {
-				item.Outbox = true
-			} else {
-				item.Consumers = append(item.Consumers, row.Consumer)
-			}
-		}
-
-		if sum.rows.N > 0 {
-			item.Text = describe(sum)
-			item.Detail = details[kind]
-			items = append(items, item)
-		}
-	}
-
-	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired }, func(t totals) string {
-		return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
+	items = r.appendItem(items, rowRule{
+		kind:    summary.NoLiveProcess,
+		affects: func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired },
+		text: func(t totals) string {
+			return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
+		},
 	})
-	add(summary.NoLiveProcess, func(row consumerRow) bool { return row.Consumer == "" && row.Process.Expired }, func(t totals) string {
-		return "No live forwarder seen; last heartbeat " + short(t.heartbeat) + " ago"
+	items = r.appendItem(items, rowRule{
+		kind:    summary.NoLiveProcess,
+		affects: func(row consumerRow) bool { return row.Consumer == "" && row.Process.Expired },
+		text: func(t totals) string {
+			return "No live forwarder seen; last heartbeat " + short(t.heartbeat) + " ago"
+		},
 	})
-
 	if names := r.routers.expiredWithoutConsumers(); len(names) > 0 {
 		text := "No live process seen for " + number{N: int64(len(names))}.of("router")
 		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
 	}
 
-	add(summary.PublishFailing, func(row consumerRow) bool { return row.Unpublished.N > 0 }, func(t totals) string {
-		return "Publishing is failing for at least " + t.unpublished.of("message")
+	items = r.appendItem(items, rowRule{
+		kind:    summary.PublishFailing,
+		affects: func(row consumerRow) bool { return row.Unpublished.N > 0 },
+		text:    func(t totals) string { return "Publishing is failing for at least " + t.unpublished.of("message") },
+		detail:  msgstate.DisplayError(r.unpublished().cause),
 	})
-	add(summary.LongRunning, func(row consumerRow) bool { return row.Overruns.N > 0 }, func(t totals) string {
-		return t.overruns.of("message") + " running longer than HandleTimeout"
+	items = r.appendItem(items, rowRule{
+		kind:    summary.LongRunning,
+		affects: func(row consumerRow) bool { return row.Overruns.N > 0 },
+		text:    func(t totals) string { return t.overruns.of("message") + " running longer than HandleTimeout" },
+		detail:  r.routers.overruns.describe(r.rows),
 	})
-	add(summary.TimingOut, func(row consumerRow) bool { return row.Process.TimingOut }, func(totals) string {
-		return "Deliveries keep timing out before their handler starts"
+	items = r.appendItem(items, rowRule{
+		kind:    summary.TimingOut,
+		affects: func(row consumerRow) bool { return row.Process.TimingOut },
+		text:    func(totals) string { return "Deliveries keep timing out before their handler starts" },
+		detail:  timeoutRemedy,
 	})
-	add(summary.Dead, func(row consumerRow) bool { return row.Dead.N > 0 }, func(t totals) string { return t.dead.of("dead message") })
-	add(summary.OldBacklog, consumerRow.Late, func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" })
-	add(summary.Retrying, func(row consumerRow) bool { return row.Failing.N > 0 }, func(t totals) string { return t.retrying.of("retrying message") })
-	add(summary.Paused, func(row consumerRow) bool { return row.pauses > 0 }, func(t totals) string { return t.pauses.of("pause") })
 
+	items = r.appendItem(items, rowRule{
+		kind:    summary.Dead,
+		affects: func(row consumerRow) bool { return row.Dead.N > 0 },
+		text:    func(t totals) string { return t.dead.of("dead message") },
+	})
+	items = r.appendItem(items, rowRule{
+		kind:    summary.OldBacklog,
+		affects: consumerRow.Late,
+		text:    func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" },
+	})
+	items = r.appendItem(items, rowRule{
+		kind:    summary.Retrying,
+		affects: func(row consumerRow) bool { return row.Failing.N > 0 },
+		text:    func(t totals) string { return t.retrying.of("retrying message") },
+	})
+
+	items = r.appendItem(items, rowRule{
+		kind:    summary.Paused,
+		affects: func(row consumerRow) bool { return row.pauses > 0 },
+		text:    func(t totals) string { return t.pauses.of("pause") },
+	})
 	for _, row := range r.rows {
 		if row.Throttle != nil {
 			items = append(items, row.Throttle.item())
@@ -104,13 +145,23 @@ func (r report) summary() []summary.Item {
 	}
 
 	switch {
-	case r.routers.Unread:
+	case r.routers.Unread: // omission has reported it
 	case r.routers.Missing:
-		items = append(items, summary.Item{Kind: summary.UnknownProcess, Text: "Processes unknown: heartbeats need migration 6 and privileges on its table"})
+		items = append(items, summary.Item{
+			Kind: summary.UnknownProcess,
+			Text: "Processes unknown: heartbeats need migration 6 and privileges on its table",
+		})
 	case len(r.routers.list) == 0:
-		items = append(items, summary.Item{Kind: summary.UnknownProcess, Text: "Processes unknown: no router has written a heartbeat"})
+		items = append(items, summary.Item{
+			Kind: summary.UnknownProcess,
+			Text: "Processes unknown: no router has written a heartbeat",
+		})
 	default:
-		add(summary.UnknownProcess, consumerRow.processUnknown, func(t totals) string { return "Process unknown for " + t.rows.of("consumer") })
+		items = r.appendItem(items, rowRule{
+			kind:    summary.UnknownProcess,
+			affects: consumerRow.processUnknown,
+			text:    func(t totals) string { return "Process unknown for " + t.rows.of("consumer") },
+		})
 	}
 
 	return items
@@ -123,12 +174,19 @@ func (r report) omission() string {
 		sum.add(row)
 	}
 
+	queryFailed := r.failuresUnread || r.routers.Unread ||
+		r.pausedConsumers.Unread || r.pausedTopics.Unread || r.rowSecurity.unread
+
+	// A count of 0 proves nothing if the failure groups stopped at their limit.
+	mayMissDead := sum.dead.N == 0 && r.failures.in.MoreDead
+	mayMissRetrying := sum.retrying.N == 0 && r.failures.in.MoreFailing
+
 	switch {
-	case r.failuresUnread || r.routers.Unread || r.pausedConsumers.Unread || r.pausedTopics.Unread || r.rowSecurity.unread:
+	case queryFailed:
 		return "This summary is incomplete, because a query failed or timed out"
 	case r.pausedConsumers.Missing || r.pausedTopics.Missing:
 		return "Pauses unknown: they need migration 3 and privileges on its tables"
-	case (sum.dead.N == 0 && r.failures.in.MoreDead) || (sum.retrying.N == 0 && r.failures.in.MoreFailing):
+	case mayMissDead || mayMissRetrying:
 		return "This summary is incomplete, because there are too many failed messages to count"
 	case r.routers.noReports:
 		return "Publish errors and timeouts unknown: they need migration 8 and privileges on its tables"
@@ -152,8 +210,12 @@ func (t *totals) add(row consumerRow) {
 	if t.rows.N == 1 || row.Process.Age < t.heartbeat {
 		t.heartbeat = row.Process.Age
 	}
-	t.dead, t.retrying, t.oldest = t.dead.plus(row.Dead), t.retrying.plus(row.Failing), max(t.oldest, row.backlog)
-	t.unpublished, t.overruns = t.unpublished.plus(row.Unpublished.number), t.overruns.plus(row.Overruns)
+
+	t.dead = t.dead.plus(row.Dead)
+	t.retrying = t.retrying.plus(row.Failing)
+	t.oldest = max(t.oldest, row.backlog)
+	t.unpublished = t.unpublished.plus(row.Unpublished.number)
+	t.overruns = t.overruns.plus(row.Overruns)
 	t.pauses.N += row.pauses
 }
 

@@ -24,19 +24,25 @@ type throttle struct {
 }
 
 var limitNames = map[string]string{
-	"running": "the total concurrency limit", "tenant_running": "a tenant’s concurrency limit",
-	"rate": "the total rate limit", "tenant_rate": "a tenant’s rate limit",
+	"running":        "the total concurrency limit",
+	"tenant_running": "a tenant’s concurrency limit",
+	"rate":           "the total rate limit",
+	"tenant_rate":    "a tenant’s rate limit",
 }
 
 // item returns the summary's line. Hung handlers also exhaust a concurrency limit, so it shows the last start.
 func (t *throttle) item() summary.Item {
 	item := summary.Item{
-		Kind: summary.Throttled, Text: "Throttled by " + cmp.Or(limitNames[t.limit], "a limit"), Consumers: []string{t.consumer}, Limit: t.limit,
+		Kind:      summary.Throttled,
+		Text:      "Throttled by " + cmp.Or(limitNames[t.limit], "a limit"),
+		Consumers: []string{t.consumer},
+		Limit:     t.limit,
 	}
 	if t.limit == "running" || t.limit == "tenant_running" {
 		item.Detail = "No message has started under this limit."
 		if t.sinceStart != nil {
-			item.Detail = "A message last started " + short(time.Duration(max(0, *t.sinceStart))*time.Microsecond) + " ago."
+			age := time.Duration(max(0, *t.sinceStart)) * time.Microsecond
+			item.Detail = "A message last started " + short(age) + " ago."
 		}
 	}
 
@@ -75,7 +81,8 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 	}
 
 	for _, t := range c.limited {
-		if i := slices.IndexFunc(all, func(s standing) bool { return s.Consumer == t.consumer && s.Waiting.N > 0 }); i >= 0 {
+		i := slices.IndexFunc(all, func(s standing) bool { return s.Consumer == t.consumer && s.Waiting.N > 0 })
+		if i >= 0 {
 			all[i].Throttle = &t
 		}
 	}
@@ -86,13 +93,18 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 // read checks the catalog first, because the server would log a query of a missing table.
 func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
 	if !c.installed.Load() {
-		if available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool]); !slices.Contains(available, true) {
-			return nil, cmp.Or(err, errors.ErrUnsupported)
+		available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool])
+		if !slices.Contains(available, true) {
+			if err != nil {
+				return nil, err
+			}
+			return nil, errors.ErrUnsupported
 		}
 	}
 
-	return optional.Query(ctx, c.feature, "limited", []any{throttledFor.Microseconds()}, func(scan sqlrun.Scan) (t throttle, err error) {
+	scanThrottle := func(scan sqlrun.Scan) (t throttle, err error) {
 		err = scan(&t.consumer, &t.limit, &t.sinceStart)
 		return t, err
-	})
+	}
+	return optional.Query(ctx, c.feature, "limited", []any{throttledFor.Microseconds()}, scanThrottle)
 }

@@ -27,21 +27,26 @@ type timeRange struct {
 }
 
 func parseTimeRange(from, to string, now time.Time) (s timeRange, err error) {
+	const maxQuotedTime = 48
+
 	s.now = now.UTC().Truncate(time.Microsecond)
-	if s.from, _, err = parseTime(from, s.now); err != nil {
-		return s, fmt.Errorf(`invalid "From" value %q: %w`, inbox.Clean(from, 48), err)
+	s.from, _, err = parseTime(from, s.now)
+	if err != nil {
+		return s, fmt.Errorf(`invalid "From" value %q: %w`, inbox.Clean(from, maxQuotedTime), err)
 	}
 
 	var day bool
-	if s.to, day, err = parseTime(to, s.now); err != nil {
-		return s, fmt.Errorf(`invalid "To" value %q: %w`, inbox.Clean(to, 48), err)
+	s.to, day, err = parseTime(to, s.now)
+	if err != nil {
+		return s, fmt.Errorf(`invalid "To" value %q: %w`, inbox.Clean(to, maxQuotedTime), err)
 	}
 
-	if day {
+	if day { // a date in To includes that whole day
 		s.to = s.to.Add(24*time.Hour - time.Microsecond)
 	}
 	if !s.to.IsZero() && s.from.After(s.to) {
-		return s, fmt.Errorf(`"From" (%s) is later than "To" (%s); swap the values, or enter an earlier "From"`, utc(s.from), utc(s.to))
+		return s, fmt.Errorf(`"From" (%s) is later than "To" (%s); swap the values, or enter an earlier "From"`,
+			utc(s.from), utc(s.to))
 	}
 
 	return s, nil
@@ -55,7 +60,11 @@ var (
 	relativeTime = regexp.MustCompile(`^(?:(\d[\d.a-z]*)ago|(in|\+|-|now\+|now-)?(\d[\d.a-z]*))$`)
 	months       = regexp.MustCompile(`\d ?M\b`)
 	unitNames    = strings.NewReplacer(
-		"days", "d", "day", "d", "hours", "h", "hour", "h", "minutes", "m", "minute", "m", "mins", "m", "min", "m", "seconds", "s", "second", "s")
+		"days", "d", "day", "d",
+		"hours", "h", "hour", "h",
+		"minutes", "m", "minute", "m", "mins", "m", "min", "m",
+		"seconds", "s", "second", "s",
+	)
 )
 
 var errTimeFormat = errors.New("use a date such as 2026-01-31, a UTC time such as 2026-01-31 14:30, " +
@@ -92,12 +101,14 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 		return at, false, errTimeFormat
 	}
 
-	age, err := timeutil.ParseAge(unitNames.Replace(m[1] + m[3]))
+	direction := m[2]
+	duration := m[1] + m[3] // one of the two is empty
+	age, err := timeutil.ParseAge(unitNames.Replace(duration))
 	if err != nil {
 		return at, false, errTimeFormat
 	}
 
-	if m[2] == "in" || strings.HasSuffix(m[2], "+") {
+	if direction == "in" || strings.HasSuffix(direction, "+") {
 		age = -age
 	}
 
@@ -111,7 +122,9 @@ func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at 
 	}
 
 	// Without minutes, a number after a space may be a mistyped time instead of an offset.
-	if (sign == " " && minutes == "") || (zone != "" && offset != "Z" && offset != "+00:00") {
+	ambiguousOffset := sign == " " && minutes == ""
+	offsetContradictsUTC := zone != "" && offset != "Z" && offset != "+00:00"
+	if ambiguousOffset || offsetContradictsUTC {
 		return at, false, errTimeFormat
 	}
 

@@ -20,7 +20,9 @@ const inspected = 2 * pageSize
 // The stores report only a count, so explain rereads the messages and compares them with before,
 // their rows from before the action. It can miss some, for example after a concurrent change, a
 // read error or too many reads. The result page shows only a count for those.
-func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, before []row, result outboxstore.Changed) {
+func (c *console) explain(
+	ctx context.Context, o order, all *did, seqs []int64, before []row, result outboxstore.Changed,
+) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
@@ -31,14 +33,18 @@ func (c *console) explain(ctx context.Context, o order, all *did, seqs []int64, 
 		}
 
 		all.inspected++
-		after, err := o.box.one(ctx, seq, false)
-		found := err == nil
-		if !found && !errors.Is(err, errNoRow) {
+		after, err := o.box.one(ctx, seq, withoutPayload)
+		if err != nil && !errors.Is(err, errNoRow) {
 			return
 		}
+		exists := err == nil
 
 		i := slices.IndexFunc(before, func(r row) bool { return r.Seq == seq })
-		if result.Changed == 0 || (i < 0 && !found) || (i >= 0 && found && sameState(before[i], after.row)) {
+		existed := i >= 0
+
+		stillMissing := !existed && !exists
+		stillInState := existed && exists && sameState(before[i], after.row)
+		if result.Changed == 0 || stillMissing || stillInState {
 			all.Unchanged = append(all.Unchanged, c.unchanged(ctx, o.box, o.action, seq, after))
 			left--
 		}
@@ -89,7 +95,8 @@ func (c *console) actualState(ctx context.Context, b *box, d detail) string {
 	// If the lookup fails, the row's own state is still worth reporting.
 	found, _ := c.cfg.Inbox.Find(ctx, inbox.Lookup{MessageID: d.MessageID, Consumer: d.Consumer()})
 	for _, f := range found {
-		if f.MessageID == d.MessageID && (f.State == inbox.StateHandled || f.State == inbox.StateRunning) { // not a "reused-" row of the message
+		sameMessage := f.MessageID == d.MessageID // Find also returns the "reused-" rows of the message
+		if sameMessage && (f.State == inbox.StateHandled || f.State == inbox.StateRunning) {
 			return f.StateName()
 		}
 	}

@@ -16,17 +16,40 @@ import (
 
 // templates holds the page templates by name. html/template escapes all stored data for its
 // context.
-var templates = func() map[string]*template.Template {
-	pages := map[string]*template.Template{}
-	for _, name := range []string{"now", "failures", "list", "confirm", "changed", "message", "edited", "find", "refused", "pause", "reschedule", "erase", "outcome"} {
-		pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(embedded, "assets/layout.html", "assets/parts.html", "assets/controls.html", "assets/"+name+".html"))
-	}
-	return pages
-}()
+var templates = parseTemplates()
 
+// parseTemplates combines the file of each page with the files that all pages share.
+func parseTemplates() map[string]*template.Template {
+	names := []string{
+		"now", "failures", "list", "confirm", "changed", "message", "edited",
+		"find", "refused", "pause", "reschedule", "erase", "outcome",
+	}
+
+	pages := map[string]*template.Template{}
+	for _, name := range names {
+		files := []string{"assets/layout.html", "assets/parts.html", "assets/controls.html", "assets/" + name + ".html"}
+		pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(embedded, files...))
+	}
+
+	return pages
+}
+
+// templateFuncs holds the functions that the templates can call, by their names in the templates.
 var functions = template.FuncMap{
-	"text": text, "sanitize": sanitize, "ago": ago, "utc": utc, "short": short, "count": count, "query": query, "bytes": size, "sentence": sentence, "boxof": boxOf, "url": messageURL,
-	"state": inbox.Finding.StateName, "failure": msgstate.DisplayError, "reusedRisk": func() string { return msgstate.ReusedRisk },
+	"text":       text,
+	"sanitize":   sanitize,
+	"ago":        ago,
+	"utc":        utc,
+	"short":      short,
+	"count":      count,
+	"query":      query,
+	"bytes":      size,
+	"sentence":   sentence,
+	"boxof":      boxOf,
+	"url":        messageURL,
+	"state":      inbox.Finding.StateName,
+	"failure":    msgstate.DisplayError,
+	"reusedRisk": func() string { return msgstate.ReusedRisk },
 }
 
 // text truncates and sanitizes a stored field for display.
@@ -86,7 +109,11 @@ func short(d time.Duration) string {
 	for _, unit := range []struct {
 		size time.Duration
 		name string
-	}{{24 * time.Hour, "d"}, {time.Hour, "h"}, {time.Minute, "min"}} {
+	}{
+		{24 * time.Hour, "d"},
+		{time.Hour, "h"},
+		{time.Minute, "min"},
+	} {
 		if d >= unit.size {
 			return fmt.Sprintf("%d %s", d/unit.size, unit.name)
 		}
