@@ -29,15 +29,16 @@ func (d Dialect) parseCached(file string) (Queries, error) {
 		return d.parse(file)
 	}
 
-	key := parsedFile{d.SQL, file, d.Stepwise()}
+	key := parsedFile{sql: d.SQL, name: file, stepwise: d.Stepwise()}
 	if cached, ok := parsedFiles.Load(key); ok {
 		return cached.(Queries), nil
 	}
 
 	queries, err := d.parse(file)
-	if err == nil {
-		parsedFiles.Store(key, queries)
+	if err != nil {
+		return nil, err
 	}
 
-	return queries, err
+	parsedFiles.Store(key, queries)
+	return queries, nil
 }

@@ -36,13 +36,27 @@ const (
 // server. It applies to all dialects, because packages such as database/sql and net define these
 // errors.
 func Connection(err error) bool {
+	return isNetworkFailure(err) ||
+		errors.Is(err, driver.ErrBadConn) ||
+		errors.Is(err, sql.ErrConnDone) ||
+		errors.Is(err, io.EOF) ||
+		errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.Is(err, net.ErrClosed) ||
+		mysqlConnection(err)
+}
+
+// isNetworkFailure reports whether err wraps a [net.Error]. It excludes an expired context and SQLite's
+// errors, which implement that interface but are not network failures.
+func isNetworkFailure(err error) bool {
 	var network net.Error
-	if errors.As(err, &network) && (error(network) == context.DeadlineExceeded || introspect.CodeOf(network).SQLite != 0) { //nolint:errorlint // errors.Is would also match a dial timeout
-		network = nil // these errors implement net.Error but are not network failures
+	if !errors.As(err, &network) {
+		return false
 	}
-	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) ||
-		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) ||
-		network != nil || mysqlConnection(err)
+	if error(network) == context.DeadlineExceeded { //nolint:errorlint // errors.Is would also match a dial timeout
+		return false
+	}
+
+	return introspect.CodeOf(network).SQLite == 0
 }
 
 // Aborted reports whether a statement was rejected because an earlier failure had aborted its
@@ -64,49 +78,81 @@ func Aborted(err error) bool {
 // and a code such as HTTP 522 would otherwise match.
 func DiskFailure(err error) bool {
 	code := introspect.CodeOf(err)
+
 	if code.SQLState != "" {
-		return (code.SQLState == "53100" || code.SQLState == "58030") && !strings.Contains(err.Error(), `"/PostgreSQL.`) && !strings.Contains(err.Error(), "pgsql_tmp")
-	}
-	if code.MySQL != 0 {
-		return code.MySQL == 1021 || (code.MySQL == 1114 && !temporaryTable(err))
+		if code.SQLState != "53100" && code.SQLState != "58030" { // disk_full, io_error
+			return false
+		}
+
+		sharedMemory := strings.Contains(err.Error(), `"/PostgreSQL.`)
+		temporaryFile := strings.Contains(err.Error(), "pgsql_tmp")
+		return !sharedMemory && !temporaryFile
 	}
 
-	const ioError, full = 10, 13
-	return (code.SQLite == full || code.SQLite == ioError) && strings.Contains(code.SQLiteError.Error(), "disk")
+	if code.MySQL != 0 {
+		return code.MySQL == mysqlDiskFull || (code.MySQL == mysqlTableFull && !temporaryTable(err))
+	}
+
+	hasDiskCode := code.SQLite == sqliteFull || code.SQLite == sqliteIOError
+	return hasDiskCode && strings.Contains(code.SQLiteError.Error(), "disk")
 }
 
 // classifyPostgres classifies err by its SQLSTATE. See
 // https://www.postgresql.org/docs/current/errcodes-appendix.html
 func classifyPostgres(err error) Class {
-	switch code := introspect.CodeOf(err).SQLState; {
-	case code == "40001", code == "40P01":
+	code := introspect.CodeOf(err).SQLState
+	switch code {
+	case "40001", "40P01": // serialization_failure, deadlock_detected
 		return Retryable
-	case code == "26000", code == "0A000" && strings.Contains(err.Error(), "cached plan must not change result type"):
-		return Retryable // prepared before a migration or failover; it will be prepared again
-	case code == "55P03":
+
+	// These two mean that a statement was prepared before a migration or failover. It will be
+	// prepared again.
+	case "26000": // invalid_sql_statement_name
+		return Retryable
+	case "0A000": // feature_not_supported
+		if strings.Contains(err.Error(), "cached plan must not change result type") {
+			return Retryable
+		}
+		return Other
+
+	case "55P03": // lock_not_available
 		return LockTimeout
-	case code == "42P01", code == "42703", code == "3F000":
+	case "42P01", "42703", "3F000": // undefined_table, undefined_column, invalid_schema_name
 		return Missing
-	case code == "08P01":
-		return Other // protocol violation, which a wrong number of arguments causes with lib/pq
-	case strings.HasPrefix(code, "08"), strings.HasPrefix(code, "53"), strings.HasPrefix(code, "57P0"), code == "25006", code == "58030":
+	case "08P01": // protocol_violation, which a wrong number of arguments causes with lib/pq
+		return Other
+	case "25006", "58030": // read_only_sql_transaction, io_error
+		return Infrastructure
+	}
+
+	// These prefixes stand for connection exceptions, insufficient resources, and sessions that the
+	// server has ended or cannot accept.
+	if strings.HasPrefix(code, "08") || strings.HasPrefix(code, "53") || strings.HasPrefix(code, "57P0") {
 		return Infrastructure
 	}
 
 	return Other
 }
 
-// classifySQLite classifies err by its primary result code. See https://www.sqlite.org/rescode.html
+// SQLite's primary result codes. See https://www.sqlite.org/rescode.html
+const (
+	sqliteGeneric    = 1
+	sqliteBusy       = 5
+	sqliteLocked     = 6
+	sqliteReadOnly   = 8
+	sqliteIOError    = 10
+	sqliteFull       = 13
+	sqliteCannotOpen = 14
+)
+
+// classifySQLite classifies err by its primary result code.
 func classifySQLite(err error) Class {
-	const (
-		generic, busy, locked, readOnly, ioError, full, cannotOpen = 1, 5, 6, 8, 10, 13, 14
-	)
 	switch introspect.CodeOf(err).SQLite {
-	case busy, locked:
+	case sqliteBusy, sqliteLocked:
 		return Retryable
-	case readOnly, ioError, full, cannotOpen:
+	case sqliteReadOnly, sqliteIOError, sqliteFull, sqliteCannotOpen:
 		return Infrastructure
-	case generic:
+	case sqliteGeneric: // only the text identifies a missing table or column
 		for _, text := range []string{"no such table", "no such column", "has no column named"} {
 			if strings.Contains(err.Error(), text) {
 				return Missing

@@ -7,10 +7,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
-// mysqlDuplicate is the error number of a duplicate key. For all numbers in this file, see
+// Server error numbers. For all numbers in this file, see
 // https://dev.mysql.com/doc/mysql-errors/8.4/en/server-error-reference.html and
 // https://mariadb.com/docs/server/reference/error-codes/mariadb-error-code-reference
-const mysqlDuplicate = 1062
+const (
+	mysqlDiskFull          = 1021
+	mysqlDuplicate         = 1062 // a duplicate key
+	mysqlTableFull         = 1114
+	mysqlForbiddenByOption = 1290 // such as --read-only, --super-read-only or --secure-file-priv
+)
 
 // engineDeadlock matches error 1180 if its cause is the storage engine's error 149, a deadlock.
 // Group Replication reports a conflict with another member in this way, for any statement.
@@ -18,7 +23,7 @@ var engineDeadlock = regexp.MustCompile(`\b149 - `)
 
 // classifyMySQL classifies err by the server's error number.
 func classifyMySQL(err error) Class {
-	switch number := MySQLNumber(err); number {
+	switch MySQLNumber(err) {
 	case 1213, 1020, 1615, 1243: // deadlock, row changed since the snapshot, or stale prepared statement
 		return Retryable
 	case 3101: // Group Replication rolled back the transaction because of a conflict
@@ -30,21 +35,30 @@ func classifyMySQL(err error) Class {
 		}
 		return Infrastructure
 
-	case 1205, 3572:
+	case 1205, 3572: // a lock wait has timed out, or NOWAIT found the row locked
 		return LockTimeout
 	case 1146, 1054, 1049, 1932: // missing table, column, database or table file
 		return Missing
 
-	case 1021, 1028, 1030, 1037, 1038, 1041, 1114, 1206, // out of disk space or memory
+	case mysqlTableFull:
+		if temporaryTable(err) {
+			return Other
+		}
+		return Infrastructure
+
+	case mysqlForbiddenByOption:
+		if !ReadOnlyServer(err) {
+			return Other
+		}
+		return Infrastructure
+
+	case mysqlDiskFull, 1028, 1030, 1037, 1038, 1041, 1206, // out of disk space or memory
 		1047,                               // Galera node not ready
 		3032, 3100, 3796, 3797, 3798, 3799, // Group Replication member offline or leaving its group
 		1040, 1129, 1203, 1226, // too many connections
 		// The server is shutting down or has closed the connection.
 		1053, 1077, 1079, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 2006, 2013, 4031,
-		1290, 1792, 1836, 3168, 3169: // read-only server or failover
-		if (number == 1114 && temporaryTable(err)) || (number == 1290 && !ReadOnlyServer(err)) {
-			return Other
-		}
+		1792, 1836, 3168, 3169: // read-only server or failover
 		return Infrastructure
 	}
 
@@ -55,7 +69,7 @@ func classifyMySQL(err error) Class {
 // transaction is read-only, as on a replica.
 func ReadOnlyServer(err error) bool {
 	switch MySQLNumber(err) {
-	case 1290: // forbidden by a server option: --read-only, --super-read-only or --secure-file-priv
+	case mysqlForbiddenByOption:
 		return strings.Contains(err.Error(), "read-only") || strings.Contains(err.Error(), "read_only")
 	case 1792, 1836: // read-only transaction, or InnoDB in read-only mode
 		return true

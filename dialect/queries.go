@@ -48,7 +48,8 @@ func (d Dialect) parse(file string) (Queries, error) {
 
 	for name, body := range queries {
 		if len(parts) > 0 {
-			if body, err = assemble(body, parts); err != nil {
+			body, err = assemble(body, parts)
+			if err != nil {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q %w", d.Name, file, name, err)
 			}
 		}
@@ -88,12 +89,20 @@ func plain(text string) string {
 
 // mayBeMisspelledHeading spares most lines the regular expression, which would dominate the cost of reading a file.
 func mayBeMisspelledHeading(line string) bool {
-	if (strings.HasPrefix(line, "-- name: ") || strings.HasPrefix(line, "-- part: ")) && !strings.ContainsAny(line[len("-- name: "):], " \t") {
+	// A heading that is already in its normal form needs no change.
+	hasNormalPrefix := strings.HasPrefix(line, "-- name: ") || strings.HasPrefix(line, "-- part: ")
+	if hasNormalPrefix && !strings.ContainsAny(line[len("-- name: "):], " \t") {
 		return false
 	}
+
 	_, text, _ := strings.Cut(line, "--")
 	text = strings.TrimLeft(text, " \t")
-	return len(text) > 4 && (strings.EqualFold(text[:4], "name") || strings.EqualFold(text[:4], "part"))
+	if len(text) <= len("name") {
+		return false
+	}
+
+	keyword := text[:len("name")]
+	return strings.EqualFold(keyword, "name") || strings.EqualFold(keyword, "part")
 }
 
 // read returns the statements of a file without expanding their references to shared SQL fragments.
@@ -108,8 +117,12 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 		return nil, fmt.Errorf("dialect %s: %w", d.Name, err)
 	}
 
+	// Each entry is a statement, followed by the parts that are defined before the next statement. The
+	// added newline lets a heading on the first line match too.
+	entries := strings.Split("\n"+plain(string(text)), "\n-- name: ")
+
 	queries := Queries{}
-	for i, entry := range strings.Split("\n"+plain(string(text)), "\n-- name: ") {
+	for i, entry := range entries {
 		texts := strings.Split(entry, "\n-- part: ")
 		for _, part := range texts[1:] {
 			name, body, _ := strings.Cut(part, "\n")
@@ -146,7 +159,6 @@ func assemble(body string, parts map[string]string) (string, error) {
 		}
 
 		before := body
-
 		body = place.ReplaceAllStringFunc(body, func(found string) string {
 			m := place.FindStringSubmatch(found)
 			part, known := parts[m[1]]
@@ -157,15 +169,22 @@ func assemble(body string, parts map[string]string) (string, error) {
 			return strings.ReplaceAll(trim(part), "{1}", m[2])
 		})
 
-		if err != nil || body == before {
+		if err != nil {
 			return body, err
+		}
+		if body == before { // the remaining braces are not references
+			return body, nil
 		}
 	}
 
 	return "", errors.New("uses a part that includes itself or is nested too deeply")
 }
 
-func trim(body string) string { return strings.TrimSuffix(strings.TrimSpace(stripComments(body)), ";") }
+// cleanSQL removes whole-line comments, surrounding white space and the final semicolon.
+func trim(body string) string {
+	body = strings.TrimSpace(stripComments(body))
+	return strings.TrimSuffix(body, ";")
+}
 
 // Require returns an error that lists the names missing from q. It lets an incomplete custom
 // dialect fail when it is loaded instead of at the first message.

@@ -20,16 +20,16 @@ type replacement struct {
 //   - A custom version of an older statement takes precedence, because a dialect that overrides some
 //     files of a built-in dialect inherits purge.sql.
 var replacements = []replacement{
-	{"inbox.sql", "purge", "delete_inbox", "oldest_inbox"},
-	{"inbox.sql", "purge_stored", "delete_stored", "oldest_stored"},
-	{"inbox_cancel.sql", "expired", "lock_stored", "oldest_stored"},
-	{"dead.sql", "purge_failures", "delete_failures", "oldest_failure"},
-	{"dead.sql", "purge_rest", "delete_related", ""},
-	{"retry.sql", "purge_waiting", "delete_retries", ""},
-	{"lifecycle.sql", "list_copies", "copies", ""},
-	{"outbox.sql", "purge", "delete_outbox", "oldest_outbox"},
-	{"attempts.sql", "purge", "delete_attempts", ""},
-	{"activity.sql", "purge", "delete_counts", ""},
+	{file: "inbox.sql", older: "purge", name: "delete_inbox", oldest: "oldest_inbox"},
+	{file: "inbox.sql", older: "purge_stored", name: "delete_stored", oldest: "oldest_stored"},
+	{file: "inbox_cancel.sql", older: "expired", name: "lock_stored", oldest: "oldest_stored"},
+	{file: "dead.sql", older: "purge_failures", name: "delete_failures", oldest: "oldest_failure"},
+	{file: "dead.sql", older: "purge_rest", name: "delete_related"},
+	{file: "retry.sql", older: "purge_waiting", name: "delete_retries"},
+	{file: "lifecycle.sql", older: "list_copies", name: "copies"},
+	{file: "outbox.sql", older: "purge", name: "delete_outbox", oldest: "oldest_outbox"},
+	{file: "attempts.sql", older: "purge", name: "delete_attempts"},
+	{file: "activity.sql", older: "purge", name: "delete_counts"},
 }
 
 // replaces reports whether the dialect has a replacement for a statement.
@@ -38,8 +38,11 @@ func (d Dialect) replaces(file, name string) bool {
 	if i < 0 {
 		return false
 	}
+
 	queries, _ := d.parseCached(purgeFile) // a file that does not load replaces nothing
-	return queries.Require(append(strings.Fields(known[purgeFile].required), replacements[i].name)...) == nil
+	needed := append(strings.Fields(known[purgeFile].required), replacements[i].name)
+
+	return queries.Require(needed...) == nil
 }
 
 // comment matches a comment that labels a statement, which does not make it a custom statement.
@@ -53,12 +56,16 @@ func (d Dialect) keepCustomPurges(queries Queries) {
 
 	for _, r := range replacements {
 		own, _ := d.parseCached(r.file) // Load reports the errors of that file
-		builtIn := func(other Dialect) bool {
-			theirs, _ := other.parseCached(r.file)
-			return theirs[r.older] == comment.ReplaceAllString(own[r.older], "")
+		if own[r.older] == "" {
+			continue
 		}
 
-		if own[r.older] != "" && !slices.ContainsFunc([]Dialect{Postgres, SQLite, MySQL}, builtIn) {
+		unlabeled := comment.ReplaceAllString(own[r.older], "")
+		isBuiltIn := slices.ContainsFunc([]Dialect{Postgres, SQLite, MySQL}, func(builtIn Dialect) bool {
+			theirs, _ := builtIn.parseCached(r.file)
+			return theirs[r.older] == unlabeled
+		})
+		if !isBuiltIn {
 			delete(queries, r.name)
 			delete(queries, r.oldest)
 		}

@@ -313,9 +313,12 @@ func (d Dialect) Load(file string) (Queries, error) {
 		d.keepCustomPurges(queries)
 	}
 
+	available := func(name string) bool { return queries[name] != "" || d.replaces(file, name) }
+
 	var missing []string
 	for _, names := range strings.Fields(expected.required) {
-		if !slices.ContainsFunc(strings.Split(names, "|"), func(name string) bool { return queries[name] != "" || d.replaces(file, name) }) {
+		alternatives := strings.Split(names, "|")
+		if !slices.ContainsFunc(alternatives, available) {
 			missing = append(missing, strings.ReplaceAll(names, "|", " or "))
 		}
 	}
@@ -352,7 +355,10 @@ func (d Dialect) findUnknown() (unknown []string) {
 	files, _ := fs.Glob(d.SQL, "*.sql") // Load reports unreadable files when they are needed
 	for _, file := range files {
 		queries, err := d.read(file, map[string]string{}) // only the names are needed
-		if err != nil || len(queries) == 0 {
+		if err != nil {
+			continue
+		}
+		if len(queries) == 0 {
 			continue
 		}
 
@@ -366,7 +372,8 @@ func (d Dialect) findUnknown() (unknown []string) {
 
 		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
 		for _, name := range slices.Sorted(maps.Keys(queries)) {
-			if base := strings.TrimSuffix(name, "_indexed"); !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
+			base := strings.TrimSuffix(name, "_indexed")
+			if !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
 				unknown = append(unknown, file+": "+name)
 			}
 		}

@@ -53,7 +53,10 @@ func ending(text, keyword string, clause *regexp.Regexp) []string {
 	if at < 0 {
 		return nil
 	}
-	return clause.FindStringSubmatch(text[len(strings.TrimRightFunc(text[:at], unicode.IsSpace)):])
+
+	// The clause's expression also matches the white space before the keyword.
+	before := strings.TrimRightFunc(text[:at], unicode.IsSpace)
+	return clause.FindStringSubmatch(text[len(before):])
 }
 
 var changesRows = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
@@ -77,36 +80,15 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 	var steps []Step
 	returns := 0
 	for _, text := range strings.Split(query, ";\n") {
-		text = strings.TrimSpace(text)
-		s := Step{}
-		for _, m := range argument.FindAllStringSubmatch(text, -1) {
-			n, err := strconv.Atoi(m[1])
-			if err != nil || n == 0 {
-				return nil, fmt.Errorf("invalid placeholder %s; placeholders start at $1", m[0])
-			}
-			s.Args = append(s.Args, n-1)
+		step, err := parseStep(strings.TrimSpace(text))
+		if err != nil {
+			return nil, err
 		}
 
-		if m := ending(text, "RETURNING ", returning); m != nil {
-			text = strings.TrimSuffix(text, m[0])
-			for _, constant := range strings.Split(m[1], ", ") {
-				s.Row = append(s.Row, strings.Trim(constant, "'"))
-			}
-		}
-
-		if m := ending(text, "ON DUPLICATE ", onDuplicate); m != nil {
-			text = strings.TrimSuffix(text, m[0])
-			s.Stops = m[1] == "STOP"
-			s.Repeats = m[1] == "REPEAT"
-		}
-
-		s.Returns = s.Row != nil || (reads.MatchString(text) && (!strings.Contains(text, "INTO") || !intoList.MatchString(text)))
-		if s.Returns {
+		steps = append(steps, step)
+		if step.Returns {
 			returns++
 		}
-
-		s.Text = argument.ReplaceAllLiteralString(text, "?")
-		steps = append(steps, s)
 	}
 
 	if returns > 1 {
@@ -114,4 +96,46 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 	}
 
 	return steps, nil
+}
+
+// parseStep converts one SQL statement to a Step. It replaces the numbered placeholders, and removes
+// the clauses that the library implements instead of the server.
+func parseStep(text string) (Step, error) {
+	var s Step
+	for _, m := range argument.FindAllStringSubmatch(text, -1) {
+		n, err := strconv.Atoi(m[1])
+		valid := err == nil && n != 0
+		if !valid {
+			return Step{}, fmt.Errorf("invalid placeholder %s; placeholders start at $1", m[0])
+		}
+		s.Args = append(s.Args, n-1)
+	}
+
+	if m := ending(text, "RETURNING ", returning); m != nil {
+		text = strings.TrimSuffix(text, m[0])
+		for _, constant := range strings.Split(m[1], ", ") {
+			s.Row = append(s.Row, strings.Trim(constant, "'"))
+		}
+	}
+
+	if m := ending(text, "ON DUPLICATE ", onDuplicate); m != nil {
+		text = strings.TrimSuffix(text, m[0])
+		s.Stops = m[1] == "STOP"
+		s.Repeats = m[1] == "REPEAT"
+	}
+
+	s.Returns = s.Row != nil || selectsRows(text)
+	s.Text = argument.ReplaceAllLiteralString(text, "?")
+
+	return s, nil
+}
+
+// selectsRows reports whether text is a query that returns its rows instead of storing them in variables.
+func selectsRows(text string) bool {
+	if !reads.MatchString(text) {
+		return false
+	}
+
+	intoVariables := strings.Contains(text, "INTO") && intoList.MatchString(text)
+	return !intoVariables
 }

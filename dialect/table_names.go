@@ -36,8 +36,11 @@ type tableName struct {
 
 func (n *Names) tables() []tableName {
 	return []tableName{
-		{"Inbox", "inbox_messages", &n.Inbox}, {"Stored", "inbox_stored", &n.Stored}, {"Failures", "inbox_failures", &n.Failures},
-		{"Outbox", "outbox_messages", &n.Outbox}, {"Version", "inbox_schema", &n.Version},
+		{field: "Inbox", fallback: "inbox_messages", value: &n.Inbox},
+		{field: "Stored", fallback: "inbox_stored", value: &n.Stored},
+		{field: "Failures", fallback: "inbox_failures", value: &n.Failures},
+		{field: "Outbox", fallback: "outbox_messages", value: &n.Outbox},
+		{field: "Version", fallback: "inbox_schema", value: &n.Version},
 	}
 }
 
@@ -84,7 +87,10 @@ func isWordByte(c byte) bool {
 // isSuffix reports whether s is empty, or is an underscore followed by lower-case letters and
 // underscores. Index, constraint and auxiliary table names add such a suffix to a table name.
 func isSuffix(s string) bool {
-	return s == "" || (len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == "")
+	if s == "" {
+		return true
+	}
+	return len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
 }
 
 // ownTables lists the suffixes that form the name of an auxiliary table when appended to a table
@@ -117,21 +123,22 @@ func (d Dialect) Rewrite(sql string) string {
 func (n Names) rewrite(sql string, quote func(string) string) string {
 	n = n.withDefaults()
 	tables := n.tables()
+
 	var out strings.Builder
-	copied := 0
-	for end := 0; ; {
+	copied := 0 // out has the rewritten form of sql[:copied]
+	end := 0    // the end of the last word that was visited
+	for {
 		at := strings.Index(sql[end:], "box_")
 		if at < 0 {
 			break
 		}
 
+		// Widen the match to the whole word.
 		start := end + at
 		end = start
-
 		for start > 0 && isWordByte(sql[start-1]) {
 			start--
 		}
-
 		for end < len(sql) && isWordByte(sql[end]) {
 			end++
 		}
@@ -143,7 +150,9 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 			}
 
 			out.WriteString(sql[copied:start])
-			if n.Schema != "" && (suffix == "" || slices.Contains(ownTables, suffix)) {
+
+			isTable := suffix == "" || slices.Contains(ownTables, suffix) // and not an index or a constraint
+			if n.Schema != "" && isTable {
 				out.WriteString(quote(n.Schema) + ".")
 			}
 

@@ -57,7 +57,8 @@ func uses(t *testing.T, table string) (inserted, read string) {
 			}
 		}
 
-		inserted, read = inserted+line(file, inserts), read+line(file, reads)
+		inserted += line(file, inserts)
+		read += line(file, reads)
 	}
 
 	return inserted, read

@@ -24,7 +24,7 @@ func WithKey(ctx context.Context, key Key) context.Context {
 
 // WithKeyOf is like [WithKey], but for a message whose UUID differs from key.MessageID.
 func WithKeyOf(ctx context.Context, uuid string, key Key) context.Context {
-	return context.WithValue(ctx, keyContext{}, delivered{uuid, key})
+	return context.WithValue(ctx, keyContext{}, delivered{uuid: uuid, key: key})
 }
 
 // KeyFrom returns the key that [WithKey] or [WithKeyOf] stored in ctx, and reports whether it was

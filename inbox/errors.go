@@ -42,15 +42,23 @@ var (
 // the library, although [errors.Is] still matches. The error then describes a call that the application
 // has made, such as Erase, and not the delivery.
 func Transient(err error) bool {
-	if !errors.Is(err, ErrInFlight) && !errors.Is(err, ErrLeaseLost) && !errors.Is(err, ErrInterrupted) && !errors.Is(err, ErrStore) && !errors.Is(err, ErrPhantom) {
+	matches := errors.Is(err, ErrInFlight) ||
+		errors.Is(err, ErrLeaseLost) ||
+		errors.Is(err, ErrInterrupted) ||
+		errors.Is(err, ErrStore) ||
+		errors.Is(err, ErrPhantom)
+	if !matches {
 		return false
 	}
 	if !errors.As(err, new(counted)) {
 		return true
 	}
 
+	// A part of the error's tree comes from the application. The error is transient only if a match lies
+	// outside that part.
 	switch e := err.(type) { //nolint:errorlint // searches the tree outside counted errors
 	case counted:
+		return false
 	case interface{ Unwrap() error }:
 		return Transient(e.Unwrap())
 	case interface{ Unwrap() []error }:

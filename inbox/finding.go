@@ -193,14 +193,16 @@ func (f Finding) describe() string {
 
 	case StateHandled:
 		if f.Seq != 0 {
-			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted", f.Consumer, clock(f.At))
+			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted",
+				f.Consumer, clock(f.At))
 		}
 		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
 
 	case StateRunning:
 		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
 		if f.Until.Before(f.Now) {
-			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; another delivery can start only if no handler's transaction is still open for it", f.Consumer, clock(f.Until))
+			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; another delivery can start only if no handler's transaction is still open for it",
+				f.Consumer, clock(f.Until))
 		}
 		if f.Attempts > 0 {
 			text += fmt.Sprintf("; failed %s: %s", times(f.Attempts), f.reason())
@@ -212,28 +214,35 @@ func (f Finding) describe() string {
 		if f.Attempts == 0 {
 			return f.waits("for consumer " + f.Consumer)
 		}
-		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s", f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
+		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s",
+			f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
 
 	case StateFailing:
-		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s", f.Consumer, clock(f.At), times(f.Attempts), f.reason())
+		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s",
+			f.Consumer, clock(f.At), times(f.Attempts), f.reason())
 
 	case StateDead:
 		if f.Consumer == "" {
-			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s", f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s",
+				f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 		}
-		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s", f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s",
+			f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
 
 	case StateStaged:
 		if f.Attempts > 0 {
-			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s", f.Topic, f.Seq, f.due(), times(f.Attempts), f.reason())
+			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s",
+				f.Topic, f.Seq, f.due(), times(f.Attempts), f.reason())
 		}
 		return f.waits("in the outbox for topic " + f.Topic)
 
 	case StatePublishing:
 		if f.Until.Before(f.Now) {
-			return fmt.Sprintf("running in the outbox for topic %s (#%d), but the forwarder's lease expired at %s; a forwarder will claim it again", f.Topic, f.Seq, clock(f.Until))
+			return fmt.Sprintf("running in the outbox for topic %s (#%d), but the forwarder's lease expired at %s; a forwarder will claim it again",
+				f.Topic, f.Seq, clock(f.Until))
 		}
-		return fmt.Sprintf("running in the outbox for topic %s (#%d), leased by a forwarder until %s", f.Topic, f.Seq, clock(f.Until))
+		return fmt.Sprintf("running in the outbox for topic %s (#%d), leased by a forwarder until %s",
+			f.Topic, f.Seq, clock(f.Until))
 
 	case StatePublished:
 		return fmt.Sprintf("published to topic %s at %s", f.Topic, clock(f.At))

@@ -32,22 +32,27 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 		return wrap("back", err)
 	}
 
-	now, err := p.GetDBVersion(ctx)
-	if err != nil || now <= version {
+	current, err := p.GetDBVersion(ctx)
+	if err != nil {
 		return wrap("back", err)
 	}
-	if now > newest(d) {
+	if current <= version {
+		return nil
+	}
+	if current > newest(d) {
 		return wrap("back", newer(goose.ErrVersionNotFound))
 	}
 
+	// goose only records the migrations that add indexes, so it would not drop those indexes.
 	if version < costVersion {
 		if err := dropIndexes(ctx, db, d, version); err != nil {
 			return wrap("back", err)
 		}
 	}
 
-	return wrap("back", locked(ctx, db, d, func() error {
+	err = locked(ctx, db, d, func() error {
 		_, err := p.DownTo(ctx, version)
 		return newer(err)
-	}))
+	})
+	return wrap("back", err)
 }

@@ -28,11 +28,16 @@ func Version(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 	return version, wrap("read migration history", err)
 }
 
+// appliedVersion returns the latest migration in goose's history table, or 0 if there is no such table.
 func applied(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
-	table, there, err := locate(ctx, db, d, d.Names().Version+"_history")
-	if err != nil || !there {
+	table, exists, err := locate(ctx, db, d, d.Names().Version+"_history")
+	if err != nil {
 		return 0, err
 	}
+	if !exists {
+		return 0, nil
+	}
+
 	err = db.QueryRowContext(ctx, `SELECT coalesce(max(version_id), 0) FROM `+table).Scan(&version)
 	return version, err
 }
@@ -47,29 +52,45 @@ func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		}
 	}
 
-	if err := refuseForeign(ctx, db, d); err != nil || !d.Stepwise() {
+	if err := refuseForeign(ctx, db, d); err != nil {
 		return err
 	}
 
-	return ensureHistory(ctx, db, d)
+	if d.Stepwise() { // MySQL
+		return ensureHistory(ctx, db, d)
+	}
+
+	return nil
 }
 
 // refuseForeign returns errForeign if the schema version table exists but goose's history records
 // no migration, which suggests that another tool created the tables. On MySQL, a history table
 // without migrations is accepted, because an interrupted first migration leaves one.
 func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	_, there, err := locate(ctx, db, d, d.Names().Version)
-	if err != nil || !there {
+	_, hasTables, err := locate(ctx, db, d, d.Names().Version)
+	if err != nil {
 		return err
 	}
-
-	if version, err := applied(ctx, db, d); err != nil || version > 0 {
-		return err
+	if !hasTables {
+		return nil
 	}
 
-	if d.Stepwise() { // MySQL creates the tables before goose records the migration, which is safe to rerun
-		if _, noted, err := locate(ctx, db, d, d.Names().Version+"_history"); err != nil || noted {
+	version, err := applied(ctx, db, d)
+	if err != nil {
+		return err
+	}
+	if version > 0 {
+		return nil
+	}
+
+	// MySQL creates the tables before goose records the migration, which is safe to rerun.
+	if d.Stepwise() {
+		_, hasHistory, err := locate(ctx, db, d, d.Names().Version+"_history")
+		if err != nil {
 			return err
+		}
+		if hasHistory {
+			return nil
 		}
 	}
 
@@ -86,9 +107,11 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		FROM (SELECT coalesce(nullif('%[1]s', ''), current_schema()) AS name) AS s
 		LEFT JOIN pg_namespace AS n ON n.nspname = s.name LEFT JOIN pg_class AS l ON l.relnamespace = n.oid AND l.relname = '%[2]s_lock'`,
 		d.Names().Schema, d.Names().Version)).Scan(&schema, &reserved, &there, &mayCreate, &mayLock)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+
+	switch {
 	case reserved: // goose does not quote the schema name
 		return fmt.Errorf("the schema name %s is a reserved word in SQL; use another schema, or apply the SQL from migrate.FS or migrate.Print with another tool", schema)
 	case schema == "":
@@ -130,16 +153,24 @@ func locate(ctx context.Context, db session, d dialect.Dialect, name string) (ta
 		}
 		return locateMySQL(ctx, db, names.Schema, name)
 	case dialect.Postgres.Name:
+		return locatePostgres(ctx, db, names.Schema, name)
 	default:
 		return "", false, nil
 	}
+}
+
+// locatePostgres implements locateTable for PostgreSQL.
+func locatePostgres(ctx context.Context, db session, schema, name string) (table string, there bool, err error) {
 
 	err = db.QueryRowContext(ctx, fmt.Sprintf(`
 		SELECT format('%%I.%%I', n.nspname, c.relname) FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-		WHERE c.relname = '%s' AND c.relkind IN ('r', 'p') AND n.nspname = coalesce(nullif('%s', ''), current_schema())`, name, names.Schema)).Scan(&table)
+		WHERE c.relname = '%s' AND c.relkind IN ('r', 'p') AND n.nspname = coalesce(nullif('%s', ''), current_schema())`, name, schema)).Scan(&table)
 	if errors.Is(err, sql.ErrNoRows) {
 		return "", false, nil
 	}
+	if err != nil {
+		return "", false, err
+	}
 
-	return table, err == nil, err
+	return table, true, nil
 }

@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -25,7 +24,10 @@ import (
 // indexes, and building them must not delay their startup. [Up] therefore always records the
 // migrations as applied, but builds an index only if its table is small and not being written to.
 // Only the system catalog shows whether an index exists.
-var indexFiles = map[int64]string{ageVersion: "00002_handled_messages_by_age.sql", costVersion: "00005_cost_indexes.sql"}
+var indexFiles = map[int64]string{
+	ageVersion:  "00002_handled_messages_by_age.sql",
+	costVersion: "00005_cost_indexes.sql",
+}
 
 const (
 	ageVersion  = 2 // PostgreSQL only
@@ -97,58 +99,92 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	table, err := buildMissing(ctx, db, d)
-	if err != nil && table != "" && d.Name == dialect.Postgres.Name && dropInvalid(ctx, db, d, table) {
-		err = fmt.Errorf("%w; an invalid index on %s could not be dropped, so build the indexes again to replace it", err, table)
+
+	// On PostgreSQL, a failed build leaves an invalid index, which slows down writes.
+	if err != nil && table != "" && d.Name == dialect.Postgres.Name {
+		remains := dropInvalid(ctx, db, d, table)
+		if remains {
+			err = fmt.Errorf("%w; an invalid index on %s could not be dropped, so build the indexes again to replace it", err, table)
+		}
 	}
 
 	return wrap("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
-// buildMissing runs the missing statements. table is the table of the last statement that it ran.
+// buildMissing runs the missing statements, one per round. table is the table of the last statement
+// that it ran.
+//
+// The limits on failed rounds start again whenever the number of missing statements reaches a new
+// low. Rounds that wait for another session's lock do not count, so only ctx limits that wait.
 func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, failed error) {
-	const maxTimeouts = 3
-	fewest := math.MaxInt
+	const (
+		maxTries    = 10
+		maxTimeouts = 3
+		maxBackoff  = 30 * time.Second
+	)
+
+	fewestMissing := math.MaxInt
 	backoff := time.Second
+	tries := 0
 	timeouts := 0
-	for tries := 0; tries < 10; {
+
+	for tries < maxTries {
 		missing, err := missingIndexes(ctx, db, d)
-		if err != nil || len(missing) == 0 {
+		if err != nil {
 			return table, err
 		}
+		if len(missing) == 0 {
+			return table, nil
+		}
 
-		if len(missing) < fewest {
-			fewest = len(missing)
+		if len(missing) < fewestMissing {
+			fewestMissing = len(missing)
 			tries = 0
 			backoff = time.Second
 			timeouts = 0
 		}
 
 		delay := time.Second
-		if !slices.ContainsFunc(missing, func(m index) bool { return m.held }) {
+		lockedByOther := slices.ContainsFunc(missing, func(m index) bool { return m.held })
+		if !lockedByOther {
 			// Run one statement and check again. Another session may have started the next one, and
 			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
-			table = missing[0].table
-			failed = alter(ctx, db, d, missing[0].statement, buildStatements)
-			switch {
-			case failed == nil:
-				failed = errors.New("an index is still missing; this statement had no effect: " + missing[0].statement)
+			next := missing[0]
+			table = next.table
+			failed = alter(ctx, db, d, next.statement, buildStatements)
+			if failed == nil {
+				// This error is returned only if the following rounds show no progress.
+				failed = errors.New("an index is still missing; this statement had no effect: " + next.statement)
 				tries++
 				continue
+			}
+
+			switch {
 			case dialect.MySQLNumber(failed) == lockWaitTimeout:
 				// Writers queue behind every attempt, so back off while a long transaction is open.
 				delay = backoff
-				backoff = min(2*backoff, 30*time.Second)
+				backoff = min(2*backoff, maxBackoff)
+
 			case d.Classify(failed) == dialect.Retryable || besides(failed):
 				tries++ // two builds that start together can deadlock, and the server aborts one
+
 			case errors.As(failed, new(timeoutError)) && timeouts < maxTimeouts:
+				// The session's timeout could not be disabled. Wait outside the statement for the open
+				// transactions, which the next build would otherwise wait for.
 				timeouts++
 				awaitTransactions(ctx, db, table)
 				continue
+
 			case d.Name == dialect.MySQL.Name && ctx.Err() == nil && dialect.Connection(failed):
-				if !completes(ctx, db, d, missing[0]) {
-					return table, cmp.Or(ctx.Err(), fmt.Errorf("%w; if the connection string sets readTimeout, remove it", failed))
+				// The server continues a build after the driver's read timeout.
+				if completes(ctx, db, d, next) {
+					continue
 				}
-				continue
+				if err := ctx.Err(); err != nil {
+					return table, err
+				}
+				return table, fmt.Errorf("%w; if the connection string sets readTimeout, remove it", failed)
+
 			default:
 				return table, failed
 			}
@@ -168,7 +204,9 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 // concurrently. PostgreSQL reports this as an internal error.
 func besides(err error) bool {
 	code := introspect.CodeOf(err)
-	return code.MySQL == duplicateIndex || (code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently"))
+	onPostgres := code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
+
+	return code.MySQL == duplicateIndex || onPostgres
 }
 
 // buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive
@@ -184,6 +222,7 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	})
 
+	// These builds run in a transaction, where PostgreSQL does not allow CONCURRENTLY.
 	byTable := map[string][]string{}
 	for _, m := range missing {
 		byTable[m.table] = append(byTable[m.table], strings.Replace(m.statement, " CONCURRENTLY", "", 1))
@@ -192,9 +231,14 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	// Each table and partition has a separate transaction. Otherwise writes to one would be blocked
 	// while the build waits for another.
 	for table, statements := range byTable {
-		if strings.HasPrefix(statements[0], "CREATE") { // leave an interrupted build to BuildIndexes
-			err = errors.Join(err, withLockTimeout(ctx, db, d, func(s session) error { return buildIfSmall(ctx, db, s, d, table, statements) }))
+		if !strings.HasPrefix(statements[0], "CREATE") {
+			continue // leave an interrupted build to BuildIndexes
 		}
+
+		buildErr := withLockTimeout(ctx, db, d, func(s session) error {
+			return buildIfSmall(ctx, db, s, d, table, statements)
+		})
+		err = errors.Join(err, buildErr)
 	}
 
 	return err
@@ -207,16 +251,22 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 		query = `SELECT coalesce(sum(pg_table_size(relid)), pg_table_size($1::text::regclass)) <= $2::bigint
 			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`
 		args = []any{table, smallTable}
+
+		// The lock fails immediately if the table is being written to.
 		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
 	}
 
 	var small bool
-	if err := s.QueryRowContext(ctx, query, args...).Scan(&small); err != nil || !small {
+	if err := s.QueryRowContext(ctx, query, args...).Scan(&small); err != nil {
 		return err
+	}
+	if !small {
+		return nil
 	}
 
 	for _, statement := range statements {
-		if err := execOnOneNode(ctx, db, s, d, statement, buildStatements); err != nil && !besides(err) {
+		err := execOnOneNode(ctx, db, s, d, statement, buildStatements)
+		if err != nil && !besides(err) {
 			return err
 		}
 	}
@@ -229,6 +279,8 @@ func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int
 	pending := func(ctx context.Context, s session, d dialect.Dialect) ([]string, error) {
 		return dropStatements(ctx, s, d, version)
 	}
+
+	// An error does not stop the remaining statements.
 	statements, err := pending(ctx, db, d)
 	for _, s := range statements {
 		err = errors.Join(err, alter(ctx, db, d, s, pending))
@@ -248,7 +300,8 @@ func buildStatements(ctx context.Context, s session, d dialect.Dialect) (stateme
 }
 
 func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
-	err = rows(ctx, db, d, "drop_indexes", indexRows(d, indexFiles[costVersion]), func(scan func(...any) error) error {
+	indexes := indexRows(d, indexFiles[costVersion])
+	err = rows(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
 		migration := int64(ageVersion)
 
@@ -323,9 +376,11 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 	}
 
 	wanted := indexRows(d, indexFiles[costVersion])
-	if enabled, err := throttled(ctx, db, d); err != nil {
+	enabled, err := throttled(ctx, db, d)
+	if err != nil {
 		return nil, err
-	} else if enabled {
+	}
+	if enabled {
 		wanted += indexRows(d, throttleFile)
 	}
 
@@ -341,16 +396,24 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 // rows runs a named statement from the dialect's file database.sql and calls each for every row. It
 // does nothing if the dialect lacks the file or the statement, because such a dialect has no
 // indexes for [BuildIndexes] to build. indexes comes from [indexRows].
-func rows(ctx context.Context, db session, d dialect.Dialect, statement, indexes string, each func(scan func(...any) error) error) error {
+func rows(
+	ctx context.Context, db session, d dialect.Dialect, statement, indexes string,
+	each func(scan func(...any) error) error,
+) error {
 	queries, err := d.Queries("database.sql")
-	if errors.Is(err, fs.ErrNotExist) || (err == nil && queries[statement] == "") {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+	if queries[statement] == "" {
+		return nil
+	}
 
-	found, err := db.QueryContext(ctx, strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)) //nolint:rowserrcheck // sqlrows.Each checks Err
+	// The statement has this comment where the rows of the wanted indexes belong.
+	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
+	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
 	if err != nil {
 		return err
 	}
@@ -364,7 +427,11 @@ func rows(ctx context.Context, db session, d dialect.Dialect, statement, indexes
 // missing.
 func replaced(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
 	version, err := applied(ctx, db, d)
-	return err == nil && version > newest(d)
+	if err != nil {
+		return false
+	}
+
+	return version > newest(d)
 }
 
 var (
@@ -376,11 +443,15 @@ var (
 // query. The columns are the quoted table, the unquoted index name and the rest of the definition.
 func indexRows(d dialect.Dialect, file string) string {
 	text, _ := fs.ReadFile(d.Migrations, file) // a custom dialect may lack the file
+
 	var list strings.Builder
 	for _, m := range createIndex.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
+		name := strings.Trim(m[1], "\"`")
+		table := m[2]
 		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")
-		fmt.Fprintf(&list, " UNION ALL SELECT '%s', '%s', '%s'", m[2], strings.Trim(m[1], "\"`"), definition)
+		fmt.Fprintf(&list, " UNION ALL SELECT '%s', '%s', '%s'", table, name, definition)
 	}
+
 	return list.String()
 }
 
@@ -388,9 +459,12 @@ func indexRows(d dialect.Dialect, file string) string {
 // their SQL. [Up] and [BackTo] build and drop those indexes themselves.
 func indexMigrations(d dialect.Dialect) (opts []goose.ProviderOption) {
 	for version, file := range indexFiles {
-		if _, err := fs.Stat(d.Migrations, file); err == nil {
-			opts = append(opts, goose.WithExcludeNames([]string{file}), goose.WithGoMigrations(goose.NewGoMigration(version, nil, nil)))
+		if _, err := fs.Stat(d.Migrations, file); err != nil {
+			continue // the dialect has no such migration
 		}
+
+		doNothing := goose.NewGoMigration(version, nil, nil)
+		opts = append(opts, goose.WithExcludeNames([]string{file}), goose.WithGoMigrations(doNothing))
 	}
 	return opts
 }

@@ -84,7 +84,8 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		})
 	}
 
-	return wrap("up", engine.Explain(ctx, d, engine.Pool(db), retryOnSQLite(ctx, d, up)))
+	err = retryOnSQLite(ctx, d, up)
+	return wrap("up", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
 // retryOnSQLite runs fn, and on SQLite retries it after an error.
@@ -93,13 +94,30 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 // Concurrent processes race instead. Each migration is one transaction, so the loser is
 // rolled back, and its retry finds the migration applied.
 func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) error {
+	const (
+		maxRetries  = 10
+		backoffStep = 10 * time.Millisecond
+	)
+
 	err := fn()
-	for try := 0; d.Name == dialect.SQLite.Name && err != nil && !errors.Is(err, errForeign) && try < 10; try++ {
+	if d.Name != dialect.SQLite.Name {
+		return err
+	}
+
+	for retry := range maxRetries {
+		if err == nil {
+			return nil
+		}
+		if errors.Is(err, errForeign) {
+			return err
+		}
+
 		select { // back off, because without a busy timeout SQLite fails immediately
 		case <-ctx.Done():
 			return err
-		case <-time.After(time.Duration(try) * 10 * time.Millisecond):
+		case <-time.After(time.Duration(retry) * backoffStep):
 		}
+
 		err = fn()
 	}
 
@@ -118,12 +136,13 @@ func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return wrap("down", err)
 	}
 
-	return wrap("down", locked(ctx, db, d, func() error {
+	err = locked(ctx, db, d, func() error {
 		if _, err := p.DownTo(ctx, 0); err != nil {
 			return newer(err)
 		}
 		return withSessionLock(ctx, db, d, func(s session) error { return dropThrottleTables(ctx, s, d) })
-	}))
+	})
+	return wrap("down", err)
 }
 
 // newer adds an explanation to goose's error about a migration that this release does not know.
@@ -180,8 +199,10 @@ func Print(d dialect.Dialect) (string, error) {
 		if err != nil {
 			return "", err
 		}
+
 		up, _, _ := strings.Cut(string(text), "-- +goose Down")
-		fmt.Fprintf(&out, "-- %s\n%s\n\n", name, strings.TrimSpace(strings.ReplaceAll(up, "-- +goose Up\n", "")))
+		up = strings.ReplaceAll(up, "-- +goose Up\n", "")
+		fmt.Fprintf(&out, "-- %s\n%s\n\n", name, strings.TrimSpace(up))
 	}
 
 	return out.String(), nil
@@ -205,7 +226,8 @@ func provider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 		return p, wrap("prepare", err)
 	}
 
-	p, err := goose.NewProvider(goose.Dialect(d.Name), db, tree, append(opts, goose.WithTableName(table(d, "_history")))...)
+	opts = append(opts, goose.WithTableName(table(d, "_history")))
+	p, err := goose.NewProvider(goose.Dialect(d.Name), db, tree, opts...)
 	return p, wrap("prepare", err)
 }
 
@@ -219,10 +241,15 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 		return fn()
 	}
 
-	// Try for about five minutes (1,500 times, 200 ms apart), because another process that started
-	// at the same time may be migrating.
-	locker, err := lock.NewPostgresTableLocker(lock.WithTableName(table(d, "_lock")),
-		lock.WithTableLockTimeout(200*time.Millisecond, 1500))
+	// Try for about five minutes, because another process that started at the same time may be migrating.
+	const (
+		interval = 200 * time.Millisecond
+		tries    = 1500
+	)
+	locker, err := lock.NewPostgresTableLocker(
+		lock.WithTableName(table(d, "_lock")),
+		lock.WithTableLockTimeout(interval, tries),
+	)
 	if err != nil {
 		return err
 	}

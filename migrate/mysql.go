@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -32,7 +31,10 @@ func mysqlProvider(db *sql.DB, d dialect.Dialect, tree fs.FS, opts []goose.Provi
 		return nil, errors.New("this version of goose cannot detect its history table on MySQL; use the version in watermill-inbox's go.mod")
 	}
 
-	opts = append(opts, goose.WithStore(mysqlHistory{history}), goose.WithSessionLocker(&sessionLock{Names: d.Names(), db: db}))
+	opts = append(opts,
+		goose.WithStore(mysqlHistory{StoreExtender: history}),
+		goose.WithSessionLocker(&sessionLock{Names: d.Names(), db: db}),
+	)
 	return goose.NewProvider(goose.DialectCustom, db, tree, opts...)
 }
 
@@ -65,10 +67,14 @@ var errLockWait = fmt.Errorf("timed out after %s waiting for another process tha
 
 // poll calls try until it reports success or fails, for at most lockWait.
 func poll(ctx context.Context, try func() (done bool, err error)) error {
-	for end := time.Now().Add(lockWait); time.Now().Before(end); {
+	deadline := time.Now().Add(lockWait)
+	for time.Now().Before(deadline) {
 		done, err := try()
 		if err != nil {
-			return cmp.Or(ctx.Err(), err) // on cancellation, the driver reports only a broken connection
+			if ctx.Err() != nil { // on cancellation, the driver reports only a broken connection
+				return ctx.Err()
+			}
+			return err
 		}
 		if done {
 			return nil
@@ -96,8 +102,12 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	if errors.Is(err, errLockWait) {
 		return fmt.Errorf("%w; find that process with SHOW PROCESSLIST", err)
 	}
-	if err != nil || l.cluster == nil {
+	if err != nil {
 		return err
+	}
+
+	if l.cluster == nil {
+		return nil
 	}
 
 	if err := l.cluster.lock(ctx, conn); err != nil {
@@ -166,23 +176,43 @@ func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) e
 		return err
 	}
 
+	// The settings are restored even if fn fails, because the connection returns to the pool.
 	err = fn(conn)
-	return cmp.Or(err, restore(ctx, conn,
+	restoreErr := restore(ctx, conn,
 		`COMMIT`, // if autocommit is off, a query has left a metadata lock
-		`SET SESSION lock_wait_timeout = @watermill_inbox_lock_wait /*M! , SESSION max_statement_time = @watermill_inbox_statement_time */`))
+		`SET SESSION lock_wait_timeout = @watermill_inbox_lock_wait /*M! , SESSION max_statement_time = @watermill_inbox_statement_time */`)
+	if err != nil {
+		return err
+	}
+
+	return restoreErr
 }
 
 // completes waits for a build whose connection was lost, and reports whether the index then exists.
 // The server continues a build after the driver's read timeout.
 func completes(ctx context.Context, db *sql.DB, d dialect.Dialect, build index) bool {
-	for running := true; running; {
-		err := db.QueryRowContext(ctx, `SELECT COUNT(*) > 0 FROM information_schema.PROCESSLIST WHERE CAST(INFO AS BINARY) = CAST(? AS BINARY)`, build.statement).Scan(&running)
-		if err != nil || (running && !timeutil.Sleep(ctx, time.Second)) {
+	const isRunning = `SELECT COUNT(*) > 0 FROM information_schema.PROCESSLIST WHERE CAST(INFO AS BINARY) = CAST(? AS BINARY)`
+
+	for {
+		var running bool
+		if err := db.QueryRowContext(ctx, isRunning, build.statement).Scan(&running); err != nil {
+			return false
+		}
+		if !running {
+			break
+		}
+
+		if !timeutil.Sleep(ctx, time.Second) {
 			return false
 		}
 	}
+
 	missing, err := missingIndexes(ctx, db, d)
-	return err == nil && !slices.Contains(missing, build)
+	if err != nil {
+		return false
+	}
+
+	return !slices.Contains(missing, build)
 }
 
 // ensureHistory creates goose's history table and its first row, if either is missing, while
@@ -211,13 +241,18 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 	}
 	defer func() { err = errors.Join(err, l.SessionUnlock(context.WithoutCancel(ctx), conn)) }()
 
-	switch _, err := history.GetLatestVersion(ctx, conn); {
+	// Check again, because another process may have created the history during the wait for the lock.
+	_, err = history.GetLatestVersion(ctx, conn)
+	switch {
+	case err == nil:
+		return nil
 	case dialect.MySQLNumber(err) == noSuchTable:
 		if err := history.CreateVersionTable(ctx, conn); err != nil {
 			return err
 		}
-	case !errors.Is(err, database.ErrVersionNotFound):
-		return err // nil if another process has created the history
+	case errors.Is(err, database.ErrVersionNotFound): // the table exists, but is empty
+	default:
+		return err
 	}
 
 	return history.Insert(ctx, conn, database.InsertRequest{Version: 0})
@@ -244,5 +279,9 @@ func locateMySQL(ctx context.Context, db session, schema, name string) (table st
 	if errors.Is(err, sql.ErrNoRows) {
 		return "", false, nil
 	}
-	return table, err == nil, err
+	if err != nil {
+		return "", false, err
+	}
+
+	return table, true, nil
 }

@@ -43,23 +43,40 @@ func clusterLockOf(ctx context.Context, db *sql.DB, conn *sql.Conn, names dialec
 		table = "`" + names.Schema + "`." + table
 	}
 
-	return &clusterLock{db: db, cluster: settings.Cluster(), table: table, owner: rand.Text(), stopRenewal: func() {}}
+	return &clusterLock{
+		db:          db,
+		cluster:     settings.Cluster(),
+		table:       table,
+		owner:       rand.Text(),
+		stopRenewal: func() {},
+	}
 }
 
 // execOnOneNode runs a statement that builds or drops an index. On multi-primary Group Replication,
 // it holds the cluster lock and skips a statement that is no longer pending. If two nodes ran the
 // statement, each would fail to apply the other's, and leave the group. Galera orders DDL itself.
-func execOnOneNode(ctx context.Context, db *sql.DB, s session, d dialect.Dialect, statement string, pending pendingStatements) error {
-	if conn, ok := s.(*sql.Conn); ok && d.Name == dialect.MySQL.Name {
-		if l := clusterLockOf(ctx, db, conn, d.Names()); l != nil && l.cluster == mysqlserver.MultiPrimary {
-			defer l.unlock(context.WithoutCancel(ctx), conn) // a canceled insert may have committed
-			if err := l.lock(ctx, conn); err != nil {
-				return fmt.Errorf("lock %s: %w", l.table, err)
-			}
+func execOnOneNode(
+	ctx context.Context, db *sql.DB, s session, d dialect.Dialect, statement string, pending pendingStatements,
+) error {
+	var l *clusterLock
+	conn, isConn := s.(*sql.Conn)
+	if isConn && d.Name == dialect.MySQL.Name {
+		l = clusterLockOf(ctx, db, conn, d.Names())
+	}
 
-			if statements, err := pending(ctx, conn, d); err != nil || !slices.Contains(statements, statement) {
-				return err
-			}
+	if l != nil && l.cluster == mysqlserver.MultiPrimary {
+		// Unlock even if lock fails, because a canceled insert may have committed.
+		defer l.unlock(context.WithoutCancel(ctx), conn)
+		if err := l.lock(ctx, conn); err != nil {
+			return fmt.Errorf("lock %s: %w", l.table, err)
+		}
+
+		statements, err := pending(ctx, conn, d)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(statements, statement) {
+			return nil
 		}
 	}
 
@@ -72,17 +89,13 @@ func execOnOneNode(ctx context.Context, db *sql.DB, s session, d dialect.Dialect
 // migration sees them.
 func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 	err := poll(ctx, func() (bool, error) {
-		err := commit(ctx, conn, `DELETE FROM `+l.table+` WHERE id = 1 AND expires_at < UNIX_TIMESTAMP()`)
-		if err == nil {
-			err = commit(ctx, conn, `INSERT INTO `+l.table+` (id, owner, expires_at) VALUES (1, ?, UNIX_TIMESTAMP() + ?)`, l.owner, leaseSeconds)
-		}
-
+		err := l.insertRow(ctx, conn)
 		switch {
 		case err == nil:
 			return true, nil
-		case dialect.Duplicate(err):
+		case dialect.Duplicate(err): // another process has the lock
 			return false, nil
-		case dialect.MySQLNumber(err) == noSuchTable:
+		case dialect.MySQLNumber(err) == noSuchTable: // create it for the next try
 			_, err = conn.ExecContext(ctx, `CREATE TABLE IF NOT EXISTS `+l.table+` (id INT NOT NULL PRIMARY KEY, owner VARBINARY(64) NOT NULL, expires_at BIGINT NOT NULL) ENGINE=InnoDB`)
 		}
 
@@ -94,7 +107,10 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 
 	renewing, cancel := context.WithCancel(ctx)
 	stopped := make(chan struct{})
-	l.stopRenewal = func() { cancel(); <-stopped }
+	l.stopRenewal = func() {
+		cancel()
+		<-stopped
+	}
 
 	go func() {
 		defer close(stopped)
@@ -102,6 +118,16 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 	}()
 
 	return nil
+}
+
+// insertRow deletes the lock's row if it has expired, and then inserts this owner's row.
+func (l *clusterLock) insertRow(ctx context.Context, conn *sql.Conn) error {
+	if err := commit(ctx, conn, `DELETE FROM `+l.table+` WHERE id = 1 AND expires_at < UNIX_TIMESTAMP()`); err != nil {
+		return err
+	}
+
+	insert := `INSERT INTO ` + l.table + ` (id, owner, expires_at) VALUES (1, ?, UNIX_TIMESTAMP() + ?)`
+	return commit(ctx, conn, insert, l.owner, leaseSeconds)
 }
 
 // renew extends the lease until ctx is canceled. It needs a second connection, because the first
@@ -113,7 +139,8 @@ func (l *clusterLock) renew(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-time.After(leaseRenewal):
-			_ = commit(ctx, l.db, `UPDATE `+l.table+` SET expires_at = UNIX_TIMESTAMP() + ? WHERE id = 1 AND owner = ?`, leaseSeconds, l.owner)
+			update := `UPDATE ` + l.table + ` SET expires_at = UNIX_TIMESTAMP() + ? WHERE id = 1 AND owner = ?`
+			_ = commit(ctx, l.db, update, leaseSeconds, l.owner)
 		}
 	}
 }
@@ -128,7 +155,10 @@ func (l *clusterLock) unlock(ctx context.Context, conn *sql.Conn) {
 	for _, db := range []beginner{conn, l.db} {
 		err := poll(ctx, func() (bool, error) {
 			err := commit(ctx, db, `DELETE FROM `+l.table+` WHERE id = 1 AND owner = ?`, l.owner)
-			return err == nil, unlessConflict(err)
+			if err != nil {
+				return false, unlessConflict(err)
+			}
+			return true, nil
 		})
 		if err == nil {
 			return

@@ -13,8 +13,12 @@ import (
 // controlFiles are the migrations that create the tables for operator controls. Services run without
 // those tables.
 var controlFiles = []string{
-	"00003_operator_control.sql", "00004_recurring_definitions.sql", "00006_router_heartbeats.sql", "00007_unclassified_errors.sql",
-	"00008_incident_reports.sql", "00009_overruns.sql",
+	"00003_operator_control.sql",
+	"00004_recurring_definitions.sql",
+	"00006_router_heartbeats.sql",
+	"00007_unclassified_errors.sql",
+	"00008_incident_reports.sql",
+	"00009_overruns.sql",
 }
 
 // lacksPrivilegeForControl reports whether err means that the role may not apply [controlFiles].
@@ -22,5 +26,10 @@ var controlFiles = []string{
 // and must still start.
 func lacksPrivilegeForControl(err error) bool {
 	var partial *goose.PartialError
-	return errors.As(err, &partial) && slices.Contains(controlFiles, path.Base(partial.Failed.Source.Path)) && optional.Denied(partial.Err)
+	if !errors.As(err, &partial) {
+		return false
+	}
+
+	failedFile := path.Base(partial.Failed.Source.Path)
+	return slices.Contains(controlFiles, failedFile) && optional.Denied(partial.Err)
 }

@@ -1,7 +1,6 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -44,31 +43,21 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 	}
 	defer func() { _ = conn.Close() }()
 
-	var pid uint32 // poolers make up this ID
-	_ = conn.Raw(func(c any) error { pid, _ = introspect.PostgresPID(c); return nil })
-
-	var names, disable, undo []string
-	var direct bool
-
-	found, err := conn.QueryContext(ctx, fmt.Sprintf( //nolint:rowserrcheck // sqlrows.Each checks Err
-		`SELECT name, CASE source WHEN 'session' THEN setting ELSE 'DEFAULT' END, pg_backend_pid() = %d FROM pg_catalog.pg_settings
-		WHERE name IN ('lock_timeout', 'statement_timeout', 'transaction_timeout') AND setting <> '0' ORDER BY name`, pid))
-	if err == nil {
-		err = sqlrows.Each(found, func(scan func(...any) error) error {
-			var name, value string
-			err := scan(&name, &value, &direct)
-			names, disable, undo = append(names, name), append(disable, "SET "+name+" = 0"), append(undo, "SET "+name+" = "+value)
-			return err
-		})
-	}
+	timeouts, err := readTimeouts(ctx, conn)
 	if err != nil {
 		return err
 	}
 
-	if direct {
-		defer func() { err = cmp.Or(err, restore(ctx, conn, undo...)) }()
-		for _, set := range disable {
-			if _, err := conn.ExecContext(ctx, set); err != nil {
+	if timeouts.direct {
+		defer func() {
+			restoreErr := restore(ctx, conn, timeouts.undo...)
+			if err == nil {
+				err = restoreErr
+			}
+		}()
+
+		for _, name := range timeouts.names {
+			if _, err := conn.ExecContext(ctx, "SET "+name+" = 0"); err != nil {
 				return err
 			}
 		}
@@ -77,12 +66,49 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 	_, err = conn.ExecContext(ctx, statement)
 
 	// transaction_timeout ends the session, which lib/pq reports only as a lost connection.
-	ended := slices.Contains(names, "transaction_timeout") && dialect.Connection(err)
-	if len(names) > 0 && !direct && ctx.Err() == nil && (timedOut(err) || ended) {
-		return timeoutError{err, names}
+	sessionEnded := slices.Contains(timeouts.names, "transaction_timeout") && dialect.Connection(err)
+	stillInEffect := len(timeouts.names) > 0 && !timeouts.direct
+	if stillInEffect && ctx.Err() == nil && (timedOut(err) || sessionEnded) {
+		return timeoutError{error: err, settings: timeouts.names}
 	}
 
 	return err
+}
+
+// sessionTimeouts describes the timeouts that are in effect on a PostgreSQL connection.
+type sessionTimeouts struct {
+	names  []string // the settings that are not 0
+	undo   []string // the statements that give these settings their current values again
+	direct bool     // no pooler is in between; always false if names is empty
+}
+
+func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts, err error) {
+	// A pooler makes up the process ID that it tells the driver. The connection is therefore direct if
+	// the server reports the same ID.
+	var pid uint32
+	_ = conn.Raw(func(c any) error {
+		pid, _ = introspect.PostgresPID(c)
+		return nil
+	})
+
+	found, err := conn.QueryContext(ctx, fmt.Sprintf( //nolint:rowserrcheck // sqlrows.Each checks Err
+		`SELECT name, CASE source WHEN 'session' THEN setting ELSE 'DEFAULT' END, pg_backend_pid() = %d FROM pg_catalog.pg_settings
+		WHERE name IN ('lock_timeout', 'statement_timeout', 'transaction_timeout') AND setting <> '0' ORDER BY name`, pid))
+	if err != nil {
+		return timeouts, err
+	}
+
+	err = sqlrows.Each(found, func(scan func(...any) error) error {
+		var name, value string
+		if err := scan(&name, &value, &timeouts.direct); err != nil {
+			return err
+		}
+
+		timeouts.names = append(timeouts.names, name)
+		timeouts.undo = append(timeouts.undo, "SET "+name+" = "+value)
+		return nil
+	})
+	return timeouts, err
 }
 
 // timedOut reports whether err has the SQLSTATE of lock_timeout, statement_timeout or transaction_timeout.
@@ -116,10 +142,20 @@ func awaitTransactions(ctx context.Context, db *sql.DB, table string) {
 		WHERE a.datname = current_database() AND a.pid <> pg_backend_pid() AND a.pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_progress_vacuum)
 		  AND (a.backend_xmin IS NOT NULL OR l.relation = to_regclass('` + strings.ReplaceAll(table, "'", "''") + `'))`
 
-	var open string
-	err := db.QueryRowContext(ctx, query).Scan(&open)
-	for err == nil && open != "" && timeutil.Sleep(ctx, time.Second) {
-		err = db.QueryRowContext(ctx, query+` AND l.virtualtransaction IN (`+open+`)`).Scan(&open)
+	var open string // the IDs of the transactions, as a list of SQL literals
+	if err := db.QueryRowContext(ctx, query).Scan(&open); err != nil {
+		return
+	}
+
+	for open != "" {
+		if !timeutil.Sleep(ctx, time.Second) {
+			return
+		}
+
+		// Ask only about the same transactions, so that new ones do not extend the wait.
+		if err := db.QueryRowContext(ctx, query+` AND l.virtualtransaction IN (`+open+`)`).Scan(&open); err != nil {
+			return
+		}
 	}
 }
 
@@ -141,19 +177,23 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 			return false
 		}
 
-		remains = strings.HasPrefix(missing[first].statement, "DROP")
-		switch {
-		case missing[first].held: // the server is still canceling this build, or is running another
-		case !remains:
-			return false
-		default:
-			if err := execWithoutTimeouts(ctx, db, missing[first].statement); err == nil {
-				remains = false
-			} else if !timedOut(err) {
+		step := missing[first]
+		remains = strings.HasPrefix(step.statement, "DROP")
+
+		// While the table is locked, the server is still canceling this build, or is running another.
+		if !step.held {
+			if !remains {
+				return false
+			}
+
+			err := execWithoutTimeouts(ctx, db, step.statement)
+			if err != nil && !timedOut(err) {
 				return true
 			}
+			remains = err != nil // after a timeout, the next round tries again
 		}
 
+		// Once ctx has expired, the next query fails and ends the loop.
 		timeutil.Sleep(ctx, lockPause)
 	}
 }

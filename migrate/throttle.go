@@ -34,7 +34,8 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return err
 	}
 
-	if d.Name != dialect.Postgres.Name && d.Name != dialect.SQLite.Name && !d.Stepwise() {
+	supported := d.Name == dialect.Postgres.Name || d.Name == dialect.SQLite.Name || d.Stepwise()
+	if !supported {
 		return fmt.Errorf("migrate: throttle: the custom dialect %s is not supported; apply migrations/%s with another tool", d.Name, throttleFile)
 	}
 
@@ -43,7 +44,8 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return fmt.Errorf("migrate: throttle: %w; copy the file from the migrations of a built-in dialect", err)
 	}
 
-	if err := retryOnSQLite(ctx, d, func() error { return enableThrottle(ctx, db, d, string(script)) }); err != nil {
+	err = retryOnSQLite(ctx, d, func() error { return enableThrottle(ctx, db, d, string(script)) })
+	if err != nil {
 		return wrap("throttle", engine.Explain(ctx, d, engine.Pool(db), err))
 	}
 
@@ -52,9 +54,11 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 // enableThrottle creates the tables of script, and builds the indexes of small and idle tables.
 func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script string) error {
-	if _, exists, err := locate(ctx, db, d, d.Names().Stored); err != nil {
+	_, exists, err := locate(ctx, db, d, d.Names().Stored)
+	if err != nil {
 		return err
-	} else if !exists {
+	}
+	if !exists {
 		return fmt.Errorf("the table %s does not exist; first call migrate.Up or run watermill-inbox migrate up", d.Names().Stored)
 	}
 
@@ -63,16 +67,23 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 	}
 
 	if replaced(ctx, db, d) { // BuildIndexes would build nothing
-		if enabled, err := throttled(ctx, db, d); err != nil || enabled {
+		enabled, err := throttled(ctx, db, d)
+		if err != nil {
 			return err
 		}
+		if enabled {
+			return nil
+		}
+
 		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
 	}
 
 	return locked(ctx, db, d, func() error {
-		if err := withSessionLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) }); err != nil {
+		err := withSessionLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) })
+		if err != nil {
 			return err
 		}
+
 		_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the indexes
 		return nil
 	})
@@ -92,9 +103,15 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 	}
 
 	if exists { // even CREATE TABLE IF NOT EXISTS would need the CREATE privilege
-		if enabled, err := throttled(ctx, s, d); err != nil || enabled {
+		enabled, err := throttled(ctx, s, d)
+		if err != nil {
 			return err
 		}
+		if enabled {
+			return nil
+		}
+
+		// The library creates its other table first, so this table is not the library's.
 		return fmt.Errorf("another table has the name %s; rename that table", rates)
 	}
 
@@ -108,17 +125,25 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 }
 
 func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error {
-	if enabled, err := throttled(ctx, s, d); err != nil || !enabled {
+	enabled, err := throttled(ctx, s, d)
+	if err != nil {
 		return err
+	}
+	if !enabled {
+		return nil
 	}
 
 	for _, suffix := range []string{"_rates", "_throttles"} {
 		// An unqualified name could resolve to another schema.
 		table, exists, err := locate(ctx, s, d, d.Names().Stored+suffix)
-		if exists {
-			_, err = s.ExecContext(ctx, `DROP TABLE IF EXISTS `+table)
-		}
 		if err != nil {
+			return err
+		}
+		if !exists {
+			continue
+		}
+
+		if _, err := s.ExecContext(ctx, `DROP TABLE IF EXISTS `+table); err != nil {
 			return err
 		}
 	}
