@@ -36,34 +36,34 @@ var (
 	Operator = Access{See: true, Payloads: true, Replay: true, Discard: true}
 )
 
-// may reports whether a user has the permission that a handler requires.
-type may func(Access) bool
+// permission reports whether a user has the permission that a handler requires.
+type permission func(Access) bool
 
-func see(a Access) bool      { return a.See }
-func payloads(a Access) bool { return a.See && a.Payloads }
-func replay(a Access) bool   { return a.See && a.Replay }
-func discard(a Access) bool  { return a.See && a.Discard }
-func edit(a Access) bool     { return payloads(a) && replay(a) }
-func erase(a Access) bool    { return payloads(a) && discard(a) }
+func maySee(a Access) bool         { return a.See }
+func maySeePayloads(a Access) bool { return a.See && a.Payloads }
+func mayReplay(a Access) bool      { return a.See && a.Replay }
+func mayDiscard(a Access) bool     { return a.See && a.Discard }
+func mayEdit(a Access) bool        { return maySeePayloads(a) && mayReplay(a) }
+func mayErase(a Access) bool       { return maySeePayloads(a) && mayDiscard(a) }
 
-// asked wraps a handler with a permission check. It calls Config.Access for every request and
+// requirePermission wraps a handler with a permission check. It calls Config.Access for every request and
 // passes the result to next.
-func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request, Access)) http.Handler {
+func (c *console) requirePermission(permitted permission, next func(http.ResponseWriter, *http.Request, Access)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		access := c.cfg.Access(r)
-		if !right(access) {
+		if !permitted(access) {
 			tried := ""
 			if r.Method == http.MethodPost {
 				tried = r.URL.Path
 			}
-			c.forbid(w, r, access, tried)
+			c.writeForbidden(w, r, access, tried)
 			return
 		}
 
 		// Reject a malformed query. URL.Query would silently drop the malformed filter, and the
 		// request would select more messages than intended.
 		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
-			c.refuse(w, r, access, http.StatusBadRequest, "Invalid URL", err.Error())
+			c.writeError(w, r, access, http.StatusBadRequest, "Invalid URL", err.Error())
 			return
 		}
 
@@ -71,12 +71,12 @@ func (c *console) asked(right may, next func(http.ResponseWriter, *http.Request,
 	})
 }
 
-// forbid responds with status 403. If tried is not empty, it logs tried as the denied change.
-func (c *console) forbid(w http.ResponseWriter, r *http.Request, a Access, tried string) {
+// writeForbidden responds with status 403. If tried is not empty, it logs tried as the denied change.
+func (c *console) writeForbidden(w http.ResponseWriter, r *http.Request, a Access, tried string) {
 	if tried != "" {
 		logDenied.Log(c.cfg.Logger, watermill.LogFields{"user": a.User, "tried": inbox.Clean(tried, inbox.MaxID)})
 	}
 
-	c.refuse(w, r, a, http.StatusForbidden, "Permission denied",
+	c.writeError(w, r, a, http.StatusForbidden, "Permission denied",
 		"Ask the administrator of this console for access. Permissions are set in Config.Access.")
 }

@@ -13,46 +13,46 @@ import (
 type action struct {
 	Name, Label string // the form value and the button text
 	Done        string // completes "3 messages ..." and "Message 9 was not ..."
-	Loses       bool   // the action deletes or cancels messages
+	Destructive bool   // the action deletes or cancels messages
 	Warning     string // shown on the confirmation page if the action is irreversible
 	state       string // the list whose messages the action applies to
-	right       may
-	do          func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
+	permission  permission
+	apply       func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
 }
 
-// takes reports whether the action applies to r, a row from the list that offers the action. For
+// appliesToRow reports whether the action applies to r, a row from the list that offers the action. For
 // example, "Retry now" skips a message that is already due or that only the broker holds.
-func (a action) takes(r row) bool {
+func (a action) appliesToRow(r row) bool {
 	switch a.state {
 	case "retrying":
 		return r.Seq != 0 && (a.Name != "retry" || r.due().After(time.Now()))
 	case "delayed":
-		return r.Queue == "" || r.failed() // no action applies to scheduled inbox messages
+		return r.Queue == "" || r.isRetrying() // no action applies to scheduled inbox messages
 	}
 	return true
 }
 
-// applies reports whether the action is valid for message d in its current state.
-func (a action) applies(d detail) bool {
+// appliesToMessage reports whether the action is valid for message d in its current state.
+func (a action) appliesToMessage(d messageDetail) bool {
 	if a.Name == "cancel" { // a selected message may have become due since its list was loaded
 		return d.Cancelable()
 	}
 
 	// "delayed" is a list of earlier releases, not a state. It has the messages that are not yet due.
-	state := d.Standing()
+	state := d.ActionState()
 	notYetDue := (state == "scheduled" || state == "retrying") && d.At.After(time.Now())
 	if a.state == "delayed" && notYetDue {
 		state = "delayed"
 	}
 
-	return state == a.state && a.takes(d.row)
+	return state == a.state && a.appliesToRow(d.row)
 }
 
-// Final reports whether the action needs confirmation even for a single message.
-func (a action) Final() bool { return a.Loses || a.Warning != "" }
+// NeedsConfirmation reports whether the action needs confirmation even for a single message.
+func (a action) NeedsConfirmation() bool { return a.Destructive || a.Warning != "" }
 
-// Again reports whether the action causes messages to be handled or published.
-func (a action) Again() bool { return a.Name == "replay" || a.Name == "retry" }
+// Redelivers reports whether the action causes messages to be handled or published.
+func (a action) Redelivers() bool { return a.Name == "replay" || a.Name == "retry" }
 
 // Phrase returns the action as a command with an object, such as "Retry messages now".
 func (a action) Phrase(object string) string {
@@ -74,18 +74,18 @@ func (a action) Verb() string {
 }
 
 const (
-	early   = "Scheduled messages will be published before their due time. This cannot be undone."
-	deletes = "Discarding deletes the messages and their payloads. This cannot be undone."
+	publishEarlyWarning = "Scheduled messages will be published before their due time. This cannot be undone."
+	discardWarning      = "Discarding deletes the messages and their payloads. This cannot be undone."
 )
 
-// action returns the action that a form names, and reports whether it exists.
+// lookupAction returns the action that a form names, and reports whether it exists.
 //
 // state names the list that the form came from, and sets the scope of "retry" and "give-up":
 //
 //   - "retrying" or "scheduled": the messages in that state. Neither applies to scheduled inbox
 //     messages.
 //   - Any other value: retrying messages that are not yet due, and scheduled outbox messages.
-func (c *console) action(box, name, state string) (a action, known bool) {
+func (c *console) lookupAction(box, name, state string) (a action, known bool) {
 	state = strings.ToLower(state)
 	inInbox := c.in != nil && box == "inbox"
 	inOutbox := c.out != nil && box == "outbox"
@@ -118,38 +118,38 @@ func (c *console) inboxActions(state string) map[string]action {
 
 	return map[string]action{
 		"replay": {
-			Name:  "replay",
-			Label: "Replay",
-			Done:  "replayed",
-			state: "dead",
-			right: replay,
-			do:    store.ReplayDead,
+			Name:       "replay",
+			Label:      "Replay",
+			Done:       "replayed",
+			state:      "dead",
+			permission: mayReplay,
+			apply:      store.ReplayDead,
 		},
 		"discard": {
-			Name:    "discard",
-			Label:   "Discard",
-			Done:    "discarded",
-			Loses:   true,
-			Warning: deletes,
-			state:   "dead",
-			right:   discard,
-			do:      store.DiscardDead,
+			Name:        "discard",
+			Label:       "Discard",
+			Done:        "discarded",
+			Destructive: true,
+			Warning:     discardWarning,
+			state:       "dead",
+			permission:  mayDiscard,
+			apply:       store.DiscardDead,
 		},
 		"retry": {
-			Name:  "retry",
-			Label: "Retry now",
-			Done:  "queued for retry",
-			state: state,
-			right: replay,
-			do:    store.RetryNow,
+			Name:       "retry",
+			Label:      "Retry now",
+			Done:       "queued for retry",
+			state:      state,
+			permission: mayReplay,
+			apply:      store.RetryNow,
 		},
 		"give-up": {
-			Name:  "give-up",
-			Label: "Give up",
-			Done:  "marked as dead",
-			state: state,
-			right: discard,
-			do:    store.GiveUp,
+			Name:       "give-up",
+			Label:      "Give up",
+			Done:       "marked as dead",
+			state:      state,
+			permission: mayDiscard,
+			apply:      store.GiveUp,
 		},
 	}
 }
@@ -160,13 +160,13 @@ func (c *console) outboxActions(state string) map[string]action {
 	store := c.cfg.Outbox
 
 	retry := action{
-		Name:    "retry",
-		Label:   "Publish now",
-		Done:    "queued for publishing",
-		Warning: early,
-		state:   state,
-		right:   replay,
-		do:      store.RetryNow,
+		Name:       "retry",
+		Label:      "Publish now",
+		Done:       "queued for publishing",
+		Warning:    publishEarlyWarning,
+		state:      state,
+		permission: mayReplay,
+		apply:      store.RetryNow,
 	}
 	if state == "retrying" { // this list has no scheduled messages to warn about
 		retry.Label = "Retry now"
@@ -176,32 +176,32 @@ func (c *console) outboxActions(state string) map[string]action {
 
 	return map[string]action{
 		"replay": {
-			Name:  "replay",
-			Label: "Requeue",
-			Done:  "requeued",
-			state: "dead",
-			right: replay,
-			do:    store.Requeue,
+			Name:       "replay",
+			Label:      "Requeue",
+			Done:       "requeued",
+			state:      "dead",
+			permission: mayReplay,
+			apply:      store.Requeue,
 		},
 		"discard": {
-			Name:    "discard",
-			Label:   "Discard",
-			Done:    "discarded",
-			Loses:   true,
-			Warning: deletes,
-			state:   "dead",
-			right:   discard,
-			do:      store.Discard,
+			Name:        "discard",
+			Label:       "Discard",
+			Done:        "discarded",
+			Destructive: true,
+			Warning:     discardWarning,
+			state:       "dead",
+			permission:  mayDiscard,
+			apply:       store.Discard,
 		},
 		"retry": retry,
 	}
 }
 
-// offered returns the actions of a tab that the user has permission for.
-func (c *console) offered(b *box, t tab, a Access) (actions []action) {
+// offeredActions returns the actions of a tab that the user has permission for.
+func (c *console) offeredActions(b *box, t tab, a Access) (actions []action) {
 	for _, name := range slices.Concat(t.actions, []string{"cancel"}) {
-		if does, ok := c.action(b.name, name, t.State); ok && does.right(a) {
-			actions = append(actions, does)
+		if candidate, ok := c.lookupAction(b.name, name, t.State); ok && candidate.permission(a) {
+			actions = append(actions, candidate)
 		}
 	}
 	return actions

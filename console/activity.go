@@ -25,7 +25,7 @@ var activityRanges = []activityRange{
 type activityRow struct {
 	Processed, Failed, Dead int64
 	LastActive              time.Time
-	Bars                    bars
+	Bars                    barChart
 	activeAt                time.Time // LastActive on the database's clock
 }
 
@@ -40,7 +40,7 @@ func newActivityRow(s activity.Series) activityRow {
 		Failed:     total[activity.Failed],
 		Dead:       total[activity.Dead],
 		LastActive: s.LastActive,
-		Bars:       barsOf(s.Periods),
+		Bars:       barChartOf(s.Periods),
 		activeAt:   s.LastActive,
 	}
 	if now := time.Now(); row.LastActive.After(now) { // the database's clock is ahead
@@ -78,7 +78,7 @@ func newActivityCache() *activityCache {
 
 // view returns the activity in the boxes of page. It queries the database if the cached view has
 // expired.
-func (c *activityCache) view(ctx context.Context, r activityRange, page *console) (activityView, error) {
+func (c *activityCache) view(ctx context.Context, r activityRange, owner *console) (activityView, error) {
 	select {
 	case c.reading <- struct{}{}:
 		defer func() { <-c.reading }()
@@ -86,12 +86,12 @@ func (c *activityCache) view(ctx context.Context, r activityRange, page *console
 		return activityView{}, ctx.Err()
 	}
 
-	if known := c.views[r]; time.Since(known.at) < page.pace.details {
+	if known := c.views[r]; time.Since(known.at) < owner.pace.details {
 		return known, nil
 	}
 
 	v := activityView{byName: map[string]activityRow{}, at: time.Now()}
-	err := page.eachBox(ctx, func(ctx context.Context, b *box) error {
+	err := owner.eachBox(ctx, func(ctx context.Context, b *box) error {
 		if v.Missing {
 			return nil
 		}

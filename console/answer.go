@@ -17,20 +17,20 @@ func timedOut(ctx context.Context, err error) bool {
 	return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
 }
 
-// failed responds with the error page for a failed query.
-func (c *console) failed(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access, err error) {
+// writeQueryError responds with the error page for a failed query.
+func (c *console) writeQueryError(ctx context.Context, w http.ResponseWriter, r *http.Request, a Access, err error) {
 	switch {
 	case r.Context().Err() != nil: // the client has disconnected
-	case errors.Is(err, errNoRow):
-		seq := text(inbox.Clean(r.PathValue("seq"), maxQuoted))
-		c.refuse(w, r, a, http.StatusNotFound, "Message "+seq+" was not found.",
+	case errors.Is(err, errMessageNotFound):
+		seq := displayText(inbox.Clean(r.PathValue("seq"), maxQuoted))
+		c.writeError(w, r, a, http.StatusNotFound, "Message "+seq+" was not found.",
 			"A message gets a new number when it is replayed or requeued. Search for it by message ID.")
 	case timedOut(ctx, err):
-		c.refuse(w, r, a, http.StatusGatewayTimeout, "Database timeout",
+		c.writeError(w, r, a, http.StatusGatewayTimeout, "Database timeout",
 			"The database did not respond within "+c.cfg.Timeout.String()+". Try again. If this repeats, check the database.")
 	default:
 		logReadFailed.Log(c.cfg.Logger, err, nil)
-		c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error", "A query failed. See the log for the error.")
+		c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error", "A query failed. See the log for the error.")
 	}
 }
 
@@ -40,17 +40,17 @@ const maxProblem = 4 << 10
 // maxQuoted limits the bytes of an invalid parameter that an error message quotes.
 const maxQuoted = 32
 
-// refuse responds with an error page that has the title what and the explanation why.
-func (c *console) refuse(w http.ResponseWriter, r *http.Request, a Access, status int, what, why string) {
+// writeError responds with an error page that has the title what and the explanation why.
+func (c *console) writeError(w http.ResponseWriter, r *http.Request, a Access, status int, what, why string) {
 	why = inbox.Clean(why, maxProblem)
-	c.write(w, r, a, status, "refused", what, map[string]any{"What": what, "Why": why})
+	c.render(w, r, a, status, "refused", what, map[string]any{"What": what, "Why": why})
 }
 
-func (c *console) show(w http.ResponseWriter, r *http.Request, a Access, name, title string, data map[string]any) {
-	c.write(w, r, a, http.StatusOK, name, title, data)
+func (c *console) writePage(w http.ResponseWriter, r *http.Request, a Access, name, title string, data map[string]any) {
+	c.render(w, r, a, http.StatusOK, name, title, data)
 }
 
-func (c *console) write(
+func (c *console) render(
 	w http.ResponseWriter, r *http.Request, a Access, status int, name, title string, data map[string]any,
 ) {
 	var page bytes.Buffer // buffered, so that a template error cannot send a partial page
@@ -59,12 +59,12 @@ func (c *console) write(
 		"Access":    a,
 		"Timeout":   c.cfg.Timeout,
 		"Posted":    r.Method == http.MethodPost,
-		"Root":      root(r),
+		"Root":      rootURL(r),
 		"Link":      c.cfg.Link,
 		"Page":      name,
 		"Data":      data,
 		"Now":       time.Now().UTC(),
-		"MayErase":  erase(a),
+		"MayErase":  mayErase(a),
 		"HasInbox":  c.in != nil,
 		"HasOutbox": c.out != nil,
 		"Path":      strings.TrimPrefix(r.URL.Path, "/"),
@@ -82,9 +82,9 @@ func (c *console) write(
 	_, _ = w.Write(page.Bytes()) // a write error means that the client has disconnected
 }
 
-// root returns the relative URL of the overview from the requested page. Relative links let the
+// rootURL returns the relative URL of the overview from the requested page. Relative links let the
 // console work under any path prefix.
-func root(r *http.Request) string {
+func rootURL(r *http.Request) string {
 	if depth := strings.Count(strings.TrimPrefix(r.URL.Path, "/"), "/"); depth > 0 {
 		return strings.Repeat("../", depth)
 	}

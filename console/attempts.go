@@ -13,10 +13,10 @@ type attemptsView struct {
 	Missing, Unread bool // the table is unavailable; the query failed or timed out
 }
 
-// attempts returns the errors of a message's last attempts.
-func (c *console) attempts(ctx context.Context, b *box, d detail) ([]inbox.Attempt, error) {
+// readAttempts returns the errors of a message's last attempts.
+func (c *console) readAttempts(ctx context.Context, b *box, d messageDetail) ([]inbox.Attempt, error) {
 	switch {
-	case d.Copied(): // the errors belong to the edited message
+	case d.IsOriginal(): // the errors belong to the edited message
 		return nil, nil
 	case b == c.in:
 		return c.cfg.Inbox.Attempts(ctx, d.Consumer(), d.MessageID)
@@ -26,7 +26,7 @@ func (c *console) attempts(ctx context.Context, b *box, d detail) ([]inbox.Attem
 
 // attemptsView returns the section for the results of attempts, or nil if there is nothing to show.
 // The page is shown even if they could not be read.
-func (c *console) attemptsView(ctx context.Context, d detail, list []inbox.Attempt, err error) *attemptsView {
+func (c *console) attemptsView(ctx context.Context, d messageDetail, list []inbox.Attempt, err error) *attemptsView {
 	// An error is worth reporting only if the message has failed attempts to show.
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {
 		return nil

@@ -115,8 +115,8 @@ func (c *console) eachBox(ctx context.Context, fn func(context.Context, *box) er
 	})
 }
 
-// last returns the highest message number in the table.
-func (b *box) last(ctx context.Context) (seq int64, err error) {
+// lastNumber returns the highest message number in the table.
+func (b *box) lastNumber(ctx context.Context) (seq int64, err error) {
 	err = b.read(ctx, b.name+"_last", nil, func(scan func(...any) error) error { return scan(&seq) })
 	return seq, err
 }
@@ -129,8 +129,8 @@ type row struct {
 	Hold        string // "blocked", "paused" or empty; set by readHolds
 	Match       *match // set by a search
 
-	part     int  // which scan of a chain found the row
-	recorded bool // the stored message also has a failure record
+	part             int  // which scan of a chain found the row
+	hasFailureRecord bool // the stored message also has a failure record
 }
 
 // State values that the queries in console.sql compute for a listed row. They are never stored.
@@ -146,7 +146,7 @@ const (
 
 // list runs a list statement and returns the matching rows. If the statement reached its scan
 // limit, end is the position of the last row that it scanned.
-func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end place, err error) {
+func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end cursor, err error) {
 	err = b.read(ctx, name, args, func(scan func(...any) error) error {
 		listed, err := msgrow.Scan(scan)
 		if err != nil {
@@ -155,13 +155,13 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 
 		r := row{Row: listed}
 		if r.State == "" { // not a message: the statement adds this row to report where it stopped
-			end = r.place()
+			end = r.cursor()
 			return nil
 		}
 
 		if r.State == withRecord {
 			r.State = "accepted"
-			r.recorded = true
+			r.hasFailureRecord = true
 		}
 
 		found = append(found, r)
@@ -170,8 +170,8 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 	return found, end, err
 }
 
-// detail is a stored message with all the columns that the message page shows.
-type detail struct {
+// messageDetail is a stored message with all the columns that the message page shows.
+type messageDetail struct {
 	row
 	msgrow.Details
 }
@@ -182,8 +182,8 @@ const (
 	withoutPayload = false
 )
 
-// one returns the message with the number seq, or errNoRow.
-func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err error) {
+// readMessage returns the message with the number seq, or errMessageNotFound.
+func (b *box) readMessage(ctx context.Context, seq int64, payload bool) (d messageDetail, err error) {
 	found := false
 	err = b.read(ctx, b.name+"_row", []any{seq, payload}, func(scan func(...any) error) (err error) {
 		d.Row, d.Details, err = msgrow.ScanDetails(scan)
@@ -194,7 +194,7 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 		return d, err
 	}
 	if !found {
-		return d, errNoRow
+		return d, errMessageNotFound
 	}
 
 	if d.Queue != "" { // an inbox message
@@ -208,11 +208,11 @@ func (b *box) one(ctx context.Context, seq int64, payload bool) (d detail, err e
 	return d, err
 }
 
-// rows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.
-func (b *box) rows(ctx context.Context, seqs []int64) (found []row, err error) {
+// readRows returns the stored messages that have the numbers seqs. It skips numbers that do not exist.
+func (b *box) readRows(ctx context.Context, seqs []int64) (found []row, err error) {
 	for _, seq := range seqs {
-		d, err := b.one(ctx, seq, withoutPayload)
-		if errors.Is(err, errNoRow) {
+		d, err := b.readMessage(ctx, seq, withoutPayload)
+		if errors.Is(err, errMessageNotFound) {
 			continue
 		}
 		if err != nil {
@@ -225,4 +225,4 @@ func (b *box) rows(ctx context.Context, seqs []int64) (found []row, err error) {
 	return found, nil
 }
 
-var errNoRow = errors.New("message not found")
+var errMessageNotFound = errors.New("message not found")

@@ -16,13 +16,13 @@ import (
 // has that action. It has no do function, because the stores cancel by ID; see cancelEach.
 func cancelAction(box, state string) (action, bool) {
 	cancel := action{
-		Name:    "cancel",
-		Label:   "Cancel",
-		Done:    "canceled",
-		Loses:   true,
-		Warning: "A canceled message is never delivered, and cannot be replayed. This cannot be undone.",
-		state:   state,
-		right:   discard,
+		Name:        "cancel",
+		Label:       "Cancel",
+		Done:        "canceled",
+		Destructive: true,
+		Warning:     "A canceled message is never delivered, and cannot be replayed. This cannot be undone.",
+		state:       state,
+		permission:  mayDiscard,
 	}
 
 	return cancel, cancelable(box == "inbox", state)
@@ -36,18 +36,18 @@ func cancelable(inInbox bool, state string) bool {
 
 // Cancelable reports whether the message may be in time for Cancel and Reschedule.
 // That includes an inbox message that is claimed, but not known to have started.
-func (d detail) Cancelable() bool {
+func (d messageDetail) Cancelable() bool {
 	inInbox := d.Queue != ""
 	onlyClaimed := inInbox && strings.HasSuffix(d.Owner, rowformat.ClaimedSuffix)
 
-	return cancelable(inInbox, d.Standing()) || onlyClaimed
+	return cancelable(inInbox, d.ActionState()) || onlyClaimed
 }
 
 // cancelEach cancels each message in its own transaction, and adds the results to all.
-func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64) error {
+func (c *console) cancelEach(ctx context.Context, b *box, all *changeResult, seqs []int64) error {
 	for _, seq := range slices.Compact(slices.Sorted(slices.Values(seqs))) {
 		all.Asked++
-		_, unchanged, err := b.amend(ctx, seq, "canceled", c.controls(b).Cancel)
+		_, unchanged, err := b.changeByID(ctx, seq, "canceled", c.controls(b).Cancel)
 		if err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64
 		switch {
 		case unchanged == "":
 			all.Changed.Changed++
-		case len(all.Unchanged) < inspected:
+		case len(all.Unchanged) < maxInspected:
 			all.Unchanged = append(all.Unchanged, unchanged)
 		}
 	}
@@ -63,14 +63,14 @@ func (c *console) cancelEach(ctx context.Context, b *box, all *did, seqs []int64
 	return nil
 }
 
-// amend cancels or reschedules message seq, by calling change with its consumer or topic and its ID.
+// changeByID cancels or reschedules message seq, by calling change with its consumer or topic and its ID.
 // If the message was not changed, unchanged is a sentence with the reason. done completes "Message 9
 // was not ...".
-func (b *box) amend(ctx context.Context, seq int64, done string,
+func (b *box) changeByID(ctx context.Context, seq int64, done string,
 	change func(ctx context.Context, name, id string) (inbox.ChangeResult, error),
-) (d detail, unchanged string, err error) {
-	d, err = b.one(ctx, seq, withoutPayload)
-	if errors.Is(err, errNoRow) {
+) (d messageDetail, unchanged string, err error) {
+	d, err = b.readMessage(ctx, seq, withoutPayload)
+	if errors.Is(err, errMessageNotFound) {
 		return d, fmt.Sprintf("Message %d was not found.", seq), nil
 	}
 	if err != nil {
@@ -79,8 +79,8 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 
 	// Check the row first. A finished row, such as the original of an edited message, can have the
 	// same ID as a pending message that the user did not select.
-	why := tooLate(d.Standing())
-	if d.Copied() {
+	why := tooLateReason(d.ActionState())
+	if d.IsOriginal() {
 		why = "it is the original of an edited message"
 	} else if d.Cancelable() {
 		result, err := change(ctx, cmp.Or(d.Consumer(), d.Topic), d.MessageID)
@@ -91,7 +91,7 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 			return d, "", nil
 		}
 
-		why = tooLate(inbox.Finding{State: result.State}.StateName())
+		why = tooLateReason(inbox.Finding{State: result.State}.StateName())
 	}
 
 	if why == "" {
@@ -104,9 +104,9 @@ func (b *box) amend(ctx context.Context, seq int64, done string,
 	return d, fmt.Sprintf("Message %d was not %s: %s.", seq, done, why), nil
 }
 
-// tooLate explains why a message in this state was not changed. It returns "" if the state alone is
+// tooLateReason explains why a message in this state was not changed. It returns "" if the state alone is
 // not the reason.
-func tooLate(state string) string {
+func tooLateReason(state string) string {
 	switch state {
 	case "pending", "scheduled", "retrying":
 		return ""

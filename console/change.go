@@ -22,8 +22,8 @@ const (
 	changeTime = 15 * time.Second
 	// typedAbove is the most messages that a user can discard or cancel without typing their count.
 	typedAbove = 100
-	// named is the maximum number of message IDs in a log line.
-	named = 20
+	// maxLoggedIDs is the maximum number of message IDs in a log line.
+	maxLoggedIDs = 20
 )
 
 // readForm parses the request's form and reports whether it succeeded. On failure it responds with
@@ -38,53 +38,53 @@ func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) boo
 	if errors.As(err, &tooLong) {
 		why := fmt.Sprintf("The console accepts forms of up to %d MiB. To save a larger payload, run: watermill-inbox inbox|outbox edit NUMBER --payload FILE",
 			tooLong.Limit>>20)
-		c.refuse(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", why)
+		c.writeError(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", why)
 		return false
 	}
 
-	c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+	c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 	return false
 }
 
-// change runs an action. The result page reports how many messages were changed, and the state of
+// serveChange runs an action. The result page reports how many messages were changed, and the state of
 // those that were not.
-func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
+func (c *console) serveChange(w http.ResponseWriter, r *http.Request, a Access) {
 	if !c.readForm(w, r, a) {
 		return
 	}
 
 	o, err := c.parseOrder(r.PostForm)
 	if err != nil {
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
 	}
 	if !o.allows(a) {
-		c.forbid(w, r, a, o.Name+" "+o.box.name)
+		c.writeForbidden(w, r, a, o.Name+" "+o.box.name)
 		return
 	}
 
-	if o.Loses && !o.filter.Continued() { // a continued action is already confirmed
-		if err := sure(r.PostForm); err != nil {
-			c.question(w, r, a, o, err)
+	if o.Destructive && !o.filter.Continued() { // a continued action is already confirmed
+		if err := checkConfirmed(r.PostForm); err != nil {
+			c.writeConfirmation(w, r, a, o, err)
 			return
 		}
 	}
 
 	// An action that fails may have changed some messages, so its result is logged and shown too.
-	answerLater(w)
+	extendWriteDeadline(w)
 	s := newSearcher(c, o.box, o.filter, changeTime, 0)
-	result, err := c.carryOut(r.Context(), o, s)
+	result, err := c.applyOrder(r.Context(), o, s)
 	c.audit(a, o.Name, o.box, auditFields(o, result), err)
 
 	status := http.StatusOK
 	why := ""
 	if err != nil {
-		status, why = problem(err)
+		status, why = describeChangeError(err)
 	}
 
 	// The Continue button submits the order again, so the order carries the totals and the position.
 	o.Asked += result.Asked
-	o.Ended += result.Changed.Changed
+	o.Changed += result.Changed.Changed
 	o.Skipped += result.Skipped
 	o.filter.after = result.next
 
@@ -92,18 +92,18 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 	if o.listed != nil {
 		o.listed = slices.DeleteFunc(o.listed, func(seq int64) bool { return result.seen[seq] })
 		if len(o.listed) == 0 {
-			result.next = place{}
+			result.next = cursor{}
 		}
 	}
 	more := !result.next.isZero()
 
 	// The script makes a reload of the result page open this URL, instead of repeating the action.
 	reload := o.Back()
-	if len(result.ids) == 1 && !o.Loses && !more {
-		reload = "find?" + query("id", result.ids[0])
+	if len(result.ids) == 1 && !o.Destructive && !more {
+		reload = "find?" + queryString("id", result.ids[0])
 	}
 
-	c.write(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
+	c.render(w, r, a, status, "changed", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"More":      more,
 		"IDs":       result.ids,
@@ -117,12 +117,12 @@ func (c *console) change(w http.ResponseWriter, r *http.Request, a Access) {
 }
 
 // auditFields returns the log fields that describe the selection of an order and its result.
-func auditFields(o order, result did) watermill.LogFields {
+func auditFields(o order, result changeResult) watermill.LogFields {
 	fields := watermill.LogFields{"asked": result.Asked, "changed": result.Changed.Changed}
 	if len(o.Seqs) > 0 {
 		fields["numbers"] = fmt.Sprint(o.Seqs)
 	} else {
-		fields["filter"] = string(o.filter.logged().Query())
+		fields["filter"] = string(o.filter.forAuditLog().Query())
 	}
 
 	if len(result.ids) > 0 {
@@ -132,16 +132,16 @@ func auditFields(o order, result did) watermill.LogFields {
 	return fields
 }
 
-// answerLater extends the write deadline. Otherwise the server's WriteTimeout could cut off the
+// extendWriteDeadline extends the write deadline. Otherwise the server's WriteTimeout could cut off the
 // result page, and the user would not learn what was changed.
-func answerLater(w http.ResponseWriter) {
+func extendWriteDeadline(w http.ResponseWriter) {
 	// The error is ignored, because some ResponseWriters do not support deadlines.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute))
 }
 
-// sure returns an error unless the form confirms a discard or a cancellation. The user must have
+// checkConfirmed returns an error unless the form confirms a discard or a cancellation. The user must have
 // typed the message count if it exceeds typedAbove or if counting was incomplete.
-func sure(form url.Values) error {
+func checkConfirmed(form url.Values) error {
 	n, err := strconv.Atoi(form.Get("count"))
 	if err != nil {
 		return errors.New("this action requires confirmation; use the button below")
@@ -157,11 +157,11 @@ func sure(form url.Values) error {
 	return nil
 }
 
-// did is the result of one request.
-type did struct {
+// changeResult is the result of one request.
+type changeResult struct {
 	outboxstore.Changed
 	ids  []string // the IDs of the first messages, for the log
-	next place    // where to continue, if the request reached a limit
+	next cursor   // where to continue, if the request reached a limit
 	// seen holds the unfinished messages that the action has reached. A retried message that fails
 	// again gets a later due time, so the scan can reach it twice.
 	seen map[int64]bool
@@ -170,9 +170,9 @@ type did struct {
 	inspected int      // the messages read so far to write those sentences
 }
 
-// carryOut applies the action in chunks of up to 1,000 messages. An action on all matching messages
+// applyOrder applies the action in chunks of up to 1,000 messages. An action on all matching messages
 // stops after changeTime, or when s reaches a limit.
-func (c *console) carryOut(ctx context.Context, o order, s *searcher) (did, error) {
+func (c *console) applyOrder(ctx context.Context, o order, s *searcher) (changeResult, error) {
 	if len(o.Seqs) > 0 {
 		return c.applyToSelected(ctx, o)
 	}
@@ -180,34 +180,34 @@ func (c *console) carryOut(ctx context.Context, o order, s *searcher) (did, erro
 }
 
 // applyToSelected applies the action to the messages that the user has selected by number.
-func (c *console) applyToSelected(ctx context.Context, o order) (all did, err error) {
+func (c *console) applyToSelected(ctx context.Context, o order) (all changeResult, err error) {
 	// The stores report only a count. To tell which messages were not changed, the first messages are
 	// read before the action, and compared afterward.
 	seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
-	seqs = seqs[:min(len(seqs), inspected)]
-	before, err := o.box.rows(ctx, seqs)
+	seqs = seqs[:min(len(seqs), maxInspected)]
+	before, err := o.box.readRows(ctx, seqs)
 	if err != nil {
 		return all, err
 	}
-	all.name(o.applicable(before))
+	all.addIDs(o.applicable(before))
 
 	if o.Name == "cancel" {
 		err = c.cancelEach(ctx, o.box, &all, o.Seqs)
 		return all, err
 	}
 
-	all.Changed, err = o.do(ctx, o.Seqs...)
+	all.Changed, err = o.apply(ctx, o.Seqs...)
 	if err != nil {
 		return all, err
 	}
 
-	c.explain(ctx, o, &all, seqs, before, all.Changed)
+	c.explainUnchanged(ctx, o, &all, seqs, before, all.Changed)
 	return all, nil
 }
 
 // applyToMatching scans the order's list, and applies the action to the confirmed messages that match
 // the filter. If it stops at a limit, the result has the cursor at which to continue.
-func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (all did, err error) {
+func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (all changeResult, err error) {
 	deadline := time.Now().Add(changeTime)
 	chunkSize := outboxstore.MaxPage
 	if o.Name == "cancel" {
@@ -215,7 +215,7 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 	}
 
 	all.seen = map[int64]bool{}
-	err = c.walk(ctx, o.box, o.source(s), o.settled(), s, func(found []row, end place) (bool, error) {
+	err = c.walk(ctx, o.box, o.listToScan(s), o.settled(), s, func(found []row, end cursor) (bool, error) {
 		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
 		for len(rest) > 0 {
 			chunk := rest[:min(len(rest), chunkSize)]
@@ -223,7 +223,7 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 
 			rows, skipped := o.withoutReused(chunk)
 			all.Skipped += skipped
-			all.name(rows)
+			all.addIDs(rows)
 
 			seqs := make([]int64, len(rows))
 			for i, r := range rows {
@@ -238,7 +238,7 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 			}
 
 			if len(rest) > 0 && time.Now().After(deadline) {
-				all.next = chunk[len(chunk)-1].place()
+				all.next = chunk[len(chunk)-1].cursor()
 				return false, nil
 			}
 		}
@@ -247,7 +247,7 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 		return time.Now().Before(deadline), nil
 	})
 	if err != nil {
-		all.next = place{} // the result page offers no Continue button after an error
+		all.next = cursor{} // the result page offers no Continue button after an error
 		return all, err
 	}
 
@@ -256,25 +256,25 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 
 // applyChunk applies the action to the messages seqs, whose rows are before, and adds the result to
 // all.
-func (c *console) applyChunk(ctx context.Context, o order, all *did, seqs []int64, before []row) error {
+func (c *console) applyChunk(ctx context.Context, o order, all *changeResult, seqs []int64, before []row) error {
 	if o.Name == "cancel" {
 		return c.cancelEach(ctx, o.box, all, seqs)
 	}
 
 	// The counts include the changes that the store committed before an error.
-	changed, err := o.do(ctx, seqs...)
+	changed, err := o.apply(ctx, seqs...)
 	all.Asked += changed.Asked
 	all.Changed.Changed += changed.Changed
 	if err != nil {
 		return err
 	}
 
-	c.explain(ctx, o, all, seqs, before, changed)
+	c.explainUnchanged(ctx, o, all, seqs, before, changed)
 	return nil
 }
 
-func (d *did) name(rows []row) {
-	for _, r := range rows[:min(len(rows), named-len(d.ids))] {
+func (d *changeResult) addIDs(rows []row) {
+	for _, r := range rows[:min(len(rows), maxLoggedIDs-len(d.ids))] {
 		d.ids = append(d.ids, r.MessageID)
 	}
 }

@@ -12,9 +12,9 @@ const (
 	chartHeight = 24
 )
 
-// line returns the points attribute of an SVG polyline, or "" if there are fewer than two points or
+// polylinePoints returns the points attribute of an SVG polyline, or "" if there are fewer than two points or
 // all values are 0.
-func line(points []point, now time.Time, value func(point) float64) string {
+func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) float64) string {
 	top := 0.0
 	for _, p := range points {
 		top = max(top, value(p))
@@ -35,5 +35,5 @@ func line(points []point, now time.Time, value func(point) float64) string {
 	return strings.TrimSpace(out.String())
 }
 
-func depthOf(p point) float64  { return float64(p.depth) }
-func oldestOf(p point) float64 { return p.oldest.Truncate(time.Second).Seconds() }
+func depthOf(p chartPoint) float64  { return float64(p.depth) }
+func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }

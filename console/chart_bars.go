@@ -17,14 +17,14 @@ const (
 	maxBars    = 24 // more would be too narrow to read
 )
 
-// bars holds the SVG paths of an activity chart. Position and shape distinguish the kinds: processed
+// barChart holds the SVG paths of an activity chart. Position and shape distinguish the kinds: processed
 // messages are bars above the axis, failures are bars below it, and dead messages are crosses.
-type bars struct {
+type barChart struct {
 	Processed, Failed, Dead string
 	Peak                    int64 // the largest count of a period
 }
 
-func barsOf(periods []activity.Counts) (b bars) {
+func barChartOf(periods []activity.Counts) (b barChart) {
 	for _, counts := range periods {
 		b.Peak = max(b.Peak, counts[activity.Processed], counts[activity.Failed])
 	}

@@ -13,36 +13,36 @@ const (
 	// countTime is how long the confirmation page counts dead messages. It counts for longer if it
 	// has not yet found a match.
 	countTime = 150 * time.Millisecond
-	// shown is the number of sample messages on the confirmation page.
-	shown = 5
+	// sampleSize is the number of sample messages on the confirmation page.
+	sampleSize = 5
 	// maxListed ends the listing of numbers, so that the form typically has less than the 1 MiB that
 	// many proxies allow.
 	maxListed = 500_000
 )
 
-// tally describes the messages that an order applies to.
-type tally struct {
-	n     int
-	first []row // a sample
+// orderCount describes the messages that an order applies to.
+type orderCount struct {
+	n      int
+	sample []row // a sample
 	// reused is the number of "reused-" rows that a replay includes if they are selected by number,
 	// and otherwise skips.
 	reused int
-	next   place // where counting stopped, if more messages may match
+	next   cursor // where counting stopped, if more messages may match
 
-	listed numbers // see order.listed; nil for a selection
-	rest   place   // where listing stopped, if before the end
+	listed numberSet // see order.listed; nil for a selection
+	rest   cursor    // where listing stopped, if before the end
 }
 
-func (t *tally) add(rows []row) {
+func (t *orderCount) add(rows []row) {
 	t.n += len(rows)
-	t.first = append(t.first, rows[:min(len(rows), shown-len(t.first))]...)
+	t.sample = append(t.sample, rows[:min(len(rows), sampleSize-len(t.sample))]...)
 }
 
 // count describes the messages that o applies to now. It applies its own time limits.
 //
 // No column records when an unfinished message entered a list, so count lists their numbers beyond
 // the limits of counting. A dead list is ordered by that time, so its newest numbers suffice.
-func (c *console) count(ctx context.Context, o order, s *searcher) (tally, error) {
+func (c *console) count(ctx context.Context, o order, s *searcher) (orderCount, error) {
 	switch {
 	case len(o.Seqs) > 0:
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
@@ -57,9 +57,9 @@ func (c *console) count(ctx context.Context, o order, s *searcher) (tally, error
 
 // countByListing counts unfinished messages without a search. All their numbers must be listed
 // anyway, so that list gives the count.
-func (c *console) countByListing(ctx context.Context, o order) (all tally, err error) {
+func (c *console) countByListing(ctx context.Context, o order) (all orderCount, err error) {
 	all.rest = o.countFrom
-	err = c.listRest(ctx, o, o.source(nil), &all, all.add)
+	err = c.listRest(ctx, o, o.listToScan(nil), &all, all.add)
 
 	all.n = len(all.listed) // a scan can find a message twice, so the number of rows may be higher
 	if all.n == 0 {
@@ -71,7 +71,7 @@ func (c *console) countByListing(ctx context.Context, o order) (all tally, err e
 
 // countUpToLimit counts dead messages or the matches of a search, until it reaches a limit of count
 // or time.
-func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all tally, err error) {
+func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all orderCount, err error) {
 	counting, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
@@ -84,7 +84,7 @@ func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all
 	all.reused = o.reusedEarlier
 
 	var seqs []int64
-	err = c.walk(counting, o.box, t, f, s, func(found []row, end place) (bool, error) {
+	err = c.walk(counting, o.box, t, f, s, func(found []row, end cursor) (bool, error) {
 		rows, skipped := o.withoutReused(o.taken(found))
 		all.add(rows)
 		seqs = appendNumbers(seqs, rows)
@@ -93,7 +93,7 @@ func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all
 
 		// A search has its own time limit.
 		hasTime := all.n == 0 || s != nil || time.Since(began) < countTime
-		return all.n < counted && hasTime, nil
+		return all.n < maxCounted && hasTime, nil
 	})
 
 	more := !all.next.isZero()
@@ -102,7 +102,7 @@ func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all
 		return all, err
 	}
 
-	all.listed = numbersOf(seqs)
+	all.listed = numberSetOf(seqs)
 	all.rest = all.next
 	if all.n == 0 || !more || o.Dead() {
 		return all, nil
@@ -115,7 +115,7 @@ func (c *console) countUpToLimit(ctx context.Context, o order, s *searcher) (all
 
 // listRest adds the numbers that follow all.rest in the list t to all.listed, and passes their rows to
 // the callback. It ignores the search. A timeout is an error only if there is no progress to report.
-func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each func([]row)) error {
+func (c *console) listRest(ctx context.Context, o order, t tab, all *orderCount, each func([]row)) error {
 	ctx, cancel := context.WithTimeout(ctx, max(changeTime, c.cfg.Timeout))
 	defer cancel()
 
@@ -123,7 +123,7 @@ func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each
 	seqs := []int64(all.listed)
 	f.after = all.rest
 
-	err := c.walk(ctx, o.box, t, f, nil, func(found []row, end place) (bool, error) {
+	err := c.walk(ctx, o.box, t, f, nil, func(found []row, end cursor) (bool, error) {
 		rows := o.taken(found)
 		each(rows)
 		seqs = appendNumbers(seqs, rows)
@@ -131,7 +131,7 @@ func (c *console) listRest(ctx context.Context, o order, t tab, all *tally, each
 		return len(seqs) < maxListed, nil
 	})
 
-	all.listed = numbersOf(seqs)
+	all.listed = numberSetOf(seqs)
 
 	progressed := len(seqs) > 0 || all.rest != f.after
 	if timedOut(ctx, err) && progressed {
@@ -149,20 +149,20 @@ func appendNumbers(seqs []int64, rows []row) []int64 {
 }
 
 // countSelected describes the messages that the user has selected by number.
-func (o order) countSelected(ctx context.Context) (all tally, err error) {
+func (o order) countSelected(ctx context.Context) (all orderCount, err error) {
 	seqs := o.Seqs
 	if o.Name != "replay" { // a replay must find every "reused-" row
-		seqs = seqs[:min(len(seqs), shown)]
+		seqs = seqs[:min(len(seqs), sampleSize)]
 	}
 
-	rows, err := o.box.rows(ctx, seqs)
+	rows, err := o.box.readRows(ctx, seqs)
 	if err != nil {
 		return all, err
 	}
 
 	rows = o.applicable(rows)
 	all.add(rows)
-	if len(o.Seqs) > shown { // only a selection that fits the sample is counted by its current states
+	if len(o.Seqs) > sampleSize { // only a selection that fits the sample is counted by its current states
 		all.n = len(o.Seqs)
 	}
 	all.reused = o.reusedIn(rows...)
@@ -170,46 +170,46 @@ func (o order) countSelected(ctx context.Context) (all tally, err error) {
 	return all, nil
 }
 
-// confirm serves the confirmation page of an action.
-func (c *console) confirm(w http.ResponseWriter, r *http.Request, a Access) {
+// serveConfirm serves the confirmation page of an action.
+func (c *console) serveConfirm(w http.ResponseWriter, r *http.Request, a Access) {
 	o, err := c.parseOrder(r.URL.Query())
 	if err != nil {
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
 		return
 	}
 	if !o.allows(a) {
-		c.forbid(w, r, a, "")
+		c.writeForbidden(w, r, a, "")
 		return
 	}
 
-	c.question(w, r, a, o, nil)
+	c.writeConfirmation(w, r, a, o, nil)
 }
 
-// question renders the confirmation page, with the number of affected messages and a sample. If
+// writeConfirmation renders the confirmation page, with the number of affected messages and a sample. If
 // fault is not nil, the page shows it as the reason why the previous confirmation was rejected.
-func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o order, fault error) {
-	answerLater(w)
+func (c *console) writeConfirmation(w http.ResponseWriter, r *http.Request, a Access, o order, fault error) {
+	extendWriteDeadline(w)
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
 
 	// A rejected confirmation is counted again, so drop the numbers that its form had.
 	o.listed = nil
-	o.rest = place{}
+	o.rest = cursor{}
 
 	// The action will skip the messages that get a number after this point.
 	if o.Last == 0 && len(o.Seqs) == 0 {
-		last, err := o.box.last(ctx)
+		last, err := o.box.lastNumber(ctx)
 		if err != nil {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 		o.Last = last
 	}
 
-	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, shown)
+	s := newSearcher(c, o.box, o.filter, c.cfg.Timeout/2, sampleSize)
 	all, err := c.count(r.Context(), o, s)
 	if err != nil {
-		c.failed(ctx, w, r, a, err)
+		c.writeQueryError(ctx, w, r, a, err)
 		return
 	}
 
@@ -217,9 +217,9 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	defer cancel()
 
 	t, _ := tabOf(o.box, o.state)
-	cut, err := c.cut(ctx, o.box, t, o.filter)
+	cut, err := c.listMayBeCut(ctx, o.box, t, o.filter)
 	if err != nil {
-		c.failed(ctx, w, r, a, err)
+		c.writeQueryError(ctx, w, r, a, err)
 		return
 	}
 
@@ -233,20 +233,20 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	case len(o.Seqs) == 0: // restrict the action to the messages that are in the list now
 		o.listed = all.listed
 		o.rest = all.rest
-	case all.n == len(all.first): // omit the selected messages that the page does not count
-		o.Seqs = appendNumbers(nil, all.first)
+	case all.n == len(all.sample): // omit the selected messages that the page does not count
+		o.Seqs = appendNumbers(nil, all.sample)
 	}
 
 	var previews map[int64]preview
 	if s != nil { // show why the messages match
-		heads, unread := c.heads(ctx, o.box, all.first, a)
-		previews = c.previews(ctx, heads, unread)
+		sources, readErr := c.readPreviewSources(ctx, o.box, all.sample, a)
+		previews = c.buildPreviews(ctx, sources, readErr)
 	}
 
 	// If the action applies to none of the selected messages, the page gives the reason for each.
-	var none did
+	var none changeResult
 	if all.n == 0 {
-		c.explain(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
+		c.explainUnchanged(ctx, o, &none, o.Seqs, nil, outboxstore.Changed{Asked: len(o.Seqs)})
 	}
 
 	status := http.StatusOK
@@ -255,14 +255,14 @@ func (c *console) question(w http.ResponseWriter, r *http.Request, a Access, o o
 	}
 
 	// If the page shows every match, the action takes their numbers instead of searching again.
-	byNumber := s != nil && len(o.Seqs) == 0 && !more && all.n == len(all.first)
+	byNumber := s != nil && len(o.Seqs) == 0 && !more && all.n == len(all.sample)
 
-	c.write(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
+	c.render(w, r, a, status, "confirm", o.Phrase("messages"), map[string]any{
 		"Order":     o,
 		"Count":     all.n,
 		"More":      more,
-		"First":     all.first,
-		"Typed":     o.Loses && (all.n > typedAbove || more),
+		"First":     all.sample,
+		"Typed":     o.Destructive && (all.n > typedAbove || more),
 		"Fault":     fault,
 		"Tab":       t,
 		"Cut":       cut && len(o.Seqs) == 0,

@@ -110,13 +110,13 @@ func isHTTPURL(text string) bool {
 
 // console serves the HTTP requests.
 type console struct {
-	cfg    Config
-	in     *box // nil without an inbox
-	out    *box
-	pace   pace
-	sample *sampler
-	pauses *pausesCache
-	checks *outboxChecks // nil without an outbox
+	cfg          Config
+	in           *box // nil without an inbox
+	out          *box
+	pace         pace
+	sampler      *sampler
+	pauses       *pausesCache
+	outboxChecks *outboxChecks // nil without an outbox
 
 	rowSecurity *rowSecurityCache
 }
@@ -153,29 +153,29 @@ func New(cfg Config) (http.Handler, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.checks = newOutboxChecks(cfg.Outbox.UnitOfWork())
+		c.outboxChecks = newOutboxChecks(cfg.Outbox.UnitOfWork())
 	}
 
 	c.pace = paceOf(c.in, c.out)
-	groupAll := func(ctx context.Context) (failures, error) { return c.group(ctx, filter{}) }
-	c.sample = newSampler(c.pace, c.overview, groupAll)
+	groupAll := func(ctx context.Context) (failureGroups, error) { return c.readFailures(ctx, filter{}) }
+	c.sampler = newSampler(c.pace, c.readCounts, groupAll)
 
 	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
 }
 
 func (c *console) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", c.asked(see, c.now))
-	mux.Handle("GET /failures", c.asked(see, c.failures))
-	mux.Handle("GET /find", c.asked(see, c.find))
-	mux.Handle("GET /confirm", c.asked(see, c.confirm))
-	mux.Handle("POST /change", c.asked(see, c.change)) // change checks the action's permission
-	mux.Handle("GET /erase", c.asked(erase, c.eraseForm))
-	mux.Handle("POST /erase/dry-run", c.asked(erase, c.eraseDryRun))
-	mux.Handle("POST /erase", c.asked(erase, c.erase))
+	mux.Handle("GET /{$}", c.requirePermission(maySee, c.serveOverview))
+	mux.Handle("GET /failures", c.requirePermission(maySee, c.serveFailures))
+	mux.Handle("GET /find", c.requirePermission(maySee, c.serveFind))
+	mux.Handle("GET /confirm", c.requirePermission(maySee, c.serveConfirm))
+	mux.Handle("POST /change", c.requirePermission(maySee, c.serveChange)) // change checks the action's permission
+	mux.Handle("GET /erase", c.requirePermission(mayErase, c.serveEraseForm))
+	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.serveEraseDryRun))
+	mux.Handle("POST /erase", c.requirePermission(mayErase, c.serveErase))
 
 	if c.in != nil {
-		mux.Handle("GET /inbox/pause", c.asked(replay, c.pauseForm))
+		mux.Handle("GET /inbox/pause", c.requirePermission(mayReplay, c.servePauseForm))
 	}
 
 	for _, b := range []*box{c.in, c.out} {
@@ -183,14 +183,14 @@ func (c *console) handler() http.Handler {
 			continue
 		}
 
-		mux.Handle("GET /"+b.name, c.asked(see, c.list(b)))
-		mux.Handle("GET /"+b.name+"/{seq}", c.asked(see, c.message(b)))
-		mux.Handle("GET /"+b.name+"/{seq}/payload", c.asked(payloads, c.payload(b)))
-		mux.Handle("GET /"+b.name+"/{seq}/edit", c.asked(see, c.editReloaded(b)))
-		mux.Handle("POST /"+b.name+"/{seq}/edit", c.asked(edit, c.edit(b)))
-		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.asked(replay, c.reschedule(b)))
-		mux.Handle("POST /"+b.name+"/pause", c.asked(replay, c.pause(b)))
-		mux.Handle("POST /"+b.name+"/resume", c.asked(replay, c.resume(b)))
+		mux.Handle("GET /"+b.name, c.requirePermission(maySee, c.listHandler(b)))
+		mux.Handle("GET /"+b.name+"/{seq}", c.requirePermission(maySee, c.messageHandler(b)))
+		mux.Handle("GET /"+b.name+"/{seq}/payload", c.requirePermission(maySeePayloads, c.downloadHandler(b)))
+		mux.Handle("GET /"+b.name+"/{seq}/edit", c.requirePermission(maySee, c.editReloadHandler(b)))
+		mux.Handle("POST /"+b.name+"/{seq}/edit", c.requirePermission(mayEdit, c.editHandler(b)))
+		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.requirePermission(mayReplay, c.rescheduleHandler(b)))
+		mux.Handle("POST /"+b.name+"/pause", c.requirePermission(mayReplay, c.pauseHandler(b)))
+		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.resumeHandler(b)))
 	}
 
 	assets, _ := fs.Sub(embedded, "assets") // cannot fail: the directory is embedded above
@@ -201,19 +201,19 @@ func (c *console) handler() http.Handler {
 		})
 	}
 
-	mux.Handle("GET /", c.asked(see, func(w http.ResponseWriter, r *http.Request, a Access) {
-		c.refuse(w, r, a, http.StatusNotFound, "Page not found", "")
+	mux.Handle("GET /", c.requirePermission(maySee, func(w http.ResponseWriter, r *http.Request, a Access) {
+		c.writeError(w, r, a, http.StatusNotFound, "Page not found", "")
 	}))
-	return urllimit.Handler(guarded(http.NewCrossOriginProtection().Handler(mux)))
+	return urllimit.Handler(withProtections(http.NewCrossOriginProtection().Handler(mux)))
 }
 
 // maxForm limits the size of a request body. It leaves room for an edited payload and the other
 // form fields.
 const maxForm = 4 << 20
 
-// guarded sets the security headers, disables caching and limits the request body. It also
+// withProtections sets the security headers, disables caching and limits the request body. It also
 // normalizes the path that remains after http.StripPrefix.
-func guarded(next http.Handler) http.Handler {
+func withProtections(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := w.Header()
 		header.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")

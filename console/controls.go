@@ -30,7 +30,7 @@ func (c *console) controls(b *box) controls {
 
 // audit logs a change, which may have failed with err, and invalidates the caches.
 func (c *console) audit(a Access, action string, b *box, fields watermill.LogFields, err error) {
-	c.sample.forget()
+	c.sampler.invalidate()
 	fields = fields.Add(watermill.LogFields{"user": a.User, "action": action, "box": b.name})
 	if err != nil {
 		logChangeFailed.Log(c.cfg.Logger, err, fields)
@@ -49,9 +49,9 @@ func (c *console) auditOne(a Access, action string, b *box, fields watermill.Log
 	c.audit(a, action, b, fields, err)
 }
 
-// problem returns the HTTP status and the explanation for a change that failed with err. The page
+// describeChangeError returns the HTTP status and the explanation for a change that failed with err. The page
 // shows only errors that contain a remedy and no message data.
-func problem(err error) (status int, why string) {
+func describeChangeError(err error) (status int, why string) {
 	switch {
 	case errors.Is(err, errors.ErrUnsupported):
 		return http.StatusNotImplemented, "This action is not available: " + err.Error() + "."
@@ -67,12 +67,12 @@ type outcome struct {
 	Back, Label  string // the relative URL and the text of the link
 }
 
-// report responds with the result of a change, or with its error.
-func (c *console) report(w http.ResponseWriter, r *http.Request, a Access, title string, result outcome, err error) {
+// writeOutcome responds with the result of a change, or with its error.
+func (c *console) writeOutcome(w http.ResponseWriter, r *http.Request, a Access, title string, result outcome, err error) {
 	if err != nil {
-		status, why := problem(err)
-		c.refuse(w, r, a, status, title, why)
+		status, why := describeChangeError(err)
+		c.writeError(w, r, a, status, title, why)
 		return
 	}
-	c.show(w, r, a, "outcome", title, map[string]any{"Outcome": result})
+	c.writePage(w, r, a, "outcome", title, map[string]any{"Outcome": result})
 }

@@ -12,49 +12,49 @@ const countsWait = 100 * time.Millisecond
 // tabCounts returns the counts for the tabs of b, by state. It omits the counts that are not cached
 // by the deadline. It returns none if f has a filter other than the consumer, because the sampler
 // counts only by consumer. The Processed and Published tabs have no count.
-func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]number {
+func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]limitedCount {
 	consumer := f.Consumer
 	f.Consumer = ""
 
-	if f.Narrow() {
+	if f.HasConditions() {
 		return nil
 	}
 
 	select {
-	case err := <-aside(func() error { return c.refreshCounts(ctx) }):
+	case err := <-runInBackground(func() error { return c.refreshCounts(ctx) }):
 		if err != nil { // the overview reports it
 			return nil
 		}
 	case <-time.After(time.Until(deadline)):
 	}
 
-	known, _ := c.sample.known()
+	known, _ := c.sampler.cached()
 	expiry := 2 * c.pace.tabFailures // older counts are not shown
 	if time.Since(known.at) > expiry {
 		return nil
 	}
 
 	// The extra entry carries the limits of the failure groups if the consumer is unknown.
-	all := known.standings
-	if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == consumer }) {
-		all = append(slices.Clip(all), standing{Consumer: consumer})
+	all := known.counts
+	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == consumer }) {
+		all = append(slices.Clip(all), messageCounts{Consumer: consumer})
 	}
 
-	var sum standing
+	var sum messageCounts
 	for _, s := range withFailures(all, known.failures, true) {
 		if c.countsBelongTo(s, b, consumer) {
-			sum.Waiting = sum.Waiting.plus(s.Waiting)
+			sum.Pending = sum.Pending.plus(s.Pending)
 			sum.Scheduled = sum.Scheduled.plus(s.Scheduled)
 			sum.Running = sum.Running.plus(s.Running)
 			sum.Dead = sum.Dead.plus(s.Dead)
-			sum.Failing = sum.Failing.plus(s.Failing)
+			sum.Retrying = sum.Retrying.plus(s.Retrying)
 		}
 	}
 
-	counts := map[string]number{"pending": sum.Waiting, "scheduled": sum.Scheduled, "running": sum.Running}
-	if time.Since(known.grouped) <= expiry {
+	counts := map[string]limitedCount{"pending": sum.Pending, "scheduled": sum.Scheduled, "running": sum.Running}
+	if time.Since(known.groupedAt) <= expiry {
 		counts["dead"] = sum.Dead
-		counts["retrying"] = sum.Failing
+		counts["retrying"] = sum.Retrying
 	}
 
 	return counts
@@ -67,21 +67,21 @@ func (c *console) refreshCounts(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.cfg.Timeout)
 	defer cancel()
 
-	known, err := c.sample.now(ctx, c.pace.tabCounts)
+	known, err := c.sampler.current(ctx, c.pace.tabCounts)
 	if err != nil {
 		return err
 	}
-	if time.Since(known.grouped) < c.pace.tabFailures {
+	if time.Since(known.groupedAt) < c.pace.tabFailures {
 		return nil
 	}
 
-	_, err = c.sample.grouped(ctx, c.pace.failures)
+	_, err = c.sampler.currentFailures(ctx, c.pace.failures)
 	return err
 }
 
 // countsBelongTo reports whether s counts messages of b and of consumer. An empty consumer selects
 // all of them.
-func (c *console) countsBelongTo(s standing, b *box, consumer string) bool {
+func (c *console) countsBelongTo(s messageCounts, b *box, consumer string) bool {
 	ofOutbox := s.Consumer == ""
 	sameBox := ofOutbox == (b == c.out)
 
@@ -90,9 +90,9 @@ func (c *console) countsBelongTo(s standing, b *box, consumer string) bool {
 
 // reconciled corrects a cached count with the first page of its list, so that the two never
 // contradict each other. whole reports that the page has every message of the list.
-func (n number) reconciled(rows int, whole bool) number {
+func (n limitedCount) reconciled(rows int, whole bool) limitedCount {
 	if whole || n.N < int64(rows) {
-		return number{N: int64(rows), More: !whole}
+		return limitedCount{N: int64(rows), More: !whole}
 	}
 	return n
 }

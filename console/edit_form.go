@@ -18,14 +18,14 @@ type editForm struct {
 }
 
 // editForm returns the form with the stored content of d.
-func (c *console) editForm(d detail) editForm {
+func (c *console) editForm(d messageDetail) editForm {
 	form := editForm{URL: editURL(d)}
-	if m := limitMetadata(metadata(d.Metadata)); m.Omitted == 0 { // saving a part would delete the rest
+	if m := limitMetadata(decodeMetadata(d.Metadata)); m.Omitted == 0 { // saving a part would delete the rest
 		form.Metadata = asJSON(m.Entries)
 		form.MetadataEditable = true
 	}
 
-	if payload := string(d.Payload); c.cfg.Payload == nil && editable(payload) {
+	if payload := string(d.Payload); c.cfg.Payload == nil && isEditable(payload) {
 		form.Payload = payload
 		form.Editable = true
 		form.JSON = jsonedit.Applies(d.Payload)
@@ -34,20 +34,20 @@ func (c *console) editForm(d detail) editForm {
 	return form
 }
 
-// forced reports whether the user chose to skip the JSON check.
-func forced(r *http.Request) bool { return r.PostForm.Get("force") == "1" }
+// skipsJSONCheck reports whether the user chose to skip the JSON check.
+func skipsJSONCheck(r *http.Request) bool { return r.PostForm.Get("force") == "1" }
 
 // rejectEdit responds to an invalid edit. It shows the form again with the submitted text, so that
 // the user's changes are not lost.
-func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d detail, problem error) {
+func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, d messageDetail, problem error) {
 	const title = "Nothing was changed."
 	if d.State != "dead" {
-		c.refuse(w, r, a, http.StatusBadRequest, title, problem.Error())
+		c.writeError(w, r, a, http.StatusBadRequest, title, problem.Error())
 		return
 	}
 
 	form := c.editForm(d)
-	form.Force = forced(r)
+	form.Force = skipsJSONCheck(r)
 
 	if r.PostForm.Has("payload") {
 		form.Payload = r.PostForm.Get("payload")
@@ -56,7 +56,7 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 		form.Metadata = r.PostForm.Get("metadata")
 	}
 
-	c.write(w, r, a, http.StatusBadRequest, "message", title, map[string]any{
+	c.render(w, r, a, http.StatusBadRequest, "message", title, map[string]any{
 		"Box":     b.name,
 		"Message": d,
 		"Form":    form,

@@ -15,7 +15,7 @@ import (
 // exists. The form's URL therefore identifies the message too, as the URL of its page does.
 
 // editURL returns the relative URL to which the edit form of d is submitted.
-func editURL(d detail) template.URL {
+func editURL(d messageDetail) template.URL {
 	// Only other programs store longer names, and these must not make the form's URL too long to submit.
 	const maxIdentity = 4 << 10
 	page, identity, _ := strings.Cut(string(d.URL()), "?")
@@ -25,36 +25,36 @@ func editURL(d detail) template.URL {
 	return template.URL(page + "/edit?" + identity)
 }
 
-// editReloaded returns the handler that redirects a GET request for an edit's URL to the message's
+// editReloadHandler returns the handler that redirects a GET request for an edit's URL to the message's
 // page. The script turns a reload of the result into such a request.
-func (c *console) editReloaded(b *box) func(http.ResponseWriter, *http.Request, Access) {
+func (c *console) editReloadHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
-		seq, err := numbered(r)
+		seq, err := parseMessageNumber(r)
 		if err != nil {
-			c.failed(r.Context(), w, r, a, err)
+			c.writeQueryError(r.Context(), w, r, a, err)
 			return
 		}
-		page := fmt.Sprintf("%s%s/%d?%s", root(r), b.name, seq, r.URL.Query().Encode())
+		page := fmt.Sprintf("%s%s/%d?%s", rootURL(r), b.name, seq, r.URL.Query().Encode())
 		w.Header().Set("Location", strings.TrimSuffix(page, "?")) // http.Redirect would drop the path prefix
 		w.WriteHeader(http.StatusFound)
 	}
 }
 
-// identified reports whether the URL of r has a message ID.
-func identified(r *http.Request) bool { return r.URL.Query().Get("id") != "" }
+// hasMessageID reports whether the URL of r has a message ID.
+func hasMessageID(r *http.Request) bool { return r.URL.Query().Get("id") != "" }
 
-// gone reports whether the number seq no longer exists.
-func (c *console) gone(ctx context.Context, b *box, seq int64) bool {
+// isGone reports whether the number seq no longer exists.
+func (c *console) isGone(ctx context.Context, b *box, seq int64) bool {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
-	_, err := b.one(ctx, seq, withoutPayload)
-	return errors.Is(err, errNoRow)
+	_, err := b.readMessage(ctx, seq, withoutPayload)
+	return errors.Is(err, errMessageNotFound)
 }
 
-// editOutdated responds to an edit of a number that no longer exists with the message's current state.
+// writeOutdatedEdit responds to an edit of a number that no longer exists with the message's current state.
 // It does not redirect: the form may be stale instead of resubmitted, and then the user must learn
 // that the edit was not saved.
-func (c *console) editOutdated(w http.ResponseWriter, r *http.Request, a Access, b *box, status int) {
+func (c *console) writeOutdatedEdit(w http.ResponseWriter, r *http.Request, a Access, b *box, status int) {
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
 
@@ -62,14 +62,14 @@ func (c *console) editOutdated(w http.ResponseWriter, r *http.Request, a Access,
 	var found []inbox.Finding
 	if l.Validate() == nil {
 		var err error
-		found, err = c.findings(ctx, l)
+		found, err = c.readFindings(ctx, l)
 		if err != nil {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 	}
 
-	c.write(w, r, a, status, "edited", "Edit a message", map[string]any{
+	c.render(w, r, a, status, "edited", "Edit a message", map[string]any{
 		"Box":      b.name,
 		"Outdated": true,
 		"Message":  l,

@@ -27,10 +27,10 @@ type erasure struct{ inbox.Erasure }
 
 // erasureOf returns the selection of message d, which includes its originals. It excludes the
 // messages of other consumers and topics with the same ID.
-func erasureOf(d detail) erasure {
+func erasureOf(d messageDetail) erasure {
 	e := inbox.Erasure{MessageID: d.MessageID, Consumer: d.Consumer()}
 	if e.Consumer == "" {
-		e.Topic, _, _, _ = d.asWas()
+		e.Topic, _, _, _ = d.decodeOriginal()
 	}
 
 	// The form repeats these fields. A truncated field is still too long to be a valid selection.
@@ -60,7 +60,7 @@ func (e erasure) validate() error {
 	case e.MessageID == "" && e.Tenant == "":
 		return errors.New("enter a message ID or a tenant")
 	case e.Consumer != "" && e.Topic != "":
-		return errForm
+		return errInvalidForm
 	}
 
 	for _, field := range []struct{ name, value string }{
@@ -77,44 +77,44 @@ func (e erasure) validate() error {
 	return nil
 }
 
-// erased is the result of an erasure or a dry run in one box.
-type erased struct {
+// boxErasure is the result of an erasure or a dry run in one box.
+type boxErasure struct {
 	inbox.EraseResult
 	Box, Problem string
 }
 
-// erasures holds the results of all selected boxes.
-type erasures struct {
+// erasureResults holds the results of all selected boxes.
+type erasureResults struct {
 	erasing.Result
-	Boxes  []erased
+	Boxes  []boxErasure
 	status int // the HTTP status of the first error, or 0
 }
 
 // Failed reports whether the counts are incomplete.
-func (all erasures) Failed() bool { return all.status != 0 }
+func (all erasureResults) Failed() bool { return all.status != 0 }
 
 // FirstUnverified returns the unverified messages that the page lists.
-func (all erasures) FirstUnverified() []erasing.Message {
+func (all erasureResults) FirstUnverified() []erasing.Message {
 	const limit = 100
 	return all.Unverified[:min(limit, len(all.Unverified))]
 }
 
 // Empty reports whether nothing was found.
-func (all erasures) Empty() bool {
-	return !slices.ContainsFunc(all.Boxes, func(e erased) bool { return e.Messages+e.Canceled+e.Errors > 0 })
+func (all erasureResults) Empty() bool {
+	return !slices.ContainsFunc(all.Boxes, func(e boxErasure) bool { return e.Messages+e.Canceled+e.Errors > 0 })
 }
 
 // Unattributed returns the number of inbox messages that were skipped because their tenant is unknown.
-func (all erasures) Unattributed() int { return cmp.Or(all.Inbox, &erasing.Box{}).Unattributed }
+func (all erasureResults) Unattributed() int { return cmp.Or(all.Inbox, &erasing.Box{}).Unattributed }
 
-// eraseForm serves the page that asks for a message ID or a tenant. It runs no query.
-func (c *console) eraseForm(w http.ResponseWriter, r *http.Request, a Access) {
+// serveEraseForm serves the page that asks for a message ID or a tenant. It runs no query.
+func (c *console) serveEraseForm(w http.ResponseWriter, r *http.Request, a Access) {
 	c.showErasure(w, r, a, http.StatusOK, map[string]any{"Step": "form", "Erasure": parseErasure(r.URL.Query())})
 }
 
-// eraseDryRun counts the data that an erasure would remove, and asks for confirmation. It is a POST,
+// serveEraseDryRun counts the data that an erasure would remove, and asks for confirmation. It is a POST,
 // so that neither a link nor auto-refresh starts a scan.
-func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) {
+func (c *console) serveEraseDryRun(w http.ResponseWriter, r *http.Request, a Access) {
 	e, ok := c.readErasure(w, r, a)
 	if !ok {
 		return
@@ -142,10 +142,10 @@ func (c *console) eraseDryRun(w http.ResponseWriter, r *http.Request, a Access) 
 	c.showErasure(w, r, a, cmp.Or(all.status, http.StatusOK), map[string]any{"Step": step, "Erasure": e, "Result": all})
 }
 
-// erase runs a confirmed erasure. It selects the messages again, so it includes any that arrived
+// serveErase runs a confirmed erasure. It selects the messages again, so it includes any that arrived
 // after the dry run. An erased message's page has no payload or actions, but another replica can
 // show its error texts until its cache expires.
-func (c *console) erase(w http.ResponseWriter, r *http.Request, a Access) {
+func (c *console) serveErase(w http.ResponseWriter, r *http.Request, a Access) {
 	e, ok := c.readErasure(w, r, a)
 	if !ok {
 		return
@@ -186,7 +186,7 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 }
 
 // eraseAll runs an erasure or a dry run in the selected boxes, and logs the changes.
-func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasures) {
+func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasureResults) {
 	var in, out erasing.Store
 	if c.in != nil && e.Topic == "" {
 		in = c.cfg.Inbox
@@ -216,9 +216,9 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 			}, err)
 		}
 
-		one := erased{EraseResult: result, Box: b.name}
+		one := boxErasure{EraseResult: result, Box: b.name}
 		if err != nil {
-			status, why := problem(err)
+			status, why := describeChangeError(err)
 
 			// A dry run has changed nothing and has no audit line, so its database error is that of a query.
 			if e.DryRun && status == http.StatusServiceUnavailable {
@@ -239,7 +239,7 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 }
 
 func (c *console) showErasure(w http.ResponseWriter, r *http.Request, a Access, status int, data map[string]any) {
-	answerLater(w)
+	extendWriteDeadline(w)
 	data["Word"] = eraseWord
-	c.write(w, r, a, status, "erase", "Erase message data", data)
+	c.render(w, r, a, status, "erase", "Erase message data", data)
 }

@@ -9,30 +9,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
 )
 
-// groupedInRange is the most rows that each scan of groupRange reads. It is lower than the limit of
+// groupedInRange is the most rows that each scan of readFailuresInRange reads. It is lower than the limit of
 // FailureGroups, because the list statements cost more per row.
 const groupedInRange = 2_000
 
-// groupRange is like group, for a filter with a time range, which the stores' FailureGroups do not
+// readFailuresInRange is like group, for a filter with a time range, which the stores' FailureGroups do not
 // support. It uses the scans of the lists, so a group, its list and its actions agree on the range.
 // A group's first failure is then the earliest last failure among its messages.
-func (c *console) groupRange(ctx context.Context, f filter) (found failures, err error) {
+func (c *console) readFailuresInRange(ctx context.Context, f filter) (found failureGroups, err error) {
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {
-			found.in, err = c.groupScans(ctx, b, f, (*console).failing)
+			found.in, err = c.groupScans(ctx, b, f, (*console).scanFailureRecords)
 		} else if f.Consumer == "" {
-			found.out, err = c.groupScans(ctx, b, f, storedRetries("pending", notYetDue), storedRetries("pending", alreadyDue))
+			found.out, err = c.groupScans(ctx, b, f, scanStoredRetries("pending", notYetDue), scanStoredRetries("pending", alreadyDue))
 		}
 		return err
 	})
 	if err != nil {
-		return failures{}, err
+		return failureGroups{}, err
 	}
 
 	if c.out != nil && f.Consumer == "" {
 		found.out, err = c.withPublishErrors(ctx, found.out, f, groupedInRange)
 		if err != nil {
-			return failures{}, err
+			return failureGroups{}, err
 		}
 	}
 
@@ -40,10 +40,10 @@ func (c *console) groupRange(ctx context.Context, f filter) (found failures, err
 }
 
 // groupScans groups the dead messages of b and the messages that the scans in retrying find.
-func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...look) (found inbox.Failures, err error) {
-	f.after = place{}
+func (c *console) groupScans(ctx context.Context, b *box, f filter, retrying ...listScan) (found inbox.Failures, err error) {
+	f.after = cursor{}
 	var groups fingerprint.Groups
-	for i, scan := range slices.Concat([]look{finished("dead")}, retrying) {
+	for i, scan := range slices.Concat([]listScan{scanFinished("dead")}, retrying) {
 		rows, end, err := scan(c, ctx, b, f, groupedInRange)
 		if err != nil {
 			return found, err

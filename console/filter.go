@@ -22,22 +22,22 @@ type filter struct {
 
 	Search search.Query // requires Access.Payloads, and must not be logged
 
-	older  time.Duration
-	period timeRange
-	later  bool // the retrying list may skip the scan of due messages
-	after  place
+	older   time.Duration
+	period  timeRange
+	skipDue bool // the retrying list may skip the scan of due messages
+	after   cursor
 }
 
-// place is a pagination cursor. Rows are ordered by time and message number or, in lists without
+// cursor is a pagination cursor. Rows are ordered by time and message number or, in lists without
 // numbers, by time, consumer and message ID.
-type place struct {
+type cursor struct {
 	at           time.Time
 	seq          int64
 	consumer, id string
 	part         int // the scan to continue, if the list is a chain
 }
 
-var errForm = errors.New("the URL or form has an invalid parameter; start again from the list")
+var errInvalidForm = errors.New("the URL or form has an invalid parameter; start again from the list")
 
 // parseFilter parses the query parameters of a filter. Ages in From and To are relative to now.
 func parseFilter(v url.Values, now time.Time) (f filter, err error) {
@@ -96,9 +96,9 @@ func parseFilter(v url.Values, now time.Time) (f filter, err error) {
 	}
 
 	if after := v.Get("after"); after != "" {
-		f.after, err = parsePlace(after)
+		f.after, err = parseCursor(after)
 		if err != nil {
-			return f, errForm
+			return f, errInvalidForm
 		}
 	}
 
@@ -158,9 +158,9 @@ func (f filter) For(t tab) template.URL {
 	return template.URL(v.Encode())
 }
 
-// fits returns an error if tab t does not support one of the filters. Ignoring that filter would
+// checkSupportedBy returns an error if tab t does not support one of the filters. Ignoring that filter would
 // show or change more messages than the user asked for.
-func (f filter) fits(t tab) error {
+func (f filter) checkSupportedBy(t tab) error {
 	for name := range f.Form() {
 		if !t.Has(name) {
 			return fmt.Errorf("the %s list does not support the filter %q", t.Label, name)
@@ -177,8 +177,8 @@ func (f filter) trimmed() filter {
 	return f
 }
 
-// Narrow reports whether any filter other than the state is set.
-func (f filter) Narrow() bool { return len(f.Form()) > 0 }
+// HasConditions reports whether any filter other than the state is set.
+func (f filter) HasConditions() bool { return len(f.Form()) > 0 }
 
 // Everywhere returns the query string that applies only the search, to the messages in any state.
 func (f filter) Everywhere() template.URL { return filter{State: anyState, Search: f.Search}.Query() }
@@ -197,7 +197,7 @@ func (f filter) IgnoringCase() template.URL {
 func (f filter) Continued() bool { return !f.after.isZero() }
 
 // allows reports whether the user may apply the filter. A match reveals a message's content.
-func (f filter) allows(a Access) bool { return !f.Search.Active() || payloads(a) }
+func (f filter) allows(a Access) bool { return !f.Search.Active() || maySeePayloads(a) }
 
 // excludes applies the consumer, topic and error filters to a row whose statement has not.
 func (f filter) excludes(r row) bool {
@@ -217,14 +217,14 @@ func (f filter) All() string {
 	if f.Search.Active() {
 		return "all-in-search"
 	}
-	if f.period.set() {
+	if f.period.isSet() {
 		return "all-in-range"
 	}
 	return "all"
 }
 
-// logged returns the filter for the audit log. From and To are RFC 3339 times, and search text is redacted.
-func (f filter) logged() filter {
+// forAuditLog returns the filter for the audit log. From and To are RFC 3339 times, and search text is redacted.
+func (f filter) forAuditLog() filter {
 	for _, text := range []*string{&f.Search.Payload, &f.Search.Metadata} {
 		if *text != "" {
 			*text = "redacted"
@@ -284,7 +284,7 @@ func (f filter) Query(changes ...string) template.URL {
 }
 
 // String encodes the cursor for the "after" query parameter.
-func (p place) String() string {
+func (p cursor) String() string {
 	if part := p.part; part != 0 {
 		p.part = 0
 		return fmt.Sprintf("p%d-%s", part, p.String())
@@ -297,16 +297,16 @@ func (p place) String() string {
 
 // isZero reports whether the cursor is unset. A scan that gets such a cursor starts at the beginning
 // of its list. A scan that returns one has reached the end.
-func (p place) isZero() bool { return p == place{} }
+func (p cursor) isZero() bool { return p == cursor{} }
 
 // parseCursor is the inverse of [cursor.String]. It returns errInvalidForm for invalid text.
-func parsePlace(text string) (p place, err error) {
+func parseCursor(text string) (p cursor, err error) {
 	if rest, chained := strings.CutPrefix(text, "p"); chained {
 		var part string
 		part, text, _ = strings.Cut(rest, "-")
 		p.part, err = strconv.Atoi(part)
 		if err != nil {
-			return p, errForm
+			return p, errInvalidForm
 		}
 	}
 
@@ -316,28 +316,28 @@ func parsePlace(text string) (p place, err error) {
 
 	micros, err := strconv.ParseInt(at, 10, 64)
 	if err != nil {
-		return p, errForm
+		return p, errInvalidForm
 	}
 	p.at = time.UnixMicro(micros).UTC()
 	if year := p.at.Year(); year < 1 || year > 9999 {
-		return p, errForm
+		return p, errInvalidForm
 	}
 
 	p.seq, err = strconv.ParseInt(seq, 10, 64)
 	if err != nil {
-		return p, errForm
+		return p, errInvalidForm
 	}
 
 	p.consumer, err = url.QueryUnescape(consumer)
 	if err != nil {
-		return p, errForm
+		return p, errInvalidForm
 	}
 	p.id, err = url.QueryUnescape(id)
 	if err != nil {
-		return p, errForm
+		return p, errInvalidForm
 	}
 	if inbox.TextFault(p.consumer, inbox.MaxID) != "" || inbox.TextFault(p.id, inbox.MaxID) != "" {
-		return p, errForm
+		return p, errInvalidForm
 	}
 
 	return p, nil

@@ -33,33 +33,33 @@ type block struct {
 // is not JSON, or has no line breaks to fold at.
 func fold(text string) []segment {
 	var segments []segment
-	var done int   // the length of text that segments cover
-	var ends []int // of the open folds, innermost last
+	var covered int // the length of text that segments cover
+	var ends []int  // of the open folds, innermost last
 	closeUpTo := func(offset int) {
 		for len(ends) > 0 && ends[len(ends)-1] <= offset {
 			end := ends[len(ends)-1]
-			segments = append(segments, segment{Text: text[done:end], Closes: true})
+			segments = append(segments, segment{Text: text[covered:end], Closes: true})
 			ends = ends[:len(ends)-1]
-			done = end
+			covered = end
 		}
 	}
 
-	for _, b := range limitBlocks(blocks(text)) {
+	for _, b := range limitBlocks(findBlocks(text)) {
 		closeUpTo(b.head)
 		segments = append(segments,
-			segment{Text: text[done:b.head]},
+			segment{Text: text[covered:b.head]},
 			segment{Text: text[b.head : b.body-1], Opens: true}, // without its newline
 		)
-		done = b.body
+		covered = b.body
 		ends = append(ends, b.end)
 	}
 
 	closeUpTo(len(text))
-	return append(segments, segment{Text: text[done:]})
+	return append(segments, segment{Text: text[covered:]})
 }
 
-// blocks returns the blocks of text down to maxFoldDepth, ordered by their start.
-func blocks(text string) (found []block) {
+// findBlocks returns the blocks of text down to maxFoldDepth, ordered by their start.
+func findBlocks(text string) (found []block) {
 	if !json.Valid([]byte(text)) {
 		return nil
 	}
@@ -67,7 +67,7 @@ func blocks(text string) (found []block) {
 	var open []block
 	var line int // the offset of the current line
 	var inString, escaped bool
-	var blank bool // whether the current line has only whitespace so far
+	var lineIsBlank bool // whether the current line has only whitespace so far
 	for i, c := range []byte(text) {
 		switch {
 		case inString:
@@ -89,13 +89,13 @@ func blocks(text string) (found []block) {
 			b.end = line
 
 			// The opening bracket must end its line, and the closing bracket must begin a later one.
-			hasOwnLines := blank && b.body > 0 && b.body < b.end
+			hasOwnLines := lineIsBlank && b.body > 0 && b.body < b.end
 			if hasOwnLines && b.depth > 0 && b.depth <= maxFoldDepth {
 				found = append(found, b)
 			}
 		}
 
-		blank = c == '\n' || (blank && (c == ' ' || c == '\t'))
+		lineIsBlank = c == '\n' || (lineIsBlank && (c == ' ' || c == '\t'))
 	}
 
 	slices.SortFunc(found, func(a, b block) int { return cmp.Compare(a.head, b.head) })

@@ -21,7 +21,7 @@ func truncate(text string, limit int) string {
 	if len(text) <= limit {
 		return text
 	}
-	head := whole([]byte(text[:limit]))
+	head := trimPartialRune([]byte(text[:limit]))
 	return fmt.Sprintf("%s\n… and %d more bytes", head, len(text)-len(head))
 }
 

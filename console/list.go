@@ -13,17 +13,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// list returns the handler that lists the messages of b in one state.
-func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) {
+// listHandler returns the handler that lists the messages of b in one state.
+func (c *console) listHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		began := time.Now()
 		requested, t, err := parseListFilter(b, r.URL.Query(), began)
 		if err != nil {
-			c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+			c.writeError(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 			return
 		}
 		if !requested.allows(a) {
-			c.forbid(w, r, a, "")
+			c.writeForbidden(w, r, a, "")
 			return
 		}
 
@@ -40,7 +40,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			p, f, err = c.readPageOrTrimmed(ctx, b, t, requested, s)
 			canContinue := p.Next != "" && timedOut(ctx, err)
 			if err != nil && !canContinue {
-				c.failed(ctx, w, r, a, err)
+				c.writeQueryError(ctx, w, r, a, err)
 				return
 			}
 		}
@@ -48,7 +48,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
-		var heads []head
+		var sources []previewSource
 		var marksRead bool
 		var previewsErr error
 		err = b.db.Share(ctx, func(ctx context.Context) error {
@@ -68,26 +68,26 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 				return err
 			}
 
-			heads, previewsErr = c.heads(ctx, b, p.Rows, a)
+			sources, previewsErr = c.readPreviewSources(ctx, b, p.Rows, a)
 			return nil
 		})
 
 		// After a timeout, the page shows what was read, with a warning.
 		late := timedOut(ctx, err)
 		if err != nil && !late {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 		if !marksRead { // canceled messages would look published
 			p = page{}
 		}
 
-		previews := c.previews(ctx, heads, previewsErr)
+		previews := c.buildPreviews(ctx, sources, previewsErr)
 
-		cut, err := c.cut(ctx, b, t, f)
+		cut, err := c.listMayBeCut(ctx, b, t, f)
 		if err != nil {
 			if !timedOut(ctx, err) {
-				c.failed(ctx, w, r, a, err)
+				c.writeQueryError(ctx, w, r, a, err)
 				return
 			}
 			late = true
@@ -103,7 +103,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		}
 
 		title := strings.ToUpper(b.name[:1]) + b.name[1:]
-		c.show(w, r, a, "list", title, map[string]any{
+		c.writePage(w, r, a, "list", title, map[string]any{
 			"Box":      b.name,
 			"Tabs":     tabsWith(b, t, f),
 			"Tab":      t,
@@ -111,7 +111,7 @@ func (c *console) list(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			"Page":     p,
 			"Late":     late,
 			"Cut":      cut,
-			"Actions":  confirmReused(c.offered(b, t, a), p.Rows...),
+			"Actions":  confirmReused(c.offeredActions(b, t, a), p.Rows...),
 			"Links":    pageLinksOf(f, r.URL.Query()[earlierPages], p),
 			"Counts":   counts,
 			"Search":   s,
@@ -132,7 +132,7 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 	if !known {
 		return filter{}, tab{}, fmt.Errorf("the %s has no state %q", b.name, inbox.Clean(f.State, maxQuoted))
 	}
-	if err := f.fits(t); err != nil {
+	if err := f.checkSupportedBy(t); err != nil {
 		return filter{}, tab{}, err
 	}
 
@@ -151,7 +151,7 @@ func parseListFilter(b *box, v url.Values, now time.Time) (filter, tab, error) {
 // around the consumer and the topic. It also returns the filter that it used last. A page that is
 // returned with an error has the rows that were read before that error.
 func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter, s *searcher) (page, filter, error) {
-	p, err := c.page(ctx, b, t, f, s)
+	p, err := c.readPage(ctx, b, t, f, s)
 	if err != nil {
 		return p, f, err
 	}
@@ -162,21 +162,21 @@ func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter
 	}
 
 	f = f.trimmed()
-	p, err = c.page(ctx, b, t, f, s)
+	p, err = c.readPage(ctx, b, t, f, s)
 	return p, f, err
 }
 
-// cut reports whether a list of unfinished messages may be incomplete. Without migration 5, such a list
+// listMayBeCut reports whether a list of unfinished messages may be incomplete. Without migration 5, such a list
 // scans only the first 10,000 messages that have an ordering key. They are sorted by that key.
-func (c *console) cut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
-	listsUnfinished := t.most == mostOpen && t.State != anyState
+func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
+	listsUnfinished := t.maxScanRows == maxScanUnfinished && t.State != anyState
 	if !listsUnfinished {
 		return false, nil
 	}
 
 	// The sampler returns its last counts even with an error.
-	known, err := c.sample.now(ctx, c.pace.tabCounts)
-	reachedLimit := slices.ContainsFunc(known.standings, func(s standing) bool {
+	known, err := c.sampler.current(ctx, c.pace.tabCounts)
+	reachedLimit := slices.ContainsFunc(known.counts, func(s messageCounts) bool {
 		return s.Cut && c.countsBelongTo(s, b, f.Consumer)
 	})
 

@@ -26,7 +26,7 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 		v := f.values()
 		if after != "" {
 			v.Set("after", after)
-			v[earlierPages] = shortened(earlier)
+			v[earlierPages] = limitCursors(earlier)
 		}
 		return template.URL(v.Encode())
 	}
@@ -50,9 +50,9 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 	return links
 }
 
-// shortened applies maxEarlier. It keeps the latest cursors and the first, from which every match
+// limitCursors applies maxEarlier. It keeps the latest cursors and the first, from which every match
 // can be reached again.
-func shortened(cursors []string) []string {
+func limitCursors(cursors []string) []string {
 	size := 0
 	for i := len(cursors) - 1; i > 0; i-- {
 		size += len("&"+earlierPages+"=") + len(cursors[i])

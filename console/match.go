@@ -33,18 +33,18 @@ func matchOf(found search.Match, entry string) *match {
 		before = bytes.TrimLeft(before, string(utf8.RuneError)) // a partial character
 	}
 	if cutAfter {
-		after = whole(after)
+		after = trimPartialRune(after)
 	}
 
 	m := &match{
-		Text:      leading(found.Text, previewLength, false),
-		After:     leading(after, matchContext, cutAfter),
-		Entry:     leading([]byte(entry), previewLength, false),
+		Text:      leadingText(found.Text, previewLength, false),
+		After:     leadingText(after, matchContext, cutAfter),
+		Entry:     leadingText([]byte(entry), previewLength, false),
 		wholeWord: found.WholeWord,
 	}
 
 	// Of the text before the match, the end is shown.
-	line := collapsed(bytes.TrimPrefix(before, []byte("\ufeff")))
+	line := collapseSpace(bytes.TrimPrefix(before, []byte("\ufeff")))
 	m.Before = string(line[max(0, len(line)-matchContext):])
 	if cutBefore || len(line) > matchContext {
 		m.Before = "…" + m.Before
@@ -53,18 +53,18 @@ func matchOf(found search.Match, entry string) *match {
 	return m
 }
 
-// leading returns at most limit characters of text. cut reports that text is already incomplete.
-func leading(text []byte, limit int, cut bool) string {
-	line := collapsed(text)
+// leadingText returns at most limit characters of text. cut reports that text is already incomplete.
+func leadingText(text []byte, limit int, cut bool) string {
+	line := collapseSpace(text)
 	if cut || len(line) > limit {
 		return string(line[:min(len(line), limit)]) + "…"
 	}
 	return string(line)
 }
 
-// collapsed replaces each run of white space with a single space. Unlike [strings.Fields], it keeps
+// collapseSpace replaces each run of white space with a single space. Unlike [strings.Fields], it keeps
 // the outer spaces, which separate a match from its surroundings.
-func collapsed(text []byte) []rune {
+func collapseSpace(text []byte) []rune {
 	line := []rune(strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) {
 			return ' '

@@ -26,18 +26,18 @@ import (
 // content cannot be edited in the console.
 const maxShown = 256 << 10
 
-// numbered parses the message number in the request path.
-func numbered(r *http.Request) (int64, error) {
+// parseMessageNumber parses the message number in the request path.
+func parseMessageNumber(r *http.Request) (int64, error) {
 	seq, err := strconv.ParseInt(r.PathValue("seq"), 10, 64)
 	if err != nil || seq < 1 {
-		return 0, errNoRow
+		return 0, errMessageNotFound
 	}
 	return seq, nil
 }
 
 // messagePage holds the results of the message page's queries.
 type messagePage struct {
-	message     detail
+	message     messageDetail
 	findings    []inbox.Finding // the state of the message's ID in every consumer and topic
 	attempts    []inbox.Attempt
 	attemptsErr error // the page is shown even if the attempts cannot be read
@@ -45,54 +45,54 @@ type messagePage struct {
 
 // readMessagePage runs the queries for the message whose number is in the path of r.
 func (c *console) readMessagePage(ctx context.Context, r *http.Request, a Access, b *box) (p messagePage, err error) {
-	seq, err := numbered(r)
+	seq, err := parseMessageNumber(r)
 	if err != nil {
 		return p, err
 	}
 
 	err = c.share(ctx, func(ctx context.Context) (err error) {
-		p.message, err = b.one(ctx, seq, a.Payloads)
+		p.message, err = b.readMessage(ctx, seq, a.Payloads)
 		if err != nil {
 			return err
 		}
 
-		p.findings, err = c.findings(ctx, inbox.Lookup{MessageID: p.message.MessageID})
+		p.findings, err = c.readFindings(ctx, inbox.Lookup{MessageID: p.message.MessageID})
 		if err != nil {
 			return err
 		}
 
-		p.attempts, p.attemptsErr = c.attempts(ctx, b, p.message)
+		p.attempts, p.attemptsErr = c.readAttempts(ctx, b, p.message)
 		return nil
 	})
 	return p, err
 }
 
-// message returns the handler of the message page.
-func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Access) {
+// messageHandler returns the handler of the message page.
+func (c *console) messageHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
 		p, err := c.readMessagePage(ctx, r, a, b)
-		if errors.Is(err, errNoRow) { // a replay gives the message a new number
+		if errors.Is(err, errMessageNotFound) { // a replay gives the message a new number
 			moved, err := movedURL(ctx, c, b, r)
 			if err != nil {
-				c.failed(ctx, w, r, a, err)
+				c.writeQueryError(ctx, w, r, a, err)
 				return
 			}
 
-			w.Header().Set("Location", root(r)+string(moved)) // http.Redirect would drop the path prefix
+			w.Header().Set("Location", rootURL(r)+string(moved)) // http.Redirect would drop the path prefix
 			w.WriteHeader(http.StatusFound)
 			return
 		}
 		if err != nil {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 
 		d := p.message
-		t, _ := tabOf(b, d.Standing())
-		actions := slices.DeleteFunc(c.offered(b, t, a), func(does action) bool { return !does.applies(d) })
+		t, _ := tabOf(b, d.ActionState())
+		actions := slices.DeleteFunc(c.offeredActions(b, t, a), func(candidate action) bool { return !candidate.appliesToMessage(d) })
 
 		data := map[string]any{
 			"Self":     fmt.Sprintf("%s/%d", b.name, d.Seq),
@@ -104,7 +104,7 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 			"State":    d.label(p.findings),
 			"CopyID":   copyID(d.MessageID),
 		}
-		if erase(a) && !d.Erased {
+		if mayErase(a) && !d.Erased {
 			data["Erasure"] = erasureOf(d)
 		}
 		if d.FinishedAt.IsZero() || d.State == "dead" {
@@ -112,21 +112,21 @@ func (c *console) message(b *box) func(http.ResponseWriter, *http.Request, Acces
 		}
 
 		if a.Payloads && !d.Erased {
-			data["Metadata"] = limitMetadata(metadata(d.Metadata))
-			data["Payload"] = c.readable(d)
-			data["Correlated"] = correlated(metadata(d.Metadata))
-			data["Edit"] = edit(a) && d.State == "dead"
+			data["Metadata"] = limitMetadata(decodeMetadata(d.Metadata))
+			data["Payload"] = c.formatPayload(d)
+			data["Correlated"] = correlationQuery(decodeMetadata(d.Metadata))
+			data["Edit"] = mayEdit(a) && d.State == "dead"
 			data["Form"] = c.editForm(d)
 		}
 
 		data["Attempts"] = c.attemptsView(ctx, d, p.attempts, p.attemptsErr)
-		c.show(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
+		c.writePage(w, r, a, "message", fmt.Sprintf("Message %d in the %s", d.Seq, b.name), data)
 	}
 }
 
-// metadata decodes a row's metadata. Rows written by other programs may hold invalid JSON, which is
+// decodeMetadata decodes a row's metadata. Rows written by other programs may hold invalid JSON, which is
 // returned as a single entry.
-func metadata(text string) map[string]string {
+func decodeMetadata(text string) map[string]string {
 	var m map[string]string
 	if json.Unmarshal([]byte(text), &m) != nil {
 		return map[string]string{"invalid metadata": text}
@@ -136,26 +136,26 @@ func metadata(text string) map[string]string {
 
 // withoutHeader returns an inbox message's metadata as JSON, without the internal entry in which
 // the library records how the message arrived.
-func withoutHeader(d detail) string {
+func withoutHeader(d messageDetail) string {
 	msg := message.NewMessage(d.MessageID, nil)
 	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {
 		return d.Metadata
 	}
-	queue, _, _, _ := d.asWas()
+	queue, _, _, _ := d.decodeOriginal()
 	rowformat.Decode(queue, msg)
 	text, _ := json.Marshal(rowformat.TextMetadata(msg.Metadata))
 	return string(text)
 }
 
 // message returns the argument of Config.Payload.
-func (d detail) message() *message.Message {
+func (d messageDetail) message() *message.Message {
 	msg := message.NewMessage(d.MessageID, d.Payload)
-	msg.Metadata = metadata(d.Metadata)
+	msg.Metadata = decodeMetadata(d.Metadata)
 	return msg
 }
 
-// whole removes an incomplete UTF-8 sequence from the end of truncated text.
-func whole(text []byte) []byte {
+// trimPartialRune removes an incomplete UTF-8 sequence from the end of truncated text.
+func trimPartialRune(text []byte) []byte {
 	for range utf8.UTFMax - 1 {
 		if r, size := utf8.DecodeLastRune(text); r != utf8.RuneError || size != 1 {
 			break
@@ -165,8 +165,8 @@ func whole(text []byte) []byte {
 	return text
 }
 
-// editable reports whether a payload is small enough to edit and a textarea would preserve it.
-func editable(payload string) bool {
+// isEditable reports whether a payload is small enough to edit and a textarea would preserve it.
+func isEditable(payload string) bool {
 	if len(payload) > maxShown || !utf8.ValidString(payload) {
 		return false
 	}
@@ -185,36 +185,36 @@ func editable(payload string) bool {
 }
 
 // readRequested returns the message whose number is in the path of r, with its payload.
-func (b *box) readRequested(ctx context.Context, r *http.Request) (seq int64, d detail, err error) {
-	seq, err = numbered(r)
+func (b *box) readRequested(ctx context.Context, r *http.Request) (seq int64, d messageDetail, err error) {
+	seq, err = parseMessageNumber(r)
 	if err != nil {
-		return 0, detail{}, err
+		return 0, messageDetail{}, err
 	}
 
-	d, err = b.one(ctx, seq, withPayload)
+	d, err = b.readMessage(ctx, seq, withPayload)
 	return seq, d, err
 }
 
-// payload returns the handler that serves a payload as a download.
-func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Access) {
+// downloadHandler returns the handler that serves a payload as a download.
+func (c *console) downloadHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 		defer cancel()
 
 		if c.cfg.Payload != nil {
-			c.refuse(w, r, a, http.StatusForbidden, "Downloads are disabled",
+			c.writeError(w, r, a, http.StatusForbidden, "Downloads are disabled",
 				"Payloads cannot be downloaded, because Config.Payload is set.")
 			return
 		}
 
 		_, d, err := b.readRequested(ctx, r)
 		if err != nil {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 
 		if d.Erased {
-			c.refuse(w, r, a, http.StatusGone, "The payload was erased", "")
+			c.writeError(w, r, a, http.StatusGone, "The payload was erased", "")
 			return
 		}
 
@@ -225,8 +225,8 @@ func (c *console) payload(b *box) func(http.ResponseWriter, *http.Request, Acces
 	}
 }
 
-// edit returns the handler that replays or requeues a dead message with a new payload or metadata.
-func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) {
+// editHandler returns the handler that replays or requeues a dead message with a new payload or metadata.
+func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
 			return
@@ -236,13 +236,13 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 		defer cancel()
 
 		seq, d, err := b.readRequested(ctx, r)
-		if errors.Is(err, errNoRow) && identified(r) {
-			c.editOutdated(w, r, a, b, http.StatusNotFound)
+		if errors.Is(err, errMessageNotFound) && hasMessageID(r) {
+			c.writeOutdatedEdit(w, r, a, b, http.StatusNotFound)
 			return
 		}
 
 		if err != nil {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 
@@ -257,14 +257,14 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 			store = c.cfg.Inbox.EditDead
 		}
 
-		answerLater(w)
+		extendWriteDeadline(w)
 		changed, err := store(r.Context(), seq, change)
 		if errors.Is(err, outboxstore.ErrInvalid) {
 			c.rejectEdit(w, r, a, b, d, err)
 			return
 		}
 
-		c.sample.forget()
+		c.sampler.invalidate()
 		fields := watermill.LogFields{
 			"user":         a.User,
 			"action":       "edit",
@@ -279,24 +279,24 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 
 		if err != nil {
 			logEditFailed.Log(c.cfg.Logger, err, fields)
-			c.refuse(w, r, a, http.StatusServiceUnavailable, "Database error",
+			c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error",
 				"The edit could not be saved. See the log for the error.")
 			return
 		}
 		logEdited.Log(c.cfg.Logger, fields)
 
 		// If the number no longer exists, a concurrent request won, as after a double click.
-		if changed.Changed == 0 && identified(r) && c.gone(r.Context(), b, seq) {
-			c.editOutdated(w, r, a, b, http.StatusOK)
+		if changed.Changed == 0 && hasMessageID(r) && c.isGone(r.Context(), b, seq) {
+			c.writeOutdatedEdit(w, r, a, b, http.StatusOK)
 			return
 		}
 
 		// If the store changed nothing, the page gives the message's current state as the reason.
-		var result did
+		var result changeResult
 		asOrder := order{action: action{Done: "edited", state: "dead"}, box: b}
-		c.explain(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
+		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
 
-		c.show(w, r, a, "edited", "Edit a message", map[string]any{
+		c.writePage(w, r, a, "edited", "Edit a message", map[string]any{
 			"Box":       b.name,
 			"Message":   d,
 			"Changed":   changed.Changed > 0,
@@ -308,14 +308,14 @@ func (c *console) edit(b *box) func(http.ResponseWriter, *http.Request, Access) 
 
 // prepareEdit returns the validated changes that the form makes to d. note is a remark about the new
 // payload for the result page, if there is one.
-func (c *console) prepareEdit(d detail, r *http.Request, a Access) (change inbox.Edit, note string, err error) {
-	change, err = c.edited(d, r, a)
+func (c *console) prepareEdit(d messageDetail, r *http.Request, a Access) (change inbox.Edit, note string, err error) {
+	change, err = c.parseEdit(d, r, a)
 	if err != nil {
 		return inbox.Edit{}, "", err
 	}
 
 	if change.Payload != nil && d.State == "dead" {
-		change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, forced(r))
+		change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, skipsJSONCheck(r))
 		if err != nil {
 			return inbox.Edit{}, "", err
 		}
@@ -328,9 +328,9 @@ func (c *console) prepareEdit(d detail, r *http.Request, a Access) (change inbox
 	return change, note, nil
 }
 
-// edited returns the changes that the form makes to d. Browsers submit line endings as CRLF, so
+// parseEdit returns the changes that the form makes to d. Browsers submit line endings as CRLF, so
 // they are converted to LF unless the original payload contains CRLF.
-func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err error) {
+func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox.Edit, err error) {
 	m.By = a.User
 	if m.By == "" {
 		m.By = rowformat.UnnamedEditor
@@ -354,7 +354,7 @@ func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err
 		}
 
 		submitted, _ := json.Marshal(metadata)
-		if string(submitted) != canonical(d.Metadata) {
+		if string(submitted) != canonicalMetadata(d.Metadata) {
 			m.Metadata = metadata
 		}
 	}
@@ -362,8 +362,8 @@ func (c *console) edited(d detail, r *http.Request, a Access) (m inbox.Edit, err
 	return m, nil
 }
 
-// canonical returns metadata in a normalized JSON form, for comparison.
-func canonical(text string) string {
-	list, _ := json.Marshal(metadata(text))
+// canonicalMetadata returns metadata in a normalized JSON form, for comparison.
+func canonicalMetadata(text string) string {
+	list, _ := json.Marshal(decodeMetadata(text))
 	return string(list)
 }

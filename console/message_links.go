@@ -15,9 +15,9 @@ import (
 // messageURL returns the relative URL of a stored message. A replay changes the message's number, so
 // the URL also has its ID, and its consumer or outbox topic.
 func messageURL(f inbox.Finding) template.URL {
-	identity := query("id", f.MessageID, "consumer", f.Consumer)
+	identity := queryString("id", f.MessageID, "consumer", f.Consumer)
 	if f.Consumer == "" {
-		identity = query("id", f.MessageID, "topic", f.Topic)
+		identity = queryString("id", f.MessageID, "topic", f.Topic)
 	}
 	return template.URL(fmt.Sprintf("%s/%d?%s", boxOf(f), f.Seq, identity))
 }
@@ -28,15 +28,15 @@ func (r row) URL() template.URL {
 }
 
 // movedURL returns the current URL of the message that r requests by a number that no longer exists.
-// That is the Find page if the message has no number. It returns errNoRow if r has no valid message ID.
+// That is the Find page if the message has no number. It returns errMessageNotFound if r has no valid message ID.
 func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (template.URL, error) {
 	v := r.URL.Query()
 	l := inbox.Lookup{MessageID: v.Get("id")}
 	if l.Validate() != nil {
-		return "", errNoRow
+		return "", errMessageNotFound
 	}
 
-	found, err := c.findings(ctx, l)
+	found, err := c.readFindings(ctx, l)
 	if err != nil {
 		return "", err
 	}
@@ -49,12 +49,12 @@ func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (templat
 		}
 	}
 
-	return "find?" + query("id", l.MessageID), nil
+	return "find?" + queryString("id", l.MessageID), nil
 }
 
-// correlated returns the query string that lists the messages with the correlation ID in metadata.
+// correlationQuery returns the query string that lists the messages with the correlation ID in metadata.
 // It returns "" if there is no ID that a search accepts.
-func correlated(metadata map[string]string) template.URL {
+func correlationQuery(metadata map[string]string) template.URL {
 	id := metadata[delivery.CorrelationKey]
 	f := filter{State: anyState, Search: search.Query{Metadata: delivery.CorrelationKey + "=" + id}}
 	if id == "" || f.Search.Validate("", "") != nil {

@@ -7,22 +7,22 @@ import (
 	"slices"
 )
 
-// numbers is a set of message numbers, in ascending order.
-type numbers []int64
+// numberSet is a set of message numbers, in ascending order.
+type numberSet []int64
 
-// numbersOf returns the set of seqs, which it modifies.
-func numbersOf(seqs []int64) numbers {
+// numberSetOf returns the set of seqs, which it modifies.
+func numberSetOf(seqs []int64) numberSet {
 	slices.Sort(seqs)
 	return slices.Compact(seqs)
 }
 
-func (n numbers) has(seq int64) bool {
+func (n numberSet) has(seq int64) bool {
 	_, found := slices.BinarySearch(n, seq)
 	return found
 }
 
 // String encodes the set for a form field. It stores the differences, which mostly take a byte each.
-func (n numbers) String() string {
+func (n numberSet) String() string {
 	var data []byte
 	var previous int64
 	for _, seq := range n {
@@ -32,21 +32,21 @@ func (n numbers) String() string {
 	return base64.RawURLEncoding.EncodeToString(data)
 }
 
-// parseNumbers rejects an empty set, because an order without a set applies to every match.
-func parseNumbers(text string) (n numbers, _ error) {
+// parseNumberSet rejects an empty set, because an order without a set applies to every match.
+func parseNumberSet(text string) (n numberSet, _ error) {
 	data, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil {
-		return nil, errForm
+		return nil, errInvalidForm
 	}
 	if len(data) == 0 {
-		return nil, errForm
+		return nil, errInvalidForm
 	}
 
 	var seq int64
 	for len(data) > 0 {
 		difference, size := binary.Uvarint(data) // the difference is 0 for malformed data
 		if difference == 0 || difference > uint64(math.MaxInt64-seq) {
-			return nil, errForm
+			return nil, errInvalidForm
 		}
 
 		seq += int64(difference)

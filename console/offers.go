@@ -9,22 +9,22 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/search"
 )
 
-// offer holds further searches for text from the header's box.
-type offer struct {
+// searchOffer holds further searches for text from the header's box.
+type searchOffer struct {
 	Text                 string
 	Payload, Correlation template.URL // query strings of lists; empty if the search is not offered
 	Bare                 bool         // Text lacks the punctuation around the typed text
 }
 
-// offers returns the searches that the Find page offers for typed text. If the text is the ID of a
+// searchOffers returns the searches that the Find page offers for typed text. If the text is the ID of a
 // known message, it offers only the correlation ID, because that is often the first message's ID.
-func offers(typed string, knownID bool, a Access) (all []offer) {
+func searchOffers(typed string, knownID bool, a Access) (all []searchOffer) {
 	typed = strings.TrimFunc(typed, search.IsSpace)
 	if typed == "" || (search.Query{Payload: typed}).Validate("", "") != nil {
 		return nil
 	}
 
-	first := offerOf(typed, a)
+	first := searchOfferOf(typed, a)
 	if knownID {
 		first.Payload = ""
 	}
@@ -37,7 +37,7 @@ func offers(typed string, knownID bool, a Access) (all []offer) {
 		return search.IsSpace(r) || unicode.IsPunct(r) || unicode.IsSymbol(r)
 	})
 	if !knownID && bare != typed && bare != "" {
-		second := offerOf(bare, a)
+		second := searchOfferOf(bare, a)
 		second.Bare = true
 		all = append(all, second)
 	}
@@ -45,7 +45,7 @@ func offers(typed string, knownID bool, a Access) (all []offer) {
 	return all
 }
 
-func offerOf(text string, a Access) offer {
+func searchOfferOf(text string, a Access) searchOffer {
 	link := func(q search.Query) template.URL {
 		f := filter{Search: q}
 		if f.allows(a) && q.Validate("", "") == nil {
@@ -54,7 +54,7 @@ func offerOf(text string, a Access) offer {
 		return ""
 	}
 
-	return offer{
+	return searchOffer{
 		Text:        text,
 		Payload:     link(search.Query{Payload: text, IgnoreCase: true}),
 		Correlation: link(search.Query{Metadata: delivery.CorrelationKey + "=" + text, IgnoreCase: true}),

@@ -23,24 +23,24 @@ type order struct {
 	At      time.Time // when confirmation was requested; messages that die later are excluded
 	Last    int64     // the highest message number at that time, or 0 if unknown
 	Asked   int       // messages attempted so far, across continued requests
-	Ended   int
+	Changed int
 	Skipped int // "reused-" rows skipped so far
 
 	// listed, if set, holds the messages that were in the list when the confirmation page was loaded.
 	// rest is the cursor at which that page stopped listing them, if it did not reach the end.
-	listed numbers
-	rest   place
+	listed numberSet
+	rest   cursor
 
 	// A confirmation page can take several requests to find its first match.
-	countFrom     place // no message before this cursor counts
-	reusedEarlier int   // the matching "reused-" rows before countFrom
+	countFrom     cursor // no message before this cursor counts
+	reusedEarlier int    // the matching "reused-" rows before countFrom
 }
 
 func (c *console) parseOrder(v url.Values) (o order, err error) {
 	known := false
-	o.action, known = c.action(v.Get("box"), v.Get("action"), v.Get("state"))
+	o.action, known = c.lookupAction(v.Get("box"), v.Get("action"), v.Get("state"))
 	if !known {
-		return o, errForm
+		return o, errInvalidForm
 	}
 
 	o.box = c.in
@@ -52,13 +52,13 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	if at := v.Get("at"); at != "" {
 		micros, err := strconv.ParseInt(at, 10, 64)
 		if err != nil {
-			return o, errForm
+			return o, errInvalidForm
 		}
 		o.At = time.UnixMicro(micros)
 
 		o.Last, err = strconv.ParseInt(cmp.Or(v.Get("last"), "0"), 10, 64)
 		if err != nil {
-			return o, errForm
+			return o, errInvalidForm
 		}
 	}
 
@@ -78,21 +78,21 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	}
 
 	if from := v.Get("count-from"); from != "" {
-		o.countFrom, err = parsePlace(from)
+		o.countFrom, err = parseCursor(from)
 		if err != nil {
-			return o, errForm
+			return o, errInvalidForm
 		}
 	}
 
 	if rest := v.Get("rest"); rest != "" {
-		o.rest, err = parsePlace(rest)
+		o.rest, err = parseCursor(rest)
 		if err != nil {
-			return o, errForm
+			return o, errInvalidForm
 		}
 	}
 
 	if v.Has("listed") {
-		o.listed, err = parseNumbers(v.Get("listed"))
+		o.listed, err = parseNumberSet(v.Get("listed"))
 		if err != nil {
 			return o, err
 		}
@@ -101,10 +101,10 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 	for _, text := range v["seq"] {
 		seq, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
-			return o, errForm
+			return o, errInvalidForm
 		}
 		if seq < 1 || len(o.Seqs) == outboxstore.MaxPage {
-			return o, errForm
+			return o, errInvalidForm
 		}
 		o.Seqs = append(o.Seqs, seq)
 	}
@@ -116,13 +116,13 @@ func (c *console) parseOrder(v url.Values) (o order, err error) {
 		}
 
 		t, _ := tabOf(o.box, o.state)
-		if err := o.filter.fits(t); err != nil {
+		if err := o.filter.checkSupportedBy(t); err != nil {
 			return o, err
 		}
 	}
 
 	o.Asked, _ = strconv.Atoi(v.Get("asked")) // only displayed, so an invalid value can be 0
-	o.Ended, _ = strconv.Atoi(v.Get("changed"))
+	o.Changed, _ = strconv.Atoi(v.Get("changed"))
 	o.Skipped, _ = strconv.Atoi(v.Get("skipped"))
 	o.reusedEarlier, _ = strconv.Atoi(v.Get("reused"))
 
@@ -177,7 +177,7 @@ func (o order) Rest() template.URL {
 }
 
 // allows reports whether the user has the permissions for the action and for its filter.
-func (o order) allows(a Access) bool { return o.right(a) && o.filter.allows(a) }
+func (o order) allows(a Access) bool { return o.permission(a) && o.filter.allows(a) }
 
 // Box returns "inbox" or "outbox".
 func (o order) Box() string { return o.box.name }
@@ -214,9 +214,9 @@ func (o order) Describe() string {
 		text += " (" + o.filter.Search.Kind() + " search)"
 	}
 
-	if o.filter.period.set() {
+	if o.filter.period.isSet() {
 		t, _ := tabOf(o.box, o.state)
-		text += ", " + t.Timed() + " " + o.filter.Period()
+		text += ", " + t.TimePhrase() + " " + o.filter.Period()
 	}
 
 	return text
@@ -227,12 +227,12 @@ func (o order) Back() template.URL { return template.URL(o.box.name) + "?" + o.f
 
 // applicable returns the rows whose current state allows the action.
 func (o order) applicable(rows []row) []row {
-	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.applies(detail{row: r}) })
+	return slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return !o.appliesToMessage(messageDetail{row: r}) })
 }
 
 // taken removes the rows that the action does not apply to, and those that were not confirmed.
 func (o order) taken(rows []row) []row {
-	return slices.DeleteFunc(rows, func(r row) bool { return !o.takes(r) || !o.confirmed(r) })
+	return slices.DeleteFunc(rows, func(r row) bool { return !o.appliesToRow(r) || !o.confirmed(r) })
 }
 
 // confirmed reports whether r was in the list when the confirmation page was loaded.
@@ -263,11 +263,11 @@ func (o order) settled() filter {
 	}
 
 	// The filter's now is the time of the confirmation.
-	endsAtConfirmation := o.state == "pending" || (o.state == "retrying" && f.period.set())
+	endsAtConfirmation := o.state == "pending" || (o.state == "retrying" && f.period.isSet())
 	if endsAtConfirmation && !f.period.tooLate(f.period.now) {
 		f.period.to = f.period.now
 	}
 
-	f.later = o.Name == "retry" // "Retry now" does not apply to messages that are already due
+	f.skipDue = o.Name == "retry" // "Retry now" does not apply to messages that are already due
 	return f
 }

@@ -57,18 +57,18 @@ func (cache *cached[T]) read(
 	ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error),
 ) ([]T, bool) {
 	select {
-	case c.checks.reading <- struct{}{}:
-		defer func() { <-c.checks.reading }()
+	case c.outboxChecks.reading <- struct{}{}:
+		defer func() { <-c.outboxChecks.reading }()
 	case <-ctx.Done():
 		return nil, false
 	}
 
-	_, changes := c.sample.known()
+	_, changes := c.sampler.cached()
 	if cache.changes == changes && time.Now().Before(cache.expires) {
 		return cache.rows, true
 	}
 
-	rows, err := optional.Query(uow.Detach(ctx), c.checks.feature, name, []any{limit}, scan)
+	rows, err := optional.Query(uow.Detach(ctx), c.outboxChecks.feature, name, []any{limit}, scan)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, errors.ErrUnsupported) {
 			logReadFailed.Log(c.cfg.Logger, err, nil)
@@ -91,7 +91,7 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 		err = scan(&b.topic, &b.head, &b.micros)
 		return b, err
 	}
-	topics, ok := c.checks.backlog.read(ctx, c, "backlog", counted, scanBacklog)
+	topics, ok := c.outboxChecks.backlog.read(ctx, c, "backlog", maxCounted, scanBacklog)
 	if !ok {
 		return oldest
 	}
@@ -111,9 +111,9 @@ func (v pausesView) holdsTopic(topic string) bool {
 	return slices.ContainsFunc(v.List, func(p inbox.Pause) bool { return storage.OnlyTopics(p.Name).Selects(topic) })
 }
 
-// forwarders returns the state of the outbox's processes. active is its last recorded activity, which
+// forwarderProcess returns the state of the outbox's processes. active is its last recorded activity, which
 // omits RunOnce and the earliest releases.
-func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbeat, active time.Time) summary.Process {
+func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.Heartbeat, active time.Time) summary.Process {
 	if p := summary.Forwarders(heartbeats, active); !p.Expired {
 		return p
 	}
@@ -123,7 +123,7 @@ func (c *console) forwarders(ctx context.Context, heartbeats []activity.Heartbea
 		err = scan(&at)
 		return at, err
 	}
-	last, _ := c.checks.published.read(ctx, c, "last_published", publishedRead, scanTime)
+	last, _ := c.outboxChecks.published.read(ctx, c, "last_published", publishedRead, scanTime)
 
 	if len(last) > 0 && last[0].UTC().After(active) {
 		active = last[0].UTC()
@@ -139,5 +139,5 @@ func (c *console) withPublishErrors(ctx context.Context, found inbox.Failures, f
 		return inTopic && !f.period.tooEarly(failure.Last) && !f.period.tooLate(failure.Last)
 	}
 
-	return c.checks.errors.AddTo(uow.Detach(ctx), found, limit, selects)
+	return c.outboxChecks.errors.AddTo(uow.Detach(ctx), found, limit, selects)
 }

@@ -24,7 +24,7 @@ type overrunsView struct {
 	missing bool             // the table is unavailable
 }
 
-func (v overrunsView) count(consumer string) (n number) {
+func (v overrunsView) count(consumer string) (n limitedCount) {
 	for _, o := range v.list {
 		if o.Consumer == consumer {
 			n.N++
@@ -49,7 +49,7 @@ func (v overrunsView) describe(rows []consumerRow) string {
 		if id := v.ids[o.Seq]; id != "" {
 			name = id + " (" + name + ")"
 		}
-		names = append(names, name+" for "+short(o.Running))
+		names = append(names, name+" for "+formatDuration(o.Running))
 	}
 
 	return strings.Join(names, ", ")

@@ -10,30 +10,32 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// counted is the limit at which counting stops. A count at the limit is shown as "10,000+".
+// maxCounted is the limit at which counting stops. A count at the limit is shown as "10,000+".
 // Messages with and without an ordering key each have this limit.
-const counted = 10_000
+const maxCounted = 10_000
 
-// number is a count in the overview. More means that counting stopped at a limit, so the true count
+// limitedCount is a count in the overview. More means that counting stopped at a limit, so the true count
 // may exceed N. Unknown means that the count could not be read.
-type number struct {
+type limitedCount struct {
 	N             int64
 	More, Unknown bool
 }
 
-func (n number) String() string {
+func (n limitedCount) String() string {
 	if n.Unknown {
 		return "?"
 	}
-	return count(n.N, n.More)
+	return formatCount(n.N, n.More)
 }
 
-func bounded(n int64, more bool) number { return number{N: n, More: more || n >= counted} }
+func limitedCountOf(n int64, more bool) limitedCount {
+	return limitedCount{N: n, More: more || n >= maxCounted}
+}
 
-// standing holds the message counts of one consumer or of the outbox.
-type standing struct {
+// messageCounts holds the message counts of one consumer or of the outbox.
+type messageCounts struct {
 	Consumer                  string // empty for the outbox
-	Waiting, Delayed, Running number
+	Pending, Delayed, Running limitedCount
 	Oldest                    time.Duration // how long the oldest pending message has been due
 
 	// The next three fields break down Delayed, the number of messages with a future due time:
@@ -41,25 +43,25 @@ type standing struct {
 	//   - Scheduled counts those that have never failed.
 	//   - failed counts those that await a retry, except in a retry queue.
 	//   - unrecorded counts the failed ones that have no row in the table of failed deliveries.
-	Scheduled          number
+	Scheduled          limitedCount
 	failed, unrecorded int64
 
 	Cut bool // the scan of messages with an ordering key reached its limit
 
 	Throttle *throttle // nil unless pending messages wait for a limit
 
-	Failing, Dead number // from the failure groups, which are read less often
+	Retrying, Dead limitedCount // from the failure groups, which are read less often
 }
 
 // State returns the list that an overview row links to: the most urgent state that has messages.
-func (s standing) State() string {
+func (s messageCounts) State() string {
 	for _, state := range []struct {
 		name string
 		n    int64
 	}{
 		{"dead", s.Dead.N},
-		{"retrying", s.Failing.N},
-		{"pending", s.Waiting.N},
+		{"retrying", s.Retrying.N},
+		{"pending", s.Pending.N},
 		{"running", s.Running.N},
 		{"scheduled", s.Scheduled.N},
 	} {
@@ -75,9 +77,9 @@ func (s standing) State() string {
 	return "processed"
 }
 
-// overview returns the counts of every consumer and of the outbox.
-func (c *console) overview(ctx context.Context) ([]standing, error) {
-	found := map[*box][]standing{}
+// readCounts returns the counts of every consumer and of the outbox.
+func (c *console) readCounts(ctx context.Context) ([]messageCounts, error) {
+	found := map[*box][]messageCounts{}
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {
 			found[b], err = c.readInboxCounts(ctx)
@@ -98,8 +100,8 @@ func (c *console) overview(ctx context.Context) ([]standing, error) {
 }
 
 // readInboxCounts returns the counts of each consumer, and marks the consumers that are throttled.
-func (c *console) readInboxCounts(ctx context.Context) ([]standing, error) {
-	all, err := c.in.consumers(ctx)
+func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) {
+	all, err := c.in.readConsumerCounts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -113,16 +115,16 @@ func (c *console) readInboxCounts(ctx context.Context) ([]standing, error) {
 }
 
 // readOutboxCounts returns a single entry, which has the counts of all topics.
-func (c *console) readOutboxCounts(ctx context.Context) ([]standing, error) {
-	var counts standing
-	err := c.out.read(ctx, "outbox_overview", []any{counted}, func(scan func(...any) error) error {
+func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error) {
+	var counts messageCounts
+	err := c.out.read(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
 		return counts.scan(scan)
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	return []standing{counts}, nil
+	return []messageCounts{counts}, nil
 }
 
 // delayedSplit breaks down the messages of one consumer, or of the outbox, that are not yet due. The
@@ -135,11 +137,11 @@ type delayedSplit struct {
 // splitDelayed sets Scheduled, failed and unrecorded in each entry of all. It counts how many of the
 // messages with a future due time are scheduled, and how many await a retry. No index separates the
 // two, so it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
-func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
+func (b *box) splitDelayed(ctx context.Context, all []messageCounts) (err error) {
 	var splits map[string]delayedSplit
-	var end place
+	var end cursor
 	switch {
-	case !slices.ContainsFunc(all, func(s standing) bool { return s.Delayed.N > 0 }): // nothing to read
+	case !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 }): // nothing to read
 	case b.hasDelayed:
 		splits, err = b.readDelayedSplits(ctx)
 	default: // a dialect copied from an earlier release lacks the statement
@@ -153,9 +155,9 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 		s := &all[i]
 		split := splits[s.Consumer]
 
-		mayHaveReachedLimit := !end.isZero() || s.Waiting.N+s.Delayed.N+s.Running.N > mostOpen
+		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
 		uncounted := mayHaveReachedLimit && split.read < s.Delayed.N
-		s.Scheduled = number{N: split.scheduled, More: s.Delayed.More || uncounted}
+		s.Scheduled = limitedCount{N: split.scheduled, More: s.Delayed.More || uncounted}
 		s.failed = split.failed
 		s.unrecorded = split.unrecorded
 	}
@@ -167,7 +169,7 @@ func (b *box) splitDelayed(ctx context.Context, all []standing) (err error) {
 // queues of each consumer.
 func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, error) {
 	splits := map[string]delayedSplit{}
-	err := b.read(ctx, b.name+"_delayed", []any{mostOpen}, func(scan func(...any) error) error {
+	err := b.read(ctx, b.name+"_delayed", []any{maxScanUnfinished}, func(scan func(...any) error) error {
 		var queue string
 		var n delayedSplit
 		if err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded); err != nil {
@@ -194,17 +196,17 @@ func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, e
 
 // listDelayedSplits is like readDelayedSplits, but counts the rows of a list. The cursor is set if
 // that list reached its limit.
-func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, place, error) {
-	rows, end, err := b.delayed(ctx, filter{}, mostOpen)
+func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, cursor, error) {
+	rows, end, err := b.scanNotYetDue(ctx, filter{}, maxScanUnfinished)
 	if err != nil {
-		return nil, place{}, err
+		return nil, cursor{}, err
 	}
 
 	splits := map[string]delayedSplit{}
 	for _, r := range rows {
 		n := splits[r.Queue]
 		n.read++
-		if r.failed() {
+		if r.isRetrying() {
 			n.failed++
 		} else {
 			n.scheduled++
@@ -217,32 +219,32 @@ func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, p
 
 // scan reads a row of inbox_overview or outbox_overview into s. before has the destinations of the
 // columns that precede the counts.
-func (s *standing) scan(scan func(...any) error, before ...any) error {
+func (s *messageCounts) scan(scan func(...any) error, before ...any) error {
 	var since storage.Time
-	if err := scan(append(before, &s.Waiting.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {
+	if err := scan(append(before, &s.Pending.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {
 		return err
 	}
 
-	s.Waiting = bounded(s.Waiting.N, s.Cut)
-	s.Delayed = bounded(s.Delayed.N, s.Cut)
-	s.Running = bounded(s.Running.N, s.Cut)
+	s.Pending = limitedCountOf(s.Pending.N, s.Cut)
+	s.Delayed = limitedCountOf(s.Delayed.N, s.Cut)
+	s.Running = limitedCountOf(s.Running.N, s.Cut)
 	s.Oldest = ageOf(since.UTC())
 
 	return nil
 }
 
-// consumers returns the message counts of each inbox consumer, in no particular order.
-func (b *box) consumers(ctx context.Context) (all []standing, err error) {
-	known := map[string]*standing{}
-	err = b.read(ctx, "inbox_overview", []any{counted}, func(scan func(...any) error) error {
+// readConsumerCounts returns the message counts of each inbox consumer, in no particular order.
+func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err error) {
+	known := map[string]*messageCounts{}
+	err = b.read(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
 		var queue string
-		var now standing
-		if err := now.scan(scan, &queue); err != nil {
+		var ofQueue messageCounts
+		if err := ofQueue.scan(scan, &queue); err != nil {
 			return err
 		}
 
 		_, holdsOriginals := rowformat.OriginalOwner(queue)
-		if holdsOriginals && now.Waiting.N+now.Delayed.N+now.Running.N == 0 {
+		if holdsOriginals && ofQueue.Pending.N+ofQueue.Delayed.N+ofQueue.Running.N == 0 {
 			return nil // this name holds only originals of edited messages
 		}
 
@@ -254,15 +256,15 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 		name := rowformat.Consumer(queue)
 		s := known[name]
 		if s == nil {
-			s = &standing{Consumer: name}
+			s = &messageCounts{Consumer: name}
 			known[name] = s
 		}
 
-		s.Waiting = s.Waiting.plus(now.Waiting)
-		s.Running = s.Running.plus(now.Running)
-		s.Delayed = s.Delayed.plus(now.Delayed)
-		s.Oldest = max(s.Oldest, now.Oldest)
-		s.Cut = s.Cut || now.Cut
+		s.Pending = s.Pending.plus(ofQueue.Pending)
+		s.Running = s.Running.plus(ofQueue.Running)
+		s.Delayed = s.Delayed.plus(ofQueue.Delayed)
+		s.Oldest = max(s.Oldest, ofQueue.Oldest)
+		s.Cut = s.Cut || ofQueue.Cut
 
 		return nil
 	})
@@ -278,27 +280,27 @@ func (b *box) consumers(ctx context.Context) (all []standing, err error) {
 }
 
 // byName orders by consumer name, with the outbox last.
-func byName(a, b standing) int {
+func byName(a, b messageCounts) int {
 	if a.Consumer == "" || b.Consumer == "" {
 		return cmp.Compare(b.Consumer, a.Consumer)
 	}
 	return cmp.Compare(a.Consumer, b.Consumer)
 }
 
-func (n number) plus(other number) number {
-	return number{N: n.N + other.N, More: n.More || other.More}
+func (n limitedCount) plus(other limitedCount) limitedCount {
+	return limitedCount{N: n.N + other.N, More: n.More || other.More}
 }
 
 // withFailures returns a sorted copy of all with the retrying and dead counts filled in from found,
 // which groups failed messages by error. The counts are marked as lower bounds if found reached its
 // read limit, and as unknown if known is false.
-func withFailures(all []standing, found failures, known bool) []standing {
+func withFailures(all []messageCounts, found failureGroups, known bool) []messageCounts {
 	all = slices.Clone(all)
 
 	// A consumer whose deliveries have all failed may appear only in the failure groups.
 	for _, group := range found.in.Groups {
-		if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == group.Consumer }) {
-			all = append(all, standing{Consumer: group.Consumer})
+		if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == group.Consumer }) {
+			all = append(all, messageCounts{Consumer: group.Consumer})
 		}
 	}
 
@@ -306,16 +308,16 @@ func withFailures(all []standing, found failures, known bool) []standing {
 
 	for i := range all {
 		s := &all[i]
-		of := found.in
+		ofBox := found.in
 		if s.Consumer == "" {
-			of = found.out
+			ofBox = found.out
 		}
 
-		s.Failing = number{More: of.MoreFailing, Unknown: !known}
-		s.Dead = number{More: of.MoreDead, Unknown: !known}
-		for _, group := range of.Groups {
+		s.Retrying = limitedCount{More: ofBox.MoreFailing, Unknown: !known}
+		s.Dead = limitedCount{More: ofBox.MoreDead, Unknown: !known}
+		for _, group := range ofBox.Groups {
 			if group.Consumer == s.Consumer {
-				s.Failing.N += int64(group.Failing - group.Uncounted) // as in the list of retrying messages
+				s.Retrying.N += int64(group.Failing - group.Uncounted) // as in the list of retrying messages
 				s.Dead.N += int64(group.Dead)
 			}
 		}
@@ -323,9 +325,9 @@ func withFailures(all []standing, found failures, known bool) []standing {
 		// The error groups can miss retrying messages: those without a row in the table of failed
 		// deliveries, and those beyond the read limit. Correct the total with the counts taken from
 		// the message table itself.
-		if n := max(s.Failing.N+s.unrecorded, s.failed); n > s.Failing.N {
-			s.Failing.N = n
-			s.Failing.More = s.Failing.More || s.Scheduled.More
+		if n := max(s.Retrying.N+s.unrecorded, s.failed); n > s.Retrying.N {
+			s.Retrying.N = n
+			s.Retrying.More = s.Retrying.More || s.Scheduled.More
 		}
 	}
 

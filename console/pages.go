@@ -16,12 +16,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// now serves the overview: the summary, the failure groups and the consumers. The page ends with a
+// serveOverview serves the overview: the summary, the failure groups and the consumers. The page ends with a
 // list of the routers.
-func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
+func (c *console) serveOverview(w http.ResponseWriter, r *http.Request, a Access) {
 	span, ok := parseActivityRange(r.URL.Query().Get("range"))
 	if !ok {
-		c.refuse(w, r, a, http.StatusBadRequest, "Invalid range", "The range must be 1h or 24h.")
+		c.writeError(w, r, a, http.StatusBadRequest, "Invalid range", "The range must be 1h or 24h.")
 		return
 	}
 
@@ -30,11 +30,11 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 
 	found, err := c.readReport(ctx, span)
 	if err != nil {
-		c.failed(ctx, w, r, a, err)
+		c.writeQueryError(ctx, w, r, a, err)
 		return
 	}
 
-	lines := charts(found.sample)
+	lines := lineChartsOf(found.sample)
 	var since *time.Time // nil until there is a chart
 	for _, line := range lines {
 		if since == nil || line.Since.Before(*since) {
@@ -43,7 +43,7 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	}
 
 	newest, groups := found.newestFailures()
-	c.show(w, r, a, "now", "Overview", map[string]any{
+	c.writePage(w, r, a, "now", "Overview", map[string]any{
 		"Summary":         found.summary(),
 		"Failures":        newest,
 		"Groups":          groups,
@@ -61,22 +61,22 @@ func (c *console) now(w http.ResponseWriter, r *http.Request, a Access) {
 	})
 }
 
-// charts returns the charts by consumer name.
-func charts(s sample) map[string]chart {
-	all := map[string]chart{}
+// lineChartsOf returns the charts by consumer name.
+func lineChartsOf(s sample) map[string]lineCharts {
+	all := map[string]lineCharts{}
 	for name, points := range s.history {
 		if len(points) == 0 {
 			continue
 		}
 
-		lines := chart{
-			Depth:  line(points, s.at, depthOf),
-			Oldest: line(points, s.at, oldestOf),
+		lines := lineCharts{
+			Depth:  polylinePoints(points, s.at, depthOf),
+			Oldest: polylinePoints(points, s.at, oldestOf),
 			Since:  points[0].at,
 		}
 		for _, p := range points {
-			lines.Deepest = max(lines.Deepest, p.depth)
-			lines.Eldest = max(lines.Eldest, p.oldest)
+			lines.MaxDepth = max(lines.MaxDepth, p.depth)
+			lines.MaxAge = max(lines.MaxAge, p.oldest)
 		}
 		all[name] = lines
 	}
@@ -84,16 +84,16 @@ func charts(s sample) map[string]chart {
 	return all
 }
 
-type chart struct {
+type lineCharts struct {
 	Depth, Oldest string // SVG polyline points
-	Deepest       int64
-	Eldest        time.Duration
+	MaxDepth      int64
+	MaxAge        time.Duration
 	Since         time.Time
 }
 
-// aside runs fn in a goroutine. It converts a panic, for example in a driver, to an error, because
+// runInBackground runs fn in a goroutine. It converts a panic, for example in a driver, to an error, because
 // net/http recovers only panics in the handler's goroutine.
-func aside(fn func() error) <-chan error {
+func runInBackground(fn func() error) <-chan error {
 	result := make(chan error, 1)
 	go func() {
 		var err error
@@ -109,26 +109,26 @@ func aside(fn func() error) <-chan error {
 	return result
 }
 
-// failures holds the failure groups of the inbox and the outbox. On the Failures page, Replay,
+// failureGroups holds the failure groups of the inbox and the outbox. On the Failures page, Replay,
 // Requeue and Discard apply to a group's dead messages, and "Retry now" applies to its retrying
 // messages.
-type failures struct {
+type failureGroups struct {
 	in, out inbox.Failures
 	readAt  time.Time // set by the sampler
 }
 
-func (f failures) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
+func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
 
-// group reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
+// readFailures reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
 // slow when each has a million failures. In the outbox, the read limit applies separately to
 // unpublished messages with and without an ordering key. It includes pending and scheduled ones, so
 // the retrying count can be too low. A filter applies after the rows are read.
-func (c *console) group(ctx context.Context, f filter) (found failures, err error) {
-	if f.period.set() {
-		return c.groupRange(ctx, f)
+func (c *console) readFailures(ctx context.Context, f filter) (found failureGroups, err error) {
+	if f.period.isSet() {
+		return c.readFailuresInRange(ctx, f)
 	}
 
-	outbox := aside(func() (err error) {
+	outbox := runInBackground(func() (err error) {
 		if c.out != nil && f.Consumer == "" {
 			found.out, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
 		}
@@ -141,35 +141,35 @@ func (c *console) group(ctx context.Context, f filter) (found failures, err erro
 
 	outboxErr := <-outbox
 	if err := errors.Join(err, outboxErr); err != nil {
-		return failures{}, err // a partial result would look complete
+		return failureGroups{}, err // a partial result would look complete
 	}
 
 	return found, nil
 }
 
 // serveFailures serves the Failures page, which lists the groups of dead and retrying messages.
-func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
+func (c *console) serveFailures(w http.ResponseWriter, r *http.Request, a Access) {
 	f, pageNumber, err := parseFailuresQuery(r.URL.Query())
 	if err != nil {
-		c.refuse(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+		c.writeError(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
 	defer cancel()
 
-	found, err := c.group(ctx, f)
+	found, err := c.readFailures(ctx, f)
 	if err != nil {
-		c.failed(ctx, w, r, a, err)
+		c.writeQueryError(ctx, w, r, a, err)
 		return
 	}
 
 	// The consumer or topic may have been pasted with surrounding spaces.
 	if len(found.all().Groups) == 0 && f != f.trimmed() {
 		f = f.trimmed()
-		found, err = c.group(ctx, f)
+		found, err = c.readFailures(ctx, f)
 		if err != nil {
-			c.failed(ctx, w, r, a, err)
+			c.writeQueryError(ctx, w, r, a, err)
 			return
 		}
 	}
@@ -178,7 +178,7 @@ func (c *console) failures(w http.ResponseWriter, r *http.Request, a Access) {
 	p := groupPageOf(pageNumber, len(all.Groups))
 	all.Groups = all.Groups[p.First-1 : p.Last]
 
-	c.show(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": all, "Late": false, "Page": p})
+	c.writePage(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": all, "Late": false, "Page": p})
 }
 
 // parseFailuresQuery returns the filter and the page number that the URL of the Failures page selects.
@@ -187,7 +187,7 @@ func parseFailuresQuery(v url.Values) (f filter, pageNumber int, err error) {
 	if err != nil {
 		return f, 0, err
 	}
-	if err := f.fits(tab{Label: "Failures", filters: "consumer topic from to"}); err != nil {
+	if err := f.checkSupportedBy(tab{Label: "Failures", filters: "consumer topic from to"}); err != nil {
 		return f, 0, err
 	}
 
@@ -195,26 +195,26 @@ func parseFailuresQuery(v url.Values) (f filter, pageNumber int, err error) {
 	return f, pageNumber, err
 }
 
-// searched limits a search by idempotency key. If no deduplication record has the key, the search
+// maxKeySearch limits a search by idempotency key. If no deduplication record has the key, the search
 // scans at most this many dead messages and this many retrying messages, so it can miss a match.
 // The limit applies only without the indexes of migration 5, and not to the CLI's find.
-const searched = 10_000
+const maxKeySearch = 10_000
 
-// find serves the search by message ID or idempotency key.
-func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
+// serveFind serves the search by message ID or idempotency key.
+func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
 	v := r.URL.Query()
 	l := inbox.Lookup{
 		MessageID:      v.Get("id"),
 		IdempotencyKey: v.Get("key"),
 		Tenant:         v.Get("tenant"),
 		Consumer:       v.Get("consumer"),
-		Latest:         searched,
+		Latest:         maxKeySearch,
 	}
 
 	asked := l.MessageID != "" || l.IdempotencyKey != ""
 	data := map[string]any{"Self": "", "Lookup": l, "Asked": asked}
 	if !asked {
-		c.show(w, r, a, "find", "Find a message", data)
+		c.writePage(w, r, a, "find", "Find a message", data)
 		return
 	}
 
@@ -225,29 +225,29 @@ func (c *console) find(w http.ResponseWriter, r *http.Request, a Access) {
 
 	// Text that is not a valid ID can still be in a payload, so the error page has the offers too.
 	knownID := len(found) > 0 && l.MessageID != ""
-	data["Offers"] = offers(cmp.Or(l.MessageID, l.IdempotencyKey), knownID, a)
+	data["Offers"] = searchOffers(cmp.Or(l.MessageID, l.IdempotencyKey), knownID, a)
 
 	// The stores reject an invalid lookup too, but their error would be reported as a failed query.
 	if invalid := l.Validate(); invalid != nil {
 		data["Why"] = invalid.Error()
-		c.write(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
+		c.render(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
 		return
 	}
 	if err != nil {
-		c.failed(ctx, w, r, a, err)
+		c.writeQueryError(ctx, w, r, a, err)
 		return
 	}
 
 	data["Findings"] = found
 	data["Named"] = l.MessageID == "" // after a search by key, each result names its message ID
 	data["Lookup"] = l
-	c.show(w, r, a, "find", "Find a message", data)
+	c.writePage(w, r, a, "find", "Find a message", data)
 }
 
 // findTyped runs a lookup that a user has typed. If its message ID is not found, it tries other
 // readings of that text. It also returns the lookup that the page should show.
 func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, inbox.Lookup, error) {
-	found, err := c.findings(ctx, l)
+	found, err := c.readFindings(ctx, l)
 	if err != nil {
 		return found, l, err
 	}
@@ -258,7 +258,7 @@ func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Findin
 	// The ID may have been pasted with surrounding spaces.
 	if trimmed := strings.TrimSpace(l.MessageID); trimmed != "" && trimmed != l.MessageID {
 		l.MessageID = trimmed
-		found, err = c.findings(ctx, l)
+		found, err = c.readFindings(ctx, l)
 		if err != nil {
 			return found, l, err
 		}
@@ -271,7 +271,7 @@ func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Findin
 	byKey := l
 	byKey.MessageID = ""
 	byKey.IdempotencyKey = l.MessageID
-	found, err = c.findings(ctx, byKey)
+	found, err = c.readFindings(ctx, byKey)
 	if len(found) > 0 {
 		l = byKey
 	}
@@ -279,7 +279,7 @@ func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Findin
 	return found, l, err
 }
 
-func (c *console) findings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
+func (c *console) readFindings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
 	var in, out []inbox.Finding
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
 		if b == c.in {

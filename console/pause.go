@@ -13,19 +13,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// pauseForm serves the page that asks for the reason to pause a consumer.
-func (c *console) pauseForm(w http.ResponseWriter, r *http.Request, a Access) {
+// servePauseForm serves the page that asks for the reason to pause a consumer.
+func (c *console) servePauseForm(w http.ResponseWriter, r *http.Request, a Access) {
 	name := r.URL.Query().Get("name")
 	if !c.validPause(w, r, a, c.in, name) {
 		return
 	}
 
-	c.show(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
+	c.writePage(w, r, a, "pause", "Pause a consumer", map[string]any{"Name": name})
 }
 
-// pause returns the handler that pauses a consumer or an outbox topic. The result warns if no
+// pauseHandler returns the handler that pauses a consumer or an outbox topic. The result warns if no
 // stored message matches the topic or prefix.
-func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access) {
+func (c *console) pauseHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
 			return
@@ -46,7 +46,7 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 			return
 		}
 
-		answerLater(w)
+		extendWriteDeadline(w)
 		changed, err := c.controls(b).Pause(r.Context(), p)
 		c.auditOne(a, "pause", b, watermill.LogFields{"name": p.Name, "reason": p.Reason}, changed, err)
 
@@ -60,7 +60,7 @@ func (c *console) pause(b *box) func(http.ResponseWriter, *http.Request, Access)
 			note = "The outbox has no messages that match this name. If it is wrong, the pause stops nothing. Letter case matters."
 		}
 
-		c.report(w, r, a, "Pause", c.pauseOutcome(b, p.Name, result, note), err)
+		c.writeOutcome(w, r, a, "Pause", c.pauseOutcome(b, p.Name, result, note), err)
 	}
 }
 
@@ -87,8 +87,8 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	return !storage.OnlyTopics(pattern).Selects(next)
 }
 
-// resume returns the handler that ends the pause of a consumer or an outbox topic.
-func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access) {
+// resumeHandler returns the handler that ends the pause of a consumer or an outbox topic.
+func (c *console) resumeHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
 			return
@@ -99,7 +99,7 @@ func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access
 			return
 		}
 
-		answerLater(w)
+		extendWriteDeadline(w)
 		changed, err := c.controls(b).Resume(r.Context(), name)
 		c.auditOne(a, "resume", b, watermill.LogFields{"name": name}, changed, err)
 
@@ -113,7 +113,7 @@ func (c *console) resume(b *box) func(http.ResponseWriter, *http.Request, Access
 			note = "Publishing continues within 5 s, unless another pause matches the topic."
 		}
 
-		c.report(w, r, a, "Resume", c.pauseOutcome(b, name, result, note), err)
+		c.writeOutcome(w, r, a, "Resume", c.pauseOutcome(b, name, result, note), err)
 	}
 }
 
@@ -130,7 +130,7 @@ func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b
 	}
 
 	if fault != "" {
-		c.refuse(w, r, a, http.StatusBadRequest, "Nothing was changed.", subject+fault+".")
+		c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", subject+fault+".")
 		return false
 	}
 

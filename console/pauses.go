@@ -43,8 +43,8 @@ func newPausesCache() *pausesCache {
 	return &pausesCache{reading: make(chan struct{}, 1), views: map[*box]pausesView{}}
 }
 
-// pausesOf returns the pauses of b, which may be nil. A page is shown even if they cannot be read.
-func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
+// readPauses returns the pauses of b, which may be nil. A page is shown even if they cannot be read.
+func (c *console) readPauses(ctx context.Context, b *box) pausesView {
 	if b == nil {
 		return pausesView{}
 	}
@@ -56,7 +56,7 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 		return pausesView{Unread: true}
 	}
 
-	_, changes := c.sample.known()
+	_, changes := c.sampler.cached()
 	if known := c.pauses.views[b]; known.changes == changes && time.Now().Before(known.expires) {
 		return known
 	}
@@ -88,7 +88,7 @@ func (c *console) pausesOf(ctx context.Context, b *box) pausesView {
 // pausesAffecting returns the pauses of b that can apply to messages with this consumer and topic.
 // An empty name matches every pause.
 func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic string) []inbox.Pause {
-	all := slices.Clone(c.pausesOf(ctx, b).List) // the cache shares the array
+	all := slices.Clone(c.readPauses(ctx, b).List) // the cache shares the array
 
 	return slices.DeleteFunc(all, func(p inbox.Pause) bool {
 		if b == c.in {
@@ -99,11 +99,11 @@ func (c *console) pausesAffecting(ctx context.Context, b *box, consumer, topic s
 }
 
 // withPaused returns all, plus an entry for each paused consumer that has no messages.
-func withPaused(all []standing, paused pausesView) []standing {
+func withPaused(all []messageCounts, paused pausesView) []messageCounts {
 	all = slices.Clip(all) // the sampler shares the array
 	for _, p := range paused.List {
-		if !slices.ContainsFunc(all, func(s standing) bool { return s.Consumer == p.Name }) {
-			all = append(all, standing{Consumer: p.Name})
+		if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == p.Name }) {
+			all = append(all, messageCounts{Consumer: p.Name})
 		}
 	}
 	return all

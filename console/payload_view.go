@@ -33,7 +33,7 @@ func copyButtonFor(name, shown string, truncated bool) (b copyButton) {
 // copyID returns the button that copies a message ID, as [text] displays it.
 func copyID(id string) copyButton {
 	b := copyButtonFor("ID", id, len(id) > maxField)
-	b.Text = text(id)
+	b.Text = displayText(id)
 	return b
 }
 
@@ -51,9 +51,9 @@ func textView(shown string, truncated bool) payloadView {
 	return payloadView{Segments: fold(sanitize(shown)), Copy: copyButtonFor("payload", shown, truncated)}
 }
 
-// readable formats a payload for display. JSON is indented without changing its numbers. A binary
+// formatPayload formats a payload for display. JSON is indented without changing its numbers. A binary
 // payload is shown as the hex values of its first bytes, and has no copy button.
-func (c *console) readable(d detail) payloadView {
+func (c *console) formatPayload(d messageDetail) payloadView {
 	if c.cfg.Payload != nil {
 		custom := c.cfg.Payload(d.TopicName(), d.message())
 		return textView(truncate(custom, maxFormatted), len(custom) > maxFormatted)
@@ -62,7 +62,7 @@ func (c *console) readable(d detail) payloadView {
 	payload := d.Payload
 	rest := ""
 	if len(payload) > maxShown {
-		payload = whole(payload[:maxShown])
+		payload = trimPartialRune(payload[:maxShown])
 		rest = fmt.Sprintf("\n… and %d more bytes", len(d.Payload)-maxShown)
 	}
 

@@ -42,15 +42,15 @@ func (p preview) With(m *match) preview {
 	return p
 }
 
-// head is the part of a message that its preview needs.
-type head struct {
-	detail
+// previewSource is the part of a message that its preview needs.
+type previewSource struct {
+	messageDetail
 	fits bool // the message is small enough for a preview
 }
 
-// heads reads the heads of the stored messages among rows. It returns none if the user may not see
+// readPreviewSources reads the heads of the stored messages among rows. It returns none if the user may not see
 // payloads, or if a custom dialect lacks the statement.
-func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all []head, err error) {
+func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a Access) (all []previewSource, err error) {
 	var seqs []int64
 	listed := map[int64]row{}
 	for _, r := range rows {
@@ -60,7 +60,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 		}
 	}
 
-	if !payloads(a) || len(seqs) == 0 || !b.hasPreviews {
+	if !maySeePayloads(a) || len(seqs) == 0 || !b.hasPreviews {
 		return nil, nil
 	}
 
@@ -75,7 +75,7 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	args := []any{sqlrun.JSON(seqs), bytesToRead, sizeLimit, withMetadata}
 
 	err = b.read(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
-		var h head
+		var h previewSource
 		err := scan(&h.Seq, &h.Queue, &h.Topic, &h.MessageID, &h.Size, &h.fits, &h.Payload, &h.Metadata)
 		if err != nil {
 			return err
@@ -95,13 +95,13 @@ func (c *console) heads(ctx context.Context, b *box, rows []row, a Access) (all 
 	return all, nil
 }
 
-// previews returns the previews by message number. Call it outside a transaction, so that
+// buildPreviews returns the previews by message number. Call it outside a transaction, so that
 // Config.Payload does not hold a connection. A page is still useful without previews, so it only logs
 // its errors and unread, the error of heads.
-func (c *console) previews(ctx context.Context, heads []head, unread error) map[int64]preview {
+func (c *console) buildPreviews(ctx context.Context, sources []previewSource, readErr error) map[int64]preview {
 	var lastPanic error
 	all := map[int64]preview{}
-	for _, h := range heads {
+	for _, h := range sources {
 		if ctx.Err() != nil {
 			break
 		}
@@ -111,11 +111,11 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 			continue
 		}
 		if c.cfg.Payload == nil {
-			all[h.Seq] = rawPreview(h.detail)
+			all[h.Seq] = rawPreview(h.messageDetail)
 			continue
 		}
 
-		text, err := c.redacted(h.detail)
+		text, err := c.callPayloadFunc(h.messageDetail)
 		if err != nil {
 			all[h.Seq] = preview{Note: "No preview; see the log"}
 			lastPanic = err
@@ -124,32 +124,32 @@ func (c *console) previews(ctx context.Context, heads []head, unread error) map[
 		all[h.Seq] = preview{Text: oneLine(truncate(text, maxFormatted), false)}
 	}
 
-	if err := errors.Join(unread, lastPanic); err != nil && ctx.Err() == nil {
+	if err := errors.Join(readErr, lastPanic); err != nil && ctx.Err() == nil {
 		logPreviewFailed.Log(c.cfg.Logger, err, nil)
 	}
 
 	return all
 }
 
-func rawPreview(d detail) preview {
+func rawPreview(d messageDetail) preview {
 	head := d.Payload
 	cut := int64(len(d.Payload)) < d.Size
 	if cut {
-		head = whole(head)
+		head = trimPartialRune(head)
 	}
 
 	text := string(head)
 	isControl := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
 	if !utf8.ValidString(text) || strings.ContainsFunc(text, isControl) {
-		return preview{Note: "Binary data, " + size(d.Size)}
+		return preview{Note: "Binary data, " + formatSize(d.Size)}
 	}
 
 	return preview{Text: oneLine(text, cut)}
 }
 
-// redacted returns the result of Config.Payload, and converts its panic to an error. Otherwise one
+// callPayloadFunc returns the result of Config.Payload, and converts its panic to an error. Otherwise one
 // malformed message would make its whole list unavailable.
-func (c *console) redacted(d detail) (text string, err error) {
+func (c *console) callPayloadFunc(d messageDetail) (text string, err error) {
 	defer func() {
 		if recover() != nil { // the panic value is not logged, because it may quote the payload
 			err = fmt.Errorf("message %d caused a panic in Config.Payload", d.Seq)

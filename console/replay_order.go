@@ -13,29 +13,29 @@ import (
 // byNumber is the part of a cursor that continues a scan in order of the message numbers.
 const byNumber = 1
 
-// source returns the list that an action on all matching messages scans. A replayed message goes to the
+// listToScan returns the list that an action on all matching messages scans. A replayed message goes to the
 // end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
 // The retrying list is ordered by the last failure, so it would miss the messages that fail again meanwhile.
 // A search and a time range accept that, because the scan by number cannot apply all of their filters.
-func (o order) source(s *searcher) tab {
+func (o order) listToScan(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
 	scan := &numberScan{order: o, search: s}
 	switch {
 	case o.Name == "replay":
-		t.look = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+		t.scan = func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 			return scan.dead(ctx, c, b, f, rows)
 		}
-	case o.Name == "give-up" && o.state == "retrying" && !o.filter.period.set() && s == nil:
-		t.look = func(c *console, ctx context.Context, _ *box, f filter, rows int) ([]row, place, error) {
+	case o.Name == "give-up" && o.state == "retrying" && !o.filter.period.isSet() && s == nil:
+		t.scan = func(c *console, ctx context.Context, _ *box, f filter, rows int) ([]row, cursor, error) {
 			return scan.retrying(ctx, c, f, rows)
 		}
 	default:
 		return t
 	}
 
-	t.most = outboxstore.MaxPage
+	t.maxScanRows = outboxstore.MaxPage
 	if s != nil {
-		t.most = searchStepWithMetadata
+		t.maxScanRows = searchStepWithMetadata
 	}
 
 	return t
@@ -59,7 +59,7 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 
 	if n.search == nil {
 		page.Topic = f.Topic
-		page.Error = f.part()
+		page.Error = f.errorSubstring()
 		page.Age = age
 	}
 
@@ -67,10 +67,10 @@ func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxsto
 }
 
 // retrying scans the inbox's stored messages that have failed.
-func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows int) (found []row, end place, err error) {
+func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows int) (found []row, end cursor, err error) {
 	page, err := c.cfg.Inbox.ListWaiting(ctx, n.storeFilter(f, 0, rows))
 	if err != nil {
-		return nil, place{}, err
+		return nil, cursor{}, err
 	}
 
 	for _, r := range page {
@@ -90,7 +90,7 @@ func (n *numberScan) retrying(ctx context.Context, c *console, f filter, rows in
 }
 
 // dead scans the dead messages.
-func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end place, err error) {
+func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, rows int) (found []row, end cursor, err error) {
 	age := max(0, n.order.settled().older)
 	if n.search != nil && n.diedBy.IsZero() {
 		now, err := b.contents.Now(ctx)
@@ -107,7 +107,7 @@ func (n *numberScan) dead(ctx context.Context, c *console, b *box, f filter, row
 		found, err = n.deadInOutbox(ctx, c.cfg.Outbox, by)
 	}
 	if err != nil {
-		return nil, place{}, err
+		return nil, cursor{}, err
 	}
 
 	// The cursor follows the whole page, so it is computed before rows are removed.
@@ -175,9 +175,9 @@ func (n *numberScan) row(e outboxstore.Envelope, r msgrow.Row) row {
 
 // pageEnd returns the cursor after a full page. An earlier release continues at the cursor's time, so
 // that time must be within the range.
-func pageEnd(f filter, page []row, limit int) place {
+func pageEnd(f filter, page []row, limit int) cursor {
 	if len(page) < limit {
-		return place{}
+		return cursor{}
 	}
-	return place{at: f.period.top(), seq: page[limit-1].Seq, part: byNumber}
+	return cursor{at: f.period.descendingStart(), seq: page[limit-1].Seq, part: byNumber}
 }

@@ -15,7 +15,7 @@ import (
 // report holds the data of the overview.
 type report struct {
 	sample                        sample
-	failures                      failures
+	failures                      failureGroups
 	failuresUnread                bool // their query timed out
 	pausedConsumers, pausedTopics pausesView
 	activity                      activityView
@@ -26,10 +26,10 @@ type report struct {
 
 // consumerRow is the overview's row for one consumer or for the outbox.
 type consumerRow struct {
-	standing
+	messageCounts
 	Process  summary.Process
 	Activity activityRow
-	Overruns number
+	Overruns limitedCount
 	pauses   int64
 	backlog  time.Duration // like Oldest, without the messages that a pause or limit holds
 
@@ -44,13 +44,13 @@ func (r consumerRow) Late() bool { return r.backlog > maxBacklog }
 
 // Quiet reports whether the row has no known messages and needs no attention.
 func (r consumerRow) Quiet() bool {
-	messages := r.Dead.N + r.Failing.N + r.Waiting.N + r.Scheduled.N + r.Running.N + r.Overruns.N
+	messages := r.Dead.N + r.Retrying.N + r.Pending.N + r.Scheduled.N + r.Running.N + r.Overruns.N
 	return messages == 0 && !r.Process.Expired && !r.Process.TimingOut
 }
 
 // unpublished describes the outbox messages whose errors did not count as rejections.
 type unpublished struct {
-	number
+	limitedCount
 	cause string // the error of the largest group
 }
 
@@ -80,30 +80,30 @@ func (r consumerRow) processUnknown() bool {
 // readReport runs the overview's queries concurrently. It fails if the counts cannot be read, or if the
 // failure groups return an error other than a timeout. Other parts are marked as unread.
 func (c *console) readReport(ctx context.Context, span activityRange) (r report, err error) {
-	grouped := aside(func() (err error) {
-		r.failures, err = c.sample.grouped(ctx, c.pace.failuresWith(c.in))
+	failuresDone := runInBackground(func() (err error) {
+		r.failures, err = c.sampler.currentFailures(ctx, c.pace.failuresWith(c.in))
 		return err
 	})
 
-	active := aside(func() (err error) {
-		r.activity, err = c.sample.activity.view(ctx, span, c)
+	activityDone := runInBackground(func() (err error) {
+		r.activity, err = c.sampler.activity.view(ctx, span, c)
 		return err
 	})
 
-	controls := aside(func() error {
-		r.pausedConsumers = c.pausesOf(ctx, c.in)
-		r.pausedTopics = c.pausesOf(ctx, c.out)
+	controlsDone := runInBackground(func() error {
+		r.pausedConsumers = c.readPauses(ctx, c.in)
+		r.pausedTopics = c.readPauses(ctx, c.out)
 		r.routers = c.readRouters(ctx)
 		r.rowSecurity = c.readRowSecurity(ctx)
 		return nil
 	})
 
-	r.sample, err = c.sample.now(ctx, c.pace.counts)
+	r.sample, err = c.sampler.current(ctx, c.pace.counts)
 
 	// The goroutines write to r, so wait for all of them before returning, even after an error.
-	err = errors.Join(err, <-controls)
-	groupErr := <-grouped
-	activityErr := <-active
+	err = errors.Join(err, <-controlsDone)
+	groupErr := <-failuresDone
+	activityErr := <-activityDone
 
 	groupsFailed := groupErr != nil && !timedOut(ctx, groupErr)
 	if err != nil || groupsFailed {
@@ -130,7 +130,7 @@ func (c *console) readReport(ctx context.Context, span activityRange) (r report,
 	outboxIndex := slices.IndexFunc(r.rows, func(row consumerRow) bool { return row.Consumer == "" })
 	if outboxIndex >= 0 && c.out != nil {
 		row := &r.rows[outboxIndex]
-		row.Process = c.forwarders(ctx, r.routers.list, row.Activity.activeAt)
+		row.Process = c.forwarderProcess(ctx, r.routers.list, row.Activity.activeAt)
 		row.backlog = c.unpausedBacklog(ctx, row.Oldest, r.pausedTopics)
 		row.Unpublished = r.unpublished()
 	}
@@ -153,35 +153,35 @@ func (r report) age() time.Duration {
 // hasRetrying reports whether the summary counts retrying messages. The failure groups can lack
 // them, because the groups are cached for longer than the counts.
 func (r report) hasRetrying() bool {
-	return slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Failing.N > 0 })
+	return slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Retrying.N > 0 })
 }
 
 // consumerRows returns a row for each name that has messages, failures, a pause, activity or a heartbeat.
 func (r report) consumerRows(processes map[string]summary.Process) (rows []consumerRow) {
-	all := map[string]standing{}
+	all := map[string]messageCounts{}
 	for name := range processes {
-		all[name] = standing{Consumer: name}
+		all[name] = messageCounts{Consumer: name}
 	}
 
 	for name := range r.activity.byName {
-		all[name] = standing{Consumer: name}
+		all[name] = messageCounts{Consumer: name}
 	}
 
 	for _, o := range r.routers.overruns.list {
-		all[o.Consumer] = standing{Consumer: o.Consumer}
+		all[o.Consumer] = messageCounts{Consumer: o.Consumer}
 	}
 
-	for _, s := range withPaused(r.sample.standings, r.pausedConsumers) {
+	for _, s := range withPaused(r.sample.counts, r.pausedConsumers) {
 		all[s.Consumer] = s
 	}
 
 	for _, s := range withFailures(slices.Collect(maps.Values(all)), r.failures, !r.failuresUnread) {
 		row := consumerRow{
-			standing: s,
-			Process:  processes[s.Consumer],
-			Activity: r.activity.byName[s.Consumer],
-			Overruns: r.routers.overruns.count(s.Consumer),
-			backlog:  s.Oldest,
+			messageCounts: s,
+			Process:       processes[s.Consumer],
+			Activity:      r.activity.byName[s.Consumer],
+			Overruns:      r.routers.overruns.count(s.Consumer),
+			backlog:       s.Oldest,
 		}
 
 		// Messages that wait for a pause or a limit do not count as a backlog.
@@ -216,7 +216,7 @@ func worstFirst(a, b consumerRow) int {
 			late = int64(r.backlog)
 		}
 
-		return []int64{expired, r.Unpublished.N, r.Overruns.N, timingOut, r.Dead.N, late, r.Failing.N, r.pauses}
+		return []int64{expired, r.Unpublished.N, r.Overruns.N, timingOut, r.Dead.N, late, r.Retrying.N, r.pauses}
 	}
 
 	return slices.Compare(severity(b), severity(a))

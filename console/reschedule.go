@@ -14,23 +14,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
-// reschedule returns the handler that changes the due time of a message.
-func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Access) {
+// rescheduleHandler returns the handler that changes the due time of a message.
+func (c *console) rescheduleHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {
 		if !c.readForm(w, r, a) {
 			return
 		}
 
-		seq, err := numbered(r)
+		seq, err := parseMessageNumber(r)
 		if err != nil {
-			c.failed(r.Context(), w, r, a, err)
+			c.writeQueryError(r.Context(), w, r, a, err)
 			return
 		}
 
 		input := r.PostForm.Get("due")
 		due, err := parseDue(input, time.Now())
 		if err != nil {
-			c.write(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
+			c.render(w, r, a, http.StatusBadRequest, "reschedule", "Nothing was changed.", map[string]any{
 				"Self":    fmt.Sprintf("%s/%d", b.name, seq),
 				"Due":     inbox.Clean(input, inbox.MaxID),
 				"Problem": inbox.Clean(err.Error(), maxProblem),
@@ -38,11 +38,11 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 			return
 		}
 
-		answerLater(w)
+		extendWriteDeadline(w)
 		setDueTime := func(ctx context.Context, name, id string) (inbox.ChangeResult, error) {
 			return c.controls(b).Reschedule(ctx, name, id, due)
 		}
-		d, unchanged, err := b.amend(r.Context(), seq, "rescheduled", setDueTime)
+		d, unchanged, err := b.changeByID(r.Context(), seq, "rescheduled", setDueTime)
 
 		changed := err == nil && unchanged == ""
 		fields := watermill.LogFields{
@@ -62,7 +62,7 @@ func (c *console) reschedule(b *box) func(http.ResponseWriter, *http.Request, Ac
 			result.Label = "Back to the list"
 		}
 
-		c.report(w, r, a, "Reschedule a message", result, err)
+		c.writeOutcome(w, r, a, "Reschedule a message", result, err)
 	}
 }
 

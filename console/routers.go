@@ -59,7 +59,7 @@ type routersCache struct {
 
 // readRouters returns the heartbeats and the overruns. The overview is shown even if they cannot be read.
 func (c *console) readRouters(ctx context.Context) routersView {
-	cache := c.sample.routers
+	cache := c.sampler.routers
 	select {
 	case cache.reading <- struct{}{}:
 		defer func() { <-cache.reading }()

@@ -16,28 +16,28 @@ import (
 const (
 	// pageSize is the number of rows on one page of a list.
 	pageSize = 50
-	// lookTime limits how long a page scans for matching rows. The page then reports how far it
+	// pageScanTime limits how long a page scans for matching rows. The page then reports how far it
 	// got.
-	lookTime = 150 * time.Millisecond
+	pageScanTime = 150 * time.Millisecond
 	// briefSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
 	// After this many, the page is shown even if it is not full. That covers about 1,500 rows.
 	briefSteps = 3
-	// mostFinished is the most rows that one query scans in a list of finished messages, such as
-	// dead or processed ones. mostOpen is the limit for unfinished messages. It is lower, because
+	// maxScanFinished is the most rows that one query scans in a list of finished messages, such as
+	// dead or processed ones. maxScanUnfinished is the limit for unfinished messages. It is lower, because
 	// it applies to each consumer separately. At 10,000 rows, PostgreSQL would compile the query with JIT.
-	mostFinished = 5_000
-	mostOpen     = 1_000
+	maxScanFinished   = 5_000
+	maxScanUnfinished = 1_000
 )
 
-// look is one step in reading a list. It scans the given number of rows after the cursor of f and
+// listScan is one step in reading a list. It scans the given number of rows after the cursor of f and
 // returns those that match f. end is the cursor for the next step, or zero at the end of the list.
-type look func(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end place, err error)
+type listScan func(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end cursor, err error)
 
 // tab is the list of the messages in one state.
 type tab struct {
 	State, Label, When string // When is the heading of the time column
-	look               look
-	most               int    // the maximum rows that one statement scans
+	scan               listScan
+	maxScanRows        int    // the maximum rows that one statement scans
 	filters            string // the supported filters, separated by spaces
 	actions            []string
 }
@@ -45,7 +45,7 @@ type tab struct {
 // Has reports whether the tab supports a filter.
 func (t tab) Has(filter string) bool {
 	if filter == "payload" || filter == "metadata" || filter == "ignore-case" {
-		return t.look != nil // every list of messages can be searched
+		return t.scan != nil // every list of messages can be searched
 	}
 	return slices.Contains(strings.Fields(t.filters), filter)
 }
@@ -58,8 +58,8 @@ func (t tab) Time(r row) time.Time {
 	return r.At
 }
 
-// Timed names the time that the tab's time range applies to, as in "messages that became dead from ...".
-func (t tab) Timed() string {
+// TimePhrase names the time that the tab's time range applies to, as in "messages that became dead from ...".
+func (t tab) TimePhrase() string {
 	switch t.State {
 	case "dead":
 		return "that became dead"
@@ -73,8 +73,8 @@ func (t tab) Timed() string {
 }
 
 // reached describes the position at which a scan of the list stopped.
-func (t tab) reached(end place) string {
-	if t.State == anyState || end.at.Equal(latest) { // a scan by number
+func (t tab) reached(end cursor) string {
+	if t.State == anyState || end.at.Equal(endOfTime) { // a scan by number
 		return fmt.Sprintf("message %d", end.seq)
 	}
 	return "messages dated " + utc(end.at)
@@ -91,107 +91,107 @@ func inFuture(state string) bool { return state == "scheduled" || state == "dela
 var tabs = map[string][]tab{
 	"inbox": {
 		{
-			State:   "dead",
-			Label:   "Dead",
-			When:    "Dead since",
-			look:    finished("dead"),
-			most:    mostFinished,
-			filters: "consumer topic error group older from to",
-			actions: []string{"replay", "discard"},
+			State:       "dead",
+			Label:       "Dead",
+			When:        "Dead since",
+			scan:        scanFinished("dead"),
+			maxScanRows: maxScanFinished,
+			filters:     "consumer topic error group older from to",
+			actions:     []string{"replay", "discard"},
 		},
 		{
-			State:   "retrying",
-			Label:   "Retrying",
-			When:    "Retry due",
-			look:    retrying("accepted", (*console).failing),
-			most:    mostOpen,
-			filters: "consumer topic error group from to",
-			actions: []string{"retry", "give-up"},
+			State:       "retrying",
+			Label:       "Retrying",
+			When:        "Retry due",
+			scan:        scanRetrying("accepted", (*console).scanFailureRecords),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+			actions:     []string{"retry", "give-up"},
 		},
 		{
-			State:   "pending",
-			Label:   "Pending",
-			When:    "Due since",
-			look:    open("accepted", alreadyDue),
-			most:    mostOpen,
-			filters: "consumer topic error group from to",
+			State:       "pending",
+			Label:       "Pending",
+			When:        "Due since",
+			scan:        scanUnfinished("accepted", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
 		},
 		{
-			State:   "scheduled",
-			Label:   "Scheduled",
-			When:    "Due",
-			look:    chain((*console).scheduled, (*console).rescheduled),
-			most:    mostOpen,
-			filters: "consumer topic error group from to",
+			State:       "scheduled",
+			Label:       "Scheduled",
+			When:        "Due",
+			scan:        chainScans((*console).scanScheduled, (*console).scanRescheduled),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
 		},
 		{
-			State:   "running",
-			Label:   "Running",
-			When:    "Due since",
-			look:    open("leased", alreadyDue),
-			most:    mostOpen,
-			filters: "consumer topic error group from to",
+			State:       "running",
+			Label:       "Running",
+			When:        "Due since",
+			scan:        scanUnfinished("leased", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
 		},
 		{
-			State:   "processed",
-			Label:   "Processed (24 h)",
-			When:    "Finished",
-			look:    (*console).handled,
-			most:    mostFinished,
-			filters: "consumer from to",
+			State:       "processed",
+			Label:       "Processed (24 h)",
+			When:        "Finished",
+			scan:        (*console).scanProcessed,
+			maxScanRows: maxScanFinished,
+			filters:     "consumer from to",
 		},
 	},
 	"outbox": {
 		{
-			State:   "dead",
-			Label:   "Dead",
-			When:    "Dead since",
-			look:    finished("dead"),
-			most:    mostFinished,
-			filters: "topic error group older from to",
-			actions: []string{"replay", "discard"},
+			State:       "dead",
+			Label:       "Dead",
+			When:        "Dead since",
+			scan:        scanFinished("dead"),
+			maxScanRows: maxScanFinished,
+			filters:     "topic error group older from to",
+			actions:     []string{"replay", "discard"},
 		},
 		{
-			State:   "retrying",
-			Label:   "Retrying",
-			When:    "Retry due",
-			look:    retrying("pending"),
-			most:    mostOpen,
-			filters: "topic error group from to",
-			actions: []string{"retry"},
+			State:       "retrying",
+			Label:       "Retrying",
+			When:        "Retry due",
+			scan:        scanRetrying("pending"),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+			actions:     []string{"retry"},
 		},
 		{
-			State:   "pending",
-			Label:   "Pending",
-			When:    "Due since",
-			look:    open("pending", alreadyDue),
-			most:    mostOpen,
-			filters: "topic error group from to",
+			State:       "pending",
+			Label:       "Pending",
+			When:        "Due since",
+			scan:        scanUnfinished("pending", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
 		},
 		{
-			State:   "scheduled",
-			Label:   "Scheduled",
-			When:    "Due",
-			look:    (*console).scheduled,
-			most:    mostOpen,
-			filters: "topic error group from to",
-			actions: []string{"retry"},
+			State:       "scheduled",
+			Label:       "Scheduled",
+			When:        "Due",
+			scan:        (*console).scanScheduled,
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+			actions:     []string{"retry"},
 		},
 		{
-			State:   "running",
-			Label:   "Running",
-			When:    "Due since",
-			look:    open("leased", alreadyDue),
-			most:    mostOpen,
-			filters: "topic error group from to",
+			State:       "running",
+			Label:       "Running",
+			When:        "Due since",
+			scan:        scanUnfinished("leased", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
 		},
 		{
-			State:   "published",
-			Label:   "Published",
-			When:    "Finished",
-			look:    finished("forwarded"),
-			most:    mostFinished,
-			filters: "topic error group older from to",
+			State:       "published",
+			Label:       "Published",
+			When:        "Finished",
+			scan:        scanFinished("forwarded"),
+			maxScanRows: maxScanFinished,
+			filters:     "topic error group older from to",
 		},
 	},
 }
@@ -205,38 +205,38 @@ var tabs = map[string][]tab{
 var formerTabs = map[string][]tab{
 	"inbox": {
 		{
-			State:   "failing",
-			Label:   "Retrying, by last failure",
-			When:    "Last failure",
-			look:    (*console).failing,
-			most:    mostFinished,
-			filters: "consumer topic error group older from to",
+			State:       "failing",
+			Label:       "Retrying, by last failure",
+			When:        "Last failure",
+			scan:        (*console).scanFailureRecords,
+			maxScanRows: maxScanFinished,
+			filters:     "consumer topic error group older from to",
 		},
 		{
-			State:   "delayed",
-			Label:   "Scheduled and retrying",
-			When:    "Due",
-			look:    open("accepted", notYetDue),
-			most:    mostOpen,
-			filters: "consumer topic error group from to",
-			actions: []string{"retry", "give-up"},
+			State:       "delayed",
+			Label:       "Scheduled and retrying",
+			When:        "Due",
+			scan:        scanUnfinished("accepted", notYetDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+			actions:     []string{"retry", "give-up"},
 		},
 	},
 	"outbox": {
 		{
-			State:   "delayed",
-			Label:   "Scheduled and retrying",
-			When:    "Due",
-			look:    open("pending", notYetDue),
-			most:    mostOpen,
-			filters: "topic error group from to",
-			actions: []string{"retry"},
+			State:       "delayed",
+			Label:       "Scheduled and retrying",
+			When:        "Due",
+			scan:        scanUnfinished("pending", notYetDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+			actions:     []string{"retry"},
 		},
 	},
 }
 
-// renamed maps the state names of earlier releases, and states without a tab, to their lists.
-var renamed = map[string]string{
+// stateAliases maps the state names of earlier releases, and states without a tab, to their lists.
+var stateAliases = map[string]string{
 	"waiting": "pending",
 	"handled": "processed",
 	"blocked": "pending",
@@ -246,7 +246,7 @@ var renamed = map[string]string{
 // tabOf returns the list of a state, and reports whether the state exists. It ignores letter case.
 func tabOf(b *box, state string) (tab, bool) {
 	state = strings.ToLower(state)
-	state = cmp.Or(renamed[state], state)
+	state = cmp.Or(stateAliases[state], state)
 	all := slices.Concat(tabs[b.name], formerTabs[b.name], []tab{anyTabs[b.name]})
 	i := slices.IndexFunc(all, func(t tab) bool { return t.State == state })
 	if i < 0 {
@@ -267,30 +267,30 @@ func tabsWith(b *box, t tab, f filter) []tab {
 	return all
 }
 
-// latest is the initial cursor time of a descending list. An ascending list starts at the zero time.
-var latest = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
+// endOfTime is the initial cursor time of a descending list. An ascending list starts at the zero time.
+var endOfTime = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
 
-// from returns the filter's pagination cursor. If there is none, it returns a cursor positioned at
+// startCursor returns the filter's pagination cursor. If there is none, it returns a cursor positioned at
 // first, the start time of the list.
-func (f filter) from(first time.Time) place {
+func (f filter) startCursor(first time.Time) cursor {
 	if f.after.isZero() {
-		return place{at: first}
+		return cursor{at: first}
 	}
 	return f.after
 }
 
-// part returns the substring that a query looks for in a message's last error. It is f.Error if
+// errorSubstring returns the substring that a query looks for in a message's last error. It is f.Error if
 // that is set. Otherwise it is the longest fixed text in f.Group, an error pattern with
 // placeholders for numbers and IDs.
-func (f filter) part() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
+func (f filter) errorSubstring() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
 
 // scanFinished returns the scan of the messages whose state column has the value state, which is
 // "dead", "processed" or "forwarded". The messages that finished last come first.
-func finished(state string) look {
-	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-		from := f.from(f.period.top())
+func scanFinished(state string) listScan {
+	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+		from := f.startCursor(f.period.descendingStart())
 		found, end, err := b.list(ctx, b.name+"_finished",
-			state, f.Consumer, f.Topic, f.part(), f.older.Microseconds(),
+			state, f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
 			from.at.UnixMicro(), from.seq, rows)
 		return f.period.descending(found, end, err)
 	}
@@ -305,43 +305,43 @@ const (
 // scanUnfinished returns the scan of the messages whose state column has the value state, in order of
 // their due time. An unclaimed message has the value "accepted" in the inbox, and "pending" in the
 // outbox. A claimed message has "leased".
-func open(state string, later bool) look {
-	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-		from := f.from(f.period.from)
+func scanUnfinished(state string, later bool) listScan {
+	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+		from := f.startCursor(f.period.from)
 		found, end, err := b.list(ctx, b.name+"_open",
-			state, f.Consumer, f.Topic, f.part(), later,
+			state, f.Consumer, f.Topic, f.errorSubstring(), later,
 			from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
 		return f.period.ascending(found, end, err)
 	}
 }
 
-// scheduled scans the messages that are not yet due and have not failed, except those from a broker.
-func (c *console) scheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	found, end, err := b.delayed(ctx, f, rows)
+// scanScheduled scans the messages that are not yet due and have not failed, except those from a broker.
+func (c *console) scanScheduled(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	found, end, err := b.scanNotYetDue(ctx, f, rows)
 	if err != nil {
-		return nil, place{}, err
+		return nil, cursor{}, err
 	}
 
-	found = slices.DeleteFunc(found, func(r row) bool { return r.failed() || rowformat.IsRetryQueue(r.Queue) })
+	found = slices.DeleteFunc(found, func(r row) bool { return r.isRetrying() || rowformat.IsRetryQueue(r.Queue) })
 	return found, end, nil
 }
 
-// rescheduled scans the scheduled messages that came from a broker. They are listed last, because
+// scanRescheduled scans the scheduled messages that came from a broker. They are listed last, because
 // finding them may mean skipping many retrying messages.
-func (c *console) rescheduled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	scan := open("accepted", notYetDue)
+func (c *console) scanRescheduled(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	scan := scanUnfinished("accepted", notYetDue)
 	found, end, err := scan(c, ctx, b, f, rows)
 	if err != nil {
-		return nil, place{}, err
+		return nil, cursor{}, err
 	}
 
-	found = slices.DeleteFunc(found, func(r row) bool { return r.failed() || !rowformat.IsRetryQueue(r.Queue) })
+	found = slices.DeleteFunc(found, func(r row) bool { return r.isRetrying() || !rowformat.IsRetryQueue(r.Queue) })
 	return found, end, nil
 }
 
-// delayed scans the stored messages that are not yet due. It omits inbox messages that came from a
+// scanNotYetDue scans the stored messages that are not yet due. It omits inbox messages that came from a
 // broker and await a retry, unless a custom dialect uses the console.sql of an earlier release.
-func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, error) {
+func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cursor, error) {
 	state := "accepted"
 	suffix := "" // makes inbox_open skip the retry queues
 	if b.name == "outbox" {
@@ -349,14 +349,14 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 		suffix = rowformat.RetrySuffix // outbox_open requires a suffix
 	}
 
-	from := f.from(f.period.from)
+	from := f.startCursor(f.period.from)
 	found, end, err := b.list(ctx, b.name+"_open",
-		state, f.Consumer, f.Topic, f.part(), notYetDue,
+		state, f.Consumer, f.Topic, f.errorSubstring(), notYetDue,
 		from.at.UnixMicro(), from.seq, rows, suffix)
 	return f.period.ascending(found, end, err)
 }
 
-// retrying returns the scan that lists retrying messages. No index covers all of them, so it reads
+// scanRetrying returns the scan that lists retrying messages. No index covers all of them, so it reads
 // these sources in order:
 //
 //  1. Inbox only: the table of failed deliveries, which covers nearly all retrying messages. The
@@ -364,42 +364,42 @@ func (b *box) delayed(ctx context.Context, f filter, rows int) ([]row, place, er
 //  2. The remaining failed messages in the message table that are not yet due.
 //  3. Those that are already due. They come last, because finding them may mean skipping a large
 //     backlog of pending messages.
-func retrying(state string, first ...look) look {
-	return chain(append(first, storedRetries(state, notYetDue), storedRetries(state, alreadyDue))...)
+func scanRetrying(state string, first ...listScan) listScan {
+	return chainScans(append(first, scanStoredRetries(state, notYetDue), scanStoredRetries(state, alreadyDue))...)
 }
 
-// storedRetries returns the scan of the failed messages that have no failure record. later selects
+// scanStoredRetries returns the scan of the failed messages that have no failure record. later selects
 // those that are not yet due, instead of those that are.
-func storedRetries(state string, later bool) look {
-	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+func scanStoredRetries(state string, later bool) listScan {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 		dueTimes, canMatch := f.period.dueTimes()
-		skipped := f.later && !later
+		skipped := f.skipDue && !later
 		if !canMatch || skipped {
-			return nil, place{}, nil
+			return nil, cursor{}, nil
 		}
 		f.period = dueTimes
 
-		scan := open(state, later)
+		scan := scanUnfinished(state, later)
 		found, end, err := scan(c, ctx, b, f, rows)
 		if err != nil {
-			return nil, place{}, err
+			return nil, cursor{}, err
 		}
 
-		found = slices.DeleteFunc(found, func(r row) bool { return r.recorded || !r.failed() })
+		found = slices.DeleteFunc(found, func(r row) bool { return r.hasFailureRecord || !r.isRetrying() })
 		return found, end, nil
 	}
 }
 
-// chain returns a scan that runs parts one after another. The cursor records the current part.
-func chain(parts ...look) look {
-	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ place, _ error) {
+// chainScans returns a scan that runs parts one after another. The cursor records the current part.
+func chainScans(parts ...listScan) listScan {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ cursor, _ error) {
 		firstPart := f.after.part // from a URL, so it can be out of range
 		f.after.part = 0
 
 		for part := firstPart; part >= 0 && part < len(parts); part++ {
 			found, end, err := parts[part](c, ctx, b, f, rows)
 			if err != nil {
-				return nil, place{}, err
+				return nil, cursor{}, err
 			}
 
 			for _, r := range found {
@@ -412,35 +412,35 @@ func chain(parts ...look) look {
 				return all, end, nil
 			}
 
-			f.after = place{} // the next part starts at its beginning
+			f.after = cursor{} // the next part starts at its beginning
 		}
 
-		return all, place{}, nil
+		return all, cursor{}, nil
 	}
 }
 
 // scanFailureRecords scans the inbox's table of failed deliveries, latest failure first.
-func (c *console) failing(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
-	from := f.from(f.period.top())
+func (c *console) scanFailureRecords(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	from := f.startCursor(f.period.descendingStart())
 	found, end, err := b.list(ctx, "inbox_failed",
-		f.Consumer, f.Topic, f.part(), f.older.Microseconds(),
+		f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
 		from.at.UnixMicro(), from.consumer, from.id, rows)
 	return f.period.descending(found, end, err)
 }
 
 // scanProcessed scans the inbox rows of the messages that were processed in the last 24 hours, latest
 // first.
-func (c *console) handled(ctx context.Context, b *box, f filter, rows int) ([]row, place, error) {
+func (c *console) scanProcessed(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
 	// Inbox rows have no content, so a search scans the stored messages of the same period.
 	if f.Search.Active() {
 		if dayAgo := f.period.now.Add(-24 * time.Hour); f.period.from.Before(dayAgo) {
 			f.period.from = dayAgo
 		}
-		scan := finished("processed")
+		scan := scanFinished("processed")
 		return scan(c, ctx, b, f, rows)
 	}
 
-	from := f.from(f.period.top())
+	from := f.startCursor(f.period.descendingStart())
 	found, end, err := b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
 	return f.period.descending(found, end, err)
 }
@@ -449,24 +449,24 @@ func (c *console) handled(ctx context.Context, b *box, f filter, rows int) ([]ro
 // step to the callback, until that returns false or s reaches a limit.
 func (c *console) walk(
 	ctx context.Context, b *box, t tab, f filter, s *searcher,
-	each func(found []row, end place) (more bool, err error),
+	each func(found []row, end cursor) (more bool, err error),
 ) error {
 	const growth = 8
 
 	// The first step reads one row more than a page holds, which shows whether another page follows.
-	for rows := pageSize + 1; ; rows = min(growth*rows, t.most) {
-		found, end, err := t.look(c, ctx, b, f, s.reserve(rows))
+	for rows := pageSize + 1; ; rows = min(growth*rows, t.maxScanRows) {
+		found, end, err := t.scan(c, ctx, b, f, s.reserve(rows))
 		if err != nil {
 			return err
 		}
 
 		// The statements compare only a fixed part of an error group's pattern, so compare the rest here.
 		found = slices.DeleteFunc(found, func(r row) bool {
-			hiddenOriginal := r.Copied() && t.State != anyState
+			hiddenOriginal := r.IsOriginal() && t.State != anyState
 			return hiddenOriginal || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
 		})
 
-		found, end, err = s.narrow(ctx, found, end)
+		found, end, err = s.keepMatches(ctx, found, end)
 		if err != nil {
 			return err
 		}
@@ -492,24 +492,24 @@ type page struct {
 	Reordered bool // the best matches of a search were moved to the top
 }
 
-func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
+func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
 	began := time.Now()
 	steps := 0
 
 	// The retrying and scheduled lists must read and skip rows in other states, even without a
 	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
 	skipsRows := t.State == "retrying" || t.State == "scheduled"
-	brief := skipsRows && !f.Narrow() && !f.Continued()
+	brief := skipsRows && !f.HasConditions() && !f.Continued()
 
-	err = c.walk(ctx, b, t, f, s, func(found []row, end place) (bool, error) {
+	err = c.walk(ctx, b, t, f, s, func(found []row, end cursor) (bool, error) {
 		p = page{Rows: append(p.Rows, found...)} // clears the previous step's Next and Reached
 		if t.State == "retrying" {
-			p.Rows = merged(p.Rows)
+			p.Rows = mergeDuplicates(p.Rows)
 		}
 
 		if len(p.Rows) > pageSize {
 			p.Rows = p.Rows[:pageSize]
-			p.Next = p.Rows[pageSize-1].place().String()
+			p.Next = p.Rows[pageSize-1].cursor().String()
 			return false, nil
 		}
 
@@ -524,17 +524,17 @@ func (c *console) page(ctx context.Context, b *box, t tab, f filter, s *searcher
 		}
 
 		hasStepsLeft := !brief || steps < briefSteps
-		return time.Since(began) < lookTime && hasStepsLeft, nil
+		return time.Since(began) < pageScanTime && hasStepsLeft, nil
 	})
 
 	p.Reordered = wholeWordsFirst(p.Rows)
 	return p, err
 }
 
-// merged removes duplicates from a retrying list, whose scans can find a message twice. It keeps
+// mergeDuplicates removes duplicates from a retrying list, whose scans can find a message twice. It keeps
 // the first row. If that row has no message number, it copies the number and due time from the
 // duplicate.
-func merged(rows []row) (unique []row) {
+func mergeDuplicates(rows []row) (unique []row) {
 	type identity struct{ consumerOrTopic, messageID string }
 
 	index := map[identity]int{}
@@ -556,18 +556,18 @@ func merged(rows []row) (unique []row) {
 	return unique
 }
 
-// place returns the cursor that continues the list after r.
-func (r row) place() place {
+// cursor returns the cursor that continues the list after r.
+func (r row) cursor() cursor {
 	if r.Seq != 0 && r.State != failureRecord {
-		return place{at: r.At, seq: r.Seq, part: r.part}
+		return cursor{at: r.At, seq: r.Seq, part: r.part}
 	}
-	return place{at: r.At, consumer: r.Queue, id: r.MessageID}
+	return cursor{at: r.At, consumer: r.Queue, id: r.MessageID}
 }
 
-// asWas decodes a row that holds the saved original of an edited message. owner is the consumer or
+// decodeOriginal decodes a row that holds the saved original of an edited message. owner is the consumer or
 // topic, who is the user who made the edit, and text is the last error before the edit. For any
 // other row, copied is false.
-func (r row) asWas() (owner, who, text string, copied bool) {
+func (r row) decodeOriginal() (owner, who, text string, copied bool) {
 	name := cmp.Or(r.Queue, r.Topic)
 	if r.State != "processed" && r.State != "forwarded" {
 		return name, "", r.LastError, false
@@ -580,7 +580,7 @@ func (r row) Consumer() string {
 	if r.Queue == "" {
 		return ""
 	}
-	owner, _, _, _ := r.asWas()
+	owner, _, _, _ := r.decodeOriginal()
 	return rowformat.Consumer(owner)
 }
 
@@ -589,19 +589,19 @@ func (r row) TopicName() string {
 	if r.Queue != "" {
 		return r.Topic
 	}
-	topic, _, _, _ := r.asWas()
+	topic, _, _, _ := r.decodeOriginal()
 	return topic
 }
 
-// Copied reports whether the row is the original of an edited message.
-func (r row) Copied() bool {
-	_, _, _, copied := r.asWas()
+// IsOriginal reports whether the row is the original of an edited message.
+func (r row) IsOriginal() bool {
+	_, _, _, copied := r.decodeOriginal()
 	return copied
 }
 
 // Text returns the last error. For the original of an edited message, it also names the editor.
 func (r row) Text() string {
-	if _, who, text, copied := r.asWas(); copied {
+	if _, who, text, copied := r.decodeOriginal(); copied {
 		return fmt.Sprintf("edited by %s; last error before the edit: %s", editorName(who), text)
 	}
 	return msgstate.DisplayError(r.LastError)

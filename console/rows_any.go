@@ -16,40 +16,40 @@ const anyState = "any"
 // anyTabs holds that list for the inbox and the outbox. It has no actions, because they depend on the state.
 var anyTabs = map[string]tab{
 	"inbox": {
-		State:   anyState,
-		Label:   "Any state",
-		When:    "Due or finished",
-		look:    (*console).newest,
-		most:    searchStep,
-		filters: "consumer topic error",
+		State:       anyState,
+		Label:       "Any state",
+		When:        "Due or finished",
+		scan:        (*console).scanAnyState,
+		maxScanRows: searchStep,
+		filters:     "consumer topic error",
 	},
 	"outbox": {
-		State:   anyState,
-		Label:   "Any state",
-		When:    "Due or finished",
-		look:    (*console).newest,
-		most:    searchStep,
-		filters: "topic error",
+		State:       anyState,
+		Label:       "Any state",
+		When:        "Due or finished",
+		scan:        (*console).scanAnyState,
+		maxScanRows: searchStep,
+		filters:     "topic error",
 	},
 }
 
-// newest scans the stored messages in any state, highest number first.
-func (*console) newest(ctx context.Context, b *box, f filter, rows int) (found []row, end place, _ error) {
+// scanAnyState scans the stored messages in any state, highest number first.
+func (*console) scanAnyState(ctx context.Context, b *box, f filter, rows int) (found []row, end cursor, _ error) {
 	listed, err := b.contents.Newest(ctx, cmp.Or(f.after.seq, math.MaxInt64), rows)
 	if err != nil {
-		return nil, place{}, err
+		return nil, cursor{}, err
 	}
 
 	for _, stored := range listed {
 		r := row{Row: stored}
-		if r.At.Unix() == 0 || r.Copied() { // the column does not hold a finish time
+		if r.At.Unix() == 0 || r.IsOriginal() { // the column does not hold a finish time
 			r.At = time.Time{}
 		}
 		found = append(found, r)
 	}
 
 	if len(found) == rows {
-		end = found[rows-1].place()
+		end = found[rows-1].cursor()
 	}
 
 	return slices.DeleteFunc(found, f.excludes), end, nil
@@ -57,7 +57,7 @@ func (*console) newest(ctx context.Context, b *box, f filter, rows int) (found [
 
 // Label returns the state name that the list of all stored messages shows.
 func (r row) Label() string {
-	if r.Copied() {
+	if r.IsOriginal() {
 		return string(inbox.StateEdited)
 	}
 	return cmp.Or(r.Hold, r.finding().StateName())

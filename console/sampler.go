@@ -15,13 +15,13 @@ const (
 	// query.
 	sampleEvery = 10 * time.Second
 	sampleShare = 20
-	// remembered is the time span of a chart, and how long sampling continues after the last
+	// chartSpan is the time span of a chart, and how long sampling continues after the last
 	// request.
-	remembered = time.Hour
+	chartSpan = time.Hour
 )
 
-// point is one data point of a consumer's charts.
-type point struct {
+// chartPoint is one data point of a consumer's charts.
+type chartPoint struct {
 	at     time.Time
 	depth  int64
 	oldest time.Duration
@@ -29,85 +29,85 @@ type point struct {
 
 // sample holds the cached counts, chart history and failure groups.
 type sample struct {
-	at        time.Time
-	standings []standing
-	history   map[string][]point // by consumer; "" is the outbox
+	at      time.Time
+	counts  []messageCounts
+	history map[string][]chartPoint // by consumer; "" is the outbox
 
-	failures failures
-	grouped  time.Time // when the failures were read
+	failures  failureGroups
+	groupedAt time.Time // when the failures were read
 }
 
 // sampler caches the overview and records the chart history. It samples from the first request
 // until an hour after the last. All users share it. A sample takes up to four statements, and
 // loading the overview also takes one. The history is held only in the process's memory.
 type sampler struct {
-	pace  pace
-	look  func(context.Context) ([]standing, error)
-	group func(context.Context) (failures, error)
+	pace         pace
+	readCounts   func(context.Context) ([]messageCounts, error)
+	readFailures func(context.Context) (failureGroups, error)
 
 	activity *activityCache
 	routers  *routersCache
 
-	looking, grouping chan struct{} // semaphores that allow one read of each kind at a time
+	readingCounts, readingFailures chan struct{} // semaphores that allow one read of each kind at a time
 
-	mu     sync.Mutex
-	last   sample
-	asked  time.Time // the time of the last request
-	spoilt int       // counts changes; a read that overlaps a change is not cached
-	timer  *time.Timer
+	mu          sync.Mutex
+	last        sample
+	lastRequest time.Time // the time of the last request
+	changes     int       // counts changes; a read that overlaps a change is not cached
+	timer       *time.Timer
 }
 
 func newSampler(
 	p pace,
-	look func(context.Context) ([]standing, error),
-	group func(context.Context) (failures, error),
+	readCounts func(context.Context) ([]messageCounts, error),
+	readFailures func(context.Context) (failureGroups, error),
 ) *sampler {
 	return &sampler{
-		pace:     p,
-		look:     look,
-		group:    group,
-		activity: newActivityCache(),
-		routers:  &routersCache{reading: make(chan struct{}, 1)},
-		looking:  make(chan struct{}, 1),
-		grouping: make(chan struct{}, 1),
-		last:     sample{history: map[string][]point{}},
+		pace:            p,
+		readCounts:      readCounts,
+		readFailures:    readFailures,
+		activity:        newActivityCache(),
+		routers:         &routersCache{reading: make(chan struct{}, 1)},
+		readingCounts:   make(chan struct{}, 1),
+		readingFailures: make(chan struct{}, 1),
+		last:            sample{history: map[string][]chartPoint{}},
 	}
 }
 
-// now returns the current sample. It queries the database if the cached counts have reached maxAge.
-func (s *sampler) now(ctx context.Context, maxAge time.Duration) (sample, error) {
+// current returns the current sample. It queries the database if the cached counts have reached maxAge.
+func (s *sampler) current(ctx context.Context, maxAge time.Duration) (sample, error) {
 	s.mu.Lock()
-	s.asked = time.Now()
+	s.lastRequest = time.Now()
 	s.mu.Unlock()
 	return s.refresh(ctx, maxAge)
 }
 
-// forget invalidates the cache, so that the next request sees a change.
-func (s *sampler) forget() {
+// invalidate invalidates the cache, so that the next request sees a change.
+func (s *sampler) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last.at = time.Time{}
-	s.last.grouped = time.Time{}
-	s.last.failures = failures{} // their error texts may have been erased
-	s.spoilt++
+	s.last.groupedAt = time.Time{}
+	s.last.failures = failureGroups{} // their error texts may have been erased
+	s.changes++
 }
 
-// grouped returns the counts of dead and retrying messages by error, for all consumers and topics.
+// currentFailures returns the counts of dead and retrying messages by error, for all consumers and topics.
 // It reuses a result that is younger than maxAge.
-func (s *sampler) grouped(ctx context.Context, maxAge time.Duration) (failures, error) {
+func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (failureGroups, error) {
 	select {
-	case s.grouping <- struct{}{}:
-		defer func() { <-s.grouping }()
+	case s.readingFailures <- struct{}{}:
+		defer func() { <-s.readingFailures }()
 	case <-ctx.Done():
-		return failures{}, ctx.Err()
+		return failureGroups{}, ctx.Err()
 	}
 
-	known, changes := s.known()
-	if time.Since(known.grouped) < maxAge {
+	known, changes := s.cached()
+	if time.Since(known.groupedAt) < maxAge {
 		return known.failures, nil
 	}
 
-	found, err := s.group(ctx)
+	found, err := s.readFailures(ctx)
 	if err != nil {
 		return found, err
 	}
@@ -116,9 +116,9 @@ func (s *sampler) grouped(ctx context.Context, maxAge time.Duration) (failures, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.spoilt == changes {
+	if s.changes == changes {
 		s.last.failures = found
-		s.last.grouped = time.Now()
+		s.last.groupedAt = time.Now()
 	}
 
 	return found, nil
@@ -126,47 +126,47 @@ func (s *sampler) grouped(ctx context.Context, maxAge time.Duration) (failures, 
 
 func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
-	case s.looking <- struct{}{}:
-		defer func() { <-s.looking }()
+	case s.readingCounts <- struct{}{}:
+		defer func() { <-s.readingCounts }()
 	case <-ctx.Done():
 		return sample{}, ctx.Err()
 	}
 
-	known, changes := s.known()
+	known, changes := s.cached()
 	if time.Since(known.at) < maxAge {
 		return known, nil
 	}
 
 	began := time.Now()
-	standings, err := s.look(ctx)
+	counts, err := s.readCounts(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
 		s.last.at = time.Now()
-		s.last.standings = standings
-		s.remember()
+		s.last.counts = counts
+		s.addChartPoints()
 	}
 
-	now := s.last.copy()
-	if s.spoilt != changes {
+	snapshot := s.last.copy()
+	if s.changes != changes {
 		s.last.at = time.Time{}
 	}
 
 	s.schedule(max(s.pace.charts, sampleShare*time.Since(began)))
-	return now, err
+	return snapshot, err
 }
 
-// known returns the cached sample and how often the cache has been invalidated. Callers compare
+// cached returns the cached sample and how often the cache has been invalidated. Callers compare
 // that count before and after a query, so that they do not cache an outdated result.
-func (s *sampler) known() (last sample, changes int) {
+func (s *sampler) cached() (last sample, changes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last.copy(), s.spoilt
+	return s.last.copy(), s.changes
 }
 
 // copy returns a snapshot of the sample. It can share the points, because they are never modified.
 func (s sample) copy() sample {
-	history := make(map[string][]point, len(s.history))
+	history := make(map[string][]chartPoint, len(s.history))
 	for name, points := range s.history {
 		history[name] = points[:len(points):len(points)]
 	}
@@ -174,28 +174,28 @@ func (s sample) copy() sample {
 	return s
 }
 
-// remember appends a point to each chart whose last point is old enough, and drops expired points.
+// addChartPoints appends a point to each chart whose last point is old enough, and drops expired points.
 // The caller holds s.mu.
-func (s *sampler) remember() {
-	maps.DeleteFunc(s.last.history, func(_ string, points []point) bool {
+func (s *sampler) addChartPoints() {
+	maps.DeleteFunc(s.last.history, func(_ string, points []chartPoint) bool {
 		newest := points[len(points)-1]
-		return s.last.at.Sub(newest.at) > remembered
+		return s.last.at.Sub(newest.at) > chartSpan
 	})
 
-	for _, now := range s.last.standings {
-		points := s.last.history[now.Consumer]
+	for _, counts := range s.last.counts {
+		points := s.last.history[counts.Consumer]
 		if n := len(points); n > 0 && s.last.at.Sub(points[n-1].at) < sampleEvery-freshFor {
 			continue
 		}
 
-		for len(points) > 0 && s.last.at.Sub(points[0].at) > remembered {
+		for len(points) > 0 && s.last.at.Sub(points[0].at) > chartSpan {
 			points = points[1:]
 		}
 
-		s.last.history[now.Consumer] = append(points, point{
+		s.last.history[counts.Consumer] = append(points, chartPoint{
 			at:     s.last.at,
-			depth:  now.Waiting.N + now.Running.N,
-			oldest: now.Oldest,
+			depth:  counts.Pending.N + counts.Running.N,
+			oldest: counts.Oldest,
 		})
 	}
 }
@@ -206,7 +206,7 @@ func (s *sampler) schedule(pause time.Duration) {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	if time.Since(s.asked) > remembered {
+	if time.Since(s.lastRequest) > chartSpan {
 		return
 	}
 
@@ -221,6 +221,6 @@ func (s *sampler) schedule(pause time.Duration) {
 func (s *sampler) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = time.Time{}
+	s.lastRequest = time.Time{}
 	s.schedule(0)
 }

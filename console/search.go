@@ -26,11 +26,11 @@ type searcher struct {
 	query    search.Query
 	matcher  *search.Matcher
 	reader   *search.Reader
-	redact   func(detail) (string, error) // nil without Config.Payload
+	redact   func(messageDetail) (string, error) // nil without Config.Payload
 	deadline time.Time
 
 	rows, bytes int // scanned so far
-	displayed   int // how many further matches a page can display
+	displayable int // how many further matches a page can display
 
 	Searched   int // messages whose content was read
 	Unreadable int // messages for which Config.Payload panicked
@@ -44,14 +44,14 @@ func newSearcher(c *console, b *box, f filter, limit time.Duration, displayed in
 	}
 
 	s := &searcher{
-		query:     f.Search,
-		matcher:   f.Search.Matcher(),
-		reader:    b.contents,
-		deadline:  time.Now().Add(limit),
-		displayed: displayed,
+		query:       f.Search,
+		matcher:     f.Search.Matcher(),
+		reader:      b.contents,
+		deadline:    time.Now().Add(limit),
+		displayable: displayed,
 	}
 	if c.cfg.Payload != nil {
-		s.redact = c.redacted
+		s.redact = c.callPayloadFunc
 	}
 	return s
 }
@@ -80,9 +80,9 @@ func (s *searcher) exhausted() bool { return s != nil && (s.rows >= searchRows |
 // mustStop reports whether the request must not read another message.
 func (s *searcher) mustStop() bool { return s.bytes >= searchBytes || time.Now().After(s.deadline) }
 
-// narrow returns the matches among the rows of a step, and the cursor that continues the search.
+// keepMatches returns the matches among the rows of a step, and the cursor that continues the search.
 // It reads at least one message, so every request advances.
-func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches []row, _ place, _ error) {
+func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (matches []row, _ cursor, _ error) {
 	if s == nil {
 		return rows, end, nil
 	}
@@ -96,17 +96,17 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 	read := 0
 	for m, err := range s.reader.Messages(ctx, seqs) {
 		if read > 0 && timedOut(ctx, err) {
-			end = rows[read-1].place()
+			end = rows[read-1].cursor()
 			break
 		}
 
 		if err != nil {
-			return nil, place{}, err
+			return nil, cursor{}, err
 		}
 
 		if payload, found := s.matches(m); found {
-			if s.displayed > 0 {
-				s.displayed--
+			if s.displayable > 0 {
+				s.displayable--
 				rows[read].Match = matchOf(s.matcher.Locate(payload), s.matcher.Entry(m))
 			}
 			matches = append(matches, rows[read])
@@ -115,7 +115,7 @@ func (s *searcher) narrow(ctx context.Context, rows []row, end place) (matches [
 		s.bytes += len(m.Payload) + len(m.Metadata)
 		read++
 		if read < len(rows) && s.mustStop() {
-			end = rows[read-1].place()
+			end = rows[read-1].cursor()
 			break
 		}
 	}
@@ -131,7 +131,7 @@ func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	}
 
 	if s.redact != nil && s.query.Payload != "" && len(m.Payload) > 0 { // an erased message has no payload
-		text, err := s.redact(detail{
+		text, err := s.redact(messageDetail{
 			row:     row{Row: m.Row},
 			Details: msgrow.Details{Metadata: m.Metadata, Payload: m.Payload},
 		})

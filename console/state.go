@@ -26,9 +26,9 @@ func (r row) finding() inbox.Finding {
 	return f
 }
 
-// Standing returns the state that decides which actions apply to a stored message. Blocked and paused
+// ActionState returns the state that decides which actions apply to a stored message. Blocked and paused
 // messages have the actions of pending messages.
-func (d detail) Standing() string {
+func (d messageDetail) ActionState() string {
 	if d.Erased && !d.Canceled {
 		return "erased"
 	}
@@ -37,13 +37,13 @@ func (d detail) Standing() string {
 
 // label returns the state name for the heading of the message page. It prefers the result of Find,
 // which the same page shows.
-func (d detail) label(found []inbox.Finding) string {
+func (d messageDetail) label(found []inbox.Finding) string {
 	for _, f := range found {
 		if f.Seq == d.Seq && f.Consumer == d.Consumer() && !d.Erased {
 			return f.StateName()
 		}
 	}
-	return d.Standing()
+	return d.ActionState()
 }
 
 // readHolds sets Hold in the blocked and paused rows.
@@ -63,8 +63,8 @@ func (b *box) readHolds(ctx context.Context, rows []row) error {
 	return err
 }
 
-// failed reports whether an unclaimed message is retrying.
-func (r row) failed() bool { return r.finding().StateName() == "retrying" }
+// isRetrying reports whether an unclaimed message is retrying.
+func (r row) isRetrying() bool { return r.finding().StateName() == "retrying" }
 
 // due returns the due time of an unfinished message. It is zero for a failed message that only the
 // broker holds.

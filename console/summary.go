@@ -18,7 +18,7 @@ const timeoutRemedy = "Raise the timeout, reduce the number of messages in fligh
 // summarize implements [summary.Console].
 func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.Item, error) {
 	r, err := c.readReport(ctx, activityRanges[0])
-	c.sample.stop()
+	c.sampler.stop()
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	})
 	for _, name := range consumers { // a misspelled name must not look healthy
 		if !slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Consumer == name }) {
-			r.rows = append(r.rows, consumerRow{standing: standing{Consumer: name}})
+			r.rows = append(r.rows, consumerRow{messageCounts: messageCounts{Consumer: name}})
 		}
 	}
 
@@ -75,31 +75,33 @@ func (r report) summary() []summary.Item {
 		kind:    summary.NoLiveProcess,
 		affects: func(row consumerRow) bool { return row.Consumer != "" && row.Process.Expired },
 		text: func(t totals) string {
-			return "No live process seen for " + t.rows.of("consumer") + "; last heartbeat " + short(t.heartbeat) + " ago"
+			return "No live process seen for " + t.rows.withNoun("consumer") + "; last heartbeat " + formatDuration(t.heartbeat) + " ago"
 		},
 	})
 	items = r.appendItem(items, rowRule{
 		kind:    summary.NoLiveProcess,
 		affects: func(row consumerRow) bool { return row.Consumer == "" && row.Process.Expired },
 		text: func(t totals) string {
-			return "No live forwarder seen; last heartbeat " + short(t.heartbeat) + " ago"
+			return "No live forwarder seen; last heartbeat " + formatDuration(t.heartbeat) + " ago"
 		},
 	})
 	if names := r.routers.expiredWithoutConsumers(); len(names) > 0 {
-		text := "No live process seen for " + number{N: int64(len(names))}.of("router")
+		text := "No live process seen for " + limitedCount{N: int64(len(names))}.withNoun("router")
 		items = append(items, summary.Item{Kind: summary.NoLiveProcess, Text: text, Routers: names})
 	}
 
 	items = r.appendItem(items, rowRule{
 		kind:    summary.PublishFailing,
 		affects: func(row consumerRow) bool { return row.Unpublished.N > 0 },
-		text:    func(t totals) string { return "Publishing is failing for at least " + t.unpublished.of("message") },
-		detail:  msgstate.DisplayError(r.unpublished().cause),
+		text: func(t totals) string {
+			return "Publishing is failing for at least " + t.unpublished.withNoun("message")
+		},
+		detail: msgstate.DisplayError(r.unpublished().cause),
 	})
 	items = r.appendItem(items, rowRule{
 		kind:    summary.LongRunning,
 		affects: func(row consumerRow) bool { return row.Overruns.N > 0 },
-		text:    func(t totals) string { return t.overruns.of("message") + " running longer than HandleTimeout" },
+		text:    func(t totals) string { return t.overruns.withNoun("message") + " running longer than HandleTimeout" },
 		detail:  r.routers.overruns.describe(r.rows),
 	})
 	items = r.appendItem(items, rowRule{
@@ -112,23 +114,23 @@ func (r report) summary() []summary.Item {
 	items = r.appendItem(items, rowRule{
 		kind:    summary.Dead,
 		affects: func(row consumerRow) bool { return row.Dead.N > 0 },
-		text:    func(t totals) string { return t.dead.of("dead message") },
+		text:    func(t totals) string { return t.dead.withNoun("dead message") },
 	})
 	items = r.appendItem(items, rowRule{
 		kind:    summary.OldBacklog,
 		affects: consumerRow.Late,
-		text:    func(t totals) string { return "Backlog up to " + short(t.oldest) + " old" },
+		text:    func(t totals) string { return "Backlog up to " + formatDuration(t.oldest) + " old" },
 	})
 	items = r.appendItem(items, rowRule{
 		kind:    summary.Retrying,
-		affects: func(row consumerRow) bool { return row.Failing.N > 0 },
-		text:    func(t totals) string { return t.retrying.of("retrying message") },
+		affects: func(row consumerRow) bool { return row.Retrying.N > 0 },
+		text:    func(t totals) string { return t.retrying.withNoun("retrying message") },
 	})
 
 	items = r.appendItem(items, rowRule{
 		kind:    summary.Paused,
 		affects: func(row consumerRow) bool { return row.pauses > 0 },
-		text:    func(t totals) string { return t.pauses.of("pause") },
+		text:    func(t totals) string { return t.pauses.withNoun("pause") },
 	})
 	for _, row := range r.rows {
 		if row.Throttle != nil {
@@ -137,7 +139,7 @@ func (r report) summary() []summary.Item {
 	}
 
 	if lag := r.routers.purgeLag(); lag > maxPurgeLag {
-		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + short(lag) + " behind"})
+		items = append(items, summary.Item{Kind: summary.PurgeLag, Text: "The purge is " + formatDuration(lag) + " behind"})
 	}
 
 	if text := r.omission(); text != "" {
@@ -160,7 +162,7 @@ func (r report) summary() []summary.Item {
 		items = r.appendItem(items, rowRule{
 			kind:    summary.UnknownProcess,
 			affects: consumerRow.processUnknown,
-			text:    func(t totals) string { return "Process unknown for " + t.rows.of("consumer") },
+			text:    func(t totals) string { return "Process unknown for " + t.rows.withNoun("consumer") },
 		})
 	}
 
@@ -199,8 +201,8 @@ func (r report) omission() string {
 
 // totals aggregates the rows of one summary item.
 type totals struct {
-	rows, dead, retrying, pauses number
-	unpublished, overruns        number
+	rows, dead, retrying, pauses limitedCount
+	unpublished, overruns        limitedCount
 	oldest                       time.Duration
 	heartbeat                    time.Duration // the age of the latest heartbeat
 }
@@ -212,15 +214,15 @@ func (t *totals) add(row consumerRow) {
 	}
 
 	t.dead = t.dead.plus(row.Dead)
-	t.retrying = t.retrying.plus(row.Failing)
+	t.retrying = t.retrying.plus(row.Retrying)
 	t.oldest = max(t.oldest, row.backlog)
-	t.unpublished = t.unpublished.plus(row.Unpublished.number)
+	t.unpublished = t.unpublished.plus(row.Unpublished.limitedCount)
 	t.overruns = t.overruns.plus(row.Overruns)
 	t.pauses.N += row.pauses
 }
 
-// of returns the number followed by noun, in the plural if necessary.
-func (n number) of(noun string) string {
+// withNoun returns the number followed by noun, in the plural if necessary.
+func (n limitedCount) withNoun(noun string) string {
 	if n.N != 1 || n.More {
 		noun += "s"
 	}

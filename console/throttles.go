@@ -42,7 +42,7 @@ func (t *throttle) item() summary.Item {
 		item.Detail = "No message has started under this limit."
 		if t.sinceStart != nil {
 			age := time.Duration(max(0, *t.sinceStart)) * time.Microsecond
-			item.Detail = "A message last started " + short(age) + " ago."
+			item.Detail = "A message last started " + formatDuration(age) + " ago."
 		}
 	}
 
@@ -61,8 +61,8 @@ type throttlesCache struct {
 
 // mark sets Throttle for the consumers whose messages wait for a limit. It runs no query if no message
 // is pending.
-func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
-	if !slices.ContainsFunc(all, func(s standing) bool { return s.Waiting.N > 0 }) {
+func (c *throttlesCache) mark(ctx context.Context, all []messageCounts) (err error) {
+	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Pending.N > 0 }) {
 		return nil
 	}
 
@@ -81,7 +81,7 @@ func (c *throttlesCache) mark(ctx context.Context, all []standing) (err error) {
 	}
 
 	for _, t := range c.limited {
-		i := slices.IndexFunc(all, func(s standing) bool { return s.Consumer == t.consumer && s.Waiting.N > 0 })
+		i := slices.IndexFunc(all, func(s messageCounts) bool { return s.Consumer == t.consumer && s.Pending.N > 0 })
 		if i >= 0 {
 			all[i].Throttle = &t
 		}

@@ -136,13 +136,13 @@ func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at 
 	return at.UTC().Truncate(time.Microsecond), clock == "", nil
 }
 
-func (s timeRange) set() bool { return !s.from.IsZero() || !s.to.IsZero() }
+func (s timeRange) isSet() bool { return !s.from.IsZero() || !s.to.IsZero() }
 
 // String describes the range, as in "from 2026-01-31 14:30:00.000 UTC". It is empty if both bounds
 // are open.
 func (s timeRange) String() string {
 	switch {
-	case !s.set():
+	case !s.isSet():
 		return ""
 	case s.to.IsZero():
 		return "from " + utc(s.from) + " onward"
@@ -156,27 +156,27 @@ func (s timeRange) String() string {
 func (s timeRange) tooEarly(at time.Time) bool { return !s.from.IsZero() && at.Before(s.from) }
 func (s timeRange) tooLate(at time.Time) bool  { return !s.to.IsZero() && at.After(s.to) }
 
-// top returns the initial cursor time of a descending list, whose statement excludes the cursor.
-func (s timeRange) top() time.Time {
-	if s.to.IsZero() || s.to.After(latest) {
-		return latest
+// descendingStart returns the initial cursor time of a descending list, whose statement excludes the cursor.
+func (s timeRange) descendingStart() time.Time {
+	if s.to.IsZero() || s.to.After(endOfTime) {
+		return endOfTime
 	}
 	return s.to.Add(time.Microsecond)
 }
 
 // ascending restricts the result of one scan to the range. It ends the list once the scan has
 // passed the range, so the statements need no argument for that bound.
-func (s timeRange) ascending(found []row, end place, err error) ([]row, place, error) {
+func (s timeRange) ascending(found []row, end cursor, err error) ([]row, cursor, error) {
 	if s.tooLate(end.at) {
-		end = place{}
+		end = cursor{}
 	}
 	return s.within(found), end, err
 }
 
 // descending is like ascending, for a list that starts with the latest time.
-func (s timeRange) descending(found []row, end place, err error) ([]row, place, error) {
+func (s timeRange) descending(found []row, end cursor, err error) ([]row, cursor, error) {
 	if s.tooEarly(end.at) {
-		end = place{}
+		end = cursor{}
 	}
 	return s.within(found), end, err
 }

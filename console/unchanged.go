@@ -11,30 +11,30 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// inspected is the most messages that one request rereads after an action, to tell the user why
+// maxInspected is the most messages that one request rereads after an action, to tell the user why
 // they were not changed. It is large enough for a fully selected list page.
-const inspected = 2 * pageSize
+const maxInspected = 2 * pageSize
 
-// explain adds a sentence to all.Unchanged for each message in seqs that the action did not change.
+// explainUnchanged adds a sentence to all.Unchanged for each message in seqs that the action did not change.
 //
 // The stores report only a count, so explain rereads the messages and compares them with before,
 // their rows from before the action. It can miss some, for example after a concurrent change, a
 // read error or too many reads. The result page shows only a count for those.
-func (c *console) explain(
-	ctx context.Context, o order, all *did, seqs []int64, before []row, result outboxstore.Changed,
+func (c *console) explainUnchanged(
+	ctx context.Context, o order, all *changeResult, seqs []int64, before []row, result outboxstore.Changed,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
 	left := result.Asked - result.Changed
 	for _, seq := range seqs {
-		if left == 0 || all.inspected == inspected {
+		if left == 0 || all.inspected == maxInspected {
 			return
 		}
 
 		all.inspected++
-		after, err := o.box.one(ctx, seq, withoutPayload)
-		if err != nil && !errors.Is(err, errNoRow) {
+		after, err := o.box.readMessage(ctx, seq, withoutPayload)
+		if err != nil && !errors.Is(err, errMessageNotFound) {
 			return
 		}
 		exists := err == nil
@@ -45,7 +45,7 @@ func (c *console) explain(
 		stillMissing := !existed && !exists
 		stillInState := existed && exists && sameState(before[i], after.row)
 		if result.Changed == 0 || stillMissing || stillInState {
-			all.Unchanged = append(all.Unchanged, c.unchanged(ctx, o.box, o.action, seq, after))
+			all.Unchanged = append(all.Unchanged, c.unchangedSentence(ctx, o.box, o.action, seq, after))
 			left--
 		}
 	}
@@ -61,16 +61,16 @@ func sameState(before, after row) bool {
 	return before.State == after.State && (after.State == "dead" || before.At.Equal(after.At))
 }
 
-// unchanged returns the sentence that reports the state of message seq, which action a did not
+// unchangedSentence returns the sentence that reports the state of message seq, which action a did not
 // change. d is the message's current row, or zero if there is none.
-func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d detail) string {
+func (c *console) unchangedSentence(ctx context.Context, b *box, a action, seq int64, d messageDetail) string {
 	if d.Seq == 0 {
 		return fmt.Sprintf("Message %d was not found.", seq)
 	}
 
 	state := c.actualState(ctx, b, d)
 	switch {
-	case d.Copied():
+	case d.IsOriginal():
 		state = "the original of an edited message"
 	case state == "dead" && a.Name != "discard" && a.state == "dead" && b == c.in:
 		state = "still dead. A message cannot be replayed while another message or a delivery in progress holds its ID or idempotency key"
@@ -86,8 +86,8 @@ func (c *console) unchanged(ctx context.Context, b *box, a action, seq int64, d 
 // actualState returns the state name of a stored message. If an inbox row is dead or retrying, but
 // a broker redelivery of the message has since been processed or is running, it returns "processed"
 // or "running" instead.
-func (c *console) actualState(ctx context.Context, b *box, d detail) string {
-	state := d.Standing()
+func (c *console) actualState(ctx context.Context, b *box, d messageDetail) string {
+	state := d.ActionState()
 	if b != c.in || (state != "dead" && state != "retrying") {
 		return state
 	}

@@ -28,23 +28,23 @@ func parseTemplates() map[string]*template.Template {
 	pages := map[string]*template.Template{}
 	for _, name := range names {
 		files := []string{"assets/layout.html", "assets/parts.html", "assets/controls.html", "assets/" + name + ".html"}
-		pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(embedded, files...))
+		pages[name] = template.Must(template.New(name).Funcs(templateFuncs).ParseFS(embedded, files...))
 	}
 
 	return pages
 }
 
 // templateFuncs holds the functions that the templates can call, by their names in the templates.
-var functions = template.FuncMap{
-	"text":       text,
+var templateFuncs = template.FuncMap{
+	"text":       displayText,
 	"sanitize":   sanitize,
 	"ago":        ago,
 	"utc":        utc,
-	"short":      short,
-	"count":      count,
-	"query":      query,
-	"bytes":      size,
-	"sentence":   sentence,
+	"short":      formatDuration,
+	"count":      formatCount,
+	"query":      queryString,
+	"bytes":      formatSize,
+	"sentence":   findingSentence,
 	"boxof":      boxOf,
 	"url":        messageURL,
 	"state":      inbox.Finding.StateName,
@@ -52,8 +52,8 @@ var functions = template.FuncMap{
 	"reusedRisk": func() string { return msgstate.ReusedRisk },
 }
 
-// text truncates and sanitizes a stored field for display.
-func text(value any) string { return sanitize(truncate(fmt.Sprint(value), maxField)) }
+// displayText truncates and sanitizes a stored field for display.
+func displayText(value any) string { return sanitize(truncate(fmt.Sprint(value), maxField)) }
 
 // sanitize replaces invalid UTF-8, bidirectional controls, and control characters other than newline
 // and tab. The caller must limit the size of value.
@@ -74,12 +74,12 @@ func boxOf(f inbox.Finding) string {
 	return "inbox"
 }
 
-// sentence returns the description of a result of Store.Find, sanitized for display. It omits the
+// findingSentence returns the description of a result of Store.Find, sanitized for display. It omits the
 // first word, which the page shows as a badge.
-func sentence(f inbox.Finding) string {
+func findingSentence(f inbox.Finding) string {
 	f.LastError = msgstate.DisplayError(f.LastError)
 	f.By = editorName(f.By)
-	return text(strings.TrimPrefix(f.String(), f.StateName()+" "))
+	return displayText(strings.TrimPrefix(f.String(), f.StateName()+" "))
 }
 
 // editorName returns the name to display for the stored editor of a message.
@@ -96,16 +96,16 @@ func ago(now, at time.Time) string {
 	case at.IsZero():
 		return "–"
 	case d < -time.Second:
-		return "in " + short(-d)
+		return "in " + formatDuration(-d)
 	case d < time.Second:
 		return "now"
 	default:
-		return short(d) + " ago"
+		return formatDuration(d) + " ago"
 	}
 }
 
-// short formats a duration in its largest unit, rounded down.
-func short(d time.Duration) string {
+// formatDuration formats a duration in its largest unit, rounded down.
+func formatDuration(d time.Duration) string {
 	for _, unit := range []struct {
 		size time.Duration
 		name string
@@ -129,8 +129,8 @@ func utc(at time.Time) string {
 	return at.UTC().Format("2006-01-02 15:04:05.000 UTC")
 }
 
-// count formats a number with thousands separators. It appends "+" if more is true.
-func count(n any, more bool) string {
+// formatCount formats a number with thousands separators. It appends "+" if more is true.
+func formatCount(n any, more bool) string {
 	digits := fmt.Sprint(n)
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
@@ -141,16 +141,16 @@ func count(n any, more bool) string {
 	return digits
 }
 
-func size(n int64) string {
+func formatSize(n int64) string {
 	if n < 10<<10 {
 		return fmt.Sprintf("%d bytes", n)
 	}
 	return fmt.Sprintf("%d KiB", n>>10)
 }
 
-// query builds a query string from pairs of name and value. It omits empty values, and truncates
+// queryString builds a query string from pairs of name and value. It omits empty values, and truncates
 // values that are too long for any search or filter.
-func query(pairs ...any) template.URL {
+func queryString(pairs ...any) template.URL {
 	v := url.Values{}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if value := fmt.Sprint(pairs[i+1]); value != "" {

@@ -12,8 +12,8 @@ var files embed.FS
 // the tested drivers.
 var Postgres = Dialect{
 	Name:       "postgres",
-	SQL:        sub("postgres"),
-	Migrations: sub("postgres/migrations"),
+	SQL:        embeddedDir("postgres"),
+	Migrations: embeddedDir("postgres/migrations"),
 	Classify:   classifyPostgres,
 }
 
@@ -25,8 +25,8 @@ var Postgres = Dialect{
 // timeout does not apply to that failure.
 var SQLite = Dialect{
 	Name:       "sqlite3",
-	SQL:        sub("sqlite"),
-	Migrations: sub("sqlite/migrations"),
+	SQL:        embeddedDir("sqlite"),
+	Migrations: embeddedDir("sqlite/migrations"),
 	Classify:   classifySQLite,
 }
 
@@ -38,13 +38,13 @@ var SQLite = Dialect{
 // docs/unusual-setups.md#pools-opened-without-mysqluow and docs/unusual-setups.md#repeatable-read-and-serializable.
 var MySQL = Dialect{
 	Name:       "mysql",
-	SQL:        sub("mysql"),
-	Migrations: sub("mysql/migrations"),
+	SQL:        embeddedDir("mysql"),
+	Migrations: embeddedDir("mysql/migrations"),
 	Classify:   classifyMySQL,
 	stepwise:   true,
 }
 
-func sub(dir string) fs.FS {
+func embeddedDir(dir string) fs.FS {
 	tree, err := fs.Sub(files, dir)
 	if err != nil {
 		panic(err) // unreachable: dir is a constant that names an embedded directory

@@ -9,14 +9,14 @@ import (
 // embeddedSQL lists the file systems that cannot change, so their statements are safe to cache.
 var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 
-// parsedFiles caches the statements of the built-in SQL files, as a map from parsedFile to Queries.
+// parsedFiles caches the statements of the built-in SQL files, as a map from cacheKey to Queries.
 // The cached SQL has the default table names, so one entry serves every choice of names.
 var parsedFiles sync.Map
 
 // unknownNames caches the result of [Dialect.Unknown] for the built-in files, because every router asks for it at startup.
 var unknownNames sync.Map
 
-type parsedFile struct {
+type cacheKey struct {
 	sql      fs.FS
 	name     string
 	stepwise bool
@@ -29,7 +29,7 @@ func (d Dialect) parseCached(file string) (Queries, error) {
 		return d.parse(file)
 	}
 
-	key := parsedFile{sql: d.SQL, name: file, stepwise: d.Stepwise()}
+	key := cacheKey{sql: d.SQL, name: file, stepwise: d.Stepwise()}
 	if cached, ok := parsedFiles.Load(key); ok {
 		return cached.(Queries), nil
 	}

@@ -36,19 +36,19 @@ func (d Dialect) Queries(file string) (Queries, error) {
 func (d Dialect) parse(file string) (Queries, error) {
 	parts := map[string]string{}
 	for _, shared := range []string{"planner.sql", "parts.sql"} {
-		if _, err := d.read(shared, parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if _, err := d.readFile(shared, parts); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
 	}
 
-	queries, err := d.read(file, parts)
+	queries, err := d.readFile(file, parts)
 	if err != nil {
 		return nil, err
 	}
 
 	for name, body := range queries {
 		if len(parts) > 0 {
-			body, err = assemble(body, parts)
+			body, err = expandParts(body, parts)
 			if err != nil {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q %w", d.Name, file, name, err)
 			}
@@ -70,10 +70,10 @@ func (d Dialect) parse(file string) (Queries, error) {
 // the colon is optional.
 var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*|[ \t]+)(\w+)[ \t]*$`)
 
-// plain normalizes line endings and the spelling of the "-- name:" and "-- part:" lines that start
+// normalizeHeadings normalizes line endings and the spelling of the "-- name:" and "-- part:" lines that start
 // each statement or fragment. If such a line went unrecognized, its SQL would be merged into the
 // previous statement.
-func plain(text string) string {
+func normalizeHeadings(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
 		if !mayBeMisspelledHeading(line) {
@@ -105,9 +105,9 @@ func mayBeMisspelledHeading(line string) bool {
 	return strings.EqualFold(keyword, "name") || strings.EqualFold(keyword, "part")
 }
 
-// read returns the statements of a file without expanding their references to shared SQL fragments.
+// readFile returns the statements of a file without expanding their references to shared SQL fragments.
 // It adds the fragments that the file defines with "-- part:" to parts.
-func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
+func (d Dialect) readFile(file string, parts map[string]string) (Queries, error) {
 	if d.SQL == nil {
 		return nil, d.Validate()
 	}
@@ -119,7 +119,7 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 
 	// Each entry is a statement, followed by the parts that are defined before the next statement. The
 	// added newline lets a heading on the first line match too.
-	entries := strings.Split("\n"+plain(string(text)), "\n-- name: ")
+	entries := strings.Split("\n"+normalizeHeadings(string(text)), "\n-- name: ")
 
 	queries := Queries{}
 	for i, entry := range entries {
@@ -135,7 +135,7 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 
 		name, body, _ := strings.Cut(texts[0], "\n")
 		name = strings.TrimSpace(name)
-		body = trim(body)
+		body = cleanSQL(body)
 		if _, twice := queries[name]; twice || body == "" {
 			return nil, fmt.Errorf("dialect %s: %s: statement %q is empty or defined twice", d.Name, file, name)
 		}
@@ -146,11 +146,11 @@ func (d Dialect) read(file string, parts map[string]string) (Queries, error) {
 	return queries, nil
 }
 
-var place = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
+var partReference = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
 
-// assemble replaces each {NAME} in body with the SQL fragment parts[NAME]. Fragments may refer to
+// expandParts replaces each {NAME} in body with the SQL fragment parts[NAME]. Fragments may refer to
 // other fragments.
-func assemble(body string, parts map[string]string) (string, error) {
+func expandParts(body string, parts map[string]string) (string, error) {
 	const depth = 10
 	var err error
 	for range depth {
@@ -159,14 +159,14 @@ func assemble(body string, parts map[string]string) (string, error) {
 		}
 
 		before := body
-		body = place.ReplaceAllStringFunc(body, func(found string) string {
-			m := place.FindStringSubmatch(found)
+		body = partReference.ReplaceAllStringFunc(body, func(found string) string {
+			m := partReference.FindStringSubmatch(found)
 			part, known := parts[m[1]]
 			if !known {
 				err = fmt.Errorf("refers to undefined part %s", found)
 				return found
 			}
-			return strings.ReplaceAll(trim(part), "{1}", m[2])
+			return strings.ReplaceAll(cleanSQL(part), "{1}", m[2])
 		})
 
 		if err != nil {
@@ -181,7 +181,7 @@ func assemble(body string, parts map[string]string) (string, error) {
 }
 
 // cleanSQL removes whole-line comments, surrounding white space and the final semicolon.
-func trim(body string) string {
+func cleanSQL(body string) string {
 	body = strings.TrimSpace(stripComments(body))
 	return strings.TrimSuffix(body, ";")
 }

@@ -40,13 +40,13 @@ func (d Dialect) replaces(file, name string) bool {
 	}
 
 	queries, _ := d.parseCached(purgeFile) // a file that does not load replaces nothing
-	needed := append(strings.Fields(known[purgeFile].required), replacements[i].name)
+	needed := append(strings.Fields(knownFiles[purgeFile].required), replacements[i].name)
 
 	return queries.Require(needed...) == nil
 }
 
-// comment matches a comment that labels a statement, which does not make it a custom statement.
-var comment = regexp.MustCompile(`^/\* [^*]*\*/\s*`)
+// labelComment matches a comment that labels a statement, which does not make it a custom statement.
+var labelComment = regexp.MustCompile(`^/\* [^*]*\*/\s*`)
 
 // keepCustomPurges removes those statements of purge.sql that would replace a custom statement.
 func (d Dialect) keepCustomPurges(queries Queries) {
@@ -60,7 +60,7 @@ func (d Dialect) keepCustomPurges(queries Queries) {
 			continue
 		}
 
-		unlabeled := comment.ReplaceAllString(own[r.older], "")
+		unlabeled := labelComment.ReplaceAllString(own[r.older], "")
 		isBuiltIn := slices.ContainsFunc([]Dialect{Postgres, SQLite, MySQL}, func(builtIn Dialect) bool {
 			theirs, _ := builtIn.parseCached(r.file)
 			return theirs[r.older] == unlabeled

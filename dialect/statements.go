@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// contents lists the statements that the library uses from one file.
-type contents struct {
-	mayLack  bool     // the file is optional; without it, the stores disable its feature
-	required string   // space-separated names of required statements; "a|b" requires either
-	optional []string // names of optional statements
+// fileContents lists the statements that the library uses from one file.
+type fileContents struct {
+	fileOptional bool     // the file is optional; without it, the stores disable its feature
+	required     string   // space-separated names of required statements; "a|b" requires either
+	optional     []string // names of optional statements
 }
 
-// known lists every statement that the library uses, by file. [Dialect.Load] rejects a dialect that
+// knownFiles lists every statement that the library uses, by file. [Dialect.Load] rejects a dialect that
 // lacks a required statement. Startup warns about statements that are not listed here; see
 // [Dialect.Unknown].
 //
@@ -37,7 +37,7 @@ type contents struct {
 //
 // Any listed statement NAME may have a variant NAME_indexed with the same arguments and results. The
 // stores prefer it once the indexes of migration 5 exist.
-var known = map[string]contents{
+var knownFiles = map[string]fileContents{
 	"inbox.sql": {
 		required: "begin find exists purge purge_stored version isolation probe",
 		optional: []string{
@@ -57,8 +57,8 @@ var known = map[string]contents{
 		},
 	},
 	"throttle.sql": {
-		mayLack:  true,
-		required: "installed lock leases tenants|tenants_marked newest|newest_marked oldest|oldest_marked heads|heads_marked lease rates save save_rates purge_rates",
+		fileOptional: true,
+		required:     "installed lock leases tenants|tenants_marked newest|newest_marked oldest|oldest_marked heads|heads_marked lease rates save save_rates purge_rates",
 		optional: []string{
 			"convert_times", // converts due times that another program wrote as text (SQLite)
 			"sorts_as_utf8", // without it, the marks of a search skip nothing (Postgres)
@@ -111,8 +111,8 @@ var known = map[string]contents{
 		},
 	},
 	"retry.sql": {
-		mayLack:  true,
-		required: "postpone postpone_again postponed behind retried unpostpone list_postponed retry_now purge_waiting",
+		fileOptional: true,
+		required:     "postpone postpone_again postponed behind retried unpostpone list_postponed retry_now purge_waiting",
 		optional: []string{
 			"give_up", "describe_dead", // used only by dialects without lifecycle.sql
 			// Custom dialects written for earlier releases lack these three. Without the first two, a
@@ -124,8 +124,8 @@ var known = map[string]contents{
 		},
 	},
 	"lifecycle.sql": {
-		mayLack:  true,
-		required: "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
+		fileOptional: true,
+		required:     "find_record lock_record update_record requeue_record replace_message failing_for count_retrying count_by_topic",
 		// retry_leased checks the lease of a message claimed from the retry queue. Custom dialects
 		// written for earlier releases lack it, or have retry_exists, which takes no lease token.
 		// Without find_unprocessed, an intake can replace the dead message of another intake.
@@ -134,33 +134,33 @@ var known = map[string]contents{
 	},
 	// Without bulk.sql, a replay or give-up runs the statements of lifecycle.sql for each message.
 	"bulk.sql": {
-		mayLack:  true,
-		required: "lock_records find_records begin_records unstage_records unpostpone_records bury_records requeue_records forget_records",
+		fileOptional: true,
+		required:     "lock_records find_records begin_records unstage_records unpostpone_records bury_records requeue_records forget_records",
 	},
-	"parts.sql":    {mayLack: true}, // has no statements
-	"consumer.sql": {mayLack: true, required: "name_consumer has_former find_former"},
+	"parts.sql":    {fileOptional: true}, // has no statements
+	"consumer.sql": {fileOptional: true, required: "name_consumer has_former find_former"},
 	// The first two statements change planner settings (Postgres). has_indexes enables the statements
 	// that need the indexes of migration 5.
-	"planner.sql": {mayLack: true, optional: []string{"use_indexes", "restore_settings", "has_indexes"}},
+	"planner.sql": {fileOptional: true, optional: []string{"use_indexes", "restore_settings", "has_indexes"}},
 	// Without these statements, the stores use those that they replace; see replacements. All of them
 	// need clock.
-	"purge.sql": {mayLack: true, required: "clock", optional: []string{
+	"purge.sql": {fileOptional: true, required: "clock", optional: []string{
 		"delete_inbox", "delete_related", "delete_retries", "copies", "lock_stored", "delete_stored", "delete_failures",
 		"delete_outbox", "delete_attempts", "delete_counts", "oldest_inbox", "oldest_stored", "oldest_failure", "oldest_outbox",
 		"has_age_index", // reports whether delete_inbox has the index that it needs (Postgres)
 	}},
 	"find.sql": {
-		mayLack:  true,
-		required: "find_message find_holder find_former_holder find_staged find_staged_key",
+		fileOptional: true,
+		required:     "find_message find_holder find_former_holder find_staged find_staged_key",
 		// Custom dialects written for earlier releases lack these two. Without them, a "reused-" row is
 		// found and erased only by its own ID.
 		optional: []string{"reused_queues", "find_reused"},
 	},
 	// Custom dialects written for earlier releases lack extend_grace.
-	"failures.sql": {mayLack: true, required: "dead_errors failing_errors refused", optional: []string{"extend_grace"}},
+	"failures.sql": {fileOptional: true, required: "dead_errors failing_errors refused", optional: []string{"extend_grace"}},
 	"edit.sql": {
-		mayLack:  true,
-		required: "hold_dead keep_as_was edit read_as_was hold_dead_staged keep_as_was_staged edit_staged",
+		fileOptional: true,
+		required:     "hold_dead keep_as_was edit read_as_was hold_dead_staged keep_as_was_staged edit_staged",
 	},
 	"outbox.sql": {
 		required: "append_binary|append find claim_bounded|claim_marked|claim complete_claims|complete remove_claims|remove release renew reject purge stats list requeue discard version probe",
@@ -173,22 +173,22 @@ var known = map[string]contents{
 			"claim_marked_one",      // a cheaper variant for a single row (Postgres)
 			// These complete a few rows without a transaction (Postgres).
 			"complete_small", "complete_large", "remove_small", "remove_large",
-		}, ofQueues...),
+		}, optionalQueue...),
 	},
 	"stored.sql": {
 		required: "append_binary|append find claim_bounded|claim_marked|claim release renew reject stats",
 		// These are a cheaper claim_keyless for a single row, and its planner settings (Postgres).
-		optional: append([]string{"claim_keyless_one", "before_claim_one"}, ofQueues...),
+		optional: append([]string{"claim_keyless_one", "before_claim_one"}, optionalQueue...),
 	},
 	// Without poll.sql, each queue polls with its own claim. before_poll is like before_claim.
-	"poll.sql": {mayLack: true, required: "poll", optional: []string{"before_poll"}},
+	"poll.sql": {fileOptional: true, required: "poll", optional: []string{"before_poll"}},
 	// Without backlog.sql, the stores run stats for each queue.
-	"backlog.sql": {mayLack: true, required: "count_queues first_keyed"},
-	"hasten.sql":  {mayLack: true, required: "hasten"},
-	"state.sql":   {mayLack: true, required: "inbox_blocked outbox_blocked inbox_page inbox_rows inbox_unfinished inbox_originals"},
-	"search.sql":  {mayLack: true, required: "inbox_contents outbox_contents inbox_newest outbox_newest clock"},
+	"backlog.sql": {fileOptional: true, required: "count_queues first_keyed"},
+	"hasten.sql":  {fileOptional: true, required: "hasten"},
+	"state.sql":   {fileOptional: true, required: "inbox_blocked outbox_blocked inbox_page inbox_rows inbox_unfinished inbox_originals"},
+	"search.sql":  {fileOptional: true, required: "inbox_contents outbox_contents inbox_newest outbox_newest clock"},
 	"console.sql": {
-		mayLack: true,
+		fileOptional: true,
 		required: "inbox_overview inbox_finished inbox_open inbox_failed inbox_handled inbox_row inbox_last " +
 			"outbox_overview outbox_finished outbox_open outbox_row outbox_last",
 		// These statements count the messages that are not yet due. They are optional because
@@ -200,38 +200,38 @@ var known = map[string]contents{
 		},
 	},
 	// The following files need the tables of migration 3. For "available", see package optional.
-	"pause.sql":         {mayLack: true, required: "pause resume pauses", optional: []string{"available"}},
-	"inbox_cancel.sql":  {mayLack: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: ofInboxCancel},
-	"inbox_erase.sql":   {mayLack: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: ofInboxErase},
-	"inbox_forget.sql":  {mayLack: true, required: "page delete_stored delete_inbox", optional: []string{"writers", "lock_stored"}},
-	"outbox_cancel.sql": {mayLack: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
-	"outbox_erase.sql":  {mayLack: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock", "payloads"}},
-	"recurring.sql":     {mayLack: true, required: "progress start advance", optional: []string{"available"}},
-	"activity.sql":      {mayLack: true, required: "add read purge", optional: []string{"available"}},
+	"pause.sql":         {fileOptional: true, required: "pause resume pauses", optional: []string{"available"}},
+	"inbox_cancel.sql":  {fileOptional: true, required: "marks lock reschedule finish mark_canceled record sweep purge", optional: optionalInboxCancel},
+	"inbox_erase.sql":   {fileOptional: true, required: "scan_messages|scan_stored scan_failures scan_attempts count_attempts delete_attempts delete_tenant_attempts erase mark_erased", optional: optionalInboxErase},
+	"inbox_forget.sql":  {fileOptional: true, required: "page delete_stored delete_inbox", optional: []string{"writers", "lock_stored"}},
+	"outbox_cancel.sql": {fileOptional: true, required: "find cancel mark reschedule marks sweep purge", optional: []string{"available", "find_latest", "lock_published", "unpublish"}},
+	"outbox_erase.sql":  {fileOptional: true, required: "chunk_end of_tenant read erase cancel mark attempts_topic attempts_chunk count_attempts erase_attempts", optional: []string{"available", "lock", "payloads"}},
+	"recurring.sql":     {fileOptional: true, required: "progress start advance", optional: []string{"available"}},
+	"activity.sql":      {fileOptional: true, required: "add read purge", optional: []string{"available"}},
 	"attempts.sql": {
-		mayLack: true, required: "lock_leased record record_rejections trim read purge",
+		fileOptional: true, required: "lock_leased record record_rejections trim read purge",
 		optional: []string{"available", "before_record"}, // before_record avoids waiting for a table lock (Postgres)
 	},
-	"console_marks.sql": {mayLack: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available", "inbox_canceled"}},
+	"console_marks.sql": {fileOptional: true, required: "inbox_marks outbox_marks handled_marks", optional: []string{"available", "inbox_canceled"}},
 	// This file needs the table of migration 4.
-	"recurring_definitions.sql": {mayLack: true, required: "definitions define", optional: []string{"available"}},
+	"recurring_definitions.sql": {fileOptional: true, required: "definitions define", optional: []string{"available"}},
 	// This file needs the table of migration 6.
-	"heartbeat.sql": {mayLack: true, required: "write read lock_expired delete", optional: []string{"available"}},
+	"heartbeat.sql": {fileOptional: true, required: "write read lock_expired delete", optional: []string{"available"}},
 	// This file needs the table of migration 7.
-	"outbox_unclassified.sql": {mayLack: true, required: "read reset add sweep purge", optional: []string{"available"}},
+	"outbox_unclassified.sql": {fileOptional: true, required: "read reset add sweep purge", optional: []string{"available"}},
 	// These files need the tables of migration 8.
-	"reports.sql":       {mayLack: true, required: "write read lock_orphans delete", optional: []string{"available"}},
-	"outbox_errors.sql": {mayLack: true, required: "record read sweep purge", optional: []string{"available"}},
+	"reports.sql":       {fileOptional: true, required: "write read lock_orphans delete", optional: []string{"available"}},
+	"outbox_errors.sql": {fileOptional: true, required: "record read sweep purge", optional: []string{"available"}},
 	// This file also needs claims that return lease_expired; see stored.sql.
-	"expiries.sql": {mayLack: true, required: "add read back_off errors sweep purge", optional: []string{"available"}},
+	"expiries.sql": {fileOptional: true, required: "add read back_off errors sweep purge", optional: []string{"available"}},
 	// This file needs the table of migration 9.
-	"overruns.sql": {mayLack: true, required: "write read message_id lock_expired delete", optional: []string{"available"}},
+	"overruns.sql": {fileOptional: true, required: "write read message_id lock_expired delete", optional: []string{"available"}},
 	// This file needs the tables of migrations/optional/throttle.sql.
-	"throttle_operator.sql": {mayLack: true, required: "available limited consumers_of_tenant clear_last_tenant delete_rate"},
+	"throttle_operator.sql": {fileOptional: true, required: "available limited consumers_of_tenant clear_last_tenant delete_rate"},
 
-	"summary.sql": {mayLack: true, required: "backlog last_published"},
+	"summary.sql": {fileOptional: true, required: "backlog last_published"},
 	"database.sql": {
-		mayLack: true,
+		fileOptional: true,
 		optional: []string{
 			// tables returns the schema in which search_path finds each of the library's tables, so
 			// that the stores keep using those tables if a handler changes search_path (Postgres).
@@ -251,24 +251,24 @@ var known = map[string]contents{
 	},
 }
 
-// ofInboxErase lists the optional statements for inbox_erase.sql.
-var ofInboxErase = []string{
+// optionalInboxErase lists the optional statements for inbox_erase.sql.
+var optionalInboxErase = []string{
 	"available", "payload",
 	// Without the following statements, a processed message that has no stored row gets no mark.
 	"scan_processed", "insert_stripped", "mark_stripped",
 }
 
-// ofInboxCancel lists the optional statements for inbox_cancel.sql.
-var ofInboxCancel = []string{
+// optionalInboxCancel lists the optional statements for inbox_cancel.sql.
+var optionalInboxCancel = []string{
 	"available", "lock_wait",
 	// Custom dialects written for earlier releases lack the following statements. Without unclaim, a
 	// claimed message counts as running. Without the others, a mark ends after Retention.Stored.
 	"unclaim", "expired", "strip", "delete_expired", "purge_stripped",
 }
 
-// ofQueues lists the optional statements for outbox.sql and stored.sql. Both files implement a
+// optionalQueue lists the optional statements for outbox.sql and stored.sql. Both files implement a
 // message queue with the same operations.
-var ofQueues = []string{
+var optionalQueue = []string{
 	// reserve allocates sequence numbers in advance when one Append call needs several insert
 	// statements, so that the numbers follow the caller's order. Only databases with concurrent
 	// writers need it.
@@ -297,13 +297,13 @@ var ofQueues = []string{
 // Load is like [Dialect.Queries], but returns an error that lists any required statements missing
 // from the file. If an optional file does not exist, Load returns empty Queries and no error.
 func (d Dialect) Load(file string) (Queries, error) {
-	expected, ok := known[file]
+	expected, ok := knownFiles[file]
 	if !ok {
-		expected = known["stored.sql"] // an unknown file is treated as a custom queue
+		expected = knownFiles["stored.sql"] // an unknown file is treated as a custom queue
 	}
 
 	queries, err := d.Queries(file)
-	if expected.mayLack && errors.Is(err, fs.ErrNotExist) {
+	if expected.fileOptional && errors.Is(err, fs.ErrNotExist) {
 		return Queries{}, nil
 	}
 	if err != nil {
@@ -338,7 +338,7 @@ func (d Dialect) Unknown() (unknown []string) {
 		return d.findUnknown()
 	}
 
-	key := parsedFile{sql: d.SQL, stepwise: d.Stepwise()}
+	key := cacheKey{sql: d.SQL, stepwise: d.Stepwise()}
 	cached, ok := unknownNames.Load(key)
 	if !ok {
 		cached, _ = unknownNames.LoadOrStore(key, d.findUnknown())
@@ -354,7 +354,7 @@ func (d Dialect) findUnknown() (unknown []string) {
 
 	files, _ := fs.Glob(d.SQL, "*.sql") // Load reports unreadable files when they are needed
 	for _, file := range files {
-		queries, err := d.read(file, map[string]string{}) // only the names are needed
+		queries, err := d.readFile(file, map[string]string{}) // only the names are needed
 		if err != nil {
 			continue
 		}
@@ -362,7 +362,7 @@ func (d Dialect) findUnknown() (unknown []string) {
 			continue
 		}
 
-		expected, ok := known[file]
+		expected, ok := knownFiles[file]
 		if !ok {
 			if _, err := d.Load(file); err != nil { // a file that loads is a custom queue
 				unknown = append(unknown, file)

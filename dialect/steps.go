@@ -39,16 +39,16 @@ type Step struct {
 func (d Dialect) Stepwise() bool { return d.stepwise }
 
 var (
-	argument    = regexp.MustCompile(`\$([0-9]+)`)
-	onDuplicate = regexp.MustCompile(`\s+ON DUPLICATE (STOP|REPEAT)$`)
-	returning   = regexp.MustCompile(`\s+RETURNING ('[a-z]*'(?:, '[a-z]*')*)$`)
-	reads       = regexp.MustCompile(`^(/\*.*?\*/\s*)*\(?(SELECT|WITH|SHOW)\b`)
-	intoList    = regexp.MustCompile(`\bINTO\s+@`)
+	placeholder  = regexp.MustCompile(`\$([0-9]+)`)
+	onDuplicate  = regexp.MustCompile(`\s+ON DUPLICATE (STOP|REPEAT)$`)
+	returning    = regexp.MustCompile(`\s+RETURNING ('[a-z]*'(?:, '[a-z]*')*)$`)
+	queryStart   = regexp.MustCompile(`^(/\*.*?\*/\s*)*\(?(SELECT|WITH|SHOW)\b`)
+	intoVariable = regexp.MustCompile(`\bINTO\s+@`)
 )
 
-// ending matches a clause that starts with keyword, at the end of text. It skips the text before the
+// matchFinalClause matches a clause that starts with keyword, at the end of text. It skips the text before the
 // clause, because a search with the regular expression is slow in long statements.
-func ending(text, keyword string, clause *regexp.Regexp) []string {
+func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 	at := strings.LastIndex(text, keyword)
 	if at < 0 {
 		return nil
@@ -102,7 +102,7 @@ func (d Dialect) Steps(query string) ([]Step, error) {
 // the clauses that the library implements instead of the server.
 func parseStep(text string) (Step, error) {
 	var s Step
-	for _, m := range argument.FindAllStringSubmatch(text, -1) {
+	for _, m := range placeholder.FindAllStringSubmatch(text, -1) {
 		n, err := strconv.Atoi(m[1])
 		valid := err == nil && n != 0
 		if !valid {
@@ -111,31 +111,31 @@ func parseStep(text string) (Step, error) {
 		s.Args = append(s.Args, n-1)
 	}
 
-	if m := ending(text, "RETURNING ", returning); m != nil {
+	if m := matchFinalClause(text, "RETURNING ", returning); m != nil {
 		text = strings.TrimSuffix(text, m[0])
 		for _, constant := range strings.Split(m[1], ", ") {
 			s.Row = append(s.Row, strings.Trim(constant, "'"))
 		}
 	}
 
-	if m := ending(text, "ON DUPLICATE ", onDuplicate); m != nil {
+	if m := matchFinalClause(text, "ON DUPLICATE ", onDuplicate); m != nil {
 		text = strings.TrimSuffix(text, m[0])
 		s.Stops = m[1] == "STOP"
 		s.Repeats = m[1] == "REPEAT"
 	}
 
 	s.Returns = s.Row != nil || selectsRows(text)
-	s.Text = argument.ReplaceAllLiteralString(text, "?")
+	s.Text = placeholder.ReplaceAllLiteralString(text, "?")
 
 	return s, nil
 }
 
 // selectsRows reports whether text is a query that returns its rows instead of storing them in variables.
 func selectsRows(text string) bool {
-	if !reads.MatchString(text) {
+	if !queryStart.MatchString(text) {
 		return false
 	}
 
-	intoVariables := strings.Contains(text, "INTO") && intoList.MatchString(text)
+	intoVariables := strings.Contains(text, "INTO") && intoVariable.MatchString(text)
 	return !intoVariables
 }

@@ -30,24 +30,24 @@ type Names struct {
 
 // tableName describes one field of Names and the default name that the SQL files use for it.
 type tableName struct {
-	field, fallback string
-	value           *string
+	field, defaultName string
+	value              *string
 }
 
 func (n *Names) tables() []tableName {
 	return []tableName{
-		{field: "Inbox", fallback: "inbox_messages", value: &n.Inbox},
-		{field: "Stored", fallback: "inbox_stored", value: &n.Stored},
-		{field: "Failures", fallback: "inbox_failures", value: &n.Failures},
-		{field: "Outbox", fallback: "outbox_messages", value: &n.Outbox},
-		{field: "Version", fallback: "inbox_schema", value: &n.Version},
+		{field: "Inbox", defaultName: "inbox_messages", value: &n.Inbox},
+		{field: "Stored", defaultName: "inbox_stored", value: &n.Stored},
+		{field: "Failures", defaultName: "inbox_failures", value: &n.Failures},
+		{field: "Outbox", defaultName: "outbox_messages", value: &n.Outbox},
+		{field: "Version", defaultName: "inbox_schema", value: &n.Version},
 	}
 }
 
 func (n Names) withDefaults() Names {
 	for _, table := range n.tables() {
 		if *table.value == "" {
-			*table.value = table.fallback
+			*table.value = table.defaultName
 		}
 	}
 	return n
@@ -93,9 +93,9 @@ func isSuffix(s string) bool {
 	return len(s) > 1 && s[0] == '_' && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz_") == ""
 }
 
-// ownTables lists the suffixes that form the name of an auxiliary table when appended to a table
+// auxiliarySuffixes lists the suffixes that form the name of an auxiliary table when appended to a table
 // name. Such names are qualified with the schema, unlike index and constraint names.
-var ownTables = []string{
+var auxiliarySuffixes = []string{
 	"_ids", "_numbers", "_pauses", "_activity", "_attempts", "_marks", "_schedules", "_recurring", "_routers", "_unclassified",
 	"_reports", "_errors", "_expiries", "_overruns", "_throttles", "_rates",
 }
@@ -144,14 +144,14 @@ func (n Names) rewrite(sql string, quote func(string) string) string {
 		}
 
 		for _, table := range tables {
-			suffix, found := strings.CutPrefix(sql[start:end], table.fallback)
+			suffix, found := strings.CutPrefix(sql[start:end], table.defaultName)
 			if !found || !isSuffix(suffix) {
 				continue
 			}
 
 			out.WriteString(sql[copied:start])
 
-			isTable := suffix == "" || slices.Contains(ownTables, suffix) // and not an index or a constraint
+			isTable := suffix == "" || slices.Contains(auxiliarySuffixes, suffix) // and not an index or a constraint
 			if n.Schema != "" && isTable {
 				out.WriteString(quote(n.Schema) + ".")
 			}

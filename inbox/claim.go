@@ -9,8 +9,8 @@ type Claim interface{ String() string }
 
 type keyContext struct{}
 
-// delivered is the context value that holds the key and the UUID of the message being delivered.
-type delivered struct {
+// deliveredKey is the context value that holds the key and the UUID of the message being delivered.
+type deliveredKey struct {
 	uuid string
 	key  Key
 }
@@ -24,14 +24,14 @@ func WithKey(ctx context.Context, key Key) context.Context {
 
 // WithKeyOf is like [WithKey], but for a message whose UUID differs from key.MessageID.
 func WithKeyOf(ctx context.Context, uuid string, key Key) context.Context {
-	return context.WithValue(ctx, keyContext{}, delivered{uuid: uuid, key: key})
+	return context.WithValue(ctx, keyContext{}, deliveredKey{uuid: uuid, key: key})
 }
 
 // KeyFrom returns the key that [WithKey] or [WithKeyOf] stored in ctx, and reports whether it was
 // found. The key is returned only if both consumer and uuid match, because an in-process broker can
 // pass the context of one message along with a different message.
 func KeyFrom(ctx context.Context, consumer, uuid string) (Key, bool) {
-	d, found := ctx.Value(keyContext{}).(delivered)
+	d, found := ctx.Value(keyContext{}).(deliveredKey)
 	if !found || d.key.Consumer != consumer || d.uuid != uuid {
 		return Key{}, false
 	}
@@ -42,6 +42,6 @@ func KeyFrom(ctx context.Context, consumer, uuid string) (Key, bool) {
 // if there is no key. Unlike [KeyFrom], it does not check the message's UUID, so the caller must
 // know that ctx belongs to the current delivery.
 func ConsumerFrom(ctx context.Context) string {
-	d, _ := ctx.Value(keyContext{}).(delivered)
+	d, _ := ctx.Value(keyContext{}).(deliveredKey)
 	return d.key.Consumer
 }

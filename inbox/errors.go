@@ -50,14 +50,14 @@ func Transient(err error) bool {
 	if !matches {
 		return false
 	}
-	if !errors.As(err, new(counted)) {
+	if !errors.As(err, new(applicationError)) {
 		return true
 	}
 
 	// A part of the error's tree comes from the application. The error is transient only if a match lies
 	// outside that part.
 	switch e := err.(type) { //nolint:errorlint // searches the tree outside counted errors
-	case counted:
+	case applicationError:
 		return false
 	case interface{ Unwrap() error }:
 		return Transient(e.Unwrap())
@@ -68,6 +68,6 @@ func Transient(err error) bool {
 	return false
 }
 
-// counted is an error that the application has returned to the library. Package internal/consume/pipeline
+// applicationError is an error that the application has returned to the library. Package internal/consume/pipeline
 // implements it.
-type counted interface{ CountsAsAttempt() }
+type applicationError interface{ CountsAsAttempt() }

@@ -183,83 +183,83 @@ func (f Finding) describe() string {
 	switch f.State {
 	case StateCanceled:
 		if f.Consumer == "" {
-			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, clock(f.At))
+			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, formatTime(f.At))
 		}
 		if f.Seq == 0 { // the content is purged
-			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
+			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
 		}
 
-		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, clock(f.At))
+		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, formatTime(f.At))
 
 	case StateHandled:
 		if f.Seq != 0 {
 			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted",
-				f.Consumer, clock(f.At))
+				f.Consumer, formatTime(f.At))
 		}
-		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, clock(f.At))
+		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
 
 	case StateRunning:
-		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, clock(f.Until))
+		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, formatTime(f.Until))
 		if f.Until.Before(f.Now) {
 			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; another delivery can start only if no handler's transaction is still open for it",
-				f.Consumer, clock(f.Until))
+				f.Consumer, formatTime(f.Until))
 		}
 		if f.Attempts > 0 {
-			text += fmt.Sprintf("; failed %s: %s", times(f.Attempts), f.reason())
+			text += fmt.Sprintf("; failed %s: %s", formatTimes(f.Attempts), f.reason())
 		}
 
 		return text
 
 	case StateAccepted, StateWaiting:
 		if f.Attempts == 0 {
-			return f.waits("for consumer " + f.Consumer)
+			return f.describeWaiting("for consumer " + f.Consumer)
 		}
 		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s",
-			f.Consumer, f.Seq, f.due(), times(f.Attempts), f.reason())
+			f.Consumer, f.Seq, f.due(), formatTimes(f.Attempts), f.reason())
 
 	case StateFailing:
 		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s",
-			f.Consumer, clock(f.At), times(f.Attempts), f.reason())
+			f.Consumer, formatTime(f.At), formatTimes(f.Attempts), f.reason())
 
 	case StateDead:
 		if f.Consumer == "" {
 			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s",
-				f.Topic, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+				f.Topic, f.Seq, formatTime(f.At), formatTimes(f.Attempts), f.reason())
 		}
 		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s",
-			f.Consumer, f.Seq, clock(f.At), times(f.Attempts), f.reason())
+			f.Consumer, f.Seq, formatTime(f.At), formatTimes(f.Attempts), f.reason())
 
 	case StateStaged:
 		if f.Attempts > 0 {
 			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s",
-				f.Topic, f.Seq, f.due(), times(f.Attempts), f.reason())
+				f.Topic, f.Seq, f.due(), formatTimes(f.Attempts), f.reason())
 		}
-		return f.waits("in the outbox for topic " + f.Topic)
+		return f.describeWaiting("in the outbox for topic " + f.Topic)
 
 	case StatePublishing:
 		if f.Until.Before(f.Now) {
 			return fmt.Sprintf("running in the outbox for topic %s (#%d), but the forwarder's lease expired at %s; a forwarder will claim it again",
-				f.Topic, f.Seq, clock(f.Until))
+				f.Topic, f.Seq, formatTime(f.Until))
 		}
 		return fmt.Sprintf("running in the outbox for topic %s (#%d), leased by a forwarder until %s",
-			f.Topic, f.Seq, clock(f.Until))
+			f.Topic, f.Seq, formatTime(f.Until))
 
 	case StatePublished:
-		return fmt.Sprintf("published to topic %s at %s", f.Topic, clock(f.At))
+		return fmt.Sprintf("published to topic %s at %s", f.Topic, formatTime(f.At))
 
 	case StateEdited:
 		where := "consumer " + f.Consumer
 		if f.Consumer == "" {
 			where = "topic " + f.Topic
 		}
-		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, clock(f.At), f.Seq)
+		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, formatTime(f.At), f.Seq)
 	}
 
 	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
 }
 
-// waits describes an unclaimed message that has no failed attempts.
-func (f Finding) waits(where string) string {
+// describeWaiting describes an unclaimed message that has no failed attempts.
+func (f Finding) describeWaiting(where string) string {
 	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
 	// A pause also stores messages under generated keys, which are not the reason for the wait.
 	if f.Blocked && !f.Paused {
@@ -271,9 +271,9 @@ func (f Finding) waits(where string) string {
 // due describes the due time, which can be in the past or in the future.
 func (f Finding) due() string {
 	if f.At.After(f.Now) {
-		return "due at " + clock(f.At)
+		return "due at " + formatTime(f.At)
 	}
-	return "due since " + clock(f.At)
+	return "due since " + formatTime(f.At)
 }
 
 // reason returns the last error, truncated to fit in a sentence.
@@ -288,9 +288,9 @@ func (f Finding) reason() string {
 	return Clean(f.LastError, bound)
 }
 
-func clock(at time.Time) string { return at.UTC().Format(time.RFC3339) }
+func formatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
 
-func times(n int) string {
+func formatTimes(n int) string {
 	if n == 1 {
 		return "once"
 	}

@@ -23,36 +23,36 @@ func BackTo(ctx context.Context, db *sql.DB, d dialect.Dialect, version int64) e
 		return fmt.Errorf("migrate: back to %d: the version must be at least 1; use Down to drop the tables and all their messages", version)
 	}
 
-	p, err := provider(db, d)
+	p, err := newProvider(db, d)
 	if err != nil {
 		return err
 	}
 
-	if err := ready(ctx, db, d); err != nil {
-		return wrap("back", err)
+	if err := checkReady(ctx, db, d); err != nil {
+		return wrapError("back", err)
 	}
 
 	current, err := p.GetDBVersion(ctx)
 	if err != nil {
-		return wrap("back", err)
+		return wrapError("back", err)
 	}
 	if current <= version {
 		return nil
 	}
-	if current > newest(d) {
-		return wrap("back", newer(goose.ErrVersionNotFound))
+	if current > newestKnownVersion(d) {
+		return wrapError("back", explainNewerRelease(goose.ErrVersionNotFound))
 	}
 
 	// goose only records the migrations that add indexes, so it would not drop those indexes.
-	if version < costVersion {
+	if version < costIndexVersion {
 		if err := dropIndexes(ctx, db, d, version); err != nil {
-			return wrap("back", err)
+			return wrapError("back", err)
 		}
 	}
 
-	err = locked(ctx, db, d, func() error {
+	err = withPostgresLock(ctx, db, d, func() error {
 		_, err := p.DownTo(ctx, version)
-		return newer(err)
+		return explainNewerRelease(err)
 	})
-	return wrap("back", err)
+	return wrapError("back", err)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 )
 
-// errForeign is returned when the tables exist but goose's migration history has no record of them.
-var errForeign = errors.New("the tables exist but have no readable migration history, so nothing was changed; if another tool created them, migrate with that tool; otherwise use a user that can read the history table")
+// errNoHistory is returned when the tables exist but goose's migration history has no record of them.
+var errNoHistory = errors.New("the tables exist but have no readable migration history, so nothing was changed; if another tool created them, migrate with that tool; otherwise use a user that can read the history table")
 
 // Version returns the number of the latest migration that [Up] has applied. It returns 0 if the
 // tables do not exist or were created by another tool. It does not modify the database.
@@ -24,13 +24,13 @@ func Version(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 	if err := d.Validate(); err != nil {
 		return 0, err
 	}
-	version, err = applied(ctx, db, d)
-	return version, wrap("read migration history", err)
+	version, err = appliedVersion(ctx, db, d)
+	return version, wrapError("read migration history", err)
 }
 
 // appliedVersion returns the latest migration in goose's history table, or 0 if there is no such table.
-func applied(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
-	table, exists, err := locate(ctx, db, d, d.Names().Version+"_history")
+func appliedVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64, err error) {
+	table, exists, err := locateTable(ctx, db, d, d.Names().Version+"_history")
 	if err != nil {
 		return 0, err
 	}
@@ -42,17 +42,17 @@ func applied(ctx context.Context, db *sql.DB, d dialect.Dialect) (version int64,
 	return version, err
 }
 
-// ready checks the preconditions of a migration and returns a clear error if one fails. Without
+// checkReady checks the preconditions of a migration and returns a clear error if one fails. Without
 // these checks, goose would retry for minutes or silently do nothing. On MySQL, ready also creates
 // goose's history table, so call it before goose reads that table.
-func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+func checkReady(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if d.Name == dialect.Postgres.Name {
-		if err := permitted(ctx, db, d); err != nil {
+		if err := checkPostgresPrivileges(ctx, db, d); err != nil {
 			return err
 		}
 	}
 
-	if err := refuseForeign(ctx, db, d); err != nil {
+	if err := requireHistory(ctx, db, d); err != nil {
 		return err
 	}
 
@@ -63,11 +63,11 @@ func ready(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return nil
 }
 
-// refuseForeign returns errForeign if the schema version table exists but goose's history records
+// requireHistory returns errNoHistory if the schema version table exists but goose's history records
 // no migration, which suggests that another tool created the tables. On MySQL, a history table
 // without migrations is accepted, because an interrupted first migration leaves one.
-func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	_, hasTables, err := locate(ctx, db, d, d.Names().Version)
+func requireHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+	_, hasTables, err := locateTable(ctx, db, d, d.Names().Version)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return nil
 	}
 
-	version, err := applied(ctx, db, d)
+	version, err := appliedVersion(ctx, db, d)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 	// MySQL creates the tables before goose records the migration, which is safe to rerun.
 	if d.Stepwise() {
-		_, hasHistory, err := locate(ctx, db, d, d.Names().Version+"_history")
+		_, hasHistory, err := locateTable(ctx, db, d, d.Names().Version+"_history")
 		if err != nil {
 			return err
 		}
@@ -94,19 +94,19 @@ func refuseForeign(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		}
 	}
 
-	return errForeign
+	return errNoHistory
 }
 
-func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
+func checkPostgresPrivileges(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	var schema string
-	var reserved, there, mayCreate, mayLock bool
+	var reserved, exists, mayCreate, mayLock bool
 	err := db.QueryRowContext(ctx, fmt.Sprintf(`
 		SELECT coalesce(s.name, ''), EXISTS (SELECT FROM pg_get_keywords() WHERE word = '%[1]s' AND catcode IN ('R', 'T')), n.oid IS NOT NULL,
 		       l.oid IS NOT NULL OR coalesce(has_schema_privilege(n.oid, 'CREATE'), false),
 		       l.oid IS NULL OR has_table_privilege(l.oid, 'INSERT') AND has_table_privilege(l.oid, 'UPDATE')
 		FROM (SELECT coalesce(nullif('%[1]s', ''), current_schema()) AS name) AS s
 		LEFT JOIN pg_namespace AS n ON n.nspname = s.name LEFT JOIN pg_class AS l ON l.relnamespace = n.oid AND l.relname = '%[2]s_lock'`,
-		d.Names().Schema, d.Names().Version)).Scan(&schema, &reserved, &there, &mayCreate, &mayLock)
+		d.Names().Schema, d.Names().Version)).Scan(&schema, &reserved, &exists, &mayCreate, &mayLock)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		return fmt.Errorf("the schema name %s is a reserved word in SQL; use another schema, or apply the SQL from migrate.FS or migrate.Print with another tool", schema)
 	case schema == "":
 		return errors.New("search_path names no existing schema that this role may use; create one first, or grant the role USAGE on it")
-	case !there:
+	case !exists:
 		return fmt.Errorf("the schema %q does not exist; create it first", schema)
 	case !mayCreate:
 		return fmt.Errorf("this role may not create tables in the schema %s; migrate as a role with the CREATE privilege on it", schema)
@@ -127,8 +127,8 @@ func permitted(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return nil
 }
 
-// newest returns the number of the latest migration that this release knows.
-func newest(d dialect.Dialect) (version int64) {
+// newestKnownVersion returns the number of the latest migration that this release knows.
+func newestKnownVersion(d dialect.Dialect) (version int64) {
 	files, _ := fs.Glob(d.Migrations, "*.sql")
 	for _, name := range files {
 		if number, err := goose.NumericComponent(name); err == nil {
@@ -138,15 +138,15 @@ func newest(d dialect.Dialect) (version int64) {
 	return version
 }
 
-// locate looks for the table with the given unqualified name, and returns its quoted name
+// locateTable looks for the table with the given unqualified name, and returns its quoted name
 // and whether it exists. It searches only the schema being migrated, not the rest of search_path.
 // For a custom dialect of another database, it reports no table and leaves the checks to goose.
-func locate(ctx context.Context, db session, d dialect.Dialect, name string) (table string, there bool, err error) {
+func locateTable(ctx context.Context, db session, d dialect.Dialect, name string) (table string, exists bool, err error) {
 	names := d.Names()
 	switch d.Name {
 	case dialect.SQLite.Name:
-		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = '`+name+`'`).Scan(&there)
-		return `"` + name + `"`, there, err
+		err = db.QueryRowContext(ctx, `SELECT count(*) > 0 FROM sqlite_master WHERE name = '`+name+`'`).Scan(&exists)
+		return `"` + name + `"`, exists, err
 	case dialect.MySQL.Name:
 		if !d.Stepwise() { // a custom dialect
 			return "", false, nil
@@ -160,7 +160,7 @@ func locate(ctx context.Context, db session, d dialect.Dialect, name string) (ta
 }
 
 // locatePostgres implements locateTable for PostgreSQL.
-func locatePostgres(ctx context.Context, db session, schema, name string) (table string, there bool, err error) {
+func locatePostgres(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
 
 	err = db.QueryRowContext(ctx, fmt.Sprintf(`
 		SELECT format('%%I.%%I', n.nspname, c.relname) FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace

@@ -25,25 +25,25 @@ import (
 // migrations as applied, but builds an index only if its table is small and not being written to.
 // Only the system catalog shows whether an index exists.
 var indexFiles = map[int64]string{
-	ageVersion:  "00002_handled_messages_by_age.sql",
-	costVersion: "00005_cost_indexes.sql",
+	ageIndexVersion:  "00002_handled_messages_by_age.sql",
+	costIndexVersion: "00005_cost_indexes.sql",
 }
 
 const (
-	ageVersion  = 2 // PostgreSQL only
-	costVersion = 5
+	ageIndexVersion  = 2 // PostgreSQL only
+	costIndexVersion = 5
 
-	smallTable = 8 << 20 // bytes, on PostgreSQL; about 80,000 rows, which take about 50 ms to index
-	fewRows    = 10_000  // the limit on MySQL and SQLite, which do not know a table's current size
+	smallTableBytes = 8 << 20 // bytes, on PostgreSQL; about 80,000 rows, which take about 50 ms to index
+	smallTableRows  = 10_000  // the limit on MySQL and SQLite, which do not know a table's current size
 )
 
-// index describes one step toward building a missing index: a statement that creates the index, or
+// indexStep describes one step toward building a missing index: a statement that creates the index, or
 // that drops an invalid index left by an interrupted build.
-type index struct {
+type indexStep struct {
 	building bool // another session is building this index
-	// held is true if another session holds the kind of table lock that an index build takes.
+	// tableLocked is true if another session holds the kind of table lock that an index build takes.
 	// Starting a second build could then deadlock.
-	held             bool
+	tableLocked      bool
 	table, statement string
 }
 
@@ -54,7 +54,7 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 	if db == nil {
 		return nil, errNoDatabase
 	}
-	if replaced(ctx, db, d) {
+	if migratedByNewerRelease(ctx, db, d) {
 		return nil, nil
 	}
 
@@ -65,7 +65,7 @@ func MissingIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) (stateme
 		}
 	}
 
-	return statements, wrap("check indexes", engine.Explain(ctx, d, engine.Pool(db), err))
+	return statements, wrapError("check indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
 // BuildIndexes builds the indexes that [Up] skipped because the table was large or in use. Run it
@@ -94,7 +94,7 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if db == nil {
 		return errNoDatabase
 	}
-	if replaced(ctx, db, d) {
+	if migratedByNewerRelease(ctx, db, d) {
 		return nil
 	}
 
@@ -108,7 +108,7 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 		}
 	}
 
-	return wrap("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
+	return wrapError("build indexes", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
 // buildMissing runs the missing statements, one per round. table is the table of the last statement
@@ -116,7 +116,7 @@ func BuildIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 //
 // The limits on failed rounds start again whenever the number of missing statements reaches a new
 // low. Rounds that wait for another session's lock do not count, so only ctx limits that wait.
-func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, failed error) {
+func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table string, lastErr error) {
 	const (
 		maxTries    = 10
 		maxTimeouts = 3
@@ -145,48 +145,48 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 		}
 
 		delay := time.Second
-		lockedByOther := slices.ContainsFunc(missing, func(m index) bool { return m.held })
+		lockedByOther := slices.ContainsFunc(missing, func(m indexStep) bool { return m.tableLocked })
 		if !lockedByOther {
 			// Run one statement and check again. Another session may have started the next one, and
 			// CREATE INDEX IF NOT EXISTS builds nothing if an interrupted build left an invalid index.
 			next := missing[0]
 			table = next.table
-			failed = alter(ctx, db, d, next.statement, buildStatements)
-			if failed == nil {
+			lastErr = alterIndex(ctx, db, d, next.statement, buildStatements)
+			if lastErr == nil {
 				// This error is returned only if the following rounds show no progress.
-				failed = errors.New("an index is still missing; this statement had no effect: " + next.statement)
+				lastErr = errors.New("an index is still missing; this statement had no effect: " + next.statement)
 				tries++
 				continue
 			}
 
 			switch {
-			case dialect.MySQLNumber(failed) == lockWaitTimeout:
+			case dialect.MySQLNumber(lastErr) == lockWaitTimeout:
 				// Writers queue behind every attempt, so back off while a long transaction is open.
 				delay = backoff
 				backoff = min(2*backoff, maxBackoff)
 
-			case d.Classify(failed) == dialect.Retryable || besides(failed):
+			case d.Classify(lastErr) == dialect.Retryable || isConcurrentIndexChange(lastErr):
 				tries++ // two builds that start together can deadlock, and the server aborts one
 
-			case errors.As(failed, new(timeoutError)) && timeouts < maxTimeouts:
+			case errors.As(lastErr, new(timeoutError)) && timeouts < maxTimeouts:
 				// The session's timeout could not be disabled. Wait outside the statement for the open
 				// transactions, which the next build would otherwise wait for.
 				timeouts++
 				awaitTransactions(ctx, db, table)
 				continue
 
-			case d.Name == dialect.MySQL.Name && ctx.Err() == nil && dialect.Connection(failed):
+			case d.Name == dialect.MySQL.Name && ctx.Err() == nil && dialect.Connection(lastErr):
 				// The server continues a build after the driver's read timeout.
-				if completes(ctx, db, d, next) {
+				if awaitLostBuild(ctx, db, d, next) {
 					continue
 				}
 				if err := ctx.Err(); err != nil {
 					return table, err
 				}
-				return table, fmt.Errorf("%w; if the connection string sets readTimeout, remove it", failed)
+				return table, fmt.Errorf("%w; if the connection string sets readTimeout, remove it", lastErr)
 
 			default:
-				return table, failed
+				return table, lastErr
 			}
 		}
 
@@ -197,12 +197,12 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 		}
 	}
 
-	return table, failed
+	return table, lastErr
 }
 
-// besides reports whether err means that another session changed the same index's catalog entry
+// isConcurrentIndexChange reports whether err means that another session changed the same index's catalog entry
 // concurrently. PostgreSQL reports this as an internal error.
-func besides(err error) bool {
+func isConcurrentIndexChange(err error) bool {
 	code := introspect.CodeOf(err)
 	onPostgres := code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
 
@@ -212,11 +212,11 @@ func besides(err error) bool {
 // buildSmall builds the missing indexes of the tables that are small and idle. Writes that arrive
 // during a build may wait for it.
 func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	if len(indexMigrations(d)) == 0 || replaced(ctx, db, d) {
+	if len(indexMigrations(d)) == 0 || migratedByNewerRelease(ctx, db, d) {
 		return nil
 	}
 
-	var missing []index
+	var missing []indexStep
 	err := withLockTimeout(ctx, db, d, func(s session) (err error) {
 		missing, err = missingIndexes(ctx, s, d)
 		return err
@@ -245,12 +245,12 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 }
 
 func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect, table string, statements []string) error {
-	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, fewRows, table, fewRows+1)
+	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, smallTableRows, table, smallTableRows+1)
 	var args []any
 	if isPostgres(d) {
 		query = `SELECT coalesce(sum(pg_table_size(relid)), pg_table_size($1::text::regclass)) <= $2::bigint
 			FROM pg_partition_tree(pg_partition_root($1::text::regclass))`
-		args = []any{table, smallTable}
+		args = []any{table, smallTableBytes}
 
 		// The lock fails immediately if the table is being written to.
 		statements = append([]string{`LOCK TABLE ` + table + ` IN SHARE MODE NOWAIT`}, statements...)
@@ -266,7 +266,7 @@ func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect,
 
 	for _, statement := range statements {
 		err := execOnOneNode(ctx, db, s, d, statement, buildStatements)
-		if err != nil && !besides(err) {
+		if err != nil && !isConcurrentIndexChange(err) {
 			return err
 		}
 	}
@@ -283,7 +283,7 @@ func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int
 	// An error does not stop the remaining statements.
 	statements, err := pending(ctx, db, d)
 	for _, s := range statements {
-		err = errors.Join(err, alter(ctx, db, d, s, pending))
+		err = errors.Join(err, alterIndex(ctx, db, d, s, pending))
 	}
 	return err
 }
@@ -300,10 +300,10 @@ func buildStatements(ctx context.Context, s session, d dialect.Dialect) (stateme
 }
 
 func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
-	indexes := indexRows(d, indexFiles[costVersion])
-	err = rows(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
+	indexes := indexRows(d, indexFiles[costIndexVersion])
+	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
 		var s string
-		migration := int64(ageVersion)
+		migration := int64(ageIndexVersion)
 
 		err := scan(&s, &migration)
 		if err != nil { // a custom dialect that predates migration 5 returns one column
@@ -326,8 +326,8 @@ type session interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// alter runs a statement that builds or drops an index while services are running.
-func alter(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatements) error {
+// alterIndex runs a statement that builds or drops an index while services are running.
+func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatements) error {
 	run := func(s session) error { return execOnOneNode(ctx, db, s, d, statement, pending) }
 	switch {
 	case d.Name == dialect.Postgres.Name:
@@ -370,13 +370,13 @@ func isPostgres(d dialect.Dialect) bool {
 	return d.Name != dialect.SQLite.Name && d.Name != dialect.MySQL.Name
 }
 
-func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []index, err error) {
+func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []indexStep, err error) {
 	if err := d.Validate(); err != nil {
 		return nil, err
 	}
 
-	wanted := indexRows(d, indexFiles[costVersion])
-	enabled, err := throttled(ctx, db, d)
+	wanted := indexRows(d, indexFiles[costIndexVersion])
+	enabled, err := throttleEnabled(ctx, db, d)
 	if err != nil {
 		return nil, err
 	}
@@ -384,19 +384,19 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 		wanted += indexRows(d, throttleFile)
 	}
 
-	err = rows(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
-		var m index
-		err := scan(&m.building, &m.held, &m.table, &m.statement)
+	err = queryCatalog(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
+		var m indexStep
+		err := scan(&m.building, &m.tableLocked, &m.table, &m.statement)
 		missing = append(missing, m)
 		return err
 	})
 	return missing, err
 }
 
-// rows runs a named statement from the dialect's file database.sql and calls each for every row. It
+// queryCatalog runs a named statement from the dialect's file database.sql and calls each for every row. It
 // does nothing if the dialect lacks the file or the statement, because such a dialect has no
 // indexes for [BuildIndexes] to build. indexes comes from [indexRows].
-func rows(
+func queryCatalog(
 	ctx context.Context, db session, d dialect.Dialect, statement, indexes string,
 	each func(scan func(...any) error) error,
 ) error {
@@ -421,17 +421,17 @@ func rows(
 	return sqlrows.Each(found, each)
 }
 
-// replaced reports whether the database has a migration that this release does not know. A newer
+// migratedByNewerRelease reports whether the database has a migration that this release does not know. A newer
 // release may then have replaced the index that this release would build. It returns false if the
 // history cannot be read, so that a role without that privilege still learns which indexes are
 // missing.
-func replaced(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
-	version, err := applied(ctx, db, d)
+func migratedByNewerRelease(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
+	version, err := appliedVersion(ctx, db, d)
 	if err != nil {
 		return false
 	}
 
-	return version > newest(d)
+	return version > newestKnownVersion(d)
 }
 
 var (

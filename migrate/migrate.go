@@ -65,18 +65,18 @@ import (
 //
 // If Up fails on an unsupported engine, such as CockroachDB, the error names that engine.
 func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	p, err := provider(db, d)
+	p, err := newProvider(db, d)
 	if err != nil {
 		return err
 	}
 
 	up := func() error {
-		if err := ready(ctx, db, d); err != nil {
+		if err := checkReady(ctx, db, d); err != nil {
 			return err
 		}
 
-		return locked(ctx, db, d, func() error {
-			if _, err := p.Up(ctx); err != nil && !lacksPrivilegeForControl(err) {
+		return withPostgresLock(ctx, db, d, func() error {
+			if _, err := p.Up(ctx); err != nil && !deniedOptionalMigration(err) {
 				return err
 			}
 			_ = buildSmall(ctx, db, d) // on failure, BuildIndexes builds the indexes later
@@ -85,7 +85,7 @@ func Up(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	}
 
 	err = retryOnSQLite(ctx, d, up)
-	return wrap("up", engine.Explain(ctx, d, engine.Pool(db), err))
+	return wrapError("up", engine.Explain(ctx, d, engine.Pool(db), err))
 }
 
 // retryOnSQLite runs fn, and on SQLite retries it after an error.
@@ -108,7 +108,7 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 		if err == nil {
 			return nil
 		}
-		if errors.Is(err, errForeign) {
+		if errors.Is(err, errNoHistory) {
 			return err
 		}
 
@@ -127,26 +127,26 @@ func retryOnSQLite(ctx context.Context, d dialect.Dialect, fn func() error) erro
 // Down reverts all migrations, newest first. It drops the tables and all messages in them. It also
 // drops the tables of [Throttle].
 func Down(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
-	p, err := provider(db, d)
+	p, err := newProvider(db, d)
 	if err != nil {
 		return err
 	}
 
-	if err := ready(ctx, db, d); err != nil {
-		return wrap("down", err)
+	if err := checkReady(ctx, db, d); err != nil {
+		return wrapError("down", err)
 	}
 
-	err = locked(ctx, db, d, func() error {
+	err = withPostgresLock(ctx, db, d, func() error {
 		if _, err := p.DownTo(ctx, 0); err != nil {
-			return newer(err)
+			return explainNewerRelease(err)
 		}
-		return withSessionLock(ctx, db, d, func(s session) error { return dropThrottleTables(ctx, s, d) })
+		return withMySQLLock(ctx, db, d, func(s session) error { return dropThrottleTables(ctx, s, d) })
 	})
-	return wrap("down", err)
+	return wrapError("down", err)
 }
 
-// newer adds an explanation to goose's error about a migration that this release does not know.
-func newer(err error) error {
+// explainNewerRelease adds an explanation to goose's error about a migration that this release does not know.
+func explainNewerRelease(err error) error {
 	if errors.Is(err, goose.ErrVersionNotFound) {
 		return fmt.Errorf("a newer release has migrated the tables, so nothing was reverted; use that release to revert its migrations (%w)", err)
 	}
@@ -210,7 +210,7 @@ func Print(d dialect.Dialect) (string, error) {
 
 var errNoDatabase = errors.New("migrate: the database is nil; pass an open *sql.DB")
 
-func provider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
+func newProvider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	if db == nil {
 		return nil, errNoDatabase
 	}
@@ -223,20 +223,20 @@ func provider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	opts := append(indexMigrations(d), goose.WithDisableGlobalRegistry(true))
 	if d.Stepwise() {
 		p, err := mysqlProvider(db, d, tree, opts)
-		return p, wrap("prepare", err)
+		return p, wrapError("prepare", err)
 	}
 
-	opts = append(opts, goose.WithTableName(table(d, "_history")))
+	opts = append(opts, goose.WithTableName(gooseTable(d, "_history")))
 	p, err := goose.NewProvider(goose.Dialect(d.Name), db, tree, opts...)
-	return p, wrap("prepare", err)
+	return p, wrapError("prepare", err)
 }
 
-// locked runs fn while holding the PostgreSQL migration lock. On other databases it only calls fn.
+// withPostgresLock runs fn while holding the PostgreSQL migration lock. On other databases it only calls fn.
 //
 // The lock is a row in a table, because session-level advisory locks do not work behind a
 // connection pooler. It is taken here rather than by goose's provider, which would request a second
 // connection and block indefinitely in a pool of one.
-func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error) (err error) {
+func withPostgresLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error) (err error) {
 	if d.Name != dialect.Postgres.Name {
 		return fn()
 	}
@@ -247,7 +247,7 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 		tries    = 1500
 	)
 	locker, err := lock.NewPostgresTableLocker(
-		lock.WithTableName(table(d, "_lock")),
+		lock.WithTableName(gooseTable(d, "_lock")),
 		lock.WithTableLockTimeout(interval, tries),
 	)
 	if err != nil {
@@ -262,9 +262,9 @@ func locked(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func() error)
 	return fn()
 }
 
-// table returns the name of goose's history or lock table: [dialect.Names.Version] plus suffix,
+// gooseTable returns the name of goose's history or lock table: [dialect.Names.Version] plus suffix,
 // qualified with the schema if one is configured.
-func table(d dialect.Dialect, suffix string) string {
+func gooseTable(d dialect.Dialect, suffix string) string {
 	names := d.Names()
 	if names.Schema != "" {
 		return names.Schema + "." + names.Version + suffix
@@ -272,9 +272,9 @@ func table(d dialect.Dialect, suffix string) string {
 	return names.Version + suffix
 }
 
-func wrap(step string, err error) error {
+func wrapError(step string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("migrate: %s: %w", step, remedied(err))
+	return fmt.Errorf("migrate: %s: %w", step, withMySQLRemedy(err))
 }

@@ -21,7 +21,7 @@ import (
 // migration lock is taken on goose's connection. Only the renewal of a [clusterLock] needs a second
 // connection.
 func mysqlProvider(db *sql.DB, d dialect.Dialect, tree fs.FS, opts []goose.ProviderOption) (*goose.Provider, error) {
-	store, err := database.NewStore(database.DialectMySQL, table(d, "_history"))
+	store, err := database.NewStore(database.DialectMySQL, gooseTable(d, "_history"))
 	if err != nil {
 		return nil, err
 	}
@@ -58,9 +58,9 @@ type sessionLock struct {
 }
 
 const (
-	lockName  = `SHA2(CONCAT('watermill-inbox ', COALESCE(NULLIF(?, ''), DATABASE(), ''), ' ', ?), 224)`
-	lockWait  = 5 * time.Minute // services that start together wait for each other
-	lockPause = 100 * time.Millisecond
+	lockName         = `SHA2(CONCAT('watermill-inbox ', COALESCE(NULLIF(?, ''), DATABASE(), ''), ' ', ?), 224)`
+	lockWait         = 5 * time.Minute // services that start together wait for each other
+	lockPollInterval = 100 * time.Millisecond
 )
 
 var errLockWait = fmt.Errorf("timed out after %s waiting for another process that is migrating these tables", lockWait)
@@ -83,7 +83,7 @@ func poll(ctx context.Context, try func() (done bool, err error)) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(lockPause):
+		case <-time.After(lockPollInterval):
 		}
 	}
 
@@ -129,8 +129,8 @@ func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	return err
 }
 
-// withSessionLock runs fn while holding the MySQL migration lock. On other databases it only calls fn.
-func withSessionLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) (err error) {
+// withMySQLLock runs fn while holding the MySQL migration lock. On other databases it only calls fn.
+func withMySQLLock(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) (err error) {
 	if !d.Stepwise() {
 		return fn(db)
 	}
@@ -178,7 +178,7 @@ func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) e
 
 	// The settings are restored even if fn fails, because the connection returns to the pool.
 	err = fn(conn)
-	restoreErr := restore(ctx, conn,
+	restoreErr := restoreSession(ctx, conn,
 		`COMMIT`, // if autocommit is off, a query has left a metadata lock
 		`SET SESSION lock_wait_timeout = @watermill_inbox_lock_wait /*M! , SESSION max_statement_time = @watermill_inbox_statement_time */`)
 	if err != nil {
@@ -188,9 +188,9 @@ func withMetadataLockTimeout(ctx context.Context, db *sql.DB, fn func(session) e
 	return restoreErr
 }
 
-// completes waits for a build whose connection was lost, and reports whether the index then exists.
+// awaitLostBuild waits for a build whose connection was lost, and reports whether the index then exists.
 // The server continues a build after the driver's read timeout.
-func completes(ctx context.Context, db *sql.DB, d dialect.Dialect, build index) bool {
+func awaitLostBuild(ctx context.Context, db *sql.DB, d dialect.Dialect, build indexStep) bool {
 	const isRunning = `SELECT COUNT(*) > 0 FROM information_schema.PROCESSLIST WHERE CAST(INFO AS BINARY) = CAST(? AS BINARY)`
 
 	for {
@@ -220,7 +220,7 @@ func completes(ctx context.Context, db *sql.DB, d dialect.Dialect, build index) 
 // itself, but before locking and in two separate commits, so a concurrent process or a rerun after
 // a crash could find the table empty.
 func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err error) {
-	history, err := database.NewStore(database.DialectMySQL, table(d, "_history"))
+	history, err := database.NewStore(database.DialectMySQL, gooseTable(d, "_history"))
 	if err != nil {
 		return err
 	}
@@ -258,8 +258,8 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 	return history.Insert(ctx, conn, database.InsertRequest{Version: 0})
 }
 
-// remedied adds a remedy to common MySQL and MariaDB errors.
-func remedied(err error) error {
+// withMySQLRemedy adds a remedy to common MySQL and MariaDB errors.
+func withMySQLRemedy(err error) error {
 	switch dialect.MySQLNumber(err) {
 	case databaseDenied, tableDenied:
 		return fmt.Errorf("%w; migrate as a user with the required privileges", err)
@@ -273,7 +273,7 @@ func remedied(err error) error {
 }
 
 // locateMySQL implements locate for MySQL and MariaDB.
-func locateMySQL(ctx context.Context, db session, schema, name string) (table string, there bool, err error) {
+func locateMySQL(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
 	err = db.QueryRowContext(ctx, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') FROM information_schema.tables "+
 		`WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?`, schema, name).Scan(&table)
 	if errors.Is(err, sql.ErrNoRows) {

@@ -122,12 +122,12 @@ func (l *clusterLock) lock(ctx context.Context, conn *sql.Conn) error {
 
 // insertRow deletes the lock's row if it has expired, and then inserts this owner's row.
 func (l *clusterLock) insertRow(ctx context.Context, conn *sql.Conn) error {
-	if err := commit(ctx, conn, `DELETE FROM `+l.table+` WHERE id = 1 AND expires_at < UNIX_TIMESTAMP()`); err != nil {
+	if err := execAndCommit(ctx, conn, `DELETE FROM `+l.table+` WHERE id = 1 AND expires_at < UNIX_TIMESTAMP()`); err != nil {
 		return err
 	}
 
 	insert := `INSERT INTO ` + l.table + ` (id, owner, expires_at) VALUES (1, ?, UNIX_TIMESTAMP() + ?)`
-	return commit(ctx, conn, insert, l.owner, leaseSeconds)
+	return execAndCommit(ctx, conn, insert, l.owner, leaseSeconds)
 }
 
 // renew extends the lease until ctx is canceled. It needs a second connection, because the first
@@ -140,7 +140,7 @@ func (l *clusterLock) renew(ctx context.Context) {
 			return
 		case <-time.After(leaseRenewal):
 			update := `UPDATE ` + l.table + ` SET expires_at = UNIX_TIMESTAMP() + ? WHERE id = 1 AND owner = ?`
-			_ = commit(ctx, l.db, update, leaseSeconds, l.owner)
+			_ = execAndCommit(ctx, l.db, update, leaseSeconds, l.owner)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (l *clusterLock) unlock(ctx context.Context, conn *sql.Conn) {
 
 	for _, db := range []beginner{conn, l.db} {
 		err := poll(ctx, func() (bool, error) {
-			err := commit(ctx, db, `DELETE FROM `+l.table+` WHERE id = 1 AND owner = ?`, l.owner)
+			err := execAndCommit(ctx, db, `DELETE FROM `+l.table+` WHERE id = 1 AND owner = ?`, l.owner)
 			if err != nil {
 				return false, unlessConflict(err)
 			}
@@ -171,8 +171,8 @@ type beginner interface {
 	BeginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, error)
 }
 
-// commit runs a statement in a transaction, so that it also commits if autocommit is off.
-func commit(ctx context.Context, db beginner, statement string, args ...any) error {
+// execAndCommit runs a statement in a transaction, so that it also commits if autocommit is off.
+func execAndCommit(ctx context.Context, db beginner, statement string, args ...any) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err

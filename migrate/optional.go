@@ -10,9 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// controlFiles are the migrations that create the tables for operator controls. Services run without
+// optionalMigrations are the migrations that create the tables for operator controls. Services run without
 // those tables.
-var controlFiles = []string{
+var optionalMigrations = []string{
 	"00003_operator_control.sql",
 	"00004_recurring_definitions.sql",
 	"00006_router_heartbeats.sql",
@@ -21,15 +21,15 @@ var controlFiles = []string{
 	"00009_overruns.sql",
 }
 
-// lacksPrivilegeForControl reports whether err means that the role may not apply [controlFiles].
+// deniedOptionalMigration reports whether err means that the role may not apply [optionalMigrations].
 // A service that calls [Up] at startup with such a role had nothing to migrate in earlier releases,
 // and must still start.
-func lacksPrivilegeForControl(err error) bool {
+func deniedOptionalMigration(err error) bool {
 	var partial *goose.PartialError
 	if !errors.As(err, &partial) {
 		return false
 	}
 
 	failedFile := path.Base(partial.Failed.Source.Path)
-	return slices.Contains(controlFiles, failedFile) && optional.Denied(partial.Err)
+	return slices.Contains(optionalMigrations, failedFile) && optional.Denied(partial.Err)
 }

@@ -50,7 +50,7 @@ func execWithoutTimeouts(ctx context.Context, db *sql.DB, statement string) (err
 
 	if timeouts.direct {
 		defer func() {
-			restoreErr := restore(ctx, conn, timeouts.undo...)
+			restoreErr := restoreSession(ctx, conn, timeouts.undo...)
 			if err == nil {
 				err = restoreErr
 			}
@@ -117,9 +117,9 @@ func timedOut(err error) bool {
 	return state == "55P03" || state == "57014" || state == "25P04"
 }
 
-// restore runs the statements that undo changes to a session, even if ctx is canceled. If a statement
+// restoreSession runs the statements that undo changes to a session, even if ctx is canceled. If a statement
 // fails, it closes the connection, so that the pool does not reuse it.
-func restore(ctx context.Context, conn *sql.Conn, statements ...string) error {
+func restoreSession(ctx context.Context, conn *sql.Conn, statements ...string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 
@@ -172,7 +172,7 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 			return remains
 		}
 
-		first := slices.IndexFunc(missing, func(m index) bool { return m.table == table }) // drops come first
+		first := slices.IndexFunc(missing, func(m indexStep) bool { return m.table == table }) // drops come first
 		if first < 0 {
 			return false
 		}
@@ -181,7 +181,7 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 		remains = strings.HasPrefix(step.statement, "DROP")
 
 		// While the table is locked, the server is still canceling this build, or is running another.
-		if !step.held {
+		if !step.tableLocked {
 			if !remains {
 				return false
 			}
@@ -194,6 +194,6 @@ func dropInvalid(ctx context.Context, db *sql.DB, d dialect.Dialect, table strin
 		}
 
 		// Once ctx has expired, the next query fails and ends the loop.
-		timeutil.Sleep(ctx, lockPause)
+		timeutil.Sleep(ctx, lockPollInterval)
 	}
 }

@@ -46,7 +46,7 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 	err = retryOnSQLite(ctx, d, func() error { return enableThrottle(ctx, db, d, string(script)) })
 	if err != nil {
-		return wrap("throttle", engine.Explain(ctx, d, engine.Pool(db), err))
+		return wrapError("throttle", engine.Explain(ctx, d, engine.Pool(db), err))
 	}
 
 	return BuildIndexes(ctx, db, d)
@@ -54,7 +54,7 @@ func Throttle(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 
 // enableThrottle creates the tables of script, and builds the indexes of small and idle tables.
 func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script string) error {
-	_, exists, err := locate(ctx, db, d, d.Names().Stored)
+	_, exists, err := locateTable(ctx, db, d, d.Names().Stored)
 	if err != nil {
 		return err
 	}
@@ -62,12 +62,12 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return fmt.Errorf("the table %s does not exist; first call migrate.Up or run watermill-inbox migrate up", d.Names().Stored)
 	}
 
-	if err := ready(ctx, db, d); err != nil {
+	if err := checkReady(ctx, db, d); err != nil {
 		return err
 	}
 
-	if replaced(ctx, db, d) { // BuildIndexes would build nothing
-		enabled, err := throttled(ctx, db, d)
+	if migratedByNewerRelease(ctx, db, d) { // BuildIndexes would build nothing
+		enabled, err := throttleEnabled(ctx, db, d)
 		if err != nil {
 			return err
 		}
@@ -78,8 +78,8 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 		return errors.New("a newer release has migrated the tables, so nothing was changed; use that release to create the throttle tables")
 	}
 
-	return locked(ctx, db, d, func() error {
-		err := withSessionLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) })
+	return withPostgresLock(ctx, db, d, func() error {
+		err := withMySQLLock(ctx, db, d, func(s session) error { return createThrottleTables(ctx, s, d, script) })
 		if err != nil {
 			return err
 		}
@@ -89,21 +89,21 @@ func enableThrottle(ctx context.Context, db *sql.DB, d dialect.Dialect, script s
 	})
 }
 
-// throttled reports whether the database has opted in to throttling. The table that shows this is
+// throttleEnabled reports whether the database has opted in to throttling. The table that shows this is
 // created first and dropped last.
-func throttled(ctx context.Context, s session, d dialect.Dialect) (bool, error) {
-	_, exists, err := locate(ctx, s, d, d.Names().Stored+"_throttles")
+func throttleEnabled(ctx context.Context, s session, d dialect.Dialect) (bool, error) {
+	_, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_throttles")
 	return exists, err
 }
 
 func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, script string) error {
-	rates, exists, err := locate(ctx, s, d, d.Names().Stored+"_rates")
+	rates, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_rates")
 	if err != nil {
 		return err
 	}
 
 	if exists { // even CREATE TABLE IF NOT EXISTS would need the CREATE privilege
-		enabled, err := throttled(ctx, s, d)
+		enabled, err := throttleEnabled(ctx, s, d)
 		if err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 }
 
 func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error {
-	enabled, err := throttled(ctx, s, d)
+	enabled, err := throttleEnabled(ctx, s, d)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error
 
 	for _, suffix := range []string{"_rates", "_throttles"} {
 		// An unqualified name could resolve to another schema.
-		table, exists, err := locate(ctx, s, d, d.Names().Stored+suffix)
+		table, exists, err := locateTable(ctx, s, d, d.Names().Stored+suffix)
 		if err != nil {
 			return err
 		}
