@@ -121,29 +121,6 @@ func (b *box) lastNumber(ctx context.Context) (seq int64, err error) {
 	return seq, err
 }
 
-// row is a message in a list.
-type row struct {
-	msgrow.Row
-
-	msgrow.Mark        // set by readMarks
-	Hold        string // "blocked", "paused" or empty; set by readHolds
-	Match       *match // set by a search
-
-	part             int  // which scan of a chain found the row
-	hasFailureRecord bool // the stored message also has a failure record
-}
-
-// State values that the queries in console.sql compute for a listed row. They are never stored.
-const (
-	// failureRecord marks a row of the query inbox_failed. Such a row comes from the table that
-	// records failed deliveries, so the message itself may not be stored.
-	failureRecord = "failing"
-	// withRecord marks an unclaimed message in inbox_stored that also has a row in the table of
-	// failed deliveries. The retrying list reads both tables, and uses this mark to show the
-	// message only once.
-	withRecord = "recorded"
-)
-
 // list runs a list statement and returns the matching rows. If the statement reached its scan
 // limit, end is the position of the last row that it scanned.
 func (b *box) list(ctx context.Context, name string, args ...any) (found []row, end cursor, err error) {
@@ -168,12 +145,6 @@ func (b *box) list(ctx context.Context, name string, args ...any) (found []row, 
 		return nil
 	})
 	return found, end, err
-}
-
-// messageDetail is a stored message with all the columns that the message page shows.
-type messageDetail struct {
-	row
-	msgrow.Details
 }
 
 // The values of the parameter payload of [box.readMessage].

@@ -37,3 +37,33 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 
 func depthOf(p chartPoint) float64  { return float64(p.depth) }
 func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }
+
+type lineCharts struct {
+	Depth, Oldest string // SVG polyline points
+	MaxDepth      int64
+	MaxAge        time.Duration
+	Since         time.Time
+}
+
+// lineChartsOf returns the charts by consumer name.
+func lineChartsOf(s sample) map[string]lineCharts {
+	all := map[string]lineCharts{}
+	for name, points := range s.history {
+		if len(points) == 0 {
+			continue
+		}
+
+		lines := lineCharts{
+			Depth:  polylinePoints(points, s.at, depthOf),
+			Oldest: polylinePoints(points, s.at, oldestOf),
+			Since:  points[0].at,
+		}
+		for _, p := range points {
+			lines.MaxDepth = max(lines.MaxDepth, p.depth)
+			lines.MaxAge = max(lines.MaxAge, p.oldest)
+		}
+		all[name] = lines
+	}
+
+	return all
+}

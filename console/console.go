@@ -1,16 +1,3 @@
-// Package console provides a web console (admin UI) for the inbox and the outbox. It lists messages
-// by state, groups failures by error, and lets operators replay, retry, edit, discard, cancel and
-// erase messages, and pause consumers and outbox topics.
-//
-// The console is an [http.Handler]. It has no authentication, so mount it behind your own login:
-//
-//	page, err := console.New(console.Config{Inbox: inbox, Outbox: outbox, Access: access})
-//	mux.Handle("/messages/", http.StripPrefix("/messages", login(page)))
-//
-// Set the server's ReadTimeout, so that an unfinished request cannot hold a connection indefinitely.
-//
-// The templates, style sheet and script are embedded in the binary. Only keyboard shortcuts,
-// auto-refresh, copy buttons, "Select all" and Shift-click selection require JavaScript.
 package console
 
 import (
@@ -19,19 +6,15 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"path"
-	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/urllimit"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
@@ -161,81 +144,4 @@ func New(cfg Config) (http.Handler, error) {
 	c.sampler = newSampler(c.pace, c.readCounts, groupAll)
 
 	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
-}
-
-func (c *console) handler() http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", c.requirePermission(maySee, c.serveOverview))
-	mux.Handle("GET /failures", c.requirePermission(maySee, c.serveFailures))
-	mux.Handle("GET /find", c.requirePermission(maySee, c.serveFind))
-	mux.Handle("GET /confirm", c.requirePermission(maySee, c.serveConfirm))
-	mux.Handle("POST /change", c.requirePermission(maySee, c.serveChange)) // change checks the action's permission
-	mux.Handle("GET /erase", c.requirePermission(mayErase, c.serveEraseForm))
-	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.serveEraseDryRun))
-	mux.Handle("POST /erase", c.requirePermission(mayErase, c.serveErase))
-
-	if c.in != nil {
-		mux.Handle("GET /inbox/pause", c.requirePermission(mayReplay, c.servePauseForm))
-	}
-
-	for _, b := range []*box{c.in, c.out} {
-		if b == nil {
-			continue
-		}
-
-		mux.Handle("GET /"+b.name, c.requirePermission(maySee, c.listHandler(b)))
-		mux.Handle("GET /"+b.name+"/{seq}", c.requirePermission(maySee, c.messageHandler(b)))
-		mux.Handle("GET /"+b.name+"/{seq}/payload", c.requirePermission(maySeePayloads, c.downloadHandler(b)))
-		mux.Handle("GET /"+b.name+"/{seq}/edit", c.requirePermission(maySee, c.editReloadHandler(b)))
-		mux.Handle("POST /"+b.name+"/{seq}/edit", c.requirePermission(mayEdit, c.editHandler(b)))
-		mux.Handle("POST /"+b.name+"/{seq}/reschedule", c.requirePermission(mayReplay, c.rescheduleHandler(b)))
-		mux.Handle("POST /"+b.name+"/pause", c.requirePermission(mayReplay, c.pauseHandler(b)))
-		mux.Handle("POST /"+b.name+"/resume", c.requirePermission(mayReplay, c.resumeHandler(b)))
-	}
-
-	assets, _ := fs.Sub(embedded, "assets") // cannot fail: the directory is embedded above
-	for _, name := range []string{"style.css", "script.js", "robots.txt"} {
-		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Cache-Control", "no-cache")
-			http.ServeFileFS(w, r, assets, name)
-		})
-	}
-
-	mux.Handle("GET /", c.requirePermission(maySee, func(w http.ResponseWriter, r *http.Request, a Access) {
-		c.writeError(w, r, a, http.StatusNotFound, "Page not found", "")
-	}))
-	return urllimit.Handler(withProtections(http.NewCrossOriginProtection().Handler(mux)))
-}
-
-// maxForm limits the size of a request body. It leaves room for an edited payload and the other
-// form fields.
-const maxForm = 4 << 20
-
-// withProtections sets the security headers, disables caching and limits the request body. It also
-// normalizes the path that remains after http.StripPrefix.
-func withProtections(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		header := w.Header()
-		header.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-		header.Set("X-Content-Type-Options", "nosniff")
-		header.Set("Referrer-Policy", "same-origin")
-		header.Set("Cache-Control", "no-store")
-
-		// Relative links resolve correctly only if the URL of the overview ends with a slash.
-		requestedPath, _, _ := strings.Cut(r.RequestURI, "?")
-		if r.URL.Path == "" && !strings.HasSuffix(requestedPath, "/") {
-			header.Set("Location", path.Base(requestedPath)+"/")
-			w.WriteHeader(http.StatusTemporaryRedirect)
-			return
-		}
-
-		if !strings.HasPrefix(r.URL.Path, "/") { // the slash was stripped with the prefix
-			r = r.Clone(r.Context())
-			r.URL.Path = "/" + r.URL.Path
-			r.URL.RawPath = ""
-		}
-
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		next.ServeHTTP(w, r)
-	})
 }

@@ -3,6 +3,9 @@ package console
 import (
 	"html/template"
 	"net/http"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
 )
@@ -61,5 +64,24 @@ func (c *console) rejectEdit(w http.ResponseWriter, r *http.Request, a Access, b
 		"Message": d,
 		"Form":    form,
 		"Problem": problem.Error(),
+	})
+}
+
+// isEditable reports whether a payload is small enough to edit and a textarea would preserve it.
+func isEditable(payload string) bool {
+	if len(payload) > maxShown || !utf8.ValidString(payload) {
+		return false
+	}
+
+	// Browsers submit every line ending as CRLF, so only uniform line endings can be restored.
+	crlfs := strings.Count(payload, "\r\n")
+	mixedEndings := crlfs != 0 && crlfs != strings.Count(payload, "\n")
+	hasLoneCR := crlfs != strings.Count(payload, "\r")
+	if mixedEndings || hasLoneCR {
+		return false
+	}
+
+	return !strings.ContainsFunc(payload, func(r rune) bool {
+		return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t'
 	})
 }

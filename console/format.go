@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"unicode/utf8"
 )
 
 // Senders control the content of messages, so each function that formats it limits its output.
@@ -98,4 +99,15 @@ func limitMetadata(all map[string]string) metadataView {
 	}
 
 	return metadataView{Entries: shown, Omitted: len(all) - len(shown)}
+}
+
+// trimPartialRune removes an incomplete UTF-8 sequence from the end of truncated text.
+func trimPartialRune(text []byte) []byte {
+	for range utf8.UTFMax - 1 {
+		if r, size := utf8.DecodeLastRune(text); r != utf8.RuneError || size != 1 {
+			break
+		}
+		text = text[:len(text)-1]
+	}
+	return text
 }

@@ -220,11 +220,3 @@ func (t *totals) add(row consumerRow) {
 	t.overruns = t.overruns.plus(row.Overruns)
 	t.pauses.N += row.pauses
 }
-
-// withNoun returns the number followed by noun, in the plural if necessary.
-func (n limitedCount) withNoun(noun string) string {
-	if n.N != 1 || n.More {
-		noun += "s"
-	}
-	return n.String() + " " + noun
-}

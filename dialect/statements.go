@@ -1,14 +1,5 @@
 package dialect
 
-import (
-	"errors"
-	"fmt"
-	"io/fs"
-	"maps"
-	"slices"
-	"strings"
-)
-
 // fileContents lists the statements that the library uses from one file.
 type fileContents struct {
 	fileOptional bool     // the file is optional; without it, the stores disable its feature
@@ -292,92 +283,4 @@ var optionalQueue = []string{
 	"claim_due_keys",
 	"claim_keyless", // a cheaper claim_marked for a queue without ordering keys
 	"claimable",     // saves the transaction of a claim that would find nothing
-}
-
-// Load is like [Dialect.Queries], but returns an error that lists any required statements missing
-// from the file. If an optional file does not exist, Load returns empty Queries and no error.
-func (d Dialect) Load(file string) (Queries, error) {
-	expected, ok := knownFiles[file]
-	if !ok {
-		expected = knownFiles["stored.sql"] // an unknown file is treated as a custom queue
-	}
-
-	queries, err := d.Queries(file)
-	if expected.fileOptional && errors.Is(err, fs.ErrNotExist) {
-		return Queries{}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	if file == purgeFile {
-		d.keepCustomPurges(queries)
-	}
-
-	available := func(name string) bool { return queries[name] != "" || d.replaces(file, name) }
-
-	var missing []string
-	for _, names := range strings.Fields(expected.required) {
-		alternatives := strings.Split(names, "|")
-		if !slices.ContainsFunc(alternatives, available) {
-			missing = append(missing, strings.ReplaceAll(names, "|", " or "))
-		}
-	}
-
-	if len(missing) > 0 {
-		return nil, fmt.Errorf("dialect %s: %s: statements missing: %s", d.Name, file, strings.Join(missing, ", "))
-	}
-
-	return queries, nil
-}
-
-// Unknown returns the names of the dialect's statements ("file: name") and files that the library
-// does not recognize. Such names are usually misspelled or belong to a later release. A file with
-// all required statements of stored.sql counts as a custom queue and is not reported.
-func (d Dialect) Unknown() (unknown []string) {
-	if !slices.Contains(embeddedSQL, d.SQL) {
-		return d.findUnknown()
-	}
-
-	key := cacheKey{sql: d.SQL, stepwise: d.Stepwise()}
-	cached, ok := unknownNames.Load(key)
-	if !ok {
-		cached, _ = unknownNames.LoadOrStore(key, d.findUnknown())
-	}
-
-	return slices.Clone(cached.([]string))
-}
-
-func (d Dialect) findUnknown() (unknown []string) {
-	if d.SQL == nil {
-		return nil
-	}
-
-	files, _ := fs.Glob(d.SQL, "*.sql") // Load reports unreadable files when they are needed
-	for _, file := range files {
-		queries, err := d.readFile(file, map[string]string{}) // only the names are needed
-		if err != nil {
-			continue
-		}
-		if len(queries) == 0 {
-			continue
-		}
-
-		expected, ok := knownFiles[file]
-		if !ok {
-			if _, err := d.Load(file); err != nil { // a file that loads is a custom queue
-				unknown = append(unknown, file)
-			}
-			continue
-		}
-
-		required := strings.FieldsFunc(expected.required, func(r rune) bool { return r == ' ' || r == '|' })
-		for _, name := range slices.Sorted(maps.Keys(queries)) {
-			base := strings.TrimSuffix(name, "_indexed")
-			if !slices.Contains(required, base) && !slices.Contains(expected.optional, base) {
-				unknown = append(unknown, file+": "+name)
-			}
-		}
-	}
-
-	return unknown
 }

@@ -1,30 +1,6 @@
-// Package inbox defines the types and errors that the middlewares and the stores share. It imports
-// only the standard library.
-//
-// Applications need only a few of them:
-//   - Errors such as [ErrInFlight] explain why a delivery was not processed. [Transient] identifies
-//     the errors that the message did not cause.
-//   - [Lookup] and [Finding] are the query and the result of a search for a message.
-//   - [Failures] groups failed messages by error.
-//   - [Edit] describes changes to a dead message before it is replayed.
-//
-// # Implementing a store
-//
-// A custom store returns an [Outcome] for each [Key], and records [Failure], [Postponed] and [Dead]
-// values. The remaining declarations support this library's own stores and middlewares:
-//   - [Key.Validate], [TextFault] and [Clean] enforce the text limits that all supported databases
-//     share.
-//   - [WithKey], [WithKeyOf], [KeyFrom] and [ConsumerFrom] pass the key and the [Claim] of a
-//     message that the inbox delivers through its context.
-//   - [WithFirsts] and [TellFirst] report the original message of a [Duplicate].
-//   - [Lease] reserves a message that is handled outside a transaction.
 package inbox
 
-import (
-	"fmt"
-	"strings"
-	"unicode/utf8"
-)
+import "fmt"
 
 // MaxID is the maximum length, in bytes, of a message ID, a consumer name, a tenant and an
 // idempotency key.
@@ -152,37 +128,4 @@ func (k Key) Validate() error {
 	}
 
 	return nil
-}
-
-// TextFault validates text for storage. It returns a description of the problem, or "" if there is
-// none. Text is invalid if it is longer than bound bytes, is not valid UTF-8, or contains a NUL
-// byte, which PostgreSQL rejects.
-func TextFault(text string, bound int) string {
-	switch {
-	case len(text) > bound:
-		return fmt.Sprintf("has %d bytes, at most %d are allowed", len(text), bound)
-	case !utf8.ValidString(text):
-		return "is not valid UTF-8"
-	case strings.IndexByte(text, 0) >= 0:
-		return "contains a NUL byte"
-	}
-
-	return ""
-}
-
-// Clean sanitizes untrusted text so that it can be stored, logged or sent in a header. It replaces
-// invalid UTF-8 and NUL bytes with "?". If text is longer than bound bytes, Clean truncates it to
-// that length and appends an ellipsis.
-func Clean(text string, bound int) string {
-	cut := text
-	if len(cut) > bound {
-		cut = cut[:bound]
-	}
-
-	cut = strings.ReplaceAll(strings.ToValidUTF8(cut, "?"), "\x00", "?")
-	if len(text) > bound {
-		cut += "…"
-	}
-
-	return cut
 }

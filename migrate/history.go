@@ -174,3 +174,16 @@ func locatePostgres(ctx context.Context, db session, schema, name string) (table
 
 	return table, true, nil
 }
+
+// migratedByNewerRelease reports whether the database has a migration that this release does not know. A newer
+// release may then have replaced the index that this release would build. It returns false if the
+// history cannot be read, so that a role without that privilege still learns which indexes are
+// missing.
+func migratedByNewerRelease(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
+	version, err := appliedVersion(ctx, db, d)
+	if err != nil {
+		return false
+	}
+
+	return version > newestKnownVersion(d)
+}

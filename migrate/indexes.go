@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 )
 
 // indexFiles are the migrations that only add indexes, by version. Services work without these
@@ -36,16 +34,6 @@ const (
 	smallTableBytes = 8 << 20 // bytes, on PostgreSQL; about 80,000 rows, which take about 50 ms to index
 	smallTableRows  = 10_000  // the limit on MySQL and SQLite, which do not know a table's current size
 )
-
-// indexStep describes one step toward building a missing index: a statement that creates the index, or
-// that drops an invalid index left by an interrupted build.
-type indexStep struct {
-	building bool // another session is building this index
-	// tableLocked is true if another session holds the kind of table lock that an index build takes.
-	// Starting a second build could then deadlock.
-	tableLocked      bool
-	table, statement string
-}
 
 // MissingIndexes returns the statements that [BuildIndexes] would run, for use with another tool.
 // Run each statement separately, outside a transaction. Indexes that another session is currently
@@ -288,44 +276,6 @@ func dropIndexes(ctx context.Context, db *sql.DB, d dialect.Dialect, version int
 	return err
 }
 
-// pendingStatements returns the statements that have yet to run.
-type pendingStatements func(context.Context, session, dialect.Dialect) ([]string, error)
-
-func buildStatements(ctx context.Context, s session, d dialect.Dialect) (statements []string, err error) {
-	missing, err := missingIndexes(ctx, s, d)
-	for _, m := range missing {
-		statements = append(statements, m.statement)
-	}
-	return statements, err
-}
-
-func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
-	indexes := indexRows(d, indexFiles[costIndexVersion])
-	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
-		var s string
-		migration := int64(ageIndexVersion)
-
-		err := scan(&s, &migration)
-		if err != nil { // a custom dialect that predates migration 5 returns one column
-			err = scan(&s)
-		}
-
-		if migration > version {
-			statements = append(statements, s)
-		}
-
-		return err
-	})
-	return statements, err
-}
-
-// session is a pool, a connection or a transaction.
-type session interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
-}
-
 // alterIndex runs a statement that builds or drops an index while services are running.
 func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement string, pending pendingStatements) error {
 	run := func(s session) error { return execOnOneNode(ctx, db, s, d, statement, pending) }
@@ -336,123 +286,6 @@ func alterIndex(ctx context.Context, db *sql.DB, d dialect.Dialect, statement st
 		return run(db)
 	}
 	return withLockTimeout(ctx, db, d, run)
-}
-
-// withLockTimeout limits each of fn's waits for a table lock to a second, because other statements
-// queue behind it. On PostgreSQL, fn runs in a transaction. On SQLite, the busy timeout applies.
-func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) error {
-	switch d.Name {
-	case dialect.SQLite.Name:
-		return fn(db)
-	case dialect.MySQL.Name:
-		return withMetadataLockTimeout(ctx, db, fn)
-	}
-
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }()
-
-	if _, err := tx.ExecContext(ctx, `SET LOCAL lock_timeout = '1s'`); err != nil {
-		return err
-	}
-
-	if err := fn(tx); err != nil {
-		return err
-	}
-
-	return tx.Commit()
-}
-
-// isPostgres is also true for a custom dialect with another name, such as that of a compatible server.
-func isPostgres(d dialect.Dialect) bool {
-	return d.Name != dialect.SQLite.Name && d.Name != dialect.MySQL.Name
-}
-
-func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []indexStep, err error) {
-	if err := d.Validate(); err != nil {
-		return nil, err
-	}
-
-	wanted := indexRows(d, indexFiles[costIndexVersion])
-	enabled, err := throttleEnabled(ctx, db, d)
-	if err != nil {
-		return nil, err
-	}
-	if enabled {
-		wanted += indexRows(d, throttleFile)
-	}
-
-	err = queryCatalog(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
-		var m indexStep
-		err := scan(&m.building, &m.tableLocked, &m.table, &m.statement)
-		missing = append(missing, m)
-		return err
-	})
-	return missing, err
-}
-
-// queryCatalog runs a named statement from the dialect's file database.sql and calls each for every row. It
-// does nothing if the dialect lacks the file or the statement, because such a dialect has no
-// indexes for [BuildIndexes] to build. indexes comes from [indexRows].
-func queryCatalog(
-	ctx context.Context, db session, d dialect.Dialect, statement, indexes string,
-	each func(scan func(...any) error) error,
-) error {
-	queries, err := d.Queries("database.sql")
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if queries[statement] == "" {
-		return nil
-	}
-
-	// The statement has this comment where the rows of the wanted indexes belong.
-	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
-	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
-	if err != nil {
-		return err
-	}
-
-	return sqlrows.Each(found, each)
-}
-
-// migratedByNewerRelease reports whether the database has a migration that this release does not know. A newer
-// release may then have replaced the index that this release would build. It returns false if the
-// history cannot be read, so that a role without that privilege still learns which indexes are
-// missing.
-func migratedByNewerRelease(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
-	version, err := appliedVersion(ctx, db, d)
-	if err != nil {
-		return false
-	}
-
-	return version > newestKnownVersion(d)
-}
-
-var (
-	createIndex = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
-	lineBreak   = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
-)
-
-// indexRows returns the indexes that a migration file defines, as SQL that appends a row for each to a
-// query. The columns are the quoted table, the unquoted index name and the rest of the definition.
-func indexRows(d dialect.Dialect, file string) string {
-	text, _ := fs.ReadFile(d.Migrations, file) // a custom dialect may lack the file
-
-	var list strings.Builder
-	for _, m := range createIndex.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
-		name := strings.Trim(m[1], "\"`")
-		table := m[2]
-		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")
-		fmt.Fprintf(&list, " UNION ALL SELECT '%s', '%s', '%s'", table, name, definition)
-	}
-
-	return list.String()
 }
 
 // indexMigrations returns options that make goose record the dialect's [indexFiles] without running

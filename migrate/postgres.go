@@ -3,7 +3,6 @@ package migrate
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,9 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 )
-
-// cleanupTimeout limits each cleanup step that must run even if the caller's context is canceled.
-const cleanupTimeout = 3 * time.Second
 
 // timeoutError is the error of a statement that was ended by a timeout that could not be disabled.
 type timeoutError struct {
@@ -115,22 +111,6 @@ func readTimeouts(ctx context.Context, conn *sql.Conn) (timeouts sessionTimeouts
 func timedOut(err error) bool {
 	state := introspect.CodeOf(err).SQLState
 	return state == "55P03" || state == "57014" || state == "25P04"
-}
-
-// restoreSession runs the statements that undo changes to a session, even if ctx is canceled. If a statement
-// fails, it closes the connection, so that the pool does not reuse it.
-func restoreSession(ctx context.Context, conn *sql.Conn, statements ...string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
-	defer cancel()
-
-	for _, statement := range statements {
-		if _, err := conn.ExecContext(ctx, statement); err != nil {
-			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
-			return err
-		}
-	}
-
-	return nil
 }
 
 // awaitTransactions waits for the currently open transactions that a concurrent build on table would

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -89,4 +90,31 @@ func rootURL(r *http.Request) string {
 		return strings.Repeat("../", depth)
 	}
 	return "./"
+}
+
+// readForm parses the request's form and reports whether it succeeded. On failure it responds with
+// an error page.
+func (c *console) readForm(w http.ResponseWriter, r *http.Request, a Access) bool {
+	err := r.ParseForm()
+	if err == nil {
+		return true
+	}
+
+	var tooLong *http.MaxBytesError
+	if errors.As(err, &tooLong) {
+		why := fmt.Sprintf("The console accepts forms of up to %d MiB. To save a larger payload, run: watermill-inbox inbox|outbox edit NUMBER --payload FILE",
+			tooLong.Limit>>20)
+		c.writeError(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", why)
+		return false
+	}
+
+	c.writeError(w, r, a, http.StatusBadRequest, "Nothing was changed.", err.Error())
+	return false
+}
+
+// extendWriteDeadline extends the write deadline. Otherwise the server's WriteTimeout could cut off the
+// result page, and the user would not learn what was changed.
+func extendWriteDeadline(w http.ResponseWriter) {
+	// The error is ignored, because some ResponseWriters do not support deadlines.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(changeTime + time.Minute))
 }

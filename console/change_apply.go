@@ -1,0 +1,131 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// changeResult is the result of one request.
+type changeResult struct {
+	outboxstore.Changed
+	ids  []string // the IDs of the first messages, for the log
+	next cursor   // where to continue, if the request reached a limit
+	// seen holds the unfinished messages that the action has reached. A retried message that fails
+	// again gets a later due time, so the scan can reach it twice.
+	seen map[int64]bool
+
+	Unchanged []string // one sentence per message that was not changed
+	inspected int      // the messages read so far to write those sentences
+}
+
+func (d *changeResult) addIDs(rows []row) {
+	for _, r := range rows[:min(len(rows), maxLoggedIDs-len(d.ids))] {
+		d.ids = append(d.ids, r.MessageID)
+	}
+}
+
+// applyOrder applies the action in chunks of up to 1,000 messages. An action on all matching messages
+// stops after changeTime, or when s reaches a limit.
+func (c *console) applyOrder(ctx context.Context, o order, s *searcher) (changeResult, error) {
+	if len(o.Seqs) > 0 {
+		return c.applyToSelected(ctx, o)
+	}
+	return c.applyToMatching(ctx, o, s)
+}
+
+// applyToSelected applies the action to the messages that the user has selected by number.
+func (c *console) applyToSelected(ctx context.Context, o order) (all changeResult, err error) {
+	// The stores report only a count. To tell which messages were not changed, the first messages are
+	// read before the action, and compared afterward.
+	seqs := slices.Compact(slices.Sorted(slices.Values(o.Seqs)))
+	seqs = seqs[:min(len(seqs), maxInspected)]
+	before, err := o.box.readRows(ctx, seqs)
+	if err != nil {
+		return all, err
+	}
+	all.addIDs(o.applicable(before))
+
+	if o.Name == "cancel" {
+		err = c.cancelEach(ctx, o.box, &all, o.Seqs)
+		return all, err
+	}
+
+	all.Changed, err = o.apply(ctx, o.Seqs...)
+	if err != nil {
+		return all, err
+	}
+
+	c.explainUnchanged(ctx, o, &all, seqs, before, all.Changed)
+	return all, nil
+}
+
+// applyToMatching scans the order's list, and applies the action to the confirmed messages that match
+// the filter. If it stops at a limit, the result has the cursor at which to continue.
+func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (all changeResult, err error) {
+	deadline := time.Now().Add(changeTime)
+	chunkSize := outboxstore.MaxPage
+	if o.Name == "cancel" {
+		chunkSize = 1 // each message takes a transaction, so check the time after each
+	}
+
+	all.seen = map[int64]bool{}
+	err = c.walk(ctx, o.box, o.listToScan(s), o.settled(), s, func(found []row, end cursor) (bool, error) {
+		rest := slices.DeleteFunc(o.taken(found), func(r row) bool { return all.seen[r.Seq] })
+		for len(rest) > 0 {
+			chunk := rest[:min(len(rest), chunkSize)]
+			rest = rest[len(chunk):]
+
+			rows, skipped := o.withoutReused(chunk)
+			all.Skipped += skipped
+			all.addIDs(rows)
+
+			seqs := make([]int64, len(rows))
+			for i, r := range rows {
+				seqs[i] = r.Seq
+				if !o.Dead() {
+					all.seen[r.Seq] = true
+				}
+			}
+
+			if err := c.applyChunk(ctx, o, &all, seqs, rows); err != nil {
+				return false, err
+			}
+
+			if len(rest) > 0 && time.Now().After(deadline) {
+				all.next = chunk[len(chunk)-1].cursor()
+				return false, nil
+			}
+		}
+
+		all.next = end
+		return time.Now().Before(deadline), nil
+	})
+	if err != nil {
+		all.next = cursor{} // the result page offers no Continue button after an error
+		return all, err
+	}
+
+	return all, nil
+}
+
+// applyChunk applies the action to the messages seqs, whose rows are before, and adds the result to
+// all.
+func (c *console) applyChunk(ctx context.Context, o order, all *changeResult, seqs []int64, before []row) error {
+	if o.Name == "cancel" {
+		return c.cancelEach(ctx, o.box, all, seqs)
+	}
+
+	// The counts include the changes that the store committed before an error.
+	changed, err := o.apply(ctx, seqs...)
+	all.Asked += changed.Asked
+	all.Changed.Changed += changed.Changed
+	if err != nil {
+		return err
+	}
+
+	c.explainUnchanged(ctx, o, all, seqs, before, changed)
+	return nil
+}

@@ -1,0 +1,80 @@
+package console
+
+import (
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// cursor is a pagination cursor. Rows are ordered by time and message number or, in lists without
+// numbers, by time, consumer and message ID.
+type cursor struct {
+	at           time.Time
+	seq          int64
+	consumer, id string
+	part         int // the scan to continue, if the list is a chain
+}
+
+// isZero reports whether the cursor is unset. A scan that gets such a cursor starts at the beginning
+// of its list. A scan that returns one has reached the end.
+func (p cursor) isZero() bool { return p == cursor{} }
+
+// String encodes the cursor for the "after" query parameter.
+func (p cursor) String() string {
+	if part := p.part; part != 0 {
+		p.part = 0
+		return fmt.Sprintf("p%d-%s", part, p.String())
+	}
+	if p.seq != 0 {
+		return fmt.Sprintf("%d.%d", p.at.UnixMicro(), p.seq)
+	}
+	return fmt.Sprintf("%d.0:%s:%s", p.at.UnixMicro(), url.QueryEscape(p.consumer), url.QueryEscape(p.id))
+}
+
+// parseCursor is the inverse of [cursor.String]. It returns errInvalidForm for invalid text.
+func parseCursor(text string) (p cursor, err error) {
+	if rest, chained := strings.CutPrefix(text, "p"); chained {
+		var part string
+		part, text, _ = strings.Cut(rest, "-")
+		p.part, err = strconv.Atoi(part)
+		if err != nil {
+			return p, errInvalidForm
+		}
+	}
+
+	position, names, _ := strings.Cut(text, ":")
+	at, seq, _ := strings.Cut(position, ".")
+	consumer, id, _ := strings.Cut(names, ":")
+
+	micros, err := strconv.ParseInt(at, 10, 64)
+	if err != nil {
+		return p, errInvalidForm
+	}
+	p.at = time.UnixMicro(micros).UTC()
+	if year := p.at.Year(); year < 1 || year > 9999 {
+		return p, errInvalidForm
+	}
+
+	p.seq, err = strconv.ParseInt(seq, 10, 64)
+	if err != nil {
+		return p, errInvalidForm
+	}
+
+	p.consumer, err = url.QueryUnescape(consumer)
+	if err != nil {
+		return p, errInvalidForm
+	}
+	p.id, err = url.QueryUnescape(id)
+	if err != nil {
+		return p, errInvalidForm
+	}
+	if inbox.TextFault(p.consumer, inbox.MaxID) != "" || inbox.TextFault(p.id, inbox.MaxID) != "" {
+		return p, errInvalidForm
+	}
+
+	return p, nil
+}

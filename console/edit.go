@@ -1,0 +1,160 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/jsonedit"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// editHandler returns the handler that replays or requeues a dead message with a new payload or metadata.
+func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
+	return func(w http.ResponseWriter, r *http.Request, a Access) {
+		if !c.readForm(w, r, a) {
+			return
+		}
+
+		ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+		defer cancel()
+
+		seq, d, err := b.readRequested(ctx, r)
+		if errors.Is(err, errMessageNotFound) && hasMessageID(r) {
+			c.writeOutdatedEdit(w, r, a, b, http.StatusNotFound)
+			return
+		}
+
+		if err != nil {
+			c.writeQueryError(ctx, w, r, a, err)
+			return
+		}
+
+		change, note, err := c.prepareEdit(d, r, a)
+		if err != nil {
+			c.rejectEdit(w, r, a, b, d, err)
+			return
+		}
+
+		store := c.cfg.Outbox.Edit
+		if b == c.in {
+			store = c.cfg.Inbox.EditDead
+		}
+
+		extendWriteDeadline(w)
+		changed, err := store(r.Context(), seq, change)
+		if errors.Is(err, outboxstore.ErrInvalid) {
+			c.rejectEdit(w, r, a, b, d, err)
+			return
+		}
+
+		c.sampler.invalidate()
+		fields := watermill.LogFields{
+			"user":         a.User,
+			"action":       "edit",
+			"box":          b.name,
+			"number":       seq,
+			"message_uuid": inbox.Clean(d.MessageID, inbox.MaxID),
+			"asked":        changed.Asked,
+			"changed":      changed.Changed,
+			"payload":      change.Payload != nil,
+			"metadata":     change.Metadata != nil,
+		}
+
+		if err != nil {
+			logEditFailed.Log(c.cfg.Logger, err, fields)
+			c.writeError(w, r, a, http.StatusServiceUnavailable, "Database error",
+				"The edit could not be saved. See the log for the error.")
+			return
+		}
+		logEdited.Log(c.cfg.Logger, fields)
+
+		// If the number no longer exists, a concurrent request won, as after a double click.
+		if changed.Changed == 0 && hasMessageID(r) && c.isGone(r.Context(), b, seq) {
+			c.writeOutdatedEdit(w, r, a, b, http.StatusOK)
+			return
+		}
+
+		// If the store changed nothing, the page gives the message's current state as the reason.
+		var result changeResult
+		asOrder := order{action: action{Done: "edited", state: "dead"}, box: b}
+		c.explainUnchanged(r.Context(), asOrder, &result, []int64{seq}, nil, changed)
+
+		c.writePage(w, r, a, "edited", "Edit a message", map[string]any{
+			"Box":       b.name,
+			"Message":   d,
+			"Changed":   changed.Changed > 0,
+			"Unchanged": result.Unchanged,
+			"Note":      note,
+		})
+	}
+}
+
+// prepareEdit returns the validated changes that the form makes to d. note is a remark about the new
+// payload for the result page, if there is one.
+func (c *console) prepareEdit(d messageDetail, r *http.Request, a Access) (change inbox.Edit, note string, err error) {
+	change, err = c.parseEdit(d, r, a)
+	if err != nil {
+		return inbox.Edit{}, "", err
+	}
+
+	if change.Payload != nil && d.State == "dead" {
+		change.Payload, note, err = jsonedit.Prepare(d.Payload, change.Payload, skipsJSONCheck(r))
+		if err != nil {
+			return inbox.Edit{}, "", err
+		}
+	}
+
+	if err := change.Validate(); err != nil {
+		return inbox.Edit{}, "", err
+	}
+
+	return change, note, nil
+}
+
+// parseEdit returns the changes that the form makes to d. Browsers submit line endings as CRLF, so
+// they are converted to LF unless the original payload contains CRLF.
+func (c *console) parseEdit(d messageDetail, r *http.Request, a Access) (m inbox.Edit, err error) {
+	m.By = a.User
+	if m.By == "" {
+		m.By = rowformat.UnnamedEditor
+	}
+
+	if values, sent := r.PostForm["payload"]; sent && c.cfg.Payload == nil {
+		text := values[0]
+		if !bytes.Contains(d.Payload, []byte("\r\n")) {
+			text = strings.ReplaceAll(text, "\r\n", "\n")
+		}
+		if text != string(d.Payload) {
+			m.Payload = []byte(text)
+		}
+	}
+
+	if values, sent := r.PostForm["metadata"]; sent {
+		var metadata map[string]string
+		isObject := json.Unmarshal([]byte(values[0]), &metadata) == nil && metadata != nil // "null" decodes without an error
+		if !isObject {
+			return m, errors.New(`metadata must be a JSON object of strings, such as {"key": "value"}`)
+		}
+
+		submitted, _ := json.Marshal(metadata)
+		if string(submitted) != canonicalMetadata(d.Metadata) {
+			m.Metadata = metadata
+		}
+	}
+
+	return m, nil
+}
+
+// canonicalMetadata returns metadata in a normalized JSON form, for comparison.
+func canonicalMetadata(text string) string {
+	list, _ := json.Marshal(decodeMetadata(text))
+	return string(list)
+}

@@ -1,0 +1,100 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// failureGroups holds the failure groups of the inbox and the outbox. On the Failures page, Replay,
+// Requeue and Discard apply to a group's dead messages, and "Retry now" applies to its retrying
+// messages.
+type failureGroups struct {
+	in, out inbox.Failures
+	readAt  time.Time // set by the sampler
+}
+
+func (f failureGroups) all() inbox.Failures { return fingerprint.Join(f.in, f.out) }
+
+// readFailures reads the failure groups of the inbox and the outbox concurrently. Sequential reads are too
+// slow when each has a million failures. In the outbox, the read limit applies separately to
+// unpublished messages with and without an ordering key. It includes pending and scheduled ones, so
+// the retrying count can be too low. A filter applies after the rows are read.
+func (c *console) readFailures(ctx context.Context, f filter) (found failureGroups, err error) {
+	if f.period.isSet() {
+		return c.readFailuresInRange(ctx, f)
+	}
+
+	outbox := runInBackground(func() (err error) {
+		if c.out != nil && f.Consumer == "" {
+			found.out, err = c.cfg.Outbox.FailureGroups(ctx, outboxstore.Filter{Topic: f.Topic})
+		}
+		return err
+	})
+
+	if c.in != nil {
+		found.in, err = c.cfg.Inbox.FailureGroups(ctx, inboxstore.DeadFilter{Consumer: f.Consumer, Topic: f.Topic})
+	}
+
+	outboxErr := <-outbox
+	if err := errors.Join(err, outboxErr); err != nil {
+		return failureGroups{}, err // a partial result would look complete
+	}
+
+	return found, nil
+}
+
+// serveFailures serves the Failures page, which lists the groups of dead and retrying messages.
+func (c *console) serveFailures(w http.ResponseWriter, r *http.Request, a Access) {
+	f, pageNumber, err := parseFailuresQuery(r.URL.Query())
+	if err != nil {
+		c.writeError(w, r, a, http.StatusBadRequest, "Invalid filter", err.Error())
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+	defer cancel()
+
+	found, err := c.readFailures(ctx, f)
+	if err != nil {
+		c.writeQueryError(ctx, w, r, a, err)
+		return
+	}
+
+	// The consumer or topic may have been pasted with surrounding spaces.
+	if len(found.all().Groups) == 0 && f != f.trimmed() {
+		f = f.trimmed()
+		found, err = c.readFailures(ctx, f)
+		if err != nil {
+			c.writeQueryError(ctx, w, r, a, err)
+			return
+		}
+	}
+
+	all := found.all()
+	p := groupPageOf(pageNumber, len(all.Groups))
+	all.Groups = all.Groups[p.First-1 : p.Last]
+
+	c.writePage(w, r, a, "failures", "Failures", map[string]any{"Filter": f, "Failures": all, "Late": false, "Page": p})
+}
+
+// parseFailuresQuery returns the filter and the page number that the URL of the Failures page selects.
+func parseFailuresQuery(v url.Values) (f filter, pageNumber int, err error) {
+	f, err = parseFilter(v, time.Now())
+	if err != nil {
+		return f, 0, err
+	}
+	if err := f.checkSupportedBy(tab{Label: "Failures", filters: "consumer topic from to"}); err != nil {
+		return f, 0, err
+	}
+
+	pageNumber, err = parsePageNumber(v.Get("page"))
+	return f, pageNumber, err
+}

@@ -1,0 +1,107 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// maxKeySearch limits a search by idempotency key. If no deduplication record has the key, the search
+// scans at most this many dead messages and this many retrying messages, so it can miss a match.
+// The limit applies only without the indexes of migration 5, and not to the CLI's find.
+const maxKeySearch = 10_000
+
+// serveFind serves the search by message ID or idempotency key.
+func (c *console) serveFind(w http.ResponseWriter, r *http.Request, a Access) {
+	v := r.URL.Query()
+	l := inbox.Lookup{
+		MessageID:      v.Get("id"),
+		IdempotencyKey: v.Get("key"),
+		Tenant:         v.Get("tenant"),
+		Consumer:       v.Get("consumer"),
+		Latest:         maxKeySearch,
+	}
+
+	asked := l.MessageID != "" || l.IdempotencyKey != ""
+	data := map[string]any{"Self": "", "Lookup": l, "Asked": asked}
+	if !asked {
+		c.writePage(w, r, a, "find", "Find a message", data)
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(r.Context(), c.cfg.Timeout)
+	defer cancel()
+
+	found, l, err := c.findTyped(ctx, l)
+
+	// Text that is not a valid ID can still be in a payload, so the error page has the offers too.
+	knownID := len(found) > 0 && l.MessageID != ""
+	data["Offers"] = searchOffers(cmp.Or(l.MessageID, l.IdempotencyKey), knownID, a)
+
+	// The stores reject an invalid lookup too, but their error would be reported as a failed query.
+	if invalid := l.Validate(); invalid != nil {
+		data["Why"] = invalid.Error()
+		c.render(w, r, a, http.StatusBadRequest, "refused", "Invalid search", data)
+		return
+	}
+	if err != nil {
+		c.writeQueryError(ctx, w, r, a, err)
+		return
+	}
+
+	data["Findings"] = found
+	data["Named"] = l.MessageID == "" // after a search by key, each result names its message ID
+	data["Lookup"] = l
+	c.writePage(w, r, a, "find", "Find a message", data)
+}
+
+// findTyped runs a lookup that a user has typed. If its message ID is not found, it tries other
+// readings of that text. It also returns the lookup that the page should show.
+func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, inbox.Lookup, error) {
+	found, err := c.readFindings(ctx, l)
+	if err != nil {
+		return found, l, err
+	}
+	if len(found) > 0 || l.MessageID == "" {
+		return found, l, nil
+	}
+
+	// The ID may have been pasted with surrounding spaces.
+	if trimmed := strings.TrimSpace(l.MessageID); trimmed != "" && trimmed != l.MessageID {
+		l.MessageID = trimmed
+		found, err = c.readFindings(ctx, l)
+		if err != nil {
+			return found, l, err
+		}
+		if len(found) > 0 {
+			return found, l, nil
+		}
+	}
+
+	// The search box in the page header also accepts an idempotency key.
+	byKey := l
+	byKey.MessageID = ""
+	byKey.IdempotencyKey = l.MessageID
+	found, err = c.readFindings(ctx, byKey)
+	if len(found) > 0 {
+		l = byKey
+	}
+
+	return found, l, err
+}
+
+func (c *console) readFindings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
+	var in, out []inbox.Finding
+	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
+		if b == c.in {
+			in, err = c.cfg.Inbox.Find(ctx, l)
+		} else if l.Consumer == "" {
+			out, err = c.cfg.Outbox.Find(ctx, l)
+		}
+		return err
+	})
+	return append(in, out...), err
+}

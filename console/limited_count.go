@@ -1,0 +1,35 @@
+package console
+
+// maxCounted is the limit at which counting stops. A count at the limit is shown as "10,000+".
+// Messages with and without an ordering key each have this limit.
+const maxCounted = 10_000
+
+// limitedCount is a count in the overview. More means that counting stopped at a limit, so the true count
+// may exceed N. Unknown means that the count could not be read.
+type limitedCount struct {
+	N             int64
+	More, Unknown bool
+}
+
+func limitedCountOf(n int64, more bool) limitedCount {
+	return limitedCount{N: n, More: more || n >= maxCounted}
+}
+
+func (n limitedCount) String() string {
+	if n.Unknown {
+		return "?"
+	}
+	return formatCount(n.N, n.More)
+}
+
+func (n limitedCount) plus(other limitedCount) limitedCount {
+	return limitedCount{N: n.N + other.N, More: n.More || other.More}
+}
+
+// withNoun returns the number followed by noun, in the plural if necessary.
+func (n limitedCount) withNoun(noun string) string {
+	if n.N != 1 || n.More {
+		noun += "s"
+	}
+	return n.String() + " " + noun
+}

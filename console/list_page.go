@@ -1,0 +1,80 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+// page is one page of a list.
+type page struct {
+	Rows    []row
+	Next    string // the cursor of the next page, if any
+	Reached string // how far the scan got, if it stopped before the page was full
+
+	Reordered bool // the best matches of a search were moved to the top
+}
+
+func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
+	began := time.Now()
+	steps := 0
+
+	// The retrying and scheduled lists must read and skip rows in other states, even without a
+	// filter. Users often leave the first page open with auto-refresh, so limit its queries.
+	skipsRows := t.State == "retrying" || t.State == "scheduled"
+	brief := skipsRows && !f.HasConditions() && !f.Continued()
+
+	err = c.walk(ctx, b, t, f, s, func(found []row, end cursor) (bool, error) {
+		p = page{Rows: append(p.Rows, found...)} // clears the previous step's Next and Reached
+		if t.State == "retrying" {
+			p.Rows = mergeDuplicates(p.Rows)
+		}
+
+		if len(p.Rows) > pageSize {
+			p.Rows = p.Rows[:pageSize]
+			p.Next = p.Rows[pageSize-1].cursor().String()
+			return false, nil
+		}
+
+		if !end.isZero() {
+			p.Next = end.String()
+			p.Reached = t.reached(end)
+		}
+
+		steps++
+		if s != nil { // a search has its own limits
+			return true, nil
+		}
+
+		hasStepsLeft := !brief || steps < briefSteps
+		return time.Since(began) < pageScanTime && hasStepsLeft, nil
+	})
+
+	p.Reordered = wholeWordsFirst(p.Rows)
+	return p, err
+}
+
+// mergeDuplicates removes duplicates from a retrying list, whose scans can find a message twice. It keeps
+// the first row. If that row has no message number, it copies the number and due time from the
+// duplicate.
+func mergeDuplicates(rows []row) (unique []row) {
+	type identity struct{ consumerOrTopic, messageID string }
+
+	index := map[identity]int{}
+	for _, r := range rows {
+		key := identity{consumerOrTopic: cmp.Or(r.Consumer(), r.Topic), messageID: r.MessageID}
+		i, seen := index[key]
+		if !seen {
+			index[key] = len(unique)
+			unique = append(unique, r)
+			continue
+		}
+
+		if unique[i].Seq == 0 {
+			unique[i].Seq = r.Seq
+			unique[i].Until = r.due() // a failure record has its due time in Until
+		}
+	}
+
+	return unique
+}

@@ -1,0 +1,39 @@
+package console
+
+import (
+	"encoding/json"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// decodeMetadata decodes a row's metadata. Rows written by other programs may hold invalid JSON, which is
+// returned as a single entry.
+func decodeMetadata(text string) map[string]string {
+	var m map[string]string
+	if json.Unmarshal([]byte(text), &m) != nil {
+		return map[string]string{"invalid metadata": text}
+	}
+	return m
+}
+
+// withoutHeader returns an inbox message's metadata as JSON, without the internal entry in which
+// the library records how the message arrived.
+func withoutHeader(d messageDetail) string {
+	msg := message.NewMessage(d.MessageID, nil)
+	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {
+		return d.Metadata
+	}
+	queue, _, _, _ := d.decodeOriginal()
+	rowformat.Decode(queue, msg)
+	text, _ := json.Marshal(rowformat.TextMetadata(msg.Metadata))
+	return string(text)
+}
+
+// message returns the argument of Config.Payload.
+func (d messageDetail) message() *message.Message {
+	msg := message.NewMessage(d.MessageID, d.Payload)
+	msg.Metadata = decodeMetadata(d.Metadata)
+	return msg
+}

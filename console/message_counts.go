@@ -1,0 +1,316 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
+)
+
+// messageCounts holds the message counts of one consumer or of the outbox.
+type messageCounts struct {
+	Consumer                  string // empty for the outbox
+	Pending, Delayed, Running limitedCount
+	Oldest                    time.Duration // how long the oldest pending message has been due
+
+	// The next three fields break down Delayed, the number of messages with a future due time:
+	//
+	//   - Scheduled counts those that have never failed.
+	//   - failed counts those that await a retry, except in a retry queue.
+	//   - unrecorded counts the failed ones that have no row in the table of failed deliveries.
+	Scheduled          limitedCount
+	failed, unrecorded int64
+
+	Cut bool // the scan of messages with an ordering key reached its limit
+
+	Throttle *throttle // nil unless pending messages wait for a limit
+
+	Retrying, Dead limitedCount // from the failure groups, which are read less often
+}
+
+// State returns the list that an overview row links to: the most urgent state that has messages.
+func (s messageCounts) State() string {
+	for _, state := range []struct {
+		name string
+		n    int64
+	}{
+		{"dead", s.Dead.N},
+		{"retrying", s.Retrying.N},
+		{"pending", s.Pending.N},
+		{"running", s.Running.N},
+		{"scheduled", s.Scheduled.N},
+	} {
+		if state.n > 0 {
+			return state.name
+		}
+	}
+
+	if s.Consumer == "" {
+		return "published"
+	}
+
+	return "processed"
+}
+
+// readCounts returns the counts of every consumer and of the outbox.
+func (c *console) readCounts(ctx context.Context) ([]messageCounts, error) {
+	found := map[*box][]messageCounts{}
+	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {
+		if b == c.in {
+			found[b], err = c.readInboxCounts(ctx)
+		} else {
+			found[b], err = c.readOutboxCounts(ctx)
+		}
+		if err != nil {
+			return err
+		}
+
+		return b.splitDelayed(ctx, found[b])
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return append(found[c.in], found[c.out]...), nil
+}
+
+// readInboxCounts returns the counts of each consumer, and marks the consumers that are throttled.
+func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) {
+	all, err := c.in.readConsumerCounts(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	// After an error, the counts are still shown, with their backlog alerts.
+	if err := c.in.throttles.mark(ctx, all); err != nil && ctx.Err() == nil {
+		logReadFailed.Log(c.cfg.Logger, err, nil)
+	}
+
+	return all, nil
+}
+
+// readOutboxCounts returns a single entry, which has the counts of all topics.
+func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error) {
+	var counts messageCounts
+	err := c.out.read(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+		return counts.scan(scan)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return []messageCounts{counts}, nil
+}
+
+// delayedSplit breaks down the messages of one consumer, or of the outbox, that are not yet due. The
+// first three counts mean the same as in [messageCounts].
+type delayedSplit struct {
+	scheduled, failed, unrecorded int64
+	read                          int64 // the rows that were examined
+}
+
+// splitDelayed sets Scheduled, failed and unrecorded in each entry of all. It counts how many of the
+// messages with a future due time are scheduled, and how many await a retry. No index separates the
+// two, so it must read the rows. To limit the cost, it reads at most maxScanUnfinished rows per queue.
+func (b *box) splitDelayed(ctx context.Context, all []messageCounts) (err error) {
+	var splits map[string]delayedSplit
+	var end cursor
+	switch {
+	case !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Delayed.N > 0 }): // nothing to read
+	case b.hasDelayed:
+		splits, err = b.readDelayedSplits(ctx)
+	default: // a dialect copied from an earlier release lacks the statement
+		splits, end, err = b.listDelayedSplits(ctx)
+	}
+	if err != nil {
+		return err
+	}
+
+	for i := range all {
+		s := &all[i]
+		split := splits[s.Consumer]
+
+		mayHaveReachedLimit := !end.isZero() || s.Pending.N+s.Delayed.N+s.Running.N > maxScanUnfinished
+		uncounted := mayHaveReachedLimit && split.read < s.Delayed.N
+		s.Scheduled = limitedCount{N: split.scheduled, More: s.Delayed.More || uncounted}
+		s.failed = split.failed
+		s.unrecorded = split.unrecorded
+	}
+
+	return nil
+}
+
+// readDelayedSplits returns the splits by consumer, as the database counts them. It adds up the two
+// queues of each consumer.
+func (b *box) readDelayedSplits(ctx context.Context) (map[string]delayedSplit, error) {
+	splits := map[string]delayedSplit{}
+	err := b.read(ctx, b.name+"_delayed", []any{maxScanUnfinished}, func(scan func(...any) error) error {
+		var queue string
+		var n delayedSplit
+		if err := scan(&queue, &n.scheduled, &n.failed, &n.unrecorded); err != nil {
+			return err
+		}
+
+		n.read = n.scheduled + n.failed
+		if rowformat.IsRetryQueue(queue) {
+			n.failed = 0 // the failure groups count these, and omit copies of processed messages
+		}
+
+		consumer := rowformat.Consumer(queue)
+		sum := splits[consumer]
+		sum.scheduled += n.scheduled
+		sum.failed += n.failed
+		sum.unrecorded += n.unrecorded
+		sum.read += n.read
+		splits[consumer] = sum
+
+		return nil
+	})
+	return splits, err
+}
+
+// listDelayedSplits is like readDelayedSplits, but counts the rows of a list. The cursor is set if
+// that list reached its limit.
+func (b *box) listDelayedSplits(ctx context.Context) (map[string]delayedSplit, cursor, error) {
+	rows, end, err := b.scanNotYetDue(ctx, filter{}, maxScanUnfinished)
+	if err != nil {
+		return nil, cursor{}, err
+	}
+
+	splits := map[string]delayedSplit{}
+	for _, r := range rows {
+		n := splits[r.Queue]
+		n.read++
+		if r.isRetrying() {
+			n.failed++
+		} else {
+			n.scheduled++
+		}
+		splits[r.Queue] = n
+	}
+
+	return splits, end, nil
+}
+
+// scan reads a row of inbox_overview or outbox_overview into s. before has the destinations of the
+// columns that precede the counts.
+func (s *messageCounts) scan(scan func(...any) error, before ...any) error {
+	var since storage.Time
+	if err := scan(append(before, &s.Pending.N, &s.Delayed.N, &s.Running.N, &since, &s.Cut)...); err != nil {
+		return err
+	}
+
+	s.Pending = limitedCountOf(s.Pending.N, s.Cut)
+	s.Delayed = limitedCountOf(s.Delayed.N, s.Cut)
+	s.Running = limitedCountOf(s.Running.N, s.Cut)
+	s.Oldest = ageOf(since.UTC())
+
+	return nil
+}
+
+// readConsumerCounts returns the message counts of each inbox consumer, in no particular order.
+func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err error) {
+	known := map[string]*messageCounts{}
+	err = b.read(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+		var queue string
+		var ofQueue messageCounts
+		if err := ofQueue.scan(scan, &queue); err != nil {
+			return err
+		}
+
+		_, holdsOriginals := rowformat.OriginalOwner(queue)
+		if holdsOriginals && ofQueue.Pending.N+ofQueue.Delayed.N+ofQueue.Running.N == 0 {
+			return nil // this name holds only originals of edited messages
+		}
+
+		if rowformat.IsDeadHookConsumer(queue) {
+			return nil // this name holds only the records of dead hooks
+		}
+
+		// A consumer has two queues, whose counts are added up.
+		name := rowformat.Consumer(queue)
+		s := known[name]
+		if s == nil {
+			s = &messageCounts{Consumer: name}
+			known[name] = s
+		}
+
+		s.Pending = s.Pending.plus(ofQueue.Pending)
+		s.Running = s.Running.plus(ofQueue.Running)
+		s.Delayed = s.Delayed.plus(ofQueue.Delayed)
+		s.Oldest = max(s.Oldest, ofQueue.Oldest)
+		s.Cut = s.Cut || ofQueue.Cut
+
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	for _, s := range known {
+		all = append(all, *s)
+	}
+
+	return all, nil
+}
+
+// byName orders by consumer name, with the outbox last.
+func byName(a, b messageCounts) int {
+	if a.Consumer == "" || b.Consumer == "" {
+		return cmp.Compare(b.Consumer, a.Consumer)
+	}
+	return cmp.Compare(a.Consumer, b.Consumer)
+}
+
+// withFailures returns a sorted copy of all with the retrying and dead counts filled in from found,
+// which groups failed messages by error. The counts are marked as lower bounds if found reached its
+// read limit, and as unknown if known is false.
+func withFailures(all []messageCounts, found failureGroups, known bool) []messageCounts {
+	all = slices.Clone(all)
+
+	// A consumer whose deliveries have all failed may appear only in the failure groups.
+	for _, group := range found.in.Groups {
+		if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == group.Consumer }) {
+			all = append(all, messageCounts{Consumer: group.Consumer})
+		}
+	}
+
+	slices.SortStableFunc(all, byName)
+
+	for i := range all {
+		s := &all[i]
+		ofBox := found.in
+		if s.Consumer == "" {
+			ofBox = found.out
+		}
+
+		s.Retrying = limitedCount{More: ofBox.MoreFailing, Unknown: !known}
+		s.Dead = limitedCount{More: ofBox.MoreDead, Unknown: !known}
+		for _, group := range ofBox.Groups {
+			if group.Consumer == s.Consumer {
+				s.Retrying.N += int64(group.Failing - group.Uncounted) // as in the list of retrying messages
+				s.Dead.N += int64(group.Dead)
+			}
+		}
+
+		// The error groups can miss retrying messages: those without a row in the table of failed
+		// deliveries, and those beyond the read limit. Correct the total with the counts taken from
+		// the message table itself.
+		if n := max(s.Retrying.N+s.unrecorded, s.failed); n > s.Retrying.N {
+			s.Retrying.N = n
+			s.Retrying.More = s.Retrying.More || s.Scheduled.More
+		}
+	}
+
+	return all
+}
+
+func ageOf(since time.Time) time.Duration {
+	if since.IsZero() {
+		return 0
+	}
+	return max(0, time.Since(since))
+}

@@ -1,0 +1,90 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgrow"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
+)
+
+// row is a message in a list.
+type row struct {
+	msgrow.Row
+
+	msgrow.Mark        // set by readMarks
+	Hold        string // "blocked", "paused" or empty; set by readHolds
+	Match       *match // set by a search
+
+	part             int  // which scan of a chain found the row
+	hasFailureRecord bool // the stored message also has a failure record
+}
+
+// State values that the queries in console.sql compute for a listed row. They are never stored.
+const (
+	// failureRecord marks a row of the query inbox_failed. Such a row comes from the table that
+	// records failed deliveries, so the message itself may not be stored.
+	failureRecord = "failing"
+	// withRecord marks an unclaimed message in inbox_stored that also has a row in the table of
+	// failed deliveries. The retrying list reads both tables, and uses this mark to show the
+	// message only once.
+	withRecord = "recorded"
+)
+
+// messageDetail is a stored message with all the columns that the message page shows.
+type messageDetail struct {
+	row
+	msgrow.Details
+}
+
+// cursor returns the cursor that continues the list after r.
+func (r row) cursor() cursor {
+	if r.Seq != 0 && r.State != failureRecord {
+		return cursor{at: r.At, seq: r.Seq, part: r.part}
+	}
+	return cursor{at: r.At, consumer: r.Queue, id: r.MessageID}
+}
+
+// decodeOriginal decodes a row that holds the saved original of an edited message. owner is the consumer or
+// topic, who is the user who made the edit, and text is the last error before the edit. For any
+// other row, copied is false.
+func (r row) decodeOriginal() (owner, who, text string, copied bool) {
+	name := cmp.Or(r.Queue, r.Topic)
+	if r.State != "processed" && r.State != "forwarded" {
+		return name, "", r.LastError, false
+	}
+	return rowformat.ParseOriginal(name, r.LastError)
+}
+
+// Consumer returns the message's consumer, or "" for an outbox message.
+func (r row) Consumer() string {
+	if r.Queue == "" {
+		return ""
+	}
+	owner, _, _, _ := r.decodeOriginal()
+	return rowformat.Consumer(owner)
+}
+
+// TopicName returns the message's topic, without the suffix that marks an original in the outbox.
+func (r row) TopicName() string {
+	if r.Queue != "" {
+		return r.Topic
+	}
+	topic, _, _, _ := r.decodeOriginal()
+	return topic
+}
+
+// IsOriginal reports whether the row is the original of an edited message.
+func (r row) IsOriginal() bool {
+	_, _, _, copied := r.decodeOriginal()
+	return copied
+}
+
+// Text returns the last error. For the original of an edited message, it also names the editor.
+func (r row) Text() string {
+	if _, who, text, copied := r.decodeOriginal(); copied {
+		return fmt.Sprintf("edited by %s; last error before the edit: %s", editorName(who), text)
+	}
+	return msgstate.DisplayError(r.LastError)
+}

@@ -1,0 +1,247 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+const (
+	// pageSize is the number of rows on one page of a list.
+	pageSize = 50
+	// pageScanTime limits how long a page scans for matching rows. The page then reports how far it
+	// got.
+	pageScanTime = 150 * time.Millisecond
+	// briefSteps limits the scans for the first page of an unfiltered retrying or scheduled list.
+	// After this many, the page is shown even if it is not full. That covers about 1,500 rows.
+	briefSteps = 3
+	// maxScanFinished is the most rows that one query scans in a list of finished messages, such as
+	// dead or processed ones. maxScanUnfinished is the limit for unfinished messages. It is lower, because
+	// it applies to each consumer separately. At 10,000 rows, PostgreSQL would compile the query with JIT.
+	maxScanFinished   = 5_000
+	maxScanUnfinished = 1_000
+)
+
+// listScan is one step in reading a list. It scans the given number of rows after the cursor of f and
+// returns those that match f. end is the cursor for the next step, or zero at the end of the list.
+type listScan func(c *console, ctx context.Context, b *box, f filter, rows int) (found []row, end cursor, err error)
+
+// endOfTime is the initial cursor time of a descending list. An ascending list starts at the zero time.
+var endOfTime = time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC)
+
+// startCursor returns the filter's pagination cursor. If there is none, it returns a cursor positioned at
+// first, the start time of the list.
+func (f filter) startCursor(first time.Time) cursor {
+	if f.after.isZero() {
+		return cursor{at: first}
+	}
+	return f.after
+}
+
+// errorSubstring returns the substring that a query looks for in a message's last error. It is f.Error if
+// that is set. Otherwise it is the longest fixed text in f.Group, an error pattern with
+// placeholders for numbers and IDs.
+func (f filter) errorSubstring() string { return cmp.Or(f.Error, fingerprint.Literal(f.Group)) }
+
+// scanFinished returns the scan of the messages whose state column has the value state, which is
+// "dead", "processed" or "forwarded". The messages that finished last come first.
+func scanFinished(state string) listScan {
+	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+		from := f.startCursor(f.period.descendingStart())
+		found, end, err := b.list(ctx, b.name+"_finished",
+			state, f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
+			from.at.UnixMicro(), from.seq, rows)
+		return f.period.descending(found, end, err)
+	}
+}
+
+// The values of the parameter later of the scans of unfinished messages.
+const (
+	notYetDue  = true
+	alreadyDue = false
+)
+
+// scanUnfinished returns the scan of the messages whose state column has the value state, in order of
+// their due time. An unclaimed message has the value "accepted" in the inbox, and "pending" in the
+// outbox. A claimed message has "leased".
+func scanUnfinished(state string, later bool) listScan {
+	return func(_ *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+		from := f.startCursor(f.period.from)
+		found, end, err := b.list(ctx, b.name+"_open",
+			state, f.Consumer, f.Topic, f.errorSubstring(), later,
+			from.at.UnixMicro(), from.seq, rows, rowformat.RetrySuffix)
+		return f.period.ascending(found, end, err)
+	}
+}
+
+// scanScheduled scans the messages that are not yet due and have not failed, except those from a broker.
+func (c *console) scanScheduled(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	found, end, err := b.scanNotYetDue(ctx, f, rows)
+	if err != nil {
+		return nil, cursor{}, err
+	}
+
+	found = slices.DeleteFunc(found, func(r row) bool { return r.isRetrying() || rowformat.IsRetryQueue(r.Queue) })
+	return found, end, nil
+}
+
+// scanRescheduled scans the scheduled messages that came from a broker. They are listed last, because
+// finding them may mean skipping many retrying messages.
+func (c *console) scanRescheduled(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	scan := scanUnfinished("accepted", notYetDue)
+	found, end, err := scan(c, ctx, b, f, rows)
+	if err != nil {
+		return nil, cursor{}, err
+	}
+
+	found = slices.DeleteFunc(found, func(r row) bool { return r.isRetrying() || !rowformat.IsRetryQueue(r.Queue) })
+	return found, end, nil
+}
+
+// scanNotYetDue scans the stored messages that are not yet due. It omits inbox messages that came from a
+// broker and await a retry, unless a custom dialect uses the console.sql of an earlier release.
+func (b *box) scanNotYetDue(ctx context.Context, f filter, rows int) ([]row, cursor, error) {
+	state := "accepted"
+	suffix := "" // makes inbox_open skip the retry queues
+	if b.name == "outbox" {
+		state = "pending"
+		suffix = rowformat.RetrySuffix // outbox_open requires a suffix
+	}
+
+	from := f.startCursor(f.period.from)
+	found, end, err := b.list(ctx, b.name+"_open",
+		state, f.Consumer, f.Topic, f.errorSubstring(), notYetDue,
+		from.at.UnixMicro(), from.seq, rows, suffix)
+	return f.period.ascending(found, end, err)
+}
+
+// scanRetrying returns the scan that lists retrying messages. No index covers all of them, so it reads
+// these sources in order:
+//
+//  1. Inbox only: the table of failed deliveries, which covers nearly all retrying messages. The
+//     caller passes this scan as the parameter first.
+//  2. The remaining failed messages in the message table that are not yet due.
+//  3. Those that are already due. They come last, because finding them may mean skipping a large
+//     backlog of pending messages.
+func scanRetrying(state string, first ...listScan) listScan {
+	return chainScans(append(first, scanStoredRetries(state, notYetDue), scanStoredRetries(state, alreadyDue))...)
+}
+
+// scanStoredRetries returns the scan of the failed messages that have no failure record. later selects
+// those that are not yet due, instead of those that are.
+func scanStoredRetries(state string, later bool) listScan {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+		dueTimes, canMatch := f.period.dueTimes()
+		skipped := f.skipDue && !later
+		if !canMatch || skipped {
+			return nil, cursor{}, nil
+		}
+		f.period = dueTimes
+
+		scan := scanUnfinished(state, later)
+		found, end, err := scan(c, ctx, b, f, rows)
+		if err != nil {
+			return nil, cursor{}, err
+		}
+
+		found = slices.DeleteFunc(found, func(r row) bool { return r.hasFailureRecord || !r.isRetrying() })
+		return found, end, nil
+	}
+}
+
+// chainScans returns a scan that runs parts one after another. The cursor records the current part.
+func chainScans(parts ...listScan) listScan {
+	return func(c *console, ctx context.Context, b *box, f filter, rows int) (all []row, _ cursor, _ error) {
+		firstPart := f.after.part // from a URL, so it can be out of range
+		f.after.part = 0
+
+		for part := firstPart; part >= 0 && part < len(parts); part++ {
+			found, end, err := parts[part](c, ctx, b, f, rows)
+			if err != nil {
+				return nil, cursor{}, err
+			}
+
+			for _, r := range found {
+				r.part = part
+				all = append(all, r)
+			}
+
+			if !end.isZero() {
+				end.part = part
+				return all, end, nil
+			}
+
+			f.after = cursor{} // the next part starts at its beginning
+		}
+
+		return all, cursor{}, nil
+	}
+}
+
+// scanFailureRecords scans the inbox's table of failed deliveries, latest failure first.
+func (c *console) scanFailureRecords(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	from := f.startCursor(f.period.descendingStart())
+	found, end, err := b.list(ctx, "inbox_failed",
+		f.Consumer, f.Topic, f.errorSubstring(), f.older.Microseconds(),
+		from.at.UnixMicro(), from.consumer, from.id, rows)
+	return f.period.descending(found, end, err)
+}
+
+// scanProcessed scans the inbox rows of the messages that were processed in the last 24 hours, latest
+// first.
+func (c *console) scanProcessed(ctx context.Context, b *box, f filter, rows int) ([]row, cursor, error) {
+	// Inbox rows have no content, so a search scans the stored messages of the same period.
+	if f.Search.Active() {
+		if dayAgo := f.period.now.Add(-24 * time.Hour); f.period.from.Before(dayAgo) {
+			f.period.from = dayAgo
+		}
+		scan := scanFinished("processed")
+		return scan(c, ctx, b, f, rows)
+	}
+
+	from := f.startCursor(f.period.descendingStart())
+	found, end, err := b.list(ctx, "inbox_handled", f.Consumer, from.at.UnixMicro(), from.consumer, from.id, rows)
+	return f.period.descending(found, end, err)
+}
+
+// walk scans a list in steps of growing size. It passes the matching rows and the cursor of every
+// step to the callback, until that returns false or s reaches a limit.
+func (c *console) walk(
+	ctx context.Context, b *box, t tab, f filter, s *searcher,
+	each func(found []row, end cursor) (more bool, err error),
+) error {
+	const growth = 8
+
+	// The first step reads one row more than a page holds, which shows whether another page follows.
+	for rows := pageSize + 1; ; rows = min(growth*rows, t.maxScanRows) {
+		found, end, err := t.scan(c, ctx, b, f, s.reserve(rows))
+		if err != nil {
+			return err
+		}
+
+		// The statements compare only a fixed part of an error group's pattern, so compare the rest here.
+		found = slices.DeleteFunc(found, func(r row) bool {
+			hiddenOriginal := r.IsOriginal() && t.State != anyState
+			return hiddenOriginal || (f.Group != "" && !fingerprint.Matches(f.Group, r.LastError))
+		})
+
+		found, end, err = s.keepMatches(ctx, found, end)
+		if err != nil {
+			return err
+		}
+
+		more, err := each(found, end)
+		if err != nil {
+			return err
+		}
+		if !more || end.isZero() || s.exhausted() {
+			return nil
+		}
+
+		f.after = end
+	}
+}

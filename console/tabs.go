@@ -1,0 +1,243 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// tab is the list of the messages in one state.
+type tab struct {
+	State, Label, When string // When is the heading of the time column
+	scan               listScan
+	maxScanRows        int    // the maximum rows that one statement scans
+	filters            string // the supported filters, separated by spaces
+	actions            []string
+}
+
+// Has reports whether the tab supports a filter.
+func (t tab) Has(filter string) bool {
+	if filter == "payload" || filter == "metadata" || filter == "ignore-case" {
+		return t.scan != nil // every list of messages can be searched
+	}
+	return slices.Contains(strings.Fields(t.filters), filter)
+}
+
+// Time returns the time that the tab shows for a row.
+func (t tab) Time(r row) time.Time {
+	if t.State == "retrying" {
+		return r.due()
+	}
+	return r.At
+}
+
+// TimePhrase names the time that the tab's time range applies to, as in "messages that became dead from ...".
+func (t tab) TimePhrase() string {
+	switch t.State {
+	case "dead":
+		return "that became dead"
+	case "retrying", "failing":
+		return "that last failed"
+	case "processed", "published":
+		return "that finished"
+	}
+
+	return "with a due time"
+}
+
+// reached describes the position at which a scan of the list stopped.
+func (t tab) reached(end cursor) string {
+	if t.State == anyState || end.at.Equal(endOfTime) { // a scan by number
+		return fmt.Sprintf("message %d", end.seq)
+	}
+	return "messages dated " + utc(end.at)
+}
+
+// inFuture reports whether the list of a state has only messages that are not yet due.
+func inFuture(state string) bool { return state == "scheduled" || state == "delayed" }
+
+// tabs holds the tabs of the inbox and the outbox. The first tab is the default.
+//
+// The lists can overlap. A stored retry whose backoff has expired is both retrying and pending, and
+// an inbox message can be both running and retrying. Canceled and erased messages are labeled in
+// the processed and published lists. The URL selects a list, as in /inbox?state=retrying.
+var tabs = map[string][]tab{
+	"inbox": {
+		{
+			State:       "dead",
+			Label:       "Dead",
+			When:        "Dead since",
+			scan:        scanFinished("dead"),
+			maxScanRows: maxScanFinished,
+			filters:     "consumer topic error group older from to",
+			actions:     []string{"replay", "discard"},
+		},
+		{
+			State:       "retrying",
+			Label:       "Retrying",
+			When:        "Retry due",
+			scan:        scanRetrying("accepted", (*console).scanFailureRecords),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+			actions:     []string{"retry", "give-up"},
+		},
+		{
+			State:       "pending",
+			Label:       "Pending",
+			When:        "Due since",
+			scan:        scanUnfinished("accepted", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+		},
+		{
+			State:       "scheduled",
+			Label:       "Scheduled",
+			When:        "Due",
+			scan:        chainScans((*console).scanScheduled, (*console).scanRescheduled),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+		},
+		{
+			State:       "running",
+			Label:       "Running",
+			When:        "Due since",
+			scan:        scanUnfinished("leased", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+		},
+		{
+			State:       "processed",
+			Label:       "Processed (24 h)",
+			When:        "Finished",
+			scan:        (*console).scanProcessed,
+			maxScanRows: maxScanFinished,
+			filters:     "consumer from to",
+		},
+	},
+	"outbox": {
+		{
+			State:       "dead",
+			Label:       "Dead",
+			When:        "Dead since",
+			scan:        scanFinished("dead"),
+			maxScanRows: maxScanFinished,
+			filters:     "topic error group older from to",
+			actions:     []string{"replay", "discard"},
+		},
+		{
+			State:       "retrying",
+			Label:       "Retrying",
+			When:        "Retry due",
+			scan:        scanRetrying("pending"),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+			actions:     []string{"retry"},
+		},
+		{
+			State:       "pending",
+			Label:       "Pending",
+			When:        "Due since",
+			scan:        scanUnfinished("pending", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+		},
+		{
+			State:       "scheduled",
+			Label:       "Scheduled",
+			When:        "Due",
+			scan:        (*console).scanScheduled,
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+			actions:     []string{"retry"},
+		},
+		{
+			State:       "running",
+			Label:       "Running",
+			When:        "Due since",
+			scan:        scanUnfinished("leased", alreadyDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+		},
+		{
+			State:       "published",
+			Label:       "Published",
+			When:        "Finished",
+			scan:        scanFinished("forwarded"),
+			maxScanRows: maxScanFinished,
+			filters:     "topic error group older from to",
+		},
+	},
+}
+
+// formerTabs holds lists that earlier releases had, so that old bookmarks and forms still work.
+// Such a list appears in the tab bar only while the user is viewing it.
+//
+// "failing" has the inbox messages that have a recorded failure and are neither processed nor dead.
+// "delayed" has the scheduled and retrying messages that are not yet due, except those that the
+// broker will redeliver.
+var formerTabs = map[string][]tab{
+	"inbox": {
+		{
+			State:       "failing",
+			Label:       "Retrying, by last failure",
+			When:        "Last failure",
+			scan:        (*console).scanFailureRecords,
+			maxScanRows: maxScanFinished,
+			filters:     "consumer topic error group older from to",
+		},
+		{
+			State:       "delayed",
+			Label:       "Scheduled and retrying",
+			When:        "Due",
+			scan:        scanUnfinished("accepted", notYetDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "consumer topic error group from to",
+			actions:     []string{"retry", "give-up"},
+		},
+	},
+	"outbox": {
+		{
+			State:       "delayed",
+			Label:       "Scheduled and retrying",
+			When:        "Due",
+			scan:        scanUnfinished("pending", notYetDue),
+			maxScanRows: maxScanUnfinished,
+			filters:     "topic error group from to",
+			actions:     []string{"retry"},
+		},
+	},
+}
+
+// stateAliases maps the state names of earlier releases, and states without a tab, to their lists.
+var stateAliases = map[string]string{
+	"waiting": "pending",
+	"handled": "processed",
+	"blocked": "pending",
+	"paused":  "pending",
+}
+
+// tabOf returns the list of a state, and reports whether the state exists. It ignores letter case.
+func tabOf(b *box, state string) (tab, bool) {
+	state = strings.ToLower(state)
+	state = cmp.Or(stateAliases[state], state)
+	all := slices.Concat(tabs[b.name], formerTabs[b.name], []tab{anyTabs[b.name]})
+	i := slices.IndexFunc(all, func(t tab) bool { return t.State == state })
+	if i < 0 {
+		return all[0], state == ""
+	}
+	return all[i], true
+}
+
+// tabsWith returns the standard tabs, plus t if it is not one of them. A search adds "Any state".
+func tabsWith(b *box, t tab, f filter) []tab {
+	all := tabs[b.name]
+	if f.Search.Active() {
+		all = append(slices.Clip(all), anyTabs[b.name])
+	}
+	if !slices.ContainsFunc(all, func(other tab) bool { return other.State == t.State }) {
+		return append(slices.Clip(all), t)
+	}
+	return all
+}

@@ -1,0 +1,146 @@
+package inbox
+
+import (
+	"fmt"
+	"regexp"
+	"time"
+)
+
+// String describes the finding in one sentence, with times in UTC. The sentence starts with
+// [Finding.StateName]. Row numbers are written as #17.
+func (f Finding) String() string {
+	text := f.describe()
+	if f.Erased {
+		text += "; its data was erased"
+	}
+
+	if f.Consumer != "" && reusedID.MatchString(f.MessageID) {
+		text += "; this is " + f.MessageID + ", a separate payload that arrived with the ID of another message"
+		if f.State == StateDead {
+			text += ", so a replay may repeat that message's effect"
+		}
+	}
+
+	return text
+}
+
+// reusedID matches the IDs that package internal/consume/identity generates for a reused message ID.
+var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
+
+func (f Finding) describe() string {
+	switch f.State {
+	case StateCanceled:
+		if f.Consumer == "" {
+			return fmt.Sprintf("canceled in the outbox for topic %s (#%d) at %s", f.Topic, f.Seq, formatTime(f.At))
+		}
+		if f.Seq == 0 { // the content is purged
+			return fmt.Sprintf("canceled for consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
+		}
+
+		return fmt.Sprintf("canceled for consumer %s (#%d) at %s; a redelivery is skipped", f.Consumer, f.Seq, formatTime(f.At))
+
+	case StateHandled:
+		if f.Seq != 0 {
+			return fmt.Sprintf("processed by consumer %s at %s; a redelivery would be handled again, because the inbox row was deleted",
+				f.Consumer, formatTime(f.At))
+		}
+		return fmt.Sprintf("processed by consumer %s at %s; a redelivery is skipped", f.Consumer, formatTime(f.At))
+
+	case StateRunning:
+		text := fmt.Sprintf("running in consumer %s, leased until %s", f.Consumer, formatTime(f.Until))
+		if f.Until.Before(f.Now) {
+			text = fmt.Sprintf("running in consumer %s, but its lease expired at %s; another delivery can start only if no handler's transaction is still open for it",
+				f.Consumer, formatTime(f.Until))
+		}
+		if f.Attempts > 0 {
+			text += fmt.Sprintf("; failed %s: %s", formatTimes(f.Attempts), f.reason())
+		}
+
+		return text
+
+	case StateAccepted, StateWaiting:
+		if f.Attempts == 0 {
+			return f.describeWaiting("for consumer " + f.Consumer)
+		}
+		return fmt.Sprintf("retrying in consumer %s (#%d), next attempt %s; failed %s: %s",
+			f.Consumer, f.Seq, f.due(), formatTimes(f.Attempts), f.reason())
+
+	case StateFailing:
+		return fmt.Sprintf("retrying in consumer %s through broker redelivery, last attempt at %s; failed %s: %s",
+			f.Consumer, formatTime(f.At), formatTimes(f.Attempts), f.reason())
+
+	case StateDead:
+		if f.Consumer == "" {
+			return fmt.Sprintf("dead in the outbox for topic %s (#%d) since %s; rejected %s: %s",
+				f.Topic, f.Seq, formatTime(f.At), formatTimes(f.Attempts), f.reason())
+		}
+		return fmt.Sprintf("dead in consumer %s (#%d) since %s; failed %s: %s",
+			f.Consumer, f.Seq, formatTime(f.At), formatTimes(f.Attempts), f.reason())
+
+	case StateStaged:
+		if f.Attempts > 0 {
+			return fmt.Sprintf("retrying in the outbox for topic %s (#%d), next attempt %s; rejected %s: %s",
+				f.Topic, f.Seq, f.due(), formatTimes(f.Attempts), f.reason())
+		}
+		return f.describeWaiting("in the outbox for topic " + f.Topic)
+
+	case StatePublishing:
+		if f.Until.Before(f.Now) {
+			return fmt.Sprintf("running in the outbox for topic %s (#%d), but the forwarder's lease expired at %s; a forwarder will claim it again",
+				f.Topic, f.Seq, formatTime(f.Until))
+		}
+		return fmt.Sprintf("running in the outbox for topic %s (#%d), leased by a forwarder until %s",
+			f.Topic, f.Seq, formatTime(f.Until))
+
+	case StatePublished:
+		return fmt.Sprintf("published to topic %s at %s", f.Topic, formatTime(f.At))
+
+	case StateEdited:
+		where := "consumer " + f.Consumer
+		if f.Consumer == "" {
+			where = "topic " + f.Topic
+		}
+		return fmt.Sprintf("edited for %s by %s at %s; the original is #%d", where, f.By, formatTime(f.At), f.Seq)
+	}
+
+	return fmt.Sprintf("in the unknown state %q", Clean(string(f.State), 64))
+}
+
+// describeWaiting describes an unclaimed message that has no failed attempts.
+func (f Finding) describeWaiting(where string) string {
+	text := fmt.Sprintf("%s %s (#%d), %s", f.StateName(), where, f.Seq, f.due())
+	// A pause also stores messages under generated keys, which are not the reason for the wait.
+	if f.Blocked && !f.Paused {
+		text += "; it waits for an earlier message with the same ordering key"
+	}
+	return text
+}
+
+// due describes the due time, which can be in the past or in the future.
+func (f Finding) due() string {
+	if f.At.After(f.Now) {
+		return "due at " + formatTime(f.At)
+	}
+	return "due since " + formatTime(f.At)
+}
+
+// reason returns the last error, truncated to fit in a sentence.
+func (f Finding) reason() string {
+	const bound = 300
+	switch f.LastError {
+	case "":
+		return "no error was recorded"
+	case "waits behind a failed message of its ordering key": // GiveUp stores it for paused messages too; see msgstate.NoError
+		return "given up before any attempt failed"
+	}
+	return Clean(f.LastError, bound)
+}
+
+func formatTime(at time.Time) string { return at.UTC().Format(time.RFC3339) }
+
+func formatTimes(n int) string {
+	if n == 1 {
+		return "once"
+	}
+	return fmt.Sprintf("%d times", n)
+}

@@ -1,0 +1,126 @@
+package migrate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
+)
+
+// indexStep describes one step toward building a missing index: a statement that creates the index, or
+// that drops an invalid index left by an interrupted build.
+type indexStep struct {
+	building bool // another session is building this index
+	// tableLocked is true if another session holds the kind of table lock that an index build takes.
+	// Starting a second build could then deadlock.
+	tableLocked      bool
+	table, statement string
+}
+
+func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []indexStep, err error) {
+	if err := d.Validate(); err != nil {
+		return nil, err
+	}
+
+	wanted := indexRows(d, indexFiles[costIndexVersion])
+	enabled, err := throttleEnabled(ctx, db, d)
+	if err != nil {
+		return nil, err
+	}
+	if enabled {
+		wanted += indexRows(d, throttleFile)
+	}
+
+	err = queryCatalog(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
+		var m indexStep
+		err := scan(&m.building, &m.tableLocked, &m.table, &m.statement)
+		missing = append(missing, m)
+		return err
+	})
+	return missing, err
+}
+
+// pendingStatements returns the statements that have yet to run.
+type pendingStatements func(context.Context, session, dialect.Dialect) ([]string, error)
+
+func buildStatements(ctx context.Context, s session, d dialect.Dialect) (statements []string, err error) {
+	missing, err := missingIndexes(ctx, s, d)
+	for _, m := range missing {
+		statements = append(statements, m.statement)
+	}
+	return statements, err
+}
+
+func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
+	indexes := indexRows(d, indexFiles[costIndexVersion])
+	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
+		var s string
+		migration := int64(ageIndexVersion)
+
+		err := scan(&s, &migration)
+		if err != nil { // a custom dialect that predates migration 5 returns one column
+			err = scan(&s)
+		}
+
+		if migration > version {
+			statements = append(statements, s)
+		}
+
+		return err
+	})
+	return statements, err
+}
+
+// queryCatalog runs a named statement from the dialect's file database.sql and calls each for every row. It
+// does nothing if the dialect lacks the file or the statement, because such a dialect has no
+// indexes for [BuildIndexes] to build. indexes comes from [indexRows].
+func queryCatalog(
+	ctx context.Context, db session, d dialect.Dialect, statement, indexes string,
+	each func(scan func(...any) error) error,
+) error {
+	queries, err := d.Queries("database.sql")
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if queries[statement] == "" {
+		return nil
+	}
+
+	// The statement has this comment where the rows of the wanted indexes belong.
+	query := strings.Replace(queries[statement], "/* migration 5 */", indexes, 1)
+	found, err := db.QueryContext(ctx, query) //nolint:rowserrcheck // sqlrows.Each checks Err
+	if err != nil {
+		return err
+	}
+
+	return sqlrows.Each(found, each)
+}
+
+var (
+	createIndex = regexp.MustCompile(`(?m)^CREATE INDEX (?:IF NOT EXISTS )?(\S+)\s+ON\s+([^\s(]+)\s*([^;]+);`)
+	lineBreak   = regexp.MustCompile(`(\s*\n\s*(--.*)?)+`)
+)
+
+// indexRows returns the indexes that a migration file defines, as SQL that appends a row for each to a
+// query. The columns are the quoted table, the unquoted index name and the rest of the definition.
+func indexRows(d dialect.Dialect, file string) string {
+	text, _ := fs.ReadFile(d.Migrations, file) // a custom dialect may lack the file
+
+	var list strings.Builder
+	for _, m := range createIndex.FindAllStringSubmatch(d.Rewrite(string(text)), -1) {
+		name := strings.Trim(m[1], "\"`")
+		table := m[2]
+		definition := strings.ReplaceAll(lineBreak.ReplaceAllString(m[3], " "), "'", "''")
+		fmt.Fprintf(&list, " UNION ALL SELECT '%s', '%s', '%s'", table, name, definition)
+	}
+
+	return list.String()
+}

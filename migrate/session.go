@@ -1,0 +1,68 @@
+package migrate
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/dialect"
+)
+
+// session is a pool, a connection or a transaction.
+type session interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
+}
+
+// withLockTimeout limits each of fn's waits for a table lock to a second, because other statements
+// queue behind it. On PostgreSQL, fn runs in a transaction. On SQLite, the busy timeout applies.
+func withLockTimeout(ctx context.Context, db *sql.DB, d dialect.Dialect, fn func(session) error) error {
+	switch d.Name {
+	case dialect.SQLite.Name:
+		return fn(db)
+	case dialect.MySQL.Name:
+		return withMetadataLockTimeout(ctx, db, fn)
+	}
+
+	tx, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+
+	if _, err := tx.ExecContext(ctx, `SET LOCAL lock_timeout = '1s'`); err != nil {
+		return err
+	}
+
+	if err := fn(tx); err != nil {
+		return err
+	}
+
+	return tx.Commit()
+}
+
+// isPostgres is also true for a custom dialect with another name, such as that of a compatible server.
+func isPostgres(d dialect.Dialect) bool {
+	return d.Name != dialect.SQLite.Name && d.Name != dialect.MySQL.Name
+}
+
+// cleanupTimeout limits each cleanup step that must run even if the caller's context is canceled.
+const cleanupTimeout = 3 * time.Second
+
+// restoreSession runs the statements that undo changes to a session, even if ctx is canceled. If a statement
+// fails, it closes the connection, so that the pool does not reuse it.
+func restoreSession(ctx context.Context, conn *sql.Conn, statements ...string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+
+	for _, statement := range statements {
+		if _, err := conn.ExecContext(ctx, statement); err != nil {
+			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+			return err
+		}
+	}
+
+	return nil
+}
