@@ -39,6 +39,8 @@ var (
 // permission reports whether a user has the permission that a handler requires.
 type permission func(Access) bool
 
+// The permissions that routes and actions require. Each includes Access.See.
+
 func maySee(a Access) bool         { return a.See }
 func maySeePayloads(a Access) bool { return a.See && a.Payloads }
 func mayReplay(a Access) bool      { return a.See && a.Replay }

@@ -17,12 +17,15 @@ type action struct {
 	Warning     string // shown on the confirmation page if the action is irreversible
 	state       string // the list whose messages the action applies to
 	permission  permission
-	apply       func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
+
+	// apply is the store's method. It is nil for "cancel", because the stores cancel by ID.
+	apply func(ctx context.Context, seqs ...int64) (outboxstore.Changed, error)
 }
 
 // appliesToRow reports whether the action applies to r, a row from the list that offers the action. For
 // example, "Retry now" skips a message that is already due or that only the broker holds.
 func (a action) appliesToRow(r row) bool {
+	// A message without a number is not stored, and a row without a queue belongs to the outbox.
 	switch a.state {
 	case "retrying":
 		return r.Seq != 0 && (a.Name != "retry" || r.due().After(time.Now()))

@@ -76,7 +76,7 @@ func newActivityCache() *activityCache {
 	}
 }
 
-// view returns the activity in the boxes of page. It queries the database if the cached view has
+// view returns the activity in the boxes of owner. It queries the database if the cached view has
 // expired.
 func (c *activityCache) view(ctx context.Context, r activityRange, owner *console) (activityView, error) {
 	select {
@@ -92,7 +92,7 @@ func (c *activityCache) view(ctx context.Context, r activityRange, owner *consol
 
 	v := activityView{byName: map[string]activityRow{}, at: time.Now()}
 	err := owner.eachBox(ctx, func(ctx context.Context, b *box) error {
-		if v.Missing {
+		if v.Missing { // the previous box has found that the table is unavailable
 			return nil
 		}
 		if c.tables[b] == nil {

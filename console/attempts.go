@@ -24,8 +24,8 @@ func (c *console) readAttempts(ctx context.Context, b *box, d messageDetail) ([]
 	return c.cfg.Outbox.Attempts(ctx, d.Topic, d.MessageID)
 }
 
-// attemptsView returns the section for the results of attempts, or nil if there is nothing to show.
-// The page is shown even if they could not be read.
+// attemptsView returns the section for list and err, the results of readAttempts. It returns nil if
+// there is nothing to show. The page is shown even if the attempts could not be read.
 func (c *console) attemptsView(ctx context.Context, d messageDetail, list []inbox.Attempt, err error) *attemptsView {
 	// An error is worth reporting only if the message has failed attempts to show.
 	if len(list) == 0 && (err == nil || d.Attempts == 0) {

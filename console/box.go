@@ -21,13 +21,14 @@ type box struct {
 	work *uow.UnitOfWork
 	db   *sqlrun.Runner
 
-	marks    *optional.Feature
-	states   *msgstate.Reader
-	contents *search.Reader
+	marks    *optional.Feature // finds the canceled and erased messages
+	states   *msgstate.Reader  // finds the blocked and paused messages
+	contents *search.Reader    // reads payloads and metadata for a search
 
 	throttles throttlesCache // used only for the inbox
 
-	// The statements that a dialect from an earlier release may lack.
+	// These report which optional statements of console.sql exist. A dialect that was copied from an
+	// earlier release may lack them.
 	hasOpenIndexed, hasDelayed, hasPreviews, hasNextTopic bool
 }
 
@@ -42,7 +43,9 @@ func newBox(name string, work *uow.UnitOfWork) (*box, error) {
 			work.Dialect().Name, errors.ErrUnsupported)
 	}
 
-	db.TrustIndexes = time.Minute // a check at every refresh would exceed the budget of an open page
+	// Checking for the indexes at every auto-refresh would exceed an open page's budget of one round
+	// trip per second.
+	db.TrustIndexes = time.Minute
 
 	return &box{
 		name:      name,
@@ -75,6 +78,7 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 		return inTransaction()
 	}
 
+	// Try the query without a transaction, and fall back to one only if no row has arrived.
 	started := false
 	err := b.db.LookEach(ctx, name, args, func(scan sqlrun.Scan) error {
 		started = true
@@ -88,8 +92,9 @@ func (b *box) read(ctx context.Context, name string, args []any, each func(scan 
 	return b.db.Fallback(sqlrun.IfRetryable, err, inTransaction)
 }
 
-// share is [sqlrun.Runner.Share] for a function that reads both boxes. It begins no transaction if
-// they have separate units of work, because these may use the same pool of one connection.
+// share runs fn, which may read both boxes, so that its queries share one read-only transaction; see
+// [sqlrun.Runner.Share]. It begins no transaction if the boxes have separate units of work, because
+// these may use the same pool of one connection.
 func (c *console) share(ctx context.Context, fn func(context.Context) error) error {
 	if c.in != nil && c.out != nil && c.in.work != c.out.work {
 		return fn(ctx)

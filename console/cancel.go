@@ -13,7 +13,7 @@ import (
 )
 
 // cancelAction returns the action that cancels the messages of a list, and reports whether the list
-// has that action. It has no do function, because the stores cancel by ID; see cancelEach.
+// has that action. It has no apply function, because the stores cancel by ID; see cancelEach.
 func cancelAction(box, state string) (action, bool) {
 	cancel := action{
 		Name:        "cancel",
@@ -94,6 +94,7 @@ func (b *box) changeByID(ctx context.Context, seq int64, done string,
 		why = tooLateReason(inbox.Finding{State: result.State}.StateName())
 	}
 
+	// The state allows the change, but the store has rejected it.
 	if why == "" {
 		why = "a forwarder has claimed it before, so it may have reached the broker"
 		if b.name == "inbox" {

@@ -13,6 +13,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
+// This file serves the request that runs an action, such as Replay or Discard. change_apply.go changes
+// the messages.
+
 const (
 	// changeTime limits how long one request runs an action on all messages that match a filter.
 	// The result page then reports the progress and has a Continue button.

@@ -8,6 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file applies an action, such as Replay or Discard, to the messages that a user has confirmed.
+
 // changeResult is the result of one request.
 type changeResult struct {
 	outboxstore.Changed
@@ -21,6 +23,7 @@ type changeResult struct {
 	inspected int      // the messages read so far to write those sentences
 }
 
+// addIDs records the message IDs of rows for the audit log, up to maxLoggedIDs in total.
 func (d *changeResult) addIDs(rows []row) {
 	for _, r := range rows[:min(len(rows), maxLoggedIDs-len(d.ids))] {
 		d.ids = append(d.ids, r.MessageID)
@@ -111,8 +114,8 @@ func (c *console) applyToMatching(ctx context.Context, o order, s *searcher) (al
 	return all, nil
 }
 
-// applyChunk applies the action to the messages seqs, whose rows are before, and adds the result to
-// all.
+// applyChunk applies the action to the messages seqs, and adds the result to all. before holds their
+// rows as the scan has found them.
 func (c *console) applyChunk(ctx context.Context, o order, all *changeResult, seqs []int64, before []row) error {
 	if o.Name == "cancel" {
 		return c.cancelEach(ctx, o.box, all, seqs)

@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// This file draws the overview's line charts from the sampler's history.
+
 // The size of a chart, in SVG user units.
 const (
 	chartWidth  = 120
@@ -24,6 +26,7 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 		return ""
 	}
 
+	// The right edge is now. SVG's y axis points down, and the line keeps 1 unit from the top and bottom.
 	span := max(now.Sub(points[0].at), time.Minute)
 	var out strings.Builder
 	for _, p := range points {
@@ -38,6 +41,8 @@ func polylinePoints(points []chartPoint, now time.Time, value func(chartPoint) f
 func depthOf(p chartPoint) float64  { return float64(p.depth) }
 func oldestOf(p chartPoint) float64 { return p.oldest.Truncate(time.Second).Seconds() }
 
+// lineCharts holds the two charts of a consumer or of the outbox: the number of pending and running
+// messages (Depth), and how long the oldest pending message has been due (Oldest).
 type lineCharts struct {
 	Depth, Oldest string // SVG polyline points
 	MaxDepth      int64

@@ -24,6 +24,7 @@ type barChart struct {
 	Peak                    int64 // the largest count of a period
 }
 
+// barChartOf draws the counts of consecutive periods from left to right.
 func barChartOf(periods []activity.Counts) (b barChart) {
 	for _, counts := range periods {
 		b.Peak = max(b.Peak, counts[activity.Processed], counts[activity.Failed])

@@ -9,6 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file serves the confirmation page. The page counts the messages that an action would change,
+// and lists their numbers in its form, so that the action skips messages that arrive later.
+
 const (
 	// countTime is how long the confirmation page counts dead messages. It counts for longer if it
 	// has not yet found a match.
@@ -23,7 +26,7 @@ const (
 // orderCount describes the messages that an order applies to.
 type orderCount struct {
 	n      int
-	sample []row // a sample
+	sample []row // the first messages, at most sampleSize
 	// reused is the number of "reused-" rows that a replay includes if they are selected by number,
 	// and otherwise skips.
 	reused int

@@ -52,6 +52,7 @@ type Config struct {
 	Logger watermill.LoggerAdapter
 }
 
+// prepare fills in the defaults, and returns all problems of the configuration joined in one error.
 func (cfg *Config) prepare() error {
 	var errs []error
 	if cfg.Inbox == nil && cfg.Outbox == nil {
@@ -95,7 +96,7 @@ func isHTTPURL(text string) bool {
 type console struct {
 	cfg          Config
 	in           *box // nil without an inbox
-	out          *box
+	out          *box // nil without an outbox
 	pace         pace
 	sampler      *sampler
 	pauses       *pausesCache
@@ -143,5 +144,6 @@ func New(cfg Config) (http.Handler, error) {
 	groupAll := func(ctx context.Context) (failureGroups, error) { return c.readFailures(ctx, filter{}) }
 	c.sampler = newSampler(c.pace, c.readCounts, groupAll)
 
+	// The result also gives the overview's summary to other packages, without an exported method here.
 	return &summary.Console{Handler: c.handler(), Summary: c.summarize}, nil
 }

@@ -21,6 +21,7 @@ type controls interface {
 	Reschedule(ctx context.Context, name, messageID string, due time.Time) (inbox.ChangeResult, error)
 }
 
+// controls returns the store of b.
 func (c *console) controls(b *box) controls {
 	if b == c.in {
 		return c.cfg.Inbox

@@ -16,14 +16,15 @@ type cursor struct {
 	at           time.Time
 	seq          int64
 	consumer, id string
-	part         int // the scan to continue, if the list is a chain
+	part         int // which scan to continue, if the list has several; see chainScans
 }
 
 // isZero reports whether the cursor is unset. A scan that gets such a cursor starts at the beginning
 // of its list. A scan that returns one has reached the end.
 func (p cursor) isZero() bool { return p == cursor{} }
 
-// String encodes the cursor for the "after" query parameter.
+// String encodes the cursor for the "after" query parameter. The form is MICROS.SEQ or, without a
+// message number, MICROS.0:CONSUMER:ID. The prefix pPART- names a later scan of a chain.
 func (p cursor) String() string {
 	if part := p.part; part != 0 {
 		p.part = 0

@@ -12,3 +12,16 @@
 // The templates, style sheet and script are embedded in the binary. Only keyboard shortcuts,
 // auto-refresh, copy buttons, "Select all" and Shift-click selection require JavaScript.
 package console
+
+// Where to start reading:
+//
+//   - console.go builds the handler, and routes.go maps each URL to its function. respond.go renders
+//     the templates in assets, which call the exported methods of this package's private types.
+//   - box.go runs the queries. A box is the inbox or the outbox, and row.go describes its rows.
+//   - A list: list.go serves it, tabs.go defines one for each state, and scans.go reads it in steps.
+//     filter.go and cursor.go parse its URL, and search.go compares payloads.
+//   - An action, such as Replay: actions.go defines them, and order.go the request to run one.
+//     confirm.go counts the messages, and change.go and change_apply.go change them.
+//   - The overview: overview.go serves it, report.go gathers its data, and summary.go finds the
+//     problems. sampler.go caches the counts, and pace.go sets how often they are read.
+//   - One message: message.go shows it, and edit.go edits it.

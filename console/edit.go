@@ -16,6 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file saves the edit of a dead message. edit_form.go builds the form, and edit_reload.go handles
+// a form that is submitted twice.
+
 // editHandler returns the handler that replays or requeues a dead message with a new payload or metadata.
 func (c *console) editHandler(b *box) func(http.ResponseWriter, *http.Request, Access) {
 	return func(w http.ResponseWriter, r *http.Request, a Access) {

@@ -18,6 +18,9 @@ import (
 	erasing "github.com/watermill-inbox/watermill-inbox/internal/tables/erasure"
 )
 
+// This file serves the three steps of an erasure: the form, a dry run that asks for confirmation, and
+// the erasure itself.
+
 // eraseWord is the text that a user types to confirm an erasure.
 const eraseWord = "erase"
 
@@ -187,7 +190,7 @@ func (c *console) readErasure(w http.ResponseWriter, r *http.Request, a Access) 
 
 // eraseAll runs an erasure or a dry run in the selected boxes, and logs the changes.
 func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasureResults) {
-	var in, out erasing.Store
+	var in, out erasing.Store // nil for a box that is not selected
 	if c.in != nil && e.Topic == "" {
 		in = c.cfg.Inbox
 	}
@@ -238,6 +241,8 @@ func (c *console) eraseAll(ctx context.Context, a Access, e erasure) (all erasur
 	return all
 }
 
+// showErasure renders the step that data names. It sets a write deadline again, after readErasure has
+// removed it.
 func (c *console) showErasure(w http.ResponseWriter, r *http.Request, a Access, status int, data map[string]any) {
 	extendWriteDeadline(w)
 	data["Word"] = eraseWord

@@ -13,8 +13,9 @@ import (
 // FailureGroups, because the list statements cost more per row.
 const groupedInRange = 2_000
 
-// readFailuresInRange is like group, for a filter with a time range, which the stores' FailureGroups do not
-// support. It uses the scans of the lists, so a group, its list and its actions agree on the range.
+// readFailuresInRange is like readFailures, for a filter with a time range, which the stores'
+// FailureGroups do not support. It uses the scans of the lists, so a group, its list and its actions
+// agree on the range.
 // A group's first failure is then the earliest last failure among its messages.
 func (c *console) readFailuresInRange(ctx context.Context, f filter) (found failureGroups, err error) {
 	err = c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {

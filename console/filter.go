@@ -17,14 +17,16 @@ import (
 // filter selects the messages of a list or of an action on all matching messages. It is encoded in
 // the URL's query.
 type filter struct {
+	// These hold the URL's parameters as text. Error is a substring of the last error, and Group is the
+	// error pattern of a failure group.
 	State, Consumer, Topic, Error, Group, Older, From, To string
 
 	Search search.Query // requires Access.Payloads, and must not be logged
 
-	older   time.Duration
-	period  timeRange
-	skipDue bool // the retrying list may skip the scan of due messages
-	after   cursor
+	older   time.Duration // Older, parsed
+	period  timeRange     // From and To, parsed
+	skipDue bool          // the retrying list may skip the scan of messages that are already due
+	after   cursor        // where the list continues; zero for the first page
 }
 
 var errInvalidForm = errors.New("the URL or form has an invalid parameter; start again from the list")
@@ -213,7 +215,8 @@ func (f filter) All() string {
 	return "all"
 }
 
-// forAuditLog returns the filter for the audit log. From and To are RFC 3339 times, and search text is redacted.
+// forAuditLog returns the filter for the audit log. From and To are RFC 3339 times, and search text is
+// redacted.
 func (f filter) forAuditLog() filter {
 	for _, text := range []*string{&f.Search.Payload, &f.Search.Metadata} {
 		if *text != "" {

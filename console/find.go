@@ -93,6 +93,7 @@ func (c *console) findTyped(ctx context.Context, l inbox.Lookup) ([]inbox.Findin
 	return found, l, err
 }
 
+// readFindings looks a message up in the inbox, and in the outbox unless l names a consumer.
 func (c *console) readFindings(ctx context.Context, l inbox.Lookup) ([]inbox.Finding, error) {
 	var in, out []inbox.Finding
 	err := c.eachBox(ctx, func(ctx context.Context, b *box) (err error) {

@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// This file lets the user collapse the nested values of an indented JSON payload. The message page
+// renders each fold as a <details> element.
+
 // Each fold adds about 60 bytes of markup, and browsers limit the nesting of elements.
 const (
 	maxFolds     = 1000
@@ -35,6 +38,8 @@ func fold(text string) []segment {
 	var segments []segment
 	var covered int // the length of text that segments cover
 	var ends []int  // of the open folds, innermost last
+
+	// closeUpTo ends the open folds that end at or before offset.
 	closeUpTo := func(offset int) {
 		for len(ends) > 0 && ends[len(ends)-1] <= offset {
 			end := ends[len(ends)-1]

@@ -11,6 +11,7 @@ type limitedCount struct {
 	More, Unknown bool
 }
 
+// limitedCountOf returns the count n. It is a lower bound if more is set or n has reached maxCounted.
 func limitedCountOf(n int64, more bool) limitedCount {
 	return limitedCount{N: n, More: more || n >= maxCounted}
 }

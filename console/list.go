@@ -166,8 +166,9 @@ func (c *console) readPageOrTrimmed(ctx context.Context, b *box, t tab, f filter
 	return p, f, err
 }
 
-// listMayBeCut reports whether a list of unfinished messages may be incomplete. Without migration 5, such a list
-// scans only the first 10,000 messages that have an ordering key. They are sorted by that key.
+// listMayBeCut reports whether a list of unfinished messages may be incomplete. Without migration 5,
+// such a list scans only the first 10,000 messages that have an ordering key. They are sorted by that
+// key.
 func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bool, error) {
 	listsUnfinished := t.maxScanRows == maxScanUnfinished && t.State != anyState
 	if !listsUnfinished {

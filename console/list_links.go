@@ -16,7 +16,8 @@ const (
 // pageLinks holds the query strings that lead to other pages of a list. Each can be empty.
 type pageLinks struct{ Earlier, Next template.URL }
 
-// pageLinksOf returns the links of page p, which the filter f has selected.
+// pageLinksOf returns the links of page p, which the filter f has selected. earlier holds the cursors
+// of the earlier pages with matches, from the URL. Only a search links back to those pages.
 func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 	if !f.Search.Active() || !f.Continued() {
 		earlier = nil
@@ -35,6 +36,7 @@ func pageLinksOf(f filter, earlier []string, p page) (links pageLinks) {
 		links.Earlier = link(earlier[last], earlier[:last])
 	}
 
+	// If this page has matches, the next page links back to it.
 	if f.Search.Active() && len(p.Rows) > 0 {
 		var current string
 		if f.Continued() {

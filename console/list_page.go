@@ -15,6 +15,8 @@ type page struct {
 	Reordered bool // the best matches of a search were moved to the top
 }
 
+// readPage scans the list t until a page is full, the list ends or a limit is reached. After an error,
+// p has the rows and the cursor of the steps that succeeded.
 func (c *console) readPage(ctx context.Context, b *box, t tab, f filter, s *searcher) (p page, err error) {
 	began := time.Now()
 	steps := 0

@@ -9,8 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// readMarks sets the marks of rows, which come from one list, with at most one query. It sets none
-// if the database lacks the tables of migration 3.
+// readMarks sets Canceled and Erased in rows, with at most one query. A canceled message is stored as
+// processed or published, and only its mark in a separate table tells it apart.
+//
+// The rows must come from one list, so that either all or none of the finished rows have a number.
+// readMarks sets nothing if the database lacks the tables of migration 3.
 func (b *box) readMarks(ctx context.Context, rows []row) error {
 	type name struct {
 		Consumer string `json:"consumer"`

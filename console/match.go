@@ -22,6 +22,7 @@ type match struct {
 	wholeWord bool
 }
 
+// matchOf copies the displayed part of a match in a payload. entry is the matching metadata entry, if any.
 func matchOf(found search.Match, entry string) *match {
 	// Indentation is collapsed, so read more than the preview shows.
 	before := found.Before[max(0, len(found.Before)-previewBytes):]

@@ -8,6 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// This file decodes a stored message's metadata, for display and for Config.Payload.
+
 // decodeMetadata decodes a row's metadata. Rows written by other programs may hold invalid JSON, which is
 // returned as a single entry.
 func decodeMetadata(text string) map[string]string {
@@ -25,8 +27,10 @@ func withoutHeader(d messageDetail) string {
 	if json.Unmarshal([]byte(d.Metadata), &msg.Metadata) != nil {
 		return d.Metadata
 	}
+
 	queue, _, _, _ := d.decodeOriginal()
-	rowformat.Decode(queue, msg)
+	rowformat.Decode(queue, msg) // removes the internal entry
+
 	text, _ := json.Marshal(rowformat.TextMetadata(msg.Metadata))
 	return string(text)
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file counts the unfinished messages of each consumer and of the outbox. The sampler caches the
+// result for the overview and for the tabs of the lists.
+
 // messageCounts holds the message counts of one consumer or of the outbox.
 type messageCounts struct {
 	Consumer                  string // empty for the outbox
@@ -259,7 +262,7 @@ func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err 
 
 // byName orders by consumer name, with the outbox last.
 func byName(a, b messageCounts) int {
-	if a.Consumer == "" || b.Consumer == "" {
+	if a.Consumer == "" || b.Consumer == "" { // the outbox's empty name would otherwise sort first
 		return cmp.Compare(b.Consumer, a.Consumer)
 	}
 	return cmp.Compare(a.Consumer, b.Consumer)
@@ -308,6 +311,7 @@ func withFailures(all []messageCounts, found failureGroups, known bool) []messag
 	return all
 }
 
+// ageOf returns the time that has passed since a moment, or 0 if that moment is unset or in the future.
 func ageOf(since time.Time) time.Duration {
 	if since.IsZero() {
 		return 0

@@ -28,7 +28,8 @@ func (r row) URL() template.URL {
 }
 
 // movedURL returns the current URL of the message that r requests by a number that no longer exists.
-// That is the Find page if the message has no number. It returns errMessageNotFound if r has no valid message ID.
+// That is the Find page if the message has no number. It returns errMessageNotFound if r has no valid
+// message ID.
 func movedURL(ctx context.Context, c *console, b *box, r *http.Request) (template.URL, error) {
 	v := r.URL.Query()
 	l := inbox.Lookup{MessageID: v.Get("id")}

@@ -14,7 +14,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// order is a request to apply an action to a set of messages.
+// order is a user's request to apply an action to a set of messages. It has nothing to do with the
+// ordering of messages.
+//
+// The server retains no state between requests. The order travels in URLs and form fields from a list
+// to the confirmation page, then to the request that runs the action, and then to each request that
+// continues it. parseOrder and Form convert it.
 type order struct {
 	action
 	box     *box
@@ -23,8 +28,8 @@ type order struct {
 	At      time.Time // when confirmation was requested; messages that die later are excluded
 	Last    int64     // the highest message number at that time, or 0 if unknown
 	Asked   int       // messages attempted so far, across continued requests
-	Changed int
-	Skipped int // "reused-" rows skipped so far
+	Changed int       // messages changed so far
+	Skipped int       // "reused-" rows skipped so far
 
 	// listed, if set, holds the messages that were in the list when the confirmation page was loaded.
 	// rest is the cursor at which that page stopped listing them, if it did not reach the end.
@@ -36,6 +41,7 @@ type order struct {
 	reusedEarlier int    // the matching "reused-" rows before countFrom
 }
 
+// parseOrder is the inverse of [order.Form]. It also reads the totals that a Continue button submits.
 func (c *console) parseOrder(v url.Values) (o order, err error) {
 	known := false
 	o.action, known = c.lookupAction(v.Get("box"), v.Get("action"), v.Get("state"))

@@ -52,7 +52,8 @@ type cached[T any] struct {
 	changes int // the sampler's count of changes before the query
 }
 
-// read returns the rows of a statement in summary.sql, and whether they could be read.
+// read returns the rows of a statement in summary.sql, and whether they could be read. It reuses the
+// cached rows until they expire or a user changes something in the console.
 func (cache *cached[T]) read(
 	ctx context.Context, c *console, name string, limit int, scan func(sqlrun.Scan) (T, error),
 ) ([]T, bool) {

@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
 )
 
+// An overrun is a message whose handler is still running after HandleTimeout. Routers record them in a
+// table, and this file reads them for the overview.
+
 // namedOverruns is the number of messages that the summary names.
 const namedOverruns = 3
 
@@ -24,6 +27,7 @@ type overrunsView struct {
 	missing bool             // the table is unavailable
 }
 
+// count returns the number of a consumer's overruns. It is a lower bound if the query reached its limit.
 func (v overrunsView) count(consumer string) (n limitedCount) {
 	for _, o := range v.list {
 		if o.Consumer == consumer {
@@ -55,7 +59,8 @@ func (v overrunsView) describe(rows []consumerRow) string {
 	return strings.Join(names, ", ")
 }
 
-// readWithOverruns returns the heartbeats and the overruns, in one round trip unless a new message must be named.
+// readWithOverruns returns the heartbeats and the overruns, in one round trip unless a new message
+// must be named.
 func (c *routersCache) readWithOverruns(ctx context.Context) ([]activity.Heartbeat, overrunsView, error) {
 	if c.overruns != nil && time.Since(c.overrunsMissing) > overrunsRecheck {
 		heartbeats, list, err := c.overruns.Read(ctx)

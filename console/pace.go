@@ -40,8 +40,8 @@ func paceOf(boxes ...*box) pace {
 	}
 }
 
-// failuresWith returns failures, or a longer interval if the overview also reads the limits of the inbox,
-// which may be nil.
+// failuresWith returns how long the overview caches the failure groups. The time is longer if the
+// overview also queries the throttle tables of the inbox, which may be nil.
 func (p pace) failuresWith(inbox *box) time.Duration {
 	if inbox != nil && inbox.throttles.installed.Load() {
 		return max(p.failures, 30*time.Second)

@@ -137,6 +137,8 @@ func (c *console) validPause(w http.ResponseWriter, r *http.Request, a Access, b
 	return true
 }
 
+// pauseOutcome returns the result page of Pause or Resume. result completes the sentence "Consumer
+// “name” ...".
 func (c *console) pauseOutcome(b *box, name, result, note string) outcome {
 	kind := "Consumer"
 	if b == c.out {

@@ -30,7 +30,7 @@ func copyButtonFor(name, shown string, truncated bool) (b copyButton) {
 	return b
 }
 
-// copyID returns the button that copies a message ID, as [text] displays it.
+// copyID returns the button that copies a message ID, as [displayText] displays it.
 func copyID(id string) copyButton {
 	b := copyButtonFor("ID", id, len(id) > maxField)
 	b.Text = displayText(id)

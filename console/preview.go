@@ -48,8 +48,8 @@ type previewSource struct {
 	fits bool // the message is small enough for a preview
 }
 
-// readPreviewSources reads the heads of the stored messages among rows. It returns none if the user may not see
-// payloads, or if a custom dialect lacks the statement.
+// readPreviewSources reads what the previews of the stored messages among rows need. It returns nothing
+// if the user may not see payloads, or if a custom dialect lacks the statement.
 func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a Access) (all []previewSource, err error) {
 	var seqs []int64
 	listed := map[int64]row{}
@@ -97,7 +97,7 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 
 // buildPreviews returns the previews by message number. Call it outside a transaction, so that
 // Config.Payload does not hold a connection. A page is still useful without previews, so it only logs
-// its errors and unread, the error of heads.
+// its own errors and readErr, the error of readPreviewSources.
 func (c *console) buildPreviews(ctx context.Context, sources []previewSource, readErr error) map[int64]preview {
 	var lastPanic error
 	all := map[int64]preview{}
@@ -131,6 +131,7 @@ func (c *console) buildPreviews(ctx context.Context, sources []previewSource, re
 	return all
 }
 
+// rawPreview returns the preview without Config.Payload. d may have only the beginning of its payload.
 func rawPreview(d messageDetail) preview {
 	head := d.Payload
 	cut := int64(len(d.Payload)) < d.Size

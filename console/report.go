@@ -12,6 +12,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
 
+// This file gathers the data of the overview, which summary.go also uses to find problems.
+
 // report holds the data of the overview.
 type report struct {
 	sample                        sample
@@ -54,7 +56,8 @@ type unpublished struct {
 	cause string // the error of the largest group
 }
 
-// unpublished omits paused topics, because their messages are not attempted.
+// unpublished adds up those messages from the failure groups. It omits paused topics, because their
+// messages are not attempted.
 func (r report) unpublished() (u unpublished) {
 	largest := 0
 	for _, g := range r.failures.out.Groups {
@@ -73,6 +76,7 @@ func (r report) unpublished() (u unpublished) {
 	return u
 }
 
+// processUnknown reports whether no router's heartbeat, live or expired, accounts for the consumer.
 func (r consumerRow) processUnknown() bool {
 	return r.Consumer != "" && r.Process.Live == 0 && !r.Process.Expired
 }
@@ -171,6 +175,7 @@ func (r report) consumerRows(processes map[string]summary.Process) (rows []consu
 		all[o.Consumer] = messageCounts{Consumer: o.Consumer}
 	}
 
+	// These come last, so that their counts replace the empty entries above.
 	for _, s := range withPaused(r.sample.counts, r.pausedConsumers) {
 		all[s.Consumer] = s
 	}

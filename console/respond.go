@@ -47,10 +47,12 @@ func (c *console) writeError(w http.ResponseWriter, r *http.Request, a Access, s
 	c.render(w, r, a, status, "refused", what, map[string]any{"What": what, "Why": why})
 }
 
+// writePage responds with status 200 and the page that the template name renders.
 func (c *console) writePage(w http.ResponseWriter, r *http.Request, a Access, name, title string, data map[string]any) {
 	c.render(w, r, a, http.StatusOK, name, title, data)
 }
 
+// render responds with the template name inside the shared layout. The template reads data as .Data.
 func (c *console) render(
 	w http.ResponseWriter, r *http.Request, a Access, status int, name, title string, data map[string]any,
 ) {

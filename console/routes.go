@@ -9,13 +9,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/urllimit"
 )
 
+// handler returns the console's routes, each with the permission that it requires. Static files
+// require none.
 func (c *console) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", c.requirePermission(maySee, c.serveOverview))
 	mux.Handle("GET /failures", c.requirePermission(maySee, c.serveFailures))
 	mux.Handle("GET /find", c.requirePermission(maySee, c.serveFind))
 	mux.Handle("GET /confirm", c.requirePermission(maySee, c.serveConfirm))
-	mux.Handle("POST /change", c.requirePermission(maySee, c.serveChange)) // change checks the action's permission
+	mux.Handle("POST /change", c.requirePermission(maySee, c.serveChange)) // serveChange checks the action's permission
 	mux.Handle("GET /erase", c.requirePermission(mayErase, c.serveEraseForm))
 	mux.Handle("POST /erase/dry-run", c.requirePermission(mayErase, c.serveEraseDryRun))
 	mux.Handle("POST /erase", c.requirePermission(mayErase, c.serveErase))

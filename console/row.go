@@ -9,7 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
-// row is a message in a list.
+// row is a message in a list. Queue is empty for an outbox message, and Seq is 0 for a message that is
+// not stored. State is the value in the database, not the name that the console shows.
 type row struct {
 	msgrow.Row
 
@@ -17,7 +18,7 @@ type row struct {
 	Hold        string // "blocked", "paused" or empty; set by readHolds
 	Match       *match // set by a search
 
-	part             int  // which scan of a chain found the row
+	part             int  // which scan found the row, if its list has several; see chainScans
 	hasFailureRecord bool // the stored message also has a failure record
 }
 
@@ -40,6 +41,7 @@ type messageDetail struct {
 
 // cursor returns the cursor that continues the list after r.
 func (r row) cursor() cursor {
+	// The list of failure records is ordered by consumer and ID, even for messages that have a number.
 	if r.Seq != 0 && r.State != failureRecord {
 		return cursor{at: r.At, seq: r.Seq, part: r.part}
 	}

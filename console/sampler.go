@@ -124,6 +124,8 @@ func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (fa
 	return found, nil
 }
 
+// refresh reads the counts unless the cached ones are younger than maxAge, and then schedules the next
+// background sample. After an error, it returns the last sample together with that error.
 func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
 	case s.readingCounts <- struct{}{}:
@@ -148,6 +150,8 @@ func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, er
 	}
 
 	snapshot := s.last.copy()
+
+	// A change during the query may have outdated the counts, so the next request must read them again.
 	if s.changes != changes {
 		s.last.at = time.Time{}
 	}
@@ -168,7 +172,7 @@ func (s *sampler) cached() (last sample, changes int) {
 func (s sample) copy() sample {
 	history := make(map[string][]chartPoint, len(s.history))
 	for name, points := range s.history {
-		history[name] = points[:len(points):len(points)]
+		history[name] = points[:len(points):len(points)] // no spare capacity, which the sampler appends to
 	}
 	s.history = history
 	return s

@@ -10,6 +10,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// This file reads the lists of messages. Each statement examines a limited number of rows, whether or
+// not they match the filter, and reports where it stopped. walk repeats it from there, so the cost of
+// a statement does not depend on the size of the table. console.sql documents the statements' arguments.
+
 const (
 	// pageSize is the number of rows on one page of a list.
 	pageSize = 50

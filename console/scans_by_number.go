@@ -10,13 +10,20 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
+// This file lets two actions on all matching messages, Replay and Give up, scan in order of the message
+// numbers instead of in the order of their lists.
+
 // byNumber is the part of a cursor that continues a scan in order of the message numbers.
 const byNumber = 1
 
-// listToScan returns the list that an action on all matching messages scans. A replayed message goes to the
-// end of its ordering key, so a replay cannot use the dead list, which starts with the newest message.
-// The retrying list is ordered by the last failure, so it would miss the messages that fail again meanwhile.
-// A search and a time range accept that, because the scan by number cannot apply all of their filters.
+// listToScan returns the list that an action on all matching messages scans. That is the list that the
+// user saw, with two exceptions, which scan by number:
+//
+//   - Replay. A replayed message goes to the end of its ordering key, so a replay cannot use the dead
+//     list, which starts with the newest message.
+//   - Give up on retrying messages. Their list is ordered by the last failure, so it would miss the
+//     messages that fail again meanwhile. A search and a time range accept that, because the scan by
+//     number cannot apply all of their filters.
 func (o order) listToScan(s *searcher) tab {
 	t, _ := tabOf(o.box, o.state)
 	scan := &numberScan{order: o, search: s}
@@ -51,6 +58,7 @@ type numberScan struct {
 	diedBy time.Time // the age filter of a search, by the database's clock
 }
 
+// storeFilter returns the store's filter for the page after the cursor of f.
 func (n *numberScan) storeFilter(f filter, age time.Duration, rows int) inboxstore.DeadFilter {
 	page := inboxstore.DeadFilter{Consumer: f.Consumer, Limit: rows}
 	if f.after.part == byNumber { // another cursor is from an earlier release

@@ -87,6 +87,7 @@ func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (mat
 		return rows, end, nil
 	}
 
+	// A message without a number is not stored, so it has no content to search.
 	rows = slices.DeleteFunc(rows, func(r row) bool { return r.Seq == 0 })
 	seqs := make([]int64, len(rows))
 	for i, r := range rows {
@@ -95,11 +96,11 @@ func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (mat
 
 	read := 0
 	for m, err := range s.reader.Messages(ctx, seqs) {
+		// After a timeout, the next request continues behind the last message that was read.
 		if read > 0 && timedOut(ctx, err) {
 			end = rows[read-1].cursor()
 			break
 		}
-
 		if err != nil {
 			return nil, cursor{}, err
 		}
@@ -124,7 +125,8 @@ func (s *searcher) keepMatches(ctx context.Context, rows []row, end cursor) (mat
 	return matches, end, nil
 }
 
-// matches never compares text that Config.Payload redacts. It returns the payload that it compared.
+// matches reports whether m matches the search, and returns the payload that it compared. With
+// Config.Payload, it compares that function's result, so redacted text never matches.
 func (s *searcher) matches(m search.Message) (payload []byte, found bool) {
 	if !s.matcher.MatchesMetadata(m) {
 		return nil, false

@@ -8,6 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
+// This file derives the state that the console shows, such as "retrying", from a row's columns. It goes
+// through [inbox.Finding], so that the console and the CLI use the same names.
+
 // finding returns the facts that determine the state of a stored message, except for pauses and
 // ordering keys.
 func (r row) finding() inbox.Finding {

@@ -9,13 +9,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/summary"
 )
 
+// This file builds the summary at the top of the overview: the list of what needs attention.
+
 // maxPurgeLag is the alert threshold in docs/operations/alerts.yml.
 const maxPurgeLag = time.Hour
 
 // timeoutRemedy covers the usual causes of deliveries that time out before their handler.
 const timeoutRemedy = "Raise the timeout, reduce the number of messages in flight, or add Throttle before Timeout."
 
-// summarize implements [summary.Console].
+// summarize returns the summary for [summary.Console], without an HTTP request. If consumers is not
+// empty, it omits the other consumers. It stops the background sampling that reading the counts starts.
 func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.Item, error) {
 	r, err := c.readReport(ctx, activityRanges[0])
 	c.sampler.stop()

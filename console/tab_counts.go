@@ -15,11 +15,11 @@ const countsWait = 100 * time.Millisecond
 func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time.Time) map[string]limitedCount {
 	consumer := f.Consumer
 	f.Consumer = ""
-
 	if f.HasConditions() {
 		return nil
 	}
 
+	// A refresh that misses the deadline continues in the background, and this page uses older counts.
 	select {
 	case err := <-runInBackground(func() error { return c.refreshCounts(ctx) }):
 		if err != nil { // the overview reports it
@@ -34,7 +34,8 @@ func (c *console) tabCounts(ctx context.Context, b *box, f filter, deadline time
 		return nil
 	}
 
-	// The extra entry carries the limits of the failure groups if the consumer is unknown.
+	// If the consumer has no counts, add an empty entry. withFailures then marks its dead and retrying
+	// counts as lower bounds if the failure groups have reached their limit.
 	all := known.counts
 	if !slices.ContainsFunc(all, func(s messageCounts) bool { return s.Consumer == consumer }) {
 		all = append(slices.Clip(all), messageCounts{Consumer: consumer})

@@ -23,6 +23,7 @@ type throttle struct {
 	sinceStart      *int64 // microseconds since a message last started; nil if none has
 }
 
+// limitNames maps the stored name of each limit to its description.
 var limitNames = map[string]string{
 	"running":        "the total concurrency limit",
 	"tenant_running": "a tenant’s concurrency limit",
@@ -30,7 +31,8 @@ var limitNames = map[string]string{
 	"tenant_rate":    "a tenant’s rate limit",
 }
 
-// item returns the summary's line. Hung handlers also exhaust a concurrency limit, so it shows the last start.
+// item returns the summary's line. Hung handlers also exhaust a concurrency limit, so it shows the
+// last start.
 func (t *throttle) item() summary.Item {
 	item := summary.Item{
 		Kind:      summary.Throttled,
@@ -90,7 +92,8 @@ func (c *throttlesCache) mark(ctx context.Context, all []messageCounts) (err err
 	return nil
 }
 
-// read checks the catalog first, because the server would log a query of a missing table.
+// read returns the limits that consumers have recently reached, or [errors.ErrUnsupported] without the
+// throttle tables. It checks the catalog first, because the server would log a query of a missing table.
 func (c *throttlesCache) read(ctx context.Context) ([]throttle, error) {
 	if !c.installed.Load() {
 		available, err := optional.Query(ctx, c.feature, "available", nil, sqlrun.Column[bool])

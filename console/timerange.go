@@ -26,6 +26,7 @@ type timeRange struct {
 	now      time.Time // the time that ages such as "90m" are relative to
 }
 
+// parseTimeRange parses the parameters "from" and "to". Either may be empty.
 func parseTimeRange(from, to string, now time.Time) (s timeRange, err error) {
 	const maxQuotedTime = 48
 
@@ -115,6 +116,7 @@ func parseTime(text string, now time.Time) (at time.Time, day bool, err error) {
 	return now.Add(-age).Truncate(time.Microsecond), false, nil
 }
 
+// parseAbsolute converts the groups of absoluteTime to a time in UTC. Its results are those of parseTime.
 func parseAbsolute(date, clock, seconds, sign, hours, minutes, zone string) (at time.Time, day bool, err error) {
 	offset := "Z"
 	if sign != "" {
@@ -181,6 +183,7 @@ func (s timeRange) descending(found []row, end cursor, err error) ([]row, cursor
 	return s.within(found), end, err
 }
 
+// within removes the rows that are outside the range.
 func (s timeRange) within(rows []row) []row {
 	return slices.DeleteFunc(rows, func(r row) bool { return s.tooEarly(r.At) || s.tooLate(r.At) })
 }

@@ -17,7 +17,7 @@ const maxInspected = 2 * pageSize
 
 // explainUnchanged adds a sentence to all.Unchanged for each message in seqs that the action did not change.
 //
-// The stores report only a count, so explain rereads the messages and compares them with before,
+// The stores report only a count, so it rereads the messages and compares them with before,
 // their rows from before the action. It can miss some, for example after a concurrent change, a
 // read error or too many reads. The result page shows only a count for those.
 func (c *console) explainUnchanged(
@@ -54,6 +54,7 @@ func (c *console) explainUnchanged(
 // sameState reports whether before and after have the same state and the same due time. For a dead
 // message, it compares only the state.
 func sameState(before, after row) bool {
+	// A failure record is compared as the stored message that it stands for.
 	if before.State == failureRecord {
 		before.At = before.due()
 		before.State = "accepted"

@@ -14,6 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/msgstate"
 )
 
+// This file parses the templates, and defines the functions with which they format values.
+
 // templates holds the page templates by name. html/template escapes all stored data for its
 // context.
 var templates = parseTemplates()

@@ -13,9 +13,11 @@ var embeddedSQL = []fs.FS{Postgres.SQL, SQLite.SQL, MySQL.SQL}
 // The cached SQL has the default table names, so one entry serves every choice of names.
 var parsedFiles sync.Map
 
-// unknownNames caches the result of [Dialect.Unknown] for the built-in files, because every router asks for it at startup.
+// unknownNames caches the result of [Dialect.Unknown] for the built-in files, because every router
+// asks for it at startup.
 var unknownNames sync.Map
 
+// cacheKey identifies an entry of parsedFiles. In unknownNames, name is empty.
 type cacheKey struct {
 	sql      fs.FS
 	name     string

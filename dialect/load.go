@@ -62,6 +62,7 @@ func (d Dialect) Unknown() (unknown []string) {
 	return slices.Clone(cached.([]string))
 }
 
+// findUnknown implements [Dialect.Unknown] without the cache.
 func (d Dialect) findUnknown() (unknown []string) {
 	if d.SQL == nil {
 		return nil

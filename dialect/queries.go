@@ -47,7 +47,7 @@ func (d Dialect) parse(file string) (Queries, error) {
 	}
 
 	for name, body := range queries {
-		if len(parts) > 0 {
+		if len(parts) > 0 { // in a dialect without parts, braces are ordinary SQL
 			body, err = expandParts(body, parts)
 			if err != nil {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q %w", d.Name, file, name, err)
@@ -55,6 +55,8 @@ func (d Dialect) parse(file string) (Queries, error) {
 		}
 
 		queries[name] = body
+
+		// Report invalid steps when the file is loaded, instead of when the statement first runs.
 		if d.Stepwise() {
 			if _, err := d.Steps(body); err != nil {
 				return nil, fmt.Errorf("dialect %s: %s: statement %q: %w", d.Name, file, name, err)
@@ -70,9 +72,9 @@ func (d Dialect) parse(file string) (Queries, error) {
 // the colon is optional.
 var heading = regexp.MustCompile(`(?i)^[ \t]*--[ \t]*(name|part)(?:[ \t]*:[ \t]*|[ \t]+)(\w+)[ \t]*$`)
 
-// normalizeHeadings normalizes line endings and the spelling of the "-- name:" and "-- part:" lines that start
-// each statement or fragment. If such a line went unrecognized, its SQL would be merged into the
-// previous statement.
+// normalizeHeadings normalizes line endings and the spelling of the "-- name:" and "-- part:" lines
+// that start each statement or fragment. If such a line went unrecognized, its SQL would be merged
+// into the previous statement.
 func normalizeHeadings(text string) string {
 	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
 	for i, line := range lines {
@@ -87,7 +89,8 @@ func normalizeHeadings(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// mayBeMisspelledHeading spares most lines the regular expression, which would dominate the cost of reading a file.
+// mayBeMisspelledHeading reports whether line may be a heading that is not in its normal form. It spares
+// most lines the regular expression, which would dominate the cost of reading a file.
 func mayBeMisspelledHeading(line string) bool {
 	// A heading that is already in its normal form needs no change.
 	hasNormalPrefix := strings.HasPrefix(line, "-- name: ") || strings.HasPrefix(line, "-- part: ")
@@ -146,6 +149,7 @@ func (d Dialect) readFile(file string, parts map[string]string) (Queries, error)
 	return queries, nil
 }
 
+// partReference matches {NAME} and {NAME TEXT}. The groups are NAME and TEXT.
 var partReference = regexp.MustCompile(`\{([a-z_]+)(?: ([^{}]*))?\}`)
 
 // expandParts replaces each {NAME} in body with the SQL fragment parts[NAME]. Fragments may refer to

@@ -46,8 +46,8 @@ var (
 	intoVariable = regexp.MustCompile(`\bINTO\s+@`)
 )
 
-// matchFinalClause matches a clause that starts with keyword, at the end of text. It skips the text before the
-// clause, because a search with the regular expression is slow in long statements.
+// matchFinalClause matches a clause that starts with keyword, at the end of text. It skips the text
+// before the clause, because a search with the regular expression is slow in long statements.
 func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 	at := strings.LastIndex(text, keyword)
 	if at < 0 {
@@ -59,6 +59,7 @@ func matchFinalClause(text, keyword string, clause *regexp.Regexp) []string {
 	return clause.FindStringSubmatch(text[len(before):])
 }
 
+// changesRows matches the start of an UPDATE or DELETE step.
 var changesRows = regexp.MustCompile(`(^|;\n)(UPDATE|DELETE)\b`)
 
 // withoutSafeUpdates exempts each UPDATE and DELETE step from sql_safe_updates on MariaDB. There,

@@ -34,6 +34,7 @@ type tableName struct {
 	value              *string
 }
 
+// tables returns the five table names, with pointers into n.
 func (n *Names) tables() []tableName {
 	return []tableName{
 		{field: "Inbox", defaultName: "inbox_messages", value: &n.Inbox},

@@ -19,3 +19,7 @@
 //   - [WithFirsts] and [TellFirst] report the original message of a [Duplicate].
 //   - [Lease] reserves a message that is handled outside a transaction.
 package inbox
+
+// Where to start reading: inbox.go has Key and Outcome, the basis of deduplication, and errors.go has
+// the errors of a delivery. claim.go, first.go and lease.go pass facts between the stores and the
+// middlewares. Most other files each hold the types of one operator action, such as Find or Erase.

@@ -27,6 +27,8 @@ func (f Finding) String() string {
 // reusedID matches the IDs that package internal/consume/identity generates for a reused message ID.
 var reusedID = regexp.MustCompile(`^reused-[0-9A-V]{26}$`)
 
+// describe returns the part of the sentence that depends on the state. An empty Consumer means that
+// the message is in the outbox.
 func (f Finding) describe() string {
 	switch f.State {
 	case StateCanceled:
@@ -130,7 +132,10 @@ func (f Finding) reason() string {
 	switch f.LastError {
 	case "":
 		return "no error was recorded"
-	case "waits behind a failed message of its ordering key": // GiveUp stores it for paused messages too; see msgstate.NoError
+
+	// GiveUp stores this text for a message that has never failed, even if it was only paused. The text
+	// repeats msgstate.NoError, which this package cannot import.
+	case "waits behind a failed message of its ordering key":
 		return "given up before any attempt failed"
 	}
 	return Clean(f.LastError, bound)

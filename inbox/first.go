@@ -41,6 +41,7 @@ type firstsContext struct {
 	firsts Firsts
 }
 
+// Value returns the Firsts for firstsKey, and asks the parent context for any other key.
 func (c *firstsContext) Value(key any) any {
 	if key == (firstsKey{}) {
 		return &c.firsts

@@ -32,3 +32,12 @@
 // more indexes on inbox_stored. Every write maintains these indexes, so the numbered migrations omit
 // them. Call [Throttle] after Up to opt in.
 package migrate
+
+// Where to start reading:
+//
+//   - migrate.go has Up, Down and the lock for PostgreSQL. The library goose runs the migrations.
+//   - history.go reads goose's history, and checks the preconditions of a migration.
+//   - indexes.go builds indexes outside goose, so that services can keep running. indexes_catalog.go
+//     finds the missing ones.
+//   - postgres.go and the mysql files have what is specific to those databases. In this package,
+//     Dialect.Stepwise identifies the built-in MySQL dialect and its copies.

@@ -43,7 +43,7 @@ func appliedVersion(ctx context.Context, db *sql.DB, d dialect.Dialect) (version
 }
 
 // checkReady checks the preconditions of a migration and returns a clear error if one fails. Without
-// these checks, goose would retry for minutes or silently do nothing. On MySQL, ready also creates
+// these checks, goose would retry for minutes or silently do nothing. On MySQL, it also creates
 // goose's history table, so call it before goose reads that table.
 func checkReady(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	if d.Name == dialect.Postgres.Name {
@@ -97,6 +97,9 @@ func requireHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return errNoHistory
 }
 
+// checkPostgresPrivileges returns an error with a remedy if the schema is unusable, or if the role cannot
+// take the migration lock. That takes the privilege to create the lock table or, once the table exists,
+// to write to it.
 func checkPostgresPrivileges(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	var schema string
 	var reserved, exists, mayCreate, mayLock bool
@@ -175,9 +178,9 @@ func locatePostgres(ctx context.Context, db session, schema, name string) (table
 	return table, true, nil
 }
 
-// migratedByNewerRelease reports whether the database has a migration that this release does not know. A newer
-// release may then have replaced the index that this release would build. It returns false if the
-// history cannot be read, so that a role without that privilege still learns which indexes are
+// migratedByNewerRelease reports whether the database has a migration that this release does not know.
+// A newer release may then have replaced the index that this release would build. It returns false if
+// the history cannot be read, so that a role without that privilege still learns which indexes are
 // missing.
 func migratedByNewerRelease(ctx context.Context, db *sql.DB, d dialect.Dialect) bool {
 	version, err := appliedVersion(ctx, db, d)

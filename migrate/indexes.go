@@ -188,8 +188,8 @@ func buildMissing(ctx context.Context, db *sql.DB, d dialect.Dialect) (table str
 	return table, lastErr
 }
 
-// isConcurrentIndexChange reports whether err means that another session changed the same index's catalog entry
-// concurrently. PostgreSQL reports this as an internal error.
+// isConcurrentIndexChange reports whether err means that another session changed the same index's
+// catalog entry concurrently. PostgreSQL reports this as an internal error.
 func isConcurrentIndexChange(err error) bool {
 	code := introspect.CodeOf(err)
 	onPostgres := code.SQLState == "XX000" && strings.Contains(err.Error(), "concurrently")
@@ -232,6 +232,8 @@ func buildSmall(ctx context.Context, db *sql.DB, d dialect.Dialect) error {
 	return err
 }
 
+// buildIfSmall runs statements in the session s, unless table is too large. On PostgreSQL, the size of
+// a partition is that of its whole partitioned table.
 func buildIfSmall(ctx context.Context, db *sql.DB, s session, d dialect.Dialect, table string, statements []string) error {
 	query := fmt.Sprintf(`SELECT count(*) <= %d FROM (SELECT 1 FROM %s LIMIT %d) AS t`, smallTableRows, table, smallTableRows+1)
 	var args []any

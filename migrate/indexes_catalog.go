@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/sqlrows"
 )
 
+// This file finds out which indexes must be built or dropped. It reads the wanted indexes from the
+// migration files, and the dialect's database.sql compares them with the system catalog.
+
 // indexStep describes one step toward building a missing index: a statement that creates the index, or
 // that drops an invalid index left by an interrupted build.
 type indexStep struct {
@@ -22,6 +25,8 @@ type indexStep struct {
 	table, statement string
 }
 
+// missingIndexes returns the steps that build the missing indexes. It includes the indexes for
+// throttling if the database has opted in.
 func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing []indexStep, err error) {
 	if err := d.Validate(); err != nil {
 		return nil, err
@@ -45,9 +50,11 @@ func missingIndexes(ctx context.Context, db session, d dialect.Dialect) (missing
 	return missing, err
 }
 
-// pendingStatements returns the statements that have yet to run.
+// pendingStatements returns the statements that have yet to run. On a MySQL cluster, it is called after
+// the lock is taken, to skip a statement that another node has run in the meantime.
 type pendingStatements func(context.Context, session, dialect.Dialect) ([]string, error)
 
+// buildStatements is the [pendingStatements] of a build.
 func buildStatements(ctx context.Context, s session, d dialect.Dialect) (statements []string, err error) {
 	missing, err := missingIndexes(ctx, s, d)
 	for _, m := range missing {
@@ -56,6 +63,7 @@ func buildStatements(ctx context.Context, s session, d dialect.Dialect) (stateme
 	return statements, err
 }
 
+// dropStatements returns the statements that drop the existing indexes of the migrations after version.
 func dropStatements(ctx context.Context, db session, d dialect.Dialect, version int64) (statements []string, err error) {
 	indexes := indexRows(d, indexFiles[costIndexVersion])
 	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {

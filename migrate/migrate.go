@@ -177,6 +177,7 @@ func Print(d dialect.Dialect) (string, error) {
 
 var errNoDatabase = errors.New("migrate: the database is nil; pass an open *sql.DB")
 
+// newProvider returns the goose provider that runs the dialect's migrations, with the configured table names.
 func newProvider(db *sql.DB, d dialect.Dialect) (*goose.Provider, error) {
 	if db == nil {
 		return nil, errNoDatabase
@@ -239,6 +240,7 @@ func gooseTable(d dialect.Dialect, suffix string) string {
 	return names.Version + suffix
 }
 
+// wrapError adds the name of the failed step to err, and a remedy if one is known. It returns nil for nil.
 func wrapError(step string, err error) error {
 	if err == nil {
 		return nil

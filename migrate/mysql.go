@@ -128,6 +128,7 @@ func ensureHistory(ctx context.Context, db *sql.DB, d dialect.Dialect) (err erro
 	}
 	defer func() { _ = conn.Close() }()
 
+	// A complete history needs no lock.
 	if _, err := history.GetLatestVersion(ctx, conn); err == nil {
 		return nil
 	}
@@ -169,7 +170,7 @@ func withMySQLRemedy(err error) error {
 	return err
 }
 
-// locateMySQL implements locate for MySQL and MariaDB.
+// locateMySQL implements locateTable for MySQL and MariaDB.
 func locateMySQL(ctx context.Context, db session, schema, name string) (table string, exists bool, err error) {
 	err = db.QueryRowContext(ctx, "SELECT CONCAT('`', table_schema, '`.`', table_name, '`') FROM information_schema.tables "+
 		`WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ?`, schema, name).Scan(&table)

@@ -81,6 +81,7 @@ func (l *sessionLock) SessionLock(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
+// SessionUnlock releases the named lock and, if there is one, the [clusterLock].
 func (l *sessionLock) SessionUnlock(ctx context.Context, conn *sql.Conn) error {
 	_, err := conn.ExecContext(ctx, `DO RELEASE_LOCK(`+lockName+`)`, l.Schema, l.Version)
 	if l.cluster != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
-// optionalMigrations are the migrations that create the tables for operator controls. Services run without
-// those tables.
+// optionalMigrations are the migrations that create the tables of optional features, such as operator
+// controls. Services run without those tables.
 var optionalMigrations = []string{
 	"00003_operator_control.sql",
 	"00004_recurring_definitions.sql",

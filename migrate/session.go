@@ -59,7 +59,7 @@ func restoreSession(ctx context.Context, conn *sql.Conn, statements ...string) e
 
 	for _, statement := range statements {
 		if _, err := conn.ExecContext(ctx, statement); err != nil {
-			_ = conn.Raw(func(any) error { return driver.ErrBadConn })
+			_ = conn.Raw(func(any) error { return driver.ErrBadConn }) // makes database/sql close the connection
 			return err
 		}
 	}

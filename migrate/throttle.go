@@ -96,6 +96,7 @@ func throttleEnabled(ctx context.Context, s session, d dialect.Dialect) (bool, e
 	return exists, err
 }
 
+// createThrottleTables runs the CREATE TABLE statements of script, unless the tables exist.
 func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, script string) error {
 	rates, exists, err := locateTable(ctx, s, d, d.Names().Stored+"_rates")
 	if err != nil {
@@ -124,6 +125,7 @@ func createThrottleTables(ctx context.Context, s session, d dialect.Dialect, scr
 	return nil
 }
 
+// dropThrottleTables drops the tables of [Throttle], if the database has opted in.
 func dropThrottleTables(ctx context.Context, s session, d dialect.Dialect) error {
 	enabled, err := throttleEnabled(ctx, s, d)
 	if err != nil {
