@@ -94,7 +94,8 @@ func (b *box) changeByID(ctx context.Context, seq int64, done string,
 		why = tooLateReason(inbox.Finding{State: result.State}.StateName())
 	}
 
-	// The state allows the change, but the store has rejected it.
+	// The state alone is not the reason. Either the store has rejected the change, or the message is a
+	// retrying outbox message, which is not cancelable.
 	if why == "" {
 		why = "a forwarder has claimed it before, so it may have reached the broker"
 		if b.name == "inbox" {

@@ -175,7 +175,7 @@ func (c *console) listMayBeCut(ctx context.Context, b *box, t tab, f filter) (bo
 		return false, nil
 	}
 
-	// The sampler returns its last counts even with an error.
+	// If its query fails, the sampler returns its last counts together with the error.
 	known, err := c.sampler.current(ctx, c.pace.tabCounts)
 	reachedLimit := slices.ContainsFunc(known.counts, func(s messageCounts) bool {
 		return s.Cut && c.countsBelongTo(s, b, f.Consumer)

@@ -125,7 +125,8 @@ func (s *sampler) currentFailures(ctx context.Context, maxAge time.Duration) (fa
 }
 
 // refresh reads the counts unless the cached ones are younger than maxAge, and then schedules the next
-// background sample. After an error, it returns the last sample together with that error.
+// background sample. If the read fails, it returns the last sample together with the error. If ctx ends
+// during the wait for another read, the sample is empty.
 func (s *sampler) refresh(ctx context.Context, maxAge time.Duration) (sample, error) {
 	select {
 	case s.readingCounts <- struct{}{}:

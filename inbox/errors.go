@@ -56,7 +56,7 @@ func Transient(err error) bool {
 
 	// A part of the error's tree comes from the application. The error is transient only if a match lies
 	// outside that part.
-	switch e := err.(type) { //nolint:errorlint // searches the tree outside counted errors
+	switch e := err.(type) { //nolint:errorlint // searches the tree outside the application's errors
 	case applicationError:
 		return false
 	case interface{ Unwrap() error }:
