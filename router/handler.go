@@ -65,27 +65,41 @@ type handler struct {
 // reserves the consumer name and builds the middlewares.
 func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
+	p := &h.plan
+
 	spec.delivers = h.servedConsumer()
 	spec.adaptRequeuer()
 	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
-	h.plan.byKey = h.plan.transport.Records || h.keyOrders.Load() == 1 // several subscriptions to a queue compete for its messages
+
+	// Several subscriptions to a queue compete for its messages, so only a single one keeps a key's order.
+	p.byKey = p.transport.Records || h.keyOrders.Load() == 1
 
 	if spec.throttled != "" {
-		if h.plan.formerName, err = h.throttledFormerName(ctx); err != nil && r.isClosing() {
-			return errClosedMeanwhile
-		} else if err != nil {
+		p.formerName, err = h.throttledFormerName(ctx)
+		if err != nil {
+			if r.isClosing() {
+				return errClosedMeanwhile
+			}
 			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttled, err)
 		}
 	}
 
+	// The subscriber's goroutines may read the plan from here on.
 	h.resolved.Store(true)
-	p := &h.plan
+
 	if p.inbox && p.formerName != "" && r.store.names != nil {
-		h.former = &formerName{router: r, consumer: p.consumer, former: p.formerName, throttled: spec.throttled != ""}
+		h.former = &formerName{
+			router:    r,
+			consumer:  p.consumer,
+			former:    p.formerName,
+			throttled: spec.throttled != "",
+		}
 	}
 
-	if err := errors.Join(append(p.validate(r.cfg), r.claim(h))...); err != nil {
+	problems := p.validate(r.cfg)
+	problems = append(problems, r.claim(h))
+	if err := errors.Join(problems...); err != nil {
 		return err
 	}
 
@@ -98,20 +112,25 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		n.line.Log(h.startupLogger(), n.fields)
 	}
 
-	if len(spec.subscribers) > 0 { // otherwise start runs late, and r.starting belongs to another handler
+	// r.starting is this handler's publisher only while the handler subscribes. If the subscriber is
+	// unknown, start runs at the first message instead, and r.starting belongs to another handler.
+	subscriberKnown := len(spec.subscribers) > 0
+	if subscriberKnown {
 		h.warnOfUnusedDecorator(*r.starting.Load())
 	}
-
 	h.warnOfOutputMiddlewares()
-	if h.stages, err = h.buildStages(); err != nil {
+
+	h.stages, err = h.buildStages()
+	if err != nil {
 		return err
 	}
-
-	if len(spec.subscribers) > 0 {
+	if subscriberKnown {
 		h.guardOutput(r.starting.Load())
 	}
 
-	if err := errors.Join(h.warnOfUnprefixedRows(ctx), h.lateRejections()); err != nil {
+	// The check for unprefixed rows can log a warning, so the rejected warnings are collected after it.
+	checkErr := h.warnOfUnprefixedRows(ctx)
+	if err := errors.Join(checkErr, h.lateRejections()); err != nil {
 		return err
 	}
 
@@ -123,39 +142,52 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 // seen to deliver messages concurrently.
 func (h *handler) retryPolicy(msg *message.Message) middleware.RetryPolicy {
 	p := &h.plan
-	policy := h.plan.brokerPolicy
+	policy := p.brokerPolicy
+
 	key, stored := h.storedKey(msg)
-	if stored {
+	switch {
+	case stored:
 		policy = p.storedPolicy
 		if p.acceptedBackoff != nil && inboxstore.WasAccepted(msg.Context(), key) {
 			policy.Pauses = p.acceptedBackoff
 		}
-	} else if p.spec.cfg.OrderingKey != nil && p.receivesStored {
-		var ok bool
-		if policy.OrderingKey, ok = h.keyOf(msg, p.spec.topic, p.spec.cfg.OrderingKey); ok {
-			h.warnOfChangedKey(msg, policy.OrderingKey)
-		} else {
-			policy.OrderingKey = p.fallbackKey(msg)
+
+	case p.spec.cfg.OrderingKey != nil && p.receivesStored:
+		policy.OrderingKey = h.orderingKeyOrFallback(msg)
+		if p.storesKeyed && policy.OrderingKey != "" {
+			policy.Aside = true
 		}
 
-		policy.Aside = policy.Aside || (p.storesKeyed && policy.OrderingKey != "")
-	}
-
-	if !stored && p.usesRecordKeys() {
+	case p.usesRecordKeys():
 		hold := &delivery.In(msg.Context()).Hold
 		policy.OrderingKey = hold.RecordKeys.Record
-		if hold.Unacked {
+		if hold.Unacked { // the message must not move to the retry queue
 			policy.Aside = false
 			policy.Crowded = nil
 		}
 	}
 
+	// A held message moves to the retry queue once the subscriber delivers concurrently.
 	if p.onBackoff == failHoldUntilConcurrent {
-		policy.Crowded, policy.Aside = h.concurrent, policy.Aside || isClosed(h.concurrent)
+		policy.Crowded = h.concurrent
+		policy.Aside = policy.Aside || isClosed(h.concurrent)
 	}
 
 	policy.Ending = h.ending
 	return policy
+}
+
+// orderingKeyOrFallback returns the key that SubscriberConfig.OrderingKey gives a broker's message, or a
+// replacement if that function panics.
+func (h *handler) orderingKeyOrFallback(msg *message.Message) string {
+	p := &h.plan
+	key, ok := h.keyOf(msg, p.spec.topic, p.spec.cfg.OrderingKey)
+	if !ok {
+		return p.fallbackKey(msg)
+	}
+
+	h.warnOfChangedKey(msg, key)
+	return key
 }
 
 // storedKey returns the inbox key of a message that was delivered from the inbox tables. ok is
@@ -172,8 +204,13 @@ func (h *handler) storedKey(msg *message.Message) (key inbox.Key, ok bool) {
 func (h *handler) join(ctx context.Context) (uow.Joined, bool) {
 	p := &h.plan
 	with, found := h.subscriberTx.Join(ctx)
-	if found || p.spec.cfg.Joiner == nil || delivery.RouteIn(ctx).FromInbox {
-		return with, found
+	if found {
+		return with, true
+	}
+
+	// A message from the inbox has not passed through the subscriber, so it has no transaction to join.
+	if p.spec.cfg.Joiner == nil || delivery.RouteIn(ctx).FromInbox {
+		return with, false
 	}
 
 	h.logUnjoined.Do(func() {

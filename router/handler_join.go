@@ -22,23 +22,30 @@ import (
 // later. The rest of its plan must then be the same as with a Joiner.
 func (h *handler) mayJoin() bool {
 	p := &h.plan
-	return p.spec.cfg.Joiner != nil || (p.inbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0)
-}
-
-// onSubscriberTx implements [pipeline.SubscriberTx.OnUse]. Only a shared pool proves that the inbox is in
-// the subscriber's database.
-func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
-	r := h.router
-	samePool, _ := introspect.BelongsTo(tx, backend.Of(r.cfg.UnitOfWork).StandardPool()) // inspectDependencies logs the error
-
-	join = h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool && !logJoinerMissing.Rejected(h.logger)
-	if join {
-		h.logJoining.Do(func() { logJoinerMissing.Log(h.logger, h.fields()) })
+	if p.spec.cfg.Joiner != nil {
 		return true
 	}
 
-	h.halt(pipeline.ErrNeedsJoiner)
-	return false
+	return p.inbox && p.mode == execTransactional && p.transport.Serial && h.concurrencyLimit() == 0
+}
+
+// onSubscriberTx runs after a handler was interrupted for using its subscriber's transaction without joining it.
+// It reports whether the handler joins from now on, and otherwise stops the handler. It implements
+// [pipeline.SubscriberTx.OnUse].
+func (h *handler) onSubscriberTx(tx *sql.Tx) (join bool) {
+	// Only a shared pool proves that the inbox is in the subscriber's database. If that cannot be
+	// read, inspectDependencies has logged the error at startup.
+	pool := backend.Of(h.router.cfg.UnitOfWork).StandardPool()
+	samePool, _ := introspect.BelongsTo(tx, pool)
+
+	canJoin := h.plan.spec.cfg.Joiner == nil && h.mayJoin() && samePool
+	if !canJoin || logJoinerMissing.Rejected(h.logger) {
+		h.halt(pipeline.ErrNeedsJoiner)
+		return false
+	}
+
+	h.logJoining.Do(func() { logJoinerMissing.Log(h.logger, h.fields()) })
+	return true
 }
 
 // halt stops a handler that needs a Joiner.
@@ -59,11 +66,19 @@ func (h *handler) stopWith(cause error) {
 func (p *plan) commitsSeparately() bool { return p.inbox && p.spec.cfg.Joiner == nil }
 
 // checkWrappedSQL reports a wrapper around watermill-sql that the router could not recognize at startup.
+// Under Config.Strict, it stops the handler.
 func (s *subscription) checkWrappedSQL(msg *message.Message) {
-	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() || introspect.SQLTxKey(msg.Context(), s.ctx) == nil {
+	if !s.plan.transport.MayWrapSQL || !s.plan.commitsSeparately() {
 		return
 	}
-	if delivery.In(msg.Context()) != delivery.In(s.ctx) { // an in-process broker has passed on another handler's context
+
+	hasSQLTx := introspect.SQLTxKey(msg.Context(), s.ctx) != nil
+	if !hasSQLTx {
+		return
+	}
+
+	// An in-process broker can pass on another handler's context, with that handler's transaction.
+	if delivery.In(msg.Context()) != delivery.In(s.ctx) {
 		return
 	}
 
@@ -102,13 +117,21 @@ func (h *handler) onMissingSubscriberTx(ctx context.Context) {
 // chooseIsolation returns the level of the transactions that the router begins for the handler.
 func (p *plan) chooseIsolation(work *uow.UnitOfWork) sql.IsolationLevel {
 	cfg := p.spec.cfg
-	subscribers := p.transport.Isolation
-	switch {
-	case cfg.Isolation != sql.LevelDefault, cfg.Joiner == nil, subscribers <= max(work.Isolation(), sql.LevelReadCommitted):
+	if cfg.Isolation != sql.LevelDefault || cfg.Joiner == nil {
 		return cfg.Isolation
-	case work.Dialect().Stepwise():
-		return sql.LevelSerializable // see [pipeline.Problems.Isolation]
 	}
 
-	return subscribers
+	// With a Joiner, the broker's messages run at the subscriber's level. Stored messages run in the
+	// router's transactions, which must not be weaker.
+	subscriberLevel := p.transport.Isolation
+	if subscriberLevel <= max(work.Isolation(), sql.LevelReadCommitted) {
+		return sql.LevelDefault
+	}
+
+	// The library does not support Repeatable Read on MySQL; see [pipeline.Problems.Isolation].
+	if work.Dialect().Stepwise() {
+		return sql.LevelSerializable
+	}
+
+	return subscriberLevel
 }

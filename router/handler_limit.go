@@ -33,8 +33,13 @@ const defaultWorkers = 8
 // if only their own limits apply.
 func (h *handler) concurrencyLimit() int {
 	p := &h.plan
-	switch setting := p.spec.inFlight; {
-	case !p.receivesStored, h.router.cfg.Accepted.Workers != 0:
+	setting := p.spec.inFlight
+	chosenByApplication := !setting.isDefault || p.spec.cfg.Transport.InFlight > 0
+
+	switch {
+	case !p.receivesStored:
+		return 0
+	case h.router.cfg.Accepted.Workers != 0: // stored messages have a separate limit
 		return 0
 	case p.spec.cfg.Joiner != nil:
 		// A message from the broker would wait in its subscriber's transaction, whose connection and
@@ -42,7 +47,7 @@ func (h *handler) concurrencyLimit() int {
 		return 0
 	case setting.parallel > 0:
 		return max(setting.parallel, p.transport.InFlight)
-	case p.transport.DeclaresInFlight && (!setting.isDefault || p.spec.cfg.Transport.InFlight > 0):
+	case p.transport.DeclaresInFlight && chosenByApplication:
 		return p.transport.InFlight
 	}
 
@@ -57,9 +62,10 @@ func (h *handler) concurrencyLimit() int {
 type limiter struct {
 	limit int
 
-	mu              sync.Mutex
-	running, stored int // stored counts the running messages from the inbox
-	waiting         []*slotRequest
+	mu      sync.Mutex
+	running int            // the occupied slots
+	stored  int            // the slots that messages from the inbox occupy
+	waiting []*slotRequest // oldest first
 }
 
 type slotRequest struct {
@@ -101,7 +107,7 @@ func (l *limiter) acquire(ctx context.Context, stored bool) error {
 		return nil
 	}
 
-	r := &slotRequest{stored, make(chan struct{})}
+	r := &slotRequest{stored: stored, granted: make(chan struct{})}
 	l.waiting = append(l.waiting, r)
 	l.mu.Unlock()
 
@@ -134,7 +140,8 @@ func (l *limiter) release(stored bool) {
 // take occupies a slot if one is free. Messages from the broker do not limit each other, because each
 // subscription of Parallel can deliver several partitions. The caller holds l.mu.
 func (l *limiter) take(stored bool) bool {
-	if l.running >= l.limit && (stored || l.stored > 0) {
+	onlyFromBroker := !stored && l.stored == 0
+	if l.running >= l.limit && !onlyFromBroker {
 		return false
 	}
 	l.count(stored, 1)

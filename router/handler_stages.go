@@ -29,22 +29,32 @@ var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware
 // messages. A crash between the commit and their publication would lose those messages.
 var ErrOutputWithoutOutbox = middleware.ErrOutputWithoutOutbox
 
-// buildStages returns the middlewares that the handler's settings require. Package pipeline defines
-// their order.
+// buildStages returns the middlewares that the handler's settings require. A stage that stays nil is
+// omitted. Package pipeline defines their order.
 func (h *handler) buildStages() (s pipeline.Stages, err error) {
-	p, router, identity := &h.plan, &h.router.cfg, h.inboxConfig()
+	p := &h.plan
+	cfg := &h.router.cfg
+	inboxConfig := h.inboxConfig()
+
 	s = pipeline.Stages{
 		Application: pipeline.Application{
-			None: !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name), Probe: p.spec.cfg.ProbeMiddlewares,
+			None:  !introspect.HasMiddlewares(embeddedRouter(h.router), p.spec.name),
+			Probe: p.spec.cfg.ProbeMiddlewares,
 		},
-		Requeue: p.transport.Requeue, CustomID: p.spec.cfg.MessageID != nil, Redelivered: p.spec.cfg.Redelivered,
-		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackDiscards()), // the backoff continues at the next delivery
-		Telemetry:   middleware.Telemetry(identity),
+		Requeue:     p.transport.Requeue,
+		CustomID:    p.spec.cfg.MessageID != nil,
+		Redelivered: p.spec.cfg.Redelivered,
+		// A backoff continues at the next delivery, so a nack must not remove the message from its queue.
+		RequeueAll:  p.transport.Discards || (p.backsOff() && p.nackDiscards()),
+		Telemetry:   middleware.Telemetry(inboxConfig),
 		Interrupted: middleware.Interrupted,
 		Retry: middleware.Retry(middleware.RetryConfig{
-			Tries: p.retry.Tries, Interval: p.retry.Interval, MaxInterval: p.retry.MaxInterval, Permanent: p.retry.Permanent,
+			Tries:             p.retry.Tries,
+			Interval:          p.retry.Interval,
+			MaxInterval:       p.retry.MaxInterval,
+			Permanent:         p.retry.Permanent,
 			LongPausesOutside: p.backsOff() && p.onFailure != failTopic,
-		}, identity),
+		}, inboxConfig),
 		ShortErrors:      middleware.ShortErrors,
 		Recover:          middleware.Recover,
 		RejectUnreadable: h.rejectUnreadable,
@@ -64,37 +74,45 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 	if s.Redelivered == nil {
 		s.Redelivered = p.transport.Redelivered
 	}
+
+	// These stages apply if the subscriber, such as watermill-sql, can have a transaction of its own.
 	if h.mayJoin() {
 		s.Abandoned = middleware.Abandoned
 	}
-
-	h.subscriberTx.Joiner, h.subscriberTx.OnUse, h.subscriberTx.OnMissing = p.spec.cfg.Joiner, h.onSubscriberTx, h.onMissingSubscriberTx
+	h.subscriberTx.Joiner = p.spec.cfg.Joiner
+	h.subscriberTx.OnUse = h.onSubscriberTx
+	h.subscriberTx.OnMissing = h.onMissingSubscriberTx
 	if p.inbox && !p.transport.PlainContext {
 		s.SubscriberTx = &h.subscriberTx
 	}
 
+	// Only an inbox can count and store failures.
 	if p.inbox {
-		s.Attempts = newAttempts(router.Inbox, h.attemptsConfig(), s.Application)
+		s.Attempts = newAttempts(cfg.Inbox, h.attemptsConfig(), s.Application)
 		s.SkipStored = s.Attempts.SkipStored
 		if s.CustomID {
 			s.AmbiguousID = s.Attempts.ReportAmbiguousID
 		}
 	}
-
 	h.warnOfSkippedDeadHook()
+
 	if p.inbox && h.decode.Load() != nil {
 		s.MarkUnreadable = markUnreadable
 	}
+
 	if h.former != nil {
-		s.FormerName = middleware.SeenFormerly(h.former, identity, func(*message.Message) bool { return true }, h.router.closing)
+		everyMessage := func(*message.Message) bool { return true }
+		s.FormerName = middleware.SeenFormerly(h.former, inboxConfig, everyMessage, h.router.closing)
 	}
 
 	s.Strict = h.strictChecks()
+
 	if p.mode != execBatch { // middleware.Batch contains these stages
 		h.addTransaction(&s)
 	}
+
 	if p.onFailure == failTopic {
-		s.DeadLetter, err = middleware.DeadLetter(router.DeadLetter.Publisher, router.DeadLetter.Topic, identity)
+		s.DeadLetter, err = middleware.DeadLetter(cfg.DeadLetter.Publisher, cfg.DeadLetter.Topic, inboxConfig)
 	}
 
 	return s, err
@@ -127,13 +145,21 @@ func (h *handler) withInner(fn message.HandlerFunc) message.HandlerFunc {
 	return pipeline.Wrap(fn, h.stages.Inner())
 }
 
+// addTransaction adds the stages of the handler's transaction or lease, including the inbox and the outbox.
 func (h *handler) addTransaction(s *pipeline.Stages) {
-	p, router, identity, transaction := &h.plan, &h.router.cfg, h.inboxConfig(), h.unitOfWorkConfig()
+	p := &h.plan
+	cfg := &h.router.cfg
+	inboxConfig := h.inboxConfig()
+	workConfig := h.unitOfWorkConfig()
 	store, outbox := h.stores()
+
 	if p.inbox {
-		s.Seen = middleware.Seen(store, identity, s.Redelivered)
+		s.Seen = middleware.Seen(store, inboxConfig, s.Redelivered)
 	}
-	if p.inbox && !p.outbox && !router.AcceptOutputLoss {
+
+	// Without an outbox, a crash after the commit would lose the returned messages, because the inbox
+	// skips the redelivery.
+	if p.inbox && !p.outbox && !cfg.AcceptOutputLoss {
 		s.RefuseOutput = middleware.RefuseOutput
 	}
 
@@ -144,29 +170,36 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 
 	if p.mode == execLeased {
 		lease := cmp.Or(p.spec.cfg.Lease, middleware.DefaultLease)
-		s.Transaction = middleware.Leased(router.UnitOfWork, store, middleware.LeasedConfig{
-			Lease: func(*message.Message) time.Duration { return lease }, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
+		s.Transaction = middleware.Leased(cfg.UnitOfWork, store, middleware.LeasedConfig{
+			Lease:      func(*message.Message) time.Duration { return lease },
+			Inbox:      inboxConfig,
+			UnitOfWork: workConfig,
+			Outbox:     outbox,
 		})
 		return
 	}
 
-	s.Transaction = middleware.UnitOfWork(router.UnitOfWork, transaction)
+	s.Transaction = middleware.UnitOfWork(cfg.UnitOfWork, workConfig)
 
 	// With Watermill's requestreply, these fields roll back the writes of a command handler that
 	// replies with an error. The reply can use the outbox store even with EnableOutbox off.
-	s.Work = router.UnitOfWork
-	s.Replies = router.Outbox
+	s.Work = cfg.UnitOfWork
+	s.Replies = cfg.Outbox
 
 	if p.inbox {
-		s.Inbox = middleware.Inbox(store, identity)
+		s.Inbox = middleware.Inbox(store, inboxConfig)
 	}
 	if p.outbox {
 		s.Outbox = middleware.Outbox(outbox)
 	}
 
 	if p.mode == execShared {
-		s.Shared = middleware.Shared(router.UnitOfWork, store, middleware.SharedConfig{
-			MaxMessages: p.batchSize, Order: position, Inbox: identity, UnitOfWork: transaction, Outbox: outbox,
+		s.Shared = middleware.Shared(cfg.UnitOfWork, store, middleware.SharedConfig{
+			MaxMessages: p.batchSize,
+			Order:       position,
+			Inbox:       inboxConfig,
+			UnitOfWork:  workConfig,
+			Outbox:      outbox,
 		})
 	}
 }
@@ -175,10 +208,17 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 // returned handler collects the messages of concurrent calls into batches for fn.
 func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	store, outbox := h.stores()
-	return middleware.Batch(h.router.cfg.UnitOfWork, store, middleware.BatchConfig{
-		MaxMessages: h.plan.batchSize, Wait: h.plan.spec.batch.Wait,
-		Order: position, Inbox: h.inboxConfig(), UnitOfWork: h.unitOfWorkConfig(), Outbox: outbox,
-	}, func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
+	cfg := middleware.BatchConfig{
+		MaxMessages: h.plan.batchSize,
+		Wait:        h.plan.spec.batch.Wait,
+		Order:       position,
+		Inbox:       h.inboxConfig(),
+		UnitOfWork:  h.unitOfWorkConfig(),
+		Outbox:      outbox,
+	}
+
+	// The stages run before a message joins its batch, so the checks directly around the handler are here.
+	checked := func(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 		if err := h.stages.Pause.Check(ctx, messages[0]); err != nil {
 			return nil, pipeline.Excuse(err)
 		}
@@ -188,12 +228,18 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 		}
 
 		produced, err := fn(ctx, messages)
+
+		// fn may have used the subscriber's transaction of any message. That error replaces fn's own.
 		for _, msg := range messages {
-			err = cmp.Or(h.subscriberTx.Check(msg.Context()), err)
+			if txErr := h.subscriberTx.Check(msg.Context()); txErr != nil {
+				err = txErr
+			}
 		}
 
 		return produced, err
-	})
+	}
+
+	return middleware.Batch(h.router.cfg.UnitOfWork, store, cfg, checked)
 }
 
 func position(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }
@@ -221,12 +267,17 @@ func (h *handler) inboxConfig() middleware.InboxConfig {
 }
 
 func (h *handler) unitOfWorkConfig() middleware.UnitOfWorkConfig {
-	cfg := middleware.UnitOfWorkConfig{Closing: h.router.closing, Logger: h.logger, Consumer: h.consumer}
-	cfg.SpareConnections = h.router.cfg.SpareConnections
-	cfg.Isolation = h.plan.isolation
+	cfg := middleware.UnitOfWorkConfig{
+		Closing:          h.router.closing,
+		Logger:           h.logger,
+		Consumer:         h.consumer,
+		SpareConnections: h.router.cfg.SpareConnections,
+		Isolation:        h.plan.isolation,
+	}
 	if h.mayJoin() {
 		cfg.Joiner = h.join
 	}
+
 	return cfg
 }
 
@@ -246,7 +297,11 @@ func (h *handler) Isolation() sql.IsolationLevel { return h.plan.isolation }
 
 // attemptsConfig returns the settings of the handler's Attempts middleware.
 func (h *handler) attemptsConfig() middleware.AttemptsConfig {
-	cfg := middleware.AttemptsConfig{InboxConfig: h.inboxConfig(), Retry: h.retryPolicy, OnDead: middleware.DeadHook(h.DeadHook())}
+	cfg := middleware.AttemptsConfig{
+		InboxConfig: h.inboxConfig(),
+		Retry:       h.retryPolicy,
+		OnDead:      middleware.DeadHook(h.DeadHook()),
+	}
 	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
 		// The broker would discard a nacked message. Its policy has no backoff, so Crowded applies
 		// only after a failure of the hook, and moves the message to the retry queue.
@@ -290,9 +345,13 @@ func (h *handler) warnOfSkippedDeadHook() {
 func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
 	cfg, found, err := introspect.DelayConfig[delay.PublisherConfig](publisher)
 	if err != nil {
-		cfg.DefaultDelayGenerator = func(delay.DefaultDelayGeneratorParams) (delay.Delay, error) { return delay.Delay{}, err }
+		cfg.DefaultDelayGenerator = func(delay.DefaultDelayGeneratorParams) (delay.Delay, error) {
+			return delay.Delay{}, err
+		}
+		return cfg, true
 	}
-	return cfg, found || err != nil
+
+	return cfg, found
 }
 
 // warnOfUnreadableDelay logs a warning if the default delay of the handler's publisher is unreadable.
@@ -310,33 +369,38 @@ func (h *handler) warnOfUnreadableDelay() {
 func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
 	for _, layer := range unwrap.Layers(publisher) {
 		cfg, ok := delayConfig(layer)
-		if !ok || cfg.DefaultDelayGenerator == nil {
-			continue
-		}
-
-		return func(next message.HandlerFunc) message.HandlerFunc {
-			return func(msg *message.Message) ([]*message.Message, error) {
-				topic := message.PublishTopicFromCtx(msg.Context())
-				produced, err := next(msg)
-				if err != nil {
-					return produced, err
-				}
-
-				for _, out := range produced {
-					if out == nil { // the outbox reports it
-						continue
-					}
-					if err := output.SetDelay(cfg, topic, out); err != nil {
-						return nil, fmt.Errorf("router: generate the delay of message %q: %w", out.UUID, err)
-					}
-				}
-
-				return produced, nil
-			}
+		if ok && cfg.DefaultDelayGenerator != nil {
+			return applyDefaultDelay(cfg)
 		}
 	}
 
 	return nil
+}
+
+// applyDefaultDelay returns a middleware that sets the delays of the returned messages, as a publisher
+// with cfg would.
+func applyDefaultDelay(cfg delay.PublisherConfig) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			topic := message.PublishTopicFromCtx(msg.Context())
+
+			produced, err := next(msg)
+			if err != nil {
+				return produced, err
+			}
+
+			for _, out := range produced {
+				if out == nil { // the outbox reports it
+					continue
+				}
+				if err := output.SetDelay(cfg, topic, out); err != nil {
+					return nil, fmt.Errorf("router: generate the delay of message %q: %w", out.UUID, err)
+				}
+			}
+
+			return produced, nil
+		}
+	}
 }
 
 // leadingDelays returns the number of publishers from delay.NewPublisher at the start of layers.
@@ -379,7 +443,9 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 			}
 		}
 
-		return nil, delivery.UnreadableError{Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy)}
+		return nil, delivery.UnreadableError{
+			Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy),
+		}
 	}
 }
 
@@ -395,14 +461,19 @@ func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
+// noteUnreadable adds the metadataUnread key to the delivery's snapshot, which is what the inbox stores.
+// It is separate from markUnreadable, whose frame is on the stack while the handler runs.
 func noteUnreadable(ctx context.Context) {
-	if unread := delivery.UnreadableIn(ctx); unread != nil {
-		original := &delivery.In(ctx).Original
-		metadata := message.Metadata{}
-		maps.Copy(metadata, original.Metadata)
-		metadata[metadataUnread] = cmp.Or(unread.Original, "unknown")
-		original.Metadata = metadata
+	unread := delivery.UnreadableIn(ctx)
+	if unread == nil {
+		return
 	}
+
+	original := &delivery.In(ctx).Original
+	metadata := message.Metadata{}
+	maps.Copy(metadata, original.Metadata)
+	metadata[metadataUnread] = cmp.Or(unread.Original, "unknown") // decodeAgain ignores an empty value
+	original.Metadata = metadata
 }
 
 // decodeAgain runs the subscriber's current marshaler on a replayed message that could not be

@@ -8,17 +8,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
-// registerThrottled implements [throttled.Register].
+// registerThrottled is called by a subscriber of package throttle while it subscribes. It marks the
+// handler as throttled, and sets the defaults of such a handler. It implements [throttled.Register].
 func (s *subscription) registerThrottled(consumer string) (throttled.Router, bool) {
 	if s.request.done.Load() {
 		return throttled.Router{}, false
 	}
 
 	spec := &s.request.spec
-	cfg := &s.router.cfg
 	spec.throttled = consumer
 	spec.cfg.Consumer = cmp.Or(spec.cfg.Consumer, consumer)
-	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1)
+	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1) // immediate retries would exceed the rate
+
+	cfg := &s.router.cfg
 	accepted := cfg.Accepted
 	accepted.Logger = spec.cfg.policy(s.router.policy).Attach(accepted.Logger)
 

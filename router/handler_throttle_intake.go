@@ -18,5 +18,6 @@ func (h *handler) Service() string { return h.router.cfg.Service }
 // KeepsOrder implements [throttled.Handler].
 func (h *handler) KeepsOrder() bool {
 	p := &h.plan
-	return p.ordering == transport.Ordered || p.spec.cfg.OrderingKey != nil || (p.byKey && p.spec.cfg.Ordered != Off)
+	subscriberOrdersKeys := p.byKey && p.spec.cfg.Ordered != Off
+	return p.ordering == transport.Ordered || p.spec.cfg.OrderingKey != nil || subscriberOrdersKeys
 }

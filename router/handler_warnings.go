@@ -39,25 +39,34 @@ func (h *handler) reportRisk(line logline.Risk, msg *message.Message) error {
 	return line.Err(h.logger, h.fields())
 }
 
-// reportSwallowed runs directly outside the application's middlewares, and reports those that ack a
-// broker's failed message. A stored message becomes dead in that case, unless it has only waited. A nacked message is
-// retried.
+// reportSwallowed runs directly outside the application's middlewares, and reports those that drop the
+// error of a failed message, so that the message is acked without being processed.
 func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
+		// A middleware can replace the message's context.
 		ctx := msg.Context()
 		d := delivery.In(ctx)
+
 		produced, err := next(msg)
-		switch outcome, cause := d.Outcome(); {
-		case outcome != delivery.Failed:
-		case err != nil:
+
+		outcome, cause := d.Outcome()
+		if outcome != delivery.Failed {
+			return produced, err
+		}
+
+		if err != nil { // the failure was not swallowed
 			h.warnOfOvertaking()
-		case d.Stored == nil || hasOnlyWaited(d.Stored):
+			return produced, err
+		}
+
+		// A stored message is not lost, because it becomes dead, unless it has only waited.
+		if d.Stored == nil || hasOnlyWaited(d.Stored) {
 			if err := h.checkSwallowed(ctx, msg, cause); err != nil {
 				return nil, err
 			}
 		}
 
-		return produced, err
+		return produced, nil
 	}
 }
 
@@ -68,10 +77,18 @@ func hasOnlyWaited(s *delivery.Stored) bool {
 
 // checkSwallowed reports that a middleware has dropped cause. It returns an error if Config.Strict rejects that.
 func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, cause error) error {
+	// A nacked or paused message is delivered again.
 	if isClosed(msg.Nacked()) || errors.Is(cause, delivery.ErrPaused) {
 		return nil
 	}
-	if msg.Metadata[wm.ReasonForPoisonedKey] != "" || h.subscriberTx.Check(ctx) != nil { // the message is poisoned or redelivered
+
+	// Watermill's poison queue middleware has published the message.
+	if msg.Metadata[wm.ReasonForPoisonedKey] != "" {
+		return nil
+	}
+
+	// The handler has used its subscriber's transaction without joining it, so the message is redelivered.
+	if h.subscriberTx.Check(ctx) != nil {
 		return nil
 	}
 
@@ -91,31 +108,42 @@ func (h *handler) warnOfOvertaking() {
 // startsOvertaking reports whether a default lets later messages overtake a failed message, although
 // the subscriber delivers one message at a time.
 func (p *plan) startsOvertaking() bool {
-	return p.onFailure == failStore && p.transport.InFlight == 1 && !p.byKey && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
+	oneAtATime := p.transport.InFlight == 1 && !p.byKey
+	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
+	return p.onFailure == failStore && oneAtATime && usesDefaults
 }
 
 // unusedDecorator returns a publisher decorator that wraps the handler's publisher, but not
 // the publisher to which the outbox forwards the handler's messages. It returns nil if there is none, and
 // Watermill's metrics decorator only if there is no other.
 func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.Publisher) {
-	spec, layers := h.plan.spec, unwrap.Layers(decorated)
+	spec := h.plan.spec
+	layers := unwrap.Layers(decorated)
 	if !h.storesOutput() || len(layers) == 0 {
 		return nil
 	}
 
-	used := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
+	// A layer is harmless if the forwarder's publisher has one of its type, or if it is not a decorator.
+	harmless := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
 	if spec.wrapped {
-		used = slices.Concat(used, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
-	} else { // the handler's own wrappers cannot be told from decorators
-		layers = slices.DeleteFunc(layers[:len(layers)-1], func(p message.Publisher) bool { _, ok := delayConfig(p); return ok })
+		harmless = slices.Concat(harmless, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
+	} else {
+		// The handler's own wrappers cannot be told from decorators. Exclude only the innermost
+		// publisher, and the delay publishers, whose default delay the router applies itself.
+		layers = slices.DeleteFunc(layers[:len(layers)-1], func(p message.Publisher) bool {
+			_, isDelay := delayConfig(p)
+			return isDelay
+		})
 	}
 
 	for _, layer := range layers {
-		if !slices.ContainsFunc(used, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
-			unused = layer
-			if !introspect.IsMetricsPublisher(layer) {
-				break
-			}
+		if slices.ContainsFunc(harmless, func(p message.Publisher) bool { return introspect.SameType(p, layer) }) {
+			continue
+		}
+
+		unused = layer
+		if !introspect.IsMetricsPublisher(layer) {
+			break
 		}
 	}
 
@@ -138,7 +166,12 @@ func (s *handlerSpec) adaptRequeuer() {
 	}
 
 	s.cfg.MessageID = func(msg *message.Message) string {
-		failure := []string{msg.Metadata[wm.PoisonedTopicKey], msg.Metadata[wm.PoisonedHandlerKey], msg.Metadata[requeuer.RetriesKey]}
+		// These values tell one failure of a message from the next, which would otherwise be a duplicate.
+		failure := []string{
+			msg.Metadata[wm.PoisonedTopicKey],
+			msg.Metadata[wm.PoisonedHandlerKey],
+			msg.Metadata[requeuer.RetriesKey],
+		}
 		if msg.UUID == "" || strings.Join(failure, "") == "" {
 			return msg.UUID
 		}
@@ -151,21 +184,33 @@ func (h *handler) storesOutput() bool {
 	return h.plan.outbox && h.plan.spec.publishTopic != "" && h.plan.mode != execBatch
 }
 
-// checkOutput runs in the transaction, so its error keeps the messages from being published.
+// checkOutput reports returned messages that the handler's own inbox would skip as duplicates, or whose
+// order the outbox does not keep. It runs in the transaction, so its error keeps the messages from being
+// published.
 func (h *handler) checkOutput(next message.HandlerFunc) message.HandlerFunc {
 	p := &h.plan
-	ownTopic := p.inbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil
-	inOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
+	deduplicatesOwnOutput := p.inbox && p.spec.publishTopic == p.spec.topic && p.spec.cfg.MessageID == nil
+	receivesInOrder := p.ordering == transport.Ordered || p.transport.InFlight == 1
+
 	return func(msg *message.Message) ([]*message.Message, error) {
-		id := msg.UUID
+		id := msg.UUID // the handler can change it
+
 		produced, err := next(msg)
-		if err != nil || len(produced) == 0 || slices.Contains(produced, nil) { // the outbox reports nil
+		if err != nil {
 			return produced, err
 		}
-		if ownTopic && slices.ContainsFunc(produced, func(out *message.Message) bool { return out.UUID == id }) {
+		if len(produced) == 0 || slices.Contains(produced, nil) { // the outbox reports a nil message
+			return produced, nil
+		}
+
+		hasIncomingID := func(out *message.Message) bool { return out.UUID == id }
+		if deduplicatesOwnOutput && slices.ContainsFunc(produced, hasIncomingID) {
 			err = h.reportRisk(logRepublished, msg)
 		}
-		if (inOrder || len(produced) > 1) && outboxstore.FromMessage("", produced[0]).OrderingKey == "" && h.firstReport(logOutputUnordered.Event) {
+
+		hasOrder := receivesInOrder || len(produced) > 1
+		losesOrder := hasOrder && outboxstore.FromMessage("", produced[0]).OrderingKey == ""
+		if losesOrder && h.firstReport(logOutputUnordered.Event) {
 			logOutputUnordered.Log(h.router.logger, h.fields())
 		}
 
@@ -185,7 +230,8 @@ func (h *handler) warnOfOutputMiddlewares() {
 
 	names, err := introspect.CustomMiddlewares(embeddedRouter(h.router), h.plan.spec.name, message.NewRouter)
 	if err != nil {
-		transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.").Log(h.startupLogger(), h.fields())
+		line := transport.Unreadable(err, "A middleware may expect the handler's returned messages, which it does not receive.")
+		line.Log(h.startupLogger(), h.fields())
 	}
 	if len(names) > 0 {
 		logOutputMissed.Log(h.startupLogger(), h.fields().Add(watermill.LogFields{"middlewares": strings.Join(names, ", ")}))

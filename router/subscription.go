@@ -18,93 +18,109 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// subscription passes messages from the broker and from the inbox to a handler.
+// subscription passes messages from the broker and from the inbox to a handler. guard.subscribe
+// creates it, and its run method is the goroutine that moves the messages.
 type subscription struct {
 	*handler
 	subscriber message.Subscriber
-	addValues  func(*message.Message) // must be called for each received message; see bypass
+	addValues  func(*message.Message) // adds the handler's name and topics; must be called for each received message
 	request    *subscribeRequest
 
-	ctx                  context.Context
-	cancel, cancelStored context.CancelFunc
-	in, stored           <-chan *message.Message // stored is nil unless plan.receivesStored
-	out                  chan *message.Message
+	ctx          context.Context    // the subscriber's context, which Watermill cannot cancel
+	cancel       context.CancelFunc // cancels ctx, and so interrupts running handlers
+	cancelStored context.CancelFunc // ends only the subscription to stored messages
+
+	in     <-chan *message.Message // from the handler's subscriber
+	stored <-chan *message.Message // from the inbox; nil unless plan.receivesStored
+	out    chan *message.Message   // to Watermill, which runs the handler
 
 	// rescued is set if the subscriber has offered a [transport.Rescue], and is closed by its Done.
 	rescued  atomic.Pointer[chan struct{}]
 	stores   bool          // the inbox can store and deliver the broker's messages
-	prepared chan struct{} // closed once stores is set
+	prepared chan struct{} // closed once the previous field is set
 	started  chan struct{} // closed once the handler may receive all messages; see pump
 
 	label  string       // names the handler in health errors
 	broker *brokerCheck // nil if the subscriber cannot be checked
 
-	backlog       delivery.Backlog // see pausedBacklog
-	partitionKeys map[int32]string // see keyOfPartition
+	backlog       delivery.Backlog // tracks the messages that a pause has left in the inbox; see pausedBacklog
+	partitionKeys map[int32]string // caches the ordering key of each partition
 
-	previous  *message.Message   // see detectConcurrency
-	inFlight  []passed           // can include settled messages
+	previous  *message.Message   // the last message that detectConcurrency has seen
+	inFlight  []passed           // can include settled messages, which are those that were acked or nacked
 	unsettled int                // the length of inFlight after its last compaction
 	sweep     <-chan time.Time   // not nil while inFlight has messages; see releaseSettled
-	unsent    []*message.Message // see giveBack
-	position  uint64
+	unsent    []*message.Message // received during shutdown, and impossible to requeue; see giveBack
+	position  uint64             // the number of deliveries so far
 	empty     transport.EmptyCounter
 	resends   transport.Resends
 
-	valuesChecked bool // see checkContextValues
+	valuesChecked bool // checkContextValues has seen a message
 }
 
+// run passes messages to the handler until the subscription ends, and then shuts the subscription
+// down. ctx is canceled when Watermill stops the handler.
 func (s *subscription) run(ctx context.Context) {
 	r := s.router
 	s.pump(ctx)
+
+	// Stop taking new work. The steps up to the cancellation below share one close timeout.
 	timeout := time.After(r.cfg.CloseTimeout)
 	s.finishRescue()
 	r.health.removeBroker(s.broker)
 	close(s.ending)
-	s.cancelStored()
 
+	s.cancelStored()
 	if s.stored != nil {
 		r.drains.Go(func() { s.drain(s.stored) })
 	}
 
-	inTime := s.awaitSettled(timeout)
+	// Let the running handlers finish.
+	settledInTime := s.awaitSettled(timeout)
 	close(s.finished)
 
-	if inTime && (s.plan.transport.Records || s.plan.transport.Partitioned) && r.isClosing() {
+	// Leaving a Kafka consumer group starts a rebalance, which would cancel the router's other Kafka handlers.
+	isGroupMember := s.plan.transport.Records || s.plan.transport.Partitioned
+	if settledInTime && isGroupMember && r.isClosing() {
 		r.awaitGroupMembers(timeout)
 	}
 
 	// With a Joiner, the handler runs in the subscriber's transaction, which the subscriber commits
 	// after the ack. Canceling the subscriber's context would abort that commit, so a graceful
 	// shutdown stops such a subscriber with Close instead.
-	commits := inTime && s.subscriberTx.Joins() && r.isClosing()
-	if !commits {
+	subscriberCommits := settledInTime && s.subscriberTx.Joins() && r.isClosing()
+	if !subscriberCommits {
 		s.cancel() // also interrupts handlers that have exceeded the close timeout
 	}
 
 	s.saveRemaining()
 	r.unclaim(s.handler)
 
-	if r.isClosing() { // Watermill logs an error if all handlers stop before its router closes
+	// Closing s.out stops the handler, and Watermill logs an error if all handlers stop before its
+	// router closes.
+	if r.isClosing() {
 		select {
 		case <-r.ending:
 		case <-ctx.Done():
 		}
 	}
-
 	close(s.out)
 	close(s.stopped)
 	r.pumps.Done()
 
-	if commits {
+	if subscriberCommits {
 		<-r.releasing
+
 		// Run now closes the subscriber, which should end the subscription. Cancel it after a
 		// timeout in case Close does nothing, as in a wrapper around a shared subscriber.
-		defer time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel).Stop()
+		cancelTimer := time.AfterFunc(r.cfg.CloseTimeout/4, s.cancel)
+		defer cancelTimer.Stop()
 	}
 
 	s.drain(s.in)
 	s.cancel()
+
+	// Let the handler's function be garbage collected.
 	r.forget(s.subscriber, s.request.spec.subscriber())
 	s.dropFunction()
 }
@@ -123,24 +139,37 @@ func (s *subscription) dropFunction() {
 }
 
 // pump passes messages to the handler until the router closes, the handler is stopped or the
-// subscription ends. Until awaitStart returns, it passes only messages that are near the broker's
-// delivery limit, which are stored in the inbox instead of being handled.
+// subscription ends.
+//
+// Until s.started is closed, it passes only messages that are near the broker's delivery limit, which
+// are stored in the inbox instead of being handled.
 func (s *subscription) pump(ctx context.Context) {
-	s.router.drains.Go(func() { defer close(s.started); s.awaitStart(); s.awaitStrictStartup() })
+	s.router.drains.Go(func() {
+		defer close(s.started)
+		s.awaitStart()
+		s.awaitStrictStartup()
+	})
+
+	// A nil channel disables its case. Stored messages are received only after the start.
 	started := s.started
-	stored := (<-chan *message.Message)(nil)
+	var stored <-chan *message.Message
+
 	for ctx.Err() == nil && !s.router.isClosing() {
 		select {
 		case <-ctx.Done():
 			return
+
 		case <-s.router.closing:
 			return
+
 		case <-s.halted:
 			s.router.health.subscriptionEnded(s.label)
 			return
+
 		case <-started:
 			started = nil
 			stored = s.stored
+
 		case <-s.sweep:
 			s.releaseSettled()
 
@@ -158,6 +187,7 @@ func (s *subscription) pump(ctx context.Context) {
 				awaitAll(ctx, s.router.closing, started)
 			}
 
+			// Some properties of a subscriber show only in its messages.
 			s.checkContextValues(msg)
 			s.checkWrappedSQL(msg)
 			s.detectConcurrency(msg)
@@ -170,11 +200,12 @@ func (s *subscription) pump(ctx context.Context) {
 			if !open {
 				s.reportEnd(ctx, "the subscription to the inbox's stored messages has ended")
 				stored = nil
-			} else {
-				s.addValues(msg)
-				if !s.pass(ctx, msg) {
-					return
-				}
+				continue
+			}
+
+			s.addValues(msg)
+			if !s.pass(ctx, msg) {
+				return
 			}
 		}
 	}
@@ -193,7 +224,8 @@ func (s *subscription) reportEnd(ctx context.Context, cause string) {
 // the handler's name and subscriber earlier. It reads the names of both from the message's context.
 // If the setup fails, it requeues the message, starts the router's shutdown and returns false.
 func (s *subscription) ensureStarted(msg *message.Message) bool {
-	if s.plan.mode != "" {
+	hasPlan := s.plan.mode != ""
+	if hasPlan {
 		return true
 	}
 
@@ -203,14 +235,14 @@ func (s *subscription) ensureStarted(msg *message.Message) bool {
 	spec.subscribers = []message.Subscriber{transport.Hidden(message.SubscriberNameFromCtx(ctx))}
 	s.policy = s.router.handlerPolicy()
 
-	err := s.start(s.ctx, spec)
-	if err != nil {
+	if err := s.start(s.ctx, spec); err != nil {
 		s.requeue(msg)
 		s.router.fail(err)
 		s.router.beginClosing()
+		return false
 	}
 
-	return err == nil
+	return true
 }
 
 // detectConcurrency notices when a subscriber of unknown ordering delivers a message before the
@@ -269,38 +301,53 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 	return true
 }
 
-// beginDelivery attaches the state of a new delivery to the message.
+// beginDelivery attaches the state of a new delivery to the message's context, where the stages read it.
 func (s *subscription) beginDelivery(msg *message.Message) {
+	traits := &s.plan.transport
+	fromInbox := delivery.StoredOf(msg) != nil
+
 	s.position++
 	p := delivery.Pipeline{
-		Route:       delivery.Route{Handler: s.handler, Position: s.position, Sent: true, FromInbox: delivery.StoredOf(msg) != nil},
-		Undecorated: true, HasInbox: s.plan.inbox, Subscription: s.ctx,
+		Route: delivery.Route{
+			Handler:   s.handler,
+			Position:  s.position,
+			Sent:      true,
+			FromInbox: fromInbox,
+		},
+		Undecorated:  true,
+		HasInbox:     s.plan.inbox,
+		Subscription: s.ctx,
 	}
 
-	resent := !p.FromInbox && !s.plan.transport.PlainContext && s.resends.SharesDeadline(msg)
+	// watermill-sql sends a nacked message again without a new ack deadline.
+	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
 
-	if !p.FromInbox {
+	if !fromInbox {
 		p.Hold = s.hold(msg)
 		p.Rescue = s.needsRescue(msg)
-		p.CancelsAtDeadline = s.plan.transport.CancelsAtDeadline
-		p.KeepIdentical = s.plan.byKey && (transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
+		p.CancelsAtDeadline = traits.CancelsAtDeadline
+		p.KeepIdentical = s.plan.byKey &&
+			(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
 		p.SkipsStored = !s.plan.receivesStored
 		p.KeepFirst = s.plan.byKey || s.plan.ordering == transport.Ordered
-
-		if s.plan.transport.CannotRequeue() {
+		if traits.CannotRequeue() {
 			p.Discards = s.expectsRedelivery
 		}
 
-		p.AckDeadline = s.plan.transport.TimeLimit(msg.Context())
+		p.AckDeadline = traits.TimeLimit(msg.Context())
 		s.limitToAckDeadline(msg)
 	}
 
-	if msg.Context().Value(subscribeKey{}) != s.request {
+	derivesFromSubscription := msg.Context().Value(subscribeKey{}) == s.request
+	if !derivesFromSubscription {
 		msg.SetContext(s.adopt(msg.Context()))
 	}
-	if s.plan.inbox && s.plan.transport.Serial && !p.FromInbox {
+
+	// A serial subscriber is watermill-sql, whose messages carry its transaction.
+	if s.plan.inbox && traits.Serial && !fromInbox {
 		s.subscriberTx.WatchDecorators(msg)
 	}
+
 	if s.former != nil {
 		p.SeenFormerly = s.former.Seen
 	}
@@ -310,7 +357,8 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	// A decorator's output is stored instead if it is a new message, and either its UUID differs or
 	// the handler has a custom MessageID.
 	d := delivery.Begin(msg, p)
-	d.Shortened.Store(resent)
+	d.Shortened.Store(sharesDeadline)
+
 	s.decodeAgain(msg, d.Stored)
 }
 
@@ -352,16 +400,25 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 }
 
 // isSent reports whether to treat a message without an ID, payload or metadata as a real message.
-// watermill-amqp emits spurious empty messages while its channel closes.
+//
+// If nothing else shows that, it counts the message: a closing AMQP channel yields only a few empty
+// messages, whereas a real one keeps being redelivered.
 func (s *subscription) isSent(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
-	return stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) || s.empty.Sent(s.plan.transport.Name)
+	if stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) {
+		return true
+	}
+
+	return s.empty.Sent(s.plan.transport.Name)
 }
 
+// hasCustomID reports whether SubscriberConfig.MessageID finds an ID for msg. It returns false if that
+// function panics.
 func (s *subscription) hasCustomID(msg *message.Message) bool {
 	defer func() { _ = recover() }() // the inbox stage reports the panic
-	id := s.plan.spec.cfg.MessageID
-	return id != nil && id(msg) != ""
+
+	messageID := s.plan.spec.cfg.MessageID
+	return messageID != nil && messageID(msg) != ""
 }
 
 // passed is a message that was sent to the handler, with its original ID.
@@ -373,16 +430,23 @@ type passed struct {
 
 // newPassed must be called before the handler receives msg, because the handler can change it.
 func newPassed(msg *message.Message) passed {
-	return passed{msg, inbox.Clean(msg.UUID, inbox.MaxID), !delivery.RouteIn(msg.Context()).FromInbox}
+	return passed{
+		Message:    msg,
+		id:         inbox.Clean(msg.UUID, inbox.MaxID),
+		fromBroker: !delivery.RouteIn(msg.Context()).FromInbox,
+	}
 }
 
 // track records an in-flight message. It drops acked and nacked messages whenever the list has
 // doubled, so the amortized cost is constant.
-func (s *subscription) track(p passed) {
-	if len(s.inFlight) >= 2*s.unsettled+16 {
+func (s *subscription) track(sent passed) {
+	const minCompaction = 16
+	if len(s.inFlight) >= 2*s.unsettled+minCompaction {
 		s.dropSettled()
 	}
-	s.inFlight = append(s.inFlight, p)
+
+	s.inFlight = append(s.inFlight, sent)
+
 	if s.sweep == nil {
 		s.sweep = time.After(sweepEvery)
 	}
@@ -429,8 +493,9 @@ func (s *subscription) logInterrupted() {
 		return
 	}
 
+	const maxLoggedIDs = 5
 	var ids []string
-	for _, m := range s.inFlight[:min(s.unsettled, 5)] {
+	for _, m := range s.inFlight[:min(s.unsettled, maxLoggedIDs)] {
 		ids = append(ids, m.id)
 	}
 
@@ -449,11 +514,14 @@ func (s *subscription) drain(in <-chan *message.Message) {
 		s.requeue(msg)
 	}
 
-	if in == s.in {
-		close(s.drained)
+	if in != s.in { // the channel of stored messages
+		return
 	}
+	close(s.drained)
 
-	if awaitReconnect := s.plan.transport.AwaitReconnect; awaitReconnect != nil && in == s.in {
+	// If the router has disconnected watermill-amqp to requeue a message, the subscriber reconnects
+	// even after Close, and the new connection would stay open.
+	if awaitReconnect := s.plan.transport.AwaitReconnect; awaitReconnect != nil {
 		awaitReconnect(s.router.cfg.CloseTimeout / 4)
 	}
 }

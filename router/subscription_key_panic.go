@@ -33,7 +33,10 @@ func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transpor
 func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 	now := time.Now()
 	last := h.keyPanicLogged.Load()
-	if (last != nil && now.Sub(*last) < time.Minute) || !h.keyPanicLogged.CompareAndSwap(last, &now) {
+	if last != nil && now.Sub(*last) < time.Minute {
+		return
+	}
+	if !h.keyPanicLogged.CompareAndSwap(last, &now) { // a concurrent call logs the line
 		return
 	}
 
@@ -45,18 +48,21 @@ func (h *handler) logKeyPanic(msg *message.Message, topic string, cause any) {
 	logOrderingKeyPanicked.Log(h.router.logger, fmt.Errorf("panic: %v", cause), fields)
 }
 
-// fallbackKey returns the key under which a broker's message is stored if OrderingKey panics. An empty
-// key stands for [delivery.Hold.Key].
+// fallbackKey returns the key under which a broker's message is stored if OrderingKey panics. It
+// returns "" if the message should use [delivery.Hold.Key], the key of its partition.
 func (p *plan) fallbackKey(msg *message.Message) string {
 	ctx := msg.Context()
 	hold := &delivery.In(ctx).Hold
+
+	// Package kafka and watermill-kafka describe a record in different context values.
 	record := introspect.RecordIn(ctx)
 	if hold.Partitioned {
 		record = introspect.WatermillRecord(ctx)
 	}
 
+	isRecord := p.transport.Records || hold.Partitioned
 	switch {
-	case !p.transport.Records && !hold.Partitioned:
+	case !isRecord:
 		// The message may belong to any key. The inbox merges all keys of the topic into this one.
 		return hold.TopicKey
 	case hold.Key != "" && (p.spec.cfg.Ordered == On || record == nil): // the partition's order applies

@@ -22,20 +22,27 @@ type guard struct {
 	router    *Router
 }
 
+// guard wraps a handler's subscriber, and records it so that Run closes it at shutdown.
 func (r *Router) guard(decorated message.Subscriber) (message.Subscriber, error) {
 	inner, addValues := bypass(decorated)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.subscribers = append(r.subscribers, inner)
-	return &guard{inner, addValues, r}, nil
+	return &guard{inner: inner, addValues: addValues, router: r}, nil
 }
 
 // Subscribe never returns an error, because Watermill would then leak a goroutine. It records the
 // error for Run or RunHandlers to return, and returns a closed channel.
 func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	r := g.router
+
+	// The last of the handlers that were added before Run ends the startup, even if it fails to subscribe.
 	defer func() {
-		if g.router.subscribed.Add(1) == g.router.startupHandlers {
-			g.router.finishStartup()
+		subscribed := r.subscribed.Add(1)
+		if subscribed == r.startupHandlers {
+			r.finishStartup()
 		}
 	}()
 
@@ -44,14 +51,17 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		return out, nil
 	}
 
-	if !errors.Is(err, errClosedMeanwhile) || g.router.IsRunning() { // a canceled startup is not a failure
+	// A canceled startup is not a failure.
+	startupCanceled := errors.Is(err, errClosedMeanwhile) && !r.IsRunning()
+	if !startupCanceled {
 		// A failed startup returns the other handlers' prefetched messages to the broker, which
 		// counts toward their delivery limit. Before failing, wait until the messages near that
 		// limit are stored in the inbox.
 		rescueCtx, cancel := context.WithTimeout(ctx, rescueTimeout)
 		defer cancel()
-		g.router.awaitRescues(rescueCtx, g.router.closing)
-		g.router.fail(fmt.Errorf("router: subscribe to topic %q: %w", topic, err))
+		r.awaitRescues(rescueCtx, r.closing)
+
+		r.fail(fmt.Errorf("router: subscribe to topic %q: %w", topic, err))
 	}
 
 	none := make(chan *message.Message)
@@ -61,7 +71,9 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 
 var errClosedMeanwhile = fmt.Errorf("closed while subscribing: %w", ErrUsed)
 
-func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.Message, err error) {
+// subscribe subscribes a handler to the broker and to its stored messages, and starts the goroutine
+// that passes both to the returned channel. ctx is canceled when Watermill stops the handler.
+func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	r := g.router
 	if !r.enter(&r.drains, &r.subscribing) {
 		return nil, errClosedMeanwhile
@@ -70,60 +82,114 @@ func (g *guard) subscribe(ctx context.Context, topic string) (_ <-chan *message.
 
 	s := g.newSubscription(ctx, topic)
 	if s.skipSubscriber() {
-		r.subscribing.Done()
+		r.subscribing.Done() // otherwise open does this
 	} else if err := s.open(topic); err != nil {
 		s.cancel()
 		return nil, err
 	}
 
-	if err = s.prepare(); err == nil && !r.enter(&r.pumps) {
-		err = errClosedMeanwhile
-	}
-	if err != nil {
-		s.abandon()
-		r.unclaim(s.handler)
-		close(s.stopped)
-		r.drains.Go(func() { s.drain(s.in) })
+	// The settings are validated only now, because the subscriber's wrappers report them during Subscribe.
+	if err := s.prepare(); err != nil {
+		s.abortStart()
 		return nil, err
+	}
+
+	if !r.enter(&r.pumps) {
+		s.abortStart()
+		return nil, errClosedMeanwhile
 	}
 
 	if err := s.subscribeStored(); err != nil {
 		r.fail(err)
 	}
-
 	s.stores = s.stored != nil && !r.store.noRetryQueue
 	close(s.prepared)
+
 	s.startHealthChecks()
 	r.drains.Go(func() { s.run(ctx) })
 
 	return s.out, nil
 }
 
+// abortStart ends an open subscription whose handler will not start. It frees the consumer name, and
+// requeues the messages that the subscriber still delivers.
+func (s *subscription) abortStart() {
+	s.abandon()
+	s.router.unclaim(s.handler)
+	close(s.stopped)
+	s.router.drains.Go(func() { s.drain(s.in) })
+}
+
+// newSubscription returns a subscription that is not open yet, with the context for its subscriber.
 func (g *guard) newSubscription(ctx context.Context, topic string) *subscription {
 	s := &subscription{
 		handler: &handler{
-			router: g.router, policy: g.router.handlerPolicy(), concurrent: make(chan struct{}), halted: make(chan struct{}),
-			ending: make(chan struct{}), finished: make(chan struct{}), stopped: make(chan struct{}), drained: make(chan struct{}),
+			router:     g.router,
+			policy:     g.router.handlerPolicy(),
+			concurrent: make(chan struct{}),
+			halted:     make(chan struct{}),
+			ending:     make(chan struct{}),
+			finished:   make(chan struct{}),
+			stopped:    make(chan struct{}),
+			drained:    make(chan struct{}),
 		},
-		subscriber: g.inner, addValues: g.addValues, request: &subscribeRequest{spec: handlerSpec{topic: topic}}, out: make(chan *message.Message),
-		prepared: make(chan struct{}), started: make(chan struct{}), partitionKeys: map[int32]string{},
+		subscriber:    g.inner,
+		addValues:     g.addValues,
+		request:       &subscribeRequest{spec: handlerSpec{topic: topic}},
+		out:           make(chan *message.Message),
+		prepared:      make(chan struct{}),
+		started:       make(chan struct{}),
+		partitionKeys: map[int32]string{},
 	}
 
-	ctx = transport.WithHandshake(context.WithoutCancel(ctx), &transport.Handshake{Interrupt: s.interrupt, OnInbox: s.serve, CannotRequeue: s.cannotRequeue, InboxPlan: s.inboxPlan, OnRescue: s.offerRescue, OnSuspension: s.offerSuspension, OnKeyOrder: s.offerKeyOrder, OnHasOrderingKey: s.hasOrderingKey, OnRecordOrder: s.offerRecordOrder, MeterProvider: g.router.cfg.MeterProvider, OnDefaultInFlight: s.noteDefaultInFlight, OnPolicy: s.offerPolicy, OnDecoder: func(d transport.Decoder) bool {
-		if s.request.done.Load() {
-			return false
-		}
-		s.decode.Store(&d)
-		return true
-	}})
+	// Watermill cancels ctx as soon as its router closes, which would roll back the transactions of
+	// running handlers. Only s.cancel may cancel the subscriber's context.
+	ctx = context.WithoutCancel(ctx)
 
+	// The application can wrap the subscriber, so the router and the subscriber meet through the context.
+	ctx = transport.WithHandshake(ctx, s.handshake())
 	ctx = throttled.With(ctx, s.registerThrottled)
-	s.ctx, s.cancel = context.WithCancel(context.WithValue(s.withTestHook(ctx), subscribeKey{}, s.request))
+	ctx = s.withTestHook(ctx)
+	ctx = context.WithValue(ctx, subscribeKey{}, s.request)
+
+	s.ctx, s.cancel = context.WithCancel(ctx)
 	return s
 }
 
-// open subscribes to topic, and returns early if the router closes first. This is necessary because
-// some subscribers ignore their context while the broker is unresponsive.
+// handshake returns the callbacks through which this library's subscribers talk to the router.
+func (s *subscription) handshake() *transport.Handshake {
+	return &transport.Handshake{
+		Interrupt:         s.interrupt,
+		OnInbox:           s.serve,
+		CannotRequeue:     s.cannotRequeue,
+		InboxPlan:         s.inboxPlan,
+		OnRescue:          s.offerRescue,
+		OnSuspension:      s.offerSuspension,
+		OnKeyOrder:        s.offerKeyOrder,
+		OnHasOrderingKey:  s.hasOrderingKey,
+		OnRecordOrder:     s.offerRecordOrder,
+		MeterProvider:     s.router.cfg.MeterProvider,
+		OnDefaultInFlight: s.noteDefaultInFlight,
+		OnPolicy:          s.offerPolicy,
+		OnDecoder:         s.acceptDecoder,
+	}
+}
+
+// acceptDecoder stores the subscriber's decoder for replays of unreadable messages. It implements
+// [transport.Handshake.OnDecoder].
+func (s *subscription) acceptDecoder(decoder transport.Decoder) bool {
+	if s.request.done.Load() {
+		return false
+	}
+
+	s.decode.Store(&decoder)
+	return true
+}
+
+// open subscribes to topic and sets s.in. It returns early if the router closes first, because some
+// subscribers ignore their context while the broker is unresponsive.
+//
+// In either case, it calls Done on Router.subscribing after the subscriber's Subscribe has returned.
 func (s *subscription) open(topic string) error {
 	type result struct {
 		err      error
@@ -133,11 +199,13 @@ func (s *subscription) open(topic string) error {
 	r := s.router
 	results := make(chan result, 1)
 	r.drains.Go(func() {
+		// Subscribe replaces this error if it returns.
 		res := result{err: errors.New("the subscriber called runtime.Goexit in Subscribe")}
 		defer func() {
 			res.panicked = recover()
 			results <- res
 		}()
+
 		s.in, res.err = s.subscriber.Subscribe(s.ctx, topic)
 		s.request.done.Store(true)
 	})
@@ -153,12 +221,16 @@ func (s *subscription) open(topic string) error {
 	case <-r.asked:
 	}
 
+	// The router is closing, but Subscribe may still succeed. Its messages must then return to the broker.
 	r.drains.Go(func() {
-		if res := <-results; res.err != nil || res.panicked != nil {
+		res := <-results
+		failed := res.err != nil || res.panicked != nil
+		if failed {
 			r.subscribing.Done()
 			return
 		}
-		s.plan.transport = s.request.spec.inspect() // for Requeue
+
+		s.plan.transport = s.request.spec.inspect() // tells abandon and drain how to requeue
 		s.abandon()
 		r.subscribing.Done() // Run may now close the subscriber
 		s.drain(s.in)
@@ -172,7 +244,11 @@ func (s *subscription) open(topic string) error {
 // then logs a warning, and ensureStarted does the work when the first message arrives.
 func (s *subscription) prepare() error {
 	spec := &s.request.spec
-	if !spec.wrapped && s.router.IsRunning() {
+
+	// A handler that was added directly to the embedded Watermill router has bypassed Router.AddHandler,
+	// so it lacks the inner stages, and its name is unknown.
+	addedToEmbedded := !spec.wrapped
+	if addedToEmbedded && s.router.IsRunning() {
 		s.router.wrapLate(s.handler)
 	}
 
@@ -181,7 +257,7 @@ func (s *subscription) prepare() error {
 		return s.lateRejections()
 	}
 
-	if !spec.wrapped {
+	if addedToEmbedded {
 		s.identify()
 	}
 
@@ -191,6 +267,7 @@ func (s *subscription) prepare() error {
 // subscribeStored subscribes the handler to its messages in the inbox tables, if that is enabled:
 // delayed retries, replays and messages stored with Accept.
 func (s *subscription) subscribeStored() error {
+	// run calls cancelStored even if there is no such subscription.
 	var ctx context.Context
 	ctx, s.cancelStored = context.WithCancel(s.ctx)
 
@@ -199,18 +276,23 @@ func (s *subscription) subscribeStored() error {
 	}
 
 	ctx = transport.SharePauses(ctx, s.router.store.pauses)
-	cfg := s.router.cfg.Accepted
-	cfg.Consumer, cfg.Logger = s.plan.consumer, s.plan.spec.cfg.policy(s.router.policy).Attach(cfg.Logger)
 
+	cfg := s.router.cfg.Accepted
+	cfg.Consumer = s.plan.consumer
+	cfg.Logger = s.plan.spec.cfg.policy(s.router.policy).Attach(cfg.Logger)
 	if limit := s.concurrencyLimit(); limit > 0 { // further workers would only wait
 		cfg.Workers = min(limit, defaultWorkers)
 	}
 
-	stored, err := inboxstore.NewSubscriber(s.router.store.acceptor, cfg)
-	if err == nil {
-		s.stored, err = s.subscriber.Subscribe(context.WithValue(ctx, subscribeKey{}, substitute{stored.Subscribe, s.request}), s.plan.spec.topic)
+	inboxSubscriber, err := inboxstore.NewSubscriber(s.router.store.acceptor, cfg)
+	if err != nil {
+		return err
 	}
 
+	// This call reaches inboxSubscriber instead of the broker. It goes through s.subscriber, so that
+	// Watermill's decorator, if it is still in place, also sees the stored messages.
+	ctx = context.WithValue(ctx, subscribeKey{}, substitute{subscribe: inboxSubscriber.Subscribe, request: s.request})
+	s.stored, err = s.subscriber.Subscribe(ctx, s.plan.spec.topic)
 	return err
 }
 

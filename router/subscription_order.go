@@ -20,7 +20,8 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 		return s.recordHold(msg)
 	}
 
-	p, hold := &s.plan, s.orderedHold(msg)
+	p := &s.plan
+	hold := s.orderedHold(msg)
 	_, hold.Partitioned = p.transport.Partition(msg.Context())
 	if hold.Partitioned {
 		if hold.Key != "" && p.spec.cfg.OrderingKey == nil {
@@ -38,13 +39,16 @@ func (s *subscription) hold(msg *message.Message) delivery.Hold {
 	return hold
 }
 
-// recordHold is hold for a subscriber that has called [transport.OfferRecordOrder].
-func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
-	p, record := &s.plan, introspect.RecordIn(msg.Context())
-	hold.Arrived = delivery.ReceiptIn(msg.Context()).Arrived
-	ownKeys := p.spec.cfg.OrderingKey != nil
+// recordHold returns the Hold for a subscriber that has called [transport.OfferRecordOrder].
+func (s *subscription) recordHold(msg *message.Message) delivery.Hold {
+	p := &s.plan
+	record := introspect.RecordIn(msg.Context())
+	hold := delivery.Hold{Arrived: delivery.ReceiptIn(msg.Context()).Arrived}
 
-	byPartition := p.onBackoff == failHold && (!ownKeys || p.storesKeyed) // see orderedHold
+	// With OrderingKey and Retry.Aside off, a failed message stays unacked. Storing it would block
+	// only its own key instead of the partition.
+	hasOrderingKey := p.spec.cfg.OrderingKey != nil
+	byPartition := p.onBackoff == failHold && (!hasOrderingKey || p.storesKeyed)
 	if !byPartition && !p.usesRecordKeys() {
 		return hold
 	}
@@ -57,10 +61,10 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	if record == nil {
 		return hold
 	}
-	if !ownKeys {
+
+	if !hasOrderingKey {
 		hold.RecordKeys = s.recordKeys(record)
 	}
-
 	hold.AckDelay = p.holdLimit()
 	if byPartition {
 		hold.Key = s.keyOfPartition(record.Partition)
@@ -69,11 +73,16 @@ func (s *subscription) recordHold(msg *message.Message) (hold delivery.Hold) {
 	return hold
 }
 
-func (s *subscription) recordKeys(r *introspect.Record) (none delivery.RecordKeys) {
-	if len(r.Key) == 0 {
-		return none
+// recordKeys returns the ordering keys under which a record can be stored. A record without a key has none.
+func (s *subscription) recordKeys(record *introspect.Record) delivery.RecordKeys {
+	if len(record.Key) == 0 {
+		return delivery.RecordKeys{}
 	}
-	return delivery.RecordKeys{Record: rowformat.StorableKey(string(r.Key)), Partition: s.keyOfPartition(r.Partition)}
+
+	return delivery.RecordKeys{
+		Record:    rowformat.StorableKey(string(record.Key)),
+		Partition: s.keyOfPartition(record.Partition),
+	}
 }
 
 // keyOfPartition caches the results of partitionKey.
@@ -86,30 +95,43 @@ func (s *subscription) keyOfPartition(partition int32) string {
 	return key
 }
 
+// partitionKey returns the generated ordering key for the messages of a partition.
 func partitionKey(topic string, partition int32) string {
-	return rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic " + topic + ", partition " + strconv.Itoa(int(partition))))
+	name := "topic " + topic + ", partition " + strconv.Itoa(int(partition))
+	return rowformat.StorableKey(rowformat.ImplicitOrderingKey(name))
 }
 
-// topicKey returns [delivery.Hold.TopicKey]. An ordered subscription with OrderingKey uses both kinds
-// of keys, so it merges them only after a panic in OrderingKey; see fallbackKey.
+// topicKey returns [delivery.Hold.TopicKey], the key into which the inbox merges the topic's ordering
+// keys. ordered is the result of orderedHold.
 func (p *plan) topicKey(ordered delivery.Hold) string {
-	switch ownKeys := p.spec.cfg.OrderingKey != nil; {
-	case ordered.Key == "" && !ownKeys:
-		return ""
-	case ordered.Key != "" && ownKeys:
+	hasGeneratedKey := ordered.Key != ""
+	hasOrderingKey := p.spec.cfg.OrderingKey != nil
+
+	switch {
+	case hasGeneratedKey && hasOrderingKey:
+		// The subscription uses both kinds of keys, so it merges them only after a panic in
+		// OrderingKey; see fallbackKey.
 		return unknownKey(p.spec.topic)
+	case hasGeneratedKey, hasOrderingKey:
+		return cmp.Or(ordered.Key, rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
+	default:
+		return ""
 	}
-	return cmp.Or(ordered.Key, rowformat.StorableKey(rowformat.ImplicitOrderingKey("topic "+p.spec.topic)))
 }
 
-// inboxPlan implements [transport.Handshake.InboxPlan].
+// inboxPlan returns the handler's settings that the subscriber of its stored messages must obey. It
+// implements [transport.Handshake.InboxPlan].
 func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 	if !s.resolved.Load() || !s.plan.receivesStored {
 		return plan
 	}
+
 	if t := &s.plan.transport; !t.Partitioned && !t.Records {
-		plan.TopicKey = s.plan.topicKey(s.orderedHold(message.NewMessageWithContext(s.ctx, "", nil)))
+		// Without partitions, every message has the same generated key, so an empty message shows it.
+		sample := message.NewMessageWithContext(s.ctx, "", nil)
+		plan.TopicKey = s.plan.topicKey(s.orderedHold(sample))
 	}
+
 	plan.StartsLate = s.concurrencyLimit() > 0
 	return plan
 }
@@ -118,19 +140,24 @@ func (s *subscription) inboxPlan() (plan transport.InboxPlan) {
 // stores no paused messages or has no order to keep.
 func (s *subscription) pausedBacklog(msg *message.Message) *delivery.Backlog {
 	p := &s.plan
-	b := &s.backlog
 
-	if !p.receivesStored || s.router.store.pauses == nil || p.onBackoff == failHold || p.transport.Concurrent || p.transport.KeepsBacklog() {
+	storesPaused := p.receivesStored && s.router.store.pauses != nil && !p.transport.KeepsBacklog()
+	if !storesPaused || p.onBackoff == failHold || p.transport.Concurrent {
 		return nil
 	}
+
+	// The subscriber may turn out to deliver concurrently, and then has no order to keep.
+	backlog := &s.backlog
 	if p.transport.InFlight != 1 {
-		b.Observe(msg)
-	}
-	if b.Pending() && introspect.HasOwnValues(msg.Context(), s.ctx) { // such messages are never stored
-		b.SetPending(false)
+		backlog.Observe(msg)
 	}
 
-	return b
+	// Messages with context values of their own are never stored, so they leave no backlog.
+	if backlog.Pending() && introspect.HasOwnValues(msg.Context(), s.ctx) {
+		backlog.SetPending(false)
+	}
+
+	return backlog
 }
 
 // ackDelay returns the longest delay of a blocked message's ack: at most 10 seconds, and at most
@@ -148,11 +175,16 @@ func (p *plan) ackDelay() time.Duration {
 // share. The context values of watermill-kafka and OpenTelemetry spans do not prevent storing a
 // message.
 func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
-	p, rescues := &s.plan, s.rescued.Load() != nil
+	p := &s.plan
+	rescues := s.rescued.Load() != nil // the subscriber stores messages that are near the delivery limit
 
+	holdsFailed := p.onBackoff == failHold || p.onBackoff == failHoldUntilConcurrent
+	if !holdsFailed {
+		return delivery.Hold{}
+	}
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
-	if (p.onBackoff != failHold && p.onBackoff != failHoldUntilConcurrent) || p.spec.cfg.Joiner != nil {
+	if p.spec.cfg.Joiner != nil {
 		return delivery.Hold{}
 	}
 
@@ -194,12 +226,17 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 // would redeliver the message during its backoff. This applies to NATS, and the margin is at most
 // one second.
 func (s *subscription) limitToAckDeadline(msg *message.Message) {
-	if t := &s.plan.transport; t.CancelsAtDeadline && t.AckDeadline > 0 && s.plan.inbox {
-		deadline := min(t.AckDeadline, cmp.Or(t.CancelsAfter, t.AckDeadline))
-		ctx, cancel := context.WithTimeout(msg.Context(), deadline-min(deadline/10, time.Second))
-		context.AfterFunc(msg.Context(), cancel)
-		msg.SetContext(ctx)
+	t := &s.plan.transport
+	if !t.CancelsAtDeadline || t.AckDeadline <= 0 || !s.plan.inbox {
+		return
 	}
+
+	deadline := min(t.AckDeadline, cmp.Or(t.CancelsAfter, t.AckDeadline))
+	margin := min(deadline/10, time.Second)
+
+	ctx, cancel := context.WithTimeout(msg.Context(), deadline-margin)
+	context.AfterFunc(msg.Context(), cancel)
+	msg.SetContext(ctx)
 }
 
 // offerKeyOrder implements [transport.Handshake.OnKeyOrder].
@@ -226,31 +263,36 @@ func (s *subscription) hasOrderingKey() bool {
 	return !s.request.done.Load() && s.request.spec.cfg.OrderingKey != nil
 }
 
-// offerRecordOrder implements [transport.Handshake.OnRecordOrder].
+// offerRecordOrder records that the subscriber reads the partitioned log source, and tells it how to
+// identify and order the records. It implements [transport.Handshake.OnRecordOrder].
 func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRules) {
 	if s.request.done.Load() {
 		return rules
 	}
 
 	s.request.spec.recordSource = source
-	cfg, topic, ownKey := s.request.spec.cfg, s.request.spec.topic, s.offerKeyOrder()
+
+	cfg := s.request.spec.cfg
+	topic := s.request.spec.topic
 	rules.MessageID = cfg.MessageID
 
+	applicationKey := s.offerKeyOrder()
 	byPartition := cfg.Ordered == On || cfg.retry(s.router.cfg.Retry).Aside == Off
-	if ownKey == nil && !byPartition {
+	if applicationKey == nil && !byPartition { // the subscriber orders by the records' keys
 		return rules
 	}
 
 	rules.KeyOf = func(msg *message.Message) (key string) {
 		record := introspect.RecordIn(msg.Context())
-		if ownKey != nil {
-			key = ownKey(msg)
+		if applicationKey != nil {
+			key = applicationKey(msg)
 		}
 
+		panicked := key == transport.UnknownKey
 		switch {
-		case byPartition && (key == "" || key == transport.UnknownKey):
+		case byPartition && (key == "" || panicked):
 			return partitionKey(topic, record.Partition)
-		case key == transport.UnknownKey:
+		case panicked:
 			return recordKey(topic, record)
 		}
 

@@ -25,20 +25,22 @@ import (
 // limit into the inbox, for example if the database is unavailable.
 const rescueTimeout = 30 * time.Second
 
-// offerRescue implements [transport.Handshake.OnRescue].
+// offerRescue registers a subscriber's rescue, so that the handlers wait for it. It implements
+// [transport.Handshake.OnRescue].
 func (s *subscription) offerRescue() *transport.Rescue {
 	if s.request.done.Load() {
 		return nil
 	}
 
-	r := s.router
 	done := make(chan struct{})
 	s.rescued.Store(&done)
 
+	r := s.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.rescues = append(slices.DeleteFunc(r.rescues, isClosed), done)
+	r.rescues = slices.DeleteFunc(r.rescues, isClosed)
+	r.rescues = append(r.rescues, done)
 
 	possible := func(ctx context.Context) bool {
 		select {
@@ -49,7 +51,11 @@ func (s *subscription) offerRescue() *transport.Rescue {
 		}
 	}
 
-	return &transport.Rescue{Planned: s.plansToStore(), Possible: possible, Done: sync.OnceFunc(func() { close(done) })}
+	return &transport.Rescue{
+		Planned:  s.plansToStore(),
+		Possible: possible,
+		Done:     sync.OnceFunc(func() { close(done) }),
+	}
 }
 
 // plansToStore predicts s.stores while the subscriber subscribes, which is before the plan is resolved.
@@ -59,7 +65,9 @@ func (s *subscription) plansToStore() bool {
 	if !spec.wrapped {
 		spec.name = "unidentified" // identify finds the name later
 	}
-	return resolve(r.cfg, r.store, spec, spec.inspect()).receivesStored && !r.store.noRetryQueue
+
+	predicted := resolve(r.cfg, r.store, spec, spec.inspect())
+	return predicted.receivesStored && !r.store.noRetryQueue
 }
 
 func (s *subscription) needsRescue(msg *message.Message) bool {
@@ -72,7 +80,12 @@ func (s *subscription) finishRescue() {
 	ctx, cancel := context.WithTimeout(s.ctx, s.router.cfg.CloseTimeout/2)
 	defer cancel()
 
-	for done := s.rescued.Load(); done != nil && !isClosed(*done) && ctx.Err() == nil; {
+	done := s.rescued.Load()
+	if done == nil {
+		return
+	}
+
+	for !isClosed(*done) && ctx.Err() == nil {
 		select {
 		case <-*done:
 		case <-ctx.Done():
@@ -100,9 +113,13 @@ func (s *subscription) finishRescue() {
 func (s *subscription) awaitStart() {
 	// Do not delay an in-process subscriber. A GoChannel can block a later Subscribe call until
 	// this handler has acked its message, so the two would wait for each other.
-	if s.plan.transport.InProcess || (!s.router.mayRescue() && !s.unnamed) {
+	if s.plan.transport.InProcess {
 		return
 	}
+	if !s.router.mayRescue() && !s.unnamed {
+		return
+	}
+
 	ctx, cancel := context.WithTimeout(s.ctx, rescueTimeout)
 	defer cancel()
 	awaitAll(ctx, s.ending, s.router.Running())
@@ -117,7 +134,9 @@ func (r *Router) mayRescue() bool {
 	offered := len(r.rescues) > 0
 	registered := r.registered
 	r.mu.Unlock()
-	return offered || slices.ContainsFunc(registered, func(spec handlerSpec) bool { return spec.inspect().Requeue != nil })
+
+	mayOffer := func(spec handlerSpec) bool { return spec.inspect().Requeue != nil }
+	return offered || slices.ContainsFunc(registered, mayOffer)
 }
 
 // awaitRescues blocks until the subscribers that have subscribed so far have moved their messages
@@ -179,19 +198,29 @@ func (p *plan) holdLimit() time.Duration {
 // disconnect requeues a broker's message that is about to be nacked, if the nack would discard it.
 // This is the last resort, because it affects all users of the connection.
 func (h *handler) disconnect(msg *message.Message) {
-	t := &h.plan.transport
-	if t.Disconnect != nil && t.Requeue == nil && !middleware.IsPhantom(msg) && delivery.StoredOf(msg) == nil {
-		t.Disconnect()
+	if h.plan.requeuesByDisconnect() && !middleware.IsPhantom(msg) && delivery.StoredOf(msg) == nil {
+		h.plan.transport.Disconnect()
 	}
 }
 
-// abandon cancels a subscription that has not started. If Run is about to close the subscriber, the
-// subscriber could nack a prefetched message before the router receives it.
+// requeuesByDisconnect reports whether closing the subscriber's connection is the only way to requeue a message.
+func (p *plan) requeuesByDisconnect() bool {
+	return p.transport.Disconnect != nil && p.transport.Requeue == nil
+}
+
+// abandon cancels a subscription that has not started.
 func (s *subscription) abandon() {
 	s.cancel()
 	s.delayClose()
-	if t, r := &s.plan.transport, s.router; t.Disconnect != nil && t.Requeue == nil && (!r.IsRunning() || r.isClosing()) {
-		t.Disconnect()
+
+	if !s.plan.requeuesByDisconnect() {
+		return
+	}
+
+	// During startup or shutdown, Run is about to close the subscriber, which could nack a prefetched
+	// message before the router receives it.
+	if !s.router.IsRunning() || s.router.isClosing() {
+		s.plan.transport.Disconnect()
 	}
 }
 
@@ -201,20 +230,19 @@ type discarding struct {
 	disconnect func()
 }
 
-// delayClose registers a canceled subscription for awaitDiscarding.
+// delayClose makes the router wait for the end of this canceled subscription before it closes the
+// subscribers, if closing could discard a message; see awaitDiscarding.
 func (s *subscription) delayClose() {
-	t := &s.plan.transport
-	r := s.router
-
-	if t.Disconnect == nil || t.Requeue != nil {
+	if !s.plan.requeuesByDisconnect() {
 		return
 	}
 
+	r := s.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.discarding = slices.DeleteFunc(r.discarding, func(d discarding) bool { return isClosed(d.drained) })
-	r.discarding = append(r.discarding, discarding{s.drained, t.Disconnect})
+	r.discarding = append(r.discarding, discarding{drained: s.drained, disconnect: s.plan.transport.Disconnect})
 }
 
 // awaitDiscarding must be called before the subscribers are closed. It waits until the discarding
@@ -258,42 +286,17 @@ func (s *subscription) saveRemaining() {
 	}
 
 	s.delayClose()
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
 	defer cancel()
-
-	defer func() { // closing the subscriber nacks the messages of handlers that are still running
-		for _, m := range s.inFlight {
-			if m.fromBroker && !settled(m.Message) && s.plan.transport.Disconnect != nil {
-				s.plan.transport.Disconnect()
-				return
-			}
-		}
-	}()
-
-	save := func(msg *message.Message) {
-		if middleware.IsPhantom(msg) {
-			s.requeue(msg)
-			return
-		}
-
-		msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
-		s.beginDelivery(msg)
-		delivery.In(msg.Context()).Rescue = s.stores
-
-		sent := newPassed(msg)
-		select {
-		case s.out <- msg:
-			s.track(sent)
-		case <-ctx.Done():
-			s.requeue(msg)
-		}
-	}
+	defer s.disconnectIfUnsettled()
 
 	for _, msg := range s.unsent {
-		save(msg)
+		s.save(ctx, msg)
 	}
+	s.unsent = nil
 
-	for s.unsent = nil; ; {
+	for {
 		select {
 		case msg, open := <-s.in:
 			if !open {
@@ -303,9 +306,42 @@ func (s *subscription) saveRemaining() {
 			}
 
 			s.addValues(msg)
-			save(msg)
+			s.save(ctx, msg)
 
 		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// save sends msg to the pipeline as a rescue, so that it is stored in the retry queue if possible. It
+// requeues the message if ctx is canceled first.
+func (s *subscription) save(ctx context.Context, msg *message.Message) {
+	if middleware.IsPhantom(msg) {
+		s.requeue(msg)
+		return
+	}
+
+	// The message's own context was canceled with the subscription, so only its values are used.
+	msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
+	s.beginDelivery(msg)
+	delivery.In(msg.Context()).Rescue = s.stores
+
+	sent := newPassed(msg)
+	select {
+	case s.out <- msg:
+		s.track(sent)
+	case <-ctx.Done():
+		s.requeue(msg)
+	}
+}
+
+// disconnectIfUnsettled makes the broker requeue the messages of handlers that are still running.
+// Closing the subscriber would nack them.
+func (s *subscription) disconnectIfUnsettled() {
+	for _, m := range s.inFlight {
+		if m.fromBroker && !settled(m.Message) && s.plan.transport.Disconnect != nil {
+			s.plan.transport.Disconnect()
 			return
 		}
 	}

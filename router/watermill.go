@@ -117,10 +117,12 @@ func (r *Router) wrapLate(own *handler) {
 	// Wait for handlers that are starting: they read the list of middlewares, which AddMiddleware
 	// changes without a lock. The wait has a timeout, because a handler never starts if a decorator
 	// has rejected its subscription.
-	for end := time.Now().Add(time.Second); r.assembled.Load() < r.subscribed.Load(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			r.assembled.Store(r.subscribed.Load())
+	deadline := time.Now().Add(time.Second)
+	for r.assembled.Load() < r.subscribed.Load() {
+		if time.Now().After(deadline) {
+			r.assembled.Store(r.subscribed.Load()) // later calls must not wait for the same handler
 		}
+		time.Sleep(time.Millisecond)
 	}
 
 	// Watermill never removes a middleware. Capture only the handler's stopped channel, so that the
@@ -143,8 +145,9 @@ type configured struct {
 	describe func(*handlerSpec)
 }
 
+// configure wraps s, so that describe adds settings to the handler's spec when the router subscribes.
 func configure(s message.Subscriber, describe func(*handlerSpec)) *configured {
-	return &configured{transport.Wrapper{Subscriber: s}, describe}
+	return &configured{Wrapper: transport.Wrapper{Subscriber: s}, describe: describe}
 }
 
 func isConfigured(s message.Subscriber) bool {
@@ -185,9 +188,24 @@ func (c *configured) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	return c.Subscriber.Subscribe(ctx, topic)
 }
 
+// apply adds the wrapper's settings to spec, and records the wrapper as a layer of the subscriber.
 func (c *configured) apply(spec *handlerSpec) {
 	c.describe(spec)
-	spec.subscribers = append(slices.Clip(spec.subscribers), c)
+	spec.subscribers = append(slices.Clip(spec.subscribers), c) // copies of spec must not share the new element
+}
+
+// applyWrappers applies the wrappers on the outside of subscriber to s, outermost first, as Subscribe
+// would. It stops at the first layer that is not such a wrapper.
+func (s *handlerSpec) applyWrappers(subscriber message.Subscriber) {
+	for {
+		wrapper, ok := subscriber.(*configured)
+		if !ok {
+			return
+		}
+
+		wrapper.apply(s)
+		subscriber = wrapper.Subscriber
+	}
 }
 
 // subscriber returns the application's subscriber without the wrappers that carry the handler's
@@ -239,7 +257,8 @@ func (s *subscription) identify() {
 	spec := &s.request.spec
 	spec.publisher = *s.router.starting.Load()
 
-	in, err := s.subscriber.Subscribe(context.WithValue(s.ctx, subscribeKey{}, substitute{probe, s.request}), spec.topic)
+	probeCtx := context.WithValue(s.ctx, subscribeKey{}, substitute{subscribe: probe, request: s.request})
+	in, err := s.subscriber.Subscribe(probeCtx, spec.topic)
 	if err != nil {
 		return
 	}
@@ -247,7 +266,9 @@ func (s *subscription) identify() {
 	for msg := range in {
 		s.addValues(msg)
 		ctx := msg.Context()
-		spec.name, spec.publishTopic = message.HandlerNameFromCtx(ctx), message.PublishTopicFromCtx(ctx)
+
+		spec.name = message.HandlerNameFromCtx(ctx)
+		spec.publishTopic = message.PublishTopicFromCtx(ctx)
 		// A decorator can subscribe to another topic.
 		spec.topic = cmp.Or(message.SubscribeTopicFromCtx(ctx), spec.topic)
 		msg.Ack()
@@ -261,7 +282,7 @@ func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, err
 	if isNoPublisher(publisher) {
 		return nil, nil //nolint:nilnil // the handler has no publisher
 	}
-	return deferredPublisher{publisher, &publisher, r}, nil
+	return deferredPublisher{original: publisher, current: &publisher, router: r}, nil
 }
 
 func isNoPublisher(publisher message.Publisher) bool {
