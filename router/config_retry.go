@@ -77,7 +77,14 @@ type Retry struct {
 
 // defaultBackoff is the default backoff schedule. It spans about 2.5 hours, to outlast a typical
 // outage of a service that the handler calls.
-var defaultBackoff = []time.Duration{2 * time.Second, 10 * time.Second, time.Minute, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour}
+var defaultBackoff = []time.Duration{
+	2 * time.Second,
+	10 * time.Second,
+	time.Minute,
+	5 * time.Minute,
+	30 * time.Minute,
+	2 * time.Hour,
+}
 
 // retry merges the subscriber's retry settings with the router's.
 func (c SubscriberConfig) retry(router Retry) Retry {
@@ -115,7 +122,9 @@ func (r Retry) backoff(keep Retention) []time.Duration {
 	if retention <= 0 {
 		retention = keep.Dead // failures are counted for this long
 	}
-	return slices.DeleteFunc(slices.Clone(defaultBackoff), func(delay time.Duration) bool { return retention > 0 && delay*2 > retention })
+
+	tooLong := func(delay time.Duration) bool { return retention > 0 && delay*2 > retention }
+	return slices.DeleteFunc(slices.Clone(defaultBackoff), tooLong)
 }
 
 // acceptedBackoff returns the exponential backoff schedule from cfg.MinRetry to cfg.MaxRetry, or

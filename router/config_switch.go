@@ -66,10 +66,12 @@ func (s Switch) MarshalText() ([]byte, error) {
 // UnmarshalText parses text as [ParseSwitch] does.
 func (s *Switch) UnmarshalText(text []byte) (err error) {
 	parsed, err := ParseSwitch(string(text))
-	if err == nil {
-		*s = parsed
+	if err != nil {
+		return err
 	}
-	return err
+
+	*s = parsed
+	return nil
 }
 
 // UnmarshalJSON parses a JSON string or boolean. It parses null as [Auto].

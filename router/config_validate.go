@@ -11,24 +11,74 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
-// validate returns all errors in the router's configuration.
+// validate returns all errors in the router's configuration. Each call of Check states the condition
+// under which a setting is invalid.
 func (c Config) validate(store storeFeatures) error {
 	p := pipeline.Problems{Prefix: "router: "}
-	errs := []error{c.EnableInbox.validate("EnableInbox"), c.EnableOutbox.validate("EnableOutbox"), c.EnableAccepted.validate("EnableAccepted")}
 
+	// These errors have their own prefixes, and are listed before those of p.
+	errs := []error{
+		c.EnableInbox.validate("EnableInbox"),
+		c.EnableOutbox.validate("EnableOutbox"),
+		c.EnableAccepted.validate("EnableAccepted"),
+	}
+	errs = append(errs, c.validateStores(&p, store)...)
+
+	p.Check(c.Inbox == nil && c.EnableInbox == On,
+		"EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
+	p.Check(c.Outbox == nil && c.EnableOutbox == On,
+		"EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
+	p.Check(c.Outbox == nil && c.Publisher != nil,
+		"Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
+
+	validateAcceptWarnings(&p, "AcceptWarnings", c.AcceptWarnings)
+	c.validateRoutes(&p)
+	c.validateRecurring(&p)
+
+	serviceProblem := inbox.TextFault(c.Service, inbox.MaxID/2)
+	p.Check(serviceProblem != "", "Service %s", serviceProblem)
+	nameProblem := inbox.TextFault(c.Name, inbox.MaxID/2)
+	p.Check(nameProblem != "", "Name %s", nameProblem)
+	p.Check(c.NewService && c.Service == "",
+		"NewService is set, but Service is empty; set Service to the service's name")
+
+	hasTopic := c.DeadLetter.Topic != ""
+	hasPublisher := c.DeadLetter.Publisher != nil
+	p.Check(hasTopic != hasPublisher,
+		"DeadLetter.Topic and DeadLetter.Publisher must be set together; set both or neither")
+
+	p.Check(c.Inbox == nil && c.Retry.Pauses != nil,
+		"Retry.Pauses is set, but Inbox is nil, and delayed retries require an inbox; pass inboxstore.New(work)")
+	c.Retry.validate(&p, "Retry", c.Retention)
+
+	// setDefaults has already replaced the zero values.
+	p.Check(c.Retention.Chunk < 1,
+		"Retention.Chunk must not be negative, got %d; use 0 for the default", c.Retention.Chunk)
+	p.Duration("CloseTimeout", c.CloseTimeout)
+	p.Duration("Retention.Every", c.Retention.Every)
+
+	return pipeline.JoinDistinct(append(errs, p.Errors...)...)
+}
+
+// validateStores checks that the stores and the unit of work fit together, and adds those problems to p.
+// It returns the results of their own validation, which can be nil.
+func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []error {
 	var inboxErr, outboxErr error
-	other := "UnitOfWork"
+	workSource := "UnitOfWork" // the setting that an error about Outbox names
+
 	if c.Inbox != nil {
 		inboxErr = c.Inbox.Validate()
-		p.Check(inboxErr == nil && c.Inbox.UnitOfWork() != c.UnitOfWork, "Inbox and UnitOfWork use different units of work; use the same unit of work for both")
+		p.Check(inboxErr == nil && c.Inbox.UnitOfWork() != c.UnitOfWork,
+			"Inbox and UnitOfWork use different units of work; use the same unit of work for both")
 		if c.Inbox.UnitOfWork() == c.UnitOfWork {
-			other = "Inbox" // UnitOfWork may have been taken from Inbox
+			workSource = "Inbox" // UnitOfWork may have been taken from Inbox
 		}
 	}
 
 	if c.Outbox != nil {
 		outboxErr = c.Outbox.Validate()
-		p.Check(outboxErr == nil && c.Outbox.UnitOfWork() != c.UnitOfWork, "Outbox and %s use different units of work; use the same unit of work for both", other)
+		p.Check(outboxErr == nil && c.Outbox.UnitOfWork() != c.UnitOfWork,
+			"Outbox and %s use different units of work; use the same unit of work for both", workSource)
 	}
 
 	// An invalid store may be the reason why UnitOfWork is nil. Report only the store's error then.
@@ -36,37 +86,23 @@ func (c Config) validate(store storeFeatures) error {
 	p.Check(c.UnitOfWork == nil && storesValid,
 		"UnitOfWork is nil, and neither Inbox nor Outbox provides a unit of work; set UnitOfWork, or set Inbox to inboxstore.New(work)")
 
-	errs = append(errs, inboxErr, outboxErr)
+	errs := []error{inboxErr, outboxErr}
 	if c.UnitOfWork != nil || storesValid {
 		errs = append(errs, c.UnitOfWork.Validate())
 	}
 
-	if _, unwrapped := c.Inbox.(inboxstore.Acceptor); store.acceptor != nil && inboxErr == nil {
-		p.Check(unwrapped && c.Accepted.Consumer != "", // earlier releases ignore it for a wrapped store
+	if store.acceptor != nil && inboxErr == nil {
+		// Earlier releases ignore Accepted.Consumer for a wrapped store, so such a router must keep starting.
+		_, unwrapped := c.Inbox.(inboxstore.Acceptor)
+		p.Check(unwrapped && c.Accepted.Consumer != "",
 			"Accepted.Consumer must be empty, because the router sets it to each handler's consumer")
+
+		// The constructor validates the rest of Accepted.
 		_, err := inboxstore.NewSubscriber(store.acceptor, c.Accepted)
 		errs = append(errs, err)
 	}
 
-	p.Check(c.Inbox == nil && c.EnableInbox == On, "EnableInbox is on, but Inbox is nil; pass inboxstore.New(work)")
-	p.Check(c.Outbox == nil && c.EnableOutbox == On, "EnableOutbox is on, but Outbox is nil; pass outboxstore.New(work)")
-	p.Check(c.Outbox == nil && c.Publisher != nil, "Publisher is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
-	validateAcceptWarnings(&p, "AcceptWarnings", c.AcceptWarnings)
-	c.validateRoutes(&p)
-	c.validateRecurring(&p)
-	problem := inbox.TextFault(c.Service, inbox.MaxID/2)
-	p.Check(problem != "", "Service %s", problem)
-	problem = inbox.TextFault(c.Name, inbox.MaxID/2)
-	p.Check(problem != "", "Name %s", problem)
-	p.Check(c.NewService && c.Service == "", "NewService is set, but Service is empty; set Service to the service's name")
-	p.Check((c.DeadLetter.Topic == "") != (c.DeadLetter.Publisher == nil), "DeadLetter.Topic and DeadLetter.Publisher must be set together; set both or neither")
-	p.Check(c.Inbox == nil && c.Retry.Pauses != nil, "Retry.Pauses is set, but Inbox is nil, and delayed retries require an inbox; pass inboxstore.New(work)")
-	c.Retry.validate(&p, "Retry", c.Retention)
-	p.Check(c.Retention.Chunk < 1, "Retention.Chunk must not be negative, got %d; use 0 for the default", c.Retention.Chunk)
-	p.Duration("CloseTimeout", c.CloseTimeout)
-	p.Duration("Retention.Every", c.Retention.Every)
-
-	return pipeline.JoinDistinct(append(errs, p.Errors...)...)
+	return errs
 }
 
 func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
@@ -94,27 +130,39 @@ func (p *plan) validate(router Config) []error {
 	spec := p.spec
 	cfg := p.spec.cfg
 	name := cmp.Or(spec.name, "of topic "+spec.topic)
-	v := pipeline.Problems{Prefix: fmt.Sprintf("router: handler %q ", name), Errors: []error{
-		cfg.EnableInbox.validate("SubscriberConfig.EnableInbox of handler " + name),
-		cfg.EnableOutbox.validate("SubscriberConfig.EnableOutbox of handler " + name),
-		cfg.EnableAccepted.validate("SubscriberConfig.EnableAccepted of handler " + name),
-		cfg.Ordered.validate("SubscriberConfig.Ordered of handler " + name),
-	}}
 
+	v := pipeline.Problems{
+		Prefix: fmt.Sprintf("router: handler %q ", name),
+		Errors: []error{
+			cfg.EnableInbox.validate("SubscriberConfig.EnableInbox of handler " + name),
+			cfg.EnableOutbox.validate("SubscriberConfig.EnableOutbox of handler " + name),
+			cfg.EnableAccepted.validate("SubscriberConfig.EnableAccepted of handler " + name),
+			cfg.Ordered.validate("SubscriberConfig.Ordered of handler " + name),
+		},
+	}
+
+	// These texts continue the sentence that the prefix begins.
 	v.Check(spec.missing != "", "has no %s", spec.missing)
 	v.Check(p.inbox && spec.hasPublisher && !p.outbox && !router.AcceptOutputLoss,
 		"has a publisher and an inbox but no outbox, so a crash after its commit can lose the messages that it returns; set Config.Outbox and EnableOutbox, or set AcceptOutputLoss")
-	v.Check(p.outbox && spec.publishTopic == "" && spec.hasPublisher, "has a publisher but no publish topic")
+	v.Check(p.outbox && spec.publishTopic == "" && spec.hasPublisher,
+		"has a publisher but no publish topic")
 	v.Check(spec.batch != nil && spec.publishTopic != "" && !p.outbox,
 		"has a publish topic but no outbox, and a batch handler can publish only through the outbox; set Config.Outbox and EnableOutbox")
 
+	// The remaining texts are complete sentences.
 	v.Prefix = fmt.Sprintf("router: handler %q: ", name)
 	v.Add(spec.parallelErr)
 	v.Add(p.transport.Err)
-	v.Check(cfg.EnableInbox == On && router.Inbox == nil, "EnableInbox is on, but Config.Inbox is nil; pass inboxstore.New(work)")
-	v.Check(cfg.EnableOutbox == On && router.Outbox == nil, "EnableOutbox is on, but Config.Outbox is nil; pass outboxstore.New(work)")
+	v.Check(cfg.EnableInbox == On && router.Inbox == nil,
+		"EnableInbox is on, but Config.Inbox is nil; pass inboxstore.New(work)")
+	v.Check(cfg.EnableOutbox == On && router.Outbox == nil,
+		"EnableOutbox is on, but Config.Outbox is nil; pass outboxstore.New(work)")
+
 	problem := rowformat.ConsumerProblem(p.consumer)
-	v.Check(p.receivesStored && problem != "", "the consumer name %s; set SubscriberConfig.Consumer to a valid name", problem)
+	v.Check(p.receivesStored && problem != "",
+		"the consumer name %s; set SubscriberConfig.Consumer to a valid name", problem)
+
 	v.Isolation("Isolation", cfg.Isolation, router.UnitOfWork)
 	validateAcceptWarnings(&v, "SubscriberConfig.AcceptWarnings", cfg.AcceptWarnings)
 	p.validateMode(&v)
@@ -158,18 +206,30 @@ func (p *plan) validateRetry(v *pipeline.Problems, router Config) {
 	v.Check(cfg.Ordered == On && cfg.Retry.Aside == On && cfg.OrderingKey == nil,
 		"SubscriberConfig.Ordered and Retry.Aside are both on, but Aside moves a failed message to the retry queue, so later messages overtake it; remove either setting, or set OrderingKey")
 
-	acceptedOff := cmp.Or(cfg.EnableAccepted, router.EnableAccepted) == Off
-	check := func(setting string, set, stores bool) {
-		stores = set && stores && p.inbox
-		v.Check(set && !p.inbox,
-			"SubscriberConfig.%[1]s requires an inbox, but this handler has none; set Config.Inbox and EnableInbox, or remove %[1]s", setting)
-		v.Check(stores && acceptedOff,
-			"SubscriberConfig.%[1]s is set, but EnableAccepted is off, so messages in the retry queue would never be delivered; turn EnableAccepted on, or remove %[1]s", setting)
-		v.Check(stores && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
-			"SubscriberConfig.%[1]s requires a backoff schedule, but an empty Retry.Pauses or a Retry.MaxAttempts without Retry.Pauses has turned backoff off; set Retry.Pauses to a list of delays, or remove %[1]s", setting)
+	requireInbox := func(setting string) {
+		v.Check(!p.inbox,
+			"SubscriberConfig.%[1]s requires an inbox, but this handler has none; set Config.Inbox and EnableInbox, or remove %[1]s",
+			setting)
 	}
 
-	check("OrderingKey", cfg.OrderingKey != nil, true)
-	check("Retry.Pauses", cfg.Retry.Pauses != nil, false)
-	check("Retry.Aside", cfg.Retry.Aside == On, true)
+	acceptedOff := cmp.Or(cfg.EnableAccepted, router.EnableAccepted) == Off
+	requireRetryQueue := func(setting string) {
+		requireInbox(setting)
+		v.Check(p.inbox && acceptedOff,
+			"SubscriberConfig.%[1]s is set, but EnableAccepted is off, so messages in the retry queue would never be delivered; turn EnableAccepted on, or remove %[1]s",
+			setting)
+		v.Check(p.inbox && !acceptedOff && len(p.storedPolicy.Pauses) == 0,
+			"SubscriberConfig.%[1]s requires a backoff schedule, but an empty Retry.Pauses or a Retry.MaxAttempts without Retry.Pauses has turned backoff off; set Retry.Pauses to a list of delays, or remove %[1]s",
+			setting)
+	}
+
+	if cfg.OrderingKey != nil {
+		requireRetryQueue("OrderingKey")
+	}
+	if cfg.Retry.Pauses != nil {
+		requireInbox("Retry.Pauses")
+	}
+	if cfg.Retry.Aside == On {
+		requireRetryQueue("Retry.Aside")
+	}
 }

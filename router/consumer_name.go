@@ -55,11 +55,12 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 		return nil
 	}
 
-	if err := started.recordName(ctx); !r.isClosing() { // a canceled startup is not a failure
-		return err
+	err := started.recordName(ctx)
+	if r.isClosing() { // a canceled startup is not a failure
+		return nil
 	}
 
-	return nil
+	return err
 }
 
 // recordNewNames records the names that recordNames has left for the end of startup.
@@ -83,10 +84,15 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 
 // warnOfUnprefixedRows logs a warning if the inbox has rows under the handler's bare name, and the
 // application has not said whose they are. It must not record the handler's new name.
+//
+// It returns an error only if the query fails, and Config.Strict would reject the warning.
 func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	r := h.router
 	p := &h.plan
-	if _, inTables := r.store.names.(*inboxstore.Store); !inTables || h.former == nil || p.formerName != p.spec.name || p.name != p.consumer {
+
+	_, inTables := r.store.names.(*inboxstore.Store)
+	renamedByService := h.former != nil && p.formerName == p.spec.name
+	if !inTables || !renamedByService || p.deliversOtherConsumer() {
 		return nil
 	}
 
@@ -97,12 +103,11 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
 
-	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, p.formerName},
-		sqlrun.Column[bool])
-
-	hasRows := slices.Contains(found, true)
+	hasRows, err := r.hasFormerRows(ctx, p.consumer, p.formerName)
 	fields := watermill.LogFields{"consumer": p.consumer, "former": p.formerName}
-	if h.former.throttled { // earlier releases start this handler in strict mode too
+
+	// Earlier releases start a throttled handler under Config.Strict too, so nothing here may fail it.
+	if h.former.throttled {
 		if hasRows {
 			logline.Advisory(logUnprefixedRows).Log(h.startupLogger(), fields)
 		}
@@ -116,31 +121,60 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 	return r.unchecked(h.logger, logUnprefixedRows, err)
 }
 
+// deliversOtherConsumer reports whether the handler's subscriber delivers the stored messages of another
+// consumer. The handler's own name is then not in use.
+func (p *plan) deliversOtherConsumer() bool { return p.name != p.consumer }
+
+// hasFormerRows reports whether the inbox may have rows under the name former from before the rename of
+// consumer. If no rename is recorded, all processed and accepted rows count.
+func (r *Router) hasFormerRows(ctx context.Context, consumer, former string) (bool, error) {
+	args := []any{consumer, rowformat.RenameMarker, former}
+	found, err := optional.Query(ctx, r.store.consumerSQL, "has_former", args, sqlrun.Column[bool])
+	return slices.Contains(found, true), err
+}
+
 // hasNewName reports whether the handler's consumer has a former name, and may not have run under
 // its current name before.
 func (h *handler) hasNewName(ctx context.Context) bool {
 	p := &h.plan
-	// An in-process subscriber cannot wait for startup. Without an inbox, nothing else would record
-	// its name before the first message.
-	if p.formerName == "" || p.name != p.consumer || (p.transport.InProcess && !p.inbox) {
+	if p.formerName == "" || p.deliversOtherConsumer() {
 		return false
 	}
+
+	// An in-process subscriber cannot wait for startup. Without an inbox, nothing else would record
+	// its name before the first message.
+	if p.transport.InProcess && !p.inbox {
+		return false
+	}
+
+	// After an error, the name may be new.
 	recorded, _ := h.router.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
 	return !recorded
 }
 
-func (h *handler) recordName(ctx context.Context) (err error) {
-	switch p := &h.plan; {
-	case h.router.isClosing(), p.name != p.consumer:
-	case h.former != nil:
-		_, _ = h.former.mayHaveRows(ctx) // after an error, the first delivery records the name
-	case p.spec.cfg.Consumer == "":
-		if _, err = h.router.store.names.NameConsumer(ctx, p.consumer, p.formerName); err == nil {
-			h.router.noticeFormerPause(p.consumer, p.formerName)
-		}
+// recordName stores the time of the consumer's rename, unless it is already stored.
+func (h *handler) recordName(ctx context.Context) error {
+	p := &h.plan
+	if h.router.isClosing() || p.deliversOtherConsumer() {
+		return nil
 	}
 
-	return err
+	if h.former != nil {
+		// The first call records the name. After an error, the first delivery does so.
+		_, _ = h.former.mayHaveRows(ctx)
+		return nil
+	}
+
+	if p.spec.cfg.Consumer != "" { // Config.Service has not chosen the name
+		return nil
+	}
+
+	if _, err := h.router.store.names.NameConsumer(ctx, p.consumer, p.formerName); err != nil {
+		return err
+	}
+
+	h.router.noticeFormerPause(p.consumer, p.formerName)
+	return nil
 }
 
 // formerName finds the messages that a consumer processed before Config.Service added a prefix to
@@ -157,10 +191,14 @@ type formerName struct {
 	hasRows bool
 }
 
-// Seen implements middleware.Seer.
+// Seen reports whether the message was processed under its consumer's former name. It implements
+// middleware.Seer.
 func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
-	if key.Consumer != f.consumer { // an inbox subscriber delivers the messages of another consumer
+
+	// An inbox subscriber delivers the messages of another consumer. Look under that consumer's former
+	// name. If it has none, the key is invalid.
+	if key.Consumer != f.consumer {
 		_, key.Consumer = rowformat.ResolveConsumer(r.cfg.naming(key.Consumer, key.Consumer))
 		if key.Validate() != nil {
 			return false, nil
@@ -168,8 +206,12 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 		return r.cfg.Inbox.Seen(ctx, key)
 	}
 
-	if hasRows, err := f.mayHaveRows(ctx); !hasRows {
+	hasRows, err := f.mayHaveRows(ctx)
+	if err != nil {
 		return false, err
+	}
+	if !hasRows {
+		return false, nil
 	}
 
 	seen, err := r.store.names.SeenFormerly(ctx, key, f.former)
@@ -177,8 +219,13 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 		return seen, err
 	}
 
+	// An intake has processed every message that it has stored, so its row does not make a duplicate.
 	intake, err := f.mayBeIntakeOf(ctx, key)
-	return !intake && err == nil, err
+	if err != nil {
+		return false, err
+	}
+
+	return !intake, nil
 }
 
 // mayHaveRows reports whether the inbox may still have rows under the consumer's former name. Once
@@ -186,30 +233,37 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 // the rename, unless it is already stored. Until then it returns errors, because a lookup without
 // that time would miss every duplicate.
 func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
+	// A delivery must wait until the rename is recorded. After that, it does not wait for another
+	// delivery's check, because true is always a safe answer.
 	if !f.recorded.Load() {
 		f.mu.Lock()
-	} else if !f.mu.TryLock() { // another delivery is checking
+	} else if !f.mu.TryLock() {
+		return true, nil
+	}
+	defer f.mu.Unlock()
+
+	// Only a purge removes rows, so the check is repeated at the purge's interval.
+	first := !f.recorded.Load()
+	outdated := f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every
+	if !first && !outdated {
+		return f.hasRows, nil
+	}
+
+	hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
+	if err != nil {
+		if first {
+			return false, err
+		}
 		return true, nil
 	}
 
-	defer f.mu.Unlock()
-	first := !f.recorded.Load()
-	if first || (f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every) {
-		hasRows, err := f.router.store.names.NameConsumer(ctx, f.consumer, f.former)
-		if err != nil && first {
-			return false, err
-		} else if err != nil {
-			return true, nil
-		}
-
-		if first {
-			f.router.noticeFormerPause(f.consumer, f.former)
-		}
-
-		f.hasRows = hasRows
-		f.checked = time.Now()
-		f.recorded.Store(true)
+	if first {
+		f.router.noticeFormerPause(f.consumer, f.former)
 	}
 
-	return f.hasRows, nil
+	f.hasRows = hasRows
+	f.checked = time.Now()
+	f.recorded.Store(true)
+
+	return hasRows, nil
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
 // throttledFormerName returns the former name of a throttled consumer, or "".
@@ -25,9 +24,12 @@ import (
 func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	r := h.router
 	p := &h.plan
-	former := p.formerName
+
 	defaultName, bare := rowformat.ResolveConsumer(r.cfg.naming(p.spec.name, ""))
-	if p.consumer == defaultName {
+	hasDefaultName := p.consumer == defaultName
+
+	former := p.formerName
+	if hasDefaultName {
 		former = bare
 	}
 	if former == "" || !p.inbox || r.store.names == nil {
@@ -37,25 +39,31 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
 
-	if recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker}); recorded || err != nil {
+	recorded, err := r.cfg.Inbox.Seen(ctx, inbox.Key{Consumer: p.consumer, MessageID: rowformat.RenameMarker})
+	if err != nil {
 		return former, err
 	}
+	if recorded {
+		return former, nil
+	}
 
+	// A name that a handler still uses is not a former name.
 	if inUse, _ := r.hasHandlerOf(former); inUse {
 		return "", nil
 	}
 
-	if p.consumer == defaultName {
-		if found, err := r.mayHaveMessages(ctx, p.consumer); err != nil {
+	if hasDefaultName {
+		hasMessages, err := r.mayHaveMessages(ctx, p.consumer)
+		if err != nil {
 			return "", optional.IgnoreUnsupported(err)
-		} else if !found {
+		}
+		if !hasMessages {
 			return former, nil
 		}
 	}
 
 	// An error only omits the warning.
-	hasRows, _ := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{p.consumer, rowformat.RenameMarker, former}, sqlrun.Column[bool])
-	if slices.Contains(hasRows, true) {
+	if hasRows, _ := r.hasFormerRows(ctx, p.consumer, former); hasRows {
 		logFormerNameIgnored.Log(h.logger, watermill.LogFields{"consumer": p.consumer, "former": former})
 	}
 
@@ -64,12 +72,19 @@ func (h *handler) throttledFormerName(ctx context.Context) (string, error) {
 
 // mayHaveMessages reports whether a consumer without a recorded rename may have a message in any state.
 func (r *Router) mayHaveMessages(ctx context.Context, consumer string) (bool, error) {
-	hasRows, err := optional.Query(ctx, r.store.consumerSQL, "has_former", []any{consumer, rowformat.RenameMarker, consumer}, sqlrun.Column[bool])
-	if err != nil || slices.Contains(hasRows, true) || r.store.backlog == nil {
+	// Without a recorded rename, this finds the rows under the consumer's own name.
+	hasRows, err := r.hasFormerRows(ctx, consumer, consumer)
+	if err != nil {
 		return true, err
 	}
-	backlog, err := r.store.backlog.Backlog(ctx) // a dead message has no inbox row
-	return slices.ContainsFunc(backlog, func(b inboxstore.Backlog) bool { return b.Consumer == consumer }), err
+	if hasRows || r.store.backlog == nil {
+		return true, nil
+	}
+
+	// A dead message has no inbox row, but the backlog counts it.
+	backlog, err := r.store.backlog.Backlog(ctx)
+	ofConsumer := func(b inboxstore.Backlog) bool { return b.Consumer == consumer }
+	return slices.ContainsFunc(backlog, ofConsumer), err
 }
 
 // hasHandlerOf reports whether the consumer has a registered or running handler, and whether that is throttled.
@@ -83,7 +98,8 @@ func (r *Router) hasHandlerOf(consumer string) (found, throttled bool) {
 
 	for _, spec := range specs {
 		target := spec.throttledConsumer()
-		if name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(target, spec.cfg.Consumer))); name == consumer {
+		name, _ := rowformat.ResolveConsumer(r.cfg.naming(spec.name, cmp.Or(target, spec.cfg.Consumer)))
+		if name == consumer {
 			found = true
 			throttled = throttled || target != ""
 		}

@@ -21,7 +21,8 @@ import (
 func TestDocumentedRouterDefaults(t *testing.T) {
 	cfg := Config{}
 	cfg.setDefaults(watermill.NopLogger{})
-	cfg.Retry.Tries, cfg.Retry.Pauses = triesByDefault(t), cfg.Retry.backoff(cfg.Retention)
+	cfg.Retry.Tries = triesByDefault(t)
+	cfg.Retry.Pauses = cfg.Retry.backoff(cfg.Retention)
 
 	known := testutil.Defaults{}
 	known.Add("router.Config", cfg)

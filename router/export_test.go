@@ -12,4 +12,7 @@ func (r *Router) HideSubscribers() {
 // SamplePool lets a test simulate a Go release whose sql.DB has different private fields.
 var SamplePool = &samplePool
 
-var SampleTx, EmbeddedRouter = &sampleTx, &embeddedRouter
+var (
+	SampleTx       = &sampleTx
+	EmbeddedRouter = &embeddedRouter
+)

@@ -1,7 +1,6 @@
 package router
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,9 +31,10 @@ func (r *Router) Live() error {
 
 	switch {
 	case len(h.ended) > 0:
-		return &healthError{subscriptionEnded, errors.New(strings.Join(slices.Sorted(maps.Keys(h.ended)), ", "))}
+		labels := slices.Sorted(maps.Keys(h.ended))
+		return &healthError{check: subscriptionEnded, cause: errors.New(strings.Join(labels, ", "))}
 	case h.workerErr != nil:
-		return &healthError{workerFailed, h.workerErr}
+		return &healthError{check: workerFailed, cause: h.workerErr}
 	case isClosed(r.done):
 		return &healthError{check: routerStopped}
 	}
@@ -67,12 +67,15 @@ func (r *Router) Ready(ctx context.Context) error {
 	}
 
 	// The checks do not use ctx, so the cause of a timeout is logged even if the caller has left.
-	err := r.health.round.Start(r.closing, func(ctx context.Context) error {
+	call := r.health.round.Start(r.closing, func(ctx context.Context) error {
 		return r.recordReadiness(r.checkDependencies(ctx))
-	}).Wait(ctx)
+	})
+	err := call.Wait(ctx)
+
+	// The checks return only a healthError, so any other error comes from the wait.
 	var failed *healthError
 	if err != nil && !errors.As(err, &failed) {
-		return &healthError{checkIncomplete, err}
+		return &healthError{check: checkIncomplete, cause: err}
 	}
 
 	return err
@@ -80,11 +83,15 @@ func (r *Router) Ready(ctx context.Context) error {
 
 // healthState is the state behind Live and Ready. The zero value is ready to use.
 type healthState struct {
-	round, pooled, direct health.Probe // all checks of Ready, and its two database pings
-	findPublishers        sync.Once
-	writable              health.Probe
-	readOnly              atomic.Bool  // the last result of writable
-	blockedWrites         atomic.Int64 // consecutive timeouts of writable
+	// Concurrent calls of Ready share each of these probes.
+	round    health.Probe // all checks together
+	pooled   health.Probe // the database ping through the pool
+	direct   health.Probe // the database ping outside the pool
+	writable health.Probe // the test for writes
+
+	findPublishers sync.Once    // adds the publishers to brokers at the first check
+	readOnly       atomic.Bool  // the last result of writable
+	blockedWrites  atomic.Int64 // consecutive timeouts of writable
 
 	mu        sync.Mutex
 	ended     map[string]bool // the labels of the handlers whose subscription has ended by itself
@@ -159,7 +166,9 @@ func (r *Router) recordReadiness(err error) error {
 	h.logging.Lock()
 	defer h.logging.Unlock()
 
-	err = cmp.Or(r.checkState(), err)
+	if stateErr := r.checkState(); stateErr != nil {
+		err = stateErr
+	}
 	outcome := checkOf(err)
 	if outcome == routerStopped {
 		outcome = routerClosing // one line per shutdown

@@ -35,11 +35,12 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	}
 
 	if err := r.pingDatabase(ctx); err != nil {
-		return &healthError{databaseUnavailable, err}
+		return &healthError{check: databaseUnavailable, cause: err}
 	}
 
+	// A ping can succeed while a half-open connection blocks work.
 	if err := backend.Of(r.cfg.UnitOfWork).Monitor().Err(); err != nil {
-		return &healthError{databaseUnavailable, err}
+		return &healthError{check: databaseUnavailable, cause: err}
 	}
 
 	if err := r.checkWritable(ctx); err != nil {
@@ -48,7 +49,7 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 
 	for i, call := range calls {
 		if err := call.Wait(ctx); err != nil {
-			return &healthError{brokerUnavailable, fmt.Errorf("%s: %w", brokers[i].name, err)}
+			return &healthError{check: brokerUnavailable, cause: fmt.Errorf("%s: %w", brokers[i].name, err)}
 		}
 	}
 
@@ -61,32 +62,35 @@ const poolWait = 250 * time.Millisecond
 // pingDatabase returns nil if the database responds, even if the pool has no free connection.
 func (r *Router) pingDatabase(ctx context.Context) error {
 	work := r.cfg.UnitOfWork
+
 	pooled := r.health.pooled.Start(r.closing, work.Ping)
 	if await(pooled.Done(), poolWait) {
-		if err := pooled.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		err := pooled.Wait(ctx)
+		if !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
 	}
 
+	// The ping may only be waiting for a free connection, so send another one outside the pool.
 	direct := r.health.direct.Start(r.closing, func(ctx context.Context) error {
-		// The pool itself may have used up the server's limit.
-		if err := work.Ping(health.BypassPool(ctx)); !health.AtConnectionLimit(err) {
-			return err
+		err := work.Ping(health.BypassPool(ctx))
+		if health.AtConnectionLimit(err) { // the pool itself may have used up the server's limit
+			return nil
 		}
-		return nil
+		return err
 	})
 
+	// Either response proves availability, so look at the ping that ends first.
 	first := pooled
 	second := direct
 	select {
 	case <-pooled.Done():
 	case <-direct.Done():
-		first = direct
-		second = pooled
+		first, second = second, first
 	case <-ctx.Done():
 	}
 
-	if first.Wait(ctx) == nil || second.Wait(ctx) == nil { // either response proves availability
+	if first.Wait(ctx) == nil || second.Wait(ctx) == nil {
 		return nil
 	}
 
@@ -145,7 +149,9 @@ func (s *subscription) startHealthChecks() {
 		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
 	}
 
-	s.broker = h.addBroker("the subscriber of "+s.label, transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...))
+	pinger := transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...)
+	s.broker = h.addBroker("the subscriber of "+s.label, pinger)
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -170,7 +176,7 @@ func outboxPinger(publisher message.Publisher, forwarder *outboxstore.Forwarder)
 	if pinger := transport.PublisherPinger(publisher); pinger != nil {
 		return pinger
 	}
-	return forwarderPinger{forwarder}
+	return forwarderPinger{forwarder: forwarder}
 }
 
 type forwarderPinger struct{ forwarder *outboxstore.Forwarder }
@@ -180,50 +186,68 @@ func (p forwarderPinger) Ping(context.Context) error { return backend.Of(p.forwa
 // checkWritable returns an error if the database rejects or blocks the router's writes. The previous result
 // applies until a slow check ends. A busy pool alone must not fail readiness.
 func (r *Router) checkWritable(ctx context.Context) error {
-	h, work, statement := &r.health, r.cfg.UnitOfWork, r.writeCheck()
+	statement := r.writeCheck()
 	if statement == "" {
 		return nil
 	}
 
+	h := &r.health
 	call := h.writable.Start(r.closing, func(ctx context.Context) error {
-		connected := false
-		blocked := false
-		err := work.Do(ctx, func(ctx context.Context) error {
-			conn, err := work.Conn(ctx)
-			if err == nil && conn.Native() != nil { // sends a deferred BEGIN, which can wait for a busy pooler
-				connected = true
-				_, err = conn.Exec(ctx, statement)
-				blocked = (err != nil && ctx.Err() != nil) || work.Class(err) == dialect.LockTimeout
-			}
-			return err
-		})
-		h.readOnly.Store(rejectsWrites(err))
-
-		if !connected && errors.Is(err, context.DeadlineExceeded) { // the pool may be full of blocked work
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
-			defer cancel()
-			blocked = backend.Of(work).Monitor().Blocks(ctx, statement)
-		}
-
-		if blocked {
-			h.blockedWrites.Add(1)
-		} else {
-			h.blockedWrites.Store(0)
-		}
-
-		return err
+		return r.probeWrite(ctx, statement)
 	})
-
 	timeutil.Sleep(ctx, poolWait, call.Done())
 
 	switch {
 	case h.readOnly.Load():
 		return &healthError{check: databaseReadOnly}
 	case h.blockedWrites.Load() >= maxBlockedWrites:
-		return &healthError{databaseUnavailable, errWritesBlocked}
+		return &healthError{check: databaseUnavailable, cause: errWritesBlocked}
 	}
 
 	return nil
+}
+
+// probeWrite runs statement in a transaction, and records in r.health whether the database has rejected or
+// blocked it.
+func (r *Router) probeWrite(ctx context.Context, statement string) error {
+	h := &r.health
+	work := r.cfg.UnitOfWork
+
+	connected := false
+	blocked := false
+	err := work.Do(ctx, func(ctx context.Context) error {
+		conn, err := work.Conn(ctx)
+		if err != nil {
+			return err
+		}
+
+		// Native sends a deferred BEGIN, which can wait for a busy pooler. That wait is not a blocked write.
+		if conn.Native() == nil {
+			return nil
+		}
+		connected = true
+
+		_, err = conn.Exec(ctx, statement)
+		timedOut := err != nil && ctx.Err() != nil
+		blocked = timedOut || work.Class(err) == dialect.LockTimeout
+		return err
+	})
+	h.readOnly.Store(rejectsWrites(err))
+
+	// The pool may be full of blocked work, so ask the monitor instead.
+	if !connected && errors.Is(err, context.DeadlineExceeded) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), health.Timeout)
+		defer cancel()
+		blocked = backend.Of(work).Monitor().Blocks(ctx, statement)
+	}
+
+	if blocked {
+		h.blockedWrites.Add(1)
+	} else {
+		h.blockedWrites.Store(0)
+	}
+
+	return err
 }
 
 // maxBlockedWrites lets readiness pass during the brief lock of a migration.
@@ -251,10 +275,17 @@ func (r *Router) writeCheck() string {
 	return ""
 }
 
+// rejectsWrites reports whether err shows that the server is read-only.
 func rejectsWrites(err error) bool {
+	// PostgreSQL's error codes.
+	const (
+		readOnly     = "25006"
+		notSupported = "0A000" // a standby does not support lib/pq's BEGIN READ WRITE
+	)
+
 	if state := introspect.CodeOf(err).SQLState; state != "" {
-		const readOnly, notSupported = "25006", "0A000" // a standby does not support lib/pq's BEGIN READ WRITE
 		return state == readOnly || state == notSupported
 	}
+
 	return dialect.ReadOnlyServer(err)
 }

@@ -81,7 +81,9 @@ func TestC12_CorrelationIDReachesOutgoingMessages(t *testing.T) {
 				want := map[string]string{}
 				for id, correlationID := range sent {
 					messages = append(messages, correlated(id, correlationID))
-					want[id+" published"], want[id+" returned"], want[id+" own"] = inherited[id], inherited[id], "own"
+					want[id+" published"] = inherited[id]
+					want[id+" returned"] = inherited[id]
+					want[id+" own"] = "own"
 				}
 
 				require.Equal(t, want, correlationIDs(b.outgoing(t, messages...)))

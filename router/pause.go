@@ -106,7 +106,14 @@ func (h *handler) pauseStages() *pipeline.Pause {
 	if h.router.store.pauses == nil {
 		return nil
 	}
-	return &pipeline.Pause{Cache: h.router.store.pauses, Consumer: h.pausedAs, Plan: h.pausePlan, Ending: h.ending, Logger: h.logger}
+
+	return &pipeline.Pause{
+		Cache:    h.router.store.pauses,
+		Consumer: h.pausedAs,
+		Plan:     h.pausePlan,
+		Ending:   h.ending,
+		Logger:   h.logger,
+	}
 }
 
 // pausedAs returns the consumer whose pause applies to msg. A pause of the plan's consumer stops
@@ -127,29 +134,42 @@ func (h *handler) pausedAs(msg *message.Message) string {
 // The hold is unlimited if a nack would discard the message. For other subscribers than those above,
 // it is also unlimited if their ack deadline is unknown, the inbox is on, and there is no Joiner.
 func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
-	p, d := &h.plan, delivery.In(msg.Context())
-	_, partitioned := introspect.Partition(d.Context)
+	p := &h.plan
+	d := delivery.In(msg.Context())
+	hasRetryQueue := p.inbox && !h.router.store.noRetryQueue
 
-	plan := pipeline.PausePlan{Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold), Safe: partitioned || p.transport.KeepsBacklog()}
-	hasQueue := p.inbox && !h.router.store.noRetryQueue
-	if p.spec.cfg.Joiner != nil {
+	// A log has no delivery limit, so holding and nacking its messages is safe.
+	_, partitioned := introspect.Partition(d.Context)
+	plan := pipeline.PausePlan{
+		Hold: cmp.Or(p.transport.HoldLimit, transport.ShortHold),
+		Safe: partitioned || p.transport.KeepsBacklog(),
+	}
+
+	if p.spec.cfg.Joiner != nil { // a held message keeps its subscriber's transaction open
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
-	} else if !plan.Safe && p.receivesStored && hasQueue {
+	} else if !plan.Safe && p.receivesStored && hasRetryQueue {
 		// A stored message could fail without the context values of its subscriber.
 		plan.Store = h.storingKeepsOrder(msg, d.Hold) && !introspect.HasOwnValues(d.Context, d.Subscription)
 	}
 
-	switch s := transport.SuspensionIn(d.Context); {
+	const unlimited = 0
+	suspension := transport.SuspensionIn(d.Context)
+
+	switch {
 	case p.transport.Requeue != nil:
-		plan.Safe = plan.Safe || (s != nil && s.Safe)
+		if suspension != nil && suspension.Safe {
+			plan.Safe = true
+		}
+
 	case p.nackDiscards():
 		// watermill-amqp nacks an unsettled message when it closes, so only storing keeps the message.
-		plan.Hold = 0
-		plan.StoreBeforeNack = hasQueue
+		plan.Hold = unlimited
+		plan.StoreBeforeNack = hasRetryQueue
+
 	case !plan.Safe && p.inbox && p.spec.cfg.Joiner == nil && p.transport.AckDeadline == 0:
 		// Each nack could count toward a delivery limit. If the broker redelivers the unsettled
 		// message, the inbox skips the duplicate.
-		plan.Hold = 0
+		plan.Hold = unlimited
 	}
 
 	return plan
@@ -158,8 +178,13 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 // storingKeepsOrder reports whether msg can wait in the retry queue, because later messages either
 // queue behind it or may overtake it.
 func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bool {
-	switch p := &h.plan; {
-	case p.byKey, h.retryPolicy(msg).Aside, hold.Key != "" && !hold.Unacked:
+	p := &h.plan
+	switch {
+	case p.byKey: // later messages with its key queue behind it
+		return true
+	case h.retryPolicy(msg).Aside: // a failure would store it too
+		return true
+	case hold.Key != "" && !hold.Unacked: // later messages queue behind its generated key
 		return true
 	case p.onBackoff == failHold:
 		return false
@@ -170,19 +195,22 @@ func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bo
 	}
 }
 
-// offerSuspension implements [transport.Handshake.OnSuspension].
+// offerSuspension returns a function with which a subscriber checks, without blocking, whether to stop
+// consuming for a pause. It implements [transport.Handshake.OnSuspension].
 func (s *subscription) offerSuspension() (paused func() bool) {
 	cache := s.router.store.pauses
-	spec := &s.request.spec
-
 	if cache == nil || s.request.done.Load() {
 		return nil
 	}
 
+	// The subscriber can call the function before the plan is resolved, so predict the consumer's name.
+	spec := &s.request.spec
 	expected, _ := rowformat.ResolveConsumer(s.router.cfg.naming(spec.name, spec.cfg.Consumer))
 	named := spec.name != "" || spec.cfg.Consumer != ""
+
 	return func() bool {
-		switch now := cache.Last(); {
+		now := cache.Last()
+		switch {
 		case len(now.Names) == 0:
 			return false
 		case s.resolved.Load():
@@ -191,7 +219,8 @@ func (s *subscription) offerSuspension() (paused func() bool) {
 			return now.Has(expected)
 		}
 
-		// A handler of the embedded router has no known name until Subscribe has returned.
+		// A handler of the embedded router has no known name until Subscribe has returned. Until
+		// then, any pause may be its own.
 		return !isClosed(s.prepared)
 	}
 }

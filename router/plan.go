@@ -91,7 +91,13 @@ type plan struct {
 
 // resolve computes a handler's effective settings. It has no side effects.
 func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport.Traits) plan {
-	p := plan{spec: spec, transport: traits, mode: execTransactional, batchSize: 1, retry: spec.cfg.retry(cfg.Retry)}
+	p := plan{
+		spec:      spec,
+		transport: traits,
+		mode:      execTransactional,
+		batchSize: 1,
+		retry:     spec.cfg.retry(cfg.Retry),
+	}
 	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
 	p.name = cmp.Or(spec.delivers, p.consumer)
 	p.inbox, p.reasons.inbox = enabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
@@ -160,12 +166,15 @@ func enabled(store string, exists bool, own, router Switch, traits transport.Tra
 // whyNoStored returns the reason why the router cannot deliver messages from the inbox tables, such
 // as retries and replays, to a handler. It returns "" if the router can.
 func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
+	// Stored messages enter the subscription through a wrapper from configure.
+	hasWrapper := slices.ContainsFunc(spec.subscribers, isConfigured)
+	hasName := spec.name != "" || spec.cfg.Consumer != ""
 	switch {
 	case cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off:
 		return "EnableAccepted is off"
 	case store.acceptor == nil:
 		return "the inbox store cannot deliver stored messages"
-	case !slices.ContainsFunc(spec.subscribers, isConfigured) || (spec.name == "" && spec.cfg.Consumer == ""):
+	case !hasWrapper || !hasName:
 		return "the router cannot discover the handler's name or subscriber"
 	}
 
@@ -214,7 +223,9 @@ func (p *plan) usesRecordKeys() bool {
 // overridesBroker reports whether the handler has an inbox and explicitly asks for delayed retries
 // or ordering. These settings take precedence over the broker's dead-lettering.
 func (p *plan) overridesBroker() bool {
-	return p.inbox && (p.retry.Pauses != nil || p.retry.Aside == On || p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On)
+	wantsDelayedRetries := p.retry.Pauses != nil || p.retry.Aside == On
+	wantsOrder := p.spec.cfg.OrderingKey != nil || p.spec.cfg.Ordered == On
+	return p.inbox && (wantsDelayedRetries || wantsOrder)
 }
 
 // nackDiscards reports whether a nack can remove a message from its queue.
@@ -227,32 +238,47 @@ func (p *plan) backsOff() bool { return p.onBackoff != failNack && p.onBackoff !
 // alwaysCrowded is a closed channel for RetryPolicy.Crowded. It tells the retry middleware that
 // other messages are always waiting, so that a failed message that cannot be moved to the retry
 // queue is nacked instead of staying unacked during its backoff.
-var alwaysCrowded = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+var alwaysCrowded = func() chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}()
 
+// resolvePolicies sets the retry policies for messages from the broker and from the inbox.
 func (p *plan) resolvePolicies(cfg Config) {
 	const year = 365 * 24 * time.Hour
-	p.brokerPolicy = middleware.RetryPolicy{MaxAttempts: p.retry.MaxAttempts, CountBeforeStart: p.retry.CountBeforeStart, Hold: p.holdLimit()}
-	policy := p.brokerPolicy
-	policy.Pauses = p.retry.backoff(cfg.Retention)
-	policy.Longest = year
-	policy.Hold = p.transport.HoldLimit
 
+	withoutBackoff := middleware.RetryPolicy{
+		MaxAttempts:      p.retry.MaxAttempts,
+		CountBeforeStart: p.retry.CountBeforeStart,
+		Hold:             p.holdLimit(),
+	}
+
+	withBackoff := withoutBackoff
+	withBackoff.Pauses = p.retry.backoff(cfg.Retention)
+
+	withBackoff.Longest = year
 	if cfg.Retention.Processed > 0 { // a later retry could no longer be deduplicated
-		policy.Longest = min(year, cfg.Retention.Processed/2)
+		withBackoff.Longest = min(year, cfg.Retention.Processed/2)
 	}
+
+	// With a Joiner, a held message keeps its subscriber's transaction open.
+	withBackoff.Hold = p.transport.HoldLimit
 	if p.spec.cfg.Joiner != nil {
-		policy.Hold = min(cmp.Or(policy.Hold, transport.TransactionHold), transport.TransactionHold)
+		withBackoff.Hold = min(cmp.Or(withBackoff.Hold, transport.TransactionHold), transport.TransactionHold)
 	}
 
-	policy.Aside = p.onBackoff == failStore
-	if policy.Aside && p.retry.Aside == Auto {
-		policy.Crowded = alwaysCrowded
+	withBackoff.Aside = p.onBackoff == failStore
+	if withBackoff.Aside && p.retry.Aside == Auto {
+		withBackoff.Crowded = alwaysCrowded
 	}
+
+	p.brokerPolicy = withoutBackoff
 	if p.receivesStored && p.backsOff() {
-		p.brokerPolicy = policy
+		p.brokerPolicy = withBackoff
 	}
 
-	p.storedPolicy = policy
+	p.storedPolicy = withBackoff
 	p.storedPolicy.Aside = true // the message is already in the inbox
 
 	p.reasons.backoff = "Retry.Pauses"

@@ -29,10 +29,8 @@ import (
 //   - max_attempts is a number of failed deliveries, "unlimited" or "set by the broker".
 //   - accepted_backoff appears only if accepted messages have another schedule than the broker's.
 func (p *plan) logFields() watermill.LogFields {
+	// Show the policy for the messages that the handler's own subscriber delivers.
 	policy := p.brokerPolicy
-	attempts := "unlimited"
-	concurrency := "unknown"
-
 	backoffReason := p.reasons.backoff
 	if p.transport.Inbox {
 		policy = p.storedPolicy
@@ -41,30 +39,35 @@ func (p *plan) logFields() watermill.LogFields {
 			backoffReason = "Config.Accepted.MinRetry or MaxRetry"
 		}
 	}
-
 	if p.onFailure == failTopic {
 		backoffReason += "; backoff and max_attempts apply only if a message does not reach the dead-letter topic"
 	}
 
-	if n := policy.MaxAttempts; p.onFailure == failBroker {
-		attempts = "set by the broker"
-	} else if p.inbox && n == 0 && len(policy.Pauses) > 0 {
-		attempts = fmt.Sprint(len(policy.Pauses) + 1)
-	} else if p.inbox && n >= 0 {
-		attempts = fmt.Sprint(cmp.Or(n, middleware.DefaultAttempts))
-	}
-
+	concurrency := "unknown"
 	if p.transport.InFlight > 0 {
 		concurrency = fmt.Sprint(p.transport.InFlight)
 	}
 
 	fields := watermill.LogFields{
-		"handler": p.spec.name, "consumer": p.name, "topic": p.spec.topic, "subscriber": p.transport.Name,
-		"mode": string(p.mode), "concurrency": concurrency, "stored_messages": p.receivesStored || p.transport.Inbox,
-		"inbox": p.inbox, "inbox_reason": p.reasons.inbox, "outbox": p.outbox, "outbox_reason": p.reasons.outbox,
-		"ordering": string(p.ordering), "ordering_reason": p.reasons.ordering, "ordering_key": p.spec.cfg.OrderingKey != nil,
-		"on_failure": string(p.onFailure), "on_failure_reason": p.reasons.onFailure,
-		"tries": cmp.Or(p.retry.Tries, pipeline.DefaultTries), "max_attempts": attempts, "backoff": "none",
+		"handler":           p.spec.name,
+		"consumer":          p.name,
+		"topic":             p.spec.topic,
+		"subscriber":        p.transport.Name,
+		"mode":              string(p.mode),
+		"concurrency":       concurrency,
+		"stored_messages":   p.receivesStored || p.transport.Inbox,
+		"inbox":             p.inbox,
+		"inbox_reason":      p.reasons.inbox,
+		"outbox":            p.outbox,
+		"outbox_reason":     p.reasons.outbox,
+		"ordering":          string(p.ordering),
+		"ordering_reason":   p.reasons.ordering,
+		"ordering_key":      p.spec.cfg.OrderingKey != nil,
+		"on_failure":        string(p.onFailure),
+		"on_failure_reason": p.reasons.onFailure,
+		"tries":             cmp.Or(p.retry.Tries, pipeline.DefaultTries),
+		"max_attempts":      p.describeMaxAttempts(policy),
+		"backoff":           "none",
 	}
 
 	if p.spec.throttled != "" {
@@ -98,6 +101,20 @@ func (p *plan) logFields() watermill.LogFields {
 	return fields
 }
 
+// describeMaxAttempts returns the value of the log field max_attempts.
+func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
+	switch {
+	case p.onFailure == failBroker:
+		return "set by the broker"
+	case !p.inbox, policy.MaxAttempts < 0: // only an inbox counts attempts
+		return "unlimited"
+	case policy.MaxAttempts == 0 && len(policy.Pauses) > 0:
+		return fmt.Sprint(len(policy.Pauses) + 1)
+	default:
+		return fmt.Sprint(cmp.Or(policy.MaxAttempts, middleware.DefaultAttempts))
+	}
+}
+
 // maxSubscriptions is the highest concurrency that a warning recommends. With watermill-amqp, each
 // subscription uses one of the connection's 2,047 channels.
 const maxSubscriptions = 2000
@@ -109,87 +126,182 @@ type notice struct {
 }
 
 // notices returns the startup log lines about guarantees that the handler lacks and settings that
-// have no effect.
-func (p *plan) notices(cfg Config, store storeFeatures) (all []notice) {
-	add := func(applies bool, line logline.Line, fields watermill.LogFields) {
-		if applies {
-			all = append(all, notice{line, fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})})
-		}
+// have no effect. The declaration of each line describes its problem and remedy.
+func (p *plan) notices(cfg Config, store storeFeatures) []notice {
+	var all []notice
+	add := func(line logline.Line, fields watermill.LogFields) {
+		fields = fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})
+		all = append(all, notice{line: line, fields: fields})
 	}
 
-	spec := p.spec
-	inboxOff := cfg.Inbox != nil && !p.inbox
-	add(inboxOff && p.transport.InProcess,
-		logInboxOffInProcess, nil)
-	add(inboxOff && !p.transport.InProcess,
-		logInboxOff,
-		watermill.LogFields{"setting": p.reasons.inbox})
-	add(p.inbox && p.formerName != "" && store.names == nil,
-		logNoFormerNames, nil)
-
-	acceptedOff := cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
-	add(p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox,
-		logNoStoredMessages, nil)
-	add(p.onFailure == failNack && p.inbox && acceptedOff && len(p.retry.Pauses) > 0,
-		logPausesIgnored, nil)
-	add(p.onFailure == failStore && store.noRetryQueue,
-		logNoRetryQueue, nil)
-	add(p.onFailure == failNack && p.backsOff() && p.retry.Pauses == nil && p.retry.MaxAttempts != 0 && p.retry.MaxAttempts != 1,
-		logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
-	shortened := p.shortenedSchedule(cfg)
-	add(shortened != nil, logScheduleShortened, shortened)
-
-	add(p.onFailure == failStore && p.doubtsOrdering(), logOrderingUnknown, nil)
-	add(p.onFailure == failHoldUntilConcurrent && (p.transport.InFlight == 1 || (p.transport.WrapsUnordered && !p.transport.Concurrent)) && spec.cfg.OrderingKey == nil,
-		logQueueBlocks, nil)
-	add(p.ordering == transport.Ordered && p.transport.Concurrent && !p.transport.Grouped && !p.byKey,
-		logOrderedButConcurrent, nil)
-	add(p.transport.Described && !p.transport.Records && (spec.cfg.OrderingKey != nil || p.ordersPartitions()),
-		logOrderedButConcurrent, watermill.LogFields{"remedy": "Let the subscriber's wrapper pass on the context of Subscribe, which carries the handler's ordering settings."})
-	add(p.inbox && p.ordering == transport.Ordered && p.transport.CannotRequeue() && !p.transport.Flat && !p.transport.Partitioned && spec.cfg.OrderingKey == nil,
-		logOrderingKeyMissing, nil)
-	add(p.transport.OneSubscription && spec.inFlight.parallel > 1, logParallelIgnored, nil)
-	add(p.transport.WrapsDeadLetters && p.backsOff() && !p.overridesBroker(),
-		logDeadLettersHidden, nil)
-	add(p.transport.WrapsSQL && p.commitsSeparately(), logSQLWrapped, nil)
-	add(p.transport.TransientQueue, transport.LogQueueNotDurable, nil)
-	add(p.transport.Competes && spec.inFlight.parallel > 1 && spec.cfg.OrderingKey != nil, transport.LogCompetingConsumers, nil)
-
-	for _, line := range p.transport.Warnings {
-		add(true, line, nil)
-	}
-
-	add(spec.cfg.Batch > 1 && !p.inbox, logBatchWithoutInbox, nil)
-	add((p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize) || (p.onePerPartition() && p.batchSize > 1),
-		logFewInFlight, p.inFlightAdvice())
-
-	if !p.outbox && spec.publishTopic != "" {
-		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
-		add(rejectsOutput && !spec.hasPublisher, logTopicWithoutOutbox, nil)
-		add(!rejectsOutput && len(spec.subscribers) > 0 && introspect.IsNil(spec.publisher), // a hidden handler's publisher is unknown
-			logline.Advisory(logTopicWithoutOutbox), p.unpublishableAdvice())
-	}
-
-	routes := cfg.routes()
-	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
-	add(differs, logTopologyDiffers, nil)
-	if err != nil {
-		add(true, transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
-	}
-
-	add(p.outbox && len(routes) == 0 && (spec.hasPublisher || (!spec.wrapped && spec.publishTopic != "")),
-		logNoForwarder, nil)
-
-	if p.outbox && spec.publishTopic != "" {
-		target := routeOf(routes, spec.publishTopic)
-		add(len(routes) > 0 && target.publisher == nil,
-			logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
-		if spec.expectsOtherPublisher(target.publisher) {
-			add(true, logPublisherUnused.If(spec.publisherDiffers(target.publisher)), unusedPublisherFields(spec, target))
-		}
-	}
+	p.addInboxNotices(add, cfg, store)
+	p.addOrderingNotices(add)
+	p.addSubscriberNotices(add)
+	p.addBatchNotices(add)
+	p.addOutputNotices(add, cfg)
 
 	return all
+}
+
+// addNotice adds a line to the result of notices. fields may be nil.
+type addNotice func(line logline.Line, fields watermill.LogFields)
+
+// addInboxNotices reports missing deduplication and weakened retries.
+func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
+	if cfg.Inbox != nil && !p.inbox {
+		if p.transport.InProcess {
+			add(logInboxOffInProcess, nil)
+		} else {
+			add(logInboxOff, watermill.LogFields{"setting": p.reasons.inbox})
+		}
+	}
+
+	if p.inbox && p.formerName != "" && store.names == nil {
+		add(logNoFormerNames, nil)
+	}
+
+	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
+	if p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox {
+		add(logNoStoredMessages, nil)
+	}
+	if p.onFailure == failNack && p.inbox && acceptedOff && len(p.retry.Pauses) > 0 {
+		add(logPausesIgnored, nil)
+	}
+	if p.onFailure == failStore && store.noRetryQueue {
+		add(logNoRetryQueue, nil)
+	}
+
+	// Setting only MaxAttempts turns the default backoff off. That matters unless there is no retry.
+	retriesWithoutPauses := p.retry.Pauses == nil && p.retry.MaxAttempts != 0 && p.retry.MaxAttempts != 1
+	if p.onFailure == failNack && p.backsOff() && retriesWithoutPauses {
+		add(logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
+	}
+
+	if fields := p.shortenedSchedule(cfg); fields != nil {
+		add(logScheduleShortened, fields)
+	}
+}
+
+// addOrderingNotices reports an order that the handler may lose, or keep at an unexpected cost.
+func (p *plan) addOrderingNotices(add addNotice) {
+	t := &p.transport
+	hasOrderingKey := p.spec.cfg.OrderingKey != nil
+	ordered := p.ordering == transport.Ordered
+
+	if p.onFailure == failStore && p.doubtsOrdering() {
+		add(logOrderingUnknown, nil)
+	}
+
+	// Without a concurrent delivery, a held message never moves to the retry queue.
+	mayStaySerial := t.InFlight == 1 || (t.WrapsUnordered && !t.Concurrent)
+	if p.onFailure == failHoldUntilConcurrent && mayStaySerial && !hasOrderingKey {
+		add(logQueueBlocks, nil)
+	}
+
+	if ordered && t.Concurrent && !t.Grouped && !p.byKey {
+		add(logOrderedButConcurrent, nil)
+	}
+
+	// Such a subscriber learns the handler's ordering from the context of Subscribe, but has not asked for it.
+	missedHandshake := t.Described && !t.Records
+	if missedHandshake && (hasOrderingKey || p.ordersPartitions()) {
+		add(logOrderedButConcurrent, watermill.LogFields{
+			"remedy": "Let the subscriber's wrapper pass on the context of Subscribe, which carries the handler's ordering settings.",
+		})
+	}
+
+	// The router generates an ordering key only for a partition, or for a topic that is a single sequence.
+	hasAnyKey := t.Flat || t.Partitioned || hasOrderingKey
+	if p.inbox && ordered && t.CannotRequeue() && !hasAnyKey {
+		add(logOrderingKeyMissing, nil)
+	}
+}
+
+// addSubscriberNotices reports problems with the subscriber's own settings and wrappers.
+func (p *plan) addSubscriberNotices(add addNotice) {
+	t := &p.transport
+	parallel := p.spec.inFlight.parallel > 1
+
+	if t.OneSubscription && parallel {
+		add(logParallelIgnored, nil)
+	}
+	if t.WrapsDeadLetters && p.backsOff() && !p.overridesBroker() {
+		add(logDeadLettersHidden, nil)
+	}
+	if t.WrapsSQL && p.commitsSeparately() {
+		add(logSQLWrapped, nil)
+	}
+	if t.TransientQueue {
+		add(transport.LogQueueNotDurable, nil)
+	}
+	if t.Competes && parallel && p.spec.cfg.OrderingKey != nil {
+		add(transport.LogCompetingConsumers, nil)
+	}
+
+	for _, line := range t.Warnings {
+		add(line, nil)
+	}
+}
+
+// addBatchNotices reports batches and shared transactions that cannot fill.
+func (p *plan) addBatchNotices(add addNotice) {
+	if p.spec.cfg.Batch > 1 && !p.inbox {
+		add(logBatchWithoutInbox, nil)
+	}
+
+	limitedBySubscriber := p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize
+	limitedByPartitions := p.onePerPartition() && p.batchSize > 1
+	if limitedBySubscriber || limitedByPartitions {
+		add(logFewInFlight, p.inFlightAdvice())
+	}
+}
+
+// addOutputNotices reports published messages that may not arrive where the application expects them.
+func (p *plan) addOutputNotices(add addNotice, cfg Config) {
+	spec := p.spec
+	hasTopic := spec.publishTopic != ""
+
+	if hasTopic && !p.outbox {
+		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
+		publisherKnown := len(spec.subscribers) > 0 // false if Watermill hides the handler from the router
+
+		switch {
+		case rejectsOutput && !spec.hasPublisher:
+			add(logTopicWithoutOutbox, nil)
+		case !rejectsOutput && publisherKnown && introspect.IsNil(spec.publisher):
+			add(logline.Advisory(logTopicWithoutOutbox), p.unpublishableAdvice())
+		}
+	}
+
+	// The router may also publish to the topic to which the handler subscribes.
+	routes := cfg.routes()
+	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
+	if differs {
+		add(logTopologyDiffers, nil)
+	}
+	if err != nil {
+		add(transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
+	}
+
+	if !p.outbox {
+		return
+	}
+
+	// For a handler of the embedded router, only the topic shows that it publishes.
+	expectsPublishing := spec.hasPublisher || (!spec.wrapped && hasTopic)
+	if len(routes) == 0 && expectsPublishing {
+		add(logNoForwarder, nil)
+	}
+
+	if hasTopic {
+		target := routeOf(routes, spec.publishTopic)
+		if len(routes) > 0 && target.publisher == nil {
+			add(logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
+		}
+		if spec.expectsOtherPublisher(target.publisher) {
+			add(logPublisherUnused.If(spec.publisherDiffers(target.publisher)), unusedPublisherFields(spec, target))
+		}
+	}
 }
 
 func (p *plan) usesAcceptedBackoff() bool {
@@ -246,13 +358,16 @@ func (p *plan) unpublishableAdvice() watermill.LogFields {
 // neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
 // messages unexpectedly, so the router logs a warning.
 func (p *plan) doubtsOrdering() bool {
-	return !p.byKey && p.transport.MayOrder && !p.transport.Inbox && p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
+	mayBeOrdered := !p.byKey && p.transport.MayOrder && !p.transport.Inbox
+	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
+	return mayBeOrdered && usesDefaults
 }
 
 func (p *plan) onePerPartition() bool {
 	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
 }
 
+// inFlightAdvice returns the fields of logFewInFlight, with the remedy that fits the subscriber.
 func (p *plan) inFlightAdvice() watermill.LogFields {
 	enough := 4 * p.batchSize
 	setting := "SubscriberConfig.Batch"
@@ -260,26 +375,38 @@ func (p *plan) inFlightAdvice() watermill.LogFields {
 		enough = 2 * p.batchSize
 		setting = "BatchConfig.MaxMessages"
 	}
+	enough = min(enough, maxSubscriptions)
 
 	if p.onePerPartition() {
 		return watermill.LogFields{
-			"setting": setting, "messages": p.batchSize, "in_flight": "one per partition",
-			"remedy": "Add partitions for more throughput, and leave BatchConfig.Wait at 0. On Kafka, router.Parallel only adds members to the consumer group. If only keys need an order, use package router/kafka, and leave Ordered and Retry.Aside unset.",
+			"setting":   setting,
+			"messages":  p.batchSize,
+			"in_flight": "one per partition",
+			"remedy":    "Add partitions for more throughput, and leave BatchConfig.Wait at 0. On Kafka, router.Parallel only adds members to the consumer group. If only keys need an order, use package router/kafka, and leave Ordered and Retry.Aside unset.",
 		}
 	}
 
-	remedy := fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", min(enough, maxSubscriptions))
-	if p.transport.Serial {
+	var remedy string
+	switch {
+	case p.transport.Serial:
 		remedy = "Set " + setting + " to 1, because watermill-sql delivers one message at a time, even with router.Parallel."
-	} else if p.transport.WrapsInFlight {
-		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", min(enough, maxSubscriptions))
+	case p.transport.WrapsInFlight:
+		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", enough)
+	default:
+		remedy = fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", enough)
 	}
 
-	return watermill.LogFields{"setting": setting, "messages": p.batchSize, "in_flight": p.transport.InFlight, "remedy": remedy}
+	return watermill.LogFields{
+		"setting":   setting,
+		"messages":  p.batchSize,
+		"in_flight": p.transport.InFlight,
+		"remedy":    remedy,
+	}
 }
 
 // couldShare reports whether the handler could process several messages in one transaction for
 // higher throughput, but has not set SubscriberConfig.Batch.
 func (p *plan) couldShare() bool {
-	return p.spec.cfg.Batch == 0 && p.mode == execTransactional && p.inbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart && p.transport.Concurrent
+	allowsBatch := p.mode == execTransactional && p.inbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart
+	return p.spec.cfg.Batch == 0 && allowsBatch && p.transport.Concurrent
 }

@@ -39,7 +39,8 @@ func TestA18_InboxIsPurgedIfOnlyASubscriberEnablesIt(t *testing.T) {
 			inbox := &purgedInbox{}
 			outbox := &purgedOutbox{}
 			b := newBench(t, func(c *router.Config) {
-				inbox.Memory, outbox.Memory = c.Inbox.(*inboxstore.Memory), c.Outbox.(*outboxstore.Memory)
+				inbox.Memory = c.Inbox.(*inboxstore.Memory)
+				outbox.Memory = c.Outbox.(*outboxstore.Memory)
 				c.Inbox = inbox
 				c.Outbox = outbox
 				c.EnableInbox = router.Off

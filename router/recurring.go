@@ -68,29 +68,44 @@ func (r Recurring) schedule() (*recurring.Schedule, error) {
 
 // validateRecurring checks Config.Recurring.
 func (c Config) validateRecurring(p *pipeline.Problems) {
-	p.Check(c.Outbox == nil && len(c.Recurring) > 0, "Recurring is set, but Outbox is nil, and recurring messages are sent through the outbox; pass outboxstore.New(work)")
-	names := map[string]int{}
+	const maxQuoted = 100 // limits the length of a setting in an error text
+
+	p.Check(c.Outbox == nil && len(c.Recurring) > 0,
+		"Recurring is set, but Outbox is nil, and recurring messages are sent through the outbox; pass outboxstore.New(work)")
+
+	indexByName := map[string]int{}
 	for i, r := range c.Recurring {
 		field := fmt.Sprintf("Recurring[%d]", i)
-		s, err := r.schedule()
-		p.Check(err != nil, "%s.Cron %q %w", field, inbox.Clean(r.Cron, 100), err)
-		problem := inbox.TextFault(s.Name, inbox.MaxID/2)
-		p.Check(problem != "", "%s.Name %s; use a short name, such as \"nightly-report\"", field, problem)
-		p.Check(s.Name == "", "%s.Name is empty; give the schedule a name that stays the same across deployments", field)
 
-		if first, taken := names[s.Name]; taken && s.Name != "" {
-			p.Check(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name", field, inbox.Clean(s.Name, 100), first)
+		s, err := r.schedule()
+		p.Check(err != nil, "%s.Cron %q %w", field, inbox.Clean(r.Cron, maxQuoted), err)
+
+		nameProblem := inbox.TextFault(s.Name, inbox.MaxID/2)
+		p.Check(nameProblem != "",
+			"%s.Name %s; use a short name, such as \"nightly-report\"", field, nameProblem)
+		p.Check(s.Name == "",
+			"%s.Name is empty; give the schedule a name that stays the same across deployments", field)
+
+		if first, taken := indexByName[s.Name]; taken && s.Name != "" {
+			p.Check(true, "%s.Name %q is also the name of Recurring[%d]; give each schedule a unique name",
+				field, inbox.Clean(s.Name, maxQuoted), first)
 		} else {
-			names[s.Name] = i
+			indexByName[s.Name] = i
 		}
 
-		p.Check(r.CatchUp < 0 || r.CatchUp > maxCatchUp, "%s.CatchUp must be between 1 and %d, got %d; use 0 for the default", field, maxCatchUp, r.CatchUp)
-		p.Check(r.Topic == "", "%s.Topic is empty; set the topic to which the messages are published", field)
+		p.Check(r.CatchUp < 0 || r.CatchUp > maxCatchUp,
+			"%s.CatchUp must be between 1 and %d, got %d; use 0 for the default", field, maxCatchUp, r.CatchUp)
+		p.Check(r.Topic == "",
+			"%s.Topic is empty; set the topic to which the messages are published", field)
 
-		if r.Topic != "" && problem == "" && c.Outbox != nil && c.Outbox.Validate() == nil {
-			// DueAt skips the check of a delay in Metadata, with which earlier releases start. Each tick reports it.
+		canCheckMessage := r.Topic != "" && nameProblem == "" && c.Outbox != nil && c.Outbox.Validate() == nil
+		if canCheckMessage {
+			// Setting DueAt skips the check of a delay in Metadata. Earlier releases start with an
+			// invalid delay, so it must not fail the startup. Each tick reports it instead.
 			now := time.Now()
-			err := c.envelopeChecker().CheckEnvelopes(outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), now), DueAt: now})
+			sample := outboxstore.Envelope{Topic: r.Topic, Message: s.Message(context.Background(), now), DueAt: now}
+
+			err := c.envelopeChecker().CheckEnvelopes(sample)
 			p.Check(err != nil, "%s has an invalid Topic, Payload or Metadata: %w", field, err)
 		}
 	}
@@ -106,7 +121,9 @@ func (c Config) envelopeChecker() envelopeChecker {
 	if store, ok := unwrap.As[envelopeChecker](c.Outbox); ok {
 		return store
 	}
-	return outboxstore.NewMemory(uow.NewMemory(), outboxstore.MaxPayload(256<<20))
+
+	const highestPayloadLimit = 256 << 20
+	return outboxstore.NewMemory(uow.NewMemory(), outboxstore.MaxPayload(highestPayloadLimit))
 }
 
 // newSchedules returns the schedules of a valid configuration.

@@ -43,42 +43,47 @@ type Router struct {
 	health  healthState
 	outages pipeline.Outages
 
-	policy        *logline.Policy      // see Config.Strict
-	startupEnd    sync.Once            // see finishStartup
-	formerBacklog []inboxstore.Backlog // see warnOfFormerBacklog
+	policy        *logline.Policy      // collects the warnings of the startup; see Config.Strict
+	startupEnd    sync.Once            // runs finishStartup
+	formerBacklog []inboxstore.Backlog // read before the handlers subscribe, for warnOfFormerBacklog
 
-	used      atomic.Bool
+	used atomic.Bool // Run or Close has been called
+
+	// The signals of the shutdown, in their usual order.
 	asked     <-chan struct{} // closed when the context of Run is canceled
 	closing   chan struct{}   // closed when handlers get no new messages
 	ending    chan struct{}   // closed when Watermill's router is closing or has returned
-	endOnce   sync.Once
-	releasing chan struct{} // closed when the subscribers are about to be closed
-	done      chan struct{} // closed when Run has returned
-	pumps     sync.WaitGroup
-	drains    sync.WaitGroup
+	endOnce   sync.Once       // closes ending
+	releasing chan struct{}   // closed when the subscribers are about to be closed
+	done      chan struct{}   // closed when Run has returned
 
+	pumps       sync.WaitGroup // subscriptions that can still pass messages to their handlers
+	drains      sync.WaitGroup // all goroutines of subscriptions; some end only when their subscriber is closed
 	subscribing sync.WaitGroup // Subscribe calls in progress
-	// subscribed counts the handlers that have subscribed. assembled counts the handlers to which
-	// Watermill has applied the middlewares.
-	subscribed, assembled atomic.Int64
-	startupHandlers       int64 // the number of handlers that were added before Run
+
+	subscribed      atomic.Int64 // the number of handlers that have subscribed
+	assembled       atomic.Int64 // the number of handlers to which Watermill has applied the middlewares
+	startupHandlers int64        // the number of handlers that were added before Run
+
 	// starting is the publisher of the handler that Watermill is starting. Watermill starts one
 	// handler at a time, and decorates its publisher just before it subscribes.
 	starting atomic.Pointer[message.Publisher]
 
+	// At shutdown, a handler that has not started is dismissed: it starts without a subscription, and
+	// stops immediately. See closeEmbedded.
 	adding     sync.Mutex  // held while a handler is added, and while unstarted handlers are dismissed
-	dismissing atomic.Bool // handlers that start now get no subscription; see closeEmbedded
-	dismissed  atomic.Bool // that has happened, and RunHandlers has not reported it yet
+	dismissing atomic.Bool // handlers that start now are dismissed
+	dismissed  atomic.Bool // a handler was dismissed, and RunHandlers has not reported it yet
 
-	mu              sync.Mutex
-	registered      []handlerSpec
+	mu              sync.Mutex           // guards the fields below
+	registered      []handlerSpec        // the handlers that were added through this type before Run
 	handlers        map[*handler]bool    // those with an open subscription
-	unnamed         []*handler           // see recordNames
+	unnamed         []*handler           // those whose new names are recorded at the end of startup
 	subscribers     []message.Subscriber // closed at shutdown
-	closePublishers []func() error
-	rescues         []<-chan struct{} // each is closed when a subscriber has finished its rescue
-	discarding      []discarding      // see awaitDiscarding
-	failures        []error           // startup errors, returned by Run or RunHandlers
+	closePublishers []func() error       // called at shutdown
+	rescues         []<-chan struct{}    // each is closed when a subscriber has finished its rescue
+	discarding      []discarding         // must end before the subscribers are closed; see awaitDiscarding
+	failures        []error              // startup errors, returned by Run or RunHandlers
 }
 
 // New returns a router. It opens no connections and starts no goroutines. If the configuration is
@@ -91,7 +96,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 
 	cfg.setDefaults(logger)
 	policy := cfg.policy()
-	logger = cfg.applyName(cfg.applyPolicy(policy, logger))
+	logger = cfg.applyPolicy(policy, logger)
+	logger = cfg.applyName(logger)
 
 	store := inspectStore(cfg)
 	if err := cfg.validate(store); err != nil {
@@ -99,7 +105,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	}
 
 	// Watermill's timeout is longer, so that Config.CloseTimeout expires first.
-	inner, err := message.NewRouter(message.RouterConfig{CloseTimeout: cfg.CloseTimeout + 5*time.Second}, logger)
+	const closeMargin = 5 * time.Second
+	inner, err := message.NewRouter(message.RouterConfig{CloseTimeout: cfg.CloseTimeout + closeMargin}, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +117,8 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	}
 
 	r.schedules = cfg.newSchedules(logger)
-	if r.forwarders, err = cfg.newForwarders(); err != nil {
+	r.forwarders, err = cfg.newForwarders()
+	if err != nil {
 		return nil, err
 	}
 
@@ -141,7 +149,9 @@ func (r *Router) Run(ctx context.Context) error {
 	defer logline.Flush(r.logger)
 
 	if err := r.check(ctx); err != nil {
-		if _, rejected := r.policy.EndStartup(); len(rejected) > 0 {
+		// Also report the warnings that Config.Strict has rejected so far.
+		_, rejected := r.policy.EndStartup()
+		if len(rejected) > 0 {
 			return errors.Join(err, strictError(rejected))
 		}
 		return err
@@ -149,29 +159,45 @@ func (r *Router) Run(ctx context.Context) error {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-
 	r.asked = ctx.Done()
+
 	background := r.startWorkers(ctx)
 	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses)
 
-	returned := make(chan struct{})
-	var closer sync.WaitGroup
-	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
-	r.AddPlugin(r.countHandlers, r.dismissUnstarted, wrapEmbedded)
-	err := r.Router.Run(ctx)
-	close(returned)
-	closer.Wait()
+	runErr := r.runEmbedded(ctx)
 
+	// Watermill's router also returns when every subscription has ended, so the shutdown may not have
+	// been signaled yet.
 	r.beginClosing()
 	r.endOnce.Do(func() { close(r.ending) })
 	r.pumps.Wait()
-	err = errors.Join(err, background.stop(), r.release())
+
+	// The forwarders stop before the subscribers are closed, because one object, such as a GoChannel,
+	// can be both a subscriber and a forwarder's publisher.
+	workersErr := background.stop()
+	releaseErr := r.release()
+	err := errors.Join(runErr, workersErr, releaseErr)
 
 	r.mu.Lock() // RunHandlers can run concurrently
 	err = errors.Join(err, errors.Join(r.failures...))
 	r.mu.Unlock()
 
 	background.panicOn()
+	return err
+}
+
+// runEmbedded runs Watermill's router until it has closed.
+func (r *Router) runEmbedded(ctx context.Context) error {
+	returned := make(chan struct{})
+	var closer sync.WaitGroup
+	closer.Go(func() { r.closeWhenAsked(ctx, returned) })
+
+	// These plugins are added only now, so that they run after the application's plugins.
+	r.AddPlugin(r.countHandlers, r.dismissUnstarted, wrapEmbedded)
+	err := r.Router.Run(ctx)
+
+	close(returned)
+	closer.Wait()
 	return err
 }
 
@@ -190,18 +216,40 @@ func (r *Router) fail(err error) {
 // transaction, and a forwarder sends them to Config.Publisher or to the topic's route in
 // Config.Routes. The publisher argument is then unused and may be nil. The router logs a warning if
 // the messages go to a different publisher.
-func (r *Router) AddHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, publishTopic string, publisher message.Publisher, handlerFunc message.HandlerFunc) *message.Handler {
-	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: publishTopic, hasPublisher: publisher != nil, publisher: publisher}
+func (r *Router) AddHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	publishTopic string,
+	publisher message.Publisher,
+	handlerFunc message.HandlerFunc,
+) *message.Handler {
+	spec := handlerSpec{
+		name:         handlerName,
+		topic:        subscribeTopic,
+		publishTopic: publishTopic,
+		hasPublisher: publisher != nil,
+		publisher:    publisher,
+	}
 	subscriber = r.register(spec, subscriber, handlerFunc != nil)
+
+	if publisher == nil {
+		publisher = noPublisher{}
+	}
+	handle := withInnerStages(handlerFunc)
+
 	return r.unlessClosed(func() *message.Handler {
-		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, cmp.Or[message.Publisher](publisher, noPublisher{}), withInnerStages(handlerFunc))
+		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, publisher, handle)
 	})
 }
 
 var withInnerStages = innerStages(func(*handler) bool { return true })
 
 // AddConsumerHandler adds a handler that returns no messages, like Watermill's AddConsumerHandler.
-func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
+func (r *Router) AddConsumerHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	handlerFunc message.NoPublishHandlerFunc,
+) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
 	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
 
@@ -216,7 +264,11 @@ func (r *Router) AddConsumerHandler(handlerName, subscribeTopic string, subscrib
 }
 
 // AddNoPublisherHandler is [Router.AddConsumerHandler] under the name that Watermill 1.5.0 uses.
-func (r *Router) AddNoPublisherHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, handlerFunc message.NoPublishHandlerFunc) *message.Handler {
+func (r *Router) AddNoPublisherHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	handlerFunc message.NoPublishHandlerFunc,
+) *message.Handler {
 	return r.AddConsumerHandler(handlerName, subscribeTopic, subscriber, handlerFunc)
 }
 
@@ -241,14 +293,24 @@ type BatchConfig struct {
 // The subscription should have at least twice MaxMessages in flight. A subscriber of package
 // rabbitmq or kafka does so by default. Watermill's AMQP subscriber has one message in flight; use
 // [Parallel] to raise that number.
-func (r *Router) AddBatchHandler(handlerName, subscribeTopic string, subscriber message.Subscriber, cfg BatchConfig, fn middleware.BatchFunc) *message.Handler {
+func (r *Router) AddBatchHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	cfg BatchConfig,
+	fn middleware.BatchFunc,
+) *message.Handler {
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}
-	subscriber = r.register(spec, forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch)), fn != nil)
-	handle := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
+	subscriber = forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch))
+	subscriber = r.register(spec, subscriber, fn != nil)
+
+	// The function that collects the batches needs the handler's plan, so it is built at the first
+	// message. It calls fn instead of a next handler.
+	batching := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
 		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
 	})
+
 	return r.unlessClosed(func() *message.Handler {
-		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, handle(nil))
+		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, batching(nil))
 	})
 }
 
@@ -279,20 +341,22 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 // passes the handler's name, topics and settings to the router when Watermill subscribes.
 func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
 	spec.wrapped = true
-	own := spec
 
-	outer := configure(subscriber, func(s *handlerSpec) { *s = own })
-	for c, ok := outer, true; ok; c, ok = c.Subscriber.(*configured) {
-		c.apply(&spec)
-	}
+	// The wrapper reports the handler as it was added. The inner wrappers add their settings when
+	// Subscribe reaches them. The closure also sees the later change to asAdded.missing.
+	asAdded := spec
+	outer := configure(subscriber, func(s *handlerSpec) { *s = asAdded })
+
+	// The startup checks run before Subscribe, so collect the settings that are already visible.
+	spec.applyWrappers(outer)
 
 	if spec.subscriber() == nil {
-		own.missing = "subscriber"
+		asAdded.missing = "subscriber"
 	} else if !hasFunction {
-		own.missing = "function"
+		asAdded.missing = "function"
 	}
+	spec.missing = asAdded.missing
 
-	spec.missing = own.missing
 	if !r.used.Load() { // otherwise it is checked when it subscribes
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -337,11 +401,17 @@ func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 func (r *Router) forget(decorated, own message.Subscriber) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if i := slices.Index(r.subscribers, decorated); i >= 0 && own != nil {
-		r.subscribers = slices.Delete(r.subscribers, i, i+1)
-		if !introspect.Comparable(own) || !slices.Contains(r.subscribers, own) {
-			r.subscribers = append(r.subscribers, own)
-		}
+
+	i := slices.Index(r.subscribers, decorated)
+	if i < 0 || own == nil {
+		return
+	}
+	r.subscribers = slices.Delete(r.subscribers, i, i+1)
+
+	// Comparing interface values panics if their type is not comparable.
+	listed := introspect.Comparable(own) && slices.Contains(r.subscribers, own)
+	if !listed {
+		r.subscribers = append(r.subscribers, own)
 	}
 }
 

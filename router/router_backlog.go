@@ -29,7 +29,9 @@ type address struct{ consumer, topic string }
 func (h *handler) serve(consumer, topic string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
-	if a := (address{consumer, topic}); !slices.Contains(h.served, a) {
+
+	a := address{consumer: consumer, topic: topic}
+	if !slices.Contains(h.served, a) {
 		h.served = append(h.served, a)
 	}
 }
@@ -50,19 +52,32 @@ func (h *handler) servedConsumer() (consumer string) {
 	return consumer
 }
 
+// serves reports whether a running handler receives the messages of b.
 func (r *Router) serves(b inboxstore.Backlog) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	for h := range r.handlers {
 		for _, a := range h.served {
-			if a.consumer == b.Consumer && (a.topic == "" || b.Topic == "" || a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic) {
+			if a.matches(b) {
 				return true
 			}
 		}
 	}
 
 	return false
+}
+
+// matches reports whether a identifies the messages of b. The backlog's topic may be escaped.
+func (a address) matches(b inboxstore.Backlog) bool {
+	if a.consumer != b.Consumer {
+		return false
+	}
+	if a.topic == "" || b.Topic == "" {
+		return true
+	}
+
+	return a.topic == b.Topic || storage.EscapeASCII(a.topic) == b.Topic
 }
 
 // watchBacklog logs the consumers and topics that have messages in the inbox tables but no handler
@@ -78,12 +93,13 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		limited, done := timeout.Start(ctx)
 		backlog, err := r.store.backlog.Backlog(limited)
 		done()
-		switch {
-		case r.isClosing():
+		if r.isClosing() {
 			return nil
-		case err != nil:
+		}
+
+		if err != nil {
 			logBacklogCheckFailed.Log(r.logger, watermill.LogFields{"err": err.Error()})
-		default:
+		} else {
 			r.reportBacklog(backlog, warned, startup)
 		}
 
@@ -93,18 +109,22 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 	}
 }
 
+// reportBacklog logs the entries of backlog that have no handler. It adds the overdue ones to warned, so
+// that each of those is logged only once.
 func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]bool, startup bool) {
 	lines := 0
 	for _, b := range backlog {
-		at := address{b.Consumer, b.Topic}
+		at := address{consumer: b.Consumer, topic: b.Topic}
 		if lines == maxBacklogLines || warned[at] || r.serves(b) {
 			continue
 		}
 
+		overdue := b.Stalled > backlogPeriod
 		fields := watermill.LogFields{"consumer": b.Consumer, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead}
+
 		switch {
 		case startup && r.renamedFrom(b.Consumer) != "": // warnOfFormerBacklog has logged it
-		case b.Stalled > backlogPeriod, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
+		case overdue, startup && rowformat.MayBelongTo(b.Consumer, r.cfg.naming("", "")):
 			logBacklogNoHandler.Log(r.logger, fields)
 		case startup: // services can share the tables
 			logBacklogOtherService.Log(r.logger, fields)
@@ -112,7 +132,7 @@ func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]
 			continue
 		}
 
-		warned[at] = b.Stalled > backlogPeriod
+		warned[at] = overdue
 		lines++
 	}
 }
@@ -131,11 +151,21 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 func (r *Router) warnOfFormerBacklog() {
 	lines := 0
 	for _, b := range r.formerBacklog {
-		if renamed := r.renamedFrom(b.Consumer); renamed != "" && lines < maxBacklogLines && !r.serves(b) {
-			logBacklogFormerName.Log(r.loggerOf(renamed), watermill.LogFields{"handler": b.Consumer, "consumer": renamed, "topic": b.Topic, "waiting": b.Pending, "dead": b.Dead})
-			lines++
+		renamed := r.renamedFrom(b.Consumer)
+		if renamed == "" || lines >= maxBacklogLines || r.serves(b) {
+			continue
 		}
+
+		logBacklogFormerName.Log(r.loggerOf(renamed), watermill.LogFields{
+			"handler":  b.Consumer,
+			"consumer": renamed,
+			"topic":    b.Topic,
+			"waiting":  b.Pending,
+			"dead":     b.Dead,
+		})
+		lines++
 	}
+
 	r.formerBacklog = nil
 }
 

@@ -22,11 +22,14 @@ import (
 // Close waits for running handlers, so a handler must call it in a separate goroutine.
 func (r *Router) Close() error {
 	r.beginClosing()
-	if !r.used.CompareAndSwap(false, true) {
-		<-r.done
-	} else {
+
+	neverRan := r.used.CompareAndSwap(false, true)
+	if neverRan {
 		close(r.done)
+		return nil
 	}
+
+	<-r.done
 	return nil
 }
 
@@ -78,9 +81,16 @@ func (r *Router) unlessClosed(add func() *message.Handler) *message.Handler {
 	}
 
 	r.dismissed.Store(true)
+	return newStoppedHandler()
+}
+
+// newStoppedHandler returns a handler that has already stopped. Only a router can create a handler, so it
+// runs a spare router with a canceled context.
+func newStoppedHandler() *message.Handler {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	spare := message.NewDefaultRouter(nil) // only a router can create a handler
+
+	spare := message.NewDefaultRouter(nil)
 	stopped := spare.AddNoPublisherHandler("", "", noSubscriber{}, nil)
 	_ = spare.Run(ctx) // returns immediately, and cannot fail
 
@@ -158,19 +168,22 @@ func (r *Router) release() error {
 	close(r.releasing)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 
-	subscriptions := begin(func() {
-		// Wait briefly for Subscribe calls in progress, because many subscribers, including
-		// Watermill's, cannot be closed during Subscribe. The contexts of those calls are already
-		// canceled, so they should return soon.
-		await(begin(r.subscribing.Wait), min(r.cfg.CloseTimeout/8, 2*time.Second))
-		r.awaitDiscarding(min(r.cfg.CloseTimeout/8, 2*time.Second))
+	subscriptionsEnded := begin(func() {
+		briefly := min(r.cfg.CloseTimeout/8, 2*time.Second)
+
+		// Wait for Subscribe calls in progress, because many subscribers, including Watermill's,
+		// cannot be closed during Subscribe. The contexts of those calls are already canceled, so
+		// they should return soon.
+		await(begin(r.subscribing.Wait), briefly)
+		r.awaitDiscarding(briefly)
+
 		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)
 		r.drains.Wait()
 	})
 
-	await(subscriptions, r.cfg.CloseTimeout/2) // a publisher can be the same object as a subscriber
-
-	publishers := begin(func() {
+	// The publishers are closed second, because a publisher can be the same object as a subscriber.
+	await(subscriptionsEnded, r.cfg.CloseTimeout/2)
+	publishersClosed := begin(func() {
 		for _, closePublisher := range closePublishers {
 			if err := closePublisher(); err != nil {
 				logPublisherCloseFailed.Log(r.logger, err, nil)
@@ -178,17 +191,19 @@ func (r *Router) release() error {
 		}
 	})
 
-	result := func(done <-chan struct{}, problem string) error {
+	failIfLate := func(done <-chan struct{}, problem string) error {
 		if await(done, time.Until(deadline)) {
 			return nil
 		}
 		return errors.New("router: " + problem)
 	}
 
-	return errors.Join(
-		result(subscriptions, "a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels"),
-		result(publishers, "the publisher of a handler did not close within CloseTimeout; check that its Close returns"),
-	)
+	subscribersErr := failIfLate(subscriptionsEnded,
+		"a subscriber did not end its subscription within CloseTimeout; check that its Close returns and closes its message channels")
+	publishersErr := failIfLate(publishersClosed,
+		"the publisher of a handler did not close within CloseTimeout; check that its Close returns")
+
+	return errors.Join(subscribersErr, publishersErr)
 }
 
 // closeInTurn closes subscribers sequentially, because handlers can share a subscriber whose Close
@@ -198,13 +213,14 @@ func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Dura
 	var closing sync.WaitGroup
 	for _, s := range subscribers {
 		closing.Add(1)
-
-		await(begin(func() {
+		closed := begin(func() {
 			defer closing.Done()
 			if err := s.Close(); err != nil {
 				logSubscriberCloseFailed.Log(r.logger, err, nil)
 			}
-		}), time.Until(deadline))
+		})
+
+		await(closed, time.Until(deadline))
 	}
 
 	closing.Wait()
@@ -213,7 +229,10 @@ func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Dura
 // begin runs f in a goroutine, and returns a channel that is closed when f returns.
 func begin(f func()) <-chan struct{} {
 	done := make(chan struct{})
-	go func() { defer close(done); f() }()
+	go func() {
+		defer close(done)
+		f()
+	}()
 	return done
 }
 

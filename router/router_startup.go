@@ -43,8 +43,10 @@ func (r *Router) check(parent context.Context) error {
 	r.mu.Unlock()
 
 	couldShare, errs := r.checkHandlers(specs)
+
 	if err := r.cfg.UnitOfWork.Ping(ctx); err != nil {
-		return pipeline.JoinDistinct(append(errs, fmt.Errorf("router: the database is unavailable: %w", err))...)
+		errs = append(errs, fmt.Errorf("router: the database is unavailable: %w", err))
+		return pipeline.JoinDistinct(errs...)
 	}
 
 	if r.cfg.Inbox != nil {
@@ -67,8 +69,10 @@ func (r *Router) check(parent context.Context) error {
 		}
 	}
 
-	if err := errors.Join(r.readFormerBacklog(ctx), r.checkControlTables(parent)); err != nil {
-		return engine.Wrap(unsupported, err)
+	backlogErr := r.readFormerBacklog(ctx)
+	tablesErr := r.checkControlTables(parent) // with a timeout of its own
+	if err := errors.Join(backlogErr, tablesErr); err != nil {
+		return engine.Wrap(unsupported, err) // an unsupported engine may be the cause
 	}
 
 	r.inspectDependencies(parent)
@@ -81,27 +85,40 @@ func (r *Router) check(parent context.Context) error {
 }
 
 // finishStartup runs once all handlers have subscribed. It reports the warnings of the startup, and
-// fails the startup if Config.Strict rejects any. Concurrent calls wait for the first.
+// fails the startup if Config.Strict rejects any. Otherwise it records the consumers' new names.
+// Concurrent calls wait for the first.
 func (r *Router) finishStartup() {
 	r.startupEnd.Do(func() {
 		ctx, cancel := r.checkContext(context.Background())
 		defer cancel()
 
 		r.warnOfFormerBacklog()
-		events, rejected := r.policy.EndStartup()
 
-		err := strictError(rejected)
-		if err == nil {
-			err = r.recordNewNames(ctx)
+		events, rejected := r.policy.EndStartup()
+		if err := strictError(rejected); err != nil {
+			r.failStartup(ctx, err)
+			return
 		}
-		if err != nil {
-			r.awaitRescues(ctx, r.closing) // see guard.Subscribe
-			r.fail(err)
-			r.beginClosing()
-		} else if len(events) > 0 && !r.isClosing() {
+
+		if err := r.recordNewNames(ctx); err != nil {
+			r.failStartup(ctx, err)
+			return
+		}
+
+		if len(events) > 0 && !r.isClosing() {
 			logStartupWarnings.Log(r.logger, watermill.LogFields{"events": strings.Join(events, ", ")})
 		}
 	})
+}
+
+// failStartup shuts the router down, and makes Run return err.
+func (r *Router) failStartup(ctx context.Context, err error) {
+	// The shutdown returns the prefetched messages to the broker, which counts toward their delivery
+	// limit. Wait until the messages near that limit are stored in the inbox.
+	r.awaitRescues(ctx, r.closing)
+
+	r.fail(err)
+	r.beginClosing()
 }
 
 // checkContext returns the context for queries at startup. It is canceled when the router closes,
@@ -185,20 +202,27 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 	return couldShare, errs
 }
 
+// inspect returns what is known about how the handler's subscriber delivers messages.
 func (s handlerSpec) inspect() transport.Traits {
 	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
 	if s.recordSource != "" {
 		traits.OrderRecords()
 	}
-	// A wrapper may hide the subscriber, and a second subscription to the inbox would ignore the limits.
-	traits.Inbox = traits.Inbox || s.throttled != ""
+
+	// A throttled subscriber reads the inbox, even if a wrapper hides its type. The router must not
+	// add a second subscription to the inbox, which would ignore the throttle's limits.
+	if s.throttled != "" {
+		traits.Inbox = true
+	}
+
 	return traits
 }
 
 // Tests replace these variables with changed types.
 var (
-	samplePool, sampleTx any = new(sql.DB), new(sql.Tx)
-	embeddedRouter           = func(r *Router) any { return r.Router }
+	samplePool     any = new(sql.DB)
+	sampleTx       any = new(sql.Tx)
+	embeddedRouter     = func(r *Router) any { return r.Router }
 )
 
 // inspectDependencies logs [logline.Unreadable] for the probes whose callers have no logger, or run too
@@ -228,10 +252,11 @@ func (r *Router) inspectDependencies(ctx context.Context) {
 // checkMySQLErrors selects an unknown column, because only a failed statement reveals the driver's error type.
 func (r *Router) checkMySQLErrors(ctx context.Context) error {
 	rows, err := r.cfg.UnitOfWork.Look(ctx, "SELECT watermill_inbox_expected_error")
-	if err == nil {
-		return rows.Close()
+	if err != nil {
+		return introspect.CodeOf(err).Unreadable
 	}
-	return introspect.CodeOf(err).Unreadable
+
+	return rows.Close()
 }
 
 // storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A

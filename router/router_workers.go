@@ -88,7 +88,11 @@ func (w *workers) start(ctx context.Context, name string, runs ...func(context.C
 	for _, run := range runs {
 		running.Go(func() { w.watch(ctx, name, run) })
 	}
-	w.stops = append(w.stops, func() { cancel(); running.Wait() })
+
+	w.stops = append(w.stops, func() {
+		cancel()
+		running.Wait()
+	})
 }
 
 // watch runs a background worker, such as the outbox forwarder. If the worker fails or panics,
@@ -144,35 +148,42 @@ func (r *Router) watchPool(ctx context.Context) error {
 // separate workers, so that a long purge of one does not delay the other.
 func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	keep := r.cfg.Retention
-	ages := purge.Retention{Processed: keep.Processed, Stored: keep.Stored, Forwarded: keep.Forwarded, Dead: keep.Dead}
+	ages := keep.ages()
 	purged := telemetry.NewPurged(r.cfg.MeterProvider)
 
 	shared := purge.Loop{
-		Every: keep.Every, Chunk: keep.Chunk, Pace: purge.NewPace(r.cfg.UnitOfWork), Provider: r.cfg.MeterProvider,
-		Failed: func(err error) { logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": keep.Every.String()}) },
+		Every:    keep.Every,
+		Chunk:    keep.Chunk,
+		Pace:     purge.NewPace(r.cfg.UnitOfWork),
+		Provider: r.cfg.MeterProvider,
+		Failed: func(err error) {
+			logPurgeFailed.Log(r.logger, err, watermill.LogFields{"every": keep.Every.String()})
+		},
 	}
 
 	if store := r.cfg.Inbox; store != nil {
+		retention := inboxstore.Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}
+
 		loop := shared
 		loop.Gauge = telemetry.InboxPurgeLag
 		loop.Purged = purged.Inbox
 		loop.Lag = storeapi.InboxOf(store).PurgeLag.For(ages)
-
-		// A subscriber can enable the inbox even if the router's setting is off.
-		loop.Enabled = func() bool { return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0 }
+		loop.Enabled = r.purgesInbox
 		loop.Purge = func(ctx context.Context) (int64, error) {
-			return store.Purge(ctx, inboxstore.Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}, keep.Chunk)
+			return store.Purge(ctx, retention, keep.Chunk)
 		}
 		loops = append(loops, loop.Run)
 	}
 
 	if store := r.cfg.Outbox; store != nil {
+		policy := outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: keep.Chunk}
+
 		loop := shared
 		loop.Gauge = telemetry.OutboxPurgeLag
 		loop.Purged = purged.Outbox
 		loop.Lag = storeapi.OutboxOf(store).PurgeLag.For(ages)
 		loop.Purge = func(ctx context.Context) (int64, error) {
-			return store.Purge(ctx, outboxstore.PurgePolicy{Forwarded: keep.Forwarded, Dead: keep.Dead, Chunk: keep.Chunk})
+			return store.Purge(ctx, policy)
 		}
 		loops = append(loops, loop.Run)
 	}
@@ -180,43 +191,65 @@ func (r *Router) purgeLoops() (loops []func(context.Context) error) {
 	return loops
 }
 
+// ages returns the ages at which rows are purged.
+func (r Retention) ages() purge.Retention {
+	return purge.Retention{Processed: r.Processed, Stored: r.Stored, Forwarded: r.Forwarded, Dead: r.Dead}
+}
+
+// purgesInbox reports whether the router uses its inbox store, and therefore purges it. A subscriber can
+// enable the inbox even if the router's setting is off.
+func (r *Router) purgesInbox() bool {
+	return r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0
+}
+
 // recordActivity records the counts and heartbeats that the console shows, until stop is called.
 func (r *Router) recordActivity() (stop func()) {
 	var consumers []string
-	stopHeartbeats := activity.Reporter{
-		Work: r.cfg.UnitOfWork, Logger: r.logger, Name: strings.Trim(r.cfg.Service+"/"+r.cfg.Name, "/"), PurgeLag: r.excessPurgeLag,
+	reporter := activity.Reporter{
+		Work:     r.cfg.UnitOfWork,
+		Logger:   r.logger,
+		Name:     strings.Trim(r.cfg.Service+"/"+r.cfg.Name, "/"),
+		PurgeLag: r.excessPurgeLag,
 		Forwards: len(r.forwarders) > 0,
 		Started: func(ctx context.Context) bool {
 			r.awaitStartup(ctx)
 			return !r.isClosing()
 		},
 		Consumers: func() []string {
-			if names := r.consumerNames(); !r.isClosing() { // at shutdown, handlers outlive their subscriptions
+			// At shutdown, handlers outlive their subscriptions, so the last list stays in use.
+			names := r.consumerNames()
+			if !r.isClosing() {
 				consumers = names
 			}
 			return consumers
 		},
-	}.Start()
+	}
 
+	stopHeartbeats := reporter.Start()
 	stopCounts := activity.Start(r.cfg.UnitOfWork, r.logger)
-	return func() { stopHeartbeats(); stopCounts() }
+
+	return func() {
+		stopHeartbeats()
+		stopCounts()
+	}
 }
 
 // excessPurgeLag returns the largest lag of the stores that the router purges. It subtracts
 // Retention.Every, because a healthy purge lags by up to one interval.
 func (r *Router) excessPurgeLag(ctx context.Context) (time.Duration, error) {
-	keep := r.cfg.Retention
-	ages := purge.Retention{Processed: keep.Processed, Stored: keep.Stored, Forwarded: keep.Forwarded, Dead: keep.Dead}
-	var in, out time.Duration
-	var inErr, outErr error
-	if r.cfg.Inbox != nil && (r.cfg.EnableInbox != Off || len(r.consumerNames()) > 0) {
-		in, inErr = storeapi.InboxOf(r.cfg.Inbox).PurgeLag.For(ages)(ctx)
+	ages := r.cfg.Retention.ages()
+
+	var inboxLag, outboxLag time.Duration
+	var inboxErr, outboxErr error
+	if r.cfg.Inbox != nil && r.purgesInbox() {
+		inboxLag, inboxErr = storeapi.InboxOf(r.cfg.Inbox).PurgeLag.For(ages)(ctx)
 	}
 	if r.cfg.Outbox != nil {
-		out, outErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.For(ages)(ctx)
+		outboxLag, outboxErr = storeapi.OutboxOf(r.cfg.Outbox).PurgeLag.For(ages)(ctx)
 	}
 
-	return max(0, max(in, out)-keep.Every), errors.Join(inErr, outErr)
+	excess := max(inboxLag, outboxLag) - r.cfg.Retention.Every
+	return max(0, excess), errors.Join(inboxErr, outboxErr)
 }
 
 // forwarderLoop returns a worker that runs f. Package routertest runs it step by step instead.

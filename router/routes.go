@@ -30,24 +30,32 @@ type Route struct {
 
 // validateRoutes checks Config.Routes and Config.Forwarder.Topics.
 func (c Config) validateRoutes(p *pipeline.Problems) {
-	p.Check(c.Outbox == nil && len(c.Routes) > 0, "Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
-	fault := storage.TopicFilter(c.Forwarder.Topics).Fault()
-	p.Check(fault != "", "Forwarder.Topics %s", fault)
+	p.Check(c.Outbox == nil && len(c.Routes) > 0,
+		"Routes is set, but Outbox is nil, so there is nothing to forward; pass outboxstore.New(work)")
+
+	limit := storage.TopicFilter(c.Forwarder.Topics)
+	limitProblem := limit.Fault()
+	p.Check(limitProblem != "", "Forwarder.Topics %s", limitProblem)
 
 	filters := make([]storage.TopicFilter, len(c.Routes))
 	for i, route := range c.Routes {
 		filters[i] = storage.OnlyTopics(route.Topics...)
-		p.Check(filters[i].Fault() != "", "Routes[%d].Topics %s", i, filters[i].Fault())
-		p.Check(introspect.IsNil(route.Publisher), "Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
+		problem := filters[i].Fault()
+		p.Check(problem != "", "Routes[%d].Topics %s", i, problem)
+		p.Check(introspect.IsNil(route.Publisher),
+			"Routes[%d].Publisher is nil; pass your broker's publisher, or exclude the topics with Forwarder.Topics", i)
 
-		for j := range i {
-			shared, _ := filters[j].And(filters[i]).Patterns()
-			p.Check(len(shared) > 0, "Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint", j, i, shared)
+		for earlier := range i {
+			shared, _ := filters[earlier].And(filters[i]).Patterns()
+			p.Check(len(shared) > 0,
+				"Routes[%d] and Routes[%d] both match %q, but a topic can have only one publisher; make their Topics disjoint",
+				earlier, i, shared)
 		}
 	}
 
-	limited := fault == "" && !storage.TopicFilter(c.Forwarder.Topics).All()
-	p.Check(limited && (c.Publisher != nil || len(c.Routes) > 0) && len(c.routes()) == 0,
+	limited := limitProblem == "" && !limit.All()
+	hasPublisher := c.Publisher != nil || len(c.Routes) > 0
+	p.Check(limited && hasPublisher && len(c.routes()) == 0,
 		"Forwarder.Topics excludes every topic of Publisher and Routes, so nothing would be published; change the filter, or remove Publisher and Routes")
 }
 
@@ -65,12 +73,20 @@ func (c Config) routes() []route {
 	var routes []route
 	var routed []string
 	for _, r := range c.Routes {
-		routes = append(routes, route{strings.Join(r.Topics, ","), storage.OnlyTopics(r.Topics...).And(limit), r.Publisher})
+		routes = append(routes, route{
+			name:      strings.Join(r.Topics, ","),
+			topics:    storage.OnlyTopics(r.Topics...).And(limit),
+			publisher: r.Publisher,
+		})
 		routed = append(routed, r.Topics...)
 	}
 
 	if c.Publisher != nil {
-		routes = append(routes, route{"default", storage.ExceptTopics(routed...).And(limit), c.Publisher})
+		routes = append(routes, route{
+			name:      "default",
+			topics:    storage.ExceptTopics(routed...).And(limit),
+			publisher: c.Publisher,
+		})
 	}
 
 	return slices.DeleteFunc(routes, func(r route) bool { return r.topics.None() })
@@ -124,15 +140,27 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 	if len(own) == 0 {
 		return false
 	}
-	if s.wrapped { // otherwise the outer layers may come from AddPublisherDecorators
+
+	// The router applies the default delays of the outer layers itself, so the first other layer must
+	// be reached. For a handler of the embedded router, any layer is enough, because the outer layers
+	// may come from AddPublisherDecorators.
+	if s.wrapped {
 		own = own[:min(leadingDelays(own)+1, len(own))]
 	}
 
-	return !slices.ContainsFunc(own, func(p message.Publisher) bool {
-		return introspect.TypeOf(p) == outboxPublisher || slices.ContainsFunc(unwrap.Layers(target), func(t message.Publisher) bool {
-			return introspect.Identical(p, t)
-		})
-	})
+	for _, layer := range own {
+		if introspect.TypeOf(layer) == outboxPublisher {
+			return false
+		}
+
+		for _, used := range unwrap.Layers(target) {
+			if introspect.Identical(layer, used) {
+				return false
+			}
+		}
+	}
+
+	return true
 }
 
 // publisherDiffers reports whether target is known to publish the handler's messages differently than the
@@ -145,15 +173,23 @@ func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 		return true
 	}
 
-	bypassed := func(p message.Publisher) bool {
-		return !introspect.IsMetricsPublisher(p) && !slices.ContainsFunc(used, func(u message.Publisher) bool { return introspect.SameType(p, u) })
+	// A layer is bypassed if target has none of its type. Missing metrics do not affect messages.
+	bypassed := func(layer message.Publisher) bool {
+		hasSameType := func(u message.Publisher) bool { return introspect.SameType(layer, u) }
+		return !introspect.IsMetricsPublisher(layer) && !slices.ContainsFunc(used, hasSameType)
 	}
-	if s.wrapped && slices.ContainsFunc(own[leadingDelays(own):], bypassed) { // otherwise unusedDecorator checks the wrappers
+
+	// For a handler of the embedded router, unusedDecorator checks the wrappers instead.
+	if s.wrapped && slices.ContainsFunc(own[leadingDelays(own):], bypassed) {
 		return true
 	}
 
-	inner := own[len(own)-1]
-	return introspect.TypeOf(inner) != outboxPublisher && introspect.PublishersDiffer(inner, used[len(used)-1], s.publishTopic)
+	innermost := own[len(own)-1]
+	if introspect.TypeOf(innermost) == outboxPublisher {
+		return false
+	}
+
+	return introspect.PublishersDiffer(innermost, used[len(used)-1], s.publishTopic)
 }
 
 // unusedPublisherFields returns the fields of [logPublisherUnused].
@@ -163,7 +199,8 @@ func unusedPublisherFields(spec handlerSpec, target route) watermill.LogFields {
 		fields["detail"] = "The messages that this handler returns are inserted into the outbox instead of being sent to the publisher that was passed to AddHandler. This router does not forward their topic."
 		fields["remedy"] = "To use that publisher, set it as Config.Publisher or add it to Config.Routes. If another process forwards the topic, pass nil to AddHandler."
 	} else {
-		fields["route"], fields["forwarded_to"] = target.name, telemetry.TypeName(target.publisher)
+		fields["route"] = target.name
+		fields["forwarded_to"] = telemetry.TypeName(target.publisher)
 	}
 	return fields
 }

@@ -165,13 +165,17 @@ func TestRoutesAreValidated(t *testing.T) {
 	}
 
 	_, err := router.New(prepareBench(func(cfg *router.Config) {
-		cfg.Outbox, cfg.Routes, cfg.Forwarder.Topics = nil, []router.Route{routeTo(p, "a")}, outboxstore.OnlyTopics()
+		cfg.Outbox = nil
+		cfg.Routes = []router.Route{routeTo(p, "a")}
+		cfg.Forwarder.Topics = outboxstore.OnlyTopics()
 	}).cfg, nil)
 	require.ErrorContains(t, err, "Routes is set, but Outbox is nil")
 	require.ErrorContains(t, err, "Forwarder.Topics is empty")
 
 	_, err = router.New(prepareBench(func(cfg *router.Config) {
-		cfg.Publisher, cfg.Routes, cfg.Forwarder.Topics = nil, []router.Route{routeTo(p, "a")}, outboxstore.OnlyTopics("b")
+		cfg.Publisher = nil
+		cfg.Routes = []router.Route{routeTo(p, "a")}
+		cfg.Forwarder.Topics = outboxstore.OnlyTopics("b")
 	}).cfg, nil)
 	require.ErrorContains(t, err, "Forwarder.Topics excludes every topic")
 }

@@ -44,7 +44,8 @@ func eventNames(names []string) (events []string) {
 // applyPolicy attaches policy to the loggers in c, and returns logger with policy attached. It must
 // run after setDefaults.
 func (c *Config) applyPolicy(policy *logline.Policy, logger watermill.LoggerAdapter) watermill.LoggerAdapter {
-	c.Accepted.Logger, c.Forwarder.Logger = policy.Attach(c.Accepted.Logger), policy.Attach(c.Forwarder.Logger)
+	c.Accepted.Logger = policy.Attach(c.Accepted.Logger)
+	c.Forwarder.Logger = policy.Attach(c.Forwarder.Logger)
 	return logline.Summarizing(policy.Attach(logger))
 }
 
@@ -67,42 +68,52 @@ func strictError(rejected []error) error {
 
 // unchecked returns an error if err has prevented the check for a risk that the policy of logger rejects.
 func (r *Router) unchecked(logger watermill.LoggerAdapter, risk logline.Risk, err error) error {
-	if err == nil || errors.Is(err, errors.ErrUnsupported) || !risk.Rejected(logger) || r.isClosing() {
+	if err == nil || errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	if !risk.Rejected(logger) || r.isClosing() {
 		return nil
 	}
 	return fmt.Errorf("router: check for %s: %w", risk.Event, err)
 }
 
-// checkControlTables tests the privileges on the tables that the configured features need.
+// checkControlTables tests the privileges on the tables that the configured features need, and logs a
+// warning that lists the unusable ones.
 func (r *Router) checkControlTables(ctx context.Context) error {
 	_, hasInbox := unwrap.As[*inboxstore.Store](r.cfg.Inbox)
 	_, hasOutbox := unwrap.As[*outboxstore.Store](r.cfg.Outbox)
 	if !hasInbox && !hasOutbox {
 		return nil
 	}
+	hasRecurring := hasOutbox && len(r.cfg.Recurring) > 0
 
 	ctx, cancel := r.checkContext(ctx) // earlier checks must not use up its time
 	defer cancel()
 
 	var unusable []string
-	var cause, failure error
-	for _, table := range optional.Tables(hasInbox, hasOutbox, hasOutbox && len(r.cfg.Recurring) > 0) {
+	var cause error    // why those tables are unusable
+	var checkErr error // why the remaining tables were not checked
+	for _, table := range optional.Tables(hasInbox, hasOutbox, hasRecurring) {
 		err := table.Check(ctx, r.cfg.UnitOfWork)
 		if errors.Is(err, errors.ErrUnsupported) {
-			unusable, cause = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name)), errors.Join(cause, err)
-		} else {
-			failure = err
-			if err != nil {
-				break
-			}
+			unusable = append(unusable, r.cfg.UnitOfWork.Dialect().Rewrite(table.Name))
+			cause = errors.Join(cause, err)
+			continue
+		}
+		if err != nil {
+			checkErr = err
+			break
 		}
 	}
 
 	if cause != nil {
-		logControlTables.Log(r.logger, watermill.LogFields{"tables": strings.Join(unusable, ", "), "cause": strings.ReplaceAll(cause.Error(), "\n", "; ")})
+		logControlTables.Log(r.logger, watermill.LogFields{
+			"tables": strings.Join(unusable, ", "),
+			"cause":  strings.ReplaceAll(cause.Error(), "\n", "; "),
+		})
 	}
 
-	return r.unchecked(r.logger, logControlTables, failure)
+	return r.unchecked(r.logger, logControlTables, checkErr)
 }
 
 // handlerPolicy returns the policy for a handler that is about to start. A late handler gets a
@@ -136,26 +147,29 @@ func (s *subscription) offerPolicy() *logline.Policy {
 	return s.request.spec.cfg.policy(s.policy)
 }
 
-// skipSubscriber replaces open if the handler will not run, and a subscription could lose messages.
-// For example, a NATS subscriber without ManualAck acks the messages that it holds at shutdown.
+// skipSubscriber reports whether to avoid subscribing, because Config.Strict will not let the handler run,
+// and a subscription could lose messages. For example, a NATS subscriber without ManualAck acks the
+// messages that it holds at shutdown.
+//
+// If it returns true, it has done the work of open, with a channel that delivers nothing.
 func (s *subscription) skipSubscriber() bool {
 	if !s.policy.Strict {
 		return false
 	}
 
-	spec := s.request.spec
 	inner := s.subscriber
-	if !isConfigured(inner) { // see bypass
+	if !isConfigured(inner) { // bypass has left Watermill's decorator in place
 		inner, _ = transport.Split(inner)
 	}
 
-	for c, ok := inner.(*configured); ok; c, ok = c.Subscriber.(*configured) {
-		c.apply(&spec)
-	}
-
+	// Collect the settings that Subscribe would report.
+	spec := s.request.spec
+	spec.applyWrappers(inner)
 	traits := spec.inspect()
+
+	// Configure, and so its AcceptWarnings, can also be inside an application's wrapper.
 	full := spec
-	for _, layer := range unwrap.Layers(inner) { // Configure can be inside a wrapper
+	for _, layer := range unwrap.Layers(inner) {
 		if c, ok := layer.(*configured); ok {
 			c.describe(&full)
 		}
@@ -163,7 +177,14 @@ func (s *subscription) skipSubscriber() bool {
 
 	logger := full.cfg.policy(s.policy).Attach(s.router.logger)
 	rejected := slices.ContainsFunc(traits.Warnings, func(risk logline.Risk) bool { return risk.Rejected(logger) })
-	if lossy := len(traits.Warnings) > 0 || traits.CannotRequeue(); !lossy || (!rejected && !s.policy.Failing()) {
+
+	mayLoseMessages := len(traits.Warnings) > 0 || traits.CannotRequeue()
+	if !mayLoseMessages {
+		return false
+	}
+
+	willFail := rejected || s.policy.Failing()
+	if !willFail {
 		return false
 	}
 
@@ -182,20 +203,23 @@ func (s *subscription) skipSubscriber() bool {
 // The handler then starts, unless a check has already failed.
 func (s *subscription) awaitStrictStartup() {
 	r := s.router
-	limit := checkTimeout
-
 	if !r.cfg.Strict {
 		return
 	}
+
+	limit := checkTimeout
 	if s.plan.transport.InProcess {
 		limit = 2 * time.Second
 	}
 
 	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
-
 	r.awaitStartup(ctx)
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) && (r.policy.Failing() || r.policy.Started()) {
+
+	// After the timeout, fail the startup now if a warning was rejected. If finishStartup is already
+	// running, this call waits for its result.
+	timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
+	if timedOut && (r.policy.Failing() || r.policy.Started()) {
 		r.finishStartup()
 	}
 }
@@ -203,7 +227,8 @@ func (s *subscription) awaitStrictStartup() {
 // strictChecks returns the checks for the risks that only a delivery reveals, or nil. They run after
 // the application's middlewares and before the transaction.
 func (h *handler) strictChecks() message.HandlerMiddleware {
-	logger, functions := h.logger, h.identityFunctions()
+	logger := h.logger
+	functions := h.identityFunctions()
 	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
 	checkKey := h.plan.byKey && logOrderingKeyChanged.Rejected(logger)
 	if !checkID && !checkKey {
@@ -228,5 +253,11 @@ func (h *handler) identityFunctions() identity.Functions {
 	if cfg.MessageID == nil {
 		cfg.MessageID = identity.DefaultMessageID
 	}
-	return identity.Functions{Consumer: h.consumer, MessageID: cfg.MessageID, IdempotencyKey: cfg.IdempotencyKey, Logger: h.logger}
+
+	return identity.Functions{
+		Consumer:       h.consumer,
+		MessageID:      cfg.MessageID,
+		IdempotencyKey: cfg.IdempotencyKey,
+		Logger:         h.logger,
+	}
 }

@@ -230,7 +230,8 @@ func deadLetters(t *testing.T, db *sql.DB, n int) (payloads, causes []string) {
 		for rows.Next() {
 			var payload, cause string
 			require.NoError(t, rows.Scan(&payload, &cause))
-			payloads, causes = append(payloads, payload), append(causes, cause)
+			payloads = append(payloads, payload)
+			causes = append(causes, cause)
 		}
 
 		require.NoError(t, rows.Err())

@@ -50,7 +50,8 @@ func TestB6_TransientErrorOfTheApplicationCounts(t *testing.T) {
 				byID := map[string]error{}
 				app.broker.partitions = [][]string{nil}
 				for i, cause := range causes {
-					byID[fmt.Sprint(i)], app.broker.partitions[0] = cause, append(app.broker.partitions[0], fmt.Sprint(i))
+					byID[fmt.Sprint(i)] = cause
+					app.broker.partitions[0] = append(app.broker.partitions[0], fmt.Sprint(i))
 				}
 
 				var runs atomic.Int64
