@@ -46,7 +46,11 @@ type (
 )
 
 func (s subscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
-	sub := &subscription{topic: topic, handler: testhook.In[testhook.Handler](ctx), out: make(chan *message.Message)}
+	sub := &subscription{
+		topic:   topic,
+		handler: testhook.In[testhook.Handler](ctx),
+		out:     make(chan *message.Message),
+	}
 	if sub.handler == nil {
 		return nil, errors.New("routertest: Harness.Subscriber works only for handlers that the harness starts; add the handler to Harness.Router, and do not call Run or RunHandlers")
 	}
@@ -92,7 +96,7 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	defer p.broker.mu.Unlock()
 
 	for _, msg := range messages {
-		p.broker.log = append(p.broker.log, publication{topic, clone(msg)})
+		p.broker.log = append(p.broker.log, publication{topic: topic, msg: clone(msg)})
 	}
 
 	return nil
@@ -172,7 +176,13 @@ func (s *subscription) deliver(msg *message.Message) {
 // receives the message. Otherwise the outbox would delay a forwarded copy a second time.
 func elapsed(msg *message.Message) *message.Message {
 	msg = clone(msg)
-	if until, err := time.Parse(time.RFC3339, msg.Metadata[delay.DelayedUntilKey]); err == nil && time.Until(until) > -time.Second {
+
+	until, err := time.Parse(time.RFC3339, msg.Metadata[delay.DelayedUntilKey])
+	if err != nil { // the message has no valid delay
+		return msg
+	}
+
+	if time.Until(until) > -time.Second {
 		msg.Metadata[delay.DelayedUntilKey] = time.Now().Add(-time.Second).UTC().Format(time.RFC3339)
 	}
 	return msg

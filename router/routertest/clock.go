@@ -85,49 +85,54 @@ func (c *clock) set(ctx context.Context, now int64) error {
 
 // due returns the unclaimed rows that are due, oldest first.
 func (c *clock) due() []entry {
-	due := slices.DeleteFunc(slices.Collect(maps.Values(c.rows)), func(e entry) bool { return !c.isDue(e) })
+	due := slices.Collect(maps.Values(c.rows))
+	due = slices.DeleteFunc(due, func(e entry) bool { return !c.isDue(e) })
 	slices.SortFunc(due, func(a, b entry) int {
 		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.table(), b.table()), cmp.Compare(a.seq, b.seq))
 	})
 	return due
 }
 
+// isDue reports whether the row of e is unclaimed and due. It uses the row's state at the last sync, because
+// e can be older.
 func (c *clock) isDue(e entry) bool {
-	e, unfinished := c.rows[e.rowID]
-	return unfinished && !e.leased && e.due <= c.now
+	current, unfinished := c.rows[e.rowID]
+	return unfinished && !current.leased && current.due <= c.now
 }
 
 // sync reads the unfinished rows, and makes exactly those claimable that are due on this clock.
 func (c *clock) sync(ctx context.Context) error {
-	now, rows, err := c.tables.read(ctx)
+	databaseNow, rows, err := c.tables.read(ctx)
 	if err != nil {
 		return err
 	}
-
-	current := make(map[rowID]entry, len(rows))
-	moved := []row(nil)
 
 	if len(rows) != len(c.rows) {
 		c.changes++
 	}
 
+	current := make(map[rowID]entry, len(rows))
+	var moved []row
 	for _, r := range rows {
 		e, known := c.rows[r.rowID]
 		if e.row != r {
 			c.changes++
 		}
-		if !known || e.dueAt != r.dueAt {
-			e.due = c.dueTime(r, now)
-		}
 
+		// A due_at that this clock has not seen was written by the application or the library.
+		if !known || e.dueAt != r.dueAt {
+			e.due = c.dueTime(r, databaseNow)
+		}
 		e.row = r
 
+		// Move due_at if the database's clock disagrees with this one, or is about to.
+		isDue := e.due <= c.now
 		switch {
 		case r.leased:
-		case e.due <= c.now && r.dueAt > now:
-			e.dueAt = now
-		case e.due > c.now && r.dueAt < now+margin.Microseconds():
-			e.dueAt = now + 2*margin.Microseconds()
+		case isDue && r.dueAt > databaseNow:
+			e.dueAt = databaseNow
+		case !isDue && r.dueAt < databaseNow+margin.Microseconds():
+			e.dueAt = databaseNow + 2*margin.Microseconds()
 		}
 
 		current[r.rowID] = e
@@ -141,31 +146,37 @@ func (c *clock) sync(ctx context.Context) error {
 	}
 
 	c.rows = current
-	c.synced = now
+	c.synced = databaseNow
 	c.backoffs.Clear()
 	return nil
 }
 
 // dueTime converts a due_at that was written since the last sync to this clock.
-func (c *clock) dueTime(r row, now int64) int64 {
-	if backoff, ok := c.backoffs.Load(retryID{rowformat.Consumer(r.queue), r.messageID}); ok {
+func (c *clock) dueTime(r row, databaseNow int64) int64 {
+	// The router reports the exact delay of a retry.
+	id := retryID{consumer: rowformat.Consumer(r.queue), messageID: r.messageID}
+	if backoff, ok := c.backoffs.Load(id); ok {
 		return c.after(backoff.(time.Duration))
 	}
 
-	const millisecond, second = 1e3, 1e6
+	const (
+		millisecond = 1e3
+		second      = 1e6
+	)
 
 	// The application chose the due time between the last sync and now, so its delay is between
 	// these bounds. SQLite's clock is up to a millisecond behind.
-	least := r.dueAt - now - millisecond
+	least := r.dueAt - databaseNow - millisecond
 	most := r.dueAt - c.synced + millisecond
-
 	if least <= 0 {
 		return c.now
 	}
 
 	// Prefer a nearby whole second, so that equal delays stay equal however slowly the test runs.
-	if whole := (least + second - 1) / second * second; whole <= most && whole-least <= whole/10 {
-		return c.now + whole
+	roundedUp := (least + second - 1) / second * second
+	nearby := roundedUp-least <= roundedUp/10
+	if roundedUp <= most && nearby {
+		return c.now + roundedUp
 	}
 
 	return c.now + least

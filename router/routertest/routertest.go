@@ -176,13 +176,19 @@ func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
 		}
 
 		seqs, err := h.newDead()
-		for i := 0; err == nil && i < len(seqs); i++ {
-			var row inboxstore.DeadRow
-			row, err = h.Inbox.ReadDead(h.ctx, seqs[i]) // ListDead omits the payloads
+		if err != nil {
+			return err
+		}
+
+		for _, seq := range seqs {
+			row, err := h.Inbox.ReadDead(h.ctx, seq) // ListDead omits the payloads
+			if err != nil {
+				return err
+			}
 			dead = append(dead, row)
 		}
 
-		return err
+		return nil
 	})
 
 	return dead
@@ -190,10 +196,14 @@ func (h *Harness) Dead() (dead []inboxstore.DeadRow) {
 
 // newDead returns the row numbers of the dead messages that are not in h.oldDead.
 func (h *Harness) newDead() (seqs []int64, err error) {
-	for filter := (inboxstore.DeadFilter{Limit: inboxstore.MaxPage}); ; {
+	filter := inboxstore.DeadFilter{Limit: inboxstore.MaxPage}
+	for {
 		page, err := h.Inbox.ListDead(h.ctx, filter)
-		if err != nil || len(page) == 0 {
+		if err != nil {
 			return seqs, err
+		}
+		if len(page) == 0 {
+			return seqs, nil
 		}
 
 		for _, row := range page {
@@ -215,11 +225,12 @@ func (h *Harness) do(fn func() error) error {
 	defer h.calling.Unlock()
 
 	h.call = call{}
-	err := h.start()
-	if err == nil {
-		err = fn()
+
+	if err := h.start(); err != nil {
+		h.t.Fatalf("routertest: %v", err)
 	}
-	if err != nil {
+
+	if err := fn(); err != nil {
 		h.t.Fatalf("routertest: %v", err)
 	}
 

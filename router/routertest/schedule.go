@@ -1,7 +1,6 @@
 package routertest
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -39,22 +38,26 @@ func (h *Harness) enqueue(topic string, msg *message.Message) {
 	}
 }
 
-// advance settles at each due time within d.
+// advance moves the clock forward by d. It stops and settles at each due time on the way.
 func (h *Harness) advance(d time.Duration) error {
+	// Messages that have reached maxNacks are delivered again.
 	for _, p := range h.backlog {
 		p.nacks = 0
 	}
 
-	for end := h.clock.after(d); ; {
-		if err := h.settle(); err != nil || h.clock.now == end {
+	end := h.clock.after(d)
+	for {
+		if err := h.settle(); err != nil {
 			return err
+		}
+		if h.clock.now == end {
+			return nil
 		}
 
 		next := h.clock.next(end)
 		for _, s := range h.held {
 			next = min(next, s.due)
 		}
-
 		for _, s := range h.queues.allSchedules() {
 			next = min(next, s.due)
 		}
@@ -72,9 +75,10 @@ func (h *Harness) settle() error {
 		return err
 	}
 
+	phases := []func() (ran bool, err error){h.resumeHeld, h.sendTicks, h.claimDue, h.deliverBacklog}
 	for range maxRounds {
 		busy := false
-		for _, phase := range []func() (bool, error){h.resumeHeld, h.sendTicks, h.claimDue, h.deliverBacklog} {
+		for _, phase := range phases {
 			ran, err := phase()
 			if err != nil {
 				return err
@@ -147,13 +151,17 @@ func (h *Harness) claimDue() (ran bool, err error) {
 
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {
-			if err := h.finish(h.begin(q.ctx, name, complete, q.claim)); err != nil {
+			claim := h.begin(q.ctx, name, complete, q.claim)
+			if err := h.finish(claim); err != nil {
 				return ran, err
 			}
 		}
 
-		blocked[r.queue] = h.clock.changes == before
-		ran = ran || !blocked[r.queue]
+		if h.clock.changes == before {
+			blocked[r.queue] = true
+		} else {
+			ran = true
+		}
 	}
 
 	return ran, nil
@@ -165,19 +173,21 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 		h.enqueue(p.topic, elapsed(p.msg))
 	}
 
-	for ; ; ran = true {
+	for {
 		ready := h.ready()
 		if len(ready) == 0 {
 			return ran, nil
 		}
 
 		steps, err := h.sendBatch(ready)
-		if err == nil {
-			err = h.finish(steps...)
-		}
 		if err != nil {
 			return ran, err
 		}
+
+		if err := h.finish(steps...); err != nil {
+			return ran, err
+		}
+		ran = true
 	}
 }
 
@@ -185,12 +195,19 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 func (h *Harness) ready() (ready []*pending) {
 	blocked := map[*subscription]bool{}
 	for _, p := range h.backlog {
+		if blocked[p.sub] || p.sub.ctx.Err() != nil {
+			continue
+		}
+
 		switch {
-		case blocked[p.sub], p.sub.ctx.Err() != nil:
 		case len(ready) == 0 && p.sub.handler.Paused():
 			blocked[p.sub] = true
+
 		case p.running, p.nacks >= maxNacks:
-			_, blocked[p.sub] = p.sub.handler.Describe()
+			// This message must wait. Later messages wait for it only if the handler is ordered.
+			_, ordered := p.sub.handler.Describe()
+			blocked[p.sub] = ordered
+
 		case len(ready) == 0 || ready[0].sub == p.sub:
 			ready = append(ready, p)
 		}
@@ -208,16 +225,24 @@ func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
 	for _, p := range ready {
 		s := h.send(p, complete)
 		steps = append(steps, s)
-		if err := h.await(s, s.batched); err != nil || s.idle {
+
+		if err := h.await(s, s.batched); err != nil {
 			return steps, err
+		}
+		if s.idle { // the message is done or held, instead of waiting for a batch
+			return steps, nil
 		}
 	}
 
 	return steps, nil
 }
 
+// send begins a delivery of p. When the step is done, p leaves the backlog if it was acked.
 func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
-	msg, id, failed := clone(p.msg), runID{p.sub.name(), p.sub.topic, p.msg.UUID}, h.t.Failed()
+	msg := clone(p.msg)
+	id := runID{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
+	failedBefore := h.t.Failed()
+
 	s := h.begin(p.sub.ctx, id.String(), complete, func(ctx context.Context) error {
 		msg.SetContext(ctx)
 		p.sub.deliver(msg)
@@ -230,14 +255,21 @@ func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
 
 		if isClosed(msg.Acked()) {
 			h.backlog = slices.DeleteFunc(h.backlog, func(other *pending) bool { return other == p })
-		} else if !failed && h.t.Failed() { // t.Fatal ends only the handler's goroutine
+			return nil
+		}
+
+		// t.Fatal in a handler ends only the handler's goroutine.
+		if !failedBefore && h.t.Failed() {
 			return fmt.Errorf("the test failed in %s", id)
-		} else {
-			p.nacks++
-			if p.nacks == maxNacks {
-				h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
-				// The router can reject a message before the middleware that records deliveries.
-				h.call.set(id, cmp.Or(h.call.failures[id], fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks)))
+		}
+
+		p.nacks++
+		if p.nacks == maxNacks {
+			h.t.Logf("routertest: %s was nacked %d times; the next Advance delivers it again", id, maxNacks)
+
+			// The router can reject a message before the middleware that records deliveries.
+			if h.call.failures[id] == nil {
+				h.call.set(id, fmt.Errorf("%s: nacked %d times; see the log for the cause", id, maxNacks))
 			}
 		}
 

@@ -53,9 +53,14 @@ func New(t testing.TB, config ...router.Config) *Harness {
 		cfg = config[0]
 	}
 
-	h := &Harness{t: t, broker: &broker{}, queues: &queues{}, timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second)}
-	h.Subscriber = subscriber{h.broker}
-	h.Publisher = publisher{h.broker}
+	h := &Harness{
+		t:       t,
+		broker:  &broker{},
+		queues:  &queues{},
+		timeout: cmp.Or(cfg.CloseTimeout, 30*time.Second),
+	}
+	h.Subscriber = subscriber{broker: h.broker}
+	h.Publisher = publisher{broker: h.broker}
 
 	if err := h.setUp(cfg); err != nil {
 		t.Fatalf("routertest: %v", err)
@@ -81,10 +86,11 @@ func (h *Harness) setUp(cfg router.Config) error {
 	}
 	h.t.Cleanup(func() { inUse.Delete(h.Work) })
 
-	logger := newLogger(h.t, h.DB != nil)
+	temporary := h.DB != nil
+	logger := newLogger(h.t, temporary)
 	replacePublishers(&cfg, h.Publisher)
 
-	if h.DB != nil { // the temporary database need not be durable
+	if temporary { // the temporary database need not be durable
 		cfg.AcceptWarnings = append(slices.Clip(cfg.AcceptWarnings), "database_can_lose_messages")
 	}
 
@@ -92,7 +98,8 @@ func (h *Harness) setUp(cfg router.Config) error {
 	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
 
 	var err error
-	if h.Router, err = router.New(cfg, logger); err != nil {
+	h.Router, err = router.New(cfg, logger)
+	if err != nil {
 		return err
 	}
 
@@ -100,7 +107,12 @@ func (h *Harness) setUp(cfg router.Config) error {
 	if err := h.readTables(); err != nil {
 		return err
 	}
-	h.t.Cleanup(func() { cancel(); h.stop() })
+
+	// Cleanups run in reverse order, so the router stops before its database is closed.
+	h.t.Cleanup(func() {
+		cancel() // interrupts running handlers
+		h.stop()
+	})
 
 	return nil
 }
@@ -109,7 +121,8 @@ func (h *Harness) setUp(cfg router.Config) error {
 func replacePublishers(cfg *router.Config, publisher message.Publisher) {
 	// If only the routes have publishers, the service does not forward other topics.
 	routed := slices.ContainsFunc(cfg.Routes, func(r router.Route) bool { return r.Publisher != nil })
-	if cfg.Publisher != nil || (cfg.Outbox != nil && !routed) {
+	forwardsAll := cfg.Outbox != nil && !routed
+	if cfg.Publisher != nil || forwardsAll {
 		cfg.Publisher = publisher
 	}
 
@@ -143,13 +156,15 @@ func (h *Harness) openStores(cfg *router.Config) error {
 		return err
 	}
 
-	if name := h.Work.Dialect().Name; timeSQLOf[name] == (timeSQL{}) {
+	name := h.Work.Dialect().Name
+	if _, supported := timeSQLOf[name]; !supported {
 		return fmt.Errorf("the dialect %q is not supported; use PostgreSQL, MySQL or SQLite, or leave UnitOfWork, Inbox and Outbox nil for a temporary database", name)
 	}
 
 	// A service that has only one store must not get the other store's guarantees.
 	if cfg.Inbox == nil && cfg.Outbox == nil {
-		cfg.Inbox, cfg.Outbox = inboxstore.New(h.Work), outboxstore.New(h.Work)
+		cfg.Inbox = inboxstore.New(h.Work)
+		cfg.Outbox = outboxstore.New(h.Work)
 	}
 
 	h.Inbox, _ = unwrap.As[*inboxstore.Store](cmp.Or[router.Inbox](cfg.Inbox, inboxstore.New(h.Work)))
@@ -170,7 +185,8 @@ func (h *Harness) openSQLite() (err error) {
 
 	path := url.URL{Path: filepath.ToSlash(filepath.Join(h.t.TempDir(), "routertest.db"))}
 	const options = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=synchronous(OFF)&_pragma=journal_mode(WAL)"
-	if h.DB, err = sql.Open("sqlite", "file:"+path.EscapedPath()+options); err != nil {
+	h.DB, err = sql.Open("sqlite", "file:"+path.EscapedPath()+options)
+	if err != nil {
 		return err
 	}
 	h.t.Cleanup(func() { _ = h.DB.Close() })
@@ -198,7 +214,7 @@ func (h *Harness) readTables() error {
 		h.oldDead[seq] = true
 	}
 
-	h.clock, err = newClock(h.ctx, tables{h.Work})
+	h.clock, err = newClock(h.ctx, tables{work: h.Work})
 	return err
 }
 
@@ -222,30 +238,31 @@ func (h *Harness) start() error {
 		return errors.New("the router did not start in time; check that its plugins and the Subscribe methods of its subscribers return")
 	}
 
-	var err error
-	switch {
-	case !isClosed(h.stopped):
-		err = h.Router.RunHandlers(ctx) // also returns the errors of the first subscriptions
-	case h.runErr == nil, errors.Is(h.runErr, router.ErrUsed):
-		return errors.New("the router was run or closed outside the harness, or all of its handlers have stopped; do not call Run or Close, because the harness does")
-	default:
-		err = h.runErr
+	if isClosed(h.stopped) {
+		if h.runErr == nil || errors.Is(h.runErr, router.ErrUsed) {
+			return errors.New("the router was run or closed outside the harness, or all of its handlers have stopped; do not call Run or Close, because the harness does")
+		}
+		return fmt.Errorf("the router did not start: %w", h.runErr)
 	}
-	if err != nil {
+
+	// RunHandlers also returns the errors of the first subscriptions.
+	if err := h.Router.RunHandlers(ctx); err != nil {
 		return fmt.Errorf("the router did not start: %w", err)
 	}
 
 	return nil
 }
 
+// stop closes the router, and waits until Run has returned.
 func (h *Harness) stop() {
 	if h.stuck { // Close would wait for the blocked handler again
 		go func() { _ = h.Router.Close() }()
-	} else {
-		_ = h.Router.Close() // always nil
-		if h.stopped != nil {
-			<-h.stopped
-		}
+		return
+	}
+
+	_ = h.Router.Close() // always nil
+	if h.stopped != nil {
+		<-h.stopped
 	}
 }
 

@@ -55,17 +55,26 @@ func (id runID) String() string {
 
 // begin starts fn as a step. The context of fn has the values of parent, and is canceled when fn
 // returns or the test ends.
-func (h *Harness) begin(parent context.Context, name string, complete <-chan struct{}, fn func(context.Context) error) *step {
+func (h *Harness) begin(
+	parent context.Context, name string, complete <-chan struct{}, fn func(context.Context) error,
+) *step {
 	s := &step{
-		name: name, clock: h.clock, complete: complete,
-		batched: make(chan struct{}, 1), holds: make(chan hold, 1), done: make(chan struct{}),
+		name:     name,
+		clock:    h.clock,
+		complete: complete,
+		batched:  make(chan struct{}, 1),
+		holds:    make(chan hold, 1),
+		done:     make(chan struct{}),
 	}
 
 	ctx, cancel := context.WithCancel(testhook.With[testhook.Step](parent, s))
 	go func() {
 		defer close(s.done)
 		defer cancel()
-		defer context.AfterFunc(h.ctx, cancel)()
+
+		stopWatchingTest := context.AfterFunc(h.ctx, cancel)
+		defer stopWatchingTest()
+
 		s.err = fn(ctx)
 	}()
 
@@ -118,7 +127,12 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		if s, ok := testhook.In[testhook.Step](ctx).(*step); ok {
-			r := run{runID{message.HandlerNameFromCtx(ctx), message.SubscribeTopicFromCtx(ctx), msg.UUID}, delivery.In(ctx)}
+			id := runID{
+				handler: message.HandlerNameFromCtx(ctx),
+				topic:   message.SubscribeTopicFromCtx(ctx),
+				uuid:    msg.UUID,
+			}
+			r := run{id: id, delivery: delivery.In(ctx)}
 			s.mu.Lock()
 			if !slices.Contains(s.runs, r) { // immediate retries belong to the same delivery
 				s.runs = append(s.runs, r)
@@ -130,25 +144,32 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// Hold implements testhook.Step.
+// Hold reports a backoff to the harness, and waits until the harness's clock has passed it. It implements
+// testhook.Step.
 func (s *step) Hold(ctx context.Context, d time.Duration, ending <-chan struct{}) bool {
 	wake := make(chan struct{})
-	for holds := s.holds; ; holds = nil {
-		select {
-		case holds <- hold{d, wake}:
-		case <-wake:
-			return true
-		case <-ctx.Done():
-			return false
-		case <-ending:
-			return false
-		}
+
+	select {
+	case s.holds <- hold{delay: d, wake: wake}:
+	case <-ctx.Done():
+		return false
+	case <-ending:
+		return false
+	}
+
+	select {
+	case <-wake:
+		return true
+	case <-ctx.Done():
+		return false
+	case <-ending:
+		return false
 	}
 }
 
 // Scheduled implements testhook.Step.
 func (s *step) Scheduled(consumer, messageID string, d time.Duration) {
-	s.clock.backoffs.Store(retryID{consumer, messageID}, d)
+	s.clock.backoffs.Store(retryID{consumer: consumer, messageID: messageID}, d)
 }
 
 // Batched implements testhook.Step.
@@ -163,8 +184,14 @@ func (s *step) Batched() <-chan struct{} {
 // handlerStacks returns the stacks of the goroutines that are handling messages.
 func handlerStacks() string {
 	buf := make([]byte, 1<<20)
-	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
-	return strings.Join(slices.DeleteFunc(stacks, func(s string) bool { return !strings.Contains(s, "watermill-inbox/middleware.") }), "\n\n")
+	n := runtime.Stack(buf, true)
+
+	stacks := strings.Split(string(buf[:n]), "\n\n")
+	stacks = slices.DeleteFunc(stacks, func(stack string) bool {
+		return !strings.Contains(stack, "watermill-inbox/middleware.")
+	})
+
+	return strings.Join(stacks, "\n\n")
 }
 
 // Now implements testhook.Step.

@@ -55,9 +55,10 @@ func (id rowID) table() string {
 // row is an unfinished message in the outbox or the inbox.
 type row struct {
 	rowID
-	messageID     string
-	leased        bool
-	claims, dueAt int64
+	messageID string
+	leased    bool
+	claims    int64 // the attempt column; it lets the clock notice a row that was claimed and released
+	dueAt     int64
 }
 
 func (r row) String() string {
@@ -72,27 +73,34 @@ func (t tables) sql() timeSQL { return timeSQLOf[t.work.Dialect().Name] }
 // read returns the database's time and the unfinished rows.
 func (t tables) read(ctx context.Context) (now int64, all []row, err error) {
 	columns := "seq, message_id, state, attempt, " + t.sql().dueAt
+	outboxQuery := "SELECT '', " + columns + " FROM outbox_messages WHERE state IN ('pending', 'leased')"
+	inboxQuery := "SELECT consumer, " + columns + " FROM inbox_stored WHERE state IN ('accepted', 'leased')"
+
+	add := func(rows uow.Rows) error {
+		var r row
+		var state string
+		if err := rows.Scan(&r.queue, &r.seq, &r.messageID, &state, &r.claims, &r.dueAt); err != nil {
+			return err
+		}
+
+		r.leased = state == "leased"
+		all = append(all, r)
+		return nil
+	}
+
 	err = t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
-		all = nil
-		add := func(rows uow.Rows) error {
-			var r row
-			var state string
-			err := rows.Scan(&r.queue, &r.seq, &r.messageID, &state, &r.claims, &r.dueAt)
-			r.leased = state == "leased"
-			all = append(all, r)
+		all = nil // the transaction can be retried
+
+		if err := t.query(ctx, conn, outboxQuery, add); err != nil {
 			return err
 		}
-
-		if err := t.query(ctx, conn, "SELECT '', "+columns+" FROM outbox_messages WHERE state IN ('pending', 'leased')", add); err != nil {
-			return err
-		}
-
-		if err := t.query(ctx, conn, "SELECT consumer, "+columns+" FROM inbox_stored WHERE state IN ('accepted', 'leased')", add); err != nil {
+		if err := t.query(ctx, conn, inboxQuery, add); err != nil {
 			return err
 		}
 
 		return t.query(ctx, conn, "SELECT "+t.sql().now, func(rows uow.Rows) error { return rows.Scan(&now) })
 	}, uow.ReadOnly())
+
 	return now, all, err
 }
 
@@ -141,13 +149,18 @@ func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error
 	return nil
 }
 
+// query calls scan for each row of the result, until scan returns an error.
 func (t tables) query(ctx context.Context, conn uow.Conn, query string, scan func(uow.Rows) error) error {
 	rows, err := conn.Query(ctx, t.work.Dialect().Rewrite(query))
 	if err != nil {
 		return err
 	}
-	for err == nil && rows.Next() {
-		err = scan(rows)
+
+	for rows.Next() {
+		if err := scan(rows); err != nil {
+			return errors.Join(err, rows.Err(), rows.Close())
+		}
 	}
-	return errors.Join(err, rows.Err(), rows.Close())
+
+	return errors.Join(rows.Err(), rows.Close())
 }

@@ -66,33 +66,20 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		location = time.UTC
 	}
 
-	words := strings.Fields(expression)
-	switch text := strings.ToLower(strings.Join(words, " ")); {
-	case text == "@midnight":
-		words = []string{"@daily"}
-	case slices.Contains(macros, text):
-	case strings.HasPrefix(text, "@"):
-		return nil, fmt.Errorf(`is not a known macro; use one of %s, or an expression such as "*/5 * * * *"`, strings.Join(macros, ", "))
-	case strings.HasPrefix(text, "tz="), strings.HasPrefix(text, "cron_tz="):
-		return nil, errors.New("must not contain a time zone; set Location instead")
-	case len(words) == 5:
-		words = append([]string{"0"}, words...)
-	case len(words) != 6:
-		return nil, fmt.Errorf(`has %d fields, but needs 5, or 6 with leading seconds; use an expression such as "30 2 * * *"`, len(words))
-	case mayBeEventBridge(words):
-		return nil, errors.New(`has "?" outside the day fields, because a 6-field expression starts with seconds; ` +
-			`use "*", or convert an EventBridge expression by removing the year and writing weekdays as names`)
+	words, err := splitExpression(expression)
+	if err != nil {
+		return nil, err
 	}
 
-	for i, word := range words {
-		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })
-		if len(words) > 1 && ((i != month && monthName.MatchString(word)) || (i != weekday && weekdayName.MatchString(word))) {
-			return nil, fieldError(i, word)
-		}
+	if err := shortenNames(words); err != nil {
+		return nil, err
 	}
 
+	// The number of fields is valid, so gronx disagrees only if it takes four digits in the last field
+	// for a year.
 	segments, err := gronx.Segments(strings.Join(words, " "))
-	if err != nil || len(segments) != len(fields) { // gronx takes four digits in the last field for a year
+	hasYear := err != nil || len(segments) != len(fields)
+	if hasYear {
 		return nil, errors.New("must not contain a year; use 5 fields, or 6 with leading seconds")
 	}
 
@@ -110,20 +97,74 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		}
 	}
 
-	for n := range 60 {
-		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
-		for field, value := range map[int]int{second: n, minute: n, hour: at.Hour(), month: int(at.Month())} {
-			if c.matches(field, at) {
-				c.values[field] |= 1 << value
-			}
-		}
-	}
+	c.computeValues()
 
 	if c.Next(time.Now()).IsZero() {
 		return nil, errors.New("never fires; choose a date and time that exist")
 	}
 
 	return c, nil
+}
+
+// splitExpression returns the six fields of an expression, or a single macro that gronx knows.
+func splitExpression(expression string) ([]string, error) {
+	words := strings.Fields(expression)
+	text := strings.ToLower(strings.Join(words, " "))
+
+	switch {
+	case text == "@midnight":
+		return []string{"@daily"}, nil
+	case slices.Contains(macros, text):
+		return words, nil
+	case strings.HasPrefix(text, "@"):
+		return nil, fmt.Errorf(`is not a known macro; use one of %s, or an expression such as "*/5 * * * *"`,
+			strings.Join(macros, ", "))
+	case strings.HasPrefix(text, "tz="), strings.HasPrefix(text, "cron_tz="):
+		return nil, errors.New("must not contain a time zone; set Location instead")
+	case len(words) == 5: // fires at second 0
+		return append([]string{"0"}, words...), nil
+	case len(words) != 6:
+		return nil, fmt.Errorf(`has %d fields, but needs 5, or 6 with leading seconds; use an expression such as "30 2 * * *"`,
+			len(words))
+	case mayBeEventBridge(words):
+		return nil, errors.New(`has "?" outside the day fields, because a 6-field expression starts with seconds; ` +
+			`use "*", or convert an EventBridge expression by removing the year and writing weekdays as names`)
+	}
+
+	return words, nil
+}
+
+// shortenNames replaces the full names of months and weekdays in words with their first three letters. It
+// rejects a name in the wrong field.
+func shortenNames(words []string) error {
+	isMacro := len(words) == 1 // "@monthly" contains "mon"
+
+	for i, word := range words {
+		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })
+
+		misplacedMonth := i != month && monthName.MatchString(word)
+		misplacedWeekday := i != weekday && weekdayName.MatchString(word)
+		if !isMacro && (misplacedMonth || misplacedWeekday) {
+			return fieldError(i, word)
+		}
+	}
+
+	return nil
+}
+
+// computeValues sets c.values. Its 60 sample times cover every second, minute, hour and month, because
+// time.Date normalizes a month that is out of range.
+func (c *Cron) computeValues() {
+	for n := range 60 {
+		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
+		valueByField := map[int]int{second: n, minute: n, hour: at.Hour(), month: int(at.Month())}
+
+		for field, value := range valueByField {
+			if c.matches(field, at) {
+				c.values[field] |= 1 << value
+			}
+		}
+	}
 }
 
 func fieldError(field int, text string) error {
@@ -149,7 +190,10 @@ func validTerm(field int, term string) bool {
 	from := number(parts[1], f.min)
 	to := number(parts[2], f.max)
 	step := number(parts[3], 1)
-	return f.min <= from && from <= to && to <= f.max && 1 <= step && step <= f.max-f.min+1
+
+	validRange := f.min <= from && from <= to && to <= f.max
+	validStep := 1 <= step && step <= f.max-f.min+1
+	return validRange && validStep
 }
 
 // matches reports whether the wall-clock time at matches one field.
@@ -162,10 +206,22 @@ func (c *Cron) matches(field int, at time.Time) bool {
 
 func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
 
-var year, aboveHours = regexp.MustCompile(`^(\*|\d{4})`), regexp.MustCompile(`^(2[4-9]|[3-5]\d)`)
+var (
+	year       = regexp.MustCompile(`^(\*|\d{4})`)       // a field that can be a year
+	aboveHours = regexp.MustCompile(`^(2[4-9]|[3-5]\d)`) // a field that can be a minute, but not an hour
+)
 
 // mayBeEventBridge reports whether six fields can mean minute, hour, day, month, weekday and year, with "?"
 // as one of the days. In any other expression, "?" can only mean "*".
 func mayBeEventBridge(words []string) bool {
-	return (words[2] == "?") != (words[4] == "?") && year.MatchString(words[5]) && !aboveHours.MatchString(words[1])
+	// The positions in an EventBridge expression.
+	const (
+		hourWord    = 1
+		dayWord     = 2
+		weekdayWord = 4
+		yearWord    = 5
+	)
+
+	omitsOneDayField := (words[dayWord] == "?") != (words[weekdayWord] == "?")
+	return omitsOneDayField && year.MatchString(words[yearWord]) && !aboveHours.MatchString(words[hourWord])
 }

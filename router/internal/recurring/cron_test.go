@@ -143,7 +143,8 @@ func TestF4_NextMatchesBruteForce(t *testing.T) {
 			if !values[0][wall.Minute()] || !values[1][wall.Hour()] || !values[3][int(wall.Month())] {
 				return false
 			}
-			day, weekday := values[2][wall.Day()], values[4][int(wall.Weekday())] || (wall.Weekday() == 0 && values[4][7])
+			day := values[2][wall.Day()]
+			weekday := values[4][int(wall.Weekday())] || (wall.Weekday() == 0 && values[4][7])
 			return (day && weekday) || (!star(2) && !star(4) && (day || weekday))
 		}
 

@@ -23,7 +23,10 @@ type definition struct {
 // Expressions and time zones are compared by their effect from probeFrom until probeUntil, so that
 // another spelling is not a change. The period is in the past, where a zone's rules are final, and
 // includes a leap day.
-var probeFrom, probeUntil = time.Date(2023, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+var (
+	probeFrom  = time.Date(2023, 1, 1, 0, 0, 0, 0, time.UTC)
+	probeUntil = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
+)
 
 func (s *Schedule) definition() definition {
 	var offsets []byte
@@ -67,7 +70,12 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 		return false
 	}
 
-	for t := probeFrom; other != s.Cron && t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
+	if other == s.Cron {
+		return true
+	}
+
+	// values does not cover the two day fields.
+	for t := probeFrom; t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
 		if other.matchesDay(t) != s.Cron.matchesDay(t) {
 			return false
 		}
@@ -80,7 +88,11 @@ func (s *Schedule) hasTicksOf(d definition) bool {
 // on the service, so the outbox treats the ticks on one topic as the same messages. If both the times
 // and the payload differ, d is the schedule of another service.
 func (s *Schedule) isAlias(d definition) bool {
-	return d.name != s.own.name && d.topic == s.own.topic && (d.payload == s.own.payload || s.hasTicksOf(d))
+	if d.name == s.own.name || d.topic != s.own.topic {
+		return false
+	}
+
+	return d.payload == s.own.payload || s.hasTicksOf(d)
 }
 
 // follow starts the schedule as the successor of previous, at the time now. A changed expression
@@ -96,8 +108,12 @@ func (s *Schedule) follow(previous definition, now time.Time) {
 	logChanged.Log(s.Logger, watermill.LogFields{"previous": previous.cron, "since": now.Format(time.RFC3339)})
 
 	old := s.cronOf(previous)
-	for _, tick := range s.Cron.last(int(grace/time.Second), latest(previous.since, now.Add(-grace)), now) {
-		if old != nil && old.Next(tick.Add(-time.Second)).Equal(tick) {
+	if old == nil {
+		return
+	}
+
+	for _, tick := range s.recentTicks(previous.since, now) {
+		if old.firesAt(tick) {
 			s.carried = append(s.carried, tick)
 		}
 	}

@@ -15,12 +15,13 @@ const horizonYears = 41
 // shows a matching time. For any other expression, the times that a clock change skips fire once at
 // the change, and repeated times fire only the first time.
 func (c *Cron) Next(after time.Time) time.Time {
-	fixed := !c.wildcard(minute) && !c.wildcard(hour)
+	fixedTime := !c.wildcard(minute) && !c.wildcard(hour)
 	limit := after.AddDate(horizonYears, 0, 0)
 
 	// Each iteration searches one period with a constant UTC offset. Wall-clock times are
 	// represented as UTC times.
-	for t := after.UTC().Truncate(time.Second).Add(time.Second); t.Before(limit); {
+	t := after.UTC().Truncate(time.Second).Add(time.Second)
+	for t.Before(limit) {
 		start, end := t.In(c.location).ZoneBounds()
 		if end.IsZero() {
 			end = limit
@@ -30,10 +31,12 @@ func (c *Cron) Next(after time.Time) time.Time {
 
 		offset := c.offset(t)
 		from := t.Add(offset)
-		if fixed && !start.IsZero() {
+		if fixedTime && !start.IsZero() {
 			// If the period has just begun, or repeats earlier times, continue from the wall-clock
 			// time at which the previous period ended.
-			if reached := start.UTC().Add(c.offset(start.Add(-time.Second))); t.Equal(start) || reached.After(from) {
+			previousOffset := c.offset(start.Add(-time.Second))
+			reached := start.UTC().Add(previousOffset)
+			if t.Equal(start) || reached.After(from) {
 				from = reached
 			}
 		}
@@ -48,6 +51,12 @@ func (c *Cron) Next(after time.Time) time.Time {
 	return time.Time{}
 }
 
+// firesAt reports whether t is a tick.
+func (c *Cron) firesAt(t time.Time) bool {
+	return c.Next(t.Add(-time.Second)).Equal(t)
+}
+
+// offset returns the UTC offset of the expression's time zone at t.
 func (c *Cron) offset(t time.Time) time.Duration {
 	_, seconds := t.In(c.location).Zone()
 	return time.Duration(seconds) * time.Second
@@ -91,7 +100,10 @@ func (c *Cron) matchesDay(t time.Time) bool {
 // last returns the last n ticks in (after, until], oldest first. It searches backward in growing
 // windows, so that a long outage of a frequent schedule stays cheap.
 func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
-	for window := time.Minute; len(ticks) < n && until.After(after); window = min(2*window, 365*24*time.Hour) {
+	const maxWindow = 365 * 24 * time.Hour
+
+	window := time.Minute
+	for len(ticks) < n && until.After(after) {
 		from := latest(after, until.Add(-window))
 		var found []time.Time
 		for t := c.Next(from); !t.IsZero() && !t.After(until); t = c.Next(t) {
@@ -100,6 +112,7 @@ func (c *Cron) last(n int, after, until time.Time) (ticks []time.Time) {
 
 		ticks = slices.Concat(found, ticks)
 		until = from
+		window = min(2*window, maxWindow)
 	}
 
 	return ticks[max(0, len(ticks)-n):]

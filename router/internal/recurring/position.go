@@ -29,88 +29,118 @@ type otherProgress struct {
 // isSent reports whether an alias with other times has passed the same tick. Both ticks have one ID.
 func (p position) isSent(tick time.Time) bool {
 	return slices.ContainsFunc(p.others, func(o otherProgress) bool {
-		return !tick.Before(o.since) && !tick.After(o.done) && o.cron.Next(tick.Add(-time.Second)).Equal(tick)
+		return !tick.Before(o.since) && !tick.After(o.done) && o.cron.firesAt(tick)
 	})
 }
 
 // read returns the schedule's position, and stores its progress and definition if they are missing.
 func (s *Schedule) read(ctx context.Context) (p position, err error) {
-	if s.own.name == "" {
+	if s.own.name == "" { // the first call
 		s.own = s.definition()
 	}
 
+	// Without the table of definitions, the schedule still runs, but cannot detect changes.
 	stored, defineErr := s.Store.definitions(ctx, s.Name)
 	if defineErr != nil && !errors.Is(defineErr, errors.ErrUnsupported) {
 		return p, defineErr
 	}
 
 	p.names = []string{s.own.name}
-	if p.now, p.done, err = s.Store.progress(ctx, s.own.name); err != nil {
+	p.now, p.done, err = s.Store.progress(ctx, s.own.name)
+	if err != nil {
 		return p, err
 	}
 
-	var aliased time.Time
-	var predecessors []string // these may be other services, so they only give a new name its start
-	for _, d := range stored {
-		if !s.isAlias(d) {
-			continue
-		}
-
-		_, done, err := s.Store.progress(ctx, d.name)
-		switch sameTicks := s.hasTicksOf(d); {
-		case err != nil:
-			return p, err
-		case done.IsZero():
-		case sameTicks || p.done.IsZero():
-			p.names, aliased = append(p.names, d.name), latest(aliased, done)
-			s.warnOfPayload(d)
-			if !sameTicks {
-				predecessors = append(predecessors, d.name)
-			}
-		default:
-			if cron := s.cronOf(d); cron != nil {
-				p.others = append(p.others, otherProgress{cron, d.since, done})
-			}
-		}
+	aliasDone, predecessors, err := s.addAliases(ctx, &p, stored)
+	if err != nil {
+		return p, err
 	}
 
 	// The definition comes first, so that no replica finds a new progress without it.
 	if defineErr == nil {
 		defineErr = s.define(ctx, stored, p)
 	}
-
-	if defineErr != nil && !errors.Is(defineErr, errors.ErrUnsupported) {
-		return p, defineErr
-	} else if defineErr != nil && !s.running {
-		logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": defineErr.Error()})
+	if defineErr != nil {
+		if !errors.Is(defineErr, errors.ErrUnsupported) {
+			return p, defineErr
+		}
+		if !s.running {
+			logNoDefinitions.Log(s.Logger, watermill.LogFields{"err": defineErr.Error()})
+		}
 	}
-
 	s.running = true
+
+	// Predecessors may be other services, so their progress must not advance with this one.
 	p.names = slices.DeleteFunc(p.names, func(name string) bool { return slices.Contains(predecessors, name) })
 
 	if p.done.IsZero() {
-		p.now, p.done, err = s.start(ctx, p.now, aliased)
-	}
-	if err != nil {
-		return p, err
+		p.now, p.done, err = s.start(ctx, p.now, aliasDone)
+		if err != nil {
+			return p, err
+		}
 	}
 
-	p.done = latest(p.done, aliased)
+	// The carried ticks precede the change of the expression, so they are compared with the progress
+	// before that moves up to the time of the change.
+	p.done = latest(p.done, aliasDone)
 	s.carried = slices.DeleteFunc(s.carried, func(tick time.Time) bool { return !tick.After(p.done) })
 	p.done = latest(p.done, s.own.since)
+
 	return p, nil
+}
+
+// addAliases adds the schedule's aliases among stored to p.names or p.others. It returns the latest progress
+// of those in p.names.
+//
+// If the service has no progress yet, p.names also gets the aliases with other times. Those are returned as
+// predecessors, and only give the new name its start.
+func (s *Schedule) addAliases(
+	ctx context.Context, p *position, stored []definition,
+) (aliasDone time.Time, predecessors []string, err error) {
+	for _, d := range stored {
+		if !s.isAlias(d) {
+			continue
+		}
+
+		_, done, err := s.Store.progress(ctx, d.name)
+		if err != nil {
+			return time.Time{}, nil, err
+		}
+		if done.IsZero() { // the alias has not started
+			continue
+		}
+
+		sameTicks := s.hasTicksOf(d)
+		if !sameTicks && !p.done.IsZero() {
+			if cron := s.cronOf(d); cron != nil {
+				p.others = append(p.others, otherProgress{cron: cron, since: d.since, done: done})
+			}
+			continue
+		}
+
+		p.names = append(p.names, d.name)
+		aliasDone = latest(aliasDone, done)
+		s.warnOfPayload(d)
+		if !sameTicks {
+			predecessors = append(predecessors, d.name)
+		}
+	}
+
+	return aliasDone, predecessors, nil
 }
 
 // start stores the service's progress, and returns it with the store's clock. The progress continues
 // from the schedule's aliases, or else from the time when the service had no name.
-func (s *Schedule) start(ctx context.Context, now, aliased time.Time) (_, done time.Time, err error) {
-	done = aliased
+func (s *Schedule) start(ctx context.Context, now, aliasDone time.Time) (_, done time.Time, err error) {
+	done = aliasDone
 	if done.IsZero() && s.Service != "" {
-		if _, done, err = s.Store.progress(ctx, s.Name); err != nil {
+		_, done, err = s.Store.progress(ctx, s.Name)
+		if err != nil {
 			return now, done, err
 		}
 	}
 
+	// A new schedule has no past ticks.
 	if done.IsZero() || s.NewService {
 		done = now.Truncate(time.Second)
 	}
@@ -119,11 +149,16 @@ func (s *Schedule) start(ctx context.Context, now, aliased time.Time) (_, done t
 		return now, done, err
 	}
 
-	if now, done, err = s.Store.progress(ctx, s.own.name); err == nil && done.IsZero() { // another replica may have been first
-		err = errors.New("the schedule's row in outbox_messages_schedules has no valid done_until; delete the row")
+	// Read the progress back, because another replica may have stored it first.
+	now, done, err = s.Store.progress(ctx, s.own.name)
+	if err != nil {
+		return now, done, err
+	}
+	if done.IsZero() {
+		return now, done, errors.New("the schedule's row in outbox_messages_schedules has no valid done_until; delete the row")
 	}
 
-	return now, done, err
+	return now, done, nil
 }
 
 // define keeps the stored definition equal to that of a running replica. Only a replica that is
@@ -131,21 +166,15 @@ func (s *Schedule) start(ctx context.Context, now, aliased time.Time) (_, done t
 // each other.
 func (s *Schedule) define(ctx context.Context, stored []definition, p position) error {
 	own := slices.IndexFunc(stored, func(d definition) bool { return d.name == s.own.name })
-	if !s.running {
-		var previous *definition // the definition whose expression changed last
-		for i, d := range stored {
-			unnamed := p.done.IsZero() && len(p.names) == 1 && !s.NewService && d.name == s.Name // see start
-			if (unnamed || slices.Contains(p.names, d.name)) &&
-				(previous == nil || d.since.After(previous.since) || (i == own && d.since.Equal(previous.since))) {
-				previous = &stored[i]
-			}
-		}
 
-		if previous != nil {
+	if !s.running {
+		if previous := s.previousDefinition(stored, own, p); previous != nil {
 			s.follow(*previous, p.now)
 		}
 	}
 
+	// Skip the write if nothing has changed. A running replica ignores since. A starting one compares
+	// it with Equal, because == on times also compares their representation.
 	if own >= 0 {
 		d := stored[own]
 		if s.running || d.since.Equal(s.own.since) {
@@ -159,10 +188,33 @@ func (s *Schedule) define(ctx context.Context, stored []definition, p position) 
 	return s.Store.define(ctx, s.Name, s.own)
 }
 
+// previousDefinition returns the definition that a starting replica succeeds, or nil. Of those whose progress
+// the schedule continues, that is the one whose expression changed last. stored[own] wins a tie.
+func (s *Schedule) previousDefinition(stored []definition, own int, p position) *definition {
+	// Without a progress or an alias, start continues from the time when the service had no name.
+	continuesUnnamed := p.done.IsZero() && len(p.names) == 1 && !s.NewService
+
+	var previous *definition
+	for i, d := range stored {
+		continued := slices.Contains(p.names, d.name) || (continuesUnnamed && d.name == s.Name)
+		if !continued {
+			continue
+		}
+
+		if previous == nil || d.since.After(previous.since) || (i == own && d.since.Equal(previous.since)) {
+			previous = &stored[i]
+		}
+	}
+
+	return previous
+}
+
 // warnOfPayload warns once if an alias has another payload, because it may belong to another service.
 func (s *Schedule) warnOfPayload(alias definition) {
 	if alias.payload != s.own.payload && !s.warned {
 		s.warned = true
-		logConflict.Log(s.Logger, watermill.LogFields{"cause": "the schedule " + alias.name + " has the same topic and times, but another payload"})
+		logConflict.Log(s.Logger, watermill.LogFields{
+			"cause": "the schedule " + alias.name + " has the same topic and times, but another payload",
+		})
 	}
 }

@@ -33,7 +33,10 @@ type Store interface {
 
 // InTables returns the store in the tables outbox_messages_schedules and outbox_messages_recurring.
 func InTables(work *uow.UnitOfWork) Store {
-	return tables{optional.New(work, "recurring.sql"), optional.New(work, "recurring_definitions.sql")}
+	return tables{
+		schedules: optional.New(work, "recurring.sql"),
+		recurring: optional.New(work, "recurring_definitions.sql"),
+	}
 }
 
 // tables has two features, because the second table belongs to a later migration.
@@ -43,7 +46,8 @@ func (t tables) progress(ctx context.Context, name string) (now, done time.Time,
 	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
 		err := scan(&clock, &until)
-		now, done = clock.UTC(), until.UTC()
+		now = clock.UTC()
+		done = until.UTC()
 		return struct{}{}, err
 	})
 	return now, done, err
@@ -58,31 +62,42 @@ func (t tables) start(ctx context.Context, name string, done time.Time) error {
 
 var errOvertaken = errors.New("another replica has advanced the schedule")
 
-func (t tables) advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (bool, error) {
+func (t tables) advance(
+	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
+) (bool, error) {
 	err := t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		for _, name := range slices.Sorted(slices.Values(names)) { // the order prevents deadlocks
-			if changed, err := tx.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro()); err != nil {
+		// All replicas lock the rows in the same order, which prevents deadlocks.
+		for _, name := range slices.Sorted(slices.Values(names)) {
+			changed, err := tx.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro())
+			if err != nil {
 				return err
-			} else if changed == 0 {
+			}
+			if changed == 0 {
 				return errOvertaken
 			}
 		}
+
 		return fn(ctx)
 	}, uow.At(sql.LevelReadCommitted))
 	if errors.Is(err, errOvertaken) {
 		return false, nil
 	}
+	if err != nil {
+		return false, err
+	}
 
-	return err == nil, err
+	return true, nil
 }
 
 func (t tables) definitions(ctx context.Context, schedule string) ([]definition, error) {
-	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, func(scan sqlrun.Scan) (d definition, err error) {
-		var since storage.Time
-		err = scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
-		d.since = since.UTC()
-		return d, err
-	})
+	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
+}
+
+func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
+	var since storage.Time
+	err = scan(&d.name, &d.cron, &d.zone, &d.topic, &d.payload, &since)
+	d.since = since.UTC()
+	return d, err
 }
 
 func (t tables) define(ctx context.Context, schedule string, d definition) error {
@@ -90,5 +105,7 @@ func (t tables) define(ctx context.Context, schedule string, d definition) error
 	if !d.since.IsZero() {
 		since = d.since.UnixMicro()
 	}
-	return t.recurring.Exec(ctx, "define", []any{schedule, d.name, d.cron, d.zone, d.topic, d.payload, since}, uow.At(sql.LevelReadCommitted))
+
+	args := []any{schedule, d.name, d.cron, d.zone, d.topic, d.payload, since}
+	return t.recurring.Exec(ctx, "define", args, uow.At(sql.LevelReadCommitted))
 }

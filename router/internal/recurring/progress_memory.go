@@ -22,12 +22,13 @@ type memoryKey struct {
 
 // InMemory returns the store of one schedule whose outbox is in memory.
 func InMemory(work *uow.UnitOfWork, schedule string) Store {
-	key := memoryKey{weak.Make(work), schedule}
+	key := memoryKey{work: weak.Make(work), schedule: schedule}
 	m, loaded := memories.LoadOrStore(key, newMemory(time.Now))
 	if !loaded {
 		runtime.AddCleanup(work, func(key memoryKey) { memories.Delete(key) }, key)
 	}
-	return memoryStore{m.(*memory), work}
+
+	return memoryStore{memory: m.(*memory), work: work}
 }
 
 // memory must not refer to its unit of work, which would then never be collected.
@@ -75,22 +76,26 @@ func (m memoryStore) start(ctx context.Context, name string, done time.Time) err
 	})
 }
 
-func (m memoryStore) advance(ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error) (advanced bool, err error) {
-	if lockErr := m.locked(ctx, func() {
-		if slices.ContainsFunc(names, func(name string) bool { return !m.done[name].Before(first) }) {
+func (m memoryStore) advance(
+	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
+) (advanced bool, err error) {
+	lockErr := m.locked(ctx, func() {
+		overtaken := slices.ContainsFunc(names, func(name string) bool { return !m.done[name].Before(first) })
+		if overtaken {
 			return
 		}
 
-		if err = m.work.Do(ctx, fn); err != nil {
+		err = m.work.Do(ctx, fn)
+		if err != nil {
 			return
 		}
 
 		for _, name := range names {
 			m.done[name] = last
 		}
-
 		advanced = true
-	}); lockErr != nil {
+	})
+	if lockErr != nil {
 		return false, lockErr
 	}
 
@@ -104,6 +109,7 @@ func (m memoryStore) definitions(ctx context.Context, _ string) (all []definitio
 
 func (m memoryStore) define(ctx context.Context, _ string, d definition) error {
 	return m.locked(ctx, func() {
-		m.defined = append(slices.DeleteFunc(m.defined, func(old definition) bool { return old.name == d.name }), d)
+		m.defined = slices.DeleteFunc(m.defined, func(old definition) bool { return old.name == d.name })
+		m.defined = append(m.defined, d)
 	})
 }

@@ -31,6 +31,8 @@ const (
 	grace = time.Minute
 	// recheck limits a sleep, because the database's clock can differ from the process's timers.
 	recheck = time.Minute
+	// minBackoff is the delay after the first failure. It doubles up to maxBackoff.
+	minBackoff = 250 * time.Millisecond
 	// maxBackoff is well below grace, so that the backoff does not turn a late tick into a missed one.
 	maxBackoff = 5 * time.Second
 	// stepTimeout limits the database work for one check of a schedule.
@@ -71,8 +73,11 @@ type Schedule struct {
 func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message {
 	instant := tick.UTC().Format(time.RFC3339)
 	id := sha256.Sum256([]byte(s.idPrefix + s.Name + "\x00" + instant))
-	id[6], id[8] = id[6]&0x0f|0x80, id[8]&0x3f|0x80
-	msg := message.NewMessageWithContext(ctx, fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16]), slices.Clone(s.Payload))
+	id[6] = (id[6] & 0x0f) | 0x80 // the version
+	id[8] = (id[8] & 0x3f) | 0x80 // the variant
+	uuid := fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16])
+
+	msg := message.NewMessageWithContext(ctx, uuid, slices.Clone(s.Payload))
 	maps.Copy(msg.Metadata, s.Metadata)
 	msg.Metadata[MetadataSchedule] = s.Name
 	msg.Metadata[MetadataTick] = instant
@@ -81,40 +86,46 @@ func (s *Schedule) Message(ctx context.Context, tick time.Time) *message.Message
 
 // Run sends the schedule's ticks until ctx is canceled. It retries after errors.
 func (s *Schedule) Run(ctx context.Context) {
-	var backoff time.Duration // 0 unless the last step failed
-	var logged time.Time
-	var unsupported, ahead bool
+	var (
+		backoff       time.Duration // 0 unless the last step failed
+		failureLogged time.Time     // when logFailed was last logged
+		unsupported   bool          // at the last failure, the table could not be used
+		ahead         bool          // at the last success, the progress was ahead of the database's clock
+	)
+
 	for ctx.Err() == nil {
 		now, done, err := s.step(ctx)
-		if err == nil {
-			if backoff > 0 {
-				logRecovered.Log(s.Logger, nil)
+		if err != nil {
+			wasUnsupported := unsupported && backoff > 0
+			unsupported = errors.Is(err, errors.ErrUnsupported)
+
+			// An unusable table is logged once, and other failures at most once a minute.
+			switch {
+			case ctx.Err() != nil: // a shutdown is not a failure
+			case unsupported && !wasUnsupported:
+				logUnavailable.Log(s.Logger, err, nil)
+			case !unsupported && (backoff == 0 || time.Since(failureLogged) >= time.Minute):
+				failureLogged = time.Now()
+				logFailed.Log(s.Logger, err, nil)
 			}
 
-			wasAhead := ahead
-			ahead = done.Sub(now) > grace
-			if ahead && !wasAhead {
-				logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
-			}
-
-			backoff = 0
-			timeutil.Sleep(ctx, s.wait(now, done))
+			backoff = min(max(2*backoff, minBackoff), maxBackoff)
+			timeutil.Sleep(ctx, backoff)
 			continue
 		}
 
-		wasUnsupported := unsupported && backoff > 0
-		unsupported = errors.Is(err, errors.ErrUnsupported)
-		switch {
-		case ctx.Err() != nil:
-		case unsupported && !wasUnsupported:
-			logUnavailable.Log(s.Logger, err, nil)
-		case !unsupported && (backoff == 0 || time.Since(logged) >= time.Minute):
-			logged = time.Now()
-			logFailed.Log(s.Logger, err, nil)
+		if backoff > 0 {
+			logRecovered.Log(s.Logger, nil)
+		}
+		backoff = 0
+
+		wasAhead := ahead
+		ahead = done.Sub(now) > grace
+		if ahead && !wasAhead {
+			logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
 		}
 
-		backoff = min(max(2*backoff, 250*time.Millisecond), maxBackoff)
-		timeutil.Sleep(ctx, backoff)
+		timeutil.Sleep(ctx, s.wait(now, done))
 	}
 }
 
@@ -134,61 +145,81 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	defer cancel()
 
 	p, err := s.read(ctx)
-	now = p.now
-	done = p.done
 	if err != nil {
-		return now, done, err
+		return p.now, p.done, err
 	}
 
-	read := time.Now()
-	ticks := slices.Concat(s.carried, s.due(now, done))
+	// The database's clock keeps running while the ticks are appended.
+	readAt := time.Now()
+	databaseTime := func() time.Time { return p.now.Add(time.Since(readAt)) }
+
+	ticks := slices.Concat(s.carried, s.due(p.now, p.done))
 	if len(ticks) == 0 {
 		// Record that the time has passed. Without a stored definition, a changed expression would
 		// otherwise find missed ticks in all the time since the last tick. The margin leaves recent
 		// ticks to the replicas that already have the changed expression.
-		if until := now.Add(-grace).Truncate(time.Second); until.After(done) {
+		until := p.now.Add(-grace).Truncate(time.Second)
+		if until.After(p.done) {
 			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
 		}
-		return now.Add(time.Since(read)), done, err
+		return databaseTime(), p.done, err
 	}
 
 	first := ticks[0]
 	last := ticks[len(ticks)-1]
 	advanced, err := s.Store.advance(ctx, p.names, first, last, func(ctx context.Context) error {
-		var messages []*message.Message
-		for _, tick := range ticks {
-			if !p.isSent(tick) {
-				messages = append(messages, s.Message(ctx, tick))
-			}
-		}
-
-		// Retrying a conflict would block the schedule. Stage has appended the other ticks.
-		err := s.Outbox.Stage(ctx, s.Topic, messages...)
-		if errors.Is(err, outboxstore.ErrConflict) {
-			logConflict.Log(s.Logger, watermill.LogFields{"cause": err.Error()})
-			return nil
-		}
-
-		return err
+		return s.appendTicks(ctx, p, ticks)
 	})
-
+	if err != nil {
+		return databaseTime(), first, err
+	}
 	if !advanced { // another replica was first, but it may not have sent the later ticks
-		return now.Add(time.Since(read)), first, err
+		return databaseTime(), first, nil
 	}
 
-	if skipped := s.Cron.Next(done); skipped.Before(first) {
-		logSkipped.Log(s.Logger, watermill.LogFields{"first_skipped": skipped.Format(time.RFC3339), "first_sent": first.Format(time.RFC3339)})
+	if skipped := s.Cron.Next(p.done); skipped.Before(first) {
+		logSkipped.Log(s.Logger, watermill.LogFields{
+			"first_skipped": skipped.Format(time.RFC3339),
+			"first_sent":    first.Format(time.RFC3339),
+		})
 	}
 
-	return now.Add(time.Since(read)), last, nil
+	return databaseTime(), last, nil
+}
+
+// appendTicks appends the messages of ticks to the outbox in the transaction of ctx. It omits the ticks that
+// an alias has already sent.
+func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Time) error {
+	var messages []*message.Message
+	for _, tick := range ticks {
+		if !p.isSent(tick) {
+			messages = append(messages, s.Message(ctx, tick))
+		}
+	}
+
+	// Retrying a conflict would block the schedule. Stage has appended the other ticks.
+	err := s.Outbox.Stage(ctx, s.Topic, messages...)
+	if errors.Is(err, outboxstore.ErrConflict) {
+		logConflict.Log(s.Logger, watermill.LogFields{"cause": err.Error()})
+		return nil
+	}
+
+	return err
 }
 
 // due returns the ticks to send: all that are less than grace late, or the last CatchUp ticks if
 // those are more.
 func (s *Schedule) due(now, done time.Time) []time.Time {
-	late := s.Cron.last(int(grace/time.Second), latest(done, now.Add(-grace)), now)
-	if len(late) >= s.CatchUp {
-		return late
+	recent := s.recentTicks(done, now)
+	if len(recent) >= s.CatchUp {
+		return recent
 	}
+
 	return s.Cron.last(s.CatchUp, done, now)
+}
+
+// recentTicks returns the ticks in (after, now] that are less than grace late.
+func (s *Schedule) recentTicks(after, now time.Time) []time.Time {
+	const all = int(grace / time.Second) // there is at most one tick per second
+	return s.Cron.last(all, latest(after, now.Add(-grace)), now)
 }

@@ -15,7 +15,8 @@ import (
 // therefore keeps the progress in memory, and uses message IDs that no other simulation uses.
 func (s Schedule) Simulate(work *uow.UnitOfWork) func(ctx context.Context, now time.Time) (next time.Time, err error) {
 	var clock time.Time
-	s.Store, s.idPrefix = memoryStore{newMemory(func() time.Time { return clock }), work}, rand.Text()
+	s.Store = memoryStore{memory: newMemory(func() time.Time { return clock }), work: work}
+	s.idPrefix = rand.Text()
 	return func(ctx context.Context, now time.Time) (time.Time, error) {
 		clock = now
 		_, done, err := s.step(ctx)
