@@ -196,7 +196,7 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	switch s := subscriber.(type) {
 	case nil:
 		return nil // reported at startup
-	case *configured:
+	case *configuredSubscriber:
 		return configure(Parallel(s.Subscriber, n), s.describe)
 	}
 
@@ -210,7 +210,7 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 // forBatches raises a subscriber's in-flight limit so that batches of the given size can fill, if
 // the subscriber supports that and its limit was not set explicitly.
 func forBatches(subscriber message.Subscriber, size int) message.Subscriber {
-	if c, ok := subscriber.(*configured); ok {
+	if c, ok := subscriber.(*configuredSubscriber); ok {
 		return configure(forBatches(c.Subscriber, size), c.describe)
 	}
 	return internal.ForBatches(subscriber, size)

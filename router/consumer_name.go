@@ -47,11 +47,11 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
 
-	started.unnamed = !r.policy.Started() && started.hasNewName(ctx)
-	if started.unnamed {
+	started.namePending = !r.policy.Started() && started.hasNewName(ctx)
+	if started.namePending {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.unnamed = append(r.unnamed, started)
+		r.pendingNames = append(r.pendingNames, started)
 		return nil
 	}
 
@@ -66,8 +66,8 @@ func (r *Router) recordNames(ctx context.Context, started *handler) error {
 // recordNewNames records the names that recordNames has left for the end of startup.
 func (r *Router) recordNewNames(ctx context.Context) error {
 	r.mu.Lock()
-	waiting := r.unnamed
-	r.unnamed = nil
+	waiting := r.pendingNames
+	r.pendingNames = nil
 	r.mu.Unlock()
 
 	var errs []error
@@ -118,7 +118,7 @@ func (h *handler) warnOfUnprefixedRows(ctx context.Context) error {
 		logUnprefixedRows.Log(h.startupLogger(), fields)
 	}
 
-	return r.unchecked(h.logger, logUnprefixedRows, err)
+	return r.failIfUnchecked(h.logger, logUnprefixedRows, err)
 }
 
 // deliversOtherConsumer reports whether the handler's subscriber delivers the stored messages of another
@@ -177,9 +177,9 @@ func (h *handler) recordName(ctx context.Context) error {
 	return nil
 }
 
-// formerName finds the messages that a consumer processed before Config.Service added a prefix to
+// formerNameLookup finds the messages that a consumer processed before Config.Service added a prefix to
 // its name, so that they still count as duplicates.
-type formerName struct {
+type formerNameLookup struct {
 	router           *Router
 	consumer, former string
 	throttled        bool
@@ -193,7 +193,7 @@ type formerName struct {
 
 // Seen reports whether the message was processed under its consumer's former name. It implements
 // middleware.Seer.
-func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
+func (f *formerNameLookup) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	r := f.router
 
 	// An inbox subscriber delivers the messages of another consumer. Look under that consumer's former
@@ -232,7 +232,7 @@ func (f *formerName) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 // it finds that none are left, it stops querying. The first successful call also stores the time of
 // the rename, unless it is already stored. Until then it returns errors, because a lookup without
 // that time would miss every duplicate.
-func (f *formerName) mayHaveRows(ctx context.Context) (bool, error) {
+func (f *formerNameLookup) mayHaveRows(ctx context.Context) (bool, error) {
 	// A delivery must wait until the rename is recorded. After that, it does not wait for another
 	// delivery's check, because true is always a safe answer.
 	if !f.recorded.Load() {

@@ -116,12 +116,12 @@ func (s handlerSpec) throttledConsumer() string {
 			return sub.ThrottledConsumer()
 		}
 	}
-	return s.throttled
+	return s.throttledName
 }
 
 // mayBeIntakeOf reports whether the former name may be the intake that has stored the message. An earlier
 // release does not record the intake. An intake's row precedes the rename only if the throttled consumer's row does too.
-func (f *formerName) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
+func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
 	if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
 		return d.Stored.Intake.Consumer == f.former, nil
 	}

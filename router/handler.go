@@ -27,8 +27,8 @@ import (
 type handler struct {
 	router     *Router
 	policy     *logline.Policy                   // see handlerPolicy
-	served     []address                         // guarded by router.mu
-	late       bool                              // it was added to the running embedded router; see wrapLate
+	served     []queueAddress                    // guarded by router.mu
+	addedLate  bool                              // it was added to the running embedded router; see wrapLate
 	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
 	concurrent chan struct{}                     // closed at the first concurrent delivery
 	ending     chan struct{}                     // closed when the subscription is about to end
@@ -41,22 +41,22 @@ type handler struct {
 	keyOrders atomic.Int32 // the number of subscriptions that order by key
 
 	// The start method sets these fields before the first message is handled.
-	plan    plan
-	former  *formerName // nil if the consumer has no former name
-	unnamed bool        // the consumer's new name is recorded at the end of startup; see recordNames
-	stages  pipeline.Stages
-	logger  watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
+	plan        plan
+	former      *formerNameLookup // nil if the consumer has no former name
+	namePending bool              // the consumer's new name is recorded at the end of startup; see recordNames
+	stages      pipeline.Stages
+	logger      watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
 
 	subscriberTx                            pipeline.SubscriberTx
 	haltOnce, logJoining, logStoredUnjoined sync.Once
 
-	composed      sync.Map // see perHandler
-	reported      sync.Map // see firstReport
-	logUnjoined   sync.Once
-	logOwnValues  sync.Once
-	logChangedKey sync.Once
-	logHolding    sync.Once
-	changedKey    atomic.Bool // see warnOfChangedKey
+	composed       sync.Map // see perHandler
+	reportedEvents sync.Map // see firstReport
+	logUnjoined    sync.Once
+	logOwnValues   sync.Once
+	logChangedKey  sync.Once
+	logHolding     sync.Once
+	changedKey     atomic.Bool // see warnOfChangedKey
 
 	keyPanicLogged atomic.Pointer[time.Time] // see logKeyPanic
 }
@@ -67,21 +67,21 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	r := h.router
 	p := &h.plan
 
-	spec.delivers = h.servedConsumer()
+	spec.inboxConsumer = h.servedConsumer()
 	spec.adaptRequeuer()
 	h.logger = spec.cfg.policy(r.policy).Attach(r.logger)
 	h.plan = resolve(r.cfg, r.store, spec, spec.inspect())
 
 	// Several subscriptions to a queue compete for its messages, so only a single one keeps a key's order.
-	p.byKey = p.transport.Records || h.keyOrders.Load() == 1
+	p.ordersByKey = p.transport.Records || h.keyOrders.Load() == 1
 
-	if spec.throttled != "" {
+	if spec.throttledName != "" {
 		p.formerName, err = h.throttledFormerName(ctx)
 		if err != nil {
 			if r.isClosing() {
 				return errClosedMeanwhile
 			}
-			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttled, err)
+			return fmt.Errorf("router: check the former name of consumer %q: %w", spec.throttledName, err)
 		}
 	}
 
@@ -89,16 +89,16 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 	h.resolved.Store(true)
 
 	if p.inbox && p.formerName != "" && r.store.names != nil {
-		h.former = &formerName{
+		h.former = &formerNameLookup{
 			router:    r,
 			consumer:  p.consumer,
 			former:    p.formerName,
-			throttled: spec.throttled != "",
+			throttled: spec.throttledName != "",
 		}
 	}
 
 	problems := p.validate(r.cfg)
-	problems = append(problems, r.claim(h))
+	problems = append(problems, r.reserveConsumer(h))
 	if err := errors.Join(problems...); err != nil {
 		return err
 	}
@@ -112,11 +112,11 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		n.line.Log(h.startupLogger(), n.fields)
 	}
 
-	// r.starting is this handler's publisher only while the handler subscribes. If the subscriber is
-	// unknown, start runs at the first message instead, and r.starting belongs to another handler.
+	// r.startingPublisher is this handler's publisher only while the handler subscribes. If the subscriber is
+	// unknown, start runs at the first message instead, and r.startingPublisher belongs to another handler.
 	subscriberKnown := len(spec.subscribers) > 0
 	if subscriberKnown {
-		h.warnOfUnusedDecorator(*r.starting.Load())
+		h.warnOfUnusedDecorator(*r.startingPublisher.Load())
 	}
 	h.warnOfOutputMiddlewares()
 
@@ -125,7 +125,7 @@ func (h *handler) start(ctx context.Context, spec handlerSpec) (err error) {
 		return err
 	}
 	if subscriberKnown {
-		h.guardOutput(r.starting.Load())
+		h.guardOutput(r.startingPublisher.Load())
 	}
 
 	// The check for unprefixed rows can log a warning, so the rejected warnings are collected after it.

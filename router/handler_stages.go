@@ -125,7 +125,7 @@ func (h *handler) guardOutput(decorated *message.Publisher) {
 	s := &h.stages
 	switch {
 	case p.inbox: // it skips the redelivery
-	case p.spec.wrapped && !introspect.IsNil(p.spec.publisher):
+	case p.spec.addedThroughRouter && !introspect.IsNil(p.spec.publisher):
 	case s.Application.None && p.outbox: // no messages reach Watermill
 	case !isNoPublisher(*decorated):
 		s.Unpublishable = new(pipeline.Unpublishable)
@@ -196,7 +196,7 @@ func (h *handler) addTransaction(s *pipeline.Stages) {
 	if p.mode == execShared {
 		s.Shared = middleware.Shared(cfg.UnitOfWork, store, middleware.SharedConfig{
 			MaxMessages: p.batchSize,
-			Order:       position,
+			Order:       positionOf,
 			Inbox:       inboxConfig,
 			UnitOfWork:  workConfig,
 			Outbox:      outbox,
@@ -211,7 +211,7 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	cfg := middleware.BatchConfig{
 		MaxMessages: h.plan.batchSize,
 		Wait:        h.plan.spec.batch.Wait,
-		Order:       position,
+		Order:       positionOf,
 		Inbox:       h.inboxConfig(),
 		UnitOfWork:  h.unitOfWorkConfig(),
 		Outbox:      outbox,
@@ -242,7 +242,7 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	return middleware.Batch(h.router.cfg.UnitOfWork, store, cfg, checked)
 }
 
-func position(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }
+func positionOf(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }
 
 // stores returns the inbox and the outbox. Each is nil if it is disabled for this handler.
 func (h *handler) stores() (store Inbox, outbox Outbox) {

@@ -16,7 +16,7 @@ func (s *subscription) registerThrottled(consumer string) (throttled.Router, boo
 	}
 
 	spec := &s.request.spec
-	spec.throttled = consumer
+	spec.throttledName = consumer
 	spec.cfg.Consumer = cmp.Or(spec.cfg.Consumer, consumer)
 	spec.cfg.Retry.Tries = cmp.Or(spec.cfg.Retry.Tries, 1) // immediate retries would exceed the rate
 
@@ -32,13 +32,13 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 	spec := p.spec
 	cfg := p.spec.cfg
 
-	if spec.throttled == "" {
+	if spec.throttledName == "" {
 		return
 	}
 
 	v.Check(!p.inbox, "a throttled handler requires an inbox; set Config.Inbox, and do not turn EnableInbox off")
-	v.Check(cfg.Consumer != spec.throttled,
-		"SubscriberConfig.Consumer is %q, but throttle.Config.Consumer is %q; remove SubscriberConfig.Consumer", cfg.Consumer, spec.throttled)
+	v.Check(cfg.Consumer != spec.throttledName,
+		"SubscriberConfig.Consumer is %q, but throttle.Config.Consumer is %q; remove SubscriberConfig.Consumer", cfg.Consumer, spec.throttledName)
 	v.Check(p.retry.Tries > 1,
 		"Retry.Tries is %d, but immediate retries would exceed the throttle's rate; remove Retry.Tries, and use Retry.Pauses", p.retry.Tries)
 	v.Check(cfg.Batch > 1 || spec.batch != nil,
@@ -53,7 +53,7 @@ func (p *plan) validateThrottled(v *pipeline.Problems) {
 
 // checkThrottledName fails if a throttled consumer has a second handler, which would ignore the limits.
 func (p *plan) checkThrottledName(other *plan) error {
-	if consumer := cmp.Or(p.spec.throttled, other.spec.throttled); consumer != "" && p.name == other.name {
+	if consumer := cmp.Or(p.spec.throttledName, other.spec.throttledName); consumer != "" && p.name == other.name {
 		return fmt.Errorf("router: the handlers %q and %q both use the throttled consumer %q, which can have only one handler; use different names for an intake and its target, and one handler for all messages that share a limit",
 			other.spec.name, p.spec.name, consumer)
 	}

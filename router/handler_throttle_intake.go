@@ -18,6 +18,6 @@ func (h *handler) Service() string { return h.router.cfg.Service }
 // KeepsOrder implements [throttled.Handler].
 func (h *handler) KeepsOrder() bool {
 	p := &h.plan
-	subscriberOrdersKeys := p.byKey && p.spec.cfg.Ordered != Off
+	subscriberOrdersKeys := p.ordersByKey && p.spec.cfg.Ordered != Off
 	return p.ordering == transport.Ordered || p.spec.cfg.OrderingKey != nil || subscriberOrdersKeys
 }

@@ -27,7 +27,7 @@ import (
 
 // firstReport records that the handler logs event, and reports whether it is the first time.
 func (h *handler) firstReport(event string) bool {
-	_, known := h.reported.LoadOrStore(event, true)
+	_, known := h.reportedEvents.LoadOrStore(event, true)
 	return !known
 }
 
@@ -108,7 +108,7 @@ func (h *handler) warnOfOvertaking() {
 // startsOvertaking reports whether a default lets later messages overtake a failed message, although
 // the subscriber delivers one message at a time.
 func (p *plan) startsOvertaking() bool {
-	oneAtATime := p.transport.InFlight == 1 && !p.byKey
+	oneAtATime := p.transport.InFlight == 1 && !p.ordersByKey
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto && p.spec.cfg.OrderingKey == nil
 	return p.onFailure == failStore && oneAtATime && usesDefaults
 }
@@ -125,7 +125,7 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 
 	// A layer is harmless if the forwarder's publisher has one of its type, or if it is not a decorator.
 	harmless := unwrap.Layers(routeOf(h.router.cfg.routes(), spec.publishTopic).publisher)
-	if spec.wrapped {
+	if spec.addedThroughRouter {
 		harmless = slices.Concat(harmless, unwrap.Layers(spec.publisher), []message.Publisher{noPublisher{}})
 	} else {
 		// The handler's own wrappers cannot be told from decorators. Exclude only the innermost
@@ -161,7 +161,7 @@ func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 // adaptRequeuer sets the message ID for the handler of Watermill's Requeuer. That handler receives a
 // message again after each failure, with the same UUID.
 func (s *handlerSpec) adaptRequeuer() {
-	if s.wrapped || s.name != "requeuer" || s.cfg.MessageID != nil {
+	if s.addedThroughRouter || s.name != "requeuer" || s.cfg.MessageID != nil {
 		return
 	}
 

@@ -32,11 +32,11 @@ func (r *Router) Live() error {
 	switch {
 	case len(h.ended) > 0:
 		labels := slices.Sorted(maps.Keys(h.ended))
-		return &healthError{check: subscriptionEnded, cause: errors.New(strings.Join(labels, ", "))}
+		return &healthError{outcome: subscriptionEnded, cause: errors.New(strings.Join(labels, ", "))}
 	case h.workerErr != nil:
-		return &healthError{check: workerFailed, cause: h.workerErr}
+		return &healthError{outcome: workerFailed, cause: h.workerErr}
 	case isClosed(r.done):
-		return &healthError{check: routerStopped}
+		return &healthError{outcome: routerStopped}
 	}
 
 	return nil
@@ -67,7 +67,7 @@ func (r *Router) Ready(ctx context.Context) error {
 	}
 
 	// The checks do not use ctx, so the cause of a timeout is logged even if the caller has left.
-	call := r.health.round.Start(r.closing, func(ctx context.Context) error {
+	call := r.health.allChecks.Start(r.closing, func(ctx context.Context) error {
 		return r.recordReadiness(r.checkDependencies(ctx))
 	})
 	err := call.Wait(ctx)
@@ -75,7 +75,7 @@ func (r *Router) Ready(ctx context.Context) error {
 	// The checks return only a healthError, so any other error comes from the wait.
 	var failed *healthError
 	if err != nil && !errors.As(err, &failed) {
-		return &healthError{check: checkIncomplete, cause: err}
+		return &healthError{outcome: checkIncomplete, cause: err}
 	}
 
 	return err
@@ -84,10 +84,10 @@ func (r *Router) Ready(ctx context.Context) error {
 // healthState is the state behind Live and Ready. The zero value is ready to use.
 type healthState struct {
 	// Concurrent calls of Ready share each of these probes.
-	round    health.Probe // all checks together
-	pooled   health.Probe // the database ping through the pool
-	direct   health.Probe // the database ping outside the pool
-	writable health.Probe // the test for writes
+	allChecks  health.Probe // all checks together
+	pooledPing health.Probe // the database ping through the pool
+	directPing health.Probe // the database ping outside the pool
+	writable   health.Probe // the test for writes
 
 	findPublishers sync.Once    // adds the publishers to brokers at the first check
 	readOnly       atomic.Bool  // the last result of writable
@@ -98,46 +98,46 @@ type healthState struct {
 	workerErr error
 	brokers   []*brokerCheck
 
-	logging sync.Mutex // keeps the log lines in the order of the changes
-	logged  check      // the last result; empty during startup
+	logging sync.Mutex    // keeps the log lines in the order of the changes
+	logged  healthOutcome // the last result; empty during startup
 }
 
-// check is the outcome of a health check. It has no details, so it is safe in an HTTP response.
-type check string
+// healthOutcome is the outcome of a health check. It has no details, so it is safe in an HTTP response.
+type healthOutcome string
 
 const (
-	healthy             check = "ok"
-	subscriptionEnded   check = "a subscription has ended"
-	workerFailed        check = "a background worker has failed"
-	routerStopped       check = "the router has stopped"
-	routerStarting      check = "the router has not started"
-	routerClosing       check = "the router is shutting down"
-	databaseUnavailable check = "the database is unavailable"
-	databaseReadOnly    check = "the database is read-only"
-	brokerUnavailable   check = "a broker is unavailable"
-	checkIncomplete     check = "the readiness check did not finish"
+	healthy             healthOutcome = "ok"
+	subscriptionEnded   healthOutcome = "a subscription has ended"
+	workerFailed        healthOutcome = "a background worker has failed"
+	routerStopped       healthOutcome = "the router has stopped"
+	routerStarting      healthOutcome = "the router has not started"
+	routerClosing       healthOutcome = "the router is shutting down"
+	databaseUnavailable healthOutcome = "the database is unavailable"
+	databaseReadOnly    healthOutcome = "the database is read-only"
+	brokerUnavailable   healthOutcome = "a broker is unavailable"
+	checkIncomplete     healthOutcome = "the readiness check did not finish"
 )
 
 // healthError is the error of Live and Ready.
 type healthError struct {
-	check check
-	cause error // can be nil
+	outcome healthOutcome
+	cause   error // can be nil
 }
 
 func (e *healthError) Error() string {
 	if e.cause == nil {
-		return "router: " + string(e.check)
+		return "router: " + string(e.outcome)
 	}
-	return fmt.Sprintf("router: %s: %v", e.check, e.cause)
+	return fmt.Sprintf("router: %s: %v", e.outcome, e.cause)
 }
 
 func (e *healthError) Unwrap() error { return e.cause }
 
-// checkOf returns the outcome that a result of Live or Ready stands for.
-func checkOf(err error) check {
+// outcomeOf returns the outcome that a result of Live or Ready stands for.
+func outcomeOf(err error) healthOutcome {
 	var failed *healthError
 	if errors.As(err, &failed) {
-		return failed.check
+		return failed.outcome
 	}
 	return healthy
 }
@@ -150,10 +150,10 @@ func (r *Router) checkState() error {
 
 	running := r.IsRunning()
 	switch {
-	case isClosed(r.closing), running && r.isClosing(): // Run sets r.asked before the router is running
-		return &healthError{check: routerClosing}
+	case isClosed(r.closing), running && r.isClosing(): // Run sets r.runCanceled before the router is running
+		return &healthError{outcome: routerClosing}
 	case !running:
-		return &healthError{check: routerStarting}
+		return &healthError{outcome: routerStarting}
 	}
 
 	return nil
@@ -169,7 +169,7 @@ func (r *Router) recordReadiness(err error) error {
 	if stateErr := r.checkState(); stateErr != nil {
 		err = stateErr
 	}
-	outcome := checkOf(err)
+	outcome := outcomeOf(err)
 	if outcome == routerStopped {
 		outcome = routerClosing // one line per shutdown
 	}
@@ -245,7 +245,7 @@ func (r *Router) HealthHandler() http.Handler {
 		}
 
 		if request.Method == http.MethodGet {
-			_, _ = fmt.Fprintln(w, checkOf(err))
+			_, _ = fmt.Fprintln(w, outcomeOf(err))
 		}
 	})
 }

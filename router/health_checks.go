@@ -35,12 +35,12 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	}
 
 	if err := r.pingDatabase(ctx); err != nil {
-		return &healthError{check: databaseUnavailable, cause: err}
+		return &healthError{outcome: databaseUnavailable, cause: err}
 	}
 
 	// A ping can succeed while a half-open connection blocks work.
 	if err := backend.Of(r.cfg.UnitOfWork).Monitor().Err(); err != nil {
-		return &healthError{check: databaseUnavailable, cause: err}
+		return &healthError{outcome: databaseUnavailable, cause: err}
 	}
 
 	if err := r.checkWritable(ctx); err != nil {
@@ -49,7 +49,7 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 
 	for i, call := range calls {
 		if err := call.Wait(ctx); err != nil {
-			return &healthError{check: brokerUnavailable, cause: fmt.Errorf("%s: %w", brokers[i].name, err)}
+			return &healthError{outcome: brokerUnavailable, cause: fmt.Errorf("%s: %w", brokers[i].name, err)}
 		}
 	}
 
@@ -63,8 +63,8 @@ const poolWait = 250 * time.Millisecond
 func (r *Router) pingDatabase(ctx context.Context) error {
 	work := r.cfg.UnitOfWork
 
-	pooled := r.health.pooled.Start(r.closing, work.Ping)
-	if await(pooled.Done(), poolWait) {
+	pooled := r.health.pooledPing.Start(r.closing, work.Ping)
+	if awaitClosed(pooled.Done(), poolWait) {
 		err := pooled.Wait(ctx)
 		if !errors.Is(err, context.DeadlineExceeded) {
 			return err
@@ -72,7 +72,7 @@ func (r *Router) pingDatabase(ctx context.Context) error {
 	}
 
 	// The ping may only be waiting for a free connection, so send another one outside the pool.
-	direct := r.health.direct.Start(r.closing, func(ctx context.Context) error {
+	direct := r.health.directPing.Start(r.closing, func(ctx context.Context) error {
 		err := work.Ping(health.BypassPool(ctx))
 		if health.AtConnectionLimit(err) { // the pool itself may have used up the server's limit
 			return nil
@@ -144,18 +144,18 @@ func (h *healthState) removeBroker(b *brokerCheck) {
 func (s *subscription) startHealthChecks() {
 	h := &s.router.health
 	spec := s.request.spec
-	s.label = fmt.Sprintf("handler %q", spec.name)
+	s.healthLabel = fmt.Sprintf("handler %q", spec.name)
 	if spec.name == "" { // see ensureStarted
-		s.label = fmt.Sprintf("the handler of topic %q", spec.topic)
+		s.healthLabel = fmt.Sprintf("the handler of topic %q", spec.topic)
 	}
 
 	pinger := transport.SubscriberPinger(spec.cfg.Transport, spec.topic, spec.subscribers...)
-	s.broker = h.addBroker("the subscriber of "+s.label, pinger)
+	s.broker = h.addBroker("the subscriber of "+s.healthLabel, pinger)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	delete(h.ended, s.label)
+	delete(h.ended, s.healthLabel)
 }
 
 // addPublisherChecks adds the router's publishers to the readiness check.
@@ -199,9 +199,9 @@ func (r *Router) checkWritable(ctx context.Context) error {
 
 	switch {
 	case h.readOnly.Load():
-		return &healthError{check: databaseReadOnly}
+		return &healthError{outcome: databaseReadOnly}
 	case h.blockedWrites.Load() >= maxBlockedWrites:
-		return &healthError{check: databaseUnavailable, cause: errWritesBlocked}
+		return &healthError{outcome: databaseUnavailable, cause: errWritesBlocked}
 	}
 
 	return nil

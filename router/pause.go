@@ -180,7 +180,7 @@ func (h *handler) pausePlan(msg *message.Message) pipeline.PausePlan {
 func (h *handler) storingKeepsOrder(msg *message.Message, hold delivery.Hold) bool {
 	p := &h.plan
 	switch {
-	case p.byKey: // later messages with its key queue behind it
+	case p.ordersByKey: // later messages with its key queue behind it
 		return true
 	case h.retryPolicy(msg).Aside: // a failure would store it too
 		return true

@@ -15,43 +15,43 @@ import (
 
 // handlerSpec describes a handler as the application registered it.
 type handlerSpec struct {
-	name, topic  string
-	publishTopic string
-	hasPublisher bool
-	publisher    message.Publisher // if wrapped is false, it includes the application's decorators
-	batch        *BatchConfig      // set for a batch handler
-	cfg          SubscriberConfig
-	configured   bool                 // cfg comes from Configure
-	subscribers  []message.Subscriber // the known layers of the subscriber, outermost first
-	wrapped      bool                 // the inner stages already wrap the handler's function
-	missing      string               // "subscriber" or "function" if that argument is nil
-	parallelErr  error
-	delivers     string // the consumer of an inbox subscriber, known after Subscribe
-	throttled    string // the consumer of a subscriber of package throttle, known after Subscribe
-	inFlight     inFlightSetting
-	recordSource string // the argument of transport.OfferRecordOrder, if the subscriber has called it
+	name, topic        string
+	publishTopic       string
+	hasPublisher       bool
+	publisher          message.Publisher // if wrapped is false, it includes the application's decorators
+	batch              *BatchConfig      // set for a batch handler
+	cfg                SubscriberConfig
+	configured         bool                 // cfg comes from Configure
+	subscribers        []message.Subscriber // the known layers of the subscriber, outermost first
+	addedThroughRouter bool                 // the inner stages already wrap the handler's function
+	missing            string               // "subscriber" or "function" if that argument is nil
+	parallelErr        error
+	inboxConsumer      string // the consumer of an inbox subscriber, known after Subscribe
+	throttledName      string // the consumer of a subscriber of package throttle, known after Subscribe
+	inFlight           inFlightSetting
+	recordSource       string // the argument of transport.OfferRecordOrder, if the subscriber has called it
 }
 
-// execution is the mode in which a handler runs.
-type execution string
+// executionMode is the mode in which a handler runs.
+type executionMode string
 
 const (
-	execTransactional execution = "transactional"
-	execShared        execution = "shared"
-	execBatch         execution = "batch"
-	execLeased        execution = "leased"
+	execTransactional executionMode = "transactional"
+	execShared        executionMode = "shared"
+	execBatch         executionMode = "batch"
+	execLeased        executionMode = "leased"
 )
 
-// strategy is how a message from the broker is treated after a failed delivery.
-type strategy string
+// failureStrategy is how a message from the broker is treated after a failed delivery.
+type failureStrategy string
 
 const (
-	failNack                strategy = "nack"                  // the broker redelivers it immediately
-	failBroker              strategy = "broker"                // it is nacked, and the broker dead-letters it
-	failTopic               strategy = "topic"                 // it is published to the dead-letter topic
-	failHold                strategy = "hold"                  // it blocks later messages during the backoff
-	failStore               strategy = "store"                 // it is acked and stored in the retry queue
-	failHoldUntilConcurrent strategy = "hold_until_concurrent" // hold until concurrency is seen, then store
+	failNack                failureStrategy = "nack"                  // the broker redelivers it immediately
+	failBroker              failureStrategy = "broker"                // it is nacked, and the broker dead-letters it
+	failTopic               failureStrategy = "topic"                 // it is published to the dead-letter topic
+	failHold                failureStrategy = "hold"                  // it blocks later messages during the backoff
+	failStore               failureStrategy = "store"                 // it is acked and stored in the retry queue
+	failHoldUntilConcurrent failureStrategy = "hold_until_concurrent" // hold until concurrency is seen, then store
 )
 
 // plan holds a handler's effective settings, derived from the router's configuration, the
@@ -66,20 +66,20 @@ type plan struct {
 	// whose messages keep the consumer of their rows.
 	name                 string
 	consumer, formerName string // for messages from a broker
-	mode                 execution
+	mode                 executionMode
 	batchSize            int
 	isolation            sql.IsolationLevel
 	inbox, outbox        bool
 	receivesStored       bool // a second subscription delivers accepted messages, retries and replays
 	ordering             transport.Ordering
-	byKey                bool // the subscriber delivers keys concurrently, and each key in order
+	ordersByKey          bool // the subscriber delivers keys concurrently, and each key in order
 
-	onFailure strategy
+	onFailure failureStrategy
 	// onBackoff is how a failed message waits for a delayed retry. It differs from onFailure in two
 	// cases:
 	//   - With a dead-letter topic, it applies if publishing to that topic fails.
 	//   - Without a backoff schedule, it applies if the handler returns backoff.RetryAfter.
-	onBackoff   strategy
+	onBackoff   failureStrategy
 	storesKeyed bool  // a failed message with an ordering key is stored, even if others are held
 	retry       Retry // the subscriber's settings merged with the router's
 
@@ -99,9 +99,9 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		retry:     spec.cfg.retry(cfg.Retry),
 	}
 	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
-	p.name = cmp.Or(spec.delivers, p.consumer)
-	p.inbox, p.reasons.inbox = enabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
-	p.outbox, p.reasons.outbox = enabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
+	p.name = cmp.Or(spec.inboxConsumer, p.consumer)
+	p.inbox, p.reasons.inbox = storeEnabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
+	p.outbox, p.reasons.outbox = storeEnabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
 
 	switch {
 	case spec.batch != nil:
@@ -145,10 +145,10 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	return p
 }
 
-// enabled reports whether a handler uses the inbox or the outbox (named by store), and why. A store
+// storeEnabled reports whether a handler uses the inbox or the outbox (named by store), and why. A store
 // that is not configured is off. Otherwise own, the subscriber's setting, overrides the router's.
 // If both are Auto, the store is on for every subscriber except GoChannel.
-func enabled(store string, exists bool, own, router Switch, traits transport.Traits) (on bool, reason string) {
+func storeEnabled(store string, exists bool, own, router Switch, traits transport.Traits) (on bool, reason string) {
 	switch {
 	case !exists:
 		return false, "Config." + store + " is nil"
@@ -183,7 +183,7 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 
 // chooseBackoff returns how a failed message waits for its next delivery, and the reason for that
 // choice. The first matching case wins.
-func (p *plan) chooseBackoff(noStored string) (strategy, string) {
+func (p *plan) chooseBackoff(noStored string) (failureStrategy, string) {
 	switch {
 	case p.inbox && p.transport.Inbox:
 		return failStore, "the subscriber reads from the inbox"

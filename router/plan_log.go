@@ -19,7 +19,7 @@ import (
 //   - subscriber is the type inside any wrappers, if the router recognizes it.
 //   - concurrency is the number of messages in flight.
 //   - stored_messages reports whether the handler receives retries, replays and accepted messages.
-//   - on_failure is a [strategy].
+//   - on_failure is a [failureStrategy].
 //   - isolation appears only if it is not the default.
 //   - throttled appears only for a subscriber of package throttle.
 //   - ordering is ordered, by_key, unordered or unknown. Package rabbitmq reports by_key regardless
@@ -70,7 +70,7 @@ func (p *plan) logFields() watermill.LogFields {
 		"backoff":           "none",
 	}
 
-	if p.spec.throttled != "" {
+	if p.spec.throttledName != "" {
 		fields["throttled"] = true
 	}
 	if p.isolation != 0 {
@@ -84,7 +84,7 @@ func (p *plan) logFields() watermill.LogFields {
 	case p.transport.Records && p.ordering == transport.Ordered && !p.ordersPartitions():
 		fields["ordering"] = "by_key"
 		fields["ordering_reason"] = "the record's key"
-	case p.byKey && !p.transport.Records:
+	case p.ordersByKey && !p.transport.Records:
 		fields["ordering"] = "by_key"
 		fields["ordering_reason"] = "SubscriberConfig.OrderingKey, if the queue has only one active consumer"
 	}
@@ -198,7 +198,7 @@ func (p *plan) addOrderingNotices(add addNotice) {
 		add(logQueueBlocks, nil)
 	}
 
-	if ordered && t.Concurrent && !t.Grouped && !p.byKey {
+	if ordered && t.Concurrent && !t.Grouped && !p.ordersByKey {
 		add(logOrderedButConcurrent, nil)
 	}
 
@@ -288,7 +288,7 @@ func (p *plan) addOutputNotices(add addNotice, cfg Config) {
 	}
 
 	// For a handler of the embedded router, only the topic shows that it publishes.
-	expectsPublishing := spec.hasPublisher || (!spec.wrapped && hasTopic)
+	expectsPublishing := spec.hasPublisher || (!spec.addedThroughRouter && hasTopic)
 	if len(routes) == 0 && expectsPublishing {
 		add(logNoForwarder, nil)
 	}
@@ -358,7 +358,7 @@ func (p *plan) unpublishableAdvice() watermill.LogFields {
 // neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
 // messages unexpectedly, so the router logs a warning.
 func (p *plan) doubtsOrdering() bool {
-	mayBeOrdered := !p.byKey && p.transport.MayOrder && !p.transport.Inbox
+	mayBeOrdered := !p.ordersByKey && p.transport.MayOrder && !p.transport.Inbox
 	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
 	return mayBeOrdered && usesDefaults
 }

@@ -45,7 +45,7 @@ func (s setup) resolve(t *testing.T) (plan, []string) {
 	}
 
 	spec := handlerSpec{name: "billing", topic: s.topic, batch: s.batch}
-	for c, ok := Configure(s.subscriber, s.own).(*configured); ok; c, ok = c.Subscriber.(*configured) {
+	for c, ok := Configure(s.subscriber, s.own).(*configuredSubscriber); ok; c, ok = c.Subscriber.(*configuredSubscriber) {
 		c.apply(&spec)
 	}
 
@@ -99,7 +99,7 @@ func TestB6_A22_ResolveFailure(t *testing.T) {
 	for _, test := range []struct {
 		name      string
 		setup     setup
-		onFailure strategy
+		onFailure failureStrategy
 		backoff   string
 		attempts  string // failed deliveries until the message is dead
 		warning   string // a part of each warning, separated by "; "

@@ -50,24 +50,24 @@ type Router struct {
 	used atomic.Bool // Run or Close has been called
 
 	// The signals of the shutdown, in their usual order.
-	asked     <-chan struct{} // closed when the context of Run is canceled
-	closing   chan struct{}   // closed when handlers get no new messages
-	ending    chan struct{}   // closed when Watermill's router is closing or has returned
-	endOnce   sync.Once       // closes ending
-	releasing chan struct{}   // closed when the subscribers are about to be closed
-	done      chan struct{}   // closed when Run has returned
+	runCanceled <-chan struct{} // closed when the context of Run is canceled
+	closing     chan struct{}   // closed when handlers get no new messages
+	ending      chan struct{}   // closed when Watermill's router is closing or has returned
+	endOnce     sync.Once       // closes ending
+	releasing   chan struct{}   // closed when the subscribers are about to be closed
+	done        chan struct{}   // closed when Run has returned
 
 	pumps       sync.WaitGroup // subscriptions that can still pass messages to their handlers
-	drains      sync.WaitGroup // all goroutines of subscriptions; some end only when their subscriber is closed
+	goroutines  sync.WaitGroup // all goroutines of subscriptions; some end only when their subscriber is closed
 	subscribing sync.WaitGroup // Subscribe calls in progress
 
 	subscribed      atomic.Int64 // the number of handlers that have subscribed
 	assembled       atomic.Int64 // the number of handlers to which Watermill has applied the middlewares
 	startupHandlers int64        // the number of handlers that were added before Run
 
-	// starting is the publisher of the handler that Watermill is starting. Watermill starts one
+	// startingPublisher is the publisher of the handler that Watermill is starting. Watermill starts one
 	// handler at a time, and decorates its publisher just before it subscribes.
-	starting atomic.Pointer[message.Publisher]
+	startingPublisher atomic.Pointer[message.Publisher]
 
 	// At shutdown, a handler that has not started is dismissed: it starts without a subscription, and
 	// stops immediately. See closeEmbedded.
@@ -75,15 +75,15 @@ type Router struct {
 	dismissing atomic.Bool // handlers that start now are dismissed
 	dismissed  atomic.Bool // a handler was dismissed, and RunHandlers has not reported it yet
 
-	mu              sync.Mutex           // guards the fields below
-	registered      []handlerSpec        // the handlers that were added through this type before Run
-	handlers        map[*handler]bool    // those with an open subscription
-	unnamed         []*handler           // those whose new names are recorded at the end of startup
-	subscribers     []message.Subscriber // closed at shutdown
-	closePublishers []func() error       // called at shutdown
-	rescues         []<-chan struct{}    // each is closed when a subscriber has finished its rescue
-	discarding      []discarding         // must end before the subscribers are closed; see awaitDiscarding
-	failures        []error              // startup errors, returned by Run or RunHandlers
+	mu              sync.Mutex               // guards the fields below
+	registered      []handlerSpec            // the handlers that were added through this type before Run
+	handlers        map[*handler]bool        // those with an open subscription
+	pendingNames    []*handler               // those whose new names are recorded at the end of startup
+	subscribers     []message.Subscriber     // closed at shutdown
+	closePublishers []func() error           // called at shutdown
+	rescues         []<-chan struct{}        // each is closed when a subscriber has finished its rescue
+	discarding      []discardingSubscription // must end before the subscribers are closed; see awaitDiscarding
+	failures        []error                  // startup errors, returned by Run or RunHandlers
 }
 
 // New returns a router. It opens no connections and starts no goroutines. If the configuration is
@@ -148,7 +148,7 @@ func (r *Router) Run(ctx context.Context) error {
 	defer close(r.done)
 	defer logline.Flush(r.logger)
 
-	if err := r.check(ctx); err != nil {
+	if err := r.checkSetup(ctx); err != nil {
 		// Also report the warnings that Config.Strict has rejected so far.
 		_, rejected := r.policy.EndStartup()
 		if len(rejected) > 0 {
@@ -159,7 +159,7 @@ func (r *Router) Run(ctx context.Context) error {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.asked = ctx.Done()
+	r.runCanceled = ctx.Done()
 
 	background := r.startWorkers(ctx)
 	background.start(context.WithoutCancel(ctx), "pauses", r.watchPauses)
@@ -175,14 +175,14 @@ func (r *Router) Run(ctx context.Context) error {
 	// The forwarders stop before the subscribers are closed, because one object, such as a GoChannel,
 	// can be both a subscriber and a forwarder's publisher.
 	workersErr := background.stop()
-	releaseErr := r.release()
+	releaseErr := r.closeSubscribersAndPublishers()
 	err := errors.Join(runErr, workersErr, releaseErr)
 
 	r.mu.Lock() // RunHandlers can run concurrently
 	err = errors.Join(err, errors.Join(r.failures...))
 	r.mu.Unlock()
 
-	background.panicOn()
+	background.rethrowPanic()
 	return err
 }
 
@@ -340,7 +340,7 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 // register records a handler for the startup checks. It returns a wrapper around subscriber that
 // passes the handler's name, topics and settings to the router when Watermill subscribes.
 func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
-	spec.wrapped = true
+	spec.addedThroughRouter = true
 
 	// The wrapper reports the handler as it was added. The inner wrappers add their settings when
 	// Subscribe reaches them. The closure also sees the later change to asAdded.missing.
@@ -378,9 +378,9 @@ func (noPublisher) Close() error { return nil }
 // String returns Watermill's name for a nil publisher.
 func (noPublisher) String() string { return "<nil>" }
 
-// enter adds 1 to each WaitGroup and returns true. If the router is closing, it adds nothing and
+// addUnlessClosing adds 1 to each WaitGroup and returns true. If the router is closing, it adds nothing and
 // returns false, because Run may already have finished waiting for the groups.
-func (r *Router) enter(groups ...*sync.WaitGroup) bool {
+func (r *Router) addUnlessClosing(groups ...*sync.WaitGroup) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -395,10 +395,10 @@ func (r *Router) enter(groups ...*sync.WaitGroup) bool {
 	return true
 }
 
-// forget lets a stopped handler's function be garbage collected. In the list of subscribers that
+// forgetDecorated lets a stopped handler's function be garbage collected. In the list of subscribers that
 // Run closes at shutdown, it replaces decorated, which can reference the handler, with own, the
 // application's plain subscriber. own stays open, because other handlers may still use it.
-func (r *Router) forget(decorated, own message.Subscriber) {
+func (r *Router) forgetDecorated(decorated, own message.Subscriber) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -415,9 +415,9 @@ func (r *Router) forget(decorated, own message.Subscriber) {
 	}
 }
 
-// claim registers a handler. It rejects a consumer name that is in use, because two handlers with
+// reserveConsumer registers a handler. It rejects a consumer name that is in use, because two handlers with
 // the same consumer would skip each other's messages.
-func (r *Router) claim(h *handler) error {
+func (r *Router) reserveConsumer(h *handler) error {
 	p := &h.plan
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -442,8 +442,8 @@ func (r *Router) claim(h *handler) error {
 	return nil
 }
 
-// unclaim frees the consumer name, so that a stopped handler can be added again.
-func (r *Router) unclaim(h *handler) {
+// releaseConsumer frees the consumer name, so that a stopped handler can be added again.
+func (r *Router) releaseConsumer(h *handler) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.handlers, h)

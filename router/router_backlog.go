@@ -20,9 +20,9 @@ const (
 	maxBacklogLines = 50
 )
 
-// address identifies the messages of one consumer and topic in the inbox tables. An empty topic
+// queueAddress identifies the messages of one consumer and topic in the inbox tables. An empty topic
 // matches every topic.
-type address struct{ consumer, topic string }
+type queueAddress struct{ consumer, topic string }
 
 // serve records that the handler receives the messages of consumer and topic from the inbox tables,
 // so that watchBacklog does not report them as having no handler.
@@ -30,7 +30,7 @@ func (h *handler) serve(consumer, topic string) {
 	h.router.mu.Lock()
 	defer h.router.mu.Unlock()
 
-	a := address{consumer: consumer, topic: topic}
+	a := queueAddress{consumer: consumer, topic: topic}
 	if !slices.Contains(h.served, a) {
 		h.served = append(h.served, a)
 	}
@@ -69,7 +69,7 @@ func (r *Router) serves(b inboxstore.Backlog) bool {
 }
 
 // matches reports whether a identifies the messages of b. The backlog's topic may be escaped.
-func (a address) matches(b inboxstore.Backlog) bool {
+func (a queueAddress) matches(b inboxstore.Backlog) bool {
 	if a.consumer != b.Consumer {
 		return false
 	}
@@ -87,7 +87,7 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 		return nil
 	}
 
-	warned := map[address]bool{}
+	warned := map[queueAddress]bool{}
 	var timeout timeutil.Timeout
 	for startup := true; ; startup = false {
 		limited, done := timeout.Start(ctx)
@@ -111,10 +111,10 @@ func (r *Router) watchBacklog(ctx context.Context) error {
 
 // reportBacklog logs the entries of backlog that have no handler. It adds the overdue ones to warned, so
 // that each of those is logged only once.
-func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[address]bool, startup bool) {
+func (r *Router) reportBacklog(backlog []inboxstore.Backlog, warned map[queueAddress]bool, startup bool) {
 	lines := 0
 	for _, b := range backlog {
-		at := address{consumer: b.Consumer, topic: b.Topic}
+		at := queueAddress{consumer: b.Consumer, topic: b.Topic}
 		if lines == maxBacklogLines || warned[at] || r.serves(b) {
 			continue
 		}
@@ -144,7 +144,7 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 		return nil
 	}
 	r.formerBacklog, err = r.store.backlog.Backlog(ctx)
-	return r.unchecked(r.logger, logBacklogFormerName, err)
+	return r.failIfUnchecked(r.logger, logBacklogFormerName, err)
 }
 
 // warnOfFormerBacklog logs the stored messages that Config.Service has cut off from their handler.

@@ -131,7 +131,7 @@ func (r *Router) beginClosing() {
 	}
 }
 
-func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.asked) }
+func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.runCanceled) }
 
 // awaitGroupMembers waits until no handler of package kafka is running, or until the timeout. Each Kafka
 // subscription is a group member. The departure of a member starts a rebalance, which would cancel those handlers.
@@ -151,13 +151,13 @@ func (r *Router) awaitGroupMembers(timeout <-chan time.Time) {
 	}
 }
 
-// release closes the subscribers and the handlers' publishers, and waits until the subscriptions
+// closeSubscribersAndPublishers closes the subscribers and the handlers' publishers, and waits until the subscriptions
 // have ended. It waits at most one second longer than the close timeout, even if application code
 // blocks.
 //
 // Errors from Close are only logged, as in Watermill. They do not affect any message, and are normal
 // if several subscribers or publishers close one shared client.
-func (r *Router) release() error {
+func (r *Router) closeSubscribersAndPublishers() error {
 	r.mu.Lock()
 	subscribers := r.subscribers
 	closePublishers := r.closePublishers
@@ -168,22 +168,22 @@ func (r *Router) release() error {
 	close(r.releasing)
 	deadline := time.Now().Add(r.cfg.CloseTimeout + time.Second)
 
-	subscriptionsEnded := begin(func() {
+	subscriptionsEnded := startGoroutine(func() {
 		briefly := min(r.cfg.CloseTimeout/8, 2*time.Second)
 
 		// Wait for Subscribe calls in progress, because many subscribers, including Watermill's,
 		// cannot be closed during Subscribe. The contexts of those calls are already canceled, so
 		// they should return soon.
-		await(begin(r.subscribing.Wait), briefly)
+		awaitClosed(startGoroutine(r.subscribing.Wait), briefly)
 		r.awaitDiscarding(briefly)
 
 		r.closeInTurn(subscribers, r.cfg.CloseTimeout/4)
-		r.drains.Wait()
+		r.goroutines.Wait()
 	})
 
 	// The publishers are closed second, because a publisher can be the same object as a subscriber.
-	await(subscriptionsEnded, r.cfg.CloseTimeout/2)
-	publishersClosed := begin(func() {
+	awaitClosed(subscriptionsEnded, r.cfg.CloseTimeout/2)
+	publishersClosed := startGoroutine(func() {
 		for _, closePublisher := range closePublishers {
 			if err := closePublisher(); err != nil {
 				logPublisherCloseFailed.Log(r.logger, err, nil)
@@ -192,7 +192,7 @@ func (r *Router) release() error {
 	})
 
 	failIfLate := func(done <-chan struct{}, problem string) error {
-		if await(done, time.Until(deadline)) {
+		if awaitClosed(done, time.Until(deadline)) {
 			return nil
 		}
 		return errors.New("router: " + problem)
@@ -213,21 +213,21 @@ func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Dura
 	var closing sync.WaitGroup
 	for _, s := range subscribers {
 		closing.Add(1)
-		closed := begin(func() {
+		closed := startGoroutine(func() {
 			defer closing.Done()
 			if err := s.Close(); err != nil {
 				logSubscriberCloseFailed.Log(r.logger, err, nil)
 			}
 		})
 
-		await(closed, time.Until(deadline))
+		awaitClosed(closed, time.Until(deadline))
 	}
 
 	closing.Wait()
 }
 
-// begin runs f in a goroutine, and returns a channel that is closed when f returns.
-func begin(f func()) <-chan struct{} {
+// startGoroutine runs f in a goroutine, and returns a channel that is closed when f returns.
+func startGoroutine(f func()) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -236,8 +236,8 @@ func begin(f func()) <-chan struct{} {
 	return done
 }
 
-// await reports whether done is closed within the timeout.
-func await(done <-chan struct{}, timeout time.Duration) bool {
+// awaitClosed reports whether done is closed within the timeout.
+func awaitClosed(done <-chan struct{}, timeout time.Duration) bool {
 	timeutil.Sleep(context.Background(), timeout, done)
 	return isClosed(done)
 }

@@ -31,10 +31,10 @@ import (
 
 const checkTimeout = 30 * time.Second
 
-// check validates the handlers' settings, the database connection and the schema, so that problems
+// checkSetup validates the handlers' settings, the database connection and the schema, so that problems
 // fail startup instead of the first message. Handlers that were added directly to the embedded
 // Watermill router are validated later, when they subscribe.
-func (r *Router) check(parent context.Context) error {
+func (r *Router) checkSetup(parent context.Context) error {
 	ctx, cancel := r.checkContext(parent)
 	defer cancel()
 
@@ -125,7 +125,7 @@ func (r *Router) failStartup(ctx context.Context, err error) {
 // because a shutdown must not wait for an unresponsive database.
 func (r *Router) checkContext(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(parent, checkTimeout)
-	asked := r.asked
+	asked := r.runCanceled
 	go func() {
 		defer cancel()
 		select {
@@ -185,7 +185,7 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 			continue
 		}
 
-		if name := spec.throttledConsumer(); name != "" && name != p.consumer { // Router.claim checks that name
+		if name := spec.throttledConsumer(); name != "" && name != p.consumer { // Router.reserveConsumer checks that name
 			continue
 		}
 
@@ -211,7 +211,7 @@ func (s handlerSpec) inspect() transport.Traits {
 
 	// A throttled subscriber reads the inbox, even if a wrapper hides its type. The router must not
 	// add a second subscription to the inbox, which would ignore the throttle's limits.
-	if s.throttled != "" {
+	if s.throttledName != "" {
 		traits.Inbox = true
 	}
 

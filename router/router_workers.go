@@ -124,8 +124,8 @@ func (w *workers) stop() error {
 	return errors.Join(w.errs...)
 }
 
-// panicOn rethrows a worker's panic, such as one from the publisher, in the goroutine of Run.
-func (w *workers) panicOn() {
+// rethrowPanic rethrows a worker's panic, such as one from the publisher, in the goroutine of Run.
+func (w *workers) rethrowPanic() {
 	if w.panicked != nil {
 		panic(w.panicked)
 	}

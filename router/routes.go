@@ -144,7 +144,7 @@ func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
 	// The router applies the default delays of the outer layers itself, so the first other layer must
 	// be reached. For a handler of the embedded router, any layer is enough, because the outer layers
 	// may come from AddPublisherDecorators.
-	if s.wrapped {
+	if s.addedThroughRouter {
 		own = own[:min(leadingDelays(own)+1, len(own))]
 	}
 
@@ -180,7 +180,7 @@ func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
 	}
 
 	// For a handler of the embedded router, unusedDecorator checks the wrappers instead.
-	if s.wrapped && slices.ContainsFunc(own[leadingDelays(own):], bypassed) {
+	if s.addedThroughRouter && slices.ContainsFunc(own[leadingDelays(own):], bypassed) {
 		return true
 	}
 

@@ -66,8 +66,8 @@ func strictError(rejected []error) error {
 		"(for one subscriber's handlers, in SubscriberConfig.AcceptWarnings):\n%w", pipeline.JoinDistinct(rejected...))
 }
 
-// unchecked returns an error if err has prevented the check for a risk that the policy of logger rejects.
-func (r *Router) unchecked(logger watermill.LoggerAdapter, risk logline.Risk, err error) error {
+// failIfUnchecked returns an error if err has prevented the check for a risk that the policy of logger rejects.
+func (r *Router) failIfUnchecked(logger watermill.LoggerAdapter, risk logline.Risk, err error) error {
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (r *Router) checkControlTables(ctx context.Context) error {
 		})
 	}
 
-	return r.unchecked(r.logger, logControlTables, checkErr)
+	return r.failIfUnchecked(r.logger, logControlTables, checkErr)
 }
 
 // handlerPolicy returns the policy for a handler that is about to start. A late handler gets a
@@ -170,7 +170,7 @@ func (s *subscription) skipSubscriber() bool {
 	// Configure, and so its AcceptWarnings, can also be inside an application's wrapper.
 	full := spec
 	for _, layer := range unwrap.Layers(inner) {
-		if c, ok := layer.(*configured); ok {
+		if c, ok := layer.(*configuredSubscriber); ok {
 			c.describe(&full)
 		}
 	}
@@ -230,7 +230,7 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 	logger := h.logger
 	functions := h.identityFunctions()
 	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
-	checkKey := h.plan.byKey && logOrderingKeyChanged.Rejected(logger)
+	checkKey := h.plan.ordersByKey && logOrderingKeyChanged.Rejected(logger)
 	if !checkID && !checkKey {
 		return nil
 	}

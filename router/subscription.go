@@ -34,26 +34,26 @@ type subscription struct {
 	stored <-chan *message.Message // from the inbox; nil unless plan.receivesStored
 	out    chan *message.Message   // to Watermill, which runs the handler
 
-	// rescued is set if the subscriber has offered a [transport.Rescue], and is closed by its Done.
-	rescued  atomic.Pointer[chan struct{}]
-	stores   bool          // the inbox can store and deliver the broker's messages
-	prepared chan struct{} // closed once the previous field is set
-	started  chan struct{} // closed once the handler may receive all messages; see pump
+	// rescueDone is set if the subscriber has offered a [transport.Rescue], and is closed by its Done.
+	rescueDone atomic.Pointer[chan struct{}]
+	canStore   bool          // the inbox can store and deliver the broker's messages
+	prepared   chan struct{} // closed once canStore is set
+	started    chan struct{} // closed once the handler may receive all messages; see pump
 
-	label  string       // names the handler in health errors
-	broker *brokerCheck // nil if the subscriber cannot be checked
+	healthLabel string       // names the handler in health errors
+	broker      *brokerCheck // nil if the subscriber cannot be checked
 
 	backlog       delivery.Backlog // tracks the messages that a pause has left in the inbox; see pausedBacklog
 	partitionKeys map[int32]string // caches the ordering key of each partition
 
-	previous  *message.Message   // the last message that detectConcurrency has seen
-	inFlight  []passed           // can include settled messages, which are those that were acked or nacked
-	unsettled int                // the length of inFlight after its last compaction
-	sweep     <-chan time.Time   // not nil while inFlight has messages; see releaseSettled
-	unsent    []*message.Message // received during shutdown, and impossible to requeue; see giveBack
-	position  uint64             // the number of deliveries so far
-	empty     transport.EmptyCounter
-	resends   transport.Resends
+	previous      *message.Message   // the last message that detectConcurrency has seen
+	inFlight      []sentMessage      // can include settled messages, which are those that were acked or nacked
+	unsettled     int                // the length of inFlight after its last compaction
+	sweep         <-chan time.Time   // not nil while inFlight has messages; see releaseSettled
+	unsent        []*message.Message // received during shutdown, and impossible to requeue; see requeueOrRetain
+	position      uint64             // the number of deliveries so far
+	emptyMessages transport.EmptyCounter
+	resends       transport.Resends
 
 	valuesChecked bool // checkContextValues has seen a message
 }
@@ -72,7 +72,7 @@ func (s *subscription) run(ctx context.Context) {
 
 	s.cancelStored()
 	if s.stored != nil {
-		r.drains.Go(func() { s.drain(s.stored) })
+		r.goroutines.Go(func() { s.drain(s.stored) })
 	}
 
 	// Let the running handlers finish.
@@ -94,7 +94,7 @@ func (s *subscription) run(ctx context.Context) {
 	}
 
 	s.saveRemaining()
-	r.unclaim(s.handler)
+	r.releaseConsumer(s.handler)
 
 	// Closing s.out stops the handler, and Watermill logs an error if all handlers stop before its
 	// router closes.
@@ -121,7 +121,7 @@ func (s *subscription) run(ctx context.Context) {
 	s.cancel()
 
 	// Let the handler's function be garbage collected.
-	r.forget(s.subscriber, s.request.spec.subscriber())
+	r.forgetDecorated(s.subscriber, s.request.spec.subscriber())
 	s.dropFunction()
 }
 
@@ -144,7 +144,7 @@ func (s *subscription) dropFunction() {
 // Until s.started is closed, it passes only messages that are near the broker's delivery limit, which
 // are stored in the inbox instead of being handled.
 func (s *subscription) pump(ctx context.Context) {
-	s.router.drains.Go(func() {
+	s.router.goroutines.Go(func() {
 		defer close(s.started)
 		s.awaitStart()
 		s.awaitStrictStartup()
@@ -163,7 +163,7 @@ func (s *subscription) pump(ctx context.Context) {
 			return
 
 		case <-s.halted:
-			s.router.health.subscriptionEnded(s.label)
+			s.router.health.subscriptionEnded(s.healthLabel)
 			return
 
 		case <-started:
@@ -215,7 +215,7 @@ func (s *subscription) pump(ctx context.Context) {
 // the router is closing. Other handlers continue, so the process would otherwise look healthy.
 func (s *subscription) reportEnd(ctx context.Context, cause string) {
 	if ctx.Err() == nil && !s.router.isClosing() {
-		s.router.health.subscriptionEnded(s.label)
+		s.router.health.subscriptionEnded(s.healthLabel)
 		logSubscriptionEnded.Log(s.router.logger, errors.New(cause), s.fields())
 	}
 }
@@ -255,7 +255,7 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 		return
 	}
 
-	if s.previous == nil || settled(s.previous) {
+	if s.previous == nil || isSettled(s.previous) {
 		s.previous = msg
 		return
 	}
@@ -281,7 +281,7 @@ func (s *subscription) detectConcurrency(msg *message.Message) {
 
 // pass sends a message to the handler, and reports whether the subscription continues.
 func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
-	if middleware.IsPhantom(msg) && !s.isSent(msg) {
+	if middleware.IsPhantom(msg) && !s.isFromProducer(msg) {
 		s.requeue(msg)
 		return true
 	}
@@ -293,7 +293,7 @@ func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
 
 	s.beginDelivery(msg)
 	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
-		s.giveBack(msg)
+		s.requeueOrRetain(msg)
 		return false
 	}
 
@@ -323,13 +323,13 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
 
 	if !fromInbox {
-		p.Hold = s.hold(msg)
+		p.Hold = s.holdFor(msg)
 		p.Rescue = s.needsRescue(msg)
 		p.CancelsAtDeadline = traits.CancelsAtDeadline
-		p.KeepIdentical = s.plan.byKey &&
+		p.KeepIdentical = s.plan.ordersByKey &&
 			(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
 		p.SkipsStored = !s.plan.receivesStored
-		p.KeepFirst = s.plan.byKey || s.plan.ordering == transport.Ordered
+		p.KeepFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
 		if traits.CannotRequeue() {
 			p.Discards = s.expectsRedelivery
 		}
@@ -340,7 +340,7 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 
 	derivesFromSubscription := msg.Context().Value(subscribeKey{}) == s.request
 	if !derivesFromSubscription {
-		msg.SetContext(s.adopt(msg.Context()))
+		msg.SetContext(s.adoptContext(msg.Context()))
 	}
 
 	// A serial subscriber is watermill-sql, whose messages carry its transaction.
@@ -365,20 +365,20 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 // send sends a message to the handler. It requeues the message if ctx is canceled or abort is closed
 // first.
 func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *message.Message) {
-	sent := newPassed(msg)
+	sent := newSentMessage(msg)
 	select {
 	case s.out <- msg:
 		s.track(sent)
 	case <-ctx.Done():
-		s.giveBack(msg)
+		s.requeueOrRetain(msg)
 	case <-abort:
-		s.giveBack(msg)
+		s.requeueOrRetain(msg)
 	}
 }
 
-// adopt prepares a message context for the handler. It is needed if the subscriber did not derive
+// adoptContext prepares a message context for the handler. It is needed if the subscriber did not derive
 // that context from the one that the router passed to Subscribe.
-func (s *subscription) adopt(ctx context.Context) context.Context {
+func (s *subscription) adoptContext(ctx context.Context) context.Context {
 	// An in-process broker can reuse the publishing handler's context for this message. Clear any
 	// decoding error in that context, because the error belongs to a different message.
 	if delivery.In(ctx) != nil {
@@ -399,17 +399,17 @@ func (s *subscription) adopt(ctx context.Context) context.Context {
 	return ctx
 }
 
-// isSent reports whether to treat a message without an ID, payload or metadata as a real message.
+// isFromProducer reports whether to treat a message without an ID, payload or metadata as a real message.
 //
 // If nothing else shows that, it counts the message: a closing AMQP channel yields only a few empty
 // messages, whereas a real one keeps being redelivered.
-func (s *subscription) isSent(msg *message.Message) bool {
+func (s *subscription) isFromProducer(msg *message.Message) bool {
 	_, stored := s.storedKey(msg)
 	if stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) {
 		return true
 	}
 
-	return s.empty.Sent(s.plan.transport.Name)
+	return s.emptyMessages.Sent(s.plan.transport.Name)
 }
 
 // hasCustomID reports whether SubscriberConfig.MessageID finds an ID for msg. It returns false if that
@@ -421,16 +421,16 @@ func (s *subscription) hasCustomID(msg *message.Message) bool {
 	return messageID != nil && messageID(msg) != ""
 }
 
-// passed is a message that was sent to the handler, with its original ID.
-type passed struct {
+// sentMessage is a message that was sent to the handler, with its original ID.
+type sentMessage struct {
 	*message.Message
 	id         string
 	fromBroker bool
 }
 
-// newPassed must be called before the handler receives msg, because the handler can change it.
-func newPassed(msg *message.Message) passed {
-	return passed{
+// newSentMessage must be called before the handler receives msg, because the handler can change it.
+func newSentMessage(msg *message.Message) sentMessage {
+	return sentMessage{
 		Message:    msg,
 		id:         inbox.Clean(msg.UUID, inbox.MaxID),
 		fromBroker: !delivery.RouteIn(msg.Context()).FromInbox,
@@ -439,7 +439,7 @@ func newPassed(msg *message.Message) passed {
 
 // track records an in-flight message. It drops acked and nacked messages whenever the list has
 // doubled, so the amortized cost is constant.
-func (s *subscription) track(sent passed) {
+func (s *subscription) track(sent sentMessage) {
 	const minCompaction = 16
 	if len(s.inFlight) >= 2*s.unsettled+minCompaction {
 		s.dropSettled()
@@ -456,7 +456,7 @@ const sweepEvery = time.Second
 
 // releaseSettled drops the settled messages, so that an idle subscription holds no payloads.
 func (s *subscription) releaseSettled() {
-	if s.previous != nil && settled(s.previous) {
+	if s.previous != nil && isSettled(s.previous) {
 		s.previous = nil
 	}
 	s.sweep = nil
@@ -467,7 +467,7 @@ func (s *subscription) releaseSettled() {
 }
 
 func (s *subscription) dropSettled() {
-	s.inFlight = slices.DeleteFunc(s.inFlight, func(p passed) bool { return settled(p.Message) })
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(p sentMessage) bool { return isSettled(p.Message) })
 	s.unsettled = len(s.inFlight)
 }
 
@@ -504,7 +504,7 @@ func (s *subscription) logInterrupted() {
 		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
 }
 
-func settled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }
+func isSettled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }
 
 // drain requeues messages until in is closed. Some subscribers ignore their context while they
 // send, and would block without a receiver.

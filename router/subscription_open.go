@@ -75,10 +75,10 @@ var errClosedMeanwhile = fmt.Errorf("closed while subscribing: %w", ErrUsed)
 // that passes both to the returned channel. ctx is canceled when Watermill stops the handler.
 func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	r := g.router
-	if !r.enter(&r.drains, &r.subscribing) {
+	if !r.addUnlessClosing(&r.goroutines, &r.subscribing) {
 		return nil, errClosedMeanwhile
 	}
-	defer r.drains.Done()
+	defer r.goroutines.Done()
 
 	s := g.newSubscription(ctx, topic)
 	if s.skipSubscriber() {
@@ -94,7 +94,7 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 		return nil, err
 	}
 
-	if !r.enter(&r.pumps) {
+	if !r.addUnlessClosing(&r.pumps) {
 		s.abortStart()
 		return nil, errClosedMeanwhile
 	}
@@ -102,11 +102,11 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	if err := s.subscribeStored(); err != nil {
 		r.fail(err)
 	}
-	s.stores = s.stored != nil && !r.store.noRetryQueue
+	s.canStore = s.stored != nil && !r.store.noRetryQueue
 	close(s.prepared)
 
 	s.startHealthChecks()
-	r.drains.Go(func() { s.run(ctx) })
+	r.goroutines.Go(func() { s.run(ctx) })
 
 	return s.out, nil
 }
@@ -115,9 +115,9 @@ func (g *guard) subscribe(ctx context.Context, topic string) (<-chan *message.Me
 // requeues the messages that the subscriber still delivers.
 func (s *subscription) abortStart() {
 	s.abandon()
-	s.router.unclaim(s.handler)
+	s.router.releaseConsumer(s.handler)
 	close(s.stopped)
-	s.router.drains.Go(func() { s.drain(s.in) })
+	s.router.goroutines.Go(func() { s.drain(s.in) })
 }
 
 // newSubscription returns a subscription that is not open yet, with the context for its subscriber.
@@ -198,7 +198,7 @@ func (s *subscription) open(topic string) error {
 
 	r := s.router
 	results := make(chan result, 1)
-	r.drains.Go(func() {
+	r.goroutines.Go(func() {
 		// Subscribe replaces this error if it returns.
 		res := result{err: errors.New("the subscriber called runtime.Goexit in Subscribe")}
 		defer func() {
@@ -218,11 +218,11 @@ func (s *subscription) open(topic string) error {
 		}
 		return res.err
 	case <-r.closing:
-	case <-r.asked:
+	case <-r.runCanceled:
 	}
 
 	// The router is closing, but Subscribe may still succeed. Its messages must then return to the broker.
-	r.drains.Go(func() {
+	r.goroutines.Go(func() {
 		res := <-results
 		failed := res.err != nil || res.panicked != nil
 		if failed {
@@ -247,7 +247,7 @@ func (s *subscription) prepare() error {
 
 	// A handler that was added directly to the embedded Watermill router has bypassed Router.AddHandler,
 	// so it lacks the inner stages, and its name is unknown.
-	addedToEmbedded := !spec.wrapped
+	addedToEmbedded := !spec.addedThroughRouter
 	if addedToEmbedded && s.router.IsRunning() {
 		s.router.wrapLate(s.handler)
 	}
@@ -291,7 +291,7 @@ func (s *subscription) subscribeStored() error {
 
 	// This call reaches inboxSubscriber instead of the broker. It goes through s.subscriber, so that
 	// Watermill's decorator, if it is still in place, also sees the stored messages.
-	ctx = context.WithValue(ctx, subscribeKey{}, substitute{subscribe: inboxSubscriber.Subscribe, request: s.request})
+	ctx = context.WithValue(ctx, subscribeKey{}, substituteSource{subscribe: inboxSubscriber.Subscribe, request: s.request})
 	s.stored, err = s.subscriber.Subscribe(ctx, s.plan.spec.topic)
 	return err
 }

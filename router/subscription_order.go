@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// hold returns the settings with which the retry queue keeps the order of messages from the broker.
-func (s *subscription) hold(msg *message.Message) delivery.Hold {
+// holdFor returns the settings with which the retry queue keeps the order of messages from the broker.
+func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	if s.plan.transport.Records {
 		return s.recordHold(msg)
 	}
@@ -176,7 +176,7 @@ func (p *plan) ackDelay() time.Duration {
 // message.
 func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	p := &s.plan
-	rescues := s.rescued.Load() != nil // the subscriber stores messages that are near the delivery limit
+	rescues := s.rescueDone.Load() != nil // the subscriber stores messages that are near the delivery limit
 
 	holdsFailed := p.onBackoff == failHold || p.onBackoff == failHoldUntilConcurrent
 	if !holdsFailed {
@@ -305,7 +305,7 @@ func (s *subscription) offerRecordOrder(source string) (rules transport.RecordRu
 // warnOfChangedKey logs once if key differs from the key by which the subscriber has ordered msg.
 // The subscriber sees a message before its wrappers and the subscriber decorators change it.
 func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
-	if !h.plan.byKey || key == "" {
+	if !h.plan.ordersByKey || key == "" {
 		return
 	}
 	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {

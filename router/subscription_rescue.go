@@ -33,7 +33,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	}
 
 	done := make(chan struct{})
-	s.rescued.Store(&done)
+	s.rescueDone.Store(&done)
 
 	r := s.router
 	r.mu.Lock()
@@ -45,7 +45,7 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	possible := func(ctx context.Context) bool {
 		select {
 		case <-s.prepared:
-			return s.stores
+			return s.canStore
 		case <-ctx.Done():
 			return false
 		}
@@ -58,11 +58,11 @@ func (s *subscription) offerRescue() *transport.Rescue {
 	}
 }
 
-// plansToStore predicts s.stores while the subscriber subscribes, which is before the plan is resolved.
+// plansToStore predicts s.canStore while the subscriber subscribes, which is before the plan is resolved.
 func (s *subscription) plansToStore() bool {
 	r := s.router
 	spec := s.request.spec
-	if !spec.wrapped {
+	if !spec.addedThroughRouter {
 		spec.name = "unidentified" // identify finds the name later
 	}
 
@@ -71,7 +71,7 @@ func (s *subscription) plansToStore() bool {
 }
 
 func (s *subscription) needsRescue(msg *message.Message) bool {
-	return s.rescued.Load() != nil && delivery.ReceiptIn(msg.Context()).Rescue
+	return s.rescueDone.Load() != nil && delivery.ReceiptIn(msg.Context()).Rescue
 }
 
 // finishRescue continues the startup rescue of a subscription that is ending, for up to half of the
@@ -80,7 +80,7 @@ func (s *subscription) finishRescue() {
 	ctx, cancel := context.WithTimeout(s.ctx, s.router.cfg.CloseTimeout/2)
 	defer cancel()
 
-	done := s.rescued.Load()
+	done := s.rescueDone.Load()
 	if done == nil {
 		return
 	}
@@ -116,7 +116,7 @@ func (s *subscription) awaitStart() {
 	if s.plan.transport.InProcess {
 		return
 	}
-	if !s.router.mayRescue() && !s.unnamed {
+	if !s.router.mayRescue() && !s.namePending {
 		return
 	}
 
@@ -224,8 +224,8 @@ func (s *subscription) abandon() {
 	}
 }
 
-// discarding is a canceled subscription whose subscriber discards its current message when it is closed.
-type discarding struct {
+// discardingSubscription is a canceled subscription whose subscriber discards its current message when it is closed.
+type discardingSubscription struct {
 	drained    <-chan struct{}
 	disconnect func()
 }
@@ -241,8 +241,8 @@ func (s *subscription) delayClose() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.discarding = slices.DeleteFunc(r.discarding, func(d discarding) bool { return isClosed(d.drained) })
-	r.discarding = append(r.discarding, discarding{drained: s.drained, disconnect: s.plan.transport.Disconnect})
+	r.discarding = slices.DeleteFunc(r.discarding, func(d discardingSubscription) bool { return isClosed(d.drained) })
+	r.discarding = append(r.discarding, discardingSubscription{drained: s.drained, disconnect: s.plan.transport.Disconnect})
 }
 
 // awaitDiscarding must be called before the subscribers are closed. It waits until the discarding
@@ -255,7 +255,7 @@ func (r *Router) awaitDiscarding(timeout time.Duration) {
 
 	deadline := time.Now().Add(timeout)
 	for _, s := range subscriptions {
-		await(s.drained, time.Until(deadline))
+		awaitClosed(s.drained, time.Until(deadline))
 	}
 
 	for _, s := range subscriptions {
@@ -265,8 +265,8 @@ func (r *Router) awaitDiscarding(timeout time.Duration) {
 	}
 }
 
-// giveBack requeues a message that the handler has not received, or keeps it for saveRemaining.
-func (s *subscription) giveBack(msg *message.Message) {
+// requeueOrRetain requeues a message that the handler has not received, or keeps it for saveRemaining.
+func (s *subscription) requeueOrRetain(msg *message.Message) {
 	if s.plan.transport.CannotRequeue() && delivery.StoredOf(msg) == nil {
 		s.unsent = append(s.unsent, msg)
 		return
@@ -325,9 +325,9 @@ func (s *subscription) save(ctx context.Context, msg *message.Message) {
 	// The message's own context was canceled with the subscription, so only its values are used.
 	msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
 	s.beginDelivery(msg)
-	delivery.In(msg.Context()).Rescue = s.stores
+	delivery.In(msg.Context()).Rescue = s.canStore
 
-	sent := newPassed(msg)
+	sent := newSentMessage(msg)
 	select {
 	case s.out <- msg:
 		s.track(sent)
@@ -340,7 +340,7 @@ func (s *subscription) save(ctx context.Context, msg *message.Message) {
 // Closing the subscriber would nack them.
 func (s *subscription) disconnectIfUnsettled() {
 	for _, m := range s.inFlight {
-		if m.fromBroker && !settled(m.Message) && s.plan.transport.Disconnect != nil {
+		if m.fromBroker && !isSettled(m.Message) && s.plan.transport.Disconnect != nil {
 			s.plan.transport.Disconnect()
 			return
 		}

@@ -104,7 +104,7 @@ func innerStages(selected func(*handler) bool) message.HandlerMiddleware {
 // handlers that were added directly to the embedded Watermill router. It is the last plugin, so
 // middlewares that the application's plugins add run outside the transaction.
 func wrapEmbedded(embedded *message.Router) error {
-	embedded.AddMiddleware(innerStages(func(h *handler) bool { return !h.plan.spec.wrapped && !h.late }))
+	embedded.AddMiddleware(innerStages(func(h *handler) bool { return !h.plan.spec.addedThroughRouter && !h.addedLate }))
 	return nil
 }
 
@@ -112,7 +112,7 @@ func wrapEmbedded(embedded *message.Router) error {
 // to the embedded Watermill router after startup. Watermill runs later middlewares inside earlier
 // ones, so adding these last keeps the handler's own middlewares outside the transaction.
 func (r *Router) wrapLate(own *handler) {
-	own.late = true
+	own.addedLate = true
 
 	// Wait for handlers that are starting: they read the list of middlewares, which AddMiddleware
 	// changes without a lock. The wait has a timeout, because a handler never starts if a decorator
@@ -136,22 +136,22 @@ func (r *Router) wrapLate(own *handler) {
 	})
 }
 
-// configured is a subscriber wrapper that carries a handler's settings, such as those passed to
+// configuredSubscriber is a subscriber wrapper that carries a handler's settings, such as those passed to
 // [Configure]. Watermill hides this wrapper behind its own decorator, so the router cannot read the
 // settings directly. Instead, the wrapper's Subscribe method copies them into the subscribeRequest
 // that the router puts in the context.
-type configured struct {
+type configuredSubscriber struct {
 	transport.Wrapper
 	describe func(*handlerSpec)
 }
 
 // configure wraps s, so that describe adds settings to the handler's spec when the router subscribes.
-func configure(s message.Subscriber, describe func(*handlerSpec)) *configured {
-	return &configured{Wrapper: transport.Wrapper{Subscriber: s}, describe: describe}
+func configure(s message.Subscriber, describe func(*handlerSpec)) *configuredSubscriber {
+	return &configuredSubscriber{Wrapper: transport.Wrapper{Subscriber: s}, describe: describe}
 }
 
 func isConfigured(s message.Subscriber) bool {
-	_, ok := s.(*configured)
+	_, ok := s.(*configuredSubscriber)
 	return ok
 }
 
@@ -165,19 +165,19 @@ type subscribeRequest struct {
 	done atomic.Bool
 }
 
-// substitute is a context value that makes [configured.Subscribe] call the subscribe field instead
+// substituteSource is a context value that makes [configuredSubscriber.Subscribe] call the subscribe field instead
 // of the real subscriber. Messages from another source, such as the inbox, then pass through
 // Watermill's subscriber decorator too, if [bypass] has left it in place.
-type substitute struct {
+type substituteSource struct {
 	subscribe func(context.Context, string) (<-chan *message.Message, error)
 	request   *subscribeRequest
 }
 
 type subscribeKey struct{}
 
-func (c *configured) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	switch v := ctx.Value(subscribeKey{}).(type) {
-	case substitute:
+	case substituteSource:
 		return v.subscribe(context.WithValue(ctx, subscribeKey{}, v.request), topic)
 	case *subscribeRequest:
 		if !v.done.Load() {
@@ -189,7 +189,7 @@ func (c *configured) Subscribe(ctx context.Context, topic string) (<-chan *messa
 }
 
 // apply adds the wrapper's settings to spec, and records the wrapper as a layer of the subscriber.
-func (c *configured) apply(spec *handlerSpec) {
+func (c *configuredSubscriber) apply(spec *handlerSpec) {
 	c.describe(spec)
 	spec.subscribers = append(slices.Clip(spec.subscribers), c) // copies of spec must not share the new element
 }
@@ -198,7 +198,7 @@ func (c *configured) apply(spec *handlerSpec) {
 // would. It stops at the first layer that is not such a wrapper.
 func (s *handlerSpec) applyWrappers(subscriber message.Subscriber) {
 	for {
-		wrapper, ok := subscriber.(*configured)
+		wrapper, ok := subscriber.(*configuredSubscriber)
 		if !ok {
 			return
 		}
@@ -212,7 +212,7 @@ func (s *handlerSpec) applyWrappers(subscriber message.Subscriber) {
 // settings, or nil if it is unknown.
 func (s handlerSpec) subscriber() message.Subscriber {
 	for _, layer := range s.subscribers {
-		if c, ok := layer.(*configured); ok && !isConfigured(c.Subscriber) {
+		if c, ok := layer.(*configuredSubscriber); ok && !isConfigured(c.Subscriber) {
 			return c.Subscriber
 		}
 	}
@@ -221,7 +221,7 @@ func (s handlerSpec) subscriber() message.Subscriber {
 
 // bypass takes apart Watermill's subscriber decorator, whose goroutine only adds the handler's name and
 // topics to each message's context. It returns the subscriber inside, and a function that adds those values.
-// The subscriber has a [configured] wrapper, which the router needs to inspect it and to deliver retries.
+// The subscriber has a [configuredSubscriber] wrapper, which the router needs to inspect it and to deliver retries.
 //
 // If the decorator's unexported fields cannot be read, the decorator stays in place.
 func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(*message.Message)) {
@@ -255,9 +255,9 @@ func (s *subscription) identify() {
 	}
 
 	spec := &s.request.spec
-	spec.publisher = *s.router.starting.Load()
+	spec.publisher = *s.router.startingPublisher.Load()
 
-	probeCtx := context.WithValue(s.ctx, subscribeKey{}, substitute{subscribe: probe, request: s.request})
+	probeCtx := context.WithValue(s.ctx, subscribeKey{}, substituteSource{subscribe: probe, request: s.request})
 	in, err := s.subscriber.Subscribe(probeCtx, spec.topic)
 	if err != nil {
 		return
@@ -278,7 +278,7 @@ func (s *subscription) identify() {
 // deferClose prevents Watermill from closing a publisher when its handler stops, because other
 // handlers and the forwarder may still use the publisher. Run closes it at shutdown.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
-	r.starting.Store(&publisher)
+	r.startingPublisher.Store(&publisher)
 	if isNoPublisher(publisher) {
 		return nil, nil //nolint:nilnil // the handler has no publisher
 	}

@@ -172,9 +172,9 @@ func (s *subscription) deliver(msg *message.Message) {
 	}
 }
 
-// elapsed returns a copy of msg whose Watermill delay is over, as it is in production when a handler
+// withElapsedDelay returns a copy of msg whose Watermill delay is over, as it is in production when a handler
 // receives the message. Otherwise the outbox would delay a forwarded copy a second time.
-func elapsed(msg *message.Message) *message.Message {
+func withElapsedDelay(msg *message.Message) *message.Message {
 	msg = clone(msg)
 
 	until, err := time.Parse(time.RFC3339, msg.Metadata[delay.DelayedUntilKey])

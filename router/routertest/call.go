@@ -7,15 +7,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// call collects the outcomes of the deliveries during one call of a Harness method.
-type call struct {
+// callOutcomes collects the outcomes of the deliveries during one call of a Harness method.
+type callOutcomes struct {
 	deliveries int
-	last       runID
-	order      []runID         // by first delivery
-	failures   map[runID]error // nil if the last delivery succeeded
+	last       deliveryID
+	order      []deliveryID         // by first delivery
+	failures   map[deliveryID]error // nil if the last delivery succeeded
 }
 
-func (c *call) record(r run) {
+func (c *callOutcomes) record(r recordedDelivery) {
 	c.deliveries++
 	c.last = r.id
 	var failure error
@@ -25,9 +25,9 @@ func (c *call) record(r run) {
 	c.set(r.id, failure)
 }
 
-func (c *call) set(id runID, failure error) {
+func (c *callOutcomes) set(id deliveryID, failure error) {
 	if c.failures == nil {
-		c.failures = map[runID]error{}
+		c.failures = map[deliveryID]error{}
 	}
 	if _, known := c.failures[id]; !known {
 		c.order = append(c.order, id)
@@ -35,7 +35,7 @@ func (c *call) set(id runID, failure error) {
 	c.failures[id] = failure
 }
 
-func (c *call) err() error {
+func (c *callOutcomes) err() error {
 	var errs []error
 	for _, id := range c.order {
 		errs = append(errs, c.failures[id])

@@ -22,7 +22,7 @@ type clock struct {
 	now      int64 // since New
 	began    int64 // the database's time at New
 	synced   int64 // the database's time at the last sync
-	rows     map[rowID]entry
+	rows     map[rowID]trackedRow
 	changes  int      // increases when a sync finds rows that were added, changed or finished
 	backoffs sync.Map // the delays of the retries since the last sync, by retryID
 	refills  sync.Map // when a rate allows the next start, by throttled queue
@@ -30,15 +30,15 @@ type clock struct {
 
 type retryID struct{ consumer, messageID string }
 
-// entry is an unfinished row.
-type entry struct {
+// trackedRow is an unfinished row.
+type trackedRow struct {
 	row
 	due int64 // on the harness's clock
 }
 
-// margin is how far the due_at of a waiting row stays ahead of the database's clock. It must exceed
+// dueMargin is how far the due_at of a waiting row stays ahead of the database's clock. It must exceed
 // the time between a sync and the next claim.
-const margin = time.Minute
+const dueMargin = time.Minute
 
 func newClock(ctx context.Context, t tables) (*clock, error) {
 	now, rows, err := t.read(ctx)
@@ -84,10 +84,10 @@ func (c *clock) set(ctx context.Context, now int64) error {
 }
 
 // due returns the unclaimed rows that are due, oldest first.
-func (c *clock) due() []entry {
+func (c *clock) due() []trackedRow {
 	due := slices.Collect(maps.Values(c.rows))
-	due = slices.DeleteFunc(due, func(e entry) bool { return !c.isDue(e) })
-	slices.SortFunc(due, func(a, b entry) int {
+	due = slices.DeleteFunc(due, func(e trackedRow) bool { return !c.isDue(e) })
+	slices.SortFunc(due, func(a, b trackedRow) int {
 		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.table(), b.table()), cmp.Compare(a.seq, b.seq))
 	})
 	return due
@@ -95,7 +95,7 @@ func (c *clock) due() []entry {
 
 // isDue reports whether the row of e is unclaimed and due. It uses the row's state at the last sync, because
 // e can be older.
-func (c *clock) isDue(e entry) bool {
+func (c *clock) isDue(e trackedRow) bool {
 	current, unfinished := c.rows[e.rowID]
 	return unfinished && !current.leased && current.due <= c.now
 }
@@ -111,7 +111,7 @@ func (c *clock) sync(ctx context.Context) error {
 		c.changes++
 	}
 
-	current := make(map[rowID]entry, len(rows))
+	current := make(map[rowID]trackedRow, len(rows))
 	var moved []row
 	for _, r := range rows {
 		e, known := c.rows[r.rowID]
@@ -131,8 +131,8 @@ func (c *clock) sync(ctx context.Context) error {
 		case r.leased:
 		case isDue && r.dueAt > databaseNow:
 			e.dueAt = databaseNow
-		case !isDue && r.dueAt < databaseNow+margin.Microseconds():
-			e.dueAt = databaseNow + 2*margin.Microseconds()
+		case !isDue && r.dueAt < databaseNow+dueMargin.Microseconds():
+			e.dueAt = databaseNow + 2*dueMargin.Microseconds()
 		}
 
 		current[r.rowID] = e

@@ -13,18 +13,18 @@ import (
 
 // logger writes errors and info lines to the test's log.
 type logger struct {
-	out       *output
+	out       *testLog
 	fields    watermill.LogFields
 	temporary bool // the database is the harness's own, so its durability does not matter
 }
 
-type output struct {
+type testLog struct {
 	mu sync.Mutex
 	t  testing.TB // nil after cleanup, because logging after the end of a test panics
 }
 
 func newLogger(t testing.TB, temporary bool) watermill.LoggerAdapter {
-	out := &output{t: t}
+	out := &testLog{t: t}
 	t.Cleanup(func() {
 		out.mu.Lock()
 		defer out.mu.Unlock()

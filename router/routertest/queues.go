@@ -21,10 +21,10 @@ type queues struct {
 }
 
 type queue struct {
-	ctx      context.Context // the context of the subscription
-	name     string
-	once     func(context.Context) (int, error)
-	claiming sync.RWMutex // keeps the subscription open during a claim
+	ctx       context.Context // the context of the subscription
+	name      string
+	claimOnce func(context.Context) (int, error)
+	claiming  sync.RWMutex // keeps the subscription open during a claim
 }
 
 // Adopt implements testhook.Driver.
@@ -32,7 +32,7 @@ func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Cont
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 
-	q := &queue{ctx: ctx, name: name, once: once}
+	q := &queue{ctx: ctx, name: name, claimOnce: once}
 	qs.all = append(qs.all, q)
 
 	return func(ctx context.Context) error {
@@ -56,6 +56,6 @@ func (q *queue) claim(ctx context.Context) error {
 	if q.ctx.Err() != nil {
 		return nil
 	}
-	_, err := q.once(ctx)
+	_, err := q.claimOnce(ctx)
 	return err
 }

@@ -81,10 +81,10 @@ type Harness struct {
 	calling sync.Mutex    // held during a method call; guards the fields below
 	stopped chan struct{} // nil before the router starts; closed when Run has returned
 	runErr  error
-	stuck   bool       // a step has timed out
-	backlog []*pending // unacked broker messages, in the order of publication
+	stuck   bool              // a step has timed out
+	backlog []*pendingMessage // unacked broker messages, in the order of publication
 	held    []*step
-	call    call
+	call    callOutcomes
 }
 
 // Deliver sends messages to every handler of topic, in order, and runs the handlers of all messages
@@ -224,7 +224,7 @@ func (h *Harness) do(fn func() error) error {
 	}
 	defer h.calling.Unlock()
 
-	h.call = call{}
+	h.call = callOutcomes{}
 
 	if err := h.start(); err != nil {
 		h.t.Fatalf("routertest: %v", err)

@@ -24,8 +24,8 @@ var (
 	maxDeliveries = 10_000
 )
 
-// pending is a broker message that a handler has not acked.
-type pending struct {
+// pendingMessage is a broker message that a handler has not acked.
+type pendingMessage struct {
 	sub     *subscription
 	msg     *message.Message
 	running bool
@@ -34,7 +34,7 @@ type pending struct {
 
 func (h *Harness) enqueue(topic string, msg *message.Message) {
 	for _, sub := range h.broker.subscribers(topic) {
-		h.backlog = append(h.backlog, &pending{sub: sub, msg: msg})
+		h.backlog = append(h.backlog, &pendingMessage{sub: sub, msg: msg})
 	}
 }
 
@@ -170,7 +170,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 // deliverBacklog delivers the broker's messages in the order of publication.
 func (h *Harness) deliverBacklog() (ran bool, err error) {
 	for _, p := range h.broker.take() {
-		h.enqueue(p.topic, elapsed(p.msg))
+		h.enqueue(p.topic, withElapsedDelay(p.msg))
 	}
 
 	for {
@@ -192,7 +192,7 @@ func (h *Harness) deliverBacklog() (ran bool, err error) {
 }
 
 // ready returns the first message that can be delivered, and the later ones of its subscription.
-func (h *Harness) ready() (ready []*pending) {
+func (h *Harness) ready() (ready []*pendingMessage) {
 	blocked := map[*subscription]bool{}
 	for _, p := range h.backlog {
 		if blocked[p.sub] || p.sub.ctx.Err() != nil {
@@ -218,7 +218,7 @@ func (h *Harness) ready() (ready []*pending) {
 
 // sendBatch sends the first message. It sends the next one only if a batch handler has queued the
 // previous one, so other handlers receive one message at a time.
-func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
+func (h *Harness) sendBatch(ready []*pendingMessage) (steps []*step, err error) {
 	complete := make(chan struct{})
 	defer close(complete)
 
@@ -238,9 +238,9 @@ func (h *Harness) sendBatch(ready []*pending) (steps []*step, err error) {
 }
 
 // send begins a delivery of p. When the step is done, p leaves the backlog if it was acked.
-func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
+func (h *Harness) send(p *pendingMessage, complete <-chan struct{}) *step {
 	msg := clone(p.msg)
-	id := runID{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
+	id := deliveryID{handler: p.sub.name(), topic: p.sub.topic, uuid: p.msg.UUID}
 	failedBefore := h.t.Failed()
 
 	s := h.begin(p.sub.ctx, id.String(), complete, func(ctx context.Context) error {
@@ -254,7 +254,7 @@ func (h *Harness) send(p *pending, complete <-chan struct{}) *step {
 		p.running = false
 
 		if isClosed(msg.Acked()) {
-			h.backlog = slices.DeleteFunc(h.backlog, func(other *pending) bool { return other == p })
+			h.backlog = slices.DeleteFunc(h.backlog, func(other *pendingMessage) bool { return other == p })
 			return nil
 		}
 

@@ -18,13 +18,13 @@ import (
 // step is one delivery from the broker, or one claim from a queue. It runs in a separate goroutine,
 // so that the harness can continue while the router holds the message for a backoff.
 type step struct {
-	name     string
-	clock    *clock
-	complete <-chan struct{} // closed when no more messages will join this step's batch
-	batched  chan struct{}
-	holds    chan hold
-	done     chan struct{}
-	err      error // set before done is closed
+	name          string
+	clock         *clock
+	batchComplete <-chan struct{} // closed when no more messages will join this step's batch
+	batched       chan struct{}
+	holds         chan hold
+	done          chan struct{}
+	err           error // set before done is closed
 
 	// Only the test's goroutine uses these fields.
 	idle   bool // the step is done or held
@@ -33,7 +33,7 @@ type step struct {
 	onDone func() error // optional; its result replaces err
 
 	mu   sync.Mutex
-	runs []run
+	runs []recordedDelivery
 }
 
 type hold struct {
@@ -41,15 +41,15 @@ type hold struct {
 	wake  chan struct{}
 }
 
-// run is a delivery that has reached the application's middlewares.
-type run struct {
-	id       runID
+// recordedDelivery is a delivery that has reached the application's middlewares.
+type recordedDelivery struct {
+	id       deliveryID
 	delivery *delivery.Delivery
 }
 
-type runID struct{ handler, topic, uuid string }
+type deliveryID struct{ handler, topic, uuid string }
 
-func (id runID) String() string {
+func (id deliveryID) String() string {
 	return fmt.Sprintf("handler %q, topic %q, message %q", id.handler, id.topic, id.uuid)
 }
 
@@ -59,12 +59,12 @@ func (h *Harness) begin(
 	parent context.Context, name string, complete <-chan struct{}, fn func(context.Context) error,
 ) *step {
 	s := &step{
-		name:     name,
-		clock:    h.clock,
-		complete: complete,
-		batched:  make(chan struct{}, 1),
-		holds:    make(chan hold, 1),
-		done:     make(chan struct{}),
+		name:          name,
+		clock:         h.clock,
+		batchComplete: complete,
+		batched:       make(chan struct{}, 1),
+		holds:         make(chan hold, 1),
+		done:          make(chan struct{}),
 	}
 
 	ctx, cancel := context.WithCancel(testhook.With[testhook.Step](parent, s))
@@ -127,12 +127,12 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		if s, ok := testhook.In[testhook.Step](ctx).(*step); ok {
-			id := runID{
+			id := deliveryID{
 				handler: message.HandlerNameFromCtx(ctx),
 				topic:   message.SubscribeTopicFromCtx(ctx),
 				uuid:    msg.UUID,
 			}
-			r := run{id: id, delivery: delivery.In(ctx)}
+			r := recordedDelivery{id: id, delivery: delivery.In(ctx)}
 			s.mu.Lock()
 			if !slices.Contains(s.runs, r) { // immediate retries belong to the same delivery
 				s.runs = append(s.runs, r)
@@ -178,7 +178,7 @@ func (s *step) Batched() <-chan struct{} {
 	case s.batched <- struct{}{}:
 	default:
 	}
-	return s.complete
+	return s.batchComplete
 }
 
 // handlerStacks returns the stacks of the goroutines that are handling messages.

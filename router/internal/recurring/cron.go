@@ -32,7 +32,7 @@ const (
 	weekday
 )
 
-var fields = [...]struct {
+var fieldSpecs = [...]struct {
 	name     string
 	min, max int
 	special  *regexp.Regexp // the forms that only this field has
@@ -78,7 +78,7 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 	// The number of fields is valid, so gronx disagrees only if it takes four digits in the last field
 	// for a year.
 	segments, err := gronx.Segments(strings.Join(words, " "))
-	hasYear := err != nil || len(segments) != len(fields)
+	hasYear := err != nil || len(segments) != len(fieldSpecs)
 	if hasYear {
 		return nil, errors.New("must not contain a year; use 5 fields, or 6 with leading seconds")
 	}
@@ -168,12 +168,12 @@ func (c *Cron) computeValues() {
 }
 
 func fieldError(field int, text string) error {
-	f := fields[field]
+	f := fieldSpecs[field]
 	return fmt.Errorf("has the invalid %s %q; use *, values from %d to %d, ascending ranges, lists and steps within that range", f.name, text, f.min, f.max)
 }
 
 func validTerm(field int, term string) bool {
-	f := fields[field]
+	f := fieldSpecs[field]
 	parts := termForm.FindStringSubmatch(term)
 	if parts == nil {
 		return f.special != nil && f.special.MatchString(term)
@@ -207,8 +207,8 @@ func (c *Cron) matches(field int, at time.Time) bool {
 func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
 
 var (
-	year       = regexp.MustCompile(`^(\*|\d{4})`)       // a field that can be a year
-	aboveHours = regexp.MustCompile(`^(2[4-9]|[3-5]\d)`) // a field that can be a minute, but not an hour
+	yearField       = regexp.MustCompile(`^(\*|\d{4})`)       // a field that can be a year
+	minuteOnlyField = regexp.MustCompile(`^(2[4-9]|[3-5]\d)`) // a field that can be a minute, but not an hour
 )
 
 // mayBeEventBridge reports whether six fields can mean minute, hour, day, month, weekday and year, with "?"
@@ -223,5 +223,5 @@ func mayBeEventBridge(words []string) bool {
 	)
 
 	omitsOneDayField := (words[dayWord] == "?") != (words[weekdayWord] == "?")
-	return omitsOneDayField && year.MatchString(words[yearWord]) && !aboveHours.MatchString(words[hourWord])
+	return omitsOneDayField && yearField.MatchString(words[yearWord]) && !minuteOnlyField.MatchString(words[hourWord])
 }

@@ -104,7 +104,7 @@ func (s *Schedule) follow(previous definition, now time.Time) {
 	}
 
 	s.own.since = now
-	s.carried = nil
+	s.carriedTicks = nil
 	logChanged.Log(s.Logger, watermill.LogFields{"previous": previous.cron, "since": now.Format(time.RFC3339)})
 
 	old := s.cronOf(previous)
@@ -114,7 +114,7 @@ func (s *Schedule) follow(previous definition, now time.Time) {
 
 	for _, tick := range s.recentTicks(previous.since, now) {
 		if old.firesAt(tick) {
-			s.carried = append(s.carried, tick)
+			s.carriedTicks = append(s.carriedTicks, tick)
 		}
 	}
 }

@@ -12,7 +12,7 @@ import (
 // position is the state of a schedule in its store.
 type position struct {
 	now  time.Time // on the store's clock
-	done time.Time // the ticks up to this time are sent or skipped, except Schedule.carried
+	done time.Time // the ticks up to this time are sent or skipped, except Schedule.carriedTicks
 	// names lists the progress of this service and of the schedule's aliases. They advance together,
 	// so that a return to an earlier service name repeats no tick.
 	names []string
@@ -33,8 +33,8 @@ func (p position) isSent(tick time.Time) bool {
 	})
 }
 
-// read returns the schedule's position, and stores its progress and definition if they are missing.
-func (s *Schedule) read(ctx context.Context) (p position, err error) {
+// readPosition returns the schedule's position, and stores its progress and definition if they are missing.
+func (s *Schedule) readPosition(ctx context.Context) (p position, err error) {
 	if s.own.name == "" { // the first call
 		s.own = s.definition()
 	}
@@ -83,7 +83,7 @@ func (s *Schedule) read(ctx context.Context) (p position, err error) {
 	// The carried ticks precede the change of the expression, so they are compared with the progress
 	// before that moves up to the time of the change.
 	p.done = latest(p.done, aliasDone)
-	s.carried = slices.DeleteFunc(s.carried, func(tick time.Time) bool { return !tick.After(p.done) })
+	s.carriedTicks = slices.DeleteFunc(s.carriedTicks, func(tick time.Time) bool { return !tick.After(p.done) })
 	p.done = latest(p.done, s.own.since)
 
 	return p, nil
@@ -211,8 +211,8 @@ func (s *Schedule) previousDefinition(stored []definition, own int, p position) 
 
 // warnOfPayload warns once if an alias has another payload, because it may belong to another service.
 func (s *Schedule) warnOfPayload(alias definition) {
-	if alias.payload != s.own.payload && !s.warned {
-		s.warned = true
+	if alias.payload != s.own.payload && !s.warnedOfPayload {
+		s.warnedOfPayload = true
 		logConflict.Log(s.Logger, watermill.LogFields{
 			"cause": "the schedule " + alias.name + " has the same topic and times, but another payload",
 		})

@@ -33,16 +33,16 @@ type Store interface {
 
 // InTables returns the store in the tables outbox_messages_schedules and outbox_messages_recurring.
 func InTables(work *uow.UnitOfWork) Store {
-	return tables{
+	return tableStore{
 		schedules: optional.New(work, "recurring.sql"),
 		recurring: optional.New(work, "recurring_definitions.sql"),
 	}
 }
 
-// tables has two features, because the second table belongs to a later migration.
-type tables struct{ schedules, recurring *optional.Feature }
+// tableStore has two features, because the second table belongs to a later migration.
+type tableStore struct{ schedules, recurring *optional.Feature }
 
-func (t tables) progress(ctx context.Context, name string) (now, done time.Time, err error) {
+func (t tableStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
 	_, err = optional.Peek(ctx, t.schedules, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
 		err := scan(&clock, &until)
@@ -53,7 +53,7 @@ func (t tables) progress(ctx context.Context, name string) (now, done time.Time,
 	return now, done, err
 }
 
-func (t tables) start(ctx context.Context, name string, done time.Time) error {
+func (t tableStore) start(ctx context.Context, name string, done time.Time) error {
 	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string))
 		return err
@@ -62,7 +62,7 @@ func (t tables) start(ctx context.Context, name string, done time.Time) error {
 
 var errOvertaken = errors.New("another replica has advanced the schedule")
 
-func (t tables) advance(
+func (t tableStore) advance(
 	ctx context.Context, names []string, first, last time.Time, fn func(context.Context) error,
 ) (bool, error) {
 	err := t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
@@ -89,7 +89,7 @@ func (t tables) advance(
 	return true, nil
 }
 
-func (t tables) definitions(ctx context.Context, schedule string) ([]definition, error) {
+func (t tableStore) definitions(ctx context.Context, schedule string) ([]definition, error) {
 	return optional.Peek(ctx, t.recurring, "definitions", []any{schedule}, scanDefinition)
 }
 
@@ -100,7 +100,7 @@ func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
 	return d, err
 }
 
-func (t tables) define(ctx context.Context, schedule string, d definition) error {
+func (t tableStore) define(ctx context.Context, schedule string, d definition) error {
 	var since any
 	if !d.since.IsZero() {
 		since = d.since.UnixMicro()

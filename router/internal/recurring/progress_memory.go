@@ -28,11 +28,11 @@ func InMemory(work *uow.UnitOfWork, schedule string) Store {
 		runtime.AddCleanup(work, func(key memoryKey) { memories.Delete(key) }, key)
 	}
 
-	return memoryStore{memory: m.(*memory), work: work}
+	return memoryStore{memoryState: m.(*memoryState), work: work}
 }
 
-// memory must not refer to its unit of work, which would then never be collected.
-type memory struct {
+// memoryState must not refer to its unit of work, which would then never be collected.
+type memoryState struct {
 	clock func() time.Time
 
 	lock    chan struct{} // held during a transaction, like a row lock
@@ -40,11 +40,11 @@ type memory struct {
 	defined []definition
 }
 
-func newMemory(clock func() time.Time) *memory {
-	return &memory{clock: clock, lock: make(chan struct{}, 1), done: map[string]time.Time{}}
+func newMemory(clock func() time.Time) *memoryState {
+	return &memoryState{clock: clock, lock: make(chan struct{}, 1), done: map[string]time.Time{}}
 }
 
-func (m *memory) locked(ctx context.Context, fn func()) error {
+func (m *memoryState) locked(ctx context.Context, fn func()) error {
 	select {
 	case m.lock <- struct{}{}:
 		defer func() { <-m.lock }()
@@ -56,7 +56,7 @@ func (m *memory) locked(ctx context.Context, fn func()) error {
 }
 
 type memoryStore struct {
-	*memory
+	*memoryState
 	work *uow.UnitOfWork
 }
 

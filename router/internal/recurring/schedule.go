@@ -27,13 +27,13 @@ const (
 )
 
 const (
-	// grace is the age at which a late tick counts as missed.
-	grace = time.Minute
+	// gracePeriod is the age at which a late tick counts as missed.
+	gracePeriod = time.Minute
 	// recheck limits a sleep, because the database's clock can differ from the process's timers.
-	recheck = time.Minute
+	recheckInterval = time.Minute
 	// minBackoff is the delay after the first failure. It doubles up to maxBackoff.
 	minBackoff = 250 * time.Millisecond
-	// maxBackoff is well below grace, so that the backoff does not turn a late tick into a missed one.
+	// maxBackoff is well below gracePeriod, so that the backoff does not turn a late tick into a missed one.
 	maxBackoff = 5 * time.Second
 	// stepTimeout limits the database work for one check of a schedule.
 	stepTimeout = 30 * time.Second
@@ -60,10 +60,10 @@ type Schedule struct {
 	Store  Store
 	Logger watermill.LoggerAdapter
 
-	own     definition
-	carried []time.Time // unsent ticks of both the previous and the current expression; see follow
-	running bool        // the check for a changed expression is done
-	warned  bool        // see warnOfPayload
+	own             definition
+	carriedTicks    []time.Time // unsent ticks of both the previous and the current expression; see follow
+	running         bool        // the check for a changed expression is done
+	warnedOfPayload bool        // see warnOfPayload
 
 	idPrefix string // set only by Simulate
 }
@@ -120,7 +120,7 @@ func (s *Schedule) Run(ctx context.Context) {
 		backoff = 0
 
 		wasAhead := ahead
-		ahead = done.Sub(now) > grace
+		ahead = done.Sub(now) > gracePeriod
 		if ahead && !wasAhead {
 			logAhead.Log(s.Logger, watermill.LogFields{"done_until": done.Format(time.RFC3339)})
 		}
@@ -133,9 +133,9 @@ func (s *Schedule) Run(ctx context.Context) {
 func (s *Schedule) wait(now, done time.Time) time.Duration {
 	next := s.Cron.Next(done)
 	if next.IsZero() {
-		return recheck
+		return recheckInterval
 	}
-	return min(max(next.Sub(now), time.Millisecond), recheck)
+	return min(max(next.Sub(now), time.Millisecond), recheckInterval)
 }
 
 // step appends the ticks that are due. It returns the current time on the database's clock, and the
@@ -144,7 +144,7 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
-	p, err := s.read(ctx)
+	p, err := s.readPosition(ctx)
 	if err != nil {
 		return p.now, p.done, err
 	}
@@ -153,12 +153,12 @@ func (s *Schedule) step(ctx context.Context) (now, done time.Time, err error) {
 	readAt := time.Now()
 	databaseTime := func() time.Time { return p.now.Add(time.Since(readAt)) }
 
-	ticks := slices.Concat(s.carried, s.due(p.now, p.done))
+	ticks := slices.Concat(s.carriedTicks, s.due(p.now, p.done))
 	if len(ticks) == 0 {
 		// Record that the time has passed. Without a stored definition, a changed expression would
 		// otherwise find missed ticks in all the time since the last tick. The margin leaves recent
 		// ticks to the replicas that already have the changed expression.
-		until := p.now.Add(-grace).Truncate(time.Second)
+		until := p.now.Add(-gracePeriod).Truncate(time.Second)
 		if until.After(p.done) {
 			_, err = s.Store.advance(ctx, p.names, until, until, func(context.Context) error { return nil })
 		}
@@ -207,7 +207,7 @@ func (s *Schedule) appendTicks(ctx context.Context, p position, ticks []time.Tim
 	return err
 }
 
-// due returns the ticks to send: all that are less than grace late, or the last CatchUp ticks if
+// due returns the ticks to send: all that are less than gracePeriod late, or the last CatchUp ticks if
 // those are more.
 func (s *Schedule) due(now, done time.Time) []time.Time {
 	recent := s.recentTicks(done, now)
@@ -218,8 +218,8 @@ func (s *Schedule) due(now, done time.Time) []time.Time {
 	return s.Cron.last(s.CatchUp, done, now)
 }
 
-// recentTicks returns the ticks in (after, now] that are less than grace late.
+// recentTicks returns the ticks in (after, now] that are less than gracePeriod late.
 func (s *Schedule) recentTicks(after, now time.Time) []time.Time {
-	const all = int(grace / time.Second) // there is at most one tick per second
-	return s.Cron.last(all, latest(after, now.Add(-grace)), now)
+	const all = int(gracePeriod / time.Second) // there is at most one tick per second
+	return s.Cron.last(all, latest(after, now.Add(-gracePeriod)), now)
 }

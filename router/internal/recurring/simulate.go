@@ -15,7 +15,7 @@ import (
 // therefore keeps the progress in memory, and uses message IDs that no other simulation uses.
 func (s Schedule) Simulate(work *uow.UnitOfWork) func(ctx context.Context, now time.Time) (next time.Time, err error) {
 	var clock time.Time
-	s.Store = memoryStore{memory: newMemory(func() time.Time { return clock }), work: work}
+	s.Store = memoryStore{memoryState: newMemory(func() time.Time { return clock }), work: work}
 	s.idPrefix = rand.Text()
 	return func(ctx context.Context, now time.Time) (time.Time, error) {
 		clock = now
