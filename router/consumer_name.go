@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
-	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -22,15 +21,6 @@ import (
 // naming returns the settings from which the name of a handler's consumer is derived.
 func (c Config) naming(handler, explicit string) rowformat.Naming {
 	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
-}
-
-// countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
-func (r *Router) countHandlers(embedded *message.Router) error {
-	r.startupHandlers = int64(len(embedded.Handlers()))
-	if r.startupHandlers == 0 {
-		r.finishStartup()
-	}
-	return nil
 }
 
 // recordNames stores the time at which consumers first used the name "service/handler" instead of

@@ -240,15 +240,6 @@ func (h *handler) fields() watermill.LogFields {
 	return watermill.LogFields{"consumer": h.plan.name, "topic": h.plan.spec.topic}
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer != "" }
 
 // SubscriberName returns the name of the subscriber inside the application's wrappers, or "" if it

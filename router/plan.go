@@ -287,3 +287,28 @@ func (p *plan) resolvePolicies(cfg Config) {
 		p.reasons.backoff = "the default"
 	}
 }
+
+// holdLimit returns how long a message from the broker may stay unacked.
+func (p *plan) holdLimit() time.Duration {
+	limit := cmp.Or(p.transport.HoldLimit, transport.ShortHold)
+	if p.spec.cfg.Joiner != nil {
+		return min(limit, transport.TransactionHold)
+	}
+	return limit
+}
+
+// inspect returns what is known about how the handler's subscriber delivers messages.
+func (s handlerSpec) inspect() transport.Traits {
+	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
+	if s.recordSource != "" {
+		traits.OrderRecords()
+	}
+
+	// A throttled subscriber reads the inbox, even if a wrapper hides its type. The router must not
+	// add a second subscription to the inbox, which would ignore the throttle's limits.
+	if s.throttledName != "" {
+		traits.Inbox = true
+	}
+
+	return traits
+}

@@ -10,8 +10,6 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
 // Close starts a graceful shutdown and waits until [Router.Run] has returned. It is safe to call
@@ -224,20 +222,4 @@ func (r *Router) closeInTurn(subscribers []message.Subscriber, timeout time.Dura
 	}
 
 	closing.Wait()
-}
-
-// startGoroutine runs f in a goroutine, and returns a channel that is closed when f returns.
-func startGoroutine(f func()) <-chan struct{} {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		f()
-	}()
-	return done
-}
-
-// awaitClosed reports whether done is closed within the timeout.
-func awaitClosed(done <-chan struct{}, timeout time.Duration) bool {
-	timeutil.Sleep(context.Background(), timeout, done)
-	return isClosed(done)
 }

@@ -5,28 +5,21 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/mysqlserver"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/rowsecurity"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 const checkTimeout = 30 * time.Second
@@ -202,22 +195,6 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 	return couldShare, errs
 }
 
-// inspect returns what is known about how the handler's subscriber delivers messages.
-func (s handlerSpec) inspect() transport.Traits {
-	traits := transport.InspectWith(s.cfg.Transport, s.topic, middleware.DefaultAttempts, s.subscribers...)
-	if s.recordSource != "" {
-		traits.OrderRecords()
-	}
-
-	// A throttled subscriber reads the inbox, even if a wrapper hides its type. The router must not
-	// add a second subscription to the inbox, which would ignore the throttle's limits.
-	if s.throttledName != "" {
-		traits.Inbox = true
-	}
-
-	return traits
-}
-
 // Tests replace these variables with changed types.
 var (
 	samplePool     any = new(sql.DB)
@@ -259,43 +236,11 @@ func (r *Router) checkMySQLErrors(ctx context.Context) error {
 	return rows.Close()
 }
 
-// storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A
-// field is nil if the store does not implement that interface.
-type storeFeatures struct {
-	acceptor     inboxstore.Acceptor
-	names        nameStore
-	backlog      backlogStore
-	pauses       *pauses.Cache
-	consumerSQL  *optional.Feature // see warnOfUnprefixedRows
-	noRetryQueue bool              // a custom dialect has no retry.sql
-}
-
-// nameStore records when a consumer was renamed, and finds messages that were processed under its
-// former name.
-type nameStore interface {
-	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
-	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
-}
-
-type backlogStore interface {
-	Backlog(context.Context) ([]inboxstore.Backlog, error)
-}
-
-func inspectStore(cfg Config) (f storeFeatures) {
-	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
-	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
-	f.consumerSQL = optional.New(cfg.UnitOfWork, "consumer.sql")
-	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
-
-	if source, ok := unwrap.As[pauses.Source](cfg.Inbox); ok {
-		f.pauses = pauses.NewCache(source)
+// countHandlers is a Watermill plugin that counts the handlers that subscribe at startup.
+func (r *Router) countHandlers(embedded *message.Router) error {
+	r.startupHandlers = int64(len(embedded.Handlers()))
+	if r.startupHandlers == 0 {
+		r.finishStartup()
 	}
-
-	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
-		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
-		_, retryErr := fs.Stat(d.SQL, "retry.sql")
-		f.noRetryQueue = inboxErr == nil && retryErr != nil
-	}
-
-	return f
+	return nil
 }

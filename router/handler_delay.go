@@ -1,0 +1,90 @@
+package router
+
+import (
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill/components/delay"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
+)
+
+// With an outbox, the publisher that was passed to AddHandler never sees the handler's messages. If it comes
+// from Watermill's delay.NewPublisher, this file applies its default delay instead.
+
+// delayConfig returns the configuration of a publisher from delay.NewPublisher. If that is unreadable,
+// the default delay fails, so that no message is published early.
+func delayConfig(publisher message.Publisher) (delay.PublisherConfig, bool) {
+	cfg, found, err := introspect.DelayConfig[delay.PublisherConfig](publisher)
+	if err != nil {
+		cfg.DefaultDelayGenerator = func(delay.DefaultDelayGeneratorParams) (delay.Delay, error) {
+			return delay.Delay{}, err
+		}
+		return cfg, true
+	}
+
+	return cfg, found
+}
+
+// warnOfUnreadableDelay logs a warning if the default delay of the handler's publisher is unreadable.
+func (h *handler) warnOfUnreadableDelay() {
+	for _, layer := range unwrap.Layers(h.plan.spec.publisher) {
+		_, _, err := introspect.DelayConfig[delay.PublisherConfig](layer)
+		logline.IfUnreadable(h.startupLogger(), err,
+			fmt.Sprintf("The default delay is unknown, so handler %q fails if it returns a message without a delay.", h.plan.spec.name))
+	}
+}
+
+// delayOutput returns a middleware that applies the default delay of a handler's publisher to the
+// returned messages, which the outbox receives instead of that publisher. It returns nil if the
+// publisher has no default delay.
+func delayOutput(publisher message.Publisher) message.HandlerMiddleware {
+	for _, layer := range unwrap.Layers(publisher) {
+		cfg, ok := delayConfig(layer)
+		if ok && cfg.DefaultDelayGenerator != nil {
+			return applyDefaultDelay(cfg)
+		}
+	}
+
+	return nil
+}
+
+// applyDefaultDelay returns a middleware that sets the delays of the returned messages, as a publisher
+// with cfg would.
+func applyDefaultDelay(cfg delay.PublisherConfig) message.HandlerMiddleware {
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return func(msg *message.Message) ([]*message.Message, error) {
+			topic := message.PublishTopicFromCtx(msg.Context())
+
+			produced, err := next(msg)
+			if err != nil {
+				return produced, err
+			}
+
+			for _, out := range produced {
+				if out == nil { // the outbox reports it
+					continue
+				}
+				if err := output.SetDelay(cfg, topic, out); err != nil {
+					return nil, fmt.Errorf("router: generate the delay of message %q: %w", out.UUID, err)
+				}
+			}
+
+			return produced, nil
+		}
+	}
+}
+
+// leadingDelays returns the number of publishers from delay.NewPublisher at the start of layers.
+func leadingDelays(layers []message.Publisher) (n int) {
+	for _, layer := range layers {
+		if _, ok := delayConfig(layer); !ok {
+			break
+		}
+		n++
+	}
+	return n
+}

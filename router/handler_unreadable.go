@@ -1,0 +1,113 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// With an inbox, a message that the subscriber's marshaler cannot decode is stored as dead under a
+// generated ID. When an operator replays it, the marshaler runs again. If decoding succeeds, the
+// message is handled as if the broker had just delivered it.
+
+// metadataUnread is a metadata key of a dead message that the marshaler could not decode. Its
+// value, such as the encoded AMQP headers, lets the subscriber decode the message again on replay.
+const metadataUnread = "watermill_inbox_unread"
+
+// rejectUnreadable returns a permanent error for a message that the subscriber's marshaler could
+// not decode, so neither the application's middlewares nor the handler see the message.
+func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		unread := delivery.UnreadableIn(msg.Context())
+		if unread == nil {
+			if stored := delivery.StoredOf(msg); stored != nil && stored.Unreadable != nil {
+				return nil, middleware.Permanent(stored.Unreadable)
+			}
+			return next(msg)
+		}
+
+		remedy := "fix the marshaler, then replay the message from the inbox or republish it from the dead-letter topic"
+		if !h.plan.inbox && h.plan.onFailure != failTopic {
+			unread.Reject()
+			remedy = "the handler has no inbox or dead-letter topic, so the message is rejected: it goes to the queue's dead-letter exchange, or is lost if there is none"
+			if h.plan.transport.Records {
+				remedy = "the handler has no inbox or dead-letter topic, so the message is retried and blocks its key"
+			}
+		}
+
+		return nil, delivery.UnreadableError{
+			Err: fmt.Errorf("router: the subscriber's marshaler cannot read the message: %w; %s", unread.Err, remedy),
+		}
+	}
+}
+
+// markUnreadable adds the metadataUnread key to a message that the marshaler could not decode,
+// before the message is stored as dead. A replay uses that key to decode the message again.
+func markUnreadable(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) ([]*message.Message, error) {
+		produced, err := next(msg)
+		if err != nil {
+			noteUnreadable(msg.Context())
+		}
+		return produced, err
+	}
+}
+
+// noteUnreadable adds the metadataUnread key to the delivery's snapshot, which is what the inbox stores.
+// It is separate from markUnreadable, whose frame is on the stack while the handler runs.
+func noteUnreadable(ctx context.Context) {
+	unread := delivery.UnreadableIn(ctx)
+	if unread == nil {
+		return
+	}
+
+	original := &delivery.In(ctx).Original
+	metadata := message.Metadata{}
+	maps.Copy(metadata, original.Metadata)
+	metadata[metadataUnread] = cmp.Or(unread.Original, "unknown") // decodeAgain ignores an empty value
+	original.Metadata = metadata
+}
+
+// decodeAgain runs the subscriber's current marshaler on a replayed message that could not be
+// decoded when it first arrived. On success it overwrites the ID, payload and metadata of msg. On
+// failure it sets stored.Unreadable, so that the message becomes dead again.
+func (h *handler) decodeAgain(msg *message.Message, stored *delivery.Stored) {
+	if stored == nil || msg.Metadata[metadataUnread] == "" {
+		return
+	}
+
+	decode := h.decode.Load()
+	if decode == nil {
+		stored.Unreadable = errors.New("router: the message was stored undecoded, and the handler's current subscriber cannot decode stored messages; publish the message again")
+		return
+	}
+
+	defer func() {
+		if p := recover(); p != nil {
+			stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler panicked: %v", p)
+		}
+	}()
+
+	again, err := (*decode)(msg.Payload, msg.Metadata[metadataUnread])
+	if err != nil {
+		stored.Unreadable = fmt.Errorf("router: the subscriber's marshaler still cannot read the message: %w; fix the marshaler, then replay the message", err)
+		return
+	}
+
+	msg.UUID = again.UUID
+	msg.Payload = again.Payload
+	msg.Metadata = again.Metadata
+	stored.Decoded = append([]byte{}, again.Payload...) // not nil, and safe from middlewares
+
+	// Rows written by earlier releases lack these flags. The decoded ID of a reused row belongs to another message.
+	stored.GeneratedID = !rowformat.IsReused(stored.Key.MessageID)
+	stored.Undecorated = true
+}

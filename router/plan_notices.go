@@ -1,0 +1,307 @@
+package router
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/ThreeDotsLabs/watermill"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+)
+
+// This file decides which warnings and advice are logged when a handler starts.
+
+// notice is a startup log line about a handler.
+type notice struct {
+	line   logline.Line
+	fields watermill.LogFields
+}
+
+// notices returns the startup log lines about guarantees that the handler lacks and settings that
+// have no effect. The declaration of each line describes its problem and remedy.
+func (p *plan) notices(cfg Config, store storeFeatures) []notice {
+	var all []notice
+	add := func(line logline.Line, fields watermill.LogFields) {
+		fields = fields.Add(watermill.LogFields{"consumer": p.name, "topic": p.spec.topic})
+		all = append(all, notice{line: line, fields: fields})
+	}
+
+	p.addInboxNotices(add, cfg, store)
+	p.addOrderingNotices(add)
+	p.addSubscriberNotices(add)
+	p.addBatchNotices(add)
+	p.addOutputNotices(add, cfg)
+
+	return all
+}
+
+// addNotice adds a line to the result of notices. fields may be nil.
+type addNotice func(line logline.Line, fields watermill.LogFields)
+
+// addInboxNotices reports missing deduplication and weakened retries.
+func (p *plan) addInboxNotices(add addNotice, cfg Config, store storeFeatures) {
+	if cfg.Inbox != nil && !p.inbox {
+		if p.transport.InProcess {
+			add(logInboxOffInProcess, nil)
+		} else {
+			add(logInboxOff, watermill.LogFields{"setting": p.reasons.inbox})
+		}
+	}
+
+	if p.inbox && p.formerName != "" && store.names == nil {
+		add(logNoFormerNames, nil)
+	}
+
+	acceptedOff := cmp.Or(p.spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off
+	if p.inbox && store.acceptor == nil && !acceptedOff && !p.transport.Inbox {
+		add(logNoStoredMessages, nil)
+	}
+	if p.onFailure == failNack && p.inbox && acceptedOff && len(p.retry.Pauses) > 0 {
+		add(logPausesIgnored, nil)
+	}
+	if p.onFailure == failStore && store.noRetryQueue {
+		add(logNoRetryQueue, nil)
+	}
+
+	// Setting only MaxAttempts turns the default backoff off. That matters unless there is no retry.
+	retriesWithoutPauses := p.retry.Pauses == nil && p.retry.MaxAttempts != 0 && p.retry.MaxAttempts != 1
+	if p.onFailure == failNack && p.backsOff() && retriesWithoutPauses {
+		add(logMaxAttemptsWithoutPauses, watermill.LogFields{"max_attempts": p.retry.MaxAttempts})
+	}
+
+	if fields := p.shortenedSchedule(cfg); fields != nil {
+		add(logScheduleShortened, fields)
+	}
+}
+
+// addOrderingNotices reports an order that the handler may lose, or keep at an unexpected cost.
+func (p *plan) addOrderingNotices(add addNotice) {
+	t := &p.transport
+	hasOrderingKey := p.spec.cfg.OrderingKey != nil
+	ordered := p.ordering == transport.Ordered
+
+	if p.onFailure == failStore && p.doubtsOrdering() {
+		add(logOrderingUnknown, nil)
+	}
+
+	// Without a concurrent delivery, a held message never moves to the retry queue.
+	mayStaySerial := t.InFlight == 1 || (t.WrapsUnordered && !t.Concurrent)
+	if p.onFailure == failHoldUntilConcurrent && mayStaySerial && !hasOrderingKey {
+		add(logQueueBlocks, nil)
+	}
+
+	if ordered && t.Concurrent && !t.Grouped && !p.ordersByKey {
+		add(logOrderedButConcurrent, nil)
+	}
+
+	// Such a subscriber learns the handler's ordering from the context of Subscribe, but has not asked for it.
+	missedHandshake := t.Described && !t.Records
+	if missedHandshake && (hasOrderingKey || p.ordersPartitions()) {
+		add(logOrderedButConcurrent, watermill.LogFields{
+			"remedy": "Let the subscriber's wrapper pass on the context of Subscribe, which carries the handler's ordering settings.",
+		})
+	}
+
+	// The router generates an ordering key only for a partition, or for a topic that is a single sequence.
+	hasAnyKey := t.Flat || t.Partitioned || hasOrderingKey
+	if p.inbox && ordered && t.CannotRequeue() && !hasAnyKey {
+		add(logOrderingKeyMissing, nil)
+	}
+}
+
+// addSubscriberNotices reports problems with the subscriber's own settings and wrappers.
+func (p *plan) addSubscriberNotices(add addNotice) {
+	t := &p.transport
+	parallel := p.spec.inFlight.parallel > 1
+
+	if t.OneSubscription && parallel {
+		add(logParallelIgnored, nil)
+	}
+	if t.WrapsDeadLetters && p.backsOff() && !p.overridesBroker() {
+		add(logDeadLettersHidden, nil)
+	}
+	if t.WrapsSQL && p.commitsSeparately() {
+		add(logSQLWrapped, nil)
+	}
+	if t.TransientQueue {
+		add(transport.LogQueueNotDurable, nil)
+	}
+	if t.Competes && parallel && p.spec.cfg.OrderingKey != nil {
+		add(transport.LogCompetingConsumers, nil)
+	}
+
+	for _, line := range t.Warnings {
+		add(line, nil)
+	}
+}
+
+// addBatchNotices reports batches and shared transactions that cannot fill.
+func (p *plan) addBatchNotices(add addNotice) {
+	if p.spec.cfg.Batch > 1 && !p.inbox {
+		add(logBatchWithoutInbox, nil)
+	}
+
+	limitedBySubscriber := p.transport.InFlight > 0 && p.transport.InFlight < p.batchSize
+	limitedByPartitions := p.onePerPartition() && p.batchSize > 1
+	if limitedBySubscriber || limitedByPartitions {
+		add(logFewInFlight, p.inFlightAdvice())
+	}
+}
+
+// addOutputNotices reports published messages that may not arrive where the application expects them.
+func (p *plan) addOutputNotices(add addNotice, cfg Config) {
+	spec := p.spec
+	hasTopic := spec.publishTopic != ""
+
+	if hasTopic && !p.outbox {
+		rejectsOutput := p.inbox && !cfg.AcceptOutputLoss
+		publisherKnown := len(spec.subscribers) > 0 // false if Watermill hides the handler from the router
+
+		switch {
+		case rejectsOutput && !spec.hasPublisher:
+			add(logTopicWithoutOutbox, nil)
+		case !rejectsOutput && publisherKnown && introspect.IsNil(spec.publisher):
+			add(logline.Advisory(logTopicWithoutOutbox), p.unpublishableAdvice())
+		}
+	}
+
+	// The router may also publish to the topic to which the handler subscribes.
+	routes := cfg.routes()
+	differs, err := transport.TopologyDiffers(routeOf(routes, spec.topic).publisher, spec.subscribers...)
+	if differs {
+		add(logTopologyDiffers, nil)
+	}
+	if err != nil {
+		add(transport.Unreadable(err, "The publisher and the subscriber may use different topologies."), nil)
+	}
+
+	if !p.outbox {
+		return
+	}
+
+	// For a handler of the embedded router, only the topic shows that it publishes.
+	expectsPublishing := spec.hasPublisher || (!spec.addedThroughRouter && hasTopic)
+	if len(routes) == 0 && expectsPublishing {
+		add(logNoForwarder, nil)
+	}
+
+	if hasTopic {
+		target := routeOf(routes, spec.publishTopic)
+		if len(routes) > 0 && target.publisher == nil {
+			add(logTopicNotForwarded, watermill.LogFields{"publish_topic": spec.publishTopic})
+		}
+		if spec.expectsOtherPublisher(target.publisher) {
+			add(logPublisherUnused.If(spec.publisherDiffers(target.publisher)), unusedPublisherFields(spec, target))
+		}
+	}
+}
+
+// shortenedSchedule returns the fields of logScheduleShortened, or nil if that warning does not apply.
+func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
+	if p.onFailure == failTopic {
+		if !p.backsOff() || len(p.retry.Pauses) == 0 {
+			return nil
+		}
+
+		return watermill.LogFields{
+			"setting": "Config.DeadLetter",
+			"reason":  "a message goes to the dead-letter topic after its first failed delivery, without the delays of Retry.Pauses",
+			"remedy":  "To retry first, remove Config.DeadLetter, and publish to the topic from OnDead; see docs/retries.md#dead-letter-topic-or-exchange.",
+		}
+	}
+
+	actual := totalDelay(p.acceptedBackoff)
+	usual := totalDelay(p.storedPolicy.Pauses)
+	if !p.usesAcceptedBackoff() || actual >= usual {
+		return nil
+	}
+
+	var settings []string
+	if cfg.Accepted.MinRetry != 0 {
+		settings = append(settings, "Config.Accepted.MinRetry")
+	}
+	if cfg.Accepted.MaxRetry != 0 {
+		settings = append(settings, "Config.Accepted.MaxRetry")
+	}
+
+	return watermill.LogFields{
+		"setting": strings.Join(settings, ", "),
+		"reason":  fmt.Sprintf("a failing message that Accept or throttle.Intake has stored is dead after about %s instead of %s", actual, usual),
+		"remedy":  "Set Retry.Pauses, which takes precedence, or remove Accepted.MinRetry and Accepted.MaxRetry.",
+	}
+}
+
+func (p *plan) unpublishableAdvice() watermill.LogFields {
+	effect := "a delivery fails if it returns messages."
+	if p.inbox {
+		effect = "its returned messages are lost."
+	}
+	return watermill.LogFields{
+		"detail": "The handler has no publisher either, so " + effect, "outbox_reason": p.reasons.outbox,
+		"remedy": "Set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler. If a middleware or decorator consumes the messages, add this event to SubscriberConfig.AcceptWarnings.",
+	}
+}
+
+// doubtsOrdering reports whether the subscriber might deliver in order, and the application has set
+// neither Ordered nor Retry.Aside. Moving a failed message to the retry queue could then reorder
+// messages unexpectedly, so the router logs a warning.
+func (p *plan) doubtsOrdering() bool {
+	mayBeOrdered := !p.ordersByKey && p.transport.MayOrder && !p.transport.Inbox
+	usesDefaults := p.retry.Aside == Auto && p.spec.cfg.Ordered == Auto
+	return mayBeOrdered && usesDefaults
+}
+
+func (p *plan) onePerPartition() bool {
+	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
+}
+
+// maxSubscriptions is the highest concurrency that a warning recommends. With watermill-amqp, each
+// subscription uses one of the connection's 2,047 channels.
+const maxSubscriptions = 2000
+
+// inFlightAdvice returns the fields of logFewInFlight, with the remedy that fits the subscriber.
+func (p *plan) inFlightAdvice() watermill.LogFields {
+	enough := 4 * p.batchSize
+	setting := "SubscriberConfig.Batch"
+	if p.mode == execBatch {
+		enough = 2 * p.batchSize
+		setting = "BatchConfig.MaxMessages"
+	}
+	enough = min(enough, maxSubscriptions)
+
+	if p.onePerPartition() {
+		return watermill.LogFields{
+			"setting":   setting,
+			"messages":  p.batchSize,
+			"in_flight": "one per partition",
+			"remedy":    "Add partitions for more throughput, and leave BatchConfig.Wait at 0. On Kafka, router.Parallel only adds members to the consumer group. If only keys need an order, use package router/kafka, and leave Ordered and Retry.Aside unset.",
+		}
+	}
+
+	var remedy string
+	switch {
+	case p.transport.Serial:
+		remedy = "Set " + setting + " to 1, because watermill-sql delivers one message at a time, even with router.Parallel."
+	case p.transport.WrapsInFlight:
+		remedy = fmt.Sprintf("Set InFlight of the wrapped subscriber to %d, unless ordering matters.", enough)
+	default:
+		remedy = fmt.Sprintf("Raise the in-flight limit with router.Parallel(subscriber, %d), unless ordering matters.", enough)
+	}
+
+	return watermill.LogFields{
+		"setting":   setting,
+		"messages":  p.batchSize,
+		"in_flight": p.transport.InFlight,
+		"remedy":    remedy,
+	}
+}
+
+// couldShare reports whether the handler could process several messages in one transaction for
+// higher throughput, but has not set SubscriberConfig.Batch.
+func (p *plan) couldShare() bool {
+	allowsBatch := p.mode == execTransactional && p.inbox && p.spec.cfg.Joiner == nil && !p.retry.CountBeforeStart
+	return p.spec.cfg.Batch == 0 && allowsBatch && p.transport.Concurrent
+}

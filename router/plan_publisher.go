@@ -1,0 +1,91 @@
+package router
+
+import (
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
+)
+
+// With an outbox, a forwarder publishes a handler's messages, and the publisher that was passed to AddHandler
+// is unused. This file compares the two publishers for the warning about that.
+
+// outboxPublisher is the type of the publishers that insert messages into an outbox.
+var outboxPublisher = introspect.TypeOf(new(outboxstore.Store).Publisher())
+
+// expectsOtherPublisher reports whether the handler was given a broker publisher that its messages
+// never reach. target is the publisher to which this router forwards them, or nil.
+func (s handlerSpec) expectsOtherPublisher(target message.Publisher) bool {
+	own := unwrap.Layers(s.publisher)
+	if len(own) == 0 {
+		return false
+	}
+
+	// The router applies the default delays of the outer layers itself, so the first other layer must
+	// be reached. For a handler of the embedded router, any layer is enough, because the outer layers
+	// may come from AddPublisherDecorators.
+	if s.addedThroughRouter {
+		own = own[:min(leadingDelays(own)+1, len(own))]
+	}
+
+	for _, layer := range own {
+		if introspect.TypeOf(layer) == outboxPublisher {
+			return false
+		}
+
+		for _, used := range unwrap.Layers(target) {
+			if introspect.Identical(layer, used) {
+				return false
+			}
+		}
+	}
+
+	return true
+}
+
+// publisherDiffers reports whether target is known to publish the handler's messages differently than the
+// handler's own publisher would. Being another instance is no evidence of that. The handler must have a
+// publisher, and target may be nil.
+func (s handlerSpec) publisherDiffers(target message.Publisher) bool {
+	own := unwrap.Layers(s.publisher)
+	used := unwrap.Layers(target)
+	if len(used) == 0 {
+		return true
+	}
+
+	// A layer is bypassed if target has none of its type. Missing metrics do not affect messages.
+	bypassed := func(layer message.Publisher) bool {
+		hasSameType := func(u message.Publisher) bool { return introspect.SameType(layer, u) }
+		return !introspect.IsMetricsPublisher(layer) && !slices.ContainsFunc(used, hasSameType)
+	}
+
+	// For a handler of the embedded router, unusedDecorator checks the wrappers instead.
+	if s.addedThroughRouter && slices.ContainsFunc(own[leadingDelays(own):], bypassed) {
+		return true
+	}
+
+	innermost := own[len(own)-1]
+	if introspect.TypeOf(innermost) == outboxPublisher {
+		return false
+	}
+
+	return introspect.PublishersDiffer(innermost, used[len(used)-1], s.publishTopic)
+}
+
+// unusedPublisherFields returns the fields of [logPublisherUnused].
+func unusedPublisherFields(spec handlerSpec, target route) watermill.LogFields {
+	fields := watermill.LogFields{"publish_topic": spec.publishTopic}
+	if target.publisher == nil {
+		fields["detail"] = "The messages that this handler returns are inserted into the outbox instead of being sent to the publisher that was passed to AddHandler. This router does not forward their topic."
+		fields["remedy"] = "To use that publisher, set it as Config.Publisher or add it to Config.Routes. If another process forwards the topic, pass nil to AddHandler."
+	} else {
+		fields["route"] = target.name
+		fields["forwarded_to"] = telemetry.TypeName(target.publisher)
+	}
+	return fields
+}

@@ -1,0 +1,243 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// This file adds handlers to the router, and tracks those that are running.
+
+// AddHandler adds a handler that returns messages, like Watermill's AddHandler.
+//
+// With an outbox, the returned messages are inserted under publishTopic in the handler's
+// transaction, and a forwarder sends them to Config.Publisher or to the topic's route in
+// Config.Routes. The publisher argument is then unused and may be nil. The router logs a warning if
+// the messages go to a different publisher.
+func (r *Router) AddHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	publishTopic string,
+	publisher message.Publisher,
+	handlerFunc message.HandlerFunc,
+) *message.Handler {
+	spec := handlerSpec{
+		name:         handlerName,
+		topic:        subscribeTopic,
+		publishTopic: publishTopic,
+		hasPublisher: publisher != nil,
+		publisher:    publisher,
+	}
+	subscriber = r.register(spec, subscriber, handlerFunc != nil)
+
+	if publisher == nil {
+		publisher = noPublisher{}
+	}
+	handle := withInnerStages(handlerFunc)
+
+	return r.unlessClosed(func() *message.Handler {
+		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, publishTopic, publisher, handle)
+	})
+}
+
+var withInnerStages = innerStages(func(*handler) bool { return true })
+
+// AddConsumerHandler adds a handler that returns no messages, like Watermill's AddConsumerHandler.
+func (r *Router) AddConsumerHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	handlerFunc message.NoPublishHandlerFunc,
+) *message.Handler {
+	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
+	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
+
+	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
+	// Requiring that version would force a newer Prometheus client on all users.
+	return r.unlessClosed(func() *message.Handler {
+		return r.Router.AddNoPublisherHandler(handlerName, subscribeTopic, subscriber, func(msg *message.Message) error {
+			_, err := inner(msg)
+			return err
+		})
+	})
+}
+
+// AddNoPublisherHandler is [Router.AddConsumerHandler] under the name that Watermill 1.5.0 uses.
+func (r *Router) AddNoPublisherHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	handlerFunc message.NoPublishHandlerFunc,
+) *message.Handler {
+	return r.AddConsumerHandler(handlerName, subscribeTopic, subscriber, handlerFunc)
+}
+
+// BatchConfig configures a batch handler.
+type BatchConfig struct {
+	// MaxMessages is the maximum number of messages in a batch, from 1 to 1,000. Defaults to 100.
+	MaxMessages int
+	// Wait is how long an incomplete batch waits for more messages.
+	//
+	// Defaults to 0. A batch then contains the messages that arrived while the previous batch was
+	// being handled, and a single message is not delayed.
+	Wait time.Duration
+	// PublishTopic is the outbox topic for the messages that the batch function returns. If it is
+	// empty, the function must not return messages.
+	PublishTopic string
+}
+
+// AddBatchHandler adds a handler that receives several messages in one transaction. See
+// [middleware.BatchFunc]. Batches run one at a time, in the order of the subscription, on one
+// database connection.
+//
+// The subscription should have at least twice MaxMessages in flight. A subscriber of package
+// rabbitmq or kafka does so by default. Watermill's AMQP subscriber has one message in flight; use
+// [Parallel] to raise that number.
+func (r *Router) AddBatchHandler(
+	handlerName, subscribeTopic string,
+	subscriber message.Subscriber,
+	cfg BatchConfig,
+	fn middleware.BatchFunc,
+) *message.Handler {
+	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}
+	subscriber = forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch))
+	subscriber = r.register(spec, subscriber, fn != nil)
+
+	// The function that collects the batches needs the handler's plan, so it is built at the first
+	// message. It calls fn instead of a next handler.
+	batching := perHandler(func(h *handler, _ message.HandlerFunc) message.HandlerFunc {
+		return pipeline.Wrap(h.batchHandler(fn), h.stages.Inner())
+	})
+
+	return r.unlessClosed(func() *message.Handler {
+		return r.Router.AddHandler(handlerName, subscribeTopic, subscriber, cfg.PublishTopic, noPublisher{}, batching(nil))
+	})
+}
+
+// RunHandlers starts handlers that were added to the running router, like Watermill's RunHandlers.
+// A handler that fails to start is not retried. It can be added again after
+// [message.Handler.Stopped].
+func (r *Router) RunHandlers(ctx context.Context) (err error) {
+	r.adding.Lock()
+	closed := r.dismissing.Load()
+	r.adding.Unlock()
+
+	if !closed { // Watermill blocks this call while it waits for running handlers, which may include the caller
+		err = r.Router.RunHandlers(ctx)
+	}
+	if err == nil && r.dismissed.Swap(false) {
+		err = fmt.Errorf("router: start handlers: %w", errClosedMeanwhile)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	err = errors.Join(append(r.failures, err)...)
+	r.failures = nil
+	return err
+}
+
+// register records a handler for the startup checks. It returns a wrapper around subscriber that
+// passes the handler's name, topics and settings to the router when Watermill subscribes.
+func (r *Router) register(spec handlerSpec, subscriber message.Subscriber, hasFunction bool) message.Subscriber {
+	spec.addedThroughRouter = true
+
+	// The wrapper reports the handler as it was added. The inner wrappers add their settings when
+	// Subscribe reaches them. The closure also sees the later change to asAdded.missing.
+	asAdded := spec
+	outer := configure(subscriber, func(s *handlerSpec) { *s = asAdded })
+
+	// The startup checks run before Subscribe, so collect the settings that are already visible.
+	spec.applyWrappers(outer)
+
+	if spec.subscriber() == nil {
+		asAdded.missing = "subscriber"
+	} else if !hasFunction {
+		asAdded.missing = "function"
+	}
+	spec.missing = asAdded.missing
+
+	if !r.used.Load() { // otherwise it is checked when it subscribes
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.registered = append(r.registered, spec)
+	}
+
+	return outer
+}
+
+// forgetDecorated lets a stopped handler's function be garbage collected. In the list of subscribers that
+// Run closes at shutdown, it replaces decorated, which can reference the handler, with own, the
+// application's plain subscriber. own stays open, because other handlers may still use it.
+func (r *Router) forgetDecorated(decorated, own message.Subscriber) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	i := slices.Index(r.subscribers, decorated)
+	if i < 0 || own == nil {
+		return
+	}
+	r.subscribers = slices.Delete(r.subscribers, i, i+1)
+
+	// Comparing interface values panics if their type is not comparable.
+	listed := introspect.Comparable(own) && slices.Contains(r.subscribers, own)
+	if !listed {
+		r.subscribers = append(r.subscribers, own)
+	}
+}
+
+// reserveConsumer registers a handler. It rejects a consumer name that is in use, because two handlers with
+// the same consumer would skip each other's messages.
+func (r *Router) reserveConsumer(h *handler) error {
+	p := &h.plan
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for other := range r.handlers {
+		if err := p.checkThrottledName(&other.plan); err != nil {
+			return err
+		}
+
+		if h.hasConsumer() && other.plan.inbox && other.plan.consumer == p.consumer {
+			return fmt.Errorf("router: the consumer name %q of topic %q is already used by a handler of topic %q, so the handlers would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
+				p.consumer, p.spec.topic, other.plan.spec.topic)
+		}
+
+		if p.transport.Records && other.plan.spec.recordSource == p.spec.recordSource {
+			return fmt.Errorf("router: the handlers %q and %q both consume %s, so each would miss the other's messages; give each handler a subscriber with its own ConsumerGroup",
+				other.plan.spec.name, p.spec.name, p.spec.recordSource)
+		}
+	}
+
+	r.handlers[h] = true
+	return nil
+}
+
+// releaseConsumer frees the consumer name, so that a stopped handler can be added again.
+func (r *Router) releaseConsumer(h *handler) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.handlers, h)
+}
+
+// consumerNames returns the consumers that have an inbox and an open subscription.
+func (r *Router) consumerNames() (names []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for h := range r.handlers {
+		if h.hasConsumer() {
+			names = append(names, h.plan.name)
+		}
+	}
+
+	slices.Sort(names)
+	return slices.Compact(names) // inbox subscribers can share a consumer
+}

@@ -1,0 +1,53 @@
+package router
+
+import (
+	"context"
+	"io/fs"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+)
+
+// storeFeatures holds the optional interfaces of the inbox store, which [Inbox] does not require. A
+// field is nil if the store does not implement that interface.
+type storeFeatures struct {
+	acceptor     inboxstore.Acceptor
+	names        nameStore
+	backlog      backlogStore
+	pauses       *pauses.Cache
+	consumerSQL  *optional.Feature // see warnOfUnprefixedRows
+	noRetryQueue bool              // a custom dialect has no retry.sql
+}
+
+// nameStore records when a consumer was renamed, and finds messages that were processed under its
+// former name.
+type nameStore interface {
+	NameConsumer(ctx context.Context, consumer, former string) (kept bool, err error)
+	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
+}
+
+type backlogStore interface {
+	Backlog(context.Context) ([]inboxstore.Backlog, error)
+}
+
+func inspectStore(cfg Config) (f storeFeatures) {
+	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
+	f.names, _ = unwrap.As[nameStore](cfg.Inbox)
+	f.consumerSQL = optional.New(cfg.UnitOfWork, "consumer.sql")
+	f.backlog, _ = unwrap.As[backlogStore](cfg.Inbox)
+
+	if source, ok := unwrap.As[pauses.Source](cfg.Inbox); ok {
+		f.pauses = pauses.NewCache(source)
+	}
+
+	if d := cfg.UnitOfWork.Dialect(); d.SQL != nil {
+		_, inboxErr := fs.Stat(d.SQL, "inbox.sql") // the memory store's dialect has no files
+		_, retryErr := fs.Stat(d.SQL, "retry.sql")
+		f.noRetryQueue = inboxErr == nil && retryErr != nil
+	}
+
+	return f
+}

@@ -1,0 +1,155 @@
+package router
+
+import (
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// This file passes one received message to the handler.
+
+// pass sends a message to the handler, and reports whether the subscription continues.
+func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
+	if middleware.IsPhantom(msg) && !s.isFromProducer(msg) {
+		s.requeue(msg)
+		return true
+	}
+
+	if isClosed(s.halted) && delivery.StoredOf(msg) == nil { // later messages must not overtake the interrupted message
+		s.requeue(msg)
+		return true
+	}
+
+	s.beginDelivery(msg)
+	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
+		s.requeueOrRetain(msg)
+		return false
+	}
+
+	s.send(ctx, s.router.closing, msg)
+	return true
+}
+
+// beginDelivery attaches the state of a new delivery to the message's context, where the stages read it.
+func (s *subscription) beginDelivery(msg *message.Message) {
+	traits := &s.plan.transport
+	fromInbox := delivery.StoredOf(msg) != nil
+
+	s.position++
+	p := delivery.Pipeline{
+		Route: delivery.Route{
+			Handler:   s.handler,
+			Position:  s.position,
+			Sent:      true,
+			FromInbox: fromInbox,
+		},
+		Undecorated:  true,
+		HasInbox:     s.plan.inbox,
+		Subscription: s.ctx,
+	}
+
+	// watermill-sql sends a nacked message again without a new ack deadline.
+	sharesDeadline := !fromInbox && !traits.PlainContext && s.resends.SharesDeadline(msg)
+
+	if !fromInbox {
+		p.Hold = s.holdFor(msg)
+		p.Rescue = s.needsRescue(msg)
+		p.CancelsAtDeadline = traits.CancelsAtDeadline
+		p.KeepIdentical = s.plan.ordersByKey &&
+			(transport.IsMarkedRedelivered(msg) || delivery.ReceiptIn(msg.Context()).MayRepeat)
+		p.SkipsStored = !s.plan.receivesStored
+		p.KeepFirst = s.plan.ordersByKey || s.plan.ordering == transport.Ordered
+		if traits.CannotRequeue() {
+			p.Discards = s.expectsRedelivery
+		}
+
+		p.AckDeadline = traits.TimeLimit(msg.Context())
+		s.limitToAckDeadline(msg)
+	}
+
+	derivesFromSubscription := msg.Context().Value(subscribeKey{}) == s.request
+	if !derivesFromSubscription {
+		msg.SetContext(s.adoptContext(msg.Context()))
+	}
+
+	// A serial subscriber is watermill-sql, whose messages carry its transaction.
+	if s.plan.inbox && traits.Serial && !fromInbox {
+		s.subscriberTx.WatchDecorators(msg)
+	}
+
+	if s.former != nil {
+		p.SeenFormerly = s.former.Seen
+	}
+
+	// Begin takes the snapshot of the message that is stored for a retry if the handler fails. Take
+	// it before the application's subscriber decorators run, because they run again on the retry.
+	// A decorator's output is stored instead if it is a new message, and either its UUID differs or
+	// the handler has a custom MessageID.
+	d := delivery.Begin(msg, p)
+	d.Shortened.Store(sharesDeadline)
+
+	s.decodeAgain(msg, d.Stored)
+}
+
+// send sends a message to the handler. It requeues the message if ctx is canceled or abort is closed
+// first.
+func (s *subscription) send(ctx context.Context, abort <-chan struct{}, msg *message.Message) {
+	sent := newSentMessage(msg)
+	select {
+	case s.out <- msg:
+		s.track(sent)
+	case <-ctx.Done():
+		s.requeueOrRetain(msg)
+	case <-abort:
+		s.requeueOrRetain(msg)
+	}
+}
+
+// adoptContext prepares a message context for the handler. It is needed if the subscriber did not derive
+// that context from the one that the router passed to Subscribe.
+func (s *subscription) adoptContext(ctx context.Context) context.Context {
+	// An in-process broker can reuse the publishing handler's context for this message. Clear any
+	// decoding error in that context, because the error belongs to a different message.
+	if delivery.In(ctx) != nil {
+		receipt := delivery.ReceiptIn(ctx)
+		receipt.Unreadable = nil
+		ctx = delivery.WithReceipt(ctx, receipt)
+	}
+
+	// watermill-redisstream redelivers with a context that cannot be canceled. Use the
+	// subscription's cancellation, so that shutdown can interrupt the handler.
+	if ctx.Done() == nil {
+		ctx = delivery.WithValuesOf(s.ctx, ctx)
+	}
+	if s.plan.spec.cfg.Joiner != nil {
+		ctx = delivery.Mark(ctx)
+	}
+
+	return ctx
+}
+
+// isFromProducer reports whether to treat a message without an ID, payload or metadata as a real message.
+//
+// If nothing else shows that, it counts the message: a closing AMQP channel yields only a few empty
+// messages, whereas a real one keeps being redelivered.
+func (s *subscription) isFromProducer(msg *message.Message) bool {
+	_, stored := s.storedKey(msg)
+	if stored || s.plan.transport.TrustEmpty || s.hasCustomID(msg) {
+		return true
+	}
+
+	return s.emptyMessages.Sent(s.plan.transport.Name)
+}
+
+// hasCustomID reports whether SubscriberConfig.MessageID finds an ID for msg. It returns false if that
+// function panics.
+func (s *subscription) hasCustomID(msg *message.Message) bool {
+	defer func() { _ = recover() }() // the inbox stage reports the panic
+
+	messageID := s.plan.spec.cfg.MessageID
+	return messageID != nil && messageID(msg) != ""
+}

@@ -1,0 +1,102 @@
+package router
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// This file tracks the messages that the handler has received, so that a shutdown can wait for them. A
+// message is settled once it is acked or nacked.
+
+// sentMessage is a message that was sent to the handler, with its original ID.
+type sentMessage struct {
+	*message.Message
+	id         string
+	fromBroker bool
+}
+
+// newSentMessage must be called before the handler receives msg, because the handler can change it.
+func newSentMessage(msg *message.Message) sentMessage {
+	return sentMessage{
+		Message:    msg,
+		id:         inbox.Clean(msg.UUID, inbox.MaxID),
+		fromBroker: !delivery.RouteIn(msg.Context()).FromInbox,
+	}
+}
+
+// track records an in-flight message. It drops acked and nacked messages whenever the list has
+// doubled, so the amortized cost is constant.
+func (s *subscription) track(sent sentMessage) {
+	const minCompaction = 16
+	if len(s.inFlight) >= 2*s.unsettled+minCompaction {
+		s.dropSettled()
+	}
+
+	s.inFlight = append(s.inFlight, sent)
+
+	if s.sweep == nil {
+		s.sweep = time.After(sweepEvery)
+	}
+}
+
+const sweepEvery = time.Second
+
+// releaseSettled drops the settled messages, so that an idle subscription holds no payloads.
+func (s *subscription) releaseSettled() {
+	if s.previous != nil && isSettled(s.previous) {
+		s.previous = nil
+	}
+	s.sweep = nil
+	s.dropSettled()
+	if s.unsettled > 0 {
+		s.sweep = time.After(sweepEvery)
+	}
+}
+
+func (s *subscription) dropSettled() {
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(p sentMessage) bool { return isSettled(p.Message) })
+	s.unsettled = len(s.inFlight)
+}
+
+// awaitSettled waits for the in-flight messages until the timeout, and reports whether all of them
+// were acked or nacked.
+func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
+	for _, m := range s.inFlight {
+		select {
+		case <-m.Acked():
+		case <-m.Nacked():
+		case <-timeout:
+			s.logInterrupted()
+			return false
+		}
+	}
+
+	return true
+}
+
+func (s *subscription) logInterrupted() {
+	s.dropSettled()
+	if s.unsettled == 0 {
+		return
+	}
+
+	const maxLoggedIDs = 5
+	var ids []string
+	for _, m := range s.inFlight[:min(s.unsettled, maxLoggedIDs)] {
+		ids = append(ids, m.id)
+	}
+
+	logHandlerInterrupted.Log(s.router.logger,
+		fmt.Errorf("%d messages were unfinished after %s", s.unsettled, s.router.cfg.CloseTimeout),
+		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
+}
+
+func isSettled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }

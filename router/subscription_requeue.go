@@ -1,0 +1,194 @@
+package router
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+// This file protects the messages of a subscriber that cannot requeue, such as watermill-amqp with
+// NoRequeueOnNack. While the subscription lasts, a message stays unacked instead of being nacked. When it
+// ends, the message is stored in the retry queue, because closing the subscriber would nack it too. If
+// that is impossible, the router closes the subscriber's connection, so that the broker requeues the message.
+
+// expectsRedelivery reports whether the router relies on the broker to deliver a message again after err.
+func (h *handler) expectsRedelivery(err error) bool {
+	return h.stages.RequeueAll || inbox.Transient(err)
+}
+
+func (h *handler) redelivery() pipeline.Redelivery {
+	p := &h.plan
+	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.inbox}
+	if p.transport.CannotRequeue() {
+		r.Discards = func(context.Context, error, error) bool { return true }
+	}
+	return r
+}
+
+// cannotRequeue implements [transport.Handshake.CannotRequeue].
+func (s *subscription) cannotRequeue() bool {
+	if s.request.done.Load() {
+		return false
+	}
+	traits := s.request.spec.inspect()
+	return traits.CannotRequeue()
+}
+
+// disconnect requeues a broker's message that is about to be nacked, if the nack would discard it.
+// This is the last resort, because it affects all users of the connection.
+func (h *handler) disconnect(msg *message.Message) {
+	if h.plan.requeuesByDisconnect() && !middleware.IsPhantom(msg) && delivery.StoredOf(msg) == nil {
+		h.plan.transport.Disconnect()
+	}
+}
+
+// requeuesByDisconnect reports whether closing the subscriber's connection is the only way to requeue a message.
+func (p *plan) requeuesByDisconnect() bool {
+	return p.transport.Disconnect != nil && p.transport.Requeue == nil
+}
+
+// abandon cancels a subscription that has not started.
+func (s *subscription) abandon() {
+	s.cancel()
+	s.delayClose()
+
+	if !s.plan.requeuesByDisconnect() {
+		return
+	}
+
+	// During startup or shutdown, Run is about to close the subscriber, which could nack a prefetched
+	// message before the router receives it.
+	if !s.router.IsRunning() || s.router.isClosing() {
+		s.plan.transport.Disconnect()
+	}
+}
+
+// discardingSubscription is a canceled subscription whose subscriber discards its current message when it is closed.
+type discardingSubscription struct {
+	drained    <-chan struct{}
+	disconnect func()
+}
+
+// delayClose makes the router wait for the end of this canceled subscription before it closes the
+// subscribers, if closing could discard a message; see awaitDiscarding.
+func (s *subscription) delayClose() {
+	if !s.plan.requeuesByDisconnect() {
+		return
+	}
+
+	r := s.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.discarding = slices.DeleteFunc(r.discarding, func(d discardingSubscription) bool { return isClosed(d.drained) })
+	r.discarding = append(r.discarding, discardingSubscription{drained: s.drained, disconnect: s.plan.transport.Disconnect})
+}
+
+// awaitDiscarding must be called before the subscribers are closed. It waits until the discarding
+// subscriptions have ended, and disconnects those that outlast the timeout. An earlier disconnect is not
+// enough, because watermill-amqp reconnects, and can receive a message although its context is canceled.
+func (r *Router) awaitDiscarding(timeout time.Duration) {
+	r.mu.Lock()
+	subscriptions := slices.Clone(r.discarding)
+	r.mu.Unlock()
+
+	deadline := time.Now().Add(timeout)
+	for _, s := range subscriptions {
+		awaitClosed(s.drained, time.Until(deadline))
+	}
+
+	for _, s := range subscriptions {
+		if !isClosed(s.drained) {
+			s.disconnect()
+		}
+	}
+}
+
+// requeueOrRetain requeues a message that the handler has not received, or keeps it for saveRemaining.
+func (s *subscription) requeueOrRetain(msg *message.Message) {
+	if s.plan.transport.CannotRequeue() && delivery.StoredOf(msg) == nil {
+		s.unsent = append(s.unsent, msg)
+		return
+	}
+	s.requeue(msg)
+}
+
+// saveTimeout limits saveRemaining. It is shorter than the margin by which Watermill's close timeout
+// exceeds Config.CloseTimeout.
+const saveTimeout = 4 * time.Second
+
+// saveRemaining receives the last messages of a canceled subscription that cannot requeue them. The
+// pipeline stores them in the retry queue. If it cannot, it runs the handler.
+func (s *subscription) saveRemaining() {
+	if !s.plan.transport.CannotRequeue() {
+		return
+	}
+
+	s.delayClose()
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), saveTimeout)
+	defer cancel()
+	defer s.disconnectIfUnsettled()
+
+	for _, msg := range s.unsent {
+		s.save(ctx, msg)
+	}
+	s.unsent = nil
+
+	for {
+		select {
+		case msg, open := <-s.in:
+			if !open {
+				deadline, _ := ctx.Deadline()
+				s.awaitSettled(time.After(time.Until(deadline)))
+				return
+			}
+
+			s.addValues(msg)
+			s.save(ctx, msg)
+
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// save sends msg to the pipeline as a rescue, so that it is stored in the retry queue if possible. It
+// requeues the message if ctx is canceled first.
+func (s *subscription) save(ctx context.Context, msg *message.Message) {
+	if middleware.IsPhantom(msg) {
+		s.requeue(msg)
+		return
+	}
+
+	// The message's own context was canceled with the subscription, so only its values are used.
+	msg.SetContext(delivery.WithValuesOf(ctx, context.WithoutCancel(msg.Context())))
+	s.beginDelivery(msg)
+	delivery.In(msg.Context()).Rescue = s.canStore
+
+	sent := newSentMessage(msg)
+	select {
+	case s.out <- msg:
+		s.track(sent)
+	case <-ctx.Done():
+		s.requeue(msg)
+	}
+}
+
+// disconnectIfUnsettled makes the broker requeue the messages of handlers that are still running.
+// Closing the subscriber would nack them.
+func (s *subscription) disconnectIfUnsettled() {
+	for _, m := range s.inFlight {
+		if m.fromBroker && !isSettled(m.Message) && s.plan.transport.Disconnect != nil {
+			s.plan.transport.Disconnect()
+			return
+		}
+	}
+}

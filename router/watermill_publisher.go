@@ -1,0 +1,57 @@
+package router
+
+import (
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
+)
+
+// This file keeps the handlers' publishers open until the router shuts down.
+
+// deferClose prevents Watermill from closing a publisher when its handler stops, because other
+// handlers and the forwarder may still use the publisher. Run closes it at shutdown.
+func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
+	r.startingPublisher.Store(&publisher)
+	if isNoPublisher(publisher) {
+		return nil, nil //nolint:nilnil // the handler has no publisher
+	}
+	return deferredPublisher{original: publisher, current: &publisher, router: r}, nil
+}
+
+type deferredPublisher struct {
+	original message.Publisher
+	current  *message.Publisher // guardOutput can wrap it before the first message
+	router   *Router
+}
+
+func (p deferredPublisher) Publish(topic string, messages ...*message.Message) error {
+	return (*p.current).Publish(topic, messages...)
+}
+
+func (p deferredPublisher) Close() error {
+	if introspect.IsNil(p.original) {
+		return nil
+	}
+	p.router.mu.Lock()
+	defer p.router.mu.Unlock()
+	p.router.closePublishers = append(p.router.closePublishers, p.original.Close)
+	return nil
+}
+
+// noPublisher replaces a nil publisher. Decorators such as Watermill's metrics decorator would
+// otherwise wrap the nil publisher and call Close on it.
+type noPublisher struct{}
+
+func (noPublisher) Publish(string, ...*message.Message) error {
+	return message.ErrOutputInNoPublisherHandler
+}
+
+func (noPublisher) Close() error { return nil }
+
+// String returns Watermill's name for a nil publisher.
+func (noPublisher) String() string { return "<nil>" }
+
+func isNoPublisher(publisher message.Publisher) bool {
+	_, none := publisher.(noPublisher)
+	return none || publisher == nil
+}
