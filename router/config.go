@@ -229,6 +229,7 @@ type Retention struct {
 	Chunk int
 }
 
+// setDefaults replaces the zero fields of c with their documented defaults. logger is the router's.
 func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	if c.UnitOfWork == nil && c.Inbox != nil {
 		c.UnitOfWork = c.Inbox.UnitOfWork()
@@ -236,8 +237,8 @@ func (c *Config) setDefaults(logger watermill.LoggerAdapter) {
 	if c.UnitOfWork == nil && c.Outbox != nil {
 		c.UnitOfWork = c.Outbox.UnitOfWork()
 	}
-	c.CloseTimeout = cmp.Or(c.CloseTimeout, 30*time.Second)
 
+	c.CloseTimeout = cmp.Or(c.CloseTimeout, 30*time.Second)
 	c.Retry.Horizon = cmp.Or(c.Retry.Horizon, time.Hour) // middleware.Retry sets the other defaults
 
 	keep := &c.Retention

@@ -89,11 +89,14 @@ var defaultBackoff = []time.Duration{
 // retry merges the subscriber's retry settings with the router's.
 func (c SubscriberConfig) retry(router Retry) Retry {
 	r := c.Retry
+
+	// Setting either field overrides both, because each affects the other's default.
 	if r.Pauses == nil && r.MaxAttempts == 0 {
 		r.Pauses = router.Pauses
 		r.MaxAttempts = router.MaxAttempts
 	}
 
+	// SubscriberConfig.Ordered overrides the router's Aside.
 	if c.Ordered == Auto {
 		r.Aside = cmp.Or(r.Aside, router.Aside)
 	}
@@ -118,6 +121,7 @@ func (r Retry) backoff(keep Retention) []time.Duration {
 	if r.Pauses != nil || r.MaxAttempts != 0 {
 		return r.Pauses
 	}
+
 	retention := keep.Processed
 	if retention <= 0 {
 		retention = keep.Dead // failures are counted for this long

@@ -170,7 +170,7 @@ func Configure(subscriber message.Subscriber, cfg SubscriberConfig) message.Subs
 	}
 
 	return configure(subscriber, func(spec *handlerSpec) {
-		if !spec.configured {
+		if !spec.configured { // the outermost call is applied first, and wins
 			spec.cfg = cfg
 			spec.configured = true
 		}
@@ -197,6 +197,7 @@ func Parallel(subscriber message.Subscriber, n int) message.Subscriber {
 	case nil:
 		return nil // reported at startup
 	case *configuredSubscriber:
+		// Keep the settings on the outside, where the router can read them.
 		return configure(Parallel(s.Subscriber, n), s.describe)
 	}
 

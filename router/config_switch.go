@@ -96,6 +96,7 @@ func (s *Switch) UnmarshalJSON(data []byte) error {
 
 func (s Switch) valid() bool { return s >= Auto && s <= Off }
 
+// validate returns an error that names field if s is not Auto, On or Off.
 func (s Switch) validate(field string) error {
 	if !s.valid() {
 		return fmt.Errorf("router: %s must be router.Auto, router.On or router.Off, got %d", field, int(s))

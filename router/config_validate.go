@@ -105,6 +105,7 @@ func (c Config) validateStores(p *pipeline.Problems, store storeFeatures) []erro
 	return errs
 }
 
+// validate adds the problems of r to p. name is the setting that holds r, for the error texts.
 func (r Retry) validate(p *pipeline.Problems, name string, keep Retention) {
 	p.Tries(name, r.Tries, r.Interval, r.MaxInterval)
 	p.Backoff(name, r.Pauses, r.MaxAttempts)
@@ -172,6 +173,7 @@ func (p *plan) validate(router Config) []error {
 	return v.Errors
 }
 
+// validateMode checks the settings that choose how a handler runs, and rejects their impossible combinations.
 func (p *plan) validateMode(v *pipeline.Problems) {
 	cfg := p.spec.cfg
 	leased := cfg.Mode == Leased
@@ -182,20 +184,33 @@ func (p *plan) validateMode(v *pipeline.Problems) {
 	if batch {
 		v.Add(middleware.BatchConfig{MaxMessages: p.spec.batch.MaxMessages, Wait: p.spec.batch.Wait}.Validate())
 	}
+	v.Check(cfg.Mode < Transactional || cfg.Mode > Leased,
+		"Mode must be router.Transactional or router.Leased, got %d", int(cfg.Mode))
+	v.Check(cfg.Lease != 0 && cfg.Lease < inboxstore.MinLease,
+		"Lease must be at least %s, got %s; use 0 for the default", inboxstore.MinLease, cfg.Lease)
+	v.Check(cfg.Batch < 0 || cfg.Batch > inboxstore.MaxBatch,
+		"Batch must be between 1 and %d, got %d; use 0 for the default", inboxstore.MaxBatch, cfg.Batch)
 
-	v.Check(cfg.Mode < Transactional || cfg.Mode > Leased, "Mode must be router.Transactional or router.Leased, got %d", int(cfg.Mode))
-	v.Check(cfg.Lease != 0 && cfg.Lease < inboxstore.MinLease, "Lease must be at least %s, got %s; use 0 for the default", inboxstore.MinLease, cfg.Lease)
-	v.Check(cfg.Batch < 0 || cfg.Batch > inboxstore.MaxBatch, "Batch must be between 1 and %d, got %d; use 0 for the default", inboxstore.MaxBatch, cfg.Batch)
-	v.Check(batch && joins, "a batch handler cannot use Joiner, because each batch runs in a new transaction; remove Joiner, or use a single-message handler")
-	v.Check(shares && batch, "a batch handler cannot use SubscriberConfig.Batch; set BatchConfig.MaxMessages instead")
-	v.Check(shares && leased, "Batch cannot be used in leased mode, which has no transaction to share; remove Batch or Mode")
-	v.Check(shares && joins, "Joiner and Batch cannot be combined, because Joiner runs the handler in the subscriber's transaction, and Batch needs to begin one for several messages; remove Joiner or Batch")
+	v.Check(batch && joins,
+		"a batch handler cannot use Joiner, because each batch runs in a new transaction; remove Joiner, or use a single-message handler")
+
+	v.Check(shares && batch,
+		"a batch handler cannot use SubscriberConfig.Batch; set BatchConfig.MaxMessages instead")
+	v.Check(shares && leased,
+		"Batch cannot be used in leased mode, which has no transaction to share; remove Batch or Mode")
+	v.Check(shares && joins,
+		"Joiner and Batch cannot be combined, because Joiner runs the handler in the subscriber's transaction, and Batch needs to begin one for several messages; remove Joiner or Batch")
 	v.Check(shares && p.retry.CountBeforeStart,
 		"Retry.CountBeforeStart and Batch cannot be combined, because a crash would count against every message in the shared transaction; remove either setting")
-	v.Check(leased && !p.inbox, "leased mode requires an inbox to store the lease; set Config.Inbox and EnableInbox")
-	v.Check(leased && joins, "Joiner cannot be used in leased mode, which runs the handler without a transaction; remove Joiner or Mode")
-	v.Check(leased && cfg.Isolation != 0, "Isolation cannot be used in leased mode, which runs the handler without a transaction; remove Isolation, and pass uow.At to the handler's own work.Do")
-	v.Check(leased && batch, "a batch handler cannot use leased mode, because each batch runs in a transaction; use a single-message handler")
+
+	v.Check(leased && !p.inbox,
+		"leased mode requires an inbox to store the lease; set Config.Inbox and EnableInbox")
+	v.Check(leased && joins,
+		"Joiner cannot be used in leased mode, which runs the handler without a transaction; remove Joiner or Mode")
+	v.Check(leased && cfg.Isolation != 0,
+		"Isolation cannot be used in leased mode, which runs the handler without a transaction; remove Isolation, and pass uow.At to the handler's own work.Do")
+	v.Check(leased && batch,
+		"a batch handler cannot use leased mode, because each batch runs in a transaction; use a single-message handler")
 }
 
 // validateRetry checks a handler's retry settings. It also checks that OrderingKey and Retry.Aside,

@@ -18,6 +18,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file keeps deduplication working when Config.Service renames a consumer from "handler" to
+// "service/handler". The inbox records the time of the rename in a marker row. Until the rows under the
+// former name are purged, each delivery is also looked up under that name.
+
 // naming returns the settings from which the name of a handler's consumer is derived.
 func (c Config) naming(handler, explicit string) rowformat.Naming {
 	return rowformat.Naming{Explicit: explicit, Handler: handler, Service: c.Service, NewService: c.NewService}
@@ -65,7 +69,7 @@ func (r *Router) recordNewNames(ctx context.Context) error {
 		errs = append(errs, h.recordName(ctx))
 	}
 
-	if r.isClosing() {
+	if r.isClosing() { // a canceled startup is not a failure
 		return nil
 	}
 
@@ -172,13 +176,13 @@ func (h *handler) recordName(ctx context.Context) error {
 type formerNameLookup struct {
 	router           *Router
 	consumer, former string
-	throttled        bool
+	throttled        bool // the consumer is throttled, so its former name may now be its intake
 
 	recorded atomic.Bool // the store has the time of the rename
 
 	mu      sync.Mutex
 	checked time.Time // the time of the last check for rows
-	hasRows bool
+	hasRows bool      // the result of that check
 }
 
 // Seen reports whether the message was processed under its consumer's former name. It implements

@@ -15,6 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
 )
 
+// A consumer has a former name if Config.Service has renamed it, and the inbox rows under that name still
+// count as duplicates. This file tells the former name of a throttled consumer from its intake, which is the
+// handler that stores a broker's messages for it.
+
 // throttledFormerName returns the former name of a throttled consumer, or "".
 //
 // If the consumer is "service/handler" or "handler", the other name can be its former name or its intake.
@@ -119,12 +123,14 @@ func (s handlerSpec) throttledConsumer() string {
 	return s.throttledName
 }
 
-// mayBeIntakeOf reports whether the former name may be the intake that has stored the message. An earlier
-// release does not record the intake. An intake's row precedes the rename only if the throttled consumer's row does too.
+// mayBeIntakeOf reports whether the former name may be the intake that has stored the message.
 func (f *formerNameLookup) mayBeIntakeOf(ctx context.Context, key inbox.Key) (bool, error) {
 	if d := delivery.In(ctx); d != nil && d.Stored != nil && d.Stored.Intake != nil {
 		return d.Stored.Intake.Consumer == f.former, nil
 	}
+
+	// An earlier release does not record the intake. An intake's row precedes the rename only if the
+	// throttled consumer's row does too, so look for that row under the current name.
 	key.Claim = nil // so that an accepted row counts
 	return f.router.store.names.SeenFormerly(ctx, key, f.consumer)
 }

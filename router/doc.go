@@ -45,3 +45,15 @@
 //   - Find, replay, pause, cancel or erase messages: packages [inboxstore] and [outboxstore].
 //   - Test handlers: package [github.com/watermill-inbox/watermill-inbox/router/routertest].
 package router
+
+// For contributors: start with these files, in this order.
+//
+//   - router.go: New and Run, from startup to shutdown. router_handlers.go adds the handlers.
+//   - watermill.go: how the router attaches itself to Watermill's router.
+//   - subscription_open.go: what happens when a handler subscribes.
+//   - plan.go: the handler's effective settings.
+//   - handler.go and handler_stages.go: the middlewares that are built from the plan.
+//   - subscription.go and subscription_delivery.go: how each message reaches the handler.
+//
+// Most other files extend one of those types, and start with its name. The config files declare and
+// validate the settings, and logs.go declares the log lines.

@@ -23,19 +23,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// handler is the runtime state of a subscribed handler.
+// handler is the runtime state of a subscribed handler: its plan, its stages, and the signals of its
+// shutdown. The handler's subscription embeds it, and each delivery refers to it.
 type handler struct {
-	router     *Router
-	policy     *logline.Policy                   // see handlerPolicy
-	served     []queueAddress                    // guarded by router.mu
-	addedLate  bool                              // it was added to the running embedded router; see wrapLate
-	decode     atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
-	concurrent chan struct{}                     // closed at the first concurrent delivery
-	ending     chan struct{}                     // closed when the subscription is about to end
-	finished   chan struct{}                     // closed when the subscription stops waiting for running handlers
-	stopped    chan struct{}                     // closed when the handler receives no more messages
-	drained    chan struct{}                     // closed when the subscriber has closed its message channel
-	halted     chan struct{}                     // closed if the handler must stop; see onSubscriberTx
+	router    *Router
+	policy    *logline.Policy                   // collects the warnings about the handler's settings; see handlerPolicy
+	served    []queueAddress                    // the stored messages that it receives; guarded by router.mu
+	addedLate bool                              // it was added to the running embedded router; see wrapLate
+	decode    atomic.Pointer[transport.Decoder] // set if the subscriber delivers unreadable messages
+
+	concurrent chan struct{} // closed at the first concurrent delivery
+	ending     chan struct{} // closed when the subscription is about to end
+	finished   chan struct{} // closed when the subscription stops waiting for running handlers
+	stopped    chan struct{} // closed when the handler receives no more messages
+	drained    chan struct{} // closed when the subscriber has closed its message channel
+	halted     chan struct{} // closed if a delivery has shown that the handler must stop; see stopWith
 
 	resolved  atomic.Bool  // plan is set
 	keyOrders atomic.Int32 // the number of subscriptions that order by key
@@ -47,18 +49,20 @@ type handler struct {
 	stages      pipeline.Stages
 	logger      watermill.LoggerAdapter // also applies SubscriberConfig.AcceptWarnings
 
-	subscriberTx                            pipeline.SubscriberTx
+	subscriberTx                            pipeline.SubscriberTx // watches the transaction of watermill-sql
 	haltOnce, logJoining, logStoredUnjoined sync.Once
 
-	composed       sync.Map // see perHandler
-	reportedEvents sync.Map // see firstReport
+	composed sync.Map // caches the handler's composed middlewares; see perHandler
+
+	// These fields keep a problem that affects every message from flooding the log.
+	reportedEvents sync.Map // the events that were logged; see firstReport
 	logUnjoined    sync.Once
 	logOwnValues   sync.Once
 	logChangedKey  sync.Once
 	logHolding     sync.Once
-	changedKey     atomic.Bool // see warnOfChangedKey
 
-	keyPanicLogged atomic.Pointer[time.Time] // see logKeyPanic
+	changedKey     atomic.Bool               // a wrapper or decorator has changed a message's ordering key
+	keyPanicLogged atomic.Pointer[time.Time] // when a panic in OrderingKey was last logged
 }
 
 // start prepares the handler for its first message. It resolves, validates and logs the settings,
@@ -236,10 +240,12 @@ func (h *handler) requeue(msg *message.Message) {
 	msg.Nack()
 }
 
+// fields returns the log fields that identify the handler.
 func (h *handler) fields() watermill.LogFields {
 	return watermill.LogFields{"consumer": h.plan.name, "topic": h.plan.spec.topic}
 }
 
+// hasConsumer reports whether the handler deduplicates messages under a known consumer name.
 func (h *handler) hasConsumer() bool { return h.plan.inbox && h.plan.consumer != "" }
 
 // SubscriberName returns the name of the subscriber inside the application's wrappers, or "" if it

@@ -17,6 +17,9 @@ import (
 )
 
 // This file decides how a handler relates to the transaction of a watermill-sql subscriber.
+// That subscriber puts its transaction in each message's context. If a handler writes to it without a
+// Joiner, its writes and its inbox row commit separately. The router then joins the transaction if it
+// can, and otherwise stops the handler.
 
 // mayJoin reports whether the handler has a Joiner, or can start to join its subscriber's transaction
 // later. The rest of its plan must then be the same as with a Joiner.
@@ -88,29 +91,35 @@ func (s *subscription) checkWrappedSQL(msg *message.Message) {
 }
 
 // checkContextValues reports a version of watermill-kafka or watermill-sql whose context values have
-// changed. Only a message shows those values.
+// changed. Only a message shows those values, so it checks the first one. Under Config.Strict, it stops
+// the handler.
 func (s *subscription) checkContextValues(msg *message.Message) {
 	if s.valuesChecked || !s.plan.inbox {
 		return
 	}
-
 	s.valuesChecked = true
+
 	cause := introspect.CheckValues(msg.Context(), s.ctx)
 	if cause == nil {
 		return
 	}
 
 	s.subscriberTx.Unreadable.Store(true)
-	line := transport.Unreadable(cause, "A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
+
+	line := transport.Unreadable(cause,
+		"A failed message stays unacked during its backoff. Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
 	if err := s.reportRisk(line, msg); err != nil {
 		s.haltOnce.Do(func() { s.stopWith(err) })
 	}
 }
 
-// onMissingSubscriberTx implements [pipeline.SubscriberTx.OnMissing].
+// onMissingSubscriberTx logs once if a handler without a Joiner looks for watermill-sql's transaction in
+// a stored message, which has none. It implements [pipeline.SubscriberTx.OnMissing].
 func (h *handler) onMissingSubscriberTx(ctx context.Context) {
 	if h.plan.transport.Serial && h.plan.spec.cfg.Joiner == nil && delivery.RouteIn(ctx).FromInbox {
-		h.logStoredUnjoined.Do(func() { logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.fields()) })
+		h.logStoredUnjoined.Do(func() {
+			logStoredMessageNeedsJoiner.Log(h.router.logger, uow.ErrNoTransaction, h.fields())
+		})
 	}
 }
 

@@ -13,6 +13,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file makes a handler's stored messages count toward the concurrency that the application has
+// chosen for its subscriber.
+
 // inFlightSetting records how the application has chosen a subscriber's concurrency.
 type inFlightSetting struct {
 	parallel  int  // the argument of Parallel, or 0
@@ -68,11 +71,13 @@ type limiter struct {
 	waiting []*slotRequest // oldest first
 }
 
+// slotRequest is a message that waits for a slot.
 type slotRequest struct {
-	stored  bool
-	granted chan struct{}
+	stored  bool          // the message comes from the inbox
+	granted chan struct{} // closed when the message has a slot
 }
 
+// stage is the middleware that occupies a slot while next runs.
 func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		stored := delivery.RouteIn(msg.Context()).FromInbox
@@ -87,6 +92,7 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 			return next(msg)
 		}
 
+		// Tell the inbox's subscriber how long its message has waited, and that the handler starts now.
 		if s := delivery.StoredOf(msg); s != nil {
 			s.Waited.Add(int64(time.Since(began)))
 			if s.Start != nil {
@@ -100,6 +106,7 @@ func (l *limiter) stage(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
+// acquire waits for a slot until ctx is canceled. After an error, the caller has no slot.
 func (l *limiter) acquire(ctx context.Context, stored bool) error {
 	l.mu.Lock()
 	if len(l.waiting) == 0 && l.take(stored) {
@@ -123,6 +130,7 @@ func (l *limiter) acquire(ctx context.Context, stored bool) error {
 	if i := slices.Index(l.waiting, r); i >= 0 {
 		l.waiting = slices.Delete(l.waiting, i, i+1)
 	} else {
+		// The slot was granted just as ctx was canceled, so free it again.
 		l.count(stored, -1)
 	}
 
@@ -133,6 +141,7 @@ func (l *limiter) acquire(ctx context.Context, stored bool) error {
 func (l *limiter) release(stored bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.count(stored, -1)
 	l.grant()
 }
@@ -144,10 +153,12 @@ func (l *limiter) take(stored bool) bool {
 	if l.running >= l.limit && !onlyFromBroker {
 		return false
 	}
+
 	l.count(stored, 1)
 	return true
 }
 
+// count adds n to the occupied slots. The caller holds l.mu.
 func (l *limiter) count(stored bool, n int) {
 	l.running += n
 	if stored {

@@ -15,6 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
+// newAttempts is a constructor that package middleware does not export. It arrives untyped, because
+// package pipeline is in a lower layer and cannot name its parameters' types.
 var newAttempts = pipeline.NewAttempts.(func(middleware.FailureStore, middleware.AttemptsConfig, pipeline.Application) pipeline.Attempts)
 
 // ErrOutputWithoutOutbox is returned when a handler that has an inbox but no outbox returns
@@ -111,20 +113,34 @@ func (h *handler) buildStages() (s pipeline.Stages, err error) {
 }
 
 // guardOutput keeps a handler without an inbox from committing a message repeatedly because its output
-// has no publisher. decorated points to the publisher that Watermill calls; see [deferredPublisher].
+// has no publisher. Watermill publishes after the commit, and nacks the message if that fails.
+//
+// decorated points to the publisher that Watermill calls; see [deferredPublisher].
 func (h *handler) guardOutput(decorated *message.Publisher) {
 	p := &h.plan
 	s := &h.stages
+
 	switch {
-	case p.inbox: // it skips the redelivery
+	case p.inbox:
+		// The inbox skips the redelivery.
+
 	case p.spec.addedThroughRouter && !introspect.IsNil(p.spec.publisher):
-	case s.Application.None && p.outbox: // no messages reach Watermill
+		// The handler is known to have a publisher.
+
+	case s.Application.None && p.outbox:
+		// The outbox takes the handler's messages, and no middleware can add any.
+
 	case !isNoPublisher(*decorated):
+		// A decorator may publish or consume the messages, so only the result of Publish shows the problem.
 		s.Unpublishable = new(pipeline.Unpublishable)
 		*decorated = s.Unpublishable.Watch(*decorated, p.spec.publisher)
+
 	case s.Application.None:
+		// Nothing can consume the messages, so the delivery can fail before its commit.
 		s.RefuseOutput = pipeline.RejectUnpublishable
+
 	default:
+		// A middleware may consume or add messages after the commit.
 		s.Unpublishable = new(pipeline.Unpublishable)
 	}
 }
@@ -234,6 +250,8 @@ func (h *handler) batchHandler(fn middleware.BatchFunc) message.HandlerFunc {
 	return middleware.Batch(h.router.cfg.UnitOfWork, store, cfg, checked)
 }
 
+// positionOf returns a message's sequence number in its subscription. Batches are sorted by it, because
+// Watermill handles each message in a separate goroutine.
 func positionOf(msg *message.Message) uint64 { return delivery.RouteIn(msg.Context()).Position }
 
 // stores returns the inbox and the outbox. Each is nil if it is disabled for this handler.
@@ -247,14 +265,19 @@ func (h *handler) stores() (store Inbox, outbox Outbox) {
 	return store, outbox
 }
 
+// consumer returns the name under which msg is deduplicated. A stored message keeps the consumer of its row.
 func (h *handler) consumer(msg *message.Message) string {
 	return delivery.Consumer(msg, h.plan.consumer)
 }
 
+// inboxConfig returns the settings with which the stages identify a message, log and record metrics.
 func (h *handler) inboxConfig() middleware.InboxConfig {
 	return middleware.InboxConfig{
-		Consumer: h.consumer, MessageID: h.plan.spec.cfg.MessageID, IdempotencyKey: h.plan.spec.cfg.IdempotencyKey,
-		Logger: h.logger, MeterProvider: h.router.cfg.MeterProvider,
+		Consumer:       h.consumer,
+		MessageID:      h.plan.spec.cfg.MessageID,
+		IdempotencyKey: h.plan.spec.cfg.IdempotencyKey,
+		Logger:         h.logger,
+		MeterProvider:  h.router.cfg.MeterProvider,
 	}
 }
 
@@ -294,6 +317,7 @@ func (h *handler) attemptsConfig() middleware.AttemptsConfig {
 		Retry:       h.retryPolicy,
 		OnDead:      middleware.DeadHook(h.DeadHook()),
 	}
+
 	if cfg.OnDead != nil && h.plan.onBackoff == failBroker && h.plan.receivesStored {
 		// The broker would discard a nacked message. Its policy has no backoff, so Crowded applies
 		// only after a failure of the hook, and moves the message to the retry queue.

@@ -7,6 +7,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
+// An intake is a handler that stores a broker's messages for a throttled consumer; see throttle.Intake.
+// Package throttle reads the settings of that handler through the methods in this file.
+
 var _ throttled.Handler = (*handler)(nil)
 
 // Logger implements [throttled.Handler].

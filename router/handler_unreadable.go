@@ -28,6 +28,7 @@ func (h *handler) rejectUnreadable(next message.HandlerFunc) message.HandlerFunc
 	return func(msg *message.Message) ([]*message.Message, error) {
 		unread := delivery.UnreadableIn(msg.Context())
 		if unread == nil {
+			// decodeAgain sets this error if a replayed message is still unreadable.
 			if stored := delivery.StoredOf(msg); stored != nil && stored.Unreadable != nil {
 				return nil, middleware.Permanent(stored.Unreadable)
 			}

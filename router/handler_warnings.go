@@ -22,7 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// The compat files report code that was written for Watermill's router and would silently behave
+// This file reports code that was written for Watermill's router and would silently behave
 // differently on this router. tests/e2e/patterns compares the two routers.
 
 // firstReport records that the handler logs event, and reports whether it is the first time.
@@ -70,6 +70,7 @@ func (h *handler) reportSwallowed(next message.HandlerFunc) message.HandlerFunc 
 	}
 }
 
+// hasOnlyWaited reports whether a broker's message was stored before its handler ran, and has never failed.
 func hasOnlyWaited(s *delivery.Stored) bool {
 	waited, _ := s.OnlyWaited() // middleware.Attempts gets the same error
 	return waited
@@ -99,6 +100,7 @@ func (h *handler) checkSwallowed(ctx context.Context, msg *message.Message, caus
 	return nil
 }
 
+// warnOfOvertaking logs at the handler's first failure if later messages will overtake the failed one.
 func (h *handler) warnOfOvertaking() {
 	if h.plan.startsOvertaking() && h.firstReport(logOvertaken.Event) {
 		logOvertaken.Log(h.router.logger, h.fields())
@@ -150,7 +152,8 @@ func (h *handler) unusedDecorator(decorated message.Publisher) (unused message.P
 	return unused
 }
 
-// warnOfUnusedDecorator logs the result of unusedDecorator. Missing metrics do not affect messages.
+// warnOfUnusedDecorator logs the result of unusedDecorator. Config.Strict does not reject the metrics
+// decorator, because missing metrics do not affect messages.
 func (h *handler) warnOfUnusedDecorator(decorated message.Publisher) {
 	if unused := h.unusedDecorator(decorated); unused != nil {
 		line := logDecoratorUnused.If(!introspect.IsMetricsPublisher(unused))

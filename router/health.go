@@ -148,9 +148,11 @@ func (r *Router) checkState() error {
 		return err
 	}
 
+	// isClosing reads r.runCanceled, which Run sets without a lock before the router is running. It is
+	// therefore safe to call only after that.
 	running := r.IsRunning()
 	switch {
-	case isClosed(r.closing), running && r.isClosing(): // Run sets r.runCanceled before the router is running
+	case isClosed(r.closing), running && r.isClosing():
 		return &healthError{outcome: routerClosing}
 	case !running:
 		return &healthError{outcome: routerStarting}
@@ -169,6 +171,7 @@ func (r *Router) recordReadiness(err error) error {
 	if stateErr := r.checkState(); stateErr != nil {
 		err = stateErr
 	}
+
 	outcome := outcomeOf(err)
 	if outcome == routerStopped {
 		outcome = routerClosing // one line per shutdown
@@ -195,6 +198,7 @@ func (r *Router) recordReadiness(err error) error {
 func (h *healthState) subscriptionEnded(label string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.ended == nil {
 		h.ended = map[string]bool{}
 	}
@@ -205,6 +209,7 @@ func (h *healthState) subscriptionEnded(label string) {
 func (h *healthState) workerFailed(ctx context.Context, name string, cause any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if ctx.Err() == nil {
 		h.workerErr = errors.Join(h.workerErr, fmt.Errorf("%s: %v", name, cause))
 	}
@@ -221,6 +226,7 @@ func (h *healthState) workerFailed(ctx context.Context, name string, cause any) 
 func (r *Router) HealthHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
+
 		var probe func() error
 		switch path.Base(request.URL.Path) {
 		case "healthz", "livez":

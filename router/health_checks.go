@@ -29,6 +29,7 @@ func (r *Router) checkDependencies(ctx context.Context) error {
 	brokers := slices.Clone(h.brokers)
 	h.mu.Unlock()
 
+	// The brokers are pinged in the background while the database is checked.
 	calls := make([]*health.Call, len(brokers))
 	for i, b := range brokers {
 		calls[i] = b.probe.Start(r.closing, b.pinger.Ping)
@@ -102,7 +103,7 @@ type brokerCheck struct {
 	name   string
 	pinger transport.Pinger
 	probe  health.Probe
-	users  int // guarded by healthState.mu
+	users  int // the calls of addBroker that were not undone; guarded by healthState.mu
 }
 
 // addBroker adds a check, or returns the existing check of pinger, which handlers can share. It
@@ -115,7 +116,7 @@ func (h *healthState) addBroker(name string, pinger transport.Pinger) *brokerChe
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	canCompare := introspect.Comparable(pinger)
+	canCompare := introspect.Comparable(pinger) // otherwise == could panic
 	for _, b := range h.brokers {
 		if canCompare && b.pinger == pinger {
 			b.users++
@@ -133,8 +134,10 @@ func (h *healthState) removeBroker(b *brokerCheck) {
 	if b == nil {
 		return
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	b.users--
 	h.brokers = slices.DeleteFunc(h.brokers, func(b *brokerCheck) bool { return b.users == 0 })
 }
@@ -144,8 +147,9 @@ func (h *healthState) removeBroker(b *brokerCheck) {
 func (s *subscription) startHealthChecks() {
 	h := &s.router.health
 	spec := s.request.spec
+
 	s.healthLabel = fmt.Sprintf("handler %q", spec.name)
-	if spec.name == "" { // see ensureStarted
+	if spec.name == "" { // the router learns the name only from the first message
 		s.healthLabel = fmt.Sprintf("the handler of topic %q", spec.topic)
 	}
 
@@ -167,6 +171,7 @@ func (r *Router) addPublisherChecks() {
 		}
 		r.health.addBroker(name, outboxPinger(route.publisher, r.forwarders[i]))
 	}
+
 	r.health.addBroker("DeadLetter.Publisher", transport.PublisherPinger(r.cfg.DeadLetter.Publisher))
 }
 
@@ -179,6 +184,7 @@ func outboxPinger(publisher message.Publisher, forwarder *outboxstore.Forwarder)
 	return forwarderPinger{forwarder: forwarder}
 }
 
+// forwarderPinger fails while its forwarder's attempts to publish show an outage. It does no I/O.
 type forwarderPinger struct{ forwarder *outboxstore.Forwarder }
 
 func (p forwarderPinger) Ping(context.Context) error { return backend.Of(p.forwarder).Outage() }
@@ -250,7 +256,8 @@ func (r *Router) probeWrite(ctx context.Context, statement string) error {
 	return err
 }
 
-// maxBlockedWrites lets readiness pass during the brief lock of a migration.
+// maxBlockedWrites is the number of consecutive blocked writes that fail readiness. It lets readiness pass
+// during the brief lock of a migration.
 const maxBlockedWrites = 3
 
 var errWritesBlocked = errors.New("writes time out; check for a lock on the whole inbox or outbox table")

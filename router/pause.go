@@ -16,6 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
+// This file connects the router to the pauses that an operator sets for consumers. Package pipeline has
+// the stages that obey them.
+
 // watchPauses keeps the cache of pauses fresh, so that messages need no query. It logs when a
 // consumer of this router is paused or resumed.
 func (r *Router) watchPauses(ctx context.Context) error {
@@ -23,9 +26,10 @@ func (r *Router) watchPauses(ctx context.Context) error {
 		return nil
 	}
 
-	// check has logged that
+	// If pauses were unavailable at startup, that warning has already been logged.
 	warned := r.store.pauses.Last().Unsupported != nil
-	logged := map[string]bool{}
+	logged := map[string]bool{} // the consumers whose current pause has been logged
+
 	for timeutil.Sleep(ctx, pauses.MaxAge) {
 		now := r.readPauses(ctx)
 		if now.Unsupported != nil && !warned {
@@ -56,6 +60,7 @@ func (r *Router) watchPauses(ctx context.Context) error {
 func (r *Router) readPauses(ctx context.Context) *pauses.Snapshot {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+
 	now, _ := r.store.pauses.Current(ctx)
 	return now
 }
@@ -96,6 +101,7 @@ func (h *handler) Paused() bool {
 	if cache == nil {
 		return false
 	}
+
 	paused, _ := cache.Verify(context.Background(), h.plan.name) // the delivery reports the error
 	return paused
 }

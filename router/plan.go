@@ -15,31 +15,35 @@ import (
 
 // handlerSpec describes a handler as the application registered it.
 type handlerSpec struct {
-	name, topic        string
-	publishTopic       string
-	hasPublisher       bool
-	publisher          message.Publisher // if wrapped is false, it includes the application's decorators
-	batch              *BatchConfig      // set for a batch handler
-	cfg                SubscriberConfig
-	configured         bool                 // cfg comes from Configure
-	subscribers        []message.Subscriber // the known layers of the subscriber, outermost first
-	addedThroughRouter bool                 // the inner stages already wrap the handler's function
-	missing            string               // "subscriber" or "function" if that argument is nil
-	parallelErr        error
-	inboxConsumer      string // the consumer of an inbox subscriber, known after Subscribe
-	throttledName      string // the consumer of a subscriber of package throttle, known after Subscribe
-	inFlight           inFlightSetting
-	recordSource       string // the argument of transport.OfferRecordOrder, if the subscriber has called it
+	name, topic  string
+	publishTopic string
+	hasPublisher bool              // AddHandler was called with a publisher
+	publisher    message.Publisher // for a handler of the embedded router, it includes the application's decorators
+	batch        *BatchConfig      // set for a batch handler
+	cfg          SubscriberConfig
+	configured   bool                 // cfg comes from Configure
+	subscribers  []message.Subscriber // the known layers of the subscriber, outermost first
+
+	// addedThroughRouter is set if the handler was added through a method of Router, which wraps its function in the
+	// inner stages. It is false if the handler was added directly to the embedded Watermill router.
+	addedThroughRouter bool
+
+	missing       string // "subscriber" or "function" if that argument is nil
+	parallelErr   error  // the error of Parallel, which the plan's validation reports
+	inboxConsumer string // the consumer of an inbox subscriber, known after Subscribe
+	throttledName string // the consumer of a subscriber of package throttle, known after Subscribe
+	inFlight      inFlightSetting
+	recordSource  string // the argument of transport.OfferRecordOrder, if the subscriber has called it
 }
 
 // executionMode is the mode in which a handler runs.
 type executionMode string
 
 const (
-	execTransactional executionMode = "transactional"
-	execShared        executionMode = "shared"
-	execBatch         executionMode = "batch"
-	execLeased        executionMode = "leased"
+	execTransactional executionMode = "transactional" // each message has a transaction
+	execShared        executionMode = "shared"        // several messages share a transaction; see SubscriberConfig.Batch
+	execBatch         executionMode = "batch"         // the handler receives several messages in one call
+	execLeased        executionMode = "leased"        // the handler runs under a lease, without a transaction
 )
 
 // failureStrategy is how a message from the broker is treated after a failed delivery.
@@ -86,6 +90,7 @@ type plan struct {
 	brokerPolicy, storedPolicy middleware.RetryPolicy // for messages from the broker and from the inbox
 	acceptedBackoff            []time.Duration        // if set, replaces the schedule for accepted messages
 
+	// reasons names the setting or inference behind each choice, for the log.
 	reasons struct{ inbox, outbox, ordering, onFailure, backoff string }
 }
 
@@ -98,8 +103,10 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		batchSize: 1,
 		retry:     spec.cfg.retry(cfg.Retry),
 	}
+
 	p.consumer, p.formerName = rowformat.ResolveConsumer(cfg.naming(spec.name, spec.cfg.Consumer))
 	p.name = cmp.Or(spec.inboxConsumer, p.consumer)
+
 	p.inbox, p.reasons.inbox = storeEnabled("Inbox", cfg.Inbox != nil, spec.cfg.EnableInbox, cfg.EnableInbox, traits)
 	p.outbox, p.reasons.outbox = storeEnabled("Outbox", cfg.Outbox != nil, spec.cfg.EnableOutbox, cfg.EnableOutbox, traits)
 
@@ -117,6 +124,7 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 	}
 
 	p.isolation = p.chooseIsolation(cfg.UnitOfWork)
+
 	p.ordering = traits.Ordering
 	p.reasons.ordering = traits.OrderingReason
 	if spec.cfg.Ordered != Auto {
@@ -127,8 +135,10 @@ func resolve(cfg Config, store storeFeatures, spec handlerSpec, traits transport
 		}
 	}
 
+	// A subscriber that reads the inbox needs no second subscription to it.
 	noStored := whyNoStored(cfg, store, spec)
 	p.receivesStored = p.inbox && noStored == "" && !traits.Inbox
+
 	p.onBackoff, p.reasons.onFailure = p.chooseBackoff(noStored)
 	p.storesKeyed = p.retry.Aside != Off
 	p.resolvePolicies(cfg)
@@ -169,6 +179,7 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 	// Stored messages enter the subscription through a wrapper from configure.
 	hasWrapper := slices.ContainsFunc(spec.subscribers, isConfigured)
 	hasName := spec.name != "" || spec.cfg.Consumer != ""
+
 	switch {
 	case cmp.Or(spec.cfg.EnableAccepted, cfg.EnableAccepted) == Off:
 		return "EnableAccepted is off"
@@ -182,7 +193,7 @@ func whyNoStored(cfg Config, store storeFeatures, spec handlerSpec) string {
 }
 
 // chooseBackoff returns how a failed message waits for its next delivery, and the reason for that
-// choice. The first matching case wins.
+// choice. noStored is the result of whyNoStored. The first matching case wins.
 func (p *plan) chooseBackoff(noStored string) (failureStrategy, string) {
 	switch {
 	case p.inbox && p.transport.Inbox:
@@ -217,7 +228,10 @@ func (p *plan) ordersPartitions() bool {
 
 // usesRecordKeys reports whether a record's key is its message's ordering key in the inbox.
 func (p *plan) usesRecordKeys() bool {
-	return p.transport.Records && p.spec.cfg.OrderingKey == nil && p.ordering == transport.Ordered && p.onBackoff == failStore
+	return p.transport.Records &&
+		p.spec.cfg.OrderingKey == nil &&
+		p.ordering == transport.Ordered &&
+		p.onBackoff == failStore
 }
 
 // overridesBroker reports whether the handler has an inbox and explicitly asks for delayed retries

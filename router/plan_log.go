@@ -112,6 +112,8 @@ func (p *plan) describeMaxAttempts(policy middleware.RetryPolicy) string {
 	}
 }
 
+// usesAcceptedBackoff reports whether the handler receives accepted messages, and retries them on the
+// schedule of Config.Accepted.
 func (p *plan) usesAcceptedBackoff() bool {
 	return p.acceptedBackoff != nil && (p.receivesStored || (p.inbox && p.transport.Inbox))
 }

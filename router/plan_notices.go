@@ -234,14 +234,17 @@ func (p *plan) shortenedSchedule(cfg Config) watermill.LogFields {
 	}
 }
 
+// unpublishableAdvice returns the fields of logTopicWithoutOutbox for a handler without a publisher.
 func (p *plan) unpublishableAdvice() watermill.LogFields {
 	effect := "a delivery fails if it returns messages."
 	if p.inbox {
 		effect = "its returned messages are lost."
 	}
+
 	return watermill.LogFields{
-		"detail": "The handler has no publisher either, so " + effect, "outbox_reason": p.reasons.outbox,
-		"remedy": "Set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler. If a middleware or decorator consumes the messages, add this event to SubscriberConfig.AcceptWarnings.",
+		"detail":        "The handler has no publisher either, so " + effect,
+		"outbox_reason": p.reasons.outbox,
+		"remedy":        "Set Config.Outbox and turn EnableOutbox on, or pass a publisher to AddHandler. If a middleware or decorator consumes the messages, add this event to SubscriberConfig.AcceptWarnings.",
 	}
 }
 
@@ -254,6 +257,7 @@ func (p *plan) doubtsOrdering() bool {
 	return mayBeOrdered && usesDefaults
 }
 
+// onePerPartition reports whether the subscriber has only one message in flight per partition.
 func (p *plan) onePerPartition() bool {
 	return p.transport.Partitioned || (p.transport.Records && p.ordersPartitions())
 }

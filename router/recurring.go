@@ -51,18 +51,25 @@ func Tick(msg *message.Message) (time.Time, bool) {
 	if msg == nil {
 		return time.Time{}, false
 	}
+
 	tick, err := time.Parse(time.RFC3339, msg.Metadata.Get(recurring.MetadataTick))
 	return tick.UTC(), err == nil
 }
 
+// maxCatchUp is the highest valid Recurring.CatchUp.
 const maxCatchUp = 1000
 
-// schedule copies r. It leaves Cron nil if the expression is invalid, and sets no stores.
+// schedule converts r to a schedule without stores. If the cron expression is invalid, it returns the
+// error together with a schedule whose Cron is nil, so that the other fields can still be validated.
 func (r Recurring) schedule() (*recurring.Schedule, error) {
 	cron, err := recurring.ParseCron(r.Cron, r.Location)
 	return &recurring.Schedule{
-		Name: strings.TrimSpace(r.Name), Cron: cron, CatchUp: max(1, r.CatchUp),
-		Topic: r.Topic, Payload: slices.Clone(r.Payload), Metadata: maps.Clone(r.Metadata),
+		Name:     strings.TrimSpace(r.Name),
+		Cron:     cron,
+		CatchUp:  max(1, r.CatchUp),
+		Topic:    r.Topic,
+		Payload:  slices.Clone(r.Payload),
+		Metadata: maps.Clone(r.Metadata),
 	}, err
 }
 
@@ -111,6 +118,7 @@ func (c Config) validateRecurring(p *pipeline.Problems) {
 	}
 }
 
+// envelopeChecker validates outbox messages without inserting them.
 type envelopeChecker interface {
 	CheckEnvelopes(envelopes ...outboxstore.Envelope) error
 }
@@ -130,7 +138,7 @@ func (c Config) envelopeChecker() envelopeChecker {
 func (c Config) newSchedules(logger watermill.LoggerAdapter) (schedules []*recurring.Schedule) {
 	_, inMemory := unwrap.As[*outboxstore.Memory](c.Outbox)
 	for _, r := range c.Recurring {
-		s, _ := r.schedule()
+		s, _ := r.schedule() // validateRecurring has reported any error
 		s.Logger = logger.With(watermill.LogFields{"schedule": s.Name})
 		s.Outbox = c.Outbox
 		s.Service = c.Service

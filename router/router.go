@@ -107,8 +107,17 @@ func New(cfg Config, logger watermill.LoggerAdapter) (*Router, error) {
 	}
 
 	r := &Router{
-		Router: inner, cfg: cfg, logger: logger, policy: policy, metrics: telemetry.NewInbox(cfg.MeterProvider), store: store,
-		closing: make(chan struct{}), ending: make(chan struct{}), releasing: make(chan struct{}), done: make(chan struct{}), handlers: map[*handler]bool{},
+		Router:    inner,
+		cfg:       cfg,
+		logger:    logger,
+		policy:    policy,
+		metrics:   telemetry.NewInbox(cfg.MeterProvider),
+		store:     store,
+		closing:   make(chan struct{}),
+		ending:    make(chan struct{}),
+		releasing: make(chan struct{}),
+		done:      make(chan struct{}),
+		handlers:  map[*handler]bool{},
 	}
 
 	r.schedules = cfg.newSchedules(logger)
@@ -196,10 +205,12 @@ func (r *Router) runEmbedded(ctx context.Context) error {
 	return err
 }
 
+// fail records an error for Run or RunHandlers to return. During startup, it also begins the shutdown.
 func (r *Router) fail(err error) {
 	r.mu.Lock()
 	r.failures = append(r.failures, err)
 	r.mu.Unlock()
+
 	if !r.IsRunning() {
 		r.beginClosing()
 	}

@@ -13,7 +13,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file reports stored messages that no handler of this router receives, as after a consumer or a
+// topic was renamed.
+
 const (
+	// backlogPeriod is the interval of the check. Messages that have stalled for longer are overdue.
 	backlogPeriod = 5 * time.Minute
 	// maxBacklogLines limits the number of log lines per report, because consumer names can come
 	// from external input.
@@ -143,6 +147,7 @@ func (r *Router) readFormerBacklog(ctx context.Context) (err error) {
 	if r.store.backlog == nil || r.cfg.Service == "" || r.cfg.NewService {
 		return nil
 	}
+
 	r.formerBacklog, err = r.store.backlog.Backlog(ctx)
 	return r.failIfUnchecked(r.logger, logBacklogFormerName, err)
 }
@@ -173,11 +178,13 @@ func (r *Router) warnOfFormerBacklog() {
 func (r *Router) loggerOf(consumer string) watermill.LoggerAdapter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for h := range r.handlers {
 		if h.hasConsumer() && h.plan.name == consumer {
 			return h.logger
 		}
 	}
+
 	return r.logger
 }
 

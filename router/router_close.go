@@ -65,6 +65,7 @@ func (r *Router) closeEmbedded(ctx context.Context) error {
 	r.dismissing.Store(true)
 	_ = r.Router.RunHandlers(ctx) // if a decorator cannot be applied, Close reports its timeout
 	r.adding.Unlock()
+
 	return r.Router.Close()
 }
 
@@ -121,6 +122,7 @@ func (noSubscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Me
 
 func (noSubscriber) Close() error { return nil }
 
+// beginClosing signals that handlers get no new messages. It can be called more than once.
 func (r *Router) beginClosing() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,6 +131,7 @@ func (r *Router) beginClosing() {
 	}
 }
 
+// isClosing reports whether the shutdown has begun, or the context of Run was canceled.
 func (r *Router) isClosing() bool { return isClosed(r.closing) || isClosed(r.runCanceled) }
 
 // awaitGroupMembers waits until no handler of package kafka is running, or until the timeout. Each Kafka

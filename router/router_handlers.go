@@ -49,6 +49,8 @@ func (r *Router) AddHandler(
 	})
 }
 
+// withInnerStages wraps a handler's function in the stages that run inside the application's middlewares:
+// the transaction, the inbox and the outbox.
 var withInnerStages = innerStages(func(*handler) bool { return true })
 
 // AddConsumerHandler adds a handler that returns no messages, like Watermill's AddConsumerHandler.
@@ -58,7 +60,9 @@ func (r *Router) AddConsumerHandler(
 	handlerFunc message.NoPublishHandlerFunc,
 ) *message.Handler {
 	subscriber = r.register(handlerSpec{name: handlerName, topic: subscribeTopic}, subscriber, handlerFunc != nil)
-	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) { return nil, handlerFunc(msg) })
+	inner := withInnerStages(func(msg *message.Message) ([]*message.Message, error) {
+		return nil, handlerFunc(msg)
+	})
 
 	// Call AddNoPublisherHandler, because AddConsumerHandler was added in Watermill 1.5.1.
 	// Requiring that version would force a newer Prometheus client on all users.
@@ -129,7 +133,9 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 	closed := r.dismissing.Load()
 	r.adding.Unlock()
 
-	if !closed { // Watermill blocks this call while it waits for running handlers, which may include the caller
+	// A closing Watermill router blocks this call while it waits for running handlers, which may
+	// include the caller.
+	if !closed {
 		err = r.Router.RunHandlers(ctx)
 	}
 	if err == nil && r.dismissed.Swap(false) {
@@ -139,6 +145,7 @@ func (r *Router) RunHandlers(ctx context.Context) (err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	// Watermill does not see the errors of subscriptions, because guard.Subscribe records them here.
 	err = errors.Join(append(r.failures, err)...)
 	r.failures = nil
 	return err
@@ -197,6 +204,7 @@ func (r *Router) forgetDecorated(decorated, own message.Subscriber) {
 // the same consumer would skip each other's messages.
 func (r *Router) reserveConsumer(h *handler) error {
 	p := &h.plan
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -22,6 +22,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// checkTimeout limits each group of queries at startup.
 const checkTimeout = 30 * time.Second
 
 // checkSetup validates the handlers' settings, the database connection and the schema, so that problems
@@ -69,9 +70,9 @@ func (r *Router) checkSetup(parent context.Context) error {
 	}
 
 	r.inspectDependencies(parent)
+
 	if len(couldShare) > 0 {
-		logCouldShare.Log(r.logger,
-			watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
+		logCouldShare.Log(r.logger, watermill.LogFields{"consumers": strings.Join(couldShare, ", ")})
 	}
 
 	return nil
@@ -118,7 +119,8 @@ func (r *Router) failStartup(ctx context.Context, err error) {
 // because a shutdown must not wait for an unresponsive database.
 func (r *Router) checkContext(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(parent, checkTimeout)
-	asked := r.runCanceled
+
+	asked := r.runCanceled // Run can set the field while the goroutine is running
 	go func() {
 		defer cancel()
 		select {
@@ -178,15 +180,18 @@ func (r *Router) checkHandlers(specs []handlerSpec) (couldShare []string, errs [
 			continue
 		}
 
-		if name := spec.throttledConsumer(); name != "" && name != p.consumer { // Router.reserveConsumer checks that name
+		// This handler gets its consumer from its throttled subscriber. Router.reserveConsumer checks that name
+		// when the handler subscribes.
+		if name := spec.throttledConsumer(); name != "" && name != p.consumer {
 			continue
 		}
 
 		if first, taken := handlers[p.consumer]; taken {
-			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer", first, spec.name, p.consumer))
+			errs = append(errs, fmt.Errorf("router: handlers %q and %q share the consumer name %q, so they would skip each other's messages; give each handler a unique SubscriberConfig.Consumer",
+				first, spec.name, p.consumer))
 		}
-
 		handlers[p.consumer] = spec.name
+
 		if p.couldShare() && !p.transport.Inbox { // that subscriber's consumer is not known yet
 			couldShare = append(couldShare, p.consumer)
 		}
@@ -202,24 +207,35 @@ var (
 	embeddedRouter     = func(r *Router) any { return r.Router }
 )
 
-// inspectDependencies logs [logline.Unreadable] for the probes whose callers have no logger, or run too
-// late to fail the startup.
+// inspectDependencies checks that the library can still read the private fields of its dependencies, and
+// logs [logline.Unreadable] with the consequence otherwise. It covers the probes whose callers have no
+// logger, or run too late to fail the startup.
 func (r *Router) inspectDependencies(ctx context.Context) {
 	ctx, cancel := r.checkContext(ctx)
 	defer cancel()
+
 	work := r.cfg.UnitOfWork
 	logline.CheckWarningLevel(r.logger)
 
 	_, err := introspect.Connector(samplePool)
-	logline.IfUnreadable(r.logger, err, "Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted. Half-open connections are not detected.")
-	logline.IfUnreadable(r.logger, backend.Of(work).InspectSocket(ctx), "A half-open database connection fails readiness, but is not closed.")
-	_, err = introspect.BelongsTo(sampleTx, nil)
-	logline.IfUnreadable(r.logger, err, "Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
-	logline.IfUnreadable(r.logger, introspect.CheckContexts(), "A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
+	logline.IfUnreadable(r.logger, err,
+		"Health checks ping a *sql.DB through its pool, so they can fail while the pool is exhausted. Half-open connections are not detected.")
 
-	if logline.Unreadable.Rejected(r.logger) { // otherwise the listener's warning is enough
+	logline.IfUnreadable(r.logger, backend.Of(work).InspectSocket(ctx),
+		"A half-open database connection fails readiness, but is not closed.")
+
+	_, err = introspect.BelongsTo(sampleTx, nil)
+	logline.IfUnreadable(r.logger, err,
+		"Without a Joiner, a handler stops if it reads watermill-sql's transaction.")
+
+	logline.IfUnreadable(r.logger, introspect.CheckContexts(),
+		"A failed message of an ordered subscriber stays unacked during its backoff, and a retry lacks Kafka's context values.")
+
+	// Unless Config.Strict must fail the startup, the listener's own warning is enough.
+	if logline.Unreadable.Rejected(r.logger) {
 		backend.Of(work).Notifier().CheckDriver(ctx, r.logger)
 	}
+
 	if work.Dialect().Stepwise() {
 		logline.IfUnreadable(r.logger, r.checkMySQLErrors(ctx),
 			"MySQL error numbers are parsed from the error text. If that fails, mysqluow assumes that the transaction was rolled back.")

@@ -28,8 +28,8 @@ type workers struct {
 	stops  []func() // called sequentially, in the order in which the workers started
 
 	mu       sync.Mutex
-	errs     []error
-	panicked any
+	errs     []error // the errors of failed workers
+	panicked any     // the last panic of a worker, with its stack
 }
 
 // startWorkers starts the background workers that the configuration requires. They ignore the
@@ -38,6 +38,7 @@ type workers struct {
 func (r *Router) startWorkers(ctx context.Context) *workers {
 	w := &workers{router: r}
 	ctx = context.WithoutCancel(ctx)
+
 	var forwarders []func(context.Context) error
 	for _, f := range r.forwarders {
 		forwarders = append(forwarders, r.afterStartup(forwarderLoop(ctx, f)))
@@ -101,22 +102,27 @@ func (w *workers) watch(ctx context.Context, name string, run func(context.Conte
 	defer func() {
 		if p := recover(); p != nil {
 			w.router.health.workerFailed(ctx, name, p)
+
 			w.mu.Lock()
 			w.panicked = fmt.Sprintf("%v\n\nstack of the router's %s worker:\n%s", p, name, debug.Stack())
 			w.mu.Unlock()
+
 			w.router.beginClosing()
 		}
 	}()
 
 	if err := run(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		w.router.health.workerFailed(ctx, name, err)
+
 		w.mu.Lock()
 		w.errs = append(w.errs, fmt.Errorf("router: %s: %w", name, err))
 		w.mu.Unlock()
+
 		w.router.beginClosing()
 	}
 }
 
+// stop stops the workers and waits for them. It returns the errors of those that have failed.
 func (w *workers) stop() error {
 	for _, stop := range w.stops {
 		stop()
@@ -131,6 +137,7 @@ func (w *workers) rethrowPanic() {
 	}
 }
 
+// poolPeriod is the interval at which watchPool checks the pool.
 const poolPeriod = 5 * time.Second
 
 // watchPool warns once if the connection pool keeps closing and reopening connections.

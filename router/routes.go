@@ -68,6 +68,7 @@ type route struct {
 // Config.Forwarder.Topics. It omits the routes that are left without topics.
 func (c Config) routes() []route {
 	limit := storage.TopicFilter(c.Forwarder.Topics)
+
 	var routes []route
 	var routed []string
 	for _, r := range c.Routes {

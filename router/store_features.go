@@ -18,7 +18,7 @@ type storeFeatures struct {
 	names        nameStore
 	backlog      backlogStore
 	pauses       *pauses.Cache
-	consumerSQL  *optional.Feature // see warnOfUnprefixedRows
+	consumerSQL  *optional.Feature // the statements that find rows under a consumer's former name
 	noRetryQueue bool              // a custom dialect has no retry.sql
 }
 
@@ -29,10 +29,12 @@ type nameStore interface {
 	SeenFormerly(ctx context.Context, key inbox.Key, former string) (bool, error)
 }
 
+// backlogStore counts the stored messages of each consumer and topic.
 type backlogStore interface {
 	Backlog(context.Context) ([]inboxstore.Backlog, error)
 }
 
+// inspectStore finds the optional interfaces of Config.Inbox, also inside its wrappers.
 func inspectStore(cfg Config) (f storeFeatures) {
 	f.acceptor, _ = unwrap.As[inboxstore.Acceptor](cfg.Inbox)
 	f.names, _ = unwrap.As[nameStore](cfg.Inbox)

@@ -24,7 +24,12 @@ import (
 )
 
 // This file implements Config.Strict, and AcceptWarnings of Config and SubscriberConfig.
+//
+// A [logline.Policy] is attached to the loggers, and records the risks that are logged during startup. Under
+// Strict, it rejects those that the application has not accepted, and the startup then fails. A late handler
+// is one that starts after the router's startup has ended.
 
+// policy returns a new policy with the router's settings.
 func (c Config) policy() *logline.Policy {
 	return &logline.Policy{Strict: c.Strict, Accepted: eventNames(c.AcceptWarnings)}
 }
@@ -34,6 +39,7 @@ func (c SubscriberConfig) policy(base *logline.Policy) *logline.Policy {
 	return base.Accepting(eventNames(c.AcceptWarnings))
 }
 
+// eventNames normalizes the entries of AcceptWarnings.
 func eventNames(names []string) (events []string) {
 	for _, name := range names {
 		events = append(events, strings.ToLower(strings.TrimSpace(name)))
@@ -66,7 +72,8 @@ func strictError(rejected []error) error {
 		"(for one subscriber's handlers, in SubscriberConfig.AcceptWarnings):\n%w", pipeline.JoinDistinct(rejected...))
 }
 
-// failIfUnchecked returns an error if err has prevented the check for a risk that the policy of logger rejects.
+// failIfUnchecked handles err, the error of a check for risk. It returns an error only if the policy of logger
+// rejects that risk, because the setup might then be unsafe. An unsupported check and a shutdown are not errors.
 func (r *Router) failIfUnchecked(logger watermill.LoggerAdapter, risk logline.Risk, err error) error {
 	if err == nil || errors.Is(err, errors.ErrUnsupported) {
 		return nil
@@ -74,6 +81,7 @@ func (r *Router) failIfUnchecked(logger watermill.LoggerAdapter, risk logline.Ri
 	if !risk.Rejected(logger) || r.isClosing() {
 		return nil
 	}
+
 	return fmt.Errorf("router: check for %s: %w", risk.Event, err)
 }
 
@@ -135,11 +143,12 @@ func (h *handler) lateRejections() error {
 	if h.policy == h.router.policy {
 		return nil
 	}
+
 	_, rejected := h.policy.EndStartup()
 	return strictError(rejected)
 }
 
-// offerPolicy implements [transport.Handshake.OnPolicy].
+// offerPolicy gives a subscriber the policy for its own warnings. It implements [transport.Handshake.OnPolicy].
 func (s *subscription) offerPolicy() *logline.Policy {
 	if s.request.done.Load() {
 		return nil
@@ -229,6 +238,7 @@ func (s *subscription) awaitStrictStartup() {
 func (h *handler) strictChecks() message.HandlerMiddleware {
 	logger := h.logger
 	functions := h.identityFunctions()
+
 	checkID := h.plan.inbox && identity.LogIDChanged.Rejected(logger)
 	checkKey := h.plan.ordersByKey && logOrderingKeyChanged.Rejected(logger)
 	if !checkID && !checkKey {
@@ -248,6 +258,7 @@ func (h *handler) strictChecks() message.HandlerMiddleware {
 	}
 }
 
+// identityFunctions returns the functions that compute a message's inbox key for this handler.
 func (h *handler) identityFunctions() identity.Functions {
 	cfg := h.plan.spec.cfg
 	if cfg.MessageID == nil {

@@ -127,6 +127,7 @@ func (s *subscription) interrupt() context.Context { return s.ctx }
 // stays reachable from its context, which a subscriber or a stopped timer can retain.
 func (s *subscription) dropFunction() {
 	s.subscriber = nil
+
 	s.dropSettled()
 	if s.unsettled == 0 { // a handler that is still running needs its middlewares
 		s.composed.Clear()

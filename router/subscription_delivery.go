@@ -14,18 +14,22 @@ import (
 
 // pass sends a message to the handler, and reports whether the subscription continues.
 func (s *subscription) pass(ctx context.Context, msg *message.Message) bool {
+	// watermill-amqp emits spurious empty messages while its channel closes.
 	if middleware.IsPhantom(msg) && !s.isFromProducer(msg) {
 		s.requeue(msg)
 		return true
 	}
 
-	if isClosed(s.halted) && delivery.StoredOf(msg) == nil { // later messages must not overtake the interrupted message
+	// After a halt, later messages from the broker must not overtake the interrupted message.
+	if isClosed(s.halted) && delivery.StoredOf(msg) == nil {
 		s.requeue(msg)
 		return true
 	}
 
 	s.beginDelivery(msg)
-	if ctx.Err() != nil || s.router.isClosing() { // select does not prefer these cases
+
+	// The select in send chooses randomly among its ready cases, so it could deliver during a shutdown.
+	if ctx.Err() != nil || s.router.isClosing() {
 		s.requeueOrRetain(msg)
 		return false
 	}

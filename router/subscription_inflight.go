@@ -47,6 +47,7 @@ func (s *subscription) track(sent sentMessage) {
 	}
 }
 
+// sweepEvery is the interval at which pump calls releaseSettled while messages are in flight.
 const sweepEvery = time.Second
 
 // releaseSettled drops the settled messages, so that an idle subscription holds no payloads.
@@ -54,6 +55,7 @@ func (s *subscription) releaseSettled() {
 	if s.previous != nil && isSettled(s.previous) {
 		s.previous = nil
 	}
+
 	s.sweep = nil
 	s.dropSettled()
 	if s.unsettled > 0 {
@@ -61,6 +63,7 @@ func (s *subscription) releaseSettled() {
 	}
 }
 
+// dropSettled removes the acked and nacked messages from s.inFlight.
 func (s *subscription) dropSettled() {
 	s.inFlight = slices.DeleteFunc(s.inFlight, func(p sentMessage) bool { return isSettled(p.Message) })
 	s.unsettled = len(s.inFlight)
@@ -82,6 +85,7 @@ func (s *subscription) awaitSettled(timeout <-chan time.Time) bool {
 	return true
 }
 
+// logInterrupted logs the messages whose handlers have outlasted the close timeout.
 func (s *subscription) logInterrupted() {
 	s.dropSettled()
 	if s.unsettled == 0 {
@@ -99,4 +103,5 @@ func (s *subscription) logInterrupted() {
 		s.fields().Add(watermill.LogFields{"messages": s.unsettled, "message_uuid": strings.Join(ids, ", ")}))
 }
 
+// isSettled reports whether m was acked or nacked.
 func isSettled(m *message.Message) bool { return isClosed(m.Acked()) || isClosed(m.Nacked()) }

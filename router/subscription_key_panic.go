@@ -15,6 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file keeps messages in order if the application's OrderingKey function panics.
+
 // keyOf returns the ordering key of msg, or the key's hash if the database cannot store the key. ok is
 // false if orderingKey panics. An unrecovered panic here would not count as a failed attempt, so it would
 // repeat indefinitely.
@@ -26,6 +28,7 @@ func (h *handler) keyOf(msg *message.Message, topic string, orderingKey transpor
 			h.logKeyPanic(msg, topic, p)
 		}
 	}()
+
 	return rowformat.StorableKey(orderingKey(msg)), true
 }
 

@@ -13,12 +13,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
-// guard is the router's subscriber decorator. It controls when the subscriber's context is canceled
-// and when the subscriber is closed, so that running handlers can finish during shutdown. Watermill
-// alone would cancel their contexts first.
+// guard is the router's subscriber decorator. Watermill applies it to the subscriber of every handler.
+//
+// It controls when the subscriber's context is canceled and when the subscriber is closed, so that
+// running handlers can finish during shutdown. Watermill alone would cancel their contexts first.
 type guard struct {
 	inner     message.Subscriber
-	addValues func(*message.Message) // see bypass
+	addValues func(*message.Message) // adds the handler's name and topics to a message's context; see bypass
 	router    *Router
 }
 
@@ -69,6 +70,7 @@ func (g *guard) Subscribe(ctx context.Context, topic string) (<-chan *message.Me
 	return none, nil
 }
 
+// errClosedMeanwhile reports that a handler did not start, because the router began to shut down.
 var errClosedMeanwhile = fmt.Errorf("closed while subscribing: %w", ErrUsed)
 
 // subscribe subscribes a handler to the broker and to its stored messages, and starts the goroutine

@@ -14,6 +14,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file decides how a subscription keeps a broker's messages in order after one of them has failed.
+// The failed message either stays unacked, or is stored in the retry queue under an ordering key, where
+// later messages with that key are stored behind it. A [delivery.Hold] passes the choice to the stages.
+//
+// Kafka has two subscribers. Package kafka orders by record key (Traits.Records), and watermill-kafka
+// has one message in flight per partition (Traits.Partitioned).
+
 // holdFor returns the settings with which the retry queue keeps the order of messages from the broker.
 func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	if s.plan.transport.Records {
@@ -31,6 +38,8 @@ func (s *subscription) holdFor(msg *message.Message) delivery.Hold {
 	}
 
 	hold.TopicKey = p.topicKey(hold)
+
+	// Later messages may overtake a failed message here, but not the messages that a pause has stored.
 	if hold.Key == "" && p.spec.cfg.Joiner == nil {
 		hold.AckDelay = p.ackDelay()
 		hold.Backlog = s.pausedBacklog(msg)
@@ -182,6 +191,7 @@ func (s *subscription) orderedHold(msg *message.Message) delivery.Hold {
 	if !holdsFailed {
 		return delivery.Hold{}
 	}
+
 	// A non-zero Hold makes every message check the retry queue on a second database connection. A
 	// handler that joins its subscriber's transaction (Joiner) may have only one connection.
 	if p.spec.cfg.Joiner != nil {
@@ -239,7 +249,8 @@ func (s *subscription) limitToAckDeadline(msg *message.Message) {
 	msg.SetContext(ctx)
 }
 
-// offerKeyOrder implements [transport.Handshake.OnKeyOrder].
+// offerKeyOrder gives a subscriber the function by which it orders its deliveries, or nil if the
+// handler has no OrderingKey. It implements [transport.Handshake.OnKeyOrder].
 func (s *subscription) offerKeyOrder() transport.KeyFunc {
 	if !s.hasOrderingKey() {
 		return nil
@@ -247,9 +258,10 @@ func (s *subscription) offerKeyOrder() transport.KeyFunc {
 
 	s.keyOrders.Add(1)
 
-	// the plan is not resolved yet
+	// The subscriber calls this during Subscribe, before the plan is resolved.
 	topic := s.request.spec.topic
 	orderingKey := s.request.spec.cfg.OrderingKey
+
 	return func(msg *message.Message) string {
 		if key, ok := s.keyOf(msg, topic, orderingKey); ok {
 			return key
@@ -308,6 +320,7 @@ func (h *handler) warnOfChangedKey(msg *message.Message, key string) {
 	if !h.plan.ordersByKey || key == "" {
 		return
 	}
+
 	if receipt := delivery.ReceiptIn(msg.Context()); receipt.Keyed && receipt.OrderingKey != key {
 		h.changedKey.Store(true)
 		h.logChangedKey.Do(func() { logOrderingKeyChanged.Log(h.logger, h.fields()) })

@@ -23,12 +23,14 @@ func (h *handler) expectsRedelivery(err error) bool {
 	return h.stages.RequeueAll || inbox.Transient(err)
 }
 
+// redelivery returns the settings of the stage that handles the messages that the broker must deliver again.
 func (h *handler) redelivery() pipeline.Redelivery {
 	p := &h.plan
 	r := pipeline.Redelivery{NackHold: p.holdLimit(), Ending: h.ending, Stores: p.inbox}
 	if p.transport.CannotRequeue() {
 		r.Discards = func(context.Context, error, error) bool { return true }
 	}
+
 	return r
 }
 
@@ -37,6 +39,7 @@ func (s *subscription) cannotRequeue() bool {
 	if s.request.done.Load() {
 		return false
 	}
+
 	traits := s.request.spec.inspect()
 	return traits.CannotRequeue()
 }
@@ -111,7 +114,8 @@ func (r *Router) awaitDiscarding(timeout time.Duration) {
 	}
 }
 
-// requeueOrRetain requeues a message that the handler has not received, or keeps it for saveRemaining.
+// requeueOrRetain requeues a message that the handler has not received. If the subscriber cannot requeue it,
+// the message waits in s.unsent for saveRemaining.
 func (s *subscription) requeueOrRetain(msg *message.Message) {
 	if s.plan.transport.CannotRequeue() && delivery.StoredOf(msg) == nil {
 		s.unsent = append(s.unsent, msg)

@@ -66,6 +66,7 @@ func (s *subscription) plansToStore() bool {
 	return predicted.receivesStored && !r.store.noRetryQueue
 }
 
+// needsRescue reports whether the subscriber has marked msg as near the broker's delivery limit.
 func (s *subscription) needsRescue(msg *message.Message) bool {
 	return s.rescueDone.Load() != nil && delivery.ReceiptIn(msg.Context()).Rescue
 }
@@ -97,7 +98,7 @@ func (s *subscription) finishRescue() {
 			}
 
 			s.beginDelivery(msg)
-			s.send(ctx, nil, msg)
+			s.send(ctx, nil, msg) // no abort channel, because the router may be closing already
 		}
 	}
 }
@@ -118,6 +119,7 @@ func (s *subscription) awaitStart() {
 
 	ctx, cancel := context.WithTimeout(s.ctx, rescueTimeout)
 	defer cancel()
+
 	awaitAll(ctx, s.ending, s.router.Running())
 	s.router.awaitRescues(ctx, s.ending)
 }
@@ -141,5 +143,6 @@ func (r *Router) awaitRescues(ctx context.Context, abort <-chan struct{}) {
 	r.mu.Lock()
 	rescues := slices.Clone(r.rescues)
 	r.mu.Unlock()
+
 	awaitAll(ctx, abort, rescues...)
 }

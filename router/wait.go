@@ -9,6 +9,7 @@ import (
 
 // This file has helpers for channels that signal an event by being closed.
 
+// isClosed reports whether c is closed, without blocking. Nothing may send on c.
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -18,6 +19,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
+// awaitAll blocks until all events are closed, ctx is canceled or abort is closed.
 func awaitAll(ctx context.Context, abort <-chan struct{}, events ...<-chan struct{}) {
 	for _, event := range events {
 		select {

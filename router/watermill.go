@@ -68,6 +68,7 @@ func perHandler(compose func(h *handler, next message.HandlerFunc) message.Handl
 				return nil, pipeline.ErrContextLost
 			}
 
+			// Functions are not comparable, so the address of next identifies this use of the middleware.
 			composed, ok := h.composed.Load(&next)
 			if !ok {
 				composed, _ = h.composed.LoadOrStore(&next, compose(h, next))

@@ -8,8 +8,11 @@ import (
 
 // This file keeps the handlers' publishers open until the router shuts down.
 
-// deferClose prevents Watermill from closing a publisher when its handler stops, because other
-// handlers and the forwarder may still use the publisher. Run closes it at shutdown.
+// deferClose is the router's publisher decorator. It prevents Watermill from closing a publisher when its
+// handler stops, because other handlers and the forwarder may still use the publisher. Run closes it at
+// shutdown.
+//
+// It also records the publisher in r.startingPublisher for the handler, which subscribes next.
 func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, error) {
 	r.startingPublisher.Store(&publisher)
 	if isNoPublisher(publisher) {
@@ -18,6 +21,7 @@ func (r *Router) deferClose(publisher message.Publisher) (message.Publisher, err
 	return deferredPublisher{original: publisher, current: &publisher, router: r}, nil
 }
 
+// deferredPublisher is a handler's publisher whose Close only tells the router to close it at shutdown.
 type deferredPublisher struct {
 	original message.Publisher
 	current  *message.Publisher // guardOutput can wrap it before the first message
@@ -32,8 +36,10 @@ func (p deferredPublisher) Close() error {
 	if introspect.IsNil(p.original) {
 		return nil
 	}
+
 	p.router.mu.Lock()
 	defer p.router.mu.Unlock()
+
 	p.router.closePublishers = append(p.router.closePublishers, p.original.Close)
 	return nil
 }

@@ -53,8 +53,11 @@ type substituteSource struct {
 	request   *subscribeRequest
 }
 
+// subscribeKey is the context key of a *subscribeRequest or a substituteSource.
 type subscribeKey struct{}
 
+// Subscribe reports the wrapper's settings to the router, and then subscribes. With a substituteSource in ctx,
+// it subscribes to that source instead.
 func (c *configuredSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	switch v := ctx.Value(subscribeKey{}).(type) {
 	case substituteSource:
@@ -113,10 +116,11 @@ func bypass(decorated message.Subscriber) (_ message.Subscriber, addValues func(
 		inner = configure(inner, func(*handlerSpec) {})
 	}
 
+	// The known values are the same for every message, so they are read once and added in one
+	// allocation. A value that a later Watermill release adds may differ between messages.
 	sample := message.NewMessage("", nil)
 	transform(sample)
-
-	if !introspect.HasOnlyKeys(sample.Context(), delivery.IsRouterKey) { // a new value may differ between messages
+	if !introspect.HasOnlyKeys(sample.Context(), delivery.IsRouterKey) {
 		return inner, transform
 	}
 

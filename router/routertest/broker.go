@@ -20,8 +20,8 @@ import (
 type broker struct {
 	mu            sync.Mutex
 	subscriptions []*subscription
-	log           []publication
-	taken         int // the number of log entries that take has returned
+	log           []publication // all published messages, oldest first
+	taken         int           // the number of log entries that take has returned
 }
 
 type publication struct {
@@ -29,6 +29,7 @@ type publication struct {
 	msg   *message.Message
 }
 
+// subscription connects one handler to a topic. Canceling ctx closes out.
 type subscription struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -108,14 +109,17 @@ func (publisher) Close() error { return nil }
 func (b *broker) take() []publication {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	fresh := b.log[b.taken:]
 	b.taken = len(b.log)
 	return fresh
 }
 
+// published returns copies of all messages that were published to topic.
 func (b *broker) published(topic string) (messages []*message.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	for _, p := range b.log {
 		if p.topic == topic {
 			messages = append(messages, clone(p.msg))
@@ -124,6 +128,7 @@ func (b *broker) published(topic string) (messages []*message.Message) {
 	return messages
 }
 
+// open returns the subscriptions that have not ended.
 func (b *broker) open() []*subscription {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,6 +143,7 @@ func (b *broker) subscribers(topic string) []*subscription {
 	return found
 }
 
+// topics returns the sorted topics that have a subscription.
 func (b *broker) topics() (topics []string) {
 	for _, s := range b.open() {
 		topics = append(topics, s.topic)
@@ -146,6 +152,7 @@ func (b *broker) topics() (topics []string) {
 	return slices.Compact(topics)
 }
 
+// name returns the name of the subscription's handler.
 func (s *subscription) name() string {
 	name, _ := s.handler.Describe()
 	return name

@@ -10,14 +10,16 @@ import (
 // callOutcomes collects the outcomes of the deliveries during one call of a Harness method.
 type callOutcomes struct {
 	deliveries int
-	last       deliveryID
+	last       deliveryID           // the latest delivery, for the errors about endless loops
 	order      []deliveryID         // by first delivery
 	failures   map[deliveryID]error // nil if the last delivery succeeded
 }
 
+// record counts a delivery, and stores its outcome.
 func (c *callOutcomes) record(r recordedDelivery) {
 	c.deliveries++
 	c.last = r.id
+
 	var failure error
 	if outcome, cause := r.delivery.Outcome(); outcome == delivery.Failed {
 		failure = fmt.Errorf("%s: %w", r.id, cause)
@@ -25,16 +27,19 @@ func (c *callOutcomes) record(r recordedDelivery) {
 	c.set(r.id, failure)
 }
 
+// set stores the outcome of a message's latest delivery. A success replaces an earlier failure.
 func (c *callOutcomes) set(id deliveryID, failure error) {
 	if c.failures == nil {
 		c.failures = map[deliveryID]error{}
 	}
+
 	if _, known := c.failures[id]; !known {
 		c.order = append(c.order, id)
 	}
 	c.failures[id] = failure
 }
 
+// err joins the errors of the messages whose last delivery failed.
 func (c *callOutcomes) err() error {
 	var errs []error
 	for _, id := range c.order {

@@ -19,13 +19,13 @@ import (
 // whenever the two clocks disagree on whether the row is due. All times are in microseconds.
 type clock struct {
 	tables   tables
-	now      int64 // since New
-	began    int64 // the database's time at New
-	synced   int64 // the database's time at the last sync
-	rows     map[rowID]trackedRow
-	changes  int      // increases when a sync finds rows that were added, changed or finished
-	backoffs sync.Map // the delays of the retries since the last sync, by retryID
-	refills  sync.Map // when a rate allows the next start, by throttled queue
+	now      int64                // since New
+	began    int64                // the database's time at New
+	synced   int64                // the database's time at the last sync
+	rows     map[rowID]trackedRow // the unfinished rows at the last sync
+	changes  int                  // increases when a sync finds rows that were added, changed or finished
+	backoffs sync.Map             // the delays of the retries since the last sync, by retryID
+	refills  sync.Map             // when a rate allows the next start, by throttled queue
 }
 
 type retryID struct{ consumer, messageID string }
@@ -40,6 +40,7 @@ type trackedRow struct {
 // the time between a sync and the next claim.
 const dueMargin = time.Minute
 
+// newClock returns a clock at time 0. It fails if the tables have unfinished rows.
 func newClock(ctx context.Context, t tables) (*clock, error) {
 	now, rows, err := t.read(ctx)
 	if err != nil {
@@ -48,6 +49,7 @@ func newClock(ctx context.Context, t tables) (*clock, error) {
 	if len(rows) > 0 { // the harness would consume them
 		return nil, fmt.Errorf("%s is unfinished, and belongs to another test or process; clear the tables before New, or give the test its own database, schema or table names", rows[0])
 	}
+
 	return &clock{tables: t, began: now, synced: now}, nil
 }
 
@@ -76,7 +78,7 @@ func (c *clock) next(end int64) int64 {
 	return end
 }
 
-// set moves the clock forward.
+// set moves the clock forward. It also makes the recorded failures older by the time that has passed.
 func (c *clock) set(ctx context.Context, now int64) error {
 	passed := now - c.now
 	c.now = now
@@ -87,6 +89,7 @@ func (c *clock) set(ctx context.Context, now int64) error {
 func (c *clock) due() []trackedRow {
 	due := slices.Collect(maps.Values(c.rows))
 	due = slices.DeleteFunc(due, func(e trackedRow) bool { return !c.isDue(e) })
+
 	slices.SortFunc(due, func(a, b trackedRow) int {
 		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.table(), b.table()), cmp.Compare(a.seq, b.seq))
 	})

@@ -18,6 +18,7 @@ type logger struct {
 	temporary bool // the database is the harness's own, so its durability does not matter
 }
 
+// testLog is the test's log, which all loggers that derive from one another share.
 type testLog struct {
 	mu sync.Mutex
 	t  testing.TB // nil after cleanup, because logging after the end of a test panics

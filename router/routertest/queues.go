@@ -20,14 +20,15 @@ type queues struct {
 	schedules []*schedule
 }
 
+// queue is a forwarder or an inbox subscriber whose poll loop the harness has replaced.
 type queue struct {
 	ctx       context.Context // the context of the subscription
 	name      string
-	claimOnce func(context.Context) (int, error)
-	claiming  sync.RWMutex // keeps the subscription open during a claim
+	claimOnce func(context.Context) (int, error) // claims the due messages, and publishes or delivers them
+	claiming  sync.RWMutex                       // keeps the subscription open during a claim
 }
 
-// Adopt implements testhook.Driver.
+// Adopt registers a queue, and returns the replacement for its poll loop. It implements testhook.Driver.
 func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Context) (int, error)) func(context.Context) error {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -37,12 +38,15 @@ func (qs *queues) Adopt(ctx context.Context, name string, once func(context.Cont
 
 	return func(ctx context.Context) error {
 		<-ctx.Done()
+
+		// Wait for a claim that is in progress.
 		q.claiming.Lock()
 		defer q.claiming.Unlock()
 		return nil
 	}
 }
 
+// named returns the queues with the given name whose subscriptions have not ended.
 func (qs *queues) named(name string) []*queue {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
@@ -53,9 +57,11 @@ func (qs *queues) named(name string) []*queue {
 func (q *queue) claim(ctx context.Context) error {
 	q.claiming.RLock()
 	defer q.claiming.RUnlock()
+
 	if q.ctx.Err() != nil {
 		return nil
 	}
+
 	_, err := q.claimOnce(ctx)
 	return err
 }

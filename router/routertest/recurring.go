@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// schedule is a recurring message of the router.
+// schedule is a recurring message of the router. send appends the ticks that are due at now.
 type schedule struct {
 	send func(ctx context.Context, now time.Time) (next time.Time, err error)
 	due  int64 // the next tick on the harness's clock; 0 starts the schedule
@@ -26,7 +26,7 @@ func (qs *queues) allSchedules() []*schedule {
 	return slices.Clone(qs.schedules)
 }
 
-// sendTicks appends the recurring messages that are due to the outbox.
+// sendTicks appends the recurring messages that are due to the outbox. It reports whether any schedule was due.
 func (h *Harness) sendTicks() (ran bool, err error) {
 	for _, s := range h.queues.allSchedules() {
 		if s.due > h.clock.now {

@@ -34,6 +34,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// For contributors: this file has the harness's methods, and setup.go creates it. Continue with schedule.go,
+// which decides what runs next, and step.go, which runs one delivery. clock.go and tables.go simulate the
+// passing of time, and broker.go and queues.go replace the broker and the poll loops.
+
 // Harness is a router with an in-process broker and a manual clock. Create it with [New].
 //
 // Handlers run only during a call of a Harness method, one delivery at a time. Each method starts
@@ -83,8 +87,8 @@ type Harness struct {
 	runErr  error
 	stuck   bool              // a step has timed out
 	backlog []*pendingMessage // unacked broker messages, in the order of publication
-	held    []*step
-	call    callOutcomes
+	held    []*step           // deliveries that wait unacked for the end of a backoff
+	call    callOutcomes      // the outcomes of the current method call
 }
 
 // Deliver sends messages to every handler of topic, in order, and runs the handlers of all messages
@@ -115,7 +119,8 @@ func (h *Harness) Deliver(topic string, messages ...*message.Message) error {
 	return h.do(func() error {
 		subscribers := h.broker.subscribers(topic)
 		if len(subscribers) == 0 {
-			return fmt.Errorf("no handler subscribes to topic %q; add a handler to Router with Harness.Subscriber, or use one of the topics %q", topic, h.broker.topics())
+			return fmt.Errorf("no handler subscribes to topic %q; add a handler to Router with Harness.Subscriber, or use one of the topics %q",
+				topic, h.broker.topics())
 		}
 
 		if err := h.settle(); err != nil { // messages that were committed earlier go first

@@ -11,7 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
-// This file decides what runs next.
+// This file decides what runs next. The harness runs one step at a time: a delivery from its broker, or a
+// claim from the outbox or an inbox queue. After each step, it reads the tables to find what has become due.
 
 // maxNacks is how often a nacked message is delivered before it waits for Advance.
 const maxNacks = 25
@@ -28,10 +29,11 @@ var (
 type pendingMessage struct {
 	sub     *subscription
 	msg     *message.Message
-	running bool
-	nacks   int
+	running bool // a delivery has begun, and has not ended; it may be held for a backoff
+	nacks   int  // since the last Advance
 }
 
+// enqueue adds msg to the backlog once for each handler of topic.
 func (h *Harness) enqueue(topic string, msg *message.Message) {
 	for _, sub := range h.broker.subscribers(topic) {
 		h.backlog = append(h.backlog, &pendingMessage{sub: sub, msg: msg})
@@ -91,18 +93,20 @@ func (h *Harness) settle() error {
 		}
 	}
 
-	return fmt.Errorf("endless loop: the handlers still produce messages after %d rounds (last: %s); check for a handler that publishes to its own topic, directly or through other handlers", maxRounds, h.call.last)
+	return fmt.Errorf("endless loop: the handlers still produce messages after %d rounds (last: %s); check for a handler that publishes to its own topic, directly or through other handlers",
+		maxRounds, h.call.last)
 }
 
-// sync reads the rows that the last step has written.
+// sync reads the rows that the last step has written. It fails if the call has exceeded maxDeliveries.
 func (h *Harness) sync() error {
 	if h.call.deliveries > maxDeliveries {
-		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls", maxDeliveries, h.call.last)
+		return fmt.Errorf("endless loop: one call has made more than %d deliveries (last: %s); check for unlimited retries and for handlers that publish in a cycle, or split the work into several calls",
+			maxDeliveries, h.call.last)
 	}
 	return h.clock.sync(h.ctx)
 }
 
-// finish waits until the steps are done or held.
+// finish waits until the steps are done or held, and then reads the rows that they have written.
 func (h *Harness) finish(steps ...*step) error {
 	for _, s := range steps {
 		if err := h.await(s, nil); err != nil {
@@ -149,6 +153,7 @@ func (h *Harness) claimDue() (ran bool, err error) {
 			h.Outbox.WakeUp() // search all due times
 		}
 
+		// A claim that changes no row has found nothing that can start.
 		before := h.clock.changes
 		for _, q := range h.queues.named(r.queue) {
 			claim := h.begin(q.ctx, name, complete, q.claim)

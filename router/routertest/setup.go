@@ -72,6 +72,7 @@ func New(t testing.TB, config ...router.Config) *Harness {
 // inUse has the units of work of the running harnesses.
 var inUse sync.Map
 
+// setUp creates the stores, the router and the clock, and registers their cleanup.
 func (h *Harness) setUp(cfg router.Config) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ctx = ctx
@@ -94,8 +95,8 @@ func (h *Harness) setUp(cfg router.Config) error {
 		cfg.AcceptWarnings = append(slices.Clip(cfg.AcceptWarnings), "database_can_lose_messages")
 	}
 
-	cfg.Accepted.Batch = 1
-	cfg.Retention.Every = 100 * 365 * 24 * time.Hour
+	cfg.Accepted.Batch = 1                           // one delivery at a time
+	cfg.Retention.Every = 100 * 365 * 24 * time.Hour // never purge
 
 	var err error
 	h.Router, err = router.New(cfg, logger)
@@ -126,7 +127,7 @@ func replacePublishers(cfg *router.Config, publisher message.Publisher) {
 		cfg.Publisher = publisher
 	}
 
-	cfg.Routes = slices.Clone(cfg.Routes)
+	cfg.Routes = slices.Clone(cfg.Routes) // the slice belongs to the caller
 	for i := range cfg.Routes {
 		cfg.Routes[i].Publisher = publisher
 	}
@@ -167,6 +168,7 @@ func (h *Harness) openStores(cfg *router.Config) error {
 		cfg.Outbox = outboxstore.New(h.Work)
 	}
 
+	// The harness itself needs both stores, even if the router uses only one.
 	h.Inbox, _ = unwrap.As[*inboxstore.Store](cmp.Or[router.Inbox](cfg.Inbox, inboxstore.New(h.Work)))
 	h.Outbox, _ = unwrap.As[*outboxstore.Store](cmp.Or[router.Outbox](cfg.Outbox, outboxstore.New(h.Work)))
 	if h.Inbox == nil || h.Outbox == nil {
@@ -176,8 +178,8 @@ func (h *Harness) openStores(cfg *router.Config) error {
 	return nil
 }
 
-// openSQLite uses the test's driver. If this package imported a driver, a test binary with another
-// driver of the same name would panic at startup.
+// openSQLite creates and migrates the temporary database. It uses the test's driver. If this package imported
+// a driver, a test binary with another driver of the same name would panic at startup.
 func (h *Harness) openSQLite() (err error) {
 	if !slices.Contains(sql.Drivers(), "sqlite") {
 		return errors.New(`no driver named "sqlite" is registered; add import _ "modernc.org/sqlite" to the test, or set Config.UnitOfWork`)
@@ -198,7 +200,7 @@ func (h *Harness) openSQLite() (err error) {
 	return migrate.Throttle(h.ctx, h.DB, dialect.SQLite)
 }
 
-// readTables checks the tables, and records the dead messages of earlier tests.
+// readTables checks the tables, records the dead messages of earlier tests, and starts the clock.
 func (h *Harness) readTables() error {
 	if err := h.Inbox.Check(h.ctx); err != nil {
 		return err

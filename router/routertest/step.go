@@ -18,13 +18,13 @@ import (
 // step is one delivery from the broker, or one claim from a queue. It runs in a separate goroutine,
 // so that the harness can continue while the router holds the message for a backoff.
 type step struct {
-	name          string
+	name          string // describes the step in the error after a timeout
 	clock         *clock
 	batchComplete <-chan struct{} // closed when no more messages will join this step's batch
-	batched       chan struct{}
-	holds         chan hold
-	done          chan struct{}
-	err           error // set before done is closed
+	batched       chan struct{}   // receives when the message is queued for a batch handler
+	holds         chan hold       // receives when the router begins to hold the message
+	done          chan struct{}   // closed when the step's function has returned
+	err           error           // set before done is closed
 
 	// Only the test's goroutine uses these fields.
 	idle   bool // the step is done or held
@@ -33,9 +33,10 @@ type step struct {
 	onDone func() error // optional; its result replaces err
 
 	mu   sync.Mutex
-	runs []recordedDelivery
+	runs []recordedDelivery // the deliveries that await has not recorded yet
 }
 
+// hold is the wait of an unacked message for its backoff. The harness ends it by closing wake.
 type hold struct {
 	delay time.Duration
 	wake  chan struct{}
@@ -81,7 +82,8 @@ func (h *Harness) begin(
 	return s
 }
 
-// await waits until s is done or held. It returns earlier if the optional channel receives.
+// await waits until s is done or held, and then records its deliveries in h.call. It adds a held step to
+// h.held. If the optional channel earlier receives first, await returns while s is still running.
 func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 	if s.idle {
 		return nil
@@ -98,10 +100,12 @@ func (h *Harness) await(s *step, earlier <-chan struct{}) error {
 		done = true
 	case <-time.After(h.timeout):
 		h.stuck = true
-		return fmt.Errorf("%s did not finish within %s; check that the handler writes through uow.Tx, because a write on the pool can wait for the handler's own transaction, or raise Config.CloseTimeout if it needs more time\n\n%s", s.name, h.timeout, handlerStacks())
+		return fmt.Errorf("%s did not finish within %s; check that the handler writes through uow.Tx, because a write on the pool can wait for the handler's own transaction, or raise Config.CloseTimeout if it needs more time\n\n%s",
+			s.name, h.timeout, handlerStacks())
 	}
 
 	s.idle = true
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -133,6 +137,7 @@ func observe(next message.HandlerFunc) message.HandlerFunc {
 				uuid:    msg.UUID,
 			}
 			r := recordedDelivery{id: id, delivery: delivery.In(ctx)}
+
 			s.mu.Lock()
 			if !slices.Contains(s.runs, r) { // immediate retries belong to the same delivery
 				s.runs = append(s.runs, r)
@@ -167,12 +172,12 @@ func (s *step) Hold(ctx context.Context, d time.Duration, ending <-chan struct{}
 	}
 }
 
-// Scheduled implements testhook.Step.
+// Scheduled tells the clock the exact delay of a stored retry. It implements testhook.Step.
 func (s *step) Scheduled(consumer, messageID string, d time.Duration) {
 	s.clock.backoffs.Store(retryID{consumer: consumer, messageID: messageID}, d)
 }
 
-// Batched implements testhook.Step.
+// Batched tells the harness that it can send the batch's next message. It implements testhook.Step.
 func (s *step) Batched() <-chan struct{} {
 	select {
 	case s.batched <- struct{}{}:
@@ -194,8 +199,10 @@ func handlerStacks() string {
 	return strings.Join(stacks, "\n\n")
 }
 
-// Now implements testhook.Step.
+// Now returns the time on the harness's clock. It implements testhook.Step.
 func (s *step) Now() time.Time { return time.UnixMicro(s.clock.began + s.clock.now) }
 
-// Refills implements testhook.Step.
-func (s *step) Refills(queue string, d time.Duration) { s.clock.refills.Store(queue, s.clock.after(d)) }
+// Refills tells the clock when a throttled queue can start another message. It implements testhook.Step.
+func (s *step) Refills(queue string, d time.Duration) {
+	s.clock.refills.Store(queue, s.clock.after(d))
+}

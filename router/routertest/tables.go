@@ -24,19 +24,29 @@ type timeSQL struct {
 
 var timeSQLOf = map[string]timeSQL{
 	dialect.Postgres.Name: {
-		now: "(extract(epoch FROM now()) * 1000000)::bigint", dueAt: "(extract(epoch FROM due_at) * 1000000)::bigint",
-		time: "timestamptz 'epoch' + $1::bigint * interval '1 microsecond'", length: "$1::bigint * interval '1 microsecond'",
-		seq: "$2::bigint", since: "timestamptz 'epoch' + $2::bigint * interval '1 microsecond'",
+		now:    "(extract(epoch FROM now()) * 1000000)::bigint",
+		dueAt:  "(extract(epoch FROM due_at) * 1000000)::bigint",
+		time:   "timestamptz 'epoch' + $1::bigint * interval '1 microsecond'",
+		length: "$1::bigint * interval '1 microsecond'",
+		seq:    "$2::bigint",
+		since:  "timestamptz 'epoch' + $2::bigint * interval '1 microsecond'",
 	},
 	dialect.MySQL.Name: {
-		now: "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))", dueAt: "due_at",
-		time: "?", length: "?", seq: "?", since: "?",
+		now:    "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))",
+		dueAt:  "due_at",
+		time:   "?",
+		length: "?",
+		seq:    "?",
+		since:  "?",
 	},
 	dialect.SQLite.Name: {
 		now: "CAST(unixepoch('subsec') * 1000000 AS INTEGER)",
 		// Other programs may write due_at as text.
-		dueAt: "CAST(CASE WHEN due_at >= '' THEN coalesce(unixepoch(due_at, 'subsec') * 1000000, 0) ELSE due_at END AS INTEGER)",
-		time:  "?", length: "?", seq: "?", since: "?",
+		dueAt:  "CAST(CASE WHEN due_at >= '' THEN coalesce(unixepoch(due_at, 'subsec') * 1000000, 0) ELSE due_at END AS INTEGER)",
+		time:   "?",
+		length: "?",
+		seq:    "?",
+		since:  "?",
 	},
 }
 
@@ -124,13 +134,15 @@ func (t tables) setDue(ctx context.Context, rows []row) error {
 // ageFailures moves back the first failure of each message that has failed since the given time.
 // The inbox uses the age of that failure to decide whether a later failure counts as an attempt.
 func (t tables) ageFailures(ctx context.Context, since, by int64) error {
-	update := "UPDATE inbox_failures SET first_failed_at = first_failed_at - " + t.sql().length + " WHERE last_failed_at >= " + t.sql().since
+	update := "UPDATE inbox_failures SET first_failed_at = first_failed_at - " + t.sql().length +
+		" WHERE last_failed_at >= " + t.sql().since
 	return t.do(ctx, func(ctx context.Context, conn uow.Conn) error {
 		_, err := conn.Exec(ctx, t.work.Dialect().Rewrite(update), by, since)
 		return err
 	})
 }
 
+// do runs fn in a transaction. It can call fn again after a conflict.
 func (t tables) do(ctx context.Context, fn func(context.Context, uow.Conn) error, opts ...uow.Option) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 // Package gronx parses the expression and matches its fields. The search for the next tick is in
 // next.go, because gronx does not implement Vixie cron's rules for daylight saving time.
 type Cron struct {
-	fields   []string
+	fields   []string // the six fields in gronx's normalized form, by position
 	location *time.Location
 	values   [weekday + 1]uint64 // a bit for each matching value; unused for the two day fields
 }
@@ -32,6 +32,7 @@ const (
 	weekday
 )
 
+// fieldSpecs describes the valid values of each field, by position.
 var fieldSpecs = [...]struct {
 	name     string
 	min, max int
@@ -169,9 +170,11 @@ func (c *Cron) computeValues() {
 
 func fieldError(field int, text string) error {
 	f := fieldSpecs[field]
-	return fmt.Errorf("has the invalid %s %q; use *, values from %d to %d, ascending ranges, lists and steps within that range", f.name, text, f.min, f.max)
+	return fmt.Errorf("has the invalid %s %q; use *, values from %d to %d, ascending ranges, lists and steps within that range",
+		f.name, text, f.min, f.max)
 }
 
+// validTerm reports whether term, one element of a comma-separated list, is valid in the field.
 func validTerm(field int, term string) bool {
 	f := fieldSpecs[field]
 	parts := termForm.FindStringSubmatch(term)
@@ -204,6 +207,7 @@ func (c *Cron) matches(field int, at time.Time) bool {
 	return due
 }
 
+// wildcard reports whether the field starts with "*", as "*/5" also does.
 func (c *Cron) wildcard(field int) bool { return strings.HasPrefix(c.fields[field], "*") }
 
 var (

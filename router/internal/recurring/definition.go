@@ -28,6 +28,8 @@ var (
 	probeUntil = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
+// definition describes the schedule as it is configured now. It identifies the time zone by its UTC offset
+// on each day of the probe period.
 func (s *Schedule) definition() definition {
 	var offsets []byte
 	for t := probeFrom; t.Before(probeUntil); t = t.AddDate(0, 0, 1) {
@@ -35,8 +37,11 @@ func (s *Schedule) definition() definition {
 	}
 
 	d := definition{
-		name: s.Name, cron: strings.Join(s.Cron.fields, " "),
-		zone: digest(offsets), topic: digest([]byte(s.Topic)), payload: digest(s.Payload),
+		name:    s.Name,
+		cron:    strings.Join(s.Cron.fields, " "),
+		zone:    digest(offsets),
+		topic:   digest([]byte(s.Topic)),
+		payload: digest(s.Payload),
 	}
 
 	if s.Service != "" {
@@ -59,6 +64,7 @@ func (s *Schedule) cronOf(d definition) *Cron {
 	if d.cron == s.own.cron {
 		return s.Cron
 	}
+
 	cron, _ := ParseCron(d.cron, s.Cron.location)
 	return cron
 }

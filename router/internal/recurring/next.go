@@ -42,7 +42,7 @@ func (c *Cron) Next(after time.Time) time.Time {
 		}
 
 		if wall, found := c.nextWall(from, end.UTC().Add(offset)); found {
-			return latest(t, wall.Add(-offset))
+			return latest(t, wall.Add(-offset)) // a time that the clock change has skipped fires at t
 		}
 
 		t = end.UTC()
@@ -66,6 +66,8 @@ func (c *Cron) offset(t time.Time) time.Duration {
 func (c *Cron) nextWall(from, until time.Time) (wall time.Time, found bool) {
 	has := func(field, value int) bool { return c.values[field]&(1<<value) != 0 }
 	var dayEnd time.Time // the end of the last matching day, which is costly to check
+
+	// Each case skips to the start of the next month, day, hour, minute or second.
 	for t := from; t.Before(until); {
 		switch {
 		case !has(month, int(t.Month())):

@@ -9,6 +9,9 @@ import (
 	"github.com/ThreeDotsLabs/watermill"
 )
 
+// This file finds out where a schedule continues. Each service name has its own stored progress and
+// definition, so a schedule whose service was renamed finds its past under another name, called an alias.
+
 // position is the state of a schedule in its store.
 type position struct {
 	now  time.Time // on the store's clock
@@ -21,6 +24,8 @@ type position struct {
 	others []otherProgress
 }
 
+// otherProgress is the progress of an alias with other times. That alias has passed the ticks of cron from
+// since to done.
 type otherProgress struct {
 	cron        *Cron
 	since, done time.Time

@@ -39,7 +39,8 @@ func InTables(work *uow.UnitOfWork) Store {
 	}
 }
 
-// tableStore has two features, because the second table belongs to a later migration.
+// tableStore is the [Store] in a SQL database. Each table can be missing separately, because the second one
+// belongs to a later migration.
 type tableStore struct{ schedules, recurring *optional.Feature }
 
 func (t tableStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
@@ -55,11 +56,12 @@ func (t tableStore) progress(ctx context.Context, name string) (now, done time.T
 
 func (t tableStore) start(ctx context.Context, name string, done time.Time) error {
 	return t.schedules.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string))
+		_, err := tx.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string)) // the result is unused
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }
 
+// errOvertaken rolls back the transaction of advance, which may already have changed other names.
 var errOvertaken = errors.New("another replica has advanced the schedule")
 
 func (t tableStore) advance(
@@ -101,7 +103,7 @@ func scanDefinition(scan sqlrun.Scan) (d definition, err error) {
 }
 
 func (t tableStore) define(ctx context.Context, schedule string, d definition) error {
-	var since any
+	var since any // NULL if the expression has never changed
 	if !d.since.IsZero() {
 		since = d.since.UnixMicro()
 	}

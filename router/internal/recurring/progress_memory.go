@@ -31,12 +31,13 @@ func InMemory(work *uow.UnitOfWork, schedule string) Store {
 	return memoryStore{memoryState: m.(*memoryState), work: work}
 }
 
-// memoryState must not refer to its unit of work, which would then never be collected.
+// memoryState is the stored state of one schedule. It must not refer to its unit of work, which would then never
+// be collected.
 type memoryState struct {
 	clock func() time.Time
 
-	lock    chan struct{} // held during a transaction, like a row lock
-	done    map[string]time.Time
+	lock    chan struct{}        // held during a transaction, like a row lock
+	done    map[string]time.Time // the progress, by name
 	defined []definition
 }
 
@@ -44,6 +45,7 @@ func newMemory(clock func() time.Time) *memoryState {
 	return &memoryState{clock: clock, lock: make(chan struct{}, 1), done: map[string]time.Time{}}
 }
 
+// locked calls fn with the lock held. It returns an error if ctx is canceled while it waits for the lock.
 func (m *memoryState) locked(ctx context.Context, fn func()) error {
 	select {
 	case m.lock <- struct{}{}:
@@ -55,6 +57,7 @@ func (m *memoryState) locked(ctx context.Context, fn func()) error {
 	}
 }
 
+// memoryStore is the [Store] for an in-memory outbox.
 type memoryStore struct {
 	*memoryState
 	work *uow.UnitOfWork

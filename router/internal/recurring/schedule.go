@@ -2,6 +2,9 @@
 //
 // Replicas need no leader. A replica appends ticks in the same transaction in which it advances the
 // schedule's stored progress, and only one replica can advance the progress past a tick.
+//
+// Start reading at [Schedule.Run]. position.go finds out where a schedule continues, and next.go computes
+// its ticks.
 package recurring
 
 import (
@@ -60,10 +63,10 @@ type Schedule struct {
 	Store  Store
 	Logger watermill.LoggerAdapter
 
-	own             definition
+	own             definition  // the schedule as it is configured now; set by the first readPosition
 	carriedTicks    []time.Time // unsent ticks of both the previous and the current expression; see follow
 	running         bool        // the check for a changed expression is done
-	warnedOfPayload bool        // see warnOfPayload
+	warnedOfPayload bool        // an alias with another payload has been logged
 
 	idPrefix string // set only by Simulate
 }

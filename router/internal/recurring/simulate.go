@@ -17,6 +17,7 @@ func (s Schedule) Simulate(work *uow.UnitOfWork) func(ctx context.Context, now t
 	var clock time.Time
 	s.Store = memoryStore{memoryState: newMemory(func() time.Time { return clock }), work: work}
 	s.idPrefix = rand.Text()
+
 	return func(ctx context.Context, now time.Time) (time.Time, error) {
 		clock = now
 		_, done, err := s.step(ctx)
