@@ -236,7 +236,7 @@ func (f *formerNameLookup) mayHaveRows(ctx context.Context) (bool, error) {
 	}
 	defer f.mu.Unlock()
 
-	// Only a purge removes rows, so the check is repeated at the purge's interval.
+	// The rows normally last until they are purged, so the check is repeated at the purge's interval.
 	first := !f.recorded.Load()
 	outdated := f.hasRows && time.Since(f.checked) >= f.router.cfg.Retention.Every
 	if !first && !outdated {
