@@ -15,13 +15,20 @@ func demo(ctx context.Context, s *shop, provider *fakeProvider, out io.Writer) e
 
 	_, _ = fmt.Fprintln(out, "The shop has 5 lamps at 2500 cents each.")
 
-	for i, scene := range []struct{ card, story string }{
-		{cardGood, "The provider accepts the card."},
-		{cardDeclined, "The provider declines the card."},
-		{cardSlow, "The provider charges the card, but answers after the payment timeout."},
-		{cardNoAnswer, "The provider charges the card, but never answers."},
-	} {
-		o := order{ID: fmt.Sprint("order-", i+1), Customer: "customer-1", Item: "lamp", Card: scene.card, Cents: 2500}
+	scenes := []struct{ card, story string }{
+		{card: cardGood, story: "The provider accepts the card."},
+		{card: cardDeclined, story: "The provider declines the card."},
+		{card: cardSlow, story: "The provider charges the card, but answers after the payment timeout."},
+		{card: cardNoAnswer, story: "The provider charges the card, but never answers."},
+	}
+	for i, scene := range scenes {
+		o := order{
+			ID:       fmt.Sprint("order-", i+1),
+			Customer: "customer-1",
+			Item:     "lamp",
+			Card:     scene.card,
+			Cents:    2500,
+		}
 		_, _ = fmt.Fprintf(out, "\n%s: %s\n", o.ID, scene.story)
 
 		if err := s.place(ctx, o); err != nil {
@@ -45,7 +52,9 @@ func demo(ctx context.Context, s *shop, provider *fakeProvider, out io.Writer) e
 // answerLate makes the order's timeout due while the provider holds back its response.
 func answerLate(ctx context.Context, s *shop, provider *fakeProvider, id string) error {
 	defer close(provider.answer)
-	if err := poll(ctx, func() (bool, error) { return provider.payment(id).charged > 0, nil }); err != nil {
+
+	isCharged := func() (bool, error) { return provider.payment(id).charged > 0, nil }
+	if err := poll(ctx, isCharged); err != nil {
 		return err
 	}
 
@@ -63,8 +72,11 @@ func answerLate(ctx context.Context, s *shop, provider *fakeProvider, id string)
 func report(ctx context.Context, s *shop, provider *fakeProvider, id string, out io.Writer) error {
 	return poll(ctx, func() (bool, error) {
 		current, reason, err := s.status(ctx, id)
-		if err != nil || !current.final() {
+		if err != nil {
 			return false, err
+		}
+		if !current.final() {
+			return false, nil
 		}
 
 		var available int
@@ -73,15 +85,20 @@ func report(ctx context.Context, s *shop, provider *fakeProvider, id string, out
 		}
 
 		p := provider.payment(id)
-		_, _ = fmt.Fprintf(out, "  %s (%s): charged %d, refunded %d, %d lamps left\n", current, reason, p.charged, p.refunded, available)
+		_, _ = fmt.Fprintf(out, "  %s (%s): charged %d, refunded %d, %d lamps left\n",
+			current, reason, p.charged, p.refunded, available)
 		return true, nil
 	})
 }
 
 func poll(ctx context.Context, done func() (bool, error)) error {
 	for {
-		if ok, err := done(); ok || err != nil {
+		ok, err := done()
+		if err != nil {
 			return err
+		}
+		if ok {
+			return nil
 		}
 
 		select {

@@ -47,8 +47,11 @@ func (s *shop) charge(msg *message.Message) ([]*message.Message, error) {
 	// A paused or replayed request can arrive after the order has ended. The order can also time out
 	// right after this check. Its reversal then refunds or blocks the charge.
 	current, _, err := s.status(msg.Context(), p.Order)
-	if err != nil || current != pending {
+	if err != nil {
 		return nil, err
+	}
+	if current != pending {
+		return nil, nil
 	}
 
 	status, err := s.payments.charge(msg.Context(), p.Order, p.Card, p.Cents)
@@ -84,8 +87,11 @@ func (s *shop) onTimeout(msg *message.Message) error {
 	}
 
 	current, _, err := s.status(msg.Context(), p.Order)
-	if err != nil || current != pending {
+	if err != nil {
 		return err
+	}
+	if current != pending {
+		return nil
 	}
 
 	status, err := s.payments.lookup(msg.Context(), p.Order)

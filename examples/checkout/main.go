@@ -26,6 +26,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := run(ctx, os.Stdout)
@@ -42,7 +44,7 @@ func run(ctx context.Context, out io.Writer) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	db, err := sql.Open("sqlite", filepath.Join(dir, "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	db, err := sql.Open("sqlite", filepath.Join(dir, "shop.db")+sqliteOptions)
 	if err != nil {
 		return err
 	}
@@ -65,7 +67,10 @@ func run(ctx context.Context, out io.Writer) error {
 
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	s := &shop{
-		db: db, work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work),
+		db:       db,
+		work:     work,
+		inbox:    inboxstore.New(work),
+		outbox:   outboxstore.New(work),
 		payments: paymentClient{url: server.URL, http: server.Client()},
 	}
 
@@ -74,8 +79,14 @@ func run(ctx context.Context, out io.Writer) error {
 	defer broker.Close()
 
 	r, err := router.New(router.Config{
-		Inbox: s.inbox, Outbox: s.outbox, Publisher: broker, Strict: true,
-		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
+		Inbox:     s.inbox,
+		Outbox:    s.outbox,
+		Publisher: broker,
+		Strict:    true,
+
+		// Both are off by default for GoChannel.
+		EnableInbox:  router.On,
+		EnableOutbox: router.On,
 	}, nil)
 	if err != nil {
 		return err

@@ -71,13 +71,18 @@ func (s *shop) place(ctx context.Context, o order) error {
 	}
 
 	return s.work.Do(ctx, func(ctx context.Context) error {
-		inserted, err := exec(ctx, `INSERT INTO orders (id, item, state, reason) VALUES ($1, $2, $3, 'placed') ON CONFLICT DO NOTHING`,
+		inserted, err := exec(ctx,
+			`INSERT INTO orders (id, item, state, reason) VALUES ($1, $2, $3, 'placed') ON CONFLICT DO NOTHING`,
 			o.ID, o.Item, pending)
-		if err != nil || !inserted {
+		if err != nil {
 			return err
 		}
+		if !inserted {
+			return nil // the client has repeated its request
+		}
 
-		reserved, err := exec(ctx, `UPDATE stock SET available = available - 1 WHERE item = $1 AND available > 0`, o.Item)
+		reserved, err := exec(ctx,
+			`UPDATE stock SET available = available - 1 WHERE item = $1 AND available > 0`, o.Item)
 		if err != nil {
 			return err
 		}
@@ -103,9 +108,13 @@ func (s *shop) place(ctx context.Context, o order) error {
 // decide moves a pending order to confirmed, declined or reversing. The charge's result, the
 // timeout and the dead hook all call it. The first call wins, and later calls change nothing.
 func (s *shop) decide(ctx context.Context, id string, to state, reason string) error {
-	moved, err := exec(ctx, `UPDATE orders SET state = $1, reason = $2 WHERE id = $3 AND state = $4`, to, reason, id, pending)
-	if err != nil || !moved {
+	moved, err := exec(ctx,
+		`UPDATE orders SET state = $1, reason = $2 WHERE id = $3 AND state = $4`, to, reason, id, pending)
+	if err != nil {
 		return err
+	}
+	if !moved {
+		return nil // another call has decided the order
 	}
 
 	// Cancel can be too late. The timeout is then delivered, and the guard above ignores it.
@@ -117,9 +126,14 @@ func (s *shop) decide(ctx context.Context, id string, to state, reason string) e
 		return nil
 	}
 
-	_, err = exec(ctx, `UPDATE stock SET available = available + 1 WHERE item = (SELECT item FROM orders WHERE id = $1)`, id)
-	if err != nil || to == declined {
+	_, err = exec(ctx,
+		`UPDATE stock SET available = available + 1 WHERE item = (SELECT item FROM orders WHERE id = $1)`, id)
+	if err != nil {
 		return err
+	}
+
+	if to == declined {
+		return nil // there is no charge to reverse
 	}
 
 	// The charge may have succeeded or may still succeed. The reversal covers both cases.

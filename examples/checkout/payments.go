@@ -27,6 +27,8 @@ const (
 // requestTimeout is needed because the router renews the lease of a handler that hangs.
 const requestTimeout = 10 * time.Second
 
+const maxResponseBytes = 1 << 20
+
 // paymentClient calls the payment provider. After any error, the outcome of the call is unknown.
 type paymentClient struct {
 	url  string
@@ -49,7 +51,11 @@ func (c paymentClient) reverse(ctx context.Context, key string) (paymentStatus, 
 	return c.post(ctx, "/reversals", key, nil, statusRefunded, statusVoided)
 }
 
-func (c paymentClient) post(ctx context.Context, path, key string, form url.Values, valid ...paymentStatus) (paymentStatus, error) {
+// post sends one request and returns the status in its response. A status that is not among the
+// valid ones is an error.
+func (c paymentClient) post(
+	ctx context.Context, path, key string, form url.Values, valid ...paymentStatus,
+) (paymentStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -72,7 +78,7 @@ func (c paymentClient) post(ctx context.Context, path, key string, form url.Valu
 	}
 
 	var body struct{ Status paymentStatus }
-	if err := json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&body); err != nil {
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(&body); err != nil {
 		return "", fmt.Errorf("POST %s: %w", path, err)
 	}
 

@@ -44,9 +44,30 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	reversal := r.URL.Path == "/reversals"
+	p := f.apply(key, card, cents, reversal)
+
+	switch card {
+	case cardNoAnswer:
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return
+	case cardSlow:
+		select {
+		case <-f.answer:
+		case <-r.Context().Done():
+		}
+	}
+
+	_, _ = fmt.Fprintf(w, `{"status":%q}`, p.status)
+}
+
+// apply records a charge or a reversal under its idempotency key, and returns the resulting payment.
+func (f *fakeProvider) apply(key, card string, cents int, reversal bool) payment {
 	f.mu.Lock()
+	defer f.mu.Unlock()
+
 	p := f.payments[key]
-	switch reversal := r.URL.Path == "/reversals"; {
+	switch {
 	case reversal && p.status == statusCharged:
 		p.status = statusRefunded
 		p.refunded = p.charged
@@ -61,20 +82,7 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	f.payments[key] = p
-	f.mu.Unlock()
-
-	switch card {
-	case cardNoAnswer:
-		w.WriteHeader(http.StatusGatewayTimeout)
-		return
-	case cardSlow:
-		select {
-		case <-f.answer:
-		case <-r.Context().Done():
-		}
-	}
-
-	_, _ = fmt.Fprintf(w, `{"status":%q}`, p.status)
+	return p
 }
 
 func (f *fakeProvider) payment(key string) payment {

@@ -27,6 +27,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/migrate"
 )
 
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)"
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -35,18 +37,21 @@ func main() {
 	every := flag.Duration("every", 300*time.Millisecond, "interval between orders")
 	flag.Parse()
 
-	err := run(ctx, *listen, *every, func(address, file string) {
-		fmt.Println("The console is at", address, "(press Ctrl-C to stop)")
-		fmt.Println(`Things to try:
-  - Search for 526 or buyer526@example.com, change the currency of that order's dead message to EUR, and replay it.
-  - Replay the error group "mail template is missing". Its messages then succeed.
-  - Resume the consumer loyalty, cancel a scheduled message, or erase the tenant customer-5.`)
-		fmt.Printf("To use the CLI on the same database, run in another terminal:\n  export WATERMILL_INBOX_DSN=%s\n  go run ./cmd/watermill-inbox --help\n", file)
-	})
-	if err != nil {
+	if err := run(ctx, *listen, *every, printInstructions); err != nil {
 		fmt.Fprintln(os.Stderr, "console:", err)
 		os.Exit(1)
 	}
+}
+
+func printInstructions(address, file string) {
+	fmt.Println("The console is at", address, "(press Ctrl-C to stop)")
+	fmt.Println(`Things to try:
+  - Search for 526 or buyer526@example.com, change the currency of that order's dead message to EUR, and replay it.
+  - Replay the error group "mail template is missing". Its messages then succeed.
+  - Resume the consumer loyalty, cancel a scheduled message, or erase the tenant customer-5.`)
+	fmt.Printf("To use the CLI on the same database, run in another terminal:\n"+
+		"  export WATERMILL_INBOX_DSN=%s\n"+
+		"  go run ./cmd/watermill-inbox --help\n", file)
 }
 
 func run(ctx context.Context, listen string, every time.Duration, served func(address, file string)) (err error) {
@@ -57,7 +62,7 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	defer func() { err = errors.Join(err, os.RemoveAll(directory)) }()
 
 	file := filepath.Join(directory, "shop.db")
-	db, err := sql.Open("sqlite", "file:"+file+"?_txlock=immediate&_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)")
+	db, err := sql.Open("sqlite", "file:"+file+sqliteOptions)
 	if err != nil {
 		return err
 	}
@@ -68,7 +73,9 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	}
 
 	// Logging is disabled, because the deliberate failures would flood the terminal.
-	logger := watermill.NewSlogLogger(slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError + 1})))
+	silent := slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError + 1})
+	logger := watermill.NewSlogLogger(slog.New(silent))
+
 	s, err := newShop(db, logger)
 	if err != nil {
 		return err
@@ -88,14 +95,21 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 		return err
 	}
 
-	server := &http.Server{Handler: page, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	server := &http.Server{
+		Handler:           page,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      time.Minute,
+	}
+	stopWatching := context.AfterFunc(ctx, func() { _ = server.Close() })
+	defer stopWatching()
 
 	closed := make(chan error, 1)
 	go func() { closed <- s.open(ctx, every) }()
 	served("http://"+listener.Addr().String()+"/", file)
 
-	if err = server.Serve(listener); errors.Is(err, http.ErrServerClosed) {
+	err = server.Serve(listener)
+	if errors.Is(err, http.ErrServerClosed) {
 		err = nil
 	}
 

@@ -44,12 +44,22 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 
 	var err error
 	s.router, err = router.New(router.Config{
-		UnitOfWork: work, Inbox: s.inbox, Outbox: s.outbox, Publisher: strict{broker}, Strict: true,
-		EnableInbox: router.On, EnableOutbox: router.On, // both are off by default for GoChannel
+		UnitOfWork: work,
+		Inbox:      s.inbox,
+		Outbox:     s.outbox,
+		Publisher:  strict{broker},
+		Strict:     true,
+
+		// Both are off by default for GoChannel.
+		EnableInbox:  router.On,
+		EnableOutbox: router.On,
+
 		Retry:        router.Retry{Tries: 1, Pauses: []time.Duration{20 * time.Second, time.Minute, 5 * time.Minute}},
 		Forwarder:    outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: time.Second},
 		CloseTimeout: time.Second,
-		Recurring:    []router.Recurring{{Name: "sales-report", Cron: "* * * * *", Location: time.UTC, Topic: reports}},
+		Recurring: []router.Recurring{
+			{Name: "sales-report", Cron: "* * * * *", Location: time.UTC, Topic: reports},
+		},
 	}, logger)
 	if err != nil {
 		return nil, err
@@ -96,8 +106,16 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 
 // pause pauses a consumer and a topic prefix, which the user can resume in the console.
 func (s *shop) pause(ctx context.Context) error {
-	_, errInbox := s.inbox.Pause(ctx, inboxstore.Pause{Name: "loyalty", By: "demo", Reason: "the points service is down"})
-	_, errOutbox := s.outbox.Pause(ctx, outboxstore.Pause{Name: "reports.*", By: "demo", Reason: "warehouse maintenance"})
+	_, errInbox := s.inbox.Pause(ctx, inboxstore.Pause{
+		Name:   "loyalty",
+		By:     "demo",
+		Reason: "the points service is down",
+	})
+	_, errOutbox := s.outbox.Pause(ctx, outboxstore.Pause{
+		Name:   "reports.*",
+		By:     "demo",
+		Reason: "warehouse maintenance",
+	})
 	return errors.Join(errInbox, errOutbox)
 }
 
@@ -120,48 +138,66 @@ func (s *shop) open(ctx context.Context, every time.Duration) error {
 			return err
 		case <-tick.C:
 			if err := s.place(ctx, order); err != nil && ctx.Err() == nil {
-				return errors.Join(err, s.router.Close(), <-closed)
+				closeErr := s.router.Close()
+				return errors.Join(err, closeErr, <-closed)
 			}
 		}
 	}
 }
 
 // place adds an order's event to the outbox. Some orders also get an invoice, a scheduled reminder
-// or two parcels. The reminders and half of the parcels can be canceled or rescheduled. Each message
-// has a tenant, from customer-0 to customer-9, whose data can be erased.
+// or two parcels. The reminders and half of the parcels can be canceled or rescheduled.
 func (s *shop) place(ctx context.Context, order int) error {
+	hasInvoice := order%25 == 3
+	hasReminder := order%40 == 5
+	hasParcels := order%15 == 1
+
+	staged := []outboxstore.Envelope{newEvent(orders, order)}
+	if hasInvoice {
+		staged = append(staged, newEvent(invoices, order))
+	}
+	if hasReminder {
+		reminder := newEvent("reminders", order)
+		reminder.DueAt = time.Now().Add(24 * time.Hour)
+		staged = append(staged, reminder)
+	}
+
+	if _, err := s.outbox.AppendOwn(ctx, staged...); err != nil {
+		return err
+	}
+
+	if !hasParcels {
+		return nil
+	}
+
+	parcel := inboxstore.Envelope{Consumer: "shipping", Envelope: newEvent("parcels", order)}
+	scheduledParcel := inboxstore.Envelope{Consumer: "shipping", Envelope: newEvent("parcels", order)}
+	scheduledParcel.DueAt = time.Now().Add(time.Hour)
+	_, err := s.inbox.AcceptOwn(ctx, parcel, scheduledParcel)
+	return err
+}
+
+// newEvent returns a message about the order. Each message has a tenant, from customer-0 to
+// customer-9, whose data can be erased.
+func newEvent(topic string, order int) outboxstore.Envelope {
 	currency := "EUR"
 	if order%10 == 6 {
 		currency = "EURO" // billing rejects this typo
 	}
 
-	event := func(topic string) outboxstore.Envelope {
-		const payload = `{"order":%d,"total":%d.50,"currency":%q,"customer":{"email":"Buyer%[1]d@Example.com"}}`
-		msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, payload, order, 10+order%90, currency))
-		msg.Metadata.Set("order", fmt.Sprint(order))
-		msg.Metadata.Set("correlation_id", fmt.Sprint("order-", order))
-		return outboxstore.Envelope{Topic: topic, Message: msg, Tenant: fmt.Sprint("customer-", order%10), Source: "shop", ContentType: "application/json"}
-	}
+	const payload = `{"order":%d,"total":%d.50,"currency":%q,"customer":{"email":"Buyer%[1]d@Example.com"}}`
+	total := 10 + order%90
+	msg := message.NewMessage(watermill.NewULID(), fmt.Appendf(nil, payload, order, total, currency))
+	msg.Metadata.Set("order", fmt.Sprint(order))
+	msg.Metadata.Set("correlation_id", fmt.Sprint("order-", order))
 
-	staged := []outboxstore.Envelope{event(orders)}
-	if order%25 == 3 {
-		staged = append(staged, event(invoices))
+	return outboxstore.Envelope{
+		Topic:       topic,
+		Message:     msg,
+		Tenant:      fmt.Sprint("customer-", order%10),
+		Source:      "shop",
+		ContentType: "application/json",
 	}
-
-	if order%40 == 5 {
-		reminder := event("reminders")
-		reminder.DueAt = time.Now().Add(24 * time.Hour)
-		staged = append(staged, reminder)
-	}
-
-	if _, err := s.outbox.AppendOwn(ctx, staged...); err != nil || order%15 != 1 {
-		return err
-	}
-
-	parcels := []inboxstore.Envelope{{Consumer: "shipping", Envelope: event("parcels")}, {Consumer: "shipping", Envelope: event("parcels")}}
-	parcels[1].DueAt = time.Now().Add(time.Hour)
-	_, err := s.inbox.AcceptOwn(ctx, parcels...)
-	return err
 }
 
 // orderPlaced has the payload fields that the consumers read.

@@ -14,14 +14,20 @@ type broker struct {
 }
 
 func newBroker() broker {
-	return broker{gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil), make(chan string, 10)}
+	return broker{
+		GoChannel: gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil),
+		handled:   make(chan string, 10),
+	}
 }
 
 func (b broker) Publish(topic string, messages ...*message.Message) error {
 	for _, msg := range messages {
-		if err := errors.Join(b.GoChannel.Publish(topic, msg), b.GoChannel.Publish(topic, msg)); err != nil {
+		firstErr := b.GoChannel.Publish(topic, msg)
+		duplicateErr := b.GoChannel.Publish(topic, msg)
+		if err := errors.Join(firstErr, duplicateErr); err != nil {
 			return err
 		}
+
 		b.handled <- msg.UUID
 	}
 	return nil

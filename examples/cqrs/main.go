@@ -34,13 +34,17 @@ type (
 	OrderCharged struct{ Order string }
 )
 
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+
 func main() {
 	dir, err := os.MkdirTemp("", "cqrs")
 	check(err)
 	defer func() { _ = os.RemoveAll(dir) }()
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+sqliteOptions)
 	check(err)
 	defer db.Close()
+
 	fmt.Println("Placing one order. The broker delivers every message twice.")
 	check(run(context.Background(), db, os.Stdout))
 }
@@ -58,7 +62,12 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 	outbox := outboxstore.New(work)
 	broker := newBroker()
 
-	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: broker, Strict: true}, nil)
+	r, err := router.New(router.Config{
+		Inbox:     inboxstore.New(work),
+		Outbox:    outbox,
+		Publisher: broker,
+		Strict:    true,
+	}, nil)
 	if err != nil {
 		return err
 	}
@@ -81,7 +90,10 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 		return err
 	}
 
-	if err := work.Do(ctx, func(ctx context.Context) error { return buses.commands.Send(ctx, PlaceOrder{"order-1"}) }); err != nil {
+	err = work.Do(ctx, func(ctx context.Context) error {
+		return buses.commands.Send(ctx, PlaceOrder{Order: "order-1"})
+	})
+	if err != nil {
 		return err
 	}
 
@@ -93,7 +105,8 @@ func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 		}
 	}
 
-	if err := errors.Join(r.Close(), <-ended); err != nil {
+	closeErr := r.Close()
+	if err := errors.Join(closeErr, <-ended); err != nil {
 		return err
 	}
 
@@ -108,40 +121,44 @@ func addHandlers(r *router.Router, subscriber message.Subscriber, buses buses, o
 		return err
 	}
 
-	fails := true
+	ordering := cqrs.NewCommandHandler("ordering", func(ctx context.Context, c *PlaceOrder) error {
+		if err := write(ctx, c.Order+" is placed"); err != nil {
+			return err
+		}
+		return buses.events.Publish(ctx, OrderPlaced(*c)) // commits atomically with the order
+	})
+
+	firstCall := true
+	billing := cqrs.NewEventHandler("billing", func(ctx context.Context, e *OrderPlaced) error {
+		if err := write(ctx, e.Order+" is charged"); err != nil {
+			return err
+		}
+
+		if err := buses.events.Publish(ctx, OrderCharged(*e)); err != nil {
+			return err
+		}
+
+		if firstCall {
+			firstCall = false
+			_, _ = fmt.Fprintln(out, "Billing fails after writing a charge and an event. Both are rolled back.")
+			return errors.New("the bank is unavailable")
+		}
+
+		_, _ = fmt.Fprintln(out, "Billing is retried and succeeds.")
+		return nil
+	})
+
+	reportPlaced := cqrs.NewGroupEventHandler(func(ctx context.Context, e *OrderPlaced) error {
+		return write(ctx, "report: "+e.Order+" is new")
+	})
+	reportCharged := cqrs.NewGroupEventHandler(func(ctx context.Context, e *OrderCharged) error {
+		return write(ctx, "report: "+e.Order+" is paid")
+	})
+
 	return errors.Join(
-		commands.AddHandlers(cqrs.NewCommandHandler("ordering", func(ctx context.Context, c *PlaceOrder) error {
-			if err := write(ctx, c.Order+" is placed"); err != nil {
-				return err
-			}
-			return buses.events.Publish(ctx, OrderPlaced(*c)) // commits atomically with the order
-		})),
-		events.AddHandlers(cqrs.NewEventHandler("billing", func(ctx context.Context, e *OrderPlaced) error {
-			if err := write(ctx, e.Order+" is charged"); err != nil {
-				return err
-			}
-
-			if err := buses.events.Publish(ctx, OrderCharged(*e)); err != nil {
-				return err
-			}
-
-			if fails {
-				fails = false
-				_, _ = fmt.Fprintln(out, "Billing fails after writing a charge and an event. Both are rolled back.")
-				return errors.New("the bank is unavailable")
-			}
-
-			_, _ = fmt.Fprintln(out, "Billing is retried and succeeds.")
-			return nil
-		})),
-		groups.AddHandlersGroup("report",
-			cqrs.NewGroupEventHandler(func(ctx context.Context, e *OrderPlaced) error {
-				return write(ctx, "report: "+e.Order+" is new")
-			}),
-			cqrs.NewGroupEventHandler(func(ctx context.Context, e *OrderCharged) error {
-				return write(ctx, "report: "+e.Order+" is paid")
-			}),
-		),
+		commands.AddHandlers(ordering),
+		events.AddHandlers(billing),
+		groups.AddHandlersGroup("report", reportPlaced, reportCharged),
 	)
 }
 

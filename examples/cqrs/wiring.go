@@ -27,16 +27,20 @@ type buses struct {
 // messages are committed together with the caller's database writes.
 func newBuses(outbox message.Publisher) (b buses, err error) {
 	b.commands, err = cqrs.NewCommandBusWithConfig(outbox, cqrs.CommandBusConfig{
-		GeneratePublishTopic: func(p cqrs.CommandBusGeneratePublishTopicParams) (string, error) { return p.CommandName, nil },
-		Marshaler:            marshaler,
+		GeneratePublishTopic: func(p cqrs.CommandBusGeneratePublishTopicParams) (string, error) {
+			return p.CommandName, nil
+		},
+		Marshaler: marshaler,
 	})
 	if err != nil {
 		return b, err
 	}
 
 	b.events, err = cqrs.NewEventBusWithConfig(outbox, cqrs.EventBusConfig{
-		GeneratePublishTopic: func(cqrs.GenerateEventPublishTopicParams) (string, error) { return eventsTopic, nil },
-		Marshaler:            marshaler,
+		GeneratePublishTopic: func(cqrs.GenerateEventPublishTopicParams) (string, error) {
+			return eventsTopic, nil
+		},
+		Marshaler: marshaler,
 	})
 	return b, err
 }
@@ -46,9 +50,13 @@ func newBuses(outbox message.Publisher) (b buses, err error) {
 // With a real broker, each handler and each handler group needs a separate queue or consumer group.
 // Create those subscribers in the SubscriberConstructor functions, using HandlerName or
 // EventGroupName from the parameters.
-func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.CommandProcessor, *cqrs.EventProcessor, *cqrs.EventGroupProcessor, error) {
+func newProcessors(
+	r *router.Router, subscriber message.Subscriber,
+) (*cqrs.CommandProcessor, *cqrs.EventProcessor, *cqrs.EventGroupProcessor, error) {
 	commands, err1 := cqrs.NewCommandProcessorWithConfig(r.Router, cqrs.CommandProcessorConfig{
-		GenerateSubscribeTopic: func(p cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) { return p.CommandName, nil },
+		GenerateSubscribeTopic: func(p cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) {
+			return p.CommandName, nil
+		},
 		SubscriberConstructor: func(cqrs.CommandProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 			return subscriber, nil
 		},
@@ -56,7 +64,9 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 	})
 
 	events, err2 := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
-		GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) { return eventsTopic, nil },
+		GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) {
+			return eventsTopic, nil
+		},
 		SubscriberConstructor: func(cqrs.EventProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 			return subscriber, nil
 		},
@@ -65,7 +75,9 @@ func newProcessors(r *router.Router, subscriber message.Subscriber) (*cqrs.Comma
 	})
 
 	groups, err3 := cqrs.NewEventGroupProcessorWithConfig(r.Router, cqrs.EventGroupProcessorConfig{
-		GenerateSubscribeTopic: func(cqrs.EventGroupProcessorGenerateSubscribeTopicParams) (string, error) { return eventsTopic, nil },
+		GenerateSubscribeTopic: func(cqrs.EventGroupProcessorGenerateSubscribeTopicParams) (string, error) {
+			return eventsTopic, nil
+		},
 		SubscriberConstructor: func(cqrs.EventGroupProcessorSubscriberConstructorParams) (message.Subscriber, error) {
 			return subscriber, nil
 		},

@@ -33,6 +33,8 @@ import (
 
 const topic = "example_deposits"
 
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+
 var (
 	brokers  = flag.String("brokers", "", "comma-separated Kafka brokers; by default, an in-process broker")
 	accounts = []string{"checking", "savings"}
@@ -46,7 +48,8 @@ func main() {
 
 	addresses := strings.Split(*brokers, ",")
 	if *brokers == "" {
-		cluster, err := kfake.NewCluster(kfake.SeedTopics(4, topic))
+		const partitions = 4
+		cluster, err := kfake.NewCluster(kfake.SeedTopics(partitions, topic))
 		check(err)
 		defer cluster.Close()
 		addresses = cluster.ListenAddrs()
@@ -55,16 +58,19 @@ func main() {
 	publisher, err := kafka.NewPublisher(kafka.PublisherConfig{Brokers: addresses}, nil)
 	check(err)
 	defer publisher.Close()
-
 	check(publisher.Ping(ctx))
-	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{Brokers: addresses, ConsumerGroup: "example_ledger"}, nil)
+
+	subscriber, err := kafka.NewSubscriber(kafka.SubscriberConfig{
+		Brokers:       addresses,
+		ConsumerGroup: "example_ledger",
+	}, nil)
 	check(err)
 
 	dir, err := os.MkdirTemp("", "kafka")
 	check(err)
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+sqliteOptions)
 	check(err)
 	defer db.Close()
 
@@ -74,16 +80,22 @@ func main() {
 
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	outbox := outboxstore.New(work)
-	r, err := router.New(router.Config{Inbox: inboxstore.New(work), Outbox: outbox, Publisher: publisher, Strict: true}, nil)
+	r, err := router.New(router.Config{
+		Inbox:     inboxstore.New(work),
+		Outbox:    outbox,
+		Publisher: publisher,
+		Strict:    true,
+	}, nil)
 	check(err)
 
 	r.AddConsumerHandler("ledger", topic, subscriber, applyDeposit)
 
 	for _, account := range accounts {
 		for _, amount := range amounts {
-			check(work.Do(ctx, func(ctx context.Context) error {
+			err := work.Do(ctx, func(ctx context.Context) error {
 				return outbox.Publisher().Publish(topic, newDeposit(ctx, account, amount))
-			}))
+			})
+			check(err)
 		}
 		check(publisher.Publish(topic, newDeposit(ctx, account, amounts[0])))
 	}
@@ -120,19 +132,32 @@ func applyDeposit(msg *message.Message) error {
 
 // report prints each account's deposits when all have arrived.
 func report(ctx context.Context, db *sql.DB) error {
-	const query = `SELECT count(*), coalesce(group_concat(amount, ', ' ORDER BY rowid), '') FROM ledger WHERE account = ?`
 	for _, account := range accounts {
-		var deposits string
-		for n := 0; n < len(amounts); time.Sleep(10 * time.Millisecond) {
-			if err := db.QueryRowContext(ctx, query, account).Scan(&n, &deposits); err != nil {
-				return fmt.Errorf("waiting for the deposits: %w", err)
-			}
+		deposits, err := awaitDeposits(ctx, db, account)
+		if err != nil {
+			return fmt.Errorf("waiting for the deposits: %w", err)
 		}
-
 		fmt.Printf("%s: %s\n", account, deposits)
 	}
 
 	return nil
+}
+
+// awaitDeposits polls the ledger until it has all deposits of the account. It returns their amounts,
+// in the order in which they were applied.
+func awaitDeposits(ctx context.Context, db *sql.DB, account string) (string, error) {
+	const query = `SELECT count(*), coalesce(group_concat(amount, ', ' ORDER BY rowid), '') FROM ledger WHERE account = ?`
+
+	var count int
+	var deposits string
+	for count < len(amounts) {
+		if err := db.QueryRowContext(ctx, query, account).Scan(&count, &deposits); err != nil {
+			return "", err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+
+	return deposits, nil
 }
 
 func check(err error) {

@@ -56,9 +56,9 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 	for _, msg := range messages {
 		for _, q := range queues {
 			if b.dice.roll("twins "+topic, msg.Payload) < twins {
-				b.put(q, delivery{msg.Copy(), true}, delivery{msg.Copy(), true})
+				b.put(q, delivery{msg: msg.Copy(), again: true}, delivery{msg: msg.Copy(), again: true})
 			} else {
-				b.put(q, delivery{msg.Copy(), false})
+				b.put(q, delivery{msg: msg.Copy()})
 			}
 		}
 	}
@@ -142,7 +142,7 @@ func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *
 	select {
 	case <-msg.Acked():
 		if !d.again && s.broker.dice.roll("lost ack "+s.consumer, msg.Payload) < lostAck {
-			s.broker.put(s.queue, delivery{d.msg, true})
+			s.broker.put(s.queue, delivery{msg: d.msg, again: true})
 		}
 	case <-msg.Nacked():
 		s.broker.put(s.queue, d)

@@ -56,7 +56,8 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 		time.AfterFunc(overdue, func() { os.Exit(statusBroken) })
 	}()
 
-	err := work(ctx, role, given, stderr, func() { _ = stdout.Close() })
+	signalReady := func() { _ = stdout.Close() } // the parent waits for the end of this output
+	err := work(ctx, role, given, stderr, signalReady)
 	if err != nil && !errors.Is(err, context.Canceled) {
 		_, _ = fmt.Fprintf(stderr, "%s: %v\n", role, err)
 		return statusBroken
@@ -115,7 +116,8 @@ func forward(ctx context.Context, app stack, given assignment, cfg config, ready
 	}
 
 	ready()
-	return errors.Join(forwarder.Run(ctx), publisher.Close())
+	err = forwarder.Run(ctx)
+	return errors.Join(err, publisher.Close())
 }
 
 // consume runs a router that handles the messages of one consumer. Each consumer has two such
@@ -135,7 +137,8 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 		return err
 	}
 
-	app.addConsumer(r, role, counted{subscriber, role, count}, mishaps{dice: newDice(given.Seed), slowAcks: true})
+	subscriber = counted{Subscriber: subscriber, consumer: role, count: count}
+	app.addConsumer(r, role, subscriber, mishaps{dice: newDice(given.Seed), slowAcks: true})
 
 	go func() {
 		select {
@@ -161,7 +164,7 @@ func (s stack) subscriber(consumer string, given assignment, logger watermill.Lo
 	workers := (given.Workers + 1) / 2 // each consumer runs in two processes
 	if given.Local {
 		subscriber, err := s.inboxSubscriber(consumer, workers, logger)
-		return lossy{subscriber, consumer, newDice(given.Seed)}, err
+		return lossy{Subscriber: subscriber, consumer: consumer, dice: newDice(given.Seed)}, err
 	}
 	return newSubscriber(given.AMQPURL, consumer, workers, logger)
 }

@@ -43,7 +43,8 @@ func (c *crew) start() error {
 func (c *crew) killOne(at counts) (bool, error) {
 	var candidates []int
 	for i, member := range c.members {
-		if member.ready() && !member.finished() && c.hasWork(member.role, at) {
+		running := member.ready() && !member.finished()
+		if running && c.hasWork(member.role, at) {
 			candidates = append(candidates, i)
 		}
 	}
@@ -83,7 +84,12 @@ func (c *crew) hasWork(role string, at counts) bool {
 // only without an error.
 func (c *crew) check() error {
 	for _, member := range c.members {
-		if member.finished() && (member.role != producing || member.err != nil) {
+		if !member.finished() {
+			continue // member.err is valid only after the exit
+		}
+
+		placedAllOrders := member.role == producing && member.err == nil
+		if !placedAllOrders {
 			return fmt.Errorf("the %s process exited unexpectedly: %w\n%s", member.role, member.err, member.log)
 		}
 	}

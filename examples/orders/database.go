@@ -17,7 +17,11 @@ import (
 )
 
 // dialects maps each driver name to its SQL dialect.
-var dialects = map[string]dialect.Dialect{"postgres": dialect.Postgres, "mysql": dialect.MySQL, "sqlite": dialect.SQLite}
+var dialects = map[string]dialect.Dialect{
+	"postgres": dialect.Postgres,
+	"mysql":    dialect.MySQL,
+	"sqlite":   dialect.SQLite,
+}
 
 // sqliteDSN returns the connection string of a SQLite file that has concurrent writers:
 //
@@ -113,7 +117,8 @@ func (c counts) done(orders int) bool {
 
 // progress returns the completed fraction of the work, from 0 to 1.
 func (c counts) progress(orders int) float64 {
-	return float64(c.Orders+c.Charged+c.Shipped) / float64(3*orders)
+	const stepsPerOrder = 3 // placed, charged and shipped
+	return float64(c.Orders+c.Charged+c.Shipped) / float64(stepsPerOrder*orders)
 }
 
 // insertOrder returns a statement that inserts an order unless it already exists. This is the

@@ -53,16 +53,18 @@ func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 		"demo runs; requires -broker")
 	flags.BoolVar(&cfg.verbose, "v", false, "write the logs of the library and of Watermill to stderr")
 
-	switch err := flags.Parse(args); {
-	case errors.Is(err, flag.ErrHelp):
+	err := flags.Parse(args)
+	if errors.Is(err, flag.ErrHelp) {
 		_, _ = io.WriteString(stdout, helpText)
 		flags.SetOutput(stdout)
 		flags.PrintDefaults()
 		_, _ = io.WriteString(stdout, helpExamples)
 		return cfg, errHelp
-	case err != nil:
+	}
+	if err != nil {
 		return cfg, err
-	case flags.NArg() > 0:
+	}
+	if flags.NArg() > 0 {
 		return cfg, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
 
@@ -70,35 +72,49 @@ func parseFlags(args []string, stdout, stderr io.Writer) (config, error) {
 		cfg.logger = slog.New(slog.NewTextHandler(stderr, nil))
 	}
 
-	return cfg, cfg.validate()
+	err = cfg.validate()
+	return cfg, err
 }
 
+// validate reports every invalid flag. With -real, it also sets the server addresses from the
+// environment.
 func (c *config) validate() error {
-	var errs []error
-	for _, f := range []struct {
+	numericFlags := []struct {
 		name  string
 		value int
 		least int
-	}{{"orders", c.orders, 1}, {"workers", c.workers, 1}, {"kills", c.kills, 0}} {
+	}{
+		{name: "orders", value: c.orders, least: 1},
+		{name: "workers", value: c.workers, least: 1},
+		{name: "kills", value: c.kills, least: 0},
+	}
+
+	var errs []error
+	for _, f := range numericFlags {
 		if f.value < f.least {
 			errs = append(errs, fmt.Errorf("-%s must be at least %d, got %d", f.name, f.least, f.value))
 		}
 	}
 
 	if c.broker && c.real {
-		errs = append(errs, errors.New("-broker and -real cannot be combined; use -broker for an in-memory broker or -real for RabbitMQ"))
+		errs = append(errs, errors.New(
+			"-broker and -real cannot be combined; use -broker for an in-memory broker or -real for RabbitMQ"))
 	}
 	if c.metrics != "" && !c.broker {
-		errs = append(errs, errors.New("-metrics requires -broker, because the other modes run the handlers in child processes"))
+		errs = append(errs, errors.New(
+			"-metrics requires -broker, because the other modes run the handlers in child processes"))
 	}
 	if c.mysql && !c.real {
 		errs = append(errs, errors.New("-mysql requires -real, because the other modes use SQLite"))
 	}
 
 	if c.real {
-		c.databaseDSN, c.amqpURL = os.Getenv(c.databaseVariable()), os.Getenv(amqpVariable)
+		c.databaseDSN = os.Getenv(c.databaseVariable())
+		c.amqpURL = os.Getenv(amqpVariable)
 		if c.databaseDSN == "" || c.amqpURL == "" {
-			errs = append(errs, fmt.Errorf("-real requires a database and RabbitMQ; set %s and %s, or run `make demo-real` to start both", c.databaseVariable(), amqpVariable))
+			errs = append(errs, fmt.Errorf(
+				"-real requires a database and RabbitMQ; set %s and %s, or run `make demo-real` to start both",
+				c.databaseVariable(), amqpVariable))
 		}
 	}
 

@@ -21,15 +21,19 @@ const localConnections = 2
 // that file replaces the broker.
 func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 	s := &site{
-		local: true, driver: "sqlite", dsn: sqliteDSN(filepath.Join(cfg.directory, p.file+".db")),
-		topics: Topics{Placed: "orders_placed", Charged: "orders_charged"}, directory: filepath.Join(cfg.directory, p.file),
+		local:     true,
+		driver:    "sqlite",
+		dsn:       sqliteDSN(filepath.Join(cfg.directory, p.file+".db")),
+		topics:    Topics{Placed: "orders_placed", Charged: "orders_charged"},
+		directory: filepath.Join(cfg.directory, p.file),
 	}
 
 	if err := os.Mkdir(s.directory, 0o700); err != nil {
 		return nil, err
 	}
 
-	if s.db, err = openPool("sqlite", s.dsn, localConnections); err != nil {
+	s.db, err = openPool("sqlite", s.dsn, localConnections)
+	if err != nil {
 		return nil, err
 	}
 
@@ -43,13 +47,18 @@ func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) 
 
 // accepted returns the number of messages in the durable inbox that are not yet processed.
 func (s *site) accepted() (total int, err error) {
-	return total, s.db.Get(&total, `SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')`)
+	err = s.db.Get(&total, `SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')`)
+	return total, err
 }
 
 // inboxPublisher returns a publisher that writes to the consumers' durable inboxes.
 func (s stack) inboxPublisher() (message.Publisher, error) {
 	return inboxstore.NewPublisher(s.inbox, inboxstore.PublisherConfig{
-		Own: true, Consumers: map[string][]string{s.topics.Placed: {billing}, s.topics.Charged: {shipping}},
+		Own: true,
+		Consumers: map[string][]string{
+			s.topics.Placed:  {billing},
+			s.topics.Charged: {shipping},
+		},
 	})
 }
 
@@ -57,7 +66,12 @@ func (s stack) inboxPublisher() (message.Publisher, error) {
 // that another process soon takes over the messages of a killed one.
 func (s stack) inboxSubscriber(consumer string, workers int, logger watermill.LoggerAdapter) (message.Subscriber, error) {
 	return inboxstore.NewSubscriber(s.inbox, inboxstore.SubscriberConfig{
-		Consumer: consumer, Workers: workers, Batch: 20, Poll: 50 * time.Millisecond, Lease: forwarderConfig().Lease,
-		MinRetry: 10 * time.Millisecond, Logger: logger,
+		Consumer: consumer,
+		Workers:  workers,
+		Batch:    20,
+		Poll:     50 * time.Millisecond,
+		Lease:    forwarderConfig().Lease,
+		MinRetry: 10 * time.Millisecond,
+		Logger:   logger,
 	})
 }

@@ -50,21 +50,21 @@ var passes = []pass{
 // in the last pass, where the inbox is on.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	cfg, err := parseFlags(args, stdout, stderr)
-	switch {
-	case errors.Is(err, errHelp):
+	if errors.Is(err, errHelp) {
 		return statusOK
-	case err != nil:
+	}
+	if err != nil {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\nRun with -h for help.\n", err)
 		return statusUsage
 	}
 
 	printIntro(cfg)
 	results, err := runPasses(ctx, cfg)
-	switch {
-	case ctx.Err() != nil:
+	if ctx.Err() != nil {
 		_, _ = fmt.Fprintln(stderr, "orders: interrupted")
 		return statusInterrupted
-	case err != nil:
+	}
+	if err != nil {
 		_, _ = fmt.Fprintf(stderr, "orders: %v\n", err)
 		return statusBroken
 	}
@@ -82,7 +82,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 }
 
 func runPasses(ctx context.Context, cfg config) (results []result, err error) {
-	if cfg.directory, err = os.MkdirTemp(cfg.directory, "orders-"); err != nil {
+	cfg.directory, err = os.MkdirTemp(cfg.directory, "orders-")
+	if err != nil {
 		return nil, err
 	}
 

@@ -34,15 +34,21 @@ func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, sto
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: time.Minute}
+	server := &http.Server{
+		Handler:           mux,
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      time.Minute,
+	}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
 		_ = server.Serve(listener) // returns when stop closes the server
 	}()
 
-	return metric.NewMeterProvider(metric.WithReader(own), metric.WithReader(exported)), func() {
+	stop = func() {
 		_ = server.Close()
 		<-served
-	}, nil
+	}
+	return metric.NewMeterProvider(metric.WithReader(own), metric.WithReader(exported)), stop, nil
 }

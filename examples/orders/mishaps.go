@@ -30,19 +30,29 @@ type mishaps struct {
 func (m mishaps) handler(consumer string, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if err == nil {
-			err = m.strike(consumer, msg)
+		if err != nil {
+			return produced, err
 		}
-		if err == nil && m.slowAcks {
-			err = uow.AfterCommit(msg.Context(), func() { time.Sleep(rand.N(10 * time.Millisecond)) })
+
+		if err := m.strike(consumer, msg); err != nil {
+			return produced, err
 		}
-		return produced, err
+
+		if m.slowAcks {
+			delayAck := func() { time.Sleep(rand.N(10 * time.Millisecond)) }
+			return produced, uow.AfterCommit(msg.Context(), delayAck)
+		}
+
+		return produced, nil
 	}
 }
 
 // consumerHandler is like handler, but wraps a handler that returns no messages.
 func (m mishaps) consumerHandler(consumer string, next message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
-	wrapped := m.handler(consumer, func(msg *message.Message) ([]*message.Message, error) { return nil, next(msg) })
+	wrapped := m.handler(consumer, func(msg *message.Message) ([]*message.Message, error) {
+		return nil, next(msg)
+	})
+
 	return func(msg *message.Message) error {
 		_, err := wrapped(msg)
 		return err
@@ -50,7 +60,8 @@ func (m mishaps) consumerHandler(consumer string, next message.NoPublishHandlerF
 }
 
 func (m mishaps) strike(consumer string, msg *message.Message) error {
-	switch roll := m.dice.roll("mishap "+consumer, msg.Payload); {
+	roll := m.dice.roll("mishap "+consumer, msg.Payload)
+	switch {
 	case roll < panicking:
 		panic("injected failure: the handler panics after writing")
 	case roll < panicking+failing:

@@ -16,7 +16,8 @@ import (
 
 // runPass runs one pass in this process, with a SQLite file and the in-process broker (-broker).
 func runPass(ctx context.Context, cfg config, p pass) (result, error) {
-	db, err := openPool("sqlite", sqliteDSN(filepath.Join(cfg.directory, p.file+".db")), sqliteConnections)
+	dsn := sqliteDSN(filepath.Join(cfg.directory, p.file+".db"))
+	db, err := openPool("sqlite", dsn, sqliteConnections)
 	if err != nil {
 		return result{}, err
 	}
@@ -55,7 +56,8 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	group.Go(func() error { return r.Run(groupCtx) })
 	group.Go(func() error { return app.placeOrders(groupCtx, cfg.orders, cfg.workers) })
 	group.Go(func() error {
-		return errors.Join(awaitQuiet(groupCtx, cfg, p, db, broker), r.Close())
+		err := awaitQuiet(groupCtx, cfg, p, db, broker)
+		return errors.Join(err, r.Close())
 	})
 
 	if err := group.Wait(); err != nil {
@@ -96,7 +98,9 @@ func awaitQuiet(ctx context.Context, cfg config, p pass, db *sqlx.DB, b *broker)
 		after, quietAfter := b.quiet()
 		shown.show(c, "")
 
-		if quietBefore && quietAfter && before == after && c.Orders == cfg.orders && c.Unfinished == 0 {
+		brokerStayedIdle := quietBefore && quietAfter && before == after
+		allPublished := c.Orders == cfg.orders && c.Unfinished == 0
+		if brokerStayedIdle && allPublished {
 			return nil
 		}
 	}

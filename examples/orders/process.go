@@ -35,8 +35,13 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 		return nil, err
 	}
 
-	p := &process{role: role, log: &tail{}, working: make(chan struct{}), ended: make(chan struct{})}
-	p.cmd = exec.Command(program, roleFlag, role)
+	p := &process{
+		role:    role,
+		cmd:     exec.Command(program, roleFlag, role),
+		log:     &tail{},
+		working: make(chan struct{}),
+		ended:   make(chan struct{}),
+	}
 	p.cmd.Stderr = p.log
 	if cfg.verbose {
 		p.cmd.Stderr = io.MultiWriter(p.log, cfg.stderr)
@@ -47,7 +52,8 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 		return nil, err
 	}
 
-	if p.stdin, err = p.cmd.StdinPipe(); err != nil {
+	p.stdin, err = p.cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
 

@@ -25,7 +25,8 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 
 	defer func() {
 		if cfg.keep && cfg.real {
-			_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping schema %s and topics %s and %s\n", place.schema, place.topics.Placed, place.topics.Charged)
+			_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping schema %s and topics %s and %s\n",
+				place.schema, place.topics.Placed, place.topics.Charged)
 			err = errors.Join(err, place.db.Close())
 			return
 		}
@@ -37,49 +38,72 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	// This deferred call runs first, so the processes stop before their tables and queues are
 	// removed.
 	defer func() { err = errors.Join(err, workers.stop()) }()
-	kills, err := supervise(ctx, cfg, p, place, workers)
-	if err != nil {
+
+	s := &supervisor{
+		cfg:     cfg,
+		place:   place,
+		workers: workers,
+		shown:   newProgress(cfg.stderr, p.name, cfg.orders),
+		plan:    killPlan(cfg),
+	}
+	if err := s.supervise(ctx); err != nil {
 		return result{}, err
 	}
 
 	c, err := readCounts(ctx, place.db)
 	r = newResult(p.name, newFileTally(place.directory), c, cfg.orders)
-	r.kills = kills
+	r.kills = s.kills
 	return r, err
+}
+
+// supervisor drives the child processes through one pass.
+type supervisor struct {
+	cfg     config
+	place   *site
+	workers *crew
+	shown   *progress
+
+	plan  []float64 // the remaining kills; see killPlan
+	kills int       // processes killed so far
 }
 
 // supervise starts the processes, kills and restarts them until the work is done, and stops them.
 //
 // RabbitMQ's queue length excludes unacked deliveries, so supervise checks the queues again after
 // all processes have stopped. If messages remain, it starts the processes again.
-func supervise(ctx context.Context, cfg config, p pass, place *site, workers *crew) (kills int, err error) {
-	shown := newProgress(cfg.stderr, p.name, cfg.orders)
-	defer shown.end()
+func (s *supervisor) supervise(ctx context.Context) error {
+	defer s.shown.end()
 
-	plan := killPlan(cfg)
 	for {
-		if err := workers.start(); err != nil {
-			return kills, err
+		if err := s.workers.start(); err != nil {
+			return err
 		}
 
-		stalled, err := watch(ctx, cfg, place, workers, &plan, &kills, shown)
-		if err := errors.Join(err, workers.stop()); err != nil {
-			return kills, err
+		stalled, watchErr := s.watch(ctx)
+		stopErr := s.workers.stop()
+		if err := errors.Join(watchErr, stopErr); err != nil {
+			return err
 		}
 
-		waiting, err := place.waiting()
+		waiting, err := s.place.waiting()
 		if err != nil {
-			return kills, err
+			return err
 		}
 
-		c, err := readCounts(ctx, place.db)
+		c, err := readCounts(ctx, s.place.db)
 		if stalled {
-			_, _ = fmt.Fprintf(cfg.stderr, "orders: no progress for %s; %d messages are unpublished in the outbox and %d are in consumer queues\n",
+			// A stall is not an error: the result table reports the missing rows as lost.
+			_, _ = fmt.Fprintf(s.cfg.stderr,
+				"orders: no progress for %s; %d messages are unpublished in the outbox and %d are in consumer queues\n",
 				giveUp, c.Unfinished, waiting)
+			return err
+		}
+		if err != nil {
+			return err
 		}
 
-		if err != nil || stalled || (waiting == 0 && c.Unfinished == 0) {
-			return kills, err
+		if waiting == 0 && c.Unfinished == 0 {
+			return nil
 		}
 	}
 }
@@ -100,7 +124,7 @@ func killPlan(cfg config) []float64 {
 // watch kills and restarts processes according to plan. It returns when every order is charged and
 // shipped, and the outbox and the queues are empty. If there is no progress for the duration
 // giveUp, it returns with stalled set to true.
-func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]float64, kills *int, shown *progress) (stalled bool, err error) {
+func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
 
@@ -113,7 +137,7 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 			return false, ctx.Err()
 		}
 
-		c, err := readCounts(ctx, place.db)
+		c, err := readCounts(ctx, s.place.db)
 		if err != nil {
 			return false, err
 		}
@@ -123,10 +147,15 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 			moved = time.Now()
 		}
 
-		shown.show(c, fmt.Sprintf(", kills: %d", *kills))
-		if c.done(cfg.orders) {
-			if waiting, err := place.waiting(); err != nil || waiting == 0 {
+		s.shown.show(c, fmt.Sprintf(", kills: %d", s.kills))
+
+		if c.done(s.cfg.orders) {
+			waiting, err := s.place.waiting()
+			if err != nil {
 				return false, err
+			}
+			if waiting == 0 {
+				return false, nil
 			}
 		}
 
@@ -134,18 +163,32 @@ func watch(ctx context.Context, cfg config, place *site, workers *crew, plan *[]
 			return true, nil
 		}
 
-		if len(*plan) > 0 && c.progress(cfg.orders) >= (*plan)[0] {
-			killed, err := workers.killOne(c)
-			if err != nil {
-				return false, err
-			}
-			if killed {
-				*plan, *kills = (*plan)[1:], *kills+1
-			}
+		if err := s.killIfDue(c); err != nil {
+			return false, err
 		}
 
-		if err := workers.check(); err != nil {
+		if err := s.workers.check(); err != nil {
 			return false, err
 		}
 	}
+}
+
+// killIfDue kills and restarts one process if the work has reached the next point of the plan. If no
+// process can be killed yet, that point stays in the plan.
+func (s *supervisor) killIfDue(c counts) error {
+	due := len(s.plan) > 0 && c.progress(s.cfg.orders) >= s.plan[0]
+	if !due {
+		return nil
+	}
+
+	killed, err := s.workers.killOne(c)
+	if err != nil {
+		return err
+	}
+	if killed {
+		s.plan = s.plan[1:]
+		s.kills++
+	}
+
+	return nil
 }

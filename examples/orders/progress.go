@@ -36,7 +36,8 @@ func (p *progress) show(c counts, note string) {
 	switch {
 	case p.terminal && (time.Since(p.last) > 100*time.Millisecond || c.done(p.orders)):
 		p.last = time.Now()
-		_, _ = fmt.Fprintf(p.out, "\r\x1b[K%s", line)
+		const clearLine = "\r\x1b[K"
+		_, _ = fmt.Fprint(p.out, clearLine+line)
 	case !p.terminal && quarter > p.quarter:
 		p.quarter = quarter
 		_, _ = fmt.Fprintln(p.out, line)

@@ -26,17 +26,21 @@ func newPublisher(url string, logger watermill.LoggerAdapter) (message.Publisher
 }
 
 func newSubscriber(url, consumer string, inFlight int, logger watermill.LoggerAdapter) (message.Subscriber, error) {
-	return rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: rabbitConfig(url, consumer), InFlight: inFlight}, logger)
+	cfg := rabbitmq.SubscriberConfig{Config: rabbitConfig(url, consumer), InFlight: inFlight}
+	return rabbitmq.NewSubscriber(cfg, logger)
 }
 
 // declareQueue creates and binds a consumer's queue. It must run before the first message is
 // published, because an exchange without a bound queue drops messages.
 func declareQueue(url, consumer, topic string) error {
-	subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: rabbitConfig(url, consumer)}, watermill.NopLogger{})
+	cfg := rabbitmq.SubscriberConfig{Config: rabbitConfig(url, consumer)}
+	subscriber, err := rabbitmq.NewSubscriber(cfg, watermill.NopLogger{})
 	if err != nil {
 		return err
 	}
-	return errors.Join(subscriber.SubscribeInitialize(topic), subscriber.Close())
+
+	err = subscriber.SubscribeInitialize(topic)
+	return errors.Join(err, subscriber.Close())
 }
 
 // withChannel calls fn with a channel on a new connection, and then closes the connection.

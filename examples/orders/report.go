@@ -33,15 +33,24 @@ func (c consumerResult) failed() int { return c.delivered - c.handled() - c.skip
 func newResult(name string, t tally, c counts, orders int) result {
 	line := func(consumer string, rows, distinct int) consumerResult {
 		return consumerResult{
-			name: consumer, delivered: t.count(consumer, delivered), skipped: t.count(consumer, skipped),
-			effects: rows, double: rows - distinct, lost: orders - distinct,
+			name:      consumer,
+			delivered: t.count(consumer, delivered),
+			skipped:   t.count(consumer, skipped),
+			effects:   rows,
+			double:    rows - distinct,
+			lost:      orders - distinct,
 		}
 	}
 
-	return result{name: name, orders: c.Orders, charged: c.Charged, consumers: []consumerResult{
-		line(billing, c.Charges, c.Charged),
-		line(shipping, c.Shipments, c.Shipped),
-	}}
+	return result{
+		name:    name,
+		orders:  c.Orders,
+		charged: c.Charged,
+		consumers: []consumerResult{
+			line(billing, c.Charges, c.Charged),
+			line(shipping, c.Shipments, c.Shipped),
+		},
+	}
 }
 
 func (r result) double() (n int) {
@@ -87,11 +96,17 @@ func (r result) verdict() string {
 
 // printTable prints one row for each pass and consumer. The header shows how the columns add up.
 func printTable(out io.Writer, results []result) error {
-	const heads, numbers = "%-13s  %-8s  %9s = %9s + %7s + %6s  %6s  %14s  %4s\n", "%-13s  %-8s  %9d   %9d   %7d   %6d  %6d  %14d  %4d\n"
-	_, err := fmt.Fprintf(out, heads, "pass", "consumer", "delivered", "processed", "skipped", "failed", "rows", "duplicate rows", "lost")
+	const (
+		headerFormat = "%-13s  %-8s  %9s = %9s + %7s + %6s  %6s  %14s  %4s\n"
+		rowFormat    = "%-13s  %-8s  %9d   %9d   %7d   %6d  %6d  %14d  %4d\n"
+	)
+
+	_, err := fmt.Fprintf(out, headerFormat,
+		"pass", "consumer", "delivered", "processed", "skipped", "failed", "rows", "duplicate rows", "lost")
 	for _, r := range results {
 		for _, c := range r.consumers {
-			_, lineErr := fmt.Fprintf(out, numbers, r.name, c.name, c.delivered, c.handled(), c.skipped, c.failed(), c.effects, c.double, c.lost)
+			_, lineErr := fmt.Fprintf(out, rowFormat,
+				r.name, c.name, c.delivered, c.handled(), c.skipped, c.failed(), c.effects, c.double, c.lost)
 			err = errors.Join(err, lineErr)
 		}
 	}

@@ -58,8 +58,12 @@ func (s OrderService) Place(ctx context.Context, order Order) error {
 			return err
 		}
 
-		if inserted, err := result.RowsAffected(); err != nil || inserted == 0 {
+		inserted, err := result.RowsAffected()
+		if err != nil {
 			return err
+		}
+		if inserted == 0 {
+			return nil // an earlier call stored the order and its event
 		}
 
 		placed, err := event(OrderPlaced{OrderID: order.ID, Cents: order.Cents})
@@ -85,8 +89,8 @@ func Charge(msg *message.Message) ([]*message.Message, error) {
 		return nil, err
 	}
 
-	if _, err := tx.ExecContext(msg.Context(),
-		tx.Rebind(`INSERT INTO charges (order_id, cents) VALUES (?, ?)`), placed.OrderID, placed.Cents); err != nil {
+	insert := tx.Rebind(`INSERT INTO charges (order_id, cents) VALUES (?, ?)`)
+	if _, err := tx.ExecContext(msg.Context(), insert, placed.OrderID, placed.Cents); err != nil {
 		return nil, err
 	}
 
@@ -110,7 +114,8 @@ func Ship(msg *message.Message) error {
 		return err
 	}
 
-	_, err = tx.ExecContext(msg.Context(), tx.Rebind(`INSERT INTO shipments (order_id) VALUES (?)`), charged.OrderID)
+	insert := tx.Rebind(`INSERT INTO shipments (order_id) VALUES (?)`)
+	_, err = tx.ExecContext(msg.Context(), insert, charged.OrderID)
 	return err
 }
 

@@ -37,13 +37,18 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 
 	name := "orders_" + strings.ToLower(rand.Text()[:12]) + "_" + p.file
 	s := &site{
-		driver: "postgres", amqpURL: cfg.amqpURL, schema: name, topics: Topics{Placed: name + "_placed", Charged: name + "_charged"},
-		directory: filepath.Join(cfg.directory, p.file), dsn: withSearchPath(cfg.databaseDSN, name),
+		driver:    "postgres",
+		dsn:       withSearchPath(cfg.databaseDSN, name),
+		amqpURL:   cfg.amqpURL,
+		schema:    name,
+		topics:    Topics{Placed: name + "_placed", Charged: name + "_charged"},
+		directory: filepath.Join(cfg.directory, p.file),
 	}
 
 	if cfg.mysql {
 		s.driver = "mysql"
-		if s.dsn, err = withDatabase(cfg.databaseDSN, name); err != nil {
+		s.dsn, err = withDatabase(cfg.databaseDSN, name)
+		if err != nil {
 			return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
 		}
 	}
@@ -56,7 +61,9 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 		return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
 	}
 
-	if s.db, err = openPool(s.driver, s.dsn, 2); err != nil {
+	const connections = 2
+	s.db, err = openPool(s.driver, s.dsn, connections)
+	if err != nil {
 		return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
 	}
 	defer func() {
@@ -96,8 +103,17 @@ func (s *site) queues() map[string]string {
 
 func (s *site) assignment(cfg config, p pass) assignment {
 	return assignment{
-		Driver: s.driver, Local: s.local, DSN: s.dsn, AMQPURL: s.amqpURL, Topics: s.topics, Inbox: p.inbox,
-		Orders: cfg.orders, Workers: cfg.workers, Seed: cfg.seed, Directory: s.directory, Verbose: cfg.verbose,
+		Driver:    s.driver,
+		Local:     s.local,
+		DSN:       s.dsn,
+		AMQPURL:   s.amqpURL,
+		Topics:    s.topics,
+		Inbox:     p.inbox,
+		Orders:    cfg.orders,
+		Workers:   cfg.workers,
+		Seed:      cfg.seed,
+		Directory: s.directory,
+		Verbose:   cfg.verbose,
 	}
 }
 
@@ -108,9 +124,16 @@ func (s *site) waiting() (total int, err error) {
 		return s.accepted()
 	}
 
+	const (
+		durable    = true
+		autoDelete = false
+		exclusive  = false
+		noWait     = false
+	)
 	err = withChannel(s.amqpURL, func(channel *amqp091.Channel) error {
 		for consumer, topic := range s.queues() {
-			queue, err := channel.QueueDeclarePassive(queueName(consumer)(topic), true, false, false, false, nil)
+			name := queueName(consumer)(topic)
+			queue, err := channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
 			if err != nil {
 				return err
 			}
@@ -138,12 +161,17 @@ func (s *site) leave(ctx context.Context) error {
 
 	_, dropErr := s.db.ExecContext(ctx, drop)
 
+	const (
+		ifUnused = false
+		ifEmpty  = false
+		noWait   = false
+	)
 	deleteErr := withChannel(s.amqpURL, func(channel *amqp091.Channel) error {
 		for consumer, topic := range s.queues() {
-			if _, err := channel.QueueDelete(queueName(consumer)(topic), false, false, false); err != nil {
+			if _, err := channel.QueueDelete(queueName(consumer)(topic), ifUnused, ifEmpty, noWait); err != nil {
 				return err
 			}
-			if err := channel.ExchangeDelete(topic, false, false); err != nil {
+			if err := channel.ExchangeDelete(topic, ifUnused, noWait); err != nil {
 				return err
 			}
 		}
@@ -151,7 +179,8 @@ func (s *site) leave(ctx context.Context) error {
 		return nil
 	})
 
-	return errors.Join(dropErr, s.db.Close(), deleteErr)
+	closeErr := s.db.Close()
+	return errors.Join(dropErr, closeErr, deleteErr)
 }
 
 // withDatabase sets the database name in a MySQL connection string.
@@ -168,7 +197,8 @@ func withDatabase(dsn, name string) (string, error) {
 // list of key=value pairs.
 func withSearchPath(dsn, schema string) string {
 	address, err := url.Parse(dsn)
-	if err != nil || address.Scheme == "" {
+	isURL := err == nil && address.Scheme != ""
+	if !isURL {
 		return dsn + " search_path=" + schema
 	}
 	query := address.Query()

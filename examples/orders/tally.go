@@ -24,21 +24,23 @@ type tally interface {
 // memoryTally is a tally in this process's memory.
 type memoryTally struct {
 	mu     sync.Mutex
-	counts map[[2]string]int
+	counts map[tallyKey]int
 }
 
-func newMemoryTally() *memoryTally { return &memoryTally{counts: map[[2]string]int{}} }
+type tallyKey struct{ consumer, column string }
+
+func newMemoryTally() *memoryTally { return &memoryTally{counts: map[tallyKey]int{}} }
 
 func (m *memoryTally) add(consumer, column string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.counts[[2]string{consumer, column}]++
+	m.counts[tallyKey{consumer: consumer, column: column}]++
 }
 
 func (m *memoryTally) count(consumer, column string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.counts[[2]string{consumer, column}]
+	return m.counts[tallyKey{consumer: consumer, column: column}]
 }
 
 // fileTally is a tally shared by processes that can be killed at any time. Each event appends one
@@ -66,7 +68,8 @@ func (f *fileTally) add(consumer, column string) {
 	file := f.files[path]
 	if file == nil {
 		var err error
-		if file, err = os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err != nil {
+		file, err = os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
+		if err != nil {
 			panic(err) // better to crash than to report a wrong count
 		}
 		f.files[path] = file

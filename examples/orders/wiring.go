@@ -37,7 +37,13 @@ type stack struct {
 
 func newStack(db *sqlx.DB, d dialect.Dialect, topics Topics) stack {
 	work := uow.New(uow.SQLX(db), d)
-	return stack{db: db, work: work, inbox: inboxstore.New(work), outbox: outboxstore.New(work), topics: topics}
+	return stack{
+		db:     db,
+		work:   work,
+		inbox:  inboxstore.New(work),
+		outbox: outboxstore.New(work),
+		topics: topics,
+	}
 }
 
 // routerConfig returns the router's configuration. Unlike the defaults, it uses short timeouts and
@@ -86,9 +92,11 @@ func (s stack) placeOrders(ctx context.Context, n, workers int) error {
 	group.SetLimit(workers)
 
 	for id := int64(1); id <= int64(n) && groupCtx.Err() == nil; id++ {
-		if !placed[id] {
-			group.Go(func() error { return service.Place(groupCtx, Order{ID: id, Cents: 100 + id%900}) })
+		if placed[id] {
+			continue
 		}
+		order := Order{ID: id, Cents: 100 + id%900}
+		group.Go(func() error { return service.Place(groupCtx, order) })
 	}
 
 	return errors.Join(group.Wait(), ctx.Err())

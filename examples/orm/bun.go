@@ -14,11 +14,12 @@ type bunShop struct {
 }
 
 func openBun(s *service) (shop, error) {
-	return bunShop{s, bun.NewDB(s.ambient, sqlitedialect.New())}, nil
+	return bunShop{service: s, bun: bun.NewDB(s.ambient, sqlitedialect.New())}, nil
 }
 
 func (s bunShop) charge(msg *message.Message) error {
-	_, err := s.bun.NewInsert().Model(&Charge{OrderID: string(msg.Payload)}).Exec(msg.Context())
+	charge := &Charge{OrderID: string(msg.Payload)}
+	_, err := s.bun.NewInsert().Model(charge).Exec(msg.Context())
 	return err
 }
 
@@ -27,10 +28,15 @@ func (s bunShop) place(ctx context.Context, order string) error {
 		if _, err := tx.NewInsert().Model(&Order{ID: order}).Exec(ctx); err != nil {
 			return err
 		}
-		err := s.work.Join(ctx, tx.Tx, func(ctx context.Context) error { return s.send(ctx, order) }) // tx.Tx is the *sql.Tx
+
+		// Join lets the outbox write in bun's transaction. tx.Tx is the *sql.Tx.
+		err := s.work.Join(ctx, tx.Tx, func(ctx context.Context) error {
+			return s.send(ctx, order)
+		})
 		if err != nil {
 			return err
 		}
+
 		return reserve(order)
 	})
 }

@@ -23,6 +23,8 @@ import (
 //go:embed schema.sql
 var schema string
 
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
+
 // openSQLite creates a service on a temporary SQLite file. Closing the service deletes the file.
 func openSQLite(ctx context.Context) (*service, error) {
 	dir, err := os.MkdirTemp("", "orm")
@@ -30,18 +32,24 @@ func openSQLite(ctx context.Context) (*service, error) {
 		return nil, err
 	}
 
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "app.db")+sqliteOptions)
 	if err != nil {
 		return nil, err
 	}
 
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	ambient := uow.Ambient(work)
-	s := &service{work: work, outbox: outboxstore.New(work), db: db, ambient: ambient, close: func() {
-		_ = ambient.Close()
-		_ = db.Close()
-		_ = os.RemoveAll(dir)
-	}}
+	s := &service{
+		work:    work,
+		outbox:  outboxstore.New(work),
+		db:      db,
+		ambient: ambient,
+		close: func() {
+			_ = ambient.Close()
+			_ = db.Close()
+			_ = os.RemoveAll(dir)
+		},
+	}
 
 	return s, s.prepare(ctx)
 }
@@ -70,11 +78,17 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 
 	db := stdlib.OpenDBFromPool(pool)
 	work := uow.New(pgxuow.Pool(pool), dialect.Postgres)
-	s := &service{work: work, outbox: outboxstore.New(work), db: db, pgx: pgxuow.Ambient(work), close: func() {
-		_ = db.Close()
-		_, _ = pool.Exec(context.WithoutCancel(ctx), `DROP SCHEMA `+name+` CASCADE`)
-		pool.Close()
-	}}
+	s := &service{
+		work:   work,
+		outbox: outboxstore.New(work),
+		db:     db,
+		pgx:    pgxuow.Ambient(work),
+		close: func() {
+			_ = db.Close()
+			_, _ = pool.Exec(context.WithoutCancel(ctx), `DROP SCHEMA `+name+` CASCADE`)
+			pool.Close()
+		},
+	}
 
 	return s, s.prepare(ctx)
 }
@@ -82,12 +96,15 @@ func openPostgres(ctx context.Context, dsn string) (*service, error) {
 // prepare creates the tables of the library and of the service. If that fails, it closes the
 // service.
 func (s *service) prepare(ctx context.Context) error {
-	err := migrate.Up(ctx, s.db, s.work.Dialect())
-	if err == nil {
-		_, err = s.db.ExecContext(ctx, schema)
-	}
-	if err != nil {
+	if err := migrate.Up(ctx, s.db, s.work.Dialect()); err != nil {
 		s.close()
+		return err
 	}
-	return err
+
+	if _, err := s.db.ExecContext(ctx, schema); err != nil {
+		s.close()
+		return err
+	}
+
+	return nil
 }

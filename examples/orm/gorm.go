@@ -15,11 +15,12 @@ type gormShop struct {
 
 func openGORM(s *service) (shop, error) {
 	db, err := gorm.Open(sqlite.New(sqlite.Config{Conn: s.ambient}), &gorm.Config{})
-	return gormShop{s, db}, err
+	return gormShop{service: s, gorm: db}, err
 }
 
 func (s gormShop) charge(msg *message.Message) error {
-	return s.gorm.WithContext(msg.Context()).Create(&Charge{OrderID: string(msg.Payload)}).Error
+	charge := &Charge{OrderID: string(msg.Payload)}
+	return s.gorm.WithContext(msg.Context()).Create(charge).Error
 }
 
 func (s gormShop) place(ctx context.Context, order string) error {
@@ -27,10 +28,15 @@ func (s gormShop) place(ctx context.Context, order string) error {
 		if err := tx.Create(&Order{ID: order}).Error; err != nil {
 			return err
 		}
-		err := s.work.Join(ctx, tx.Statement.ConnPool, func(ctx context.Context) error { return s.send(ctx, order) })
+
+		// Join lets the outbox write in GORM's transaction.
+		err := s.work.Join(ctx, tx.Statement.ConnPool, func(ctx context.Context) error {
+			return s.send(ctx, order)
+		})
 		if err != nil {
 			return err
 		}
+
 		return reserve(order)
 	})
 }

@@ -26,8 +26,15 @@ type way struct {
 }
 
 var (
-	sqliteWays   = []way{{"GORM", openGORM}, {"bun", openBun}, {"sqlc", openSQLC}}
-	postgresWays = []way{{"pgx", openPgx}, {"sqlc with pgx", openSQLCWithPgx}}
+	sqliteWays = []way{
+		{name: "GORM", open: openGORM},
+		{name: "bun", open: openBun},
+		{name: "sqlc", open: openSQLC},
+	}
+	postgresWays = []way{
+		{name: "pgx", open: openPgx},
+		{name: "sqlc with pgx", open: openSQLCWithPgx},
+	}
 )
 
 func main() {
@@ -47,12 +54,17 @@ func main() {
 		return
 	}
 
-	check(show(ctx, os.Stdout, postgresWays, func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) }))
+	open := func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) }
+	check(show(ctx, os.Stdout, postgresWays, open))
 }
 
 // show runs each variant on a new database and writes a table of the results to out.
 func show(ctx context.Context, out io.Writer, ways []way, open func(context.Context) (*service, error)) error {
-	table := tabwriter.NewWriter(out, 16, 0, 3, ' ', 0)
+	const (
+		minWidth = 16
+		padding  = 3
+	)
+	table := tabwriter.NewWriter(out, minWidth, 0, padding, ' ', 0)
 	_, _ = fmt.Fprintln(table, "\nlibrary\toutbox events\thandler calls\tcharges")
 
 	for _, way := range ways {

@@ -21,9 +21,15 @@ func (s pgxShop) place(ctx context.Context, order string) error {
 		if _, err := tx.Exec(ctx, `INSERT INTO orders (id) VALUES ($1)`, order); err != nil {
 			return err
 		}
-		if err := s.work.Join(ctx, tx, func(ctx context.Context) error { return s.send(ctx, order) }); err != nil {
+
+		// Join lets the outbox write in pgx's transaction.
+		err := s.work.Join(ctx, tx, func(ctx context.Context) error {
+			return s.send(ctx, order)
+		})
+		if err != nil {
 			return err
 		}
+
 		return reserve(order)
 	})
 }

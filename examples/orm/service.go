@@ -78,8 +78,16 @@ type result struct{ events, runs, charges int }
 func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	service, err := router.New(router.Config{
-		UnitOfWork: s.work, Inbox: inboxstore.New(s.work), Outbox: s.outbox, Publisher: broker, Strict: true,
-		EnableInbox: router.On, EnableOutbox: router.On, // both default to off for GoChannel
+		UnitOfWork: s.work,
+		Inbox:      inboxstore.New(s.work),
+		Outbox:     s.outbox,
+		Publisher:  broker,
+		Strict:     true,
+
+		// Both default to off for GoChannel.
+		EnableInbox:  router.On,
+		EnableOutbox: router.On,
+
 		// Poll frequently, because on SQLite the commit of a joined transaction does not wake the forwarder.
 		Forwarder: outboxstore.ForwarderConfig{Poll: 50 * time.Millisecond},
 	}, nil)
@@ -127,11 +135,13 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 		return r, err
 	}
 
-	if err := errors.Join(service.Close(), <-ended); err != nil {
+	closeErr := service.Close()
+	if err := errors.Join(closeErr, <-ended); err != nil {
 		return r, err
 	}
 
-	sent, err := s.outbox.List(ctx, outboxstore.Filter{})
+	sent, listErr := s.outbox.List(ctx, outboxstore.Filter{})
 	r.events = len(sent)
-	return r, errors.Join(err, s.db.QueryRowContext(ctx, `SELECT count(*) FROM charges`).Scan(&r.charges))
+	countErr := s.db.QueryRowContext(ctx, `SELECT count(*) FROM charges`).Scan(&r.charges)
+	return r, errors.Join(listErr, countErr)
 }

@@ -27,7 +27,11 @@ func (s sqlcShop) place(ctx context.Context, order string) error {
 		return err
 	}
 
-	if err := s.work.Join(ctx, tx, func(ctx context.Context) error { return s.send(ctx, order) }); err != nil {
+	// Join lets the outbox write in the transaction that began above.
+	err = s.work.Join(ctx, tx, func(ctx context.Context) error {
+		return s.send(ctx, order)
+	})
+	if err != nil {
 		return err
 	}
 

@@ -22,9 +22,15 @@ func (s sqlcPgxShop) place(ctx context.Context, order string) error {
 		if err := pgxqueries.New(tx).InsertOrder(ctx, order); err != nil {
 			return err
 		}
-		if err := s.work.Join(ctx, tx, func(ctx context.Context) error { return s.send(ctx, order) }); err != nil {
+
+		// Join lets the outbox write in pgx's transaction.
+		err := s.work.Join(ctx, tx, func(ctx context.Context) error {
+			return s.send(ctx, order)
+		})
+		if err != nil {
 			return err
 		}
+
 		return reserve(order)
 	})
 }

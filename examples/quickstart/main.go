@@ -40,11 +40,15 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	flag.Parse()
-	logger := watermill.NewSlogLogger(slog.New(quiet{slog.Default().Handler()})) // in a service, pass slog.Default()
+
+	// In a service, pass slog.Default() to NewSlogLogger.
+	logger := watermill.NewSlogLogger(slog.New(quiet{slog.Default().Handler()}))
+
 	dsn := cmp.Or(os.Getenv("POSTGRES_DSN"), os.Getenv("WATERMILL_INBOX_DSN"))
 	url := cmp.Or(os.Getenv("AMQP_URL"), os.Getenv("WATERMILL_INBOX_AMQP_URL"))
 	if dsn == "" || url == "" {
-		log.Fatal("set WATERMILL_INBOX_DSN and WATERMILL_INBOX_AMQP_URL, such as postgres://localhost/app?sslmode=disable and amqp://guest:guest@localhost:5672/; " +
+		log.Fatal("set WATERMILL_INBOX_DSN and WATERMILL_INBOX_AMQP_URL, " +
+			"such as postgres://localhost/app?sslmode=disable and amqp://guest:guest@localhost:5672/; " +
 			"make services starts both servers and prints these variables")
 	}
 
@@ -75,7 +79,14 @@ func main() {
 	check(run(ctx, db, queue, publisher, logger))
 }
 
-func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.Subscriber, publisher message.Publisher, logger watermill.LoggerAdapter) error {
+// run starts the billing consumer, places one order, and handles messages until ctx is canceled.
+func run(
+	ctx context.Context,
+	db *sqlx.DB,
+	queue func(consumer string) message.Subscriber,
+	publisher message.Publisher,
+	logger watermill.LoggerAdapter,
+) error {
 	work := uow.New(uow.SQLX(db), dialect.Postgres) // the caller opens and closes db
 	inbox := inboxstore.New(work)
 	outbox := outboxstore.New(work)
@@ -91,7 +102,8 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 			return err
 		}
 
-		order, account := string(msg.Payload), msg.Metadata.Get("account")
+		order := string(msg.Payload)
+		account := msg.Metadata.Get("account")
 		if err := checkAccount(msg.Context(), tx, account); err != nil {
 			return err
 		}
@@ -103,22 +115,31 @@ func run(ctx context.Context, db *sqlx.DB, queue func(consumer string) message.S
 
 	go func() {
 		<-r.Running()
-		order := *orderFlag
-		account := *accountFlag
-		log.Printf("placing order %s", order)
-
-		err := place(ctx, work, outbox, order, account)
-		if err == nil && *duplicateFlag {
-			// For the demonstration, send the event again, as a forwarder does after a lost confirm.
-			err = publisher.Publish("orders_placed", orderPlaced(ctx, order, account))
-		}
-
-		if ctx.Err() == nil {
+		err := demonstrate(ctx, work, outbox, publisher)
+		if ctx.Err() == nil { // ignore an error during shutdown
 			check(err)
 		}
 	}()
 
 	return r.Run(ctx)
+}
+
+// demonstrate places the order that the flags describe, and duplicates its event.
+func demonstrate(ctx context.Context, work *uow.UnitOfWork, outbox *outboxstore.Store, publisher message.Publisher) error {
+	order := *orderFlag
+	account := *accountFlag
+
+	log.Printf("placing order %s", order)
+	if err := place(ctx, work, outbox, order, account); err != nil {
+		return err
+	}
+
+	if !*duplicateFlag {
+		return nil
+	}
+
+	// Send the event again, as a forwarder does after a lost confirm.
+	return publisher.Publish("orders_placed", orderPlaced(ctx, order, account))
 }
 
 // place writes an order and its event in one transaction.

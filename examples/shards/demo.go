@@ -33,7 +33,8 @@ func demo(ctx context.Context, outage time.Duration) (err error) {
 	fmt.Println("Starting two PostgreSQL servers and a RabbitMQ cluster of three nodes.")
 	d := &deployment{shards: map[string]string{}}
 	for _, name := range []string{"a", "b"} {
-		running, startErr := services.Start(ctx, services.Options{Only: []string{"postgres"}, Private: true, Install: true})
+		options := services.Options{Only: []string{"postgres"}, Private: true, Install: true}
+		running, startErr := services.Start(ctx, options)
 		if startErr != nil {
 			return startErr
 		}
@@ -56,7 +57,8 @@ func demo(ctx context.Context, outage time.Duration) (err error) {
 		return err
 	}
 
-	if d.log, err = os.CreateTemp("", "shards-*.log"); err != nil {
+	d.log, err = os.CreateTemp("", "shards-*.log")
+	if err != nil {
 		return err
 	}
 	defer d.log.Close()
@@ -91,15 +93,17 @@ func demo(ctx context.Context, outage time.Duration) (err error) {
 
 // runOutage stops shard b, and replaces both replicas halfway through the outage.
 func (d *deployment) runOutage(ctx context.Context, outage time.Duration) error {
-	for _, step := range []struct {
+	steps := []struct {
 		after  time.Duration
 		text   string
 		action func() error
 	}{
-		{5 * time.Second, "Stopping shard b.", d.shardB.Stop},
-		{outage / 2, "Killing both replicas and starting new ones.", d.restartReplicas},
-		{outage / 2, "Starting shard b.", func() error { return d.shardB.Start(ctx) }},
-	} {
+		{after: 5 * time.Second, text: "Stopping shard b.", action: d.shardB.Stop},
+		{after: outage / 2, text: "Killing both replicas and starting new ones.", action: d.restartReplicas},
+		{after: outage / 2, text: "Starting shard b.", action: func() error { return d.shardB.Start(ctx) }},
+	}
+
+	for _, step := range steps {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -117,7 +121,8 @@ func (d *deployment) runOutage(ctx context.Context, outage time.Duration) error 
 
 // report waits until every order is charged, or for two minutes, and prints the result.
 func (d *deployment) report(ctx context.Context, orders int) error {
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) {
+	deadline := time.Now().Add(2 * time.Minute)
+	for {
 		chargesA, ordersA, errA := d.count(ctx, "a")
 		chargesB, ordersB, errB := d.count(ctx, "b")
 		if err := errors.Join(errA, errB); err != nil {
@@ -127,6 +132,7 @@ func (d *deployment) report(ctx context.Context, orders int) error {
 		double := chargesA + chargesB - ordersA - ordersB
 		lost := orders - ordersA - ordersB
 		if lost > 0 && time.Now().Before(deadline) {
+			time.Sleep(time.Second)
 			continue
 		}
 

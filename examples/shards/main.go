@@ -54,7 +54,8 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 		return fmt.Errorf("SHARDS: %w", err)
 	}
 	if brokerURL == "" || len(shards) == 0 {
-		return errors.New(`set AMQP_URL and SHARDS, such as amqp://node1,amqp://node2 and "a=postgres://db-a/shop b=postgres://db-b/shop"`)
+		return errors.New(`set AMQP_URL and SHARDS, such as amqp://node1,amqp://node2 and ` +
+			`"a=postgres://db-a/shop b=postgres://db-b/shop"`)
 	}
 
 	if args[0] == "replica" {
@@ -75,7 +76,10 @@ func pairs(entries []string) (map[string]string, error) {
 	values := map[string]string{}
 	for i, entry := range entries {
 		name, value, _ := strings.Cut(entry, "=")
-		if name == "" || value == "" || values[name] != "" || strings.Contains(name, "://") {
+		incomplete := name == "" || value == ""
+		repeated := values[name] != ""
+		bareURL := strings.Contains(name, "://") // the "=" belongs to the URL, as in ?sslmode=disable
+		if incomplete || repeated || bareURL {
 			return nil, fmt.Errorf("entry %d must have the form NAME=VALUE, with a unique name", i+1)
 		}
 		values[name] = value

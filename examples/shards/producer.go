@@ -24,7 +24,8 @@ func produce(ctx context.Context, brokerURL string, tenants []string) (orders in
 	}
 	defer publisher.Close()
 
-	for tick := time.Tick(20 * time.Millisecond); ctx.Err() == nil; <-tick {
+	tick := time.Tick(20 * time.Millisecond)
+	for ctx.Err() == nil {
 		tenant := tenants[orders%len(tenants)]
 		id := fmt.Sprintf("%s-%d", tenant, orders) // unique across shards
 		msg := message.NewMessage(id, []byte(id))
@@ -35,6 +36,7 @@ func produce(ctx context.Context, brokerURL string, tenants []string) (orders in
 		}
 
 		orders++
+		<-tick
 	}
 
 	return orders, nil

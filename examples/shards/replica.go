@@ -28,21 +28,24 @@ const restartDelay = 2 * time.Second
 func replica(ctx context.Context, brokerURL string, shards map[string]string) {
 	var running sync.WaitGroup
 	for name, dsn := range shards {
-		running.Go(func() {
-			for ctx.Err() == nil {
-				if err := serveShard(ctx, brokerURL, name, dsn); err != nil {
-					slog.Error("router stopped", "router", name, "err", err)
-				}
-
-				select {
-				case <-ctx.Done():
-				case <-time.After(restartDelay):
-				}
-			}
-		})
+		running.Go(func() { keepServing(ctx, brokerURL, name, dsn) })
 	}
 
 	running.Wait()
+}
+
+// keepServing restarts the router of one shard whenever it stops, until ctx is canceled.
+func keepServing(ctx context.Context, brokerURL, name, dsn string) {
+	for ctx.Err() == nil {
+		if err := serveShard(ctx, brokerURL, name, dsn); err != nil {
+			slog.Error("router stopped", "router", name, "err", err)
+		}
+
+		select {
+		case <-ctx.Done():
+		case <-time.After(restartDelay):
+		}
+	}
 }
 
 // serveShard runs a new router for one shard. Shards share no pool and no broker connection.
@@ -78,7 +81,11 @@ func serveShard(ctx context.Context, brokerURL, name, dsn string) error {
 
 	work := uow.New(uow.SQL(db), dialect.Postgres)
 	r, err := router.New(router.Config{
-		Name: name, Inbox: inboxstore.New(work), Outbox: outboxstore.New(work), Publisher: publisher, Strict: true,
+		Name:      name,
+		Inbox:     inboxstore.New(work),
+		Outbox:    outboxstore.New(work),
+		Publisher: publisher,
+		Strict:    true,
 	}, logger)
 	if err != nil {
 		return err
@@ -86,7 +93,9 @@ func serveShard(ctx context.Context, brokerURL, name, dsn string) error {
 
 	orders := router.Configure(subscriber, router.SubscriberConfig{
 		// Record the tenant in each inbox row, so that the rows can move with the tenant.
-		IdempotencyKey: func(msg *message.Message) (tenant, key string) { return msg.Metadata.Get("tenant"), "" },
+		IdempotencyKey: func(msg *message.Message) (tenant, key string) {
+			return msg.Metadata.Get("tenant"), ""
+		},
 	})
 
 	// The handler has the same name on every shard, so that moved inbox rows still match.

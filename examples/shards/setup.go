@@ -17,6 +17,15 @@ const (
 	receiptsQueue  = "receipts"
 )
 
+// The flags of the AMQP declarations.
+const (
+	durable    = true
+	autoDelete = false
+	internal   = false
+	exclusive  = false
+	noWait     = false
+)
+
 func ordersQueue(shard string) string { return "orders_" + shard }
 
 // queueArguments selects a replicated queue. The high delivery limit replaces RabbitMQ 4's default
@@ -44,11 +53,12 @@ func setup(ctx context.Context, brokerURL string, shards, tenants map[string]str
 		return err
 	}
 
-	if err := channel.ExchangeDeclare(ordersExchange, "direct", true, false, false, false, nil); err != nil {
+	err = channel.ExchangeDeclare(ordersExchange, "direct", durable, autoDelete, internal, noWait, nil)
+	if err != nil {
 		return err
 	}
 
-	if _, err := channel.QueueDeclare(receiptsQueue, true, false, false, false, queueArguments); err != nil {
+	if err := declareQueue(channel, receiptsQueue); err != nil {
 		return err
 	}
 
@@ -56,18 +66,23 @@ func setup(ctx context.Context, brokerURL string, shards, tenants map[string]str
 		if err := createTables(ctx, dsn); err != nil {
 			return fmt.Errorf("shard %s: %w", name, err)
 		}
-		if _, err := channel.QueueDeclare(ordersQueue(name), true, false, false, false, queueArguments); err != nil {
+		if err := declareQueue(channel, ordersQueue(name)); err != nil {
 			return err
 		}
 	}
 
 	for tenant, shard := range tenants {
-		if err := channel.QueueBind(ordersQueue(shard), tenant, ordersExchange, false, nil); err != nil {
+		if err := channel.QueueBind(ordersQueue(shard), tenant, ordersExchange, noWait, nil); err != nil {
 			return err
 		}
 	}
 
 	return nil
+}
+
+func declareQueue(channel *amqp091.Channel, name string) error {
+	_, err := channel.QueueDeclare(name, durable, autoDelete, exclusive, noWait, queueArguments)
+	return err
 }
 
 func createTables(ctx context.Context, dsn string) error {

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -31,7 +30,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-const replicas, payments = 3, 60
+const (
+	replicas = 3
+	payments = 60
+)
+
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
 
 // The rate plus its burst of 3 stays below the provider's rate.
 var limits = throttle.Config{
@@ -41,7 +45,8 @@ var limits = throttle.Config{
 }
 
 func main() {
-	fmt.Printf("%d replicas charge %d payments. The last belongs to a small tenant. The provider allows %d a second.\n", replicas, payments, providerRate)
+	fmt.Printf("%d replicas charge %d payments. The last belongs to a small tenant. The provider allows %d a second.\n",
+		replicas, payments, providerRate)
 
 	for _, throttled := range []bool{false, true} {
 		p := &provider{}
@@ -74,7 +79,10 @@ func replica(ctx context.Context, db *sql.DB, url string, throttled bool) error 
 	}
 
 	subscriber = router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
-	r.AddConsumerHandler("charge", "charge", subscriber, func(msg *message.Message) error { return charge(msg.Context(), url, msg.UUID) })
+	r.AddConsumerHandler("charge", "charge", subscriber, func(msg *message.Message) error {
+		return charge(msg.Context(), url, msg.UUID)
+	})
+
 	return r.Run(ctx)
 }
 
@@ -109,7 +117,7 @@ func run(p *provider, throttled bool) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "shop.db")+"?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)")
+	db, err := sql.Open("sqlite", "file:"+filepath.Join(dir, "shop.db")+sqliteOptions)
 	if err != nil {
 		return err
 	}
@@ -131,14 +139,31 @@ func run(p *provider, throttled bool) error {
 		})
 	}
 
-	for charged, _ := p.results(); len(charged) < payments && ctx.Err() == nil; charged, _ = p.results() {
-		time.Sleep(50 * time.Millisecond)
-	}
-
-	err = ctx.Err()
+	waitErr := awaitCharges(ctx, p)
 	cancel()
 	running.Wait()
-	return cmp.Or(errors.Join(errs...), err)
+
+	// A replica that fails also cancels ctx, so its error says more than waitErr.
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+
+	return waitErr
+}
+
+// awaitCharges waits until the provider has charged all payments, or ctx is canceled.
+func awaitCharges(ctx context.Context, p *provider) error {
+	for {
+		charged, _ := p.results()
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if len(charged) >= payments {
+			return nil
+		}
+
+		time.Sleep(50 * time.Millisecond)
+	}
 }
 
 const smallPayment = "small-1"
@@ -153,14 +178,20 @@ func prepare(ctx context.Context, db *sql.DB) error {
 		return err
 	}
 
-	payment := func(tenant, id string) inboxstore.Envelope {
-		return inboxstore.Envelope{Consumer: "charge", Envelope: outboxstore.Envelope{Tenant: tenant, Message: message.NewMessage(id, nil)}}
-	}
 	var all []inboxstore.Envelope
 	for i := 1; i < payments; i++ {
-		all = append(all, payment("large", fmt.Sprint("large-", i)))
+		all = append(all, newPayment("large", fmt.Sprint("large-", i)))
 	}
+	all = append(all, newPayment("small", smallPayment))
 
-	_, err := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite)).AcceptOwn(ctx, append(all, payment("small", smallPayment))...)
+	inbox := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
+	_, err := inbox.AcceptOwn(ctx, all...)
 	return err
+}
+
+func newPayment(tenant, id string) inboxstore.Envelope {
+	return inboxstore.Envelope{
+		Consumer: "charge",
+		Envelope: outboxstore.Envelope{Tenant: tenant, Message: message.NewMessage(id, nil)},
+	}
 }
