@@ -58,7 +58,7 @@ func TestSuggestedErasureLeavesNoPayload(t *testing.T) {
 
 	others := payloads("0-46-9")
 
-	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: everything, Logger: watermill.NopLogger{}})
+	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: grantEverything, Logger: watermill.NopLogger{}})
 	require.NoError(t, err)
 	request := httptest.NewRequest(http.MethodPost, "/erase", strings.NewReader("tenant=customer-5&typed=erase"))
 	response := httptest.NewRecorder()

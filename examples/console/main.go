@@ -85,7 +85,7 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 		return err
 	}
 
-	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: everything})
+	page, err := console.New(console.Config{Inbox: s.inbox, Outbox: s.outbox, Access: grantEverything})
 	if err != nil {
 		return err
 	}
@@ -116,9 +116,9 @@ func run(ctx context.Context, listen string, every time.Duration, served func(ad
 	return errors.Join(err, <-closed)
 }
 
-// everything grants every permission, which suits only a local demo. A console that other users can
+// grantEverything grants every permission, which suits only a local demo. A console that other users can
 // reach must authenticate them.
-func everything(*http.Request) console.Access {
+func grantEverything(*http.Request) console.Access {
 	access := console.Operator
 	access.User = cmp.Or(os.Getenv("USER"), "demo")
 	return access

@@ -29,9 +29,9 @@ type shop struct {
 }
 
 const (
-	orders   = "orders_placed"
-	invoices = "invoices"      // the broker rejects this topic
-	reports  = "reports.sales" // this topic starts paused
+	topicOrders   = "orders_placed"
+	topicInvoices = "invoices"      // the broker rejects this topic
+	topicReports  = "reports.sales" // this topic starts paused
 
 	firstOrder    = 501
 	startupOrders = 30 // placed immediately, so that the console has failures to show
@@ -47,7 +47,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		UnitOfWork: work,
 		Inbox:      s.inbox,
 		Outbox:     s.outbox,
-		Publisher:  strict{broker},
+		Publisher:  invoiceRejecter{broker},
 		Strict:     true,
 
 		// Both are off by default for GoChannel.
@@ -58,14 +58,14 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 		Forwarder:    outboxstore.ForwarderConfig{MaxRejections: 2, MinRetry: time.Second},
 		CloseTimeout: time.Second,
 		Recurring: []router.Recurring{
-			{Name: "sales-report", Cron: "* * * * *", Location: time.UTC, Topic: reports},
+			{Name: "sales-report", Cron: "* * * * *", Location: time.UTC, Topic: topicReports},
 		},
 	}, logger)
 	if err != nil {
 		return nil, err
 	}
 
-	s.router.AddConsumerHandler("billing", orders, broker, onOrder(func(event orderPlaced) error {
+	s.router.AddConsumerHandler("billing", topicOrders, broker, onOrder(func(event orderPlaced) error {
 		switch {
 		case event.Currency != "EUR": // fails until the payload is edited
 			return middleware.Permanent(fmt.Errorf("order %d: currency is %s, want EUR", event.Order, event.Currency))
@@ -77,7 +77,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 
 	// To simulate a bug that has since been fixed, the first 20 orders fail once. A replay succeeds.
 	var failed sync.Map
-	s.router.AddConsumerHandler("mailing", orders, broker, onOrder(func(event orderPlaced) error {
+	s.router.AddConsumerHandler("mailing", topicOrders, broker, onOrder(func(event orderPlaced) error {
 		if event.Order < firstOrder+20 {
 			if _, replayed := failed.LoadOrStore(event.Order, true); !replayed {
 				return middleware.Permanent(errors.New("mail template is missing"))
@@ -87,7 +87,7 @@ func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	}))
 
 	// This consumer starts paused, so its messages wait in the inbox.
-	s.router.AddConsumerHandler("loyalty", orders, broker, func(*message.Message) error { return nil })
+	s.router.AddConsumerHandler("loyalty", topicOrders, broker, func(*message.Message) error { return nil })
 
 	// Parcels are accepted into the durable inbox. The handler is slow, so it runs under a lease
 	// instead of in a transaction.
@@ -152,9 +152,9 @@ func (s *shop) place(ctx context.Context, order int) error {
 	hasReminder := order%40 == 5
 	hasParcels := order%15 == 1
 
-	staged := []outboxstore.Envelope{newEvent(orders, order)}
+	staged := []outboxstore.Envelope{newEvent(topicOrders, order)}
 	if hasInvoice {
-		staged = append(staged, newEvent(invoices, order))
+		staged = append(staged, newEvent(topicInvoices, order))
 	}
 	if hasReminder {
 		reminder := newEvent("reminders", order)
@@ -217,11 +217,11 @@ func onOrder(handle func(orderPlaced) error) message.NoPublishHandlerFunc {
 	}
 }
 
-// strict is a publisher that rejects invoices, like a broker that has no exchange for them.
-type strict struct{ message.Publisher }
+// invoiceRejecter is a publisher that rejects invoices, like a broker that has no exchange for them.
+type invoiceRejecter struct{ message.Publisher }
 
-func (s strict) Publish(topic string, messages ...*message.Message) error {
-	if topic == invoices {
+func (s invoiceRejecter) Publish(topic string, messages ...*message.Message) error {
+	if topic == topicInvoices {
 		return outboxstore.Rejected(errors.New("404 NOT_FOUND: no exchange 'invoices' in vhost '/'"))
 	}
 	return s.Publisher.Publish(topic, messages...)

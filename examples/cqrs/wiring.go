@@ -53,7 +53,7 @@ func newBuses(outbox message.Publisher) (b buses, err error) {
 func newProcessors(
 	r *router.Router, subscriber message.Subscriber,
 ) (*cqrs.CommandProcessor, *cqrs.EventProcessor, *cqrs.EventGroupProcessor, error) {
-	commands, err1 := cqrs.NewCommandProcessorWithConfig(r.Router, cqrs.CommandProcessorConfig{
+	commands, commandsErr := cqrs.NewCommandProcessorWithConfig(r.Router, cqrs.CommandProcessorConfig{
 		GenerateSubscribeTopic: func(p cqrs.CommandProcessorGenerateSubscribeTopicParams) (string, error) {
 			return p.CommandName, nil
 		},
@@ -63,7 +63,7 @@ func newProcessors(
 		Marshaler: marshaler,
 	})
 
-	events, err2 := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
+	events, eventsErr := cqrs.NewEventProcessorWithConfig(r.Router, cqrs.EventProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.EventProcessorGenerateSubscribeTopicParams) (string, error) {
 			return eventsTopic, nil
 		},
@@ -74,7 +74,7 @@ func newProcessors(
 		Marshaler:         marshaler,
 	})
 
-	groups, err3 := cqrs.NewEventGroupProcessorWithConfig(r.Router, cqrs.EventGroupProcessorConfig{
+	groups, groupsErr := cqrs.NewEventGroupProcessorWithConfig(r.Router, cqrs.EventGroupProcessorConfig{
 		GenerateSubscribeTopic: func(cqrs.EventGroupProcessorGenerateSubscribeTopicParams) (string, error) {
 			return eventsTopic, nil
 		},
@@ -84,5 +84,5 @@ func newProcessors(
 		Marshaler: marshaler,
 	})
 
-	return commands, events, groups, errors.Join(err1, err2, err3)
+	return commands, events, groups, errors.Join(commandsErr, eventsErr, groupsErr)
 }

@@ -11,8 +11,8 @@ import (
 
 // The probabilities of duplicate deliveries. Together they duplicate about a third of the messages.
 const (
-	twins   = 0.15 // delivered twice concurrently, as after a consumer rebalance
-	lostAck = 0.20 // redelivered after the handler has committed and acked
+	concurrentDuplicateRate = 0.15 // delivered twice concurrently, as after a consumer rebalance
+	lostAckRate             = 0.20 // redelivered after the handler has committed and acked
 )
 
 // broker is an in-process broker with at-least-once delivery. It always redelivers a nacked
@@ -25,8 +25,8 @@ type broker struct {
 	mu     sync.Mutex
 	queues map[string][]*queue // topic → the queues of its consumers
 
-	open atomic.Int64 // deliveries that are queued or being handled
-	puts atomic.Int64 // total number of deliveries enqueued
+	unsettled atomic.Int64 // deliveries that are queued or being handled
+	enqueued  atomic.Int64 // total number of deliveries enqueued
 }
 
 func newBroker(workers int, dice *dice, count tally) *broker {
@@ -55,8 +55,8 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 
 	for _, msg := range messages {
 		for _, q := range queues {
-			if b.dice.roll("twins "+topic, msg.Payload) < twins {
-				b.put(q, delivery{msg: msg.Copy(), again: true}, delivery{msg: msg.Copy(), again: true})
+			if b.dice.roll("twins "+topic, msg.Payload) < concurrentDuplicateRate {
+				b.put(q, delivery{msg: msg.Copy(), duplicated: true}, delivery{msg: msg.Copy(), duplicated: true})
 			} else {
 				b.put(q, delivery{msg: msg.Copy()})
 			}
@@ -70,16 +70,16 @@ func (b *broker) Publish(topic string, messages ...*message.Message) error {
 func (b *broker) Close() error { return nil }
 
 func (b *broker) put(q *queue, added ...delivery) {
-	b.open.Add(int64(len(added)))
-	b.puts.Add(int64(len(added)))
+	b.unsettled.Add(int64(len(added)))
+	b.enqueued.Add(int64(len(added)))
 	q.put(added...)
 }
 
-// quiet returns the total number of deliveries enqueued, and reports whether the broker is idle. If
+// idle returns the total number of deliveries enqueued, and reports whether the broker is idle. If
 // two calls return the same number and true, the broker was idle between them too.
-func (b *broker) quiet() (puts int64, quiet bool) {
-	puts = b.puts.Load()
-	return puts, b.open.Load() == 0
+func (b *broker) idle() (enqueued int64, idle bool) {
+	enqueued = b.enqueued.Load()
+	return enqueued, b.unsettled.Load() == 0
 }
 
 type brokerSubscriber struct {
@@ -124,7 +124,7 @@ func (s *brokerSubscriber) Close() error { return nil }
 // redelivery before it decrements the count of open deliveries, so that the broker never appears
 // idle in between.
 func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *message.Message) {
-	defer s.broker.open.Add(-1)
+	defer s.broker.unsettled.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -141,8 +141,8 @@ func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *
 
 	select {
 	case <-msg.Acked():
-		if !d.again && s.broker.dice.roll("lost ack "+s.consumer, msg.Payload) < lostAck {
-			s.broker.put(s.queue, delivery{msg: d.msg, again: true})
+		if !d.duplicated && s.broker.dice.roll("lost ack "+s.consumer, msg.Payload) < lostAckRate {
+			s.broker.put(s.queue, delivery{msg: d.msg, duplicated: true})
 		}
 	case <-msg.Nacked():
 		s.broker.put(s.queue, d)

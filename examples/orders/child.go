@@ -18,9 +18,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// assignment is the configuration of a child process. The parent sends it through a pipe, because
+// childConfig is the configuration of a child process. The parent sends it through a pipe, because
 // connection strings contain passwords and other users can read command-line arguments.
-type assignment struct {
+type childConfig struct {
 	Driver          string // database driver, a key of dialects
 	Local           bool   // use SQLite and the durable inbox instead of servers
 	DSN, AMQPURL    string
@@ -32,17 +32,17 @@ type assignment struct {
 	Verbose         bool
 }
 
-// overdue is the time limit for a child to shut down after its parent has asked it to stop or has
+// shutdownTimeout is the time limit for a child to shut down after its parent has asked it to stop or has
 // died. Shutdown is normally fast, but on a busy machine it can take several close timeouts.
-const overdue = time.Minute
+const shutdownTimeout = time.Minute
 
 // runChild runs a child process in the given role and returns its exit code.
 func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) int {
 	// Ctrl-C reaches every process of the terminal. Ignore it, because the parent stops the
 	// children.
 	signal.Ignore(os.Interrupt)
-	var given assignment
-	if err := json.NewDecoder(stdin).Decode(&given); err != nil {
+	var child childConfig
+	if err := json.NewDecoder(stdin).Decode(&child); err != nil {
 		_, _ = fmt.Fprintf(stderr, "%s: read configuration from stdin: %v\n", role, err)
 		return statusUsage
 	}
@@ -53,11 +53,11 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 	go func() {
 		_, _ = io.Copy(io.Discard, stdin)
 		cancel()
-		time.AfterFunc(overdue, func() { os.Exit(statusBroken) })
+		time.AfterFunc(shutdownTimeout, func() { os.Exit(statusBroken) })
 	}()
 
 	signalReady := func() { _ = stdout.Close() } // the parent waits for the end of this output
-	err := work(ctx, role, given, stderr, signalReady)
+	err := work(ctx, role, child, stderr, signalReady)
 	if err != nil && !errors.Is(err, context.Canceled) {
 		_, _ = fmt.Fprintf(stderr, "%s: %v\n", role, err)
 		return statusBroken
@@ -67,36 +67,36 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 }
 
 // work runs the role until it finishes or ctx is canceled. It calls ready when startup is complete.
-func work(ctx context.Context, role string, given assignment, stderr io.Writer, ready func()) error {
-	connections := given.Workers
-	if given.Local {
+func work(ctx context.Context, role string, child childConfig, stderr io.Writer, ready func()) error {
+	connections := child.Workers
+	if child.Local {
 		connections = localConnections
 	}
 
-	db, err := openPool(given.Driver, given.DSN, connections)
+	db, err := openPool(child.Driver, child.DSN, connections)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = db.Close() }()
 
-	app := newStack(db, dialects[given.Driver], given.Topics)
+	app := newStack(db, dialects[child.Driver], child.Topics)
 	cfg := config{stderr: stderr}
-	if given.Verbose {
+	if child.Verbose {
 		cfg.logger = slog.New(slog.NewTextHandler(stderr, nil)).With("process", role)
 	}
 
 	switch role {
-	case producing:
+	case producerRole:
 		ready()
-		err := app.placeOrders(ctx, given.Orders, given.Workers)
+		err := app.placeOrders(ctx, child.Orders, child.Workers)
 		if ctx.Err() != nil {
 			return ctx.Err() // drivers report cancellation with different errors
 		}
 		return err
-	case forwarding:
-		return forward(ctx, app, given, cfg, ready)
+	case forwarderRole:
+		return forward(ctx, app, child, cfg, ready)
 	case billing, shipping:
-		return consume(ctx, role, app, given, cfg, ready)
+		return consume(ctx, role, app, child, cfg, ready)
 	}
 
 	return fmt.Errorf("unknown role %q", role)
@@ -104,8 +104,8 @@ func work(ctx context.Context, role string, given assignment, stderr io.Writer, 
 
 // forward runs a forwarder, which publishes the messages that the other processes write to the
 // outbox.
-func forward(ctx context.Context, app stack, given assignment, cfg config, ready func()) error {
-	publisher, err := app.publisher(given, newLogger(cfg))
+func forward(ctx context.Context, app stack, child childConfig, cfg config, ready func()) error {
+	publisher, err := app.publisher(child, newLogger(cfg))
 	if err != nil {
 		return err
 	}
@@ -122,9 +122,9 @@ func forward(ctx context.Context, app stack, given assignment, cfg config, ready
 
 // consume runs a router that handles the messages of one consumer. Each consumer has two such
 // processes.
-func consume(ctx context.Context, role string, app stack, given assignment, cfg config, ready func()) error {
-	count := newFileTally(given.Directory)
-	routerConfig := app.routerConfig(given.Inbox, countingMeters{count: count})
+func consume(ctx context.Context, role string, app stack, child childConfig, cfg config, ready func()) error {
+	count := newFileTally(child.Directory)
+	routerConfig := app.routerConfig(child.Inbox, countingMeterProvider{count: count})
 	routerConfig.EnableAccepted = router.Off // handle only messages from the subscriber below
 
 	r, err := router.New(routerConfig, newLogger(cfg))
@@ -132,13 +132,13 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 		return err
 	}
 
-	subscriber, err := app.subscriber(role, given, newLogger(cfg))
+	subscriber, err := app.subscriber(role, child, newLogger(cfg))
 	if err != nil {
 		return err
 	}
 
-	subscriber = counted{Subscriber: subscriber, consumer: role, count: count}
-	app.addConsumer(r, role, subscriber, mishaps{dice: newDice(given.Seed), slowAcks: true})
+	subscriber = countingSubscriber{Subscriber: subscriber, consumer: role, count: count}
+	app.addConsumer(r, role, subscriber, failureInjector{dice: newDice(child.Seed), slowAcks: true})
 
 	go func() {
 		select {
@@ -153,18 +153,18 @@ func consume(ctx context.Context, role string, app stack, given assignment, cfg 
 
 // publisher returns a publisher for RabbitMQ or, in the default mode, for the durable inbox that
 // replaces the broker.
-func (s stack) publisher(given assignment, logger watermill.LoggerAdapter) (message.Publisher, error) {
-	if given.Local {
+func (s stack) publisher(child childConfig, logger watermill.LoggerAdapter) (message.Publisher, error) {
+	if child.Local {
 		return s.inboxPublisher()
 	}
-	return newPublisher(given.AMQPURL, logger)
+	return newPublisher(child.AMQPURL, logger)
 }
 
-func (s stack) subscriber(consumer string, given assignment, logger watermill.LoggerAdapter) (message.Subscriber, error) {
-	workers := (given.Workers + 1) / 2 // each consumer runs in two processes
-	if given.Local {
+func (s stack) subscriber(consumer string, child childConfig, logger watermill.LoggerAdapter) (message.Subscriber, error) {
+	workers := (child.Workers + 1) / 2 // each consumer runs in two processes
+	if child.Local {
 		subscriber, err := s.inboxSubscriber(consumer, workers, logger)
-		return lossy{Subscriber: subscriber, consumer: consumer, dice: newDice(given.Seed)}, err
+		return lossySubscriber{Subscriber: subscriber, consumer: consumer, dice: newDice(child.Seed)}, err
 	}
-	return newSubscriber(given.AMQPURL, consumer, workers, logger)
+	return newSubscriber(child.AMQPURL, consumer, workers, logger)
 }

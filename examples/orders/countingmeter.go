@@ -7,15 +7,15 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 )
 
-// countingMeters is a meter provider that writes each skipped delivery directly to a tally. The
+// countingMeterProvider is a meter provider that writes each skipped delivery directly to a tally. The
 // OpenTelemetry SDK counts in memory, so its counts would be lost when the process is killed.
-type countingMeters struct {
+type countingMeterProvider struct {
 	noop.MeterProvider
 	count tally
 }
 
 // Meter implements [metric.MeterProvider].
-func (c countingMeters) Meter(string, ...metric.MeterOption) metric.Meter {
+func (c countingMeterProvider) Meter(string, ...metric.MeterOption) metric.Meter {
 	return countingMeter{count: c.count}
 }
 
@@ -28,18 +28,18 @@ func (c countingMeter) Int64Counter(name string, _ ...metric.Int64CounterOption)
 	if name != skippedCounter {
 		return noop.Int64Counter{}, nil
 	}
-	return countedSkips{count: c.count}, nil
+	return skipCounter{count: c.count}, nil
 }
 
-type countedSkips struct {
+type skipCounter struct {
 	noop.Int64Counter
 	count tally
 }
 
 // Enabled reports true, so that the library records skipped deliveries.
-func (countedSkips) Enabled(context.Context) bool { return true }
+func (skipCounter) Enabled(context.Context) bool { return true }
 
-func (c countedSkips) Add(_ context.Context, n int64, options ...metric.AddOption) {
+func (c skipCounter) Add(_ context.Context, n int64, options ...metric.AddOption) {
 	attributes := metric.NewAddConfig(options).Attributes()
 	consumer, _ := attributes.Value(consumerKey)
 	for range n {

@@ -5,46 +5,46 @@ import (
 	"math/rand/v2"
 )
 
-// crew manages the child processes of one pass.
-type crew struct {
+// processGroup manages the child processes of one pass.
+type processGroup struct {
 	cfg     config
-	given   assignment
+	child   childConfig
 	random  *rand.Rand
 	members []*process
 }
 
 // The roles of the child processes that are not consumers.
 const (
-	producing  = "orders"
-	forwarding = "forwarder"
+	producerRole  = "orders"
+	forwarderRole = "forwarder"
 )
 
 // roster lists the role of each child process. The consumers and the forwarder run twice, so that a
 // surviving process can take over the work of a killed one.
-var roster = []string{producing, billing, billing, shipping, shipping, forwarding, forwarding}
+var roles = []string{producerRole, billing, billing, shipping, shipping, forwarderRole, forwarderRole}
 
-func newCrew(cfg config, given assignment) *crew {
-	return &crew{cfg: cfg, given: given, random: rand.New(rand.NewPCG(cfg.seed, 1))}
+func newProcessGroup(cfg config, child childConfig) *processGroup {
+	return &processGroup{cfg: cfg, child: child, random: rand.New(rand.NewPCG(cfg.seed, 1))}
 }
 
-func (c *crew) start() error {
-	for _, role := range roster {
-		member, err := startProcess(c.cfg, role, c.given)
+func (g *processGroup) start() error {
+	for _, role := range roles {
+		member, err := startProcess(g.cfg, role, g.child)
 		if err != nil {
 			return err
 		}
-		c.members = append(c.members, member)
+		g.members = append(g.members, member)
 	}
 	return nil
 }
 
 // killOne kills a random process that has work left, and restarts it. It reports whether it killed
 // a process. Processes that are still starting are not killed.
-func (c *crew) killOne(at counts) (bool, error) {
+func (g *processGroup) killOne(current counts) (bool, error) {
 	var candidates []int
-	for i, member := range c.members {
+	for i, member := range g.members {
 		running := member.ready() && !member.finished()
-		if running && c.hasWork(member.role, at) {
+		if running && g.hasWork(member.role, current) {
 			candidates = append(candidates, i)
 		}
 	}
@@ -53,28 +53,28 @@ func (c *crew) killOne(at counts) (bool, error) {
 		return false, nil
 	}
 
-	victim := candidates[c.random.IntN(len(candidates))]
-	if !c.members[victim].kill() {
+	victim := candidates[g.random.IntN(len(candidates))]
+	if !g.members[victim].kill() {
 		return false, nil // the process exited just before the signal
 	}
 
-	replacement, err := startProcess(c.cfg, c.members[victim].role, c.given)
+	replacement, err := startProcess(g.cfg, g.members[victim].role, g.child)
 	if err != nil {
 		return false, err
 	}
 
-	c.members[victim] = replacement
+	g.members[victim] = replacement
 	return true, nil
 }
 
-func (c *crew) hasWork(role string, at counts) bool {
+func (g *processGroup) hasWork(role string, current counts) bool {
 	switch role {
-	case producing:
-		return at.Orders < c.cfg.orders
+	case producerRole:
+		return current.Orders < g.cfg.orders
 	case billing:
-		return at.Charged < c.cfg.orders
+		return current.Charged < g.cfg.orders
 	case shipping:
-		return at.Shipped < c.cfg.orders
+		return current.Shipped < g.cfg.orders
 	}
 
 	return true
@@ -82,13 +82,13 @@ func (c *crew) hasWork(role string, at counts) bool {
 
 // check returns an error if a process has exited unexpectedly. Only the order service may exit, and
 // only without an error.
-func (c *crew) check() error {
-	for _, member := range c.members {
+func (g *processGroup) check() error {
+	for _, member := range g.members {
 		if !member.finished() {
 			continue // member.err is valid only after the exit
 		}
 
-		placedAllOrders := member.role == producing && member.err == nil
+		placedAllOrders := member.role == producerRole && member.err == nil
 		if !placedAllOrders {
 			return fmt.Errorf("the %s process exited unexpectedly: %w\n%s", member.role, member.err, member.log)
 		}
@@ -97,19 +97,19 @@ func (c *crew) check() error {
 }
 
 // stop shuts down all processes gracefully and waits for them to exit.
-func (c *crew) stop() error {
-	for _, member := range c.members {
+func (g *processGroup) stop() error {
+	for _, member := range g.members {
 		member.finish()
 	}
 
 	var first error
-	for _, member := range c.members {
+	for _, member := range g.members {
 		<-member.ended
 		if member.err != nil && first == nil {
 			first = fmt.Errorf("the %s process did not shut down cleanly: %w\n%s", member.role, member.err, member.log)
 		}
 	}
 
-	c.members = nil
+	g.members = nil
 	return first
 }

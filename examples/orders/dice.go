@@ -13,10 +13,10 @@ import (
 type dice struct {
 	seed  uint64
 	mu    sync.Mutex
-	asked map[uint64]uint64
+	rolls map[uint64]uint64
 }
 
-func newDice(seed uint64) *dice { return &dice{seed: seed, asked: map[uint64]uint64{}} }
+func newDice(seed uint64) *dice { return &dice{seed: seed, rolls: map[uint64]uint64{}} }
 
 // roll returns a number in [0, 1) for the decision named by what. It identifies the message by its
 // payload, because message IDs differ in every run.
@@ -25,8 +25,8 @@ func (d *dice) roll(what string, payload []byte) float64 {
 	_, _ = hash.Write(append([]byte(what+"\x00"), payload...))
 	key := hash.Sum64()
 	d.mu.Lock()
-	d.asked[key]++
-	times := d.asked[key]
+	d.rolls[key]++
+	times := d.rolls[key]
 	d.mu.Unlock()
 	return rand.New(rand.NewPCG(d.seed^key, times)).Float64()
 }

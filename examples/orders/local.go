@@ -17,10 +17,10 @@ import (
 // processes compete for SQLite's single write lock, which is not fair.
 const localConnections = 2
 
-// newLocalSite creates a site that needs no server. It uses a SQLite file, and the durable inbox in
+// newLocalEnvironment creates a site that needs no server. It uses a SQLite file, and the durable inbox in
 // that file replaces the broker.
-func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
-	s := &site{
+func newLocalEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, err error) {
+	e := &environment{
 		local:     true,
 		driver:    "sqlite",
 		dsn:       sqliteDSN(filepath.Join(cfg.directory, p.file+".db")),
@@ -28,26 +28,26 @@ func newLocalSite(ctx context.Context, cfg config, p pass) (_ *site, err error) 
 		directory: filepath.Join(cfg.directory, p.file),
 	}
 
-	if err := os.Mkdir(s.directory, 0o700); err != nil {
+	if err := os.Mkdir(e.directory, 0o700); err != nil {
 		return nil, err
 	}
 
-	s.db, err = openPool("sqlite", s.dsn, localConnections)
+	e.db, err = openPool("sqlite", e.dsn, localConnections)
 	if err != nil {
 		return nil, err
 	}
 
-	if err := createTables(ctx, s.db, dialect.SQLite); err != nil {
-		_ = s.db.Close()
+	if err := createTables(ctx, e.db, dialect.SQLite); err != nil {
+		_ = e.db.Close()
 		return nil, err
 	}
 
-	return s, nil
+	return e, nil
 }
 
 // accepted returns the number of messages in the durable inbox that are not yet processed.
-func (s *site) accepted() (total int, err error) {
-	err = s.db.Get(&total, `SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')`)
+func (e *environment) accepted() (total int, err error) {
+	err = e.db.Get(&total, `SELECT count(*) FROM inbox_stored WHERE state IN ('accepted', 'leased')`)
 	return total, err
 }
 

@@ -7,17 +7,17 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// lossy wraps a subscriber and simulates lost acks by redelivering some messages after they are
+// lossySubscriber wraps a subscriber and simulates lost acks by redelivering some messages after they are
 // acked. A real broker does this when a connection breaks. The durable inbox, which replaces the
 // broker in the default mode, does not.
-type lossy struct {
+type lossySubscriber struct {
 	message.Subscriber
 	consumer string
 	dice     *dice
 }
 
 // Subscribe implements [message.Subscriber].
-func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+func (l lossySubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	in, err := l.Subscriber.Subscribe(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -26,13 +26,13 @@ func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
-		var lost sync.WaitGroup
-		defer lost.Wait()
+		var redeliveries sync.WaitGroup
+		defer redeliveries.Wait()
 
 		for msg := range in {
 			out <- msg
-			if l.dice.roll("lost ack "+l.consumer, msg.Payload) < lostAck {
-				lost.Go(func() { again(ctx, msg, out) })
+			if l.dice.roll("lost ack "+l.consumer, msg.Payload) < lostAckRate {
+				redeliveries.Go(func() { redeliverAfterAck(ctx, msg, out) })
 			}
 		}
 	}()
@@ -40,8 +40,8 @@ func (l lossy) Subscribe(ctx context.Context, topic string) (<-chan *message.Mes
 	return out, nil
 }
 
-// again waits for msg to be acked and then delivers a copy of it. It does nothing if msg is nacked.
-func again(ctx context.Context, msg *message.Message, out chan<- *message.Message) {
+// redeliverAfterAck waits for msg to be acked and then delivers a copy of it. It does nothing if msg is nacked.
+func redeliverAfterAck(ctx context.Context, msg *message.Message, out chan<- *message.Message) {
 	select {
 	case <-msg.Acked():
 	case <-msg.Nacked():

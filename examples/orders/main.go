@@ -95,7 +95,7 @@ func runPasses(ctx context.Context, cfg config) (results []result, err error) {
 
 	onePass := runProcesses
 	if cfg.broker {
-		onePass = runPass
+		onePass = runInProcess
 	}
 
 	for _, p := range passes {

@@ -14,9 +14,9 @@ import (
 
 // newMeters returns a meter provider whose metrics can be collected through the reader own. With
 // -metrics, it also serves them to Prometheus until stop is called.
-func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, stop func(), err error) {
+func newMeters(cfg config, reader metric.Reader) (meters *metric.MeterProvider, stop func(), err error) {
 	if cfg.metrics == "" {
-		return metric.NewMeterProvider(metric.WithReader(own)), func() {}, nil
+		return metric.NewMeterProvider(metric.WithReader(reader)), func() {}, nil
 	}
 
 	registry := prometheus.NewRegistry()
@@ -50,5 +50,5 @@ func newMeters(cfg config, own metric.Reader) (meters *metric.MeterProvider, sto
 		_ = server.Close()
 		<-served
 	}
-	return metric.NewMeterProvider(metric.WithReader(own), metric.WithReader(exported)), stop, nil
+	return metric.NewMeterProvider(metric.WithReader(reader), metric.WithReader(exported)), stop, nil
 }

@@ -39,7 +39,7 @@ func TestDashboardAndAlertsFindTheirMetrics(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() {
 		defer close(said.address)
-		_, err := runPass(ctx, cfg, passes[len(passes)-1])
+		_, err := runInProcess(ctx, cfg, passes[len(passes)-1])
 		ended <- err
 	}()
 

@@ -12,33 +12,33 @@ import (
 
 // The probabilities that a handler call returns an error or panics.
 const (
-	failing   = 0.05
-	panicking = 0.02
+	errorRate = 0.05
+	panicRate = 0.02
 )
 
-var errMishap = errors.New("injected failure: the handler returns an error after writing")
+var errInjected = errors.New("injected failure: the handler returns an error after writing")
 
-// mishaps injects random errors and panics into handlers. It does so at the worst moment: after the
+// failureInjector injects random errors and panics into handlers. It does so at the worst moment: after the
 // handler has written its rows and before the transaction commits.
-type mishaps struct {
+type failureInjector struct {
 	dice *dice
 	// slowAcks delays each ack by up to 10 ms, as a slow network would. This makes it more likely
 	// that a process is killed after the commit but before the ack.
 	slowAcks bool
 }
 
-func (m mishaps) handler(consumer string, next message.HandlerFunc) message.HandlerFunc {
+func (f failureInjector) handler(consumer string, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
 		if err != nil {
 			return produced, err
 		}
 
-		if err := m.strike(consumer, msg); err != nil {
+		if err := f.maybeFail(consumer, msg); err != nil {
 			return produced, err
 		}
 
-		if m.slowAcks {
+		if f.slowAcks {
 			delayAck := func() { time.Sleep(rand.N(10 * time.Millisecond)) }
 			return produced, uow.AfterCommit(msg.Context(), delayAck)
 		}
@@ -48,8 +48,8 @@ func (m mishaps) handler(consumer string, next message.HandlerFunc) message.Hand
 }
 
 // consumerHandler is like handler, but wraps a handler that returns no messages.
-func (m mishaps) consumerHandler(consumer string, next message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
-	wrapped := m.handler(consumer, func(msg *message.Message) ([]*message.Message, error) {
+func (f failureInjector) consumerHandler(consumer string, next message.NoPublishHandlerFunc) message.NoPublishHandlerFunc {
+	wrapped := f.handler(consumer, func(msg *message.Message) ([]*message.Message, error) {
 		return nil, next(msg)
 	})
 
@@ -59,13 +59,13 @@ func (m mishaps) consumerHandler(consumer string, next message.NoPublishHandlerF
 	}
 }
 
-func (m mishaps) strike(consumer string, msg *message.Message) error {
-	roll := m.dice.roll("mishap "+consumer, msg.Payload)
+func (f failureInjector) maybeFail(consumer string, msg *message.Message) error {
+	roll := f.dice.roll("mishap "+consumer, msg.Payload)
 	switch {
-	case roll < panicking:
+	case roll < panicRate:
 		panic("injected failure: the handler panics after writing")
-	case roll < panicking+failing:
-		return errMishap
+	case roll < panicRate+errorRate:
+		return errInjected
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
-// runPass runs one pass in this process, with a SQLite file and the in-process broker (-broker).
-func runPass(ctx context.Context, cfg config, p pass) (result, error) {
+// runInProcess runs one pass in this process, with a SQLite file and the in-process broker (-broker).
+func runInProcess(ctx context.Context, cfg config, p pass) (result, error) {
 	dsn := sqliteDSN(filepath.Join(cfg.directory, p.file+".db"))
 	db, err := openPool("sqlite", dsn, sqliteConnections)
 	if err != nil {
@@ -48,15 +48,15 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 		return result{}, err
 	}
 
-	m := mishaps{dice: dice}
-	app.addConsumer(r, billing, broker.bind(billing, app.topics.Placed), m)
-	app.addConsumer(r, shipping, broker.bind(shipping, app.topics.Charged), m)
+	injector := failureInjector{dice: dice}
+	app.addConsumer(r, billing, broker.bind(billing, app.topics.Placed), injector)
+	app.addConsumer(r, shipping, broker.bind(shipping, app.topics.Charged), injector)
 
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error { return r.Run(groupCtx) })
 	group.Go(func() error { return app.placeOrders(groupCtx, cfg.orders, cfg.workers) })
 	group.Go(func() error {
-		err := awaitQuiet(groupCtx, cfg, p, db, broker)
+		err := awaitIdle(groupCtx, cfg, p, db, broker)
 		return errors.Join(err, r.Close())
 	})
 
@@ -72,12 +72,12 @@ func runPass(ctx context.Context, cfg config, p pass) (result, error) {
 	return newResult(p.name, count, c, cfg.orders), err
 }
 
-// awaitQuiet waits until all orders are placed, the broker is idle and the outbox is drained. It
+// awaitIdle waits until all orders are placed, the broker is idle and the outbox is drained. It
 // checks the broker before and after it queries the database, to detect a message that moves
 // between the two during the query.
-func awaitQuiet(ctx context.Context, cfg config, p pass, db *sqlx.DB, b *broker) error {
-	shown := newProgress(cfg.stderr, p.name, cfg.orders)
-	defer shown.end()
+func awaitIdle(ctx context.Context, cfg config, p pass, db *sqlx.DB, b *broker) error {
+	display := newProgress(cfg.stderr, p.name, cfg.orders)
+	defer display.end()
 
 	ticks := time.NewTicker(20 * time.Millisecond)
 	defer ticks.Stop()
@@ -89,16 +89,16 @@ func awaitQuiet(ctx context.Context, cfg config, p pass, db *sqlx.DB, b *broker)
 			return ctx.Err()
 		}
 
-		before, quietBefore := b.quiet()
+		before, idleBefore := b.idle()
 		c, err := readCounts(ctx, db)
 		if err != nil {
 			return err
 		}
 
-		after, quietAfter := b.quiet()
-		shown.show(c, "")
+		after, idleAfter := b.idle()
+		display.show(c, "")
 
-		brokerStayedIdle := quietBefore && quietAfter && before == after
+		brokerStayedIdle := idleBefore && idleAfter && before == after
 		allPublished := c.Orders == cfg.orders && c.Unfinished == 0
 		if brokerStayedIdle && allPublished {
 			return nil

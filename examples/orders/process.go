@@ -22,14 +22,14 @@ type process struct {
 	role  string
 	cmd   *exec.Cmd
 	stdin io.WriteCloser
-	log   *tail
+	log   *logTail
 
 	working chan struct{} // closed when the process has started working
 	ended   chan struct{} // closed when the process has exited
 	err     error         // the result of cmd.Wait; valid after ended is closed
 }
 
-func startProcess(cfg config, role string, given assignment) (*process, error) {
+func startProcess(cfg config, role string, child childConfig) (*process, error) {
 	program, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 	p := &process{
 		role:    role,
 		cmd:     exec.Command(program, roleFlag, role),
-		log:     &tail{},
+		log:     &logTail{},
 		working: make(chan struct{}),
 		ended:   make(chan struct{}),
 	}
@@ -64,7 +64,7 @@ func startProcess(cfg config, role string, given assignment) (*process, error) {
 	// Write the assignment before returning, so that finish cannot close the pipe first. It fits in
 	// the pipe's buffer, so the write does not block. The write fails only if the child has already
 	// exited, and then p.err is more informative.
-	_ = json.NewEncoder(p.stdin).Encode(given)
+	_ = json.NewEncoder(p.stdin).Encode(child)
 
 	go func() {
 		_, _ = io.Copy(io.Discard, stdout)
@@ -99,22 +99,22 @@ func closed(c <-chan struct{}) bool {
 	}
 }
 
-// tail retains the last 4 KiB of a process's standard error, for use in error messages.
-type tail struct {
+// logTail retains the last 4 KiB of a process's standard error, for use in error messages.
+type logTail struct {
 	mu   sync.Mutex
 	text []byte
 }
 
-func (t *tail) Write(text []byte) (int, error) {
-	const bound = 4 << 10
+func (t *logTail) Write(text []byte) (int, error) {
+	const limit = 4 << 10
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.text = append(t.text, text...)
-	t.text = t.text[max(0, len(t.text)-bound):]
+	t.text = t.text[max(0, len(t.text)-limit):]
 	return len(text), nil
 }
 
-func (t *tail) String() string {
+func (t *logTail) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(bytes.ToValidUTF8(t.text, nil))

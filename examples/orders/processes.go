@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	lookEvery = 5 * time.Millisecond
-	// giveUp is how long a pass may make no progress before its missing rows count as lost. It is
+	pollInterval = 5 * time.Millisecond
+	// stallTimeout is how long a pass may make no progress before its missing rows count as lost. It is
 	// longer than any lease, any lock wait, and the startup of all processes on a busy machine.
-	giveUp = time.Minute
+	stallTimeout = time.Minute
 )
 
 // runProcesses runs one pass in child processes, which it kills and restarts at random.
 func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error) {
-	place, err := newSite(ctx, cfg, p)
+	env, err := newEnvironment(ctx, cfg, p)
 	if err != nil {
 		return result{}, err
 	}
@@ -26,42 +26,42 @@ func runProcesses(ctx context.Context, cfg config, p pass) (r result, err error)
 	defer func() {
 		if cfg.keep && cfg.real {
 			_, _ = fmt.Fprintf(cfg.stderr, "orders: keeping schema %s and topics %s and %s\n",
-				place.schema, place.topics.Placed, place.topics.Charged)
-			err = errors.Join(err, place.db.Close())
+				env.schema, env.topics.Placed, env.topics.Charged)
+			err = errors.Join(err, env.db.Close())
 			return
 		}
-		err = errors.Join(err, place.leave(context.WithoutCancel(ctx)))
+		err = errors.Join(err, env.remove(context.WithoutCancel(ctx)))
 	}()
 
-	workers := newCrew(cfg, place.assignment(cfg, p))
+	children := newProcessGroup(cfg, env.childConfig(cfg, p))
 
 	// This deferred call runs first, so the processes stop before their tables and queues are
 	// removed.
-	defer func() { err = errors.Join(err, workers.stop()) }()
+	defer func() { err = errors.Join(err, children.stop()) }()
 
 	s := &supervisor{
-		cfg:     cfg,
-		place:   place,
-		workers: workers,
-		shown:   newProgress(cfg.stderr, p.name, cfg.orders),
-		plan:    killPlan(cfg),
+		cfg:      cfg,
+		env:      env,
+		children: children,
+		display:  newProgress(cfg.stderr, p.name, cfg.orders),
+		plan:     killPlan(cfg),
 	}
 	if err := s.supervise(ctx); err != nil {
 		return result{}, err
 	}
 
-	c, err := readCounts(ctx, place.db)
-	r = newResult(p.name, newFileTally(place.directory), c, cfg.orders)
+	c, err := readCounts(ctx, env.db)
+	r = newResult(p.name, newFileTally(env.directory), c, cfg.orders)
 	r.kills = s.kills
 	return r, err
 }
 
 // supervisor drives the child processes through one pass.
 type supervisor struct {
-	cfg     config
-	place   *site
-	workers *crew
-	shown   *progress
+	cfg      config
+	env      *environment
+	children *processGroup
+	display  *progress
 
 	plan  []float64 // the remaining kills; see killPlan
 	kills int       // processes killed so far
@@ -72,30 +72,30 @@ type supervisor struct {
 // RabbitMQ's queue length excludes unacked deliveries, so supervise checks the queues again after
 // all processes have stopped. If messages remain, it starts the processes again.
 func (s *supervisor) supervise(ctx context.Context) error {
-	defer s.shown.end()
+	defer s.display.end()
 
 	for {
-		if err := s.workers.start(); err != nil {
+		if err := s.children.start(); err != nil {
 			return err
 		}
 
 		stalled, watchErr := s.watch(ctx)
-		stopErr := s.workers.stop()
+		stopErr := s.children.stop()
 		if err := errors.Join(watchErr, stopErr); err != nil {
 			return err
 		}
 
-		waiting, err := s.place.waiting()
+		waiting, err := s.env.waiting()
 		if err != nil {
 			return err
 		}
 
-		c, err := readCounts(ctx, s.place.db)
+		c, err := readCounts(ctx, s.env.db)
 		if stalled {
 			// A stall is not an error: the result table reports the missing rows as lost.
 			_, _ = fmt.Fprintf(s.cfg.stderr,
 				"orders: no progress for %s; %d messages are unpublished in the outbox and %d are in consumer queues\n",
-				giveUp, c.Unfinished, waiting)
+				stallTimeout, c.Unfinished, waiting)
 			return err
 		}
 		if err != nil {
@@ -123,13 +123,13 @@ func killPlan(cfg config) []float64 {
 
 // watch kills and restarts processes according to plan. It returns when every order is charged and
 // shipped, and the outbox and the queues are empty. If there is no progress for the duration
-// giveUp, it returns with stalled set to true.
+// stallTimeout, it returns with stalled set to true.
 func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
-	ticks := time.NewTicker(lookEvery)
+	ticks := time.NewTicker(pollInterval)
 	defer ticks.Stop()
 
 	var last counts
-	moved := time.Now()
+	lastProgress := time.Now()
 	for {
 		select {
 		case <-ticks.C:
@@ -137,20 +137,20 @@ func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 			return false, ctx.Err()
 		}
 
-		c, err := readCounts(ctx, s.place.db)
+		c, err := readCounts(ctx, s.env.db)
 		if err != nil {
 			return false, err
 		}
 
 		if c != last {
 			last = c
-			moved = time.Now()
+			lastProgress = time.Now()
 		}
 
-		s.shown.show(c, fmt.Sprintf(", kills: %d", s.kills))
+		s.display.show(c, fmt.Sprintf(", kills: %d", s.kills))
 
 		if c.done(s.cfg.orders) {
-			waiting, err := s.place.waiting()
+			waiting, err := s.env.waiting()
 			if err != nil {
 				return false, err
 			}
@@ -159,7 +159,7 @@ func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 			}
 		}
 
-		if time.Since(moved) > giveUp {
+		if time.Since(lastProgress) > stallTimeout {
 			return true, nil
 		}
 
@@ -167,7 +167,7 @@ func (s *supervisor) watch(ctx context.Context) (stalled bool, err error) {
 			return false, err
 		}
 
-		if err := s.workers.check(); err != nil {
+		if err := s.children.check(); err != nil {
 			return false, err
 		}
 	}
@@ -181,7 +181,7 @@ func (s *supervisor) killIfDue(c counts) error {
 		return nil
 	}
 
-	killed, err := s.workers.killOne(c)
+	killed, err := s.children.killOne(c)
 	if err != nil {
 		return err
 	}

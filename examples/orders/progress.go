@@ -10,13 +10,13 @@ import (
 // progress prints the progress of a pass. On a terminal it updates a single line. Otherwise it
 // prints one line for each quarter of the work.
 type progress struct {
-	out      io.Writer
-	terminal bool
-	name     string
-	orders   int
-	started  time.Time
-	quarter  int
-	last     time.Time
+	out       io.Writer
+	terminal  bool
+	name      string
+	orders    int
+	started   time.Time
+	quarter   int
+	lastShown time.Time
 }
 
 func newProgress(out io.Writer, name string, orders int) *progress {
@@ -34,8 +34,8 @@ func (p *progress) show(c counts, note string) {
 		p.name, c.Orders, c.Charged, c.Shipped, note, time.Since(p.started).Seconds())
 	quarter := int(4 * c.progress(p.orders))
 	switch {
-	case p.terminal && (time.Since(p.last) > 100*time.Millisecond || c.done(p.orders)):
-		p.last = time.Now()
+	case p.terminal && (time.Since(p.lastShown) > 100*time.Millisecond || c.done(p.orders)):
+		p.lastShown = time.Now()
 		const clearLine = "\r\x1b[K"
 		_, _ = fmt.Fprint(p.out, clearLine+line)
 	case !p.terminal && quarter > p.quarter:

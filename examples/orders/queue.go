@@ -8,8 +8,8 @@ import (
 
 // delivery is a message queued for one consumer.
 type delivery struct {
-	msg   *message.Message
-	again bool // the message has already been duplicated and is not duplicated again
+	msg        *message.Message
+	duplicated bool // the message has already been duplicated and is not duplicated again
 }
 
 // queue is an unbounded queue of deliveries for one consumer. The slice of items is kept in a

@@ -17,28 +17,28 @@ type result struct {
 
 // consumerResult is one row of the result table.
 type consumerResult struct {
-	name                  string
-	delivered, skipped    int
-	effects, double, lost int
+	name                      string
+	delivered, skipped        int
+	rows, duplicateRows, lost int
 }
 
-// handled returns the number of processed deliveries. Each of them committed exactly one row.
-func (c consumerResult) handled() int { return c.effects }
+// processed returns the number of processed deliveries. Each of them committed exactly one row.
+func (c consumerResult) processed() int { return c.rows }
 
 // failed returns the number of deliveries that were neither processed nor skipped, because the
 // handler failed or its process was killed.
-func (c consumerResult) failed() int { return c.delivered - c.handled() - c.skipped }
+func (c consumerResult) failed() int { return c.delivered - c.processed() - c.skipped }
 
 // newResult combines the delivery counters with the row counts from the database.
 func newResult(name string, t tally, c counts, orders int) result {
 	line := func(consumer string, rows, distinct int) consumerResult {
 		return consumerResult{
-			name:      consumer,
-			delivered: t.count(consumer, delivered),
-			skipped:   t.count(consumer, skipped),
-			effects:   rows,
-			double:    rows - distinct,
-			lost:      orders - distinct,
+			name:          consumer,
+			delivered:     t.count(consumer, delivered),
+			skipped:       t.count(consumer, skipped),
+			rows:          rows,
+			duplicateRows: rows - distinct,
+			lost:          orders - distinct,
 		}
 	}
 
@@ -53,9 +53,9 @@ func newResult(name string, t tally, c counts, orders int) result {
 	}
 }
 
-func (r result) double() (n int) {
+func (r result) duplicateRows() (n int) {
 	for _, c := range r.consumers {
-		n += c.double
+		n += c.duplicateRows
 	}
 	return n
 }
@@ -75,7 +75,7 @@ func (r result) skipped() (n int) {
 }
 
 // exactlyOnce reports whether every order was charged once and shipped once.
-func (r result) exactlyOnce() bool { return r.double() == 0 && r.lost() == 0 }
+func (r result) exactlyOnce() bool { return r.duplicateRows() == 0 && r.lost() == 0 }
 
 // conclusion describes the outcome of the pass in one sentence.
 func (r result) conclusion() string {
@@ -85,13 +85,13 @@ func (r result) conclusion() string {
 	charges := r.consumers[0]
 	shipments := r.consumers[1]
 	return fmt.Sprintf("Pass %s: %d duplicate charges, %d duplicate shipments, %d missing charges or shipments.",
-		r.name, charges.double, shipments.double, r.lost())
+		r.name, charges.duplicateRows, shipments.duplicateRows, r.lost())
 }
 
 // verdict returns the machine-readable totals that form the last line of the output.
 func (r result) verdict() string {
 	return fmt.Sprintf("orders=%d charged=%d double=%d lost=%d duplicates_skipped=%d",
-		r.orders, r.charged, r.double(), r.lost(), r.skipped())
+		r.orders, r.charged, r.duplicateRows(), r.lost(), r.skipped())
 }
 
 // printTable prints one row for each pass and consumer. The header shows how the columns add up.
@@ -106,7 +106,7 @@ func printTable(out io.Writer, results []result) error {
 	for _, r := range results {
 		for _, c := range r.consumers {
 			_, lineErr := fmt.Fprintf(out, rowFormat,
-				r.name, c.name, c.delivered, c.handled(), c.skipped, c.failed(), c.effects, c.double, c.lost)
+				r.name, c.name, c.delivered, c.processed(), c.skipped, c.failed(), c.rows, c.duplicateRows, c.lost)
 			err = errors.Join(err, lineErr)
 		}
 	}

@@ -16,10 +16,10 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 )
 
-// site holds the database and queues of one pass that runs in child processes. With -real, these
+// environment holds the database and queues of one pass that runs in child processes. With -real, these
 // are a schema, topics and queues whose names are unique to the pass. Otherwise they are in a
-// SQLite file; see [newLocalSite].
-type site struct {
+// SQLite file; see [newLocalEnvironment].
+type environment struct {
 	local     bool
 	driver    string
 	db        *sqlx.DB
@@ -30,13 +30,13 @@ type site struct {
 	directory string // directory of the fileTally counters
 }
 
-func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
+func newEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, err error) {
 	if !cfg.real {
-		return newLocalSite(ctx, cfg, p)
+		return newLocalEnvironment(ctx, cfg, p)
 	}
 
 	name := "orders_" + strings.ToLower(rand.Text()[:12]) + "_" + p.file
-	s := &site{
+	e := &environment{
 		driver:    "postgres",
 		dsn:       withSearchPath(cfg.databaseDSN, name),
 		amqpURL:   cfg.amqpURL,
@@ -46,43 +46,43 @@ func newSite(ctx context.Context, cfg config, p pass) (_ *site, err error) {
 	}
 
 	if cfg.mysql {
-		s.driver = "mysql"
-		s.dsn, err = withDatabase(cfg.databaseDSN, name)
+		e.driver = "mysql"
+		e.dsn, err = withDatabase(cfg.databaseDSN, name)
 		if err != nil {
-			return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
+			return nil, fmt.Errorf("%s (%s): %w", e.driver, cfg.databaseVariable(), err)
 		}
 	}
 
-	if err := os.Mkdir(s.directory, 0o700); err != nil {
+	if err := os.Mkdir(e.directory, 0o700); err != nil {
 		return nil, err
 	}
 
-	if err := createSchema(ctx, cfg, s.driver, name); err != nil {
-		return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
+	if err := createSchema(ctx, cfg, e.driver, name); err != nil {
+		return nil, fmt.Errorf("%s (%s): %w", e.driver, cfg.databaseVariable(), err)
 	}
 
 	const connections = 2
-	s.db, err = openPool(s.driver, s.dsn, connections)
+	e.db, err = openPool(e.driver, e.dsn, connections)
 	if err != nil {
-		return nil, fmt.Errorf("%s (%s): %w", s.driver, cfg.databaseVariable(), err)
+		return nil, fmt.Errorf("%s (%s): %w", e.driver, cfg.databaseVariable(), err)
 	}
 	defer func() {
 		if err != nil {
-			_ = s.leave(context.WithoutCancel(ctx)) // may fail for the same reason as the setup
+			_ = e.remove(context.WithoutCancel(ctx)) // may fail for the same reason as the setup
 		}
 	}()
 
-	if err := createTables(ctx, s.db, dialects[s.driver]); err != nil {
+	if err := createTables(ctx, e.db, dialects[e.driver]); err != nil {
 		return nil, err
 	}
 
-	for consumer, topic := range s.queues() {
-		if err := declareQueue(s.amqpURL, consumer, topic); err != nil {
+	for consumer, topic := range e.queues() {
+		if err := declareQueue(e.amqpURL, consumer, topic); err != nil {
 			return nil, fmt.Errorf("rabbitmq (%s): %w", amqpVariable, err)
 		}
 	}
 
-	return s, nil
+	return e, nil
 }
 
 // createSchema creates the schema that the site's connections use. On MySQL, a schema is a
@@ -97,31 +97,31 @@ func createSchema(ctx context.Context, cfg config, driver, name string) error {
 }
 
 // queues maps each consumer to its topic.
-func (s *site) queues() map[string]string {
-	return map[string]string{billing: s.topics.Placed, shipping: s.topics.Charged}
+func (e *environment) queues() map[string]string {
+	return map[string]string{billing: e.topics.Placed, shipping: e.topics.Charged}
 }
 
-func (s *site) assignment(cfg config, p pass) assignment {
-	return assignment{
-		Driver:    s.driver,
-		Local:     s.local,
-		DSN:       s.dsn,
-		AMQPURL:   s.amqpURL,
-		Topics:    s.topics,
+func (e *environment) childConfig(cfg config, p pass) childConfig {
+	return childConfig{
+		Driver:    e.driver,
+		Local:     e.local,
+		DSN:       e.dsn,
+		AMQPURL:   e.amqpURL,
+		Topics:    e.topics,
 		Inbox:     p.inbox,
 		Orders:    cfg.orders,
 		Workers:   cfg.workers,
 		Seed:      cfg.seed,
-		Directory: s.directory,
+		Directory: e.directory,
 		Verbose:   cfg.verbose,
 	}
 }
 
 // waiting returns the number of messages in the consumers' queues. On RabbitMQ, this excludes
 // messages that are delivered but not yet acked.
-func (s *site) waiting() (total int, err error) {
-	if s.local {
-		return s.accepted()
+func (e *environment) waiting() (total int, err error) {
+	if e.local {
+		return e.accepted()
 	}
 
 	const (
@@ -130,8 +130,8 @@ func (s *site) waiting() (total int, err error) {
 		exclusive  = false
 		noWait     = false
 	)
-	err = withChannel(s.amqpURL, func(channel *amqp091.Channel) error {
-		for consumer, topic := range s.queues() {
+	err = withChannel(e.amqpURL, func(channel *amqp091.Channel) error {
+		for consumer, topic := range e.queues() {
 			name := queueName(consumer)(topic)
 			queue, err := channel.QueueDeclarePassive(name, durable, autoDelete, exclusive, noWait, nil)
 			if err != nil {
@@ -144,30 +144,30 @@ func (s *site) waiting() (total int, err error) {
 	return total, err
 }
 
-// leave closes the pool and deletes the site's schema, queues and exchanges. A SQLite file is
+// remove closes the pool and deletes the site's schema, queues and exchanges. A SQLite file is
 // deleted later, with the temporary directory.
-func (s *site) leave(ctx context.Context) error {
-	if s.local {
-		return s.db.Close()
+func (e *environment) remove(ctx context.Context) error {
+	if e.local {
+		return e.db.Close()
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 
-	drop := "DROP SCHEMA IF EXISTS " + s.schema
-	if s.driver == "postgres" {
+	drop := "DROP SCHEMA IF EXISTS " + e.schema
+	if e.driver == "postgres" {
 		drop += " CASCADE"
 	}
 
-	_, dropErr := s.db.ExecContext(ctx, drop)
+	_, dropErr := e.db.ExecContext(ctx, drop)
 
 	const (
 		ifUnused = false
 		ifEmpty  = false
 		noWait   = false
 	)
-	deleteErr := withChannel(s.amqpURL, func(channel *amqp091.Channel) error {
-		for consumer, topic := range s.queues() {
+	deleteErr := withChannel(e.amqpURL, func(channel *amqp091.Channel) error {
+		for consumer, topic := range e.queues() {
 			if _, err := channel.QueueDelete(queueName(consumer)(topic), ifUnused, ifEmpty, noWait); err != nil {
 				return err
 			}
@@ -179,7 +179,7 @@ func (s *site) leave(ctx context.Context) error {
 		return nil
 	})
 
-	closeErr := s.db.Close()
+	closeErr := e.db.Close()
 	return errors.Join(dropErr, closeErr, deleteErr)
 }
 

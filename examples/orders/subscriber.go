@@ -6,15 +6,15 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
-// counted wraps a subscriber and counts its deliveries.
-type counted struct {
+// countingSubscriber wraps a subscriber and counts its deliveries.
+type countingSubscriber struct {
 	message.Subscriber
 	consumer string
 	count    tally
 }
 
 // Subscribe implements [message.Subscriber].
-func (c counted) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+func (c countingSubscriber) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
 	in, err := c.Subscriber.Subscribe(ctx, topic)
 	if err != nil {
 		return nil, err

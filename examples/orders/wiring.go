@@ -66,12 +66,12 @@ func (s stack) routerConfig(inbox router.Switch, meters metric.MeterProvider) ro
 
 // addConsumer adds the handler of the named consumer to the router. The billing handler needs no
 // publisher, because the messages that it returns are written to the outbox.
-func (s stack) addConsumer(r *router.Router, name string, subscriber message.Subscriber, m mishaps) {
+func (s stack) addConsumer(r *router.Router, name string, subscriber message.Subscriber, injector failureInjector) {
 	switch name {
 	case billing:
-		r.AddHandler(billing, s.topics.Placed, subscriber, s.topics.Charged, nil, m.handler(billing, Charge))
+		r.AddHandler(billing, s.topics.Placed, subscriber, s.topics.Charged, nil, injector.handler(billing, Charge))
 	case shipping:
-		r.AddConsumerHandler(shipping, s.topics.Charged, subscriber, m.consumerHandler(shipping, Ship))
+		r.AddConsumerHandler(shipping, s.topics.Charged, subscriber, injector.consumerHandler(shipping, Ship))
 	}
 }
 

@@ -19,19 +19,19 @@ import (
 	"text/tabwriter"
 )
 
-// way is a variant of the service that uses one database library.
-type way struct {
+// variant is a variant of the service that uses one database library.
+type variant struct {
 	name string
 	open func(*service) (shop, error)
 }
 
 var (
-	sqliteWays = []way{
+	sqliteVariants = []variant{
 		{name: "GORM", open: openGORM},
 		{name: "bun", open: openBun},
 		{name: "sqlc", open: openSQLC},
 	}
-	postgresWays = []way{
+	postgresVariants = []variant{
 		{name: "pgx", open: openPgx},
 		{name: "sqlc with pgx", open: openSQLCWithPgx},
 	}
@@ -47,7 +47,7 @@ func main() {
 		"     retried, and succeeds. The event is then delivered again and skipped as a duplicate.\n" +
 		"Expected result: 1 outbox event, 2 handler calls and 1 charge.")
 
-	check(show(ctx, os.Stdout, sqliteWays, openSQLite))
+	check(show(ctx, os.Stdout, sqliteVariants, openSQLite))
 	dsn := cmp.Or(os.Getenv("POSTGRES_DSN"), os.Getenv("WATERMILL_INBOX_DSN"))
 	if dsn == "" {
 		fmt.Println("\nThe pgx variants need Postgres. To run them, set WATERMILL_INBOX_DSN, such as postgres://localhost/app")
@@ -55,11 +55,11 @@ func main() {
 	}
 
 	open := func(ctx context.Context) (*service, error) { return openPostgres(ctx, dsn) }
-	check(show(ctx, os.Stdout, postgresWays, open))
+	check(show(ctx, os.Stdout, postgresVariants, open))
 }
 
 // show runs each variant on a new database and writes a table of the results to out.
-func show(ctx context.Context, out io.Writer, ways []way, open func(context.Context) (*service, error)) error {
+func show(ctx context.Context, out io.Writer, variants []variant, open func(context.Context) (*service, error)) error {
 	const (
 		minWidth = 16
 		padding  = 3
@@ -67,25 +67,25 @@ func show(ctx context.Context, out io.Writer, ways []way, open func(context.Cont
 	table := tabwriter.NewWriter(out, minWidth, 0, padding, ' ', 0)
 	_, _ = fmt.Fprintln(table, "\nlibrary\toutbox events\thandler calls\tcharges")
 
-	for _, way := range ways {
-		r, err := try(ctx, way, open)
+	for _, variant := range variants {
+		r, err := runVariant(ctx, variant, open)
 		if err != nil {
-			return fmt.Errorf("%s: %w", way.name, err)
+			return fmt.Errorf("%s: %w", variant.name, err)
 		}
-		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\n", way.name, r.events, r.runs, r.charges)
+		_, _ = fmt.Fprintf(table, "%s\t%d\t%d\t%d\n", variant.name, r.events, r.handlerCalls, r.charges)
 	}
 
 	return table.Flush()
 }
 
-func try(ctx context.Context, way way, open func(context.Context) (*service, error)) (r result, err error) {
+func runVariant(ctx context.Context, variant variant, open func(context.Context) (*service, error)) (r result, err error) {
 	s, err := open(ctx)
 	if err != nil {
 		return r, err
 	}
 	defer s.close()
 
-	shop, err := way.open(s)
+	shop, err := variant.open(s)
 	if err != nil {
 		return r, err
 	}

@@ -73,7 +73,7 @@ func (s *service) send(ctx context.Context, order string) error {
 }
 
 // result counts the events in the outbox, the handler calls and the committed charges.
-type result struct{ events, runs, charges int }
+type result struct{ events, handlerCalls, charges int }
 
 func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
@@ -97,11 +97,11 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 
 	charged := make(chan bool, 1)
 	service.AddConsumerHandler("billing", topic, broker, func(msg *message.Message) error {
-		r.runs++
+		r.handlerCalls++
 		if err := shop.charge(msg); err != nil {
 			return err
 		}
-		if r.runs == 1 {
+		if r.handlerCalls == 1 {
 			return errors.New("injected failure: the first handler call fails after writing")
 		}
 		return uow.AfterCommit(msg.Context(), func() { charged <- true })

@@ -42,7 +42,7 @@ func main() {
 	flag.Parse()
 
 	// In a service, pass slog.Default() to NewSlogLogger.
-	logger := watermill.NewSlogLogger(slog.New(quiet{slog.Default().Handler()}))
+	logger := watermill.NewSlogLogger(slog.New(quietHandler{slog.Default().Handler()}))
 
 	dsn := cmp.Or(os.Getenv("POSTGRES_DSN"), os.Getenv("WATERMILL_INBOX_DSN"))
 	url := cmp.Or(os.Getenv("AMQP_URL"), os.Getenv("WATERMILL_INBOX_AMQP_URL"))
@@ -63,16 +63,16 @@ func main() {
 		CREATE TABLE IF NOT EXISTS ledger (order_id text NOT NULL, account text NOT NULL)`)
 	check(err)
 
-	queues := func(consumer string) amqp.Config {
+	queueConfig := func(consumer string) amqp.Config {
 		return amqp.NewDurablePubSubConfig(url, amqp.GenerateQueueNameTopicNameWithSuffix(consumer))
 	}
 	// Each consumer needs its own queue. On a shared queue, each event reaches only one consumer.
 	queue := func(consumer string) message.Subscriber {
-		subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queues(consumer)}, logger)
+		subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queueConfig(consumer)}, logger)
 		check(err)
 		return subscriber
 	}
-	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queues("")}, logger)
+	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queueConfig("")}, logger)
 	check(err)
 	defer publisher.Close()
 
@@ -170,14 +170,16 @@ func checkAccount(ctx context.Context, tx *sqlx.Tx, account string) error {
 	return nil
 }
 
-// quiet logs only warnings, errors and skipped duplicates, which the library reports at debug level.
-type quiet struct{ slog.Handler }
+// quietHandler logs only warnings, errors and skipped duplicates, which the library reports at debug level.
+type quietHandler struct{ slog.Handler }
 
-func (quiet) Enabled(context.Context, slog.Level) bool { return true }
+func (quietHandler) Enabled(context.Context, slog.Level) bool { return true }
 
-func (q quiet) WithAttrs(attrs []slog.Attr) slog.Handler { return quiet{q.Handler.WithAttrs(attrs)} }
+func (q quietHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return quietHandler{q.Handler.WithAttrs(attrs)}
+}
 
-func (q quiet) Handle(ctx context.Context, record slog.Record) error {
+func (q quietHandler) Handle(ctx context.Context, record slog.Record) error {
 	if record.Level >= slog.LevelWarn {
 		return q.Handler.Handle(ctx, record)
 	}

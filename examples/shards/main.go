@@ -49,7 +49,7 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 	}
 
 	brokerURL := os.Getenv("AMQP_URL")
-	shards, err := pairs(strings.Fields(os.Getenv("SHARDS")))
+	shards, err := parsePairs(strings.Fields(os.Getenv("SHARDS")))
 	if err != nil {
 		return fmt.Errorf("SHARDS: %w", err)
 	}
@@ -63,7 +63,7 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 		return nil
 	}
 
-	tenants, err := pairs(args[1:])
+	tenants, err := parsePairs(args[1:])
 	if err != nil {
 		return fmt.Errorf("tenants: %w", err)
 	}
@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 }
 
 // pairs parses NAME=VALUE entries. Its error does not quote an entry, which can contain a password.
-func pairs(entries []string) (map[string]string, error) {
+func parsePairs(entries []string) (map[string]string, error) {
 	values := map[string]string{}
 	for i, entry := range entries {
 		name, value, _ := strings.Cut(entry, "=")
