@@ -39,6 +39,7 @@ func (r *Reuse[T]) pop() (db T, found bool) {
 	if len(r.idle) == 0 {
 		return db, false
 	}
-	db, r.idle = r.idle[0], r.idle[1:]
+	db = r.idle[0]
+	r.idle = r.idle[1:]
 	return db, true
 }

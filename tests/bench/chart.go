@@ -41,7 +41,8 @@ func drawChart(path string, results []result) error {
 	for i, l := range lines {
 		y := float64(len(lines) - 1 - i) // draw the first row at the top
 		medians[i] = plotter.XY{X: l.Value.Median, Y: y}
-		bounds.XErrors[i].Low, bounds.XErrors[i].High = l.Value.Median-l.Value.Low, l.Value.High-l.Value.Median
+		bounds.XErrors[i].Low = l.Value.Median - l.Value.Low
+		bounds.XErrors[i].High = l.Value.High - l.Value.Median
 		labels[len(lines)-1-i] = fmt.Sprintf("%s  %s", l.ID, l.What)
 		least = min(least, l.Value.Low)
 		most = max(most, l.Value.High)
@@ -58,13 +59,16 @@ func drawChart(path string, results []result) error {
 		return err
 	}
 
-	even.Color, even.Width = inkEven, vg.Points(1.5)
+	even.Color = inkEven
+	even.Width = vg.Points(1.5)
 	bars, err := plotter.NewXErrorBars(bounds)
 	if err != nil {
 		return err
 	}
 
-	bars.Color, bars.Width, bars.CapWidth = inkOurs, vg.Points(2), vg.Points(6)
+	bars.Color = inkOurs
+	bars.Width = vg.Points(2)
+	bars.CapWidth = vg.Points(6)
 	dots, err := plotter.NewScatter(medians)
 	if err != nil {
 		return err

@@ -89,7 +89,8 @@ func (o *keyOrder) enter(msg *message.Message) (leave func()) {
 		o.violations++
 	}
 
-	o.running[key], o.last[key] = true, msg.UUID
+	o.running[key] = true
+	o.last[key] = msg.UUID
 	return func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()

@@ -132,7 +132,10 @@ func timePanel(title string, f periodFigure, logarithmic bool, results []sustain
 		decades = append(decades, plot.Tick{Value: math.Pow10(e), Label: strconv.FormatFloat(math.Pow10(e), 'f', -1, 64)})
 	}
 
-	p.Y.Min, p.Y.Max, p.Y.Scale, p.Y.Tick.Marker = math.Pow10(low), math.Pow10(high), plot.LogScale{}, decades
+	p.Y.Min = math.Pow10(low)
+	p.Y.Max = math.Pow10(high)
+	p.Y.Scale = plot.LogScale{}
+	p.Y.Tick.Marker = decades
 	return p
 }
 
@@ -157,8 +160,13 @@ func sideSeries(i int, points plotter.XYs) (*plotter.Line, *plotter.Scatter) {
 type snapshotBand struct{ schedule }
 
 func (b snapshotBand) Plot(c draw.Canvas, p *plot.Plot) {
+	// x reads the bounds of c, so both edges are computed before c is narrowed.
 	x, _ := p.Transforms(&c)
-	c.Min.X, c.Max.X = x(b.eighths(snapshotFrom).Minutes()), x(b.eighths(snapshotTo).Minutes())
+	left := x(b.eighths(snapshotFrom).Minutes())
+	right := x(b.eighths(snapshotTo).Minutes())
+
+	c.Min.X = left
+	c.Max.X = right
 	b.Thumbnail(&c)
 }
 

@@ -71,12 +71,18 @@ func (r *sustainedResult) summarize(latencies []histogram) {
 			sum.PurgeLag = max(sum.PurgeLag, p.PurgeLag)
 		}
 
-		sum.P50, sum.P99 = merged.quantile(0.5), merged.quantile(0.99)
-		sum.Backlog, sum.LiveRows, sum.Heap = backlog.take(), rows.take(), heap.take()
+		sum.P50 = merged.quantile(0.5)
+		sum.P99 = merged.quantile(0.99)
+		sum.Backlog = backlog.take()
+		sum.LiveRows = rows.take()
+		sum.Heap = heap.take()
 		return sum
 	}
 
-	r.Before, r.During, r.End, r.Overall = phase(1, snapshotFrom), phase(snapshotFrom, snapshotTo), phase(snapshotTo+1, 8), phase(0, 8)
+	r.Before = phase(1, snapshotFrom)
+	r.During = phase(snapshotFrom, snapshotTo)
+	r.End = phase(snapshotTo+1, 8)
+	r.Overall = phase(0, 8)
 }
 
 type sustainedFile struct {

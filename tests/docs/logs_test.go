@@ -48,7 +48,8 @@ func declaredLogLines(t *testing.T) (lines []logLine) {
 		for spec, doc := range reference.Specs[*ast.ValueSpec](file) {
 			for i, value := range spec.Values {
 				name := spec.Names[i].Name
-				values[file.Name.Name+"."+name], docs[value] = value, doc+spec.Doc.Text()
+				values[file.Name.Name+"."+name] = value
+				docs[value] = doc + spec.Doc.Text()
 				if rest, ok := strings.CutPrefix(docs[value], name+" "); ok {
 					docs[value] = "This line " + rest
 				}

@@ -166,7 +166,8 @@ func forwardersShareKeysInOrder(t *testing.T, b *outboxBench) {
 	var want []string
 	var batch []outboxstore.Envelope
 	for i := range 9 {
-		want, batch = append(want, fmt.Sprint(i)), append(batch, onTopic(topics[i%3], fmt.Sprint(i), "k"))
+		want = append(want, fmt.Sprint(i))
+		batch = append(batch, onTopic(topics[i%3], fmt.Sprint(i), "k"))
 	}
 
 	b.add(t, batch...)

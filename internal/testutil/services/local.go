@@ -29,7 +29,8 @@ func packagesOf(kinds []kind) (names []string) {
 func missingError(missing []kind) error {
 	var urls, bins []string
 	for _, k := range missing {
-		urls, bins = append(urls, k.variable), append(bins, k.binaries.variable)
+		urls = append(urls, k.variable)
+		bins = append(bins, k.binaries.variable)
 	}
 	return fmt.Errorf("services: not installed: %s. On Debian or Ubuntu, run:\n\t%s\n"+
 		"Or start Docker with its compose plugin, select binaries with %s, or name running servers in %s",

@@ -31,7 +31,8 @@ func TestDeliveryFitsItsStackReserve(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var stacks stackWatch
-			with.subscriber.Redelivered, with.inHandler = stacks.beforeTransaction, stacks.inHandler
+			with.subscriber.Redelivered = stacks.beforeTransaction
+			with.inHandler = stacks.inHandler
 			s := newService(t, with)
 			const n = 200
 			s.deliver(t, s.messages(n))

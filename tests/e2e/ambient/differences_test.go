@@ -76,7 +76,9 @@ func newStage(t *testing.T, driver, mode string) stage {
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
 
-	s.work, s.pgx, s.database = uow.New(pgxuow.Pool(pool), dialect.Postgres), pool, fromPgx(pool)
+	s.work = uow.New(pgxuow.Pool(pool), dialect.Postgres)
+	s.pgx = pool
+	s.database = fromPgx(pool)
 	if mode != "pool" {
 		db := pgxuow.Ambient(s.work, opts...)
 		s.database = fromPgx(db)

@@ -268,7 +268,8 @@ func TestA29_StaleConnectionsAreReplaced(t *testing.T) {
 	opened := harness.Wrap(t, "postgres", f.admin.DSN, sql.OpenDB(connector))
 	opened.LimitConnections(8)
 
-	f.pool, f.work = opened.DB, uow.New(opened.Beginner, opened.Dialect)
+	f.pool = opened.DB
+	f.work = uow.New(opened.Beginner, opened.Dialect)
 	var conns []*sql.Conn
 	var sessions []int64
 	for range 8 {

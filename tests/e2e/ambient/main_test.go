@@ -77,7 +77,8 @@ func newFixture(t testing.TB, driver string, connections int) *fixture {
 	}
 
 	opened := (&harness.Pool{PostgresDriver: driver, Connections: connections}).Open(t, engine, f.admin.DSN)
-	f.pool, f.work = opened.DB, uow.New(opened.Beginner, opened.Dialect)
+	f.pool = opened.DB
+	f.work = uow.New(opened.Beginner, opened.Dialect)
 	return f
 }
 

@@ -43,7 +43,8 @@ func startupError(t *testing.T, r *router.Router) error {
 
 // quorumConfig describes an existing queue as a quorum queue without a delivery limit.
 func quorumConfig(t *testing.T) (cfg rabbitmq.SubscriberConfig, queue string) {
-	cfg, queue = rabbitmq.SubscriberConfig{Config: queueConfig(t)}, topic()
+	cfg = rabbitmq.SubscriberConfig{Config: queueConfig(t)}
+	queue = topic()
 	declare(t, bare(t, cfg.Connection.AmqpURI), queue)
 	cfg.TopologyBuilder = rabbitmq.ExistingTopology{}
 	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum"}

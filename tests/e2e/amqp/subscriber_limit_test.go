@@ -15,7 +15,8 @@ import (
 // quorum declares a quorum queue with the given delivery limit.
 func quorum(t *testing.T, cfg *wmamqp.Config, limit int) (channel *amqp.Channel, queue string) {
 	cfg.Queue.Arguments = amqp.Table{"x-queue-type": "quorum", "x-delivery-limit": int64(limit)}
-	channel, queue = bare(t, cfg.Connection.AmqpURI), topic()
+	channel = bare(t, cfg.Connection.AmqpURI)
+	queue = topic()
 	_, err := channel.QueueDeclare(queue, true, false, false, false, cfg.Queue.Arguments)
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = channel.QueueDelete(queue, false, false, false) })

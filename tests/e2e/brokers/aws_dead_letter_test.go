@@ -21,7 +21,8 @@ func TestDeadLetterThatSQSWouldAlterStaysInTheInbox(t *testing.T) {
 
 	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
 	cfg := router.Config{Inbox: inboxstore.New(s.work()), EnableInbox: router.On, Retry: router.Retry{Tries: 1, MaxAttempts: 2}}
-	cfg.DeadLetter.Topic, cfg.DeadLetter.Publisher = s.topic, defaultSQSPublisher(t, s)
+	cfg.DeadLetter.Topic = s.topic
+	cfg.DeadLetter.Publisher = defaultSQSPublisher(t, s)
 	r, err := router.New(cfg, s.log)
 	require.NoError(t, err)
 

@@ -71,7 +71,8 @@ func TestF5_ErasureOfCopiesMatchesModel(t *testing.T) {
 				case step%8 == 7:
 					m.erase(f, next.tenant, verdicts)
 				case random.IntN(2) == 0:
-					next.consumer, next.tenant = fmt.Sprint("consumer", step), pick("", "", next.tenant)
+					next.consumer = fmt.Sprint("consumer", step)
+					next.tenant = pick("", "", next.tenant)
 					m.receive(f, next, pick("accepted", "retrying", "dead", "edited", "canceled"))
 				case !slices.ContainsFunc(m.outbox, func(out *modelMessage) bool { return out.id == next.id && out.topic == next.topic }):
 					o.add(outboxstore.Envelope{Topic: next.topic, Tenant: next.tenant, Message: message.NewMessage(next.id, []byte(next.payload))})

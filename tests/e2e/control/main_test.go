@@ -69,4 +69,9 @@ var suite = harness.Suite[stores]{
 	Pool: databases, Memory: memoryStores, SQL: func(_ *testing.T, d *harness.Database) stores { return storesOf(d) },
 }
 
-var inMemory, onAllStores, onSQL, onEngines = suite.InMemory, suite.OnAllStores, suite.OnSQL, suite.OnEngines
+var (
+	inMemory    = suite.InMemory
+	onAllStores = suite.OnAllStores
+	onSQL       = suite.OnSQL
+	onEngines   = suite.OnEngines
+)

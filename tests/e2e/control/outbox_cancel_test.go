@@ -21,7 +21,9 @@ func TestF3_OutboxCancel(t *testing.T) {
 		o := newOutboxRig(t, s)
 		ctx := t.Context()
 		lane := outboxKeyed("order-1", "timeout", "next")
-		lane[0].DueAt, lane[0].Tenant, lane[0].IdempotencyKey = time.Now().Add(time.Hour), "acme", "key"
+		lane[0].DueAt = time.Now().Add(time.Hour)
+		lane[0].Tenant = "acme"
+		lane[0].IdempotencyKey = "key"
 		seq := o.add(lane...)
 
 		o.claim()

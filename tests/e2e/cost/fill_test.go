@@ -99,7 +99,8 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 	add := func(table string, columns map[string]string) {
 		var names, values []string
 		for name, value := range columns {
-			names, values = append(names, name), append(values, value)
+			names = append(names, name)
+			values = append(values, value)
 		}
 		f.exec(fmt.Sprintf("INSERT INTO %s (%s) SELECT %s %s ORDER BY i", table, strings.Join(names, ", "), strings.Join(values, ", "), source))
 	}
@@ -124,7 +125,9 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 			row["finished_at"] = due
 		}
 		if k.state == "leased" {
-			row["lease_owner"], row["receipt"], row["lease_until"] = "'other'", "'token'", f.time(k.leaseEnd)
+			row["lease_owner"] = "'other'"
+			row["receipt"] = "'token'"
+			row["lease_until"] = f.time(k.leaseEnd)
 		}
 
 		if k.failed {
@@ -136,7 +139,8 @@ func (f *fixture) insert(k kind, o owner, prefix, source string) {
 		last := f.lastSeq(box.table)
 		if f.name == mysql.name {
 			block := must(must(f.db.Exec("INSERT INTO " + box.table + "_numbers () VALUES ()")).LastInsertId())
-			row["seq"], row["lane"] = fmt.Sprintf("%d + i", block<<20), row["ordering_key"]
+			row["seq"] = fmt.Sprintf("%d + i", block<<20)
+			row["lane"] = row["ordering_key"]
 		}
 
 		add(box.table, row)

@@ -65,7 +65,8 @@ type operation struct {
 // run runs the operations and returns the costs of their statements. It uses new stores, because a
 // store skips some statements for a while after it has run them.
 func (f *fixture) run(operations []operation) costs {
-	f.in, f.out = inboxstore.New(f.work), outboxstore.New(f.work)
+	f.in = inboxstore.New(f.work)
+	f.out = outboxstore.New(f.work)
 	f.queues = outboxstore.NewQueue(f.work, outboxstore.QueueConfig{Package: "inboxstore", Statements: "stored.sql", Scope: subject.consumer})
 
 	for _, o := range operations {

@@ -201,7 +201,8 @@ var inboxOperations = []operation{
 		keys := []string{subject.topic + "-blocked-"}
 		ids := []string{}
 		for range page {
-			keys, ids = append(keys, f.id()), append(ids, f.id())
+			keys = append(keys, f.id())
+			ids = append(ids, f.id())
 		}
 
 		query := must(f.work.Dialect().Load("retry.sql"))["find_stored"]

@@ -103,7 +103,9 @@ var outboxOperations = []operation{
 func forwardFiltered(ctx context.Context, f *fixture, filter storage.TopicFilter) {
 	a := f.envelope()
 	b := f.envelope()
-	a.Topic, b.Topic, b.OrderingKey = idle.topic, idle.topic, f.id()
+	a.Topic = idle.topic
+	b.Topic = idle.topic
+	b.OrderingKey = f.id()
 	out := outboxstore.New(f.work) // a store waits between two searches for ordering keys
 	must(out.AppendOwn(ctx, a, b))
 	equal(2, must(out.Complete(ctx, claim(storage.WithOptions(ctx, storage.Options{Filter: filter}), out, 2), false)))

@@ -27,7 +27,8 @@ var shortcutOperations = []operation{
 
 			a := f.accepted()
 			e := f.envelope()
-			a.Consumer, e.OrderingKey = idle.consumer, f.id()
+			a.Consumer = idle.consumer
+			e.OrderingKey = f.id()
 			must(f.in.Accept(ctx, a))
 			mark := must(f.out.Append(ctx, e))[0].Seq
 			must(stored.UseIndexesIfSmall(ctx, "before_claim_one"))

@@ -68,7 +68,8 @@ func allTenants(ctx context.Context, db *sqlrun.Runner) (all []string) {
 			return append(all, names...)
 		}
 
-		all, from = append(all, names[:searched-1]...), names[searched-1]
+		all = append(all, names[:searched-1]...)
+		from = names[searched-1]
 	}
 }
 

@@ -195,7 +195,8 @@ func (f *fixture) insertShape(s queueShape, consumer string, n int) {
 	}
 
 	if s.processed {
-		row["state"], row["finished_at"] = "'processed'", row["due_at"]
+		row["state"] = "'processed'"
+		row["finished_at"] = row["due_at"]
 		delete(row, "lane")
 	}
 

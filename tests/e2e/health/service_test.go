@@ -83,7 +83,8 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	proxied := func(dsn string) string {
 		address, err := url.Parse(dsn)
 		require.NoError(t, err)
-		s.admin, s.proxy = open(t, "postgres", dsn), newHalfOpenProxy(t, address.Host)
+		s.admin = open(t, "postgres", dsn)
+		s.proxy = newHalfOpenProxy(t, address.Host)
 		return strings.Replace(dsn, address.Host, s.proxy.address, 1)
 	}
 
@@ -113,7 +114,9 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 		dsn := servicetest.MySQLDSN(t)
 		cfg, err := mysql.ParseDSN(dsn)
 		require.NoError(t, err)
-		s.admin, s.proxy, d = openMySQL(t, dsn), newHalfOpenProxy(t, cfg.Addr), dialect.MySQL
+		s.admin = openMySQL(t, dsn)
+		s.proxy = newHalfOpenProxy(t, cfg.Addr)
+		d = dialect.MySQL
 		createMySQLUser(t, s.admin, cfg.DBName)
 		cfg.Addr = s.proxy.address
 		cfg.User = cfg.DBName
@@ -127,7 +130,8 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 	}
 
 	s.work = uow.New(b, d)
-	s.inbox, s.producer = inboxstore.New(s.work), inboxstore.New(uow.New(uow.SQL(s.admin), d).WithoutNotifications())
+	s.inbox = inboxstore.New(s.work)
+	s.producer = inboxstore.New(uow.New(uow.SQL(s.admin), d).WithoutNotifications())
 	return s
 }
 

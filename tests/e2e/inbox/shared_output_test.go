@@ -185,7 +185,8 @@ func TestA21_C1_OutputIsInsertedTogether(t *testing.T) {
 		"reused message": func(t *testing.T, f *outputFixture) {
 			event := message.NewMessage("", []byte{0})
 			require.Empty(t, f.handler(func(msg *message.Message) ([]*message.Message, error) {
-				event.UUID, event.Payload[0] = msg.UUID, msg.UUID[0]
+				event.UUID = msg.UUID
+				event.Payload[0] = msg.UUID[0]
 				return message.Messages{event}, nil
 			})("a b"))
 			require.Equal(t, "aa bb", f.column(`SELECT message_id || encode(payload, 'escape') FROM outbox_messages ORDER BY seq`))

@@ -190,11 +190,12 @@ func (s *service) loadOthers(t *testing.T) (stop func() int) {
 	for i := 1; i < consumers; i++ {
 		producers.Go(func() {
 			next := time.Now().Add(interval * time.Duration(i) / consumers)
-			for n := 0; ctx.Err() == nil; n, next = n+1, next.Add(interval) {
+			for n := 0; ctx.Err() == nil; n++ {
 				time.Sleep(time.Until(next))
 				if assert.NoError(t, s.publisher.Publish(s.prefix+consumerName(i), order(n))) {
 					s.sent.Add(1)
 				}
+				next = next.Add(interval)
 			}
 		})
 	}

@@ -233,7 +233,8 @@ func (s *sequence) addEvent(t *rapid.T, p *payment, f *fault) *event {
 		payment: p, id: fmt.Sprint("m", len(s.events)), brokerID: fmt.Sprint(s.sentBy(p.tenant)), fault: f,
 		latency: pick[time.Duration](t, 0, 1, 2, 3) * time.Millisecond,
 	}
-	s.events, p.messages = append(s.events, e), append(p.messages, e)
+	s.events = append(s.events, e)
+	p.messages = append(p.messages, e)
 	return e
 }
 

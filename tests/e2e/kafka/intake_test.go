@@ -73,7 +73,10 @@ func TestB18_IntakeKeepsRecordsThroughRetryAndReplay(t *testing.T) {
 			records := map[string]*kgo.Record{}
 			for _, id := range []string{"a1", "a2", "a3", "b1", "b2", "c1"} {
 				r := keyed(id)
-				r.Key, r.Value, r.Partition, r.Timestamp = keys[id[0]], values[id[1]], 1, time.Now().Add(-time.Minute)
+				r.Key = keys[id[0]]
+				r.Value = values[id[1]]
+				r.Partition = 1
+				r.Timestamp = time.Now().Add(-time.Minute)
 				r.Headers = append(r.Headers, kgo.RecordHeader{Key: "signature", Value: []byte("\xff\x00" + id)})
 				records[id] = r
 				s.Produce(t, r)

@@ -117,7 +117,9 @@ func TestC15_RecordsEqualThoseOfWatermillKafka(t *testing.T) {
 	defer func() { require.NoError(t, reference.Close()) }()
 
 	messages := pubMessages("tombstone", "empty", "large")
-	messages[0].Payload, messages[1].Payload, messages[2].Payload = nil, []byte{}, make([]byte, 1<<20-1000)
+	messages[0].Payload = nil
+	messages[1].Payload = []byte{}
+	messages[2].Payload = make([]byte, 1<<20-1000)
 	messages[0].Metadata = message.Metadata{"binary": "\x00\xff", "empty": ""}
 	require.NoError(t, reference.Publish(topic.Name, messages...))
 	require.NoError(t, pubOpen(t, topic, kafka.PublisherConfig{}).Publish(topic.Name, messages...))

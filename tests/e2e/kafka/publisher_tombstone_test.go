@@ -20,7 +20,8 @@ func TestC15_OnlyANilPayloadInTheOutboxBecomesATombstone(t *testing.T) {
 	topic := kafkatest.New(t, 1)
 	store := outboxstore.New(uow.New(uow.SQLX(fixture.OpenSQLite(t)), dialect.SQLite))
 	messages := pubMessages("a/tombstone", "a/empty")
-	messages[0].Payload, messages[1].Payload = nil, []byte{}
+	messages[0].Payload = nil
+	messages[1].Payload = []byte{}
 	_, err := store.AppendOwn(t.Context(), outboxstore.FromMessage(topic.Name, messages[0]), outboxstore.FromMessage(topic.Name, messages[1]))
 	require.NoError(t, err)
 

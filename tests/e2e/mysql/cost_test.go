@@ -34,12 +34,14 @@ func numbers(n int) string {
 	const digit = `(SELECT 0 AS d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 UNION ALL SELECT 8 UNION ALL SELECT 9)`
 	sum := "1"
 	from := ""
-	for place, power := 0, 1; power < n; place, power = place+1, power*10 {
+	power := 1
+	for place := 0; power < n; place++ {
 		sum += fmt.Sprintf(" + %d * d%d.d", power, place)
 		if from != "" {
 			from += " JOIN "
 		}
 		from += fmt.Sprintf("%s AS d%d", digit, place)
+		power *= 10
 	}
 
 	return fmt.Sprintf("(SELECT i FROM (SELECT %s AS i FROM %s) AS all_of_them WHERE i <= %d) AS s", sum, from, n)

@@ -76,7 +76,8 @@ func openDatabase(dir string) *sql.DB {
 func openApp(r run) *app {
 	a := &app{run: r, broker: openJournal(filepath.Join(r.Dir, "journal")), db: openDatabase(r.Dir)}
 	a.work = uow.New(uow.SQL(a.db), dialect.SQLite)
-	a.inbox, a.outbox = inboxstore.New(a.work), outboxstore.New(a.work)
+	a.inbox = inboxstore.New(a.work)
+	a.outbox = outboxstore.New(a.work)
 	a.logger = eventLogger{watermill.NewStdLogger(false, false), a.broker}
 	return a
 }

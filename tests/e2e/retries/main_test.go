@@ -28,7 +28,12 @@ var suite = harness.Suite[*app]{
 	},
 }
 
-var inMemory, onAllStores, onSQL, onEngines = suite.InMemory, suite.OnAllStores, suite.OnSQL, suite.OnEngines
+var (
+	inMemory    = suite.InMemory
+	onAllStores = suite.OnAllStores
+	onSQL       = suite.OnSQL
+	onEngines   = suite.OnEngines
+)
 
 // unchecked skips the schema check at startup, which takes longer than most scenarios.
 type unchecked struct{ *inboxstore.Store }

@@ -195,7 +195,8 @@ func TestC7_SingleClaimOfEveryPair(t *testing.T) {
 	all := where(pairs(outbox, ""), func(r row) bool { return r.order != "" || r.until >= 0 })
 	for i := range len(all) - 1 {
 		rows := all[i : i+2]
-		rows[0].seq, rows[1].seq = 1, 2
+		rows[0].seq = 1
+		rows[1].seq = 2
 		d.exec(t, "DELETE FROM outbox_messages")
 		d.insert(t, rows)
 
@@ -276,13 +277,16 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 				}
 
 				require.Equal(t, []string{first.id + ":0"}, tx.run("retry.topic_head", 2, retries, r.order, "x", "topic"), r.order)
-				keys, ids = append(keys, r.order), append(ids, r.id)
+				keys = append(keys, r.order)
+				ids = append(ids, r.id)
 
 				if hasRetry || hasAccepted {
-					found, summary = append(found, fmt.Sprint(i+1, ":0")), append(summary, "1:"+r.order)
+					found = append(found, fmt.Sprint(i+1, ":0"))
+					summary = append(summary, "1:"+r.order)
 				}
 				if r.queue != "b" {
-					found, summary = append(found, fmt.Sprint("0:", i+1)), append(summary, "2:"+r.id)
+					found = append(found, fmt.Sprint("0:", i+1))
+					summary = append(summary, "2:"+r.id)
 				}
 			}
 

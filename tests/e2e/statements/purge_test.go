@@ -174,7 +174,8 @@ func TestA18_PurgeDeletesTheDeadCopiesOfALargeChunk(t *testing.T) {
 	for i := range 260 {
 		record := row{table: dedup, queue: "c", id: fmt.Sprint(i), state: "p", at: -35}
 		dead := row{table: stored, queue: "c", id: record.id, state: "dead", at: -1, failures: 1}
-		rows, want = append(rows, record, dead), append(want, "-"+record.String(), "-"+dead.String())
+		rows = append(rows, record, dead)
+		want = append(want, "-"+record.String(), "-"+dead.String())
 	}
 	onEachDatabase(t, rows, func(t *testing.T, d database) { requireSame(t, want, d.purge(t, 1000)) })
 }

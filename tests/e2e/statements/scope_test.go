@@ -180,7 +180,9 @@ func TestA15_B4_C4_StatementsAffectOnlyTheirRows(t *testing.T) {
 func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
 	rows := []row{{table: outbox}, {table: stored, queue: "c"}, {table: stored, queue: retries}, {table: stored, queue: retries, failures: 1}}
 	for i := range rows {
-		rows[i].id, rows[i].state, rows[i].at = fmt.Sprint(i), "leased", -1
+		rows[i].id = fmt.Sprint(i)
+		rows[i].state = "leased"
+		rows[i].at = -1
 	}
 
 	onEachDatabase(t, rows, func(t *testing.T, d database) {

@@ -48,7 +48,8 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 
 	k := &kafkaSite{site: place, cluster: t.cluster, counts: count, kafkaAssignment: kafkaAssignment{Sarama: t.switches}}
 	names := []string{billing, ledger, observer}
-	k.waiting, k.checks = k.lag, commonChecks(k.engine, names, names)
+	k.waiting = k.lag
+	k.checks = commonChecks(k.engine, names, names)
 
 	if _, err := k.db.ExecContext(ctx, handoverSchema+kafkaSchema); err != nil {
 		return nil, err

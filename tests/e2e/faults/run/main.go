@@ -105,7 +105,9 @@ func run(ctx context.Context, args []string, out io.Writer) int {
 		return statusFailed
 	}
 
-	t.dir, t.database, t.rabbitmq = dir, servers.Server(*database), servers.Server("rabbitmq")
+	t.dir = dir
+	t.database = servers.Server(*database)
+	t.rabbitmq = servers.Server("rabbitmq")
 	status := t.run(ctx)
 	if err := stop(); err != nil {
 		_, _ = fmt.Fprintln(out, err)

@@ -73,7 +73,8 @@ func newStack(given assignment, stderr io.Writer) (*stack, error) {
 	s.db.SetMaxOpenConns(given.Pool)
 	s.db.SetMaxIdleConns(given.Pool)
 	s.work = uow.New(uow.SQL(s.db), d)
-	s.inbox, s.outbox = inboxstore.New(s.work), outboxstore.New(s.work)
+	s.inbox = inboxstore.New(s.work)
+	s.outbox = outboxstore.New(s.work)
 	s.history, err = openHistory(given.History, given.Name)
 	return s, err
 }

@@ -96,7 +96,8 @@ func newService(t *testing.T, d Driver) *service {
 func (s *service) replica(connections int) *service {
 	r := *s
 	r.db, r.work = s.connect(s.t, s.dsn, connections)
-	r.inbox, r.outbox = inboxstore.New(r.work), outboxstore.New(r.work)
+	r.inbox = inboxstore.New(r.work)
+	r.outbox = outboxstore.New(r.work)
 	return &r
 }
 

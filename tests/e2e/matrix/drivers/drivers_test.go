@@ -82,7 +82,8 @@ func traced(driver string) func(string) (*sql.DB, error) {
 func tracedPool(t testing.TB, dsn string, connections int) uow.Beginner {
 	cfg, err := pgxpool.ParseConfig(dsn)
 	require.NoError(t, err)
-	cfg.MaxConns, cfg.ConnConfig.Tracer = int32(connections), otelpgx.NewTracer()
+	cfg.MaxConns = int32(connections)
+	cfg.ConnConfig.Tracer = otelpgx.NewTracer()
 	pool, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)

@@ -118,7 +118,9 @@ func (b billing) start(t *testing.T, logger watermill.LoggerAdapter, handle mess
 
 // setUp creates the tables and the queue.
 func (b *billing) setUp(t *testing.T) *sql.DB {
-	b.DSN, b.URL, b.Queue = servicetest.PostgresDSN(t), servicetest.AMQPURL(t), "orders_"+watermill.NewULID()
+	b.DSN = servicetest.PostgresDSN(t)
+	b.URL = servicetest.AMQPURL(t)
+	b.Queue = "orders_" + watermill.NewULID()
 	db, err := sql.Open("postgres", b.DSN)
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, db.Close()) })

@@ -43,7 +43,8 @@ func newShard(t *testing.T) *shard {
 	require.NoError(t, err)
 
 	s.work = uow.New(uow.SQL(s.db), dialect.Postgres)
-	s.inbox, s.outbox = inboxstore.New(s.work), outboxstore.New(s.work)
+	s.inbox = inboxstore.New(s.work)
+	s.outbox = outboxstore.New(s.work)
 	return s
 }
 
