@@ -91,6 +91,7 @@ func report(ctx context.Context, s *shop, provider *fakeProvider, id string, out
 	})
 }
 
+// poll calls done until it reports true or fails, or until ctx is canceled.
 func poll(ctx context.Context, done func() (bool, error)) error {
 	for {
 		ok, err := done()

@@ -62,6 +62,7 @@ func (s *shop) charge(msg *message.Message) ([]*message.Message, error) {
 	return message.Messages{encode(topicChargeResult, payload{Order: p.Order, Status: status})}, nil
 }
 
+// onChargeResult confirms or declines the order, in the transaction of the message.
 func (s *shop) onChargeResult(msg *message.Message) error {
 	p, err := decode(msg.Payload)
 	if err != nil {
@@ -137,11 +138,13 @@ func (s *shop) reverse(msg *message.Message) ([]*message.Message, error) {
 	return message.Messages{encode(topicReversalResult, payload{Order: p.Order, Status: status})}, nil
 }
 
+// onReversalResult ends an abandoned order as refunded, or as canceled if it was never charged.
 func onReversalResult(msg *message.Message) error {
 	p, err := decode(msg.Payload)
 	if err != nil {
 		return err
 	}
+
 	if p.Status == statusRefunded {
 		return finishReversal(msg.Context(), p.Order, refunded)
 	}

@@ -37,6 +37,7 @@ func main() {
 	}
 }
 
+// run starts the shop, a fake provider and an in-memory broker, and runs the demo on them.
 func run(ctx context.Context, out io.Writer) error {
 	dir, err := os.MkdirTemp("", "checkout")
 	if err != nil {
@@ -49,8 +50,8 @@ func run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer db.Close()
-
 	db.SetMaxOpenConns(4)
+
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err
 	}

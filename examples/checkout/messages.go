@@ -36,6 +36,7 @@ func encode(topic string, p payload) *message.Message {
 	return message.NewMessage(messageID(topic, p.Order), data)
 }
 
+// decode returns a permanent error for a malformed payload, because a retry would not help.
 func decode(data []byte) (payload, error) {
 	var p payload
 	if err := json.Unmarshal(data, &p); err != nil {

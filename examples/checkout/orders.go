@@ -33,6 +33,7 @@ var errSoldOut = errors.New("the item is sold out")
 // trims a header, so the orders "1" and "1 " would otherwise share one payment.
 var validOrderID = regexp.MustCompile(`^[\w-]{1,64}$`)
 
+// state is the progress of an order's saga. docs/sagas.md has the diagram of the transitions.
 type state string
 
 const (
@@ -52,6 +53,7 @@ type order struct {
 	Cents                    int
 }
 
+// shop runs the saga. This file has its state transitions, and handlers.go has its steps.
 type shop struct {
 	db       *sql.DB
 	work     *uow.UnitOfWork
@@ -159,6 +161,7 @@ func (s *shop) erase(ctx context.Context, customer string) error {
 	if _, err := s.inbox.Erase(ctx, erasure); err != nil {
 		return err
 	}
+
 	_, err := s.outbox.Erase(ctx, erasure)
 	return err
 }

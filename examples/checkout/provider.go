@@ -47,6 +47,7 @@ func (f *fakeProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	reversal := r.URL.Path == "/reversals"
 	p := f.apply(key, card, cents, reversal)
 
+	// The payment is already recorded, so these cards lose or delay only the response.
 	switch card {
 	case cardNoAnswer:
 		w.WriteHeader(http.StatusGatewayTimeout)

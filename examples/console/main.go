@@ -54,6 +54,8 @@ func printInstructions(address, file string) {
 		"  go run ./cmd/watermill-inbox --help\n", file)
 }
 
+// run runs the shop and serves its console until ctx is canceled. When the console is listening, run
+// calls served with its URL and the path of the database.
 func run(ctx context.Context, listen string, every time.Duration, served func(address, file string)) (err error) {
 	directory, err := os.MkdirTemp("", "console-")
 	if err != nil {

@@ -37,6 +37,8 @@ const (
 	startupOrders = 30 // placed immediately, so that the console has failures to show
 )
 
+// newShop creates the stores and the router, and adds the consumers. Each consumer leaves messages in
+// a different state for the console to show.
 func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	s := &shop{inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
@@ -119,7 +121,8 @@ func (s *shop) pause(ctx context.Context) error {
 	return errors.Join(errInbox, errOutbox)
 }
 
-// open runs the shop until ctx is canceled.
+// open runs the router and places an order at each interval, until ctx is canceled. It ignores an order
+// that fails during shutdown.
 func (s *shop) open(ctx context.Context, every time.Duration) error {
 	for i := range startupOrders {
 		if err := s.place(ctx, firstOrder+i); err != nil && ctx.Err() == nil {
@@ -129,6 +132,7 @@ func (s *shop) open(ctx context.Context, every time.Duration) error {
 
 	closed := make(chan error, 1)
 	go func() { closed <- s.router.Run(ctx) }()
+
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 

@@ -49,6 +49,7 @@ func main() {
 	check(run(context.Background(), db, os.Stdout))
 }
 
+// run sends one command, waits until it and its events are handled, and prints the committed writes.
 func run(ctx context.Context, db *sql.DB, out io.Writer) error {
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err

@@ -43,6 +43,7 @@ var (
 
 func main() {
 	flag.Parse()
+
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 
@@ -97,11 +98,14 @@ func main() {
 			})
 			check(err)
 		}
+
+		// Publish the first deposit directly too. Its ID is the same, so the inbox skips the duplicate.
 		check(publisher.Publish(topic, newDeposit(ctx, account, amounts[0])))
 	}
 
 	fmt.Println("Kafka delivers each account's first deposit twice. The ledger has:")
 
+	// The router runs until the report is complete. If the router fails first, the report is canceled.
 	reported := make(chan error, 1)
 	go func() {
 		reported <- report(ctx, db)
@@ -125,6 +129,7 @@ func applyDeposit(msg *message.Message) error {
 	if err != nil {
 		return err
 	}
+
 	account, _ := kafka.MessageKeyFromCtx(msg.Context())
 	_, err = tx.ExecContext(msg.Context(), `INSERT INTO ledger VALUES (?, ?)`, string(account), string(msg.Payload))
 	return err

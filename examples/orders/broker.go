@@ -38,6 +38,7 @@ func newBroker(workers int, dice *dice, count tally) *broker {
 func (b *broker) bind(consumer, topic string) message.Subscriber {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	q := newQueue()
 	b.queues[topic] = append(b.queues[topic], q)
 	return &brokerSubscriber{broker: b, queue: q, consumer: consumer, topic: topic}
@@ -82,6 +83,7 @@ func (b *broker) idle() (enqueued int64, idle bool) {
 	return enqueued, b.unsettled.Load() == 0
 }
 
+// brokerSubscriber delivers the messages of one consumer's queue.
 type brokerSubscriber struct {
 	broker          *broker
 	queue           *queue
@@ -125,6 +127,7 @@ func (s *brokerSubscriber) Close() error { return nil }
 // idle in between.
 func (s *brokerSubscriber) deliver(ctx context.Context, d delivery, out chan<- *message.Message) {
 	defer s.broker.unsettled.Add(-1)
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 

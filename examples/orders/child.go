@@ -41,6 +41,7 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 	// Ctrl-C reaches every process of the terminal. Ignore it, because the parent stops the
 	// children.
 	signal.Ignore(os.Interrupt)
+
 	var child childConfig
 	if err := json.NewDecoder(stdin).Decode(&child); err != nil {
 		_, _ = fmt.Fprintf(stderr, "%s: read configuration from stdin: %v\n", role, err)
@@ -50,6 +51,7 @@ func runChild(role string, stdin io.Reader, stdout io.Closer, stderr io.Writer) 
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
+	// Standard input ends when the parent asks this process to stop, or dies.
 	go func() {
 		_, _ = io.Copy(io.Discard, stdin)
 		cancel()
@@ -160,6 +162,8 @@ func (s stack) publisher(child childConfig, logger watermill.LoggerAdapter) (mes
 	return newPublisher(child.AMQPURL, logger)
 }
 
+// subscriber returns a subscriber for RabbitMQ or, in the default mode, for the durable inbox with
+// simulated lost acks.
 func (s stack) subscriber(consumer string, child childConfig, logger watermill.LoggerAdapter) (message.Subscriber, error) {
 	workers := (child.Workers + 1) / 2 // each consumer runs in two processes
 	if child.Local {

@@ -19,6 +19,7 @@ func (c countingMeterProvider) Meter(string, ...metric.MeterOption) metric.Meter
 	return countingMeter{count: c.count}
 }
 
+// countingMeter discards every metric except the counter of skipped duplicates.
 type countingMeter struct {
 	noop.Meter
 	count tally
@@ -31,6 +32,7 @@ func (c countingMeter) Int64Counter(name string, _ ...metric.Int64CounterOption)
 	return skipCounter{count: c.count}, nil
 }
 
+// skipCounter adds each increment to the tally of the consumer that the attributes name.
 type skipCounter struct {
 	noop.Int64Counter
 	count tally

@@ -13,7 +13,7 @@ import (
 type dice struct {
 	seed  uint64
 	mu    sync.Mutex
-	rolls map[uint64]uint64
+	rolls map[uint64]uint64 // number of earlier rolls, by the hash of the decision and the message
 }
 
 func newDice(seed uint64) *dice { return &dice{seed: seed, rolls: map[uint64]uint64{}} }
@@ -24,9 +24,11 @@ func (d *dice) roll(what string, payload []byte) float64 {
 	hash := fnv.New64a()
 	_, _ = hash.Write(append([]byte(what+"\x00"), payload...))
 	key := hash.Sum64()
+
 	d.mu.Lock()
 	d.rolls[key]++
 	times := d.rolls[key]
 	d.mu.Unlock()
+
 	return rand.New(rand.NewPCG(d.seed^key, times)).Float64()
 }

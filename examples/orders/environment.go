@@ -30,6 +30,7 @@ type environment struct {
 	directory string // directory of the fileTally counters
 }
 
+// newEnvironment creates the tables and queues of a pass. The caller deletes them with remove.
 func newEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, err error) {
 	if !cfg.real {
 		return newLocalEnvironment(ctx, cfg, p)
@@ -85,7 +86,7 @@ func newEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, er
 	return e, nil
 }
 
-// createSchema creates the schema that the site's connections use. On MySQL, a schema is a
+// createSchema creates the schema that the environment's connections use. On MySQL, a schema is a
 // database.
 func createSchema(ctx context.Context, cfg config, driver, name string) error {
 	db, err := openPool(driver, cfg.databaseDSN, 1)
@@ -144,7 +145,7 @@ func (e *environment) waiting() (total int, err error) {
 	return total, err
 }
 
-// remove closes the pool and deletes the site's schema, queues and exchanges. A SQLite file is
+// remove closes the pool and deletes the schema, the queues and the exchanges. A SQLite file is
 // deleted later, with the temporary directory.
 func (e *environment) remove(ctx context.Context) error {
 	if e.local {
@@ -201,6 +202,7 @@ func withSearchPath(dsn, schema string) string {
 	if !isURL {
 		return dsn + " search_path=" + schema
 	}
+
 	query := address.Query()
 	query.Set("search_path", schema)
 	address.RawQuery = query.Encode()

@@ -17,8 +17,8 @@ import (
 // processes compete for SQLite's single write lock, which is not fair.
 const localConnections = 2
 
-// newLocalEnvironment creates a site that needs no server. It uses a SQLite file, and the durable inbox in
-// that file replaces the broker.
+// newLocalEnvironment creates an environment that needs no server. It uses a SQLite file, and the
+// durable inbox in that file replaces the broker.
 func newLocalEnvironment(ctx context.Context, cfg config, p pass) (_ *environment, err error) {
 	e := &environment{
 		local:     true,

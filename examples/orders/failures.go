@@ -27,6 +27,7 @@ type failureInjector struct {
 	slowAcks bool
 }
 
+// handler wraps next, so that some of its successful calls fail or panic instead.
 func (f failureInjector) handler(consumer string, next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)

@@ -52,6 +52,7 @@ func runInProcess(ctx context.Context, cfg config, p pass) (result, error) {
 	app.addConsumer(r, billing, broker.bind(billing, app.topics.Placed), injector)
 	app.addConsumer(r, shipping, broker.bind(shipping, app.topics.Charged), injector)
 
+	// Place the orders while the router runs, and close the router when no work is left.
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error { return r.Run(groupCtx) })
 	group.Go(func() error { return app.placeOrders(groupCtx, cfg.orders, cfg.workers) })

@@ -26,6 +26,8 @@ func (l lossySubscriber) Subscribe(ctx context.Context, topic string) (<-chan *m
 	out := make(chan *message.Message)
 	go func() {
 		defer close(out)
+
+		// The redeliveries send on out, so they must finish before it is closed.
 		var redeliveries sync.WaitGroup
 		defer redeliveries.Wait()
 

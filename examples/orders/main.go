@@ -1,7 +1,15 @@
 // Command orders demonstrates that the inbox makes each handler's database writes commit exactly
 // once, despite duplicate deliveries, failing handlers and killed processes.
 //
-// The application is in service.go. Run the command with -h for details.
+// Run the command with -h for details.
+//
+// Start reading at service.go, which is the application, and wiring.go, which connects it to the
+// library. The other files run the experiment:
+//
+//   - supervisor.go runs a pass in child processes (child.go), and kills them.
+//   - inprocess.go runs a pass in one process instead, on the broker of broker.go.
+//   - failures.go and lossy.go inject handler failures and lost acks.
+//   - tally.go counts the deliveries, and report.go prints the result.
 package main
 
 import (
@@ -26,9 +34,11 @@ const (
 )
 
 func main() {
+	// The demo starts its own executable for each child process; see startProcess.
 	if len(os.Args) == 3 && os.Args[1] == roleFlag {
 		os.Exit(runChild(os.Args[2], os.Stdin, os.Stdout, os.Stderr))
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C terminates the program immediately
 	os.Exit(run(ctx, os.Args[1:], os.Stdout, os.Stderr))
@@ -81,6 +91,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	return statusOK
 }
 
+// runPasses runs both passes in a new data directory, which it deletes afterward unless -keep is set.
 func runPasses(ctx context.Context, cfg config) (results []result, err error) {
 	cfg.directory, err = os.MkdirTemp(cfg.directory, "orders-")
 	if err != nil {
@@ -115,6 +126,7 @@ func printIntro(cfg config) {
 	if cfg.broker {
 		failures = "Handlers fail and messages are delivered twice at random."
 	}
+
 	_, _ = fmt.Fprintf(cfg.stderr, "This demo places %d orders. Each order must be charged once and shipped once.\n%s\n"+
 		"The workload runs twice: first without the inbox (no deduplication), then with it.\n\n", cfg.orders, failures)
 }
@@ -136,12 +148,11 @@ func printResults(stdout io.Writer, cfg config, results []result) error {
 
 	last := results[len(results)-1]
 	out.WriteString("\nTotals of pass " + last.name + ", for scripts:\n")
-
 	if !cfg.broker {
 		_, _ = fmt.Fprintf(&out, "kills=%d\n", last.kills)
 	}
-
 	out.WriteString(last.verdict() + "\n")
+
 	_, err := io.WriteString(stdout, out.String())
 	return err
 }

@@ -12,7 +12,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric"
 )
 
-// newMeters returns a meter provider whose metrics can be collected through the reader own. With
+// newMeters returns a meter provider whose metrics can be collected through reader. With
 // -metrics, it also serves them to Prometheus until stop is called.
 func newMeters(cfg config, reader metric.Reader) (meters *metric.MeterProvider, stop func(), err error) {
 	if cfg.metrics == "" {
@@ -31,6 +31,7 @@ func newMeters(cfg config, reader metric.Reader) (meters *metric.MeterProvider, 
 	}
 
 	_, _ = fmt.Fprintf(cfg.stderr, "orders: metrics at http://%s/metrics\n", listener.Addr())
+
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 
@@ -40,6 +41,7 @@ func newMeters(cfg config, reader metric.Reader) (meters *metric.MeterProvider, 
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      time.Minute,
 	}
+
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

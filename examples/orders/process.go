@@ -15,7 +15,7 @@ const roleFlag = "-role"
 
 // process is a child process, which runs this program in one role.
 //
-// The child reads its assignment from standard input and then works until that pipe is closed. This
+// The child reads its childConfig from standard input and then works until that pipe is closed. This
 // also happens if the parent dies, so no child is left running. The child closes its standard
 // output to signal that it has started.
 type process struct {
@@ -61,14 +61,16 @@ func startProcess(cfg config, role string, child childConfig) (*process, error) 
 		return nil, fmt.Errorf("start %s: %w", role, err)
 	}
 
-	// Write the assignment before returning, so that finish cannot close the pipe first. It fits in
+	// Write the configuration before returning, so that finish cannot close the pipe first. It fits in
 	// the pipe's buffer, so the write does not block. The write fails only if the child has already
 	// exited, and then p.err is more informative.
 	_ = json.NewEncoder(p.stdin).Encode(child)
 
 	go func() {
+		// The child closes its standard output when it has started.
 		_, _ = io.Copy(io.Discard, stdout)
 		close(p.working)
+
 		p.err = p.cmd.Wait()
 		close(p.ended)
 	}()
@@ -107,8 +109,10 @@ type logTail struct {
 
 func (t *logTail) Write(text []byte) (int, error) {
 	const limit = 4 << 10
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.text = append(t.text, text...)
 	t.text = t.text[max(0, len(t.text)-limit):]
 	return len(text), nil

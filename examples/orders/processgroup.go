@@ -67,6 +67,7 @@ func (g *processGroup) killOne(current counts) (bool, error) {
 	return true, nil
 }
 
+// hasWork reports whether the role has orders left to process. The forwarder always counts as busy.
 func (g *processGroup) hasWork(role string, current counts) bool {
 	switch role {
 	case producerRole:

@@ -15,8 +15,8 @@ type progress struct {
 	name      string
 	orders    int
 	started   time.Time
-	quarter   int
-	lastShown time.Time
+	quarter   int       // the last quarter printed, if out is not a terminal
+	lastShown time.Time // the time of the last update, if out is a terminal
 }
 
 func newProgress(out io.Writer, name string, orders int) *progress {
@@ -33,6 +33,7 @@ func (p *progress) show(c counts, note string) {
 	line := fmt.Sprintf("pass %s: %d placed, %d charged, %d shipped%s, %.1f s",
 		p.name, c.Orders, c.Charged, c.Shipped, note, time.Since(p.started).Seconds())
 	quarter := int(4 * c.progress(p.orders))
+
 	switch {
 	case p.terminal && (time.Since(p.lastShown) > 100*time.Millisecond || c.done(p.orders)):
 		p.lastShown = time.Now()

@@ -25,6 +25,8 @@ func newQueue() *queue {
 	return q
 }
 
+// put appends deliveries. Exactly one of the two channels holds a value between calls, so receiving
+// that value locks the queue, and sending one unlocks it.
 func (q *queue) put(added ...delivery) {
 	var items []delivery
 	select {
@@ -34,6 +36,7 @@ func (q *queue) put(added ...delivery) {
 	q.waiting <- append(items, added...)
 }
 
+// get waits for the oldest delivery and removes it. It reports false if ctx is canceled first.
 func (q *queue) get(ctx context.Context) (delivery, bool) {
 	select {
 	case items := <-q.waiting:

@@ -82,6 +82,7 @@ func (r result) conclusion() string {
 	if r.exactlyOnce() {
 		return fmt.Sprintf("Pass %s: every order was charged and shipped exactly once.", r.name)
 	}
+
 	charges := r.consumers[0]
 	shipments := r.consumers[1]
 	return fmt.Sprintf("Pass %s: %d duplicate charges, %d duplicate shipments, %d missing charges or shipments.",

@@ -11,6 +11,7 @@ import (
 
 const (
 	pollInterval = 5 * time.Millisecond
+
 	// stallTimeout is how long a pass may make no progress before its missing rows count as lost. It is
 	// longer than any lease, any lock wait, and the startup of all processes on a busy machine.
 	stallTimeout = time.Minute
@@ -115,8 +116,9 @@ func killPlan(cfg config) []float64 {
 	random := rand.New(rand.NewPCG(cfg.seed, 0))
 	plan := make([]float64, cfg.kills)
 	for i := range plan {
-		plan[i] = 0.02 + 0.93*random.Float64()
+		plan[i] = 0.02 + 0.93*random.Float64() // between 2% and 95% of the work
 	}
+
 	slices.Sort(plan)
 	return plan
 }

@@ -55,9 +55,11 @@ func (s stack) routerConfig(inbox router.Switch, meters metric.MeterProvider) ro
 		Outbox:      s.outbox,
 		EnableInbox: inbox,
 		Strict:      inbox != router.Off, // the pass without the inbox is deliberately unsafe
+
 		// Disable immediate retries and dead letters, so that the result table counts every failure
 		// as one delivery.
-		Retry:         router.Retry{Tries: 1, MaxAttempts: -1, Pauses: []time.Duration{}},
+		Retry: router.Retry{Tries: 1, MaxAttempts: -1, Pauses: []time.Duration{}},
+
 		Forwarder:     forwarderConfig(),
 		CloseTimeout:  10 * time.Second,
 		MeterProvider: meters,

@@ -8,6 +8,8 @@ import (
 	"github.com/uptrace/bun/dialect/sqlitedialect"
 )
 
+// bunShop implements shop with bun. bun runs on the ambient database, so a query with a message's
+// context runs in that message's transaction.
 type bunShop struct {
 	*service
 	bun *bun.DB

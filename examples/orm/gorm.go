@@ -8,6 +8,8 @@ import (
 	"gorm.io/gorm"
 )
 
+// gormShop implements shop with GORM. GORM runs on the ambient database, so a query with a message's
+// context runs in that message's transaction.
 type gormShop struct {
 	*service
 	gorm *gorm.DB

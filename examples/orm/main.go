@@ -19,7 +19,7 @@ import (
 	"text/tabwriter"
 )
 
-// variant is a variant of the service that uses one database library.
+// variant is a version of the service that uses one database library.
 type variant struct {
 	name string
 	open func(*service) (shop, error)
@@ -48,6 +48,7 @@ func main() {
 		"Expected result: 1 outbox event, 2 handler calls and 1 charge.")
 
 	check(show(ctx, os.Stdout, sqliteVariants, openSQLite))
+
 	dsn := cmp.Or(os.Getenv("POSTGRES_DSN"), os.Getenv("WATERMILL_INBOX_DSN"))
 	if dsn == "" {
 		fmt.Println("\nThe pgx variants need Postgres. To run them, set WATERMILL_INBOX_DSN, such as postgres://localhost/app")

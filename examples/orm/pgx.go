@@ -7,6 +7,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+// pgxShop implements shop with pgx. s.pgx replaces the pool, so a query with a message's context runs
+// in that message's transaction.
 type pgxShop struct{ *service }
 
 func openPgx(s *service) (shop, error) { return pgxShop{s}, nil }

@@ -75,6 +75,8 @@ func (s *service) send(ctx context.Context, order string) error {
 // result counts the events in the outbox, the handler calls and the committed charges.
 type result struct{ events, handlerCalls, charges int }
 
+// run places an order that is sold out, and then one that succeeds. The handler of the second order
+// fails once, and afterward receives a duplicate. run returns the counts after the router has stopped.
 func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 	broker := gochannel.NewGoChannel(gochannel.Config{BlockPublishUntilSubscriberAck: true}, nil)
 	service, err := router.New(router.Config{
@@ -101,9 +103,11 @@ func (s *service) run(ctx context.Context, shop shop) (r result, err error) {
 		if err := shop.charge(msg); err != nil {
 			return err
 		}
+
 		if r.handlerCalls == 1 {
 			return errors.New("injected failure: the first handler call fails after writing")
 		}
+
 		return uow.AfterCommit(msg.Context(), func() { charged <- true })
 	})
 

@@ -8,6 +8,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/examples/orm/queries"
 )
 
+// sqlcShop implements shop with the code that sqlc generates for database/sql. On s.ambient, a query
+// with a message's context runs in that message's transaction.
 type sqlcShop struct{ *service }
 
 func openSQLC(s *service) (shop, error) { return sqlcShop{s}, nil }

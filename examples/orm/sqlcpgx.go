@@ -9,6 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/examples/orm/pgxqueries"
 )
 
+// sqlcPgxShop implements shop with the code that sqlc generates for pgx. On s.pgx, a query with a
+// message's context runs in that message's transaction.
 type sqlcPgxShop struct{ *service }
 
 func openSQLCWithPgx(s *service) (shop, error) { return sqlcPgxShop{s}, nil }

@@ -39,6 +39,7 @@ var (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	flag.Parse()
 
 	// In a service, pass slog.Default() to NewSlogLogger.
@@ -57,6 +58,7 @@ func main() {
 	defer db.Close()
 	db.SetMaxOpenConns(20) // a handler processes 16 messages concurrently
 	db.SetMaxIdleConns(20) // database/sql keeps only 2 idle connections by default
+
 	check(migrate.Up(ctx, db.DB, dialect.Postgres))
 	_, err = db.Exec(`
 		CREATE TABLE IF NOT EXISTS accounts AS SELECT 'retail' AS name;
@@ -66,12 +68,14 @@ func main() {
 	queueConfig := func(consumer string) amqp.Config {
 		return amqp.NewDurablePubSubConfig(url, amqp.GenerateQueueNameTopicNameWithSuffix(consumer))
 	}
+
 	// Each consumer needs its own queue. On a shared queue, each event reaches only one consumer.
 	queue := func(consumer string) message.Subscriber {
 		subscriber, err := rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{Config: queueConfig(consumer)}, logger)
 		check(err)
 		return subscriber
 	}
+
 	publisher, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{Config: queueConfig("")}, logger)
 	check(err)
 	defer publisher.Close()

@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services"
 )
 
+// demoTenants maps each tenant to its shard.
 var demoTenants = map[string]string{"acme": "a", "globex": "b", "initech": "a", "umbrella": "b"}
 
 // deployment holds the demo's servers and replica processes.
@@ -69,6 +70,7 @@ func demo(ctx context.Context, outage time.Duration) (err error) {
 		return err
 	}
 
+	// Publish orders until the outage is over.
 	var orders int
 	load, ctxLoad := errgroup.WithContext(ctx)
 	producing, stopProducing := context.WithCancel(ctxLoad)
@@ -145,6 +147,7 @@ func (d *deployment) report(ctx context.Context, orders int) error {
 	}
 }
 
+// progress returns a shard's number of charges for display, or "unavailable".
 func (d *deployment) progress(ctx context.Context, shard string) string {
 	charges, _, err := d.count(ctx, shard)
 	if err != nil {
@@ -160,6 +163,7 @@ func (d *deployment) count(ctx context.Context, shard string) (charges, orders i
 		return 0, 0, err
 	}
 	defer db.Close()
+
 	err = db.QueryRowContext(ctx, `SELECT count(*), count(DISTINCT order_id) FROM charges`).Scan(&charges, &orders)
 	return charges, orders, err
 }
@@ -167,6 +171,7 @@ func (d *deployment) count(ctx context.Context, shard string) (charges, orders i
 // restartReplicas kills any running replicas and starts two new ones.
 func (d *deployment) restartReplicas() error {
 	d.killReplicas()
+
 	self, err := os.Executable()
 	if err != nil {
 		return err

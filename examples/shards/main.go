@@ -32,6 +32,7 @@ import (
 func main() {
 	outage := flag.Duration("outage", 15*time.Second, "how long the demo stops shard b")
 	flag.Parse()
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, flag.Args(), *outage)
 	stop()

@@ -37,7 +37,7 @@ const (
 
 const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"
 
-// The rate plus its burst of 3 stays below the provider's rate.
+// limits apply to all replicas together. The rate plus its burst of 3 stays below the provider's rate.
 var limits = throttle.Config{
 	Consumer:  "charge",
 	Total:     throttle.Rule{Starts: 20, Per: time.Second},
@@ -78,6 +78,7 @@ func replica(ctx context.Context, db *sql.DB, url string, throttled bool) error 
 		return err
 	}
 
+	// In leased mode, no transaction stays open during the remote call.
 	subscriber = router.Configure(subscriber, router.SubscriberConfig{Mode: router.Leased})
 	r.AddConsumerHandler("charge", "charge", subscriber, func(msg *message.Message) error {
 		return charge(msg.Context(), url, msg.UUID)
@@ -93,6 +94,7 @@ func charge(ctx context.Context, url, payment string) error {
 	}
 
 	request.Header.Set("Idempotency-Key", payment) // a leased handler can run again after a crash
+
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
@@ -106,7 +108,8 @@ func charge(ctx context.Context, url, payment string) error {
 	return nil
 }
 
-// run returns when the provider has charged all payments.
+// run starts the replicas on a temporary database, and returns when the provider has charged all
+// payments.
 func run(p *provider, throttled bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -168,7 +171,8 @@ func awaitCharges(ctx context.Context, p *provider) error {
 
 const smallPayment = "small-1"
 
-// prepare creates the tables and accepts the payments.
+// prepare creates the tables and stores the payments in the durable inbox. The small tenant's payment
+// comes last, behind the backlog of the large tenant.
 func prepare(ctx context.Context, db *sql.DB) error {
 	if err := migrate.Up(ctx, db, dialect.SQLite); err != nil {
 		return err

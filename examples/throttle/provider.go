@@ -10,8 +10,8 @@ import (
 // provider is a fake payment provider. It answers 429 above providerRate requests in any second.
 type provider struct {
 	mu       sync.Mutex
-	recent   []time.Time
-	charged  []string // idempotency keys, in order
+	recent   []time.Time // the times of the accepted requests in the last second
+	charged  []string    // idempotency keys, in order
 	rejected int
 }
 
