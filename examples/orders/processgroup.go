@@ -19,7 +19,7 @@ const (
 	forwarderRole = "forwarder"
 )
 
-// roster lists the role of each child process. The consumers and the forwarder run twice, so that a
+// roles lists the role of each child process. The consumers and the forwarder run twice, so that a
 // surviving process can take over the work of a killed one.
 var roles = []string{producerRole, billing, billing, shipping, shipping, forwarderRole, forwarderRole}
 

@@ -72,7 +72,7 @@ func run(ctx context.Context, args []string, outage time.Duration) error {
 	return setup(ctx, brokerURL, shards, tenants)
 }
 
-// pairs parses NAME=VALUE entries. Its error does not quote an entry, which can contain a password.
+// parsePairs parses NAME=VALUE entries. Its error does not quote an entry, which can contain a password.
 func parsePairs(entries []string) (map[string]string, error) {
 	values := map[string]string{}
 	for i, entry := range entries {
