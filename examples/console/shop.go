@@ -37,8 +37,8 @@ const (
 	startupOrders = 30 // placed immediately, so that the console has failures to show
 )
 
-// newShop creates the stores and the router, and adds the consumers. Each consumer leaves messages in
-// a different state for the console to show.
+// newShop creates the stores and the router, and adds the consumers. The consumers leave messages in
+// various states for the console to show.
 func newShop(db *sql.DB, logger watermill.LoggerAdapter) (*shop, error) {
 	work := uow.New(uow.SQL(db), dialect.SQLite)
 	s := &shop{inbox: inboxstore.New(work), outbox: outboxstore.New(work)}
