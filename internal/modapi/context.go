@@ -36,10 +36,20 @@ type ContextLayers struct {
 // Init returns a child of ctx that carries record and r. It must be called only once.
 func (l *ContextLayers) Init(ctx context.Context, record Record, r Receipt) context.Context {
 	l.record = introspect.RecordContext{Context: ctx, Record: record}
-	l.receipt = delivery.ReceiptContext{Context: &l.record, Receipt: delivery.Receipt{
-		Payload: r.Payload, Unreadable: (*delivery.Unreadable)(r.Unreadable), Keyed: r.Keyed, OrderingKey: r.OrderingKey,
-		MayRepeat: r.MayRepeat, Nacked: r.Nacked, Slot: r.Slot, Arrived: r.Arrived,
-	}}
+	l.receipt = delivery.ReceiptContext{
+		Context: &l.record,
+		Receipt: delivery.Receipt{
+			Payload:     r.Payload,
+			Unreadable:  (*delivery.Unreadable)(r.Unreadable),
+			Keyed:       r.Keyed,
+			OrderingKey: r.OrderingKey,
+			MayRepeat:   r.MayRepeat,
+			Nacked:      r.Nacked,
+			Slot:        r.Slot,
+			Arrived:     r.Arrived,
+		},
+	}
+
 	return &l.receipt
 }
 

@@ -52,7 +52,10 @@ const SuspensionTick = pauses.Tick
 // OfferSuspension tells the router that the broker keeps the backlog of a paused consumer, and that a nack
 // requeues a message. The subscriber must derive its message contexts from the returned context.
 func OfferSuspension(ctx context.Context) (context.Context, Suspension) {
-	s := &transport.Suspension{Safe: true, Requeue: func(msg *message.Message) { msg.Nack() }}
+	s := &transport.Suspension{
+		Safe:    true,
+		Requeue: func(msg *message.Message) { msg.Nack() },
+	}
 	return transport.OfferSuspension(ctx, s), s
 }
 
@@ -61,7 +64,12 @@ func ReportDefaultInFlight(ctx context.Context) { transport.ReportDefaultInFligh
 
 // ObserveLag reports the lag of a subscription's partitions until stop is called. lag must not block.
 // If provider is nil, it uses the router's.
-func ObserveLag(ctx context.Context, provider metric.MeterProvider, group, topic string, lag func() map[int32]int64) (stop func()) {
+func ObserveLag(
+	ctx context.Context,
+	provider metric.MeterProvider,
+	group, topic string,
+	lag func() map[int32]int64,
+) (stop func()) {
 	if provider == nil {
 		provider = transport.MeterProviderIn(ctx)
 	}

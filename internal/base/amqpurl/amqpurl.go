@@ -20,13 +20,17 @@ var (
 // at least one element, and does not validate the URLs.
 func Split(list string) []string {
 	list = strings.TrimSpace(list)
+
 	var urls []string
 	start := 0
 	for _, match := range nextURL.FindAllStringSubmatchIndex(list, -1) {
-		if match[0] > 0 {
-			urls = append(urls, list[start:match[0]])
+		separatorStart := match[0]
+		schemeStart := match[2]
+
+		if separatorStart > 0 {
+			urls = append(urls, list[start:separatorStart])
 		}
-		start = match[2]
+		start = schemeStart
 	}
 
 	if len(urls) == 0 {
@@ -41,8 +45,12 @@ func Split(list string) []string {
 func ExpandHosts(url string) []string {
 	var urls []string
 	if parts := hostList.FindStringSubmatch(url); parts != nil {
-		for _, host := range strings.FieldsFunc(parts[2], isSeparator) {
-			urls = append(urls, parts[1]+host+parts[3])
+		prefix := parts[1]
+		hosts := parts[2]
+		suffix := parts[3]
+
+		for _, host := range strings.FieldsFunc(hosts, isSeparator) {
+			urls = append(urls, prefix+host+suffix)
 		}
 	}
 

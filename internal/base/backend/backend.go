@@ -8,7 +8,7 @@ package backend
 type Handle[T any] struct{ api T }
 
 // New returns the handle for api.
-func New[T any](api T) Handle[T] { return Handle[T]{api} }
+func New[T any](api T) Handle[T] { return Handle[T]{api: api} }
 
 func (h Handle[T]) backend() T { return h.api }
 

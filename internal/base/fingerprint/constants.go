@@ -28,12 +28,18 @@ func slotBeforeConstant(text []byte, i int) slot {
 	after := text[i+1:]
 
 	n := constantLength(after)
-	switch {
-	case n == 0, i > 0 && !separator(before[i-1]):
+	partOfName := i > 0 && !separator(before[i-1])
+	if n == 0 || partOfName {
 		return noStatus
-	case followsAddress(before), i+len("404")+n >= maxCut: // shorten could cut off the constant
+	}
+
+	// shorten could cut off a constant that ends this late.
+	mayBeCutOff := i+len("404")+n >= maxCut
+	if followsAddress(before) || mayBeCutOff {
 		return noStatus
-	case startsClause(before), slotAfterKeyword(text, before, nil) != noStatus:
+	}
+
+	if startsClause(before) || slotAfterKeyword(text, before, nil) != noStatus {
 		return httpError
 	}
 

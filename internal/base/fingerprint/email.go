@@ -11,28 +11,32 @@ import (
 // any quotes or angle brackets around it. It updates the offsets of codes.
 func withoutAddresses(text []byte, codes []code) []byte {
 	var out []byte
-	done := 0
-	for from := 0; ; {
+	done := 0 // text[:done] has been copied to out or replaced
+	from := 0 // where the search for the next @ starts
+	for {
 		at := bytes.IndexByte(text[from:], '@')
 		if at < 0 {
 			break
 		}
-
 		at += from
 		from = at + 1
+
 		start := at - localLength(text[done:at])
 		end := from + domainLength(text[from:])
-		if start == at || end == from || inURLAuthority(text[:at]) {
+		hasBothParts := start != at && end != from
+		if !hasBothParts || inURLAuthority(text[:at]) {
 			continue
 		}
 
 		for start > done && end < len(text) && encloses(text[start-1], text[end]) {
-			start = start - 1
-			end = end + 1
+			start--
+			end++
 		}
 
-		out = append(append(out, text[done:start]...), address...)
-		moveCodes(codes, len(out)-len(address), end-start, len(address))
+		out = append(out, text[done:start]...)
+		moveCodes(codes, len(out), end-start, len(address))
+		out = append(out, address...)
+
 		done = end
 		from = end
 	}
@@ -63,7 +67,7 @@ func localLength(text []byte) int {
 			break
 		}
 		previous = r
-		start = start - size
+		start -= size
 	}
 
 	return len(bytes.TrimLeft(text[start:], "'")) // an opening quote, unlike in o'brien
@@ -83,7 +87,7 @@ func domainLength(text []byte) int {
 			break
 		}
 		previous = r
-		end = end + size
+		end += size
 	}
 
 	domain := bytes.TrimRight(text[:end], ".-_")
@@ -100,7 +104,10 @@ func continues(previous, r rune, punctuation string) bool {
 	if r >= firstCJK && previous < utf8.RuneSelf && letter(byte(previous)) {
 		return false // Chinese and Japanese put no space around an address
 	}
-	return r == variable || unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsMark(r) || strings.ContainsRune(punctuation, r)
+
+	return r == variable ||
+		unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsMark(r) ||
+		strings.ContainsRune(punctuation, r)
 }
 
 // inURLAuthority reports whether text ends in the user of a URL. The host that follows tells errors
@@ -110,6 +117,8 @@ func inURLAuthority(text []byte) bool {
 	return i >= 0 && bytes.HasSuffix(text[:i+1], []byte("://"))
 }
 
+// encloses reports whether left and right are a pair of angle brackets or quotes.
 func encloses(left, right byte) bool {
-	return (left == '<' && right == '>') || (left == right && (left == '"' || left == '\'' || left == '`'))
+	isQuote := left == '"' || left == '\'' || left == '`'
+	return (left == '<' && right == '>') || (isQuote && left == right)
 }

@@ -15,7 +15,9 @@ import (
 const (
 	// maxText is the maximum length of a fingerprint. A longer text is reduced to its first and
 	// last bytes, because either end can distinguish it from other errors.
-	maxText, firstBytes, lastBytes = 300, 180, 90
+	maxText    = 300
+	firstBytes = 180
+	lastBytes  = 90
 	// maxCut is how many leading bytes are fingerprinted if an error text was truncated for
 	// storage. The end is ignored because the same error is cut at a different word when a number
 	// in it is longer.
@@ -30,7 +32,8 @@ const (
 	variable = '#'
 	// otherValue replaces a number or an ID in the position of a status code, and address replaces
 	// an e-mail address. Both contain ##, which [withoutValues] never writes; see [Matches].
-	otherValue, address = "##", "##@##"
+	otherValue = "##"
+	address    = "##@##"
 	// blank (two spaces) replaces any white space other than a single space, such as a tab or a
 	// line break, so that users can type a fingerprint as a search filter.
 	blank = "  "
@@ -54,8 +57,13 @@ func Text(message string) string {
 //  3. The third also keeps the status code in "404 NOT_FOUND".
 func versions(line string) [3][]byte {
 	first, codes := withoutValues(line, make([]code, 0, usualCodes))
-	second := withoutAddresses(withStatuses(first, codes, slotAt), codes)
-	return [...][]byte{first, second, withStatuses(second, codes, slotBeforeConstant)}
+
+	second := withStatuses(first, codes, slotAt)
+	second = withoutAddresses(second, codes)
+
+	third := withStatuses(second, codes, slotBeforeConstant)
+
+	return [...][]byte{first, second, third}
 }
 
 // Matches reports whether the filter group selects an error message. group is a result of [Text],
@@ -71,11 +79,14 @@ func versions(line string) [3][]byte {
 func Matches(group, message string) bool {
 	message = firstLine(strings.TrimSpace(message))
 	all := versions(message)
+
 	for i, text := range all {
-		if (i == 0 || !bytes.Equal(text, all[i-1])) && group == shorten(message, text) {
+		sameAsPrevious := i > 0 && bytes.Equal(text, all[i-1])
+		if !sameAsPrevious && group == shorten(message, text) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -86,7 +97,8 @@ func shorten(message string, pattern []byte) string {
 	}
 
 	text := string(pattern)
-	if strings.HasSuffix(message, cut) && len(message) > maxCut && len(text) > maxCut {
+	truncatedForStorage := strings.HasSuffix(message, cut) && len(message) > maxCut
+	if truncatedForStorage && len(text) > maxCut {
 		text = text[:maxCut]
 	}
 	if len(text) <= maxText {
@@ -96,7 +108,10 @@ func shorten(message string, pattern []byte) string {
 	// The checksum distinguishes texts that differ only in the middle.
 	sum := fnv.New32a()
 	_, _ = sum.Write([]byte(text))
-	return fmt.Sprintf("%s%s%08x%s%s", part(text[:firstBytes]), cut, sum.Sum32(), cut, part(text[len(text)-lastBytes:]))
+
+	head := part(text[:firstBytes])
+	tail := part(text[len(text)-lastBytes:])
+	return fmt.Sprintf("%s%s%08x%s%s", head, cut, sum.Sum32(), cut, tail)
 }
 
 // part removes invalid UTF-8 and surrounding space from a string that was cut at an arbitrary byte.
@@ -105,14 +120,19 @@ func part(text string) string { return strings.TrimSpace(strings.ToValidUTF8(tex
 // Literal returns the longest part of a fingerprint that has no placeholder. Errors with that
 // fingerprint contain it verbatim, so it can be used in a database search.
 func Literal(text string) string {
-	longest := ""
 	if text == Empty {
-		return longest
+		return ""
 	}
 
-	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, blank, cut), func(r rune) bool {
+	// Each of these stands for something else in the error: a value, omitted text, an unprintable
+	// character, or white space.
+	isSubstitute := func(r rune) bool {
 		return r == variable || r == '…' || r == utf8.RuneError
-	}) {
+	}
+	text = strings.ReplaceAll(text, blank, cut)
+
+	longest := ""
+	for part := range strings.FieldsFuncSeq(text, isSubstitute) {
 		if len(part) > len(longest) && !id(part) { // skip the checksum, which is not part of the error
 			longest = part
 		}
@@ -145,51 +165,23 @@ func firstLine(text string) string {
 // among them to codes. The text that it returns must not change between releases; see [Matches].
 func withoutValues(text string, codes []code) ([]byte, []code) {
 	out := make([]byte, 0, len(text))
-	for signed := false; len(text) > 0; {
-		c := text[0]
-		n := 1
+
+	// signed is true if the previous token added nothing to out, as the sign of a number does.
+	signed := false
+	for len(text) > 0 {
 		before := len(out)
+		var n int
+		out, n = appendToken(out, text)
 
+		last := len(codes) - 1
+		continuesLastCode := last >= 0 && codes[last].offset == len(out)-1 // as in 503.50
+		hasThreeDigits := n == 3 && digit(text[0]) && digit(text[1]) && digit(text[2])
 		switch {
-		case digit(c) || letter(c):
-			n = wordLength(text)
-			if value := valueLength(text, n); value > 0 {
-				out = appendVariable(out)
-				n = value
-			} else {
-				out = appendWord(out, text[:n])
-			}
-
-		case c == variable:
-			out = appendVariable(out)
-		case (c == '-' || c == '+') && len(text) > 1 && digit(text[1]) && (len(out) == 0 || strings.IndexByte(" =(:[", out[len(out)-1]) >= 0):
-			// Drop the sign of a number.
-		case visible(c), c == ' ' && len(text) > 1 && visible(text[1]):
-			out = append(out, c)
-
-		default:
-			n = len(text) - len(strings.TrimLeftFunc(text, unicode.IsSpace))
-			switch {
-			case n == 1 && c == ' ':
-				out = append(out, c)
-			case n > 0:
-				out = append(out, blank...)
-			default:
-				var r rune
-				r, n = utf8.DecodeRuneInString(text)
-				if !unicode.IsPrint(r) {
-					r = utf8.RuneError
-				}
-				out = utf8.AppendRune(out, r)
-			}
-		}
-
-		switch last := len(codes) - 1; {
-		case last >= 0 && codes[last].offset == len(out)-1:
-			codes = codes[:last] // the number continues, as in 503.50
-		case n == 3 && digit(c) && digit(text[1]) && digit(text[2]) && len(out) > before && !signed:
+		case continuesLastCode:
+			codes = codes[:last]
+		case hasThreeDigits && len(out) > before && !signed:
 			value, _ := strconv.Atoi(text[:n])
-			codes = append(codes, code{before, value})
+			codes = append(codes, code{offset: before, value: value})
 		}
 
 		signed = len(out) == before
@@ -197,6 +189,54 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 	}
 
 	return out, codes
+}
+
+// appendToken appends the fingerprint of the first word, value, character or run of white space in
+// text to out. n is the number of bytes of text that it has consumed.
+func appendToken(out []byte, text string) (_ []byte, n int) {
+	c := text[0]
+	switch {
+	case digit(c) || letter(c):
+		word := wordLength(text)
+		if value := valueLength(text, word); value > 0 {
+			return appendVariable(out), value
+		}
+		return appendWord(out, text[:word]), word
+
+	case c == variable:
+		return appendVariable(out), 1
+
+	case startsWithSign(out, text):
+		return out, 1 // the sign is dropped
+
+	case visible(c), c == ' ' && len(text) > 1 && visible(text[1]):
+		return append(out, c), 1
+	}
+
+	spaces := len(text) - len(strings.TrimLeftFunc(text, unicode.IsSpace))
+	if spaces == 1 && c == ' ' {
+		return append(out, c), 1
+	}
+	if spaces > 0 {
+		return append(out, blank...), spaces
+	}
+
+	r, size := utf8.DecodeRuneInString(text)
+	if !unicode.IsPrint(r) {
+		r = utf8.RuneError
+	}
+	return utf8.AppendRune(out, r), size
+}
+
+// startsWithSign reports whether text starts with the sign of a number, as opposed to the hyphen in
+// "order-17". out is the fingerprint of the preceding text.
+func startsWithSign(out []byte, text string) bool {
+	precedesDigit := (text[0] == '-' || text[0] == '+') && len(text) > 1 && digit(text[1])
+	if !precedesDigit {
+		return false
+	}
+
+	return len(out) == 0 || strings.IndexByte(" =(:[", out[len(out)-1]) >= 0
 }
 
 // appendVariable appends the placeholder # to out, unless out already ends in # or in # and a
@@ -226,28 +266,35 @@ func wordLength(text string) int {
 // exponent at the start of text, or 0 if there is none. word is the length of the first word.
 func valueLength(text string, word int) int {
 	const uuid = 36
+	first := text[:word]
 	rest := text[word:]
-	switch w := text[:word]; {
-	case word == minID && len(text) >= uuid && isUUID(text[:uuid]) && wordLength(text[uuid:]) == 0:
-		return uuid
-	case id(w):
-		return word
-	case word > 2 && w[0] == '0' && w[1]|0x20 == 'x' && hexadecimal(w[2:]):
-		return word
 
-	case digit(w[0]):
-		unit := strings.TrimLeft(w, "0123456789")
-		switch unit {
-		case "ns", "us", "ms", "s", "m", "h":
-			return word
-		case "":
-			if strings.HasPrefix(rest, "µs") || strings.HasPrefix(rest, "μs") {
-				return word + len("µs")
-			}
-		case "e", "E":
-			if len(rest) > 1 && (rest[0] == '-' || rest[0] == '+') && digit(rest[1]) {
-				return word + 1 + wordLength(rest[1:])
-			}
+	startsWithUUID := word == minID && len(text) >= uuid && isUUID(text[:uuid]) && wordLength(text[uuid:]) == 0
+	if startsWithUUID {
+		return uuid
+	}
+
+	hasHexPrefix := word > 2 && first[0] == '0' && first[1]|lowercaseBit == 'x'
+	if id(first) || (hasHexPrefix && hexadecimal(first[2:])) {
+		return word
+	}
+
+	if !digit(first[0]) {
+		return 0
+	}
+
+	switch unit := strings.TrimLeft(first, "0123456789"); unit {
+	case "ns", "us", "ms", "s", "m", "h":
+		return word
+	case "":
+		// Microseconds, with the micro sign or the Greek letter mu. Neither is part of an ASCII word.
+		if strings.HasPrefix(rest, "µs") || strings.HasPrefix(rest, "μs") {
+			return word + len("µs")
+		}
+	case "e", "E":
+		// An exponent with a sign, as in 1e+06.
+		if len(rest) > 1 && (rest[0] == '-' || rest[0] == '+') && digit(rest[1]) {
+			return word + 1 + wordLength(rest[1:])
 		}
 	}
 
@@ -257,12 +304,21 @@ func valueLength(text string, word int) int {
 // id reports whether word consists of at least minID hexadecimal digits.
 func id(word string) bool { return len(word) >= minID && hexadecimal(word) }
 
+// isUUID reports whether text, which has the length of a UUID, also has its form.
 func isUUID(text string) bool {
 	for i := range len(text) {
-		if dash := i == 8 || i == 13 || i == 18 || i == 23; dash != (text[i] == '-') || (!dash && !hexadecimal(text[i:i+1])) {
-			return false
+		switch i {
+		case 8, 13, 18, 23:
+			if text[i] != '-' {
+				return false
+			}
+		default:
+			if !hexadecimal(text[i : i+1]) {
+				return false
+			}
 		}
 	}
+
 	return true
 }
 
@@ -289,13 +345,17 @@ func appendWord(out []byte, word string) []byte {
 	return append(out, word...)
 }
 
+// lowercaseBit is the bit that distinguishes a lowercase ASCII letter from its capital.
+const lowercaseBit = 0x20
+
 func visible(c byte) bool { return ' ' < c && c < 0x7f }
 func digit(c byte) bool   { return '0' <= c && c <= '9' }
 func letter(c byte) bool  { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
 
 func hexadecimal(text string) bool {
 	for i := range len(text) {
-		if c := text[i]; !digit(c) && (c|0x20 < 'a' || c|0x20 > 'f') {
+		lower := text[i] | lowercaseBit
+		if !digit(text[i]) && (lower < 'a' || lower > 'f') {
 			return false
 		}
 	}

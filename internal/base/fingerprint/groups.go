@@ -38,7 +38,7 @@ func (g *Groups) Add(f Failure) {
 		g.texts[f.Error] = text
 	}
 
-	key := group{f.Consumer, "", text}
+	key := group{consumer: f.Consumer, text: text}
 	if f.Consumer == "" {
 		key.topic = f.Topic
 	}
@@ -80,7 +80,9 @@ func (g *Groups) All() []inbox.FailureGroup {
 // Join merges the failures of two stores.
 func Join(a, b inbox.Failures) inbox.Failures {
 	all := inbox.Failures{
-		Groups: slices.Concat(a.Groups, b.Groups), MoreDead: a.MoreDead || b.MoreDead, MoreFailing: a.MoreFailing || b.MoreFailing,
+		Groups:      slices.Concat(a.Groups, b.Groups),
+		MoreDead:    a.MoreDead || b.MoreDead,
+		MoreFailing: a.MoreFailing || b.MoreFailing,
 	}
 	largestFirst(all.Groups)
 	return all
@@ -88,7 +90,12 @@ func Join(a, b inbox.Failures) inbox.Failures {
 
 func largestFirst(groups []inbox.FailureGroup) {
 	slices.SortFunc(groups, func(a, b inbox.FailureGroup) int {
-		return cmp.Or(cmp.Compare(b.Dead+b.Failing, a.Dead+a.Failing), b.Last.Compare(a.Last),
-			cmp.Compare(a.Consumer, b.Consumer), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Error, b.Error))
+		return cmp.Or(
+			cmp.Compare(b.Dead+b.Failing, a.Dead+a.Failing),
+			b.Last.Compare(a.Last),
+			cmp.Compare(a.Consumer, b.Consumer),
+			cmp.Compare(a.Topic, b.Topic),
+			cmp.Compare(a.Error, b.Error),
+		)
 	})
 }

@@ -111,10 +111,11 @@ func TestB9_GroupsSelectOnlyTheirOwnMessages(t *testing.T) {
 		var a, b string
 		for range 1 + random.IntN(8) {
 			word := words[random.IntN(len(words))]
-			a = a + word
-			b = b + word
+			a += word
+			b += word
 			if random.IntN(2) == 0 {
-				a, b = a+values[random.IntN(len(values))], b+values[random.IntN(len(values))]
+				a += values[random.IntN(len(values))]
+				b += values[random.IntN(len(values))]
 			}
 		}
 

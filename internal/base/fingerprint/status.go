@@ -35,10 +35,12 @@ const (
 	httpError      // only HTTP error codes, because counts and amounts are also common there
 )
 
+// accepts reports whether value is a status code in a position of this kind.
 func (s slot) accepts(value int) bool {
 	if s == httpError {
-		// Proxies and CDNs use 499 and 520 to 530.
-		return (value >= 400 && http.StatusText(value) != "") || value == 499 || (520 <= value && value <= 530)
+		isStandard := value >= 400 && http.StatusText(value) != ""
+		isFromProxy := value == 499 || (520 <= value && value <= 530) // also from CDNs
+		return isStandard || isFromProxy
 	}
 	return 100 <= value && value <= 599
 }
@@ -47,7 +49,7 @@ func (s slot) accepts(value int) bool {
 // in the position of a status code becomes ##; see [Matches]. It updates the offsets of codes.
 func withStatuses(text []byte, codes []code, classify func(text []byte, i int) slot) []byte {
 	var out []byte
-	done := 0
+	done := 0 // text[:done] has been copied to out or replaced
 	for i, c := range text {
 		if c != variable {
 			continue
@@ -58,11 +60,13 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 			continue
 		}
 
-		out = append(slices.Grow(out, len(text)-done+2), text[done:i]...)
+		out = slices.Grow(out, len(text)-done+2) // a code is two bytes longer than its placeholder
+		out = append(out, text[done:i]...)
 		done = i + 1
 
 		start := len(out)
-		if j := slices.IndexFunc(codes, func(c code) bool { return c.offset == start }); j >= 0 && s.accepts(codes[j].value) {
+		j := slices.IndexFunc(codes, func(c code) bool { return c.offset == start })
+		if j >= 0 && s.accepts(codes[j].value) {
 			out = strconv.AppendInt(out, int64(codes[j].value), 10)
 		} else {
 			out = append(out, otherValue...)
@@ -82,7 +86,10 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 func slotAt(text []byte, i int) slot {
 	before := text[:i]
 	after := text[i+1:]
-	if (i > 0 && !separator(before[i-1])) || (len(after) > 0 && letter(after[0])) {
+
+	joinedToPrevious := i > 0 && !separator(before[i-1])
+	joinedToNext := len(after) > 0 && letter(after[0])
+	if joinedToPrevious || joinedToNext {
 		return noStatus // part of a name, such as cus_# or #rd
 	}
 
@@ -95,7 +102,8 @@ func slotAt(text []byte, i int) slot {
 	}
 
 	// In "Order 404 Not Found", the number is an ID, so a status line must start a clause.
-	if len(after) > 1 && after[0] == ' ' && 'A' <= after[1] && after[1] <= 'Z' && startsClause(before) && startsWithReason(after[1:]) {
+	precedesCapital := len(after) > 1 && after[0] == ' ' && 'A' <= after[1] && after[1] <= 'Z'
+	if precedesCapital && startsClause(before) && startsWithReason(after[1:]) {
 		return httpError
 	}
 
@@ -185,7 +193,12 @@ func comparesValues(text []byte) bool {
 // counts reports whether the text after a number makes it a quantity, as in "got 429 rows".
 func counts(after []byte) bool {
 	rest := bytes.TrimLeft(after, " ")
-	if len(rest) == 0 || strings.IndexByte(`.,;:!()[]{}<"'\`, rest[0]) >= 0 || bytes.HasPrefix(after, []byte(" - ")) {
+	if len(rest) == 0 {
+		return false
+	}
+
+	endsClause := strings.IndexByte(`.,;:!()[]{}<"'\`, rest[0]) >= 0 || bytes.HasPrefix(after, []byte(" - "))
+	if endsClause {
 		return false
 	}
 
@@ -204,9 +217,16 @@ func counts(after []byte) bool {
 	return !isField && !startsWithReason(rest)
 }
 
+// startsClause reports whether the text that follows before is the start of the error or of a clause.
 func startsClause(before []byte) bool {
 	n := len(before)
-	return n == 0 || strings.IndexByte(`(["`, before[n-1]) >= 0 || (n > 1 && before[n-1] == ' ' && strings.IndexByte(":,;", before[n-2]) >= 0)
+	if n == 0 {
+		return true
+	}
+
+	followsOpening := strings.IndexByte(`(["`, before[n-1]) >= 0
+	followsPunctuation := n > 1 && before[n-1] == ' ' && strings.IndexByte(":,;", before[n-2]) >= 0
+	return followsOpening || followsPunctuation
 }
 
 // reasons holds the reason phrases of the HTTP error codes, such as "Service Unavailable".
@@ -246,7 +266,7 @@ func (b *wordBuffer) lower(word []byte) []byte {
 
 	for i, c := range word {
 		if letter(c) {
-			c |= 0x20
+			c |= lowercaseBit
 		}
 		b[i] = c
 	}

@@ -37,8 +37,11 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 	}
 
 	if p.Service == "SQS" {
-		if input := r.kind("config.GenerateSendMessageInput", reflect.Func); input.IsValid() && !input.IsNil() {
-			found.CustomInput = !strings.HasPrefix(runtime.FuncForPC(input.Pointer()).Name(), t.Package+".")
+		// A function from outside the publisher's package is the application's.
+		input := r.kind("config.GenerateSendMessageInput", reflect.Func)
+		if input.IsValid() && !input.IsNil() {
+			name := runtime.FuncForPC(input.Pointer()).Name()
+			found.CustomInput = !strings.HasPrefix(name, t.Package+".")
 		}
 	}
 

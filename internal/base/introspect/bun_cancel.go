@@ -31,10 +31,12 @@ func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 	address := r.string(config + ".Addr")
 	dial := fieldAs[func(context.Context, string, string) (net.Conn, error)](r, config+".Dialer")
 	target := &CancelTarget{
-		PID: uint32(r.int("processID")), Secret: uint32(r.int("secretKey")),
-		Dial: func(ctx context.Context) (net.Conn, error) { return dial(ctx, network, address) },
+		PID:    uint32(r.int("processID")),
+		Secret: uint32(r.int("secretKey")),
+		Dial: func(ctx context.Context) (net.Conn, error) {
+			return dial(ctx, network, address)
+		},
 	}
-
 	if r.err != nil {
 		return nil, r.err
 	}

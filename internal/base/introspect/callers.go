@@ -5,17 +5,25 @@ import (
 	"strings"
 )
 
+// modulePath is the import path of this module, with a final slash.
 var modulePath = strings.TrimSuffix(TypeOf(Type{}).Package, "internal/base/introspect")
+
+// skipToCaller makes runtime.Callers omit its own frame and that of the function that calls it.
+const skipToCaller = 2
 
 // Callers yields this module's functions among the innermost 256 frames of the call stack, innermost
 // first. The names are relative to the module, as in "uow.(*UnitOfWork).Do".
 func Callers(yield func(function string) bool) {
 	callers := make([]uintptr, 256)
-	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers)])
+	n := runtime.Callers(skipToCaller, callers)
+
+	frames := runtime.CallersFrames(callers[:n])
 	for more := true; more; {
 		var frame runtime.Frame
 		frame, more = frames.Next()
-		if name, ok := strings.CutPrefix(frame.Function, modulePath); ok && !yield(name) {
+
+		name, inModule := strings.CutPrefix(frame.Function, modulePath)
+		if inModule && !yield(name) {
 			return
 		}
 	}
@@ -25,7 +33,9 @@ func Callers(yield func(function string) bool) {
 // not tell the driver.
 func OnSQLConn() bool {
 	var callers [16]uintptr
-	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	n := runtime.Callers(skipToCaller, callers[:])
+
+	frames := runtime.CallersFrames(callers[:n])
 	for more := true; more; {
 		var frame runtime.Frame
 		frame, more = frames.Next()

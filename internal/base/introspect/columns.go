@@ -76,14 +76,16 @@ func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 
 	r := read(inner)
 	conn := fieldAs[any](r, "conn")
-
 	if r.err != nil {
 		return PGXColumn{}, r.err
 	}
 
-	types := callGetter(callGetter(reflect.ValueOf(conn).MethodByName("Conn")).MethodByName("TypeMap"))
+	// These lines call conn.Conn().TypeMap(). A missing method panics, which recoverAs reports.
+	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
+	types := callGetter(native.MethodByName("TypeMap"))
+
 	oid, err := pgxOID(types, typeName)
-	return PGXColumn{types.Interface().(pgxTypeMap), uint32(oid)}, err
+	return PGXColumn{types: types.Interface().(pgxTypeMap), oid: uint32(oid)}, err
 }
 
 // pgxOID finds a type in a *pgtype.Map. pgx reports a type's name in upper case, or its OID if it is not registered.
@@ -93,7 +95,9 @@ func pgxOID(types reflect.Value, typeName string) (uint64, error) {
 	}
 
 	var oids []uint64
-	if t := types.MethodByName("TypeForName").Call([]reflect.Value{reflect.ValueOf(strings.ToLower(typeName))})[0]; !t.IsNil() {
+	typeForName := types.MethodByName("TypeForName")
+	results := typeForName.Call([]reflect.Value{reflect.ValueOf(strings.ToLower(typeName))})
+	if t := results[0]; !t.IsNil() {
 		oids = append(oids, t.Elem().FieldByName("OID").Uint())
 	}
 
@@ -127,7 +131,12 @@ func (c PGXColumn) Scan(value driver.Value, dest any) error {
 		return errors.New("destination pointer is nil") // the type map would panic
 	}
 
-	const textFormat, binaryFormat, byteaOID = 0, 1, 17
+	const (
+		textFormat   = 0
+		binaryFormat = 1
+		byteaOID     = 17
+	)
+
 	switch value := value.(type) {
 	case nil:
 		return c.types.Scan(c.oid, textFormat, nil, dest)

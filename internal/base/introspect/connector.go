@@ -9,9 +9,12 @@ import (
 // changes after the pool is opened. A zero DB is enough to check the field's type.
 func Connector(db any) (driver.Connector, error) {
 	r := read(db)
-	if field := r.field("connector"); !field.IsValid() || field.Type() != reflect.TypeFor[driver.Connector]() {
+
+	field := r.field("connector")
+	if !field.IsValid() || field.Type() != reflect.TypeFor[driver.Connector]() {
 		r.fail("its field connector is not a driver.Connector")
 	}
+
 	connector := fieldAs[driver.Connector](r, "connector")
 	return connector, r.err
 }

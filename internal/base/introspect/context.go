@@ -23,13 +23,18 @@ func contextEntries(ctx, ancestor context.Context) iter.Seq2[reflect.Type, any] 
 		end := reflect.Indirect(reflect.ValueOf(ancestor))
 		v := reflect.Indirect(reflect.ValueOf(ctx))
 		for depth := 0; depth < maxDepth && v.IsValid(); depth++ {
-			if v.CanAddr() && end.CanAddr() && v.Addr().Equal(end.Addr()) {
+			reachedAncestor := v.CanAddr() && end.CanAddr() && v.Addr().Equal(end.Addr())
+			if reachedAncestor {
 				return
 			}
 
 			layout := layoutOf(v.Type())
+
+			// Package reflect does not return the value of an unexported field, so the key is read
+			// through its address.
 			var key any
-			if field := fieldAt(v, layout.key); field.CanAddr() && field.Type() == reflect.TypeFor[any]() {
+			field := fieldAt(v, layout.key)
+			if field.CanAddr() && field.Type() == reflect.TypeFor[any]() {
 				key = *(*any)(field.Addr().UnsafePointer())
 			}
 
@@ -91,7 +96,7 @@ func checkContexts(withValue func(context.Context, any, any) context.Context) er
 		}
 	}
 
-	return unreadable(Type{"context", "Context"}, "its keys cannot be listed")
+	return unreadable(Type{Package: "context", Name: "Context"}, "its keys cannot be listed")
 }
 
 // HasOnlyKeys reports whether ctx only adds values to context.Background, all with keys that known accepts.
@@ -139,13 +144,22 @@ func HasOwnValues(ctx, subscription context.Context) bool {
 			owner = TypeOf(key).Package
 		}
 
-		switch {
-		case key == nil && owner == "context":
-		case isKafkaKey(key):
+		if key == nil && owner == "context" { // a standard context without a value
+			continue
+		}
+
+		// A retry restores the values of watermill-kafka, but only those with the expected types.
+		if isKafkaKey(key) {
 			if kafkaNumber(key, ctx.Value(key)) == 0 {
 				return true
 			}
-		case !slices.ContainsFunc(dispensable, func(path string) bool { return strings.Contains(owner, path) }):
+			continue
+		}
+
+		isDispensable := slices.ContainsFunc(dispensable, func(path string) bool {
+			return strings.Contains(owner, path)
+		})
+		if !isDispensable {
 			return true
 		}
 	}

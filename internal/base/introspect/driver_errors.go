@@ -111,13 +111,16 @@ func mysqlNumber(failure error) (number uint64, err error) {
 		field, _ = read(failure).lookup("Number")
 	}
 
-	switch {
-	case field.CanUint() && field.Uint() != 0:
+	if field.CanUint() && field.Uint() != 0 {
 		return field.Uint(), nil
-	case !field.CanUint() && declaring(t) == mysql:
+	}
+
+	if !field.CanUint() && declaring(t) == mysql {
 		if match := mysqlErrorText.FindStringSubmatch(failure.Error()); match != nil {
 			number, _ = strconv.ParseUint(match[1], 10, 64)
 		}
+
+		// Only an error with the usual text or name is expected to have a number.
 		if number != 0 || t.Name == "MySQLError" {
 			return number, unreadable(t, "it is not a MySQLError with an unsigned field Number")
 		}
@@ -125,8 +128,12 @@ func mysqlNumber(failure error) (number uint64, err error) {
 
 	if joined, ok := failure.(interface{ Unwrap() []error }); ok {
 		for _, inner := range joined.Unwrap() {
-			if number, err = mysqlNumber(inner); number != 0 || err != nil {
+			number, err = mysqlNumber(inner)
+			if err != nil {
 				return number, err
+			}
+			if number != 0 {
+				return number, nil
 			}
 		}
 	}

@@ -40,20 +40,28 @@ func typeOf(t reflect.Type) Type {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	return Type{t.PkgPath(), t.Name()}
+	return Type{Package: t.PkgPath(), Name: t.Name()}
 }
 
 // In reports whether t belongs to a package. path is the end of its import path, from at least the
 // repository's name and without a major version, as in "watermill-amqp/pkg/amqp". Forks therefore match,
 // including "watermill-amqp-fork".
 func (t Type) In(path string) bool {
+	// The elements of both paths are compared from the end.
 	rest := t.Package
 	for path != "" && rest != "" {
 		var got string
 		rest, got = cutLast(rest)
-		if before, want := cutLast(path); got == want || (strings.HasPrefix(want, "watermill-") && strings.HasPrefix(got, want+"-")) {
+		before, want := cutLast(path)
+
+		isFork := strings.HasPrefix(want, "watermill-") && strings.HasPrefix(got, want+"-")
+		if got == want || isFork {
 			path = before
-		} else if strings.TrimRight(got, "0123456789") != "v" {
+			continue
+		}
+
+		isMajorVersion := strings.TrimRight(got, "0123456789") == "v"
+		if !isMajorVersion {
 			return false
 		}
 	}

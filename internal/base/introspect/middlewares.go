@@ -13,13 +13,17 @@ import (
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a
 // handler, except Watermill's and this library's. newRouter is message.NewRouter, which locates Watermill's source files.
 func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
-	builtIn := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer())) + "/router/middleware"
+	messageDir := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer()))
+	builtIn := messageDir + "/router/middleware"
+
+	// The middlewares that could be read are returned together with an error.
 	list, err := middlewares(router, handler)
 	for _, f := range list {
 		if f != nil && !isBuiltIn(f, builtIn) {
 			names = append(names, describeFunc(f))
 		}
 	}
+
 	return names, err
 }
 
@@ -27,7 +31,16 @@ func CustomMiddlewares(router any, handler string, newRouter any) (names []strin
 // router adds. It returns true if the handler or the middlewares are unknown.
 func HasMiddlewares(router any, handler string) bool {
 	list, err := middlewares(router, handler)
-	return err != nil || handler == "" || slices.ContainsFunc(list, func(f *runtime.Func) bool { return f == nil || !isRouters(f) })
+	if err != nil {
+		return true
+	}
+	if handler == "" {
+		return true
+	}
+
+	return slices.ContainsFunc(list, func(f *runtime.Func) bool {
+		return f == nil || !isRouters(f)
+	})
 }
 
 // middlewares returns the functions of a handler's middlewares. An unknown function is nil.

@@ -44,7 +44,11 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 		pid = "processID" // older versions
 	}
 
-	c := &PostgresConn{PID: uint32(r.int(pid)), Socket: fieldAs[net.Conn](r, libPQ.socket), Reader: fieldAs[*bufio.Reader](r, "buf")}
+	c := &PostgresConn{
+		PID:    uint32(r.int(pid)),
+		Socket: fieldAs[net.Conn](r, libPQ.socket),
+		Reader: fieldAs[*bufio.Reader](r, "buf"),
+	}
 	c.Execer, _ = conn.(driver.ExecerContext)
 	if c.Execer == nil || c.Socket == nil || c.Reader == nil {
 		r.fail("it has no socket, reader or ExecContext method")
@@ -56,8 +60,16 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 // readPGX uses the exported methods of the *pgx.Conn in a connection of pgx's package stdlib.
 func readPGX(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
+
 	r := read(conn)
-	if config := r.field("connConfig"); r.err != nil || (config.IsZero() && !closesItsConn(r)) {
+	config := r.field("connConfig")
+	if r.err != nil {
+		return &PostgresConn{Borrowed: true}, r.err
+	}
+
+	// A connection from a pgx pool has no configuration. closesItsConn can record an error.
+	borrowed := config.IsZero() && !closesItsConn(r)
+	if borrowed {
 		return &PostgresConn{Borrowed: true}, r.err
 	}
 
@@ -77,31 +89,48 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 		return nil, unreadable(r.of, "the method WaitForNotification has changed")
 	}
 
-	return &PostgresConn{Execer: execer, PID: backend.PID(), Wait: func(ctx context.Context) (_ string, err error) {
+	waitForPayload := func(ctx context.Context) (_ string, err error) {
 		defer recoverAs(&err, conn)
+
 		results := wait.Call([]reflect.Value{reflect.ValueOf(ctx)})
-		if err, _ := results[1].Interface().(error); err != nil || results[0].IsNil() {
-			return "", err // the notification is nil if the application has set OnNotification
+		if err, _ := results[1].Interface().(error); err != nil {
+			return "", err
 		}
-		return results[0].Elem().FieldByName("Payload").String(), nil
-	}}, nil
+
+		notification := results[0]
+		if notification.IsNil() { // the application has set OnNotification
+			return "", nil
+		}
+
+		return notification.Elem().FieldByName("Payload").String(), nil
+	}
+
+	return &PostgresConn{Execer: execer, PID: backend.PID(), Wait: waitForPayload}, nil
 }
 
 // closesItsConn reports whether closing a stdlib connection closes its *pgx.Conn instead of releasing it to a
 // pool. Nothing else distinguishes a connection of stdlib.OpenDB2 from a borrowed connection.
 func closesItsConn(r *reader) bool {
 	f := r.kind("close", reflect.Func)
-	return f.IsValid() && !f.IsNil() && strings.HasSuffix(runtime.FuncForPC(f.Pointer()).Name(), ".(*Conn).Close-fm")
+	if !f.IsValid() || f.IsNil() {
+		return false
+	}
+
+	// The compiler adds "-fm" to the name of a method value.
+	return strings.HasSuffix(runtime.FuncForPC(f.Pointer()).Name(), ".(*Conn).Close-fm")
 }
 
 // returnsNotification reports whether f has the form func(context.Context) (*struct{ Payload string }, error).
 func returnsNotification(f reflect.Type) bool {
-	if f.NumIn() != 1 || f.In(0) != reflect.TypeFor[context.Context]() ||
-		f.NumOut() != 2 || f.Out(0).Kind() != reflect.Pointer || f.Out(1) != reflect.TypeFor[error]() {
+	takesContext := f.NumIn() == 1 && f.In(0) == reflect.TypeFor[context.Context]()
+	returnsPointer := f.NumOut() == 2 && f.Out(0).Kind() == reflect.Pointer && f.Out(1) == reflect.TypeFor[error]()
+	if !takesContext || !returnsPointer {
 		return false
 	}
-	payload := fieldIndex(f.Out(0).Elem(), "Payload")
-	return payload != nil && f.Out(0).Elem().FieldByIndex(payload).Type.Kind() == reflect.String
+
+	notification := f.Out(0).Elem()
+	payload := fieldIndex(notification, "Payload")
+	return payload != nil && notification.FieldByIndex(payload).Type.Kind() == reflect.String
 }
 
 // callGetter returns the result of method, or the zero Value if it is not a getter.

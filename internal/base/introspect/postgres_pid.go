@@ -9,17 +9,23 @@ import (
 // Unlike [Postgres], it also reads a connection that belongs to a pgx pool. It returns 0 if the ID is unknown.
 func PostgresPID(conn any) (pid uint32, err error) {
 	defer recoverAs(&err, conn)
+
 	c, err := Postgres(conn)
-	if err != nil || c == nil {
+	if err != nil {
 		return 0, err
+	}
+	if c == nil { // another driver
+		return 0, nil
 	}
 	if !c.Borrowed {
 		return c.PID, nil
 	}
 
+	// Postgres does not read the ID of a borrowed connection, so call conn.Conn().PgConn().PID().
 	_, conn = unwrapDriver[driver.Conn](conn)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
-	if backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn"))); ok {
+	pgConn := callGetter(native.MethodByName("PgConn"))
+	if backend, ok := nonNil[interface{ PID() uint32 }](pgConn); ok {
 		pid = backend.PID()
 	}
 

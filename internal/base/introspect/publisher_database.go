@@ -15,16 +15,26 @@ var databasePackages = []string{
 // UsesDatabase reports whether the publisher or any of its fields has a type from the [databasePackages].
 // It depends on no names of types or fields, so it cannot fail.
 func UsesDatabase(publisher any) bool {
-	matches := func(t reflect.Type) bool {
-		return slices.ContainsFunc(databasePackages, func(path string) bool { return strings.Contains(typeOf(t).Package, path) })
-	}
 	v := indirect(reflect.ValueOf(publisher))
-	for i := 0; v.Kind() == reflect.Struct && i < v.NumField(); i++ {
-		field := v.Field(i)
-		if matches(field.Type()) || (field.Kind() == reflect.Interface && !field.IsNil() && matches(field.Elem().Type())) {
-			return true
+	if v.Kind() == reflect.Struct {
+		for i := range v.NumField() {
+			field := v.Field(i)
+			if isDatabaseType(field.Type()) {
+				return true
+			}
+
+			holdsValue := field.Kind() == reflect.Interface && !field.IsNil()
+			if holdsValue && isDatabaseType(field.Elem().Type()) {
+				return true
+			}
 		}
 	}
 
-	return matches(reflect.TypeOf(publisher))
+	return isDatabaseType(reflect.TypeOf(publisher))
+}
+
+func isDatabaseType(t reflect.Type) bool {
+	return slices.ContainsFunc(databasePackages, func(path string) bool {
+		return strings.Contains(typeOf(t).Package, path)
+	})
 }

@@ -18,7 +18,11 @@ func PublishersDiffer(a, b any, topic string) bool {
 
 	first, errFirst := destination(a, topic)
 	second, errSecond := destination(b, topic)
-	return errFirst != nil || errSecond != nil || !slices.Equal(first, second)
+	if errFirst != nil || errSecond != nil {
+		return true
+	}
+
+	return !slices.Equal(first, second)
 }
 
 // destination returns the settings that decide where and how a publisher sends the messages of topic. They
@@ -33,7 +37,10 @@ func destination(publisher any, topic string) (settings []string, err error) {
 
 	switch {
 	case r.of.Is(amqpPackage, "Publisher"), r.of.Is(rabbitMQPackage, "Publisher"):
-		settings = []string{r.string(config + ".Connection.AmqpURI"), r.string(config + ".Connection.AmqpConfig.Vhost")}
+		settings = []string{
+			r.string(config + ".Connection.AmqpURI"),
+			r.string(config + ".Connection.AmqpConfig.Vhost"),
+		}
 		if r.of.In(rabbitMQPackage) {
 			settings = append(settings, fmt.Sprint(r.bool(config+".AllowUnroutable")))
 		}
@@ -46,11 +53,13 @@ func destination(publisher any, topic string) (settings []string, err error) {
 
 	case r.of.Is(kafkaPackage, "Publisher"), r.of.Is(nativeKafkaPackage, "Publisher"):
 		settings = slices.Sorted(slices.Values(fieldAs[[]string](r, config+".Brokers")))
+
 	default:
 		return nil, nil
 	}
 
-	return append(settings, marshalerSettings(r, config+".Marshaler")), r.err
+	settings = append(settings, marshalerSettings(r, config+".Marshaler"))
+	return settings, r.err
 }
 
 // marshalerSettings describes the type of the marshaler at path. For the known AMQP marshalers, it adds the

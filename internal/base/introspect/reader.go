@@ -7,12 +7,15 @@ import (
 
 // A reader reads the fields of one value. It records the first failure, so a probe checks only once.
 type reader struct {
-	of   Type
-	root reflect.Value
+	of   Type          // the type that errors name
+	root reflect.Value // where paths start
 	err  error
 }
 
-func read(v any) *reader { return &reader{of: TypeOf(v), root: indirect(reflect.ValueOf(v))} }
+// read returns a reader for v, or for the value to which v points.
+func read(v any) *reader {
+	return &reader{of: TypeOf(v), root: indirect(reflect.ValueOf(v))}
+}
 
 func (r *reader) fail(detail string) {
 	if r.err == nil {
@@ -96,9 +99,11 @@ func fieldAs[T any](r *reader, path string) (value T) {
 		return value
 	}
 
+	// Package reflect does not return the value of an unexported field, so it is read through its address.
 	ok := v.CanAddr()
 	if ok {
-		value, ok = reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem().Interface().(T)
+		readable := reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem()
+		value, ok = readable.Interface().(T)
 	}
 	if !ok {
 		r.fail("its field " + path + " has type " + v.Type().String())

@@ -23,11 +23,13 @@ func Socket(conn any) (_ net.Conn, err error) {
 func InnermostConn(conn net.Conn) net.Conn {
 	for range maxConnWrappers {
 		for _, field := range structFields(conn) {
-			if field.Type().Implements(reflect.TypeFor[net.Conn]()) {
-				if inner, ok := nonNil[net.Conn](field); ok {
-					conn = inner
-					break
-				}
+			if !field.Type().Implements(reflect.TypeFor[net.Conn]()) {
+				continue
+			}
+
+			if inner, ok := nonNil[net.Conn](field); ok {
+				conn = inner
+				break
 			}
 		}
 	}

@@ -33,13 +33,17 @@ func inUnit(ctx context.Context, fn func(context.Context) error) error { return 
 //go:noinline
 func inHandler(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
 
-// The return addresses of the two calls. Comparing addresses avoids a symbol lookup for each frame.
-var unitFrame, handlerFrame = frameOf(inUnit), frameOf(inHandler)
+// The return addresses within inUnit and inHandler. Comparing addresses avoids a symbol lookup for each frame.
+var (
+	unitFrame    = frameOf(inUnit)
+	handlerFrame = frameOf(inHandler)
+)
 
+// frameOf returns the address in call to which its callback returns.
 func frameOf(call func(context.Context, func(context.Context) error) error) uintptr {
 	var frame [1]uintptr
 	_ = call(context.Background(), func(context.Context) error {
-		runtime.Callers(2, frame[:])
+		runtime.Callers(skipToCaller, frame[:])
 		return nil
 	})
 	return frame[0]
@@ -52,23 +56,27 @@ func Enclosing() (unit, handler bool) {
 		return false, false
 	}
 
+	// The stack is read in pieces, until one does not fill the buffer.
 	var buffer [128]uintptr
-	for skip, n := 2, len(buffer); n == len(buffer); skip += n {
-		n = runtime.Callers(skip, buffer[:])
+	for skip := skipToCaller; ; skip += len(buffer) {
+		n := runtime.Callers(skip, buffer[:])
 		if slices.Contains(buffer[:n], handlerFrame) {
 			return true, true
 		}
-		unit = unit || slices.Contains(buffer[:n], unitFrame)
-	}
 
-	return unit, false
+		unit = unit || slices.Contains(buffer[:n], unitFrame)
+		if n < len(buffer) {
+			return unit, false
+		}
+	}
 }
 
 // Goroutine returns the ID of the calling goroutine, from the first line of its stack trace. It costs
 // several microseconds.
 func Goroutine() (uint64, error) {
 	var trace [40]byte
-	return parseGoroutine(string(trace[:runtime.Stack(trace[:], false)]))
+	n := runtime.Stack(trace[:], false)
+	return parseGoroutine(string(trace[:n]))
 }
 
 func parseGoroutine(trace string) (uint64, error) {
@@ -91,9 +99,13 @@ var libraries = []string{
 // unit of work. Any of them may be the call that replaced the context.
 func CallSite() string {
 	const most = 16
+
 	callers := make([]uintptr, 256)
-	callers = callers[:runtime.Callers(2, callers)]
-	if end := slices.IndexFunc(callers, func(pc uintptr) bool { return pc == unitFrame || pc == handlerFrame }); end >= 0 {
+	n := runtime.Callers(skipToCaller, callers)
+	callers = callers[:n]
+
+	end := slices.IndexFunc(callers, func(pc uintptr) bool { return pc == unitFrame || pc == handlerFrame })
+	if end >= 0 {
 		callers = callers[:end]
 	}
 
@@ -115,9 +127,16 @@ func CallSite() string {
 	return strings.Join(sites, ", called from ")
 }
 
+// isApplication reports whether frame belongs to the application. This module's tests and examples
+// count as applications.
 func isApplication(frame runtime.Frame) bool {
 	if name, own := strings.CutPrefix(frame.Function, modulePath); own {
-		return strings.HasSuffix(frame.File, "_test.go") || strings.HasPrefix(name, "examples/") || strings.HasPrefix(name, "tests/")
+		return strings.HasSuffix(frame.File, "_test.go") ||
+			strings.HasPrefix(name, "examples/") ||
+			strings.HasPrefix(name, "tests/")
 	}
-	return !slices.ContainsFunc(libraries, func(prefix string) bool { return strings.HasPrefix(frame.Function, prefix) })
+
+	return !slices.ContainsFunc(libraries, func(prefix string) bool {
+		return strings.HasPrefix(frame.Function, prefix)
+	})
 }

@@ -27,27 +27,40 @@ func Address(v any) *byte {
 func Identical(a, b any) bool { return identical(reflect.ValueOf(a), reflect.ValueOf(b)) }
 
 func identical(a, b reflect.Value) bool {
-	if !a.IsValid() || !b.IsValid() || a.Type() != b.Type() {
+	if !a.IsValid() || !b.IsValid() { // at least one is nil
 		return !a.IsValid() && !b.IsValid()
 	}
+	if a.Type() != b.Type() {
+		return false
+	}
 
-	same := true
-	switch kind := a.Kind(); kind {
-	case reflect.Func, reflect.Map, reflect.Slice:
-		return a.Pointer() == b.Pointer() && (kind != reflect.Slice || a.Len() == b.Len())
+	switch a.Kind() {
+	case reflect.Func, reflect.Map:
+		return a.Pointer() == b.Pointer()
+
+	case reflect.Slice:
+		return a.Pointer() == b.Pointer() && a.Len() == b.Len()
+
 	case reflect.Interface:
 		return identical(a.Elem(), b.Elem())
+
 	case reflect.Struct:
 		for i := range a.NumField() {
-			same = same && identical(a.Field(i), b.Field(i))
+			if !identical(a.Field(i), b.Field(i)) {
+				return false
+			}
 		}
+		return true
+
 	case reflect.Array:
 		for i := range a.Len() {
-			same = same && identical(a.Index(i), b.Index(i))
+			if !identical(a.Index(i), b.Index(i)) {
+				return false
+			}
 		}
+		return true
+
 	default:
 		return a.Equal(b)
 	}
-
-	return same
 }

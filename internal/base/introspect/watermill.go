@@ -92,40 +92,55 @@ const (
 // unreadable setting.
 func UnsafeSettings(v any) (found []Setting, errs []error) {
 	r := read(v)
+
+	// add records the result of one check. It clears the reader's error, so that an unreadable setting
+	// does not hide the following ones.
 	add := func(setting Setting, unsafe bool) {
 		if r.err != nil {
 			errs = append(errs, r.err)
 			r.err = nil
-		} else if unsafe {
+			return
+		}
+		if unsafe {
 			found = append(found, setting)
 		}
 	}
 
 	switch name := TransportName(v); name {
 	case "amqp.Publisher":
-		add(AMQPNoConfirms, !r.bool("config.Publish.ConfirmDelivery") && !r.bool("config.Publish.Transactional"))
+		confirms := r.bool("config.Publish.ConfirmDelivery") || r.bool("config.Publish.Transactional")
+		add(AMQPNoConfirms, !confirms)
+
 	case "amqp.Subscriber":
-		add(AMQPQuorumMarshaler, r.typeAt("config.Marshaler").Is(amqpPackage, "DefaultMarshaler") && queueArgument(r, "x-queue-type").String() == "quorum")
+		hasDefaultMarshaler := r.typeAt("config.Marshaler").Is(amqpPackage, "DefaultMarshaler")
+		add(AMQPQuorumMarshaler, hasDefaultMarshaler && queueArgument(r, "x-queue-type").String() == "quorum")
+
 	case "kafka.Publisher":
-		add(KafkaLeaderAcks, r.int("config.OverwriteSaramaConfig.Producer.RequiredAcks") != kafkaWaitForAll)
+		acks := r.int("config.OverwriteSaramaConfig.Producer.RequiredAcks")
+		add(KafkaLeaderAcks, acks != kafkaWaitForAll)
+
 	case "kafka.Subscriber":
-		add(KafkaNewestOffset, r.int("config.OverwriteSaramaConfig.Consumer.Offsets.Initial") == kafkaOffsetNewest)
+		initialOffset := r.int("config.OverwriteSaramaConfig.Consumer.Offsets.Initial")
+		add(KafkaNewestOffset, initialOffset == kafkaOffsetNewest)
 
 	case "nats.Publisher", "nats.Subscriber":
 		core := r.bool("config.JetStream.Disabled")
-		conn := "conn.conn"
 		add(NATSCore, core)
 
-		if core {
-			conn = "conn"
-		} else if name == "nats.Subscriber" {
-			add(NATSAutoAck, !hasManualAck(r.kind("config.JetStream.SubscribeOptions", reflect.Slice)))
+		if !core && name == "nats.Subscriber" {
+			options := r.kind("config.JetStream.SubscribeOptions", reflect.Slice)
+			add(NATSAutoAck, !hasManualAck(options))
 		}
 
+		conn := "conn"
+		if !core {
+			conn = "conn.conn" // with JetStream, a wrapper holds the *nats.Conn
+		}
 		add(NATSReconnectLimit, limitsReconnects(r, conn))
 
 	case "jetstream.Publisher", "jetstream.Subscriber":
 		add(NATSReconnectLimit, limitsReconnects(r, "nc"))
+
 	case "redisstream.Subscriber":
 		add(RedisNoGroup, r.string("config.ConsumerGroup") == "")
 	}
@@ -136,12 +151,21 @@ func UnsafeSettings(v any) (found []Setting, errs []error) {
 // hasManualAck reports whether a []nats.SubOpt has nats.ManualAck(). That option is a closure, so only
 // its function name identifies it. The name contains "ManualAck" even after inlining.
 func hasManualAck(options reflect.Value) bool {
-	for i := 0; options.IsValid() && i < options.Len(); i++ {
+	if !options.IsValid() {
+		return false
+	}
+
+	for i := range options.Len() {
 		option := indirect(options.Index(i))
-		if option.Kind() == reflect.Func && strings.Contains(runtime.FuncForPC(option.Pointer()).Name(), ".ManualAck.") {
+		if option.Kind() != reflect.Func {
+			continue
+		}
+
+		if strings.Contains(runtime.FuncForPC(option.Pointer()).Name(), ".ManualAck.") {
 			return true
 		}
 	}
+
 	return false
 }
 

@@ -18,9 +18,15 @@ func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
 // that queue delivers to several consumers at a time.
 func AMQPQueue(subscriber any) (transient, competing bool, err error) {
 	r := read(subscriber)
-	transient = !r.bool("config.Queue.Durable") && !r.typeAt("config.TopologyBuilder").Is(rabbitMQPackage, "ExistingTopology")
+
+	// An ExistingTopology declares no queue, so the setting Durable does not apply.
+	transient = !r.bool("config.Queue.Durable") &&
+		!r.typeAt("config.TopologyBuilder").Is(rabbitMQPackage, "ExistingTopology")
+
 	single := queueArgument(r, "x-single-active-consumer")
-	return transient, single.Kind() != reflect.Bool || !single.Bool(), r.err
+	competing = single.Kind() != reflect.Bool || !single.Bool()
+
+	return transient, competing, r.err
 }
 
 // queueArgument returns an argument of a watermill-amqp subscriber's queue, or the zero Value.
@@ -59,8 +65,10 @@ type AMQPConn interface {
 // AMQPConnection returns a function that returns the subscriber's current connection, or nil.
 func AMQPConnection(subscriber any) (current func() AMQPConn, err error) {
 	method := reflect.ValueOf(subscriber).MethodByName("Connection")
-	if !method.IsValid() || method.Type().NumIn() != 0 || method.Type().NumOut() != 1 ||
-		method.Type().Out(0).Kind() != reflect.Pointer || !method.Type().Out(0).Implements(reflect.TypeFor[AMQPConn]()) {
+	returnsConn := isGetter(method) &&
+		method.Type().Out(0).Kind() == reflect.Pointer &&
+		method.Type().Out(0).Implements(reflect.TypeFor[AMQPConn]())
+	if !returnsConn {
 		return nil, unreadable(TypeOf(subscriber), "it has no method Connection that returns a closable connection")
 	}
 

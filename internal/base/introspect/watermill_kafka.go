@@ -10,18 +10,35 @@ import (
 	"time"
 )
 
-// kafkaTypes holds the type of the value under each context key of watermill-kafka: the partition, offset,
-// timestamp and key. Stored rows contain these numbers.
-var kafkaTypes = map[int64]reflect.Type{1: reflect.TypeFor[int32](), 2: reflect.TypeFor[int64](), 3: reflect.TypeFor[time.Time](), 4: reflect.TypeFor[[]byte]()}
+// These are the numbers of watermill-kafka's context keys. Stored rows contain them.
+const (
+	kafkaPartition = 1
+	kafkaOffset    = 2
+	kafkaTimestamp = 3
+	kafkaRecordKey = 4
+)
+
+// kafkaTypes holds the type of the value under each context key of watermill-kafka.
+var kafkaTypes = map[int64]reflect.Type{
+	kafkaPartition: reflect.TypeFor[int32](),
+	kafkaOffset:    reflect.TypeFor[int64](),
+	kafkaTimestamp: reflect.TypeFor[time.Time](),
+	kafkaRecordKey: reflect.TypeFor[[]byte](),
+}
 
 func isKafkaKey(key any) bool { return TypeOf(key).In(kafkaPackage) }
 
 // kafkaNumber returns the number of a key of watermill-kafka, or 0 if the key or its value is unexpected.
 func kafkaNumber(key, value any) int64 {
-	if k := reflect.ValueOf(key); k.CanInt() && value != nil && kafkaTypes[k.Int()] == reflect.TypeOf(value) {
-		return k.Int()
+	k := reflect.ValueOf(key)
+	if !k.CanInt() || value == nil {
+		return 0
 	}
-	return 0
+	if kafkaTypes[k.Int()] != reflect.TypeOf(value) {
+		return 0
+	}
+
+	return k.Int()
 }
 
 // kafkaValues yields each value that watermill-kafka has put in ctx, together with its context key,
@@ -29,7 +46,12 @@ func kafkaNumber(key, value any) int64 {
 func kafkaValues(ctx context.Context) iter.Seq2[int64, any] {
 	return func(yield func(int64, any) bool) {
 		for _, key := range contextEntries(ctx, nil) {
-			if k := reflect.ValueOf(key); k.CanInt() && isKafkaKey(key) && !yield(k.Int(), ctx.Value(key)) {
+			k := reflect.ValueOf(key)
+			if !k.CanInt() || !isKafkaKey(key) {
+				continue
+			}
+
+			if !yield(k.Int(), ctx.Value(key)) {
 				return
 			}
 		}
@@ -39,7 +61,7 @@ func kafkaValues(ctx context.Context) iter.Seq2[int64, any] {
 // Partition returns the Kafka partition from a message's context.
 func Partition(ctx context.Context) (partition int32, found bool) {
 	for key, value := range kafkaValues(ctx) {
-		if key == 1 {
+		if key == kafkaPartition {
 			partition, found = value.(int32)
 			break
 		}
@@ -55,16 +77,16 @@ type Record struct {
 	Key       []byte
 }
 
-// value returns the field with a number of kafkaTypes, or nil.
+// value returns the field that watermill-kafka stores under the context key with this number, or nil.
 func (r *Record) value(number int64) any {
 	switch number {
-	case 1:
+	case kafkaPartition:
 		return r.Partition
-	case 2:
+	case kafkaOffset:
 		return r.Offset
-	case 3:
+	case kafkaTimestamp:
 		return r.Timestamp
-	case 4:
+	case kafkaRecordKey:
 		return r.Key
 	}
 
@@ -88,7 +110,9 @@ type recordKey struct{}
 
 // WithRecord returns a context that carries r. watermill-kafka's functions can read it too, because
 // a service that replaces its subscriber may still derive message IDs from them.
-func WithRecord(ctx context.Context, r Record) context.Context { return &RecordContext{ctx, r} }
+func WithRecord(ctx context.Context, r Record) context.Context {
+	return &RecordContext{Context: ctx, Record: r}
+}
 
 // RecordContext is the result of [WithRecord]. It must not change once it is in use.
 type RecordContext struct {
@@ -117,7 +141,11 @@ func RecordIn(ctx context.Context) *Record {
 func IsSavedRecord(ctx context.Context, encoded string) bool {
 	r := RecordIn(ctx)
 	saved := RecordIn(WithKafkaValues(context.Background(), encoded))
-	return r != nil && saved != nil && r.Partition == saved.Partition && r.Offset == saved.Offset && r.Timestamp.Equal(saved.Timestamp)
+	if r == nil || saved == nil {
+		return false
+	}
+
+	return r.Partition == saved.Partition && r.Offset == saved.Offset && r.Timestamp.Equal(saved.Timestamp)
 }
 
 // WatermillRecord returns the record that watermill-kafka has put in ctx, or nil.
@@ -149,9 +177,10 @@ func SaveKafkaValues(ctx context.Context) string {
 		case time.Time:
 			saved.Set(name, "time "+v.Format(time.RFC3339Nano))
 		case []byte:
-			saved.Set(name, "bytes "+string(v))
 			if v == nil {
 				saved.Set(name, "nil")
+			} else {
+				saved.Set(name, "bytes "+string(v))
 			}
 		}
 	}
@@ -162,9 +191,16 @@ func SaveKafkaValues(ctx context.Context) string {
 // encode returns the result of [SaveKafkaValues] with few allocations, because it runs for every record.
 func (r *Record) encode() string {
 	b := make([]byte, 0, 160)
-	b = strconv.AppendInt(append(b, "1=int32+"...), int64(r.Partition), 10)
-	b = strconv.AppendInt(append(b, "&2=int64+"...), r.Offset, 10)
-	b = append(append(b, "&3=time+"...), url.QueryEscape(r.Timestamp.Format(time.RFC3339Nano))...)
+
+	b = append(b, "1=int32+"...)
+	b = strconv.AppendInt(b, int64(r.Partition), 10)
+
+	b = append(b, "&2=int64+"...)
+	b = strconv.AppendInt(b, r.Offset, 10)
+
+	b = append(b, "&3=time+"...)
+	b = append(b, url.QueryEscape(r.Timestamp.Format(time.RFC3339Nano))...)
+
 	if r.Key == nil {
 		return string(b) + "&4=nil"
 	}
@@ -176,8 +212,9 @@ func WithKafkaValues(ctx context.Context, encoded string) context.Context {
 	if encoded == "" {
 		return ctx
 	}
+
 	saved, _ := url.ParseQuery(encoded) // malformed entries are left out
-	return kafkaContext{ctx, saved}
+	return kafkaContext{Context: ctx, saved: saved}
 }
 
 type kafkaContext struct {

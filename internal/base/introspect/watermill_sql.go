@@ -17,11 +17,13 @@ func IsSQLTxKey(key any) bool { return TypeOf(key).In(sqlPackage) }
 // looks like a transaction, it returns the key of another value. It ignores the values of ancestor, which may be nil.
 func SQLTxKey(ctx, ancestor context.Context) (found any) {
 	for _, key := range contextEntries(ctx, ancestor) {
-		if IsSQLTxKey(key) {
-			found = key
-			if isTx(ctx.Value(key)) {
-				break
-			}
+		if !IsSQLTxKey(key) {
+			continue
+		}
+
+		found = key
+		if isTx(ctx.Value(key)) {
+			break
 		}
 	}
 
@@ -60,8 +62,11 @@ func BelongsTo(tx any, pool *sql.DB) (bool, error) {
 // SQLIsolation returns the isolation level of a watermill-sql subscriber.
 func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 	defer recoverAs(&err, subscriber)
+
+	type isolationProvider interface{ SubscribeIsolationLevel() sql.IsolationLevel }
+
 	r := read(subscriber)
-	if schema := fieldAs[interface{ SubscribeIsolationLevel() sql.IsolationLevel }](r, "config.SchemaAdapter"); schema != nil {
+	if schema := fieldAs[isolationProvider](r, "config.SchemaAdapter"); schema != nil {
 		level = schema.SubscribeIsolationLevel()
 	}
 	return level, r.err
@@ -77,7 +82,9 @@ func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 		return false, r.err
 	}
 
-	if _, missing := r.lookup(size); missing && !r.typeAt("config.SchemaAdapter").In(sqlPackage) { // the application's schema
+	// The application's own schema need not have this field, so its absence is not an error there.
+	_, missing := r.lookup(size)
+	if missing && !r.typeAt("config.SchemaAdapter").In(sqlPackage) {
 		return false, r.err
 	}
 

@@ -26,12 +26,22 @@ func isGetter(m reflect.Value) bool {
 // Embeds reports whether v is a struct, or points to a struct, that embeds an implementation of I.
 func Embeds[I any](v any) bool {
 	s := reflect.Indirect(reflect.ValueOf(v))
+	if s.Kind() != reflect.Struct {
+		return false
+	}
+
 	want := reflect.TypeFor[I]()
-	for i := 0; s.Kind() == reflect.Struct && i < s.NumField(); i++ {
-		if f := s.Type().Field(i); f.Anonymous && (f.Type.AssignableTo(want) || reflect.PointerTo(f.Type).AssignableTo(want)) {
+	for i := range s.NumField() {
+		f := s.Type().Field(i)
+		if !f.Anonymous {
+			continue
+		}
+
+		if f.Type.AssignableTo(want) || reflect.PointerTo(f.Type).AssignableTo(want) {
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -41,9 +51,14 @@ func Embeds[I any](v any) bool {
 // would then mix up the messages of two services.
 func PassesThrough[T any](wrapper T) bool {
 	defer func() { _ = recover() }() // a wrapper that cannot be inspected is not bypassed
+
 	t := reflect.Indirect(reflect.ValueOf(wrapper)).Type()
+	if t.Kind() != reflect.Struct {
+		return false
+	}
+
 	var embedded []reflect.Type
-	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
+	for i := range t.NumField() {
 		if t.Field(i).Anonymous {
 			embedded = append(embedded, t.Field(i).Type)
 		}
@@ -55,7 +70,11 @@ func PassesThrough[T any](wrapper T) bool {
 
 	// Never bypass a generic wrapper. All its methods appear as compiler-generated, so
 	// declaresWrites cannot distinguish its own methods from inherited ones.
-	return !strings.Contains(t.Name(), "[") && !declaresWrites(t) && !declaresWrites(reflect.PointerTo(t))
+	if strings.Contains(t.Name(), "[") {
+		return false
+	}
+
+	return !declaresWrites(t) && !declaresWrites(reflect.PointerTo(t))
 }
 
 // declaresWrites reports whether t declares, rather than inherits, one of the store methods that
@@ -81,12 +100,17 @@ func Wrapped[T any](v any) (none T, ok bool) {
 	want := reflect.TypeFor[T]()
 	var matches []reflect.Value
 	for _, field := range structFields(v) {
-		switch t, pointer := field.Type(), field.Addr(); {
+		t := field.Type()
+		pointer := field.Addr()
+
+		switch {
 		case t.AssignableTo(want):
 			matches = append(matches, field)
 		case pointer.Type().AssignableTo(want):
 			matches = append(matches, pointer)
-		case t.Implements(locker), pointer.Type().Implements(locker), (t.Kind() == reflect.Map || t.Kind() == reflect.Slice) && t.Elem().AssignableTo(want):
+		case t.Implements(locker), pointer.Type().Implements(locker):
+			return none, false
+		case (t.Kind() == reflect.Map || t.Kind() == reflect.Slice) && t.Elem().AssignableTo(want):
 			return none, false
 		}
 	}
@@ -121,12 +145,17 @@ func structFields(v any) []reflect.Value {
 
 var locker = reflect.TypeFor[sync.Locker]()
 
+// nonNil returns the value of v as a T. ok is false if v is nil, a nil pointer, or not a T.
 func nonNil[T any](v reflect.Value) (value T, ok bool) {
 	if v.Kind() == reflect.Interface {
 		v = v.Elem()
 	}
-	if v.IsValid() && (v.Kind() != reflect.Pointer || !v.IsNil()) {
-		value, ok = v.Interface().(T)
+
+	isNil := !v.IsValid() || (v.Kind() == reflect.Pointer && v.IsNil())
+	if isNil {
+		return value, false
 	}
+
+	value, ok = v.Interface().(T)
 	return value, ok
 }

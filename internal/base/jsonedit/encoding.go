@@ -20,7 +20,11 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 		text, ok := decodeWide(data, width, order)
 		text = bytes.TrimLeft(text, bom)
 		if !ok {
-			return text, "", &problem{len(text), "the text looks like " + name + ", but has an incomplete or invalid character", saveUTF8}
+			return text, "", &problem{
+				offset: len(text),
+				cause:  "the text looks like " + name + ", but has an incomplete or invalid character",
+				fix:    saveUTF8,
+			}
 		}
 		return text, "The new payload was converted from " + name + " to UTF-8.", nil
 	}
@@ -29,7 +33,9 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])
 		if r == utf8.RuneError && size == 1 {
-			return text, "", &problem{i, fmt.Sprintf("byte 0x%02X is not valid UTF-8, so the text may be in a code page such as Windows-1252", text[i]), saveUTF8}
+			cause := fmt.Sprintf(
+				"byte 0x%02X is not valid UTF-8, so the text may be in a code page such as Windows-1252", text[i])
+			return text, "", &problem{offset: i, cause: cause, fix: saveUTF8}
 		}
 		i += size
 	}
@@ -44,7 +50,13 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 // wideEncoding detects UTF-16 and UTF-32, and returns the size of a code unit, or 0 for any other
 // encoding. It needs no byte order mark, because JSON starts with an ASCII character.
 func wideEncoding(data []byte) (name string, width int, order binary.ByteOrder) {
-	first := func(unit uint32) bool { return unit == 0xfeff || (0 < unit && unit < utf8.RuneSelf) }
+	first := func(unit uint32) bool {
+		const byteOrderMark = 0xfeff
+		isASCII := 0 < unit && unit < utf8.RuneSelf
+		return unit == byteOrderMark || isASCII
+	}
+
+	// UTF-32 is tested first, because its little-endian form also starts with a valid unit of UTF-16.
 	le := binary.LittleEndian
 	be := binary.BigEndian
 	switch {
@@ -80,7 +92,8 @@ func decodeWide(data []byte, width int, order binary.ByteOrder) (text []byte, ok
 			break
 		}
 
-		text, data = utf8.AppendRune(text, r), data[size:]
+		text = utf8.AppendRune(text, r)
+		data = data[size:]
 	}
 
 	return text, len(data) == 0

@@ -33,9 +33,12 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 	case valid(edited) || !valid(old):
 		return edited, "", nil
 	case force:
-		return edited, "The new payload is not valid JSON in UTF-8. The edit is forced, so its bytes are used unchanged.", nil
+		note = "The new payload is not valid JSON in UTF-8. The edit is forced, so its bytes are used unchanged."
+		return edited, note, nil
 	case !Applies(old):
-		return edited, "The new payload is not valid JSON in UTF-8. Its bytes are used unchanged, because the old payload is not a JSON object or array.", nil
+		note = "The new payload is not valid JSON in UTF-8. " +
+			"Its bytes are used unchanged, because the old payload is not a JSON object or array."
+		return edited, note, nil
 	}
 
 	text, note, p := decode(edited)
@@ -63,6 +66,9 @@ type problem struct {
 // position returns the line and column that follow text. Both start at 1, and columns count
 // characters, as in an editor.
 func position(text []byte) (line, column int) {
+	// The first two counts both include each "\r\n", which is a single line break.
 	breaks := bytes.Count(text, []byte("\n")) + bytes.Count(text, []byte("\r")) - bytes.Count(text, []byte("\r\n"))
-	return breaks + 1, utf8.RuneCount(text[bytes.LastIndexAny(text, "\r\n")+1:]) + 1
+
+	lastLine := text[bytes.LastIndexAny(text, "\r\n")+1:]
+	return breaks + 1, utf8.RuneCount(lastLine) + 1
 }

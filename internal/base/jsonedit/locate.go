@@ -76,7 +76,7 @@ func (p *parser) value(depth int) bool {
 
 	switch {
 	case depth == maxDepth && p.accept("{["):
-		p.at = p.at - 1
+		p.at-- // the error is at the bracket
 		p.in = tooDeep
 		return false
 	case p.accept("{"):
@@ -121,16 +121,22 @@ func (p *parser) key() bool {
 	return p.accept(":")
 }
 
+// restOfString consumes a string after its opening quote.
 func (p *parser) restOfString() bool {
 	const hex = digits + "abcdefABCDEF"
 	for !p.accept(`"`) {
-		switch {
-		case p.at == len(p.text) || p.text[p.at] < ' ':
+		if p.at == len(p.text) || p.text[p.at] < ' ' { // the end of the text, or a control character
 			p.in = inString
 			return false
-		case !p.accept(`\`):
+		}
+
+		if !p.accept(`\`) {
 			p.at++
-		case !p.accept(`"\/bfnrt`) && !p.acceptEach("u", hex, hex, hex, hex):
+			continue
+		}
+
+		validEscape := p.accept(`"\/bfnrt`) || p.acceptEach("u", hex, hex, hex, hex)
+		if !validEscape {
 			p.in = inEscape
 			return false
 		}

@@ -53,7 +53,7 @@ func safeError(logger watermill.LoggerAdapter, err error) error {
 		return err
 	}
 	if text := fmt.Sprint(err); hasControls(text) { // unlike Error, Sprint accepts a nil pointer
-		return escapedError{escape(text), err}
+		return escapedError{text: escape(text), cause: err}
 	}
 	return err
 }
@@ -67,7 +67,10 @@ func (e escapedError) Error() string { return e.text }
 func (e escapedError) Unwrap() error { return e.cause }
 
 func isControl(r rune) bool {
-	return unicode.IsControl(r) || (r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp))
+	if unicode.IsControl(r) {
+		return true
+	}
+	return r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }
 
 func hasControls(text string) bool {

@@ -25,7 +25,11 @@ type Policy struct {
 
 // Accepting returns a policy for one handler that also accepts events. It shares the startup of p.
 func (p *Policy) Accepting(events []string) *Policy {
-	return &Policy{Strict: p.Strict, Accepted: slices.Concat(p.Accepted, events), parent: p.root()}
+	return &Policy{
+		Strict:   p.Strict,
+		Accepted: slices.Concat(p.Accepted, events),
+		parent:   p.root(),
+	}
 }
 
 // SharesStartup reports whether p and other record their risks together. Either may be nil.
@@ -37,7 +41,11 @@ func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 
 // Attach returns a logger that writes to logger and carries p, which may be nil.
 func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
-	return policyLogger{plain(logger), p, repeatsOf(logger)}
+	return policyLogger{
+		LoggerAdapter: plain(logger),
+		policy:        p,
+		repeats:       repeatsOf(logger),
+	}
 }
 
 // EndStartup stops the recording. It returns the sorted events of the risks that were logged and not
@@ -105,7 +113,11 @@ type policyLogger struct {
 }
 
 func (l policyLogger) With(fields watermill.LogFields) watermill.LoggerAdapter {
-	return policyLogger{l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)), l.policy, l.repeats}
+	return policyLogger{
+		LoggerAdapter: l.LoggerAdapter.With(safeFields(l.LoggerAdapter, fields)),
+		policy:        l.policy,
+		repeats:       l.repeats,
+	}
 }
 
 // policyOf returns the policy of logger, or nil.

@@ -93,7 +93,11 @@ func (l Error) LogRepeating(logger watermill.LoggerAdapter, err error, fields wa
 
 // LogRepeating is like [Error.LogRepeating]. It groups the lines by cause, which is not logged.
 func (l Info) LogRepeating(logger watermill.LoggerAdapter, cause error, fields watermill.LogFields) {
-	if repeatsOf(logger).admit(l.Event, cause, fields, func(count int) { l.Log(logger, fields.Add(watermill.LogFields{"count": count})) }) {
+	summary := func(count int) {
+		l.Log(logger, fields.Add(watermill.LogFields{"count": count}))
+	}
+
+	if repeatsOf(logger).admit(l.Event, cause, fields, summary) {
 		l.Log(logger, fields)
 	} else {
 		Debug(l).Log(logger, fields)
@@ -108,7 +112,11 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 	write := func(fields watermill.LogFields) {
 		plain(logger).Error(message, safeError(logger, err), safeFields(logger, fields))
 	}
-	if repeatsOf(logger).admit(message, err, fields, func(count int) { write(fields.Add(watermill.LogFields{"count": count})) }) {
+	summary := func(count int) {
+		write(fields.Add(watermill.LogFields{"count": count}))
+	}
+
+	if repeatsOf(logger).admit(message, err, fields, summary) {
 		write(fields)
 	} else {
 		logAsDebug(logger, message, err, fields)
@@ -139,7 +147,7 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 		return true
 	}
 
-	g.count = g.count + 1
+	g.count++
 	g.latest = summary
 
 	if g.timer == nil {
@@ -151,7 +159,12 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 
 // group returns the current group of key. The caller holds r.mu.
 func (r *repeats) group(key groupKey, now time.Time) *group {
-	ended := func(_ groupKey, g *group) bool { return g.count == 0 && !now.Before(g.until) }
+	ended := func(_ groupKey, g *group) bool {
+		return g.count == 0 && !now.Before(g.until)
+	}
+
+	// A new group needs room. If removing the ended groups makes none, the line joins the one group
+	// that all further errors of its event and consumer share.
 	if r.groups[key] == nil && len(r.groups) >= maxGroups {
 		maps.DeleteFunc(r.groups, ended)
 		if len(r.groups) >= maxGroups {
@@ -195,7 +208,7 @@ func (r *repeats) summarize(g *group) {
 
 // MarkLogged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
 // router, the router's own line is logged at debug level.
-func MarkLogged(err error) error { return loggedError{err} }
+func MarkLogged(err error) error { return loggedError{error: err} }
 
 type loggedError struct{ error }
 
@@ -204,21 +217,22 @@ func (l loggedError) Unwrap() error { return l.error }
 // logFailedDelivery writes the lines that Watermill's router logs for each failed delivery. It reports
 // false for any other line.
 func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) bool {
+	var repeatsAnotherLine bool
 	switch message {
 	case "Handler returned error", "Cannot publish messages":
-		if !errors.As(err, new(loggedError)) {
-			logRepeating(logger, message, err, fields)
-			return true
-		}
-	case "Publishing produced messages failed": // follows "Cannot publish messages", unless the handler has no publisher
-		if errors.Is(err, wmessage.ErrOutputInNoPublisherHandler) {
-			logRepeating(logger, message, err, fields)
-			return true
-		}
+		repeatsAnotherLine = errors.As(err, new(loggedError))
+	case "Publishing produced messages failed":
+		// This line follows "Cannot publish messages", unless the handler has no publisher.
+		repeatsAnotherLine = !errors.Is(err, wmessage.ErrOutputInNoPublisherHandler)
 	default:
 		return false
 	}
 
-	logAsDebug(logger, message, err, fields)
+	if repeatsAnotherLine {
+		logAsDebug(logger, message, err, fields)
+	} else {
+		logRepeating(logger, message, err, fields)
+	}
+
 	return true
 }

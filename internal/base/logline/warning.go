@@ -27,14 +27,18 @@ const warningPrefix = "WARNING: "
 // A message that is processed, skipped or published without a problem is not logged above debug
 // level.
 func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) {
-	if l, ok := plain(logger).(interface {
+	type warner interface {
 		Warn(string, watermill.LogFields)
-	}); ok {
+	}
+
+	if l, ok := plain(logger).(warner); ok {
 		return l.Warn
 	}
 
+	// Watermill's slog adapter has no method for warnings, but a second adapter can map Info to that level.
 	if inner, _ := introspect.SlogLogger(plain(logger)); inner != nil {
-		return watermill.NewSlogLoggerWithLevelMapping(inner, map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}).Info
+		infoAsWarning := map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}
+		return watermill.NewSlogLoggerWithLevelMapping(inner, infoAsWarning).Info
 	}
 
 	return nil

@@ -47,7 +47,9 @@ func ResolveConsumer(s Naming) (name, former string) {
 // MayBelongTo reports whether name could be the current or former default consumer name of one of
 // the service's handlers.
 func MayBelongTo(name string, s Naming) bool {
-	return (s.Service != "" && strings.HasPrefix(name, s.Service+"/")) || (!s.NewService && !strings.Contains(name, "/"))
+	hasServicePrefix := s.Service != "" && strings.HasPrefix(name, s.Service+"/")
+	mayPredateService := !s.NewService && !strings.Contains(name, "/")
+	return hasServicePrefix || mayPredateService
 }
 
 // ConsumerProblem returns the reason why name is not a valid consumer name, or "" if it is valid.

@@ -40,7 +40,12 @@ func (in *Intake) HasRow() bool { return in != nil && in.MessageID != "" }
 
 // Key returns the key of the intake's inbox row.
 func (in *Intake) Key() inbox.Key {
-	return inbox.Key{Consumer: in.Consumer, MessageID: in.MessageID, Tenant: in.Tenant, IdempotencyKey: in.IdempotencyKey}
+	return inbox.Key{
+		Consumer:       in.Consumer,
+		MessageID:      in.MessageID,
+		Tenant:         in.Tenant,
+		IdempotencyKey: in.IdempotencyKey,
+	}
 }
 
 // HookKey returns the key of the inbox row that records the dead hook under the intake's name.

@@ -86,7 +86,8 @@ func OriginalOwner(name string) (owner string, ok bool) {
 	}
 
 	number, closed := strings.CutSuffix(name[at+len(OriginalMark+" "):], ")")
-	if !closed || number == "" || strings.Trim(number, "0123456789") != "" {
+	isNumber := number != "" && strings.Trim(number, "0123456789") == ""
+	if !closed || !isNumber {
 		return name, false
 	}
 
@@ -248,14 +249,27 @@ func Encode(queue, id string, msg *message.Message, origin Origin) string {
 // EncodeMap is like [Encode], but returns the metadata as a map instead of JSON.
 func EncodeMap(queue, id string, msg *message.Message, origin Origin) map[string]string {
 	text := TextMetadata(msg.Metadata)
-	h := header{UUID: []byte(msg.UUID), NoPayload: msg.Payload == nil, Row: rowName(queue, id), Origin: origin, Accepted: !origin.Broker}
-	if _, reserved := text[headerKey]; reserved || !maps.Equal(text, msg.Metadata) {
+	h := header{
+		UUID:      []byte(msg.UUID),
+		NoPayload: msg.Payload == nil,
+		Row:       rowName(queue, id),
+		Origin:    origin,
+		Accepted:  !origin.Broker,
+	}
+
+	// The header also holds the exact metadata if the text form has changed an entry, or if the header
+	// will overwrite one.
+	_, usesHeaderKey := text[headerKey]
+	if usesHeaderKey || !maps.Equal(text, msg.Metadata) {
 		for key, value := range msg.Metadata {
 			h.Metadata = append(h.Metadata, [2][]byte{[]byte(key), []byte(value)})
 		}
 	}
 
-	if origin.Broker || origin.Intake != nil || IsRetryQueue(queue) || msg.UUID != id || h.Metadata != nil {
+	// Decode takes a row without a header for a message that Accept has stored unchanged.
+	plainlyAccepted := !origin.Broker && origin.Intake == nil && !IsRetryQueue(queue)
+	storedUnchanged := msg.UUID == id && h.Metadata == nil
+	if !plainlyAccepted || !storedUnchanged {
 		encoded, _ := json.Marshal(h) // cannot fail for these types
 		text[headerKey] = string(encoded)
 	}
@@ -272,13 +286,16 @@ func Decode(queue string, msg *message.Message) Origin {
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
 
-	var h header // escapes to the heap
-	switch {
-	case json.Unmarshal([]byte(encoded), &h) != nil:
+	// h escapes to the heap, so it is declared only once a header is found.
+	var h header
+	if err := json.Unmarshal([]byte(encoded), &h); err != nil {
 		return Origin{Broker: IsRetryQueue(queue)}
-	case h.Row == "" && IsRetryQueue(queue):
+	}
+
+	switch {
+	case h.Row == "" && IsRetryQueue(queue): // row format 1
 		h.Broker = !h.Accepted
-	case h.Row != rowName(queue, msg.UUID):
+	case h.Row != rowName(queue, msg.UUID): // the header was copied from another message
 		return Origin{Broker: IsRetryQueue(queue)}
 	}
 
@@ -317,13 +334,20 @@ func Decode(queue string, msg *message.Message) Origin {
 // ReservedEntry returns the key of a metadata entry of msg that [Decode] would mistake for the
 // library's own header if msg were stored in queue. It returns "" if there is none.
 func ReservedEntry(queue string, msg *message.Message) string {
-	if encoded, found := msg.Metadata[headerKey]; found {
-		var h header
-		if json.Unmarshal([]byte(encoded), &h) == nil && h.Row == rowName(queue, msg.UUID) {
-			return headerKey
-		}
+	encoded, found := msg.Metadata[headerKey]
+	if !found {
+		return ""
 	}
-	return ""
+
+	var h header
+	if err := json.Unmarshal([]byte(encoded), &h); err != nil {
+		return ""
+	}
+	if h.Row != rowName(queue, msg.UUID) {
+		return ""
+	}
+
+	return headerKey
 }
 
 // Parse builds a message from the columns of a row and applies [Decode]. It ignores malformed

@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -92,7 +93,8 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 			}
 
 			for state, n := range d.States {
-				o.ObserveInt64(depth, n, m.attributes(append(of[:len(of):len(of)], attribute.String("state", state))...))
+				withState := append(slices.Clip(of), attribute.String("state", state))
+				o.ObserveInt64(depth, n, m.attributes(withState...))
 			}
 		}
 
@@ -126,11 +128,13 @@ func (w *watch) depths(ctx context.Context) []Depth {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.looking == nil && time.Now().After(w.until) && w.ctx.Err() == nil {
+	needsQuery := w.looking == nil && time.Now().After(w.until)
+	if needsQuery && w.ctx.Err() == nil {
 		w.looking = make(chan struct{})
 		go w.refresh(w.looking)
 	}
 
+	// The lock is released for the wait, because the query needs it to store its result.
 	if looking := w.looking; looking != nil && !w.failed {
 		w.mu.Unlock()
 		timeutil.Sleep(ctx, patience, looking)
@@ -151,9 +155,10 @@ func (w *watch) refresh(looking chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	good := min(max(lookEvery, lookShare*min(took, w.took)), maxCached)
+	usualDuration := min(took, w.took)
+	good := min(max(lookEvery, lookShare*usualDuration), maxCached)
 	if err != nil {
-		// a stale result would hide the outage
+		// A stale result would hide the outage.
 		depths = nil
 		good = lookEvery
 	}

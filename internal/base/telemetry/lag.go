@@ -15,7 +15,11 @@ func ObserveLag(provider metric.MeterProvider, group, topic string, lag func() m
 
 	registration, err := m.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		for partition, records := range lag() {
-			o.ObserveInt64(gauge, records, m.attributes(attribute.String("group", group), attribute.Int("partition", int(partition)), attribute.String("topic", topic)))
+			o.ObserveInt64(gauge, records, m.attributes(
+				attribute.String("group", group),
+				attribute.Int("partition", int(partition)),
+				attribute.String("topic", topic),
+			))
 		}
 		return nil
 	}, gauge)

@@ -92,8 +92,13 @@ func (m *meter) counter(name, unit, description string) Counter {
 }
 
 func (m *meter) duration(name, description string) Duration {
-	instrument, _ := m.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(description), metric.WithExplicitBucketBoundaries(buckets...))
-	d := Duration{m, instrument, m.enabled(instrument)}
+	instrument, _ := m.Float64Histogram(name,
+		metric.WithUnit("s"),
+		metric.WithDescription(description),
+		metric.WithExplicitBucketBoundaries(buckets...),
+	)
+
+	d := Duration{meter: m, instrument: instrument, enabled: m.enabled(instrument)}
 	m.durations = append(m.durations, d)
 	return d
 }
@@ -130,7 +135,9 @@ func (m *meter) of(value string) *options {
 	m.adding.Lock()
 	defer m.adding.Unlock()
 
-	if _, added := m.known.Load(value); !added && value != "" && m.limit > 0 {
+	// A concurrent call may have added the value meanwhile, and it must count only once toward the limit.
+	_, added := m.known.Load(value)
+	if !added && value != "" && m.limit > 0 {
 		if m.values == m.limit {
 			value = otherTopics
 		} else {
@@ -150,7 +157,10 @@ func (m *meter) of(value string) *options {
 		}
 	}
 
-	created := &options{[]metric.AddOption{set}, []metric.RecordOption{set}}
+	created := &options{
+		add:    []metric.AddOption{set},
+		record: []metric.RecordOption{set},
+	}
 	m.known.Store(value, created)
 	return created
 }

@@ -14,9 +14,13 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
 		metric.WithDescription("1 for each paused topic or topic prefix. Other topics have no value."))
 
-	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{ctx: ctx, look: func(ctx context.Context) ([]Depth, error) {
+	// The cache holds Depths, so each topic is stored as a state with the value 1.
+	listAsDepth := func(ctx context.Context) ([]Depth, error) {
 		names, err := list(ctx)
+		if err != nil {
+			return nil, err
+		}
+
 		topics := map[string]int64{}
 		for i, name := range names {
 			if i >= maxTopics {
@@ -25,8 +29,11 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 			topics[name] = 1
 		}
 
-		return []Depth{{States: topics}}, err
-	}}
+		return []Depth{{States: topics}}, nil
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &watch{ctx: ctx, look: listAsDepth}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {

@@ -37,11 +37,14 @@ func ObservePurgeLag(
 	gauge, _ := m.Float64ObservableGauge(name, metric.WithUnit("s"),
 		metric.WithDescription("How far the oldest deletable row is past its retention period, or how long the purge has been overdue, whichever is longer."))
 
-	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{ctx: ctx, look: func(ctx context.Context) ([]Depth, error) {
+	// The cache holds Depths, so the lag is stored as an age.
+	lagAsDepth := func(ctx context.Context) ([]Depth, error) {
 		lag, err := look(ctx)
 		return []Depth{{OldestAge: lag}}, err
-	}}
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &watch{ctx: ctx, look: lagAsDepth}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		if !enabled() {

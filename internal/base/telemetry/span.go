@@ -64,18 +64,33 @@ const idlePeriod = time.Second
 func NewTracer(operation string, kind trace.SpanKind) *Tracer {
 	provider := otel.GetTracerProvider()
 	_, off := provider.(noop.TracerProvider)
-	t := &Tracer{tracer: provider.Tracer(Scope), operation: operation, kind: trace.WithSpanKind(kind), off: off, created: time.Now()}
+	t := &Tracer{
+		tracer:    provider.Tracer(Scope),
+		operation: operation,
+		kind:      trace.WithSpanKind(kind),
+		off:       off,
+		created:   time.Now(),
+	}
+
+	// OpenTelemetry returns a provider of this private type until the application installs one.
 	if TypeName(provider) == "global.tracerProvider" {
 		t.placeholder = provider
 	}
+
 	return t
 }
 
 // Start starts a span as a child of the trace context in a message's metadata. Samplers see the
 // results of describe. Without a provider, describe is not called.
-func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe func() (topic string, attributes []attribute.KeyValue)) (context.Context, trace.Span) {
+func (t *Tracer) Start(
+	ctx context.Context,
+	metadata map[string]string,
+	describe func() (topic string, attributes []attribute.KeyValue),
+) (context.Context, trace.Span) {
 	ctx = otel.GetTextMapPropagator().Extract(ctx, propagation.MapCarrier(metadata))
-	if t.off || (t.placeholder != nil && otel.GetTracerProvider() == t.placeholder) {
+
+	noProviderYet := t.placeholder != nil && otel.GetTracerProvider() == t.placeholder
+	if t.off || noProviderYet {
 		return t.startWithoutProvider(ctx, describe)
 	}
 
@@ -88,9 +103,15 @@ func (t *Tracer) Start(ctx context.Context, metadata map[string]string, describe
 	return t.tracer.Start(ctx, t.name(topic), options...)
 }
 
-func (t *Tracer) startWithoutProvider(ctx context.Context, describe func() (string, []attribute.KeyValue)) (context.Context, trace.Span) {
+// startWithoutProvider starts a span that only automatic instrumentation can record; see idlePeriod. It
+// calls describe only if the span is recorded.
+func (t *Tracer) startWithoutProvider(
+	ctx context.Context,
+	describe func() (string, []attribute.KeyValue),
+) (context.Context, trace.Span) {
 	now := time.Since(t.created)
-	if now < time.Duration(t.idleUntil.Load()) && !trace.SpanContextFromContext(ctx).IsValid() {
+	idle := now < time.Duration(t.idleUntil.Load())
+	if idle && !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, unrecorded
 	}
 

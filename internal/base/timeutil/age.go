@@ -10,21 +10,32 @@ import (
 
 // ParseAge parses a Go duration or a number of days: 90m, 36h, 7d.
 func ParseAge(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
 	if days, ok := strings.CutSuffix(text, "d"); ok {
-		var n float64
-
-		// Check the range first, because the conversion of an out-of-range float depends on the
-		// CPU.
-		if n, err = strconv.ParseFloat(days, 64); err == nil && !(n >= 0 && n <= 36500) {
-			return 0, errors.New("the number of days must be between 0 and 36500")
-		}
-
-		d = time.Duration(n * float64(24*time.Hour))
+		return parseDays(days)
 	}
+
+	d, err := time.ParseDuration(text)
 	if err != nil || d < 0 {
-		return 0, errors.New("the value must be a non-negative duration")
+		return 0, errors.New(invalidAge)
 	}
 
 	return d, nil
+}
+
+const invalidAge = "the value must be a non-negative duration"
+
+func parseDays(text string) (time.Duration, error) {
+	days, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return 0, errors.New(invalidAge)
+	}
+
+	// Check the range first, because the conversion of an out-of-range float depends on the CPU.
+	// NaN fails both comparisons.
+	inRange := days >= 0 && days <= 36500
+	if !inRange {
+		return 0, errors.New("the number of days must be between 0 and 36500")
+	}
+
+	return time.Duration(days * float64(24*time.Hour)), nil
 }

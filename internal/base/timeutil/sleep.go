@@ -31,6 +31,7 @@ func Throttle(ctx context.Context, began time.Time) { Sleep(ctx, time.Since(bega
 // 10 ms to 1 s. The actual delay is a random 50–100% of that, so that conflicting transactions do
 // not retry in lockstep.
 func AfterConflict(ctx context.Context, try int) bool {
-	delay := min(10*time.Millisecond<<min(try, 10), time.Second)
+	doublings := min(try, 10) // a larger shift could overflow
+	delay := min(10*time.Millisecond<<doublings, time.Second)
 	return Sleep(ctx, delay/2+rand.N(delay/2))
 }

@@ -14,7 +14,9 @@ type Timeout struct{ previous atomic.Int64 }
 // Start returns the context for one call. Call done when that call returns.
 func (t *Timeout) Start(ctx context.Context) (_ context.Context, done func()) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, max(time.Minute, 2*time.Duration(t.previous.Load())))
+	limit := max(time.Minute, 2*time.Duration(t.previous.Load()))
+	ctx, cancel := context.WithTimeout(ctx, limit)
+
 	return ctx, func() {
 		cancel()
 		t.previous.Store(int64(time.Since(began)))

@@ -13,7 +13,8 @@ func Layers[T any](v T) []T { return walk(v, func(T) bool { return true }) }
 // does. It looks only inside wrappers that have an Unwrap method or are safe to bypass.
 func As[I, T any](store T) (found I, ok bool) {
 	for _, layer := range walk(store, introspect.PassesThrough[T]) {
-		if found, ok = any(layer).(I); ok {
+		found, ok = any(layer).(I)
+		if ok {
 			break
 		}
 	}

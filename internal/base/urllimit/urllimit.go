@@ -15,10 +15,14 @@ const (
 // Handler responds with status 414 if the URL is too long, and otherwise calls next.
 func Handler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if len(r.URL.Path) > maxPath || max(len(r.RequestURI), len(r.URL.RawQuery)) > maxURL {
-			http.Error(w, fmt.Sprintf("the URL is too long; shorten it to %d bytes, and its path to %d bytes", maxURL, maxPath), http.StatusRequestURITooLong)
+		pathTooLong := len(r.URL.Path) > maxPath
+		urlTooLong := max(len(r.RequestURI), len(r.URL.RawQuery)) > maxURL
+		if pathTooLong || urlTooLong {
+			text := fmt.Sprintf("the URL is too long; shorten it to %d bytes, and its path to %d bytes", maxURL, maxPath)
+			http.Error(w, text, http.StatusRequestURITooLong)
 			return
 		}
+
 		next.ServeHTTP(w, r)
 	})
 }

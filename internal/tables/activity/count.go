@@ -94,15 +94,20 @@ func (ts *tallies) all() map[string]*tally {
 // name that the database rejects would fail every write.
 func (ts *tallies) of(name string) *tally {
 	known := ts.all()
-	if t := known[name]; t != nil || len(known) >= maxNames || inbox.TextFault(name, inbox.MaxID) != "" {
+	if t := known[name]; t != nil {
 		return t
+	}
+	if len(known) >= maxNames || inbox.TextFault(name, inbox.MaxID) != "" {
+		return nil
 	}
 
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 
+	// The current map is copied over the new entry, which keeps the counters of this name if a
+	// concurrent call has added them.
 	all := map[string]*tally{name: {}}
-	maps.Copy(all, ts.all()) // keeps the counters that a concurrent call has added
+	maps.Copy(all, ts.all())
 	ts.byName.Store(&all)
 	return all[name]
 }

@@ -63,7 +63,10 @@ func (r Reporter) Start() (stop func()) {
 
 	return func() {
 		cancel()
-		within(stopGrace, func() error { running.Wait(); return nil })
+		within(stopGrace, func() error {
+			running.Wait()
+			return nil
+		})
 	}
 }
 
@@ -77,51 +80,66 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
 
-	var saved *Report // the stored report of h.ID
-	var written time.Time
-	for n, wait := 0, firstHeartbeat; timeutil.Sleep(ctx, wait); n++ {
+	var saved *Report     // the stored report of h.ID; nil if the next write must include the report
+	var written time.Time // when the last successful write began
+	wait := firstHeartbeat
+	for n := 0; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
-		if consumers := r.Consumers(); h.ID == "" || !slices.Equal(consumers, h.Consumers) {
+		consumers := r.Consumers()
+		if h.ID == "" || !slices.Equal(consumers, h.Consumers) {
 			h.ID = rand.Text()
 			h.Consumers = consumers
 			saved = nil
 		}
 
+		// The heartbeat may expire before this write ends. Another router may then delete it together
+		// with its report.
 		if time.Since(written) > Expiry-period {
-			saved = nil // a peer may delete the report together with the expired heartbeat
+			saved = nil
 		}
 
+		// The write gets a copy of h, because it can still be running after withDeadline has returned.
 		h.PurgeLag = time.Duration(lag.Load())
 		next := h
 		began := time.Now()
 		done := new(progress)
 
-		if report := (&Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}); !report.equal(saved) {
+		report := &Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}
+		if !report.equal(saved) {
 			next.Report = report
 		}
 
-		err := withDeadline(ctx, period, func(ctx context.Context) error { return table.write(ctx, next, n%pruneEvery == 0, done) })
-		if err == nil {
+		prune := n%pruneEvery == 0
+		err := withDeadline(ctx, period, func(ctx context.Context) error {
+			return table.write(ctx, next, prune, done)
+		})
+
+		switch {
+		case err == nil:
 			written = began
-		}
-		if err == nil && done.reported.Load() {
-			saved = next.Report
-		}
-
-		if err == nil || ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+			if done.reported.Load() {
+				saved = next.Report
+			}
 			wait = period
-			continue
-		}
 
-		// A timeout is retried immediately, because busy handlers may free a connection only briefly.
-		wait = max(0, period-time.Since(began))
-		if done.sent.Load() {
-			h.ID = "" // a transaction on a half-open connection may still lock the row
-		}
+		case ctx.Err() != nil, errors.Is(err, errors.ErrUnsupported):
+			// Neither a shutdown nor a missing table is logged.
+			wait = period
 
-		if !warned {
-			warned = true
-			logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})
+		default:
+			// A timeout is retried immediately, because busy handlers may free a connection only briefly.
+			wait = max(0, period-time.Since(began))
+
+			// A transaction on a half-open connection may still lock the row, so the next write uses
+			// a new one.
+			if done.sent.Load() {
+				h.ID = ""
+			}
+
+			if !warned {
+				warned = true
+				logHeartbeatFailed.Log(r.Logger, watermill.LogFields{"err": err.Error()})
+			}
 		}
 	}
 }
@@ -132,10 +150,12 @@ func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
 		// After an error, the last value remains.
 		_ = withDeadline(ctx, period, func(ctx context.Context) error {
 			measured, err := r.PurgeLag(ctx)
-			if err == nil {
-				lag.Store(int64(measured))
+			if err != nil {
+				return err
 			}
-			return err
+
+			lag.Store(int64(measured))
+			return nil
 		})
 	}
 }
@@ -144,24 +164,36 @@ func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
 func withDeadline(ctx context.Context, timeout time.Duration, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
+	// err must not be read unless fn has finished, because an abandoned call can still write it.
 	var err error
-	if !within(timeout+stopGrace, func() error { err = fn(ctx); return nil }) {
+	finished := within(timeout+stopGrace, func() error {
+		err = fn(ctx)
+		return nil
+	})
+	if !finished {
 		return context.DeadlineExceeded
 	}
+
 	return err
 }
 
 // libraryVersion returns the version of this module in the running program, or "" if it is unknown.
 func libraryVersion() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, module := range append(info.Deps, &info.Main) {
-			if module.Path == "github.com/watermill-inbox/watermill-inbox" {
-				if module.Replace != nil {
-					return module.Replace.Version
-				}
-				return module.Version
-			}
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return ""
+	}
+
+	for _, module := range append(info.Deps, &info.Main) {
+		if module.Path != "github.com/watermill-inbox/watermill-inbox" {
+			continue
 		}
+
+		if module.Replace != nil {
+			return module.Replace.Version
+		}
+		return module.Version
 	}
 
 	return ""

@@ -62,17 +62,27 @@ type Failure struct {
 
 // RecordFailure adds f in the transaction of ctx, and reports whether it did. If wanted is not nil,
 // it must return true first. RecordFailure returns an error only if the transaction is lost.
-func (h *History) RecordFailure(ctx context.Context, f Failure, wanted func(context.Context, optional.Tx) (bool, error)) (added bool, err error) {
-	ok, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-		added = wanted == nil
-		if !added {
-			if added, err = wanted(ctx, tx); err != nil || !added {
+func (h *History) RecordFailure(
+	ctx context.Context,
+	f Failure,
+	wanted func(context.Context, optional.Tx) (bool, error),
+) (added bool, err error) {
+	isWanted := true
+	succeeded, err := h.record(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
+		if wanted != nil {
+			isWanted, err = wanted(ctx, tx)
+			if err != nil {
 				return err
 			}
+			if !isWanted {
+				return nil
+			}
 		}
+
 		return h.add(ctx, tx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
 	})
-	return ok && added, err
+
+	return succeeded && isWanted, err
 }
 
 // RecordRejections adds the last errors of outbox rows that the transaction of ctx has rejected. It
@@ -87,13 +97,19 @@ func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
 // record calls fn in a savepoint and reports whether it succeeded. It hides the error unless the
 // database has rolled back the whole transaction, as MySQL does after a deadlock.
 func (h *History) record(ctx context.Context, fn func(context.Context, optional.Tx) error) (bool, error) {
-	if at := h.failedAt.Load(); at != nil && time.Since(*at) < recordBackoff {
+	failedAt := h.failedAt.Load()
+	if failedAt != nil && time.Since(*failedAt) < recordBackoff {
 		return false, nil
 	}
 
 	err := h.attempts.Do(ctx, fn)
+	if err == nil {
+		return true, nil
+	}
+
 	// A serialization failure on PostgreSQL affects only this transaction, so it needs no backoff.
-	if err != nil && ctx.Err() == nil && dialect.Postgres.Classify(err) != dialect.Retryable {
+	needsBackoff := ctx.Err() == nil && dialect.Postgres.Classify(err) != dialect.Retryable
+	if needsBackoff {
 		now := time.Now()
 		h.failedAt.Store(&now)
 	}
@@ -102,7 +118,7 @@ func (h *History) record(ctx context.Context, fn func(context.Context, optional.
 		return false, err
 	}
 
-	return err == nil, nil
+	return false, nil
 }
 
 // add runs a statement that adds entries, and deletes the entries that exceed the limit.
@@ -116,30 +132,46 @@ func (h *History) add(ctx context.Context, tx optional.Tx, statement string, arg
 		ID   string `json:"id"`
 	}
 
-	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxAttempts), func(scan sqlrun.Scan) (m message, err error) {
+	scanMessage := func(scan sqlrun.Scan) (m message, err error) {
 		err = scan(&m.Name, &m.ID)
 		return m, err
-	})
-	if err != nil || len(full) == 0 {
+	}
+
+	// The statement returns the messages that may now have more than maxAttempts entries.
+	full, err := sqlrun.All(ctx, tx.Runner, statement, append(args, maxAttempts), scanMessage)
+	if err != nil {
 		return err
+	}
+	if len(full) == 0 {
+		return nil
 	}
 
 	_, err = tx.Exec(ctx, "trim", string(h.box), sqlrun.JSON(full), maxAttempts)
 	return err
 }
 
-// Attempts returns the errors of a message, newest first. field describes name in errors.
+// Attempts returns the errors of a message, newest first. name is its consumer or topic, and field is
+// what a validation error calls that argument.
 func (h *History) Attempts(ctx context.Context, field, name, messageID string) ([]inbox.Attempt, error) {
-	for _, arg := range [][2]string{{field, name}, {"message ID", messageID}} {
-		if arg[1] == "" {
-			return nil, fmt.Errorf("the %s is empty; pass the %s and the ID of the message", arg[0], field)
+	validate := func(label, value string) error {
+		if value == "" {
+			return fmt.Errorf("the %s is empty; pass the %s and the ID of the message", label, field)
 		}
-		if fault := inbox.TextFault(arg[1], inbox.MaxID); fault != "" {
-			return nil, fmt.Errorf("the %s %s", arg[0], fault)
+		if fault := inbox.TextFault(value, inbox.MaxID); fault != "" {
+			return fmt.Errorf("the %s %s", label, fault)
 		}
+		return nil
 	}
 
-	return optional.Query(ctx, h.attempts, "read", []any{string(h.box), name, messageID, maxAttempts}, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
+	if err := validate(field, name); err != nil {
+		return nil, err
+	}
+	if err := validate("message ID", messageID); err != nil {
+		return nil, err
+	}
+
+	args := []any{string(h.box), name, messageID, maxAttempts}
+	return optional.Query(ctx, h.attempts, "read", args, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
 		var at storage.Time
 		err = scan(&a.Number, &at, &a.Error)
 		a.At = at.UTC()
@@ -157,21 +189,33 @@ func (h *History) Purge(ctx context.Context, dead time.Duration, chunk int) erro
 	ctx = uow.Detach(ctx)
 	errs := []error{
 		h.purge(ctx, h.attempts, dead, chunk, h.deleteAttempts),
-		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 1),
+		h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Hour.Minutes),
 	}
 
-	if h.deleteCounts != sqlrun.Skip { // it deletes the counts per minute and per hour separately
-		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, 60))
+	// The counts have rows for each minute and for each hour. The statement of purge.sql takes the length
+	// of that period as an argument, so it needs a second call.
+	if h.deleteCounts != sqlrun.Skip {
+		errs = append(errs, h.purge(ctx, h.counts, countsRetention, chunk, h.deleteCounts, Day.Minutes))
 	}
 
 	return errors.Join(errs...)
 }
 
-// purge runs a statement of purge.sql, or else the feature's statement "purge", until a chunk is
-// short.
-func (h *History) purge(ctx context.Context, feature *optional.Feature, age time.Duration, limit int, statement string, args ...any) (err error) {
+// purge deletes the rows of feature that are older than age, until a chunk has fewer than limit rows. It
+// runs statement, from purge.sql, with the box and args. If statement is [sqlrun.Skip], it runs the
+// feature's statement "purge" instead.
+func (h *History) purge(
+	ctx context.Context,
+	feature *optional.Feature,
+	age time.Duration,
+	limit int,
+	statement string,
+	args ...any,
+) (err error) {
 	c := &purge.Chunk{Age: age, Limit: limit}
-	chunk := func() bool {
+
+	// chunk leaves its error in err, because the pace passes on only whether another chunk follows.
+	chunk := func() (more bool) {
 		var deleted int64
 		err = feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
 			if statement != sqlrun.Skip {
@@ -181,7 +225,11 @@ func (h *History) purge(ctx context.Context, feature *optional.Feature, age time
 			}
 			return err
 		}, uow.At(sql.LevelReadCommitted))
-		return err == nil && deleted > 0 && deleted >= int64(limit)
+		if err != nil {
+			return false
+		}
+
+		return deleted > 0 && deleted >= int64(limit)
 	}
 
 	for h.pace.Do(ctx, chunk) {

@@ -50,13 +50,17 @@ func NewOverruns(work *uow.UnitOfWork) *Overruns {
 func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.LoggerAdapter) {
 	id := rand.Text()
 	began := time.Now().Add(-o.Running)
-	sent := false
 	ctx = connpool.ForLease(ctx, period) // hung handlers may hold all connections
-	for wait := firstOverrunWrite; timeutil.Sleep(ctx, wait); wait = period {
-		current := Overrun{o.Consumer, o.Seq, time.Since(began)}
-		first := !sent
 
-		err := withDeadline(ctx, period, func(ctx context.Context) error { return t.Write(ctx, id, current, first) })
+	// sent is true once the row may exist. A write that returned an error may still have committed.
+	sent := false
+	for wait := firstOverrunWrite; timeutil.Sleep(ctx, wait); wait = period {
+		current := Overrun{Consumer: o.Consumer, Seq: o.Seq, Running: time.Since(began)}
+		prune := !sent
+
+		err := withDeadline(ctx, period, func(ctx context.Context) error {
+			return t.Write(ctx, id, current, prune)
+		})
 		if errors.Is(err, errors.ErrUnsupported) {
 			continue
 		}
@@ -79,31 +83,54 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 // Write stores or renews the overrun id. If prune is true, it also deletes some expired rows.
 func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) error {
 	return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		if _, err := tx.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil || !prune {
+		if _, err := tx.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
 			return err
 		}
-		ids, err := sqlrun.All(ctx, tx.Runner, "lock_expired", []any{Expiry.Microseconds(), pruneChunk}, sqlrun.Column[string])
-		for i := 0; err == nil && i < len(ids); i++ {
-			_, err = tx.Exec(ctx, "delete", ids[i])
+		if !prune {
+			return nil
 		}
-		return err
+
+		args := []any{Expiry.Microseconds(), pruneChunk}
+		expiredIDs, err := sqlrun.All(ctx, tx.Runner, "lock_expired", args, sqlrun.Column[string])
+		if err != nil {
+			return err
+		}
+
+		for _, expiredID := range expiredIDs {
+			if _, err := tx.Exec(ctx, "delete", expiredID); err != nil {
+				return err
+			}
+		}
+
+		return nil
 	}, uow.At(sql.LevelReadCommitted))
 }
 
 // Read returns the result of [Routers.ReadWithReports], and the current overruns, longest first. A message
 // that runs in several processes appears once.
 func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns []Overrun, err error) {
+	// One statement reads both tables, which saves the console a round trip. Each row is either a heartbeat
+	// or an overrun. The overrun's columns come last, and its consumer is empty in a heartbeat's row.
 	type row struct {
 		heartbeat Heartbeat
 		overrun   Overrun
 	}
 
-	rows, err := optional.Peek(ctx, t.feature, "read", []any{OverrunsRead, Expiry.Microseconds()}, func(scan sqlrun.Scan) (r row, err error) {
+	scanRow := func(scan sqlrun.Scan) (r row, err error) {
 		var running int64
-		r.heartbeat, err = scanReported(func(dest ...any) error { return scan(append(dest, &r.overrun.Consumer, &r.overrun.Seq, &running)...) })
+		scanWithOverrun := func(dest ...any) error {
+			return scan(append(dest, &r.overrun.Consumer, &r.overrun.Seq, &running)...)
+		}
+
+		r.heartbeat, err = scanReported(scanWithOverrun)
 		r.overrun.Running = time.Duration(running) * time.Microsecond
 		return r, err
-	})
+	}
+
+	rows, err := optional.Peek(ctx, t.feature, "read", []any{OverrunsRead, Expiry.Microseconds()}, scanRow)
+	if err != nil {
+		return nil, nil, err
+	}
 
 	for _, r := range rows {
 		if r.overrun.Consumer == "" {
@@ -114,15 +141,22 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 	}
 
 	slices.SortStableFunc(heartbeats, func(a, b Heartbeat) int { return b.SeenAt.Compare(a.SeenAt) })
-	slices.SortFunc(overruns, func(a, b Overrun) int { return cmp.Or(cmp.Compare(b.Running, a.Running), cmp.Compare(a.Seq, b.Seq)) })
-	return heartbeats, overruns, err
+	slices.SortFunc(overruns, func(a, b Overrun) int {
+		return cmp.Or(cmp.Compare(b.Running, a.Running), cmp.Compare(a.Seq, b.Seq))
+	})
+
+	return heartbeats, overruns, nil
 }
 
 // MessageID returns the ID of the stored message seq, or "" if its row is deleted.
 func (t *Overruns) MessageID(ctx context.Context, seq int64) (string, error) {
 	ids, err := optional.Query(ctx, t.feature, "message_id", []any{seq}, sqlrun.Column[string])
-	if len(ids) == 0 {
+	if err != nil {
 		return "", err
 	}
+	if len(ids) == 0 {
+		return "", nil
+	}
+
 	return ids[0], nil
 }

@@ -58,20 +58,34 @@ func (p *PublishErrors) Forget(ctx context.Context, seqs []int64) error {
 // number. Unlike Purge, it uses the transaction of ctx. A missing table is not an error.
 func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 	const page = 1000
-	for after := int64(0); ; {
+
+	var after int64
+	for {
+		// The statement returns a page of row numbers, and whether the error of each is obsolete.
 		var obsolete []int64
-		seqs, err := optional.Query(ctx, p.feature, "sweep", []any{after, page}, func(scan sqlrun.Scan) (seq int64, err error) {
+		scanSeq := func(scan sqlrun.Scan) (seq int64, err error) {
 			var gone bool
-			if err = scan(&seq, &gone); gone {
+			if err := scan(&seq, &gone); err != nil {
+				return seq, err
+			}
+
+			if gone {
 				obsolete = append(obsolete, seq)
 			}
-			return seq, err
-		})
-		if err == nil {
-			err = p.Forget(ctx, obsolete)
+			return seq, nil
 		}
-		if err != nil || len(seqs) < page {
+
+		seqs, err := optional.Query(ctx, p.feature, "sweep", []any{after, page}, scanSeq)
+		if err != nil {
 			return optional.IgnoreUnsupported(err)
+		}
+
+		if err := p.Forget(ctx, obsolete); err != nil {
+			return optional.IgnoreUnsupported(err)
+		}
+
+		if len(seqs) < page {
+			return nil
 		}
 
 		after = seqs[page-1]
@@ -89,16 +103,25 @@ func (p *PublishErrors) Purge(ctx context.Context, chunk int, last bool) error {
 
 // AddTo returns found with the failing rows that keep selects. keep also receives the database's
 // time. AddTo examines up to limit errors. A missing table is not an error.
-func (p *PublishErrors) AddTo(ctx context.Context, found inbox.Failures, limit int, keep func(f fingerprint.Failure, now time.Time) bool) (inbox.Failures, error) {
+func (p *PublishErrors) AddTo(
+	ctx context.Context,
+	found inbox.Failures,
+	limit int,
+	keep func(f fingerprint.Failure, now time.Time) bool,
+) (inbox.Failures, error) {
+	// Every row repeats these two values.
 	var now storage.Time
 	var examined int
 
-	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, func(scan sqlrun.Scan) (f fingerprint.Failure, err error) {
+	scanFailure := func(scan sqlrun.Scan) (f fingerprint.Failure, err error) {
 		var first, last storage.Time
 		err = scan(&f.Seq, &f.Topic, &f.MessageID, &f.Error, &first, &last, &now, &examined)
-		f.First, f.Last = first.UTC(), last.UTC()
+		f.First = first.UTC()
+		f.Last = last.UTC()
 		return f, err
-	})
+	}
+
+	failures, err := optional.Peek(ctx, p.feature, "read", []any{limit}, scanFailure)
 	if err != nil {
 		return found, optional.IgnoreUnsupported(err)
 	}
@@ -131,9 +154,9 @@ func merged(a, b inbox.FailureGroup) inbox.FailureGroup {
 		a, b = b, a
 	}
 
-	a.Dead = a.Dead + b.Dead
-	a.Failing = a.Failing + b.Failing
-	a.Uncounted = a.Uncounted + b.Uncounted
+	a.Dead += b.Dead
+	a.Failing += b.Failing
+	a.Uncounted += b.Uncounted
 
 	if b.First.Before(a.First) {
 		a.First = b.First

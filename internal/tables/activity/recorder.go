@@ -74,7 +74,12 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 	found, _ := recorders.Load(work)
 	r, _ := found.(*recorder)
 	if r == nil {
-		r = &recorder{work: work, table: NewTable(work), writing: make(chan struct{}, 1), unsaved: map[string]snapshot{}}
+		r = &recorder{
+			work:    work,
+			table:   NewTable(work),
+			writing: make(chan struct{}, 1),
+			unsaved: map[string]snapshot{},
+		}
 		r.ctx, r.cancel = context.WithCancel(context.Background())
 		recorders.Store(work, r)
 	}
@@ -89,13 +94,24 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 
 // Accompany calls [Start], and makes *stop also end that recording.
 func Accompany(work *uow.UnitOfWork, stop *func()) {
-	other, own := *stop, Start(work, nil)
-	*stop = func() { other(); own() }
+	stopOther := *stop
+	stopRecording := Start(work, nil)
+
+	*stop = func() {
+		stopOther()
+		stopRecording()
+	}
 }
 
 // schedule arranges the next write, unless one is already scheduled.
 func (r *recorder) schedule() {
-	if r.scheduled.Load() || r.scheduled.Swap(true) {
+	// Every count calls schedule, so the usual case only reads the flag.
+	if r.scheduled.Load() {
+		return
+	}
+
+	alreadyScheduled := r.scheduled.Swap(true)
+	if alreadyScheduled {
 		return
 	}
 
@@ -108,20 +124,29 @@ func (r *recorder) schedule() {
 	}
 }
 
+// tick runs a scheduled write. After an error it schedules another, and logs the first such error.
 func (r *recorder) tick() {
 	defer r.ticks.Done()
+
+	// The flag is cleared first, so that a count that this write misses schedules the next one.
 	r.scheduled.Store(false)
 
 	err := r.flush(period)
-	if err == nil || r.ctx.Err() != nil {
+	if err == nil {
+		return
+	}
+	if r.ctx.Err() != nil { // the last stop has canceled the write
 		return
 	}
 
 	r.schedule()
+
 	lifecycle.Lock()
 	logger := r.logger
-	warn := r.logger != nil && !r.warned
-	r.warned = r.warned || warn
+	warn := logger != nil && !r.warned
+	if warn {
+		r.warned = true
+	}
 	lifecycle.Unlock()
 
 	if warn {
@@ -143,9 +168,12 @@ func (r *recorder) flush(timeout time.Duration) error {
 	}
 
 	for name, t := range r.tallies.all() {
-		if counts := t.take(); counts != (Counts{}) {
-			r.unsaved[name] = snapshot{counts.Plus(r.unsaved[name].counts), time.Now()}
+		counts := t.take()
+		if counts == (Counts{}) {
+			continue
 		}
+
+		r.unsaved[name] = snapshot{counts: counts.Plus(r.unsaved[name].counts), at: time.Now()}
 	}
 
 	if len(r.unsaved) == 0 {
@@ -160,6 +188,8 @@ func (r *recorder) flush(timeout time.Duration) error {
 	return nil
 }
 
+// stop ends one call of [Start], and writes the remaining counts. The last call also cancels any
+// scheduled or running write.
 func (r *recorder) stop() {
 	lifecycle.Lock()
 	r.users--
@@ -167,6 +197,8 @@ func (r *recorder) stop() {
 	last := r.users == 0
 	if last {
 		recorders.Delete(r.work)
+
+		// A tick whose timer is stopped never runs, so it cannot report its own end.
 		if r.timer != nil && r.timer.Stop() {
 			r.ticks.Done()
 		}
@@ -176,22 +208,37 @@ func (r *recorder) stop() {
 	write := time.Since(r.stopFailed) > period
 	lifecycle.Unlock()
 
-	if write && !within(StopTimeout+stopGrace, func() error { return r.flush(StopTimeout) }) {
-		lifecycle.Lock()
-		r.stopFailed = time.Now()
-		lifecycle.Unlock()
+	if write {
+		flushed := within(StopTimeout+stopGrace, func() error { return r.flush(StopTimeout) })
+		if !flushed {
+			lifecycle.Lock()
+			r.stopFailed = time.Now()
+			lifecycle.Unlock()
+		}
 	}
 
 	if last {
 		r.cancel()
-		within(stopGrace, func() error { r.ticks.Wait(); return nil })
+		within(stopGrace, func() error {
+			r.ticks.Wait()
+			return nil
+		})
 	}
 }
 
-// within reports whether fn returns nil before the timeout.
+// within reports whether fn returns nil before the timeout. After the timeout, fn keeps running.
 func within(timeout time.Duration, fn func() error) bool {
 	var err error
 	done := make(chan struct{})
-	go func() { defer close(done); err = fn() }()
-	return !timeutil.Sleep(context.Background(), timeout, done) && err == nil
+	go func() {
+		defer close(done)
+		err = fn()
+	}()
+
+	timedOut := timeutil.Sleep(context.Background(), timeout, done)
+	if timedOut {
+		return false
+	}
+
+	return err == nil
 }

@@ -43,15 +43,19 @@ func (r *Routers) LacksReports() bool {
 	return at != nil && time.Since(*at) < reportsRecheck
 }
 
-// withReports calls fn unless the table of reports was recently unavailable.
+// withReports calls fn unless the table of reports was recently unavailable. It remembers if fn finds
+// the table unavailable.
 func (r *Routers) withReports(fn func() error) error {
 	if r.LacksReports() {
 		return errors.ErrUnsupported
 	}
+
 	err := fn()
-	if now := time.Now(); errors.Is(err, errors.ErrUnsupported) {
+	if errors.Is(err, errors.ErrUnsupported) {
+		now := time.Now()
 		r.reportsMissing.Store(&now)
 	}
+
 	return err
 }
 
@@ -71,9 +75,13 @@ func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 	var forwards, standalone sql.NullBool
 	var timeouts sql.NullString
 	h, err := scanHeartbeat(scan, &forwards, &standalone, &timeouts)
-	if err != nil || !timeouts.Valid {
+	if err != nil {
 		return h, err
 	}
+	if !timeouts.Valid { // the heartbeat has no report
+		return h, nil
+	}
+
 	h.Report = &Report{Forwards: forwards.Bool, Standalone: standalone.Bool}
 	return h, json.Unmarshal([]byte(timeouts.String), &h.Report.Timeouts)
 }
@@ -88,13 +96,21 @@ func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
 
 // deleteOrphans deletes the reports without a heartbeat, including those that an earlier release left.
 func (r *Routers) deleteOrphans(ctx context.Context) error {
-	return optional.IgnoreUnsupported(r.withReports(func() error {
-		return r.reports.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-			ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
-			for i := 0; err == nil && i < len(ids); i++ {
-				_, err = tx.Exec(ctx, "delete", ids[i])
-			}
+	lockAndDelete := func(ctx context.Context, tx optional.Tx) error {
+		ids, err := sqlrun.All(ctx, tx.Runner, "lock_orphans", []any{2 * pruneChunk}, sqlrun.Column[string])
+		if err != nil {
 			return err
-		})
-	}))
+		}
+
+		for _, id := range ids {
+			if _, err := tx.Exec(ctx, "delete", id); err != nil {
+				return err
+			}
+		}
+
+		return nil
+	}
+
+	err := r.withReports(func() error { return r.reports.Do(ctx, lockAndDelete) })
+	return optional.IgnoreUnsupported(err)
 }

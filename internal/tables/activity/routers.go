@@ -60,18 +60,25 @@ func NewRouters(work *uow.UnitOfWork) *Routers {
 
 // Read returns the heartbeats, newest first, without their reports.
 func (r *Routers) Read(ctx context.Context) ([]Heartbeat, error) {
-	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, func(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) })
+	return optional.Peek(ctx, r.feature, "read", []any{routersRead}, scanWithoutReport)
 }
 
+func scanWithoutReport(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) }
+
+// scanHeartbeat reads the columns of a heartbeat, and any further columns into more.
 func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 	var consumers string
 	var lag int64
 	var seen, now storage.Time
-	if err := scan(append([]any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}, more...)...); err != nil {
+	dest := []any{&h.ID, &h.Name, &h.Host, &h.Version, &consumers, &lag, &seen, &now}
+	if err := scan(append(dest, more...)...); err != nil {
 		return h, err
 	}
 
-	h.PurgeLag, h.SeenAt, h.Age = time.Duration(lag)*time.Microsecond, seen.UTC(), max(0, now.UTC().Sub(seen.UTC()))
+	h.PurgeLag = time.Duration(lag) * time.Microsecond
+	h.SeenAt = seen.UTC()
+	h.Age = max(0, now.UTC().Sub(seen.UTC()))
+
 	err = json.Unmarshal([]byte(consumers), &h.Consumers)
 	return h, err
 }
@@ -98,40 +105,58 @@ func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *prog
 		done.sent.Store(true)
 
 		if h.Report != nil {
-			// A router's heartbeat does not depend on its report, which the next write repeats.
 			err := r.writeReport(ctx, h)
 			done.reported.Store(err == nil)
+
+			// A router's heartbeat does not depend on its report, which the next write repeats. The error
+			// matters only for a standalone forwarder, or if it has rolled back the whole transaction.
 			if err != nil && (h.Standalone() || errors.Is(err, uow.ErrRollbackOnly)) {
 				return err
 			}
 		}
 
 		_, err := tx.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds())
-		if err != nil || !prune {
+		if err != nil {
 			return err
+		}
+		if !prune {
+			return nil
 		}
 
 		return r.deleteObsolete(ctx, tx)
 	}, uow.At(sql.LevelReadCommitted))
 }
 
+// deleteObsolete deletes up to pruneChunk obsolete heartbeats, and the reports that no longer have one.
 func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
-	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{routersRead}, func(scan sqlrun.Scan) (Heartbeat, error) { return scanHeartbeat(scan) })
-	if err != nil || !slices.ContainsFunc(all, func(h Heartbeat) bool { return !h.Live() }) {
+	all, err := sqlrun.All(ctx, tx.Runner, "read", []any{routersRead}, scanWithoutReport)
+	if err != nil {
 		return err
 	}
 
-	if all, err = r.ReadWithReports(ctx); err != nil {
+	anyExpired := slices.ContainsFunc(all, func(h Heartbeat) bool { return !h.Live() })
+	if !anyExpired {
+		return nil
+	}
+
+	// Whether an expired heartbeat is obsolete also depends on the reports.
+	all, err = r.ReadWithReports(ctx)
+	if err != nil {
 		return err
 	}
 
 	_, obsolete := SplitObsolete(all)
 	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
+		// The statement finds no row if the heartbeat has been renewed or another transaction locks it.
 		locked, err := tx.Row(ctx, "lock_expired", []any{h.ID, Expiry.Microseconds()}, new(string))
-		if locked && err == nil {
-			_, err = tx.Exec(ctx, "delete", h.ID)
-		}
 		if err != nil {
+			return err
+		}
+		if !locked {
+			continue
+		}
+
+		if _, err := tx.Exec(ctx, "delete", h.ID); err != nil {
 			return err
 		}
 	}
@@ -144,18 +169,23 @@ func (r *Routers) deleteObsolete(ctx context.Context, tx optional.Tx) error {
 // The heartbeat of a forwarder also needs a newer forwarder, which may have any name if the expired
 // one was standalone.
 func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
+	// These variables describe the heartbeats in current, which are all newer than the next one.
 	names := map[string]bool{}
 	consumers := map[string]bool{}
+	unreported := map[string]bool{} // by name; a router without a report may run a forwarder
+	forwarder := false
 	expired := 0
 
-	// a router without a report may run a forwarder
-	forwarder := false
-	unreported := map[string]bool{}
 	for _, h := range all {
 		if !h.Live() {
-			replaced := names[h.Name] && !slices.ContainsFunc(h.Consumers, func(name string) bool { return !consumers[name] })
+			hasUnreplacedConsumer := slices.ContainsFunc(h.Consumers, func(name string) bool {
+				return !consumers[name]
+			})
+			replaced := names[h.Name] && !hasUnreplacedConsumer
+
 			if h.Forwards() {
-				replaced = (replaced || h.Standalone()) && (forwarder || unreported[h.Name])
+				mayHaveNewerForwarder := forwarder || unreported[h.Name]
+				replaced = (replaced || h.Standalone()) && mayHaveNewerForwarder
 			}
 
 			if replaced || h.Age > expiredRetention || expired == maxExpired {

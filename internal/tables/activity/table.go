@@ -17,8 +17,11 @@ const countsFile = "activity.sql"
 type Table struct{ feature *optional.Feature }
 
 // NewTable returns the table in the database of work. It does not query the database.
-func NewTable(work *uow.UnitOfWork) *Table { return &Table{optional.New(work, countsFile)} }
+func NewTable(work *uow.UnitOfWork) *Table {
+	return &Table{feature: optional.New(work, countsFile)}
+}
 
+// add adds the counts of each name to the rows of the minute and the hour in which they were taken.
 func (t *Table) add(ctx context.Context, snapshots map[string]snapshot) error {
 	type entry struct {
 		Box       optional.Box `json:"box"`
@@ -31,7 +34,14 @@ func (t *Table) add(ctx context.Context, snapshots map[string]snapshot) error {
 
 	entries := make([]entry, 0, len(snapshots))
 	for name, s := range snapshots {
-		entries = append(entries, entry{boxOf(name), name, s.counts[Processed], s.counts[Failed], s.counts[Dead], time.Since(s.at).Microseconds()})
+		entries = append(entries, entry{
+			Box:       boxOf(name),
+			Name:      name,
+			Processed: s.counts[Processed],
+			Failed:    s.counts[Failed],
+			Dead:      s.counts[Dead],
+			Age:       time.Since(s.at).Microseconds(),
+		})
 	}
 
 	// At a stricter level, replicas that update the same rows would abort each other.
@@ -60,17 +70,21 @@ type Series struct {
 // Read returns the series of every name that has ever been active in box. The name of the outbox is
 // empty.
 func (t *Table) Read(ctx context.Context, box optional.Box, r Range) (map[string]Series, error) {
+	// The statement returns two kinds of rows: the counts of one period, and for each name one row with
+	// only the time of its last activity.
 	type row struct {
 		name   string
-		ago    int
+		ago    int // the number of periods before the current one
 		counts Counts
-		active storage.Time
+		active storage.Time // NULL in a row with counts
 	}
 
-	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, func(scan sqlrun.Scan) (x row, err error) {
+	scanRow := func(scan sqlrun.Scan) (x row, err error) {
 		err = scan(&x.name, &x.ago, &x.counts[Processed], &x.counts[Failed], &x.counts[Dead], &x.active)
 		return x, err
-	})
+	}
+
+	rows, err := optional.Query(ctx, t.feature, "read", []any{string(box), r.Minutes, r.Periods}, scanRow)
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,13 @@ const (
 // TimedOut records that a delivery of consumer timed out before its handler started. It does
 // nothing unless [Start] has been called for work, which may be nil.
 func TimedOut(work *uow.UnitOfWork, consumer string) {
-	if found, ok := recorders.Load(work); ok && consumer != "" && inbox.TextFault(consumer, inbox.MaxID) == "" {
+	found, ok := recorders.Load(work)
+	if !ok {
+		return
+	}
+
+	validName := consumer != "" && inbox.TextFault(consumer, inbox.MaxID) == ""
+	if validName {
 		found.(*recorder).timeouts.add(consumer)
 	}
 }
@@ -69,7 +75,7 @@ func (t *timeouts) add(consumer string) {
 	}
 
 	if known || len(t.series) < maxNames {
-		t.series[consumer] = timeoutSeries{s.count + 1, time.Now(), s.gap}
+		t.series[consumer] = timeoutSeries{count: s.count + 1, last: time.Now(), gap: s.gap}
 	}
 }
 

@@ -56,28 +56,34 @@ type Result struct {
 }
 
 // Err returns the first error of the stores.
-func (r Result) Err() error { return cmp.Or(cmp.Or(r.Inbox, &Box{}).Err, cmp.Or(r.Outbox, &Box{}).Err) }
+func (r Result) Err() error {
+	if r.Inbox != nil && r.Inbox.Err != nil {
+		return r.Inbox.Err
+	}
+	if r.Outbox != nil {
+		return r.Outbox.Err
+	}
+	return nil
+}
 
 // Run erases the messages that e selects. A nil store is skipped. With both stores, an erasure by
 // tenant includes the inbox copies of the tenant's outbox messages. Run is safe to repeat.
 func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 	r := Result{NotReached: notReached(in != nil, out != nil, e)}
+
+	// Inbox copies of the tenant's outbox messages may have no tenant, so they are recognized by those
+	// messages, their sources.
 	sources := Sources{}
-	readSources := func() (ok bool) {
-		if in != nil && out != nil && e.Tenant != "" {
-			if err := out.ReadSources(ctx, e, sources); err != nil {
-				r.Outbox = &Box{Err: err}
-				return false
-			}
+	needsSources := in != nil && out != nil && e.Tenant != ""
+	if needsSources {
+		if err := out.ReadSources(ctx, e, sources); err != nil {
+			r.Outbox = &Box{Err: err}
+			return r
 		}
-		return true
 	}
 
-	if !readSources() {
-		return r
-	}
-
-	if in != nil { // first, because its handlers add messages to the outbox
+	// The inbox is erased first, because its handlers add messages to the outbox.
+	if in != nil {
 		r.Inbox = &Box{}
 		r.eraseInbox(ctx, in, e, sources)
 	}
@@ -92,27 +98,38 @@ func Run(ctx context.Context, in Inbox, out *Outbox, e inbox.Erasure) Result {
 		return r
 	}
 
-	if !e.DryRun && !readSources() { // messages may have been added while the inbox was erased
-		return r
+	// Messages may have been added to the outbox while the inbox was erased.
+	if needsSources && !e.DryRun {
+		if err := out.ReadSources(ctx, e, sources); err != nil {
+			r.Outbox = &Box{Err: err}
+			return r
+		}
 	}
 
 	counts, err := out.Erase(ctx, e)
-	r.Outbox = &Box{counts, err}
+	r.Outbox = &Box{EraseResult: counts, Err: err}
 
-	if len(sources) > 0 && counts.Messages > 0 && !e.DryRun { // the forwarder may have published more copies
+	// The forwarder may have published more copies since the first pass over the inbox.
+	mayHaveNewCopies := len(sources) > 0 && counts.Messages > 0
+	if mayHaveNewCopies && !e.DryRun {
 		r.eraseInbox(ctx, in, e, sources)
 	}
 
 	return r
 }
 
+// eraseInbox runs one pass over the inbox. It adds the counts to those of an earlier pass, also after an
+// error, and replaces that pass's error and unverified messages.
 func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sources Sources) {
-	var counts inbox.EraseResult
-	counts, r.Unverified, r.Inbox.Err = in(ctx, e, sources)
+	counts, unverified, err := in(ctx, e, sources)
+
+	r.Inbox.Err = err
 	r.Inbox.Messages += counts.Messages
 	r.Inbox.Canceled += counts.Canceled
 	r.Inbox.Errors += counts.Errors
 	r.Inbox.Unattributed = counts.Unattributed // each pass counts them all
+
+	r.Unverified = unverified
 	slices.SortFunc(r.Unverified, func(a, b Message) int {
 		return cmp.Or(cmp.Compare(a.MessageID, b.MessageID), cmp.Compare(a.Consumer, b.Consumer))
 	})
@@ -126,13 +143,17 @@ func notReached(in, out bool, e inbox.Erasure) (places []string) {
 		places = append(places, "the outbox")
 	}
 
-	switch {
-	case e.Tenant == "":
-	case in && out:
-		places = append(places, "messages without a tenant, except for inbox copies with the ID, payload and topic of one of the tenant's outbox messages")
-	default:
-		places = append(places, "messages without a tenant")
+	if e.Tenant != "" {
+		if in && out {
+			places = append(places, "messages without a tenant, except for inbox copies "+
+				"with the ID, payload and topic of one of the tenant's outbox messages")
+		} else {
+			places = append(places, "messages without a tenant")
+		}
 	}
 
-	return append(places, "messages that are in the broker or arrive during the erasure", "your own tables, other databases, logs and backups")
+	return append(places,
+		"messages that are in the broker or arrive during the erasure",
+		"your own tables, other databases, logs and backups",
+	)
 }

@@ -27,7 +27,9 @@ func (r *Result) AddRowSecurity(ctx context.Context, stores ...Store) {
 		if store == nil || store.UnitOfWork().Validate() != nil {
 			continue
 		}
-		if active := findRowSecurity(ctx, store.UnitOfWork()); active.Found() && !slices.Contains(r.RowSecurity, active) {
+
+		active := findRowSecurity(ctx, store.UnitOfWork())
+		if active.Found() && !slices.Contains(r.RowSecurity, active) {
 			r.RowSecurity = append(r.RowSecurity, active)
 		}
 	}

@@ -41,10 +41,14 @@ func (s *Source) Load(ctx context.Context) (err error) {
 	if s == nil || s.readShared == nil {
 		return nil
 	}
-	if s.Shared, err = s.readShared(ctx); err == nil {
-		s.readShared = nil
+
+	s.Shared, err = s.readShared(ctx)
+	if err != nil {
+		return err
 	}
-	return err
+
+	s.readShared = nil
+	return nil
 }
 
 type content struct {
@@ -54,7 +58,7 @@ type content struct {
 
 // Add records a message that is not erased.
 func (s *Source) Add(topic string, payload []byte) {
-	s.contents = append(s.contents, content{topic, sha256.Sum256(payload)})
+	s.contents = append(s.contents, content{topic: topic, digest: sha256.Sum256(payload)})
 }
 
 // Matches reports whether an inbox message with the source's ID is a copy. A broker can deliver a

@@ -22,10 +22,14 @@ type Row struct {
 // Scan reads a row of a list statement, such as outbox_finished.
 func Scan(scan sqlrun.Scan) (Row, error) { return scanRow(scan) }
 
+// scanRow reads the columns of a [Row], and any further columns into more.
 func scanRow(scan sqlrun.Scan, more ...any) (r Row, err error) {
 	var at, until storage.Time
-	err = scan(append([]any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, &at, &until}, more...)...)
-	r.At, r.Until = at.UTC(), until.UTC()
+	dest := []any{&r.Seq, &r.Queue, &r.Topic, &r.MessageID, &r.State, &r.Attempts, &r.LastError, &at, &until}
+	err = scan(append(dest, more...)...)
+
+	r.At = at.UTC()
+	r.Until = until.UTC()
 	return r, err
 }
 
@@ -43,10 +47,15 @@ func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 	var occurred, finished storage.Time
 	r, err = scanRow(scan, &d.Tenant, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,
 		&d.Metadata, &occurred, &finished, &d.Size, &d.Payload)
-	d.OccurredAt, d.FinishedAt = occurred.UTC(), finished.UTC()
-	if d.FinishedAt.Unix() == 0 { // the purge has stripped the row
+
+	d.OccurredAt = occurred.UTC()
+	d.FinishedAt = finished.UTC()
+
+	// The Unix epoch in this column is not a time. It means that the purge has stripped the row.
+	if d.FinishedAt.Unix() == 0 {
 		d.FinishedAt = time.Time{}
 	}
+
 	return r, d, err
 }
 

@@ -44,7 +44,11 @@ type Reader struct {
 
 // NewReader returns a Reader for box. It does not query the database.
 func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
-	return &Reader{box, optional.New(work, "state.sql"), pauses.NewTable(work, box)}
+	return &Reader{
+		box:     box,
+		feature: optional.New(work, "state.sql"),
+		pauses:  pauses.NewTable(work, box),
+	}
 }
 
 // Explain sets Paused and Blocked in the pending findings. It runs two queries if there are any. A
@@ -61,7 +65,8 @@ func (r *Reader) Explain(ctx context.Context, found []inbox.Finding) error {
 		return nil
 	}
 
-	blocked, err := optional.Query(ctx, r.feature, string(r.box)+"_blocked", []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
+	statement := string(r.box) + "_blocked"
+	blocked, err := optional.Query(ctx, r.feature, statement, []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
 	if optional.IgnoreUnsupported(err) != nil {
 		return fmt.Errorf("read ordering keys: %w", err)
 	}
@@ -84,7 +89,12 @@ func Explain(found []inbox.Finding, paused []inbox.Pause, blocked func(inbox.Fin
 
 		found[i].Blocked = blocked(f)
 		found[i].Paused = slices.ContainsFunc(paused, func(p inbox.Pause) bool {
-			return p.Name == f.Consumer || (f.Consumer == "" && storage.OnlyTopics(p.Name).Selects(f.Topic))
+			if p.Name == f.Consumer {
+				return true
+			}
+
+			// An outbox message has no consumer. The name of its pause is a topic or a topic pattern.
+			return f.Consumer == "" && storage.OnlyTopics(p.Name).Selects(f.Topic)
 		})
 	}
 }

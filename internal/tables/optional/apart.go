@@ -11,9 +11,15 @@ import (
 // Apart returns the context for work that should use separate transactions. It keeps the
 // transaction of ctx if a second one would wait for it: on SQLite, and on a pool of one connection.
 func Apart(ctx context.Context, work *uow.UnitOfWork) context.Context {
-	if InTransaction(ctx, work) && (work.Dialect().Name == dialect.SQLite.Name || connpool.HoldsOnlyConnection(ctx)) {
+	if !InTransaction(ctx, work) {
+		return uow.Detach(ctx)
+	}
+
+	secondWouldWait := work.Dialect().Name == dialect.SQLite.Name || connpool.HoldsOnlyConnection(ctx)
+	if secondWouldWait {
 		return ctx
 	}
+
 	return uow.Detach(ctx)
 }
 

@@ -47,10 +47,12 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		gone bool
 	}
 
-	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, func(scan sqlrun.Scan) (m mark, err error) {
+	scanMark := func(scan sqlrun.Scan) (m mark, err error) {
 		err = scan(&m.seq, &m.gone)
 		return m, err
-	})
+	}
+
+	page, err := Query(ctx, f, "sweep", []any{s.after.Load(), size}, scanMark)
 	if err != nil {
 		return IgnoreUnsupported(err)
 	}

@@ -30,18 +30,33 @@ type Feature struct {
 
 // New returns the feature whose statements are in file. It does not query the database.
 func New(work *uow.UnitOfWork, file string) *Feature {
-	return &Feature{work: work, load: sync.OnceValue(func() *sqlrun.Runner {
-		db := sqlrun.New(work, file)
-		switch err := db.Err(); {
-		case work.Validate() != nil: // db reports that error
-		case err != nil: // a custom dialect can inherit the file, but override parts.sql
-			return sqlrun.Failed(unavailableError{fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)})
-		case db.Empty():
-			return sqlrun.Failed(unavailableError{fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3", work.Dialect().Name, file)})
-		}
+	return &Feature{
+		work: work,
+		load: sync.OnceValue(func() *sqlrun.Runner { return loadFile(work, file) }),
+	}
+}
 
-		return db
-	})}
+// loadFile returns the runner for file. If the dialect cannot provide the file, the runner fails with an
+// error that matches [errors.ErrUnsupported].
+func loadFile(work *uow.UnitOfWork, file string) *sqlrun.Runner {
+	db := sqlrun.New(work, file)
+	if work.Validate() != nil {
+		return db // db reports that error
+	}
+
+	// A custom dialect can inherit the file, but override the parts.sql that the file needs.
+	if err := db.Err(); err != nil {
+		err = fmt.Errorf("%w; copy %s and its parts from a built-in dialect", err, file)
+		return sqlrun.Failed(unavailableError{error: err})
+	}
+
+	if db.Empty() {
+		err := fmt.Errorf("dialect %s has no file %s; copy it from a built-in dialect, together with migration 3",
+			work.Dialect().Name, file)
+		return sqlrun.Failed(unavailableError{error: err})
+	}
+
+	return db
 }
 
 // Has is like [sqlrun.Runner.Has]. It does not query the database.
@@ -61,7 +76,7 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 	}
 
 	run := func(ctx context.Context) error {
-		tx := Tx{db}
+		tx := Tx{Runner: db}
 		if f.unavailable.Load() {
 			if err := tx.Require(ctx); err != nil {
 				return err
@@ -77,7 +92,8 @@ func (f *Feature) Do(ctx context.Context, fn func(ctx context.Context, tx Tx) er
 		return f.classify(f.work.Do(ctx, db.Borrowed(run))) // options do not apply to a savepoint
 	}
 
-	return f.classify(f.work.Do(ctx, db.WithoutScans(run), append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)...))
+	opts = append([]uow.Option{uow.Retry(sqlrun.Retries)}, opts...)
+	return f.classify(f.work.Do(ctx, db.WithoutScans(run), opts...))
 }
 
 // Exec runs one statement with [Feature.Do].
@@ -94,17 +110,26 @@ func (f *Feature) Require(ctx context.Context) error {
 }
 
 // Query runs a read-only statement and returns its converted rows.
-func Query[T any](ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error)) ([]T, error) {
-	return query(ctx, f, false, name, args, convert)
+func Query[T any](
+	ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error),
+) ([]T, error) {
+	const small = false
+	return query(ctx, f, small, name, args, convert)
 }
 
 // Peek is like [Query], for a table that is always small. If ctx carries no transaction, it takes one
 // round trip where the driver allows that.
-func Peek[T any](ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error)) ([]T, error) {
-	return query(ctx, f, true, name, args, convert)
+func Peek[T any](
+	ctx context.Context, f *Feature, name string, args []any, convert func(sqlrun.Scan) (T, error),
+) ([]T, error) {
+	const small = true
+	return query(ctx, f, small, name, args, convert)
 }
 
-func query[T any](ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error)) (all []T, err error) {
+// query implements [Query] and [Peek]. It returns no rows with an error.
+func query[T any](
+	ctx context.Context, f *Feature, small bool, name string, args []any, convert func(sqlrun.Scan) (T, error),
+) (all []T, err error) {
 	db := f.load()
 	if err := db.Err(); err != nil {
 		return nil, err
@@ -123,10 +148,15 @@ func query[T any](ctx context.Context, f *Feature, small bool, name string, args
 		}, uow.ReadOnly())
 	}
 
-	if (!small && db.HasSettings()) || InTransaction(ctx, f.work) || f.unavailable.Load() {
+	// A large table needs the planner settings, which only a transaction can change. An unavailable
+	// feature needs Do to check its tables first.
+	needsSettings := !small && db.HasSettings()
+	if needsSettings || InTransaction(ctx, f.work) || f.unavailable.Load() {
 		err = inTransaction()
 	} else {
-		err = f.classify(db.Fallback(sqlrun.IfRetryable, db.LookEach(ctx, name, args, collect), inTransaction))
+		err = db.LookEach(ctx, name, args, collect)
+		err = db.Fallback(sqlrun.IfRetryable, err, inTransaction)
+		err = f.classify(err)
 	}
 	if err != nil {
 		return nil, err
@@ -141,26 +171,40 @@ type Tx struct{ *sqlrun.Runner }
 // Require runs the statement "available", if the dialect has it, and fails if that reports false.
 // Call it where a table in the wrong schema would not make the other statements fail.
 func (t Tx) Require(ctx context.Context) error {
-	available := !t.Has("available")
-	if _, err := t.Row(ctx, t.Choose("available"), nil, &available); err != nil || available {
+	if !t.Has("available") {
+		return nil
+	}
+
+	var available bool
+	if _, err := t.Row(ctx, "available", nil, &available); err != nil {
 		return err
 	}
-	return errNoTables
+	if !available {
+		return errNoTables
+	}
+
+	return nil
 }
 
 const remedy = "run `watermill-inbox migrate up`, and grant this role the privileges that `watermill-inbox check` prints"
 
-var errNoTables = unavailableError{errors.New("the tables of migration 3 are missing, or this role cannot read them; " + remedy)}
+var errNoTables = unavailableError{
+	error: errors.New("the tables of migration 3 are missing, or this role cannot read them; " + remedy),
+}
 
 // classify converts the error for a missing table or privilege, and remembers the result.
 func (f *Feature) classify(err error) error {
-	switch {
-	case err == nil:
+	if err == nil {
 		f.unavailable.Store(false)
-	case errors.Is(err, errors.ErrUnsupported): // already converted
-	case f.missing(err), Denied(err):
+		return nil
+	}
+	if errors.Is(err, errors.ErrUnsupported) { // already converted
+		return err
+	}
+
+	if f.missing(err) || Denied(err) {
 		f.unavailable.Store(true)
-		return unavailableError{fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
+		return unavailableError{error: fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
 
 	return err
@@ -169,17 +213,24 @@ func (f *Feature) classify(err error) error {
 // missing reports whether err is about a missing table. The dialect's Classify function may not know
 // the driver's errors, and an unrecognized error would stop all handlers and forwarders.
 func (f *Feature) missing(err error) bool {
-	for _, classify := range []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify} {
+	classifiers := []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify}
+	for _, classify := range classifiers {
 		if classify(err) == dialect.Missing {
 			return true
 		}
 	}
+
 	return strings.Contains(err.Error(), "no such table") // SQLite's drivers have no common error type
 }
 
 // Denied reports whether the server refused a statement for lack of a privilege.
 func Denied(err error) bool {
-	const insufficientPrivilege, tableDenied, columnDenied = "42501", 1142, 1143
+	const (
+		insufficientPrivilege = "42501" // PostgreSQL
+		tableDenied           = 1142    // MySQL
+		columnDenied          = 1143    // MySQL
+	)
+
 	if number := dialect.MySQLNumber(err); number != 0 {
 		return number == tableDenied || number == columnDenied
 	}

@@ -10,19 +10,30 @@ import (
 )
 
 // A Table is a table that a service can run without. Name is its default name.
-type Table struct{ Name, column string }
+type Table struct {
+	Name   string
+	column string // a column for the statements of Check
+}
 
 // Tables returns the tables for a service with an inbox, an outbox or recurring messages.
 func Tables(inbox, outbox, recurring bool) []Table {
-	tables := []Table{{"inbox_schema_pauses", "box"}, {"inbox_schema_activity", "box"}, {"inbox_schema_attempts", "box"}}
+	tables := []Table{
+		{Name: "inbox_schema_pauses", column: "box"},
+		{Name: "inbox_schema_activity", column: "box"},
+		{Name: "inbox_schema_attempts", column: "box"},
+	}
+
 	if inbox {
-		tables = append(tables, Table{"inbox_stored_marks", "seq"})
+		tables = append(tables, Table{Name: "inbox_stored_marks", column: "seq"})
 	}
 	if outbox {
-		tables = append(tables, Table{"outbox_messages_marks", "seq"})
+		tables = append(tables, Table{Name: "outbox_messages_marks", column: "seq"})
 	}
 	if recurring {
-		tables = append(tables, Table{"outbox_messages_schedules", "name"}, Table{"outbox_messages_recurring", "name"})
+		tables = append(tables,
+			Table{Name: "outbox_messages_schedules", column: "name"},
+			Table{Name: "outbox_messages_recurring", column: "name"},
+		)
 	}
 
 	return tables
@@ -43,19 +54,26 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 			"UPDATE %[1]s SET %[2]s = %[2]s WHERE %[2]s IS NULL",
 			"DELETE FROM %[1]s WHERE %[2]s IS NULL",
 		} {
-			rows, err := conn.Query(ctx, work.Dialect().Rewrite("EXPLAIN "+fmt.Sprintf(statement, t.Name, t.column)))
-			if err == nil {
-				err = sqlrows.Each(rows, func(sqlrows.Scan) error { return nil })
-			}
+			query := work.Dialect().Rewrite("EXPLAIN " + fmt.Sprintf(statement, t.Name, t.column))
+			rows, err := conn.Query(ctx, query)
 			if err != nil {
+				return err
+			}
+
+			if err := sqlrows.Each(rows, func(sqlrows.Scan) error { return nil }); err != nil {
 				return err
 			}
 		}
 
 		return nil
 	}, uow.Retry(sqlrun.Retries))
-	if err != nil && (Denied(err) || (&Feature{work: work}).missing(err)) {
-		return unavailableError{err}
+	if err == nil {
+		return nil
+	}
+
+	feature := &Feature{work: work}
+	if Denied(err) || feature.missing(err) {
+		return unavailableError{error: err}
 	}
 
 	return err
@@ -63,5 +81,8 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 
 // ThrottleTables returns the tables of package router/throttle.
 func ThrottleTables() []Table {
-	return []Table{{"inbox_stored_throttles", "consumer"}, {"inbox_stored_rates", "tenant_id"}}
+	return []Table{
+		{Name: "inbox_stored_throttles", column: "consumer"},
+		{Name: "inbox_stored_rates", column: "tenant_id"},
+	}
 }

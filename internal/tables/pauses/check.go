@@ -38,14 +38,20 @@ func (s *Snapshot) trusted() bool {
 // to start.
 func (c *Cache) Paused(ctx context.Context, name string) bool {
 	last := c.Last()
-	limit := patience
-	switch paused := last.Has(name); {
-	case last.trusted():
+	paused := last.Has(name)
+	if last.trusted() {
 		return paused
-	case paused:
-		limit = pausedPatience
-	case c.stalled.Load() == last:
+	}
+
+	// A query has already failed to replace this snapshot, so further deliveries do not wait for one.
+	// MayStart still checks each of them.
+	if !paused && c.stalled.Load() == last {
 		return false
+	}
+
+	limit := patience
+	if paused {
+		limit = pausedPatience
 	}
 
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)
@@ -64,12 +70,20 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 // middlewares. MayStart queries the store like [Cache.Verify].
 func (c *Cache) MayStart(ctx context.Context, name string) (bool, error) {
 	paused, err := c.Verify(ctx, name)
-	if err != nil || !paused {
-		return err == nil, err
+	if err != nil {
+		return false, err
 	}
+	if !paused {
+		return true, nil
+	}
+
 	running := c.Last().runningAt(name)
 	expired := c.expired.Load()
-	return time.Since(running) < startAge && (expired == nil || running.After(*expired)), nil
+
+	// A pause that is found after Cache.Expire also stops the deliveries that were already admitted.
+	recentlyRunning := time.Since(running) < startAge
+	runningSinceExpire := expired == nil || running.After(*expired)
+	return recentlyRunning && runningSinceExpire, nil
 }
 
 // Verify reports whether name is paused. If the snapshot is outdated, Verify queries the store in

@@ -62,10 +62,11 @@ func (m *Memory) Rename(former, name string) {
 	if m.named == nil {
 		m.named = map[string]bool{}
 	}
-
 	m.named[name] = true
+
 	from, paused := m.search(former)
-	if to, exists := m.search(name); paused && !exists {
+	to, exists := m.search(name)
+	if paused && !exists {
 		p := m.list[from]
 		p.Name = name
 		p.Since = time.Now().UTC()
@@ -83,7 +84,7 @@ func (m *Memory) change(ctx context.Context, apply func()) {
 		apply()
 	}
 
-	if uow.AfterCommit(ctx, locked) != nil {
+	if err := uow.AfterCommit(ctx, locked); err != nil {
 		locked()
 	}
 }

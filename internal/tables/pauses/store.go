@@ -20,44 +20,65 @@ type Table struct {
 
 // NewTable returns the pauses of box. It does not query the database.
 func NewTable(work *uow.UnitOfWork, box optional.Box) *Table {
-	return &Table{optional.New(work, "pause.sql"), string(box)}
+	return &Table{feature: optional.New(work, "pause.sql"), box: string(box)}
 }
 
 // Pause stores p and reports whether it is new. An existing pause is left unchanged.
 func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
 	p = clean(p)
+
 	err = storage.RetryEscaped(func(text func(string) string) error {
 		return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
-			if changed, err = tx.Row(ctx, "pause", []any{t.box, p.Name, text(p.By), text(p.Reason)}, new(string)); err != nil {
+			// The statement returns a row only if the pause is new.
+			args := []any{t.box, p.Name, text(p.By), text(p.Reason)}
+			changed, err = tx.Row(ctx, "pause", args, new(string))
+			if err != nil {
 				return err
 			}
+
 			expireAtCommit(ctx)
 			return nil
 		})
 	})
-	return changed && err == nil, err
+	if err != nil {
+		return false, err
+	}
+
+	return changed, nil
 }
 
 // Resume deletes a pause and reports whether there was one.
 func (t *Table) Resume(ctx context.Context, name string) (changed bool, err error) {
 	err = t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		deleted, err := tx.Exec(ctx, "resume", t.box, name)
-		changed = deleted > 0
 		if err != nil {
 			return err
 		}
+
+		changed = deleted > 0
 		expireAtCommit(ctx)
 		return nil
 	})
-	return changed && err == nil, err
+	if err != nil {
+		return false, err
+	}
+
+	return changed, nil
 }
 
 // Copy pauses name if former is paused, with the same operator and reason.
 func (t *Table) Copy(ctx context.Context, former, name string) error {
 	list, err := t.Pauses(ctx)
-	if i := slices.IndexFunc(list, func(p inbox.Pause) bool { return p.Name == former }); err == nil && i >= 0 {
-		_, err = t.Pause(ctx, inbox.Pause{Name: name, By: list[i].By, Reason: list[i].Reason})
+	if err != nil {
+		return err
 	}
+
+	i := slices.IndexFunc(list, func(p inbox.Pause) bool { return p.Name == former })
+	if i < 0 {
+		return nil
+	}
+
+	_, err = t.Pause(ctx, inbox.Pause{Name: name, By: list[i].By, Reason: list[i].Reason})
 	return err
 }
 

@@ -41,7 +41,9 @@ func (c *Chunk) Delete(ctx context.Context, db *sqlrun.Runner, name string, args
 
 // Scan is like [Chunk.Delete] for a statement with additional columns. For each row, it scans these
 // into dest and calls fn.
-func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, dest []any, fn func(Cursor)) (n int64, err error) {
+func (c *Chunk) Scan(
+	ctx context.Context, db *sqlrun.Runner, name string, args, dest []any, fn func(Cursor),
+) (n int64, err error) {
 	if c.cutoff == 0 {
 		var now int64
 		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
@@ -50,14 +52,17 @@ func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, 
 		c.cutoff = now - c.Age.Microseconds()
 	}
 
+	// Each deleted row starts with its position. The next chunk starts at the highest of them.
 	c.Next = c.From
-	err = db.Each(ctx, name, append([]any{c.cutoff, c.Limit, c.From.At}, args...), func(scan func(...any) error) error {
+	allArgs := append([]any{c.cutoff, c.Limit, c.From.At}, args...)
+	err = db.Each(ctx, name, allArgs, func(scan func(...any) error) error {
 		var row Cursor
 		if err := scan(append([]any{&row.At, &row.Seq}, dest...)...); err != nil {
 			return err
 		}
 
-		if row.At > c.Next.At || (row.At == c.Next.At && row.Seq > c.Next.Seq) {
+		isHighest := row.At > c.Next.At || (row.At == c.Next.At && row.Seq > c.Next.Seq)
+		if isHighest {
 			c.Next = row
 		}
 
@@ -77,8 +82,17 @@ func (c *Chunk) Scan(ctx context.Context, db *sqlrun.Runner, name string, args, 
 // table gains a row with each append, so it is purged regardless of the retention. statement may be
 // [sqlrun.Skip].
 func Numbers(ctx context.Context, db *sqlrun.Runner, statement string, limit int) (err error) {
-	for deleted := int64(limit); err == nil && deleted > 0 && deleted >= int64(limit); {
-		deleted, err = db.OwnExec(ctx, statement, limit)
+	if limit <= 0 {
+		return nil
 	}
-	return err
+
+	for {
+		deleted, err := db.OwnExec(ctx, statement, limit)
+		if err != nil {
+			return err
+		}
+		if deleted < int64(limit) {
+			return nil
+		}
+	}
 }

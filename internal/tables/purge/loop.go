@@ -37,35 +37,65 @@ type Loop struct {
 // Run purges until ctx is canceled. It waits one interval before the first purge, so that a process
 // in a crash loop does not purge at every restart.
 func (l Loop) Run(ctx context.Context) error {
-	enabled := func() bool { return l.Enabled == nil || l.Enabled() }
+	// The interval varies randomly by up to a tenth in each direction.
+	jitter := l.Every / 10
+
+	// The gauge reads the time of the last complete purge from another goroutine.
 	var completed atomic.Pointer[time.Time]
-	complete := func() { now := time.Now(); completed.Store(&now) }
+	complete := func() {
+		now := time.Now()
+		completed.Store(&now)
+	}
 	complete()
-	overdue := func() time.Duration { return max(0, time.Since(*completed.Load())-l.Every-l.Every/10) }
-	defer telemetry.ObservePurgeLag(l.Provider, l.Gauge, enabled, l.Lag, overdue)()
+
+	overdue := func() time.Duration {
+		return max(0, time.Since(*completed.Load())-l.Every-jitter)
+	}
+	stopObserving := telemetry.ObservePurgeLag(l.Provider, l.Gauge, l.enabled, l.Lag, overdue)
+	defer stopObserving()
 
 	var timeout timeutil.Timeout
-	for timeutil.Sleep(ctx, l.Every-l.Every/10+rand.N(l.Every/5)) {
-		var err error
-		for more := enabled(); more && ctx.Err() == nil; {
-			more = l.Pace.Do(ctx, func() bool {
-				ctx, done := timeout.Start(ctx)
-				defer done()
-				var n int64
-				n, err = l.Purge(ctx)
-				l.Purged.Add(ctx, n, "")
-				return err == nil && n >= int64(l.Chunk)
-			})
+	for timeutil.Sleep(ctx, l.Every-jitter+rand.N(l.Every/5)) {
+		if err := l.purgeChunks(ctx, &timeout); err != nil {
+			if ctx.Err() == nil {
+				l.Failed(err)
+			}
+			continue
 		}
 
-		if err == nil {
-			complete()
-		} else if ctx.Err() == nil {
-			l.Failed(err)
-		}
+		complete()
 	}
 
 	return nil
+}
+
+func (l Loop) enabled() bool { return l.Enabled == nil || l.Enabled() }
+
+// purgeChunks calls Purge until it fails or deletes less than a chunk, or until ctx is canceled.
+func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error {
+	// purgeChunk leaves its error in err, because the pace passes on only whether another chunk follows.
+	var err error
+	purgeChunk := func() (more bool) {
+		ctx, done := timeout.Start(ctx)
+		defer done()
+
+		// A call that fails may have deleted some rows, so they are counted first.
+		var n int64
+		n, err = l.Purge(ctx)
+		l.Purged.Add(ctx, n, "")
+		if err != nil {
+			return false
+		}
+
+		return n >= int64(l.Chunk)
+	}
+
+	more := l.enabled()
+	for more && ctx.Err() == nil {
+		more = l.Pace.Do(ctx, purgeChunk)
+	}
+
+	return err
 }
 
 // A Pace leaves half of the time to other writers on a database that may have a single writer, as

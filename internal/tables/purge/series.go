@@ -56,20 +56,20 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		Chunk
 	}
 
-	var busy, resting, resumed []task
+	// resumed collects the tasks that started at a cursor, prepared for a second run from the start.
+	var resumed []task
 	run := func(tasks []task) error {
 		for _, t := range tasks {
 			n, err := s.delete(ctx, t.Kind, &t.Chunk)
 			if err != nil {
 				return fmt.Errorf("purge %s rows: %w", t.Name, err)
 			}
-
 			total += n
 
 			if t.From != (Cursor{}) {
 				// The cutoff stays, so that newly expired rows cannot prolong the series.
 				t.From = Cursor{}
-				t.Limit = t.Limit - int(n)
+				t.Limit -= int(n)
 				resumed = append(resumed, t)
 			}
 		}
@@ -77,27 +77,40 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 		return nil
 	}
 
+	// A kind rests if it has recently run out of expired rows. It runs only if the series would
+	// otherwise end.
+	var busy, resting []task
 	for _, kind := range kinds {
+		if kind.Age <= 0 {
+			continue
+		}
+
 		p := s.get(kind.Name)
-		switch t := (task{kind, Chunk{Age: kind.Age, Limit: limit, From: p.next}}); {
-		case kind.Age <= 0:
-		case time.Since(p.drained) < rest:
+		t := task{Kind: kind, Chunk: Chunk{Age: kind.Age, Limit: limit, From: p.next}}
+		if time.Since(p.drained) < rest {
 			resting = append(resting, t)
-		default:
+		} else {
 			busy = append(busy, t)
 		}
 	}
 
-	err = run(busy)
-	if err == nil && total < int64(limit) {
-		err = run(resting)
+	if err := run(busy); err != nil {
+		return total, err
 	}
-	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
-	// yet committed when their chunk ran.
-	if err == nil && total < int64(limit) {
-		err = run(resumed)
+	if total >= int64(limit) {
+		return total, nil
 	}
 
+	if err := run(resting); err != nil {
+		return total, err
+	}
+	if total >= int64(limit) {
+		return total, nil
+	}
+
+	// Before the series ends, delete the rows behind the cursors. These were locked, protected or not
+	// yet committed when their chunk ran.
+	err = run(resumed)
 	return total, err
 }
 
@@ -149,21 +162,32 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 	}
 
 	err = db.Read(ctx, func(ctx context.Context) error {
+		lag = 0 // the transaction may be retried
+
 		var now int64
-		lag = 0
-		_, err := db.Row(ctx, "clock", nil, &now)
+		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
+			return err
+		}
+
 		for _, kind := range kinds {
-			if err != nil || kind.Age <= 0 {
+			if kind.Age <= 0 {
 				continue
 			}
 
 			cutoff := now - kind.Age.Microseconds()
+			args := append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...)
+
+			// oldest keeps this value, which means no lag, if there is no row or no such statement.
 			oldest := cutoff
-			_, err = db.Row(ctx, db.Choose(kind.Oldest), append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...), &oldest)
+			_, err := db.Row(ctx, db.Choose(kind.Oldest), args, &oldest)
 			lag = max(lag, time.UnixMicro(cutoff).Sub(time.UnixMicro(oldest)))
+			if err != nil {
+				return err
+			}
 		}
 
-		return err
+		return nil
 	})
+
 	return lag, err
 }

@@ -33,6 +33,7 @@ func (f *folder) fold(text []byte) []byte {
 	out := f.buffer[:0]
 	var last, lastOut int // the start of the previous character, in text and in out
 	for i := 0; i < len(text); {
+		// ASCII needs no table.
 		if c := text[i]; c < utf8.RuneSelf {
 			if 'A' <= c && c <= 'Z' {
 				c += 'a' - 'A'
@@ -41,26 +42,28 @@ func (f *folder) fold(text []byte) []byte {
 			last = i
 			lastOut = len(out)
 			out = append(out, c)
-			i = i + 1
-
+			i++
 			continue
 		}
 
+		// A rune that starts a character is folded on its own. If a mark follows, the code below replaces
+		// the result. The comparison excludes invalid UTF-8 and the runes that lookup does not cover.
 		if r, size := utf8.DecodeRune(text[i:]); r < utf8.RuneError {
 			if entry := f.lookup(r); entry.starts {
 				last = i
 				lastOut = len(out)
 				out = append(out, entry.text...)
-				i = i + size
+				i += size
 				continue
 			}
 		}
 
 		// The rune may belong to the previous character, so convert that again.
-		for out = out[:lastOut]; last <= i; {
+		out = out[:lastOut]
+		for last <= i {
 			folded, size := f.character(text[last:])
 			out = append(out, folded...)
-			last = last + size
+			last += size
 		}
 
 		i = last
@@ -74,18 +77,21 @@ func (f *folder) fold(text []byte) []byte {
 // source returns the part of text that produced the bytes from start to end of its folded form.
 // It extends the part to whole characters.
 func (f *folder) source(text []byte, start, end int) (from, to int) {
+	// The loop advances through both forms: to is the offset in text, and folded the offset in the result.
 	for folded := 0; folded < end && to < len(text); {
+		// ASCII has the same length in both forms.
 		n := min(plainLength(text[to:]), end-folded)
 		if folded <= start {
 			from = to + min(n, start-folded)
 		}
+		to += n
+		folded += n
 
-		to = to + n
-		folded = folded + n
+		// Any other character can change its length.
 		if folded < end {
 			character, size := f.character(text[to:])
-			to = to + size
-			folded = folded + len(character)
+			to += size
+			folded += len(character)
 		}
 	}
 
@@ -102,7 +108,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 
 	for size < len(text) {
 		next, n := utf8.DecodeRune(text[size:])
-		if (next < utf8.RuneError && f.lookup(next).starts) || (next >= utf8.RuneError && startsCharacter(next)) {
+		if f.startsCharacterCached(next) {
 			break
 		}
 		size += n
@@ -120,6 +126,15 @@ func (f *folder) character(text []byte) (folded string, size int) {
 	return folded, size
 }
 
+// startsCharacterCached is like [startsCharacter], but uses the cache for the runes that it covers.
+func (f *folder) startsCharacterCached(r rune) bool {
+	if r < utf8.RuneError {
+		return f.lookup(r).starts
+	}
+	return startsCharacter(r)
+}
+
+// lookup returns the cached properties of r, which must be below U+10000.
 func (f *folder) lookup(r rune) *foldedRune {
 	page := &f.runes[r>>8]
 	if *page == nil {
@@ -128,7 +143,7 @@ func (f *folder) lookup(r rune) *foldedRune {
 
 	entry := &(*page)[r&0xff]
 	if entry.text == "" {
-		*entry = foldedRune{foldString(string(r)), startsCharacter(r)}
+		*entry = foldedRune{text: foldString(string(r)), starts: startsCharacter(r)}
 	}
 
 	return entry

@@ -22,13 +22,18 @@ type Matcher struct {
 func (q Query) Matcher() *Matcher {
 	m := &Matcher{query: q, text: []byte(q.trim(q.Payload))}
 	m.key, m.value, _ = strings.Cut(q.Metadata, "=")
-	if strings.HasSuffix(m.key, " ") && strings.HasPrefix(m.value, " ") { // as the CLI prints an entry
-		m.key, m.value = m.key[:len(m.key)-1], m.value[1:]
+
+	// The CLI prints an entry as KEY = VALUE, so that form is accepted too.
+	if strings.HasSuffix(m.key, " ") && strings.HasPrefix(m.value, " ") {
+		m.key = m.key[:len(m.key)-1]
+		m.value = m.value[1:]
 	}
 
+	// The results are cloned, because fold reuses its buffer.
 	if q.IgnoreCase {
 		m.foldedText = bytes.Clone(m.fold(q.Payload))
-		m.foldedKey, m.foldedValue = bytes.Clone(m.fold(m.key)), bytes.Clone(m.fold(m.value))
+		m.foldedKey = bytes.Clone(m.fold(m.key))
+		m.foldedValue = bytes.Clone(m.fold(m.value))
 	}
 
 	return m
@@ -79,18 +84,24 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 		return payload, true
 	}
 
+	// The spellings differ only in escapes, and in the white space around JSON's punctuation.
 	const syntax = ":,[]{}"
-	if !bytes.ContainsRune(payload, '\\') && !bytes.ContainsAny(m.text, syntax) && !bytes.ContainsAny(m.foldedText, syntax) {
-		return nil, false // no other spelling can match
-	}
-
-	var compact bytes.Buffer
-	if json.Compact(&compact, bytes.TrimPrefix(payload, []byte("\ufeff"))) != nil {
+	spellingMatters := bytes.ContainsRune(payload, '\\') ||
+		bytes.ContainsAny(m.text, syntax) ||
+		bytes.ContainsAny(m.foldedText, syntax)
+	if !spellingMatters {
 		return nil, false
 	}
 
+	const byteOrderMark = "\ufeff"
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, bytes.TrimPrefix(payload, []byte(byteOrderMark))); err != nil {
+		return nil, false // the payload is not JSON
+	}
+
 	for _, s := range []spelling{{}, {spaced: true}, {decoded: true}, {spaced: true, decoded: true}} {
-		if other := s.of(compact.Bytes()); m.contains(other) {
+		other := s.of(compact.Bytes())
+		if m.contains(other) {
 			return other, true
 		}
 	}
@@ -98,9 +109,13 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 	return nil, false
 }
 
-// contains always tries the exact text, because folding can join its last letter with a following mark.
+// contains reports whether content contains the text of the query. It tries the exact text even if the
+// query ignores case, because folding can join the text's last letter with a mark that follows in content.
 func (m *Matcher) contains(content []byte) bool {
-	return bytes.Contains(content, m.text) || (m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText))
+	if bytes.Contains(content, m.text) {
+		return true
+	}
+	return m.query.IgnoreCase && bytes.Contains(m.folder.fold(content), m.foldedText)
 }
 
 // Match is an occurrence of the search text in a payload. Its slices share the payload's memory.
@@ -119,8 +134,11 @@ func (m *Matcher) Locate(payload []byte) Match {
 
 	start, whole := occurrence(content, m.text)
 	end := start + len(m.text)
+
+	// A match in the folded form takes precedence. Its offsets must be mapped back to content.
 	if m.query.IgnoreCase {
-		if at, wholeFolded := occurrence(m.folder.fold(content), m.foldedText); at >= 0 {
+		at, wholeFolded := occurrence(m.folder.fold(content), m.foldedText)
+		if at >= 0 {
 			start, end = m.folder.source(content, at, at+len(m.foldedText))
 			whole = wholeFolded
 		}

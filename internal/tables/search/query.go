@@ -50,12 +50,18 @@ func (q Query) Caveat() string {
 
 // Validate checks the query. The arguments name its fields in the error, which never quotes the text.
 func (q Query) Validate(payloadField, metadataField string) error {
-	if key, _, found := strings.Cut(q.Metadata, "="); q.Metadata != "" && (!found || q.trim(key) == "") {
-		return fmt.Errorf("%s must have the form KEY=VALUE, such as correlation_id=42", metadataField)
+	if q.Metadata != "" {
+		key, _, found := strings.Cut(q.Metadata, "=")
+		if !found || q.trim(key) == "" {
+			return fmt.Errorf("%s must have the form KEY=VALUE, such as correlation_id=42", metadataField)
+		}
 	}
+
 	if q.Payload != "" && q.trim(q.Payload) == "" { // every message would match
-		return fmt.Errorf("%s has only spaces, which a case-insensitive search ignores; enter some text, or leave it out", payloadField)
+		return fmt.Errorf(
+			"%s has only spaces, which a case-insensitive search ignores; enter some text, or leave it out", payloadField)
 	}
+
 	return errors.Join(validateText(payloadField, q.Payload), validateText(metadataField, q.Metadata))
 }
 

@@ -54,10 +54,16 @@ func NewReader(work *uow.UnitOfWork, box optional.Box) *Reader {
 
 // Err returns the reason why the dialect cannot search, or nil.
 func (r *Reader) Err() error {
-	if r.db.Err() == nil && r.db.Empty() {
-		return fmt.Errorf("dialect %s has no search.sql; add that file to search messages: %w", r.db.Work().Dialect().Name, errors.ErrUnsupported)
+	if err := r.db.Err(); err != nil {
+		return err
 	}
-	return r.db.Err()
+
+	if r.db.Empty() {
+		return fmt.Errorf("dialect %s has no search.sql; add that file to search messages: %w",
+			r.db.Work().Dialect().Name, errors.ErrUnsupported)
+	}
+
+	return nil
 }
 
 // Messages yields a message for each of the numbers seqs, in the same order. It reads them in batches,
@@ -67,8 +73,11 @@ func (r *Reader) Messages(ctx context.Context, seqs []int64) iter.Seq2[Message, 
 		var batch map[int64]Message
 		for i, seq := range seqs {
 			if _, read := batch[seq]; !read {
+				end := min(len(seqs), i+batchRows)
+
 				var err error
-				if batch, err = r.readBatch(ctx, seqs[i:min(len(seqs), i+batchRows)]); err != nil {
+				batch, err = r.readBatch(ctx, seqs[i:end])
+				if err != nil {
 					yield(Message{}, fmt.Errorf("search the %s: %w", r.box, err))
 					return
 				}
@@ -89,7 +98,8 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 
 	batch := make(map[int64]Message, len(seqs))
 	err := r.db.Read(ctx, func(ctx context.Context) error {
-		return r.db.Each(ctx, r.box+"_contents", []any{sqlrun.JSON(seqs), len(seqs), batchBytes}, func(scan sqlrun.Scan) error {
+		args := []any{sqlrun.JSON(seqs), len(seqs), batchBytes}
+		return r.db.Each(ctx, r.box+"_contents", args, func(scan sqlrun.Scan) error {
 			var m Message
 			err := scan(&m.Seq, &m.Queue, &m.Topic, &m.MessageID, &m.State, &m.LastError, &m.Metadata, &m.Payload)
 			batch[m.Seq] = m

@@ -30,14 +30,18 @@ func (r *Runner) LookRow(ctx context.Context, name string, args []any, dest ...a
 	return sqlrows.First(rows, dest...)
 }
 
+// look runs a statement outside any transaction. Unlike in a transaction, [Skip] is unsupported.
 func (r *Runner) look(ctx context.Context, name string, args []any) (uow.Rows, error) {
-	switch {
-	case r.err != nil:
+	if r.err != nil {
 		return nil, r.err
-	case name == Skip:
+	}
+	if name == Skip {
 		return nil, errors.ErrUnsupported
 	}
-	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) { return r.work.Look(ctx, query, args...) })
+
+	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) {
+		return r.work.Look(ctx, query, args...)
+	})
 }
 
 // Autocommit is like [Runner.LookEach] for a write, which runs at the server's default isolation level.
@@ -74,8 +78,14 @@ const (
 // Fallback returns err, the result of LookEach or LookRow, unless rule selects it. Then Fallback calls
 // again, which repeats the read in a transaction. The first read may have returned some rows.
 func (r *Runner) Fallback(rule Rule, err error, again func() error) error {
-	if err != nil && (rule == IfFailed || errors.Is(err, errors.ErrUnsupported) || r.work.Class(err) == dialect.Retryable) {
+	if err == nil {
+		return nil
+	}
+
+	repeat := rule == IfFailed || errors.Is(err, errors.ErrUnsupported) || r.work.Class(err) == dialect.Retryable
+	if repeat {
 		return again()
 	}
+
 	return err
 }

@@ -65,14 +65,18 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 	return func() error { return r.Restore(ctx, previous) }, err
 }
 
-// change runs a statement with the results of use_indexes, and reports whether it returned a row.
-// previous is empty if no setting has changed.
+// change runs a statement that changes the planner settings, and returns the previous and the new settings
+// as use_indexes does. previous is empty if no setting has changed. found reports whether the statement
+// returned a row.
 func (r *Runner) change(ctx context.Context, statement string) (previous string, found bool, err error) {
-	var now string
-	if err = r.plannerRow(ctx, statement, nil, &previous, &now); previous == now {
-		previous = ""
+	var current string
+	err = r.plannerRow(ctx, statement, nil, &previous, &current)
+
+	if previous == current {
+		previous = "" // there is nothing to restore
 	}
-	return previous, now != "", err
+
+	return previous, current != "", err
 }
 
 // Restore restores the settings that [Runner.UseIndexesIfSmall] has returned.
@@ -91,18 +95,21 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		return "", nil
 	}
 
+	// Settings last only for a transaction, so the call fails without one.
 	if _, err := r.work.Conn(ctx); err != nil {
 		return "", err
 	}
 
-	switch large, known := r.planner.size(name); {
-	case large:
+	large, known := r.planner.size(name)
+	if large {
 		return "", nil
-	case known:
+	}
+	if known { // the tables are small
 		previous, _, err = r.change(ctx, r.planner.sql["use_indexes"])
 		return previous, err
 	}
 
+	// The named statement measures the tables. It changes the settings and returns a row only if they are small.
 	previous, small, err := r.change(ctx, r.sql[name])
 	if err != nil {
 		return "", err
@@ -120,12 +127,15 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 // WhileSmall calls fn between [Runner.UseIndexesIfSmall] and [Runner.Restore].
 func (r *Runner) WhileSmall(ctx context.Context, name string, fn func() error) error {
 	previous, err := r.UseIndexesIfSmall(ctx, name)
-	if err == nil {
-		err = fn()
-	}
 	if err != nil {
-		return err // a failed statement has aborted the transaction
+		return err
 	}
+
+	// A failed statement has aborted the transaction, so the settings are not restored.
+	if err := fn(); err != nil {
+		return err
+	}
+
 	return r.Restore(ctx, previous)
 }
 
@@ -144,12 +154,14 @@ func (r *Runner) WithoutScans(fn func(context.Context) error) func(context.Conte
 func (r *Runner) Borrowed(fn func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		restore, err := r.UseIndexes(ctx)
-		if err == nil {
-			err = fn(ctx)
-		}
 		if err != nil {
 			return err
 		}
+
+		if err := fn(ctx); err != nil {
+			return err
+		}
+
 		return restore()
 	}
 }
@@ -177,11 +189,13 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	r.planner.mu.Lock()
 	defer r.planner.mu.Unlock()
 
-	r.planner.indexed = indexed
-	r.planner.until = time.Now().Add(recheck)
+	validFor := recheck
 	if indexed {
-		r.planner.until = time.Now().Add(max(recheck, r.TrustIndexes))
+		validFor = max(recheck, r.TrustIndexes)
 	}
+
+	r.planner.indexed = indexed
+	r.planner.until = time.Now().Add(validFor)
 
 	return indexed, nil
 }
@@ -198,12 +212,18 @@ func (r *Runner) LacksIndexes(ctx context.Context) bool {
 		indexed, err = r.Indexed(ctx)
 		return err
 	}, uow.ReadOnly())
-	return err == nil && !indexed
+	if err != nil {
+		return false
+	}
+
+	return !indexed
 }
 
 // runVariant calls run with the SQL of the named statement, or of its replacement; see
 // [IndexedSuffix]. It may run a query first, as [Runner.Indexed] does.
-func runVariant[T any](ctx context.Context, r *Runner, name string, run func(query string) (T, error)) (result T, err error) {
+func runVariant[T any](
+	ctx context.Context, r *Runner, name string, run func(query string) (T, error),
+) (result T, err error) {
 	if replacement := r.sql[name+IndexedSuffix]; replacement != "" {
 		indexed, err := r.Indexed(ctx)
 		if err != nil {
@@ -211,7 +231,9 @@ func runVariant[T any](ctx context.Context, r *Runner, name string, run func(que
 		}
 
 		if indexed {
-			if result, err := run(replacement); !r.Dropped(err) {
+			// If an index has been dropped since the last check, the plain statement runs instead.
+			result, err := run(replacement)
+			if !r.Dropped(err) {
 				return result, err
 			}
 		}
@@ -225,8 +247,13 @@ func runVariant[T any](ctx context.Context, r *Runner, name string, run func(que
 // indexes, and there the error leaves the transaction usable. If it occurs after the first step of a
 // MySQL statement, the commit fails, and the next call succeeds.
 func (r *Runner) Dropped(err error) bool {
-	const keyDoesNotExist = 1176
-	if err == nil || (dialect.MySQLNumber(err) != keyDoesNotExist && !strings.Contains(err.Error(), "no such index")) {
+	if err == nil {
+		return false
+	}
+
+	const keyDoesNotExist = 1176 // MySQL; SQLite's error is recognized by its text
+	indexMissing := dialect.MySQLNumber(err) == keyDoesNotExist || strings.Contains(err.Error(), "no such index")
+	if !indexMissing {
 		return false
 	}
 
@@ -238,13 +265,18 @@ func (r *Runner) Dropped(err error) bool {
 	return true
 }
 
+// plannerRow runs the SQL in statement, in the transaction of ctx if there is one, and scans its row, if
+// any, into dest.
 func (r *Runner) plannerRow(ctx context.Context, statement string, args []any, dest ...any) error {
-	query := r.work.Look
-	switch conn, err := r.work.StoreConn(ctx); {
-	case err == nil:
-		query = conn.Query
-	case !errors.Is(err, uow.ErrNoTransaction):
+	conn, err := r.work.StoreConn(ctx)
+	if err != nil && !errors.Is(err, uow.ErrNoTransaction) {
 		return err
+	}
+	inTransaction := err == nil
+
+	query := r.work.Look
+	if inTransaction {
+		query = conn.Query
 	}
 
 	rows, err := query(ctx, statement, args...)

@@ -37,10 +37,17 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 		finished = err == nil
 		return err
 	}), uow.ReadOnly())
-	switch {
-	case err == nil, finished && ctx.Err() != nil: // the results are valid without a commit
+	if err == nil {
 		return nil
-	case final, ctx.Err() != nil:
+	}
+
+	// If only the commit was canceled, the results of the read-only transaction are valid.
+	if finished && ctx.Err() != nil {
+		return nil
+	}
+
+	// A second call would fail in the same way.
+	if final || ctx.Err() != nil {
 		return err
 	}
 
@@ -49,11 +56,17 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 
 // final reports whether err is a server error that would also occur outside the shared transaction.
 func (r *Runner) final(err error) bool {
-	const transactionState, sessionEnded = "25", "57P0" // SQLSTATE prefixes
+	// These prefixes of SQLSTATE describe the transaction or the connection, and not the query.
+	const (
+		transactionState = "25"
+		sessionEnded     = "57P0"
+	)
+
 	state := introspect.CodeOf(err).SQLState
 	if state == "" || r.work.Class(err) == dialect.Retryable {
 		return false
 	}
+
 	return !strings.HasPrefix(state, transactionState) && !strings.HasPrefix(state, sessionEnded)
 }
 

@@ -106,10 +106,15 @@ func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, err
 // Each runs a statement in the transaction of ctx, and calls fn for every row. fn must not run other
 // statements.
 func (r *Runner) Each(ctx context.Context, name string, args []any, fn func(Scan) error) error {
+	if name == Skip {
+		return nil
+	}
+
 	rows, err := r.query(ctx, name, args)
-	if err != nil || name == Skip {
+	if err != nil {
 		return err
 	}
+
 	return sqlrows.Each(rows, fn)
 }
 
@@ -121,30 +126,39 @@ func (r *Runner) Run(ctx context.Context, name string, args ...any) error {
 // Setup is like [Runner.Run] for the first statement of a transaction of the library. If the driver
 // allows it, the statement is sent with the next one, which then returns its error.
 func (r *Runner) Setup(ctx context.Context, name string) error {
-	if r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix) && backend.Of(r.work).DeferSetup(ctx, r.sql[name]) {
+	// A statement with an index variant is not deferred, because only Run chooses between the two.
+	mayDefer := r.err == nil && r.Has(name) && !r.Has(name+IndexedSuffix)
+	if mayDefer && backend.Of(r.work).DeferSetup(ctx, r.sql[name]) {
 		return nil
 	}
+
 	return r.Run(ctx, name)
 }
 
 // Row runs a statement in the transaction of ctx, and scans its first row, if any, into dest.
 func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) (found bool, err error) {
+	if name == Skip {
+		return false, nil
+	}
+
 	rows, err := r.query(ctx, name, args)
-	if err != nil || name == Skip {
+	if err != nil {
 		return false, err
 	}
+
 	return sqlrows.First(rows, dest...)
 }
 
+// query runs a statement in the transaction of ctx. name must not be [Skip].
 func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
-	if name == Skip {
-		return nil, nil
-	}
 	conn, err := r.conn(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) { return conn.Query(ctx, query, args...) })
+
+	return runVariant(ctx, r, name, func(query string) (uow.Rows, error) {
+		return conn.Query(ctx, query, args...)
+	})
 }
 
 func (r *Runner) conn(ctx context.Context) (uow.Conn, error) {

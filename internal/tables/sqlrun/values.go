@@ -24,7 +24,9 @@ func Column[T any](scan Scan) (value T, err error) {
 }
 
 // All runs a statement in the transaction of ctx, and returns its converted rows.
-func All[T any](ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error)) (all []T, err error) {
+func All[T any](
+	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error),
+) (all []T, err error) {
 	err = r.Each(ctx, name, args, func(scan Scan) error {
 		value, err := convert(scan)
 		all = append(all, value)
@@ -34,7 +36,9 @@ func All[T any](ctx context.Context, r *Runner, name string, args []any, convert
 }
 
 // OwnAll is like [All], in a new transaction; see [Runner.Own]. It returns no rows with an error.
-func OwnAll[T any](ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option) (all []T, err error) {
+func OwnAll[T any](
+	ctx context.Context, r *Runner, name string, args []any, convert func(Scan) (T, error), opts ...uow.Option,
+) (all []T, err error) {
 	err = r.alone(ctx, name, func(ctx context.Context) (err error) {
 		all, err = All(ctx, r, name, args, convert)
 		return err

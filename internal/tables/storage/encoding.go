@@ -3,6 +3,7 @@ package storage
 import (
 	"strings"
 	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
@@ -25,7 +26,7 @@ func EscapeASCII(text string) string {
 	const digits = "0123456789abcdef"
 	var out strings.Builder
 	for _, r := range text {
-		if r < 0x80 {
+		if r < utf8.RuneSelf {
 			out.WriteRune(r)
 			continue
 		}

@@ -45,13 +45,24 @@ func (t *Time) Scan(value any) error {
 	return nil
 }
 
+// textLayouts lists the forms in which other programs may have stored a time as text.
+var textLayouts = []string{
+	time.RFC3339Nano,
+	"2006-01-02 15:04:05.999999999Z07:00",
+	"2006-01-02 15:04:05.999999999",
+	"2006-01-02T15:04:05.999999999",
+	"2006-01-02 15:04",
+	time.DateOnly,
+}
+
+// parse returns the time in text, or the zero time if it is unreadable.
 func parse(text string) time.Time {
 	text = strings.TrimSpace(text)
 	if us, err := strconv.ParseInt(text, 10, 64); err == nil { // a driver that returns numbers as text
 		return time.UnixMicro(us).UTC()
 	}
 
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02 15:04:05.999999999Z07:00", "2006-01-02 15:04:05.999999999", "2006-01-02T15:04:05.999999999", "2006-01-02 15:04", time.DateOnly} {
+	for _, layout := range textLayouts {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t.UTC()
 		}

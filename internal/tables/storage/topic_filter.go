@@ -84,7 +84,10 @@ func matches(pattern, topic string) bool {
 
 // covers reports whether the pattern wide matches every topic that the pattern narrow matches.
 func covers(wide, narrow string) bool {
-	return wide == narrow || (strings.HasSuffix(wide, "*") && matches(wide, strings.TrimSuffix(narrow, "*")))
+	if wide == narrow {
+		return true
+	}
+	return strings.HasSuffix(wide, "*") && matches(wide, strings.TrimSuffix(narrow, "*"))
 }
 
 func matchesAny(patterns, topic string) bool {

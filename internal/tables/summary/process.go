@@ -22,11 +22,11 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 	all := map[string]Process{}
 	for _, h := range heartbeats {
 		for _, name := range h.Consumers {
+			// The first heartbeat of a consumer is its latest.
 			p, seen := all[name]
 			if !seen {
-				// Activity after the expiry comes from a process without a heartbeat, as after a rollback.
 				p.Age = h.Age
-				p.Expired = !h.Live() && !lastActive(name).After(h.SeenAt.Add(activity.Expiry))
+				p.Expired = !h.Live() && !activeAfterExpiry(h, lastActive(name))
 			}
 
 			if h.Live() {
@@ -60,15 +60,19 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 	seen := false
 	unreported := false
 	for _, h := range heartbeats {
-		unreported = unreported || (h.Live() && h.Report == nil)
+		if h.Live() && h.Report == nil {
+			unreported = true
+		}
 		if !h.Forwards() {
 			continue
 		}
 
+		// The first heartbeat of a forwarder is the latest. If it has expired, all live heartbeats
+		// precede it, so unreported is complete.
 		if !seen {
 			seen = true
-			p.Expired = !h.Live() && !unreported && !lastActive.After(h.SeenAt.Add(activity.Expiry))
 			p.Age = h.Age
+			p.Expired = !h.Live() && !unreported && !activeAfterExpiry(h, lastActive)
 		}
 
 		if h.Live() {
@@ -77,4 +81,10 @@ func Forwarders(heartbeats []activity.Heartbeat, lastActive time.Time) (p Proces
 	}
 
 	return p
+}
+
+// activeAfterExpiry reports whether lastActive is later than the expiry of h. Such activity comes from a
+// process without a heartbeat, as after a rollback to an earlier release.
+func activeAfterExpiry(h activity.Heartbeat, lastActive time.Time) bool {
+	return lastActive.After(h.SeenAt.Add(activity.Expiry))
 }
