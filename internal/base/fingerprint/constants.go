@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// constants holds the reason phrases of several words as Java and Google APIs spell them, such as
+// reasonConstants holds the reason phrases of several words as Java and Google APIs spell them, such as
 // NOT_FOUND. Spring also uses two names from RFC 7231 that net/http lacks.
-var constants = func() []string {
+var reasonConstants = func() []string {
 	all := []string{"PAYLOAD_TOO_LARGE", "URI_TOO_LONG"}
-	for _, reason := range reasons {
+	for _, reason := range reasonPhrases {
 		if bytes.ContainsRune(reason, ' ') {
 			all = append(all, strings.ToUpper(strings.ReplaceAll(string(reason), " ", "_")))
 		}
@@ -23,12 +23,12 @@ var constants = func() []string {
 //
 // It skips each position in which slotAt could have kept the code of another error with the same
 // text; see [Matches].
-func slotBeforeConstant(text []byte, i int) slot {
+func slotBeforeConstant(text []byte, i int) statusSlot {
 	before := text[:i]
 	after := text[i+1:]
 
 	n := constantLength(after)
-	partOfName := i > 0 && !separator(before[i-1])
+	partOfName := i > 0 && !isSeparator(before[i-1])
 	if n == 0 || partOfName {
 		return noStatus
 	}
@@ -54,11 +54,11 @@ func constantLength(text []byte) int {
 	}
 
 	n := 1
-	for n < len(text) && (letter(text[n]) || text[n] == '_' || text[n] == '=') {
+	for n < len(text) && (isLetter(text[n]) || text[n] == '_' || text[n] == '=') {
 		n++
 	}
 
-	if !slices.Contains(constants, string(text[1:n])) {
+	if !slices.Contains(reasonConstants, string(text[1:n])) {
 		return 0
 	}
 
@@ -73,5 +73,5 @@ func followsAddress(before []byte) bool {
 	if string(word) == "code" {
 		word, rest = buf.lastWord(bytes.TrimRight(rest, "_-"))
 	}
-	return len(word) == 0 && bytes.HasSuffix(rest, []byte(address))
+	return len(word) == 0 && bytes.HasSuffix(rest, []byte(addressPlaceholder))
 }

@@ -73,7 +73,7 @@ func TestB9_ConstantsDoNotChangeEarlierGroups(t *testing.T) {
 func TestB9_TruncatedConstantsJoinNoEarlierGroup(t *testing.T) {
 	for n := maxCut - 20; n < maxCut; n++ {
 		message := func(reason string) string {
-			return strings.Repeat("x", n) + ": 404 " + reason + " in the archive of orders" + cut
+			return strings.Repeat("x", n) + ": 404 " + reason + " in the archive of orders" + ellipsis
 		}
 		if group := Text(message("NOT FOUND")); strings.Contains(group, ": 4") {
 			require.False(t, Matches(group, message("NOT_FOUND")), n)

@@ -9,7 +9,7 @@ import (
 
 // withoutAddresses replaces each e-mail address in text, a result of [withoutValues], together with
 // any quotes or angle brackets around it. It updates the offsets of codes.
-func withoutAddresses(text []byte, codes []code) []byte {
+func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
 	from := 0 // where the search for the next @ starts
@@ -34,8 +34,8 @@ func withoutAddresses(text []byte, codes []code) []byte {
 		}
 
 		out = append(out, text[done:start]...)
-		moveCodes(codes, len(out), end-start, len(address))
-		out = append(out, address...)
+		moveCodes(codes, len(out), end-start, len(addressPlaceholder))
+		out = append(out, addressPlaceholder...)
 
 		done = end
 		from = end
@@ -63,7 +63,7 @@ func localLength(text []byte) int {
 	start := len(text)
 	for previous := '@'; start > 0; {
 		r, size := utf8.DecodeLastRune(text[:start])
-		if !continues(previous, r, "._-+%'’!$*^~") {
+		if !continuesAddress(previous, r, "._-+%'’!$*^~") {
 			break
 		}
 		previous = r
@@ -83,7 +83,7 @@ func domainLength(text []byte) int {
 	end := 0
 	for previous := '@'; end < len(text); {
 		r, size := utf8.DecodeRune(text[end:])
-		if !continues(previous, r, ".-_") {
+		if !continuesAddress(previous, r, ".-_") {
 			break
 		}
 		previous = r
@@ -98,14 +98,14 @@ func domainLength(text []byte) int {
 	return len(domain)
 }
 
-// continues reports whether r belongs to an address, when scanning away from its @.
-func continues(previous, r rune, punctuation string) bool {
+// continuesAddress reports whether r belongs to an address, when scanning away from its @.
+func continuesAddress(previous, r rune, punctuation string) bool {
 	const firstCJK = 0x2e80
-	if r >= firstCJK && previous < utf8.RuneSelf && letter(byte(previous)) {
+	if r >= firstCJK && previous < utf8.RuneSelf && isLetter(byte(previous)) {
 		return false // Chinese and Japanese put no space around an address
 	}
 
-	return r == variable ||
+	return r == placeholder ||
 		unicode.IsLetter(r) || unicode.IsDigit(r) || unicode.IsMark(r) ||
 		strings.ContainsRune(punctuation, r)
 }

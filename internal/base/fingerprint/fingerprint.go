@@ -28,17 +28,17 @@ const (
 	usualCodes = 8
 	// Empty is the fingerprint of an empty message.
 	Empty = "(no text)"
-	// variable replaces a number or an ID.
-	variable = '#'
-	// otherValue replaces a number or an ID in the position of a status code, and address replaces
+	// placeholder replaces a number or an ID.
+	placeholder = '#'
+	// otherValue replaces a number or an ID in the position of a status code, and addressPlaceholder replaces
 	// an e-mail address. Both contain ##, which [withoutValues] never writes; see [Matches].
-	otherValue = "##"
-	address    = "##@##"
+	otherValue         = "##"
+	addressPlaceholder = "##@##"
 	// blank (two spaces) replaces any white space other than a single space, such as a tab or a
 	// line break, so that users can type a fingerprint as a search filter.
 	blank = "  "
-	// cut marks a truncation.
-	cut = "…"
+	// ellipsis marks a truncation.
+	ellipsis = "…"
 )
 
 // Text returns the fingerprint of an error message: its first line, with # in place of each number
@@ -56,7 +56,7 @@ func Text(message string) string {
 //  2. The second keeps status codes and replaces e-mail addresses.
 //  3. The third also keeps the status code in "404 NOT_FOUND".
 func versions(line string) [3][]byte {
-	first, codes := withoutValues(line, make([]code, 0, usualCodes))
+	first, codes := withoutValues(line, make([]codeCandidate, 0, usualCodes))
 
 	second := withStatuses(first, codes, slotAt)
 	second = withoutAddresses(second, codes)
@@ -97,7 +97,7 @@ func shorten(message string, pattern []byte) string {
 	}
 
 	text := string(pattern)
-	truncatedForStorage := strings.HasSuffix(message, cut) && len(message) > maxCut
+	truncatedForStorage := strings.HasSuffix(message, ellipsis) && len(message) > maxCut
 	if truncatedForStorage && len(text) > maxCut {
 		text = text[:maxCut]
 	}
@@ -109,13 +109,13 @@ func shorten(message string, pattern []byte) string {
 	sum := fnv.New32a()
 	_, _ = sum.Write([]byte(text))
 
-	head := part(text[:firstBytes])
-	tail := part(text[len(text)-lastBytes:])
-	return fmt.Sprintf("%s%s%08x%s%s", head, cut, sum.Sum32(), cut, tail)
+	head := trimCutText(text[:firstBytes])
+	tail := trimCutText(text[len(text)-lastBytes:])
+	return fmt.Sprintf("%s%s%08x%s%s", head, ellipsis, sum.Sum32(), ellipsis, tail)
 }
 
-// part removes invalid UTF-8 and surrounding space from a string that was cut at an arbitrary byte.
-func part(text string) string { return strings.TrimSpace(strings.ToValidUTF8(text, "")) }
+// trimCutText removes invalid UTF-8 and surrounding space from a string that was cut at an arbitrary byte.
+func trimCutText(text string) string { return strings.TrimSpace(strings.ToValidUTF8(text, "")) }
 
 // Literal returns the longest part of a fingerprint that has no placeholder. Errors with that
 // fingerprint contain it verbatim, so it can be used in a database search.
@@ -127,13 +127,13 @@ func Literal(text string) string {
 	// Each of these stands for something else in the error: a value, omitted text, an unprintable
 	// character, or white space.
 	isSubstitute := func(r rune) bool {
-		return r == variable || r == '…' || r == utf8.RuneError
+		return r == placeholder || r == '…' || r == utf8.RuneError
 	}
-	text = strings.ReplaceAll(text, blank, cut)
+	text = strings.ReplaceAll(text, blank, ellipsis)
 
 	longest := ""
 	for part := range strings.FieldsFuncSeq(text, isSubstitute) {
-		if len(part) > len(longest) && !id(part) { // skip the checksum, which is not part of the error
+		if len(part) > len(longest) && !isID(part) { // skip the checksum, which is not part of the error
 			longest = part
 		}
 	}
@@ -145,16 +145,16 @@ func Literal(text string) string {
 // in a colon, and any directly following list items that start with "* ".
 func firstLine(text string) string {
 	end := 0
-	heading := true
+	afterHeading := true
 	for line := range strings.Lines(text) {
-		said := strings.TrimSpace(line)
-		if said != "" && !heading && !strings.HasPrefix(said, "* ") {
+		trimmed := strings.TrimSpace(line)
+		if trimmed != "" && !afterHeading && !strings.HasPrefix(trimmed, "* ") {
 			break
 		}
 
 		end += len(line)
-		if said != "" {
-			heading = strings.HasSuffix(said, ":")
+		if trimmed != "" {
+			afterHeading = strings.HasSuffix(trimmed, ":")
 		}
 	}
 
@@ -163,7 +163,7 @@ func firstLine(text string) string {
 
 // withoutValues replaces each number and ID with #. It appends the unsigned three-digit numbers
 // among them to codes. The text that it returns must not change between releases; see [Matches].
-func withoutValues(text string, codes []code) ([]byte, []code) {
+func withoutValues(text string, codes []codeCandidate) ([]byte, []codeCandidate) {
 	out := make([]byte, 0, len(text))
 
 	// signed is true if the previous token added nothing to out, as the sign of a number does.
@@ -175,13 +175,13 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 
 		last := len(codes) - 1
 		continuesLastCode := last >= 0 && codes[last].offset == len(out)-1 // as in 503.50
-		hasThreeDigits := n == 3 && digit(text[0]) && digit(text[1]) && digit(text[2])
+		hasThreeDigits := n == 3 && isDigit(text[0]) && isDigit(text[1]) && isDigit(text[2])
 		switch {
 		case continuesLastCode:
 			codes = codes[:last]
 		case hasThreeDigits && len(out) > before && !signed:
 			value, _ := strconv.Atoi(text[:n])
-			codes = append(codes, code{offset: before, value: value})
+			codes = append(codes, codeCandidate{offset: before, value: value})
 		}
 
 		signed = len(out) == before
@@ -196,20 +196,20 @@ func withoutValues(text string, codes []code) ([]byte, []code) {
 func appendToken(out []byte, text string) (_ []byte, n int) {
 	c := text[0]
 	switch {
-	case digit(c) || letter(c):
+	case isDigit(c) || isLetter(c):
 		word := wordLength(text)
 		if value := valueLength(text, word); value > 0 {
-			return appendVariable(out), value
+			return appendPlaceholder(out), value
 		}
 		return appendWord(out, text[:word]), word
 
-	case c == variable:
-		return appendVariable(out), 1
+	case c == placeholder:
+		return appendPlaceholder(out), 1
 
 	case startsWithSign(out, text):
 		return out, 1 // the sign is dropped
 
-	case visible(c), c == ' ' && len(text) > 1 && visible(text[1]):
+	case isVisible(c), c == ' ' && len(text) > 1 && isVisible(text[1]):
 		return append(out, c), 1
 	}
 
@@ -231,7 +231,7 @@ func appendToken(out []byte, text string) (_ []byte, n int) {
 // startsWithSign reports whether text starts with the sign of a number, as opposed to the hyphen in
 // "order-17". out is the fingerprint of the preceding text.
 func startsWithSign(out []byte, text string) bool {
-	precedesDigit := (text[0] == '-' || text[0] == '+') && len(text) > 1 && digit(text[1])
+	precedesDigit := (text[0] == '-' || text[0] == '+') && len(text) > 1 && isDigit(text[1])
 	if !precedesDigit {
 		return false
 	}
@@ -239,23 +239,23 @@ func startsWithSign(out []byte, text string) bool {
 	return len(out) == 0 || strings.IndexByte(" =(:[", out[len(out)-1]) >= 0
 }
 
-// appendVariable appends the placeholder # to out, unless out already ends in # or in # and a
+// appendPlaceholder appends the placeholder # to out, unless out already ends in # or in # and a
 // separator. A value such as 1,000.50, 10:04:05 or 127.0.0.1:5432 thus becomes a single #.
-func appendVariable(out []byte) []byte {
+func appendPlaceholder(out []byte) []byte {
 	n := len(out)
-	if n > 0 && out[n-1] == variable {
+	if n > 0 && out[n-1] == placeholder {
 		return out
 	}
-	if n > 1 && out[n-2] == variable && strings.IndexByte(".,:-", out[n-1]) >= 0 {
+	if n > 1 && out[n-2] == placeholder && strings.IndexByte(".,:-", out[n-1]) >= 0 {
 		return out[:n-1]
 	}
-	return append(out, variable)
+	return append(out, placeholder)
 }
 
 // wordLength returns the number of leading letters and digits.
 func wordLength(text string) int {
 	for i := range len(text) {
-		if c := text[i]; !digit(c) && !letter(c) {
+		if c := text[i]; !isDigit(c) && !isLetter(c) {
 			return i
 		}
 	}
@@ -275,11 +275,11 @@ func valueLength(text string, word int) int {
 	}
 
 	hasHexPrefix := word > 2 && first[0] == '0' && first[1]|lowercaseBit == 'x'
-	if id(first) || (hasHexPrefix && hexadecimal(first[2:])) {
+	if isID(first) || (hasHexPrefix && isHexadecimal(first[2:])) {
 		return word
 	}
 
-	if !digit(first[0]) {
+	if !isDigit(first[0]) {
 		return 0
 	}
 
@@ -293,7 +293,7 @@ func valueLength(text string, word int) int {
 		}
 	case "e", "E":
 		// An exponent with a sign, as in 1e+06.
-		if len(rest) > 1 && (rest[0] == '-' || rest[0] == '+') && digit(rest[1]) {
+		if len(rest) > 1 && (rest[0] == '-' || rest[0] == '+') && isDigit(rest[1]) {
 			return word + 1 + wordLength(rest[1:])
 		}
 	}
@@ -301,8 +301,8 @@ func valueLength(text string, word int) int {
 	return 0
 }
 
-// id reports whether word consists of at least minID hexadecimal digits.
-func id(word string) bool { return len(word) >= minID && hexadecimal(word) }
+// isID reports whether word consists of at least minID hexadecimal digits.
+func isID(word string) bool { return len(word) >= minID && isHexadecimal(word) }
 
 // isUUID reports whether text, which has the length of a UUID, also has its form.
 func isUUID(text string) bool {
@@ -313,7 +313,7 @@ func isUUID(text string) bool {
 				return false
 			}
 		default:
-			if !hexadecimal(text[i : i+1]) {
+			if !isHexadecimal(text[i : i+1]) {
 				return false
 			}
 		}
@@ -326,20 +326,20 @@ func isUUID(text string) bool {
 // #rd. A word that switches between letters and digits more than once, such as a1b2, becomes a
 // single #.
 func appendWord(out []byte, word string) []byte {
-	turns := 0
+	switches := 0
 	for i := 1; i < len(word); i++ {
-		if digit(word[i]) != digit(word[i-1]) {
-			turns++
+		if isDigit(word[i]) != isDigit(word[i-1]) {
+			switches++
 		}
 	}
 
 	switch {
-	case turns > 1:
-		return appendVariable(out)
-	case digit(word[0]):
-		return append(appendVariable(out), strings.TrimLeft(word, "0123456789")...)
-	case turns == 1:
-		return appendVariable(append(out, strings.TrimRight(word, "0123456789")...))
+	case switches > 1:
+		return appendPlaceholder(out)
+	case isDigit(word[0]):
+		return append(appendPlaceholder(out), strings.TrimLeft(word, "0123456789")...)
+	case switches == 1:
+		return appendPlaceholder(append(out, strings.TrimRight(word, "0123456789")...))
 	}
 
 	return append(out, word...)
@@ -348,14 +348,14 @@ func appendWord(out []byte, word string) []byte {
 // lowercaseBit is the bit that distinguishes a lowercase ASCII letter from its capital.
 const lowercaseBit = 0x20
 
-func visible(c byte) bool { return ' ' < c && c < 0x7f }
-func digit(c byte) bool   { return '0' <= c && c <= '9' }
-func letter(c byte) bool  { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
+func isVisible(c byte) bool { return ' ' < c && c < 0x7f }
+func isDigit(c byte) bool   { return '0' <= c && c <= '9' }
+func isLetter(c byte) bool  { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }
 
-func hexadecimal(text string) bool {
+func isHexadecimal(text string) bool {
 	for i := range len(text) {
 		lower := text[i] | lowercaseBit
-		if !digit(text[i]) && (lower < 'a' || lower > 'f') {
+		if !isDigit(text[i]) && (lower < 'a' || lower > 'f') {
 			return false
 		}
 	}

@@ -19,16 +19,16 @@ type Failure struct {
 // Groups groups failures by consumer and fingerprint. Outbox failures have no consumer and are
 // grouped by topic and fingerprint.
 type Groups struct {
-	groups map[group]*inbox.FailureGroup
+	groups map[groupKey]*inbox.FailureGroup
 	texts  map[string]string // fingerprints by error message
 }
 
-type group struct{ consumer, topic, text string }
+type groupKey struct{ consumer, topic, text string }
 
 // Add adds a failure to its group.
 func (g *Groups) Add(f Failure) {
 	if g.groups == nil {
-		g.groups = map[group]*inbox.FailureGroup{}
+		g.groups = map[groupKey]*inbox.FailureGroup{}
 		g.texts = map[string]string{}
 	}
 
@@ -38,7 +38,7 @@ func (g *Groups) Add(f Failure) {
 		g.texts[f.Error] = text
 	}
 
-	key := group{consumer: f.Consumer, text: text}
+	key := groupKey{consumer: f.Consumer, text: text}
 	if f.Consumer == "" {
 		key.topic = f.Topic
 	}
@@ -73,7 +73,7 @@ func (g *Groups) All() []inbox.FailureGroup {
 	for _, entry := range g.groups {
 		all = append(all, *entry)
 	}
-	largestFirst(all)
+	sortLargestFirst(all)
 	return all
 }
 
@@ -84,11 +84,11 @@ func Join(a, b inbox.Failures) inbox.Failures {
 		MoreDead:    a.MoreDead || b.MoreDead,
 		MoreFailing: a.MoreFailing || b.MoreFailing,
 	}
-	largestFirst(all.Groups)
+	sortLargestFirst(all.Groups)
 	return all
 }
 
-func largestFirst(groups []inbox.FailureGroup) {
+func sortLargestFirst(groups []inbox.FailureGroup) {
 	slices.SortFunc(groups, func(a, b inbox.FailureGroup) int {
 		return cmp.Or(
 			cmp.Compare(b.Dead+b.Failing, a.Dead+a.Failing),

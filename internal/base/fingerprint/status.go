@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// code is a three-digit number that a placeholder replaced.
-type code struct {
+// codeCandidate is a three-digit number that a placeholder replaced.
+type codeCandidate struct {
 	offset int // of the placeholder
 	value  int
 }
 
 // moveCodes updates the offsets after the removed bytes at start were replaced with added bytes.
-func moveCodes(codes []code, start, removed, added int) {
+func moveCodes(codes []codeCandidate, start, removed, added int) {
 	for i := range codes {
 		switch c := &codes[i]; {
 		case c.offset >= start+removed:
@@ -26,17 +26,17 @@ func moveCodes(codes []code, start, removed, added int) {
 	}
 }
 
-// slot describes which numbers are status codes at a position in an error.
-type slot int
+// statusSlot describes which numbers are status codes at a position in an error.
+type statusSlot int
 
 const (
-	noStatus  slot = iota
-	anyStatus      // 100 to 599
-	httpError      // only HTTP error codes, because counts and amounts are also common there
+	noStatus  statusSlot = iota
+	anyStatus            // 100 to 599
+	httpError            // only HTTP error codes, because counts and amounts are also common there
 )
 
 // accepts reports whether value is a status code in a position of this kind.
-func (s slot) accepts(value int) bool {
+func (s statusSlot) accepts(value int) bool {
 	if s == httpError {
 		isStandard := value >= 400 && http.StatusText(value) != ""
 		isFromProxy := value == 499 || (520 <= value && value <= 530) // also from CDNs
@@ -47,11 +47,11 @@ func (s slot) accepts(value int) bool {
 
 // withStatuses puts the status codes back into text, where classify finds them. Any other value
 // in the position of a status code becomes ##; see [Matches]. It updates the offsets of codes.
-func withStatuses(text []byte, codes []code, classify func(text []byte, i int) slot) []byte {
+func withStatuses(text []byte, codes []codeCandidate, classify func(text []byte, i int) statusSlot) []byte {
 	var out []byte
 	done := 0 // text[:done] has been copied to out or replaced
 	for i, c := range text {
-		if c != variable {
+		if c != placeholder {
 			continue
 		}
 
@@ -65,7 +65,7 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 		done = i + 1
 
 		start := len(out)
-		j := slices.IndexFunc(codes, func(c code) bool { return c.offset == start })
+		j := slices.IndexFunc(codes, func(c codeCandidate) bool { return c.offset == start })
 		if j >= 0 && s.accepts(codes[j].value) {
 			out = strconv.AppendInt(out, int64(codes[j].value), 10)
 		} else {
@@ -83,14 +83,14 @@ func withStatuses(text []byte, codes []code, classify func(text []byte, i int) s
 }
 
 // slotAt classifies the placeholder text[i] by the words around it.
-func slotAt(text []byte, i int) slot {
+func slotAt(text []byte, i int) statusSlot {
 	before := text[:i]
 	after := text[i+1:]
 
-	joinedToPrevious := i > 0 && !separator(before[i-1])
-	joinedToNext := len(after) > 0 && letter(after[0])
+	joinedToPrevious := i > 0 && !isSeparator(before[i-1])
+	joinedToNext := len(after) > 0 && isLetter(after[0])
 	if joinedToPrevious || joinedToNext {
-		return noStatus // part of a name, such as cus_# or #rd
+		return noStatus // trimCutText of a name, such as cus_# or #rd
 	}
 
 	if s := slotAfterKeyword(text, before, after); s != noStatus {
@@ -111,16 +111,16 @@ func slotAt(text []byte, i int) slot {
 }
 
 // slotAfterKeyword classifies a placeholder by the word that introduces it.
-func slotAfterKeyword(text, before, after []byte) slot {
+func slotAfterKeyword(text, before, after []byte) statusSlot {
 	var buf wordBuffer
 	word, rest := buf.lastWord(before)
 	direct := true
-	with := false
+	hasWith := false
 	for range 2 { // as in "responded with a 503"
 		switch string(word) {
 		case "with", "a", "an", "is", "was", "of", "back":
 			direct = false
-			with = with || string(word) == "with"
+			hasWith = hasWith || string(word) == "with"
 			word, rest = buf.lastWord(rest)
 		}
 	}
@@ -128,7 +128,7 @@ func slotAfterKeyword(text, before, after []byte) slot {
 	s := noStatus
 	switch string(word) {
 	case "code":
-		if qualifier, _ := buf.lastWord(bytes.TrimRight(rest, "_-")); identifies(qualifier) {
+		if qualifier, _ := buf.lastWord(bytes.TrimRight(rest, "_-")); makesIdentifier(qualifier) {
 			return noStatus
 		}
 		s = anyStatus
@@ -145,7 +145,7 @@ func slotAfterKeyword(text, before, after []byte) slot {
 		s = httpError
 		direct = false
 	case "failed", "rejected", "refused", "declined", "service", "provider", "gateway", "upstream", "api":
-		if with || bytes.HasSuffix(before, []byte(": ")) { // as in "payment service: 503"
+		if hasWith || bytes.HasSuffix(before, []byte(": ")) { // as in "payment service: 503"
 			s = httpError
 			direct = false
 		}
@@ -156,15 +156,15 @@ func slotAfterKeyword(text, before, after []byte) slot {
 		}
 	}
 
-	if s == noStatus || (!direct && counts(after)) {
+	if s == noStatus || (!direct && isQuantity(after)) {
 		return noStatus
 	}
 
 	return s
 }
 
-// identifies reports whether a qualifier makes "code" an identifier, as in "area code 415".
-func identifies(qualifier []byte) bool {
+// makesIdentifier reports whether a qualifier makes "code" an identifier, as in "area code 415".
+func makesIdentifier(qualifier []byte) bool {
 	switch string(qualifier) {
 	case "zip", "postal", "post", "area", "country", "dialing", "currency", "bank", "branch", "sort", "tax", "product", "item", "article",
 		"sku", "promo", "coupon", "discount", "voucher", "customer", "account", "order", "store", "verification", "security", "confirmation":
@@ -190,8 +190,8 @@ func comparesValues(text []byte) bool {
 	return compares
 }
 
-// counts reports whether the text after a number makes it a quantity, as in "got 429 rows".
-func counts(after []byte) bool {
+// isQuantity reports whether the text after a number makes it a quantity, as in "got 429 rows".
+func isQuantity(after []byte) bool {
 	rest := bytes.TrimLeft(after, " ")
 	if len(rest) == 0 {
 		return false
@@ -203,7 +203,7 @@ func counts(after []byte) bool {
 	}
 
 	n := 0
-	for n < len(rest) && (letter(rest[n]) || rest[n] == '_') {
+	for n < len(rest) && (isLetter(rest[n]) || rest[n] == '_') {
 		n++
 	}
 
@@ -229,8 +229,8 @@ func startsClause(before []byte) bool {
 	return followsOpening || followsPunctuation
 }
 
-// reasons holds the reason phrases of the HTTP error codes, such as "Service Unavailable".
-var reasons = func() (all [][]byte) {
+// reasonPhrases holds the reason phrases of the HTTP error codes, such as "Service Unavailable".
+var reasonPhrases = func() (all [][]byte) {
 	for status := 400; status < 600; status++ {
 		if reason := http.StatusText(status); reason != "" {
 			all = append(all, []byte(reason))
@@ -240,14 +240,14 @@ var reasons = func() (all [][]byte) {
 }()
 
 func startsWithReason(text []byte) bool {
-	return slices.ContainsFunc(reasons, func(reason []byte) bool {
+	return slices.ContainsFunc(reasonPhrases, func(reason []byte) bool {
 		n := len(reason)
-		return len(text) >= n && bytes.EqualFold(text[:n], reason) && (len(text) == n || !letter(text[n]))
+		return len(text) >= n && bytes.EqualFold(text[:n], reason) && (len(text) == n || !isLetter(text[n]))
 	})
 }
 
-// separator reports whether c can stand between a keyword and its value.
-func separator(c byte) bool {
+// isSeparator reports whether c can stand between a keyword and its value.
+func isSeparator(c byte) bool {
 	switch c {
 	case ' ', ':', '=', '"', '\'', '\\', '(', '[':
 		return true
@@ -265,7 +265,7 @@ func (b *wordBuffer) lower(word []byte) []byte {
 	}
 
 	for i, c := range word {
-		if letter(c) {
+		if isLetter(c) {
 			c |= lowercaseBit
 		}
 		b[i] = c
@@ -278,12 +278,12 @@ func (b *wordBuffer) lower(word []byte) []byte {
 // the text before that word.
 func (b *wordBuffer) lastWord(text []byte) (word, rest []byte) {
 	end := len(text)
-	for end > 0 && separator(text[end-1]) {
+	for end > 0 && isSeparator(text[end-1]) {
 		end--
 	}
 
 	start := end
-	for start > 0 && letter(text[start-1]) {
+	for start > 0 && isLetter(text[start-1]) {
 		start--
 	}
 

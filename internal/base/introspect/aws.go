@@ -27,7 +27,7 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 		return p, nil
 	}
 
-	r := read(publisher)
+	r := readFields(publisher)
 	found := p
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
 		found.CustomMarshaler = m.Package != t.Package

@@ -21,7 +21,7 @@ func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 		return nil, nil
 	}
 
-	r := read(inner)
+	r := readFields(inner)
 	config := "conf"
 	if _, missing := r.lookup(config); missing {
 		config = "cfg" // older versions

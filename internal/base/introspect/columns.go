@@ -44,7 +44,7 @@ func IsStandardDestination(dest any) bool {
 
 // DriverRows returns the driver's rows in a *sql.Rows. The field never changes, even when the rows are closed.
 func DriverRows(rows any) (driver.Rows, error) {
-	r := read(rows)
+	r := readFields(rows)
 	inner := fieldAs[driver.Rows](r, "rowsi")
 	return inner, r.err
 }
@@ -74,7 +74,7 @@ func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 		return PGXColumn{}, fmt.Errorf("%T does not belong to pgx", rows)
 	}
 
-	r := read(inner)
+	r := readFields(inner)
 	conn := fieldAs[any](r, "conn")
 	if r.err != nil {
 		return PGXColumn{}, r.err

@@ -125,9 +125,9 @@ func CheckValues(ctx, subscription context.Context) error {
 	return nil
 }
 
-// dispensable lists the packages whose context values [HasOwnValues] ignores. When the inbox
+// dispensablePackages lists the packages whose context values [HasOwnValues] ignores. When the inbox
 // retries a message, these values are either present again or not needed.
-var dispensable = []string{
+var dispensablePackages = []string{
 	"github.com/ThreeDotsLabs/watermill/",
 	"github.com/watermill-inbox/watermill-inbox/internal/",
 	"github.com/watermill-inbox/watermill-inbox/router/rabbitmq",
@@ -156,7 +156,7 @@ func HasOwnValues(ctx, subscription context.Context) bool {
 			continue
 		}
 
-		isDispensable := slices.ContainsFunc(dispensable, func(path string) bool {
+		isDispensable := slices.ContainsFunc(dispensablePackages, func(path string) bool {
 			return strings.Contains(owner, path)
 		})
 		if !isDispensable {

@@ -56,10 +56,10 @@ func sqliteCode(failure error) (code int, cause error) {
 
 	Within(failure, func(err error) bool {
 		switch t := TypeOf(err); {
-		case declaring(t) == mattn && t.Name == "Error":
-			code = int(read(err).int("Code"))
+		case driverDeclaring(t) == mattn && t.Name == "Error":
+			code = int(readFields(err).int("Code"))
 
-		case declaring(t) == ncruces:
+		case driverDeclaring(t) == ncruces:
 			v := reflect.ValueOf(err)
 			if !v.CanUint() { // an *Error instead of a bare code
 				v = callGetter(v.MethodByName("Code"))
@@ -108,14 +108,14 @@ func mysqlNumber(failure error) (number uint64, err error) {
 	t := TypeOf(failure)
 	var field reflect.Value
 	if t.Name == "MySQLError" { // in any package, because forks of the driver have arbitrary import paths
-		field, _ = read(failure).lookup("Number")
+		field, _ = readFields(failure).lookup("Number")
 	}
 
 	if field.CanUint() && field.Uint() != 0 {
 		return field.Uint(), nil
 	}
 
-	if !field.CanUint() && declaring(t) == mysql {
+	if !field.CanUint() && driverDeclaring(t) == mysql {
 		if match := mysqlErrorText.FindStringSubmatch(failure.Error()); match != nil {
 			number, _ = strconv.ParseUint(match[1], 10, 64)
 		}

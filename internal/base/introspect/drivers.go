@@ -42,8 +42,8 @@ var (
 	)}
 )
 
-// declaring returns the driver that declares t.
-func declaring(t Type) *Driver {
+// driverDeclaring returns the driver that declares t.
+func driverDeclaring(t Type) *Driver {
 	switch {
 	case t.In("lib/pq"): // with the owner, because tracing libraries also have packages named pq
 		return libPQ
@@ -99,7 +99,7 @@ const maxConnWrappers = 5
 // unwrapDriver removes wrappers, which hold an I, until it finds a value of a recognized driver.
 func unwrapDriver[I any](v any) (_ *Driver, inner any) {
 	for range maxConnWrappers + 1 {
-		if found := declaring(TypeOf(v)); found != otherDriver {
+		if found := driverDeclaring(TypeOf(v)); found != otherDriver {
 			return found, v
 		}
 		v = firstField[I](v)

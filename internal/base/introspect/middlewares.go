@@ -39,13 +39,13 @@ func HasMiddlewares(router any, handler string) bool {
 	}
 
 	return slices.ContainsFunc(list, func(f *runtime.Func) bool {
-		return f == nil || !isRouters(f)
+		return f == nil || !isFromRouterPackage(f)
 	})
 }
 
 // middlewares returns the functions of a handler's middlewares. An unknown function is nil.
 func middlewares(router any, handler string) (functions []*runtime.Func, err error) {
-	r := read(router)
+	r := readFields(router)
 	list := r.kind("middlewares", reflect.Slice)
 	mu := fieldAs[*sync.RWMutex](r, "middlewaresLock")
 	if mu == nil || !list.IsValid() {
@@ -82,12 +82,12 @@ func describeFunc(f *runtime.Func) string {
 func isBuiltIn(f *runtime.Func, dir string) bool {
 	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
-		isRouters(f) ||
+		isFromRouterPackage(f) ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/middleware.") ||
 		sourceDir(f) == dir
 }
 
-func isRouters(f *runtime.Func) bool {
+func isFromRouterPackage(f *runtime.Func) bool {
 	return strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router.") ||
 		strings.HasPrefix(f.Name(), "github.com/watermill-inbox/watermill-inbox/router/routertest.")
 }

@@ -5,7 +5,7 @@ import "context"
 // PGXPoolConnect returns the function with which a *pgxpool.Pool of pgx 5.14 or later opens its connections.
 // Conn is *pgx.Conn. The field never changes after the pool is created.
 func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), error) {
-	r := read(pool)
+	r := readFields(pool)
 	connect := fieldAs[func(context.Context) (Conn, error)](r, "connect")
 	if connect == nil {
 		r.fail("its field connect is nil")
@@ -16,6 +16,6 @@ func PGXPoolConnect[Conn any](pool any) (func(context.Context) (Conn, error), er
 // HasConnect2OnNotification reports whether a *pgx.ConnConfig holds options for pgx.Connect2 that set
 // OnNotification. Versions before pgx 5.14 have no such options.
 func HasConnect2OnNotification(config any) bool {
-	callback, _ := read(config).lookup("Connect2Options.OnNotification")
+	callback, _ := readFields(config).lookup("Connect2Options.OnNotification")
 	return callback.IsValid() && !callback.IsZero()
 }

@@ -38,7 +38,7 @@ func Postgres(conn any) (*PostgresConn, error) {
 
 func readPQ(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
-	r := read(conn)
+	r := readFields(conn)
 	pid := "pid"
 	if _, missing := r.lookup(pid); missing {
 		pid = "processID" // older versions
@@ -61,7 +61,7 @@ func readPQ(conn any) (_ *PostgresConn, err error) {
 func readPGX(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
 
-	r := read(conn)
+	r := readFields(conn)
 	config := r.field("connConfig")
 	if r.err != nil {
 		return &PostgresConn{Borrowed: true}, r.err
@@ -76,17 +76,17 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 	execer, ok := conn.(driver.ExecerContext)
 	native := callGetter(reflect.ValueOf(conn).MethodByName("Conn"))
 	if !ok || !native.IsValid() {
-		return nil, unreadable(r.of, "the method Conn or ExecContext has changed")
+		return nil, unreadable(r.rootType, "the method Conn or ExecContext has changed")
 	}
 
 	backend, ok := nonNil[interface{ PID() uint32 }](callGetter(native.MethodByName("PgConn")))
 	if !ok {
-		return nil, unreadable(r.of, "the method PgConn or PID has changed")
+		return nil, unreadable(r.rootType, "the method PgConn or PID has changed")
 	}
 
 	wait := native.MethodByName("WaitForNotification")
 	if !wait.IsValid() || !returnsNotification(wait.Type()) {
-		return nil, unreadable(r.of, "the method WaitForNotification has changed")
+		return nil, unreadable(r.rootType, "the method WaitForNotification has changed")
 	}
 
 	waitForPayload := func(ctx context.Context) (_ string, err error) {
@@ -110,7 +110,7 @@ func readPGX(conn any) (_ *PostgresConn, err error) {
 
 // closesItsConn reports whether closing a stdlib connection closes its *pgx.Conn instead of releasing it to a
 // pool. Nothing else distinguishes a connection of stdlib.OpenDB2 from a borrowed connection.
-func closesItsConn(r *reader) bool {
+func closesItsConn(r *fieldReader) bool {
 	f := r.kind("close", reflect.Func)
 	if !f.IsValid() || f.IsNil() {
 		return false

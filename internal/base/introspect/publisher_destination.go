@@ -29,19 +29,19 @@ func PublishersDiffer(a, b any, topic string) bool {
 // can contain a password.
 func destination(publisher any, topic string) (settings []string, err error) {
 	defer recoverAs(&err, publisher)
-	r := read(publisher)
+	r := readFields(publisher)
 	config := "config"
-	if r.of.In(rabbitMQPackage) || r.of.In(nativeKafkaPackage) {
+	if r.rootType.In(rabbitMQPackage) || r.rootType.In(nativeKafkaPackage) {
 		config = "cfg"
 	}
 
 	switch {
-	case r.of.Is(amqpPackage, "Publisher"), r.of.Is(rabbitMQPackage, "Publisher"):
+	case r.rootType.Is(amqpPackage, "Publisher"), r.rootType.Is(rabbitMQPackage, "Publisher"):
 		settings = []string{
 			r.string(config + ".Connection.AmqpURI"),
 			r.string(config + ".Connection.AmqpConfig.Vhost"),
 		}
-		if r.of.In(rabbitMQPackage) {
+		if r.rootType.In(rabbitMQPackage) {
 			settings = append(settings, fmt.Sprint(r.bool(config+".AllowUnroutable")))
 		}
 
@@ -51,7 +51,7 @@ func destination(publisher any, topic string) (settings []string, err error) {
 			}
 		}
 
-	case r.of.Is(kafkaPackage, "Publisher"), r.of.Is(nativeKafkaPackage, "Publisher"):
+	case r.rootType.Is(kafkaPackage, "Publisher"), r.rootType.Is(nativeKafkaPackage, "Publisher"):
 		settings = slices.Sorted(slices.Values(fieldAs[[]string](r, config+".Brokers")))
 
 	default:
@@ -64,7 +64,7 @@ func destination(publisher any, topic string) (settings []string, err error) {
 
 // marshalerSettings describes the type of the marshaler at path. For the known AMQP marshalers, it adds the
 // delivery mode and the header of the message ID.
-func marshalerSettings(r *reader, path string) string {
+func marshalerSettings(r *fieldReader, path string) string {
 	t := r.typeAt(path)
 	settings := []any{t.Package, t.Name}
 	switch {

@@ -5,27 +5,27 @@ import (
 	"strings"
 )
 
-// A reader reads the fields of one value. It records the first failure, so a probe checks only once.
-type reader struct {
-	of   Type          // the type that errors name
-	root reflect.Value // where paths start
-	err  error
+// A fieldReader reads the fields of one value. It records the first failure, so a probe checks only once.
+type fieldReader struct {
+	rootType Type          // the type that errors name
+	root     reflect.Value // where paths start
+	err      error
 }
 
-// read returns a reader for v, or for the value to which v points.
-func read(v any) *reader {
-	return &reader{of: TypeOf(v), root: indirect(reflect.ValueOf(v))}
+// readFields returns a reader for v, or for the value to which v points.
+func readFields(v any) *fieldReader {
+	return &fieldReader{rootType: TypeOf(v), root: indirect(reflect.ValueOf(v))}
 }
 
-func (r *reader) fail(detail string) {
+func (r *fieldReader) fail(detail string) {
 	if r.err == nil {
-		r.err = unreadable(r.of, detail)
+		r.err = unreadable(r.rootType, detail)
 	}
 }
 
 // lookup follows a path such as "config.Consume" through pointers and interfaces, and returns the last
 // field. v is the zero Value if a field is missing or the path leads through nil.
-func (r *reader) lookup(path string) (v reflect.Value, missing bool) {
+func (r *fieldReader) lookup(path string) (v reflect.Value, missing bool) {
 	v = r.root
 	for name := range strings.SplitSeq(path, ".") {
 		v = indirect(v)
@@ -45,7 +45,7 @@ func (r *reader) lookup(path string) (v reflect.Value, missing bool) {
 }
 
 // field is like lookup, but a missing field is a failure.
-func (r *reader) field(path string) reflect.Value {
+func (r *fieldReader) field(path string) reflect.Value {
 	v, missing := r.lookup(path)
 	if missing {
 		r.fail("it has no field " + path)
@@ -54,7 +54,7 @@ func (r *reader) field(path string) reflect.Value {
 }
 
 // kind returns the value that a field holds or points to. It returns the zero Value for nil and after a failure.
-func (r *reader) kind(path string, kind reflect.Kind) reflect.Value {
+func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
 	v := indirect(r.field(path))
 	if v.IsValid() && v.Kind() != kind {
 		r.fail("its field " + path + " has type " + v.Type().String())
@@ -63,19 +63,19 @@ func (r *reader) kind(path string, kind reflect.Kind) reflect.Value {
 	return v
 }
 
-func (r *reader) bool(path string) bool {
+func (r *fieldReader) bool(path string) bool {
 	v := r.kind(path, reflect.Bool)
 	return v.IsValid() && v.Bool()
 }
 
-func (r *reader) string(path string) string {
+func (r *fieldReader) string(path string) string {
 	if v := r.kind(path, reflect.String); v.IsValid() {
 		return v.String()
 	}
 	return ""
 }
 
-func (r *reader) int(path string) int64 {
+func (r *fieldReader) int(path string) int64 {
 	if v := indirect(r.field(path)); v.CanInt() {
 		return v.Int()
 	}
@@ -84,7 +84,7 @@ func (r *reader) int(path string) int64 {
 }
 
 // typeAt returns the type of the value that a field holds or points to, or the zero Type.
-func (r *reader) typeAt(path string) Type {
+func (r *fieldReader) typeAt(path string) Type {
 	if v := indirect(r.field(path)); v.IsValid() {
 		return typeOf(v.Type())
 	}
@@ -93,7 +93,7 @@ func (r *reader) typeAt(path string) Type {
 
 // fieldAs returns the value of a field, which can be unexported. It returns the zero T for nil and after a
 // failure. r must read a pointer.
-func fieldAs[T any](r *reader, path string) (value T) {
+func fieldAs[T any](r *fieldReader, path string) (value T) {
 	v := r.field(path)
 	if !indirect(v).IsValid() {
 		return value

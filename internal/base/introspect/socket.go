@@ -14,7 +14,7 @@ func Socket(conn any) (_ net.Conn, err error) {
 	if found.socket == "" {
 		return nil, nil
 	}
-	r := read(inner)
+	r := readFields(inner)
 	socket := fieldAs[net.Conn](r, found.socket)
 	return socket, r.err
 }

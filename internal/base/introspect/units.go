@@ -14,13 +14,13 @@ import (
 // This file finds the callback of a unit of work on the call stack. The stack is the only evidence of
 // that callback if its context was not passed on.
 
-// running counts the calls of [CallInUnit] in the process. Without any, no stack needs to be read.
-var running atomic.Int64
+// runningUnits counts the calls of [CallInUnit] in the process. Without any, no stack needs to be read.
+var runningUnits atomic.Int64
 
 // CallInUnit calls fn in a frame that [Enclosing] recognizes. handler is set for the transaction of a handler.
 func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) error) error {
-	running.Add(1)
-	defer running.Add(-1)
+	runningUnits.Add(1)
+	defer runningUnits.Add(-1)
 	if handler {
 		return inHandler(ctx, fn)
 	}
@@ -52,7 +52,7 @@ func frameOf(call func(context.Context, func(context.Context) error) error) uint
 // Enclosing reports whether this goroutine is running the callback of a unit of work, and whether one
 // of those units belongs to a handler.
 func Enclosing() (unit, handler bool) {
-	if running.Load() == 0 {
+	if runningUnits.Load() == 0 {
 		return false, false
 	}
 
@@ -88,8 +88,8 @@ func parseGoroutine(trace string) (uint64, error) {
 	return id, nil
 }
 
-// libraries lists the prefixes of the functions that [CallSite] omits.
-var libraries = []string{
+// libraryPrefixes lists the prefixes of the functions that [CallSite] omits.
+var libraryPrefixes = []string{
 	"runtime.", "reflect.", "sync.", "database/sql.",
 	"entgo.io/", "gorm.io/", "github.com/jackc/", "github.com/jmoiron/sqlx", "github.com/uptrace/",
 	"github.com/XSAM/otelsql", "github.com/ThreeDotsLabs/watermill",
@@ -98,7 +98,7 @@ var libraries = []string{
 // CallSite returns the file and line of the application's calls, innermost first, up to the enclosing
 // unit of work. Any of them may be the call that replaced the context.
 func CallSite() string {
-	const most = 16
+	const maxSites = 16
 
 	callers := make([]uintptr, 256)
 	n := runtime.Callers(skipToCaller, callers)
@@ -111,7 +111,7 @@ func CallSite() string {
 
 	var sites []string
 	frames := runtime.CallersFrames(callers)
-	for more := true; more && len(sites) < most; {
+	for more := true; more && len(sites) < maxSites; {
 		var frame runtime.Frame
 		frame, more = frames.Next()
 		if isApplication(frame) {
@@ -136,7 +136,7 @@ func isApplication(frame runtime.Frame) bool {
 			strings.HasPrefix(name, "tests/")
 	}
 
-	return !slices.ContainsFunc(libraries, func(prefix string) bool {
+	return !slices.ContainsFunc(libraryPrefixes, func(prefix string) bool {
 		return strings.HasPrefix(frame.Function, prefix)
 	})
 }

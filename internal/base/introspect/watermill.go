@@ -55,13 +55,13 @@ func AckDeadline(subscriber any) (time.Duration, error) {
 		return 0, nil
 	}
 
-	r := read(subscriber)
+	r := readFields(subscriber)
 	v := r.kind(field, reflect.Int64)
 	if !v.IsValid() {
 		return 0, r.err
 	}
 	if v.Type() != reflect.TypeFor[time.Duration]() { // the unit is unknown
-		return 0, unreadable(r.of, "its field "+field+" is not a time.Duration")
+		return 0, unreadable(r.rootType, "its field "+field+" is not a time.Duration")
 	}
 
 	return time.Duration(v.Int()), nil
@@ -91,7 +91,7 @@ const (
 // UnsafeSettings returns the unsafe settings of a publisher or subscriber, and an error for each
 // unreadable setting.
 func UnsafeSettings(v any) (found []Setting, errs []error) {
-	r := read(v)
+	r := readFields(v)
 
 	// add records the result of one check. It clears the reader's error, so that an unreadable setting
 	// does not hide the following ones.
@@ -170,6 +170,6 @@ func hasManualAck(options reflect.Value) bool {
 }
 
 // limitsReconnects reports whether the *nats.Conn in the field conn eventually stops reconnecting.
-func limitsReconnects(r *reader, conn string) bool {
+func limitsReconnects(r *fieldReader, conn string) bool {
 	return r.int(conn+".Opts.MaxReconnect") >= 0 || !r.bool(conn+".Opts.AllowReconnect")
 }

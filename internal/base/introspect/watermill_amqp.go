@@ -8,7 +8,7 @@ import (
 // AMQPNack reports whether a watermill-amqp subscriber has NoRequeueOnNack, and if so, whether its
 // queue has a dead-letter exchange.
 func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
-	r := read(subscriber)
+	r := readFields(subscriber)
 	noRequeue = r.bool("config.Consume.NoRequeueOnNack")
 	hasExchange = noRequeue && queueArgument(r, "x-dead-letter-exchange").IsValid()
 	return noRequeue, hasExchange, r.err
@@ -17,7 +17,7 @@ func AMQPNack(subscriber any) (noRequeue, hasExchange bool, err error) {
 // AMQPQueue reports whether a watermill-amqp subscriber declares a queue that is not durable, and whether
 // that queue delivers to several consumers at a time.
 func AMQPQueue(subscriber any) (transient, competing bool, err error) {
-	r := read(subscriber)
+	r := readFields(subscriber)
 
 	// An ExistingTopology declares no queue, so the setting Durable does not apply.
 	transient = !r.bool("config.Queue.Durable") &&
@@ -30,7 +30,7 @@ func AMQPQueue(subscriber any) (transient, competing bool, err error) {
 }
 
 // queueArgument returns an argument of a watermill-amqp subscriber's queue, or the zero Value.
-func queueArgument(r *reader, name string) reflect.Value {
+func queueArgument(r *fieldReader, name string) reflect.Value {
 	arguments := r.kind("config.Queue.Arguments", reflect.Map)
 	if !arguments.IsValid() {
 		return arguments
@@ -47,9 +47,9 @@ func queueArgument(r *reader, name string) reflect.Value {
 // AMQPUsesExchange reports whether a publisher or subscriber of watermill-amqp or of package rabbitmq
 // declares an exchange.
 func AMQPUsesExchange(v any) (bool, error) {
-	r := read(v)
+	r := readFields(v)
 	config := "config"
-	if r.of.In(rabbitMQPackage) {
+	if r.rootType.In(rabbitMQPackage) {
 		config = "cfg"
 	}
 	kind := r.string(config + ".Exchange.Type")

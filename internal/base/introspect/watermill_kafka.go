@@ -214,15 +214,15 @@ func WithKafkaValues(ctx context.Context, encoded string) context.Context {
 	}
 
 	saved, _ := url.ParseQuery(encoded) // malformed entries are left out
-	return kafkaContext{Context: ctx, saved: saved}
+	return savedKafkaContext{Context: ctx, saved: saved}
 }
 
-type kafkaContext struct {
+type savedKafkaContext struct {
 	context.Context
 	saved url.Values
 }
 
-func (c kafkaContext) Value(key any) any {
+func (c savedKafkaContext) Value(key any) any {
 	if key == (recordKey{}) {
 		r := new(Record)
 		for number := range kafkaTypes {
@@ -239,7 +239,7 @@ func (c kafkaContext) Value(key any) any {
 	return c.value(k.Int())
 }
 
-func (c kafkaContext) value(number int64) any {
+func (c savedKafkaContext) value(number int64) any {
 	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(number, 10)), " ")
 	switch kind {
 	case "int32":

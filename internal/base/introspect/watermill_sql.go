@@ -54,7 +54,7 @@ func StandardTx(tx any) *sql.Tx {
 
 // BelongsTo reports whether tx, a *sql.Tx, comes from pool. Either may be nil.
 func BelongsTo(tx any, pool *sql.DB) (bool, error) {
-	r := read(tx)
+	r := readFields(tx)
 	db := fieldAs[*sql.DB](r, "db")
 	return db != nil && db == pool, r.err
 }
@@ -65,7 +65,7 @@ func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 
 	type isolationProvider interface{ SubscribeIsolationLevel() sql.IsolationLevel }
 
-	r := read(subscriber)
+	r := readFields(subscriber)
 	if schema := fieldAs[isolationProvider](r, "config.SchemaAdapter"); schema != nil {
 		level = schema.SubscribeIsolationLevel()
 	}
@@ -77,7 +77,7 @@ func SQLIsolation(subscriber any) (level sql.IsolationLevel, err error) {
 // https://github.com/ThreeDotsLabs/watermill-sql/blob/v4.1.2/pkg/sql/subscriber.go#L356
 func SQLQueueFetchesBatches(subscriber any) (bool, error) {
 	const size = "config.SchemaAdapter.SubscribeBatchSize"
-	r := read(subscriber)
+	r := readFields(subscriber)
 	if !strings.HasSuffix(r.typeAt("config.OffsetsAdapter").Name, "QueueOffsetsAdapter") {
 		return false, r.err
 	}

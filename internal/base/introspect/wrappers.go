@@ -108,7 +108,7 @@ func Wrapped[T any](v any) (none T, ok bool) {
 			matches = append(matches, field)
 		case pointer.Type().AssignableTo(want):
 			matches = append(matches, pointer)
-		case t.Implements(locker), pointer.Type().Implements(locker):
+		case t.Implements(lockerType), pointer.Type().Implements(lockerType):
 			return none, false
 		case (t.Kind() == reflect.Map || t.Kind() == reflect.Slice) && t.Elem().AssignableTo(want):
 			return none, false
@@ -143,7 +143,7 @@ func structFields(v any) []reflect.Value {
 	return fields
 }
 
-var locker = reflect.TypeFor[sync.Locker]()
+var lockerType = reflect.TypeFor[sync.Locker]()
 
 // nonNil returns the value of v as a T. ok is false if v is nil, a nil pointer, or not a T.
 func nonNil[T any](v reflect.Value) (value T, ok bool) {

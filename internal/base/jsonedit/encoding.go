@@ -50,7 +50,7 @@ func decode(data []byte) (text []byte, note string, p *problem) {
 // wideEncoding detects UTF-16 and UTF-32, and returns the size of a code unit, or 0 for any other
 // encoding. It needs no byte order mark, because JSON starts with an ASCII character.
 func wideEncoding(data []byte) (name string, width int, order binary.ByteOrder) {
-	first := func(unit uint32) bool {
+	canStartJSON := func(unit uint32) bool {
 		const byteOrderMark = 0xfeff
 		isASCII := 0 < unit && unit < utf8.RuneSelf
 		return unit == byteOrderMark || isASCII
@@ -60,13 +60,13 @@ func wideEncoding(data []byte) (name string, width int, order binary.ByteOrder) 
 	le := binary.LittleEndian
 	be := binary.BigEndian
 	switch {
-	case len(data) >= 4 && first(le.Uint32(data)):
+	case len(data) >= 4 && canStartJSON(le.Uint32(data)):
 		return "UTF-32LE", 4, le
-	case len(data) >= 4 && first(be.Uint32(data)):
+	case len(data) >= 4 && canStartJSON(be.Uint32(data)):
 		return "UTF-32BE", 4, be
-	case len(data) >= 2 && first(uint32(le.Uint16(data))):
+	case len(data) >= 2 && canStartJSON(uint32(le.Uint16(data))):
 		return "UTF-16LE", 2, le
-	case len(data) >= 2 && first(uint32(be.Uint16(data))):
+	case len(data) >= 2 && canStartJSON(uint32(be.Uint16(data))):
 		return "UTF-16BE", 2, be
 	}
 

@@ -17,7 +17,7 @@ const space = " \t\r\n"
 // can be valid JSON by accident.
 func Applies(payload []byte) bool {
 	start := bytes.TrimLeft(payload, space)
-	return len(start) > 0 && (start[0] == '{' || start[0] == '[') && valid(payload)
+	return len(start) > 0 && (start[0] == '{' || start[0] == '[') && isValidJSON(payload)
 }
 
 // Prepare returns the bytes to store when an operator replaces the payload old with edited.
@@ -30,7 +30,7 @@ func Applies(payload []byte) bool {
 // JSON with something else.
 func Prepare(old, edited []byte, force bool) (payload []byte, note string, err error) {
 	switch {
-	case valid(edited) || !valid(old):
+	case isValidJSON(edited) || !isValidJSON(old):
 		return edited, "", nil
 	case force:
 		note = "The new payload is not valid JSON in UTF-8. The edit is forced, so its bytes are used unchanged."
@@ -54,8 +54,8 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 	return text, note, nil
 }
 
-// valid also checks the encoding, because package json silently replaces invalid UTF-8.
-func valid(payload []byte) bool { return utf8.Valid(payload) && json.Valid(payload) }
+// isValidJSON also checks the encoding, because package json silently replaces invalid UTF-8.
+func isValidJSON(payload []byte) bool { return utf8.Valid(payload) && json.Valid(payload) }
 
 // problem is a reason to reject a payload.
 type problem struct {

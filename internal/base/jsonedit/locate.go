@@ -2,11 +2,11 @@ package jsonedit
 
 import "strings"
 
-// place is a position in the grammar of JSON.
-type place int
+// grammarPlace is a position in the grammar of JSON.
+type grammarPlace int
 
 const (
-	inValue place = iota
+	inValue grammarPlace = iota
 	inString
 	inEscape
 	inNumber
@@ -24,7 +24,7 @@ const (
 
 // locate returns the offset and the place of the first error in text, which must be invalid JSON. The
 // errors of package json are unsuitable, because they differ between Go releases.
-func locate(text []byte) (offset int, in place) {
+func locate(text []byte) (offset int, in grammarPlace) {
 	p := parser{text: text}
 	if p.value(0) {
 		p.advanceTo(afterEnd)
@@ -36,7 +36,7 @@ func locate(text []byte) (offset int, in place) {
 type parser struct {
 	text []byte
 	at   int
-	in   place
+	in   grammarPlace
 }
 
 // accept consumes the next byte if it is in set.
@@ -66,7 +66,7 @@ func (p *parser) acceptEach(sets ...string) bool {
 	return true
 }
 
-func (p *parser) advanceTo(in place) {
+func (p *parser) advanceTo(in grammarPlace) {
 	p.acceptRun(space)
 	p.in = in
 }

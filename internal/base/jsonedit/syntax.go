@@ -31,17 +31,17 @@ func checkSyntax(text []byte) *problem {
 
 // explain names the mistake at text[at]. It quotes at most one character, because payloads may hold
 // secrets.
-func explain(text []byte, at int, in place) *problem {
+func explain(text []byte, at int, in grammarPlace) *problem {
 	r, _ := utf8.DecodeRune(text[at:])
 	before := bytes.TrimRight(text[:at], space)
 	unexpected := fmt.Sprintf("unexpected %q", r)
 
-	next := func(words ...string) bool {
+	nextIs := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool {
 			return bytes.HasPrefix(text[at:], []byte(word))
 		})
 	}
-	here := func(cause, fix string) *problem {
+	problemHere := func(cause, fix string) *problem {
 		return &problem{offset: at, cause: cause, fix: fix}
 	}
 
@@ -49,41 +49,41 @@ func explain(text []byte, at int, in place) *problem {
 	switch in {
 	case inString:
 		cause := fmt.Sprintf("a string contains the control character %q", r)
-		return here(cause, `close the string, or use an escape such as \n`)
+		return problemHere(cause, `close the string, or use an escape such as \n`)
 	case inEscape:
-		return here("a string has an invalid escape sequence", `write a backslash as \\`)
+		return problemHere("a string has an invalid escape sequence", `write a backslash as \\`)
 	case tooDeep:
-		return here("the JSON is nested too deeply", "reduce the nesting")
+		return problemHere("the JSON is nested too deeply", "reduce the nesting")
 	}
 
 	// Common mistakes are recognized by their text, which gives a more specific fix than their place.
 	switch {
-	case next("}", "]") && bytes.HasSuffix(before, []byte(",")):
+	case nextIs("}", "]") && bytes.HasSuffix(before, []byte(",")):
 		return &problem{offset: len(before) - 1, cause: "trailing comma", fix: "remove it"}
-	case next("//", "/*", "#"):
-		return here("JSON does not allow comments", "remove the comment")
-	case next("```"):
-		return here("Markdown code fence", "remove the lines that start with ```")
-	case next("NaN", "Infinity"):
-		return here("JSON does not allow NaN or Infinity", "use a number, a string or null")
-	case next("'", "‘", "’", "“", "”", "„"):
-		return here(unexpected, `enclose strings in straight double quotes (")`)
+	case nextIs("//", "/*", "#"):
+		return problemHere("JSON does not allow comments", "remove the comment")
+	case nextIs("```"):
+		return problemHere("Markdown code fence", "remove the lines that start with ```")
+	case nextIs("NaN", "Infinity"):
+		return problemHere("JSON does not allow NaN or Infinity", "use a number, a string or null")
+	case nextIs("'", "‘", "’", "“", "”", "„"):
+		return problemHere(unexpected, `enclose strings in straight double quotes (")`)
 	case r >= utf8.RuneSelf || r < ' ':
-		return here(unexpected+" outside a string", "remove it")
+		return problemHere(unexpected+" outside a string", "remove it")
 	}
 
 	switch in {
 	case afterEnd:
-		return here(unexpected+" after the end of the JSON value", "remove the extra text")
+		return problemHere(unexpected+" after the end of the JSON value", "remove the extra text")
 	case beforeKey:
-		return here(unexpected, "write a key in double quotes")
+		return problemHere(unexpected, "write a key in double quotes")
 	case afterValue:
-		return here(unexpected+" after a value", "add the missing comma or closing bracket, or correct the value")
+		return problemHere(unexpected+" after a value", "add the missing comma or closing bracket, or correct the value")
 	case afterKey:
-		return here(unexpected+" after a key", "add a colon")
+		return problemHere(unexpected+" after a key", "add a colon")
 	case inNumber:
-		return here(unexpected+" in a number", "write numbers like 12, -0.5 or 1e3")
+		return problemHere(unexpected+" in a number", "write numbers like 12, -0.5 or 1e3")
 	}
 
-	return here(unexpected, "write an object, an array, a string in double quotes, a number, true, false or null")
+	return problemHere(unexpected, "write an object, an array, a string in double quotes, a number, true, false or null")
 }

@@ -17,7 +17,7 @@ import (
 
 // needsEscaping reports whether logger may print control characters. The handlers of log/slog quote them.
 func needsEscaping(logger watermill.LoggerAdapter) bool {
-	_, quotes := plain(logger).(*watermill.SlogLoggerAdapter)
+	_, quotes := withoutPolicy(logger).(*watermill.SlogLoggerAdapter)
 	return !quotes && !Discards(logger)
 }
 

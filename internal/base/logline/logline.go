@@ -63,12 +63,12 @@ type Debug line
 
 // Log writes the line with err and fields.
 func (l Error) Log(logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
-	plain(logger).Error(l.Message, safeError(logger, err), safeFields(logger, line(l).with(fields)))
+	withoutPolicy(logger).Error(l.Message, safeError(logger, err), safeFields(logger, line(l).with(fields)))
 }
 
 // Log writes the line with fields.
 func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	log := plain(logger).Info
+	log := withoutPolicy(logger).Info
 	if strings.HasPrefix(l.Message, warningPrefix) {
 		if warn := warnFunc(logger); warn != nil {
 			log = warn
@@ -79,7 +79,7 @@ func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 
 // Log writes the line with fields.
 func (l Debug) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
-	plain(logger).Debug(l.Message, safeFields(logger, line(l).with(fields)))
+	withoutPolicy(logger).Debug(l.Message, safeFields(logger, line(l).with(fields)))
 }
 
 // with returns a copy of fields with the line's fixed fields added. A "detail" or "remedy" in

@@ -42,7 +42,7 @@ func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 // Attach returns a logger that writes to logger and carries p, which may be nil.
 func (p *Policy) Attach(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	return policyLogger{
-		LoggerAdapter: plain(logger),
+		LoggerAdapter: withoutPolicy(logger),
 		policy:        p,
 		repeats:       repeatsOf(logger),
 	}
@@ -126,8 +126,8 @@ func policyOf(logger watermill.LoggerAdapter) *Policy {
 	return l.policy
 }
 
-// plain returns logger without its policy.
-func plain(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
+// withoutPolicy returns logger without its policy.
+func withoutPolicy(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 	if l, ok := logger.(policyLogger); ok {
 		return l.LoggerAdapter
 	}

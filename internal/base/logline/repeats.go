@@ -36,12 +36,12 @@ const (
 // each nacked delivery.
 type repeats struct {
 	mu     sync.Mutex
-	groups map[groupKey]*group
+	groups map[groupKey]*repeatGroup
 }
 
 type groupKey struct{ event, consumer, topic, error string }
 
-type group struct {
+type repeatGroup struct {
 	until  time.Time // the end of the period
 	logged int
 
@@ -110,7 +110,7 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 	}
 
 	write := func(fields watermill.LogFields) {
-		plain(logger).Error(message, safeError(logger, err), safeFields(logger, fields))
+		withoutPolicy(logger).Error(message, safeError(logger, err), safeFields(logger, fields))
 	}
 	summary := func(count int) {
 		write(fields.Add(watermill.LogFields{"count": count}))
@@ -124,7 +124,7 @@ func logRepeating(logger watermill.LoggerAdapter, message string, err error, fie
 }
 
 func logAsDebug(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) {
-	plain(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
+	withoutPolicy(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
 }
 
 // admit reports whether a line is logged now. Otherwise it counts the line, and may call summary later. r may be nil.
@@ -141,7 +141,7 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	g := r.group(key, now)
+	g := r.currentGroup(key, now)
 	if g.logged < repeatsLogged {
 		g.logged++
 		return true
@@ -157,9 +157,9 @@ func (r *repeats) admit(event string, err error, fields watermill.LogFields, sum
 	return false
 }
 
-// group returns the current group of key. The caller holds r.mu.
-func (r *repeats) group(key groupKey, now time.Time) *group {
-	ended := func(_ groupKey, g *group) bool {
+// currentGroup returns the current group of key. The caller holds r.mu.
+func (r *repeats) currentGroup(key groupKey, now time.Time) *repeatGroup {
+	ended := func(_ groupKey, g *repeatGroup) bool {
 		return g.count == 0 && !now.Before(g.until)
 	}
 
@@ -178,15 +178,15 @@ func (r *repeats) group(key groupKey, now time.Time) *group {
 	}
 
 	if r.groups == nil {
-		r.groups = map[groupKey]*group{}
+		r.groups = map[groupKey]*repeatGroup{}
 	}
 
-	r.groups[key] = &group{until: now.Add(repeatsPeriod)}
+	r.groups[key] = &repeatGroup{until: now.Add(repeatsPeriod)}
 	return r.groups[key]
 }
 
 // summarize logs the lines that g has counted, and starts its next period.
-func (r *repeats) summarize(g *group) {
+func (r *repeats) summarize(g *repeatGroup) {
 	r.mu.Lock()
 	count := g.count
 	latest := g.latest

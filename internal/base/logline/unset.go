@@ -11,7 +11,7 @@ func (u Unset) With(watermill.LogFields) watermill.LoggerAdapter { return u }
 
 // OrDefault returns logger, or slog's default logger if logger is [Unset].
 func OrDefault(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
-	if _, unset := plain(logger).(Unset); unset {
+	if _, unset := withoutPolicy(logger).(Unset); unset {
 		// The application has not asked for logs, so only a high level is certain to be noticed.
 		return struct{ watermill.LoggerAdapter }{watermill.NewSlogLogger(nil)}
 	}
@@ -20,7 +20,7 @@ func OrDefault(logger watermill.LoggerAdapter) watermill.LoggerAdapter {
 
 // Discards reports whether logger discards ordinary lines.
 func Discards(logger watermill.LoggerAdapter) bool {
-	switch plain(logger).(type) {
+	switch withoutPolicy(logger).(type) {
 	case Unset, watermill.NopLogger:
 		return true
 	}

@@ -31,12 +31,12 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 		Warn(string, watermill.LogFields)
 	}
 
-	if l, ok := plain(logger).(warner); ok {
+	if l, ok := withoutPolicy(logger).(warner); ok {
 		return l.Warn
 	}
 
 	// Watermill's slog adapter has no method for warnings, but a second adapter can map Info to that level.
-	if inner, _ := introspect.SlogLogger(plain(logger)); inner != nil {
+	if inner, _ := introspect.SlogLogger(withoutPolicy(logger)); inner != nil {
 		infoAsWarning := map[slog.Level]slog.Level{slog.LevelInfo: slog.LevelWarn}
 		return watermill.NewSlogLoggerWithLevelMapping(inner, infoAsWarning).Info
 	}
@@ -47,7 +47,7 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 // CheckWarningLevel logs [Unreadable] if logger has a warning level that cannot be reached.
 func CheckWarningLevel(logger watermill.LoggerAdapter) {
 	if warnFunc(logger) == nil {
-		_, err := introspect.SlogLogger(plain(logger))
+		_, err := introspect.SlogLogger(withoutPolicy(logger))
 		IfUnreadable(logger, err, "Warnings about an unsafe setup are logged at error level, and other warnings at info level.")
 	}
 }

@@ -366,7 +366,7 @@ func TextMetadata(metadata map[string]string) map[string]string {
 	// Two keys can become equal when they are sanitized or truncated. Sorting ensures that the same
 	// one always wins.
 	for _, key := range slices.Sorted(maps.Keys(metadata)) {
-		text[fit(key, inbox.MaxID)] = fit(metadata[key], maxValue)
+		text[fitText(key, inbox.MaxID)] = fitText(metadata[key], maxValue)
 	}
 	return text
 }
@@ -377,8 +377,8 @@ func TextMetadata(metadata map[string]string) map[string]string {
 func WithBytes(edited, original map[string]string) map[string]string {
 	metadata := maps.Clone(edited)
 	for key, value := range original {
-		textKey := fit(key, inbox.MaxID)
-		if given, ok := edited[textKey]; ok && given == fit(value, maxValue) {
+		textKey := fitText(key, inbox.MaxID)
+		if given, ok := edited[textKey]; ok && given == fitText(value, maxValue) {
 			delete(metadata, textKey)
 			metadata[key] = value
 		}
@@ -387,8 +387,8 @@ func WithBytes(edited, original map[string]string) map[string]string {
 	return metadata
 }
 
-// fit converts text to valid UTF-8 without NUL bytes and truncates it to at most limit bytes.
-func fit(text string, limit int) string {
+// fitText converts text to valid UTF-8 without NUL bytes and truncates it to at most limit bytes.
+func fitText(text string, limit int) string {
 	if len(text) > limit {
 		limit -= len("…")
 	}

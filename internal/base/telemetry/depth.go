@@ -40,23 +40,23 @@ type Depth struct {
 }
 
 const (
-	// A query result is cached for lookShare times the query's duration, within these limits. The
+	// A query result is cached for cacheFactor times the query's duration, within these limits. The
 	// duration is the shorter of the last two, because a single slow query has usually only waited
 	// for a lock or a connection.
-	lookEvery = 5 * time.Second
-	maxCached = 30 * time.Second
-	lookShare = 20
-	// patience limits how long a metrics collection waits for a query.
-	patience = time.Second
+	minCached   = 5 * time.Second
+	maxCached   = 30 * time.Second
+	cacheFactor = 20
+	// maxQueryWait limits how long a metrics collection waits for a query.
+	maxQueryWait = time.Second
 )
 
-// Observe reports the result of look as the queue's "depth" and "oldest_age" gauges until stop is
+// Observe reports the result of query as the queue's "depth" and "oldest_age" gauges until stop is
 // called. A nil provider means OpenTelemetry's global provider.
 //
-// It calls look only when metrics are collected, at most every few seconds, and never concurrently.
-// After look fails, the gauges have no values until a later call succeeds. Meanwhile, collecting
-// metrics does not wait for look, so an outage does not slow it down.
-func Observe(provider metric.MeterProvider, queue string, look func(context.Context) ([]Depth, error)) (stop func()) {
+// It calls query only when metrics are collected, at most every few seconds, and never concurrently.
+// After query fails, the gauges have no values until a later call succeeds. Meanwhile, collecting
+// metrics does not wait for query, so an outage does not slow it down.
+func Observe(provider metric.MeterProvider, queue string, query func(context.Context) ([]Depth, error)) (stop func()) {
 	m := newMeter(provider, "")
 	depth, _ := m.Int64ObservableGauge(queue+"depth", metric.WithUnit("{message}"),
 		metric.WithDescription("Unfinished and dead messages, by state. Counting is capped, so a value near or above 10,000 is a lower bound."))
@@ -72,28 +72,28 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{ctx: ctx, look: look}
+	w := &queryCache{ctx: ctx, query: query}
 
 	// The error is ignored: RegisterCallback fails only for instruments that another meter created.
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {
-			var of []attribute.KeyValue
+			var attributes []attribute.KeyValue
 			if d.Consumer != "" {
-				of = append(of, attribute.String("consumer", d.Consumer))
+				attributes = append(attributes, attribute.String("consumer", d.Consumer))
 			}
 
-			o.ObserveFloat64(oldest, d.OldestAge.Seconds(), m.attributes(of...))
+			o.ObserveFloat64(oldest, d.OldestAge.Seconds(), m.attributes(attributes...))
 
 			if paused != nil {
 				var value int64
 				if d.Paused {
 					value = 1
 				}
-				o.ObserveInt64(paused, value, m.attributes(of...))
+				o.ObserveInt64(paused, value, m.attributes(attributes...))
 			}
 
 			for state, n := range d.States {
-				withState := append(slices.Clip(of), attribute.String("state", state))
+				withState := append(slices.Clip(attributes), attribute.String("state", state))
 				o.ObserveInt64(depth, n, m.attributes(withState...))
 			}
 		}
@@ -104,51 +104,51 @@ func Observe(provider metric.MeterProvider, queue string, look func(context.Cont
 	return func() {
 		_ = registration.Unregister()
 		cancel()
-		w.end()
+		w.waitForQuery()
 	}
 }
 
-// watch caches the result of the last query for a queue's depth and age.
-type watch struct {
+// queryCache caches the result of the last query for a queue's depth and age.
+type queryCache struct {
 	ctx     context.Context // canceled when the observation stops
-	look    func(context.Context) ([]Depth, error)
+	query   func(context.Context) ([]Depth, error)
 	timeout timeutil.Timeout
 
-	mu      sync.Mutex
-	known   []Depth
-	until   time.Time     // when the cached result expires
-	looking chan struct{} // closed when the running query ends; nil if none is running
-	failed  bool          // whether the last query failed
-	took    time.Duration // the duration of the last query
+	mu        sync.Mutex
+	result    []Depth
+	expires   time.Time     // when the cached result expires
+	queryDone chan struct{} // closed when the running query ends; nil if none is running
+	failed    bool          // whether the last query failed
+	took      time.Duration // the duration of the last query
 }
 
 // depths returns the cached result, and starts a query if that result has expired. It waits up to a
 // second for a running query, unless the previous query failed.
-func (w *watch) depths(ctx context.Context) []Depth {
+func (w *queryCache) depths(ctx context.Context) []Depth {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	needsQuery := w.looking == nil && time.Now().After(w.until)
+	needsQuery := w.queryDone == nil && time.Now().After(w.expires)
 	if needsQuery && w.ctx.Err() == nil {
-		w.looking = make(chan struct{})
-		go w.refresh(w.looking)
+		w.queryDone = make(chan struct{})
+		go w.refresh(w.queryDone)
 	}
 
 	// The lock is released for the wait, because the query needs it to store its result.
-	if looking := w.looking; looking != nil && !w.failed {
+	if queryDone := w.queryDone; queryDone != nil && !w.failed {
 		w.mu.Unlock()
-		timeutil.Sleep(ctx, patience, looking)
+		timeutil.Sleep(ctx, maxQueryWait, queryDone)
 		w.mu.Lock()
 	}
 
-	return w.known
+	return w.result
 }
 
-func (w *watch) refresh(looking chan struct{}) {
-	defer close(looking)
+func (w *queryCache) refresh(queryDone chan struct{}) {
+	defer close(queryDone)
 	ctx, done := w.timeout.Start(w.ctx)
 	start := time.Now()
-	depths, err := w.look(ctx)
+	depths, err := w.query(ctx)
 	took := time.Since(start)
 	done()
 
@@ -156,26 +156,26 @@ func (w *watch) refresh(looking chan struct{}) {
 	defer w.mu.Unlock()
 
 	usualDuration := min(took, w.took)
-	good := min(max(lookEvery, lookShare*usualDuration), maxCached)
+	cacheFor := min(max(minCached, cacheFactor*usualDuration), maxCached)
 	if err != nil {
 		// A stale result would hide the outage.
 		depths = nil
-		good = lookEvery
+		cacheFor = minCached
 	}
 
-	w.known = depths
+	w.result = depths
 	w.failed = err != nil
-	w.looking = nil
+	w.queryDone = nil
 	w.took = took
-	w.until = time.Now().Add(good)
+	w.expires = time.Now().Add(cacheFor)
 }
 
-// end waits for the running query, if any. The caller has already canceled the query's context.
-func (w *watch) end() {
+// waitForQuery waits for the running query, if any. The caller has already canceled the query's context.
+func (w *queryCache) waitForQuery() {
 	w.mu.Lock()
-	looking := w.looking
+	queryDone := w.queryDone
 	w.mu.Unlock()
-	if looking != nil {
-		<-looking
+	if queryDone != nil {
+		<-queryDone
 	}
 }

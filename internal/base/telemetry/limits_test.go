@@ -32,7 +32,7 @@ func TestC12_OneSlowQueryDoesNotFreezeTheGauges(t *testing.T) {
 		collect := observeSlowly(t, &pending, &delay)
 		require.Zero(t, collect())
 
-		time.Sleep(2 * lookEvery)
+		time.Sleep(2 * minCached)
 		delay.Store(int64(6 * time.Second)) // as if it waited for a lock
 		require.Zero(t, collect())
 
@@ -40,7 +40,7 @@ func TestC12_OneSlowQueryDoesNotFreezeTheGauges(t *testing.T) {
 
 		delay.Store(0)
 		pending.Store(50)
-		time.Sleep(lookEvery)
+		time.Sleep(minCached)
 		require.EqualValues(t, 50, collect())
 	})
 }

@@ -49,8 +49,8 @@ const (
 	otherTopics = "(other)"
 )
 
-// options holds the prebuilt OpenTelemetry attribute options for one consumer or topic.
-type options struct {
+// attributeOptions holds the prebuilt OpenTelemetry attribute options for one consumer or topic.
+type attributeOptions struct {
 	add    []metric.AddOption
 	record []metric.RecordOption
 }
@@ -124,12 +124,12 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 	return func(context.Context) bool { return wanted }
 }
 
-// of returns the attribute options for a consumer or topic name. An empty name is omitted. For a new
+// optionsFor returns the attribute options for a consumer or topic name. An empty name is omitted. For a new
 // name it initializes every counter to 0. Without that, a series would start at 1, and a rate query
 // would miss the first event.
-func (m *meter) of(value string) *options {
+func (m *meter) optionsFor(value string) *attributeOptions {
 	if known, ok := m.known.Load(value); ok {
-		return known.(*options)
+		return known.(*attributeOptions)
 	}
 
 	m.adding.Lock()
@@ -146,7 +146,7 @@ func (m *meter) of(value string) *options {
 	}
 
 	if known, ok := m.known.Load(value); ok {
-		return known.(*options)
+		return known.(*attributeOptions)
 	}
 
 	set := m.attributes()
@@ -157,7 +157,7 @@ func (m *meter) of(value string) *options {
 		}
 	}
 
-	created := &options{
+	created := &attributeOptions{
 		add:    []metric.AddOption{set},
 		record: []metric.RecordOption{set},
 	}
@@ -171,7 +171,7 @@ func (m *meter) of(value string) *options {
 //
 // A consumer's counters start at 0 when it subscribes. A topic's counters appear with its first
 // message.
-func (m *meter) Announce(value string) { m.of(value) }
+func (m *meter) Announce(value string) { m.optionsFor(value) }
 
 // Timed reports whether any of the meter's histograms is recorded.
 func (m *meter) Timed(ctx context.Context) bool {
@@ -206,7 +206,7 @@ func (c Counter) Add(ctx context.Context, n int64, of string) {
 		c.listener(n, of)
 	}
 	if c.enabled(ctx) {
-		c.instrument.Add(ctx, n, c.meter.of(of).add...)
+		c.instrument.Add(ctx, n, c.meter.optionsFor(of).add...)
 	}
 }
 
@@ -226,7 +226,7 @@ func (d Duration) Since(ctx context.Context, start time.Time, of string) time.Ti
 	}
 	now := time.Now()
 	if d.enabled(ctx) {
-		d.instrument.Record(ctx, max(0, now.Sub(start).Seconds()), d.meter.of(of).record...)
+		d.instrument.Record(ctx, max(0, now.Sub(start).Seconds()), d.meter.optionsFor(of).record...)
 	}
 	return now
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // ObservePausedTopics reports the names that list returns as the outbox's "paused" gauge, until stop
-// is called. It calls list in the same way as [Observe] calls look.
+// is called. It calls list in the same way as [Observe] calls query.
 func ObservePausedTopics(provider metric.MeterProvider, list func(context.Context) ([]string, error)) (stop func()) {
 	m := newMeter(provider, "")
 	paused, _ := m.Int64ObservableGauge(Outbox+"paused", metric.WithUnit("{topic}"),
@@ -33,7 +33,7 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{ctx: ctx, look: listAsDepth}
+	w := &queryCache{ctx: ctx, query: listAsDepth}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		for _, d := range w.depths(ctx) {
@@ -47,6 +47,6 @@ func ObservePausedTopics(provider metric.MeterProvider, list func(context.Contex
 	return func() {
 		_ = registration.Unregister()
 		cancel()
-		w.end()
+		w.waitForQuery()
 	}
 }

@@ -27,11 +27,11 @@ const (
 	OutboxPurgeLag = Outbox + "purge_lag"
 )
 
-// ObservePurgeLag reports the result of look as the named gauge while enabled returns true, until
-// stop is called. It calls look in the same way as [Observe]. The gauge is at least overdue, so that
-// a failing purge is visible even if look fails or misses rows.
+// ObservePurgeLag reports the result of query as the named gauge while enabled returns true, until
+// stop is called. It calls query in the same way as [Observe]. The gauge is at least overdue, so that
+// a failing purge is visible even if query fails or misses rows.
 func ObservePurgeLag(
-	provider metric.MeterProvider, name string, enabled func() bool, look func(context.Context) (time.Duration, error), overdue func() time.Duration,
+	provider metric.MeterProvider, name string, enabled func() bool, query func(context.Context) (time.Duration, error), overdue func() time.Duration,
 ) (stop func()) {
 	m := newMeter(provider, "")
 	gauge, _ := m.Float64ObservableGauge(name, metric.WithUnit("s"),
@@ -39,12 +39,12 @@ func ObservePurgeLag(
 
 	// The cache holds Depths, so the lag is stored as an age.
 	lagAsDepth := func(ctx context.Context) ([]Depth, error) {
-		lag, err := look(ctx)
+		lag, err := query(ctx)
 		return []Depth{{OldestAge: lag}}, err
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watch{ctx: ctx, look: lagAsDepth}
+	w := &queryCache{ctx: ctx, query: lagAsDepth}
 
 	registration, _ := m.RegisterCallback(func(ctx context.Context, o metric.Observer) error {
 		if !enabled() {
@@ -63,6 +63,6 @@ func ObservePurgeLag(
 	return func() {
 		_ = registration.Unregister()
 		cancel()
-		w.end()
+		w.waitForQuery()
 	}
 }

@@ -74,36 +74,36 @@ func TestObserveSparesTheDatabaseAndTheCollection(t *testing.T) {
 		require.EqualValues(t, 7, depth(t, reader))
 		require.EqualValues(t, 1, looks.Load())
 
-		time.Sleep(2 * lookEvery) // advances the fake clock
+		time.Sleep(2 * minCached) // advances the fake clock
 		require.EqualValues(t, 8, depth(t, reader))
 
 		away.Store(true)
 		hangs.Store(true)
-		time.Sleep(2 * lookEvery)
+		time.Sleep(2 * minCached)
 		start := time.Now()
 		require.EqualValues(t, 8, depth(t, reader), "what was known, while the look is under way")
-		require.Equal(t, patience, time.Since(start))
+		require.Equal(t, maxQueryWait, time.Since(start))
 
 		time.Sleep(lookTimeout)
 		start = time.Now()
 
 		for range 10 {
 			require.EqualValues(t, -1, depth(t, reader))
-			time.Sleep(lookEvery)
+			time.Sleep(minCached)
 		}
 
-		require.Equal(t, 10*lookEvery, time.Since(start), "no collection waits any more")
+		require.Equal(t, 10*minCached, time.Since(start), "no collection waits any more")
 
 		away.Store(false)
 		hangs.Store(false)
-		time.Sleep(2*lookTimeout + 2*lookEvery)
+		time.Sleep(2*lookTimeout + 2*minCached)
 		depth(t, reader)
 
 		synctest.Wait()
 		require.EqualValues(t, 8, depth(t, reader), "it is back")
 
 		hangs.Store(true)
-		time.Sleep(lookShare * lookTimeout)
+		time.Sleep(cacheFactor * lookTimeout)
 		depth(t, reader)
 		stop() // cancels the running query
 		require.EqualValues(t, -1, depth(t, reader))

@@ -63,7 +63,7 @@ func (r Reporter) Start() (stop func()) {
 
 	return func() {
 		cancel()
-		within(stopGrace, func() error {
+		succeedsWithin(stopGrace, func() error {
 			running.Wait()
 			return nil
 		})
@@ -80,8 +80,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	h := Heartbeat{Name: r.Name, Version: libraryVersion()}
 	h.Host, _ = os.Hostname() // the host is only displayed
 
-	var saved *Report     // the stored report of h.ID; nil if the next write must include the report
-	var written time.Time // when the last successful write began
+	var savedReport *Report // the stored report of h.ID; nil if the next write must include the report
+	var lastWrite time.Time // when the last successful write began
 	wait := firstHeartbeat
 	for n := 0; timeutil.Sleep(ctx, wait); n++ {
 		// New consumers get a new row. The old row then shows when a stopped handler was last seen.
@@ -89,36 +89,36 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 		if h.ID == "" || !slices.Equal(consumers, h.Consumers) {
 			h.ID = rand.Text()
 			h.Consumers = consumers
-			saved = nil
+			savedReport = nil
 		}
 
 		// The heartbeat may expire before this write ends. Another router may then delete it together
 		// with its report.
-		if time.Since(written) > Expiry-period {
-			saved = nil
+		if time.Since(lastWrite) > Expiry-period {
+			savedReport = nil
 		}
 
 		// The write gets a copy of h, because it can still be running after withDeadline has returned.
 		h.PurgeLag = time.Duration(lag.Load())
 		next := h
 		began := time.Now()
-		done := new(progress)
+		progress := new(writeProgress)
 
 		report := &Report{Forwards: r.Forwards, Standalone: r.standalone, Timeouts: timingOut(r.Work)}
-		if !report.equal(saved) {
+		if !report.equal(savedReport) {
 			next.Report = report
 		}
 
 		prune := n%pruneEvery == 0
 		err := withDeadline(ctx, period, func(ctx context.Context) error {
-			return table.write(ctx, next, prune, done)
+			return table.write(ctx, next, prune, progress)
 		})
 
 		switch {
 		case err == nil:
-			written = began
-			if done.reported.Load() {
-				saved = next.Report
+			lastWrite = began
+			if progress.reported.Load() {
+				savedReport = next.Report
 			}
 			wait = period
 
@@ -132,7 +132,7 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 
 			// A transaction on a half-open connection may still lock the row, so the next write uses
 			// a new one.
-			if done.sent.Load() {
+			if progress.sent.Load() {
 				h.ID = ""
 			}
 
@@ -167,7 +167,7 @@ func withDeadline(ctx context.Context, timeout time.Duration, fn func(context.Co
 
 	// err must not be read unless fn has finished, because an abandoned call can still write it.
 	var err error
-	finished := within(timeout+stopGrace, func() error {
+	finished := succeedsWithin(timeout+stopGrace, func() error {
 		err = fn(ctx)
 		return nil
 	})

@@ -139,7 +139,7 @@ func (p *PublishErrors) AddTo(
 		g.Uncounted = g.Failing
 		same := func(other inbox.FailureGroup) bool { return other.Topic == g.Topic && other.Error == g.Error }
 		if i := slices.IndexFunc(found.Groups, same); i >= 0 {
-			found.Groups[i] = merged(found.Groups[i], g)
+			found.Groups[i] = mergeGroups(found.Groups[i], g)
 		} else {
 			added.Groups = append(added.Groups, g)
 		}
@@ -148,8 +148,8 @@ func (p *PublishErrors) AddTo(
 	return fingerprint.Join(found, added), nil
 }
 
-// merged combines two groups that have the same topic and error.
-func merged(a, b inbox.FailureGroup) inbox.FailureGroup {
+// mergeGroups combines two groups that have the same topic and error.
+func mergeGroups(a, b inbox.FailureGroup) inbox.FailureGroup {
 	if b.Last.After(a.Last) {
 		a, b = b, a
 	}

@@ -27,8 +27,8 @@ const (
 var StopTimeout = time.Second
 
 var (
-	recorders sync.Map   // *uow.UnitOfWork to *recorder, between Start and the last stop
-	lifecycle sync.Mutex // guards changes of recorders, and the fields of recorder that say so
+	recorders   sync.Map   // *uow.UnitOfWork to *recorder, between Start and the last stop
+	lifecycleMu sync.Mutex // guards changes of recorders, and the fields of recorder that say so
 )
 
 // A recorder writes the counts of one unit of work. It has no goroutine between writes.
@@ -42,19 +42,19 @@ type recorder struct {
 	ctx       context.Context // canceled by the last stop
 	cancel    context.CancelFunc
 
-	writing chan struct{}       // a semaphore that guards unsaved
-	unsaved map[string]snapshot // counts whose write has not succeeded
+	writing chan struct{}             // a semaphore that guards unsaved
+	unsaved map[string]countsSnapshot // counts whose write has not succeeded
 
-	// Guarded by lifecycle.
-	users      int
-	timer      *time.Timer
-	logger     watermill.LoggerAdapter
-	warned     bool
-	stopFailed time.Time
+	// Guarded by lifecycleMu.
+	users        int
+	timer        *time.Timer
+	logger       watermill.LoggerAdapter
+	warned       bool
+	stopFailedAt time.Time
 }
 
-// snapshot holds the counts of one name, and when the latest of them were taken from its tally.
-type snapshot struct {
+// countsSnapshot holds the counts of one name, and when the latest of them were taken from its tally.
+type countsSnapshot struct {
 	counts Counts
 	at     time.Time
 }
@@ -68,8 +68,8 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 		return func() {}
 	}
 
-	lifecycle.Lock()
-	defer lifecycle.Unlock()
+	lifecycleMu.Lock()
+	defer lifecycleMu.Unlock()
 
 	found, _ := recorders.Load(work)
 	r, _ := found.(*recorder)
@@ -78,7 +78,7 @@ func Start(work *uow.UnitOfWork, logger watermill.LoggerAdapter) (stop func()) {
 			work:    work,
 			table:   NewTable(work),
 			writing: make(chan struct{}, 1),
-			unsaved: map[string]snapshot{},
+			unsaved: map[string]countsSnapshot{},
 		}
 		r.ctx, r.cancel = context.WithCancel(context.Background())
 		recorders.Store(work, r)
@@ -115,8 +115,8 @@ func (r *recorder) schedule() {
 		return
 	}
 
-	lifecycle.Lock()
-	defer lifecycle.Unlock()
+	lifecycleMu.Lock()
+	defer lifecycleMu.Unlock()
 
 	if r.users > 0 {
 		r.ticks.Add(1)
@@ -141,13 +141,13 @@ func (r *recorder) tick() {
 
 	r.schedule()
 
-	lifecycle.Lock()
+	lifecycleMu.Lock()
 	logger := r.logger
 	warn := logger != nil && !r.warned
 	if warn {
 		r.warned = true
 	}
-	lifecycle.Unlock()
+	lifecycleMu.Unlock()
 
 	if warn {
 		logNotRecorded.Log(logger, watermill.LogFields{"err": err.Error()})
@@ -173,7 +173,7 @@ func (r *recorder) flush(timeout time.Duration) error {
 			continue
 		}
 
-		r.unsaved[name] = snapshot{counts: counts.Plus(r.unsaved[name].counts), at: time.Now()}
+		r.unsaved[name] = countsSnapshot{counts: counts.Plus(r.unsaved[name].counts), at: time.Now()}
 	}
 
 	if len(r.unsaved) == 0 {
@@ -191,7 +191,7 @@ func (r *recorder) flush(timeout time.Duration) error {
 // stop ends one call of [Start], and writes the remaining counts. The last call also cancels any
 // scheduled or running write.
 func (r *recorder) stop() {
-	lifecycle.Lock()
+	lifecycleMu.Lock()
 	r.users--
 
 	last := r.users == 0
@@ -205,29 +205,29 @@ func (r *recorder) stop() {
 	}
 
 	// A router stops several users in turn. Only the first waits for a database that hangs.
-	write := time.Since(r.stopFailed) > period
-	lifecycle.Unlock()
+	write := time.Since(r.stopFailedAt) > period
+	lifecycleMu.Unlock()
 
 	if write {
-		flushed := within(StopTimeout+stopGrace, func() error { return r.flush(StopTimeout) })
+		flushed := succeedsWithin(StopTimeout+stopGrace, func() error { return r.flush(StopTimeout) })
 		if !flushed {
-			lifecycle.Lock()
-			r.stopFailed = time.Now()
-			lifecycle.Unlock()
+			lifecycleMu.Lock()
+			r.stopFailedAt = time.Now()
+			lifecycleMu.Unlock()
 		}
 	}
 
 	if last {
 		r.cancel()
-		within(stopGrace, func() error {
+		succeedsWithin(stopGrace, func() error {
 			r.ticks.Wait()
 			return nil
 		})
 	}
 }
 
-// within reports whether fn returns nil before the timeout. After the timeout, fn keeps running.
-func within(timeout time.Duration, fn func() error) bool {
+// succeedsWithin reports whether fn returns nil before the timeout. After the timeout, fn keeps running.
+func succeedsWithin(timeout time.Duration, fn func() error) bool {
 	var err error
 	done := make(chan struct{})
 	go func() {

@@ -86,27 +86,27 @@ func scanHeartbeat(scan sqlrun.Scan, more ...any) (h Heartbeat, err error) {
 // Write stores h, and its report if it has one. For a known ID, it updates only the time, the purge lag
 // and the timeouts. If prune is true, the same transaction deletes obsolete heartbeats.
 func (r *Routers) Write(ctx context.Context, h Heartbeat, prune bool) error {
-	return r.write(ctx, h, prune, new(progress))
+	return r.write(ctx, h, prune, new(writeProgress))
 }
 
-// progress records how far a write has got, for a caller that may abandon it.
-type progress struct {
+// writeProgress records how far a write has got, for a caller that may abandon it.
+type writeProgress struct {
 	sent     atomic.Bool // a statement that locks a row may have been sent
 	reported atomic.Bool // the transaction includes the report
 }
 
-func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, done *progress) error {
+func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
 	if h.Standalone() && r.LacksReports() {
 		return errors.ErrUnsupported
 	}
 
 	consumers := sqlrun.JSON(append([]string{}, h.Consumers...))
 	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-		done.sent.Store(true)
+		progress.sent.Store(true)
 
 		if h.Report != nil {
 			err := r.writeReport(ctx, h)
-			done.reported.Store(err == nil)
+			progress.reported.Store(err == nil)
 
 			// A router's heartbeat does not depend on its report, which the next write repeats. The error
 			// matters only for a standalone forwarder, or if it has rolled back the whole transaction.
@@ -173,7 +173,7 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 	names := map[string]bool{}
 	consumers := map[string]bool{}
 	unreported := map[string]bool{} // by name; a router without a report may run a forwarder
-	forwarder := false
+	hasForwarder := false
 	expired := 0
 
 	for _, h := range all {
@@ -184,7 +184,7 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 			replaced := names[h.Name] && !hasUnreplacedConsumer
 
 			if h.Forwards() {
-				mayHaveNewerForwarder := forwarder || unreported[h.Name]
+				mayHaveNewerForwarder := hasForwarder || unreported[h.Name]
 				replaced = (replaced || h.Standalone()) && mayHaveNewerForwarder
 			}
 
@@ -198,7 +198,7 @@ func SplitObsolete(all []Heartbeat) (current, obsolete []Heartbeat) {
 
 		current = append(current, h)
 		names[h.Name] = true
-		forwarder = forwarder || h.Forwards()
+		hasForwarder = hasForwarder || h.Forwards()
 		unreported[h.Name] = unreported[h.Name] || h.Report == nil
 
 		for _, name := range h.Consumers {

@@ -22,7 +22,7 @@ func NewTable(work *uow.UnitOfWork) *Table {
 }
 
 // add adds the counts of each name to the rows of the minute and the hour in which they were taken.
-func (t *Table) add(ctx context.Context, snapshots map[string]snapshot) error {
+func (t *Table) add(ctx context.Context, snapshots map[string]countsSnapshot) error {
 	type entry struct {
 		Box       optional.Box `json:"box"`
 		Name      string       `json:"name"`

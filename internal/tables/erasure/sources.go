@@ -20,7 +20,7 @@ type Source struct {
 
 	uniqueID   bool
 	readShared func(context.Context) (bool, error) // nil after Load
-	contents   []content
+	contents   []sourceContent
 }
 
 // uniqueID matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
@@ -51,14 +51,14 @@ func (s *Source) Load(ctx context.Context) (err error) {
 	return nil
 }
 
-type content struct {
+type sourceContent struct {
 	topic  string
 	digest [sha256.Size]byte
 }
 
 // Add records a message that is not erased.
 func (s *Source) Add(topic string, payload []byte) {
-	s.contents = append(s.contents, content{topic: topic, digest: sha256.Sum256(payload)})
+	s.contents = append(s.contents, sourceContent{topic: topic, digest: sha256.Sum256(payload)})
 }
 
 // Matches reports whether an inbox message with the source's ID is a copy. A broker can deliver a
@@ -68,5 +68,5 @@ func (s *Source) Add(topic string, payload []byte) {
 func (s *Source) Matches(topic string, payload []byte) bool {
 	digest := sha256.Sum256(payload)
 	ambiguous := !s.uniqueID || s.Shared || len(payload) == 0
-	return slices.ContainsFunc(s.contents, func(c content) bool { return c.digest == digest && (!ambiguous || c.topic == topic) })
+	return slices.ContainsFunc(s.contents, func(c sourceContent) bool { return c.digest == digest && (!ambiguous || c.topic == topic) })
 }

@@ -202,7 +202,7 @@ func (f *Feature) classify(err error) error {
 		return err
 	}
 
-	if f.missing(err) || Denied(err) {
+	if f.isMissingTable(err) || Denied(err) {
 		f.unavailable.Store(true)
 		return unavailableError{error: fmt.Errorf("a table or privilege is missing (%s); %s", err.Error(), remedy)}
 	}
@@ -210,9 +210,9 @@ func (f *Feature) classify(err error) error {
 	return err
 }
 
-// missing reports whether err is about a missing table. The dialect's Classify function may not know
+// isMissingTable reports whether err is about a missing table. The dialect's Classify function may not know
 // the driver's errors, and an unrecognized error would stop all handlers and forwarders.
-func (f *Feature) missing(err error) bool {
+func (f *Feature) isMissingTable(err error) bool {
 	classifiers := []func(error) dialect.Class{f.work.Class, dialect.Postgres.Classify, dialect.MySQL.Classify}
 	for _, classify := range classifiers {
 		if classify(err) == dialect.Missing {

@@ -72,7 +72,7 @@ func (t Table) Check(ctx context.Context, work *uow.UnitOfWork) error {
 	}
 
 	feature := &Feature{work: work}
-	if Denied(err) || feature.missing(err) {
+	if Denied(err) || feature.isMissingTable(err) {
 		return unavailableError{error: err}
 	}
 

@@ -17,11 +17,11 @@ const (
 	// startAge is how long an admitted delivery can start its handler after the consumer was last seen
 	// running. It is below the 5 s in which a pause must take effect.
 	startAge = 4500 * time.Millisecond
-	// patience limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
+	// queryWait limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
-	patience = 250 * time.Millisecond
-	// pausedPatience replaces patience during a pause, when no handler's transaction reads the resume.
-	pausedPatience = 2 * time.Second
+	queryWait = 250 * time.Millisecond
+	// pausedQueryWait replaces queryWait during a pause, when no handler's transaction reads the resume.
+	pausedQueryWait = 2 * time.Second
 	// Tick is how often a waiting goroutine checks a cache.
 	Tick = 250 * time.Millisecond
 )
@@ -49,9 +49,9 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 		return false
 	}
 
-	limit := patience
+	limit := queryWait
 	if paused {
-		limit = pausedPatience
+		limit = pausedQueryWait
 	}
 
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)

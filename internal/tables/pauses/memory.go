@@ -13,14 +13,14 @@ import (
 
 // Memory is the in-memory equivalent of [Table]. The zero value is ready to use.
 type Memory struct {
-	mu    sync.Mutex
-	list  []inbox.Pause   // sorted by name
-	named map[string]bool // the names that were passed to Rename
+	mu      sync.Mutex
+	list    []inbox.Pause   // sorted by name
+	renamed map[string]bool // the names that were passed to Rename
 }
 
 // Pause is like [Table.Pause].
 func (m *Memory) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	p = clean(p)
+	p = cleanPause(p)
 	p.Since = time.Now().UTC()
 	changed = !m.has(p.Name)
 
@@ -56,13 +56,13 @@ func (m *Memory) Rename(former, name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.named[name] {
+	if m.renamed[name] {
 		return
 	}
-	if m.named == nil {
-		m.named = map[string]bool{}
+	if m.renamed == nil {
+		m.renamed = map[string]bool{}
 	}
-	m.named[name] = true
+	m.renamed[name] = true
 
 	from, paused := m.search(former)
 	to, exists := m.search(name)

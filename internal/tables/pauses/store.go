@@ -25,7 +25,7 @@ func NewTable(work *uow.UnitOfWork, box optional.Box) *Table {
 
 // Pause stores p and reports whether it is new. An existing pause is left unchanged.
 func (t *Table) Pause(ctx context.Context, p inbox.Pause) (changed bool, err error) {
-	p = clean(p)
+	p = cleanPause(p)
 
 	err = storage.RetryEscaped(func(text func(string) string) error {
 		return t.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) (err error) {
@@ -92,7 +92,7 @@ func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	})
 }
 
-func clean(p inbox.Pause) inbox.Pause {
+func cleanPause(p inbox.Pause) inbox.Pause {
 	const limit = inbox.MaxID - len("…")
 	p.By = inbox.Clean(p.By, limit)
 	p.Reason = inbox.Clean(p.Reason, limit)

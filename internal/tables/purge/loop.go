@@ -41,15 +41,15 @@ func (l Loop) Run(ctx context.Context) error {
 	jitter := l.Every / 10
 
 	// The gauge reads the time of the last complete purge from another goroutine.
-	var completed atomic.Pointer[time.Time]
-	complete := func() {
+	var completedAt atomic.Pointer[time.Time]
+	markComplete := func() {
 		now := time.Now()
-		completed.Store(&now)
+		completedAt.Store(&now)
 	}
-	complete()
+	markComplete()
 
 	overdue := func() time.Duration {
-		return max(0, time.Since(*completed.Load())-l.Every-jitter)
+		return max(0, time.Since(*completedAt.Load())-l.Every-jitter)
 	}
 	stopObserving := telemetry.ObservePurgeLag(l.Provider, l.Gauge, l.enabled, l.Lag, overdue)
 	defer stopObserving()
@@ -63,7 +63,7 @@ func (l Loop) Run(ctx context.Context) error {
 			continue
 		}
 
-		complete()
+		markComplete()
 	}
 
 	return nil

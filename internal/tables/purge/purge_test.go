@@ -50,7 +50,7 @@ func TestA18_SeriesReturnsToTheStartOnlyAtItsEnd(t *testing.T) {
 		purge(13)
 		short.rows++
 		purge(10)
-		time.Sleep(rest)
+		time.Sleep(restPeriod)
 		purge(11) // a long series does not starve the other kind
 		purge(10)
 
@@ -76,7 +76,7 @@ func TestA18_FailedChunkDoesNotMoveTheCursor(t *testing.T) {
 	f.err = errDown
 	_, err = s.Purge(t.Context(), kinds, 10)
 	require.ErrorIs(t, err, errDown)
-	require.Equal(t, Cursor{At: 10}, s.get("f").next)
+	require.Equal(t, Cursor{At: 10}, s.progressOf("f").next)
 }
 
 func TestA18_OnlyASingleWriterDatabaseIsPaced(t *testing.T) {

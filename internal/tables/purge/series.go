@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// rest is how long a kind without expired rows is skipped while other kinds have full chunks.
-const rest = time.Second
+// restPeriod is how long a kind without expired rows is skipped while other kinds have full chunks.
+const restPeriod = time.Second
 
 // A Kind is a set of rows with one retention, such as dead messages.
 type Kind struct {
@@ -32,8 +32,8 @@ type Series struct {
 }
 
 type progress struct {
-	next    Cursor
-	drained time.Time // when a chunk was last short, if it was the latest chunk
+	next      Cursor
+	drainedAt time.Time // when a chunk was last short, if it was the latest chunk
 }
 
 // Purge deletes up to limit rows of each kind, and returns their total number. If that is less than
@@ -85,9 +85,9 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 			continue
 		}
 
-		p := s.get(kind.Name)
+		p := s.progressOf(kind.Name)
 		t := task{Kind: kind, Chunk: Chunk{Age: kind.Age, Limit: limit, From: p.next}}
-		if time.Since(p.drained) < rest {
+		if time.Since(p.drainedAt) < restPeriod {
 			resting = append(resting, t)
 		} else {
 			busy = append(busy, t)
@@ -122,7 +122,7 @@ func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error)
 
 	p := progress{next: c.Next}
 	if n < int64(c.Limit) {
-		p.drained = time.Now()
+		p.drainedAt = time.Now()
 	}
 
 	s.mu.Lock()
@@ -132,7 +132,7 @@ func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error)
 	return n, nil
 }
 
-func (s *Series) get(kind string) progress {
+func (s *Series) progressOf(kind string) progress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.progress[kind]
@@ -175,7 +175,7 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 			}
 
 			cutoff := now - kind.Age.Microseconds()
-			args := append([]any{cutoff, s.get(kind.Name).next.At}, kind.Args...)
+			args := append([]any{cutoff, s.progressOf(kind.Name).next.At}, kind.Args...)
 
 			// oldest keeps this value, which means no lag, if there is no row or no such statement.
 			oldest := cutoff

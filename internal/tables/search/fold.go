@@ -24,8 +24,8 @@ type folder struct {
 }
 
 type foldedRune struct {
-	text   string
-	starts bool // see startsCharacter
+	text            string
+	startsCharacter bool // see startsCharacter
 }
 
 // fold returns the folded form of text, which is valid until the next call.
@@ -49,7 +49,7 @@ func (f *folder) fold(text []byte) []byte {
 		// A rune that starts a character is folded on its own. If a mark follows, the code below replaces
 		// the result. The comparison excludes invalid UTF-8 and the runes that lookup does not cover.
 		if r, size := utf8.DecodeRune(text[i:]); r < utf8.RuneError {
-			if entry := f.lookup(r); entry.starts {
+			if entry := f.lookup(r); entry.startsCharacter {
 				last = i
 				lastOut = len(out)
 				out = append(out, entry.text...)
@@ -74,9 +74,9 @@ func (f *folder) fold(text []byte) []byte {
 	return out
 }
 
-// source returns the part of text that produced the bytes from start to end of its folded form.
+// sourceRange returns the part of text that produced the bytes from start to end of its folded form.
 // It extends the part to whole characters.
-func (f *folder) source(text []byte, start, end int) (from, to int) {
+func (f *folder) sourceRange(text []byte, start, end int) (from, to int) {
 	// The loop advances through both forms: to is the offset in text, and folded the offset in the result.
 	for folded := 0; folded < end && to < len(text); {
 		// ASCII has the same length in both forms.
@@ -129,7 +129,7 @@ func (f *folder) character(text []byte) (folded string, size int) {
 // startsCharacterCached is like [startsCharacter], but uses the cache for the runes that it covers.
 func (f *folder) startsCharacterCached(r rune) bool {
 	if r < utf8.RuneError {
-		return f.lookup(r).starts
+		return f.lookup(r).startsCharacter
 	}
 	return startsCharacter(r)
 }
@@ -143,7 +143,7 @@ func (f *folder) lookup(r rune) *foldedRune {
 
 	entry := &(*page)[r&0xff]
 	if entry.text == "" {
-		*entry = foldedRune{text: foldString(string(r)), starts: startsCharacter(r)}
+		*entry = foldedRune{text: foldString(string(r)), startsCharacter: startsCharacter(r)}
 	}
 
 	return entry

@@ -13,8 +13,8 @@ type Matcher struct {
 	query  Query
 	folder folder
 
-	text, foldedText       []byte // of Query.Payload
-	key, value             string // of Query.Metadata
+	text, foldedText       []byte // apply Query.Payload
+	key, value             string // apply Query.Metadata
 	foldedKey, foldedValue []byte
 }
 
@@ -100,7 +100,7 @@ func (m *Matcher) matchingSpelling(payload []byte) (_ []byte, found bool) {
 	}
 
 	for _, s := range []spelling{{}, {spaced: true}, {decoded: true}, {spaced: true, decoded: true}} {
-		other := s.of(compact.Bytes())
+		other := s.apply(compact.Bytes())
 		if m.contains(other) {
 			return other, true
 		}
@@ -139,7 +139,7 @@ func (m *Matcher) Locate(payload []byte) Match {
 	if m.query.IgnoreCase {
 		at, wholeFolded := occurrence(m.folder.fold(content), m.foldedText)
 		if at >= 0 {
-			start, end = m.folder.source(content, at, at+len(m.foldedText))
+			start, end = m.folder.sourceRange(content, at, at+len(m.foldedText))
 			whole = wholeFolded
 		}
 	}

@@ -11,8 +11,8 @@ type spelling struct {
 	decoded bool // strings have no escapes
 }
 
-// of rewrites valid, compact JSON.
-func (s spelling) of(compact []byte) []byte {
+// apply rewrites valid, compact JSON.
+func (s spelling) apply(compact []byte) []byte {
 	out := make([]byte, 0, len(compact)+len(compact)/4)
 	for len(compact) > 0 {
 		token := compact[:1]

@@ -16,12 +16,12 @@ import (
 // exist. Both statements have the same arguments and results.
 const IndexedSuffix = "_indexed"
 
-// recheck is how long the presence of the indexes, and the finding that tables are large, are cached.
-const recheck = 10 * time.Second
+// recheckAfter is how long the presence of the indexes, and the finding that tables are large, are cached.
+const recheckAfter = 10 * time.Second
 
-// recheckSmall is how long the finding that tables are small is cached. Measuring them costs four
+// recheckSmallAfter is how long the finding that tables are small is cached. Measuring them costs four
 // times as much as changing the settings, and tables with a short retention stay small.
-const recheckSmall = 100 * time.Millisecond
+const recheckSmallAfter = 100 * time.Millisecond
 
 // planner keeps the cost of statements independent of the database's statistics.
 //
@@ -61,14 +61,14 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 	if !r.HasSettings() {
 		return func() error { return nil }, nil
 	}
-	previous, _, err := r.change(ctx, r.planner.sql["use_indexes"])
+	previous, _, err := r.changeSettings(ctx, r.planner.sql["use_indexes"])
 	return func() error { return r.Restore(ctx, previous) }, err
 }
 
-// change runs a statement that changes the planner settings, and returns the previous and the new settings
+// changeSettings runs a statement that changes the planner settings, and returns the previous and the new settings
 // as use_indexes does. previous is empty if no setting has changed. found reports whether the statement
 // returned a row.
-func (r *Runner) change(ctx context.Context, statement string) (previous string, found bool, err error) {
+func (r *Runner) changeSettings(ctx context.Context, statement string) (previous string, found bool, err error) {
 	var current string
 	err = r.plannerRow(ctx, statement, nil, &previous, &current)
 
@@ -105,19 +105,19 @@ func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous s
 		return "", nil
 	}
 	if known { // the tables are small
-		previous, _, err = r.change(ctx, r.planner.sql["use_indexes"])
+		previous, _, err = r.changeSettings(ctx, r.planner.sql["use_indexes"])
 		return previous, err
 	}
 
 	// The named statement measures the tables. It changes the settings and returns a row only if they are small.
-	previous, small, err := r.change(ctx, r.sql[name])
+	previous, small, err := r.changeSettings(ctx, r.sql[name])
 	if err != nil {
 		return "", err
 	}
 
-	valid := recheck
+	valid := recheckAfter
 	if small {
-		valid = recheckSmall
+		valid = recheckSmallAfter
 	}
 
 	r.planner.sizes.Store(name, tableSize{large: !small, until: time.Now().Add(valid)})
@@ -189,9 +189,9 @@ func (r *Runner) Indexed(ctx context.Context) (indexed bool, err error) {
 	r.planner.mu.Lock()
 	defer r.planner.mu.Unlock()
 
-	validFor := recheck
+	validFor := recheckAfter
 	if indexed {
-		validFor = max(recheck, r.TrustIndexes)
+		validFor = max(recheckAfter, r.TrustIndexes)
 	}
 
 	r.planner.indexed = indexed
@@ -261,7 +261,7 @@ func (r *Runner) Dropped(err error) bool {
 	defer r.planner.mu.Unlock()
 
 	r.planner.indexed = false
-	r.planner.until = time.Now().Add(recheck)
+	r.planner.until = time.Now().Add(recheckAfter)
 	return true
 }
 

@@ -33,7 +33,7 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 	var finished, final bool
 	err := r.work.Do(ctx, r.WithoutScans(func(ctx context.Context) error {
 		err := fn(context.WithValue(ctx, sharedKey{}, r.work))
-		final = r.final(err)
+		final = r.isFinal(err)
 		finished = err == nil
 		return err
 	}), uow.ReadOnly())
@@ -54,8 +54,8 @@ func (r *Runner) Share(ctx context.Context, fn func(context.Context) error) erro
 	return fn(ctx)
 }
 
-// final reports whether err is a server error that would also occur outside the shared transaction.
-func (r *Runner) final(err error) bool {
+// isFinal reports whether err is a server error that would also occur outside the shared transaction.
+func (r *Runner) isFinal(err error) bool {
 	// These prefixes of SQLSTATE describe the transaction or the connection, and not the query.
 	const (
 		transactionState = "25"

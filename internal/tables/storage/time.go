@@ -14,8 +14,8 @@ type Time struct{ t time.Time }
 // UTC returns the time, or the zero time for NULL. The year is between 1 and 9999.
 func (t Time) UTC() time.Time { return t.t }
 
-// last is the latest time that JSON can encode.
-var last = time.Date(9999, 12, 31, 23, 59, 59, 999_999_000, time.UTC)
+// latestTime is the latest time that JSON can encode.
+var latestTime = time.Date(9999, 12, 31, 23, 59, 59, 999_999_000, time.UTC)
 
 // Scan implements sql.Scanner.
 func (t *Time) Scan(value any) error {
@@ -30,16 +30,16 @@ func (t *Time) Scan(value any) error {
 	case time.Time:
 		t.t = v.UTC()
 	case []byte:
-		t.t = parse(string(v))
+		t.t = parseTime(string(v))
 	case string:
-		t.t = parse(v)
+		t.t = parseTime(v)
 	}
 
 	if t.t.Year() < 1 {
 		t.t = time.Time{}
 	}
-	if t.t.After(last) {
-		t.t = last
+	if t.t.After(latestTime) {
+		t.t = latestTime
 	}
 
 	return nil
@@ -55,8 +55,8 @@ var textLayouts = []string{
 	time.DateOnly,
 }
 
-// parse returns the time in text, or the zero time if it is unreadable.
-func parse(text string) time.Time {
+// parseTime returns the time in text, or the zero time if it is unreadable.
+func parseTime(text string) time.Time {
 	text = strings.TrimSpace(text)
 	if us, err := strconv.ParseInt(text, 10, 64); err == nil { // a driver that returns numbers as text
 		return time.UnixMicro(us).UTC()

@@ -43,10 +43,10 @@ func newTopicFilter(only, except []string) TopicFilter {
 		return slices.ContainsFunc(except, func(excluded string) bool { return covers(excluded, pattern) })
 	})
 	if slices.Contains(only, "*") {
-		return TopicFilter{except: join(except)}
+		return TopicFilter{except: joinPatterns(except)}
 	}
 
-	return TopicFilter{limited: true, only: join(only), except: join(except)}
+	return TopicFilter{limited: true, only: joinPatterns(only), except: joinPatterns(except)}
 }
 
 func patternFault(pattern string) string {
@@ -63,11 +63,11 @@ func patternFault(pattern string) string {
 	return ""
 }
 
-func join(patterns []string) string {
+func joinPatterns(patterns []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(patterns))), separator)
 }
 
-func split(patterns string) []string {
+func splitPatterns(patterns string) []string {
 	if patterns == "" {
 		return nil
 	}
@@ -118,9 +118,9 @@ func (f TopicFilter) Selects(topic string) bool {
 // pattern in except.
 func (f TopicFilter) Patterns() (only, except []string) {
 	if !f.limited {
-		return []string{"*"}, split(f.except)
+		return []string{"*"}, splitPatterns(f.except)
 	}
-	return split(f.only), split(f.except)
+	return splitPatterns(f.only), splitPatterns(f.except)
 }
 
 // And returns a filter that selects the topics that both f and g select.
