@@ -1,5 +1,8 @@
 package fingerprint
 
+// This file recognizes the status code in "404 NOT_FOUND". That rule is the third version of the
+// fingerprint; see versions.
+
 import (
 	"bytes"
 	"slices"

@@ -51,6 +51,7 @@ func withoutAddresses(text []byte, codes []codeCandidate) []byte {
 // localLength returns the length of the local part of an address at the end of text. It excludes
 // the valid but rare characters that also delimit values, as in "to=ann" and "/users/ann".
 func localLength(text []byte) int {
+	// A local part in quotes, which may be escaped, can contain any character.
 	for _, quote := range []string{`\"`, `"`} {
 		if inner, quoted := bytes.CutSuffix(text, []byte(quote)); quoted {
 			if start := bytes.LastIndex(inner, []byte(quote)); start >= 0 {
@@ -98,7 +99,8 @@ func domainLength(text []byte) int {
 	return len(domain)
 }
 
-// continuesAddress reports whether r belongs to an address, when scanning away from its @.
+// continuesAddress reports whether r belongs to an address, when scanning away from its @. previous is the
+// character that was scanned before r, and punctuation lists the signs that this part of the address allows.
 func continuesAddress(previous, r rune, punctuation string) bool {
 	const firstCJK = 0x2e80
 	if r >= firstCJK && previous < utf8.RuneSelf && isLetter(byte(previous)) {
@@ -110,8 +112,8 @@ func continuesAddress(previous, r rune, punctuation string) bool {
 		strings.ContainsRune(punctuation, r)
 }
 
-// inURLAuthority reports whether text ends in the user of a URL. The host that follows tells errors
-// apart.
+// inURLAuthority reports whether text ends in the user of a URL, as in "amqp://guest". The host that
+// follows must not be replaced, because it distinguishes errors.
 func inURLAuthority(text []byte) bool {
 	i := bytes.LastIndexAny(text, "/? ")
 	return i >= 0 && bytes.HasSuffix(text[:i+1], []byte("://"))

@@ -59,6 +59,7 @@ func (g *Groups) Add(f Failure) {
 		entry.First = f.First
 	}
 
+	// The group shows its latest failure as the example.
 	if !f.Last.Before(entry.Last) {
 		entry.Last = f.Last
 		entry.MessageID = f.MessageID

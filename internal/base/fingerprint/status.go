@@ -8,6 +8,10 @@ import (
 	"strings"
 )
 
+// This file puts status codes back into a fingerprint in which every number is already a placeholder,
+// so that "status 402" and "status 503" form separate groups. The words around a placeholder decide
+// whether it stands for a status code. These rules are released, so they must not change; see Matches.
+
 // codeCandidate is a three-digit number that a placeholder replaced.
 type codeCandidate struct {
 	offset int // of the placeholder
@@ -114,9 +118,14 @@ func slotAt(text []byte, i int) statusSlot {
 func slotAfterKeyword(text, before, after []byte) statusSlot {
 	var buf wordBuffer
 	word, rest := buf.lastWord(before)
+
+	// direct stays true if the number directly follows a keyword that names a code, as in "status 429".
+	// Otherwise the number may be a quantity, which the words after it must rule out.
 	direct := true
 	hasWith := false
-	for range 2 { // as in "responded with a 503"
+
+	// Skip up to two filler words, as in "responded with a 503".
+	for range 2 {
 		switch string(word) {
 		case "with", "a", "an", "is", "was", "of", "back":
 			direct = false
@@ -132,23 +141,31 @@ func slotAfterKeyword(text, before, after []byte) statusSlot {
 			return noStatus
 		}
 		s = anyStatus
-	case "status", "statuscode", "httpstatus", "httpstatuscode", "httpcode", "responsestatus", "responsecode", "errorcode":
+
+	case "status", "statuscode", "httpstatus", "httpstatuscode", "httpcode",
+		"responsestatus", "responsecode", "errorcode":
 		s = anyStatus
+
 	case "http":
-		// net/http prefixes its errors with "http: "
 		s = anyStatus
+
+		// net/http prefixes its errors with "http: ", so that form does not name a code.
 		direct = direct && !bytes.HasSuffix(before, []byte(": "))
+
 	case "answered", "responded", "replied":
 		s = anyStatus
 		direct = false
+
 	case "returned", "returns", "response", "error":
 		s = httpError
 		direct = false
+
 	case "failed", "rejected", "refused", "declined", "service", "provider", "gateway", "upstream", "api":
 		if hasWith || bytes.HasSuffix(before, []byte(": ")) { // as in "payment service: 503"
 			s = httpError
 			direct = false
 		}
+
 	case "got", "received":
 		if !comparesValues(text) {
 			s = httpError
@@ -166,8 +183,9 @@ func slotAfterKeyword(text, before, after []byte) statusSlot {
 // makesIdentifier reports whether a qualifier makes "code" an identifier, as in "area code 415".
 func makesIdentifier(qualifier []byte) bool {
 	switch string(qualifier) {
-	case "zip", "postal", "post", "area", "country", "dialing", "currency", "bank", "branch", "sort", "tax", "product", "item", "article",
-		"sku", "promo", "coupon", "discount", "voucher", "customer", "account", "order", "store", "verification", "security", "confirmation":
+	case "zip", "postal", "post", "area", "country", "dialing", "currency", "bank", "branch", "sort", "tax",
+		"product", "item", "article", "sku", "promo", "coupon", "discount", "voucher",
+		"customer", "account", "order", "store", "verification", "security", "confirmation":
 		return true
 	}
 	return false
@@ -182,7 +200,8 @@ func comparesValues(text []byte) bool {
 		switch string(buf.lower(bytes.Trim(field, ":,;()"))) {
 		case "status", "http", "code":
 			return false
-		case "expected", "want", "wanted", "must", "should", "need", "needs", "max", "maximum", "min", "minimum", "most", "least":
+		case "expected", "want", "wanted", "must", "should", "need", "needs",
+			"max", "maximum", "min", "minimum", "most", "least":
 			compares = true
 		}
 	}
@@ -207,9 +226,11 @@ func isQuantity(after []byte) bool {
 		n++
 	}
 
+	// These words continue a sentence about a status, as in "got 503 from the gateway".
 	var buf wordBuffer
 	switch string(buf.lower(rest[:n])) {
-	case "from", "for", "after", "on", "at", "in", "while", "when", "with", "and", "but", "because", "instead", "again", "response", "status", "error":
+	case "from", "for", "after", "on", "at", "in", "while", "when", "with", "and", "but", "because",
+		"instead", "again", "response", "status", "error":
 		return false
 	}
 
@@ -239,6 +260,7 @@ var reasonPhrases = func() (all [][]byte) {
 	return all
 }()
 
+// startsWithReason reports whether text starts with a whole reason phrase, in any letter case.
 func startsWithReason(text []byte) bool {
 	return slices.ContainsFunc(reasonPhrases, func(reason []byte) bool {
 		n := len(reason)

@@ -27,8 +27,10 @@ func ReadAWSPublisher(publisher any) (p AWSPublisher, err error) {
 		return p, nil
 	}
 
+	// The findings go to a copy, so that p has only Service after an error or a panic.
 	r := readFields(publisher)
 	found := p
+
 	if m := r.typeAt("config.Marshaler"); m != (Type{}) {
 		found.CustomMarshaler = m.Package != t.Package
 		if !found.CustomMarshaler && m.Name != "DefaultMarshalerUnmarshaler" {

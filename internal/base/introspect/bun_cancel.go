@@ -16,6 +16,7 @@ type CancelTarget struct {
 // drivers. It reads only fields that do not change after connecting.
 func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 	defer recoverAs(&err, conn)
+
 	found, inner := unwrapDriver[driver.Conn](conn)
 	if found != bun {
 		return nil, nil

@@ -12,13 +12,17 @@ import (
 	"time"
 )
 
+// This file lets the library scan rows that it has buffered, after the driver's rows are closed. pgx
+// decodes some destinations itself, so the scan needs the type map of pgx's connection.
+
 // IsStandardDestination reports whether dest points to a scalar, a byte slice, a time or an [sql.Scanner].
 // Those are assigned from a [driver.Value], even by pgx, which decodes other destinations itself.
 func IsStandardDestination(dest any) bool {
 	switch dest.(type) {
 	case nil, sql.Scanner:
 		return true
-	case interface{ ScanIndexType() any }, interface{ ScanBytes([]byte) error }: // pgx's array and buffer types can be byte slices
+	case interface{ ScanIndexType() any }, interface{ ScanBytes([]byte) error }:
+		// pgx's array and buffer types can be byte slices, which the check below would accept.
 		return false
 	}
 
@@ -65,6 +69,7 @@ type PGXColumn struct {
 // can be wrapped or closed. No other code may use their connection during this call or [PGXColumn.Scan].
 func ReadPGXColumn(rows driver.Rows, typeName string) (_ PGXColumn, err error) {
 	defer recoverAs(&err, rows)
+
 	inner := rows
 	for i := 0; i < maxConnWrappers && !IsPGX(inner); i++ {
 		inner = wrappedRows(inner)
@@ -148,6 +153,7 @@ func (c PGXColumn) Scan(value driver.Value, dest any) error {
 		}
 	}
 
+	// pgx has already decoded any other value, but its type map scans only the wire format.
 	encoded, err := c.types.Encode(c.oid, binaryFormat, value, []byte{})
 	if err != nil {
 		return err

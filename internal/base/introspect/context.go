@@ -54,6 +54,7 @@ type contextLayout struct{ parent, key []int }
 // contextLayouts caches the results of layoutOf, because the contexts of every message are read.
 var contextLayouts sync.Map
 
+// layoutOf returns the layout of a context type. Most types embed their parent, as the field Context.
 func layoutOf(t reflect.Type) *contextLayout {
 	if cached, ok := contextLayouts.Load(t); ok {
 		return cached.(*contextLayout)
@@ -82,6 +83,7 @@ func fieldAt(v reflect.Value, index []int) (field reflect.Value) {
 // CheckContexts returns an error if the contexts of this Go release are unreadable.
 var CheckContexts = sync.OnceValue(func() error { return checkContexts(context.WithValue) })
 
+// checkContexts hides a key below each kind of standard context, and checks that contextEntries finds it.
 func checkContexts(withValue func(context.Context, any, any) context.Context) error {
 	want := new(int)
 	ctx, cancel := context.WithCancel(context.WithoutCancel(withValue(context.Background(), want, true)))

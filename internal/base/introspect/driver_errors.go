@@ -23,6 +23,7 @@ func CodeOf(failure error) (code Code) {
 	if IsNil(failure) {
 		return code
 	}
+
 	code.SQLState = sqlState(failure)
 	code.MySQL, code.Unreadable = mysqlNumber(failure)
 	code.SQLite, code.SQLiteError = sqliteCode(failure)
@@ -43,8 +44,10 @@ func sqlState(failure error) string {
 	return ""
 }
 
+// sqliteCode returns SQLite's primary result code and the error that has it, or 0 and nil.
 func sqliteCode(failure error) (code int, cause error) {
-	const primary = 0xff
+	const primary = 0xff // the bits of an extended result code that hold the primary code
+
 	var engine interface { // modernc and glebarez
 		error
 		Code() int
@@ -54,6 +57,7 @@ func sqliteCode(failure error) (code int, cause error) {
 		return engine.Code() & primary, engine
 	}
 
+	// The errors of the other drivers are recognized by their package.
 	Within(failure, func(err error) bool {
 		switch t := TypeOf(err); {
 		case driverDeclaring(t) == mattn && t.Name == "Error":
@@ -98,7 +102,9 @@ func Within(err error, fn func(error) bool) bool {
 
 var mysqlErrorText = regexp.MustCompile(`^Error ([0-9]{1,5})[ :]`)
 
-// mysqlNumber takes the number from the error's text, if possible, when the driver's error type is unreadable.
+// mysqlNumber returns the error number of MySQL in failure or in an error that it wraps, or 0. If the
+// driver's error type has changed, it reports that in err, and takes the number from the error's text
+// if possible.
 func mysqlNumber(failure error) (number uint64, err error) {
 	if IsNil(failure) {
 		return 0, nil

@@ -24,12 +24,14 @@ type Driver struct {
 	spelling *strings.Replacer // see [Driver.Spell]
 }
 
+// The drivers are compared by address, so each needs a separate value, even if it has no differences.
 var (
 	otherDriver = &Driver{}
 
 	libPQ = &Driver{socket: "c"}
 	pgx   = &Driver{socket: "conn.pgConn.conn"}
-	bun   = &Driver{UnsafePrepared: true, HidesAbort: true, AbandonsStatement: true} // its read timeout ends a call on a half-open connection
+	// bun needs no socket, because its read timeout ends a call on a half-open connection.
+	bun   = &Driver{UnsafePrepared: true, HidesAbort: true, AbandonsStatement: true}
 	mysql = &Driver{socket: "netConn"}
 
 	modernc  = &Driver{}

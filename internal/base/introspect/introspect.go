@@ -69,6 +69,7 @@ func (t Type) In(path string) bool {
 	return path == ""
 }
 
+// cutLast splits an import path before its last element.
 func cutLast(path string) (before, last string) {
 	i := strings.LastIndexByte(path, '/')
 	return path[:max(i, 0)], path[i+1:]

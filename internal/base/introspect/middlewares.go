@@ -57,7 +57,7 @@ func middlewares(router any, handler string) (functions []*runtime.Func, err err
 	defer mu.RUnlock()
 
 	for i := range list.Len() {
-		r.root = list.Index(i)
+		r.root = list.Index(i) // the following paths start at this element
 		fn := r.kind("Handler", reflect.Func)
 		owner := r.string("HandlerName")
 		forAll := r.bool("IsRouterLevel")
@@ -79,6 +79,8 @@ func describeFunc(f *runtime.Func) string {
 	return fmt.Sprintf("%s (%s:%d)", name, path.Base(file), line)
 }
 
+// isBuiltIn reports whether f is a middleware of Watermill or of this library. dir holds the source files
+// of Watermill's middlewares.
 func isBuiltIn(f *runtime.Func, dir string) bool {
 	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||

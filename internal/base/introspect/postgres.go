@@ -38,6 +38,7 @@ func Postgres(conn any) (*PostgresConn, error) {
 
 func readPQ(conn any) (_ *PostgresConn, err error) {
 	defer recoverAs(&err, conn)
+
 	r := readFields(conn)
 	pid := "pid"
 	if _, missing := r.lookup(pid); missing {

@@ -29,6 +29,7 @@ func PublishersDiffer(a, b any, topic string) bool {
 // can contain a password.
 func destination(publisher any, topic string) (settings []string, err error) {
 	defer recoverAs(&err, publisher)
+
 	r := readFields(publisher)
 	config := "config"
 	if r.rootType.In(rabbitMQPackage) || r.rootType.In(nativeKafkaPackage) {
@@ -68,7 +69,7 @@ func marshalerSettings(r *fieldReader, path string) string {
 	t := r.typeAt(path)
 	settings := []any{t.Package, t.Name}
 	switch {
-	case t.Is(rabbitMQPackage, "tolerant"):
+	case t.Is(rabbitMQPackage, "tolerant"): // a wrapper around the configured marshaler
 		return marshalerSettings(r, path+".Marshaler")
 	case t.Is(rabbitMQPackage, "Marshaler"):
 		settings = append(settings, r.bool(path+".Transient"), r.string(path+".UUIDHeader"))

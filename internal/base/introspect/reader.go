@@ -17,6 +17,7 @@ func readFields(v any) *fieldReader {
 	return &fieldReader{rootType: TypeOf(v), root: indirect(reflect.ValueOf(v))}
 }
 
+// fail records that the value is unreadable, unless a failure is already recorded.
 func (r *fieldReader) fail(detail string) {
 	if r.err == nil {
 		r.err = unreadable(r.rootType, detail)
@@ -62,6 +63,8 @@ func (r *fieldReader) kind(path string, kind reflect.Kind) reflect.Value {
 	}
 	return v
 }
+
+// bool, string and int return the value of a field, or the zero value for nil and after a failure.
 
 func (r *fieldReader) bool(path string) bool {
 	v := r.kind(path, reflect.Bool)
@@ -121,6 +124,7 @@ func fieldIndex(t reflect.Type, name string) []int {
 	return f.Index
 }
 
+// indirect follows all pointers and interfaces. It returns the zero Value if one of them is nil.
 func indirect(v reflect.Value) reflect.Value {
 	for v.Kind() == reflect.Interface || v.Kind() == reflect.Pointer {
 		v = v.Elem()

@@ -10,10 +10,12 @@ import (
 // wrapped. It returns nil for other drivers. It reads only fields that do not change after connecting.
 func Socket(conn any) (_ net.Conn, err error) {
 	defer recoverAs(&err, conn)
+
 	found, inner := unwrapDriver[driver.Conn](conn)
 	if found.socket == "" {
 		return nil, nil
 	}
+
 	r := readFields(inner)
 	socket := fieldAs[net.Conn](r, found.socket)
 	return socket, r.err

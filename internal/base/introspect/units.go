@@ -21,12 +21,15 @@ var runningUnits atomic.Int64
 func CallInUnit(ctx context.Context, handler bool, fn func(context.Context) error) error {
 	runningUnits.Add(1)
 	defer runningUnits.Add(-1)
+
 	if handler {
 		return inHandler(ctx, fn)
 	}
 	return inUnit(ctx, fn)
 }
 
+// inUnit and inHandler exist only to put a recognizable frame on the stack, so they must not be inlined.
+//
 //go:noinline
 func inUnit(ctx context.Context, fn func(context.Context) error) error { return fn(ctx) }
 
@@ -79,6 +82,7 @@ func Goroutine() (uint64, error) {
 	return parseGoroutine(string(trace[:n]))
 }
 
+// parseGoroutine reads the ID from a line such as "goroutine 17 [runningUnits]:".
 func parseGoroutine(trace string) (uint64, error) {
 	number, _, _ := strings.Cut(strings.TrimPrefix(trace, "goroutine "), " ")
 	id, err := strconv.ParseUint(number, 10, 64)

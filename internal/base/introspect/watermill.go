@@ -39,6 +39,7 @@ func TransportName(v any) string {
 	return ""
 }
 
+// deadlineFields holds the path of the ack deadline in each type of subscriber, by [TransportName].
 var deadlineFields = map[string]string{
 	"jetstream.Subscriber":   "ackWait",
 	"kafka.Subscriber":       "config.OverwriteSaramaConfig.Consumer.Group.Rebalance.Timeout",

@@ -28,7 +28,8 @@ func DelayConfig[Config any](publisher any) (cfg Config, found bool, err error) 
 // message as it arrives. A renamed decorator counts as an application's wrapper.
 func IsSubscriberDecorator(v any) bool {
 	t := TypeOf(v)
-	return t.Is("watermill/message", "messageTransformSubscriberDecorator") || t.Is(metricsPackage, "SubscriberPrometheusMetricsDecorator")
+	return t.Is("watermill/message", "messageTransformSubscriberDecorator") ||
+		t.Is(metricsPackage, "SubscriberPrometheusMetricsDecorator")
 }
 
 // IsMetricsPublisher reports whether v is Watermill's metrics decorator, which does not encode messages.

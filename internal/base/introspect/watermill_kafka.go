@@ -93,6 +93,7 @@ func (r *Record) value(number int64) any {
 	return nil
 }
 
+// set stores value in the field of its type. No two fields have the same type.
 func (r *Record) set(value any) {
 	switch v := value.(type) {
 	case int32:
@@ -217,6 +218,7 @@ func WithKafkaValues(ctx context.Context, encoded string) context.Context {
 	return savedKafkaContext{Context: ctx, saved: saved}
 }
 
+// savedKafkaContext answers the lookups of watermill-kafka and of [RecordIn] from the saved values.
 type savedKafkaContext struct {
 	context.Context
 	saved url.Values
@@ -239,6 +241,7 @@ func (c savedKafkaContext) Value(key any) any {
 	return c.value(k.Int())
 }
 
+// value decodes the saved value of the context key with this number. It returns nil if there is none.
 func (c savedKafkaContext) value(number int64) any {
 	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(number, 10)), " ")
 	switch kind {

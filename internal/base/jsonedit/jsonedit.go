@@ -48,7 +48,8 @@ func Prepare(old, edited []byte, force bool) (payload []byte, note string, err e
 
 	if p != nil {
 		line, column := position(text[:p.offset])
-		return nil, "", fmt.Errorf("the new payload is not valid JSON: line %d, column %d: %s; %s", line, column, p.cause, p.fix)
+		return nil, "", fmt.Errorf("the new payload is not valid JSON: line %d, column %d: %s; %s",
+			line, column, p.cause, p.fix)
 	}
 
 	return text, note, nil

@@ -35,8 +35,8 @@ func locate(text []byte) (offset int, in grammarPlace) {
 // parser stops at the first byte that the grammar does not allow. Its methods then return false.
 type parser struct {
 	text []byte
-	at   int
-	in   grammarPlace
+	at   int          // the offset of the next byte
+	in   grammarPlace // where in the grammar that byte is
 }
 
 // accept consumes the next byte if it is in set.
@@ -66,11 +66,13 @@ func (p *parser) acceptEach(sets ...string) bool {
 	return true
 }
 
+// advanceTo skips white space, and records the place at which the parser has arrived.
 func (p *parser) advanceTo(in grammarPlace) {
 	p.acceptRun(space)
 	p.in = in
 }
 
+// value consumes a value. depth is the number of objects and arrays around it.
 func (p *parser) value(depth int) bool {
 	p.advanceTo(inValue)
 
@@ -96,6 +98,7 @@ func (p *parser) value(depth int) bool {
 	return p.number()
 }
 
+// list consumes the rest of an object or array, up to and including the bracket end.
 func (p *parser) list(end string, element func() bool) bool {
 	p.acceptRun(space)
 	if p.accept(end) {
@@ -112,6 +115,7 @@ func (p *parser) list(end string, element func() bool) bool {
 	return false
 }
 
+// key consumes an object's key and its colon.
 func (p *parser) key() bool {
 	p.advanceTo(beforeKey)
 	if !p.accept(`"`) || !p.restOfString() {
@@ -145,6 +149,8 @@ func (p *parser) restOfString() bool {
 	return true
 }
 
+// number consumes a number. It changes the place only after a sign or a digit, because any other text
+// is an invalid value and not an invalid number.
 func (p *parser) number() bool {
 	if p.accept("-") {
 		p.in = inNumber

@@ -32,6 +32,7 @@ func safeFields(logger watermill.LoggerAdapter, fields watermill.LogFields) wate
 		var text string
 		switch v := value.(type) {
 		case bool, int, int64, time.Duration, time.Time:
+			// These values cannot contain control characters.
 		case string:
 			text = v
 		default:
@@ -66,6 +67,8 @@ type escapedError struct {
 func (e escapedError) Error() string { return e.text }
 func (e escapedError) Unwrap() error { return e.cause }
 
+// isControl reports whether r is a control character. That includes the characters of Unicode that
+// change the direction of text, or separate lines or paragraphs.
 func isControl(r rune) bool {
 	if unicode.IsControl(r) {
 		return true
@@ -91,7 +94,8 @@ func escape(text string) string {
 	return b.String()
 }
 
-// Watermill's router logs message IDs and handler errors through a policyLogger.
+// Watermill's router logs message IDs and handler errors through a policyLogger, so its methods escape
+// them too.
 
 func (l policyLogger) Error(msg string, err error, fields watermill.LogFields) {
 	if logFailedDelivery(l, msg, err, fields) {

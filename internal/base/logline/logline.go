@@ -74,6 +74,7 @@ func (l Info) Log(logger watermill.LoggerAdapter, fields watermill.LogFields) {
 			log = warn
 		}
 	}
+
 	log(l.Message, safeFields(logger, line(l).with(fields)))
 }
 

@@ -18,9 +18,9 @@ type Policy struct {
 	parent *Policy // records the risks instead; see Accepting
 
 	mu      sync.Mutex
-	started bool
-	events  []string
-	errs    []error
+	started bool     // EndStartup has been called, so no further risk is recorded
+	events  []string // the recorded risks
+	errs    []error  // an error for each recorded risk, if Strict is set
 }
 
 // Accepting returns a policy for one handler that also accepts events. It shares the startup of p.
@@ -37,6 +37,7 @@ func (p *Policy) SharesStartup(other *Policy) bool {
 	return p != nil && other != nil && p.root() == other.root()
 }
 
+// root returns the router's policy, which holds the state of the startup.
 func (p *Policy) root() *Policy { return cmp.Or(p.parent, p) }
 
 // Attach returns a logger that writes to logger and carries p, which may be nil.
@@ -57,11 +58,12 @@ func (p *Policy) EndStartup() (events []string, errs []error) {
 
 	events = p.events
 	errs = p.errs
+
 	p.started = true
 	p.events = nil
 	p.errs = nil
-	slices.Sort(events)
 
+	slices.Sort(events)
 	return slices.Compact(events), errs
 }
 
@@ -78,15 +80,18 @@ func (p *Policy) Failing() bool {
 	if p == nil {
 		return false
 	}
+
 	p = p.root()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	return len(p.errs) > 0
 }
 
 // Accepts reports whether the application has accepted event. p may be nil.
 func (p *Policy) Accepts(event string) bool { return p != nil && slices.Contains(p.Accepted, event) }
 
+// record adds a risk to the result of [Policy.EndStartup]. It does nothing after startup. p may be nil.
 func (p *Policy) record(risk Risk, fields watermill.LogFields) {
 	if p == nil {
 		return
@@ -106,6 +111,8 @@ func (p *Policy) record(risk Risk, fields watermill.LogFields) {
 	}
 }
 
+// policyLogger wraps the application's logger. It carries a router's [Policy] and its counts of repeated
+// lines to every package that receives the logger. Either may be nil.
 type policyLogger struct {
 	watermill.LoggerAdapter
 	policy  *Policy

@@ -41,14 +41,15 @@ type repeats struct {
 
 type groupKey struct{ event, consumer, topic, error string }
 
+// repeatGroup counts the similar lines that have one groupKey.
 type repeatGroup struct {
 	until  time.Time // the end of the period
-	logged int
+	logged int       // lines that were logged individually, up to repeatsLogged
 
 	// These fields are set while lines wait for their summary.
-	count  int
-	latest func(count int)
-	timer  *time.Timer
+	count  int             // the number of those lines
+	latest func(count int) // logs the latest of them as the summary
+	timer  *time.Timer     // calls summarize at the end of the period
 }
 
 // Summarizing returns a logger for which [Error.LogRepeating] summarizes repeats. The loggers that are
@@ -104,6 +105,7 @@ func (l Info) LogRepeating(logger watermill.LoggerAdapter, cause error, fields w
 	}
 }
 
+// logRepeating logs a line at error level, or at debug level if a summary will represent it.
 func logRepeating(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) {
 	if Discards(logger) {
 		return
@@ -127,7 +129,8 @@ func logAsDebug(logger watermill.LoggerAdapter, message string, err error, field
 	withoutPolicy(logger).Debug(message, safeFields(logger, fields.Add(watermill.LogFields{"error": fmt.Sprint(err)})))
 }
 
-// admit reports whether a line is logged now. Otherwise it counts the line, and may call summary later. r may be nil.
+// admit reports whether a line is logged now at its usual level. Otherwise it counts the line, and calls
+// summary at the end of the period, unless a later line has replaced it. A nil r admits every line.
 func (r *repeats) admit(event string, err error, fields watermill.LogFields, summary func(count int)) bool {
 	if r == nil {
 		return true

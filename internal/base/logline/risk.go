@@ -45,8 +45,10 @@ func (l Advisory) Log(logger watermill.LoggerAdapter, fields watermill.LogFields
 		return
 	}
 
+	// The logger has no warning level, so the line is logged at error level, which needs an error.
+	// Watermill's standard logger overwrites the field "err" with it, so the error repeats that field.
 	text := "unsafe setup"
-	if cause, ok := all["err"].(string); ok { // Watermill's standard logger overwrites this field
+	if cause, ok := all["err"].(string); ok {
 		text = cause
 	}
 
@@ -76,8 +78,10 @@ func (l Risk) Rejected(logger watermill.LoggerAdapter) bool {
 	return policy != nil && policy.Strict && !policy.Accepts(l.Event)
 }
 
+// describe returns the error with which a strict policy rejects the risk. It has the content of the log line.
 func (l Risk) describe(fields watermill.LogFields) error {
 	all := line(l).with(fields)
+
 	var subjects []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if name != "event" && name != "detail" && name != "remedy" {

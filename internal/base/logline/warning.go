@@ -48,6 +48,7 @@ func warnFunc(logger watermill.LoggerAdapter) func(string, watermill.LogFields) 
 func CheckWarningLevel(logger watermill.LoggerAdapter) {
 	if warnFunc(logger) == nil {
 		_, err := introspect.SlogLogger(withoutPolicy(logger))
-		IfUnreadable(logger, err, "Warnings about an unsafe setup are logged at error level, and other warnings at info level.")
+		IfUnreadable(logger, err,
+			"Warnings about an unsafe setup are logged at error level, and other warnings at info level.")
 	}
 }

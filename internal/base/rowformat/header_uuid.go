@@ -2,7 +2,8 @@ package rowformat
 
 import "encoding/base64"
 
-// HeaderUUID returns a text that the metadata column contains if its header holds the given UUID.
+// HeaderUUID returns a text that the metadata column contains if its [header] holds the given UUID.
+// The header is JSON within a JSON string, so its quotes are escaped, and JSON writes its bytes in base64.
 func HeaderUUID(uuid string) string {
 	return `\"uuid\":\"` + base64.StdEncoding.EncodeToString([]byte(uuid)) + `\"`
 }

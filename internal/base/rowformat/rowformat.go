@@ -216,6 +216,7 @@ func (o Origin) RestoreAdded(msg *message.Message, stored message.Metadata) {
 	}
 }
 
+// headerKey is the key of the metadata entry that holds the [header].
 const headerKey = "watermill-inbox-delivered"
 
 // header is stored as JSON in a row's metadata, under headerKey. It holds what the other columns
@@ -236,6 +237,7 @@ type header struct {
 	Accepted bool `json:"accepted,omitempty"`
 }
 
+// rowName returns the value of [header.Row]. It is the same in both queues of a consumer.
 func rowName(queue, id string) string { return Consumer(queue) + " " + id }
 
 // Encode returns the JSON for the metadata column of the row that stores msg. queue and id are the
@@ -358,11 +360,13 @@ func Parse(queue, id string, payload []byte, metadata string) (*message.Message,
 	return msg, Decode(queue, msg)
 }
 
+// maxValue limits the text form of a metadata value, in bytes.
 const maxValue = 64 << 10
 
 // TextMetadata returns a copy of metadata in which invalid text is replaced and long entries are truncated.
 func TextMetadata(metadata map[string]string) map[string]string {
 	text := make(map[string]string, len(metadata))
+
 	// Two keys can become equal when they are sanitized or truncated. Sorting ensures that the same
 	// one always wins.
 	for _, key := range slices.Sorted(maps.Keys(metadata)) {
@@ -390,7 +394,7 @@ func WithBytes(edited, original map[string]string) map[string]string {
 // fitText converts text to valid UTF-8 without NUL bytes and truncates it to at most limit bytes.
 func fitText(text string, limit int) string {
 	if len(text) > limit {
-		limit -= len("…")
+		limit -= len("…") // inbox.Clean appends this mark to a truncated text
 	}
 	return inbox.Clean(text, limit)
 }

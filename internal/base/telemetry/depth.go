@@ -108,7 +108,8 @@ func Observe(provider metric.MeterProvider, queue string, query func(context.Con
 	}
 }
 
-// queryCache caches the result of the last query for a queue's depth and age.
+// queryCache caches the result of the last query for a queue's depth and age. The other gauges that query
+// the database use it too, and put their results in a [Depth].
 type queryCache struct {
 	ctx     context.Context // canceled when the observation stops
 	query   func(context.Context) ([]Depth, error)
@@ -144,8 +145,10 @@ func (w *queryCache) depths(ctx context.Context) []Depth {
 	return w.result
 }
 
+// refresh runs one query, stores its result, and then closes queryDone.
 func (w *queryCache) refresh(queryDone chan struct{}) {
 	defer close(queryDone)
+
 	ctx, done := w.timeout.Start(w.ctx)
 	start := time.Now()
 	depths, err := w.query(ctx)
@@ -175,6 +178,7 @@ func (w *queryCache) waitForQuery() {
 	w.mu.Lock()
 	queryDone := w.queryDone
 	w.mu.Unlock()
+
 	if queryDone != nil {
 		<-queryDone
 	}

@@ -36,7 +36,7 @@ type meter struct {
 
 	limit  int        // the maximum number of values of the label, besides otherTopics; 0 means unlimited
 	adding sync.Mutex // guards values, and additions to known
-	values int
+	values int        // how many values of the label have separate series; counted only with a limit
 }
 
 // maxTopics limits the topics that have separate series, because a topic's name can contain an ID.
@@ -55,6 +55,7 @@ type attributeOptions struct {
 	record []metric.RecordOption
 }
 
+// newMeter returns a meter of provider. A nil provider means OpenTelemetry's global provider.
 func newMeter(provider metric.MeterProvider, label string) *meter {
 	m := &meter{Meter: orGlobal(provider).Meter(Scope), label: label}
 	if named, ok := provider.(routerProvider); ok {
@@ -62,6 +63,8 @@ func newMeter(provider metric.MeterProvider, label string) *meter {
 		provider = named.provider
 	}
 
+	// Until the application installs a provider, OpenTelemetry returns one of this private type, which
+	// forwards to the provider that is installed later.
 	provider = orGlobal(provider)
 	if TypeName(provider) == "global.meterProvider" {
 		m.placeholder = provider
@@ -111,6 +114,7 @@ func (m *meter) enabled(instrument any) func(context.Context) bool {
 		return asked.Enabled
 	}
 
+	// Without that method, measurements start to count once a provider has replaced the placeholder.
 	if m.placeholder != nil {
 		return func(context.Context) bool { return otel.GetMeterProvider() != m.placeholder }
 	}
@@ -224,9 +228,11 @@ func (d Duration) Since(ctx context.Context, start time.Time, of string) time.Ti
 	if start.IsZero() {
 		return start
 	}
+
 	now := time.Now()
 	if d.enabled(ctx) {
 		d.instrument.Record(ctx, max(0, now.Sub(start).Seconds()), d.meter.optionsFor(of).record...)
 	}
+
 	return now
 }

@@ -31,7 +31,11 @@ const (
 // stop is called. It calls query in the same way as [Observe]. The gauge is at least overdue, so that
 // a failing purge is visible even if query fails or misses rows.
 func ObservePurgeLag(
-	provider metric.MeterProvider, name string, enabled func() bool, query func(context.Context) (time.Duration, error), overdue func() time.Duration,
+	provider metric.MeterProvider,
+	name string,
+	enabled func() bool,
+	query func(context.Context) (time.Duration, error),
+	overdue func() time.Duration,
 ) (stop func()) {
 	m := newMeter(provider, "")
 	gauge, _ := m.Float64ObservableGauge(name, metric.WithUnit("s"),

@@ -56,8 +56,9 @@ type Tracer struct {
 	idleUntil atomic.Int64 // a time.Duration since created; see idlePeriod
 }
 
-// idlePeriod is how long a Tracer without a provider starts no root span after one was not recorded.
-// Automatic instrumentation needs no provider and can attach at any time, but only a new span shows it.
+// idlePeriod is how long a Tracer without a provider skips root spans, after one was not recorded. It
+// cannot skip them permanently: automatic instrumentation needs no provider and can attach at any time,
+// and starting a span is the only way to detect it.
 const idlePeriod = time.Second
 
 // NewTracer returns a tracer for an operation such as "process".
@@ -120,7 +121,8 @@ func (t *Tracer) startWithoutProvider(
 		topic, attributes := describe()
 		span.SetName(t.name(topic))
 		span.SetAttributes(attributes...)
-	} else if !span.SpanContext().IsValid() { // a span that a sampler has dropped has an ID
+	} else if !span.SpanContext().IsValid() {
+		// No instrumentation is attached. A span that a sampler has merely dropped would have an ID.
 		t.idleUntil.Store(int64(now + idlePeriod))
 	}
 

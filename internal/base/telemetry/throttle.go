@@ -13,6 +13,7 @@ func NewThrottled(provider metric.MeterProvider, consumer string, limits ...stri
 	m := newMeter(provider, "consumer")
 	counter := m.counter("watermill_inbox.stored.throttled", "{claim}",
 		"Claims of a throttled consumer that left due messages waiting for a limit: running, rate, tenant_running or tenant_rate.").instrument
+
 	series := map[string]metric.AddOption{}
 	for _, limit := range limits {
 		series[limit] = m.attributes(attribute.String(m.label, consumer), attribute.String("limit", limit))

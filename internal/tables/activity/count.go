@@ -68,6 +68,7 @@ func WorkOf[T any](store T) *uow.UnitOfWork {
 	return nil
 }
 
+// boxOf returns the box of a name that was passed to [Count].
 func boxOf(name string) optional.Box {
 	if name == "" {
 		return optional.Outbox
@@ -75,6 +76,7 @@ func boxOf(name string) optional.Box {
 	return optional.Inbox
 }
 
+// tally holds the events of one name that its recorder has not yet taken for a write.
 type tally [kinds]atomic.Int64
 
 // tallies holds the counters by name. The map is copied on write, so that counting takes no lock.

@@ -21,7 +21,8 @@ import (
 const (
 	// firstHeartbeat delays the first write, so that a process in a crash loop does not look alive.
 	firstHeartbeat = 5 * time.Second
-	pruneEvery     = 30 // heartbeats
+	// pruneEvery is the number of heartbeats from one deletion of obsolete rows to the next.
+	pruneEvery = 30
 	// purgeLagPeriod is how often a router measures the purge lag that it reports.
 	purgeLagPeriod = 5 * time.Minute
 )
@@ -42,7 +43,7 @@ type Reporter struct {
 	// Forwards is true if the router runs an outbox forwarder.
 	Forwards bool
 
-	standalone bool
+	standalone bool // the heartbeats are those of a forwarder without a router
 }
 
 // Start writes heartbeats until stop is called. stop does not wait for a database that hangs. The last
@@ -54,7 +55,8 @@ func (r Reporter) Start() (stop func()) {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	var lag atomic.Int64
+	var lag atomic.Int64 // the latest purge lag, as a time.Duration
+
 	running.Go(func() { r.run(ctx, &lag) })
 
 	if r.PurgeLag != nil {
@@ -70,6 +72,7 @@ func (r Reporter) Start() (stop func()) {
 	}
 }
 
+// run writes a heartbeat in every period, from the end of a successful startup until ctx is canceled.
 func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	if !r.Started(ctx) {
 		return
@@ -144,7 +147,8 @@ func (r Reporter) run(ctx context.Context, lag *atomic.Int64) {
 	}
 }
 
-// measurePurgeLag has a separate goroutine, so that a slow query does not delay a heartbeat.
+// measurePurgeLag periodically stores the purge lag in lag, until ctx is canceled. It runs in a separate
+// goroutine, so that a slow query does not delay a heartbeat.
 func (r Reporter) measurePurgeLag(ctx context.Context, lag *atomic.Int64) {
 	for timeutil.Sleep(ctx, purgeLagPeriod) {
 		// After an error, the last value remains.

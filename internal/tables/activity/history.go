@@ -36,9 +36,11 @@ type History struct {
 	attempts, counts *optional.Feature
 	purgeSQL         *sqlrun.Runner
 	pace             *purge.Pace
-	failedAt         atomic.Pointer[time.Time]
+	failedAt         atomic.Pointer[time.Time] // when a write last failed; see recordBackoff
 
-	beforeRecord string // the statement that precedes a write
+	// beforeRecord is the statement that precedes a write, or [sqlrun.Skip]. On PostgreSQL, it fails
+	// immediately if the table is locked, so that the caller's transaction does not wait.
+	beforeRecord string
 	// The statements of purge.sql, or [sqlrun.Skip] if the dialect lacks them.
 	deleteAttempts, deleteCounts string
 }
@@ -47,10 +49,16 @@ type History struct {
 func NewHistory(work *uow.UnitOfWork, box optional.Box) *History {
 	attempts := optional.New(work, "attempts.sql")
 	purgeSQL := sqlrun.New(work, purge.File)
+
 	return &History{
-		box: box, attempts: attempts, counts: optional.New(work, countsFile), purgeSQL: purgeSQL, pace: purge.NewPace(work),
+		box:            box,
+		attempts:       attempts,
+		counts:         optional.New(work, countsFile),
+		purgeSQL:       purgeSQL,
+		pace:           purge.NewPace(work),
 		beforeRecord:   attempts.Choose("before_record"),
-		deleteAttempts: purgeSQL.Choose("delete_attempts"), deleteCounts: purgeSQL.Choose("delete_counts"),
+		deleteAttempts: purgeSQL.Choose("delete_attempts"),
+		deleteCounts:   purgeSQL.Choose("delete_counts"),
 	}
 }
 

@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// firstOverrunWrite spares the write for a handler that returns when its context is canceled.
+	// firstOverrunWrite delays the first write, so that none is needed for a handler that returns as soon
+	// as its context is canceled.
 	firstOverrunWrite = time.Second
 
 	// OverrunsRead limits a read to the longest runs.
@@ -73,7 +74,8 @@ func (t *Overruns) Report(ctx context.Context, o Overrun, logger watermill.Logge
 		}
 	}
 
-	if sent { // after an error, the row expires
+	// The error is ignored, because a row that is not deleted expires.
+	if sent {
 		_ = withDeadline(context.WithoutCancel(ctx), StopTimeout, func(ctx context.Context) error {
 			return t.feature.Exec(ctx, "delete", []any{id}, uow.At(sql.LevelReadCommitted))
 		})

@@ -92,6 +92,7 @@ func (p *PublishErrors) ForgetObsolete(ctx context.Context) error {
 	}
 }
 
+// exec runs a statement whose only argument is values, as JSON.
 func (p *PublishErrors) exec(ctx context.Context, statement string, values any) error {
 	return p.feature.Exec(ctx, statement, []any{sqlrun.JSON(values)}, uow.At(sql.LevelReadCommitted))
 }
@@ -134,9 +135,10 @@ func (p *PublishErrors) AddTo(
 	}
 
 	added := inbox.Failures{MoreFailing: examined >= limit}
-	found.Groups = slices.Clone(found.Groups)
+	found.Groups = slices.Clone(found.Groups) // the caller's slice must not change
 	for _, g := range groups.All() {
-		g.Uncounted = g.Failing
+		g.Uncounted = g.Failing // no error in this table has counted as a rejection
+
 		same := func(other inbox.FailureGroup) bool { return other.Topic == g.Topic && other.Error == g.Error }
 		if i := slices.IndexFunc(found.Groups, same); i >= 0 {
 			found.Groups[i] = mergeGroups(found.Groups[i], g)
@@ -150,6 +152,7 @@ func (p *PublishErrors) AddTo(
 
 // mergeGroups combines two groups that have the same topic and error.
 func mergeGroups(a, b inbox.FailureGroup) inbox.FailureGroup {
+	// The result keeps the example of the group that failed last.
 	if b.Last.After(a.Last) {
 		a, b = b, a
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// period is the time from a count until it is written, and the timeout of that write.
+	// period is the time from a count until it is written, and the timeout of that write. It is also the
+	// interval of the heartbeats.
 	period = 10 * time.Second
 	// stopGrace is how long shutdown waits for a canceled write. Some drivers ignore cancellation
 	// while the server does not respond.
@@ -37,8 +38,8 @@ type recorder struct {
 	table     *Table
 	tallies   tallies
 	timeouts  timeouts
-	scheduled atomic.Bool
-	ticks     sync.WaitGroup
+	scheduled atomic.Bool     // a write is scheduled and has not started
+	ticks     sync.WaitGroup  // counts the calls of tick that are scheduled or running
 	ctx       context.Context // canceled by the last stop
 	cancel    context.CancelFunc
 
@@ -46,11 +47,11 @@ type recorder struct {
 	unsaved map[string]countsSnapshot // counts whose write has not succeeded
 
 	// Guarded by lifecycleMu.
-	users        int
+	users        int // the calls of Start that have not been stopped
 	timer        *time.Timer
 	logger       watermill.LoggerAdapter
-	warned       bool
-	stopFailedAt time.Time
+	warned       bool      // a failed write has been logged
+	stopFailedAt time.Time // when a write in stop last failed or timed out
 }
 
 // countsSnapshot holds the counts of one name, and when the latest of them were taken from its tally.

@@ -28,7 +28,10 @@ type Report struct {
 }
 
 func (r *Report) equal(other *Report) bool {
-	return other != nil && r.Forwards == other.Forwards && r.Standalone == other.Standalone && slices.Equal(r.Timeouts, other.Timeouts)
+	return other != nil &&
+		r.Forwards == other.Forwards &&
+		r.Standalone == other.Standalone &&
+		slices.Equal(r.Timeouts, other.Timeouts)
 }
 
 // Forwards reports whether the process is known to run an outbox forwarder.
@@ -71,6 +74,7 @@ func (r *Routers) ReadWithReports(ctx context.Context) (all []Heartbeat, err err
 	return all, err
 }
 
+// scanReported reads a heartbeat, followed by the columns of its report.
 func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 	var forwards, standalone sql.NullBool
 	var timeouts sql.NullString
@@ -88,7 +92,7 @@ func scanReported(scan sqlrun.Scan) (Heartbeat, error) {
 
 // writeReport stores the report of h in the transaction of ctx.
 func (r *Routers) writeReport(ctx context.Context, h Heartbeat) error {
-	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...))
+	timeouts := sqlrun.JSON(append([]string{}, h.Report.Timeouts...)) // [] instead of null for a nil slice
 	return r.withReports(func() error {
 		return r.reports.Exec(ctx, "write", []any{h.ID, h.Report.Forwards, h.Report.Standalone, timeouts})
 	})

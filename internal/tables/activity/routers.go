@@ -26,7 +26,8 @@ const (
 	// Expired heartbeats are limited by age and by number.
 	expiredRetention = 7 * 24 * time.Hour
 	maxExpired       = 500
-	// pruneChunk exceeds pruneEvery, so a router deletes rows faster than it can add them.
+	// pruneChunk limits the rows that one write deletes. It exceeds pruneEvery, so a router deletes rows
+	// faster than it can add them.
 	pruneChunk = 50
 )
 
@@ -95,12 +96,14 @@ type writeProgress struct {
 	reported atomic.Bool // the transaction includes the report
 }
 
+// write is like [Routers.Write], and records its progress in done.
 func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
+	// Without its report, the heartbeat of a standalone forwarder would describe a router.
 	if h.Standalone() && r.LacksReports() {
 		return errors.ErrUnsupported
 	}
 
-	consumers := sqlrun.JSON(append([]string{}, h.Consumers...))
+	consumers := sqlrun.JSON(append([]string{}, h.Consumers...)) // [] instead of null for a nil slice
 	return r.feature.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		progress.sent.Store(true)
 

@@ -29,7 +29,7 @@ func (t *Table) add(ctx context.Context, snapshots map[string]countsSnapshot) er
 		Processed int64        `json:"processed"`
 		Failed    int64        `json:"failed"`
 		Dead      int64        `json:"dead"`
-		Age       int64        `json:"age"`
+		Age       int64        `json:"age"` // microseconds since the counts were taken
 	}
 
 	entries := make([]entry, 0, len(snapshots))

@@ -52,6 +52,7 @@ type timeoutSeries struct {
 	gap   time.Duration // the longest between two timeouts
 }
 
+// ended reports whether the series is over, so that another timeout starts a new one. The zero value has ended.
 func (s timeoutSeries) ended() bool {
 	if s.count < minTimeouts {
 		return time.Since(s.last) > maxTimeoutGap
@@ -59,6 +60,7 @@ func (s timeoutSeries) ended() bool {
 	return time.Since(s.last) > max(timeoutsEnd, 2*s.gap)
 }
 
+// add counts a timeout of consumer. It ignores a new consumer once maxNames have a series.
 func (t *timeouts) add(consumer string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -79,6 +81,7 @@ func (t *timeouts) add(consumer string) {
 	}
 }
 
+// consumers removes the series that have ended, and returns the sorted names of the consumers to report.
 func (t *timeouts) consumers() (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

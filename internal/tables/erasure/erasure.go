@@ -135,6 +135,7 @@ func (r *Result) eraseInbox(ctx context.Context, in Inbox, e inbox.Erasure, sour
 	})
 }
 
+// notReached describes the places that can still hold the data after e has run on the selected stores.
 func notReached(in, out bool, e inbox.Erasure) (places []string) {
 	switch {
 	case !in:

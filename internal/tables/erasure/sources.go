@@ -18,9 +18,9 @@ type Source struct {
 	// Shared is set by Load if the outbox also has the ID for a message that is not the tenant's.
 	Shared bool
 
-	uniqueID   bool
+	uniqueID   bool                                // the ID is a UUID or a ULID
 	readShared func(context.Context) (bool, error) // nil after Load
-	contents   []sourceContent
+	contents   []sourceContent                     // of the messages that are not erased
 }
 
 // uniqueID matches a UUID or a ULID. Other IDs, such as serial numbers, can repeat across producers.
@@ -68,5 +68,8 @@ func (s *Source) Add(topic string, payload []byte) {
 func (s *Source) Matches(topic string, payload []byte) bool {
 	digest := sha256.Sum256(payload)
 	ambiguous := !s.uniqueID || s.Shared || len(payload) == 0
-	return slices.ContainsFunc(s.contents, func(c sourceContent) bool { return c.digest == digest && (!ambiguous || c.topic == topic) })
+
+	return slices.ContainsFunc(s.contents, func(c sourceContent) bool {
+		return c.digest == digest && (!ambiguous || c.topic == topic)
+	})
 }

@@ -44,7 +44,7 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 
 	type mark struct {
 		seq  int64
-		gone bool
+		gone bool // the mark's row no longer exists
 	}
 
 	scanMark := func(scan sqlrun.Scan) (m mark, err error) {
@@ -67,9 +67,11 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 	for seqs := range slices.Chunk(gone, maxChunk) {
 		list := sqlrun.JSON(seqs)
 		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
-			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil { // rows that remain only for their marks
+			// Some stripped rows remain only for their marks, so they are deleted together.
+			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil {
 				return err
 			}
+
 			_, err := tx.Exec(ctx, "purge", list)
 			return err
 		}, uow.At(sql.LevelReadCommitted))
@@ -78,6 +80,7 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 		}
 	}
 
+	// After the last page, the next sweep starts at the first mark again.
 	var after int64
 	if len(page) == size {
 		after = page[size-1].seq

@@ -24,8 +24,8 @@ import (
 // such an error, the Feature runs that statement first, which keeps errors out of the server's log.
 type Feature struct {
 	work        *uow.UnitOfWork
-	load        func() *sqlrun.Runner
-	unavailable atomic.Bool
+	load        func() *sqlrun.Runner // loads the file on the first call
+	unavailable atomic.Bool           // a table or privilege was missing, and no call has succeeded since
 }
 
 // New returns the feature whose statements are in file. It does not query the database.
@@ -143,7 +143,7 @@ func query[T any](
 
 	inTransaction := func() error {
 		return f.Do(ctx, func(ctx context.Context, tx Tx) error {
-			all = nil
+			all = nil // an earlier attempt may have returned some rows
 			return tx.Each(ctx, name, args, collect)
 		}, uow.ReadOnly())
 	}

@@ -41,10 +41,10 @@ type Snapshot struct {
 	// If it is set, nothing is paused.
 	Unsupported error
 
-	at         time.Time // when the query began
-	changes    uint64
-	running    map[string]time.Time // by paused name; see runningAt
-	graceUntil time.Time            // see Usable
+	at         time.Time            // when the query began
+	changes    uint64               // the process's counter of pauses and resumes at that time
+	running    map[string]time.Time // when each paused name was last known to be running
+	graceUntil time.Time            // set after a slow query; see Usable
 }
 
 // Fresh reports whether s is younger than [MaxAge], and this process has changed no pause since.
@@ -84,6 +84,7 @@ func (c *Cache) Usable(ctx context.Context) (*Snapshot, error) {
 	return c.refresh(ctx, (*Snapshot).Usable)
 }
 
+// refresh returns the latest snapshot if valid accepts it, and otherwise queries the store.
 func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snapshot, error) {
 	if last := c.Last(); valid(last) {
 		return last, nil
@@ -96,6 +97,7 @@ func (c *Cache) refresh(ctx context.Context, valid func(*Snapshot) bool) (*Snaps
 		return c.Last(), ctx.Err()
 	}
 
+	// Another call may have read the pauses while this one waited for its turn.
 	if last := c.Last(); valid(last) {
 		return last, nil
 	}
@@ -114,7 +116,10 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 		return c.Last(), err
 	}
 
+	// A store without the table has no pauses, which is a valid snapshot.
 	next.Unsupported = err
+
+	// A slow query has used up much of the snapshot's lifetime; see Snapshot.Usable.
 	if now := time.Now(); now.Sub(next.at) > MaxAge/2 {
 		next.graceUntil = now.Add(MaxAge)
 	}
@@ -126,9 +131,11 @@ func (c *Cache) read(ctx context.Context) (*Snapshot, error) {
 	return c.publish(next), nil
 }
 
-// publish stores next and returns it, unless a query that began later has already finished.
+// publish stores next and returns it, unless a query that began later has already finished. Queries can
+// overlap, because [Cache.Verify] does not take the semaphore.
 func (c *Cache) publish(next *Snapshot) *Snapshot {
 	next.running = make(map[string]time.Time, len(next.Names))
+
 	for {
 		last := c.Last()
 		if last.at.After(next.at) {

@@ -10,6 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file has the checks that a delivery passes. Cache.Paused admits it before a transaction begins,
+// and waits only briefly for the database. Cache.MayStart is the binding check just before the handler.
+
 const (
 	// trustedAge is the age up to which a snapshot can admit a delivery. It is above [MaxAge], so that
 	// no message waits for the query of a cache that is being polled.
@@ -20,7 +23,8 @@ const (
 	// queryWait limits the wait for a query in [Cache.Paused]. The caller's subscriber may hold the
 	// pool's only connection.
 	queryWait = 250 * time.Millisecond
-	// pausedQueryWait replaces queryWait during a pause, when no handler's transaction reads the resume.
+	// pausedQueryWait replaces queryWait while the name is paused. No handler runs then, so no call of
+	// [Cache.Verify] in a handler's transaction can notice the resume instead.
 	pausedQueryWait = 2 * time.Second
 	// Tick is how often a waiting goroutine checks a cache.
 	Tick = 250 * time.Millisecond
@@ -29,6 +33,7 @@ const (
 // Has reports whether name is paused.
 func (s *Snapshot) Has(name string) bool { return slices.Contains(s.Names, name) }
 
+// trusted reports whether s is younger than trustedAge, and this process has changed no pause since.
 func (s *Snapshot) trusted() bool {
 	return s.changes == changes.Load() && time.Since(s.at) < trustedAge
 }
@@ -57,6 +62,7 @@ func (c *Cache) Paused(ctx context.Context, name string) bool {
 	ctx, cancel := context.WithTimeout(uow.Detach(ctx), limit)
 	defer cancel()
 
+	// After an error, current is the last known state.
 	current, err := c.Current(ctx)
 	if err != nil {
 		c.stalled.Store(last)

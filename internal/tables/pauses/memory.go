@@ -96,6 +96,10 @@ func (m *Memory) has(name string) bool {
 	return found
 }
 
+// search returns the index that name has or would have in the list, and whether it is paused. The
+// caller holds m.mu.
 func (m *Memory) search(name string) (int, bool) {
-	return slices.BinarySearchFunc(m.list, name, func(p inbox.Pause, name string) int { return strings.Compare(p.Name, name) })
+	return slices.BinarySearchFunc(m.list, name, func(p inbox.Pause, name string) int {
+		return strings.Compare(p.Name, name)
+	})
 }

@@ -92,6 +92,7 @@ func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 	})
 }
 
+// cleanPause makes the operator's name and the reason valid text that fits their columns.
 func cleanPause(p inbox.Pause) inbox.Pause {
 	const limit = inbox.MaxID - len("…")
 	p.By = inbox.Clean(p.By, limit)

@@ -34,7 +34,7 @@ type Chunk struct {
 }
 
 // Delete runs a statement that deletes a chunk, and returns the number of rows. args follow the
-// three arguments that all such statements take.
+// three arguments that all such statements take: the cutoff, the limit and the start time.
 func (c *Chunk) Delete(ctx context.Context, db *sqlrun.Runner, name string, args ...any) (int64, error) {
 	return c.Scan(ctx, db, name, args, nil, func(Cursor) {})
 }
@@ -71,6 +71,7 @@ func (c *Chunk) Scan(
 		return nil
 	})
 
+	// A chunk that is not full has searched all the way to the cutoff.
 	if n < int64(c.Limit) {
 		c.Next = Cursor{At: c.cutoff}
 	}

@@ -102,8 +102,8 @@ func (l Loop) purgeChunks(ctx context.Context, timeout *timeutil.Timeout) error 
 // SQLite has. On PostgreSQL and MySQL, a purge locks only the rows that it deletes, and its chunks
 // run without a delay.
 type Pace struct {
-	unlimited bool
-	turn      sync.Mutex
+	unlimited bool       // chunks run without a delay
+	turn      sync.Mutex // held during a chunk and its delay, so that no other chunk fills that delay
 }
 
 // NewPace returns the pace for the database of work.
@@ -111,6 +111,7 @@ func NewPace(work *uow.UnitOfWork) *Pace {
 	if work.Validate() != nil {
 		return &Pace{}
 	}
+
 	name := work.Dialect().Name
 	return &Pace{unlimited: name == dialect.Postgres.Name || name == dialect.MySQL.Name}
 }

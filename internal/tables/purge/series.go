@@ -27,13 +27,14 @@ type Kind struct {
 // the first call that fails or deletes less than its limit. The zero value is ready to use.
 type Series struct {
 	mu       sync.Mutex
-	running  bool
+	running  bool                // the last call did not end the series, so the next one uses its cursors
 	progress map[string]progress // by kind
 }
 
+// progress is the state of one kind within a series.
 type progress struct {
-	next      Cursor
-	drainedAt time.Time // when a chunk was last short, if it was the latest chunk
+	next      Cursor    // the start of the next chunk
+	drainedAt time.Time // when the latest chunk ended, if it was not full; otherwise zero
 }
 
 // Purge deletes up to limit rows of each kind, and returns their total number. If that is less than
@@ -114,6 +115,7 @@ func (s *Series) Purge(ctx context.Context, kinds []Kind, limit int) (total int6
 	return total, err
 }
 
+// delete deletes one chunk, and then moves the kind's cursor past it.
 func (s *Series) delete(ctx context.Context, kind Kind, c *Chunk) (int64, error) {
 	n, err := kind.Delete(ctx, c)
 	if err != nil {

@@ -151,7 +151,7 @@ func (m *Matcher) Locate(payload []byte) Match {
 func occurrence(content, text []byte) (offset int, wholeWord bool) {
 	for end := 0; ; {
 		i := bytes.Index(content[end:], text)
-		if i < 0 {
+		if i < 0 { // no occurrence is a whole word
 			return bytes.Index(content, text), false
 		}
 

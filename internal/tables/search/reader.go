@@ -32,10 +32,13 @@ type Message struct {
 
 // entries returns the metadata that operators see, which omits the library's own entry.
 func (m Message) entries() (entries map[string]string) {
-	if m.Queue == "" {
+	if m.Queue == "" { // an outbox message
 		_ = json.Unmarshal([]byte(m.Metadata), &entries) // malformed metadata has no entries
 		return entries
 	}
+
+	// The saved original of an edited message has a suffix in its queue's name, but its header still
+	// names the queue without that suffix.
 	queue, _, _, _ := rowformat.ParseOriginal(m.Queue, m.LastError)
 	msg, _ := rowformat.Parse(queue, m.MessageID, nil, m.Metadata)
 	return rowformat.TextMetadata(msg.Metadata)

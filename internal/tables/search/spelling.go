@@ -11,15 +11,15 @@ type spelling struct {
 	decoded bool // strings have no escapes
 }
 
-// apply rewrites valid, compact JSON.
+// apply returns compact, which must be valid and compact JSON, in this spelling.
 func (s spelling) apply(compact []byte) []byte {
 	out := make([]byte, 0, len(compact)+len(compact)/4)
 	for len(compact) > 0 {
+		// A token is a whole string or any other single byte, so a colon within a string is not changed.
 		token := compact[:1]
 		if token[0] == '"' {
 			token = firstString(compact)
 		}
-
 		compact = compact[len(token):]
 
 		switch {
@@ -42,7 +42,7 @@ func firstString(data []byte) []byte {
 	end := 1
 	for ; data[end] != '"'; end++ {
 		if data[end] == '\\' {
-			end++
+			end++ // the escaped character may be a quote
 		}
 	}
 	return data[:end+1]

@@ -32,6 +32,7 @@ const recheckSmallAfter = 100 * time.Millisecond
 type planner struct {
 	sql dialect.Queries
 
+	// The cached result of [Runner.Indexed], and when it expires.
 	mu      sync.Mutex
 	indexed bool
 	until   time.Time
@@ -39,12 +40,14 @@ type planner struct {
 	sizes sync.Map // statement name to tableSize; see [Runner.UseIndexesIfSmall]
 }
 
+// tableSize is the cached finding of a statement that measures tables. It is valid before until.
 type tableSize struct {
 	large bool
 	until time.Time
 }
 
-// size returns the cached finding of a statement such as before_fence.
+// size returns the cached finding of a statement such as before_fence. Both results are false if there
+// is none or it has expired.
 func (p *planner) size(name string) (large, known bool) {
 	cached, _ := p.sizes.Load(name)
 	size, _ := cached.(tableSize)
@@ -61,6 +64,7 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 	if !r.HasSettings() {
 		return func() error { return nil }, nil
 	}
+
 	previous, _, err := r.changeSettings(ctx, r.planner.sql["use_indexes"])
 	return func() error { return r.Restore(ctx, previous) }, err
 }

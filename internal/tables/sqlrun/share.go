@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// sharedKey is the context key of the unit of work whose transaction [Runner.Share] has begun.
 type sharedKey struct{}
 
 // Share calls fn with a read-only transaction in which table scans are disabled, so that its queries
@@ -75,6 +76,7 @@ func (r *Runner) Sharing(ctx context.Context) bool {
 	if ctx.Value(sharedKey{}) != r.work {
 		return false
 	}
+
 	_, err := r.work.Conn(ctx)
 	return err == nil
 }

@@ -96,11 +96,15 @@ func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, err
 	if name == Skip {
 		return 0, nil
 	}
+
 	conn, err := r.conn(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return runVariant(ctx, r, name, func(query string) (int64, error) { return conn.Exec(ctx, query, args...) })
+
+	return runVariant(ctx, r, name, func(query string) (int64, error) {
+		return conn.Exec(ctx, query, args...)
+	})
 }
 
 // Each runs a statement in the transaction of ctx, and calls fn for every row. fn must not run other

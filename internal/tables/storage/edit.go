@@ -9,6 +9,8 @@ import (
 
 // EditStatements are a store's statements for editing a dead message.
 type EditStatements struct {
+	// Keep copies the message under a suffix, and affects no row if that suffix is in use. Edit replaces
+	// the payload and the metadata, each unless its argument is NULL.
 	Keep, Edit string
 	// Exec runs a statement in the transaction that locks the message. It returns the row count.
 	Exec func(statement string, args ...any) (int64, error)
@@ -28,6 +30,7 @@ func (s EditStatements) Apply(seq int64, e inbox.Edit, text func(string) string)
 		}
 	}
 
+	// A field that the edit does not set is passed as an untyped nil, which is NULL.
 	var payload, metadata any
 	if e.Payload != nil {
 		payload = e.Payload

@@ -12,7 +12,8 @@ import (
 // fails because the database's encoding, such as LATIN1, cannot represent a character, it calls
 // write again with [EscapeASCII].
 func RetryEscaped(write func(text func(string) string) error) error {
-	const untranslatable = "22P05"
+	const untranslatable = "22P05" // PostgreSQL's untranslatable_character
+
 	err := write(func(text string) string { return text })
 	if introspect.CodeOf(err).SQLState == untranslatable {
 		return write(EscapeASCII)
@@ -31,6 +32,7 @@ func EscapeASCII(text string) string {
 			continue
 		}
 
+		// JSON writes each UTF-16 code unit as four hexadecimal digits.
 		for _, unit := range utf16.Encode([]rune{r}) {
 			out.WriteString(`\u`)
 			for shift := 12; shift >= 0; shift -= 4 {

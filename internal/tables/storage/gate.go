@@ -20,9 +20,9 @@ type GateClaim struct {
 	Lease          time.Duration
 	// Workers is the number of free workers, which limits the rows to deliver.
 	Workers int
-	// Mark moves the queue's mark to the database's time now. Call it before each search. from is the earliest due
-	// time of the rows that were added since the previous call. It is only a hint, so full periodically requests a search
-	// of all rows. Times are in microseconds.
+	// Mark moves the queue's mark, where its next search resumes, to the database's time now. Call it before
+	// each search. from is the earliest due time of the rows that were added since the previous call. It is
+	// only a hint, so full periodically requests a search of all rows. Times are in microseconds.
 	Mark func(now int64) (from int64, full bool)
 	// Read decodes a leased row, which has the required columns of the statement claim_bounded.
 	Read func(scan func(dest ...any) error) (seq int64, err error)
@@ -32,8 +32,8 @@ type GateClaim struct {
 
 // Pace is the timing of a claim. Between its two times, a new message or a finished delivery causes the claim.
 type Pace struct {
-	Earliest time.Time
-	Latest   time.Time // zero if the queue's poll is enough
+	Earliest time.Time // the claim waits at least until then
+	Latest   time.Time // the claim runs by then without any event; zero if the queue's poll is enough
 	// OnFinish lets a finished delivery cause the claim before Earliest.
 	OnFinish bool
 }

@@ -72,6 +72,7 @@ func (o Options) Topics(ctx context.Context, store PauseSource) (TopicFilter, er
 	if o.Unpaused == nil {
 		return o.Filter, nil
 	}
+
 	unpaused, err := o.Unpaused(ctx, store)
 	return o.Filter.And(unpaused), err
 }
@@ -95,5 +96,7 @@ func WithoutOptions(ctx context.Context) context.Context {
 	if ctx.Value(optionsKey{}) == nil {
 		return ctx
 	}
+
+	// A context cannot remove a value, so nil hides the parent's options.
 	return context.WithValue(ctx, optionsKey{}, nil)
 }

@@ -24,7 +24,7 @@ func (t *Time) Scan(value any) error {
 	case int64:
 		t.t = time.UnixMicro(v).UTC()
 	case float64:
-		if v < 1e18 && v > -1e18 {
+		if v < 1e18 && v > -1e18 { // within the range of int64, and not NaN
 			t.t = time.UnixMicro(int64(v)).UTC()
 		}
 	case time.Time:

@@ -32,6 +32,8 @@ func OnlyTopics(patterns ...string) TopicFilter {
 // ExceptTopics returns a filter that selects the topics that match no pattern.
 func ExceptTopics(patterns ...string) TopicFilter { return newTopicFilter([]string{"*"}, patterns) }
 
+// newTopicFilter validates the patterns and normalizes them, so that [TopicFilter.All] and
+// [TopicFilter.None] need not interpret them.
 func newTopicFilter(only, except []string) TopicFilter {
 	for _, pattern := range slices.Concat(only, except) {
 		if fault := patternFault(pattern); fault != "" {
@@ -39,9 +41,11 @@ func newTopicFilter(only, except []string) TopicFilter {
 		}
 	}
 
+	// A pattern that an exception covers completely selects nothing.
 	only = slices.DeleteFunc(slices.Clone(only), func(pattern string) bool {
 		return slices.ContainsFunc(except, func(excluded string) bool { return covers(excluded, pattern) })
 	})
+
 	if slices.Contains(only, "*") {
 		return TopicFilter{except: joinPatterns(except)}
 	}
@@ -49,6 +53,7 @@ func newTopicFilter(only, except []string) TopicFilter {
 	return TopicFilter{limited: true, only: joinPatterns(only), except: joinPatterns(except)}
 }
 
+// patternFault returns the reason why pattern is invalid, in the form of [TopicFilter.Fault], or "".
 func patternFault(pattern string) string {
 	name := strings.TrimSuffix(pattern, "*")
 	switch problem := inbox.TextFault(name, inbox.MaxID); {
@@ -63,6 +68,8 @@ func patternFault(pattern string) string {
 	return ""
 }
 
+// joinPatterns encodes patterns for a field of TopicFilter. It sorts them and removes duplicates, so that equal
+// sets give equal strings.
 func joinPatterns(patterns []string) string {
 	return strings.Join(slices.Compact(slices.Sorted(slices.Values(patterns))), separator)
 }
@@ -90,6 +97,7 @@ func covers(wide, narrow string) bool {
 	return strings.HasSuffix(wide, "*") && matches(wide, strings.TrimSuffix(narrow, "*"))
 }
 
+// matchesAny reports whether topic matches one of patterns, which is a result of [joinPatterns].
 func matchesAny(patterns, topic string) bool {
 	for pattern := range strings.SplitSeq(patterns, separator) {
 		if pattern != "" && matches(pattern, topic) {
@@ -127,9 +135,11 @@ func (f TopicFilter) Patterns() (only, except []string) {
 func (f TopicFilter) And(g TopicFilter) TopicFilter {
 	onlyF, exceptF := f.Patterns()
 	onlyG, exceptG := g.Patterns()
+
+	// Two patterns are either nested or disjoint, so their intersection is the narrower one or empty.
 	var only []string
 	for _, a := range onlyF {
-		for _, b := range onlyG { // two patterns are either nested or disjoint
+		for _, b := range onlyG {
 			if covers(a, b) {
 				only = append(only, b)
 			} else if covers(b, a) {

@@ -43,7 +43,9 @@ func Processes(heartbeats []activity.Heartbeat, lastActive func(consumer string)
 		}
 
 		for _, name := range h.Report.Timeouts {
-			p := all[name] // a heartbeat omits handlers without an inbox
+			// A heartbeat omits handlers without an inbox, so the consumer may have no entry yet. The
+			// reporting router is live in any case.
+			p := all[name]
 			all[name] = Process{Live: max(1, p.Live), Age: p.Age, TimingOut: true}
 		}
 	}
