@@ -6,7 +6,6 @@ import (
 	"path"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 )
@@ -72,24 +71,6 @@ func Enclosing() (unit, handler bool) {
 			return unit, false
 		}
 	}
-}
-
-// Goroutine returns the ID of the calling goroutine, from the first line of its stack trace. It costs
-// several microseconds.
-func Goroutine() (uint64, error) {
-	var trace [40]byte
-	n := runtime.Stack(trace[:], false)
-	return parseGoroutine(string(trace[:n]))
-}
-
-// parseGoroutine reads the ID from a line such as "goroutine 17 [runningUnits]:".
-func parseGoroutine(trace string) (uint64, error) {
-	number, _, _ := strings.Cut(strings.TrimPrefix(trace, "goroutine "), " ")
-	id, err := strconv.ParseUint(number, 10, 64)
-	if err != nil || id == 0 {
-		return 0, fmt.Errorf("cannot read a goroutine ID from the stack trace %q of %s", trace, runtime.Version())
-	}
-	return id, nil
 }
 
 // libraryPrefixes lists the prefixes of the functions that [CallSite] omits.

@@ -1,0 +1,76 @@
+package introspect
+
+import (
+	"context"
+	"reflect"
+	"time"
+)
+
+// Record describes the record of a partitioned log from which a message was decoded.
+type Record struct {
+	Partition int32
+	Offset    int64
+	Timestamp time.Time
+	Key       []byte
+}
+
+// value returns the field that watermill-kafka stores under the context key with this number, or nil.
+func (r *Record) value(number int64) any {
+	switch number {
+	case kafkaPartition:
+		return r.Partition
+	case kafkaOffset:
+		return r.Offset
+	case kafkaTimestamp:
+		return r.Timestamp
+	case kafkaRecordKey:
+		return r.Key
+	}
+
+	return nil
+}
+
+// set stores value in the field of its type. No two fields have the same type.
+func (r *Record) set(value any) {
+	switch v := value.(type) {
+	case int32:
+		r.Partition = v
+	case int64:
+		r.Offset = v
+	case time.Time:
+		r.Timestamp = v
+	case []byte:
+		r.Key = v
+	}
+}
+
+type recordKey struct{}
+
+// WithRecord returns a context that carries r. watermill-kafka's functions can read it too, because
+// a service that replaces its subscriber may still derive message IDs from them.
+func WithRecord(ctx context.Context, r Record) context.Context {
+	return &RecordContext{Context: ctx, Record: r}
+}
+
+// RecordContext is the result of [WithRecord]. It must not change once it is in use.
+type RecordContext struct {
+	context.Context
+	Record Record
+}
+
+// Value implements [context.Context].
+func (c *RecordContext) Value(key any) any {
+	if key == (recordKey{}) {
+		return &c.Record
+	}
+	if k := reflect.ValueOf(key); k.CanInt() && isKafkaKey(key) {
+		return c.Record.value(k.Int())
+	}
+	return c.Context.Value(key)
+}
+
+// RecordIn returns the record from [WithRecord] or [WithKafkaValues], or nil.
+func RecordIn(ctx context.Context) *Record {
+	r, _ := ctx.Value(recordKey{}).(*Record)
+	return r
+}

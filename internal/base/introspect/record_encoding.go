@@ -1,0 +1,124 @@
+package introspect
+
+import (
+	"context"
+	"net/url"
+	"reflect"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// IsSavedRecord reports whether a result of [SaveKafkaValues] describes the record of [RecordIn].
+func IsSavedRecord(ctx context.Context, encoded string) bool {
+	r := RecordIn(ctx)
+	saved := RecordIn(WithKafkaValues(context.Background(), encoded))
+	if r == nil || saved == nil {
+		return false
+	}
+
+	return r.Partition == saved.Partition && r.Offset == saved.Offset && r.Timestamp.Equal(saved.Timestamp)
+}
+
+// SaveKafkaValues encodes the partition, offset, timestamp and key that a Kafka subscriber has put in
+// ctx. It returns "" if there are none. The result is stored, so its format must not change.
+func SaveKafkaValues(ctx context.Context) string {
+	if r := RecordIn(ctx); r != nil {
+		return r.encode()
+	}
+
+	saved := url.Values{}
+	for key, value := range kafkaValues(ctx) {
+		name := strconv.FormatInt(key, 10)
+		switch v := value.(type) {
+		case int32:
+			saved.Set(name, "int32 "+strconv.FormatInt(int64(v), 10))
+		case int64:
+			saved.Set(name, "int64 "+strconv.FormatInt(v, 10))
+		case time.Time:
+			saved.Set(name, "time "+v.Format(time.RFC3339Nano))
+		case []byte:
+			if v == nil {
+				saved.Set(name, "nil")
+			} else {
+				saved.Set(name, "bytes "+string(v))
+			}
+		}
+	}
+
+	return saved.Encode()
+}
+
+// encode returns the result of [SaveKafkaValues] with few allocations, because it runs for every record.
+func (r *Record) encode() string {
+	b := make([]byte, 0, 160)
+
+	b = append(b, "1=int32+"...)
+	b = strconv.AppendInt(b, int64(r.Partition), 10)
+
+	b = append(b, "&2=int64+"...)
+	b = strconv.AppendInt(b, r.Offset, 10)
+
+	b = append(b, "&3=time+"...)
+	b = append(b, url.QueryEscape(r.Timestamp.Format(time.RFC3339Nano))...)
+
+	if r.Key == nil {
+		return string(b) + "&4=nil"
+	}
+	return string(b) + "&4=bytes+" + url.QueryEscape(string(r.Key))
+}
+
+// WithKafkaValues returns a context that has the values from [SaveKafkaValues].
+func WithKafkaValues(ctx context.Context, encoded string) context.Context {
+	if encoded == "" {
+		return ctx
+	}
+
+	saved, _ := url.ParseQuery(encoded) // malformed entries are left out
+	return savedKafkaContext{Context: ctx, saved: saved}
+}
+
+// savedKafkaContext answers the lookups of watermill-kafka and of [RecordIn] from the saved values.
+type savedKafkaContext struct {
+	context.Context
+	saved url.Values
+}
+
+func (c savedKafkaContext) Value(key any) any {
+	if key == (recordKey{}) {
+		r := new(Record)
+		for number := range kafkaTypes {
+			r.set(c.value(number))
+		}
+		return r
+	}
+
+	k := reflect.ValueOf(key)
+	if !k.CanInt() || !isKafkaKey(key) {
+		return c.Context.Value(key)
+	}
+
+	return c.value(k.Int())
+}
+
+// value decodes the saved value of the context key with this number. It returns nil if there is none.
+func (c savedKafkaContext) value(number int64) any {
+	kind, text, _ := strings.Cut(c.saved.Get(strconv.FormatInt(number, 10)), " ")
+	switch kind {
+	case "int32":
+		n, _ := strconv.ParseInt(text, 10, 32)
+		return int32(n)
+	case "int64":
+		n, _ := strconv.ParseInt(text, 10, 64)
+		return n
+	case "time":
+		t, _ := time.Parse(time.RFC3339Nano, text)
+		return t
+	case "bytes":
+		return []byte(text)
+	case "nil":
+		return []byte(nil)
+	}
+
+	return nil
+}

@@ -1,0 +1,39 @@
+package logline
+
+import (
+	"errors"
+
+	"github.com/ThreeDotsLabs/watermill"
+	wmessage "github.com/ThreeDotsLabs/watermill/message"
+)
+
+// MarkLogged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
+// router, the router's own line is logged at debug level.
+func MarkLogged(err error) error { return loggedError{error: err} }
+
+type loggedError struct{ error }
+
+func (l loggedError) Unwrap() error { return l.error }
+
+// logFailedDelivery writes the lines that Watermill's router logs for each failed delivery. It reports
+// false for any other line.
+func logFailedDelivery(logger watermill.LoggerAdapter, message string, err error, fields watermill.LogFields) bool {
+	var repeatsAnotherLine bool
+	switch message {
+	case "Handler returned error", "Cannot publish messages":
+		repeatsAnotherLine = errors.As(err, new(loggedError))
+	case "Publishing produced messages failed":
+		// This line follows "Cannot publish messages", unless the handler has no publisher.
+		repeatsAnotherLine = !errors.Is(err, wmessage.ErrOutputInNoPublisherHandler)
+	default:
+		return false
+	}
+
+	if repeatsAnotherLine {
+		logAsDebug(logger, message, err, fields)
+	} else {
+		logRepeating(logger, message, err, fields)
+	}
+
+	return true
+}

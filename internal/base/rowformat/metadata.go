@@ -1,0 +1,47 @@
+package rowformat
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+)
+
+// maxValue limits the text form of a metadata value, in bytes.
+const maxValue = 64 << 10
+
+// TextMetadata returns a copy of metadata in which invalid text is replaced and long entries are truncated.
+func TextMetadata(metadata map[string]string) map[string]string {
+	text := make(map[string]string, len(metadata))
+
+	// Two keys can become equal when they are sanitized or truncated. Sorting ensures that the same
+	// one always wins.
+	for _, key := range slices.Sorted(maps.Keys(metadata)) {
+		text[fitText(key, inbox.MaxID)] = fitText(metadata[key], maxValue)
+	}
+	return text
+}
+
+// WithBytes keeps an edit from corrupting binary or long metadata. An operator edits the sanitized
+// text that [TextMetadata] returns for original. WithBytes returns a copy of edited in which each
+// entry that the operator did not change has its exact bytes from original again.
+func WithBytes(edited, original map[string]string) map[string]string {
+	metadata := maps.Clone(edited)
+	for key, value := range original {
+		textKey := fitText(key, inbox.MaxID)
+		if given, ok := edited[textKey]; ok && given == fitText(value, maxValue) {
+			delete(metadata, textKey)
+			metadata[key] = value
+		}
+	}
+
+	return metadata
+}
+
+// fitText converts text to valid UTF-8 without NUL bytes and truncates it to at most limit bytes.
+func fitText(text string, limit int) string {
+	if len(text) > limit {
+		limit -= len("…") // inbox.Clean appends this mark to a truncated text
+	}
+	return inbox.Clean(text, limit)
+}
