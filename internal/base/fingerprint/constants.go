@@ -21,7 +21,7 @@ var reasonConstants = func() []string {
 	return all
 }()
 
-// slotBeforeConstant is like [slotAt], for a placeholder that precedes one of the constants. text
+// slotBeforeConstant is like [slotAt], for a placeholder that precedes one of the reasonConstants. text
 // is a result of [withoutAddresses].
 //
 // It skips each position in which slotAt could have kept the code of another error with the same

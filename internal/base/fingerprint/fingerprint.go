@@ -28,8 +28,9 @@ const (
 	Empty = "(no text)"
 	// placeholder replaces a number or an ID.
 	placeholder = '#'
-	// otherValue replaces a number or an ID in the position of a status code, and addressPlaceholder replaces
-	// an e-mail address. Both contain ##, which [withoutValues] never writes; see [Matches].
+	// otherValue replaces a number or an ID in the position of a status code, and
+	// addressPlaceholder replaces an e-mail address. Both contain ##, which [withoutValues] never
+	// writes; see [Matches].
 	otherValue         = "##"
 	addressPlaceholder = "##@##"
 	// blank (two spaces) replaces any white space other than a single space, such as a tab or a

@@ -12,7 +12,7 @@ import (
 // so that "status 402" and "status 503" form separate groups. The words around a placeholder decide
 // whether it stands for a status code. These rules are released, so they must not change; see Matches.
 
-// codeCandidate is a three-digit number that a placeholder replaced.
+// codeCandidate is a three-digit number that a placeholder replaced, and that may be a status code.
 type codeCandidate struct {
 	offset int // of the placeholder
 	value  int
@@ -94,7 +94,7 @@ func slotAt(text []byte, i int) statusSlot {
 	joinedToPrevious := i > 0 && !isSeparator(before[i-1])
 	joinedToNext := len(after) > 0 && isLetter(after[0])
 	if joinedToPrevious || joinedToNext {
-		return noStatus // trimCutText of a name, such as cus_# or #rd
+		return noStatus // part of a name, such as cus_# or #rd
 	}
 
 	if s := slotAfterKeyword(text, before, after); s != noStatus {

@@ -7,6 +7,9 @@ import (
 	"unicode/utf8"
 )
 
+// This file replaces the numbers and IDs in an error with placeholders. That is the first version of the
+// fingerprint, so its results must not change; see Matches.
+
 // withoutValues replaces each number and ID with #. It appends the unsigned three-digit numbers
 // among them to codes. The text that it returns must not change between releases; see [Matches].
 func withoutValues(text string, codes []codeCandidate) ([]byte, []codeCandidate) {

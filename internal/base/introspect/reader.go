@@ -12,7 +12,7 @@ type fieldReader struct {
 	err      error
 }
 
-// readFields returns a reader for v, or for the value to which v points.
+// readFields returns a fieldReader for v, or for the value to which v points.
 func readFields(v any) *fieldReader {
 	return &fieldReader{rootType: TypeOf(v), root: indirect(reflect.ValueOf(v))}
 }

@@ -9,6 +9,11 @@ import (
 	"time"
 )
 
+// This file saves the position of a Kafka record as text, and restores it. A message that is retried from
+// the inbox can then have the context values that its subscriber provided.
+//
+// The text is a URL query from the numbers of watermill-kafka's context keys to "TYPE VALUE".
+
 // IsSavedRecord reports whether a result of [SaveKafkaValues] describes the record of [RecordIn].
 func IsSavedRecord(ctx context.Context, encoded string) bool {
 	r := RecordIn(ctx)

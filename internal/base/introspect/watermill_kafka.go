@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// This file reads the values that watermill-kafka puts in a message's context. Its context keys are
+// integers of an unexported type.
+
 // These are the numbers of watermill-kafka's context keys. Stored rows contain them.
 const (
 	kafkaPartition = 1

@@ -7,6 +7,9 @@ import (
 	wmessage "github.com/ThreeDotsLabs/watermill/message"
 )
 
+// Watermill's router logs every failed delivery. This file keeps those lines from repeating the library's own
+// line, and summarizes them during an outage.
+
 // MarkLogged marks an error whose delivery has already been logged as failed. If it reaches Watermill's
 // router, the router's own line is logged at debug level.
 func MarkLogged(err error) error { return loggedError{error: err} }

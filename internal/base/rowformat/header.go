@@ -7,6 +7,8 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 )
 
+// This file converts between a message and the metadata column of its row in inbox_stored.
+
 // headerKey is the key of the metadata entry that holds the [header].
 const headerKey = "watermill-inbox-delivered"
 

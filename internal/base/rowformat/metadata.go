@@ -7,6 +7,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
 
+// A message's metadata can hold any bytes, but its column holds only text. This file converts it to that
+// text form, which is also what operators see and edit.
+
 // maxValue limits the text form of a metadata value, in bytes.
 const maxValue = 64 << 10
 

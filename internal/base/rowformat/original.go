@@ -5,6 +5,8 @@ import (
 	"strings"
 )
 
+// This file defines how the original version of a dead message is saved before an operator edits it.
+
 // OriginalMark is the start of [OriginalSuffix]. When a dead message is edited, its previous
 // version is saved in a row whose consumer or topic has that suffix, as in "billing (as it was 1)".
 const OriginalMark = " (as it was"

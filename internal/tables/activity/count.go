@@ -1,6 +1,7 @@
 // Package activity records what consumers and the outbox have done: message counts over time, and
 // the errors of each message's last attempts. Both need the tables of migration 3, and neither
-// affects the delivery of messages.
+// affects the delivery of messages. It also stores the heartbeats of processes, the deliveries that
+// exceed HandleTimeout, and the publish errors that are not rejections.
 package activity
 
 import (

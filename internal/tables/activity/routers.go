@@ -96,7 +96,7 @@ type writeProgress struct {
 	reported atomic.Bool // the transaction includes the report
 }
 
-// write is like [Routers.Write], and records its progress in done.
+// write is like [Routers.Write], and records in progress how far it has got.
 func (r *Routers) write(ctx context.Context, h Heartbeat, prune bool, progress *writeProgress) error {
 	// Without its report, the heartbeat of a standalone forwarder would describe a router.
 	if h.Standalone() && r.LacksReports() {

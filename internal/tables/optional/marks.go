@@ -19,9 +19,11 @@ func IgnoreUnsupported(err error) error {
 	return err
 }
 
-// A Sweeper deletes the marks of canceled and erased rows that no longer exist. It examines all
-// marks in turn, because rows are not deleted in sequence order, and earlier releases delete rows
-// but not their marks. The zero value is ready to use.
+// A Sweeper deletes the marks of rows that no longer exist. A mark is an entry in an optional table that
+// describes a row of the inbox or the outbox, for example as canceled or erased.
+//
+// The Sweeper examines all marks in turn, because rows are not deleted in sequence order, and earlier
+// releases delete rows but not their marks. The zero value is ready to use.
 type Sweeper struct {
 	after atomic.Int64 // the sequence number after which the next page starts
 	done  atomic.Bool  // whether the current series of purges has reached the last page
@@ -67,7 +69,8 @@ func (s *Sweeper) Sweep(ctx context.Context, f *Feature, chunk int, last bool) e
 	for seqs := range slices.Chunk(gone, maxChunk) {
 		list := sqlrun.JSON(seqs)
 		err := f.Do(ctx, func(ctx context.Context, tx Tx) error {
-			// Some stripped rows remain only for their marks, so they are deleted together.
+			// A stripped row is what remains of a canceled or erased inbox message after a purge. It exists
+			// only for its mark, so both are deleted together.
 			if _, err := tx.Exec(ctx, tx.Choose("purge_stripped"), list); err != nil {
 				return err
 			}

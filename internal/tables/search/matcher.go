@@ -13,8 +13,8 @@ type Matcher struct {
 	query  Query
 	folder folder
 
-	text, foldedText       []byte // apply Query.Payload
-	key, value             string // apply Query.Metadata
+	text, foldedText       []byte // of Query.Payload
+	key, value             string // of Query.Metadata
 	foldedKey, foldedValue []byte
 }
 

@@ -69,8 +69,8 @@ func (r *Runner) UseIndexes(ctx context.Context) (restore func() error, err erro
 	return func() error { return r.Restore(ctx, previous) }, err
 }
 
-// changeSettings runs a statement that changes the planner settings, and returns the previous and the new settings
-// as use_indexes does. previous is empty if no setting has changed. found reports whether the statement
+// changeSettings runs a statement whose row, like that of use_indexes, holds the previous and the new
+// planner settings. previous is empty if no setting has changed. found reports whether the statement
 // returned a row.
 func (r *Runner) changeSettings(ctx context.Context, statement string) (previous string, found bool, err error) {
 	var current string

@@ -1,0 +1,7 @@
+package telemetry
+
+// Start with metrics.go, which declares the counters and histograms, and meter.go, which records them.
+//
+//   - Gauges that query the database: depth.go, whose cache paused_topics.go and purge_lag.go also use
+//   - Other metrics: lag.go for Kafka, and throttle.go for throttled consumers
+//   - Spans: span.go and system.go
