@@ -15,7 +15,7 @@ func Goroutine() (uint64, error) {
 	return parseGoroutine(string(trace[:n]))
 }
 
-// parseGoroutine reads the ID from a line such as "goroutine 17 [runningUnits]:".
+// parseGoroutine reads the ID from a line such as "goroutine 17 [running]:".
 func parseGoroutine(trace string) (uint64, error) {
 	number, _, _ := strings.Cut(strings.TrimPrefix(trace, "goroutine "), " ")
 	id, err := strconv.ParseUint(number, 10, 64)
