@@ -1,7 +1,6 @@
 package uow
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -85,7 +84,10 @@ import (
 //
 // work must come from [SQL] or [SQLX]; otherwise every call fails. For native pgx, use pgxuow.Ambient.
 func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
-	if err := cmp.Or(work.Validate(), ambient.CheckRuntime()); err != nil {
+	if err := work.Validate(); err != nil {
+		return ambient.Invalid(err)
+	}
+	if err := ambient.CheckRuntime(); err != nil {
 		return ambient.Invalid(err)
 	}
 
@@ -116,12 +118,12 @@ func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = tru
 func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
 
-	switch {
-	case w.gate == nil:
-	case o.DryRun:
-		w.gate.DryRun.Store(true)
-	default:
-		w.gate.Ambient.Store(true)
+	if w.gate != nil {
+		if o.DryRun {
+			w.gate.DryRun.Store(true)
+		} else {
+			w.gate.Ambient.Store(true)
+		}
 	}
 
 	find := func(ctx context.Context) (ambient.Scope, error) { return w.scopeOf(ctx, o) }
@@ -145,22 +147,27 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 	}
 
 	for c := innermost; c != nil; c = c.outer {
-		switch t := c.tx; {
-		case t.work.gate != w.gate:
+		t := c.tx
+		if onOtherPool := t.work.gate != w.gate; onOtherPool {
 			continue
-		case t.done.Load():
+		}
+		if t.done.Load() {
 			return ambient.Scope{}, ambient.Refuse(errKept)
-		case t.lostAt != "" && !o.LogOnly:
-			return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostAt}
-		case t.lostAt != "":
+		}
+
+		// The Do that began t lacked the context of its enclosing unit of work, so t commits separately.
+		if t.lostAt != "" {
+			if !o.LogOnly {
+				return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostAt}
+			}
 			w.logger().LostContext(ctx, t.lostAt) // the call stays in the transaction of that Do
 		}
 
 		if o.DryRun {
-			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), c.tx.observed())}, nil
+			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), t.observed())}, nil
 		}
 
-		return ambient.Scope{Session: c.tx.startSession(), Tx: sessionTx{c.tx}, Savepoint: c.savepoint}, nil
+		return ambient.Scope{Session: t.startSession(), Tx: sessionTx{t}, Savepoint: c.savepoint}, nil
 	}
 
 	if innermost != nil {

@@ -28,7 +28,9 @@ var memorySites = connpool.Unknown()
 func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun bool) {
 	gate := cmp.Or(a.work.gate, memorySites)
 	dryRun = gate.DryRun.Load()
-	ambient.Logger{Gate: gate}.Refusal(ctx, ambient.Refuse(cause), dryRun)
+
+	logger := ambient.Logger{Gate: gate}
+	logger.Refusal(ctx, ambient.Refuse(cause), dryRun)
 	return dryRun
 }
 

@@ -56,7 +56,8 @@ func (a internalAPI) DeferSetup(ctx context.Context, statement string) bool {
 	}
 
 	d, deferred := t.conn.(*deferredConn)
-	if !deferred || d.conn != nil {
+	beginIsPending := deferred && d.conn == nil
+	if !beginIsPending {
 		return false
 	}
 
@@ -74,12 +75,16 @@ func (a internalAPI) Monitor() *halfopen.Monitor {
 
 // InspectSocket returns an error if the driver has changed so that its socket cannot be found.
 func (a internalAPI) InspectSocket(ctx context.Context) (unreadable error) {
-	if std, _ := a.work.beginner.(stdBeginner); std.pool != nil {
-		_ = std.pool.use(ctx, func(conn *watchedConn) error {
-			_, unreadable = introspect.Socket(conn.native)
-			return nil
-		})
+	std, _ := a.work.beginner.(stdBeginner)
+	if std.pool == nil {
+		return nil
 	}
+
+	// A failure to connect says nothing about the driver, so it is ignored.
+	_ = std.pool.use(ctx, func(conn *watchedConn) error {
+		_, unreadable = introspect.Socket(conn.native)
+		return nil
+	})
 	return unreadable
 }
 

@@ -58,16 +58,19 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 		return Warning{}, false
 	}
 
-	first := i.at.IsZero()
+	isFirstSample := i.at.IsZero()
 	stats := i.db.Stats()
-	all := i.begun.Load()
-	begun := all - i.before
+	totalBegun := i.begun.Load()
+	begun := totalBegun - i.before
 	closed := stats.MaxIdleClosed - i.closed
+
 	i.at = now
-	i.before = all
+	i.before = totalBegun
 	i.closed = stats.MaxIdleClosed
 
-	if first || 10*closed < begun || float64(closed) <= closedAtMost*took.Seconds() {
+	closesOnePerTen := 10*closed >= begun
+	closesOften := float64(closed) > closedAtMost*took.Seconds()
+	if isFirstSample || !closesOnePerTen || !closesOften {
 		i.wasteful = 0
 		return Warning{}, false
 	}
@@ -83,9 +86,7 @@ func (i *idle) look(now time.Time) (warning Warning, found bool) {
 		remedy = fmt.Sprintf("call SetMaxIdleConns(%d) on the pool to match SetMaxOpenConns", stats.MaxOpenConnections)
 	}
 
-	return Warning{
-		Check:  "idle connections",
-		Cause:  fmt.Sprintf("the pool's idle limit is too low: in the last %s, %d transactions began and %d reusable connections were closed", took.Round(time.Second), begun, closed),
-		Remedy: remedy,
-	}, true
+	cause := fmt.Sprintf("the pool's idle limit is too low: in the last %s, %d transactions began and %d reusable connections were closed",
+		took.Round(time.Second), begun, closed)
+	return Warning{Check: "idle connections", Cause: cause, Remedy: remedy}, true
 }

@@ -89,9 +89,13 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 //
 // Deprecated: Unguarded is internal plumbing. It keeps working, but applications should not use it.
 func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) {
-	if err := w.Validate(); err != nil || !w.dialect.Stepwise() {
+	if err := w.Validate(); err != nil {
 		return false, err
 	}
+	if !w.dialect.Stepwise() {
+		return false, nil
+	}
+
 	err = w.Do(Detach(ctx), func(ctx context.Context) error {
 		return w.scan(ctx, isUnguarded, &unguarded)
 	}, ReadOnly(), Retry(checkRetries))

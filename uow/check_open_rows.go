@@ -61,5 +61,7 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 
 	// The driver mixes up results if the second query returned no row or the wrong value. Any other
 	// error means that it noticed the unclosed result set, which is safe.
-	return errors.Is(err, sql.ErrNoRows) || (err == nil && got != sent), nil
+	gotNoRow := errors.Is(err, sql.ErrNoRows)
+	gotWrongValue := err == nil && got != sent
+	return gotNoRow || gotWrongValue, nil
 }

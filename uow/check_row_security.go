@@ -21,14 +21,18 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 
 	read := func(ctx context.Context, query func(context.Context, string, ...any) (Rows, error)) error {
 		rows, err := query(ctx, w.rowSecurityQuery)
-		if err == nil {
-			found, err = rowsecurity.Read(rows)
+		if err != nil {
+			return err
 		}
+
+		found, err = rowsecurity.Read(rows)
 		return err
 	}
 
 	if w.find(ctx) == nil {
-		if err := read(ctx, w.Look); !errors.Is(err, errors.ErrUnsupported) && w.Class(err) != dialect.Retryable {
+		err := read(ctx, w.Look)
+		needsTransaction := errors.Is(err, errors.ErrUnsupported) || w.Class(err) == dialect.Retryable
+		if !needsTransaction {
 			return found, err
 		}
 	}

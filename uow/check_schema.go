@@ -32,7 +32,9 @@ func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error
 	if err := w.Validate(); err != nil {
 		return err
 	}
-	return engine.Explain(ctx, w.dialect, w.readText, w.checkSchema(ctx, query, probe))
+
+	err := w.checkSchema(ctx, query, probe)
+	return engine.Explain(ctx, w.dialect, w.readText, err)
 }
 
 func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error {
@@ -43,7 +45,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 	}
 
 	var version *int
-	var session error
+	var sessionErr error
 	err := w.Do(Detach(ctx), func(ctx context.Context) error {
 		version = nil
 		if err := w.scan(ctx, query, &version); err != nil {
@@ -54,35 +56,63 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 			return err
 		}
 
-		session = w.checkSession(ctx)
+		sessionErr = w.checkSession(ctx)
 		return nil
 	}, ReadOnly(), Retry(checkRetries))
+	if err != nil {
+		return w.explainFailedCheck(ctx, err, version)
+	}
 
-	missing := w.Class(err) == dialect.Missing
-	switch {
-	case err == nil && version != nil && session != nil:
-		return session
-	case version != nil && *version < dialect.SchemaVersion && (err == nil || missing):
-		return fmt.Errorf("the tables are at version %d, but this release requires version %d; %s", *version, dialect.SchemaVersion, remedy)
-	case version != nil && missing:
-		return fmt.Errorf("the tables are at version %d, but a required table or column is missing (%w); %s; %s", *version, err, remedy, others)
-	case missing:
-		return fmt.Errorf("the tables do not exist (%w); %s", err, remedy)
-	case err != nil && ctx.Err() == nil && w.Class(err) == dialect.Other:
-		if active, _ := w.rowSecurity(Detach(ctx)); active.Found() { // a policy can fail, for example if no tenant is set
-			return fmt.Errorf("the tables could not be checked (%w); %s; %s", err, active.Cause, active.Remedy)
-		}
-		return fmt.Errorf("the tables could not be checked (does dialect %s match this database?): %w", w.dialect.Name, err)
-	case err != nil:
-		return fmt.Errorf("the tables could not be checked: %w", err)
-	case version == nil:
+	if version == nil {
 		if active, _ := w.rowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
 			return fmt.Errorf("the schema version is not visible: %s; %s", active.Cause, active.Remedy)
 		}
 		return fmt.Errorf("the tables have no version; %s", remedy)
 	}
 
+	if sessionErr != nil {
+		return sessionErr
+	}
+	if *version < dialect.SchemaVersion {
+		return outdatedSchemaError(*version)
+	}
+
 	return nil
+}
+
+// explainFailedCheck adds the likely cause to the error of a schema check. version is nil unless the
+// check got as far as reading it.
+func (w *UnitOfWork) explainFailedCheck(ctx context.Context, err error, version *int) error {
+	class := w.Class(err)
+
+	if class == dialect.Missing {
+		switch {
+		case version == nil:
+			return fmt.Errorf("the tables do not exist (%w); %s", err, remedy)
+		case *version < dialect.SchemaVersion:
+			return outdatedSchemaError(*version)
+		default:
+			return fmt.Errorf("the tables are at version %d, but a required table or column is missing (%w); %s; %s",
+				*version, err, remedy, others)
+		}
+	}
+
+	causeIsKnown := ctx.Err() != nil || class != dialect.Other
+	if causeIsKnown {
+		return fmt.Errorf("the tables could not be checked: %w", err)
+	}
+
+	// A row-level security policy can make a query fail, for example if no tenant is set.
+	if active, _ := w.rowSecurity(Detach(ctx)); active.Found() {
+		return fmt.Errorf("the tables could not be checked (%w); %s; %s", err, active.Cause, active.Remedy)
+	}
+
+	return fmt.Errorf("the tables could not be checked (does dialect %s match this database?): %w", w.dialect.Name, err)
+}
+
+func outdatedSchemaError(version int) error {
+	return fmt.Errorf("the tables are at version %d, but this release requires version %d; %s",
+		version, dialect.SchemaVersion, remedy)
 }
 
 // readText is an [engine.Reader]. It avoids StoreConn, whose own statements can fail on an

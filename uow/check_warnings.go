@@ -1,7 +1,6 @@
 package uow
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/engine"
@@ -19,11 +18,11 @@ type Warning struct {
 // Warnings checks the database and the dialect for risky settings that do not prevent startup. The
 // router logs the warnings at startup, and `watermill-inbox check` prints them.
 func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) {
-	var general []Warning
 	if err := w.Validate(); err != nil {
 		return nil, err
 	}
 
+	var general []Warning
 	for _, name := range w.dialect.Unknown() {
 		general = append(general, Warning{
 			Check:  "dialect",
@@ -36,12 +35,14 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 		general = append(general, Warning{Check: engine.Check, Cause: cause, Remedy: engine.Remedy})
 	}
 
-	active, unchecked := w.rowSecurity(Detach(ctx))
+	// If this check fails, the others still run.
+	active, rowSecurityErr := w.rowSecurity(Detach(ctx))
 	if active.Found() {
 		general = append(general, Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
 	}
+
 	if w.warnings == "" {
-		return general, unchecked
+		return general, rowSecurityErr
 	}
 
 	err = w.Do(Detach(ctx), func(ctx context.Context) error {
@@ -50,7 +51,8 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			return err
 		}
 
-		if found, err = w.driverWarnings(ctx); err != nil {
+		found, err = w.driverWarnings(ctx)
+		if err != nil {
 			return err
 		}
 
@@ -68,5 +70,10 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			return err
 		})
 	}, Retry(checkRetries)) // not ReadOnly, because the sequence check may call nextval
-	return append(general, found...), cmp.Or(err, unchecked)
+
+	found = append(general, found...)
+	if err != nil {
+		return found, err
+	}
+	return found, rowSecurityErr
 }

@@ -26,7 +26,9 @@ func (o *overtime) watch() context.Context {
 	o.asked.Do(func() {
 		o.active.Store(true)
 		o.own, o.cancel = context.WithCancel(context.WithoutCancel(o.Context))
-		o.stop = context.AfterFunc(o.Context, func() { time.AfterFunc(endTimeout, o.cancel) })
+
+		cancelLater := func() { time.AfterFunc(endTimeout, o.cancel) }
+		o.stop = context.AfterFunc(o.Context, cancelLater)
 	})
 	return o.own
 }

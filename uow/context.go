@@ -112,7 +112,10 @@ func carry(ctx context.Context, t *tx) context.Context {
 	if outer != nil && outer.tx == t {
 		return ctx
 	}
-	return &carrier{ctx, carried{tx: t, outer: outer, savepoint: outer.savepointOf(t)}}
+	return &carrier{
+		Context: ctx,
+		carried: carried{tx: t, outer: outer, savepoint: outer.savepointOf(t)},
+	}
 }
 
 func innermost(ctx context.Context) *tx {
@@ -145,7 +148,7 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 
 	conn := t.conn
 	if w.steps != nil {
-		conn = stepped{conn, w.steps, t}
+		conn = stepped{Conn: conn, steps: w.steps, tx: t}
 	} else if t.stores != nil {
 		conn = t.stores
 	}
@@ -279,10 +282,12 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 
 	if t.session() == nil {
 		t.addHook(h)
-	} else { // the rollback of another goroutine's savepoint must not drop h
-		t.scope(ctx).Await(func() { t.addHook(h) })
+		return nil
 	}
 
+	// A rollback to a savepoint drops the hooks that were added since it began. Wait for the savepoints
+	// of other goroutines to end, so that their rollback cannot drop h.
+	t.scope(ctx).Await(func() { t.addHook(h) })
 	return nil
 }
 
@@ -320,9 +325,11 @@ func (t *tx) finish(committed bool) {
 	t.end(0, committed)
 }
 
-// end removes the callbacks that AfterCommit and AfterEnd registered, from index mark onward, and
-// calls them in reverse order. If a callback panics, the others still run.
-func (t *tx) end(mark int, committed bool) { call(t.takeHooks(mark), committed) }
+// end removes the hooks from index mark onward, and runs them.
+func (t *tx) end(mark int, committed bool) {
+	due := t.takeHooks(mark)
+	call(due, committed)
+}
 
 func (t *tx) takeHooks(mark int) []hook {
 	t.mu.Lock()
@@ -333,11 +340,15 @@ func (t *tx) takeHooks(mark int) []hook {
 	return due
 }
 
+// call runs hooks in reverse order. It defers the remaining ones, so that they still run if a hook panics.
 func call(hooks []hook, committed bool) {
-	if last := len(hooks) - 1; last >= 0 {
-		defer call(hooks[:last], committed)
-		hooks[last].ended(committed)
+	if len(hooks) == 0 {
+		return
 	}
+
+	last := len(hooks) - 1
+	defer call(hooks[:last], committed)
+	hooks[last].ended(committed)
 }
 
 func (t *tx) mark() int {

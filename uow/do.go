@@ -16,6 +16,18 @@ import (
 // the timeout to commits and rollbacks; package halfopen limits those of the other drivers.
 const endTimeout = 5 * time.Second
 
+// The outcomes that the hooks of [AfterCommit] and [UnitOfWork.AfterEnd] receive.
+const (
+	wasCommitted = true
+	notCommitted = false
+)
+
+// The arguments of [ambient.Session.Check]. After endSession, the session rejects all further calls.
+const (
+	endSession  = true
+	keepSession = false
+)
+
 // Do calls fn in a transaction.
 //
 // If ctx already carries a transaction of this unit of work, fn runs in a savepoint of that
@@ -47,7 +59,13 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 		if !t.options.readOnly {
 			w.renewIfReadOnly(ctx, err)
 		}
-		if try >= t.options.retries || w.Class(err) != dialect.Retryable || !timeutil.AfterConflict(ctx, try) {
+
+		mayRetry := try < t.options.retries && w.Class(err) == dialect.Retryable
+		if !mayRetry {
+			return because(ctx, err)
+		}
+
+		if waited := timeutil.AfterConflict(ctx, try); !waited {
 			return because(ctx, err)
 		}
 	}
@@ -60,14 +78,15 @@ func (t *tx) nest(ctx context.Context, fn func(context.Context) error, opts []Op
 		opt(&o)
 	}
 
-	return because(ctx, t.savepoint(ctx, func(ctx context.Context) error {
+	err := t.savepoint(ctx, func(ctx context.Context) error {
 		if o.isolated {
 			if err := t.checkIsolation(ctx, o.isolation); err != nil {
 				return err
 			}
 		}
 		return fn(ctx)
-	}))
+	})
+	return because(ctx, err)
 }
 
 // because adds ctx.Err() to a non-nil err if ctx is canceled. Some drivers report a canceled
@@ -77,8 +96,12 @@ func because(ctx context.Context, err error) error {
 		return nil
 	}
 
-	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 && ctx.Done() != nil && dialect.Connection(err) {
-		timeutil.Sleep(ctx, time.Second) // bun's driver sets the deadline on its socket, which can expire before ctx
+	// bun's driver sets the deadline on its socket, which can expire before the timer of ctx fires.
+	// Wait for that timer, so that the timeout is not mistaken for a lost connection.
+	deadline, hasDeadline := ctx.Deadline()
+	pastDeadline := hasDeadline && time.Until(deadline) <= 0
+	if pastDeadline && ctx.Done() != nil && dialect.Connection(err) {
+		timeutil.Sleep(ctx, time.Second)
 	}
 
 	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
@@ -122,7 +145,7 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 
 	t := &tx{work: w, conn: conn, joined: true, delivered: delivered}
 	if at := w.tables.rejoin(conn.Native()); delivered && at != nil {
-		t.stores = &located{conn, at, w.tables}
+		t.stores = &located{Conn: conn, at: at, tables: w.tables}
 	}
 	defer t.done.Store(true)
 
@@ -138,25 +161,47 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		slot.Began()
 	}
 
-	entered := false
-	cause := error(nil)
+	callbackRan := false
+	var callbackErr error
 	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
-		entered = true
-		cause = t.call(ctx, fn)
-		return cause
+		callbackRan = true
+		callbackErr = t.call(ctx, fn)
+		return callbackErr
 	})
-	switch err = t.session().WithConflict(t.session().Explain(err)); {
-	case err == nil && t.broken == nil:
-		t.end(0, true) // only a dry run has callbacks here
-	case errors.Is(t.broken, ErrEnded):
-		if err = t.settle(ctx, cause); err != nil {
-			err = &OpError{Op: "join", Err: err, Work: w}
+
+	err = t.session().Explain(err)
+	err = t.session().WithConflict(err)
+	err = t.concludeJoin(ctx, err, callbackRan, callbackErr)
+	return because(ctx, err)
+}
+
+// concludeJoin returns the result of Join, given err, the result of its savepoint. It returns an OpError
+// if the transaction is no longer usable, so that the owner can tell that from a failure of the callback.
+func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, callbackErr error) error {
+	// The rollback to the savepoint found that the callback had ended the transaction.
+	if errors.Is(t.broken, ErrEnded) {
+		if err := t.settle(ctx, callbackErr); err != nil {
+			return &OpError{Op: "join", Err: err, Work: t.work}
 		}
-	case t.broken != nil, !entered && err != nil && ctx.Err() == nil:
-		err = &OpError{Op: "join", Err: err, Work: w}
+		return nil
 	}
 
-	return because(ctx, err)
+	// The rollback to the savepoint failed for another reason.
+	if t.broken != nil {
+		return &OpError{Op: "join", Err: err, Work: t.work}
+	}
+
+	if err != nil {
+		savepointFailed := !callbackRan && ctx.Err() == nil
+		if savepointFailed {
+			return &OpError{Op: "join", Err: err, Work: t.work}
+		}
+		return err
+	}
+
+	// AfterCommit fails in a joined transaction, so only a dry run has hooks here.
+	t.end(0, wasCommitted)
+	return nil
 }
 
 // ownTx is a transaction that Do begins. It holds the values that live as long as the transaction, so
@@ -188,14 +233,15 @@ func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
 // run calls fn in the transaction. It rolls back in a deferred call instead of recovering, so a panic
 // keeps its original stack trace.
 func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
-	open := false
+	inCallback := false
 	defer func() {
 		defer t.slot.Release() // in case the transaction does not reach finish
 		if t.overflowed {
 			defer t.work.overflow.leave()
 		}
-		if open {
-			_ = t.session().Check(true)
+
+		if inCallback { // fn has panicked or called runtime.Goexit
+			_ = t.session().Check(endSession)
 			_ = t.abort(ctx, nil) // the panic takes precedence over a rollback error
 		}
 	}()
@@ -204,59 +250,77 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 		return err
 	}
 
-	open = true
+	inCallback = true
 	err := t.call(&t.inside, fn)
-	open = false
+	inCallback = false
+
 	err = t.conclude(ctx, err)
 	return t.session().Explain(err)
 }
 
-// start takes a slot if ctx requests one, and begins the transaction.
+// start begins the transaction, and prepares the context for Do's function. If ctx is a
+// [connpool.Request], which marks a handler's transaction, it first waits for a slot of the pool.
 func (t *ownTx) start(ctx context.Context) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 
 	w := t.work
-	plain := ctx
-
 	if w.hasAmbient() {
 		t.startSession()
 	}
 
+	driverCtx := ctx
 	if slot, ok := ctx.(*connpool.Request); ok {
 		if err := w.gate.Acquire(slot); err != nil {
 			return err
 		}
-
-		// a driver's hooks may pass their context to Do
-		plain = slot.Context
 		t.slot = slot
 		t.request = slot
+
+		// The driver must not receive the request itself. Its hooks may pass their context to Do,
+		// which would take that call for a handler's transaction too.
+		driverCtx = slot.Context
 	}
 
-	if t.conn, err = t.beginOrOverflow(plain); err != nil {
+	t.conn, err = t.beginOrOverflow(driverCtx)
+	if err != nil {
 		return w.notBegun(ctx, err)
 	}
-
 	t.slot.Began()
-	t.inside = carrier{ctx, carried{tx: &t.tx, outer: carriedBy(ctx)}}
+
+	t.inside = carrier{Context: ctx, carried: carried{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
 }
 
 // conclude commits or rolls back. err is the result of Do's function.
 func (t *ownTx) conclude(ctx context.Context, err error) error {
-	misuse := t.session().Check(true) // waits for the running statement, which can change the other faults
-	for _, fault := range []error{t.broken, t.half, ctx.Err(), misuse} {
-		if err == nil {
-			err = fault
-		}
-	}
+	// Check comes first, because it waits for a statement that another goroutine is still running.
+	// That statement can still give a reason not to commit.
+	sessionErr := t.session().Check(endSession)
+
 	if err != nil {
 		return t.abort(ctx, t.session().WithConflict(err))
 	}
+	if reason := t.reasonNotToCommit(ctx, sessionErr); reason != nil {
+		return t.abort(ctx, t.session().WithConflict(reason))
+	}
 
 	return t.commit(ctx)
+}
+
+// reasonNotToCommit returns why the transaction must roll back although Do's function has succeeded, or nil.
+func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
+	if t.broken != nil {
+		return t.broken
+	}
+	if t.half != nil {
+		return t.half
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return sessionErr
 }
 
 // notBegun wraps a failure to begin a transaction in an OpError, unless ctx is the cause.
@@ -272,7 +336,7 @@ func (t *ownTx) commit(ctx context.Context) error {
 	defer func() {
 		if !returned { // release the locks if the driver panics
 			_ = t.rollback(ctx)
-			t.finish(false)
+			t.finish(notCommitted)
 		}
 	}()
 
@@ -282,16 +346,16 @@ func (t *ownTx) commit(ctx context.Context) error {
 	err := t.conn.Commit(&t.late)
 	returned = true
 
-	switch {
-	case err == nil:
-		t.finish(true)
-		return nil
-	case errors.Is(err, ErrEnded):
+	if errors.Is(err, ErrEnded) {
 		return t.settle(ctx, nil)
-	default:
-		t.finish(false)
+	}
+	if err != nil {
+		t.finish(notCommitted)
 		return &OpError{Op: "commit", Err: err, Work: t.work}
 	}
+
+	t.finish(wasCommitted)
+	return nil
 }
 
 func (t *tx) abort(ctx context.Context, cause error) error {
@@ -300,7 +364,7 @@ func (t *tx) abort(ctx context.Context, cause error) error {
 		return t.settle(ctx, cause)
 	}
 
-	t.finish(false)
+	t.finish(notCommitted)
 	if err != nil {
 		return errors.Join(cause, &OpError{Op: "rollback", Err: err, Work: t.work})
 	}
@@ -319,7 +383,7 @@ func (t *tx) rollback(ctx context.Context) error {
 // function registered with [Confirm] reports a commit.
 func (t *tx) settle(ctx context.Context, cause error) error {
 	if t.confirm == nil {
-		t.finish(false)
+		t.finish(notCommitted)
 		return errors.Join(cause, errEndedInside)
 	}
 
@@ -327,12 +391,13 @@ func (t *tx) settle(ctx context.Context, cause error) error {
 	defer cancel()
 
 	committed, err := t.confirm(ctx)
-	t.finish(committed && err == nil)
-
-	switch {
-	case err != nil:
+	if err != nil {
+		t.finish(notCommitted)
 		return errors.Join(cause, errEndedInside, err)
-	case committed:
+	}
+
+	t.finish(committed)
+	if committed {
 		return cause
 	}
 

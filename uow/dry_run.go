@@ -22,7 +22,9 @@ var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because
 // observed returns the part of t that a dry run uses.
 func (t *tx) observed() ambient.Unit {
 	unit := ambient.Unit{
-		Level: t.level, MySQL: t.work.dialect.Stepwise(), Transfers: &t.transfers,
+		Level:        t.level,
+		MySQL:        t.work.dialect.Stepwise(),
+		Transfers:    &t.transfers,
 		Conflicts:    sessionTx{t}.Conflicts,
 		AfterSuccess: func(fn func()) { t.addHook(commitHook(fn)) },
 	}

@@ -59,7 +59,12 @@ type OpError struct {
 func (e *OpError) Error() string {
 	const transactionAborted = "25P02" // from failIfAborted
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
-	if e.Op == "commit" && (txmark.FailedCommit.MatchString(text) || state(e.Err) == transactionAborted) {
+	if e.Op != "commit" {
+		return text
+	}
+
+	wasAborted := txmark.FailedCommit.MatchString(text) || state(e.Err) == transactionAborted
+	if wasAborted {
 		text += "; a statement failed but the callback returned nil: " + ambient.ToleratedRemedy
 	}
 	return text
@@ -80,7 +85,10 @@ func (e *OpError) Unwrap() []error {
 // while this unit of work began, joined or ended a transaction. Otherwise it is [dialect.Other],
 // because it may come from a handler's call to another service.
 func (w *UnitOfWork) Class(err error) dialect.Class {
-	if err == nil || w.Validate() != nil { // nothing was sent to a database
+	if err == nil {
+		return dialect.Other
+	}
+	if w.Validate() != nil { // nothing was sent to a database
 		return dialect.Other
 	}
 	if errors.Is(err, errBehind) {

@@ -17,19 +17,33 @@ type Renewer interface {
 // renewIfReadOnly asks the pool to replace its connections if err, the failure of a read-write transaction,
 // comes from a read-only PostgreSQL server, as after a failover. See [Renewer].
 func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
-	if r, ok := w.beginner.(Renewer); ok && readsOnly(err) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
-		defer cancel()
-		r.Renew(ctx)
+	renewer, ok := w.beginner.(Renewer)
+	if !ok || !readsOnly(err) {
+		return
 	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
+	defer cancel()
+	renewer.Renew(ctx)
 }
 
 // readsOnly reports whether err comes from a read-only PostgreSQL server that rejected a write, or
 // that rejected BEGIN READ WRITE, which lib/pq sends.
 func readsOnly(err error) bool {
-	const readOnly, notSupported = "25006", "0A000"
-	var op *OpError
-	return state(err) == readOnly || (state(err) == notSupported && errors.As(err, &op) && op.Op == "begin")
+	const (
+		readOnlyTransaction = "25006"
+		featureNotSupported = "0A000"
+	)
+
+	switch state(err) {
+	case readOnlyTransaction:
+		return true
+	case featureNotSupported:
+		var op *OpError
+		return errors.As(err, &op) && op.Op == "begin"
+	default:
+		return false
+	}
 }
 
 // Renew takes connections from the pool one at a time and closes those to a read-only server. It
@@ -37,7 +51,11 @@ func readsOnly(err error) bool {
 // SetMaxIdleConns(0) is not used, because it would overwrite the pool's idle limit.
 func (b stdBeginner) Renew(ctx context.Context) {
 	for range b.db.Stats().OpenConnections {
-		if closed, err := closeReader(ctx, b.postgresPool()); !closed || err != nil {
+		closed, err := closeReader(ctx, b.postgresPool())
+		if err != nil {
+			return
+		}
+		if !closed {
 			return
 		}
 	}
@@ -50,10 +68,14 @@ func closeReader(ctx context.Context, pool *watchedPool) (closed bool, err error
 	}
 	defer func() { _ = conn.Close() }()
 
-	err = conn.QueryRowContext(ctx, `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`).Scan(&closed)
-	if closed || err != nil {
+	const isReadOnly = `SELECT pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean`
+	if err := conn.QueryRowContext(ctx, isReadOnly).Scan(&closed); err != nil {
 		conn.discard()
+		return closed, err
 	}
 
-	return closed, err
+	if closed {
+		conn.discard()
+	}
+	return closed, nil
 }

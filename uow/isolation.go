@@ -22,19 +22,26 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 	}
 
 	got, err := t.actualLevel(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("uow: read the isolation level: %w", err)
-	case got == sql.LevelDefault, got >= min(asked, sql.LevelSerializable):
+	}
+
+	unknown := got == sql.LevelDefault
+	strictEnough := got >= min(asked, sql.LevelSerializable)
+	if unknown || strictEnough {
 		return nil
-	case t.request != nil && t.request.Reporter != nil:
+	}
+
+	if t.request != nil && t.request.Reporter != nil {
 		return t.request.Reporter.ReportWeakIsolation(t.request.Consumer, asked, got)
 	}
 
 	// Outside a handler, the library has no other logger.
 	t.work.warnedOfIsolation.Do(func() {
 		slog.ErrorContext(ctx, "WARNING: nested transaction gets a weaker isolation level",
-			"event", "isolation_level_ignored", "asked", asked.String(), "level", got.String(),
+			"event", "isolation_level_ignored",
+			"asked", asked.String(),
+			"level", got.String(),
 			"remedy", "Begin the outermost transaction at the stricter level. Concurrent updates can otherwise overwrite each other.")
 	})
 
@@ -43,11 +50,16 @@ func (t *tx) checkIsolation(ctx context.Context, asked sql.IsolationLevel) error
 
 // actualLevel returns the isolation level of t, or LevelDefault if it is unknown.
 func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
-	switch w := t.work; {
-	case w.isolationQuery == "", w.dialect.Stepwise() && t.joined:
-		return sql.LevelDefault, nil // MySQL reports only the session's level
-	case w.dialect.Stepwise():
-		return cmp.Or(t.level, sql.LevelReadCommitted), nil
+	if t.work.isolationQuery == "" {
+		return sql.LevelDefault, nil
+	}
+
+	// MySQL reports only the session's level, not the transaction's.
+	if t.work.dialect.Stepwise() {
+		if t.joined {
+			return sql.LevelDefault, nil
+		}
+		return cmp.Or(t.level, sql.LevelReadCommitted), nil // the startup check requires this default
 	}
 
 	rows, err := t.inTurn(t.conn, ambient.Read).Query(ctx, t.work.isolationQuery)
@@ -58,7 +70,9 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 
 	var name string
 	if rows.Next() {
-		err = rows.Scan(&name)
+		if err := rows.Scan(&name); err != nil {
+			return sql.LevelDefault, err
+		}
 	}
 
 	for level := sql.LevelReadUncommitted; level <= sql.LevelSerializable; level++ {
@@ -67,5 +81,5 @@ func (t *tx) actualLevel(ctx context.Context) (sql.IsolationLevel, error) {
 		}
 	}
 
-	return sql.LevelDefault, cmp.Or(err, rows.Err())
+	return sql.LevelDefault, rows.Err()
 }

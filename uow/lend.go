@@ -1,7 +1,6 @@
 package uow
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -32,13 +31,24 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 		return Attach(ctx, from), &Loan{}
 	}
 
-	l := &struct { // these share an allocation
+	// One struct holds all three values, so that they share an allocation.
+	l := new(struct {
 		ctx  carrier
 		part tx
 		loan Loan
-	}{part: tx{work: whole.work, conn: whole.conn, stores: whole.stores, request: whole.request, level: whole.level, whole: whole.root()}}
+	})
 
-	l.ctx, l.loan = carrier{ctx, carried{tx: &l.part, outer: carriedBy(from).outer}}, Loan{part: &l.part, refusals: ambient.Refusals()}
+	l.part = tx{
+		work:    whole.work,
+		conn:    whole.conn,
+		stores:  whole.stores,
+		request: whole.request,
+		level:   whole.level,
+		whole:   whole.root(),
+	}
+	l.ctx = carrier{Context: ctx, carried: carried{tx: &l.part, outer: carriedBy(from).outer}}
+	l.loan = Loan{part: &l.part, refusals: ambient.Refusals()}
+
 	return &l.ctx, &l.loan
 }
 
@@ -60,8 +70,21 @@ func (l *Loan) End() error {
 		return errLeftBehind
 	}
 
-	fault := l.part.session().Check(false)
-	return cmp.Or(l.part.broken, l.part.half, l.part.refusal(l.refusals), l.part.session().WithConflict(fault))
+	// Both calls are needed whichever error is returned: Check waits for a running statement, and
+	// the second call clears the goroutine's record of a rejected call.
+	sessionErr := l.part.session().Check(keepSession)
+	refusal := l.part.refusal(l.refusals)
+
+	if l.part.broken != nil {
+		return l.part.broken
+	}
+	if l.part.half != nil {
+		return l.part.half
+	}
+	if refusal != nil {
+		return refusal
+	}
+	return l.part.session().WithConflict(sessionErr)
 }
 
 // Settle runs the callbacks that were registered on the lent context with [AfterCommit] or

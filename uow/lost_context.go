@@ -13,7 +13,10 @@ import (
 // lostContext returns the call site if a callback of Do or Join has replaced its context with ctx, and
 // otherwise "". In a handler, it also logs that site.
 func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
-	if _, begins := ctx.(*connpool.Request); begins || ctx.Value(contextKey{}) != nil {
+	if _, beginsHandler := ctx.(*connpool.Request); beginsHandler {
+		return ""
+	}
+	if ctx.Value(contextKey{}) != nil { // ctx carries a transaction, or comes from Detach
 		return ""
 	}
 
@@ -58,9 +61,11 @@ func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err erro
 
 // refusal returns the refusal that fails t, or nil. before is the result of [ambient.Refusals] at its start.
 func (t *tx) refusal(before uint64) error {
-	err := ambient.RefusedSince(before)
-	if refused := t.refused.Load(); err == nil && refused != nil {
+	if err := ambient.RefusedSince(before); err != nil {
+		return err
+	}
+	if refused := t.refused.Load(); refused != nil {
 		return refused
 	}
-	return err
+	return nil
 }

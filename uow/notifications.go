@@ -32,11 +32,10 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 	case !supported:
 		c.notifyFault = fmt.Errorf("uow: WithNotifications cannot use %T; pass uow.SQL(db), uow.SQLX(db) or pgxuow.Pool(pool)", direct)
 	default:
-		c.notifyFault = direct.Validate()
-		if c.notifyFault != nil {
-			c.notifyFault = fmt.Errorf("uow: WithNotifications: %w", c.notifyFault)
+		if err := direct.Validate(); err != nil {
+			c.notifyFault = fmt.Errorf("uow: WithNotifications: %w", err)
 		}
-		c.notifier = newNotifier(direct, w.dialect, true)
+		c.notifier = newNotifier(direct, w.dialect, knownDirect)
 	}
 
 	c.fault = c.validate()
@@ -59,6 +58,13 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 	return c
 }
 
+// The values of newNotifier's argument direct: whether the application has declared that the pool
+// bypasses any connection pooler.
+const (
+	knownDirect  = true
+	mayUsePooler = false
+)
+
 // newNotifier returns the notifier for b, or none if b or the dialect has no notifications.
 func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	if std, ok := b.(stdBeginner); ok && direct {
@@ -71,7 +77,12 @@ func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	}
 
 	names := d.Names()
-	return notify.New(notify.Config{Driver: adapter, Direct: direct, OutboxTable: names.Outbox, InboxTable: names.Stored})
+	return notify.New(notify.Config{
+		Driver:      adapter,
+		Direct:      direct,
+		OutboxTable: names.Outbox,
+		InboxTable:  names.Stored,
+	})
 }
 
 // Pool implements [notify.Driver].

@@ -32,9 +32,13 @@ type overflower interface {
 // writers from competing for the lock.
 func overflowOf(b Beginner) *overflow {
 	adapter, ok := b.(overflower)
-	if std, isStd := b.(stdBeginner); !ok || (isStd && std.pool == nil) {
+	if !ok {
 		return nil
 	}
+	if std, isStd := b.(stdBeginner); isStd && std.pool == nil {
+		return nil
+	}
+
 	return &overflow{driver: adapter}
 }
 
@@ -58,7 +62,8 @@ func (o *overflow) enter() (_ Beginner, err error) {
 	defer o.mu.Unlock()
 
 	if o.users == 0 {
-		if o.beginner, o.close, err = o.driver.Overflow(); err != nil {
+		o.beginner, o.close, err = o.driver.Overflow()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -89,14 +94,21 @@ func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 
 	// The transaction's watch observes this context, so it is canceled only by the timer or with ctx.
 	waiting, cancel := context.WithCancel(ctx)
-	defer time.AfterFunc(wait, cancel).Stop()
+	timer := time.AfterFunc(wait, cancel)
+	defer timer.Stop()
 
 	conn, err := t.work.beginner.Begin(waiting, t.txOptions())
-	if err == nil || waiting.Err() == nil || ctx.Err() != nil {
+	if err == nil {
+		return conn, nil
+	}
+
+	poolStayedFull := waiting.Err() != nil && ctx.Err() == nil
+	if !poolStayedFull {
 		return conn, err
 	}
 
-	if conn, err = t.work.overflow.begin(ctx, t.txOptions()); err != nil {
+	conn, err = t.work.overflow.begin(ctx, t.txOptions())
+	if err != nil {
 		return t.begin(ctx) // the server may be at its connection limit
 	}
 
@@ -128,5 +140,8 @@ func openDirect(pool any) (*sql.DB, error) {
 	if err != nil {
 		return nil, err
 	}
-	return sql.OpenDB(struct{ driver.Connector }{connector}), nil // hides the connector's Close, which DB.Close would call
+
+	// DB.Close would also close the connector, which the original pool still uses.
+	withoutClose := struct{ driver.Connector }{connector}
+	return sql.OpenDB(withoutClose), nil
 }

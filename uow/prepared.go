@@ -52,7 +52,12 @@ type cached struct {
 }
 
 func newStatements(db *sql.DB) *statements {
-	return &statements{db: db, sharing: sharing{looking: make(chan struct{}, 1)}, ready: map[string]*cached{}, wanted: map[string]bool{}}
+	return &statements{
+		db:      db,
+		sharing: sharing{looking: make(chan struct{}, 1)},
+		ready:   map[string]*cached{},
+		wanted:  map[string]bool{},
+	}
 }
 
 // get returns the prepared statement for query. If there is none, it returns nil and, if the cache
@@ -73,10 +78,16 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 		return c.stmt
 	}
 
-	if !s.wanted[query] && (len(s.ready)+len(s.wanted) < maxStatements || s.evict()) {
-		s.wanted[query] = true
+	if s.wanted[query] {
+		return nil
 	}
 
+	isFull := len(s.ready)+len(s.wanted) >= maxStatements
+	if isFull && !s.evict() {
+		return nil
+	}
+
+	s.wanted[query] = true
 	return nil
 }
 
@@ -102,8 +113,10 @@ func (s *statements) prepare(ctx context.Context) {
 	}
 
 	// The following calls cannot be watched, so let a ping find half-open connections first.
-	if p := s.postgres.Load(); p != nil && p.ping(ctx) != nil {
-		return
+	if p := s.postgres.Load(); p != nil {
+		if err := p.ping(ctx); err != nil {
+			return
+		}
 	}
 
 	wanted, evicted := s.take()
@@ -113,23 +126,30 @@ func (s *statements) prepare(ctx context.Context) {
 
 	for _, query := range wanted {
 		stmt, err := s.prepareOne(ctx, query)
-		switch {
-		case err == nil:
-			s.keep(query, stmt)
-		case errors.Is(err, errUseWatched):
+		if errors.Is(err, errUseWatched) {
 			return
-		case state(err) == statementExists:
-			s.sharing.doubt()
 		}
+		if err != nil {
+			if state(err) == statementExists { // behind a pooler, another client may have used the name
+				s.sharing.doubt()
+			}
+			continue
+		}
+
+		s.keep(query, stmt)
 	}
 }
 
 func (s *statements) prepareOne(ctx context.Context, query string) (*sql.Stmt, error) {
-	stmt, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Stmt, error) { return s.db.PrepareContext(ctx, query) })
-	if err == nil {
-		release()
+	stmt, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Stmt, error) {
+		return s.db.PrepareContext(ctx, query)
+	})
+	if err != nil {
+		return stmt, err
 	}
-	return stmt, err
+
+	release()
+	return stmt, nil
 }
 
 // look runs query outside a transaction, and prepares it first if necessary.
@@ -143,12 +163,15 @@ func (s *statements) look(ctx context.Context, query string, args []any) (Rows, 
 		stmt = s.keep(query, prepared)
 	}
 
-	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { return stmt.QueryContext(ctx, args...) }) //nolint:rowserrcheck // the caller reads the rows
-	if s.failed(query, stmt, err); err != nil {
+	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { //nolint:rowserrcheck // the caller reads the rows
+		return stmt.QueryContext(ctx, args...)
+	})
+	s.failed(query, stmt, err)
+	if err != nil {
 		return nil, err
 	}
 
-	return releasingRows{rows, release}, nil
+	return releasingRows{Rows: rows, release: release}, nil
 }
 
 func (s *statements) wants() bool {
@@ -176,7 +199,7 @@ func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 
 	first := s.ready[query]
 	if first == nil {
-		s.ready[query] = &cached{stmt, time.Now()}
+		s.ready[query] = &cached{stmt: stmt, used: time.Now()}
 	} else {
 		first.used = time.Now()
 	}

@@ -60,23 +60,23 @@ func (s *statements) safe(ctx context.Context) bool {
 
 	select {
 	case s.sharing.looking <- struct{}{}:
-		look := func() bool {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout)
-			defer cancel()
-			s.sharing.look(ctx, s.postgres.Load())
-			return s.sharing.clear()
-		}
-
-		if _, hurried := ctx.Deadline(); !hurried {
-			return look()
-		}
-
-		go look()
-
-	default:
+	default: // another goroutine is running the probe
+		return false
 	}
 
-	return false
+	probe := func() (safe bool) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout)
+		defer cancel()
+
+		s.sharing.look(ctx, s.postgres.Load())
+		return s.sharing.clear()
+	}
+
+	if _, hasDeadline := ctx.Deadline(); hasDeadline {
+		go probe()
+		return false
+	}
+	return probe()
 }
 
 // wait reports whether statements may be prepared. If the test for a connection pooler is still
@@ -150,9 +150,11 @@ func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the
 	// server cannot run the pooler test, so repeating it would not help.
 	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A")
-	if err == nil || refused || errors.Is(err, errUnclear) || s.looks == maxLooks {
+	mayRepeat := err != nil && !refused && !errors.Is(err, errUnclear) && s.looks != maxLooks
+	if !mayRepeat {
+		inconclusive := err != nil && !refused
 		s.proved.Store(proved)
-		s.avoid.Store(proved || (err != nil && !refused))
+		s.avoid.Store(proved || inconclusive)
 		s.known.Store(true)
 	}
 
@@ -177,17 +179,25 @@ func (s *sharing) doubt() { s.known.Store(s.avoid.Load()) }
 func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
 	mark := rand.Text()
 	numbered, taken, err := numbers(ctx, conn, mark)
-	if err != nil || !numbered {
+	if err != nil {
 		return false, err
 	}
+	if !numbered {
+		return false, nil
+	}
 
+	// Mark the server session with a variable. If the mark disappears, a pooler has switched server connections.
 	if _, err := ask[string](ctx, conn, `SELECT set_config('watermill_inbox.client', '`+mark+`', false)`); err != nil {
 		return false, err
 	}
 
 	for range samples {
-		if found, err := ask[string](ctx, conn, readMark); err != nil || found != mark {
-			return err == nil, err // a missing mark means that the pooler switched server connections
+		found, err := ask[string](ctx, conn, readMark)
+		if err != nil {
+			return false, err
+		}
+		if found != mark {
+			return true, nil
 		}
 	}
 
@@ -195,29 +205,37 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 	// connection every time. So check whether a second connection sees the variable too. A pool
 	// limited to one connection has no second one, and replacing conn could lose the application's
 	// session settings, so skip the check there.
-	switch {
-	case pool.db.Stats().MaxOpenConnections != 1:
-	case taken:
-		return false, errUnclear
-	default:
+	if pool.db.Stats().MaxOpenConnections == 1 {
+		if taken {
+			return false, errUnclear
+		}
 		return false, nil
 	}
 
+	return secondConnSeesMark(ctx, pool, mark)
+}
+
+// secondConnSeesMark reports whether another connection of the pool reaches the server session that has the mark.
+func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bool, error) {
 	wait, cancel := context.WithTimeout(ctx, secondTimeout)
 	defer cancel()
 
 	second, err := pool.acquire(wait)
-	if err != nil && wait.Err() != nil {
-		return false, errBusy
-	}
 	if err != nil {
+		if wait.Err() != nil {
+			return false, errBusy
+		}
 		return false, err
 	}
 	defer func() { _ = second.Close() }()
 
 	for range samples {
-		if found, err := ask[string](ctx, second.Conn, readMark); err != nil || found == mark {
-			return err == nil, err
+		found, err := ask[string](ctx, second.Conn, readMark)
+		if err != nil {
+			return false, err
+		}
+		if found == mark {
+			return true, nil
 		}
 	}
 
@@ -242,8 +260,9 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 		defer cancel()
-		_, ended := conn.ExecContext(ctx, `ROLLBACK`)
-		err = errors.Join(err, ended)
+
+		_, rollbackErr := conn.ExecContext(ctx, `ROLLBACK`)
+		err = errors.Join(err, rollbackErr)
 	}()
 
 	var own driver.Stmt
@@ -257,15 +276,16 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 		}
 		return err
 	})
-	switch {
-	case state(err) == statementExists:
+	if state(err) == statementExists {
 		return true, true, nil
-	case err != nil:
+	}
+	if err != nil {
 		return false, false, err
 	}
 
 	name, err := ask[string](ctx, conn, `SELECT coalesce(min(name), '') FROM pg_prepared_statements WHERE statement = '`+text+`'`)
-	return number.MatchString(name), false, errors.Join(err, conn.Raw(func(any) error { return own.Close() }))
+	closeErr := conn.Raw(func(any) error { return own.Close() })
+	return number.MatchString(name), false, errors.Join(err, closeErr)
 }
 
 // ask runs a query that returns a single value.

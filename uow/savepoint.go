@@ -38,24 +38,10 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 	err = fn(inner)
 	returned = true
 
-	if err == nil && t.partial() != sp.half { //nolint:errorlint // detects a partial statement inside fn
-		err = t.partial()
+	if err != nil {
+		return sp.abort(ctx, err)
 	}
-	if err == nil {
-		err = ctx.Err()
-	}
-	if err == nil {
-		if err = sp.release(ctx); err == nil {
-			return nil
-		}
-		err = fmt.Errorf("uow: release savepoint: %w", err)
-	}
-
-	if lost := sp.restore(ctx); lost != nil {
-		return errors.Join(err, lost)
-	}
-
-	return err
+	return sp.releaseOrAbort(ctx)
 }
 
 // savepoint is the savepoint of a nested Do or a Join.
@@ -80,7 +66,33 @@ func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Contex
 
 	scope, err := t.scope(ctx).Begin(ctx, ambient.SavepointOptions{Callback: true, Outermost: outermost})
 	sp.inSession = scope.Savepoint
-	return context.WithValue(ctx, contextKey{}, &carried{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}), sp, err
+
+	inner := &carried{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}
+	return context.WithValue(ctx, contextKey{}, inner), sp, err
+}
+
+// releaseOrAbort ends a savepoint whose callback has succeeded.
+func (sp savepoint) releaseOrAbort(ctx context.Context) error {
+	// The callback may have ignored the failure of a multi-step statement, which is then only partly applied.
+	if err := sp.t.partial(); err != nil && err != sp.half { //nolint:errorlint // only a new failure counts
+		return sp.abort(ctx, err)
+	}
+	if err := ctx.Err(); err != nil {
+		return sp.abort(ctx, err)
+	}
+
+	if err := sp.release(ctx); err != nil {
+		return sp.abort(ctx, fmt.Errorf("uow: release savepoint: %w", err))
+	}
+	return nil
+}
+
+// abort rolls back to the savepoint. It returns cause, together with any error of the rollback.
+func (sp savepoint) abort(ctx context.Context, cause error) error {
+	if err := sp.restore(ctx); err != nil {
+		return errors.Join(cause, err)
+	}
+	return cause
 }
 
 func (sp savepoint) release(ctx context.Context) error {
@@ -97,11 +109,11 @@ func (sp savepoint) restore(ctx context.Context) error {
 	defer cancel()
 
 	t := sp.t
-	switch err := sp.rollBack(ctx); {
-	case errors.Is(err, ambient.ErrForeignWrite): // the rollback itself has succeeded
+	err := sp.rollBack(ctx)
+	if errors.Is(err, ambient.ErrForeignWrite) { // the rollback itself has succeeded
 		return err
-
-	case err != nil:
+	}
+	if err != nil {
 		err = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
 		t.session().Exclusive(func() {
 			t.broken = err
@@ -123,14 +135,14 @@ func (sp savepoint) rollBack(ctx context.Context) error {
 	if sp.inSession != nil {
 		return sp.inSession.Rollback(ctx)
 	}
-	defer sp.t.end(sp.mark, false)
+	defer sp.t.end(sp.mark, notCommitted)
 
-	_, err := sp.t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
-	if err == nil {
-		err = sp.release(ctx) // otherwise rolled-back savepoints accumulate
+	if _, err := sp.t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name); err != nil {
+		return err
 	}
 
-	return err
+	// The savepoint survives its rollback, so rolled-back savepoints would otherwise accumulate.
+	return sp.release(ctx)
 }
 
 // partial returns t.half, which a store in another goroutine may set during its turn.

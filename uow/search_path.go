@@ -70,7 +70,12 @@ func (t *tables) newPlace(schemas map[string]string) *place {
 		pairs = append(pairs, table, schema+"."+table)
 	}
 
-	return &place{schemas: schemas, qualify: strings.NewReplacer(pairs...), until: time.Now().Add(placeValid), statements: map[string]string{}}
+	return &place{
+		schemas:    schemas,
+		qualify:    strings.NewReplacer(pairs...),
+		until:      time.Now().Add(placeValid),
+		statements: map[string]string{},
+	}
 }
 
 const (
@@ -111,13 +116,21 @@ func (w *UnitOfWork) Forwards() {
 // called.
 func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	t := w.find(ctx)
-	if t == nil || w.tables.query == "" || (t.stores != nil && path != "") {
+	if t == nil || w.tables.query == "" {
+		return nil
+	}
+
+	calledByInbox := path != ""
+	if calledByInbox && t.stores != nil { // the tables are already pinned
 		return nil
 	}
 
 	at, err := w.tables.by(ctx, t.inTurn(t.conn, ambient.Read), path)
-	if at == nil || err != nil {
+	if err != nil {
 		return err
+	}
+	if at == nil {
+		return nil
 	}
 
 	// If the tables are already pinned to schemas, update only the outbox's schema. The inbox must
@@ -130,7 +143,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 			schemas[w.tables.outbox] = schema
 		}
 
-		t.stores = &located{t.conn, w.tables.newPlace(schemas), w.tables}
+		t.stores = &located{Conn: t.conn, at: w.tables.newPlace(schemas), tables: w.tables}
 		return nil
 	}
 
@@ -138,7 +151,7 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 		w.tables.join(t.conn.Native(), at)
 	}
 
-	t.pinned = located{t.conn, at, w.tables}
+	t.pinned = located{Conn: t.conn, at: at, tables: w.tables}
 	t.stores = &t.pinned
 	return nil
 }
@@ -152,13 +165,19 @@ func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error)
 	many := t.many
 	t.mu.Unlock()
 
-	if (many && path != "") || (at != nil && time.Now().Before(at.until)) {
+	if many && path != "" {
+		return at, nil
+	}
+	if at != nil && time.Now().Before(at.until) {
 		return at, nil
 	}
 
 	schemas, err := t.look(ctx, conn)
-	if err != nil || path == "" {
-		return t.newPlace(schemas), err
+	if err != nil {
+		return nil, err
+	}
+	if path == "" {
+		return t.newPlace(schemas), nil
 	}
 
 	if !t.forwards.Load() {
@@ -182,24 +201,30 @@ func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error)
 // look queries the schema of each table.
 func (t *tables) look(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
 	schemas = map[string]string{}
-	return schemas, each(ctx, conn, t.query, func(rows Rows) error {
+	err = each(ctx, conn, t.query, func(rows Rows) error {
 		var table, schema string
-		err := rows.Scan(&table, &schema)
+		if err := rows.Scan(&table, &schema); err != nil {
+			return err
+		}
+
 		// Skip names with quotes or backslashes, because the name is inserted into quoted
 		// identifiers and string literals.
 		if !strings.ContainsAny(schema, `"'\`) {
 			schemas[quoted(table)] = quoted(schema)
 		}
-		return err
+		return nil
 	})
+	return schemas, err
 }
 
 // missed clears the cache if err reports an undefined table, which may have moved to another
 // schema.
 func (t *tables) missed(err error) {
-	if state(err) != "42P01" {
+	const undefinedTable = "42P01"
+	if state(err) != undefinedTable {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	clear(t.found)

@@ -72,7 +72,7 @@ func (s sessionTx) Callbacks() func() func() {
 	mark := s.t.mark()
 	return func() func() {
 		due := s.t.takeHooks(mark)
-		return func() { call(due, false) }
+		return func() { call(due, notCommitted) }
 	}
 }
 
@@ -101,7 +101,7 @@ func (t *tx) inTurn(conn Conn, kind ambient.Kind) Conn {
 	if t.session() == nil {
 		return conn
 	}
-	return turnConn{conn, t.root(), kind}
+	return turnConn{Conn: conn, t: t.root(), kind: kind}
 }
 
 type turnConn struct {

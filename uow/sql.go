@@ -24,14 +24,15 @@ func SQL(db *sql.DB, opts ...SQLOption) Beginner {
 	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 		return fromSQL(db.BeginTx(ctx, opts))
 	}
-	b := newStdBeginner("*sql.DB", db, begin, func(ctx context.Context) (*watchedConn, error) {
+	checkOut := func(ctx context.Context) (*watchedConn, error) {
 		conn, err := db.Conn(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return &watchedConn{Conn: conn}, nil
-	}, opts)
+	}
 
+	b := newStdBeginner("*sql.DB", db, begin, checkOut, opts)
 	b.reopen = func(other *sql.DB) Beginner { return SQL(other, Unprepared()) }
 	return b
 }
@@ -48,14 +49,15 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 	begin := func(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, any, error) {
 		return fromSQLX(db.BeginTxx(ctx, opts))
 	}
-	b := newStdBeginner("*sqlx.DB", db.DB, begin, func(ctx context.Context) (*watchedConn, error) {
+	checkOut := func(ctx context.Context) (*watchedConn, error) {
 		conn, err := db.Connx(ctx)
 		if err != nil {
 			return nil, err
 		}
 		return &watchedConn{Conn: conn.Conn, extended: conn}, nil
-	}, opts)
+	}
 
+	b := newStdBeginner("*sqlx.DB", db.DB, begin, checkOut, opts)
 	b.reopen = func(other *sql.DB) Beginner {
 		copied := *db
 		copied.DB = other
@@ -90,7 +92,14 @@ type stdBeginner struct {
 }
 
 func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutFunc, opts []SQLOption) stdBeginner {
-	b := stdBeginner{name: name, db: db, begin: begin, checkOut: checkOut, driver: driverOf(db), idle: &idle{db: db}}
+	b := stdBeginner{
+		name:     name,
+		db:       db,
+		begin:    begin,
+		checkOut: checkOut,
+		driver:   driverOf(db),
+		idle:     &idle{db: db},
+	}
 	for _, opt := range opts {
 		opt(&b)
 	}
@@ -115,7 +124,13 @@ func (b stdBeginner) direct() stdBeginner {
 
 // watched returns a copy of b that recovers from half-open connections.
 func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
-	b.pool = &watchedPool{db: b.db, checkOut: b.checkOut, driver: b.driver, gate: b.Gate(), ignoresContext: !b.pgx && !b.plain}
+	b.pool = &watchedPool{
+		db:             b.db,
+		checkOut:       b.checkOut,
+		driver:         b.driver,
+		gate:           b.Gate(),
+		ignoresContext: !b.pgx && !b.plain,
+	}
 	if !b.plain {
 		b.pool.kind = halfopen.Listed
 	}
@@ -185,21 +200,20 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 	}
 
 	begin := b.begin
-	var own context.Context
+	var txCtx context.Context
 	var cancel context.CancelFunc
 	if watched == nil {
-		own, cancel = context.WithCancel(context.WithoutCancel(values))
+		txCtx, cancel = context.WithCancel(context.WithoutCancel(values))
 	} else {
 		begin = watched.beginTx
-		own, cancel = watched.newTxContext(values)
+		txCtx, cancel = watched.newTxContext(values)
 	}
 
+	// The transaction's context follows ctx only while BEGIN runs.
 	unlink := context.AfterFunc(ctx, cancel)
-	tx, native, err := begin(own, &opts)
-	if !unlink() && err == nil {
-		_ = (&stdConn{tx: tx, release: cancel, driver: b.driver.Load(), watched: watched}).Rollback(ctx) // the cancellation takes precedence over its error
-		err = ctx.Err()
-	}
+	tx, native, err := begin(txCtx, &opts)
+	canceledDuringBegin := !unlink()
+
 	if err != nil {
 		cancel()
 		if ended := ctx.Err(); ended != nil {
@@ -208,7 +222,23 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 		return nil, err
 	}
 
-	return &stdConn{tx: tx, native: native, release: cancel, driver: b.driver.Load(), pgx: b.pgx, opaque: b.plain, watched: watched, statements: b.statements}, nil
+	if canceledDuringBegin {
+		begun := &stdConn{tx: tx, release: cancel, driver: b.driver.Load(), watched: watched}
+		_ = begun.Rollback(ctx) // the cancellation takes precedence over its error
+		cancel()
+		return nil, ctx.Err()
+	}
+
+	return &stdConn{
+		tx:         tx,
+		native:     native,
+		release:    cancel,
+		driver:     b.driver.Load(),
+		pgx:        b.pgx,
+		opaque:     b.plain,
+		watched:    watched,
+		statements: b.statements,
+	}, nil
 }
 
 // Look runs a query outside a transaction. With pgx, bun's driver or MySQL, it sends the query
@@ -226,11 +256,11 @@ func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows,
 		return b.lookUnprepared(ctx, query, nil)
 	}
 
-	if rows, err := b.statements.look(ctx, query, args); b.pool == nil || !errors.Is(err, errUseWatched) {
-		return rows, err
+	rows, err := b.statements.look(ctx, query, args)
+	if b.pool != nil && errors.Is(err, errUseWatched) {
+		return b.pool.prepareAndQuery(ctx, query, args)
 	}
-
-	return b.pool.prepareAndQuery(ctx, query, args)
+	return rows, err
 }
 
 func (b stdBeginner) lookUnprepared(ctx context.Context, query string, args []any) (Rows, error) {
@@ -277,7 +307,8 @@ func (c *stdConn) Native() any { return c.native }
 
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	if c.opaque && txmark.IsStatement(ctx) {
-		defer c.watched.watch.SetKind(c.watched.watch.SetKind(halfopen.Listed))
+		previous := c.watched.watch.SetKind(halfopen.Listed)
+		defer c.watched.watch.SetKind(previous)
 	}
 
 	var res sql.Result
@@ -288,11 +319,15 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 	} else {
 		res, err = c.tx.ExecContext(ctx, query, args...)
 	}
-	if err == nil && c.driver.SkipsCanceled {
-		err = ctx.Err()
-	}
 	if err != nil {
 		return 0, mapEnded(err)
+	}
+
+	// Such a driver can report success without running a statement whose context is canceled.
+	if c.driver.SkipsCanceled {
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
 	}
 
 	return res.RowsAffected()
@@ -300,7 +335,8 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
 	if c.opaque && txmark.IsStatement(ctx) {
-		defer c.watched.watch.SetKind(c.watched.watch.SetKind(halfopen.Listed))
+		previous := c.watched.watch.SetKind(halfopen.Listed)
+		defer c.watched.watch.SetKind(previous)
 	}
 
 	if stmt := c.statements.get(query, args); stmt != nil {
@@ -342,13 +378,15 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 // if ctx is canceled. A watch can do so at no cost to a short transaction.
 func (c *stdConn) end(ctx context.Context, send func() error) error {
 	defer c.release()
+
 	watched := c.watched.claimTx()
-	switch {
-	case !c.pgx:
-	case watched && ctx.Err() == nil:
-		c.watched.watch.OnCancel(ctx, c.release)
-	default:
-		defer context.AfterFunc(ctx, c.release)()
+	if c.pgx {
+		if watched && ctx.Err() == nil {
+			c.watched.watch.OnCancel(ctx, c.release)
+		} else {
+			stop := context.AfterFunc(ctx, c.release)
+			defer stop()
+		}
 	}
 
 	if !watched {

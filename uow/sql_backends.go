@@ -33,10 +33,17 @@ type pqBackend struct {
 
 func backendOf(native any) pqBackend {
 	found, err := introspect.Postgres(native)
-	if found == nil || err != nil || found.Socket == nil {
+	if err != nil {
 		return pqBackend{}
 	}
-	return pqBackend{halfopen.SocketConn{Socket: found.Socket}, strconv.Itoa(int(found.PID))}
+	if found == nil || found.Socket == nil {
+		return pqBackend{}
+	}
+
+	return pqBackend{
+		SocketConn: halfopen.SocketConn{Socket: found.Socket},
+		pid:        strconv.Itoa(int(found.PID)),
+	}
 }
 
 func (b *backends) add(native any) {
@@ -78,7 +85,12 @@ func (b *backends) open() []pqBackend {
 // only those whose process the server does not list.
 func (p *watchedPool) CloseEnded() {
 	known := p.backends.open() // before the query, which cannot list later connections
-	if len(known) == 0 || !p.backends.closing.TryLock() {
+	if len(known) == 0 {
+		return
+	}
+
+	// A timer unlocks the mutex below, so that the server is queried at most once per interval.
+	if !p.backends.closing.TryLock() {
 		return
 	}
 
@@ -90,13 +102,19 @@ func (p *watchedPool) CloseEnded() {
 
 	_ = withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
 		direct := backendOf(nativeConn(conn))
-		defer context.AfterFunc(ctx, func() { direct.CloseSocket() })()
+		stop := context.AfterFunc(ctx, func() { direct.CloseSocket() })
+		defer stop()
 
-		var own, all string
-		err := conn.QueryRowContext(ctx, halfopen.PostgresProcesses).Scan(&own, &all)
-		running := strings.Fields(all)
-		if err != nil || own != direct.pid || !slices.Contains(running, own) {
-			return err // a pooler reports made-up process IDs to its clients
+		var ownPID, allPIDs string
+		if err := conn.QueryRowContext(ctx, halfopen.PostgresProcesses).Scan(&ownPID, &allPIDs); err != nil {
+			return err
+		}
+
+		// A pooler reports made-up process IDs to its clients, so healthy connections would look ended.
+		running := strings.Fields(allPIDs)
+		pidsAreReal := ownPID == direct.pid && slices.Contains(running, ownPID)
+		if !pidsAreReal {
+			return nil
 		}
 
 		for _, c := range known {

@@ -74,13 +74,22 @@ func cancelStatement(ctx context.Context, native any) {
 		return
 	}
 	defer func() { _ = conn.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer stop()
 
 	// See CancelRequest in https://www.postgresql.org/docs/current/protocol-message-formats.html
-	const length, code = 16, 80877102
-	if binary.Write(conn, binary.BigEndian, [...]uint32{length, code, target.PID, target.Secret}) == nil {
-		_, _ = conn.Read(make([]byte, 1)) // the server closes the connection when it has processed the request
+	const (
+		requestLength     = 16
+		cancelRequestCode = 80877102
+	)
+	request := [...]uint32{requestLength, cancelRequestCode, target.PID, target.Secret}
+	if err := binary.Write(conn, binary.BigEndian, request); err != nil {
+		return
 	}
+
+	// The server closes the connection when it has processed the request.
+	_, _ = conn.Read(make([]byte, 1))
 }
 
 // beginHeld begins a SQLite transaction on a connection that stays checked out until after the commit.

@@ -1,7 +1,6 @@
 package uow
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -43,7 +42,10 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 		return p.checkOut(ctx)
 	})
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), err)
+		if ended := ctx.Err(); ended != nil {
+			return nil, ended
+		}
+		return nil, err
 	}
 
 	conn.native = nativeConn(conn.Conn)
@@ -62,21 +64,24 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 // *sql.DB, it skips connections that turn out to be closed. If start returns nil, the caller closes the
 // connection that first received.
 func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error) error {
-	for tries, limit := 1, 0; ; tries++ {
+	maxTries := 0
+	for tries := 1; ; tries++ {
 		conn, err := p.acquire(ctx)
 		if err != nil {
 			return err
 		}
 
-		if err = conn.call(first); err == nil {
+		err = conn.call(first)
+		if err == nil {
 			return nil
 		}
-
 		_ = conn.Close()
+
+		// Every connection in the pool may be closed, so allow a try for each, and a few for new ones.
 		if tries == 1 {
-			limit = p.db.Stats().OpenConnections + 3
+			maxTries = p.db.Stats().OpenConnections + 3
 		}
-		if !errors.Is(err, driver.ErrBadConn) || tries >= limit {
+		if !errors.Is(err, driver.ErrBadConn) || tries >= maxTries {
 			return err
 		}
 	}
@@ -96,7 +101,10 @@ func (p *watchedPool) ping(ctx context.Context) error {
 		conn.watch.SetKind(halfopen.Instant)
 		began := time.Now()
 		err := conn.PingContext(conn.linked(ctx))
-		if err != nil && p.kind == halfopen.Opaque && time.Since(began) > halfopen.Interval/5 {
+
+		// The MySQL driver closes the connection when the caller gives up, before the watch can judge it.
+		failedSlowly := err != nil && time.Since(began) > halfopen.Interval/5
+		if failedSlowly && p.kind == halfopen.Opaque {
 			p.monitor.Suspect()
 		}
 		return err
@@ -107,10 +115,12 @@ func (p *watchedPool) query(ctx context.Context, query string, args []any) (resu
 	err = p.start(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Listed)
 		rows, err := conn.QueryContext(conn.linked(ctx), query, args...) //nolint:rowserrcheck // the caller reads the rows
-		if err == nil {
-			result = releasingRows{rows, func() { _ = conn.Close() }}
+		if err != nil {
+			return err
 		}
-		return err
+
+		result = releasingRows{Rows: rows, release: func() { _ = conn.Close() }}
+		return nil
 	})
 	return result, err
 }
@@ -131,7 +141,11 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 			return err
 		}
 
-		result = releasingRows{rows, func() { closeStmt(); _ = conn.Close() }}
+		release := func() {
+			closeStmt()
+			_ = conn.Close()
+		}
+		result = releasingRows{Rows: rows, release: release}
 		return nil
 	})
 	return result, err
@@ -145,49 +159,72 @@ func (*watchedPool) Served() int64 { return 0 }
 
 // DiscardIdle implements [halfopen.Pool]. SetMaxIdleConns(0) would overwrite the application's setting.
 func (p *watchedPool) DiscardIdle() {
-	// The timeout ends the ping that pgx sends at checkout, which also discards the connection.
-	const timeout, rounds = 100 * time.Millisecond, 3
-	for range rounds { // a connection that is released meanwhile can take the place of an older connection
+	// One round is not enough: a connection that is released meanwhile can take the place of an older one.
+	const rounds = 3
+	for range rounds {
 		var discarding sync.WaitGroup
 		for range p.db.Stats().Idle {
-			discarding.Go(func() {
-				ctx, cancel := context.WithTimeout(context.Background(), timeout)
-				defer cancel()
-				if conn, err := p.acquire(ctx); err == nil {
-					conn.CloseSocket() // closing lib/pq's prepared statements would wait for the server
-					conn.discard()
-					_ = conn.Close()
-				}
-			})
+			discarding.Go(p.discardOne)
 		}
-
 		discarding.Wait()
 	}
+}
+
+// discardOne checks out a connection and closes it.
+func (p *watchedPool) discardOne() {
+	// The timeout ends the ping that pgx sends at checkout, which also discards the connection.
+	const timeout = 100 * time.Millisecond
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+
+	conn, err := p.acquire(ctx)
+	if err != nil {
+		return
+	}
+
+	conn.CloseSocket() // closing lib/pq's prepared statements would wait for the server
+	conn.discard()
+	_ = conn.Close()
 }
 
 // Direct implements [halfopen.Pool].
 func (p *watchedPool) Direct(ctx context.Context, use func(halfopen.Query) error) error {
 	return withDirectConn(ctx, p.db, func(conn *sql.Conn) error {
+		// lib/pq would keep waiting for the server after a cancellation.
 		native := nativeConn(conn)
-		defer context.AfterFunc(ctx, func() { closeSocket(native) })()
+		stop := context.AfterFunc(ctx, func() { closeSocket(native) })
+		defer stop()
 
-		return use(func(statement string) (values []string, err error) {
-			rows, err := conn.QueryContext(ctx, statement)
-			if err != nil {
-				return nil, err
-			}
-			defer func() { _ = rows.Close() }()
-
-			columns, err := rows.Columns()
-			for err == nil && rows.Next() {
-				var last string
-				err = rows.Scan(slices.Repeat([]any{&last}, len(columns))...)
-				values = append(values, last)
-			}
-
-			return values, cmp.Or(err, rows.Err())
+		return use(func(statement string) ([]string, error) {
+			return queryLastColumn(ctx, conn, statement)
 		})
 	})
+}
+
+// queryLastColumn returns the last column of each row of a statement.
+func queryLastColumn(ctx context.Context, conn *sql.Conn, statement string) (values []string, err error) {
+	rows, err := conn.QueryContext(ctx, statement)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = rows.Close() }()
+
+	columns, err := rows.Columns()
+	if err != nil {
+		return nil, err
+	}
+
+	for rows.Next() {
+		// All columns are scanned into one variable, so the last one remains.
+		var last string
+		err := rows.Scan(slices.Repeat([]any{&last}, len(columns))...)
+		values = append(values, last)
+		if err != nil {
+			return values, err
+		}
+	}
+
+	return values, rows.Err()
 }
 
 // withDirectConn calls use with a temporary connection outside the pool.

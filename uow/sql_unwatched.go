@@ -37,11 +37,10 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 
 	result, err = abandonable(limited, p, call)
 	expired := !timer.Stop()
-	if expired && errors.Is(err, halfopen.ErrUnresponsive) {
-		p.monitor.Report(halfopen.Instant)
-	}
-
 	if expired {
+		if errors.Is(err, halfopen.ErrUnresponsive) {
+			p.monitor.Report(halfopen.Instant)
+		}
 		if err == nil {
 			_ = result.Close()
 		}
@@ -75,7 +74,10 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 	select {
 	case <-done:
 	case <-ctx.Done():
-		if timeutil.Sleep(context.Background(), halfopen.Interval*2/5, done) {
+		// Give the driver time to react to the cancellation.
+		gracePeriod := halfopen.Interval * 2 / 5
+		stillRunning := timeutil.Sleep(context.Background(), gracePeriod, done)
+		if stillRunning {
 			p.gate.Lost.Add(1)
 
 			go func() {

@@ -35,7 +35,10 @@ func (c *watchedConn) linked(ctx context.Context) context.Context {
 }
 
 func nativeConn(conn *sql.Conn) (native any) {
-	_ = conn.Raw(func(c any) error { native = c; return nil })
+	_ = conn.Raw(func(c any) error {
+		native = c
+		return nil
+	})
 	return native
 }
 
@@ -56,7 +59,9 @@ func (c *watchedConn) call(f func(*watchedConn) error) error {
 // AwaitResponse implements [halfopen.Conn]. Raw waits for the driver's current call.
 func (c *watchedConn) AwaitResponse() {
 	defer func() { _ = recover() }() // Raw can panic if the connection is closed concurrently
-	if c.Raw(func(any) error { return nil }) != nil {
+
+	if err := c.Raw(func(any) error { return nil }); err != nil {
+		// Raw fails immediately once Close has begun, but Close itself can be waiting for the server.
 		c.closing.Lock()
 		defer c.closing.Unlock()
 	}
@@ -109,7 +114,9 @@ func (c *watchedConn) newTxContext(ctx context.Context) (_ context.Context, canc
 
 // beginTx is a [beginFunc]. The connection is closed when the transaction ends.
 func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql.Tx, native any, err error) {
-	defer c.watch.SetKind(c.watch.SetKind(halfopen.Instant))
+	previous := c.watch.SetKind(halfopen.Instant)
+	defer c.watch.SetKind(previous)
+
 	if c.extended != nil {
 		tx, native, err = fromSQLX(c.extended.BeginTxx(ctx, opts))
 	} else {

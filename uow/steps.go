@@ -30,11 +30,14 @@ func (s *steps) of(query string) ([]dialect.Step, error) {
 	if known, ok := s.read.Load(query); ok {
 		return known.([]dialect.Step), nil
 	}
+
 	list, err := s.dialect.Steps(query)
-	if err == nil {
-		s.read.Store(query, list)
+	if err != nil {
+		return list, err
 	}
-	return list, err
+
+	s.read.Store(query, list)
+	return list, nil
 }
 
 // look runs query outside a transaction. It returns [errors.ErrUnsupported] if query consists of
@@ -80,7 +83,8 @@ func (c stepped) Exec(ctx context.Context, query string, args ...any) (n int64, 
 
 func (c stepped) run(ctx context.Context, list []dialect.Step, args []any) (n int64, err error) {
 	for i, step := range list {
-		if n, err = c.exec(ctx, step, args); err != nil {
+		n, err = c.exec(ctx, step, args)
+		if err != nil {
 			return 0, c.failed(i, err)
 		}
 	}
@@ -106,23 +110,30 @@ func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Ro
 	for i, step := range list {
 		if step.Returns && step.Row == nil {
 			rows, err := c.ask(ctx, step, args)
-			if err != nil || i == len(list)-1 {
+			if err != nil {
 				return rows, c.failed(i, err)
 			}
+			if i == len(list)-1 {
+				return rows, nil
+			}
 
-			return &followed{Rows: rows, rest: func() error {
+			runLaterSteps := func() error {
 				_, err := c.run(ctx, list[i+1:], args)
 				return c.failed(i+1, err)
-			}}, nil
+			}
+			return &followed{Rows: rows, rest: runLaterSteps}, nil
 		}
 
 		n, err := c.exec(ctx, step, args)
-		switch {
-		case dialect.Duplicate(err) && (step.Row != nil || step.Stops):
+		duplicateMeansNoRows := step.Row != nil || step.Stops
+		if duplicateMeansNoRows && dialect.Duplicate(err) {
 			return &inserted{}, nil
-		case err != nil:
+		}
+		if err != nil {
 			return nil, c.failed(i, err)
-		case step.Row != nil:
+		}
+
+		if step.Row != nil {
 			return &inserted{row: step.Row, left: n > 0}, nil
 		}
 	}
@@ -156,7 +167,7 @@ func again(fn func() error) error {
 			return nil
 		}
 
-		if met := (repeated{}); !errors.As(err, &met) {
+		if !errors.As(err, new(repeated)) {
 			return err
 		}
 
@@ -218,10 +229,13 @@ func (r *followed) Next() bool {
 	rest := r.rest
 	r.rest = nil
 
-	if r.err = errors.Join(r.Rows.Err(), r.Close()); r.err == nil {
-		r.err = rest()
+	// The connection is busy until the rows are closed.
+	r.err = errors.Join(r.Rows.Err(), r.Close())
+	if r.err != nil {
+		return false
 	}
 
+	r.err = rest()
 	return false
 }
 

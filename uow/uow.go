@@ -45,34 +45,21 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w.backendHandle = backend.New(internalAPI{w})
 	w.warnedOfIsolation = new(sync.Once)
 
-	w.tables = &tables{outbox: d.Names().Rewrite("outbox_messages"), found: map[string]*place{}, joined: map[weak.Pointer[byte]]*place{}}
+	w.tables = &tables{
+		outbox: d.Names().Rewrite("outbox_messages"),
+		found:  map[string]*place{},
+		joined: map[weak.Pointer[byte]]*place{},
+	}
 	if d.Validate() == nil {
-		questions, _ := d.Queries("database.sql") // a custom dialect may omit this file
-		w.warnings = questions["warnings"]
-		w.rowSecurityQuery = questions["row_security"]
-		inbox, _ := d.Queries("inbox.sql")
-		w.isolationQuery = inbox["isolation"]
-
-		if d.Names().Schema == "" {
-			w.tables.query, w.tables.marks = questions["tables"], marksTables(d.Names())
-		}
+		w.loadQueries()
 	}
 
 	if std, ok := b.(stdBeginner); ok {
-		switch {
-		case d.Stepwise():
-			w.beginner = std.direct().watched(halfopen.MySQL)
-		case d.Name == dialect.Postgres.Name:
-			std = std.watched(halfopen.Postgres)
-			w.beginner = std
-			if std.statements != nil {
-				std.statements.postgres.CompareAndSwap(nil, std.pool)
-			}
-		}
+		w.beginner = std.forDialect(d)
 	}
 
 	w.overflow = overflowOf(w.beginner)
-	w.notifier = newNotifier(w.beginner, d, false)
+	w.notifier = newNotifier(w.beginner, d, mayUsePooler)
 
 	if d.Stepwise() {
 		w.steps = &steps{dialect: d}
@@ -80,6 +67,37 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 
 	w.fault = w.validate()
 	return w
+}
+
+// loadQueries stores the statements of the dialect that the unit of work runs itself.
+func (w *UnitOfWork) loadQueries() {
+	database, _ := w.dialect.Queries("database.sql") // a custom dialect may omit this file
+	w.warnings = database["warnings"]
+	w.rowSecurityQuery = database["row_security"]
+
+	inbox, _ := w.dialect.Queries("inbox.sql")
+	w.isolationQuery = inbox["isolation"]
+
+	// With a schema in the names, search_path cannot select other tables.
+	if names := w.dialect.Names(); names.Schema == "" {
+		w.tables.query = database["tables"]
+		w.tables.marks = marksTables(names)
+	}
+}
+
+// forDialect returns b as configured for the database. MySQL and PostgreSQL are reached over a network,
+// so their connections are watched in case they become half open.
+func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
+	switch {
+	case d.Stepwise():
+		b = b.direct().watched(halfopen.MySQL)
+	case d.Name == dialect.Postgres.Name:
+		b = b.watched(halfopen.Postgres)
+		if b.statements != nil {
+			b.statements.postgres.CompareAndSwap(nil, b.pool)
+		}
+	}
+	return b
 }
 
 // WithIsolation returns a unit of work on the same database whose transactions use the given
@@ -167,10 +185,10 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 	}
 
 	l, ok := w.beginner.(Looker)
-	switch {
-	case !ok:
+	if !ok {
 		return nil, errors.ErrUnsupported
-	case w.steps != nil:
+	}
+	if w.steps != nil {
 		return w.steps.look(ctx, l, query, args)
 	}
 

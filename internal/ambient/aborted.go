@@ -36,8 +36,16 @@ const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or retur
 func (s *Session) record(err error) error {
 	s.suspectRollback(err)
 
-	switch last := s.failed.Load(); {
-	case err == nil, last != nil && errors.Is(err, last.err):
+	if err == nil {
+		return nil
+	}
+
+	last := s.failed.Load()
+	if alreadyRecorded := last != nil && errors.Is(err, last.err); alreadyRecorded {
+		return err
+	}
+
+	switch {
 	case aborts(err):
 		s.failed.Store(&failure{err: err, site: introspect.CallSite()})
 	case last != nil && dialect.Aborted(err):

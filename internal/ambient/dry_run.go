@@ -65,11 +65,14 @@ var setsIsolation = regexp.MustCompile(`(?i)^\s*SET\s+TRANSACTION\s+ISOLATION\s+
 
 // Statement checks a statement before it runs.
 func (o *Observer) Statement(query string) {
+	if o == nil {
+		return
+	}
+
 	switch {
-	case o == nil:
 	case o.unit.Transfers.Load() > 0:
 		o.report(logRejected, ErrBusy)
-	case Classify(query, false).Kind == Control:
+	case Classify(query, discardsRows).Kind == Control:
 		o.report(logRejected, errControl)
 	case setsIsolation.MatchString(query):
 		o.report(logIsolation, nil)
@@ -93,11 +96,19 @@ func (o *Observer) Transfer() (end func()) {
 
 // Result checks and returns the error of the statement or its rows.
 func (o *Observer) Result(err error) error {
-	switch {
-	case o == nil, err == nil:
-	case o.ctx.Err() != nil:
+	if o == nil || err == nil {
+		return err
+	}
+
+	if o.ctx.Err() != nil {
 		o.report(logCanceled, err)
-	case !o.inTx && aborts(err) && !o.unit.Conflicts(err): // a conflict only repeats the unit of work
+		return err
+	}
+
+	// The repository's own transaction would be a savepoint, which contains the failure. A conflict
+	// would only repeat the unit of work.
+	wouldAbortUnit := !o.inTx && aborts(err) && !o.unit.Conflicts(err)
+	if wouldAbortUnit {
 		o.unit.AfterSuccess(func() { o.report(logErrorTolerated, err) })
 	}
 	return err

@@ -28,7 +28,7 @@ type Refusal struct {
 }
 
 // Refuse returns a refusal for the current call site.
-func Refuse(reason error) *Refusal { return &Refusal{reason, introspect.CallSite()} }
+func Refuse(reason error) *Refusal { return &Refusal{Reason: reason, Site: introspect.CallSite()} }
 
 // Error begins with the site, because lists of failures shorten the middle of an error.
 func (r *Refusal) Error() string { return fmt.Sprintf("%s: %v", r.Site, r.Reason) }
@@ -52,7 +52,7 @@ func (r *Refusal) enforce(ctx context.Context) *Refusal {
 		carrier.Fail(r)
 	}
 	if inUnit, _ := introspect.Enclosing(); inUnit {
-		enforced.Store(goroutineID(), &enforcement{refusals.Add(1), r})
+		enforced.Store(goroutineID(), &enforcement{number: refusals.Add(1), refusal: r})
 	}
 	return r
 }

@@ -26,9 +26,11 @@ func (s Scope) checkOpen(ctx context.Context) error {
 	}
 
 	// BEGIN fails in an open transaction. Otherwise the unit of work rolls back the new transaction.
-	if began := s.Tx.Exec(context.WithoutCancel(ctx), "BEGIN") == nil; !began {
+	stillOpen := s.Tx.Exec(context.WithoutCancel(ctx), "BEGIN") != nil
+	if stillOpen {
 		return nil
 	}
 
-	return s.Session.fail(fmt.Errorf("uow: the transaction cannot continue, because SQLite rolled it back after an error (%s); return that error", (*cause).Error()), nil)
+	err := fmt.Errorf("uow: the transaction cannot continue, because SQLite rolled it back after an error (%s); return that error", (*cause).Error())
+	return s.Session.failPermanently(err)
 }

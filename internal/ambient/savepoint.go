@@ -64,17 +64,25 @@ func SavepointName() string { return "uow_" + strconv.FormatInt(savepoints.Add(1
 
 // Begin creates a savepoint, and returns its scope.
 func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) {
-	sp := &Savepoint{SavepointOptions: opts, session: s.Session, tx: s.Tx, parent: s.Savepoint, name: SavepointName()}
+	sp := &Savepoint{
+		SavepointOptions: opts,
+		session:          s.Session,
+		tx:               s.Tx,
+		parent:           s.Savepoint,
+		name:             SavepointName(),
+	}
 	if !opts.Outermost { // no call waits for it
 		sp.goroutine = goroutineID()
 	}
 
 	err := s.Use(ctx, Read, func() (Reader, error) {
-		err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name)
-		if err == nil {
-			sp.drop, s.Session.open = s.Tx.Callbacks(), append(s.Session.open, sp)
+		if err := s.Tx.Exec(ctx, "SAVEPOINT "+sp.name); err != nil {
+			return nil, err
 		}
-		return nil, err
+
+		sp.drop = s.Tx.Callbacks()
+		s.Session.open = append(s.Session.open, sp)
+		return nil, nil
 	})
 	if err != nil {
 		return Scope{}, err
@@ -88,8 +96,11 @@ func (sp *Savepoint) canceled() bool { return sp.Until != nil && sp.Until.Err() 
 // allows tracks the savepoints that are created in sp with SQL. It reports false for a rollback to one of
 // them that would undo a foreign write. sp may be nil.
 func (sp *Savepoint) allows(statement Statement) bool {
+	if sp == nil {
+		return true
+	}
+
 	switch {
-	case sp == nil:
 	case statement.Kind == Undo:
 		return sp.marks[statement.name] == sp.foreign
 	case statement.Kind == Mark && sp.foreign > 0:
@@ -120,16 +131,24 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 	}
 	defer s.give()
 
-	switch err := s.settle(ctx); {
-	case err != nil:
+	if err := s.settle(ctx); err != nil {
 		return err
-	case sp.ended:
+	}
+	if sp.ended {
 		return sql.ErrTxDone
-	case slices.ContainsFunc(s.open, func(inner *Savepoint) bool { return inner != sp && !inner.ended && sp.contains(inner) }):
+	}
+	if sp.hasOpenChild() {
 		return errLeftOpen
 	}
 
 	return s.record(sp.release(ctx))
+}
+
+// hasOpenChild reports whether a savepoint that was begun in sp has not ended.
+func (sp *Savepoint) hasOpenChild() bool {
+	return slices.ContainsFunc(sp.session.open, func(inner *Savepoint) bool {
+		return inner != sp && !inner.ended && sp.contains(inner)
+	})
 }
 
 func (sp *Savepoint) release(ctx context.Context) error {
@@ -156,12 +175,13 @@ func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
 		return nil
 	}
 
-	err := tx.Exec(ctx, "RELEASE SAVEPOINT "+s.open[keep].name)
-	if err == nil {
-		s.open = s.open[:keep]
+	// Releasing a savepoint also releases the later ones.
+	if err := tx.Exec(ctx, "RELEASE SAVEPOINT "+s.open[keep].name); err != nil {
+		return err
 	}
 
-	return err
+	s.open = s.open[:keep]
+	return nil
 }
 
 // Rollback undoes the savepoint's writes, even if ctx is canceled. It returns [sql.ErrTxDone] if the
@@ -177,20 +197,59 @@ func (sp *Savepoint) Rollback(ctx context.Context) error {
 	return sp.rollBack(ctx)
 }
 
+// rollBack implements Rollback for a caller that has the turn.
 func (sp *Savepoint) rollBack(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
 	defer cancel()
 
 	s := sp.session
-	err := s.yield(ctx)
-	if err == nil && sp.ReadOnly && !sp.wrote && sp.release(ctx) == nil {
-		return nil // there is nothing to undo, so the work beside it can stay
+	busyErr := s.yield(ctx)
+
+	// With nothing to undo, a release is enough, and the work that was done beside sp can stay.
+	nothingToUndo := sp.ReadOnly && !sp.wrote
+	if busyErr == nil && nothingToUndo {
+		if err := sp.release(ctx); err == nil {
+			return nil
+		}
 	}
 
+	// The savepoint ends even if the rollback cannot be sent.
 	s.undone = append(s.undone, sp.drop())
 	defer s.wake()
+	sp.endWithLaterSavepoints()
 
+	if busyErr != nil {
+		return s.failPermanently(busyErr)
+	}
+
+	err := sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
+	s.recovered()
+	if err != nil {
+		return s.failPermanently(err)
+	}
+
+	if err := s.releaseEnded(ctx, sp.tx); err != nil {
+		return s.failPermanently(err)
+	}
+
+	// Other code believes that its undone writes succeeded. Only a rollback of the parent can remove that fault.
+	if sp.foreign > 0 {
+		return s.fail(ErrForeignWrite, sp.parent)
+	}
+
+	if sp.contains(s.faultIn) {
+		s.fault = nil
+		s.faultIn = nil
+	}
+	return nil
+}
+
+// endWithLaterSavepoints marks sp as ended, and removes the later savepoints from the stack, as a rollback
+// to sp does on the server. An open one that was not begun in sp counts as a foreign write.
+func (sp *Savepoint) endWithLaterSavepoints() {
+	s := sp.session
 	sp.ended = true
+
 	end := slices.Index(s.open, sp) + 1
 	for _, later := range s.open[end:] {
 		if !later.ended && !sp.contains(later) {
@@ -200,25 +259,6 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	}
 
 	s.open = s.open[:end]
-	if err == nil {
-		err = sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
-		s.recovered()
-	}
-	if err == nil {
-		err = s.releaseEnded(ctx, sp.tx)
-	}
-
-	switch {
-	case err != nil:
-		return s.fail(err, nil)
-	case sp.foreign > 0:
-		return s.fail(ErrForeignWrite, sp.parent)
-	case sp.contains(s.faultIn):
-		s.fault = nil
-		s.faultIn = nil
-	}
-
-	return nil
 }
 
 // rollBackCanceled does not wait for database/sql, which rolls back in another goroutine. The next

@@ -34,15 +34,13 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 	session := s.Session
 	return s.Use(ctx, statement.Kind, func() (Reader, error) {
 		if statement.Kind == Control {
-			return nil, session.fail(errControl, nil)
+			return nil, session.failPermanently(errControl)
 		}
 		if !s.Savepoint.allows(statement) {
-			return nil, session.fail(ErrForeignWrite, nil)
+			return nil, session.failPermanently(ErrForeignWrite)
 		}
-
-		// The goroutine that began two transactions has passed them on, and neither has waited for the other.
-		if sp := s.Savepoint; sp != nil && !sp.Callback && sp.foreign > 0 && statement.Kind != Read && sp.goroutine != goroutineID() {
-			return nil, session.fail(errInterleaved, nil)
+		if s.interleaves(statement) {
+			return nil, session.failPermanently(errInterleaved)
 		}
 
 		native, err := s.Tx.Native()
@@ -58,11 +56,25 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 		if err != nil && ctx.Err() != nil {
 			// SQLite has rolled back the transaction, and would commit each further statement separately.
 			// The cause is not wrapped, because the unit of work itself was not canceled.
-			_ = session.fail(fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error()), nil)
+			fault := fmt.Errorf("uow: the transaction cannot continue, because a statement was canceled while it ran (%s)", ctx.Err().Error())
+			_ = session.failPermanently(fault)
 		}
 
 		return reader, s.Observe(err)
 	})
+}
+
+// interleaves reports whether statement writes in an application's transaction that overlaps other work, from
+// a goroutine that did not begin it. Transactions wait for each other only if different goroutines begin them.
+// If one goroutine begins two and passes them on, neither has waited.
+func (s Scope) interleaves(statement Statement) bool {
+	sp := s.Savepoint
+	if sp == nil || sp.Callback {
+		return false
+	}
+
+	overlapsOtherWork := sp.foreign > 0
+	return overlapsOtherWork && statement.Kind != Read && sp.goroutine != goroutineID()
 }
 
 // Observe returns the error of a statement or its rows. After a serialization failure or a deadlock, it
@@ -131,7 +143,9 @@ func (s Scope) Await(fn func()) {
 func (s Scope) enter(ctx context.Context) error {
 	session := s.Session
 	var goroutine uint64
-	for idleSince := -1; ; {
+	callsAtTimeout := -1 // the session's count of calls before the last wait that timed out
+
+	for {
 		if err := session.take(ctx); err != nil {
 			return err
 		}
@@ -140,9 +154,10 @@ func (s Scope) enter(ctx context.Context) error {
 			return nil
 		}
 
-		if idleSince == session.calls {
+		// No call has run during a whole timeout, so the other goroutine may be waiting for this one.
+		if callsAtTimeout == session.calls {
 			defer session.give()
-			return session.fail(errStalled, nil)
+			return session.failPermanently(errStalled)
 		}
 
 		if session.changed == nil {
@@ -157,7 +172,7 @@ func (s Scope) enter(ctx context.Context) error {
 		case <-changed:
 		case <-ctx.Done():
 		case <-time.After(StallTimeout):
-			idleSince = calls
+			callsAtTimeout = calls
 		}
 	}
 }
@@ -166,15 +181,19 @@ func (s Scope) enter(ctx context.Context) error {
 // caller's ID.
 func (s Scope) mustWait(goroutine *uint64) bool {
 	for _, sp := range slices.Backward(s.Session.open) {
-		switch {
-		case sp.contains(s.Savepoint), s.Session.fault != nil:
+		if sp.contains(s.Savepoint) {
 			return false
-		case sp.ended, sp.canceled():
+		}
+		if s.Session.fault != nil { // the call is going to fail anyway
+			return false
+		}
+		if sp.ended || sp.canceled() {
 			continue
-		case *goroutine == 0:
-			*goroutine = goroutineID()
 		}
 
+		if *goroutine == 0 {
+			*goroutine = goroutineID()
+		}
 		if sp.goroutine != *goroutine {
 			return true
 		}

@@ -135,22 +135,29 @@ func (s *Session) Borrow(fn func() error) error {
 	return fn()
 }
 
+// yield makes the result of the previous statement free the connection. The caller has the turn.
 func (s *Session) yield(ctx context.Context) error {
-	if s.reader != nil {
-		before := s.failed.Load()
-		if err := s.reader.Yield(ctx); err != nil {
-			return err
-		}
-
-		if last := s.failed.Load(); last != before { // its site is that of the next call
-			s.failed.Store(&failure{err: last.err, site: "a query whose rows were still open at " + last.site})
-		}
-
-		s.reader = nil
+	if s.reader == nil {
+		return nil
 	}
 
+	before := s.failed.Load()
+	if err := s.reader.Yield(ctx); err != nil {
+		return err
+	}
+
+	// If reading the remaining rows has revealed a failure, the recorded call site is that of the
+	// current call, not that of the failed query.
+	if last := s.failed.Load(); last != before {
+		s.failed.Store(&failure{err: last.err, site: "a query whose rows were still open at " + last.site})
+	}
+
+	s.reader = nil
 	return nil
 }
+
+// failPermanently records a fault that no rollback of a nested transaction removes, and returns err.
+func (s *Session) failPermanently(err error) error { return s.fail(err, nil) }
 
 // fail records a fault that a rollback to in removes, and returns err.
 func (s *Session) fail(err error, in *Savepoint) error {

@@ -38,22 +38,26 @@ func (c *conn) route(ctx context.Context) (Scope, error) {
 
 	scope, err := c.db.router.Find(ctx)
 	c.observeConn(ctx, scope)
-	switch {
-	case err != nil:
-		scope, err = c.db.router.reject(ctx, err)
-	case c.moves(scope):
-		scope = Scope{}
-		err = Refuse(errMoved).enforce(ctx)
-	case !c.used:
-		return scope, c.settleIn(ctx, scope)
-	default:
-		c.reused = true
-	}
+
+	// A rejected call may have been meant to free a lock or reset a setting, so the session must not be reused.
 	if err != nil {
-		c.spoil() // the call may have been meant to free a lock or reset a setting
+		scope, err = c.db.router.reject(ctx, err)
+		if err != nil {
+			c.spoil()
+		}
+		return scope, err
+	}
+	if c.moves(scope) {
+		refusal := Refuse(errMoved).enforce(ctx)
+		c.spoil()
+		return Scope{}, refusal
 	}
 
-	return scope, err
+	if !c.used {
+		return scope, c.settleIn(ctx, scope)
+	}
+	c.reused = true
+	return scope, nil
 }
 
 // settleIn records the scope of the first statement.
@@ -65,8 +69,11 @@ func (c *conn) settleIn(ctx context.Context, scope Scope) error {
 	c.home = scope
 	c.used = true
 
-	if scope.Session != nil && !c.inUnit && !c.db.router.LogOnly {
-		scope.Tx.Discard() // this *sql.Conn can outlive the transaction, and cannot reset or discard the session then
+	// A *sql.Conn that was opened without the context of the unit of work can outlive the transaction.
+	// It can then neither reset nor discard the session.
+	mayOutliveTx := scope.Session != nil && !c.inUnit
+	if mayOutliveTx && !c.db.router.LogOnly {
+		scope.Tx.Discard()
 	}
 
 	return nil
@@ -140,12 +147,12 @@ func (c *conn) Close() error {
 func (c *conn) release() {
 	c.unbind()
 
-	switch {
-	case c.pinned == nil:
-	case c.spoiled:
-		discard(c.pinned)
-	default:
-		_ = c.pinned.Close() // fails only if the connection was discarded
+	if c.pinned != nil {
+		if c.spoiled {
+			discard(c.pinned)
+		} else {
+			_ = c.pinned.Close() // fails only if the connection was discarded
+		}
 	}
 
 	c.slot.release()

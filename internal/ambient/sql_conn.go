@@ -37,24 +37,11 @@ func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session 
 
 // run calls fn with the transaction of scope, or with the real connection.
 func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
-	switch {
-	case scope.Session != nil:
-		err := scope.Run(ctx, statement, func(native any) (Reader, error) {
-			switch tx := native.(type) {
-			case *sql.Tx:
-				return fn(tx)
-			case *sqlx.Tx:
-				return fn(tx.Tx)
-			}
-			return nil, fmt.Errorf("uow: Ambient cannot use a transaction of type %T", native)
-		})
-		if err != nil && c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
-			c.spoil() // as after a refusal
-		}
+	if scope.Session != nil {
+		return c.runInUnit(ctx, scope, statement, fn)
+	}
 
-		return err
-
-	case c.tx != nil:
+	if c.tx != nil {
 		_, err := fn(c.tx)
 		return err
 	}
@@ -65,18 +52,43 @@ func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn fun
 	})
 }
 
+// runInUnit calls fn with the transaction of a unit of work.
+func (c *conn) runInUnit(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
+	err := scope.Run(ctx, statement, func(native any) (Reader, error) {
+		switch tx := native.(type) {
+		case *sql.Tx:
+			return fn(tx)
+		case *sqlx.Tx:
+			return fn(tx.Tx)
+		}
+		return nil, fmt.Errorf("uow: Ambient cannot use a transaction of type %T", native)
+	})
+	if err == nil {
+		return nil
+	}
+
+	// On a *sql.Conn, a statement that could not run may have been meant to free a lock or reset a setting.
+	if c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
+		c.spoil()
+	}
+	return err
+}
+
 // onPool calls fn when c has a real connection.
 func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
 	if c.pinned == nil {
 		if err := c.takeSlot(ctx); err != nil {
 			return err
 		}
-		if c.pinned, err = c.db.pool.Conn(ctx); err != nil {
+
+		c.pinned, err = c.db.pool.Conn(ctx)
+		if err != nil {
 			return err
 		}
 	}
 
-	if err = fn(); errors.Is(err, driver.ErrBadConn) {
+	err = fn()
+	if errors.Is(err, driver.ErrBadConn) {
 		// database/sql retries, but its new connection is only virtual. After a restart of the server,
 		// the pings discard the pool's stale connections, which would use up those retries.
 		c.release()
@@ -97,7 +109,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	}
 
 	scope.Observer.Statement(query)
-	err = c.run(ctx, scope, Classify(query, false), func(q querier) (_ Reader, err error) {
+	err = c.run(ctx, scope, Classify(query, discardsRows), func(q querier) (_ Reader, err error) {
 		result, err = q.ExecContext(ctx, query, arguments(args)...)
 		return nil, err
 	})
@@ -112,7 +124,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 
 	scope.Observer.Statement(query)
 
-	err = c.run(ctx, scope, Classify(query, true), func(q querier) (Reader, error) {
+	err = c.run(ctx, scope, Classify(query, returnsRows), func(q querier) (Reader, error) {
 		source, err := q.QueryContext(ctx, query, arguments(args)...)
 		if err != nil {
 			return nil, err
@@ -164,7 +176,10 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 			c.tx, err = c.pinned.BeginTx(ctx, &sql.TxOptions{Isolation: level, ReadOnly: opts.ReadOnly})
 			return err
 		})
-	} else if err = scope.Tx.CheckIsolation(ctx, level); err == nil {
+	} else {
+		if err := scope.Tx.CheckIsolation(ctx, level); err != nil {
+			return nil, err
+		}
 		c.savepoint, err = scope.Begin(ctx, SavepointOptions{Until: ctx, ReadOnly: opts.ReadOnly})
 	}
 	if err != nil {

@@ -50,26 +50,38 @@ func (r *rows) streaming() bool { return r.source != nil && len(r.sets) == 1 }
 
 // read scans the next row of source into dest. At the end of a set, it moves on and returns false.
 func (r *rows) read(dest []driver.Value) bool {
-	if r.source.Next() {
-		if len(r.targets) != len(dest) {
-			r.targets = make([]any, len(dest))
+	if !r.source.Next() {
+		if r.source.Err() == nil && r.source.NextResultSet() {
+			r.addSet()
+		} else {
+			r.closeSource()
 		}
-
-		for i := range dest {
-			r.targets[i] = (*any)(&dest[i])
-		}
-
-		if r.err = r.source.Scan(r.targets...); r.err == nil {
-			return true
-		}
-	} else if r.source.Err() == nil && r.source.NextResultSet() {
-		r.addSet()
 		return false
 	}
 
-	r.err = r.scope.Observe(cmp.Or(r.err, r.source.Err(), r.source.Close()))
+	if len(r.targets) != len(dest) {
+		r.targets = make([]any, len(dest))
+	}
+	for i := range dest {
+		r.targets[i] = (*any)(&dest[i])
+	}
+
+	r.err = r.source.Scan(r.targets...)
+	if r.err != nil {
+		r.closeSource()
+		return false
+	}
+
+	return true
+}
+
+// closeSource closes source after its last row or a failure, and stores the first error in r.err.
+func (r *rows) closeSource() {
+	readErr := r.source.Err()
+	closeErr := r.source.Close()
+
+	r.err = r.scope.Observe(cmp.Or(r.err, readErr, closeErr))
 	r.source = nil
-	return false
 }
 
 // Yield implements [Reader].
@@ -83,7 +95,8 @@ func (r *rows) Yield(context.Context) error {
 			r.sets[last].types, _ = r.source.ColumnTypes()
 		}
 
-		if row := make([]driver.Value, len(r.sets[last].names)); r.read(row) {
+		row := make([]driver.Value, len(r.sets[last].names))
+		if r.read(row) {
 			r.sets[last].buffered = append(r.sets[last].buffered, row)
 		}
 	}
@@ -97,7 +110,8 @@ func (r *rows) Next(dest []driver.Value) error {
 
 	if set := &r.sets[0]; len(set.buffered) > 0 {
 		copy(dest, set.buffered[0])
-		set.buffered[0], set.buffered = nil, set.buffered[1:]
+		set.buffered[0] = nil // lets the garbage collector free the row
+		set.buffered = set.buffered[1:]
 		return nil
 	}
 
@@ -127,7 +141,8 @@ func (r *rows) NextResultSet() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	for skipped := make([]driver.Value, len(r.sets[0].names)); r.streaming(); {
+	skipped := make([]driver.Value, len(r.sets[0].names))
+	for r.streaming() {
 		r.read(skipped)
 	}
 

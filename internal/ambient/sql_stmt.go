@@ -31,14 +31,16 @@ func (c *conn) Prepare(query string) (driver.Stmt, error) {
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
 	s := &stmt{conn: c, shared: c.db.prepared.acquire(query)}
 	scope := c.savepoint
-	refusal := error(nil)
+	var refusal error
 	if !c.inTransaction() {
 		scope, refusal = c.db.router.Find(ctx)
 		c.observeConn(ctx, scope)
 	}
 
 	defer func() { c.prepared = true }()
-	if (refusal != nil && !c.db.router.DryRun) || c.moves(scope) {
+
+	unsuitableContext := refusal != nil && !c.db.router.DryRun
+	if unsuitableContext || c.moves(scope) {
 		return s, nil
 	}
 
@@ -51,59 +53,81 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 	return s, nil
 }
 
-// run calls fn with the real statement.
+// run calls fn with the real statement; see the cases at the declaration of the type.
 func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c := s.conn
-	query := s.shared.query
 
-	if scope.Session == nil && c.pinned == nil && !c.prepared {
+	anyConnectionWillDo := scope.Session == nil && c.pinned == nil && !c.prepared
+	if anyConnectionWillDo {
 		prepared, err := s.shared.get(ctx, c.db)
-		if err == nil {
-			_, err = fn(prepared)
+		if err != nil {
+			return err
 		}
+
+		_, err = fn(prepared)
 		return err
 	}
 
-	return c.run(ctx, scope, statement, func(q querier) (_ Reader, err error) {
+	return c.run(ctx, scope, statement, func(q querier) (Reader, error) {
 		// A COPY statement of lib/pq holds the rows of one transfer, so it cannot be reused.
-		if word, _ := keyword(query); scope.Session == nil || (c.inTransaction() && strings.EqualFold(word, "COPY")) {
-			if s.own == nil {
-				if s.own, err = s.prepare(ctx, q, scope); err != nil {
-					return nil, err
-				}
-				c.bound = append(c.bound, s)
-			}
-
-			return fn(s.own)
+		word, _ := keyword(s.shared.query)
+		isCopy := c.inTransaction() && strings.EqualFold(word, "COPY")
+		if scope.Session == nil || isCopy {
+			return s.runOwn(ctx, q, scope, fn)
 		}
-
-		session := scope.Session
-		prepared := session.statements[query]
-		if prepared == nil {
-			if prepared, err = s.prepare(ctx, q, scope); err != nil {
-				return nil, err
-			}
-
-			if session.statements == nil {
-				session.statements = map[string]*sql.Stmt{}
-			}
-
-			session.statements[query] = prepared
-		}
-
-		reader, err := fn(prepared)
-		if err != nil {
-			delete(session.statements, query) // StmtContext repeats its error at every call
-		}
-
-		return reader, err
+		return s.runInSession(ctx, q, scope, fn)
 	})
+}
+
+// runOwn calls fn with a statement that belongs to s, and prepares it on q at the first call.
+func (s *stmt) runOwn(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (Reader, error) {
+	if s.own == nil {
+		own, err := s.prepare(ctx, q, scope)
+		if err != nil {
+			return nil, err
+		}
+
+		s.own = own
+		s.conn.bound = append(s.conn.bound, s)
+	}
+
+	return fn(s.own)
+}
+
+// runInSession calls fn with the statement that the session of scope caches for the query, and prepares
+// it on q at the first call.
+func (s *stmt) runInSession(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (_ Reader, err error) {
+	session := scope.Session
+	query := s.shared.query
+
+	prepared := session.statements[query]
+	if prepared == nil {
+		prepared, err = s.prepare(ctx, q, scope)
+		if err != nil {
+			return nil, err
+		}
+
+		if session.statements == nil {
+			session.statements = map[string]*sql.Stmt{}
+		}
+		session.statements[query] = prepared
+	}
+
+	reader, err := fn(prepared)
+	if err != nil {
+		delete(session.statements, query) // a statement from StmtContext repeats its error at every call
+	}
+	return reader, err
 }
 
 // prepare reuses the pool's statement if it can. It never creates one, which would take a second connection.
 func (s *stmt) prepare(ctx context.Context, q querier, scope Scope) (*sql.Stmt, error) {
-	tx, ok := q.(*sql.Tx)
-	if shared := s.shared.stmt.Load(); ok && shared != nil && (scope.Tx == nil || !scope.Tx.Joined()) {
+	tx, inTx := q.(*sql.Tx)
+	shared := s.shared.stmt.Load()
+
+	// A joined transaction may come from another pool, and then cannot use this pool's statements.
+	onSamePool := scope.Tx == nil || !scope.Tx.Joined()
+	if inTx && shared != nil && onSamePool {
 		return tx.StmtContext(ctx, shared), nil
 	}
 	return q.PrepareContext(ctx, s.shared.query)
@@ -116,7 +140,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (resul
 	}
 
 	scope.Observer.Statement(s.shared.query)
-	err = s.run(ctx, scope, Classify(s.shared.query, false), func(prepared *sql.Stmt) (_ Reader, err error) {
+	err = s.run(ctx, scope, Classify(s.shared.query, discardsRows), func(prepared *sql.Stmt) (_ Reader, err error) {
 		result, err = prepared.ExecContext(ctx, arguments(args)...)
 		return nil, err
 	})
@@ -131,7 +155,7 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 
 	scope.Observer.Statement(s.shared.query)
 
-	err = s.run(ctx, scope, Classify(s.shared.query, true), func(prepared *sql.Stmt) (Reader, error) {
+	err = s.run(ctx, scope, Classify(s.shared.query, returnsRows), func(prepared *sql.Stmt) (Reader, error) {
 		source, err := prepared.QueryContext(ctx, arguments(args)...)
 		if err != nil {
 			return nil, err
@@ -198,7 +222,7 @@ func (p *poolStatements) acquire(query string) *poolStatement {
 
 	s := p.all[query]
 	if s == nil {
-		s = (&poolStatement{query: query})
+		s = &poolStatement{query: query}
 		if p.all == nil {
 			p.all = map[string]*poolStatement{}
 		}

@@ -20,6 +20,12 @@ type Statement struct {
 	name string // of the savepoint, for Mark and Undo
 }
 
+// The values of the second argument of [Classify].
+const (
+	returnsRows  = true
+	discardsRows = false
+)
+
 // Classify classifies a statement by its first keyword. Only a SELECT whose rows are returned is a read.
 func Classify(sql string, returnsRows bool) Statement {
 	word, rest := keyword(sql)
@@ -34,11 +40,12 @@ func Classify(sql string, returnsRows bool) Statement {
 	}
 
 	words := strings.Fields(strings.ToUpper(strings.TrimRight(rest, "; \t\r\n")))
-	switch n := len(words); {
+	n := len(words)
+	switch {
 	case n > 0 && is("SAVEPOINT"):
-		return Statement{Mark, words[n-1]}
+		return Statement{Kind: Mark, name: words[n-1]}
 	case n > 1 && (words[0] == "TO" || words[1] == "TO"): // ROLLBACK [WORK] TO [SAVEPOINT] name
-		return Statement{Undo, words[n-1]}
+		return Statement{Kind: Undo, name: words[n-1]}
 	}
 
 	return Statement{Kind: Control}

@@ -37,12 +37,17 @@ type Gate struct {
 }
 
 func newGate(fixed bool, stats func() Stats) *Gate {
-	g := &Gate{fixed: fixed, open: map[*Request]struct{}{}, shares: shares{held: map[string]int{}, queues: map[string]*list.List{}}}
+	g := &Gate{
+		fixed:  fixed,
+		open:   map[*Request]struct{}{},
+		shares: shares{held: map[string]int{}, queues: map[string]*list.List{}},
+	}
+
 	g.stats = func() Stats {
 		s := stats()
 		if lost := int(g.Lost.Load()); lost < s.Size {
-			s.Size = s.Size - lost
-			s.InUse = s.InUse - lost
+			s.Size -= lost
+			s.InUse -= lost
 		}
 		return s
 	}
@@ -72,7 +77,8 @@ func (g *Gate) Acquire(r *Request) error {
 	g.mu.Lock()
 	g.shares.note(r)
 
-	if r.Spare < 0 || (g.shares.waiting == 0 && g.shares.hasRoom(r, size)) {
+	slotIsFree := g.shares.waiting == 0 && g.shares.hasRoom(r, size)
+	if r.isExempt() || slotIsFree {
 		g.admit(r)
 		g.mu.Unlock()
 		return nil
@@ -99,7 +105,8 @@ func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
 		for _, member := range r.Members {
-			defer context.AfterFunc(member, cancel)()
+			stop := context.AfterFunc(member, cancel)
+			defer stop()
 		}
 	}
 

@@ -30,14 +30,20 @@ type Gated interface {
 // gates maps a weak pointer to a pool to its *Gate, so that an unused pool can be collected.
 var gates sync.Map
 
+// The values of the argument fixed of gateFor and newGate.
+const (
+	fixedSize    = true
+	variableSize = false
+)
+
 // For returns the gate of pool, or nil if pool is nil. All callers get the same gate for the same
 // pool. stats must not need a connection or keep a reference to pool.
-func For[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, false) }
+func For[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, variableSize) }
 
 // ForFixed is like [For], for a pool whose size never changes and whose statistics are costly. The gate
 // reads the size once. It reads the rest only when it checks for a stall, so it overlooks an increase of
 // [Stats.Waits] in the first second of a transaction.
-func ForFixed[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, true) }
+func ForFixed[P any](pool *P, stats func(*P) Stats) *Gate { return gateFor(pool, stats, fixedSize) }
 
 func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 	if pool == nil {
@@ -45,13 +51,14 @@ func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 	}
 
 	key := weak.Make(pool)
-	gate, loaded := gates.LoadOrStore(key, newGate(fixed, func() Stats {
+	statsOfWeakPool := func() Stats {
 		if pool := key.Value(); pool != nil {
 			return stats(pool)
 		}
 		return Stats{}
-	}))
+	}
 
+	gate, loaded := gates.LoadOrStore(key, newGate(fixed, statsOfWeakPool))
 	if !loaded {
 		runtime.AddCleanup(pool, gates.Delete, any(key))
 	}
@@ -60,4 +67,4 @@ func gateFor[P any](pool *P, stats func(*P) Stats, fixed bool) *Gate {
 }
 
 // Unknown returns a new gate for a pool without statistics. It reports stalls but sets no limit.
-func Unknown() *Gate { return newGate(false, func() Stats { return Stats{} }) }
+func Unknown() *Gate { return newGate(variableSize, func() Stats { return Stats{} }) }

@@ -98,11 +98,16 @@ func (r *Request) Limit() int {
 
 // limit returns the number of slots in a pool of the given size, or 0 if there is no limit.
 func (r *Request) limit(size int) int {
-	switch {
-	case size <= 0 || r.Spare < 0:
+	if size <= 0 || r.isExempt() {
 		return 0
-	case r.Spare == 0:
-		return max(1, size-max(1, size/10))
 	}
-	return max(1, size-r.Spare)
+
+	spare := r.Spare
+	if spare == 0 {
+		spare = max(1, size/10)
+	}
+	return max(1, size-spare)
 }
+
+// isExempt reports whether r is exempt from the limit. The gate still watches it for a stall.
+func (r *Request) isExempt() bool { return r.Spare < 0 }

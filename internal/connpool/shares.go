@@ -1,9 +1,6 @@
 package connpool
 
-import (
-	"cmp"
-	"container/list"
-)
+import "container/list"
 
 // shares divides the slots of a [Gate] among consumers, so that a consumer whose handlers hang does
 // not stop the others. The gate's mutex guards it. Three rules apply:
@@ -26,8 +23,11 @@ type shares struct {
 
 // note records that the consumer of r uses the pool.
 func (s *shares) note(r *Request) {
+	if r.isExempt() {
+		return
+	}
+
 	switch {
-	case r.Spare < 0:
 	case s.first == nil:
 		consumer := r.Consumer
 		s.first = &consumer
@@ -38,14 +38,15 @@ func (s *shares) note(r *Request) {
 
 // hold adds n to the slots that the consumer of r holds.
 func (s *shares) hold(r *Request, n int) {
-	if r.Spare < 0 {
+	if r.isExempt() {
 		return
 	}
 
 	s.slots += n
-	n += s.held[r.Consumer]
-	if n > 0 {
-		s.held[r.Consumer] = n
+
+	held := s.held[r.Consumer] + n
+	if held > 0 {
+		s.held[r.Consumer] = held
 	} else {
 		delete(s.held, r.Consumer)
 	}
@@ -54,13 +55,20 @@ func (s *shares) hold(r *Request, n int) {
 // hasRoom reports whether r can take a slot of a pool with the given size.
 func (s *shares) hasRoom(r *Request, size int) bool {
 	limit := r.limit(size)
-	switch free := limit - s.slots; {
-	case limit == 0, free > 1:
+	if limit == 0 {
 		return true
-	case free == 1:
+	}
+
+	free := limit - s.slots
+	switch {
+	case free > 1:
+		return true
+	case free == 1: // the last slot is reserved for a consumer that holds none
 		return !s.several || s.held[r.Consumer] == 0
+	case free == 0:
+		return s.mayBorrow(r, size-limit)
 	default:
-		return free == 0 && s.mayBorrow(r, size-limit)
+		return false
 	}
 }
 
@@ -68,7 +76,9 @@ func (s *shares) hasRoom(r *Request, size int) bool {
 // must stay free, or handlers that query the pool directly could deadlock. A number of spare
 // connections that the application has chosen is never reduced.
 func (s *shares) mayBorrow(r *Request, spare int) bool {
-	return r.Spare == 0 && spare > 1 && len(s.held) == 1 && s.held[r.Consumer] == 0
+	spareIsDefault := r.Spare == 0
+	oneOtherConsumerHoldsAll := len(s.held) == 1 && s.held[r.Consumer] == 0
+	return spareIsDefault && spare > 1 && oneOtherConsumerHoldsAll
 }
 
 func (s *shares) enqueue(r *Request) {
@@ -81,7 +91,8 @@ func (s *shares) enqueue(r *Request) {
 	s.waiting++
 	s.arrivals++
 
-	r.arrival, r.queued = s.arrivals, queue.PushBack(r)
+	r.arrival = s.arrivals
+	r.queued = queue.PushBack(r)
 	if r.Urgent {
 		r.arrival = 0
 		queue.MoveToFront(r.queued)
@@ -114,6 +125,12 @@ func (s *shares) next(size int) (best *Request) {
 	return best
 }
 
+// precedes reports whether a gets a slot before b.
 func (s *shares) precedes(a, b *Request) bool {
-	return cmp.Or(cmp.Compare(s.held[a.Consumer], s.held[b.Consumer]), cmp.Compare(a.arrival, b.arrival)) < 0
+	heldByA := s.held[a.Consumer]
+	heldByB := s.held[b.Consumer]
+	if heldByA != heldByB {
+		return heldByA < heldByB
+	}
+	return a.arrival < b.arrival
 }

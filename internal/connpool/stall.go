@@ -77,7 +77,9 @@ func (g *Gate) check() {
 func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	w := &g.watch
 	s = Stall{Duration: now.Sub(w.progress), Pool: g.stats(), Waiting: g.shares.waiting}
-	if s.Pool.Size == 0 || s.Pool.InUse < s.Pool.Size {
+
+	poolIsFull := s.Pool.Size != 0 && s.Pool.InUse >= s.Pool.Size
+	if !poolIsFull {
 		w.full = time.Time{}
 	} else if w.full.IsZero() {
 		w.full = now
@@ -113,8 +115,10 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 
 	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. Waiters on
 	// a pool of one prove nothing, because background work waits there for any slow handler.
-	waiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
-	s.Exhausted = waiters && !w.full.IsZero() && now.Sub(w.full) >= exhaustedAfter
+	hasWaiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
+	stayedFull := !w.full.IsZero() && now.Sub(w.full) >= exhaustedAfter
+	s.Exhausted = hasWaiters && stayedFull
+
 	switch {
 	case s.Exhausted && now.Sub(w.reportedExhausted) >= reportEvery:
 		w.reportedExhausted = now

@@ -41,14 +41,16 @@ func (c *call) observe(s snapshot, held time.Duration) {
 		c.responses++
 	}
 
-	switch {
-	case s.sessions == nil:
+	if s.sessions == nil {
 		return
-	case c.candidates == nil:
+	}
+
+	if c.candidates == nil {
+		// A transaction or statement that began before the checkout cannot be the call's.
 		const rounding = 2 * time.Second // MySQL reports whole seconds
 		c.candidates = maps.Clone(s.sessions)
 		maps.DeleteFunc(c.candidates, func(_ string, s Session) bool { return s.Age > held+rounding })
-	default:
+	} else {
 		c.candidates.retain(s.sessions)
 	}
 
@@ -57,8 +59,11 @@ func (c *call) observe(s snapshot, held time.Duration) {
 		c.emptyChecks++
 	}
 
+	// An Opaque call can be running although no session shows it. Without a fault on another
+	// connection, any remaining candidate therefore counts as running it.
+	anyCandidateCounts := c.kind == Opaque && !c.besideFault
 	for _, s := range c.candidates {
-		if s.Running || (c.kind == Opaque && !c.besideFault) {
+		if s.Running || anyCandidateCounts {
 			c.absentChecks = 0
 		}
 	}

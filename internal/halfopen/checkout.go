@@ -14,7 +14,11 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 	for timeout := 2 * Interval; ; timeout = min(2*timeout, 12*Interval) {
 		began := time.Now()
 		limited, cancel := context.WithCancel(ctx)
-		timer := time.AfterFunc(timeout/2, func() { defer cancel(); m.awaitStandstill(limited, timeout/2) })
+		timer := time.AfterFunc(timeout/2, func() {
+			defer cancel()
+			m.awaitStandstill(limited, timeout/2)
+		})
+
 		conn, err := checkOut(limited)
 		timedOut := limited.Err() != nil
 		timer.Stop()
@@ -24,7 +28,8 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 			timeutil.Sleep(ctx, Interval/5) // a dial can time out before the context's timer fires
 		}
 
-		if err == nil || !timedOut {
+		gaveUpWaiting := err != nil && timedOut
+		if !gaveUpWaiting {
 			m.starved.Store(nil)
 			return conn, err
 		}
@@ -48,7 +53,12 @@ func pastDeadline(ctx context.Context) bool {
 func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
 	for range 12 { // limited, because the checkout may be in a ping instead of the queue
 		before := m.pool.Served()
-		if !timeutil.Sleep(ctx, period) || m.pool.Served() == before || m.pool.Available() {
+		if !timeutil.Sleep(ctx, period) {
+			return
+		}
+
+		queueIsMoving := m.pool.Served() != before && !m.pool.Available()
+		if !queueIsMoving {
 			return
 		}
 	}
@@ -62,26 +72,33 @@ var errStarved = errors.New("uow: the pool has no free connection, although the 
 func (m *Monitor) noteStarved(began time.Time) {
 	m.starved.CompareAndSwap(nil, &began)
 	since := m.starved.Load()
-	if since == nil || time.Since(*since) < defaultTimeout() || m.held.Load() > 0 || !m.server.listsTransactions {
+	if since == nil || time.Since(*since) < defaultTimeout() {
 		return
 	}
 
-	go func() {
-		sessions := m.snapshot().sessions
-		if sessions == nil {
+	// The pool may only be busy if the library holds connections, or if the server cannot show long transactions.
+	if m.held.Load() > 0 || !m.server.listsTransactions {
+		return
+	}
+
+	go m.judgeStarvation(since)
+}
+
+// judgeStarvation asks the server whether a long transaction explains why checkouts have been timing out.
+// If none does, it marks the pool as stuck, which fails readiness.
+func (m *Monitor) judgeStarvation(since *time.Time) {
+	sessions := m.snapshot().sessions
+	if sessions == nil {
+		return
+	}
+
+	for _, s := range sessions {
+		if s.Age >= Interval {
+			m.starved.CompareAndSwap(since, nil)
 			return
 		}
+	}
 
-		busy := false
-		for _, s := range sessions {
-			busy = busy || s.Age >= Interval
-		}
-
-		if busy {
-			m.starved.CompareAndSwap(since, nil)
-		} else {
-			m.stuck.Store(since)
-			m.pool.CloseEnded()
-		}
-	}()
+	m.stuck.Store(since)
+	m.pool.CloseEnded()
 }

@@ -77,7 +77,12 @@ func listMySQL(query Query) Sessions {
 	// The list does not identify transactions, so only repeated samples exclude sessions that run short statements.
 	const samples = 20
 	busy := sampleMySQL(query)
-	for began, i := time.Now(), 1; i < samples && len(busy) > 0 && time.Since(began) < Interval/5; i++ {
+	began := time.Now()
+	for i := 1; i < samples; i++ {
+		if len(busy) == 0 || time.Since(began) >= Interval/5 {
+			break
+		}
+
 		time.Sleep(Interval / 500)
 		next := sampleMySQL(query)
 		if next == nil {
@@ -91,8 +96,13 @@ func listMySQL(query Query) Sessions {
 
 func sampleMySQL(query Query) Sessions {
 	sessions := parseSessions(query(mysqlSessions))
-	if running, _ := query("SHOW GLOBAL STATUS LIKE 'Threads_running'"); sessions != nil && !slices.Equal(running, []string{"1"}) {
-		sessions["hidden"] = Session{} // see [Opaque]
+
+	// MySQL hides a session while it runs another user's trigger or procedure. Any running thread
+	// besides this query's could be such a session.
+	running, _ := query("SHOW GLOBAL STATUS LIKE 'Threads_running'")
+	othersMayRun := !slices.Equal(running, []string{"1"})
+	if sessions != nil && othersMayRun {
+		sessions["hidden"] = Session{}
 	}
 	return sessions
 }
@@ -114,7 +124,9 @@ func parseSessions(rows []string, err error) Sessions {
 			return nil
 		}
 
-		sessions[fields[1]] = Session{Age: age, Running: fields[2] != "idle", Locked: fields[2] == "locked"}
+		id := fields[1]
+		state := fields[2]
+		sessions[id] = Session{Age: age, Running: state != "idle", Locked: state == "locked"}
 	}
 
 	if _, listed := sessions["self"]; !listed { // for example, with track_activities off
@@ -157,22 +169,10 @@ func (m *Monitor) snapshot() snapshot {
 	defer cancel()
 
 	m.latest = snapshot{began: time.Now()}
+
+	// The check runs in a goroutine, because lib/pq may ignore ctx.
 	result := make(chan snapshot, 1)
-	go func(s snapshot) { // lib/pq may ignore ctx
-		defer func() { _ = recover(); result <- s }() // the application's driver hooks run here
-
-		err := m.pool.Direct(ctx, func(query Query) error {
-			// A pooler accepts connections even if it has no free server connection.
-			_, err := query("SELECT 'ping'")
-			s.responded = err == nil
-			if s.responded {
-				s.sessions = m.server.List(query)
-			}
-			return err
-		})
-
-		s.responded = s.responded || health.AtConnectionLimit(err) // half-open sessions may use up the limit
-	}(m.latest)
+	go m.checkServer(ctx, m.latest, result)
 
 	select {
 	case m.latest = <-result:
@@ -182,6 +182,30 @@ func (m *Monitor) snapshot() snapshot {
 	return m.latest
 }
 
+// checkServer completes s over a temporary connection, and sends it to result.
+func (m *Monitor) checkServer(ctx context.Context, s snapshot, result chan<- snapshot) {
+	defer func() {
+		_ = recover() // the application's driver hooks run in this goroutine
+		result <- s
+	}()
+
+	err := m.pool.Direct(ctx, func(query Query) error {
+		// A pooler accepts connections even if it has no free server connection.
+		if _, err := query("SELECT 'ping'"); err != nil {
+			return err
+		}
+
+		s.responded = true
+		s.sessions = m.server.List(query)
+		return nil
+	})
+
+	// This rejection is a response too. Half-open sessions may have used up the limit.
+	if !s.responded && health.AtConnectionLimit(err) {
+		s.responded = true
+	}
+}
+
 // Blocks reports whether statement times out on a temporary connection that otherwise responds. m may be nil.
 func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
 	if m == nil {
@@ -189,12 +213,15 @@ func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
 	}
 
 	_ = m.pool.Direct(ctx, func(query Query) error {
-		_, err := query("BEGIN") // can wait for a busy pooler
-		if err == nil {
-			_, err = query(statement)
-			blocks = err != nil && ctx.Err() != nil
-			_, _ = query("ROLLBACK")
+		// BEGIN can wait for a busy pooler, which must not count as a blocked statement.
+		if _, err := query("BEGIN"); err != nil {
+			return err
 		}
+
+		_, err := query(statement)
+		blocks = err != nil && ctx.Err() != nil
+
+		_, _ = query("ROLLBACK")
 		return err
 	})
 

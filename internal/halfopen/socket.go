@@ -15,11 +15,16 @@ type SocketConn struct{ Socket net.Conn }
 
 // AwaitResponse implements [Conn].
 func (c SocketConn) AwaitResponse() {
-	if raw := c.raw(); raw != nil {
-		nothing := func(uintptr) bool { return true }
-		_ = raw.Write(nothing)
-		_ = raw.Read(nothing)
+	raw := c.raw()
+	if raw == nil {
+		return
 	}
+
+	// These calls transfer nothing. They only wait for the socket's write and read locks, which the
+	// driver holds while it waits for the server.
+	nothing := func(uintptr) bool { return true }
+	_ = raw.Write(nothing)
+	_ = raw.Read(nothing)
 }
 
 // raw returns nil if a custom dialer's connection has no socket.
@@ -38,8 +43,10 @@ func (c SocketConn) IsOpen() bool {
 
 // CloseSocket implements [Conn]. It bypasses TLS, whose Close can block.
 func (c SocketConn) CloseSocket() bool {
-	if c.Socket != nil {
-		_ = introspect.InnermostConn(c.Socket).Close()
+	if c.Socket == nil {
+		return false
 	}
-	return c.Socket != nil
+
+	_ = introspect.InnermostConn(c.Socket).Close()
+	return true
 }

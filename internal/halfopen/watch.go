@@ -129,15 +129,20 @@ func (w *Watch) run() {
 	running := !w.stopped
 	w.mu.Unlock()
 
-	for ; running; running = timeutil.Sleep(held, Interval/5) {
+	for running {
 		w.follow(held)
+		running = timeutil.Sleep(held, Interval/5)
 	}
 }
 
 // follow checks the current call until it is answered or held is canceled.
 func (w *Watch) follow(held context.Context) {
 	pending, answered := context.WithCancel(held)
-	go func() { defer answered(); w.conn.AwaitResponse() }()
+	go func() {
+		defer answered()
+		w.conn.AwaitResponse()
+	}()
+
 	m := w.monitor
 	began := time.Now()
 	c := call{timeout: m.timeout()}
@@ -160,8 +165,10 @@ func (w *Watch) follow(held context.Context) {
 			return
 		}
 
-		c.kind, c.besideFault = Kind(w.kind.Load()), m.faultSince(w.began)
-		c.waited, c.timeout = time.Since(began), min(c.timeout, m.timeout())
+		c.kind = Kind(w.kind.Load())
+		c.besideFault = m.faultSince(w.began)
+		c.waited = time.Since(began)
+		c.timeout = min(c.timeout, m.timeout())
 		c.observe(s, time.Since(w.began))
 
 		if c.failsReadiness() && !blocked {

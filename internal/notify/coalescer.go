@@ -17,6 +17,9 @@ const (
 	// maxTokens keeps a payload below PostgreSQL's limit of 8,000 bytes. It also bounds memory, since
 	// queue names can come from external input.
 	maxTokens = 400
+
+	// flushOnce is the argument times of add for tokens that are not repeated.
+	flushOnce = 1
 )
 
 // A coalescer collects tokens and passes them to flush in the background. It runs a goroutine only
@@ -47,7 +50,9 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 
 	c.ctx = ctx
 	for _, token := range tokens {
-		if left, known := c.pending[token]; known || len(c.pending) <= maxTokens {
+		// One token beyond the limit is stored, by which run recognizes the overflow.
+		left, known := c.pending[token]
+		if known || len(c.pending) <= maxTokens {
 			c.pending[token] = max(left, times)
 		}
 	}

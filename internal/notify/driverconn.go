@@ -24,9 +24,11 @@ import (
 // connection of the pgx pool.
 func FromDriver(conn any) (Conn, error) {
 	c, err := introspect.Postgres(conn)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Conn{}, err
+	}
+
+	switch {
 	case c == nil:
 		return Conn{}, fmt.Errorf("%w with the driver connection %T", errors.ErrUnsupported, conn)
 	case c.Borrowed: // listening would keep the connection from the pgx pool
@@ -83,11 +85,13 @@ func fromPQ(c *introspect.PostgresConn) Conn {
 	return Conn{
 		PID: c.PID,
 		Exec: func(ctx context.Context, statement string) (int64, error) {
-			defer interruptOn(ctx)()
+			stop := interruptOn(ctx)
+			defer stop()
 			return execOn(c.Execer)(context.WithoutCancel(ctx), statement)
 		},
 		Wait: func(ctx context.Context) (string, error) {
-			defer interruptOn(ctx)()
+			stop := interruptOn(ctx)
+			defer stop()
 			return readNotification(c.Reader)
 		},
 	}
@@ -96,16 +100,23 @@ func fromPQ(c *introspect.PostgresConn) Conn {
 // maxMessage is far above the size of any message that the server sends to an idle connection.
 const maxMessage = 1 << 20
 
+// These constants describe PostgreSQL's wire protocol.
+const (
+	notificationResponse = 'A' // a message type
+	lengthSize           = 4
+	processIDSize        = 4
+)
+
 // readNotification returns the payload of the next NotificationResponse, and skips other messages.
 // See https://www.postgresql.org/docs/current/protocol-message-formats.html.
 func readNotification(r io.Reader) (string, error) {
 	for {
-		var header [5]byte // the type, and a length that includes itself
+		var header [1 + lengthSize]byte // the type, and a length that includes itself
 		if _, err := io.ReadFull(r, header[:]); err != nil {
 			return "", fmt.Errorf("read a notification: %w", err)
 		}
 
-		size := binary.BigEndian.Uint32(header[1:]) - 4
+		size := binary.BigEndian.Uint32(header[1:]) - lengthSize
 		if size > maxMessage {
 			return "", fmt.Errorf("read a notification: the server sent a message of %d bytes", size)
 		}
@@ -115,8 +126,9 @@ func readNotification(r io.Reader) (string, error) {
 			return "", fmt.Errorf("read a notification: %w", err)
 		}
 
-		if header[0] == 'A' && size > 4 { // a process ID, then the channel and the payload, each ending in NUL
-			_, payload, _ := bytes.Cut(body[4:size-1], []byte{0})
+		// The body is a process ID, then the channel and the payload, each ending in NUL.
+		if header[0] == notificationResponse && size > processIDSize {
+			_, payload, _ := bytes.Cut(body[processIDSize:size-1], []byte{0})
 			return string(payload), nil
 		}
 	}

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,23 +96,30 @@ func (l *listener) run(ctx context.Context) {
 			return l.receive(ctx, conn)
 		})
 		cancel()
-		switch {
-		case ctx.Err() != nil:
+
+		if ctx.Err() != nil {
 			return
-		case errors.Is(err, errSilent):
+		}
+		if errors.Is(err, errSilent) { // not a failure, so reconnect immediately
 			continue
-		case errors.Is(err, introspect.ErrUnreadable):
+		}
+
+		driverChanged := errors.Is(err, introspect.ErrUnreadable)
+		if driverChanged {
 			logline.IfUnreadable(l.logger(), err, pollsInstead)
-			fallthrough
-		case errors.Is(err, errors.ErrUnsupported):
+		}
+		if driverChanged || errors.Is(err, errors.ErrUnsupported) {
 			logUnavailable.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
 			return
-		case !interrupted:
+		}
+
+		if !interrupted {
 			interrupted = true
 			logInterrupted.Log(l.logger(), watermill.LogFields{"cause": err.Error()})
 		}
 
-		if !timeutil.Sleep(ctx, backoff/2+rand.N(backoff/2)) {
+		jittered := backoff/2 + rand.N(backoff/2)
+		if !timeutil.Sleep(ctx, jittered) {
 			return
 		}
 	}
@@ -126,18 +132,22 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
 
-	direct := int64(1)
-	err := error(nil)
 	if !l.cfg.Direct {
-		direct, err = conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
-	}
-	if err == nil && direct == 0 {
-		return errPooler
+		matches, err := conn.Exec(ctx, fmt.Sprintf("SELECT 1 WHERE pg_backend_pid() = %d", conn.PID))
+		if err != nil {
+			return markUnsupported(err)
+		}
+		if matches == 0 {
+			return errPooler
+		}
 	}
 
-	if err == nil {
-		_, err = conn.Exec(ctx, "LISTEN "+channel)
-	}
+	_, err := conn.Exec(ctx, "LISTEN "+channel)
+	return markUnsupported(err)
+}
+
+// markUnsupported wraps err in [errors.ErrUnsupported] if reconnecting cannot fix it.
+func markUnsupported(err error) error {
 	if refused(err) {
 		return fmt.Errorf("%w on this server: %w", errors.ErrUnsupported, err)
 	}
@@ -156,18 +166,23 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 	for {
 		payload, err := conn.Wait(waiting)
 		if err != nil {
-			return cmp.Or(context.Cause(waiting), err)
+			if cause := context.Cause(waiting); cause != nil {
+				return cause
+			}
+			return err
 		}
 
 		silence.Reset(maxSilence)
 
-		if tokens := strings.Fields(payload); len(tokens) == 0 {
-			l.incoming.add(ctx, 1, anyQueue)
-		} else {
-			tokens = l.watched(tokens)
-			if len(tokens) > 0 {
-				l.incoming.add(ctx, 1, tokens...)
-			}
+		tokens := strings.Fields(payload)
+		if len(tokens) == 0 {
+			l.incoming.add(ctx, flushOnce, anyQueue)
+			continue
+		}
+
+		tokens = l.watched(tokens)
+		if len(tokens) > 0 {
+			l.incoming.add(ctx, flushOnce, tokens...)
 		}
 	}
 }
@@ -204,7 +219,8 @@ func (l *listener) wake(tokens []string) {
 		}
 	}
 
-	if len(tokens) > 0 && !slices.Contains(tokens, anyQueue) {
+	anyQueueMayHaveRows := len(tokens) == 0 || slices.Contains(tokens, anyQueue)
+	if !anyQueueMayHaveRows {
 		return
 	}
 

@@ -84,7 +84,8 @@ type Notifier struct {
 // New returns a notifier. It does not connect to the database.
 func New(cfg Config) *Notifier {
 	n := &Notifier{cfg: cfg, local: map[<-chan struct{}]int{}}
-	n.outgoing.flush, n.reports.flush = n.send, n.sendReports
+	n.outgoing.flush = n.send
+	n.reports.flush = n.sendReports
 	return n
 }
 
@@ -111,7 +112,7 @@ func (n *Notifier) Announce(ctx context.Context, queues ...string) {
 	}
 
 	ctx = context.WithoutCancel(ctx)
-	flushed := n.outgoing.add(ctx, 1, tokens...)
+	flushed := n.outgoing.add(ctx, flushOnce, tokens...)
 	if limit := n.waitLimit(tokens); limit > 0 {
 		timeutil.Sleep(ctx, limit, flushed)
 	}
@@ -188,9 +189,13 @@ func hash(text string) string {
 func (n *Notifier) send(ctx context.Context, tokens []string) {
 	link := ctxlink.To(ctx)
 	defer link.Cut()
+
 	ctx, cancel := context.WithTimeout(link, statementTimeout)
 	defer cancel()
-	if err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+strings.Join(tokens, " ")+"'"); refused(err) {
+
+	payload := strings.Join(tokens, " ")
+	err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+payload+"'")
+	if refused(err) {
 		n.unsupported.Store(true)
 	}
 }

@@ -15,7 +15,8 @@ const (
 	// it goes on standby.
 	standbyAfter = 4
 	// On standby, a watcher answers one notification in a random interval between these limits.
-	minStandby, maxStandby = time.Second, 3 * time.Second
+	minStandby = time.Second
+	maxStandby = 3 * time.Second
 
 	// reportEvery is the minimum time between two reports of the same kind from one watcher.
 	reportEvery = time.Second
@@ -59,7 +60,7 @@ func (s *Standby) join(ctx context.Context, n *Notifier, token string) {
 	defer s.mu.Unlock()
 	s.send = func(report string) {
 		if !n.unsupported.Load() {
-			n.reports.add(ctx, 1, token+reportSeparator+report)
+			n.reports.add(ctx, flushOnce, token+reportSeparator+report)
 		}
 	}
 }
@@ -80,7 +81,9 @@ func (s *Standby) Notified() (claim bool) {
 
 	now := time.Now()
 	s.misses++
-	if s.misses > standbyAfter && s.peer && now.After(s.busyUntil) && now.Before(s.skipUntil) {
+
+	onStandby := s.misses > standbyAfter && s.peer && now.After(s.busyUntil)
+	if onStandby && now.Before(s.skipUntil) {
 		return false
 	}
 
@@ -118,11 +121,14 @@ func (s *Standby) receive(report string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	switch group, sender, _ := strings.Cut(report, reportSeparator); {
-	case group != s.group:
-	case sender == busySender:
-		s.busyUntil = time.Now().Add(busyFor)
-	default:
-		s.peer = sender != s.id
+	group, sender, _ := strings.Cut(report, reportSeparator)
+	if group != s.group {
+		return
 	}
+
+	if sender == busySender {
+		s.busyUntil = time.Now().Add(busyFor)
+		return
+	}
+	s.peer = sender != s.id
 }

@@ -48,7 +48,8 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 		return func() {}
 	}
 
-	key, token := poolKey{n.cfg.Driver.Pool(), n.cfg.Direct}, n.token(w.Queue)
+	key := poolKey{pool: n.cfg.Driver.Pool(), direct: n.cfg.Direct}
+	token := n.token(w.Queue)
 	n.countLocal(w.Local, 1)
 
 	listeners.Lock()

@@ -88,10 +88,10 @@ func (d driver) Tx(ctx context.Context) (dialect.Tx, error) { return d.BeginTx(c
 // BeginTx implements the optional method that Client.BeginTx requires.
 func (d driver) BeginTx(ctx context.Context, opts *entsql.TxOptions) (dialect.Tx, error) {
 	tx, err := d.carried(ctx)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case tx != nil:
+	}
+	if tx != nil {
 		return begin(ctx, tx)
 	}
 	return d.pool.BeginTx(ctx, opts)
@@ -107,8 +107,11 @@ func (d driver) validate() error {
 
 func (d driver) at(ctx context.Context) (entsql.Conn, error) {
 	tx, err := d.carried(ctx)
-	if tx == nil || err != nil {
+	if err != nil {
 		return d.pool.Conn, err
+	}
+	if tx == nil {
+		return d.pool.Conn, nil
 	}
 	return entsql.Conn{ExecQuerier: tx}, nil
 }
@@ -121,7 +124,9 @@ func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
 
 	conn, err := d.work.Conn(ctx)
 	if errors.Is(err, uow.ErrNoTransaction) {
-		if _, other := uow.Tx[any](ctx); !errors.Is(other, uow.ErrNoTransaction) { // writes on ent's pool would not roll back with the other transaction
+		// Writes on ent's pool would not roll back with the transaction of another unit of work.
+		_, anyTxErr := uow.Tx[any](ctx)
+		if hasOtherTx := !errors.Is(anyTxErr, uow.ErrNoTransaction); hasOtherTx {
 			return nil, fmt.Errorf("entuow: %w; pass that unit of work to Driver, or call ent with uow.Detach(ctx) to run outside the transaction", err)
 		}
 		return nil, nil

@@ -61,16 +61,21 @@ func (s *savepoint) Commit() error {
 		return sql.ErrTxDone
 	}
 
-	err := s.ctx.Err()
-	if err == nil {
-		_, err = s.tx.ExecContext(s.ctx, "RELEASE SAVEPOINT "+s.name)
-	}
-	if err != nil {
+	if err := s.release(); err != nil {
 		return errors.Join(fmt.Errorf("entuow: release savepoint: %w", err), s.Rollback())
 	}
 
 	s.over = true
 	return nil
+}
+
+func (s *savepoint) release() error {
+	if err := s.ctx.Err(); err != nil {
+		return err
+	}
+
+	_, err := s.tx.ExecContext(s.ctx, "RELEASE SAVEPOINT "+s.name)
+	return err
 }
 
 // Rollback undoes the writes made since the savepoint. If that fails, it rolls back the whole
@@ -84,15 +89,20 @@ func (s *savepoint) Rollback() error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), endTimeout)
 	defer cancel()
 
-	_, err := s.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT "+s.name)
-	if err == nil {
-		// Release the savepoint, because rolled-back savepoints would otherwise accumulate.
-		_, err = s.tx.ExecContext(ctx, "RELEASE SAVEPOINT "+s.name)
-	}
-	if err != nil {
+	if err := s.rollBackAndRelease(ctx); err != nil {
 		_ = s.tx.Rollback() // if this fails too, the connection is lost and the server rolls back
 		return fmt.Errorf("%w: %w", uow.ErrRollbackOnly, err)
 	}
 
 	return nil
+}
+
+func (s *savepoint) rollBackAndRelease(ctx context.Context) error {
+	if _, err := s.tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT "+s.name); err != nil {
+		return err
+	}
+
+	// Release the savepoint, because rolled-back savepoints would otherwise accumulate.
+	_, err := s.tx.ExecContext(ctx, "RELEASE SAVEPOINT "+s.name)
+	return err
 }

@@ -1,7 +1,6 @@
 package pgxuow
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -33,16 +32,22 @@ type DB struct {
 //
 // To find the code that still uses the pool, install [Guard].
 func Ambient(work *uow.UnitOfWork, opts ...uow.AmbientOption) *DB {
-	err := cmp.Or(work.Validate(), ambient.CheckRuntime())
-	if err == nil {
-		router := backend.Of(work).AmbientRouter(ambient.Apply(opts))
-		if b, ok := backend.Of(work).Beginner().(beginner); ok {
-			return &DB{b.pool, router}
-		}
-		err = errors.New("pgxuow: Ambient needs a unit of work from pgxuow.Pool; for database/sql, use uow.Ambient")
+	if err := work.Validate(); err != nil {
+		return &DB{router: ambient.Failing(err)}
+	}
+	if err := ambient.CheckRuntime(); err != nil {
+		return &DB{router: ambient.Failing(err)}
 	}
 
-	return &DB{router: ambient.Failing(err)}
+	router := backend.Of(work).AmbientRouter(ambient.Apply(opts))
+
+	b, ok := backend.Of(work).Beginner().(beginner)
+	if !ok {
+		err := errors.New("pgxuow: Ambient needs a unit of work from pgxuow.Pool; for database/sql, use uow.Ambient")
+		return &DB{router: ambient.Failing(err)}
+	}
+
+	return &DB{pool: b.pool, router: router}
 }
 
 // Guard returns a hook with which a pool refuses the calls that bypass a unit of work:
@@ -84,7 +89,8 @@ func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 
 	ctx = txmark.Separate(ctx) // Guard need not check the call again
 	if observer := scope.Observer; observer != nil {
-		return ctx, observed{db.pool, func(context.Context) *ambient.Observer { return observer }}, nil
+		observerOf := func(context.Context) *ambient.Observer { return observer }
+		return ctx, observed{on: db.pool, observer: observerOf}, nil
 	}
 
 	return ctx, db.pool, err
@@ -147,12 +153,7 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 	}
 
 	if scope.Session == nil {
-		tx, err := db.pool.BeginTx(txmark.Separate(ctx), opts)
-		if err != nil || scope.Observer == nil {
-			return tx, err
-		}
-		scope.Observer.Begin(stricterLevels[opts.IsoLevel])
-		return observedTx{observed{tx, scope.Observer.Inside}, enclosing{tx}, scope.Observer}, nil
+		return db.beginOnPool(ctx, opts, scope.Observer)
 	}
 
 	if err := scope.Tx.CheckIsolation(ctx, stricterLevels[opts.IsoLevel]); err != nil {
@@ -162,5 +163,27 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 	return scoped{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
 }
 
-// stricterLevels has the levels that a transaction may lack.
-var stricterLevels = map[pgx.TxIsoLevel]sql.IsolationLevel{pgx.RepeatableRead: sql.LevelRepeatableRead, pgx.Serializable: sql.LevelSerializable}
+// beginOnPool begins a separate transaction. observer is nil except in a dry run.
+func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *ambient.Observer) (pgx.Tx, error) {
+	tx, err := db.pool.BeginTx(txmark.Separate(ctx), opts)
+	if err != nil {
+		return tx, err
+	}
+	if observer == nil {
+		return tx, nil
+	}
+
+	observer.Begin(stricterLevels[opts.IsoLevel])
+	return observedTx{
+		observed:  observed{on: tx, observer: observer.Inside},
+		enclosing: enclosing{tx},
+		begun:     observer,
+	}, nil
+}
+
+// stricterLevels translates the isolation levels above Read Committed. Every PostgreSQL transaction
+// satisfies the others, which map to sql.LevelDefault.
+var stricterLevels = map[pgx.TxIsoLevel]sql.IsolationLevel{
+	pgx.RepeatableRead: sql.LevelRepeatableRead,
+	pgx.Serializable:   sql.LevelSerializable,
+}

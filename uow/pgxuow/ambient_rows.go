@@ -72,7 +72,9 @@ func (r *yieldingRows) Next() bool {
 	case len(r.buffered) == 0:
 		r.closed = true
 	default:
-		r.current, r.buffered[0], r.buffered = r.buffered[0], nil, r.buffered[1:]
+		r.current = r.buffered[0]
+		r.buffered[0] = nil // lets the garbage collector free the row
+		r.buffered = r.buffered[1:]
 	}
 
 	return !r.closed
@@ -133,27 +135,35 @@ func (r *yieldingRows) Scan(dest ...any) error {
 			return r.failIf(scanner.ScanRow(r))
 		}
 	}
-	return r.decode(func() error { return r.Rows.Scan(dest...) }, func(types *pgtype.Map) error {
-		return pgx.ScanRow(types, r.fields, r.current, dest...)
-	})
+
+	streamed := func() error { return r.Rows.Scan(dest...) }
+	buffered := func(types *pgtype.Map) error { return pgx.ScanRow(types, r.fields, r.current, dest...) }
+	return r.decode(streamed, buffered)
 }
 
 func (r *yieldingRows) Values() (values []any, err error) {
-	err = r.decode(func() (err error) {
+	streamed := func() (err error) {
 		values, err = r.Rows.Values()
 		return err
-	}, func(types *pgtype.Map) (err error) {
+	}
+	buffered := func(types *pgtype.Map) (err error) {
 		values = make([]any, len(r.current))
-		for i := 0; i < len(values) && err == nil; i++ {
+		for i := range values {
 			values[i], err = decodeValue(types, r.fields[i], r.current[i])
+			if err != nil {
+				return err
+			}
 		}
-		return err
-	})
+		return nil
+	}
+
+	err = r.decode(streamed, buffered)
 	return values, err
 }
 
 func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (any, error) {
-	switch known, ok := types.TypeForOID(field.DataTypeOID); {
+	known, ok := types.TypeForOID(field.DataTypeOID)
+	switch {
 	case raw == nil:
 		return nil, nil
 	case ok:
@@ -171,7 +181,9 @@ func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) 
 	if done, err := r.unlessYielded(streamed); done {
 		return err
 	}
-	return r.failIf(r.scope.Session.Borrow(func() error { return buffered(r.conn.TypeMap()) }))
+
+	err := r.scope.Session.Borrow(func() error { return buffered(r.conn.TypeMap()) })
+	return r.failIf(err)
 }
 
 func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {
@@ -185,12 +197,15 @@ func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {
 
 // failIf closes the rows after an error, as pgx does.
 func (r *yieldingRows) failIf(err error) error {
-	if err != nil {
-		r.Close()
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.err = err
+	if err == nil {
+		return nil
 	}
+
+	r.Close()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.err = err
 	return err
 }
 
@@ -211,11 +226,14 @@ func (r firstRow) Scan(dest ...any) error {
 	}
 
 	r.rows.Close()
-	if err := r.rows.Err(); err != nil || found {
+	if err := r.rows.Err(); err != nil {
 		return err
 	}
+	if !found {
+		return pgx.ErrNoRows
+	}
 
-	return pgx.ErrNoRows
+	return nil
 }
 
 // failedRows is the result of a query that was not sent. pgx lets callers check the error on the rows.

@@ -18,8 +18,17 @@ import (
 type scoped struct{ scope ambient.Scope }
 
 func (s scoped) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
-	return mapDone(s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) { return fn(native.(pgx.Tx)) }))
+	err := s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) {
+		return fn(native.(pgx.Tx))
+	})
+	return mapDone(err)
 }
+
+// The values of the argument returnsRows of [ambient.Classify].
+const (
+	returnsRows  = true
+	discardsRows = false
+)
 
 func mapDone(err error) error {
 	if errors.Is(err, sql.ErrTxDone) {
@@ -29,7 +38,7 @@ func mapDone(err error) error {
 }
 
 func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	err = s.run(ctx, ambient.Classify(sql, false), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+	err = s.run(ctx, ambient.Classify(sql, discardsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		tag, err = tx.Exec(ctx, sql, args...)
 		return nil, err
 	})
@@ -38,10 +47,12 @@ func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.C
 
 func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	r := &yieldingRows{scope: s.scope}
-	err := s.run(ctx, ambient.Classify(sql, true), func(tx pgx.Tx) (_ ambient.Reader, err error) {
-		if r.Rows, err = tx.Query(ctx, sql, args...); err != nil {
+	err := s.run(ctx, ambient.Classify(sql, returnsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
+		r.Rows, err = tx.Query(ctx, sql, args...)
+		if err != nil {
 			return nil, err
 		}
+
 		r.conn = tx.Conn()
 		return r, nil
 	})
@@ -60,7 +71,7 @@ func (s scoped) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
-		if statement := ambient.Classify(queued.SQL, true); statement.Kind > batch.Kind {
+		if statement := ambient.Classify(queued.SQL, returnsRows); statement.Kind > batch.Kind {
 			batch = statement
 		}
 	}
@@ -112,17 +123,24 @@ func (s scoped) begin(ctx context.Context, opts ambient.SavepointOptions) (pgx.T
 	if err != nil {
 		return nil, mapDone(err)
 	}
+
+	// Native fails only if it cannot send a deferred BEGIN, which the savepoint has already sent.
 	var native any
-	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() }) // the savepoint has begun the transaction
-	return nestedTx{scoped{inner}, enclosing{native.(pgx.Tx)}}, nil
+	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() })
+
+	return nestedTx{scoped: scoped{inner}, enclosing: enclosing{native.(pgx.Tx)}}, nil
 }
 
 func (s scoped) Commit(ctx context.Context) error {
 	err := s.scope.Savepoint.Release(ctx)
-	if err != nil {
-		_ = s.Rollback(ctx) // an error is the session's fault
+	if err == nil {
+		return nil
 	}
 
+	// If the rollback fails too, the session records that and keeps the unit of work from committing.
+	_ = s.Rollback(ctx)
+
+	// This is pgx's error for the commit of an aborted transaction.
 	var answer *pgconn.PgError
 	if errors.As(err, &answer) && answer.Code == inFailedTransaction {
 		return pgx.ErrTxCommitRollback

@@ -64,12 +64,16 @@ type own struct {
 }
 
 func (o *own) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	defer o.watch.SetKind(o.watch.SetKind(halfopen.Listed))
+	previous := o.watch.SetKind(halfopen.Listed)
+	defer o.watch.SetKind(previous)
+
 	return o.joined.Exec(ctx, query, args...)
 }
 
 func (o *own) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	defer o.watch.SetKind(o.watch.SetKind(halfopen.Listed))
+	previous := o.watch.SetKind(halfopen.Listed)
+	defer o.watch.SetKind(previous)
+
 	return o.joined.Query(ctx, query, args...)
 }
 
@@ -109,23 +113,25 @@ func (o *own) end(ctx context.Context, send func(context.Context) error, openRow
 		o.pooled = nil
 	}()
 
-	// The idle status of ReadyForQuery; see
-	// https://www.postgresql.org/docs/current/protocol-message-formats.html
-	const outside = 'I'
-	result := uow.ErrEnded
-	switch server := o.tx.Conn().PgConn(); {
-	case server.TxStatus() == outside && !server.IsClosed():
-	case server.IsBusy():
-		result = openRows
-	default:
+	server := o.tx.Conn().PgConn()
+	endedByHandler := server.TxStatus() == txStatusIdle && !server.IsClosed()
+	if !endedByHandler && !server.IsBusy() {
 		o.watch.SetKind(halfopen.Listed)
 		return o.watch.Explain(send(ctx))
 	}
 
 	// Close the pgx.Tx, so that a handler that kept it cannot use the connection after its release.
 	_ = o.tx.Rollback(ctx)
-	return result
+
+	if endedByHandler {
+		return uow.ErrEnded
+	}
+	return openRows
 }
+
+// txStatusIdle is the status of a connection outside a transaction. See ReadyForQuery in
+// https://www.postgresql.org/docs/current/protocol-message-formats.html
+const txStatusIdle = 'I'
 
 func mapEnded(err error) error {
 	if errors.Is(err, pgx.ErrTxClosed) {
@@ -136,9 +142,13 @@ func mapEnded(err error) error {
 
 // explain adds a remedy to errors caused by a pooler that mixes up prepared statements.
 func explain(err error) error {
-	const exists, unknown = "42P05", "26000"
+	const (
+		statementExists  = "42P05"
+		statementUnknown = "26000"
+	)
+
 	var answer *pgconn.PgError
-	if errors.As(err, &answer) && (answer.Code == exists || answer.Code == unknown) {
+	if errors.As(err, &answer) && (answer.Code == statementExists || answer.Code == statementUnknown) {
 		return fmt.Errorf("%w; behind a pooler such as PgBouncer in transaction mode, set default_query_exec_mode=exec in the connection string", err)
 	}
 	return err
@@ -172,19 +182,21 @@ func (r rows) Scan(dest ...any) error {
 // Close closes the rows and returns any error that occurs while pgx discards the unread rows. It
 // returns nil if Err already reported an error.
 func (r rows) Close() error {
-	before := r.Err()
-	r.Rows.Close()
+	alreadyReported := r.Err() != nil
 
-	after := r.Err()
+	r.Rows.Close()
+	rowsErr := r.Err()
+
+	var batchErr error
 	if r.batch != nil {
-		if err := r.batch.Close(); after == nil {
-			after = err
-		}
+		batchErr = r.batch.Close()
 	}
 
-	if before != nil {
+	if alreadyReported {
 		return nil
 	}
-
-	return after
+	if rowsErr != nil {
+		return rowsErr
+	}
+	return batchErr
 }

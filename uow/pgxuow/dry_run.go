@@ -30,12 +30,12 @@ func (o observed) Exec(ctx context.Context, sql string, args ...any) (pgconn.Com
 func (o observed) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	call := o.statement(ctx, sql)
 	rows, err := o.on.Query(ctx, sql, args...)
-	return observedRows{rows, call}, call.Result(err)
+	return observedRows{Rows: rows, call: call}, call.Result(err)
 }
 
 func (o observed) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	call := o.statement(ctx, sql)
-	return observedRow{o.on.QueryRow(ctx, sql, args...), call}
+	return observedRow{row: o.on.QueryRow(ctx, sql, args...), call: call}
 }
 
 func (o observed) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
@@ -43,13 +43,16 @@ func (o observed) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults 
 	for _, queued := range b.QueuedQueries {
 		call.Statement(queued.SQL)
 	}
+
 	end := call.Transfer()
-	return observedBatch{o.on.SendBatch(ctx, b), call, end}
+	return observedBatch{BatchResults: o.on.SendBatch(ctx, b), call: call, end: end}
 }
 
 func (o observed) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	call := o.observer(ctx)
-	defer call.Transfer()()
+	end := call.Transfer()
+	defer end()
+
 	n, err := o.on.CopyFrom(ctx, table, columns, source)
 	return n, call.Result(err)
 }

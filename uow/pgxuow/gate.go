@@ -14,8 +14,12 @@ import (
 func (b beginner) Gate() *connpool.Gate {
 	return connpool.ForFixed(b.pool, func(pool *pgxpool.Pool) connpool.Stats {
 		stat := pool.Stat()
-		// EmptyAcquireCount is left out, because it also counts every new connection.
-		return connpool.Stats{Size: int(stat.MaxConns()), InUse: int(stat.AcquiredConns()), Waits: stat.CanceledAcquireCount()}
+		return connpool.Stats{
+			Size:  int(stat.MaxConns()),
+			InUse: int(stat.AcquiredConns()),
+			// EmptyAcquireCount is left out, because it also counts every new connection.
+			Waits: stat.CanceledAcquireCount(),
+		}
 	})
 }
 

@@ -1,7 +1,6 @@
 package pgxuow
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -63,12 +62,17 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 // readNotification returns the payload of the next notification, without calling the callbacks of conn.
 // After an error, the caller must close conn.
 func readNotification(ctx context.Context, conn *pgconn.PgConn) (string, error) {
-	defer context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })()
+	// Receive takes no context, so a deadline in the past interrupts it.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Conn().SetReadDeadline(time.Now()) })
+	defer stop()
 
 	for {
 		received, err := conn.Frontend().Receive()
 		if err != nil {
-			return "", cmp.Or(ctx.Err(), err)
+			if ended := ctx.Err(); ended != nil {
+				return "", ended
+			}
+			return "", err
 		}
 
 		switch received := received.(type) {

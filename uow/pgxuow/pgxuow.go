@@ -35,7 +35,7 @@ import (
 // [uow.UnitOfWork.Join] accepts a pgx.Tx. The caller opens and closes pool, which can come from
 // pgxpool.New, NewWithConfig or New2.
 func Pool(pool *pgxpool.Pool) uow.Beginner {
-	return beginner{pool, halfopen.NewMonitor(watchedPool{pool}, halfopen.Postgres)}
+	return beginner{pool: pool, monitor: halfopen.NewMonitor(watchedPool{pool}, halfopen.Postgres)}
 }
 
 type beginner struct {
@@ -60,10 +60,16 @@ func (b beginner) Validate() error {
 // reset when only the caller's transaction was read-only. Connections in use are closed when they
 // are released.
 func (b beginner) Renew(ctx context.Context) {
-	ctx = txmark.Separate(ctx)
-	writes := false
-	query := `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
-	if err := b.pool.QueryRow(ctx, query, pgx.QueryExecModeSimpleProtocol).Scan(&writes); err != nil || !writes {
+	const query = `SELECT NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::boolean`
+
+	var writable bool
+	row := b.pool.QueryRow(txmark.Separate(ctx), query, pgx.QueryExecModeSimpleProtocol)
+	if err := row.Scan(&writable); err != nil {
+		b.pool.Reset()
+		return
+	}
+
+	if !writable {
 		b.pool.Reset()
 	}
 }
@@ -107,7 +113,7 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 		return nil, conn.watch.Explain(explain(err))
 	}
 
-	return rows{Rows: releasingRows{r, conn}}, nil
+	return rows{Rows: releasingRows{Rows: r, conn: conn}}, nil
 }
 
 // Adopt accepts any pgx.Tx, whether it comes from a pool, a single connection or a pgx savepoint.

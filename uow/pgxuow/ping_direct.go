@@ -28,7 +28,12 @@ func (b beginner) Ping(ctx context.Context) error {
 		}
 	}
 
-	conn, err := b.acquire(txmark.Separate(ctx)) // see Guard
+	return b.pingThroughPool(ctx)
+}
+
+func (b beginner) pingThroughPool(ctx context.Context) error {
+	// The mark keeps Guard from rejecting the library's own call.
+	conn, err := b.acquire(txmark.Separate(ctx))
 	if err != nil {
 		return err
 	}

@@ -70,14 +70,22 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	}
 
 	batch.Queue(query, args...)
-	defer r.pooled.watch.SetKind(r.pooled.watch.SetKind(halfopen.Listed))
+
+	previous := r.pooled.watch.SetKind(halfopen.Listed)
+	defer r.pooled.watch.SetKind(previous)
 
 	results := r.pooled.SendBatch(r.pooled.batch.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
-		if conn := r.pooled.Conn.Conn(); !conn.IsClosed() && conn.PgConn().TxStatus() == 'I' && ctx.Err() == nil {
+
+		// The batch also fails here if the server cannot describe the query. The connection is then
+		// intact, and BEGIN was not sent.
+		conn := r.pooled.Conn.Conn()
+		stillIdle := !conn.IsClosed() && conn.PgConn().TxStatus() == txStatusIdle
+		if stillIdle && ctx.Err() == nil {
 			return r.beginThenQuery(ctx, query, args...)
 		}
+
 		r.pooled.Release()
 		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
 	}
@@ -96,7 +104,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 		return c, nil, err
 	}
 
-	return c, rows{first, results}, nil
+	return c, rows{Rows: first, batch: results}, nil
 }
 
 // beginThenQuery sends BEGIN and the query separately. It is the fallback for pgx before 5.12. It

@@ -56,15 +56,17 @@ func (c *watchedConn) Release() {
 func closesOnCancel(conn *pgx.Conn) bool {
 	const key = "watermill-inbox/closesOnCancel"
 	data := conn.PgConn().CustomData()
-	closes, known := data[key].(bool)
-	if !known {
-		if build := conn.Config().BuildContextWatcherHandler; build != nil { // pgxpool.New2 leaves it nil
-			handler, isDefault := build(conn.PgConn()).(*pgconn.DeadlineContextWatcherHandler)
-			closes = isDefault && handler.DeadlineDelay == 0
-		}
-		data[key] = closes
+	if closes, known := data[key].(bool); known {
+		return closes
 	}
 
+	closes := false
+	if build := conn.Config().BuildContextWatcherHandler; build != nil { // pgxpool.New2 leaves it nil
+		handler, isDefault := build(conn.PgConn()).(*pgconn.DeadlineContextWatcherHandler)
+		closes = isDefault && handler.DeadlineDelay == 0
+	}
+
+	data[key] = closes
 	return closes
 }
 

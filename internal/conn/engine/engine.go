@@ -58,11 +58,15 @@ func Pool(db *sql.DB) Reader {
 func Cause(ctx context.Context, d dialect.Dialect, read Reader) string {
 	queries, _ := d.Queries("database.sql") // a custom dialect may omit this file
 	query := queries["server_version"]
+	if query == "" {
+		return ""
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	var version string
-	if query == "" || read(ctx, query, &version) != nil {
+	if err := read(ctx, query, &version); err != nil {
 		return ""
 	}
 

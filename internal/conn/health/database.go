@@ -23,9 +23,20 @@ func BypassesPool(ctx context.Context) bool { return ctx.Value(bypassKey{}) != n
 
 // AtConnectionLimit reports whether the server rejected a connection because it has too many.
 func AtConnectionLimit(err error) bool {
+	const postgresTooManyConnections = "53300"
 	if state := introspect.CodeOf(err).SQLState; state != "" {
-		return state == "53300"
+		return state == postgresTooManyConnections
 	}
-	number := dialect.MySQLNumber(err)
-	return number == 1040 || number == 1203 || number == 1226
+
+	const (
+		mysqlTooManyConnections     = 1040
+		mysqlTooManyUserConnections = 1203
+		mysqlUserLimitReached       = 1226
+	)
+	switch dialect.MySQLNumber(err) {
+	case mysqlTooManyConnections, mysqlTooManyUserConnections, mysqlUserLimitReached:
+		return true
+	default:
+		return false
+	}
 }

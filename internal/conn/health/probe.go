@@ -36,11 +36,18 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if c := p.last; c != nil && !c.finished() && time.Since(c.started) < abandonAfter<<(p.running-1) {
-		return c
+	if last := p.last; last != nil && !last.finished() {
+		patience := abandonAfter << (p.running - 1)
+		if time.Since(last.started) < patience {
+			return last
+		}
 	}
 
-	c := &Call{started: time.Now(), done: make(chan struct{}), err: errors.New("the check called runtime.Goexit")}
+	c := &Call{
+		started: time.Now(),
+		done:    make(chan struct{}),
+		err:     errors.New("the check called runtime.Goexit"), // replaced if check returns or panics
+	}
 	p.last = c
 	p.running++
 
@@ -54,21 +61,24 @@ func (p *Probe) Start(abort <-chan struct{}, check func(context.Context) error) 
 		}
 	}()
 
-	go func() {
-		defer func() {
-			if panicked := recover(); panicked != nil {
-				c.err = fmt.Errorf("the check panicked: %v", panicked)
-			}
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			p.running--
-			close(c.done)
-		}()
+	go p.run(ctx, c, check)
+	return c
+}
 
-		c.err = check(ctx)
+// run calls check, and finishes c with its result.
+func (p *Probe) run(ctx context.Context, c *Call, check func(context.Context) error) {
+	defer func() {
+		if panicked := recover(); panicked != nil {
+			c.err = fmt.Errorf("the check panicked: %v", panicked)
+		}
+
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.running--
+		close(c.done)
 	}()
 
-	return c
+	c.err = check(ctx)
 }
 
 // Done returns a channel that is closed when the check has returned.

@@ -17,28 +17,40 @@ func Refuse(words [4]string, query string) error {
 	switch words[0] {
 	case "USE":
 		return fmt.Errorf("mysqluow: USE in a unit of work would also affect later messages on this connection; qualify table names with the database instead: %.60s", query)
+
 	case "CREATE", "DROP":
-		if words[1] == "TEMPORARY" || (words[1] == "OR" && words[3] == "TEMPORARY") || words[1] == "PREPARE" {
+		// The second form is CREATE OR REPLACE TEMPORARY.
+		isTemporary := words[1] == "TEMPORARY" || (words[1] == "OR" && words[3] == "TEMPORARY")
+		if isTemporary || words[1] == "PREPARE" {
 			return nil
 		}
+		return errImplicitCommit(words, query)
+
 	case "ROLLBACK":
-		if words[1] == "TO" || words[2] == "TO" {
+		if words[1] == "TO" || words[2] == "TO" { // ROLLBACK [WORK] TO a savepoint
 			return nil
 		}
 		return fmt.Errorf("mysqluow: ROLLBACK in a unit of work would make the server autocommit later statements; return an error to roll back instead: %.60s", query)
+
 	case "SET":
-		if words[1] != "AUTOCOMMIT" && words[2] != "AUTOCOMMIT" {
-			return nil
+		if words[1] == "AUTOCOMMIT" || words[2] == "AUTOCOMMIT" { // a scope such as SESSION may come first
+			return errTransaction(words, query)
 		}
-		return errTransaction(words, query)
+		return nil
+
 	case "BEGIN", "START", "COMMIT", "LOCK", "UNLOCK", "FLUSH":
 		return errTransaction(words, query)
+
 	case "ALTER", "RENAME", "TRUNCATE", "ANALYZE", "CHECK", "OPTIMIZE", "REPAIR", "CACHE",
 		"RESET", "GRANT", "REVOKE", "INSTALL", "UNINSTALL":
+		return errImplicitCommit(words, query)
+
 	default:
 		return nil
 	}
+}
 
+func errImplicitCommit(words [4]string, query string) error {
 	return fmt.Errorf("mysqluow: %s %w: %.60s", words[0], ErrCommits, query)
 }
 
@@ -61,7 +73,7 @@ func FirstWords(query string) (words [4]string) {
 			_, query, _ = strings.Cut(query, "\n")
 
 		default:
-			end := strings.IndexFunc(query, func(r rune) bool { return (r < 'A' || r > 'Z') && (r < 'a' || r > 'z') && r != '_' })
+			end := strings.IndexFunc(query, endsWord)
 			if end < 0 {
 				end = len(query)
 			}
@@ -69,10 +81,16 @@ func FirstWords(query string) (words [4]string) {
 				return words
 			}
 
-			words[n], query = strings.ToUpper(query[:end]), query[end:]
+			words[n] = strings.ToUpper(query[:end])
+			query = query[end:]
 			n++
 		}
 	}
 
 	return words
+}
+
+func endsWord(r rune) bool {
+	isLetter := ('A' <= r && r <= 'Z') || ('a' <= r && r <= 'z')
+	return !isLetter && r != '_'
 }

@@ -109,8 +109,13 @@ func (s Settings) Problems() (found []Problem) {
 // earlier commits of other nodes, and the value that prevents it. The setting is empty if no change
 // is needed.
 func (s Settings) staleReads() (setting, required string) {
-	const syncWait, consistency = "wsrep_sync_wait", "group_replication_consistency"
-	switch level := s[consistency]; s.Cluster() {
+	const (
+		syncWait    = "wsrep_sync_wait"
+		consistency = "group_replication_consistency"
+	)
+
+	level := s[consistency]
+	switch s.Cluster() {
 	case Galera:
 		// wsrep_sync_wait is a bit mask. Only its lowest bit makes START TRANSACTION wait for the
 		// commits of other nodes.

@@ -33,14 +33,21 @@ func Read(rows sqlrows.Rows) (f Finding, err error) {
 	var tables, statements []string
 	err = sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 		var table string
-		var version bool
-		err := scan(&role, &table, &version)
-		f.OnVersion = f.OnVersion || version
-		tables, statements = append(tables, table), append(statements, "ALTER TABLE "+table+" DISABLE ROW LEVEL SECURITY;")
-		return err
+		var holdsVersion bool
+		if err := scan(&role, &table, &holdsVersion); err != nil {
+			return err
+		}
+
+		f.OnVersion = f.OnVersion || holdsVersion
+		tables = append(tables, table)
+		statements = append(statements, "ALTER TABLE "+table+" DISABLE ROW LEVEL SECURITY;")
+		return nil
 	})
-	if err != nil || len(tables) == 0 {
+	if err != nil {
 		return Finding{}, err
+	}
+	if len(tables) == 0 {
+		return Finding{}, nil
 	}
 
 	f.Cause = fmt.Sprintf("row-level security is active for the role %s on %s, so rows may be hidden", role, strings.Join(tables, ", "))

@@ -44,9 +44,12 @@ func First(rows Rows, dest ...any) (found bool, err error) {
 		if found {
 			return nil
 		}
-		err := rows.Scan(dest...)
-		found = err == nil
-		return err
+
+		if err := rows.Scan(dest...); err != nil {
+			return err
+		}
+		found = true
+		return nil
 	})
 	return found, err
 }

@@ -19,8 +19,12 @@ var Required atomic.Bool
 // Separate returns a context that carries no transaction, and is marked. A request for a handler
 // transaction needs no mark, and Do would not recognize it inside another context.
 func Separate(ctx context.Context) context.Context {
-	_, request := ctx.(*connpool.Request)
-	if value := ctx.Value(Carried{}); value == (separate{}) || (request && value == nil) {
+	value := ctx.Value(Carried{})
+	_, isRequest := ctx.(*connpool.Request)
+
+	alreadyMarked := value == (separate{})
+	needsNoMark := isRequest && value == nil
+	if alreadyMarked || needsNoMark {
 		return ctx
 	}
 	return context.WithValue(ctx, Carried{}, separate{})

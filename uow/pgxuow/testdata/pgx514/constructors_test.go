@@ -123,7 +123,8 @@ func TestConnectionsOutsideThePoolUseItsOptions(t *testing.T) {
 		require.NoError(t, err)
 		defer unused.Close()
 
-		address.Host, address.User = unused.Addr().String(), url.User(address.User.Username())
+		address.Host = unused.Addr().String()
+		address.User = url.User(address.User.Username())
 
 		var passwords atomic.Int32
 		var opts pgx.ConnectOptions2
