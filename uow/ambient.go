@@ -101,7 +101,7 @@ func Ambient(work *UnitOfWork, opts ...AmbientOption) *sql.DB {
 		return ambient.Invalid(errDryRunOnSQLite)
 	}
 
-	return ambient.Open(std.db, work.router(o))
+	return ambient.Open(std.db, work.ambientRouter(o))
 }
 
 // AmbientOption configures [Ambient], pgxuow.Ambient and pgxuow.Guard.
@@ -115,7 +115,7 @@ type AmbientOption func(*ambient.Options)
 // Fix the logged calls and remove the option. For a service that still writes on the pool, use [DryRun].
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
-func (w *UnitOfWork) router(o ambient.Options) ambient.Router {
+func (w *UnitOfWork) ambientRouter(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
 
 	if w.gate != nil {
@@ -138,7 +138,7 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 	txmark.NoteUse(ctx)
 
 	value := ctx.Value(contextKey{})
-	innermost, _ := value.(*carried)
+	innermost, _ := value.(*carriedTx)
 
 	if value == nil {
 		if inUnit, _ := introspect.Enclosing(); inUnit {
@@ -152,19 +152,19 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 			continue
 		}
 		if t.done.Load() {
-			return ambient.Scope{}, ambient.Refuse(errKept)
+			return ambient.Scope{}, ambient.Refuse(errUsedAfterEnd)
 		}
 
 		// The Do that began t lacked the context of its enclosing unit of work, so t commits separately.
-		if t.lostAt != "" {
+		if t.lostContextSite != "" {
 			if !o.LogOnly {
-				return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostAt}
+				return ambient.Scope{}, &ambient.Refusal{Reason: ambient.ErrLostDo, Site: t.lostContextSite}
 			}
-			w.logger().LostContext(ctx, t.lostAt) // the call stays in the transaction of that Do
+			w.logger().LostContext(ctx, t.lostContextSite) // the call stays in the transaction of that Do
 		}
 
 		if o.DryRun {
-			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), t.observed())}, nil
+			return ambient.Scope{Observer: ambient.NewObserver(ctx, w.logger(), t.dryRunUnit())}, nil
 		}
 
 		return ambient.Scope{Session: t.startSession(), Tx: sessionTx{t}, Savepoint: c.savepoint}, nil

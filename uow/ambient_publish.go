@@ -16,7 +16,7 @@ func (internalAPI) HasAnyTransaction(ctx context.Context) bool { return innermos
 
 // HasUnusableTransaction reports whether the transaction in ctx has ended or belongs to another unit of work.
 func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
-	_, err := a.work.open(ctx)
+	_, err := a.work.findOpen(ctx)
 	return err != nil && innermost(ctx) != nil
 }
 
@@ -38,4 +38,4 @@ func (a internalAPI) ReportLostPublish(ctx context.Context, cause error) (dryRun
 func (a internalAPI) InDryRun() bool { return a.work.gate != nil && a.work.gate.DryRun.Load() }
 
 // ReportSeparateCommit logs context_lost if a handler is about to commit without its context, as Do does.
-func (a internalAPI) ReportSeparateCommit(ctx context.Context) { a.work.lostContext(ctx) }
+func (a internalAPI) ReportSeparateCommit(ctx context.Context) { a.work.detectLostContext(ctx) }

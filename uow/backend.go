@@ -21,7 +21,7 @@ type internalAPI struct{ work *UnitOfWork }
 func (a internalAPI) Beginner() Beginner { return a.work.beginner }
 
 // AmbientRouter returns a router for the calls of an ambient database on the pool.
-func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router { return a.work.router(o) }
+func (a internalAPI) AmbientRouter(o ambient.Options) ambient.Router { return a.work.ambientRouter(o) }
 
 // Notifier returns nil if notifications are off.
 func (a internalAPI) Notifier() *notify.Notifier {

@@ -12,22 +12,22 @@ import (
 // connections per second, and at least one per ten transactions. This must last for several
 // periods, because a pool also closes connections when the load drops.
 const (
-	idlePeriod   = 5 * time.Second
-	idlePeriods  = 3 // consecutive periods
-	closedAtMost = 5 // connections per second
+	idlePeriod         = 5 * time.Second
+	idlePeriods        = 3 // consecutive periods
+	maxClosedPerSecond = 5 // connections per second
 )
 
-// idle detects a database/sql pool that keeps closing connections and opening new ones.
-type idle struct {
+// idleChurnDetector detects a database/sql pool that keeps closing connections and opening new ones.
+type idleChurnDetector struct {
 	db    *sql.DB
 	begun atomic.Int64 // number of transactions begun
 
-	mu        sync.Mutex
-	at        time.Time // time of the last sample
-	before    int64
-	closed    int64
-	wasteful  int // consecutive periods above the thresholds
-	hasWarned bool
+	mu              sync.Mutex
+	sampledAt       time.Time // time of the last sample
+	begunAtSample   int64
+	closedAtSample  int64
+	wastefulPeriods int // consecutive periods above the thresholds
+	hasWarned       bool
 }
 
 // IdleWarning returns a warning if a database/sql pool keeps closing connections because its idle
@@ -46,37 +46,37 @@ func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 	if !ok {
 		return Warning{}, false
 	}
-	return std.idle.look(time.Now())
+	return std.idle.sample(time.Now())
 }
 
-func (i *idle) look(now time.Time) (warning Warning, found bool) {
+func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 
-	took := now.Sub(i.at)
+	took := now.Sub(i.sampledAt)
 	if i.hasWarned || took < idlePeriod {
 		return Warning{}, false
 	}
 
-	isFirstSample := i.at.IsZero()
+	isFirstSample := i.sampledAt.IsZero()
 	stats := i.db.Stats()
 	totalBegun := i.begun.Load()
-	begun := totalBegun - i.before
-	closed := stats.MaxIdleClosed - i.closed
+	begun := totalBegun - i.begunAtSample
+	closed := stats.MaxIdleClosed - i.closedAtSample
 
-	i.at = now
-	i.before = totalBegun
-	i.closed = stats.MaxIdleClosed
+	i.sampledAt = now
+	i.begunAtSample = totalBegun
+	i.closedAtSample = stats.MaxIdleClosed
 
 	closesOnePerTen := 10*closed >= begun
-	closesOften := float64(closed) > closedAtMost*took.Seconds()
+	closesOften := float64(closed) > maxClosedPerSecond*took.Seconds()
 	if isFirstSample || !closesOnePerTen || !closesOften {
-		i.wasteful = 0
+		i.wastefulPeriods = 0
 		return Warning{}, false
 	}
 
-	i.wasteful++
-	if i.wasteful < idlePeriods {
+	i.wastefulPeriods++
+	if i.wastefulPeriods < idlePeriods {
 		return Warning{}, false
 	}
 

@@ -10,8 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// opened is the usual remedy for a misconfigured MySQL or MariaDB connection.
-const opened = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
+// mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
+const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
 
 // checkSession rejects a MySQL or MariaDB connection that has no default database, the wrong
 // character set or isolation level, or a server with a faulty JSON_TABLE.
@@ -22,7 +22,7 @@ func (w *UnitOfWork) checkSession(ctx context.Context) error {
 
 	var charset string
 	var database *string
-	if err := w.scan(ctx, `SELECT @@character_set_client, DATABASE()`, &charset, &database); err != nil {
+	if err := w.scanStoreRow(ctx, `SELECT @@character_set_client, DATABASE()`, &charset, &database); err != nil {
 		return err
 	}
 
@@ -47,7 +47,7 @@ func (w *UnitOfWork) checkJSONNull(ctx context.Context) error {
 	const probe = `SELECT VERSION(), k IS NULL FROM JSON_TABLE('[{"key":null}]', '$[*]' COLUMNS (k VARBINARY(255) PATH '$.key')) AS g`
 	var version string
 	var isNull bool
-	if err := w.scan(ctx, probe, &version, &isNull); err != nil {
+	if err := w.scanStoreRow(ctx, probe, &version, &isNull); err != nil {
 		return fmt.Errorf("checking JSON_TABLE (the library requires at least MySQL 8.0.21 or MariaDB 10.6): %w", err)
 	}
 
@@ -69,13 +69,13 @@ func (w *UnitOfWork) checkLevel(ctx context.Context) error {
 
 	level := w.isolation.String()
 	if w.isolation == sql.LevelDefault {
-		if err := w.scan(ctx, `SELECT /*!80000 @@transaction_isolation *//*M! @@tx_isolation */`, &level); err != nil {
+		if err := w.scanStoreRow(ctx, `SELECT /*!80000 @@transaction_isolation *//*M! @@tx_isolation */`, &level); err != nil {
 			return err
 		}
 	}
 
 	if level != "READ-COMMITTED" {
-		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s and do not override its isolation level; alternatively, call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, opened)
+		return fmt.Errorf("the isolation level is %s, but the library requires READ COMMITTED on MySQL and MariaDB; %s and do not override its isolation level; alternatively, call UnitOfWork.WithIsolation(sql.LevelReadCommitted)", level, mysqlOpenRemedy)
 	}
 
 	return nil
@@ -97,12 +97,12 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 	}
 
 	err = w.Do(Detach(ctx), func(ctx context.Context) error {
-		return w.scan(ctx, isUnguarded, &unguarded)
+		return w.scanStoreRow(ctx, unguardedQuery, &unguarded)
 	}, ReadOnly(), Retry(checkRetries))
 	return unguarded, err
 }
 
-const isUnguarded = `SELECT @mysqluow_guards IS NULL`
+const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 
 // driverWarnings returns the warnings about MySQL settings that the dialect's "warnings" query
 // cannot read: those of the driver, and variables that only some servers have.
@@ -112,7 +112,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 	}
 
 	var unguarded bool
-	if err := w.scan(ctx, isUnguarded, &unguarded); err != nil {
+	if err := w.scanStoreRow(ctx, unguardedQuery, &unguarded); err != nil {
 		return nil, err
 	}
 
@@ -120,12 +120,12 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 		found = append(found, Warning{
 			Check:  "deadlocks",
 			Cause:  "the connections have no deadlock guard: if a handler ignores a deadlock error, its later writes are committed even if the message fails",
-			Remedy: opened,
+			Remedy: mysqlOpenRemedy,
 		})
 	}
 
 	var charsets mysqlserver.Charsets
-	if err := w.scan(ctx, mysqlserver.CharsetsQuery, &charsets.Client, &charsets.Connection, &charsets.Results); err != nil {
+	if err := w.scanStoreRow(ctx, mysqlserver.CharsetsQuery, &charsets.Client, &charsets.Connection, &charsets.Results); err != nil {
 		return found, err
 	}
 
@@ -143,30 +143,30 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 		found = append(found, Warning(problem))
 	}
 
-	before, err := prepared(ctx, conn)
+	before, err := preparedCount(ctx, conn)
 	if err != nil {
 		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply
 	}
 
-	if err := scan(txmark.Statement(ctx), conn, `SELECT ?`, []any{1}, new(int)); err != nil {
+	if err := scanFirstRow(txmark.Statement(ctx), conn, `SELECT ?`, []any{1}, new(int)); err != nil {
 		return nil, err
 	}
 
-	after, err := prepared(ctx, conn)
+	after, err := preparedCount(ctx, conn)
 	if after > before {
 		found = append(found, Warning{
 			Check:  "prepared statements",
 			Cause:  "the server prepares each statement, which adds a round trip and can make queries on large tables 100 times slower",
-			Remedy: opened + ", or add interpolateParams=true to the connection string",
+			Remedy: mysqlOpenRemedy + ", or add interpolateParams=true to the connection string",
 		})
 	}
 
 	return found, err
 }
 
-// prepared returns the number of statements that the server has prepared for this connection.
-func prepared(ctx context.Context, conn Conn) (n int, err error) {
+// preparedCount returns the number of statements that the server has prepared for this connection.
+func preparedCount(ctx context.Context, conn Conn) (n int, err error) {
 	var name string
-	err = scan(ctx, conn, `SHOW SESSION STATUS LIKE 'Com_stmt_prepare'`, nil, &name, &n)
+	err = scanFirstRow(ctx, conn, `SHOW SESSION STATUS LIKE 'Com_stmt_prepare'`, nil, &name, &n)
 	return n, err
 }

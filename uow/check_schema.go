@@ -13,11 +13,11 @@ import (
 const checkRetries = 5
 
 const (
-	remedy = "run the migrations with migrate.Up, or apply the SQL from migrate.Print"
-	// others is the extra advice in the error for a missing table or column. It names several
+	migrationRemedy = "run the migrations with migrate.Up, or apply the SQL from migrate.Print"
+	// otherCausesRemedy is the extra advice in the error for a missing table or column. It names several
 	// causes, because the schema version cannot tell them apart: some migrations leave it
 	// unchanged.
-	others = "if the migrations have already run, check the table names in dialect.Names, or upgrade the library if a newer release has migrated the tables"
+	otherCausesRemedy = "if the migrations have already run, check the table names in dialect.Names, or upgrade the library if a newer release has migrated the tables"
 )
 
 // CheckSchema checks that the tables are compatible with this release. The stores call it at
@@ -39,7 +39,7 @@ func (w *UnitOfWork) CheckSchema(ctx context.Context, query, probe string) error
 
 func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error {
 	if std, ok := w.beginner.(stdBeginner); ok {
-		if err := std.statements.check(ctx); err != nil {
+		if err := std.statements.checkPooler(ctx); err != nil {
 			return err
 		}
 	}
@@ -48,11 +48,11 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 	var sessionErr error
 	err := w.Do(Detach(ctx), func(ctx context.Context) error {
 		version = nil
-		if err := w.scan(ctx, query, &version); err != nil {
+		if err := w.scanStoreRow(ctx, query, &version); err != nil {
 			return err
 		}
 
-		if err := w.scan(ctx, probe); err != nil {
+		if err := w.scanStoreRow(ctx, probe); err != nil {
 			return err
 		}
 
@@ -67,7 +67,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 		if active, _ := w.rowSecurity(Detach(ctx)); active.OnVersion { // the migrations would not help
 			return fmt.Errorf("the schema version is not visible: %s; %s", active.Cause, active.Remedy)
 		}
-		return fmt.Errorf("the tables have no version; %s", remedy)
+		return fmt.Errorf("the tables have no version; %s", migrationRemedy)
 	}
 
 	if sessionErr != nil {
@@ -88,12 +88,12 @@ func (w *UnitOfWork) explainFailedCheck(ctx context.Context, err error, version 
 	if class == dialect.Missing {
 		switch {
 		case version == nil:
-			return fmt.Errorf("the tables do not exist (%w); %s", err, remedy)
+			return fmt.Errorf("the tables do not exist (%w); %s", err, migrationRemedy)
 		case *version < dialect.SchemaVersion:
 			return outdatedSchemaError(*version)
 		default:
 			return fmt.Errorf("the tables are at version %d, but a required table or column is missing (%w); %s; %s",
-				*version, err, remedy, others)
+				*version, err, migrationRemedy, otherCausesRemedy)
 		}
 	}
 
@@ -112,7 +112,7 @@ func (w *UnitOfWork) explainFailedCheck(ctx context.Context, err error, version 
 
 func outdatedSchemaError(version int) error {
 	return fmt.Errorf("the tables are at version %d, but this release requires version %d; %s",
-		version, dialect.SchemaVersion, remedy)
+		version, dialect.SchemaVersion, migrationRemedy)
 }
 
 // readText is an [engine.Reader]. It avoids StoreConn, whose own statements can fail on an
@@ -123,20 +123,20 @@ func (w *UnitOfWork) readText(ctx context.Context, query string, text *string) e
 		if err != nil {
 			return err
 		}
-		return scan(ctx, conn, query, nil, text)
+		return scanFirstRow(ctx, conn, query, nil, text)
 	})
 }
 
-// scan reads the first row of a query.
-func (w *UnitOfWork) scan(ctx context.Context, query string, dest ...any) (err error) {
+// scanStoreRow reads the first row of a query.
+func (w *UnitOfWork) scanStoreRow(ctx context.Context, query string, dest ...any) (err error) {
 	conn, err := w.StoreConn(ctx)
 	if err != nil {
 		return err
 	}
-	return scan(ctx, conn, query, nil, dest...)
+	return scanFirstRow(ctx, conn, query, nil, dest...)
 }
 
-func scan(ctx context.Context, conn Conn, query string, args []any, dest ...any) (err error) {
+func scanFirstRow(ctx context.Context, conn Conn, query string, args []any, dest ...any) (err error) {
 	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {
 		return err

@@ -41,7 +41,7 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 		general = append(general, Warning{Check: rowsecurity.Check, Cause: active.Cause, Remedy: active.Remedy})
 	}
 
-	if w.warnings == "" {
+	if w.warningsQuery == "" {
 		return general, rowSecurityErr
 	}
 
@@ -56,7 +56,7 @@ func (w *UnitOfWork) Warnings(ctx context.Context) (found []Warning, err error) 
 			return err
 		}
 
-		return each(ctx, conn, w.warnings, func(rows Rows) error {
+		return forEachRow(ctx, conn, w.warningsQuery, func(rows Rows) error {
 			var one Warning
 			err := rows.Scan(&one.Check, &one.Cause, &one.Remedy)
 			one.Remedy = w.spell(one.Remedy)

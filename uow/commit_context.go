@@ -7,49 +7,51 @@ import (
 	"time"
 )
 
-// overtime is the context for a commit. When the caller's context is canceled, overtime stays
+// commitContext is the context for a commit. When the caller's context is canceled, overtime stays
 // active for the duration endTimeout and is then canceled too. The commit thus has time to finish,
 // but does not wait indefinitely for an unresponsive database.
 //
 // Its timer and cancellation are set up only if the driver watches the context.
-type overtime struct {
+type commitContext struct {
 	context.Context // the caller's context, which supplies the values
 
-	asked  sync.Once
-	active atomic.Bool
-	own    context.Context
-	cancel context.CancelFunc
-	stop   func() bool
+	startOnce    sync.Once
+	started      atomic.Bool
+	delayed      context.Context
+	cancel       context.CancelFunc
+	stopWatching func() bool
 }
 
-func (o *overtime) watch() context.Context {
-	o.asked.Do(func() {
-		o.active.Store(true)
-		o.own, o.cancel = context.WithCancel(context.WithoutCancel(o.Context))
+func (o *commitContext) startDelayed() context.Context {
+	o.startOnce.Do(func() {
+		o.started.Store(true)
+		o.delayed, o.cancel = context.WithCancel(context.WithoutCancel(o.Context))
 
 		cancelLater := func() { time.AfterFunc(endTimeout, o.cancel) }
-		o.stop = context.AfterFunc(o.Context, cancelLater)
+		o.stopWatching = context.AfterFunc(o.Context, cancelLater)
 	})
-	return o.own
+	return o.delayed
 }
 
-func (o *overtime) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
-func (o *overtime) Done() <-chan struct{}                   { return o.watch().Done() }
+func (o *commitContext) Deadline() (deadline time.Time, ok bool) { return time.Time{}, false }
+func (o *commitContext) Done() <-chan struct{}                   { return o.startDelayed().Done() }
 
-func (o *overtime) Err() error {
-	if !o.active.Load() && o.Context.Err() == nil {
+func (o *commitContext) Err() error {
+	if !o.started.Load() && o.Context.Err() == nil {
 		return nil
 	}
-	return o.watch().Err()
+	return o.startDelayed().Err()
 }
 
 // AfterFunc lets package context derive contexts from o without starting a goroutine.
-func (o *overtime) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(o.watch(), f) }
+func (o *commitContext) AfterFunc(f func()) (stop func() bool) {
+	return context.AfterFunc(o.startDelayed(), f)
+}
 
 // close stops watching the caller's context and releases the resources of o.
-func (o *overtime) close() {
-	if o.own != nil {
-		o.stop()
+func (o *commitContext) close() {
+	if o.delayed != nil {
+		o.stopWatching()
 		o.cancel()
 	}
 }

@@ -12,11 +12,11 @@ import (
 func TestA8_CommitContextOutlivesItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		caller, cancel := context.WithCancel(t.Context())
-		late := &overtime{Context: caller}
+		late := &commitContext{Context: caller}
 		defer late.close()
 
 		require.NoError(t, late.Err())
-		require.Nil(t, late.own, "Err sets up nothing before a cancellation")
+		require.Nil(t, late.delayed, "Err sets up nothing before a cancellation")
 
 		cancel()
 		require.NoError(t, late.Err())
@@ -27,7 +27,7 @@ func TestA8_CommitContextOutlivesItsCaller(t *testing.T) {
 }
 
 func TestA8_ClosedCommitContextHasAnError(t *testing.T) {
-	late := &overtime{Context: t.Context()}
+	late := &commitContext{Context: t.Context()}
 	done := late.Done()
 	late.close()
 	<-done

@@ -18,32 +18,32 @@ import (
 
 // tx is the state of a transaction that a context carries.
 type tx struct {
-	work   *UnitOfWork
-	conn   Conn
-	stores Conn    // conn with schema-qualified table names, or nil; see KeepTables
-	pinned located // backs the first value of stores
-	joined bool
-	slot   *connpool.Request // nil unless this is a handler transaction
+	work           *UnitOfWork
+	conn           Conn
+	storeConn      Conn           // conn with schema-qualified table names, or nil; see KeepTables
+	firstStoreConn qualifyingConn // backs the first value of stores
+	joined         bool
+	slot           *connpool.Request // nil unless this is a handler transaction
 	// request is like slot, but is also set if the transaction is joined or lent.
 	request *connpool.Request
 	level   sql.IsolationLevel // LevelDefault if the server or the transaction's owner chose it
-	// delivered is set if the transaction belongs to a transport, such as a watermill-sql
+	// ownedByTransport is set if the transaction belongs to a transport, such as a watermill-sql
 	// subscriber, which may deliver several messages in it.
-	delivered bool
-	whole     *tx                             // set if this is one handler's use of a shared transaction; see [Lend]
-	lostAt    string                          // the call site of Do, if it had lost the context of an enclosing unit of work
-	refused   atomic.Pointer[ambient.Refusal] // a call with this transaction's context was refused
-	turns     atomic.Pointer[ambient.Session] // see session
-	nested    atomic.Int32                    // number of open savepoints
-	transfers atomic.Int32                    // see ambient.Unit
-	done      atomic.Bool                     // ended; contexts that outlive it can no longer use it
+	ownedByTransport bool
+	shared           *tx                             // set if this is one handler's use of a shared transaction; see [Lend]
+	lostContextSite  string                          // the call site of Do, if it had lost the context of an enclosing unit of work
+	contextRefusal   atomic.Pointer[ambient.Refusal] // a call with this transaction's context was refused
+	ambientSession   atomic.Pointer[ambient.Session] // see session
+	openSavepoints   atomic.Int32                    // number of open savepoints
+	transfers        atomic.Int32                    // see ambient.Unit
+	done             atomic.Bool                     // ended; contexts that outlive it can no longer use it
 
-	mu      sync.Mutex
-	hooks   []hook
-	oneHook [1]hook // backs hooks, because most transactions have one
-	confirm func(context.Context) (bool, error)
-	broken  error // BEGIN or a rollback to a savepoint failed; must not commit
-	half    error // a multi-step statement failed midway; must not commit until a savepoint undoes it
+	mu         sync.Mutex
+	hooks      []hook
+	oneHook    [1]hook // backs hooks, because most transactions have one
+	confirm    func(context.Context) (bool, error)
+	brokenErr  error // BEGIN or a rollback to a savepoint failed; must not commit
+	partialErr error // a multi-step statement failed midway; must not commit until a savepoint undoes it
 }
 
 // hook is a callback of [AfterCommit] or [UnitOfWork.AfterEnd].
@@ -64,16 +64,16 @@ func (h commitHook) ended(committed bool) {
 
 type contextKey = txmark.Carried
 
-// carried is a linked list of the transactions in a context, innermost first. A transaction can
+// carriedTx is a linked list of the transactions in a context, innermost first. A transaction can
 // appear twice: nesting Do calls for databases A, B and A again lists A's transaction twice.
-type carried struct {
+type carriedTx struct {
 	tx        *tx
-	outer     *carried
+	outer     *carriedTx
 	savepoint *ambient.Savepoint // of the nested Do or Join, if tx has a session
 }
 
 // savepointOf returns the savepoint of t to which the context belongs, or nil.
-func (c *carried) savepointOf(t *tx) *ambient.Savepoint {
+func (c *carriedTx) savepointOf(t *tx) *ambient.Savepoint {
 	for ; c != nil; c = c.outer {
 		if c.tx.root() == t.root() {
 			return c.savepoint
@@ -83,23 +83,23 @@ func (c *carried) savepointOf(t *tx) *ambient.Savepoint {
 }
 
 // Fail implements [ambient.Carrier].
-func (c *carried) Fail(refusal *ambient.Refusal) { c.tx.refused.Store(refusal) }
+func (c *carriedTx) Fail(refusal *ambient.Refusal) { c.tx.contextRefusal.Store(refusal) }
 
 // HasOpen implements [ambient.Carrier].
-func (c *carried) HasOpen() bool { return c != nil && !c.tx.done.Load() }
+func (c *carriedTx) HasOpen() bool { return c != nil && !c.tx.done.Load() }
 
-func carriedBy(ctx context.Context) *carried {
-	c, _ := ctx.Value(contextKey{}).(*carried)
+func carriedBy(ctx context.Context) *carriedTx {
+	c, _ := ctx.Value(contextKey{}).(*carriedTx)
 	return c
 }
 
-// carrier is a context that carries transactions.
-type carrier struct {
+// carrierContext is a context that carries transactions.
+type carrierContext struct {
 	context.Context
-	carried carried
+	carried carriedTx
 }
 
-func (c *carrier) Value(key any) any {
+func (c *carrierContext) Value(key any) any {
 	if _, ok := key.(contextKey); ok {
 		return &c.carried
 	}
@@ -112,9 +112,9 @@ func carry(ctx context.Context, t *tx) context.Context {
 	if outer != nil && outer.tx == t {
 		return ctx
 	}
-	return &carrier{
+	return &carrierContext{
 		Context: ctx,
-		carried: carried{tx: t, outer: outer, savepoint: outer.savepointOf(t)},
+		carried: carriedTx{tx: t, outer: outer, savepoint: outer.savepointOf(t)},
 	}
 }
 
@@ -139,7 +139,7 @@ func (w *UnitOfWork) find(ctx context.Context) *tx {
 // Conn qualifies the library's table names with the schemas recorded by [UnitOfWork.KeepTables]. On
 // MySQL, it runs statements that consist of several SQL steps; see [dialect.Dialect.Stepwise].
 func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
-	t, err := w.open(ctx)
+	t, err := w.findOpen(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -148,9 +148,9 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 
 	conn := t.conn
 	if w.steps != nil {
-		conn = stepped{Conn: conn, steps: w.steps, tx: t}
-	} else if t.stores != nil {
-		conn = t.stores
+		conn = stepwiseConn{Conn: conn, steps: w.steps, tx: t}
+	} else if t.storeConn != nil {
+		conn = t.storeConn
 	}
 
 	return t.inTurn(conn, ambient.Write), nil
@@ -159,7 +159,7 @@ func (w *UnitOfWork) StoreConn(ctx context.Context) (Conn, error) {
 // Conn returns the transaction of this unit of work that ctx carries. It returns [ErrNoTransaction]
 // if there is none, even if ctx carries a transaction of another unit of work.
 func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
-	t, err := w.open(ctx)
+	t, err := w.findOpen(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -168,11 +168,11 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 	return t.inTurn(t.conn, ambient.Write), nil
 }
 
-// open is like find, but returns an error unless the transaction is open.
-func (w *UnitOfWork) open(ctx context.Context) (*tx, error) {
+// findOpen is like find, but returns an error unless the transaction is open.
+func (w *UnitOfWork) findOpen(ctx context.Context) (*tx, error) {
 	if t := w.find(ctx); t != nil {
 		if t.done.Load() {
-			return nil, errKept
+			return nil, errUsedAfterEnd
 		}
 		return t, nil
 	}
@@ -181,7 +181,7 @@ func (w *UnitOfWork) open(ctx context.Context) (*tx, error) {
 		return nil, fmt.Errorf("%w for this database: the transaction in the context belongs to another unit of work", ErrNoTransaction)
 	}
 
-	return nil, errNone
+	return nil, errNoTxInContext
 }
 
 // Detach returns a context derived from ctx that carries no transaction. Use it for work that must
@@ -221,10 +221,10 @@ func Tx[T any](ctx context.Context) (T, error) {
 	var zero T
 	t := innermost(ctx)
 	if t == nil {
-		return zero, errNone
+		return zero, errNoTxInContext
 	}
-	if t.whole != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
-		return zero, errKept
+	if t.shared != nil && t.done.Load() { // the shared transaction is still open, but this handler's turn is over
+		return zero, errUsedAfterEnd
 	}
 
 	txmark.NoteUse(ctx)
@@ -275,7 +275,7 @@ func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	case t.joined:
 		return ErrJoined
 	case t.done.Load():
-		return errKept
+		return errUsedAfterEnd
 	}
 
 	txmark.NoteEffect(ctx)
@@ -322,13 +322,13 @@ func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, 
 func (t *tx) finish(committed bool) {
 	t.done.Store(true)
 	t.slot.Release() // a callback may wait for another handler
-	t.end(0, committed)
+	t.runHooksFrom(0, committed)
 }
 
-// end removes the hooks from index mark onward, and runs them.
-func (t *tx) end(mark int, committed bool) {
+// runHooksFrom removes the hooks from index mark onward, and runs them.
+func (t *tx) runHooksFrom(mark int, committed bool) {
 	due := t.takeHooks(mark)
-	call(due, committed)
+	runHooks(due, committed)
 }
 
 func (t *tx) takeHooks(mark int) []hook {
@@ -340,18 +340,18 @@ func (t *tx) takeHooks(mark int) []hook {
 	return due
 }
 
-// call runs hooks in reverse order. It defers the remaining ones, so that they still run if a hook panics.
-func call(hooks []hook, committed bool) {
+// runHooks runs hooks in reverse order. It defers the remaining ones, so that they still run if a hook panics.
+func runHooks(hooks []hook, committed bool) {
 	if len(hooks) == 0 {
 		return
 	}
 
 	last := len(hooks) - 1
-	defer call(hooks[:last], committed)
+	defer runHooks(hooks[:last], committed)
 	hooks[last].ended(committed)
 }
 
-func (t *tx) mark() int {
+func (t *tx) hookCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.hooks)

@@ -52,7 +52,7 @@ func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Ro
 
 	conn, rows, err := d.reserved.BeginQuery(ctx, query, args...)
 	if conn == nil {
-		return nil, d.failed(ctx, err)
+		return nil, d.recordFailedBegin(ctx, err)
 	}
 
 	d.conn = conn
@@ -60,48 +60,48 @@ func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Ro
 }
 
 func (d *deferredConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	if err := d.open(); err != nil {
+	if err := d.ensureBegun(); err != nil {
 		return 0, err
 	}
 	return d.conn.Exec(ctx, query, args...)
 }
 
 func (d *deferredConn) Native() any {
-	if d.open() != nil {
+	if d.ensureBegun() != nil {
 		return nil
 	}
 	return d.conn.Native()
 }
 
-// open sends BEGIN unless it has already been sent.
-func (d *deferredConn) open() error {
+// ensureBegun sends BEGIN unless it has already been sent.
+func (d *deferredConn) ensureBegun() error {
 	if d.conn == nil {
 		conn, err := d.reserved.Begin(d.ctx)
 		if err != nil {
-			return d.failed(d.ctx, err)
+			return d.recordFailedBegin(d.ctx, err)
 		}
 		d.conn = conn
 	}
 
-	if none, ok := d.conn.(notOpen); ok {
+	if none, ok := d.conn.(unopenedConn); ok {
 		return none.err
 	}
 
 	return nil
 }
 
-// failed records a failed BEGIN, so that every later use and Do return the error. Otherwise a
+// recordFailedBegin records a failed BEGIN, so that every later use and Do return the error. Otherwise a
 // callback that ignores the error would appear to have committed.
-func (d *deferredConn) failed(ctx context.Context, err error) error {
-	err = d.tx.work.notBegun(ctx, err)
-	d.conn = notOpen{err}
-	d.tx.broken = err
+func (d *deferredConn) recordFailedBegin(ctx context.Context, err error) error {
+	err = d.tx.work.beginError(ctx, err)
+	d.conn = unopenedConn{err}
+	d.tx.brokenErr = err
 	return err
 }
 
 // Commit commits the transaction. If BEGIN was never sent, it only releases the connection.
 func (d *deferredConn) Commit(ctx context.Context) error {
-	if d.unused() {
+	if d.releaseIfUnused() {
 		return nil
 	}
 	return d.conn.Commit(ctx)
@@ -109,30 +109,30 @@ func (d *deferredConn) Commit(ctx context.Context) error {
 
 // Rollback rolls back the transaction. If BEGIN was never sent, it only releases the connection.
 func (d *deferredConn) Rollback(ctx context.Context) error {
-	if d.unused() {
+	if d.releaseIfUnused() {
 		return nil
 	}
 	return d.conn.Rollback(ctx)
 }
 
-func (d *deferredConn) unused() bool {
+func (d *deferredConn) releaseIfUnused() bool {
 	if d.conn != nil {
 		return false
 	}
 	d.reserved.Release()
-	d.conn = notOpen{ErrEnded}
+	d.conn = unopenedConn{ErrEnded}
 	return true
 }
 
-// notOpen is the Conn of a transaction that failed to begin, or that ended before BEGIN was sent.
-type notOpen struct{ err error }
+// unopenedConn is the Conn of a transaction that failed to begin, or that ended before BEGIN was sent.
+type unopenedConn struct{ err error }
 
-func (n notOpen) Exec(context.Context, string, ...any) (int64, error) { return 0, n.err }
-func (n notOpen) Query(context.Context, string, ...any) (Rows, error) { return nil, n.err }
-func (n notOpen) Native() any                                         { return nil }
-func (n notOpen) Commit(context.Context) error                        { return n.err }
+func (n unopenedConn) Exec(context.Context, string, ...any) (int64, error) { return 0, n.err }
+func (n unopenedConn) Query(context.Context, string, ...any) (Rows, error) { return nil, n.err }
+func (n unopenedConn) Native() any                                         { return nil }
+func (n unopenedConn) Commit(context.Context) error                        { return n.err }
 
-func (n notOpen) Rollback(context.Context) error {
+func (n unopenedConn) Rollback(context.Context) error {
 	if errors.Is(n.err, ErrEnded) {
 		return n.err
 	}

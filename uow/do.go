@@ -45,10 +45,10 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	}
 
 	if t := w.find(ctx); t != nil {
-		return t.nest(ctx, fn, opts)
+		return t.doNested(ctx, fn, opts)
 	}
 
-	lostAt := w.lostContext(ctx)
+	lostAt := w.detectLostContext(ctx)
 	for try := 0; ; try++ {
 		t := w.newTx(opts, lostAt)
 		err := t.run(ctx, fn)
@@ -62,36 +62,36 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 
 		mayRetry := try < t.options.retries && w.Class(err) == dialect.Retryable
 		if !mayRetry {
-			return because(ctx, err)
+			return withContextError(ctx, err)
 		}
 
 		if waited := timeutil.AfterConflict(ctx, try); !waited {
-			return because(ctx, err)
+			return withContextError(ctx, err)
 		}
 	}
 }
 
-// nest runs a nested Do.
-func (t *tx) nest(ctx context.Context, fn func(context.Context) error, opts []Option) error {
+// doNested runs a nested Do.
+func (t *tx) doNested(ctx context.Context, fn func(context.Context) error, opts []Option) error {
 	var o options
 	for _, opt := range opts {
 		opt(&o)
 	}
 
 	err := t.savepoint(ctx, func(ctx context.Context) error {
-		if o.isolated {
+		if o.hasIsolation {
 			if err := t.checkIsolation(ctx, o.isolation); err != nil {
 				return err
 			}
 		}
 		return fn(ctx)
 	})
-	return because(ctx, err)
+	return withContextError(ctx, err)
 }
 
-// because adds ctx.Err() to a non-nil err if ctx is canceled. Some drivers report a canceled
+// withContextError adds ctx.Err() to a non-nil err if ctx is canceled. Some drivers report a canceled
 // statement only as a bad connection, which would hide the cause.
-func because(ctx context.Context, err error) error {
+func withContextError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -143,9 +143,9 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 		return err
 	}
 
-	t := &tx{work: w, conn: conn, joined: true, delivered: delivered}
-	if at := w.tables.rejoin(conn.Native()); delivered && at != nil {
-		t.stores = &located{Conn: conn, at: at, tables: w.tables}
+	t := &tx{work: w, conn: conn, joined: true, ownedByTransport: delivered}
+	if at := w.tables.lookUpJoined(conn.Native()); delivered && at != nil {
+		t.storeConn = &qualifyingConn{Conn: conn, location: at, tables: w.tables}
 	}
 	defer t.done.Store(true)
 
@@ -165,29 +165,29 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	var callbackErr error
 	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
 		callbackRan = true
-		callbackErr = t.call(ctx, fn)
+		callbackErr = t.runCallback(ctx, fn)
 		return callbackErr
 	})
 
 	err = t.session().Explain(err)
 	err = t.session().WithConflict(err)
 	err = t.concludeJoin(ctx, err, callbackRan, callbackErr)
-	return because(ctx, err)
+	return withContextError(ctx, err)
 }
 
 // concludeJoin returns the result of Join, given err, the result of its savepoint. It returns an OpError
 // if the transaction is no longer usable, so that the owner can tell that from a failure of the callback.
 func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, callbackErr error) error {
 	// The rollback to the savepoint found that the callback had ended the transaction.
-	if errors.Is(t.broken, ErrEnded) {
-		if err := t.settle(ctx, callbackErr); err != nil {
+	if errors.Is(t.brokenErr, ErrEnded) {
+		if err := t.resolveEndedInside(ctx, callbackErr); err != nil {
 			return &OpError{Op: "join", Err: err, Work: t.work}
 		}
 		return nil
 	}
 
 	// The rollback to the savepoint failed for another reason.
-	if t.broken != nil {
+	if t.brokenErr != nil {
 		return &OpError{Op: "join", Err: err, Work: t.work}
 	}
 
@@ -200,7 +200,7 @@ func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, call
 	}
 
 	// AfterCommit fails in a joined transaction, so only a dry run has hooks here.
-	t.end(0, wasCommitted)
+	t.runHooksFrom(0, wasCommitted)
 	return nil
 }
 
@@ -208,10 +208,10 @@ func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, call
 // that they need only one allocation.
 type ownTx struct {
 	tx
-	options  options
-	deferred deferredConn // used if the driver is a [Pipeliner]
-	inside   carrier      // the context of Do's function
-	late     overtime     // the context of the commit
+	options     options
+	deferred    deferredConn   // used if the driver is a [Pipeliner]
+	callbackCtx carrierContext // the context of Do's function
+	commitCtx   commitContext  // the context of the commit
 
 	overflowed bool // the connection is outside the pool
 }
@@ -226,7 +226,7 @@ func (w *UnitOfWork) newTx(opts []Option, lostAt string) *ownTx {
 
 	t.work = w
 	t.level = t.options.isolation
-	t.lostAt = lostAt
+	t.lostContextSite = lostAt
 	return t
 }
 
@@ -251,10 +251,10 @@ func (t *ownTx) run(ctx context.Context, fn func(context.Context) error) error {
 	}
 
 	inCallback = true
-	err := t.call(&t.inside, fn)
+	err := t.runCallback(&t.callbackCtx, fn)
 	inCallback = false
 
-	err = t.conclude(ctx, err)
+	err = t.commitOrAbort(ctx, err)
 	return t.session().Explain(err)
 }
 
@@ -285,16 +285,16 @@ func (t *ownTx) start(ctx context.Context) (err error) {
 
 	t.conn, err = t.beginOrOverflow(driverCtx)
 	if err != nil {
-		return w.notBegun(ctx, err)
+		return w.beginError(ctx, err)
 	}
 	t.slot.Began()
 
-	t.inside = carrier{Context: ctx, carried: carried{tx: &t.tx, outer: carriedBy(ctx)}}
+	t.callbackCtx = carrierContext{Context: ctx, carried: carriedTx{tx: &t.tx, outer: carriedBy(ctx)}}
 	return nil
 }
 
-// conclude commits or rolls back. err is the result of Do's function.
-func (t *ownTx) conclude(ctx context.Context, err error) error {
+// commitOrAbort commits or rolls back. err is the result of Do's function.
+func (t *ownTx) commitOrAbort(ctx context.Context, err error) error {
 	// Check comes first, because it waits for a statement that another goroutine is still running.
 	// That statement can still give a reason not to commit.
 	sessionErr := t.session().Check(endSession)
@@ -311,11 +311,11 @@ func (t *ownTx) conclude(ctx context.Context, err error) error {
 
 // reasonNotToCommit returns why the transaction must roll back although Do's function has succeeded, or nil.
 func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
-	if t.broken != nil {
-		return t.broken
+	if t.brokenErr != nil {
+		return t.brokenErr
 	}
-	if t.half != nil {
-		return t.half
+	if t.partialErr != nil {
+		return t.partialErr
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -323,8 +323,8 @@ func (t *ownTx) reasonNotToCommit(ctx context.Context, sessionErr error) error {
 	return sessionErr
 }
 
-// notBegun wraps a failure to begin a transaction in an OpError, unless ctx is the cause.
-func (w *UnitOfWork) notBegun(ctx context.Context, err error) error {
+// beginError wraps a failure to begin a transaction in an OpError, unless ctx is the cause.
+func (w *UnitOfWork) beginError(ctx context.Context, err error) error {
 	if errors.Is(err, ctx.Err()) || errors.Is(err, ErrLostContext) {
 		return err
 	}
@@ -340,14 +340,14 @@ func (t *ownTx) commit(ctx context.Context) error {
 		}
 	}()
 
-	t.late.Context = ctx
-	defer t.late.close()
+	t.commitCtx.Context = ctx
+	defer t.commitCtx.close()
 
-	err := t.conn.Commit(&t.late)
+	err := t.conn.Commit(&t.commitCtx)
 	returned = true
 
 	if errors.Is(err, ErrEnded) {
-		return t.settle(ctx, nil)
+		return t.resolveEndedInside(ctx, nil)
 	}
 	if err != nil {
 		t.finish(notCommitted)
@@ -361,7 +361,7 @@ func (t *ownTx) commit(ctx context.Context) error {
 func (t *tx) abort(ctx context.Context, cause error) error {
 	err := t.rollback(ctx)
 	if errors.Is(err, ErrEnded) {
-		return t.settle(ctx, cause)
+		return t.resolveEndedInside(ctx, cause)
 	}
 
 	t.finish(notCommitted)
@@ -378,10 +378,10 @@ func (t *tx) rollback(ctx context.Context) error {
 	return t.conn.Rollback(ctx)
 }
 
-// settle determines the result of Do when the callback committed or rolled back the transaction
+// resolveEndedInside determines the result of Do when the callback committed or rolled back the transaction
 // directly. cause is the error that the callback returned. settle adds [ErrEnded] to it, unless the
 // function registered with [Confirm] reports a commit.
-func (t *tx) settle(ctx context.Context, cause error) error {
+func (t *tx) resolveEndedInside(ctx context.Context, cause error) error {
 	if t.confirm == nil {
 		t.finish(notCommitted)
 		return errors.Join(cause, errEndedInside)

@@ -19,8 +19,8 @@ func DryRun() AmbientOption { return func(o *ambient.Options) { o.DryRun = true 
 var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because a write on the pool would wait for the lock of its own handler; " +
 	"remove the option, and run your tests on the ambient database")
 
-// observed returns the part of t that a dry run uses.
-func (t *tx) observed() ambient.Unit {
+// dryRunUnit returns the part of t that a dry run uses.
+func (t *tx) dryRunUnit() ambient.Unit {
 	unit := ambient.Unit{
 		Level:        t.level,
 		MySQL:        t.work.dialect.Stepwise(),

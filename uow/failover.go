@@ -18,7 +18,7 @@ type Renewer interface {
 // comes from a read-only PostgreSQL server, as after a failover. See [Renewer].
 func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
 	renewer, ok := w.beginner.(Renewer)
-	if !ok || !readsOnly(err) {
+	if !ok || !isFromReadOnlyServer(err) {
 		return
 	}
 
@@ -27,15 +27,15 @@ func (w *UnitOfWork) renewIfReadOnly(ctx context.Context, err error) {
 	renewer.Renew(ctx)
 }
 
-// readsOnly reports whether err comes from a read-only PostgreSQL server that rejected a write, or
+// isFromReadOnlyServer reports whether err comes from a read-only PostgreSQL server that rejected a write, or
 // that rejected BEGIN READ WRITE, which lib/pq sends.
-func readsOnly(err error) bool {
+func isFromReadOnlyServer(err error) bool {
 	const (
 		readOnlyTransaction = "25006"
 		featureNotSupported = "0A000"
 	)
 
-	switch state(err) {
+	switch sqlState(err) {
 	case readOnlyTransaction:
 		return true
 	case featureNotSupported:
@@ -51,7 +51,7 @@ func readsOnly(err error) bool {
 // SetMaxIdleConns(0) is not used, because it would overwrite the pool's idle limit.
 func (b stdBeginner) Renew(ctx context.Context) {
 	for range b.db.Stats().OpenConnections {
-		closed, err := closeReader(ctx, b.postgresPool())
+		closed, err := closeIfReadOnly(ctx, b.postgresPool())
 		if err != nil {
 			return
 		}
@@ -61,7 +61,7 @@ func (b stdBeginner) Renew(ctx context.Context) {
 	}
 }
 
-func closeReader(ctx context.Context, pool *watchedPool) (closed bool, err error) {
+func closeIfReadOnly(ctx context.Context, pool *watchedPool) (closed bool, err error) {
 	conn, err := pool.acquire(ctx)
 	if err != nil {
 		return false, err

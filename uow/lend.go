@@ -8,16 +8,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// errLeftBehind reports a nested Do that is still running after the handler has returned.
-var errLeftBehind = errors.New("uow: a nested unit of work is still running; wait for all goroutines that use the transaction before returning")
+// errNestedStillRunning reports a nested Do that is still running after the handler has returned.
+var errNestedStillRunning = errors.New("uow: a nested unit of work is still running; wait for all goroutines that use the transaction before returning")
 
 // Loan gives one handler temporary use of a transaction that several messages share. See [Lend].
 //
 // Deprecated: Loan is internal plumbing. It keeps working, but applications should not use it.
 type Loan struct {
-	part     *tx    // nil if there is no transaction
-	refusals uint64 // see tx.refusal
-	settle   sync.Once
+	part           *tx    // nil if there is no transaction
+	refusalsBefore uint64 // see tx.refusal
+	settleOnce     sync.Once
 }
 
 // Lend returns a context derived from ctx that can use the transaction of from until [Loan.End] is
@@ -33,21 +33,21 @@ func Lend(ctx, from context.Context) (context.Context, *Loan) {
 
 	// One struct holds all three values, so that they share an allocation.
 	l := new(struct {
-		ctx  carrier
+		ctx  carrierContext
 		part tx
 		loan Loan
 	})
 
 	l.part = tx{
-		work:    whole.work,
-		conn:    whole.conn,
-		stores:  whole.stores,
-		request: whole.request,
-		level:   whole.level,
-		whole:   whole.root(),
+		work:      whole.work,
+		conn:      whole.conn,
+		storeConn: whole.storeConn,
+		request:   whole.request,
+		level:     whole.level,
+		shared:    whole.root(),
 	}
-	l.ctx = carrier{Context: ctx, carried: carried{tx: &l.part, outer: carriedBy(from).outer}}
-	l.loan = Loan{part: &l.part, refusals: ambient.Refusals()}
+	l.ctx = carrierContext{Context: ctx, carried: carriedTx{tx: &l.part, outer: carriedBy(from).outer}}
+	l.loan = Loan{part: &l.part, refusalsBefore: ambient.Refusals()}
 
 	return &l.ctx, &l.loan
 }
@@ -66,20 +66,20 @@ func (l *Loan) End() error {
 	}
 
 	l.part.done.Store(true)
-	if l.part.nested.Load() > 0 { // Do increments nested before it reads done, so one side sees the other
-		return errLeftBehind
+	if l.part.openSavepoints.Load() > 0 { // Do increments nested before it reads done, so one side sees the other
+		return errNestedStillRunning
 	}
 
 	// Both calls are needed whichever error is returned: Check waits for a running statement, and
 	// the second call clears the goroutine's record of a rejected call.
 	sessionErr := l.part.session().Check(keepSession)
-	refusal := l.part.refusal(l.refusals)
+	refusal := l.part.refusal(l.refusalsBefore)
 
-	if l.part.broken != nil {
-		return l.part.broken
+	if l.part.brokenErr != nil {
+		return l.part.brokenErr
 	}
-	if l.part.half != nil {
-		return l.part.half
+	if l.part.partialErr != nil {
+		return l.part.partialErr
 	}
 	if refusal != nil {
 		return refusal
@@ -91,7 +91,7 @@ func (l *Loan) End() error {
 // [UnitOfWork.AfterEnd]. Call it with the outcome after the shared transaction has ended. Only the
 // first call has an effect.
 func (l *Loan) Settle(committed bool) {
-	l.settle.Do(func() {
+	l.settleOnce.Do(func() {
 		if l.part != nil {
 			l.part.finish(committed)
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
-// lostContext returns the call site if a callback of Do or Join has replaced its context with ctx, and
+// detectLostContext returns the call site if a callback of Do or Join has replaced its context with ctx, and
 // otherwise "". In a handler, it also logs that site.
-func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
+func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 	if _, beginsHandler := ctx.(*connpool.Request); beginsHandler {
 		return ""
 	}
@@ -38,9 +38,9 @@ func (w *UnitOfWork) lostContext(ctx context.Context) (site string) {
 
 func (w *UnitOfWork) logger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
-// call runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
+// runCallback runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
 // fails if a call in the callback was refused.
-func (t *tx) call(ctx context.Context, fn func(context.Context) error) (err error) {
+func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (err error) {
 	before := ambient.Refusals()
 	returned := false
 	defer func() {
@@ -64,7 +64,7 @@ func (t *tx) refusal(before uint64) error {
 	if err := ambient.RefusedSince(before); err != nil {
 		return err
 	}
-	if refused := t.refused.Load(); refused != nil {
+	if refused := t.contextRefusal.Load(); refused != nil {
 		return refused
 	}
 	return nil

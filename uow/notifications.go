@@ -28,17 +28,17 @@ func (w *UnitOfWork) WithNotifications(direct Beginner) *UnitOfWork {
 	_, supported := direct.(notify.Driver)
 	switch {
 	case w.dialect.Name != dialect.Postgres.Name:
-		c.notifyFault = fmt.Errorf("uow: WithNotifications needs PostgreSQL, but the dialect is %q; remove the call", w.dialect.Name)
+		c.notifyErr = fmt.Errorf("uow: WithNotifications needs PostgreSQL, but the dialect is %q; remove the call", w.dialect.Name)
 	case !supported:
-		c.notifyFault = fmt.Errorf("uow: WithNotifications cannot use %T; pass uow.SQL(db), uow.SQLX(db) or pgxuow.Pool(pool)", direct)
+		c.notifyErr = fmt.Errorf("uow: WithNotifications cannot use %T; pass uow.SQL(db), uow.SQLX(db) or pgxuow.Pool(pool)", direct)
 	default:
 		if err := direct.Validate(); err != nil {
-			c.notifyFault = fmt.Errorf("uow: WithNotifications: %w", err)
+			c.notifyErr = fmt.Errorf("uow: WithNotifications: %w", err)
 		}
 		c.notifier = newNotifier(direct, w.dialect, knownDirect)
 	}
 
-	c.fault = c.validate()
+	c.configErr = c.validate()
 	return c
 }
 
@@ -53,8 +53,8 @@ func (w *UnitOfWork) WithoutNotifications() *UnitOfWork {
 	}
 	c := w.clone()
 	c.notifier = nil
-	c.notifyFault = nil
-	c.fault = c.validate()
+	c.notifyErr = nil
+	c.configErr = c.validate()
 	return c
 }
 
@@ -68,7 +68,7 @@ const (
 // newNotifier returns the notifier for b, or none if b or the dialect has no notifications.
 func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
 	if std, ok := b.(stdBeginner); ok && direct {
-		b = std.watched(halfopen.Postgres)
+		b = std.withWatchedPool(halfopen.Postgres)
 	}
 
 	adapter, ok := b.(notify.Driver)

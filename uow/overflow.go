@@ -126,12 +126,12 @@ func (b stdBeginner) Overflow() (Beginner, func(), error) {
 	db.SetMaxOpenConns(1)
 	single := b.reopen(db).(stdBeginner)
 	server := halfopen.Postgres
-	if b.plain {
-		single = single.direct()
+	if b.mysql {
+		single = single.forMySQL()
 		server = halfopen.MySQL
 	}
 
-	return single.watched(server), func() { _ = db.Close() }, nil
+	return single.withWatchedPool(server), func() { _ = db.Close() }, nil
 }
 
 // openDirect returns a second pool with the connector of pool, which is a *sql.DB.

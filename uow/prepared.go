@@ -30,33 +30,33 @@ type SQLOption func(*stdBeginner)
 // docs/databases.md#drivers-and-pgbouncer.
 func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true } }
 
-// statements is the cache of the stores' prepared statements. A nil *statements caches nothing.
+// statementCache is the cache of the stores' prepared statements. A nil *statements caches nothing.
 //
 // Preparing needs a free connection, and the pool may have only one. A statement that is first seen
 // inside a transaction therefore runs unprepared, and is prepared before the next transaction
 // begins.
-type statements struct {
+type statementCache struct {
 	db       *sql.DB
 	postgres atomic.Pointer[watchedPool] // nil unless the database is PostgreSQL
-	sharing  sharing
+	probe    poolerProbe
 
 	mu      sync.Mutex
-	ready   map[string]*cached
+	ready   map[string]*cachedStatement
 	wanted  map[string]bool
 	evicted []*sql.Stmt // closed between transactions, because closing takes round trips
 }
 
-type cached struct {
-	stmt *sql.Stmt
-	used time.Time
+type cachedStatement struct {
+	stmt     *sql.Stmt
+	lastUsed time.Time
 }
 
-func newStatements(db *sql.DB) *statements {
-	return &statements{
-		db:      db,
-		sharing: sharing{looking: make(chan struct{}, 1)},
-		ready:   map[string]*cached{},
-		wanted:  map[string]bool{},
+func newStatements(db *sql.DB) *statementCache {
+	return &statementCache{
+		db:     db,
+		probe:  poolerProbe{running: make(chan struct{}, 1)},
+		ready:  map[string]*cachedStatement{},
+		wanted: map[string]bool{},
 	}
 }
 
@@ -65,8 +65,8 @@ func newStatements(db *sql.DB) *statements {
 //
 // It ignores statements without arguments. They take one round trip anyway, and may contain a
 // savepoint name that is used only once.
-func (s *statements) get(query string, args []any) *sql.Stmt {
-	if s == nil || len(args) == 0 || s.sharing.avoid.Load() {
+func (s *statementCache) get(query string, args []any) *sql.Stmt {
+	if s == nil || len(args) == 0 || s.probe.avoidPrepared.Load() {
 		return nil
 	}
 
@@ -74,7 +74,7 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 	defer s.mu.Unlock()
 
 	if c := s.ready[query]; c != nil {
-		c.used = time.Now()
+		c.lastUsed = time.Now()
 		return c.stmt
 	}
 
@@ -83,7 +83,7 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 	}
 
 	isFull := len(s.ready)+len(s.wanted) >= maxStatements
-	if isFull && !s.evict() {
+	if isFull && !s.evictIdle() {
 		return nil
 	}
 
@@ -91,11 +91,11 @@ func (s *statements) get(query string, args []any) *sql.Stmt {
 	return nil
 }
 
-// evict removes a statement that has been unused for minIdle, and reports whether there was any.
-func (s *statements) evict() bool {
+// evictIdle removes a statement that has been unused for minIdle, and reports whether there was any.
+func (s *statementCache) evictIdle() bool {
 	cutoff := time.Now().Add(-minIdle)
 	for query, c := range s.ready {
-		if c.used.Before(cutoff) {
+		if c.lastUsed.Before(cutoff) {
 			delete(s.ready, query)
 			s.evicted = append(s.evicted, c.stmt)
 			return true
@@ -107,8 +107,8 @@ func (s *statements) evict() bool {
 
 // prepare prepares the queued statements. It ignores failures: such a statement runs unprepared,
 // and its caller receives any error then.
-func (s *statements) prepare(ctx context.Context) {
-	if s == nil || !s.wants() || !s.safe(ctx) {
+func (s *statementCache) prepare(ctx context.Context) {
+	if s == nil || !s.hasPendingWork() || !s.mayPrepare(ctx) {
 		return
 	}
 
@@ -119,7 +119,7 @@ func (s *statements) prepare(ctx context.Context) {
 		}
 	}
 
-	wanted, evicted := s.take()
+	wanted, evicted := s.takePending()
 	for _, stmt := range evicted {
 		s.close(stmt)
 	}
@@ -130,17 +130,17 @@ func (s *statements) prepare(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			if state(err) == statementExists { // behind a pooler, another client may have used the name
-				s.sharing.doubt()
+			if sqlState(err) == statementExists { // behind a pooler, another client may have used the name
+				s.probe.invalidate()
 			}
 			continue
 		}
 
-		s.keep(query, stmt)
+		s.store(query, stmt)
 	}
 }
 
-func (s *statements) prepareOne(ctx context.Context, query string) (*sql.Stmt, error) {
+func (s *statementCache) prepareOne(ctx context.Context, query string) (*sql.Stmt, error) {
 	stmt, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Stmt, error) {
 		return s.db.PrepareContext(ctx, query)
 	})
@@ -153,20 +153,20 @@ func (s *statements) prepareOne(ctx context.Context, query string) (*sql.Stmt, e
 }
 
 // look runs query outside a transaction, and prepares it first if necessary.
-func (s *statements) look(ctx context.Context, query string, args []any) (Rows, error) {
+func (s *statementCache) look(ctx context.Context, query string, args []any) (Rows, error) {
 	stmt := s.get(query, args)
 	if stmt == nil {
 		prepared, err := s.prepareOne(ctx, query)
 		if err != nil {
 			return nil, err
 		}
-		stmt = s.keep(query, prepared)
+		stmt = s.store(query, prepared)
 	}
 
 	rows, release, err := unwatched(ctx, s.postgres.Load(), func(ctx context.Context) (*sql.Rows, error) { //nolint:rowserrcheck // the caller reads the rows
 		return stmt.QueryContext(ctx, args...)
 	})
-	s.failed(query, stmt, err)
+	s.evictIfInvalid(query, stmt, err)
 	if err != nil {
 		return nil, err
 	}
@@ -174,14 +174,14 @@ func (s *statements) look(ctx context.Context, query string, args []any) (Rows, 
 	return releasingRows{Rows: rows, release: release}, nil
 }
 
-func (s *statements) wants() bool {
+func (s *statementCache) hasPendingWork() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.wanted)+len(s.evicted) > 0
 }
 
-// take returns and clears the queued and the evicted statements, so that only one caller handles them.
-func (s *statements) take() (wanted []string, evicted []*sql.Stmt) {
+// takePending returns and clears the queued and the evicted statements, so that only one caller handles them.
+func (s *statementCache) takePending() (wanted []string, evicted []*sql.Stmt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wanted = slices.Collect(maps.Keys(s.wanted))
@@ -191,17 +191,17 @@ func (s *statements) take() (wanted []string, evicted []*sql.Stmt) {
 	return wanted, evicted
 }
 
-// keep caches stmt and returns it. If another goroutine prepared the same query first, keep closes
+// store caches stmt and returns it. If another goroutine prepared the same query first, keep closes
 // stmt and returns the cached statement.
-func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
+func (s *statementCache) store(query string, stmt *sql.Stmt) *sql.Stmt {
 	s.mu.Lock()
 	delete(s.wanted, query)
 
 	first := s.ready[query]
 	if first == nil {
-		s.ready[query] = &cached{stmt: stmt, used: time.Now()}
+		s.ready[query] = &cachedStatement{stmt: stmt, lastUsed: time.Now()}
 	} else {
-		first.used = time.Now()
+		first.lastUsed = time.Now()
 	}
 	s.mu.Unlock()
 
@@ -213,13 +213,13 @@ func (s *statements) keep(query string, stmt *sql.Stmt) *sql.Stmt {
 	return first.stmt
 }
 
-// failed evicts stmt if err shows that the server can no longer run it. This happens when a
+// evictIfInvalid evicts stmt if err shows that the server can no longer run it. This happens when a
 // migration changes its result type, or when the connection now leads to a different server
 // session. The statement is closed on all connections and prepared again after its next use.
-func (s *statements) failed(query string, stmt *sql.Stmt, err error) {
-	switch state(err) {
+func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error) {
+	switch sqlState(err) {
 	case statementUnknown, statementUnfit:
-		s.sharing.doubt()
+		s.probe.invalidate()
 	case resultChanged:
 	default:
 		return
@@ -235,7 +235,7 @@ func (s *statements) failed(query string, stmt *sql.Stmt, err error) {
 }
 
 // close closes a cached statement. Close waits for the statement's queries, which may have been abandoned.
-func (s *statements) close(stmt *sql.Stmt) {
+func (s *statementCache) close(stmt *sql.Stmt) {
 	if p := s.postgres.Load(); p != nil && p.gate.Lost.Load() > 0 {
 		go func() { _ = stmt.Close() }()
 		return

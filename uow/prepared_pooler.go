@@ -19,57 +19,57 @@ import (
 var ErrStatementsShared = errors.New("uow: the connection pooler shares prepared statements between clients, which can lose messages; " +
 	"use uow.SQL(db, uow.Unprepared()) or uow.SQLX(db, uow.Unprepared()), and with lib/pq add binary_parameters=yes to the connection string")
 
-// errUnclear means that the test for a connection pooler was inconclusive. Statements then run
+// errProbeInconclusive means that the test for a connection pooler was inconclusive. Statements then run
 // unprepared as a precaution. The error is not returned to the application.
-var errUnclear = errors.New("uow: cannot determine whether a pooler shares server connections between clients")
+var errProbeInconclusive = errors.New("uow: cannot determine whether a pooler shares server connections between clients")
 
-var errBusy = errors.New("uow: all connections are in use")
+var errPoolBusy = errors.New("uow: all connections are in use")
 
 const (
-	maxLooks = 5  // pooler probes per cache; each costs about 50 round trips
-	samples  = 20 // enough transactions for a busy pooler to switch server connections
+	maxProbes    = 5  // pooler probes per cache; each costs about 50 round trips
+	probeSamples = 20 // enough transactions for a busy pooler to switch server connections
 
-	lookTimeout   = 10 * time.Second
-	secondTimeout = time.Second // short, because holders of the other connections may be waiting for ours
+	probeTimeout      = 10 * time.Second
+	secondConnTimeout = time.Second // short, because holders of the other connections may be waiting for ours
 )
 
-// sharing records whether a connection pooler mixes up prepared statements.
+// poolerProbe records whether a connection pooler mixes up prepared statements.
 //
 // lib/pq names statements by number, starting at 1 on each connection. If a pooler assigns a server
 // connection per transaction and does not track statements, a client can find another client's
 // statement under its own number. It then runs the wrong statement, without an error if the
 // arguments happen to fit.
-type sharing struct {
-	known atomic.Bool // a probe has produced a result; reset by doubt
-	avoid atomic.Bool // do not prepare: statements are mixed up, or the probe was inconclusive
+type poolerProbe struct {
+	hasResult     atomic.Bool // a probe has produced a result; reset by doubt
+	avoidPrepared atomic.Bool // do not prepare: statements are mixed up, or the probe was inconclusive
 
-	proved atomic.Bool
+	foundMixing atomic.Bool
 
-	looking chan struct{} // semaphore held during a probe; guards looks
-	looks   int
+	running chan struct{} // semaphore held during a probe; guards looks
+	runs    int
 }
 
-// safe reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
+// mayPrepare reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
 // of about 50 round trips, that no connection pooler mixes up the prepared statements of different
 // clients. safe runs the test if there is no result yet. If ctx has a deadline, the test runs in
 // the background, and safe returns false until it finishes.
-func (s *statements) safe(ctx context.Context) bool {
-	if s.postgres.Load() == nil || s.sharing.known.Load() {
-		return !s.sharing.avoid.Load()
+func (s *statementCache) mayPrepare(ctx context.Context) bool {
+	if s.postgres.Load() == nil || s.probe.hasResult.Load() {
+		return !s.probe.avoidPrepared.Load()
 	}
 
 	select {
-	case s.sharing.looking <- struct{}{}:
+	case s.probe.running <- struct{}{}:
 	default: // another goroutine is running the probe
 		return false
 	}
 
 	probe := func() (safe bool) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookTimeout)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 		defer cancel()
 
-		s.sharing.look(ctx, s.postgres.Load())
-		return s.sharing.clear()
+		s.probe.runAndRelease(ctx, s.postgres.Load())
+		return s.probe.foundSafe()
 	}
 
 	if _, hasDeadline := ctx.Deadline(); hasDeadline {
@@ -79,53 +79,53 @@ func (s *statements) safe(ctx context.Context) bool {
 	return probe()
 }
 
-// wait reports whether statements may be prepared. If the test for a connection pooler is still
+// awaitMayPrepare reports whether statements may be prepared. If the test for a connection pooler is still
 // running, wait blocks until it finishes or ctx is canceled.
-func (s *statements) wait(ctx context.Context) bool {
-	if s.safe(ctx) {
+func (s *statementCache) awaitMayPrepare(ctx context.Context) bool {
+	if s.mayPrepare(ctx) {
 		return true
 	}
 
 	select {
-	case s.sharing.looking <- struct{}{}: // the running probe has finished
-		<-s.sharing.looking
+	case s.probe.running <- struct{}{}: // the running probe has finished
+		<-s.probe.running
 	case <-ctx.Done():
 	}
 
-	return s.sharing.clear()
+	return s.probe.foundSafe()
 }
 
-// check tests at startup whether a connection pooler mixes up the prepared statements of different
+// checkPooler tests at startup whether a connection pooler mixes up the prepared statements of different
 // clients, and returns ErrStatementsShared if it does.
-func (s *statements) check(ctx context.Context) error {
+func (s *statementCache) checkPooler(ctx context.Context) error {
 	if s == nil || s.postgres.Load() == nil {
 		return nil
 	}
 
 	select {
-	case s.sharing.looking <- struct{}{}:
+	case s.probe.running <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
-	if s.sharing.look(ctx, s.postgres.Load()) {
+	if s.probe.runAndRelease(ctx, s.postgres.Load()) {
 		return ErrStatementsShared
 	}
 
 	return nil
 }
 
-// clear reports whether the test for a connection pooler has finished and found that prepared
+// foundSafe reports whether the test for a connection pooler has finished and found that prepared
 // statements are safe to use.
-func (s *sharing) clear() bool { return s.known.Load() && !s.avoid.Load() }
+func (s *poolerProbe) foundSafe() bool { return s.hasResult.Load() && !s.avoidPrepared.Load() }
 
-func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
-	defer func() { <-s.looking }()
-	if s.looks == maxLooks {
-		s.known.Store(true) // out of probes; keep the last result
+func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (proved bool) {
+	defer func() { <-s.running }()
+	if s.runs == maxProbes {
+		s.hasResult.Store(true) // out of probes; keep the last result
 	}
-	if s.known.Load() || busy(pool.db) {
-		return s.proved.Load()
+	if s.hasResult.Load() || tooBusyToProbe(pool.db) {
+		return s.foundMixing.Load()
 	}
 
 	conn, err := pool.acquire(ctx)
@@ -135,50 +135,50 @@ func (s *sharing) look(ctx context.Context, pool *watchedPool) (proved bool) {
 	defer func() { _ = conn.Close() }()
 
 	if pool.driver.Load().UnsafePrepared { // the connection has revealed the driver
-		s.avoid.Store(true)
-		s.known.Store(true)
+		s.avoidPrepared.Store(true)
+		s.hasResult.Store(true)
 		return false
 	}
 
-	proved, err = shared(ctx, pool, conn.Conn)
-	if errors.Is(err, errBusy) {
+	proved, err = mixesStatements(ctx, pool, conn.Conn)
+	if errors.Is(err, errPoolBusy) {
 		return false
 	}
 
-	s.looks++
+	s.runs++
 
 	// SQLSTATE classes 42 (syntax or access error) and 0A (unsupported feature) mean that the
 	// server cannot run the pooler test, so repeating it would not help.
-	refused := strings.HasPrefix(state(err), "42") || strings.HasPrefix(state(err), "0A")
-	mayRepeat := err != nil && !refused && !errors.Is(err, errUnclear) && s.looks != maxLooks
+	refused := strings.HasPrefix(sqlState(err), "42") || strings.HasPrefix(sqlState(err), "0A")
+	mayRepeat := err != nil && !refused && !errors.Is(err, errProbeInconclusive) && s.runs != maxProbes
 	if !mayRepeat {
 		inconclusive := err != nil && !refused
-		s.proved.Store(proved)
-		s.avoid.Store(proved || inconclusive)
-		s.known.Store(true)
+		s.foundMixing.Store(proved)
+		s.avoidPrepared.Store(proved || inconclusive)
+		s.hasResult.Store(true)
 	}
 
 	return proved
 }
 
-// busy reports whether the pool has too few free connections to test for a connection pooler. The
+// tooBusyToProbe reports whether the pool has too few free connections to test for a connection pooler. The
 // test needs two, unless the pool is limited to one.
-func busy(db *sql.DB) bool {
+func tooBusyToProbe(db *sql.DB) bool {
 	stats := db.Stats()
 	return stats.MaxOpenConnections > 1 && stats.InUse+2 > stats.MaxOpenConnections
 }
 
-// doubt marks the result of the test for a connection pooler as outdated, unless prepared
+// invalidate marks the result of the test for a connection pooler as outdated, unless prepared
 // statements are already disabled. It is called when the server reports that a prepared statement
 // is missing, already exists or takes different arguments.
-func (s *sharing) doubt() { s.known.Store(s.avoid.Load()) }
+func (s *poolerProbe) invalidate() { s.hasResult.Store(s.avoidPrepared.Load()) }
 
-// shared reports whether a connection pooler lets clients run each other's prepared statements.
+// mixesStatements reports whether a connection pooler lets clients run each other's prepared statements.
 // That happens if statements are named by number, as with lib/pq, and clients share server
 // connections.
-func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
+func mixesStatements(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error) {
 	mark := rand.Text()
-	numbered, taken, err := numbers(ctx, conn, mark)
+	numbered, taken, err := probeStatementNames(ctx, conn, mark)
 	if err != nil {
 		return false, err
 	}
@@ -187,12 +187,12 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 	}
 
 	// Mark the server session with a variable. If the mark disappears, a pooler has switched server connections.
-	if _, err := ask[string](ctx, conn, `SELECT set_config('watermill_inbox.client', '`+mark+`', false)`); err != nil {
+	if _, err := queryValue[string](ctx, conn, `SELECT set_config('watermill_inbox.client', '`+mark+`', false)`); err != nil {
 		return false, err
 	}
 
-	for range samples {
-		found, err := ask[string](ctx, conn, readMark)
+	for range probeSamples {
+		found, err := queryValue[string](ctx, conn, readMarkQuery)
 		if err != nil {
 			return false, err
 		}
@@ -207,7 +207,7 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 	// session settings, so skip the check there.
 	if pool.db.Stats().MaxOpenConnections == 1 {
 		if taken {
-			return false, errUnclear
+			return false, errProbeInconclusive
 		}
 		return false, nil
 	}
@@ -217,20 +217,20 @@ func shared(ctx context.Context, pool *watchedPool, conn *sql.Conn) (bool, error
 
 // secondConnSeesMark reports whether another connection of the pool reaches the server session that has the mark.
 func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bool, error) {
-	wait, cancel := context.WithTimeout(ctx, secondTimeout)
+	wait, cancel := context.WithTimeout(ctx, secondConnTimeout)
 	defer cancel()
 
 	second, err := pool.acquire(wait)
 	if err != nil {
 		if wait.Err() != nil {
-			return false, errBusy
+			return false, errPoolBusy
 		}
 		return false, err
 	}
 	defer func() { _ = second.Close() }()
 
-	for range samples {
-		found, err := ask[string](ctx, second.Conn, readMark)
+	for range probeSamples {
+		found, err := queryValue[string](ctx, second.Conn, readMarkQuery)
 		if err != nil {
 			return false, err
 		}
@@ -242,18 +242,18 @@ func secondConnSeesMark(ctx context.Context, pool *watchedPool, mark string) (bo
 	return false, nil
 }
 
-const readMark = `SELECT coalesce(current_setting('watermill_inbox.client', true), '')`
+const readMarkQuery = `SELECT coalesce(current_setting('watermill_inbox.client', true), '')`
 
-var number = regexp.MustCompile(`^[0-9]+$`)
+var numericName = regexp.MustCompile(`^[0-9]+$`)
 
-// numbers prepares a test statement to learn how the driver names statements on the server:
+// probeStatementNames prepares a test statement to learn how the driver names statements on the server:
 //
 //   - numbered means that the name is a plain number, as with lib/pq. Such names collide between
 //     clients.
 //   - taken means that another client had already used the name on this server connection.
 //
 // The test runs in a transaction so that a pooler cannot switch server connections.
-func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken bool, err error) {
+func probeStatementNames(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken bool, err error) {
 	if _, err := conn.ExecContext(ctx, `BEGIN`); err != nil {
 		return false, false, err
 	}
@@ -276,20 +276,20 @@ func numbers(ctx context.Context, conn *sql.Conn, mark string) (numbered, taken 
 		}
 		return err
 	})
-	if state(err) == statementExists {
+	if sqlState(err) == statementExists {
 		return true, true, nil
 	}
 	if err != nil {
 		return false, false, err
 	}
 
-	name, err := ask[string](ctx, conn, `SELECT coalesce(min(name), '') FROM pg_prepared_statements WHERE statement = '`+text+`'`)
+	name, err := queryValue[string](ctx, conn, `SELECT coalesce(min(name), '') FROM pg_prepared_statements WHERE statement = '`+text+`'`)
 	closeErr := conn.Raw(func(any) error { return own.Close() })
-	return number.MatchString(name), false, errors.Join(err, closeErr)
+	return numericName.MatchString(name), false, errors.Join(err, closeErr)
 }
 
-// ask runs a query that returns a single value.
-func ask[T any](ctx context.Context, conn *sql.Conn, query string) (value T, err error) {
+// queryValue runs a query that returns a single value.
+func queryValue[T any](ctx context.Context, conn *sql.Conn, query string) (value T, err error) {
 	err = conn.QueryRowContext(ctx, query).Scan(&value)
 	return value, err
 }
@@ -303,4 +303,4 @@ const (
 	resultChanged    = "0A000"
 )
 
-func state(err error) string { return introspect.CodeOf(err).SQLState }
+func sqlState(err error) string { return introspect.CodeOf(err).SQLState }

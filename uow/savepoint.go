@@ -16,11 +16,11 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 		return err
 	}
 
-	outermost := t.nested.Add(1) == 1 && t.joined
-	defer t.nested.Add(-1)
+	outermost := t.openSavepoints.Add(1) == 1 && t.joined
+	defer t.openSavepoints.Add(-1)
 
 	if t.done.Load() {
-		return errKept
+		return errUsedAfterEnd
 	}
 
 	inner, sp, err := t.beginSavepoint(ctx, outermost)
@@ -46,20 +46,20 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 
 // savepoint is the savepoint of a nested Do or a Join.
 type savepoint struct {
-	t    *tx
-	half error // t.half at its start
+	t                *tx
+	partialErrBefore error // t.half at its start
 
-	inSession *ambient.Savepoint // if set, it sends the statements and drops the callbacks
-	name      string
-	mark      int
+	inSession   *ambient.Savepoint // if set, it sends the statements and drops the callbacks
+	name        string
+	hooksBefore int
 }
 
 // beginSavepoint also returns the context for the savepoint's callback.
 func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Context, savepoint, error) {
-	sp := savepoint{t: t, half: t.partial()}
+	sp := savepoint{t: t, partialErrBefore: t.loadPartialErr()}
 	if t.session() == nil {
 		sp.name = ambient.SavepointName()
-		sp.mark = t.mark()
+		sp.hooksBefore = t.hookCount()
 		_, err := t.conn.Exec(ctx, "SAVEPOINT "+sp.name)
 		return carry(ctx, t), sp, err
 	}
@@ -67,14 +67,14 @@ func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Contex
 	scope, err := t.scope(ctx).Begin(ctx, ambient.SavepointOptions{Callback: true, Outermost: outermost})
 	sp.inSession = scope.Savepoint
 
-	inner := &carried{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}
+	inner := &carriedTx{tx: t, outer: carriedBy(ctx), savepoint: sp.inSession}
 	return context.WithValue(ctx, contextKey{}, inner), sp, err
 }
 
 // releaseOrAbort ends a savepoint whose callback has succeeded.
 func (sp savepoint) releaseOrAbort(ctx context.Context) error {
 	// The callback may have ignored the failure of a multi-step statement, which is then only partly applied.
-	if err := sp.t.partial(); err != nil && err != sp.half { //nolint:errorlint // only a new failure counts
+	if err := sp.t.loadPartialErr(); err != nil && err != sp.partialErrBefore { //nolint:errorlint // only a new failure counts
 		return sp.abort(ctx, err)
 	}
 	if err := ctx.Err(); err != nil {
@@ -116,7 +116,7 @@ func (sp savepoint) restore(ctx context.Context) error {
 	if err != nil {
 		err = fmt.Errorf("%w: %w", ErrRollbackOnly, err)
 		t.session().Exclusive(func() {
-			t.broken = err
+			t.brokenErr = err
 			if t.joined {
 				// The savepoint's writes could not be undone, so roll back the whole transaction before
 				// its owner can commit them.
@@ -127,7 +127,7 @@ func (sp savepoint) restore(ctx context.Context) error {
 		return err
 	}
 
-	t.session().Exclusive(func() { t.half = sp.half })
+	t.session().Exclusive(func() { t.partialErr = sp.partialErrBefore })
 	return nil
 }
 
@@ -135,7 +135,7 @@ func (sp savepoint) rollBack(ctx context.Context) error {
 	if sp.inSession != nil {
 		return sp.inSession.Rollback(ctx)
 	}
-	defer sp.t.end(sp.mark, notCommitted)
+	defer sp.t.runHooksFrom(sp.hooksBefore, notCommitted)
 
 	if _, err := sp.t.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name); err != nil {
 		return err
@@ -145,8 +145,8 @@ func (sp savepoint) rollBack(ctx context.Context) error {
 	return sp.release(ctx)
 }
 
-// partial returns t.half, which a store in another goroutine may set during its turn.
-func (t *tx) partial() (err error) {
-	t.session().Exclusive(func() { err = t.half })
+// loadPartialErr returns t.half, which a store in another goroutine may set during its turn.
+func (t *tx) loadPartialErr() (err error) {
+	t.session().Exclusive(func() { err = t.partialErr })
 	return err
 }

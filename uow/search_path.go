@@ -18,13 +18,13 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
-// tables resolves the PostgreSQL schemas of the library's tables.
+// tableResolver resolves the PostgreSQL schemas of the library's tables.
 //
 // A handler may change search_path in the transaction that it shares with the stores, for example
 // to select a tenant's schema. Unqualified names could then refer to other tables, such as an
 // outbox that no forwarder reads. The stores therefore qualify table names with the schemas found
 // before the handler ran. See [UnitOfWork.KeepTables].
-type tables struct {
+type tableResolver struct {
 	query    string // "" if Names.Schema is set or the dialect has no "tables" query
 	outbox   string // quoted name of the outbox table
 	forwards atomic.Bool
@@ -32,12 +32,12 @@ type tables struct {
 	// a row by its number, so both tables must be in the same schema.
 	marks map[string]string
 
-	mu    sync.Mutex
-	found map[string]*place // keyed by search path
-	many  bool              // more than maxPlaces paths were seen
+	mu           sync.Mutex
+	byPath       map[string]*tableLocation // keyed by search path
+	tooManyPaths bool                      // more than maxPlaces paths were seen
 	// joined holds the table schemas of each transaction that a transport owns. They are recorded
 	// at its first message, because a handler's change to search_path would affect later messages.
-	joined map[weak.Pointer[byte]]*place
+	joined map[weak.Pointer[byte]]*tableLocation
 }
 
 func marksTables(names dialect.Names) map[string]string {
@@ -47,17 +47,17 @@ func marksTables(names dialect.Names) map[string]string {
 	}
 }
 
-// place holds the schemas of the tables for one search path.
-type place struct {
+// tableLocation holds the schemas of the tables for one search path.
+type tableLocation struct {
 	schemas map[string]string // keyed by quoted table name
 	qualify *strings.Replacer
-	until   time.Time // expiry, so that a table created earlier on the path is eventually found
+	expires time.Time // expiry, so that a table created earlier on the path is eventually found
 
 	mu         sync.Mutex
 	statements map[string]string
 }
 
-func (t *tables) newPlace(schemas map[string]string) *place {
+func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
 	for table, marks := range t.marks {
 		delete(schemas, marks)
 		if schema, pinned := schemas[table]; pinned {
@@ -70,20 +70,20 @@ func (t *tables) newPlace(schemas map[string]string) *place {
 		pairs = append(pairs, table, schema+"."+table)
 	}
 
-	return &place{
+	return &tableLocation{
 		schemas:    schemas,
 		qualify:    strings.NewReplacer(pairs...),
-		until:      time.Now().Add(placeValid),
+		expires:    time.Now().Add(locationTTL),
 		statements: map[string]string{},
 	}
 }
 
 const (
-	// maxPlaces limits the number of cached search paths. A pool with a different path per tenant
+	// maxSearchPaths limits the number of cached search paths. A pool with a different path per tenant
 	// can exceed it, and each path would need its own prepared statements. Beyond the limit, table
 	// names stay unqualified and search_path alone resolves them.
-	maxPlaces  = 8
-	placeValid = 10 * time.Second
+	maxSearchPaths = 8
+	locationTTL    = 10 * time.Second
 )
 
 // Forwards declares that this process runs a forwarder for the outbox. The forwarder calls it. It
@@ -121,11 +121,11 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 	}
 
 	calledByInbox := path != ""
-	if calledByInbox && t.stores != nil { // the tables are already pinned
+	if calledByInbox && t.storeConn != nil { // the tables are already pinned
 		return nil
 	}
 
-	at, err := w.tables.by(ctx, t.inTurn(t.conn, ambient.Read), path)
+	at, err := w.tables.resolve(ctx, t.inTurn(t.conn, ambient.Read), path)
 	if err != nil {
 		return err
 	}
@@ -135,73 +135,73 @@ func (w *UnitOfWork) KeepTables(ctx context.Context, path string) error {
 
 	// If the tables are already pinned to schemas, update only the outbox's schema. The inbox must
 	// keep using the tables in which it recorded the message.
-	if before, ok := t.stores.(*located); ok {
-		schemas := maps.Clone(before.at.schemas)
+	if before, ok := t.storeConn.(*qualifyingConn); ok {
+		schemas := maps.Clone(before.location.schemas)
 		delete(schemas, w.tables.outbox)
 
 		if schema, found := at.schemas[w.tables.outbox]; found {
 			schemas[w.tables.outbox] = schema
 		}
 
-		t.stores = &located{Conn: t.conn, at: w.tables.newPlace(schemas), tables: w.tables}
+		t.storeConn = &qualifyingConn{Conn: t.conn, location: w.tables.newLocation(schemas), tables: w.tables}
 		return nil
 	}
 
-	if t.delivered {
-		w.tables.join(t.conn.Native(), at)
+	if t.ownedByTransport {
+		w.tables.rememberJoined(t.conn.Native(), at)
 	}
 
-	t.pinned = located{Conn: t.conn, at: at, tables: w.tables}
-	t.stores = &t.pinned
+	t.firstStoreConn = qualifyingConn{Conn: t.conn, location: at, tables: w.tables}
+	t.storeConn = &t.firstStoreConn
 	return nil
 }
 
-// by returns the schemas in which the current search_path of conn finds the library's tables. path
+// resolve returns the schemas in which the current search_path of conn finds the library's tables. path
 // is the value of that search_path, used as the cache key; "" skips the cache. A nil result means
 // that table names stay unqualified.
-func (t *tables) by(ctx context.Context, conn Conn, path string) (*place, error) {
+func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*tableLocation, error) {
 	t.mu.Lock()
-	at := t.found[path]
-	many := t.many
+	at := t.byPath[path]
+	many := t.tooManyPaths
 	t.mu.Unlock()
 
 	if many && path != "" {
 		return at, nil
 	}
-	if at != nil && time.Now().Before(at.until) {
+	if at != nil && time.Now().Before(at.expires) {
 		return at, nil
 	}
 
-	schemas, err := t.look(ctx, conn)
+	schemas, err := t.querySchemas(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	if path == "" {
-		return t.newPlace(schemas), nil
+		return t.newLocation(schemas), nil
 	}
 
 	if !t.forwards.Load() {
 		delete(schemas, t.outbox)
 	}
 
-	at = t.newPlace(schemas)
+	at = t.newLocation(schemas)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.found[path] = at
-	if len(t.found) > maxPlaces {
-		clear(t.found)
-		t.many = true
+	t.byPath[path] = at
+	if len(t.byPath) > maxSearchPaths {
+		clear(t.byPath)
+		t.tooManyPaths = true
 		return nil, nil
 	}
 
 	return at, nil
 }
 
-// look queries the schema of each table.
-func (t *tables) look(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
+// querySchemas queries the schema of each table.
+func (t *tableResolver) querySchemas(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
 	schemas = map[string]string{}
-	err = each(ctx, conn, t.query, func(rows Rows) error {
+	err = forEachRow(ctx, conn, t.query, func(rows Rows) error {
 		var table, schema string
 		if err := rows.Scan(&table, &schema); err != nil {
 			return err
@@ -217,23 +217,23 @@ func (t *tables) look(ctx context.Context, conn Conn) (schemas map[string]string
 	return schemas, err
 }
 
-// missed clears the cache if err reports an undefined table, which may have moved to another
+// clearIfUndefinedTable clears the cache if err reports an undefined table, which may have moved to another
 // schema.
-func (t *tables) missed(err error) {
+func (t *tableResolver) clearIfUndefinedTable(err error) {
 	const undefinedTable = "42P01"
-	if state(err) != undefinedTable {
+	if sqlState(err) != undefinedTable {
 		return
 	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	clear(t.found)
+	clear(t.byPath)
 }
 
-// join records the table schemas for the first message in a transport's transaction, so that later
+// rememberJoined records the table schemas for the first message in a transport's transaction, so that later
 // messages in it use the same tables.
-func (t *tables) join(native any, at *place) {
-	tx := address(native)
+func (t *tableResolver) rememberJoined(native any, at *tableLocation) {
+	tx := txAddress(native)
 	if tx == nil {
 		return
 	}
@@ -250,10 +250,10 @@ func (t *tables) join(native any, at *place) {
 	}, key)
 }
 
-// rejoin returns the table schemas recorded when a transport delivered the first message in the
+// lookUpJoined returns the table schemas recorded when a transport delivered the first message in the
 // driver transaction that is passed in. It returns nil if none were recorded.
-func (t *tables) rejoin(native any) *place {
-	tx := address(native)
+func (t *tableResolver) lookUpJoined(native any) *tableLocation {
+	tx := txAddress(native)
 	if tx == nil {
 		return nil
 	}
@@ -262,9 +262,9 @@ func (t *tables) rejoin(native any) *place {
 	return t.joined[weak.Make(tx)]
 }
 
-// address returns a pointer that identifies a driver's transaction of any type. It returns nil if
+// txAddress returns a pointer that identifies a driver's transaction of any type. It returns nil if
 // the transaction is not a pointer.
-func address(native any) *byte {
+func txAddress(native any) *byte {
 	if extended, ok := native.(*sqlx.Tx); ok { // several wrappers may share one transaction
 		native = extended.Tx
 	}
@@ -275,7 +275,7 @@ func address(native any) *byte {
 }
 
 // statement returns query with schema-qualified table names.
-func (p *place) statement(query string) string {
+func (p *tableLocation) statement(query string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -290,30 +290,30 @@ func (p *place) statement(query string) string {
 	return qualified
 }
 
-// located is a Conn that qualifies table names with the schemas recorded by KeepTables.
-type located struct {
+// qualifyingConn is a Conn that qualifies table names with the schemas recorded by KeepTables.
+type qualifyingConn struct {
 	Conn
-	at     *place
-	tables *tables
+	location *tableLocation
+	tables   *tableResolver
 }
 
 // OutboxSchema implements output.Pinned.
-func (l *located) OutboxSchema() string { return l.at.schemas[l.tables.outbox] }
+func (l *qualifyingConn) OutboxSchema() string { return l.location.schemas[l.tables.outbox] }
 
-func (l *located) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	n, err := l.Conn.Exec(ctx, l.at.statement(query), args...)
-	l.tables.missed(err)
+func (l *qualifyingConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	n, err := l.Conn.Exec(ctx, l.location.statement(query), args...)
+	l.tables.clearIfUndefinedTable(err)
 	return n, err
 }
 
-func (l *located) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	rows, err := l.Conn.Query(ctx, l.at.statement(query), args...)
-	l.tables.missed(err)
+func (l *qualifyingConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
+	rows, err := l.Conn.Query(ctx, l.location.statement(query), args...)
+	l.tables.clearIfUndefinedTable(err)
 	return rows, err
 }
 
-// each calls fn for every row of a query.
-func each(ctx context.Context, conn Conn, query string, fn func(Rows) error) (err error) {
+// forEachRow calls fn for every row of a query.
+func forEachRow(ctx context.Context, conn Conn, query string, fn func(Rows) error) (err error) {
 	rows, err := conn.Query(ctx, query)
 	if err != nil {
 		return err

@@ -17,15 +17,15 @@ import (
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
 // root returns the shared transaction of which t is a part, or t.
-func (t *tx) root() *tx { return cmp.Or(t.whole, t) }
+func (t *tx) root() *tx { return cmp.Or(t.shared, t) }
 
 // session returns the session of t, or nil.
-func (t *tx) session() *ambient.Session { return t.root().turns.Load() }
+func (t *tx) session() *ambient.Session { return t.root().ambientSession.Load() }
 
 // startSession returns the session of t. A transaction that began before the call of Ambient has none yet.
 func (t *tx) startSession() *ambient.Session {
 	if t.session() == nil {
-		t.root().turns.CompareAndSwap(nil, ambient.NewSession())
+		t.root().ambientSession.CompareAndSwap(nil, ambient.NewSession())
 	}
 	return t.session()
 }
@@ -53,7 +53,7 @@ type sessionTx struct{ t *tx }
 
 func (s sessionTx) Ended() error {
 	if s.t.done.Load() {
-		return errKept
+		return errUsedAfterEnd
 	}
 	return nil
 }
@@ -69,22 +69,22 @@ func (s sessionTx) CheckIsolation(ctx context.Context, asked sql.IsolationLevel)
 }
 
 func (s sessionTx) Callbacks() func() func() {
-	mark := s.t.mark()
+	mark := s.t.hookCount()
 	return func() func() {
 		due := s.t.takeHooks(mark)
-		return func() { call(due, notCommitted) }
+		return func() { runHooks(due, notCommitted) }
 	}
 }
 
 func (s sessionTx) Discard() {
 	if std, ok := s.t.conn.(*stdConn); ok && std.watched != nil {
-		std.watched.spoiled.Store(true)
+		std.watched.discardOnClose.Store(true)
 	}
 }
 
 func (s sessionTx) Native() (any, error) {
 	if d, ok := s.t.conn.(*deferredConn); ok {
-		if err := d.open(); err != nil {
+		if err := d.ensureBegun(); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +112,7 @@ type turnConn struct {
 
 // OutboxSchema forwards the method of [located].
 func (c turnConn) OutboxSchema() string {
-	if l, ok := c.Conn.(*located); ok {
+	if l, ok := c.Conn.(*qualifyingConn); ok {
 		return l.OutboxSchema()
 	}
 	return c.t.work.dialect.Names().Schema

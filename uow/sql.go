@@ -54,7 +54,7 @@ func SQLX(db *sqlx.DB, opts ...SQLOption) Beginner {
 		if err != nil {
 			return nil, err
 		}
-		return &watchedConn{Conn: conn.Conn, extended: conn}, nil
+		return &watchedConn{Conn: conn.Conn, sqlxConn: conn}, nil
 	}
 
 	b := newStdBeginner("*sqlx.DB", db.DB, begin, checkOut, opts)
@@ -86,9 +86,9 @@ type stdBeginner struct {
 	driver     *poolDriver
 	unprepared bool
 	pgx        bool
-	plain      bool // MySQL: statements run unprepared, which is also safe for Look
-	statements *statements
-	idle       *idle
+	mysql      bool // MySQL: statements run unprepared, which is also safe for Look
+	statements *statementCache
+	idle       *idleChurnDetector
 }
 
 func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutFunc, opts []SQLOption) stdBeginner {
@@ -98,7 +98,7 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 		begin:    begin,
 		checkOut: checkOut,
 		driver:   driverOf(db),
-		idle:     &idle{db: db},
+		idle:     &idleChurnDetector{db: db},
 	}
 	for _, opt := range opts {
 		opt(&b)
@@ -114,24 +114,24 @@ func newStdBeginner(name string, db *sql.DB, begin beginFunc, checkOut checkOutF
 	return b
 }
 
-// direct returns a copy of b that never prepares statements. With server-side prepared statements,
+// forMySQL returns a copy of b that never prepares statements. With server-side prepared statements,
 // MySQL and MariaDB do not use the query plans that the dialect relies on.
-func (b stdBeginner) direct() stdBeginner {
+func (b stdBeginner) forMySQL() stdBeginner {
 	b.statements = nil
-	b.plain = true
+	b.mysql = true
 	return b
 }
 
-// watched returns a copy of b that recovers from half-open connections.
-func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
+// withWatchedPool returns a copy of b that recovers from half-open connections.
+func (b stdBeginner) withWatchedPool(server halfopen.Server) stdBeginner {
 	b.pool = &watchedPool{
 		db:             b.db,
 		checkOut:       b.checkOut,
 		driver:         b.driver,
 		gate:           b.Gate(),
-		ignoresContext: !b.pgx && !b.plain,
+		ignoresContext: !b.pgx && !b.mysql,
 	}
-	if !b.plain {
+	if !b.mysql {
 		b.pool.kind = halfopen.Listed
 	}
 	b.pool.monitor = halfopen.NewMonitor(b.pool, server)
@@ -141,7 +141,7 @@ func (b stdBeginner) watched(server halfopen.Server) stdBeginner {
 // postgresPool returns b.pool, or a substitute if b was not passed to New directly.
 func (b stdBeginner) postgresPool() *watchedPool {
 	if b.pool == nil {
-		b = b.watched(halfopen.Postgres)
+		b = b.withWatchedPool(halfopen.Postgres)
 	}
 	return b.pool
 }
@@ -195,7 +195,7 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 // beginOn sends BEGIN. If watched is nil, the pool selects the connection.
 func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
 	values := ctx
-	if b.plain {
+	if b.mysql {
 		values = txmark.Set(ctx)
 	}
 
@@ -223,21 +223,21 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 	}
 
 	if canceledDuringBegin {
-		begun := &stdConn{tx: tx, release: cancel, driver: b.driver.Load(), watched: watched}
+		begun := &stdConn{tx: tx, cancelTxContext: cancel, driver: b.driver.Load(), watched: watched}
 		_ = begun.Rollback(ctx) // the cancellation takes precedence over its error
 		cancel()
 		return nil, ctx.Err()
 	}
 
 	return &stdConn{
-		tx:         tx,
-		native:     native,
-		release:    cancel,
-		driver:     b.driver.Load(),
-		pgx:        b.pgx,
-		opaque:     b.plain,
-		watched:    watched,
-		statements: b.statements,
+		tx:              tx,
+		native:          native,
+		cancelTxContext: cancel,
+		driver:          b.driver.Load(),
+		pgx:             b.pgx,
+		mysql:           b.mysql,
+		watched:         watched,
+		statements:      b.statements,
 	}, nil
 }
 
@@ -246,10 +246,10 @@ func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *w
 // those are disabled or unsafe. An unprepared query could take two round trips, which a pooler may
 // send to different server connections.
 func (b stdBeginner) Look(ctx context.Context, query string, args ...any) (Rows, error) {
-	if b.pgx || b.plain || b.driver.Load().UnsafePrepared {
+	if b.pgx || b.mysql || b.driver.Load().UnsafePrepared {
 		return b.lookUnprepared(ctx, query, args)
 	}
-	if b.statements == nil || !b.statements.wait(ctx) {
+	if b.statements == nil || !b.statements.awaitMayPrepare(ctx) {
 		return nil, fmt.Errorf("uow: look: %w without prepared statements", errors.ErrUnsupported)
 	}
 	if len(args) == 0 { // takes one round trip anyway
@@ -281,11 +281,11 @@ func (b stdBeginner) Adopt(tx any) (Conn, error) {
 	switch tx := tx.(type) {
 	case *sql.Tx:
 		if tx != nil {
-			return &stdConn{tx: tx, native: tx, release: func() {}, driver: b.driver.Load()}, nil
+			return &stdConn{tx: tx, native: tx, cancelTxContext: func() {}, driver: b.driver.Load()}, nil
 		}
 	case *sqlx.Tx:
 		if tx != nil {
-			return &stdConn{tx: tx.Tx, native: tx, release: func() {}, driver: b.driver.Load()}, nil
+			return &stdConn{tx: tx.Tx, native: tx, cancelTxContext: func() {}, driver: b.driver.Load()}, nil
 		}
 	}
 
@@ -293,20 +293,20 @@ func (b stdBeginner) Adopt(tx any) (Conn, error) {
 }
 
 type stdConn struct {
-	tx         *sql.Tx
-	native     any
-	release    context.CancelFunc
-	driver     *introspect.Driver
-	pgx        bool
-	opaque     bool         // only the library's statements are [halfopen.Listed]
-	watched    *watchedConn // nil for a joined transaction, and on SQLite except after beginHeld
-	statements *statements  // nil for a joined transaction, which may belong to another *sql.DB
+	tx              *sql.Tx
+	native          any
+	cancelTxContext context.CancelFunc
+	driver          *introspect.Driver
+	pgx             bool
+	mysql           bool            // only the library's statements are [halfopen.Listed]
+	watched         *watchedConn    // nil for a joined transaction, and on SQLite except after beginHeld
+	statements      *statementCache // nil for a joined transaction, which may belong to another *sql.DB
 }
 
 func (c *stdConn) Native() any { return c.native }
 
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	if c.opaque && txmark.IsStatement(ctx) {
+	if c.mysql && txmark.IsStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}
@@ -315,7 +315,7 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 	var err error
 	if stmt := c.statements.get(query, args); stmt != nil {
 		res, err = c.tx.StmtContext(ctx, stmt).ExecContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
-		c.statements.failed(query, stmt, err)
+		c.statements.evictIfInvalid(query, stmt, err)
 	} else {
 		res, err = c.tx.ExecContext(ctx, query, args...)
 	}
@@ -334,14 +334,14 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 }
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	if c.opaque && txmark.IsStatement(ctx) {
+	if c.mysql && txmark.IsStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}
 
 	if stmt := c.statements.get(query, args); stmt != nil {
 		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
-		c.statements.failed(query, stmt, err)
+		c.statements.evictIfInvalid(query, stmt, err)
 		return stdRows(rows, err)
 	}
 
@@ -377,14 +377,14 @@ func (c *stdConn) Rollback(ctx context.Context) error {
 // aborts them when the context passed to BeginTx is canceled. With pgx, end therefore cancels that context
 // if ctx is canceled. A watch can do so at no cost to a short transaction.
 func (c *stdConn) end(ctx context.Context, send func() error) error {
-	defer c.release()
+	defer c.cancelTxContext()
 
 	watched := c.watched.claimTx()
 	if c.pgx {
 		if watched && ctx.Err() == nil {
-			c.watched.watch.OnCancel(ctx, c.release)
+			c.watched.watch.OnCancel(ctx, c.cancelTxContext)
 		} else {
-			stop := context.AfterFunc(ctx, c.release)
+			stop := context.AfterFunc(ctx, c.cancelTxContext)
 			defer stop()
 		}
 	}

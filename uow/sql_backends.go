@@ -14,10 +14,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// backends holds the lib/pq connections that the library has used. database/sql also makes calls on them
+// pqBackends holds the lib/pq connections that the library has used. database/sql also makes calls on them
 // that have no watch, such as closing the cached statements of an expired connection. lib/pq never gives up
 // such a call, so the pool would lose a half-open connection permanently.
-type backends struct {
+type pqBackends struct {
 	closing sync.Mutex // limits CloseEnded to one query per interval
 
 	mu      sync.Mutex
@@ -46,7 +46,7 @@ func backendOf(native any) pqBackend {
 	}
 }
 
-func (b *backends) add(native any) {
+func (b *pqBackends) add(native any) {
 	key := introspect.Address(native)
 	if key == nil { // a wrapper that is not a pointer
 		key = introspect.Address(backendOf(native).Socket)
@@ -69,12 +69,12 @@ func (b *backends) add(native any) {
 	b.byConn[key] = backendOf(native)
 }
 
-func (b *backends) prune() {
+func (b *pqBackends) prune() {
 	maps.DeleteFunc(b.byConn, func(_ *byte, c pqBackend) bool { return !c.IsOpen() })
 	b.pruneAt = 2*len(b.byConn) + 16
 }
 
-func (b *backends) open() []pqBackend {
+func (b *pqBackends) open() []pqBackend {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.prune()

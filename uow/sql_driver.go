@@ -16,7 +16,7 @@ import (
 // poolDriver describes the driver of a database/sql pool.
 type poolDriver struct {
 	atomic.Pointer[introspect.Driver]
-	settled atomic.Bool
+	identified atomic.Bool
 }
 
 // driverOf does not connect. db may be nil.
@@ -27,15 +27,15 @@ func driverOf(db *sql.DB) *poolDriver {
 		found, recognized = introspect.DriverOf(db.Driver())
 	}
 	d.Store(found)
-	d.settled.Store(recognized)
+	d.identified.Store(recognized)
 	return d
 }
 
 // learn identifies the driver by its connection, if the application's connector has hidden it.
 func (d *poolDriver) learn(native any) {
-	if !d.settled.Load() && native != nil {
+	if !d.identified.Load() && native != nil {
 		d.Store(introspect.DriverOfConn(native))
-		d.settled.Store(true)
+		d.identified.Store(true)
 	}
 }
 

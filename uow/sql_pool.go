@@ -27,7 +27,7 @@ type watchedPool struct {
 	// request and keeps waiting for the server.
 	ignoresContext bool
 	unwatched      atomic.Int32 // running calls of [unwatched]
-	backends       backends
+	backends       pqBackends
 }
 
 // checkOutFunc returns a pooled connection, which is not watched yet.

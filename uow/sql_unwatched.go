@@ -50,7 +50,7 @@ func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(conte
 		cancel()
 	}
 
-	return result, cancel, because(ctx, err)
+	return result, cancel, withContextError(ctx, err)
 }
 
 // abandonable runs call in a goroutine. If the driver ignores the cancellation of ctx, abandonable returns

@@ -17,14 +17,14 @@ import (
 // watchedConn is a connection of a [watchedPool], or of [stdBeginner.beginHeld], which has no watch.
 type watchedConn struct {
 	*sql.Conn
-	extended *sqlx.Conn // nil unless the pool comes from [SQLX]
-	native   any        // the driver's connection, which is only inspected
-	watch    *halfopen.Watch
-	closing  sync.Mutex  // held during Close, which can wait for the server
-	inTx     atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
-	spoiled  atomic.Bool // Close discards the connection
-	link     atomic.Pointer[ctxlink.Link]
-	tx       atomic.Pointer[txContext]
+	sqlxConn       *sqlx.Conn // nil unless the pool comes from [SQLX]
+	native         any        // the driver's connection, which is only inspected
+	watch          *halfopen.Watch
+	closing        sync.Mutex  // held during Close, which can wait for the server
+	inTx           atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
+	discardOnClose atomic.Bool // Close discards the connection
+	link           atomic.Pointer[ctxlink.Link]
+	tx             atomic.Pointer[txContext]
 }
 
 // linked returns a context that the driver can use until Close.
@@ -86,7 +86,7 @@ func (c *watchedConn) discard() {
 func (c *watchedConn) Close() error {
 	if c.watch != nil {
 		defer c.watch.Stop()
-		if c.watch.Closed() || c.spoiled.Load() {
+		if c.watch.Closed() || c.discardOnClose.Load() {
 			c.discard()
 		}
 	}
@@ -117,8 +117,8 @@ func (c *watchedConn) beginTx(ctx context.Context, opts *sql.TxOptions) (tx *sql
 	previous := c.watch.SetKind(halfopen.Instant)
 	defer c.watch.SetKind(previous)
 
-	if c.extended != nil {
-		tx, native, err = fromSQLX(c.extended.BeginTxx(ctx, opts))
+	if c.sqlxConn != nil {
+		tx, native, err = fromSQLX(c.sqlxConn.BeginTxx(ctx, opts))
 	} else {
 		tx, native, err = fromSQL(c.BeginTx(ctx, opts))
 	}

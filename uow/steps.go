@@ -11,23 +11,23 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// errBehind reports a row that the transaction can neither see nor insert, because the row was
+// errStaleSnapshot reports a row that the transaction can neither see nor insert, because the row was
 // committed after the transaction's snapshot was taken. A retry in a new transaction sees the row.
-var errBehind = errors.New("uow: a conflicting row was committed after this transaction's snapshot was taken")
+var errStaleSnapshot = errors.New("uow: a conflicting row was committed after this transaction's snapshot was taken")
 
 // stepTries limits the attempts of a multi-step statement that restarts because a conflicting row
 // was committed between two of its steps.
 const stepTries = 5
 
-// steps splits a dialect's statements into the SQL statements that they consist of, and caches the
+// stepCache splits a dialect's statements into the SQL statements that they consist of, and caches the
 // result; see [dialect.Dialect.Steps].
-type steps struct {
+type stepCache struct {
 	dialect dialect.Dialect
-	read    sync.Map // statement text to []dialect.Step
+	byQuery sync.Map // statement text to []dialect.Step
 }
 
-func (s *steps) of(query string) ([]dialect.Step, error) {
-	if known, ok := s.read.Load(query); ok {
+func (s *stepCache) of(query string) ([]dialect.Step, error) {
+	if known, ok := s.byQuery.Load(query); ok {
 		return known.([]dialect.Step), nil
 	}
 
@@ -36,13 +36,13 @@ func (s *steps) of(query string) ([]dialect.Step, error) {
 		return list, err
 	}
 
-	s.read.Store(query, list)
+	s.byQuery.Store(query, list)
 	return list, nil
 }
 
 // look runs query outside a transaction. It returns [errors.ErrUnsupported] if query consists of
 // several SQL statements.
-func (s *steps) look(ctx context.Context, l Looker, query string, args []any) (Rows, error) {
+func (s *stepCache) look(ctx context.Context, l Looker, query string, args []any) (Rows, error) {
 	list, err := s.of(query)
 	if err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (s *steps) look(ctx context.Context, l Looker, query string, args []any) (R
 		return nil, fmt.Errorf("uow: look: %w with several statements", errors.ErrUnsupported)
 	}
 
-	picked, err := pick(list[0], args)
+	picked, err := stepArgs(list[0], args)
 	if err != nil {
 		return nil, err
 	}
@@ -59,33 +59,33 @@ func (s *steps) look(ctx context.Context, l Looker, query string, args []any) (R
 	return l.Look(txmark.Statement(ctx), list[0].Text, picked...)
 }
 
-// stepped is the Conn that the stores use with a dialect such as MySQL, in which one store query
+// stepwiseConn is the Conn that the stores use with a dialect such as MySQL, in which one store query
 // can consist of several SQL statements (steps). It runs the steps in order.
-type stepped struct {
+type stepwiseConn struct {
 	Conn
-	steps *steps
+	steps *stepCache
 	tx    *tx
 }
 
 // Exec runs all steps and returns the number of rows that the last step affected.
-func (c stepped) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
+func (c stepwiseConn) Exec(ctx context.Context, query string, args ...any) (n int64, err error) {
 	list, err := c.steps.of(query)
 	if err != nil {
 		return 0, err
 	}
 
-	err = again(func() error {
-		n, err = c.run(ctx, list, args)
+	err = withRestarts(func() error {
+		n, err = c.execSteps(ctx, list, args)
 		return err
 	})
 	return n, err
 }
 
-func (c stepped) run(ctx context.Context, list []dialect.Step, args []any) (n int64, err error) {
+func (c stepwiseConn) execSteps(ctx context.Context, list []dialect.Step, args []any) (n int64, err error) {
 	for i, step := range list {
-		n, err = c.exec(ctx, step, args)
+		n, err = c.execStep(ctx, step, args)
 		if err != nil {
-			return 0, c.failed(i, err)
+			return 0, c.recordIfPartial(i, err)
 		}
 	}
 	return n, nil
@@ -93,114 +93,114 @@ func (c stepped) run(ctx context.Context, list []dialect.Step, args []any) (n in
 
 // Query returns the rows of the step that produces them. Any later steps run after the caller has
 // read the last row.
-func (c stepped) Query(ctx context.Context, query string, args ...any) (rows Rows, err error) {
+func (c stepwiseConn) Query(ctx context.Context, query string, args ...any) (rows Rows, err error) {
 	list, err := c.steps.of(query)
 	if err != nil {
 		return nil, err
 	}
 
-	err = again(func() error {
-		rows, err = c.query(ctx, list, args)
+	err = withRestarts(func() error {
+		rows, err = c.querySteps(ctx, list, args)
 		return err
 	})
 	return rows, err
 }
 
-func (c stepped) query(ctx context.Context, list []dialect.Step, args []any) (Rows, error) {
+func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args []any) (Rows, error) {
 	for i, step := range list {
 		if step.Returns && step.Row == nil {
-			rows, err := c.ask(ctx, step, args)
+			rows, err := c.queryStep(ctx, step, args)
 			if err != nil {
-				return rows, c.failed(i, err)
+				return rows, c.recordIfPartial(i, err)
 			}
 			if i == len(list)-1 {
 				return rows, nil
 			}
 
 			runLaterSteps := func() error {
-				_, err := c.run(ctx, list[i+1:], args)
-				return c.failed(i+1, err)
+				_, err := c.execSteps(ctx, list[i+1:], args)
+				return c.recordIfPartial(i+1, err)
 			}
-			return &followed{Rows: rows, rest: runLaterSteps}, nil
+			return &rowsWithLaterSteps{Rows: rows, runLaterSteps: runLaterSteps}, nil
 		}
 
-		n, err := c.exec(ctx, step, args)
+		n, err := c.execStep(ctx, step, args)
 		duplicateMeansNoRows := step.Row != nil || step.Stops
 		if duplicateMeansNoRows && dialect.Duplicate(err) {
-			return &inserted{}, nil
+			return &emulatedReturning{}, nil
 		}
 		if err != nil {
-			return nil, c.failed(i, err)
+			return nil, c.recordIfPartial(i, err)
 		}
 
 		if step.Row != nil {
-			return &inserted{row: step.Row, left: n > 0}, nil
+			return &emulatedReturning{row: step.Row, hasRow: n > 0}, nil
 		}
 	}
 
-	return &inserted{}, nil
+	return &emulatedReturning{}, nil
 }
 
-// failed prevents a commit if a multi-step statement fails after its first step, even if the caller
+// recordIfPartial prevents a commit if a multi-step statement fails after its first step, even if the caller
 // ignores the error. Otherwise a message's deduplication record could be committed without the
 // message, and a redelivery would be dropped. A duplicate-key error that restarts the statement
 // does not count.
-func (c stepped) failed(step int, err error) error {
-	if err != nil && step > 0 && !errors.As(err, new(repeated)) {
-		c.tx.half = txmark.Unusable(fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err))
+func (c stepwiseConn) recordIfPartial(step int, err error) error {
+	if err != nil && step > 0 && !errors.As(err, new(restartError)) {
+		c.tx.partialErr = txmark.Unusable(fmt.Errorf("uow: a multi-step statement was only partly applied, so the transaction cannot commit: %w", err))
 	}
 	return err
 }
 
-// repeated wraps the duplicate-key error of a step whose conflicting row was committed after an
+// restartError wraps the duplicate-key error of a step whose conflicting row was committed after an
 // earlier step checked for it. The failed step changed nothing.
-type repeated struct{ error }
+type restartError struct{ error }
 
-func (r repeated) Unwrap() error { return r.error }
+func (r restartError) Unwrap() error { return r.error }
 
-// again calls fn up to stepTries times, retrying if a concurrent transaction inserted a conflicting
+// withRestarts calls fn up to stepTries times, retrying if a concurrent transaction inserted a conflicting
 // row.
-func again(fn func() error) error {
+func withRestarts(fn func() error) error {
 	for try := 1; ; try++ {
 		err := fn()
 		if err == nil {
 			return nil
 		}
 
-		if !errors.As(err, new(repeated)) {
+		if !errors.As(err, new(restartError)) {
 			return err
 		}
 
 		if try == stepTries {
-			return fmt.Errorf("%w: %w", errBehind, err)
+			return fmt.Errorf("%w: %w", errStaleSnapshot, err)
 		}
 	}
 }
 
-// exec runs one step with the arguments that it uses.
-func (c stepped) exec(ctx context.Context, step dialect.Step, args []any) (int64, error) {
-	picked, err := pick(step, args)
+// execStep runs one step with the arguments that it uses.
+func (c stepwiseConn) execStep(ctx context.Context, step dialect.Step, args []any) (int64, error) {
+	picked, err := stepArgs(step, args)
 	if err != nil {
 		return 0, err
 	}
 
 	n, err := c.Conn.Exec(txmark.Statement(ctx), step.Text, picked...)
 	if step.Repeats && dialect.Duplicate(err) {
-		err = repeated{err}
+		err = restartError{err}
 	}
 
 	return n, err
 }
 
-func (c stepped) ask(ctx context.Context, step dialect.Step, args []any) (Rows, error) {
-	picked, err := pick(step, args)
+func (c stepwiseConn) queryStep(ctx context.Context, step dialect.Step, args []any) (Rows, error) {
+	picked, err := stepArgs(step, args)
 	if err != nil {
 		return nil, err
 	}
 	return c.Conn.Query(txmark.Statement(ctx), step.Text, picked...)
 }
 
-func pick(step dialect.Step, args []any) ([]any, error) {
+func stepArgs(step dialect.Step, args []any) ([]any, error) {
 	picked := make([]any, len(step.Args))
 	for i, n := range step.Args {
 		if n >= len(args) {
@@ -211,23 +211,23 @@ func pick(step dialect.Step, args []any) ([]any, error) {
 	return picked, nil
 }
 
-// followed is a Rows that runs the remaining steps after its last row. Err returns their error.
-type followed struct {
+// rowsWithLaterSteps is a Rows that runs the remaining steps after its last row. Err returns their error.
+type rowsWithLaterSteps struct {
 	Rows
-	rest func() error
-	err  error
+	runLaterSteps func() error
+	err           error
 }
 
-func (r *followed) Next() bool {
-	if r.rest == nil {
+func (r *rowsWithLaterSteps) Next() bool {
+	if r.runLaterSteps == nil {
 		return false
 	}
 	if r.Rows.Next() {
 		return true
 	}
 
-	rest := r.rest
-	r.rest = nil
+	rest := r.runLaterSteps
+	r.runLaterSteps = nil
 
 	// The connection is busy until the rows are closed.
 	r.err = errors.Join(r.Rows.Err(), r.Close())
@@ -239,22 +239,22 @@ func (r *followed) Next() bool {
 	return false
 }
 
-func (r *followed) Err() error { return r.err }
+func (r *rowsWithLaterSteps) Err() error { return r.err }
 
-// inserted emulates the result of INSERT ... RETURNING on servers that lack it. It has one row if
+// emulatedReturning emulates the result of INSERT ... RETURNING on servers that lack it. It has one row if
 // the INSERT added a row, and none otherwise.
-type inserted struct {
-	row  []string
-	left bool
+type emulatedReturning struct {
+	row    []string
+	hasRow bool
 }
 
-func (r *inserted) Next() bool {
-	left := r.left
-	r.left = false
+func (r *emulatedReturning) Next() bool {
+	left := r.hasRow
+	r.hasRow = false
 	return left
 }
 
-func (r *inserted) Scan(dest ...any) error {
+func (r *emulatedReturning) Scan(dest ...any) error {
 	if len(dest) != len(r.row) {
 		return fmt.Errorf("uow: cannot scan %d columns into %d destinations", len(r.row), len(dest))
 	}
@@ -277,5 +277,5 @@ func (r *inserted) Scan(dest ...any) error {
 	return nil
 }
 
-func (r *inserted) Err() error   { return nil }
-func (r *inserted) Close() error { return nil }
+func (r *emulatedReturning) Err() error   { return nil }
+func (r *emulatedReturning) Close() error { return nil }

@@ -31,7 +31,7 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 	}
 
 	if innermost(ctx) == nil {
-		work.lostContext(ctx)
+		work.detectLostContext(ctx)
 		return pool, nil
 	}
 

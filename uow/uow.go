@@ -20,22 +20,22 @@ import (
 type UnitOfWork struct {
 	backendHandle
 
-	beginner  Beginner
-	dialect   dialect.Dialect
-	isolation sql.IsolationLevel
-	fault     error
-	tables    *tables
-	gate      *connpool.Gate
-	overflow  *overflow // may be nil
-	warnings  string    // the dialect's "warnings" query, or ""
-	steps     *steps    // nil unless the dialect is stepwise
+	beginner      Beginner
+	dialect       dialect.Dialect
+	isolation     sql.IsolationLevel
+	configErr     error
+	tables        *tableResolver
+	gate          *connpool.Gate
+	overflow      *overflow  // may be nil
+	warningsQuery string     // the dialect's "warnings" query, or ""
+	steps         *stepCache // nil unless the dialect is stepwise
 
 	isolationQuery    string // returns the level of the current transaction, or is ""
 	rowSecurityQuery  string // the dialect's "row_security" query, or ""
 	warnedOfIsolation *sync.Once
 
-	notifier    *notify.Notifier
-	notifyFault error // an invalid argument of WithNotifications
+	notifier  *notify.Notifier
+	notifyErr error // an invalid argument of WithNotifications
 }
 
 // New returns a unit of work for an open database. It does not connect. Invalid arguments are
@@ -45,10 +45,10 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w.backendHandle = backend.New(internalAPI{w})
 	w.warnedOfIsolation = new(sync.Once)
 
-	w.tables = &tables{
+	w.tables = &tableResolver{
 		outbox: d.Names().Rewrite("outbox_messages"),
-		found:  map[string]*place{},
-		joined: map[weak.Pointer[byte]]*place{},
+		byPath: map[string]*tableLocation{},
+		joined: map[weak.Pointer[byte]]*tableLocation{},
 	}
 	if d.Validate() == nil {
 		w.loadQueries()
@@ -62,17 +62,17 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 	w.notifier = newNotifier(w.beginner, d, mayUsePooler)
 
 	if d.Stepwise() {
-		w.steps = &steps{dialect: d}
+		w.steps = &stepCache{dialect: d}
 	}
 
-	w.fault = w.validate()
+	w.configErr = w.validate()
 	return w
 }
 
 // loadQueries stores the statements of the dialect that the unit of work runs itself.
 func (w *UnitOfWork) loadQueries() {
 	database, _ := w.dialect.Queries("database.sql") // a custom dialect may omit this file
-	w.warnings = database["warnings"]
+	w.warningsQuery = database["warnings"]
 	w.rowSecurityQuery = database["row_security"]
 
 	inbox, _ := w.dialect.Queries("inbox.sql")
@@ -90,9 +90,9 @@ func (w *UnitOfWork) loadQueries() {
 func (b stdBeginner) forDialect(d dialect.Dialect) stdBeginner {
 	switch {
 	case d.Stepwise():
-		b = b.direct().watched(halfopen.MySQL)
+		b = b.forMySQL().withWatchedPool(halfopen.MySQL)
 	case d.Name == dialect.Postgres.Name:
-		b = b.watched(halfopen.Postgres)
+		b = b.withWatchedPool(halfopen.Postgres)
 		if b.statements != nil {
 			b.statements.postgres.CompareAndSwap(nil, b.pool)
 		}
@@ -111,7 +111,7 @@ func (w *UnitOfWork) WithIsolation(level sql.IsolationLevel) *UnitOfWork {
 	}
 	c := w.clone()
 	c.isolation = level
-	c.fault = c.validate()
+	c.configErr = c.validate()
 	return c
 }
 
@@ -143,7 +143,7 @@ func (w *UnitOfWork) Validate() error {
 	if w == nil || w.beginner == nil {
 		return errNoDatabase
 	}
-	return w.fault
+	return w.configErr
 }
 
 var errNoDatabase = errors.New("uow: no database; pass uow.SQL(db) or uow.SQLX(db) to uow.New, or pgxuow.Pool(pool) for native pgx")
@@ -152,7 +152,7 @@ func (w *UnitOfWork) validate() error {
 	if w.beginner == nil {
 		return errNoDatabase
 	}
-	err := errors.Join(w.beginner.Validate(), w.dialect.Validate(), w.notifyFault)
+	err := errors.Join(w.beginner.Validate(), w.dialect.Validate(), w.notifyErr)
 	if w.isolation < sql.LevelDefault || w.isolation > sql.LevelLinearizable {
 		err = errors.Join(err, fmt.Errorf("uow: unknown isolation level %d; use a sql.IsolationLevel constant", int(w.isolation)))
 	}
@@ -199,10 +199,10 @@ func (w *UnitOfWork) Look(ctx context.Context, query string, args ...any) (Rows,
 type Option func(*options)
 
 type options struct {
-	retries   int
-	isolation sql.IsolationLevel
-	isolated  bool // At has set isolation
-	readOnly  bool
+	retries      int
+	isolation    sql.IsolationLevel
+	hasIsolation bool // At has set isolation
+	readOnly     bool
 }
 
 // Retry makes Do retry its function up to n times after a [dialect.Retryable] error, such as a
@@ -222,7 +222,7 @@ func Retry(n int) Option { return func(o *options) { o.retries = n } }
 func At(level sql.IsolationLevel) Option {
 	return func(o *options) {
 		o.isolation = level
-		o.isolated = true
+		o.hasIsolation = true
 	}
 }
 

@@ -14,11 +14,11 @@ import (
 // On PostgreSQL, a failed statement aborts its transaction. The errors of later calls do not say which
 // statement that was, so the session adds it.
 
-// failure is a statement that has aborted the transaction.
-type failure struct {
-	err    error
-	site   string
-	harmed atomic.Bool // a later call has failed because of it
+// abortingStatement is a statement that has aborted the transaction.
+type abortingStatement struct {
+	err              error
+	site             string
+	causedLaterError atomic.Bool // a later call has failed because of it
 }
 
 // aborts reports whether err comes from PostgreSQL, and is not the result of an earlier failure.
@@ -32,33 +32,33 @@ const AbortedBy = "uow: this statement aborted the transaction"
 // ToleratedRemedy says how to continue after a failed statement.
 const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
 
-// record notes and returns the error of a call. The same error can arrive several times.
-func (s *Session) record(err error) error {
+// recordResult notes and returns the error of a call. The same error can arrive several times.
+func (s *Session) recordResult(err error) error {
 	s.suspectRollback(err)
 
 	if err == nil {
 		return nil
 	}
 
-	last := s.failed.Load()
+	last := s.abortedBy.Load()
 	if alreadyRecorded := last != nil && errors.Is(err, last.err); alreadyRecorded {
 		return err
 	}
 
 	switch {
 	case aborts(err):
-		s.failed.Store(&failure{err: err, site: introspect.CallSite()})
+		s.abortedBy.Store(&abortingStatement{err: err, site: introspect.CallSite()})
 	case last != nil && dialect.Aborted(err):
-		last.harmed.Store(true)
+		last.causedLaterError.Store(true)
 	}
 
 	return err
 }
 
-// recovered follows a rollback to a savepoint. The failure stays if the caller may still return an error that it caused.
-func (s *Session) recovered() {
-	if last := s.failed.Load(); last != nil && !last.harmed.Load() {
-		s.failed.Store(nil)
+// forgetFailure follows a rollback to a savepoint. The failure stays if the caller may still return an error that it caused.
+func (s *Session) forgetFailure() {
+	if last := s.abortedBy.Load(); last != nil && !last.causedLaterError.Load() {
+		s.abortedBy.Store(nil)
 	}
 }
 
@@ -71,7 +71,7 @@ func (s *Session) Explain(err error) error {
 		return err
 	}
 
-	cause := s.failed.Load()
+	cause := s.abortedBy.Load()
 	if cause == nil {
 		return err
 	}

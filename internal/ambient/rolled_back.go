@@ -13,14 +13,14 @@ import (
 // suspectRollback notes the error of a call, if it comes from SQLite.
 func (s *Session) suspectRollback(err error) {
 	if cause := introspect.CodeOf(err).SQLiteError; cause != nil {
-		s.suspect.Store(&cause)
+		s.suspectedRollback.Store(&cause)
 	}
 }
 
 // checkOpen fails the session if a suspected rollback has happened. The caller has the turn, and has freed
 // the connection.
 func (s Scope) checkOpen(ctx context.Context) error {
-	cause := s.Session.suspect.Swap(nil)
+	cause := s.Session.suspectedRollback.Swap(nil)
 	if cause == nil || !s.Tx.OnSQLite() {
 		return nil
 	}

@@ -19,18 +19,18 @@ import (
 // undoes those savepoints, and the writes that were made beside it. That is a fault of the session.
 type Savepoint struct {
 	SavepointOptions
-	session   *Session
-	tx        Transaction
-	parent    *Savepoint
-	name      string
-	drop      func() (call func())
-	goroutine uint64 // that began it
+	session       *Session
+	tx            Transaction
+	parent        *Savepoint
+	name          string
+	dropCallbacks func() (call func())
+	goroutine     uint64 // that began it
 
 	// The session's turn guards these fields.
-	foreign int            // counts the writes that the savepoint covers, but that do not belong to it
-	marks   map[string]int // foreign at each statement of kind Mark
-	wrote   bool
-	ended   bool
+	foreignWrites int            // counts the writes that the savepoint covers, but that do not belong to it
+	foreignAtMark map[string]int // foreign at each statement of kind Mark
+	wrote         bool
+	ended         bool
 }
 
 // SavepointOptions configures [Scope.Begin].
@@ -80,7 +80,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 			return nil, err
 		}
 
-		sp.drop = s.Tx.Callbacks()
+		sp.dropCallbacks = s.Tx.Callbacks()
 		s.Session.open = append(s.Session.open, sp)
 		return nil, nil
 	})
@@ -102,12 +102,12 @@ func (sp *Savepoint) allows(statement Statement) bool {
 
 	switch {
 	case statement.Kind == Undo:
-		return sp.marks[statement.name] == sp.foreign
-	case statement.Kind == Mark && sp.foreign > 0:
-		if sp.marks == nil {
-			sp.marks = map[string]int{}
+		return sp.foreignAtMark[statement.name] == sp.foreignWrites
+	case statement.Kind == Mark && sp.foreignWrites > 0:
+		if sp.foreignAtMark == nil {
+			sp.foreignAtMark = map[string]int{}
 		}
-		sp.marks[statement.name] = sp.foreign
+		sp.foreignAtMark[statement.name] = sp.foreignWrites
 	}
 
 	return true
@@ -126,12 +126,12 @@ func (sp *Savepoint) contains(inner *Savepoint) bool {
 // Release keeps the savepoint's writes. After an error, the caller must call Rollback.
 func (sp *Savepoint) Release(ctx context.Context) error {
 	s := sp.session
-	if err := s.take(ctx); err != nil {
+	if err := s.takeTurn(ctx); err != nil {
 		return err
 	}
-	defer s.give()
+	defer s.endTurn()
 
-	if err := s.settle(ctx); err != nil {
+	if err := s.prepareForStatement(ctx); err != nil {
 		return err
 	}
 	if sp.ended {
@@ -141,7 +141,7 @@ func (sp *Savepoint) Release(ctx context.Context) error {
 		return errLeftOpen
 	}
 
-	return s.record(sp.release(ctx))
+	return s.recordResult(sp.release(ctx))
 }
 
 // hasOpenChild reports whether a savepoint that was begun in sp has not ended.
@@ -189,7 +189,7 @@ func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
 func (sp *Savepoint) Rollback(ctx context.Context) error {
 	s := sp.session
 	s.turn <- struct{}{}
-	defer s.give()
+	defer s.endTurn()
 	if sp.ended || s.ended {
 		return sql.ErrTxDone
 	}
@@ -203,7 +203,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	defer cancel()
 
 	s := sp.session
-	busyErr := s.yield(ctx)
+	busyErr := s.freeConnection(ctx)
 
 	// With nothing to undo, a release is enough, and the work that was done beside sp can stay.
 	nothingToUndo := sp.ReadOnly && !sp.wrote
@@ -214,7 +214,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	}
 
 	// The savepoint ends even if the rollback cannot be sent.
-	s.undone = append(s.undone, sp.drop())
+	s.rollbackCallbacks = append(s.rollbackCallbacks, sp.dropCallbacks())
 	defer s.wake()
 	sp.endWithLaterSavepoints()
 
@@ -223,7 +223,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	}
 
 	err := sp.tx.Exec(ctx, "ROLLBACK TO SAVEPOINT "+sp.name)
-	s.recovered()
+	s.forgetFailure()
 	if err != nil {
 		return s.failPermanently(err)
 	}
@@ -233,7 +233,7 @@ func (sp *Savepoint) rollBack(ctx context.Context) error {
 	}
 
 	// Other code believes that its undone writes succeeded. Only a rollback of the parent can remove that fault.
-	if sp.foreign > 0 {
+	if sp.foreignWrites > 0 {
 		return s.fail(ErrForeignWrite, sp.parent)
 	}
 
@@ -253,7 +253,7 @@ func (sp *Savepoint) endWithLaterSavepoints() {
 	end := slices.Index(s.open, sp) + 1
 	for _, later := range s.open[end:] {
 		if !later.ended && !sp.contains(later) {
-			sp.foreign++
+			sp.foreignWrites++
 		}
 		later.ended = true
 	}

@@ -50,7 +50,7 @@ func (s Scope) Run(ctx context.Context, statement Statement, fn func(native any)
 
 		reader, err := fn(native)
 		if err == nil && statement.Kind == Undo {
-			session.recovered()
+			session.forgetFailure()
 		}
 
 		if err != nil && ctx.Err() != nil {
@@ -73,7 +73,7 @@ func (s Scope) interleaves(statement Statement) bool {
 		return false
 	}
 
-	overlapsOtherWork := sp.foreign > 0
+	overlapsOtherWork := sp.foreignWrites > 0
 	return overlapsOtherWork && statement.Kind != Read && sp.goroutine != goroutineID()
 }
 
@@ -87,7 +87,7 @@ func (s Scope) Observe(err error) error {
 		cause := err
 		s.Session.conflict.CompareAndSwap(nil, &cause)
 	}
-	return s.Session.record(err)
+	return s.Session.recordResult(err)
 }
 
 // Use calls fn in a turn, when the connection is free.
@@ -96,13 +96,13 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 	if err := s.enter(ctx); err != nil {
 		return err
 	}
-	defer session.give()
+	defer session.endTurn()
 
 	if err := s.Tx.Ended(); err != nil {
 		return err
 	}
 
-	if err := session.settle(ctx); err != nil {
+	if err := session.prepareForStatement(ctx); err != nil {
 		return err
 	}
 
@@ -121,19 +121,19 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 		case sp.contains(own):
 			sp.wrote = sp.wrote || kind != Read
 		case kind != Read, explicit: // a read in a transaction may take locks, which a rollback frees
-			sp.foreign++
+			sp.foreignWrites++
 		}
 	}
 
 	session.calls++
 	session.reader, err = fn()
-	return session.record(err)
+	return session.recordResult(err)
 }
 
 // Await calls fn when no other goroutine has a savepoint open, or when that wait has failed the session.
 func (s Scope) Await(fn func()) {
 	if s.enter(context.Background()) == nil {
-		defer s.Session.give()
+		defer s.Session.endTurn()
 	}
 	fn()
 }
@@ -146,7 +146,7 @@ func (s Scope) enter(ctx context.Context) error {
 	callsAtTimeout := -1 // the session's count of calls before the last wait that timed out
 
 	for {
-		if err := session.take(ctx); err != nil {
+		if err := session.takeTurn(ctx); err != nil {
 			return err
 		}
 
@@ -156,17 +156,17 @@ func (s Scope) enter(ctx context.Context) error {
 
 		// No call has run during a whole timeout, so the other goroutine may be waiting for this one.
 		if callsAtTimeout == session.calls {
-			defer session.give()
+			defer session.endTurn()
 			return session.failPermanently(errStalled)
 		}
 
-		if session.changed == nil {
-			session.changed = make(chan struct{})
+		if session.savepointEnded == nil {
+			session.savepointEnded = make(chan struct{})
 		}
 
-		changed := session.changed
+		changed := session.savepointEnded
 		calls := session.calls
-		session.give()
+		session.endTurn()
 
 		select {
 		case <-changed:

@@ -13,21 +13,21 @@ import (
 // Session lets the users of a transaction take turns on its connection. It records a fault, which
 // prevents the commit, if their calls could not have the effect that they have on a pool.
 type Session struct {
-	turn     chan struct{}           // holds a token during a turn
-	conflict atomic.Pointer[error]   // see Scope.Observe
-	failed   atomic.Pointer[failure] // see record
-	suspect  atomic.Pointer[error]   // see Scope.checkOpen
+	turn              chan struct{}                     // holds a token during a turn
+	conflict          atomic.Pointer[error]             // see Scope.Observe
+	abortedBy         atomic.Pointer[abortingStatement] // see record
+	suspectedRollback atomic.Pointer[error]             // see Scope.checkOpen
 
 	// The turn guards these fields.
-	reader     Reader       // the result that may still occupy the connection
-	open       []*Savepoint // as on the server, oldest first
-	calls      int
-	changed    chan struct{} // closed when a savepoint ends; nil unless a call waits for that
-	undone     []func()      // see give
-	fault      error
-	faultIn    *Savepoint // a rollback to this savepoint, or to its parents, removes the fault
-	ended      bool
-	statements map[string]*sql.Stmt // prepared in the transaction, which closes them
+	reader            Reader       // the result that may still occupy the connection
+	open              []*Savepoint // as on the server, oldest first
+	calls             int
+	savepointEnded    chan struct{} // closed when a savepoint ends; nil unless a call waits for that
+	rollbackCallbacks []func()      // see give
+	fault             error
+	faultIn           *Savepoint // a rollback to this savepoint, or to its parents, removes the fault
+	ended             bool
+	statements        map[string]*sql.Stmt // prepared in the transaction, which closes them
 }
 
 // NewSession returns the session for a transaction.
@@ -45,12 +45,12 @@ var (
 	// ErrOpenRows is returned by a [Reader] whose rows the caller has not closed.
 	ErrOpenRows = txmark.Unusable(errors.New("uow: the rows of a query are still open; close them before the next statement"))
 
-	errLate = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
+	errUsedAfterEnd = fmt.Errorf("%w; wait for all goroutines that use it before returning", ErrEnded)
 	// errConflict hides its cause, or a repository's retry loop would keep trying with the same snapshot.
 	errConflict = txmark.Unusable(errors.New("uow: the unit of work must start again after a conflict with another transaction"))
 )
 
-func (s *Session) take(ctx context.Context) error {
+func (s *Session) takeTurn(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -63,10 +63,10 @@ func (s *Session) take(ctx context.Context) error {
 	}
 }
 
-// give ends a turn, and then runs the callbacks of its rollbacks, which may need another turn.
-func (s *Session) give() {
-	due := s.undone
-	s.undone = nil
+// endTurn ends a turn, and then runs the callbacks of its rollbacks, which may need another turn.
+func (s *Session) endTurn() {
+	due := s.rollbackCallbacks
+	s.rollbackCallbacks = nil
 	<-s.turn
 	for _, call := range due {
 		call()
@@ -75,9 +75,9 @@ func (s *Session) give() {
 
 // wake lets the calls that wait for a savepoint check again.
 func (s *Session) wake() {
-	if s.changed != nil {
-		close(s.changed)
-		s.changed = nil
+	if s.savepointEnded != nil {
+		close(s.savepointEnded)
+		s.savepointEnded = nil
 	}
 }
 
@@ -85,18 +85,18 @@ func (s *Session) wake() {
 func (s *Session) Exclusive(fn func()) {
 	if s != nil {
 		s.turn <- struct{}{}
-		defer s.give()
+		defer s.endTurn()
 	}
 	fn()
 }
 
-// settle frees the connection, and returns the reason why the transaction cannot continue, if any.
-func (s *Session) settle(ctx context.Context) error {
+// prepareForStatement frees the connection, and returns the reason why the transaction cannot continue, if any.
+func (s *Session) prepareForStatement(ctx context.Context) error {
 	if s.ended {
-		return errLate
+		return errUsedAfterEnd
 	}
 
-	if err := s.yield(ctx); err != nil {
+	if err := s.freeConnection(ctx); err != nil {
 		return err
 	}
 
@@ -122,34 +122,34 @@ func (s *Session) WithConflict(err error) error {
 // Borrow calls fn, which sends no statement, while no other code uses the connection.
 func (s *Session) Borrow(fn func() error) error {
 	s.turn <- struct{}{}
-	defer s.give()
+	defer s.endTurn()
 
 	if s.ended {
-		return errLate
+		return errUsedAfterEnd
 	}
 
-	if err := s.yield(context.Background()); err != nil {
+	if err := s.freeConnection(context.Background()); err != nil {
 		return err
 	}
 
 	return fn()
 }
 
-// yield makes the result of the previous statement free the connection. The caller has the turn.
-func (s *Session) yield(ctx context.Context) error {
+// freeConnection makes the result of the previous statement free the connection. The caller has the turn.
+func (s *Session) freeConnection(ctx context.Context) error {
 	if s.reader == nil {
 		return nil
 	}
 
-	before := s.failed.Load()
+	before := s.abortedBy.Load()
 	if err := s.reader.Yield(ctx); err != nil {
 		return err
 	}
 
 	// If reading the remaining rows has revealed a failure, the recorded call site is that of the
 	// current call, not that of the failed query.
-	if last := s.failed.Load(); last != before {
-		s.failed.Store(&failure{err: last.err, site: "a query whose rows were still open at " + last.site})
+	if last := s.abortedBy.Load(); last != before {
+		s.abortedBy.Store(&abortingStatement{err: last.err, site: "a query whose rows were still open at " + last.site})
 	}
 
 	s.reader = nil
@@ -178,13 +178,13 @@ func (s *Session) Check(last bool) error {
 	}
 
 	s.turn <- struct{}{}
-	defer s.give()
+	defer s.endTurn()
 
 	if s.ended {
 		return nil
 	}
 
-	err := s.settle(noWait)
+	err := s.prepareForStatement(noWait)
 	if err == nil && len(s.open) > 0 {
 		err = errLeftOpen
 	}

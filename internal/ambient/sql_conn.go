@@ -20,23 +20,23 @@ type querier interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
 
-// conn is a virtual connection. database/sql does not use it concurrently.
+// virtualConn is a virtual connection. database/sql does not use it concurrently.
 //
 // From its first statement until it returns to its own pool, it stays in one database session: that of a
 // unit of work, or that of a real connection. A *sql.Conn needs this for its settings and locks.
-type conn struct {
+type virtualConn struct {
 	db *connector
 	checkout
-	tx        *sql.Tx   // set while a transaction is open outside a unit of work
-	savepoint Scope     // set while a transaction is open inside a unit of work
-	begun     *Observer // of tx, in a dry run
-	bound     []*stmt   // the statements whose field own is set
+	tx         *sql.Tx        // set while a transaction is open outside a unit of work
+	savepoint  Scope          // set while a transaction is open inside a unit of work
+	txObserver *Observer      // of tx, in a dry run
+	boundStmts []*virtualStmt // the statements whose field own is set
 }
 
-func (c *conn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
+func (c *virtualConn) inTransaction() bool { return c.tx != nil || c.savepoint.Session != nil }
 
 // run calls fn with the transaction of scope, or with the real connection.
-func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
+func (c *virtualConn) run(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
 	if scope.Session != nil {
 		return c.runInUnit(ctx, scope, statement, fn)
 	}
@@ -53,7 +53,7 @@ func (c *conn) run(ctx context.Context, scope Scope, statement Statement, fn fun
 }
 
 // runInUnit calls fn with the transaction of a unit of work.
-func (c *conn) runInUnit(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
+func (c *virtualConn) runInUnit(ctx context.Context, scope Scope, statement Statement, fn func(querier) (Reader, error)) error {
 	err := scope.Run(ctx, statement, func(native any) (Reader, error) {
 		switch tx := native.(type) {
 		case *sql.Tx:
@@ -68,14 +68,14 @@ func (c *conn) runInUnit(ctx context.Context, scope Scope, statement Statement, 
 	}
 
 	// On a *sql.Conn, a statement that could not run may have been meant to free a lock or reset a setting.
-	if c.reused && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
-		c.spoil()
+	if c.hasSecondStatement && (dialect.Aborted(err) || txmark.IsUnusable(err)) {
+		c.markForDiscard()
 	}
 	return err
 }
 
 // onPool calls fn when c has a real connection.
-func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
+func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
 	if c.pinned == nil {
 		if err := c.takeSlot(ctx); err != nil {
 			return err
@@ -102,7 +102,7 @@ func (c *conn) onPool(ctx context.Context, fn func() error) (err error) {
 	return err
 }
 
-func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Result, err error) {
+func (c *virtualConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Result, err error) {
 	scope, err := c.route(ctx)
 	if err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 	return result, scope.Observer.Result(err)
 }
 
-func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Rows, err error) {
+func (c *virtualConn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (result driver.Rows, err error) {
 	scope, err := c.route(ctx)
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 }
 
 // CheckNamedValue accepts every argument, because the real driver converts it.
-func (*conn) CheckNamedValue(*driver.NamedValue) error { return nil }
+func (*virtualConn) CheckNamedValue(*driver.NamedValue) error { return nil }
 
 func arguments(named []driver.NamedValue) []any {
 	args := make([]any, len(named))
@@ -151,10 +151,10 @@ func arguments(named []driver.NamedValue) []any {
 }
 
 // Ping writes nothing, so it is never refused.
-func (c *conn) Ping(ctx context.Context) error {
+func (c *virtualConn) Ping(ctx context.Context) error {
 	scope, _ := c.db.router.Find(ctx)
-	if c.moves(scope) {
-		scope = c.home
+	if c.changesSession(scope) {
+		scope = c.firstScope
 	}
 	if scope.Session != nil {
 		return scope.Use(ctx, Read, func() (Reader, error) { return nil, scope.Tx.Exec(ctx, "SELECT 1") })
@@ -162,9 +162,11 @@ func (c *conn) Ping(ctx context.Context) error {
 	return c.onPool(ctx, func() error { return c.pinned.PingContext(ctx) })
 }
 
-func (c *conn) Begin() (driver.Tx, error) { return c.BeginTx(context.Background(), driver.TxOptions{}) }
+func (c *virtualConn) Begin() (driver.Tx, error) {
+	return c.BeginTx(context.Background(), driver.TxOptions{})
+}
 
-func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	scope, err := c.route(ctx)
 	if err != nil {
 		return nil, err
@@ -186,13 +188,13 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		return nil, err
 	}
 
-	c.begun = scope.Observer
-	c.begun.Begin(level)
+	c.txObserver = scope.Observer
+	c.txObserver.Begin(level)
 	return transaction{c}, nil
 }
 
 // transaction ends the transaction that is open on a conn.
-type transaction struct{ c *conn }
+type transaction struct{ c *virtualConn }
 
 func (t transaction) end() (*sql.Tx, *Savepoint) {
 	t.c.unbind()
@@ -200,12 +202,12 @@ func (t transaction) end() (*sql.Tx, *Savepoint) {
 	sp := t.c.savepoint.Savepoint
 	t.c.tx = nil
 	t.c.savepoint = Scope{}
-	t.c.begun = nil
+	t.c.txObserver = nil
 	return tx, sp
 }
 
 func (t transaction) Commit() error {
-	t.c.begun.Commit()
+	t.c.txObserver.Commit()
 	tx, sp := t.end()
 	if tx != nil {
 		return tx.Commit()

@@ -17,7 +17,7 @@ func Open(pool *sql.DB, router Router) *sql.DB {
 }
 
 // Invalid returns a database whose calls fail with err.
-func Invalid(err error) *sql.DB { return sql.OpenDB(&connector{fault: err}) }
+func Invalid(err error) *sql.DB { return sql.OpenDB(&connector{configErr: err}) }
 
 // Is reports whether db comes from [Open] or [Invalid].
 func Is(db *sql.DB) bool {
@@ -27,22 +27,22 @@ func Is(db *sql.DB) bool {
 
 // connector is also the database's driver. The pool's driver would open connections that bypass the router.
 type connector struct {
-	pool     *sql.DB
-	virtual  *sql.DB // the result of Open
-	router   Router
-	fault    error
-	limit    limit
-	prepared poolStatements
+	pool      *sql.DB
+	virtual   *sql.DB // the result of Open
+	router    Router
+	configErr error
+	limit     limit
+	prepared  poolStatements
 }
 
 func (c *connector) Open(string) (driver.Conn, error) { return c.Connect(context.Background()) }
 func (c *connector) Driver() driver.Driver            { return c }
 
 func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
-	if c.fault != nil {
-		return nil, c.fault
+	if c.configErr != nil {
+		return nil, c.configErr
 	}
-	opened := &conn{db: c}
+	opened := &virtualConn{db: c}
 	return opened, opened.ResetSession(ctx)
 }
 

@@ -8,4 +8,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/drivertest"
 )
 
-func init() { forwarded = append(forwarded, drivertest.Name[driver.RowsColumnScanner](&rows{})) }
+func init() {
+	forwarded = append(forwarded, drivertest.Name[driver.RowsColumnScanner](&yieldingRows{}))
+}

@@ -10,21 +10,21 @@ import (
 	"sync"
 )
 
-// rows streams the result of the real driver. If another statement needs the connection, it reads the
+// yieldingRows streams the result of the real driver. If another statement needs the connection, it reads the
 // remaining rows into memory.
-type rows struct {
+type yieldingRows struct {
 	scope Scope
 
 	// ScanColumn needs these fields.
 	origin  *sql.Rows      // source, even after it is closed
 	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
 
-	mu      sync.Mutex
-	source  *sql.Rows   // nil when it has been read or closed
-	sets    []resultSet // the first is the current set, and source is at the last
-	err     error       // follows the last set
-	targets []any       // the arguments of source.Scan
-	first   [1]resultSet
+	mu       sync.Mutex
+	source   *sql.Rows   // nil when it has been read or closed
+	sets     []resultSet // the first is the current set, and source is at the last
+	err      error       // follows the last set
+	targets  []any       // the arguments of source.Scan
+	firstSet [1]resultSet
 }
 
 type resultSet struct {
@@ -33,23 +33,23 @@ type resultSet struct {
 	buffered [][]driver.Value
 }
 
-func newRows(source *sql.Rows, scope Scope) *rows {
-	r := &rows{source: source, origin: source, scope: scope}
-	r.sets = r.first[:0]
+func newRows(source *sql.Rows, scope Scope) *yieldingRows {
+	r := &yieldingRows{source: source, origin: source, scope: scope}
+	r.sets = r.firstSet[:0]
 	r.addSet()
 	return r
 }
 
-func (r *rows) addSet() {
+func (r *yieldingRows) addSet() {
 	names, _ := r.source.Columns() // fails only after a cancellation, which Next reports
 	r.sets = append(r.sets, resultSet{names: names})
 }
 
 // streaming reports whether source is at the current set.
-func (r *rows) streaming() bool { return r.source != nil && len(r.sets) == 1 }
+func (r *yieldingRows) streaming() bool { return r.source != nil && len(r.sets) == 1 }
 
 // read scans the next row of source into dest. At the end of a set, it moves on and returns false.
-func (r *rows) read(dest []driver.Value) bool {
+func (r *yieldingRows) read(dest []driver.Value) bool {
 	if !r.source.Next() {
 		if r.source.Err() == nil && r.source.NextResultSet() {
 			r.addSet()
@@ -76,7 +76,7 @@ func (r *rows) read(dest []driver.Value) bool {
 }
 
 // closeSource closes source after its last row or a failure, and stores the first error in r.err.
-func (r *rows) closeSource() {
+func (r *yieldingRows) closeSource() {
 	readErr := r.source.Err()
 	closeErr := r.source.Close()
 
@@ -85,7 +85,7 @@ func (r *rows) closeSource() {
 }
 
 // Yield implements [Reader].
-func (r *rows) Yield(context.Context) error {
+func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -104,7 +104,7 @@ func (r *rows) Yield(context.Context) error {
 	return nil
 }
 
-func (r *rows) Next(dest []driver.Value) error {
+func (r *yieldingRows) Next(dest []driver.Value) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -123,7 +123,7 @@ func (r *rows) Next(dest []driver.Value) error {
 }
 
 // end returns the error for the end of the current set.
-func (r *rows) end() error {
+func (r *yieldingRows) end() error {
 	if err := r.err; err != nil && len(r.sets) == 1 {
 		r.err = nil // Close must not repeat it
 		return err
@@ -131,13 +131,13 @@ func (r *rows) end() error {
 	return io.EOF
 }
 
-func (r *rows) HasNextResultSet() bool {
+func (r *yieldingRows) HasNextResultSet() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.sets) > 1
 }
 
-func (r *rows) NextResultSet() error {
+func (r *yieldingRows) NextResultSet() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -154,7 +154,7 @@ func (r *rows) NextResultSet() error {
 	return nil
 }
 
-func (r *rows) Close() error {
+func (r *yieldingRows) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -169,14 +169,14 @@ func (r *rows) Close() error {
 	return r.err
 }
 
-func (r *rows) Columns() []string {
+func (r *yieldingRows) Columns() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.sets[0].names
 }
 
 // column returns the type of a column, or an empty type if the query has been canceled.
-func (r *rows) column(i int) *sql.ColumnType {
+func (r *yieldingRows) column(i int) *sql.ColumnType {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -191,11 +191,13 @@ func (r *rows) column(i int) *sql.ColumnType {
 	return set.types[i]
 }
 
-func (r *rows) ColumnTypeDatabaseTypeName(i int) string { return r.column(i).DatabaseTypeName() }
-func (r *rows) ColumnTypeLength(i int) (int64, bool)    { return r.column(i).Length() }
-func (r *rows) ColumnTypeNullable(i int) (bool, bool)   { return r.column(i).Nullable() }
-func (r *rows) ColumnTypeScanType(i int) reflect.Type   { return r.column(i).ScanType() }
+func (r *yieldingRows) ColumnTypeDatabaseTypeName(i int) string {
+	return r.column(i).DatabaseTypeName()
+}
+func (r *yieldingRows) ColumnTypeLength(i int) (int64, bool)  { return r.column(i).Length() }
+func (r *yieldingRows) ColumnTypeNullable(i int) (bool, bool) { return r.column(i).Nullable() }
+func (r *yieldingRows) ColumnTypeScanType(i int) reflect.Type { return r.column(i).ScanType() }
 
-func (r *rows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
+func (r *yieldingRows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
 	return r.column(i).DecimalSize()
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // NextRow stores the values of the row, because Yield can advance the source before the row is scanned.
-func (r *rows) NextRow() error {
+func (r *yieldingRows) NextRow() error {
 	if n := len(r.Columns()); len(r.current) != n {
 		r.current = make([]driver.Value, n)
 	}
@@ -23,7 +23,7 @@ func (r *rows) NextRow() error {
 
 // ScanColumn lets the real driver decode destinations such as slices and maps. It assigns the others from
 // the stored row, because each scan of the source decodes all columns.
-func (r *rows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
+func (r *yieldingRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
 	if introspect.IsStandardDestination(dest) {
 		return sql.ConvertAssign(scanCtx, dest, r.current[i])
 	}
@@ -34,7 +34,7 @@ func (r *rows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
 }
 
 // scanSource scans a column of the source, if the source is still at the current row.
-func (r *rows) scanSource(i int, dest any) (streaming bool, err error) {
+func (r *yieldingRows) scanSource(i int, dest any) (streaming bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -58,7 +58,7 @@ func (skipColumn) Scan(any) error { return nil }
 
 // scanBuffered scans a column after Yield. The result must equal that of scanSource, because another
 // goroutine can cause a Yield at any time.
-func (r *rows) scanBuffered(scanCtx driver.ScanContext, i int, dest any) error {
+func (r *yieldingRows) scanBuffered(scanCtx driver.ScanContext, i int, dest any) error {
 	convert := func(cause error) error {
 		err := sql.ConvertAssign(scanCtx, dest, r.current[i])
 		if err == nil || cause == nil {

@@ -11,25 +11,25 @@ import (
 	"sync/atomic"
 )
 
-// stmt is a prepared statement of a virtual connection. The real statement depends on where each call runs:
+// virtualStmt is a prepared statement of a virtual connection. The real statement depends on where each call runs:
 //
 //   - On the pool, it is the pool's statement, which all virtual connections share.
 //   - In a unit of work, it belongs to the session.
 //   - On a pinned connection or in its transaction, it belongs to this stmt.
-type stmt struct {
-	conn   *conn
+type virtualStmt struct {
+	conn   *virtualConn
 	shared *poolStatement
 	own    *sql.Stmt
 }
 
-func (c *conn) Prepare(query string) (driver.Stmt, error) {
+func (c *virtualConn) Prepare(query string) (driver.Stmt, error) {
 	return c.PrepareContext(context.Background(), query)
 }
 
 // PrepareContext writes nothing, so it is never refused. If ctx is unsuitable, the statement is prepared
 // at its first call.
-func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
-	s := &stmt{conn: c, shared: c.db.prepared.acquire(query)}
+func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
+	s := &virtualStmt{conn: c, shared: c.db.prepared.acquire(query)}
 	scope := c.savepoint
 	var refusal error
 	if !c.inTransaction() {
@@ -40,7 +40,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 	defer func() { c.prepared = true }()
 
 	unsuitableContext := refusal != nil && !c.db.router.DryRun
-	if unsuitableContext || c.moves(scope) {
+	if unsuitableContext || c.changesSession(scope) {
 		return s, nil
 	}
 
@@ -54,7 +54,7 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 }
 
 // run calls fn with the real statement; see the cases at the declaration of the type.
-func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
+func (s *virtualStmt) run(ctx context.Context, scope Scope, statement Statement, fn func(*sql.Stmt) (Reader, error)) error {
 	c := s.conn
 
 	anyConnectionWillDo := scope.Session == nil && c.pinned == nil && !c.prepared
@@ -80,7 +80,7 @@ func (s *stmt) run(ctx context.Context, scope Scope, statement Statement, fn fun
 }
 
 // runOwn calls fn with a statement that belongs to s, and prepares it on q at the first call.
-func (s *stmt) runOwn(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (Reader, error) {
+func (s *virtualStmt) runOwn(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (Reader, error) {
 	if s.own == nil {
 		own, err := s.prepare(ctx, q, scope)
 		if err != nil {
@@ -88,7 +88,7 @@ func (s *stmt) runOwn(ctx context.Context, q querier, scope Scope, fn func(*sql.
 		}
 
 		s.own = own
-		s.conn.bound = append(s.conn.bound, s)
+		s.conn.boundStmts = append(s.conn.boundStmts, s)
 	}
 
 	return fn(s.own)
@@ -96,7 +96,7 @@ func (s *stmt) runOwn(ctx context.Context, q querier, scope Scope, fn func(*sql.
 
 // runInSession calls fn with the statement that the session of scope caches for the query, and prepares
 // it on q at the first call.
-func (s *stmt) runInSession(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (_ Reader, err error) {
+func (s *virtualStmt) runInSession(ctx context.Context, q querier, scope Scope, fn func(*sql.Stmt) (Reader, error)) (_ Reader, err error) {
 	session := scope.Session
 	query := s.shared.query
 
@@ -121,7 +121,7 @@ func (s *stmt) runInSession(ctx context.Context, q querier, scope Scope, fn func
 }
 
 // prepare reuses the pool's statement if it can. It never creates one, which would take a second connection.
-func (s *stmt) prepare(ctx context.Context, q querier, scope Scope) (*sql.Stmt, error) {
+func (s *virtualStmt) prepare(ctx context.Context, q querier, scope Scope) (*sql.Stmt, error) {
 	tx, inTx := q.(*sql.Tx)
 	shared := s.shared.stmt.Load()
 
@@ -133,7 +133,7 @@ func (s *stmt) prepare(ctx context.Context, q querier, scope Scope) (*sql.Stmt, 
 	return q.PrepareContext(ctx, s.shared.query)
 }
 
-func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (result driver.Result, err error) {
+func (s *virtualStmt) ExecContext(ctx context.Context, args []driver.NamedValue) (result driver.Result, err error) {
 	scope, err := s.conn.route(ctx)
 	if err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (s *stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (resul
 	return result, scope.Observer.Result(err)
 }
 
-func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (result driver.Rows, err error) {
+func (s *virtualStmt) QueryContext(ctx context.Context, args []driver.NamedValue) (result driver.Rows, err error) {
 	scope, err := s.conn.route(ctx)
 	if err != nil {
 		return nil, err
@@ -168,19 +168,19 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (resu
 }
 
 // database/sql calls only the methods that take a context.
-func (*stmt) Exec([]driver.Value) (driver.Result, error) { return nil, errors.ErrUnsupported }
-func (*stmt) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }
+func (*virtualStmt) Exec([]driver.Value) (driver.Result, error) { return nil, errors.ErrUnsupported }
+func (*virtualStmt) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }
 
 // NumInput leaves the check to the real statement.
-func (*stmt) NumInput() int { return -1 }
+func (*virtualStmt) NumInput() int { return -1 }
 
-func (s *stmt) Close() error {
+func (s *virtualStmt) Close() error {
 	defer s.conn.db.prepared.release(s.shared)
-	s.conn.bound = slices.DeleteFunc(s.conn.bound, func(other *stmt) bool { return other == s })
+	s.conn.boundStmts = slices.DeleteFunc(s.conn.boundStmts, func(other *virtualStmt) bool { return other == s })
 	return s.closeOwn()
 }
 
-func (s *stmt) closeOwn() error {
+func (s *virtualStmt) closeOwn() error {
 	own := s.own
 	scope := s.conn.savepoint
 	s.own = nil
@@ -196,11 +196,11 @@ func (s *stmt) closeOwn() error {
 }
 
 // unbind closes the statements that belong to the real connection or to the transaction.
-func (c *conn) unbind() {
-	for _, s := range c.bound {
+func (c *virtualConn) unbind() {
+	for _, s := range c.boundStmts {
 		_ = s.closeOwn() // the next use of the connection reports a failure
 	}
-	c.bound = nil
+	c.boundStmts = nil
 }
 
 // poolStatements has one statement of the pool for each query. A statement for each virtual connection

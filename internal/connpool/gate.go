@@ -33,7 +33,7 @@ type Gate struct {
 	shares shares                // the open and waiting requests that are subject to the limit
 	excess []*Request            // open requests that were admitted above the limit, outermost first
 	nested list.List             // the waiting requests that have parents
-	watch  watch
+	stalls stallDetector
 }
 
 func newGate(fixed bool, stats func() Stats) *Gate {
@@ -75,7 +75,7 @@ func (g *Gate) Acquire(r *Request) error {
 
 	size := g.size()
 	g.mu.Lock()
-	g.shares.note(r)
+	g.shares.noteConsumer(r)
 
 	slotIsFree := g.shares.waiting == 0 && g.shares.hasRoom(r, size)
 	if r.isExempt() || slotIsFree {
@@ -137,7 +137,7 @@ func (r *Request) Began() {
 	g := r.gate
 	now := time.Now()
 
-	waits := int64(unread)
+	waits := int64(waitsUnread)
 	if !g.fixed {
 		waits = g.stats().Waits
 	}
@@ -147,7 +147,7 @@ func (r *Request) Began() {
 
 	r.began = now
 	r.waits = waits
-	g.watch.progress = now
+	g.stalls.lastProgress = now
 }
 
 // Release frees the slot. Further calls have no effect, and r may be nil.
@@ -173,12 +173,12 @@ func (r *Request) Release() {
 
 	if !r.began.IsZero() { // giving up the wait for a connection is not progress
 		r.began = time.Time{}
-		g.watch.progress = time.Now()
+		g.stalls.lastProgress = time.Now()
 	}
 
 	g.dispatch()
 	if len(g.open) == 0 {
-		g.stopWatch()
+		g.stopStallTimer()
 	}
 }
 
@@ -192,7 +192,7 @@ func (g *Gate) isOpen(r *Request) bool {
 func (g *Gate) admit(r *Request) {
 	g.open[r] = struct{}{}
 	g.shares.hold(r, 1)
-	g.startWatch()
+	g.startStallTimer()
 }
 
 // dispatch admits the waiting requests for which there is room.

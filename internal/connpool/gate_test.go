@@ -208,7 +208,7 @@ func TestA24_CancellationLeaksNoSlot(t *testing.T) {
 	all.Wait()
 	require.Zero(t, exceeded.Load())
 	require.Zero(t, g.shares.slots+len(g.open)+g.shares.waiting)
-	require.Nil(t, g.watch.timer)
+	require.Nil(t, g.stalls.timer)
 }
 
 func TestA24_StallsAreClassifiedAndRateLimited(t *testing.T) {

@@ -17,22 +17,22 @@ type shares struct {
 	queues   map[string]*list.List // the waiting requests by consumer, without empty lists
 	arrivals int64
 
-	first   *string // the first consumer that asked for a slot
-	several bool    // another consumer has asked since
+	firstConsumer       *string // the first consumer that asked for a slot
+	hasSeveralConsumers bool    // another consumer has asked since
 }
 
-// note records that the consumer of r uses the pool.
-func (s *shares) note(r *Request) {
+// noteConsumer records that the consumer of r uses the pool.
+func (s *shares) noteConsumer(r *Request) {
 	if r.isExempt() {
 		return
 	}
 
 	switch {
-	case s.first == nil:
+	case s.firstConsumer == nil:
 		consumer := r.Consumer
-		s.first = &consumer
-	case *s.first != r.Consumer:
-		s.several = true
+		s.firstConsumer = &consumer
+	case *s.firstConsumer != r.Consumer:
+		s.hasSeveralConsumers = true
 	}
 }
 
@@ -64,7 +64,7 @@ func (s *shares) hasRoom(r *Request, size int) bool {
 	case free > 1:
 		return true
 	case free == 1: // the last slot is reserved for a consumer that holds none
-		return !s.several || s.held[r.Consumer] == 0
+		return !s.hasSeveralConsumers || s.held[r.Consumer] == 0
 	case free == 0:
 		return s.mayBorrow(r, size-limit)
 	default:

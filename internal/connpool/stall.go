@@ -13,8 +13,8 @@ const (
 	stalledAfter = 30 * time.Second
 	// reportEvery is the minimum time between two reports of the same severity for one pool.
 	reportEvery = 5 * time.Minute
-	// unread stands for a value of Stats.Waits that the next check reads; see ForFixed.
-	unread = -1
+	// waitsUnread stands for a value of Stats.Waits that the next check reads; see ForFixed.
+	waitsUnread = -1
 )
 
 // Stall describes a period in which handler transactions were open, and none began or ended.
@@ -34,38 +34,38 @@ type Stall struct {
 	Consumers []string
 }
 
-// watch is the state of the stall detection. Its timer runs only while requests are open.
-type watch struct {
-	timer    *time.Timer
-	progress time.Time // when a transaction last began or ended
-	full     time.Time // since when every check has found the pool full, or zero
+// stallDetector is the state of the stall detection. Its timer runs only while requests are open.
+type stallDetector struct {
+	timer        *time.Timer
+	lastProgress time.Time // when a transaction last began or ended
+	fullSince    time.Time // since when every check has found the pool full, or zero
 
 	reportedStall, reportedExhausted time.Time
 }
 
-func (g *Gate) startWatch() {
-	if g.watch.timer == nil {
+func (g *Gate) startStallTimer() {
+	if g.stalls.timer == nil {
 		// A timer is not reused, because it belongs to the testing/synctest bubble that created it.
-		g.watch.timer = time.AfterFunc(checkEvery, g.check)
+		g.stalls.timer = time.AfterFunc(checkEvery, g.checkForStall)
 	}
 }
 
-func (g *Gate) stopWatch() {
-	g.watch.timer.Stop()
-	g.watch.timer = nil
-	g.watch.full = time.Time{}
+func (g *Gate) stopStallTimer() {
+	g.stalls.timer.Stop()
+	g.stalls.timer = nil
+	g.stalls.fullSince = time.Time{}
 }
 
-func (g *Gate) check() {
+func (g *Gate) checkForStall() {
 	g.mu.Lock()
-	if g.watch.timer == nil {
+	if g.stalls.timer == nil {
 		g.mu.Unlock()
 		return
 	}
 
-	g.watch.timer.Reset(checkEvery)
+	g.stalls.timer.Reset(checkEvery)
 	g.dispatch() // the pool may have grown
-	stall, oldest := g.stall(time.Now())
+	stall, oldest := g.dueStall(time.Now())
 	g.mu.Unlock()
 
 	if oldest != nil {
@@ -73,20 +73,20 @@ func (g *Gate) check() {
 	}
 }
 
-// stall returns the stall and its oldest transaction if a report is due, and otherwise nil.
-func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
-	w := &g.watch
-	s = Stall{Duration: now.Sub(w.progress), Pool: g.stats(), Waiting: g.shares.waiting}
+// dueStall returns the stall and its oldest transaction if a report is due, and otherwise nil.
+func (g *Gate) dueStall(now time.Time) (s Stall, oldest *Request) {
+	w := &g.stalls
+	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.stats(), Waiting: g.shares.waiting}
 
 	poolIsFull := s.Pool.Size != 0 && s.Pool.InUse >= s.Pool.Size
 	if !poolIsFull {
-		w.full = time.Time{}
-	} else if w.full.IsZero() {
-		w.full = now
+		w.fullSince = time.Time{}
+	} else if w.fullSince.IsZero() {
+		w.fullSince = now
 	}
 
 	for r := range g.open {
-		if r.waits == unread {
+		if r.waits == waitsUnread {
 			r.waits = s.Pool.Waits
 		}
 	}
@@ -116,7 +116,7 @@ func (g *Gate) stall(now time.Time) (s Stall, oldest *Request) {
 	// pgxpool does not count a wait until it ends, so waiting messages are evidence too. Waiters on
 	// a pool of one prove nothing, because background work waits there for any slow handler.
 	hasWaiters := s.Pool.Size > 1 && (s.Pool.Waits > oldest.waits || s.Waiting > 0)
-	stayedFull := !w.full.IsZero() && now.Sub(w.full) >= exhaustedAfter
+	stayedFull := !w.fullSince.IsZero() && now.Sub(w.fullSince) >= exhaustedAfter
 	s.Exhausted = hasWaiters && stayedFull
 
 	switch {

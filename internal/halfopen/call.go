@@ -18,8 +18,8 @@ const (
 	Instant
 )
 
-// call holds the facts about an overdue call, and decides when to end it.
-type call struct {
+// overdueCall holds the facts about an overdue call, and decides when to end it.
+type overdueCall struct {
 	kind            Kind
 	besideFault     bool // a connection of the pool was found half open after this connection's checkout
 	waited, timeout time.Duration
@@ -35,7 +35,7 @@ type call struct {
 }
 
 // observe adds a check. held is the time since the connection's checkout.
-func (c *call) observe(s snapshot, held time.Duration) {
+func (c *overdueCall) observe(s snapshot, held time.Duration) {
 	c.unavailable = !s.responded
 	if s.responded {
 		c.responses++
@@ -71,7 +71,7 @@ func (c *call) observe(s snapshot, held time.Duration) {
 
 // halfOpen reports whether the server works, but not on this call. That takes two checks, because the
 // response may have been on its way during the first.
-func (c *call) halfOpen() bool {
+func (c *overdueCall) halfOpen() bool {
 	switch {
 	case c.responses < 2:
 		return false
@@ -86,7 +86,7 @@ func (c *call) halfOpen() bool {
 
 // isEvidence reports whether the call would be half open even without besideFault. Only such a call
 // counts as a fault. Otherwise overlapping slow calls could pass one fault on indefinitely.
-func (c *call) isEvidence() bool {
+func (c *overdueCall) isEvidence() bool {
 	alone := *c
 	alone.besideFault = false
 	if c.kind == Opaque {
@@ -96,7 +96,7 @@ func (c *call) isEvidence() bool {
 }
 
 // failsReadiness also covers a call that may be waiting for the locks of a half-open transaction.
-func (c *call) failsReadiness() bool {
+func (c *overdueCall) failsReadiness() bool {
 	for _, s := range c.candidates {
 		if s.Locked && c.besideFault && c.waited >= defaultTimeout() {
 			return true
@@ -106,7 +106,7 @@ func (c *call) failsReadiness() bool {
 }
 
 // expired reports whether to close the socket.
-func (c *call) expired() bool {
+func (c *overdueCall) expired() bool {
 	const maxCanceledChecks = 6
 	if c.canceledChecks > 1 { // the driver has had an interval to react
 		return c.unavailable || c.halfOpen() || c.canceledChecks >= maxCanceledChecks

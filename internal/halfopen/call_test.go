@@ -19,27 +19,27 @@ func TestA19_WhenAnOverdueCallEnds(t *testing.T) {
 	down := snapshot{}
 	hidden := listing(Sessions{"hidden": {}})
 	for name, tc := range map[string]struct {
-		call              call
+		call              overdueCall
 		canceled          bool
 		checks            []snapshot // the last one repeats
 		notReadyAt, endAt int        // the number of checks
 	}{
 		"slow statement":            {checks: []snapshot{busy}, notReadyAt: never, endAt: never},
-		"slow beside a fault":       {call: call{besideFault: true}, checks: []snapshot{busy}, notReadyAt: never, endAt: never},
-		"locked beside a fault":     {call: call{besideFault: true}, checks: []snapshot{listing(Sessions{"a": {0, true, true}})}, notReadyAt: 6, endAt: never},
+		"slow beside a fault":       {call: overdueCall{besideFault: true}, checks: []snapshot{busy}, notReadyAt: never, endAt: never},
+		"locked beside a fault":     {call: overdueCall{besideFault: true}, checks: []snapshot{listing(Sessions{"a": {0, true, true}})}, notReadyAt: 6, endAt: never},
 		"lost statement":            {checks: []snapshot{idle}, notReadyAt: 2, endAt: 6},
 		"lost response":             {checks: []snapshot{busy, busy, busy, busy, busy, busy, idle}, notReadyAt: 8, endAt: 8},
 		"older report":              {checks: []snapshot{listing(Sessions{"a": {time.Hour, true, false}})}, notReadyAt: 2, endAt: 6},
 		"other short transactions":  {checks: []snapshot{busy, listing(Sessions{"b": {0, true, false}})}, notReadyAt: 3, endAt: 6},
-		"lost BEGIN":                {call: call{kind: Instant}, checks: []snapshot{busy}, notReadyAt: 2, endAt: 2},
-		"BEGIN at a busy pooler":    {call: call{kind: Instant}, checks: []snapshot{down}, notReadyAt: never, endAt: never},
+		"lost BEGIN":                {call: overdueCall{kind: Instant}, checks: []snapshot{busy}, notReadyAt: 2, endAt: 2},
+		"BEGIN at a busy pooler":    {call: overdueCall{kind: Instant}, checks: []snapshot{down}, notReadyAt: never, endAt: never},
 		"long failover":             {checks: []snapshot{down, down, down, down, down, down, idle}, notReadyAt: 8, endAt: 8},
 		"no list":                   {checks: []snapshot{unlisted}, notReadyAt: never, endAt: never},
-		"no list beside a fault":    {call: call{besideFault: true}, checks: []snapshot{unlisted}, notReadyAt: 2, endAt: 6},
-		"extended timeout":          {call: call{timeout: time.Minute}, checks: []snapshot{idle}, notReadyAt: 2, endAt: 12},
+		"no list beside a fault":    {call: overdueCall{besideFault: true}, checks: []snapshot{unlisted}, notReadyAt: 2, endAt: 6},
+		"extended timeout":          {call: overdueCall{timeout: time.Minute}, checks: []snapshot{idle}, notReadyAt: 2, endAt: 12},
 		"hidden session":            {checks: []snapshot{hidden}, notReadyAt: never, endAt: never},
-		"hidden beside a fault":     {call: call{besideFault: true}, checks: []snapshot{hidden}, notReadyAt: 2, endAt: 6},
-		"call that cannot hide":     {call: call{kind: Listed}, checks: []snapshot{hidden}, notReadyAt: 2, endAt: 6},
+		"hidden beside a fault":     {call: overdueCall{besideFault: true}, checks: []snapshot{hidden}, notReadyAt: 2, endAt: 6},
+		"call that cannot hide":     {call: overdueCall{kind: Listed}, checks: []snapshot{hidden}, notReadyAt: 2, endAt: 6},
 		"canceled during an outage": {canceled: true, checks: []snapshot{down}, notReadyAt: never, endAt: 2},
 		"canceled slow statement":   {canceled: true, checks: []snapshot{busy}, notReadyAt: never, endAt: 6},
 	} {

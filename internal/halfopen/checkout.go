@@ -30,7 +30,7 @@ func Acquire[C any](ctx context.Context, m *Monitor, checkOut func(context.Conte
 
 		gaveUpWaiting := err != nil && timedOut
 		if !gaveUpWaiting {
-			m.starved.Store(nil)
+			m.starvedSince.Store(nil)
 			return conn, err
 		}
 
@@ -70,14 +70,14 @@ var errStarved = errors.New("uow: the pool has no free connection, although the 
 // noteStarved records a checkout that timed out. It detects a pool whose connections are all stuck in calls that
 // have no watch, such as connection attempts. Long transactions, such as joined ones, make a pool only busy.
 func (m *Monitor) noteStarved(began time.Time) {
-	m.starved.CompareAndSwap(nil, &began)
-	since := m.starved.Load()
+	m.starvedSince.CompareAndSwap(nil, &began)
+	since := m.starvedSince.Load()
 	if since == nil || time.Since(*since) < defaultTimeout() {
 		return
 	}
 
 	// The pool may only be busy if the library holds connections, or if the server cannot show long transactions.
-	if m.held.Load() > 0 || !m.server.listsTransactions {
+	if m.watches.Load() > 0 || !m.server.listsTransactions {
 		return
 	}
 
@@ -94,11 +94,11 @@ func (m *Monitor) judgeStarvation(since *time.Time) {
 
 	for _, s := range sessions {
 		if s.Age >= Interval {
-			m.starved.CompareAndSwap(since, nil)
+			m.starvedSince.CompareAndSwap(since, nil)
 			return
 		}
 	}
 
-	m.stuck.Store(since)
+	m.stuckSince.Store(since)
 	m.pool.CloseEnded()
 }

@@ -65,22 +65,22 @@ type Monitored interface {
 
 // Monitor holds the state that the watches of one pool share.
 type Monitor struct {
-	pool       Pool
-	server     Server
-	blocked    atomic.Int32              // calls that are waiting on a half-open connection
-	held       atomic.Int32              // connections that have a watch
-	starved    atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
-	stuck      atomic.Pointer[time.Time] // the value of starved for which the server showed no cause
-	discarding atomic.Bool
+	pool         Pool
+	server       Server
+	blockedCalls atomic.Int32              // calls that are waiting on a half-open connection
+	watches      atomic.Int32              // connections that have a watch
+	starvedSince atomic.Pointer[time.Time] // since when every checkout has timed out, or nil
+	stuckSince   atomic.Pointer[time.Time] // the value of starved for which the server showed no cause
+	discarding   atomic.Bool
 
-	asking sync.Mutex // guards latest, and is held during its query
-	latest snapshot
+	checking sync.Mutex // guards latest, and is held during its query
+	latest   snapshot
 
-	mu            sync.Mutex
-	fault         time.Time     // when a connection was last found half open
-	confirmed     time.Time     // the same, but only for Instant calls
-	extended      time.Duration // replaces the default timeout until extendedUntil
-	extendedUntil time.Time
+	mu               sync.Mutex
+	lastFault        time.Time     // when a connection was last found half open
+	lastInstantFault time.Time     // the same, but only for Instant calls
+	extendedTimeout  time.Duration // replaces the default timeout until extendedUntil
+	extendedUntil    time.Time
 }
 
 // NewMonitor returns a monitor for pool. It starts no goroutine.
@@ -93,11 +93,11 @@ func (m *Monitor) Err() error {
 	if m == nil {
 		return nil
 	}
-	if m.blocked.Load() > 0 {
+	if m.blockedCalls.Load() > 0 {
 		return ErrUnresponsive
 	}
 
-	if since := m.starved.Load(); since != nil && since == m.stuck.Load() {
+	if since := m.starvedSince.Load(); since != nil && since == m.stuckSince.Load() {
 		return errStarved
 	}
 
@@ -109,10 +109,10 @@ func (m *Monitor) Err() error {
 func (m *Monitor) Report(kind Kind) {
 	now := time.Now()
 	m.mu.Lock()
-	m.fault = now
+	m.lastFault = now
 
 	if kind == Instant {
-		m.confirmed = now
+		m.lastInstantFault = now
 		m.extendedUntil = now
 		go m.pool.CloseEnded()
 	}
@@ -133,13 +133,13 @@ func (m *Monitor) Report(kind Kind) {
 func (m *Monitor) Suspect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.fault = time.Now()
+	m.lastFault = time.Now()
 }
 
 func (m *Monitor) faultSince(t time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.fault.After(t)
+	return m.lastFault.After(t)
 }
 
 func defaultTimeout() time.Duration { return 6 * Interval }
@@ -149,7 +149,7 @@ func (m *Monitor) timeout() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Now().Before(m.extendedUntil) {
-		return m.extended
+		return m.extendedTimeout
 	}
 	return defaultTimeout()
 }
@@ -159,8 +159,8 @@ func (m *Monitor) timeout() time.Duration {
 func (m *Monitor) extend(expired time.Duration, checkout time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.confirmed.Before(checkout) {
-		m.extended = 2 * expired
+	if m.lastInstantFault.Before(checkout) {
+		m.extendedTimeout = 2 * expired
 		m.extendedUntil = time.Now().Add(time.Hour)
 	}
 }

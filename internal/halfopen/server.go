@@ -158,8 +158,8 @@ type snapshot struct {
 // snapshot checks the server. Concurrent watches share a check, so they need only one connection.
 func (m *Monitor) snapshot() snapshot {
 	oldest := time.Now().Add(-Interval * 4 / 5) // later than the caller's previous check
-	m.asking.Lock()
-	defer m.asking.Unlock()
+	m.checking.Lock()
+	defer m.checking.Unlock()
 
 	if m.latest.began.After(oldest) {
 		return m.latest

@@ -20,17 +20,17 @@ type Conn interface {
 // Watch observes a connection from its checkout to its release. It costs one timer, unless the
 // connection is held for more than a second. SetKind, Stop and Explain do nothing on a nil Watch.
 type Watch struct {
-	monitor *Monitor
-	ctx     context.Context
-	conn    Conn
-	began   time.Time
-	timer   *time.Timer
-	kind    atomic.Int32
+	monitor      *Monitor
+	ctx          context.Context
+	conn         Conn
+	checkedOutAt time.Time
+	timer        *time.Timer
+	kind         atomic.Int32
 
 	mu              sync.Mutex
 	stopped, closed bool
-	stop            context.CancelFunc // ends run; nil until it starts
-	last            context.Context    // see OnCancel
+	stopRun         context.CancelFunc // ends run; nil until it starts
+	lastCallCtx     context.Context    // see OnCancel
 	interrupt       func()             // see OnCancel
 	unregister      func() bool        // undoes register
 }
@@ -38,8 +38,8 @@ type Watch struct {
 // Watch starts watching conn. The caller must call [Watch.Stop]. If the driver ignores the cancellation
 // of ctx, the watch interrupts it.
 func (m *Monitor) Watch(ctx context.Context, conn Conn) *Watch {
-	m.held.Add(1)
-	w := &Watch{monitor: m, ctx: ctx, conn: conn, began: time.Now()}
+	m.watches.Add(1)
+	w := &Watch{monitor: m, ctx: ctx, conn: conn, checkedOutAt: time.Now()}
 	w.timer = time.AfterFunc(Interval/5, w.run)
 	return w
 }
@@ -60,20 +60,20 @@ func (w *Watch) CloseOnCancel(ctx context.Context) { w.OnCancel(ctx, nil) }
 func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.last = ctx
+	w.lastCallCtx = ctx
 	w.interrupt = interrupt
 	w.register()
 }
 
 // register reacts to the cancellation of w.last, once run has started. w.mu must be held.
 func (w *Watch) register() {
-	if w.last == nil || w.stop == nil || w.stopped {
+	if w.lastCallCtx == nil || w.stopRun == nil || w.stopped {
 		return
 	}
 	if w.interrupt == nil {
 		w.interrupt = w.closeSocket
 	}
-	w.unregister = context.AfterFunc(w.last, w.interrupt)
+	w.unregister = context.AfterFunc(w.lastCallCtx, w.interrupt)
 }
 
 // Stop ends the watch, which does not close the socket afterward.
@@ -87,20 +87,20 @@ func (w *Watch) Stop() {
 	defer w.mu.Unlock()
 
 	if !w.stopped {
-		w.monitor.starved.Store(nil)
-		w.monitor.held.Add(-1)
+		w.monitor.starvedSince.Store(nil)
+		w.monitor.watches.Add(-1)
 	}
 
 	w.stopped = true
-	if w.stop != nil {
-		w.stop()
+	if w.stopRun != nil {
+		w.stopRun()
 	}
 	if w.unregister != nil {
 		w.unregister()
 	}
 
 	// an idle connection can refer to w, and must not retain a delivery
-	w.last = nil
+	w.lastCallCtx = nil
 	w.unregister = nil
 }
 
@@ -124,7 +124,7 @@ func (w *Watch) run() {
 	defer stop()
 
 	w.mu.Lock()
-	w.stop = stop
+	w.stopRun = stop
 	w.register()
 	running := !w.stopped
 	w.mu.Unlock()
@@ -145,13 +145,13 @@ func (w *Watch) follow(held context.Context) {
 
 	m := w.monitor
 	began := time.Now()
-	c := call{timeout: m.timeout()}
+	c := overdueCall{timeout: m.timeout()}
 	blocked := false
 	reported := false
 
 	defer func() {
 		if blocked {
-			m.blocked.Add(-1)
+			m.blockedCalls.Add(-1)
 		}
 	}()
 
@@ -166,14 +166,14 @@ func (w *Watch) follow(held context.Context) {
 		}
 
 		c.kind = Kind(w.kind.Load())
-		c.besideFault = m.faultSince(w.began)
+		c.besideFault = m.faultSince(w.checkedOutAt)
 		c.waited = time.Since(began)
 		c.timeout = min(c.timeout, m.timeout())
-		c.observe(s, time.Since(w.began))
+		c.observe(s, time.Since(w.checkedOutAt))
 
 		if c.failsReadiness() && !blocked {
 			blocked = true
-			m.blocked.Add(1)
+			m.blockedCalls.Add(1)
 		}
 
 		if c.isEvidence() && !reported {
@@ -183,7 +183,7 @@ func (w *Watch) follow(held context.Context) {
 
 		if c.expired() && pending.Err() == nil {
 			if c.canceledChecks == 0 {
-				m.extend(c.timeout, w.began)
+				m.extend(c.timeout, w.checkedOutAt)
 			}
 			w.closeSocket()
 		}

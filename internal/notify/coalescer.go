@@ -11,8 +11,8 @@ import (
 const (
 	// The pause after a flush doubles from minPause to maxPause while tokens keep arriving. A single
 	// message is therefore announced immediately, and a steady load costs 20 flushes per second.
-	minPause = 5 * time.Millisecond
-	maxPause = 50 * time.Millisecond
+	minFlushDelay = 5 * time.Millisecond
+	maxFlushDelay = 50 * time.Millisecond
 
 	// maxTokens keeps a payload below PostgreSQL's limit of 8,000 bytes. It also bounds memory, since
 	// queue names can come from external input.
@@ -61,7 +61,7 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 }
 
 func (c *coalescer) run() {
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for pause := minFlushDelay; ; pause = min(2*pause, maxFlushDelay) {
 		ctx, tokens, flushed := c.take()
 		if flushed == nil {
 			return

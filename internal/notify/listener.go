@@ -148,7 +148,7 @@ func (l *listener) listen(ctx context.Context, conn Conn) error {
 
 // markUnsupported wraps err in [errors.ErrUnsupported] if reconnecting cannot fix it.
 func markUnsupported(err error) error {
-	if refused(err) {
+	if isPermanentRejection(err) {
 		return fmt.Errorf("%w on this server: %w", errors.ErrUnsupported, err)
 	}
 
@@ -180,7 +180,7 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 			continue
 		}
 
-		tokens = l.watched(tokens)
+		tokens = l.filterTokens(tokens)
 		if len(tokens) > 0 {
 			l.incoming.add(ctx, flushOnce, tokens...)
 		}
@@ -190,9 +190,9 @@ func (l *listener) receive(ctx context.Context, conn Conn) error {
 // anyQueue is the token for an empty payload.
 const anyQueue = ""
 
-// watched removes the tokens of other services' queues, whose traffic would delay ours. It also
+// filterTokens removes the tokens of other services' queues, whose traffic would delay ours. It also
 // removes the reports, and passes them to their watchers in order; see [Standby].
-func (l *listener) watched(tokens []string) []string {
+func (l *listener) filterTokens(tokens []string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

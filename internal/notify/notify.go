@@ -195,14 +195,14 @@ func (n *Notifier) send(ctx context.Context, tokens []string) {
 
 	payload := strings.Join(tokens, " ")
 	err := n.cfg.Driver.ExecOnPool(ctx, "NOTIFY "+channel+", '"+payload+"'")
-	if refused(err) {
+	if isPermanentRejection(err) {
 		n.unsupported.Store(true)
 	}
 }
 
-// refused reports whether err has SQLSTATE class 0A (unsupported feature) or 42 (syntax or access
+// isPermanentRejection reports whether err has SQLSTATE class 0A (unsupported feature) or 42 (syntax or access
 // error), which a retry cannot fix.
-func refused(err error) bool {
+func isPermanentRejection(err error) bool {
 	state := introspect.CodeOf(err).SQLState
 	return strings.HasPrefix(state, "0A") || strings.HasPrefix(state, "42")
 }

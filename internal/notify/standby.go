@@ -40,10 +40,10 @@ const (
 type Standby struct {
 	group, id string
 
-	mu     sync.Mutex
-	send   func(report string) // nil if notifications are off
-	misses int                 // notifications since the last claim with rows
-	peer   bool                // the latest report came from another watcher
+	mu           sync.Mutex
+	send         func(report string) // nil if notifications are off
+	misses       int                 // notifications since the last claim with rows
+	peerIsActive bool                // the latest report came from another watcher
 
 	busyUntil, skipUntil   time.Time
 	reported, reportedBusy time.Time
@@ -82,7 +82,7 @@ func (s *Standby) Notified() (claim bool) {
 	now := time.Now()
 	s.misses++
 
-	onStandby := s.misses > standbyAfter && s.peer && now.After(s.busyUntil)
+	onStandby := s.misses > standbyAfter && s.peerIsActive && now.After(s.busyUntil)
 	if onStandby && now.Before(s.skipUntil) {
 		return false
 	}
@@ -130,5 +130,5 @@ func (s *Standby) receive(report string) {
 		s.busyUntil = time.Now().Add(busyFor)
 		return
 	}
-	s.peer = sender != s.id
+	s.peerIsActive = sender != s.id
 }

@@ -62,12 +62,12 @@ func Driver(work *uow.UnitOfWork, drv *entsql.Driver) dialect.Driver {
 		drv = entsql.OpenDB("", nil)
 	}
 	d := driver{work: work, pool: drv}
-	d.statements = d.at
+	d.connSelector = d.connFor
 	return d
 }
 
 type driver struct {
-	statements
+	connSelector
 	work *uow.UnitOfWork
 	pool *entsql.Driver
 }
@@ -87,7 +87,7 @@ func (d driver) Tx(ctx context.Context) (dialect.Tx, error) { return d.BeginTx(c
 
 // BeginTx implements the optional method that Client.BeginTx requires.
 func (d driver) BeginTx(ctx context.Context, opts *entsql.TxOptions) (dialect.Tx, error) {
-	tx, err := d.carried(ctx)
+	tx, err := d.carriedTx(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -105,8 +105,8 @@ func (d driver) validate() error {
 	return err
 }
 
-func (d driver) at(ctx context.Context) (entsql.Conn, error) {
-	tx, err := d.carried(ctx)
+func (d driver) connFor(ctx context.Context) (entsql.Conn, error) {
+	tx, err := d.carriedTx(ctx)
 	if err != nil {
 		return d.pool.Conn, err
 	}
@@ -116,8 +116,8 @@ func (d driver) at(ctx context.Context) (entsql.Conn, error) {
 	return entsql.Conn{ExecQuerier: tx}, nil
 }
 
-// carried returns the transaction of d.work that ctx carries, or nil if ctx carries no transaction.
-func (d driver) carried(ctx context.Context) (*sql.Tx, error) {
+// carriedTx returns the transaction of d.work that ctx carries, or nil if ctx carries no transaction.
+func (d driver) carriedTx(ctx context.Context) (*sql.Tx, error) {
 	if err := d.validate(); err != nil {
 		return nil, err
 	}

@@ -21,35 +21,35 @@ var savepoints atomic.Int64
 
 // savepoint implements an ent transaction as a savepoint in the unit of work's transaction.
 type savepoint struct {
-	statements
-	ctx  context.Context // if it is canceled, Commit rolls back instead, as in database/sql
-	tx   *sql.Tx
-	name string
-	over bool
+	connSelector
+	ctx   context.Context // if it is canceled, Commit rolls back instead, as in database/sql
+	tx    *sql.Tx
+	name  string
+	ended bool
 }
 
 func begin(ctx context.Context, tx *sql.Tx) (dialect.Tx, error) {
 	s := &savepoint{ctx: ctx, tx: tx, name: fmt.Sprintf("entuow_%d", savepoints.Add(1))}
-	s.statements = s.at
+	s.connSelector = s.connFor
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT "+s.name); err != nil {
 		return nil, fmt.Errorf("entuow: savepoint: %w", err)
 	}
 	return s, nil
 }
 
-// at returns the connection for the savepoint's statements. After Commit or Rollback it returns
+// connFor returns the connection for the savepoint's statements. After Commit or Rollback it returns
 // sql.ErrTxDone, because a statement would then run in the enclosing transaction.
-func (s *savepoint) at(context.Context) (entsql.Conn, error) {
-	if s.over {
+func (s *savepoint) connFor(context.Context) (entsql.Conn, error) {
+	if s.ended {
 		return entsql.Conn{}, sql.ErrTxDone
 	}
 	return entsql.Conn{ExecQuerier: s.tx}, nil
 }
 
-// left reports whether the context that created the savepoint can no longer use the transaction,
+// outlivedContext reports whether the context that created the savepoint can no longer use the transaction,
 // for example because its handler has returned. If several messages share the transaction, it may
 // still be open and in use by another handler.
-func (s *savepoint) left() bool {
+func (s *savepoint) outlivedContext() bool {
 	_, err := uow.Tx[*sql.Tx](s.ctx)
 	return errors.Is(err, uow.ErrEnded)
 }
@@ -57,7 +57,7 @@ func (s *savepoint) left() bool {
 // Commit releases the savepoint, so that its writes commit with the enclosing transaction. If the
 // release fails, Commit rolls back to the savepoint.
 func (s *savepoint) Commit() error {
-	if s.over || s.left() {
+	if s.ended || s.outlivedContext() {
 		return sql.ErrTxDone
 	}
 
@@ -65,7 +65,7 @@ func (s *savepoint) Commit() error {
 		return errors.Join(fmt.Errorf("entuow: release savepoint: %w", err), s.Rollback())
 	}
 
-	s.over = true
+	s.ended = true
 	return nil
 }
 
@@ -81,11 +81,11 @@ func (s *savepoint) release() error {
 // Rollback undoes the writes made since the savepoint. If that fails, it rolls back the whole
 // transaction, so that the owner cannot commit those writes.
 func (s *savepoint) Rollback() error {
-	if s.over || s.left() {
+	if s.ended || s.outlivedContext() {
 		return sql.ErrTxDone
 	}
 
-	s.over = true
+	s.ended = true
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), endTimeout)
 	defer cancel()
 

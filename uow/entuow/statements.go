@@ -7,11 +7,11 @@ import (
 	entsql "entgo.io/ent/dialect/sql"
 )
 
-// statements implements ent's interfaces for running SQL. It is a function that selects the
+// connSelector implements ent's interfaces for running SQL. It is a function that selects the
 // connection for each statement.
-type statements func(ctx context.Context) (entsql.Conn, error)
+type connSelector func(ctx context.Context) (entsql.Conn, error)
 
-func (s statements) Exec(ctx context.Context, query string, args, v any) error {
+func (s connSelector) Exec(ctx context.Context, query string, args, v any) error {
 	conn, err := s(ctx)
 	if err != nil {
 		return err
@@ -19,7 +19,7 @@ func (s statements) Exec(ctx context.Context, query string, args, v any) error {
 	return conn.Exec(ctx, query, args, v)
 }
 
-func (s statements) Query(ctx context.Context, query string, args, v any) error {
+func (s connSelector) Query(ctx context.Context, query string, args, v any) error {
 	conn, err := s(ctx)
 	if err != nil {
 		return err
@@ -27,7 +27,7 @@ func (s statements) Query(ctx context.Context, query string, args, v any) error 
 	return conn.Query(ctx, query, args, v)
 }
 
-func (s statements) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
+func (s connSelector) ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error) {
 	conn, err := s(ctx)
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (s statements) ExecContext(ctx context.Context, query string, args ...any) 
 	return conn.ExecContext(ctx, query, args...)
 }
 
-func (s statements) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
+func (s connSelector) QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error) {
 	conn, err := s(ctx)
 	if err != nil {
 		return nil, err

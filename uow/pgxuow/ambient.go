@@ -84,13 +84,13 @@ type executor interface {
 func (db *DB) route(ctx context.Context) (context.Context, executor, error) {
 	scope, err := db.router.Route(ctx)
 	if scope.Session != nil {
-		return ctx, scoped{scope}, nil
+		return ctx, scopeExecutor{scope}, nil
 	}
 
 	ctx = txmark.Separate(ctx) // Guard need not check the call again
 	if observer := scope.Observer; observer != nil {
 		observerOf := func(context.Context) *ambient.Observer { return observer }
-		return ctx, observed{on: db.pool, observer: observerOf}, nil
+		return ctx, observedExecutor{target: db.pool, observerFor: observerOf}, nil
 	}
 
 	return ctx, db.pool, err
@@ -160,7 +160,7 @@ func (db *DB) BeginTx(ctx context.Context, opts pgx.TxOptions) (pgx.Tx, error) {
 		return nil, err
 	}
 
-	return scoped{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
+	return scopeExecutor{scope}.begin(ctx, ambient.SavepointOptions{ReadOnly: opts.AccessMode == pgx.ReadOnly})
 }
 
 // beginOnPool begins a separate transaction. observer is nil except in a dry run.
@@ -175,9 +175,9 @@ func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *amb
 
 	observer.Begin(stricterLevels[opts.IsoLevel])
 	return observedTx{
-		observed:  observed{on: tx, observer: observer.Inside},
-		enclosing: enclosing{tx},
-		begun:     observer,
+		observedExecutor: observedExecutor{target: tx, observerFor: observer.Inside},
+		enclosingTx:      enclosingTx{tx},
+		beginObserver:    observer,
 	}, nil
 }
 

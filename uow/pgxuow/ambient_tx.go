@@ -13,15 +13,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
-// scoped runs statements in the transaction of a unit of work. If its scope is a savepoint from Begin, it
+// scopeExecutor runs statements in the transaction of a unit of work. If its scope is a savepoint from Begin, it
 // is also the pgx.Tx of that savepoint.
-type scoped struct{ scope ambient.Scope }
+type scopeExecutor struct{ scope ambient.Scope }
 
-func (s scoped) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
+func (s scopeExecutor) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
 	err := s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) {
 		return fn(native.(pgx.Tx))
 	})
-	return mapDone(err)
+	return mapTxDone(err)
 }
 
 // The values of the argument returnsRows of [ambient.Classify].
@@ -30,14 +30,14 @@ const (
 	discardsRows = false
 )
 
-func mapDone(err error) error {
+func mapTxDone(err error) error {
 	if errors.Is(err, sql.ErrTxDone) {
 		return pgx.ErrTxClosed
 	}
 	return err
 }
 
-func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
+func (s scopeExecutor) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
 	err = s.run(ctx, ambient.Classify(sql, discardsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		tag, err = tx.Exec(ctx, sql, args...)
 		return nil, err
@@ -45,7 +45,7 @@ func (s scoped) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.C
 	return tag, err
 }
 
-func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+func (s scopeExecutor) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	r := &yieldingRows{scope: s.scope}
 	err := s.run(ctx, ambient.Classify(sql, returnsRows), func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		r.Rows, err = tx.Query(ctx, sql, args...)
@@ -63,12 +63,12 @@ func (s scoped) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, e
 	return r, nil
 }
 
-func (s scoped) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+func (s scopeExecutor) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	rows, _ := s.Query(ctx, sql, args...) // Scan returns the error
 	return firstRow{rows}
 }
 
-func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
+func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
 		if statement := ambient.Classify(queued.SQL, returnsRows); statement.Kind > batch.Kind {
@@ -89,9 +89,9 @@ func (s scoped) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
 }
 
 // CopyFrom does not keep the turn, because a source that queries the database would wait for it forever.
-func (s scoped) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
+func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	var native pgx.Tx
-	copying := new(busy)
+	copying := new(busyReader)
 	defer copying.done.Store(true)
 
 	err := s.run(ctx, ambient.Statement{Kind: ambient.Write}, func(tx pgx.Tx) (ambient.Reader, error) {
@@ -106,7 +106,7 @@ func (s scoped) CopyFrom(ctx context.Context, table pgx.Identifier, columns []st
 	return n, s.scope.Observe(err)
 }
 
-func (s scoped) Prepare(ctx context.Context, name, sql string) (prepared *pgconn.StatementDescription, err error) {
+func (s scopeExecutor) Prepare(ctx context.Context, name, sql string) (prepared *pgconn.StatementDescription, err error) {
 	err = s.run(ctx, ambient.Statement{Kind: ambient.Read}, func(tx pgx.Tx) (_ ambient.Reader, err error) {
 		prepared, err = tx.Prepare(ctx, name, sql)
 		return nil, err
@@ -114,24 +114,24 @@ func (s scoped) Prepare(ctx context.Context, name, sql string) (prepared *pgconn
 	return prepared, err
 }
 
-func (s scoped) Begin(ctx context.Context) (pgx.Tx, error) {
+func (s scopeExecutor) Begin(ctx context.Context) (pgx.Tx, error) {
 	return s.begin(ctx, ambient.SavepointOptions{})
 }
 
-func (s scoped) begin(ctx context.Context, opts ambient.SavepointOptions) (pgx.Tx, error) {
+func (s scopeExecutor) begin(ctx context.Context, opts ambient.SavepointOptions) (pgx.Tx, error) {
 	inner, err := s.scope.Begin(ctx, opts)
 	if err != nil {
-		return nil, mapDone(err)
+		return nil, mapTxDone(err)
 	}
 
 	// Native fails only if it cannot send a deferred BEGIN, which the savepoint has already sent.
 	var native any
 	inner.Session.Exclusive(func() { native, _ = inner.Tx.Native() })
 
-	return nestedTx{scoped: scoped{inner}, enclosing: enclosing{native.(pgx.Tx)}}, nil
+	return nestedTx{scopeExecutor: scopeExecutor{inner}, enclosingTx: enclosingTx{native.(pgx.Tx)}}, nil
 }
 
-func (s scoped) Commit(ctx context.Context) error {
+func (s scopeExecutor) Commit(ctx context.Context) error {
 	err := s.scope.Savepoint.Release(ctx)
 	if err == nil {
 		return nil
@@ -146,28 +146,30 @@ func (s scoped) Commit(ctx context.Context) error {
 		return pgx.ErrTxCommitRollback
 	}
 
-	return mapDone(err)
+	return mapTxDone(err)
 }
 
 const inFailedTransaction = "25P02"
 
-func (s scoped) Rollback(ctx context.Context) error { return mapDone(s.scope.Savepoint.Rollback(ctx)) }
+func (s scopeExecutor) Rollback(ctx context.Context) error {
+	return mapTxDone(s.scope.Savepoint.Rollback(ctx))
+}
 
 // nestedTx is the result of Begin in a unit of work. The methods that scoped lacks, such as Conn, come
 // from the enclosing transaction, which is embedded one level deeper.
 type nestedTx struct {
-	scoped
-	enclosing
+	scopeExecutor
+	enclosingTx
 }
 
-type enclosing struct{ pgx.Tx }
+type enclosingTx struct{ pgx.Tx }
 
-// busy is an [ambient.Reader] that cannot free the connection early.
-type busy struct{ done atomic.Bool }
+// busyReader is an [ambient.Reader] that cannot free the connection early.
+type busyReader struct{ done atomic.Bool }
 
 var errBusy = txmark.Unusable(ambient.ErrBusy)
 
-func (b *busy) Yield(context.Context) error {
+func (b *busyReader) Yield(context.Context) error {
 	if !b.done.Load() {
 		return errBusy
 	}
@@ -177,7 +179,7 @@ func (b *busy) Yield(context.Context) error {
 type busyBatch struct {
 	pgx.BatchResults
 	scope ambient.Scope
-	busy  busy
+	busy  busyReader
 }
 
 func (b *busyBatch) Close() error {

@@ -16,28 +16,28 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// joined is a transaction that the caller owns and ends. The library rolls it back only if a
+// joinedTx is a transaction that the caller owns and ends. The library rolls it back only if a
 // rollback to a savepoint fails.
-type joined struct{ tx pgx.Tx }
+type joinedTx struct{ tx pgx.Tx }
 
-func (j joined) Native() any { return j.tx }
+func (j joinedTx) Native() any { return j.tx }
 
-func (j joined) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+func (j joinedTx) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	tag, err := j.tx.Exec(ctx, query, args...)
-	return tag.RowsAffected(), j.fault(err)
+	return tag.RowsAffected(), j.explainError(err)
 }
 
-func (j joined) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+func (j joinedTx) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
 	r, err := j.tx.Query(ctx, query, args...)
 	if err != nil {
-		return nil, j.fault(err)
+		return nil, j.explainError(err)
 	}
 	return rows{Rows: r}, nil
 }
 
-// fault adds advice to pgx's errors for unclosed rows ("conn busy") and for prepared statements
+// explainError adds advice to pgx's errors for unclosed rows ("conn busy") and for prepared statements
 // that a pooler has mixed up. It wraps the error for a closed transaction in uow.ErrEnded.
-func (j joined) fault(err error) error {
+func (j joinedTx) explainError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -49,53 +49,55 @@ func (j joined) fault(err error) error {
 		return fmt.Errorf("%w: %w", errOpenRows, err)
 	}
 
-	return mapEnded(explain(err))
+	return mapEnded(addPoolerRemedy(err))
 }
 
-func (j joined) Commit(ctx context.Context) error   { return mapEnded(lost(j.tx.Commit(ctx))) }
-func (j joined) Rollback(ctx context.Context) error { return mapEnded(lost(j.tx.Rollback(ctx))) }
+func (j joinedTx) Commit(ctx context.Context) error   { return mapEnded(asBadConn(j.tx.Commit(ctx))) }
+func (j joinedTx) Rollback(ctx context.Context) error { return mapEnded(asBadConn(j.tx.Rollback(ctx))) }
 
-// own is a transaction that a unit of work began. It holds the pooled connection until Commit or
+// ownTx is a transaction that a unit of work began. It holds the pooled connection until Commit or
 // Rollback, so it can read the connection's status even if the handler has ended the transaction.
-type own struct {
-	joined
+type ownTx struct {
+	joinedTx
 	pooled *watchedConn // nil after release
 	watch  *halfopen.Watch
 }
 
-func (o *own) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+func (o *ownTx) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	previous := o.watch.SetKind(halfopen.Listed)
 	defer o.watch.SetKind(previous)
 
-	return o.joined.Exec(ctx, query, args...)
+	return o.joinedTx.Exec(ctx, query, args...)
 }
 
-func (o *own) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
+func (o *ownTx) Query(ctx context.Context, query string, args ...any) (uow.Rows, error) {
 	previous := o.watch.SetKind(halfopen.Listed)
 	defer o.watch.SetKind(previous)
 
-	return o.joined.Query(ctx, query, args...)
+	return o.joinedTx.Query(ctx, query, args...)
 }
 
 // errOpenRows reports a bug in the handler, so it must not be classified as a connection failure.
 var errOpenRows = txmark.Unusable(errors.New("pgxuow: the handler left rows or batch results open; close them before the handler returns"))
 
-func (o *own) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
+func (o *ownTx) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
 
 // commit leaves the cancellation of ctx to the watch, because pgx would set up its own for every transaction.
-func (o *own) commit(ctx context.Context) error {
+func (o *ownTx) commit(ctx context.Context) error {
 	if ctx.Err() != nil || !closesOnCancel(o.tx.Conn()) {
-		return o.joined.Commit(o.pooled.last.To(ctx))
+		return o.joinedTx.Commit(o.pooled.lastCallCtx.To(ctx))
 	}
 	o.watch.CloseOnCancel(ctx)
-	return o.joined.Commit(o.pooled.last.WithoutCancel(ctx))
+	return o.joinedTx.Commit(o.pooled.lastCallCtx.WithoutCancel(ctx))
 }
 
 // Rollback succeeds even if the handler left rows open. pgx then closes the connection, which also
 // rolls back the transaction.
-func (o *own) Rollback(ctx context.Context) error { return o.end(ctx, o.rollback, nil) }
+func (o *ownTx) Rollback(ctx context.Context) error { return o.end(ctx, o.rollback, nil) }
 
-func (o *own) rollback(ctx context.Context) error { return o.joined.Rollback(o.pooled.last.To(ctx)) }
+func (o *ownTx) rollback(ctx context.Context) error {
+	return o.joinedTx.Rollback(o.pooled.lastCallCtx.To(ctx))
+}
 
 // end commits or rolls back by calling send, and releases the connection. It skips send in two
 // cases:
@@ -103,7 +105,7 @@ func (o *own) rollback(ctx context.Context) error { return o.joined.Rollback(o.p
 //   - The handler has already ended the transaction, perhaps with raw SQL. end returns
 //     [uow.ErrEnded], whereas pgx would report a second COMMIT as a success.
 //   - The handler left rows open, so no statement can be sent. end returns the argument openRows.
-func (o *own) end(ctx context.Context, send func(context.Context) error, openRows error) error {
+func (o *ownTx) end(ctx context.Context, send func(context.Context) error, openRows error) error {
 	if o.pooled == nil {
 		return uow.ErrEnded
 	}
@@ -140,8 +142,8 @@ func mapEnded(err error) error {
 	return err
 }
 
-// explain adds a remedy to errors caused by a pooler that mixes up prepared statements.
-func explain(err error) error {
+// addPoolerRemedy adds a remedy to errors caused by a pooler that mixes up prepared statements.
+func addPoolerRemedy(err error) error {
 	const (
 		statementExists  = "42P05"
 		statementUnknown = "26000"

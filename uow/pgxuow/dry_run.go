@@ -9,98 +9,98 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
-// observed passes the calls of a dry run to the pool, or to a transaction of the pool.
-type observed struct {
-	on       executor
-	observer func(context.Context) *ambient.Observer
+// observedExecutor passes the calls of a dry run to the pool, or to a transaction of the pool.
+type observedExecutor struct {
+	target      executor
+	observerFor func(context.Context) *ambient.Observer
 }
 
-func (o observed) statement(ctx context.Context, sql string) *ambient.Observer {
-	call := o.observer(ctx)
+func (o observedExecutor) statement(ctx context.Context, sql string) *ambient.Observer {
+	call := o.observerFor(ctx)
 	call.Statement(sql)
 	return call
 }
 
-func (o observed) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+func (o observedExecutor) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
 	call := o.statement(ctx, sql)
-	tag, err := o.on.Exec(ctx, sql, args...)
+	tag, err := o.target.Exec(ctx, sql, args...)
 	return tag, call.Result(err)
 }
 
-func (o observed) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
+func (o observedExecutor) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error) {
 	call := o.statement(ctx, sql)
-	rows, err := o.on.Query(ctx, sql, args...)
-	return observedRows{Rows: rows, call: call}, call.Result(err)
+	rows, err := o.target.Query(ctx, sql, args...)
+	return observedRows{Rows: rows, observer: call}, call.Result(err)
 }
 
-func (o observed) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
+func (o observedExecutor) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	call := o.statement(ctx, sql)
-	return observedRow{row: o.on.QueryRow(ctx, sql, args...), call: call}
+	return observedRow{row: o.target.QueryRow(ctx, sql, args...), observer: call}
 }
 
-func (o observed) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
-	call := o.observer(ctx)
+func (o observedExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
+	call := o.observerFor(ctx)
 	for _, queued := range b.QueuedQueries {
 		call.Statement(queued.SQL)
 	}
 
 	end := call.Transfer()
-	return observedBatch{BatchResults: o.on.SendBatch(ctx, b), call: call, end: end}
+	return observedBatch{BatchResults: o.target.SendBatch(ctx, b), observer: call, endTransfer: end}
 }
 
-func (o observed) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
-	call := o.observer(ctx)
+func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
+	call := o.observerFor(ctx)
 	end := call.Transfer()
 	defer end()
 
-	n, err := o.on.CopyFrom(ctx, table, columns, source)
+	n, err := o.target.CopyFrom(ctx, table, columns, source)
 	return n, call.Result(err)
 }
 
 // observedTx is built like a nestedTx.
 type observedTx struct {
-	observed
-	enclosing
-	begun *ambient.Observer
+	observedExecutor
+	enclosingTx
+	beginObserver *ambient.Observer
 }
 
 func (t observedTx) Commit(ctx context.Context) error {
-	t.begun.Commit()
+	t.beginObserver.Commit()
 	return t.Tx.Commit(ctx)
 }
 
 type observedRows struct {
 	pgx.Rows
-	call *ambient.Observer
+	observer *ambient.Observer
 }
 
 func (r observedRows) Next() bool {
 	more := r.Rows.Next()
 	if !more {
-		_ = r.call.Result(r.Err())
+		_ = r.observer.Result(r.Err())
 	}
 	return more
 }
 
 func (r observedRows) Close() {
 	r.Rows.Close()
-	_ = r.call.Result(r.Err())
+	_ = r.observer.Result(r.Err())
 }
 
 type observedRow struct {
-	row  pgx.Row
-	call *ambient.Observer
+	row      pgx.Row
+	observer *ambient.Observer
 }
 
-func (r observedRow) Scan(dest ...any) error { return r.call.Result(r.row.Scan(dest...)) }
+func (r observedRow) Scan(dest ...any) error { return r.observer.Result(r.row.Scan(dest...)) }
 
 type observedBatch struct {
 	pgx.BatchResults
-	call *ambient.Observer
-	end  func()
+	observer    *ambient.Observer
+	endTransfer func()
 }
 
 func (b observedBatch) Close() error {
-	defer b.end()
-	return b.call.Result(b.BatchResults.Close())
+	defer b.endTransfer()
+	return b.observer.Result(b.BatchResults.Close())
 }

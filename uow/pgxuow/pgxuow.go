@@ -85,18 +85,18 @@ func (b beginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, erro
 
 // Reserve acquires a connection. The pool first pings a connection that has been idle for a while.
 func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved, error) {
-	native, err := options(opts)
+	native, err := pgxTxOptions(opts)
 	if err != nil {
 		return nil, err
 	}
 
 	pooled, err := b.acquire(ctx)
 	if err != nil {
-		return nil, refused(ctx, err)
+		return nil, beginError(ctx, err)
 	}
 
 	pooled.opts = native
-	return reserved{pooled}, nil
+	return reservedConn{pooled}, nil
 }
 
 // Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
@@ -107,10 +107,10 @@ func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows
 	}
 
 	conn.watch.SetKind(halfopen.Listed)
-	r, err := conn.Query(conn.last.To(ctx), query, args...)
+	r, err := conn.Query(conn.lastCallCtx.To(ctx), query, args...)
 	if err != nil {
 		conn.Release()
-		return nil, conn.watch.Explain(explain(err))
+		return nil, conn.watch.Explain(addPoolerRemedy(err))
 	}
 
 	return rows{Rows: releasingRows{Rows: r, conn: conn}}, nil
@@ -122,10 +122,10 @@ func (b beginner) Adopt(tx any) (uow.Conn, error) {
 	if !ok || introspect.IsNil(tx) {
 		return nil, fmt.Errorf("%w: cannot join %T; pass an open pgx.Tx", uow.ErrWrongType, tx)
 	}
-	return joined{native}, nil
+	return joinedTx{native}, nil
 }
 
-func options(opts sql.TxOptions) (native pgx.TxOptions, err error) {
+func pgxTxOptions(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	switch opts.Isolation {
 	case sql.LevelDefault:
 	case sql.LevelReadUncommitted:
@@ -147,21 +147,21 @@ func options(opts sql.TxOptions) (native pgx.TxOptions, err error) {
 	return native, nil
 }
 
-// refused returns the error for a transaction that could not begin: ctx.Err() if ctx is canceled,
+// beginError returns the error for a transaction that could not begin: ctx.Err() if ctx is canceled,
 // and otherwise err, marked as a broken connection unless the server sent it.
-func refused(ctx context.Context, err error) error {
+func beginError(ctx context.Context, err error) error {
 	if ended := ctx.Err(); ended != nil {
 		return ended
 	}
 	if errors.Is(err, uow.ErrLostContext) { // from Guard
 		return err
 	}
-	return lost(explain(err))
+	return asBadConn(addPoolerRemedy(err))
 }
 
-// lost wraps err in driver.ErrBadConn, so that it is classified as a broken connection. Server
+// asBadConn wraps err in driver.ErrBadConn, so that it is classified as a broken connection. Server
 // errors and pgx's transaction state errors are returned unchanged.
-func lost(err error) error {
+func asBadConn(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -40,7 +40,7 @@ func (b beginner) pingThroughPool(ctx context.Context) error {
 	defer conn.Release()
 
 	conn.watch.SetKind(halfopen.Instant)
-	return conn.watch.Explain(conn.Ping(conn.last.To(ctx)))
+	return conn.watch.Explain(conn.Ping(conn.lastCallCtx.To(ctx)))
 }
 
 // connect opens a connection outside the pool. cfg is a copy of the pool's configuration. Changes to cfg

@@ -9,19 +9,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// reserved is a connection on which BEGIN has yet to be sent.
-type reserved struct{ pooled *watchedConn }
+// reservedConn is a connection on which BEGIN has yet to be sent.
+type reservedConn struct{ pooled *watchedConn }
 
-func (r reserved) Release() { r.pooled.Release() }
+func (r reservedConn) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
-func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
+func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
 	r.pooled.watch.SetKind(halfopen.Instant)
 	tx, err := r.pooled.BeginTx(ctx, r.pooled.opts)
 	r.pooled.watch.SetKind(halfopen.Opaque)
 	if err != nil {
 		r.pooled.Release()
-		return nil, refused(ctx, r.pooled.watch.Explain(err))
+		return nil, beginError(ctx, r.pooled.watch.Explain(err))
 	}
 
 	c := r.pooled.began(tx)
@@ -37,7 +37,7 @@ func (r reserved) Begin(ctx context.Context) (uow.Conn, error) {
 
 // DeferSetup makes a statement run directly after BEGIN, in the batch of BeginQuery. It reports false
 // if pgx has no such batch, or if a statement is already deferred.
-func (r reserved) DeferSetup(statement string) bool {
+func (r reservedConn) DeferSetup(statement string) bool {
 	if !beginsInBatch || r.pooled.setup != "" {
 		return false
 	}
@@ -50,14 +50,14 @@ func (r reserved) DeferSetup(statement string) bool {
 // query is no substitute: in earlier versions, a batch can leak a goroutine or misread its results.
 type (
 	batchBeginner interface{ BeginTx(pgx.TxOptions) }
-	begun         interface{ Tx() pgx.Tx }
+	resultsWithTx interface{ Tx() pgx.Tx }
 )
 
 var _, beginsInBatch = any(new(pgx.Batch)).(batchBeginner)
 
 // BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
 // before running it, the first use on each connection costs an extra round trip.
-func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
+func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
 	if !beginsInBatch {
 		return r.beginThenQuery(ctx, query, args...)
 	}
@@ -74,7 +74,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 	previous := r.pooled.watch.SetKind(halfopen.Listed)
 	defer r.pooled.watch.SetKind(previous)
 
-	results := r.pooled.SendBatch(r.pooled.batch.To(ctx), batch)
+	results := r.pooled.SendBatch(r.pooled.lastBatchCtx.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()
 
@@ -87,10 +87,10 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 		}
 
 		r.pooled.Release()
-		return nil, nil, refused(ctx, r.pooled.watch.Explain(err))
+		return nil, nil, beginError(ctx, r.pooled.watch.Explain(err))
 	}
 
-	c := r.pooled.began(results.(begun).Tx())
+	c := r.pooled.began(results.(resultsWithTx).Tx())
 	if r.pooled.setup != "" {
 		if _, err := results.Exec(); err != nil {
 			_ = results.Close()
@@ -110,7 +110,7 @@ func (r reserved) BeginQuery(ctx context.Context, query string, args ...any) (uo
 // beginThenQuery sends BEGIN and the query separately. It is the fallback for pgx before 5.12. It
 // is also used when the server cannot describe the query, so that the query's error is not reported
 // as a failed BEGIN.
-func (r reserved) beginThenQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
+func (r reservedConn) beginThenQuery(ctx context.Context, query string, args ...any) (uow.Conn, uow.Rows, error) {
 	c, err := r.Begin(ctx)
 	if err != nil {
 		return nil, nil, err

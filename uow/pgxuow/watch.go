@@ -18,13 +18,13 @@ import (
 // therefore refers to its last watchedConn, which must not refer to a delivery after Release.
 type watchedConn struct {
 	*pgxpool.Conn
-	socket      halfopen.SocketConn
-	watch       *halfopen.Watch
-	batch, last ctxlink.Link
+	socket                    halfopen.SocketConn
+	watch                     *halfopen.Watch
+	lastBatchCtx, lastCallCtx ctxlink.Link
 
 	opts  pgx.TxOptions // set by Reserve
 	setup string        // set by DeferSetup
-	tx    own           // set by began
+	tx    ownTx         // set by began
 }
 
 func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
@@ -38,8 +38,8 @@ func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 }
 
 // began returns the [uow.Conn] for the transaction that has begun on c.
-func (c *watchedConn) began(tx pgx.Tx) *own {
-	c.tx = own{joined: joined{tx}, pooled: c, watch: c.watch}
+func (c *watchedConn) began(tx pgx.Tx) *ownTx {
+	c.tx = ownTx{joinedTx: joinedTx{tx}, pooled: c, watch: c.watch}
 	return &c.tx
 }
 
@@ -47,8 +47,8 @@ func (c *watchedConn) began(tx pgx.Tx) *own {
 func (c *watchedConn) Release() {
 	c.watch.Stop()
 	c.Conn.Release()
-	c.batch.Cut()
-	c.last.Cut()
+	c.lastBatchCtx.Cut()
+	c.lastCallCtx.Cut()
 }
 
 // closesOnCancel reports whether pgx is known to react to a cancellation as a watch does, by closing conn. An

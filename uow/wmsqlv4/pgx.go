@@ -21,7 +21,7 @@ const rollbackTimeout = 5 * time.Second
 // running after its context was canceled.
 var errInterrupted = errors.New("wmsqlv4: the transaction was aborted because the handler kept running after its context was canceled")
 
-func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
+func joinPgx(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	if own == nil {
 		return uow.Joined{}, false
 	}
@@ -34,7 +34,7 @@ func native(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 			defer cancel()
 			return tx.Rollback(ctx)
 		},
-		Interrupt: tx.cut,
+		Interrupt: tx.closeSocket,
 	}, true
 }
 
@@ -46,44 +46,44 @@ type lent struct {
 	pgx.Tx
 	delivery context.Context
 	mu       sync.Mutex
-	over     error
+	endedErr error
 }
 
 // Unwrap returns the subscriber's transaction, which lets the unit of work recognize it across
 // deliveries.
 func (l *lent) Unwrap() any { return l.Tx }
 
-// fault returns the reason why the handler may no longer use the transaction, or nil.
-func (l *lent) fault() error {
+// checkUsable returns the reason why the handler may no longer use the transaction, or nil.
+func (l *lent) checkUsable() error {
 	if err := l.delivery.Err(); err != nil {
 		return fmt.Errorf("wmsqlv4: the delivery has ended, so the handler can no longer use the subscriber's transaction: %w", err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.over
+	return l.endedErr
 }
 
 // end makes later calls on the transaction fail with the error why, because its connection may be
 // reused once the transaction has ended. It returns an error if the transaction was already
 // unusable.
 func (l *lent) end(why error) error {
-	if err := l.fault(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.over != nil {
-		return l.over
+	if l.endedErr != nil {
+		return l.endedErr
 	}
 
-	l.over = why
+	l.endedErr = why
 	return nil
 }
 
-// cut closes the network connection, which prevents a commit and makes the server roll back.
-func (l *lent) cut() error {
+// closeSocket closes the network connection, which prevents a commit and makes the server roll back.
+func (l *lent) closeSocket() error {
 	if err := l.end(errInterrupted); err != nil {
 		return err
 	}
@@ -105,77 +105,77 @@ func (l *lent) Rollback(ctx context.Context) error {
 }
 
 func (l *lent) Begin(ctx context.Context) (pgx.Tx, error) {
-	if err := l.fault(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return nil, err
 	}
 	return l.Tx.Begin(ctx)
 }
 
 func (l *lent) Exec(ctx context.Context, query string, args ...any) (pgconn.CommandTag, error) {
-	if err := l.fault(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return pgconn.CommandTag{}, err
 	}
 	return l.Tx.Exec(ctx, query, args...)
 }
 
 func (l *lent) Query(ctx context.Context, query string, args ...any) (pgx.Rows, error) {
-	if err := l.fault(); err != nil {
-		return refused{err: err}, err
+	if err := l.checkUsable(); err != nil {
+		return rejectedRows{err: err}, err
 	}
 	return l.Tx.Query(ctx, query, args...)
 }
 
 func (l *lent) QueryRow(ctx context.Context, query string, args ...any) pgx.Row {
-	if err := l.fault(); err != nil {
-		return refused{err: err}
+	if err := l.checkUsable(); err != nil {
+		return rejectedRows{err: err}
 	}
 	return l.Tx.QueryRow(ctx, query, args...)
 }
 
 func (l *lent) Prepare(ctx context.Context, name, query string) (*pgconn.StatementDescription, error) {
-	if err := l.fault(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return nil, err
 	}
 	return l.Tx.Prepare(ctx, name, query)
 }
 
 func (l *lent) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, from pgx.CopyFromSource) (int64, error) {
-	if err := l.fault(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return 0, err
 	}
 	return l.Tx.CopyFrom(ctx, table, columns, from)
 }
 
 func (l *lent) SendBatch(ctx context.Context, batch *pgx.Batch) pgx.BatchResults {
-	if err := l.fault(); err != nil {
-		return refusedBatch{err: err}
+	if err := l.checkUsable(); err != nil {
+		return rejectedBatch{err: err}
 	}
 	return l.Tx.SendBatch(ctx, batch)
 }
 
-// refused is the result of a query that was rejected before it was sent.
-type refused struct {
+// rejectedRows is the result of a query that was rejected before it was sent.
+type rejectedRows struct {
 	pgx.Rows // embedded to cover methods that other pgx versions add
 	err      error
 }
 
-func (r refused) Close()                                       {}
-func (r refused) Next() bool                                   { return false }
-func (r refused) Err() error                                   { return r.err }
-func (r refused) Scan(...any) error                            { return r.err }
-func (r refused) Values() ([]any, error)                       { return nil, r.err }
-func (r refused) RawValues() [][]byte                          { return nil }
-func (r refused) CommandTag() pgconn.CommandTag                { return pgconn.CommandTag{} }
-func (r refused) FieldDescriptions() []pgconn.FieldDescription { return nil }
-func (r refused) Conn() *pgx.Conn                              { return nil }
+func (r rejectedRows) Close()                                       {}
+func (r rejectedRows) Next() bool                                   { return false }
+func (r rejectedRows) Err() error                                   { return r.err }
+func (r rejectedRows) Scan(...any) error                            { return r.err }
+func (r rejectedRows) Values() ([]any, error)                       { return nil, r.err }
+func (r rejectedRows) RawValues() [][]byte                          { return nil }
+func (r rejectedRows) CommandTag() pgconn.CommandTag                { return pgconn.CommandTag{} }
+func (r rejectedRows) FieldDescriptions() []pgconn.FieldDescription { return nil }
+func (r rejectedRows) Conn() *pgx.Conn                              { return nil }
 
-// refusedBatch is the result of a pgx.Batch that was rejected before it was sent.
-type refusedBatch struct {
+// rejectedBatch is the result of a pgx.Batch that was rejected before it was sent.
+type rejectedBatch struct {
 	pgx.BatchResults // embedded to cover methods that other pgx versions add
 	err              error
 }
 
-func (r refusedBatch) Exec() (pgconn.CommandTag, error) { return pgconn.CommandTag{}, r.err }
-func (r refusedBatch) Query() (pgx.Rows, error)         { return refused{err: r.err}, r.err }
-func (r refusedBatch) QueryRow() pgx.Row                { return refused{err: r.err} }
-func (r refusedBatch) Close() error                     { return r.err }
+func (r rejectedBatch) Exec() (pgconn.CommandTag, error) { return pgconn.CommandTag{}, r.err }
+func (r rejectedBatch) Query() (pgx.Rows, error)         { return rejectedRows{err: r.err}, r.err }
+func (r rejectedBatch) QueryRow() pgx.Row                { return rejectedRows{err: r.err} }
+func (r rejectedBatch) Close() error                     { return r.err }

@@ -35,16 +35,16 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 	switch tx := tx.(type) {
 	case *wmsql.StdSQLTx:
 		if tx != nil {
-			return standard(tx.Tx)
+			return joinStdSQL(tx.Tx)
 		}
 	case wmsql.StdSQLTx:
-		return standard(tx.Tx)
+		return joinStdSQL(tx.Tx)
 	case *wmsql.PgxTx:
 		if tx != nil {
-			return native(ctx, tx.Tx)
+			return joinPgx(ctx, tx.Tx)
 		}
 	case wmsql.PgxTx:
-		return native(ctx, tx.Tx)
+		return joinPgx(ctx, tx.Tx)
 	}
 
 	return uow.Joined{Provide: provide}, false
@@ -64,7 +64,7 @@ func provide(ctx context.Context) context.Context {
 	return ctx
 }
 
-func standard(tx *sql.Tx) (uow.Joined, bool) {
+func joinStdSQL(tx *sql.Tx) (uow.Joined, bool) {
 	if tx == nil {
 		return uow.Joined{}, false
 	}
