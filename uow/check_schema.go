@@ -2,7 +2,6 @@ package uow
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -125,29 +124,4 @@ func (w *UnitOfWork) readText(ctx context.Context, query string, text *string) e
 		}
 		return scanFirstRow(ctx, conn, query, nil, text)
 	})
-}
-
-// scanStoreRow reads the first row of a query.
-func (w *UnitOfWork) scanStoreRow(ctx context.Context, query string, dest ...any) (err error) {
-	conn, err := w.StoreConn(ctx)
-	if err != nil {
-		return err
-	}
-	return scanFirstRow(ctx, conn, query, nil, dest...)
-}
-
-func scanFirstRow(ctx context.Context, conn Conn, query string, args []any, dest ...any) (err error) {
-	rows, err := conn.Query(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-
-	if rows.Next() {
-		if err := rows.Scan(dest...); err != nil {
-			return err
-		}
-	}
-
-	return rows.Err()
 }

@@ -2,7 +2,6 @@ package uow
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"runtime"
 	"strings"
@@ -310,23 +309,6 @@ func (l *qualifyingConn) Query(ctx context.Context, query string, args ...any) (
 	rows, err := l.Conn.Query(ctx, l.location.statement(query), args...)
 	l.tables.clearIfUndefinedTable(err)
 	return rows, err
-}
-
-// forEachRow calls fn for every row of a query.
-func forEachRow(ctx context.Context, conn Conn, query string, fn func(Rows) error) (err error) {
-	rows, err := conn.Query(ctx, query)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-
-	for rows.Next() {
-		if err := fn(rows); err != nil {
-			return err
-		}
-	}
-
-	return rows.Err()
 }
 
 func quoted(name string) string { return `"` + name + `"` }

@@ -3,14 +3,11 @@ package uow
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/jmoiron/sqlx"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
@@ -290,127 +287,4 @@ func (b stdBeginner) Adopt(tx any) (Conn, error) {
 	}
 
 	return nil, fmt.Errorf("%w: cannot join %T; pass an open *sql.Tx or *sqlx.Tx", ErrWrongType, tx)
-}
-
-type stdConn struct {
-	tx              *sql.Tx
-	native          any
-	cancelTxContext context.CancelFunc
-	driver          *introspect.Driver
-	pgx             bool
-	mysql           bool            // only the library's statements are [halfopen.Listed]
-	watched         *watchedConn    // nil for a joined transaction, and on SQLite except after beginHeld
-	statements      *statementCache // nil for a joined transaction, which may belong to another *sql.DB
-}
-
-func (c *stdConn) Native() any { return c.native }
-
-func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
-	if c.mysql && txmark.IsStatement(ctx) {
-		previous := c.watched.watch.SetKind(halfopen.Listed)
-		defer c.watched.watch.SetKind(previous)
-	}
-
-	var res sql.Result
-	var err error
-	if stmt := c.statements.get(query, args); stmt != nil {
-		res, err = c.tx.StmtContext(ctx, stmt).ExecContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
-		c.statements.evictIfInvalid(query, stmt, err)
-	} else {
-		res, err = c.tx.ExecContext(ctx, query, args...)
-	}
-	if err != nil {
-		return 0, mapEnded(err)
-	}
-
-	// Such a driver can report success without running a statement whose context is canceled.
-	if c.driver.SkipsCanceled {
-		if err := ctx.Err(); err != nil {
-			return 0, err
-		}
-	}
-
-	return res.RowsAffected()
-}
-
-func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	if c.mysql && txmark.IsStatement(ctx) {
-		previous := c.watched.watch.SetKind(halfopen.Listed)
-		defer c.watched.watch.SetKind(previous)
-	}
-
-	if stmt := c.statements.get(query, args); stmt != nil {
-		rows, err := c.tx.StmtContext(ctx, stmt).QueryContext(ctx, args...) //nolint:sqlclosecheck // closed when the transaction ends
-		c.statements.evictIfInvalid(query, stmt, err)
-		return stdRows(rows, err)
-	}
-
-	return stdRows(c.tx.QueryContext(ctx, query, args...))
-}
-
-// Commit commits the transaction. Canceling ctx interrupts it only with the pgx driver.
-func (c *stdConn) Commit(ctx context.Context) error {
-	if c.driver.HidesAbort {
-		if err := c.failIfAborted(ctx); err != nil {
-			return err
-		}
-	}
-
-	err := c.end(ctx, c.tx.Commit)
-	if errors.Is(err, context.Canceled) { // we stopped waiting for the response, so the outcome is unknown
-		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
-	}
-
-	return mapEnded(mapClosed(err))
-}
-
-// Rollback rolls back the transaction. Canceling ctx interrupts it only with the pgx driver.
-func (c *stdConn) Rollback(ctx context.Context) error {
-	err := c.end(ctx, c.tx.Rollback)
-	if c.driver.AbandonsStatement && c.watched != nil && dialect.Connection(err) {
-		cancelStatement(ctx, c.watched.native)
-	}
-	return mapEnded(mapClosed(err))
-}
-
-// end commits or rolls back by calling send. The methods of sql.Tx take no context, but the pgx driver
-// aborts them when the context passed to BeginTx is canceled. With pgx, end therefore cancels that context
-// if ctx is canceled. A watch can do so at no cost to a short transaction.
-func (c *stdConn) end(ctx context.Context, send func() error) error {
-	defer c.cancelTxContext()
-
-	watched := c.watched.claimTx()
-	if c.pgx {
-		if watched && ctx.Err() == nil {
-			c.watched.watch.OnCancel(ctx, c.cancelTxContext)
-		} else {
-			stop := context.AfterFunc(ctx, c.cancelTxContext)
-			defer stop()
-		}
-	}
-
-	if !watched {
-		return send()
-	}
-	if c.driver.KeepsFailedCommit {
-		return c.watched.endTx(c.thenRollBack(send))
-	}
-
-	return c.watched.endTx(send)
-}
-
-// mapClosed marks pgx's error for a connection that an earlier statement has lost, as other drivers do.
-// Only its text identifies that error.
-func mapClosed(err error) error {
-	if err != nil && strings.HasSuffix(err.Error(), "conn closed") {
-		return fmt.Errorf("%w: %w", driver.ErrBadConn, err)
-	}
-	return err
-}
-
-func mapEnded(err error) error {
-	if errors.Is(err, sql.ErrTxDone) {
-		return fmt.Errorf("%w: %w", ErrEnded, err)
-	}
-	return err
 }

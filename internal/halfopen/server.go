@@ -1,12 +1,9 @@
 package halfopen
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 )
 
 // Query runs a statement that has no arguments, and returns the last column of its rows.
@@ -146,84 +143,4 @@ func (s Sessions) retain(newer Sessions) {
 			delete(s, id)
 		}
 	}
-}
-
-// snapshot is the result of one check of the server.
-type snapshot struct {
-	began     time.Time
-	responded bool
-	sessions  Sessions // nil if unknown
-}
-
-// snapshot checks the server. Concurrent watches share a check, so they need only one connection.
-func (m *Monitor) snapshot() snapshot {
-	oldest := time.Now().Add(-Interval * 4 / 5) // later than the caller's previous check
-	m.checking.Lock()
-	defer m.checking.Unlock()
-
-	if m.latest.began.After(oldest) {
-		return m.latest
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), Interval)
-	defer cancel()
-
-	m.latest = snapshot{began: time.Now()}
-
-	// The check runs in a goroutine, because lib/pq may ignore ctx.
-	result := make(chan snapshot, 1)
-	go m.checkServer(ctx, m.latest, result)
-
-	select {
-	case m.latest = <-result:
-	case <-ctx.Done():
-	}
-
-	return m.latest
-}
-
-// checkServer completes s over a temporary connection, and sends it to result.
-func (m *Monitor) checkServer(ctx context.Context, s snapshot, result chan<- snapshot) {
-	defer func() {
-		_ = recover() // the application's driver hooks run in this goroutine
-		result <- s
-	}()
-
-	err := m.pool.Direct(ctx, func(query Query) error {
-		// A pooler accepts connections even if it has no free server connection.
-		if _, err := query("SELECT 'ping'"); err != nil {
-			return err
-		}
-
-		s.responded = true
-		s.sessions = m.server.List(query)
-		return nil
-	})
-
-	// This rejection is a response too. Half-open sessions may have used up the limit.
-	if !s.responded && health.AtConnectionLimit(err) {
-		s.responded = true
-	}
-}
-
-// Blocks reports whether statement times out on a temporary connection that otherwise responds. m may be nil.
-func (m *Monitor) Blocks(ctx context.Context, statement string) (blocks bool) {
-	if m == nil {
-		return false
-	}
-
-	_ = m.pool.Direct(ctx, func(query Query) error {
-		// BEGIN can wait for a busy pooler, which must not count as a blocked statement.
-		if _, err := query("BEGIN"); err != nil {
-			return err
-		}
-
-		_, err := query(statement)
-		blocks = err != nil && ctx.Err() != nil
-
-		_, _ = query("ROLLBACK")
-		return err
-	})
-
-	return blocks
 }

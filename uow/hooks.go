@@ -1,0 +1,133 @@
+package uow
+
+import (
+	"context"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
+)
+
+// hook is a callback of [AfterCommit] or [UnitOfWork.AfterEnd].
+type hook interface{ ended(committed bool) }
+
+type (
+	endHook    func(committed bool)
+	commitHook func()
+)
+
+func (h endHook) ended(committed bool) { h(committed) }
+
+func (h commitHook) ended(committed bool) {
+	if committed {
+		h()
+	}
+}
+
+// AfterCommit registers fn to run after the transaction in ctx commits. fn does not run if the
+// transaction, or the savepoint in which fn was registered, is rolled back.
+//
+// fn runs in the goroutine that called [UnitOfWork.Do] or [Loan.Settle]. The transaction has ended
+// by then, so fn must use [Detach](ctx) instead of ctx.
+//
+// AfterCommit returns [ErrJoined] in a joined transaction, and [ErrNoTransaction] if ctx carries no
+// transaction.
+func AfterCommit(ctx context.Context, fn func()) error {
+	return innermost(ctx).afterEnd(ctx, commitHook(fn))
+}
+
+// AfterEnd registers fn to run once, with true after a commit or with false after a rollback. If
+// the savepoint in which fn was registered is rolled back, fn runs at that point, with false.
+//
+// AfterEnd is intended for stores. It uses the transaction of this unit of work, whereas
+// [AfterCommit] uses the innermost transaction. It returns the same errors as AfterCommit.
+func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) error {
+	return w.find(ctx).afterEnd(ctx, endHook(fn))
+}
+
+func (t *tx) afterEnd(ctx context.Context, h hook) error {
+	switch {
+	case t == nil:
+		return ErrNoTransaction
+	case t.joined:
+		return ErrJoined
+	case t.done.Load():
+		return errUsedAfterEnd
+	}
+
+	txmark.NoteEffect(ctx)
+
+	if t.session() == nil {
+		t.addHook(h)
+		return nil
+	}
+
+	// A rollback to a savepoint drops the hooks that were added since it began. Wait for the savepoints
+	// of other goroutines to end, so that their rollback cannot drop h.
+	t.scope(ctx).Await(func() { t.addHook(h) })
+	return nil
+}
+
+func (t *tx) addHook(h hook) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.hooks == nil {
+		t.hooks = t.oneHook[:0]
+	}
+	t.hooks = append(t.hooks, h)
+}
+
+// Confirm registers fn to report whether the transaction committed, in case code inside the unit of
+// work commits or rolls it back directly. [UnitOfWork.Do] then calls fn with a context that carries
+// no transaction. If fn reports a commit, Do does not return [ErrEnded].
+//
+// Without a registered function, ending the transaction directly is always an error. A later call
+// to Confirm replaces the earlier function.
+func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, err error)) error {
+	t := innermost(ctx)
+	if t == nil {
+		return ErrNoTransaction
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.confirm = fn
+	return nil
+}
+
+// finish marks the transaction as ended, and calls the callbacks that AfterCommit and AfterEnd
+// registered.
+func (t *tx) finish(committed bool) {
+	t.done.Store(true)
+	t.slot.Release() // a callback may wait for another handler
+	t.runHooksFrom(0, committed)
+}
+
+// runHooksFrom removes the hooks from index mark onward, and runs them.
+func (t *tx) runHooksFrom(mark int, committed bool) {
+	due := t.takeHooks(mark)
+	runHooks(due, committed)
+}
+
+func (t *tx) takeHooks(mark int) []hook {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
+	due := t.hooks[mark:]
+	t.hooks = t.hooks[:mark:mark]
+	return due
+}
+
+// runHooks runs hooks in reverse order. It defers the remaining ones, so that they still run if a hook panics.
+func runHooks(hooks []hook, committed bool) {
+	if len(hooks) == 0 {
+		return
+	}
+
+	last := len(hooks) - 1
+	defer runHooks(hooks[:last], committed)
+	hooks[last].ended(committed)
+}
+
+func (t *tx) hookCount() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.hooks)
+}

@@ -1,0 +1,101 @@
+package uow
+
+import (
+	"context"
+	"errors"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
+)
+
+// Join calls fn in a savepoint of a transaction that the caller owns. If fn fails or panics, or ctx
+// is canceled, Join rolls back to the savepoint. Join never commits; the caller does.
+//
+// native is a *sql.Tx or *sqlx.Tx, a pgx.Tx if the unit of work uses pgxuow, or a transport's
+// [Joined]. An ORM's wrapper, such as a bun.Tx or GORM's PreparedStmtTX, causes [ErrWrongType].
+// [Tx] returns the transaction as it was passed, so a *sql.Tx cannot be retrieved as a *sqlx.Tx.
+//
+// If the transaction is no longer usable, Join returns an [OpError] whose Op is "join". This
+// happens if the transaction had already ended, if fn ended it, or if the rollback to the savepoint
+// failed. In the last case, Join rolls back the whole transaction, so that the caller cannot commit
+// partial work.
+//
+// The library cannot tell when the caller commits, so [AfterCommit] returns [ErrJoined], and the
+// outbox forwarder finds new messages through a notification or poll.
+//
+// On PostgreSQL at Repeatable Read or Serializable, a write that conflicts with a row committed
+// after the snapshot causes a serialization failure. Roll back and retry the whole transaction.
+func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.Context) error) error {
+	if err := w.Validate(); err != nil {
+		return err
+	}
+
+	transport, delivered := native.(Joined)
+	if delivered {
+		native = transport.Tx
+	}
+
+	conn, err := w.beginner.Adopt(native)
+	if err != nil {
+		return err
+	}
+
+	t := &tx{work: w, conn: conn, joined: true, ownedByTransport: delivered}
+	if at := w.tables.lookUpJoined(conn.Native()); delivered && at != nil {
+		t.storeConn = &qualifyingConn{Conn: conn, location: at, tables: w.tables}
+	}
+	defer t.done.Store(true)
+
+	if w.hasAmbient() {
+		t.startSession()
+	}
+
+	if slot, ok := ctx.(*connpool.Request); ok {
+		t.request = slot
+		slot.Spare = -1 // the transaction already has its connection, so only watch it for a stall
+		_ = w.gate.Acquire(slot)
+		defer slot.Release()
+		slot.Began()
+	}
+
+	callbackRan := false
+	var callbackErr error
+	err = t.savepoint(carry(ctx, t), func(ctx context.Context) error {
+		callbackRan = true
+		callbackErr = t.runCallback(ctx, fn)
+		return callbackErr
+	})
+
+	err = t.session().Explain(err)
+	err = t.session().WithConflict(err)
+	err = t.concludeJoin(ctx, err, callbackRan, callbackErr)
+	return withContextError(ctx, err)
+}
+
+// concludeJoin returns the result of Join, given err, the result of its savepoint. It returns an OpError
+// if the transaction is no longer usable, so that the owner can tell that from a failure of the callback.
+func (t *tx) concludeJoin(ctx context.Context, err error, callbackRan bool, callbackErr error) error {
+	// The rollback to the savepoint found that the callback had ended the transaction.
+	if errors.Is(t.brokenErr, ErrEnded) {
+		if err := t.resolveEndedInside(ctx, callbackErr); err != nil {
+			return &OpError{Op: "join", Err: err, Work: t.work}
+		}
+		return nil
+	}
+
+	// The rollback to the savepoint failed for another reason.
+	if t.brokenErr != nil {
+		return &OpError{Op: "join", Err: err, Work: t.work}
+	}
+
+	if err != nil {
+		savepointFailed := !callbackRan && ctx.Err() == nil
+		if savepointFailed {
+			return &OpError{Op: "join", Err: err, Work: t.work}
+		}
+		return err
+	}
+
+	// AfterCommit fails in a joined transaction, so only a dry run has hooks here.
+	t.runHooksFrom(0, wasCommitted)
+	return nil
+}

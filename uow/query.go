@@ -1,0 +1,48 @@
+package uow
+
+import (
+	"context"
+	"errors"
+)
+
+// scanStoreRow reads the first row of a query.
+func (w *UnitOfWork) scanStoreRow(ctx context.Context, query string, dest ...any) (err error) {
+	conn, err := w.StoreConn(ctx)
+	if err != nil {
+		return err
+	}
+	return scanFirstRow(ctx, conn, query, nil, dest...)
+}
+
+func scanFirstRow(ctx context.Context, conn Conn, query string, args []any, dest ...any) (err error) {
+	rows, err := conn.Query(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+
+	if rows.Next() {
+		if err := rows.Scan(dest...); err != nil {
+			return err
+		}
+	}
+
+	return rows.Err()
+}
+
+// forEachRow calls fn for every row of a query.
+func forEachRow(ctx context.Context, conn Conn, query string, fn func(Rows) error) (err error) {
+	rows, err := conn.Query(ctx, query)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+
+	for rows.Next() {
+		if err := fn(rows); err != nil {
+			return err
+		}
+	}
+
+	return rows.Err()
+}
