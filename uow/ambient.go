@@ -115,6 +115,8 @@ type AmbientOption func(*ambient.Options)
 // Fix the logged calls and remove the option. For a service that still writes on the pool, use [DryRun].
 func LogOnly() AmbientOption { return func(o *ambient.Options) { o.LogOnly = true } }
 
+// ambientRouter returns the router for a new ambient database. It also records that the database exists:
+// from now on, Detach marks every context, and transactions on the pool get a session, except in a dry run.
 func (w *UnitOfWork) ambientRouter(o ambient.Options) ambient.Router {
 	txmark.Required.Store(true)
 
@@ -140,6 +142,8 @@ func (w *UnitOfWork) scopeOf(ctx context.Context, o ambient.Options) (ambient.Sc
 	value := ctx.Value(contextKey{})
 	innermost, _ := value.(*carriedTx)
 
+	// ctx has neither a transaction nor the mark of Detach. If the call stack shows a unit of work,
+	// the caller has lost its context.
 	if value == nil {
 		if inUnit, _ := introspect.Enclosing(); inUnit {
 			return ambient.Scope{}, ambient.Refuse(ambient.ErrNoContext)

@@ -20,7 +20,8 @@ func (a internalAPI) HasUnusableTransaction(ctx context.Context) bool {
 	return err != nil && innermost(ctx) != nil
 }
 
-// memorySites records the logged call sites of the units of work in memory, which have no gate.
+// memorySites stands in for the gate of an in-memory unit of work, which has no pool. It only
+// remembers which call sites have been logged.
 var memorySites = connpool.Unknown()
 
 // ReportLostPublish logs context_lost for the current call site. It reports whether the pool has an

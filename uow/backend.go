@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/notify"
 )
 
+// This file has operations that the library's other packages need, but that users must not call.
+
+// backendHandle is embedded in UnitOfWork, which lets [backend.Of] reach its internalAPI.
 type backendHandle = backend.Handle[internalAPI]
 
 // internalAPI is the result of [backend.Of] for a unit of work, which must not be nil or a zero value.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Thresholds for IdleWarning. It warns if the pool's idle limit closes more than closedAtMost
+// Thresholds for IdleWarning. It warns if the pool's idle limit closes more than maxClosedPerSecond
 // connections per second, and at least one per ten transactions. This must last for several
 // periods, because a pool also closes connections when the load drops.
 const (
@@ -24,9 +24,9 @@ type idleChurnDetector struct {
 
 	mu              sync.Mutex
 	sampledAt       time.Time // time of the last sample
-	begunAtSample   int64
-	closedAtSample  int64
-	wastefulPeriods int // consecutive periods above the thresholds
+	begunAtSample   int64     // begun at that time
+	closedAtSample  int64     // the pool's MaxIdleClosed at that time
+	wastefulPeriods int       // consecutive periods above the thresholds
 	hasWarned       bool
 }
 
@@ -49,6 +49,8 @@ func (w *UnitOfWork) IdleWarning() (warning Warning, found bool) {
 	return std.idle.sample(time.Now())
 }
 
+// sample compares the pool's statistics with those of the previous sample, if a period has passed.
+// It returns the warning once, after enough consecutive periods above the thresholds.
 func (i *idleChurnDetector) sample(now time.Time) (warning Warning, found bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -10,6 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file has the startup checks for MySQL and MariaDB, which are the stepwise dialects.
+
 // mysqlOpenRemedy is the usual remedy for a misconfigured MySQL or MariaDB connection.
 const mysqlOpenRemedy = "open the pool with mysqluow.Open (it lowers the lock timeout of all its queries from 50 to 5 seconds, unless the connection string sets innodb_lock_wait_timeout)"
 
@@ -102,6 +104,7 @@ func (w *UnitOfWork) Unguarded(ctx context.Context) (unguarded bool, err error) 
 	return unguarded, err
 }
 
+// unguardedQuery reads a session variable that package mysqluow sets on its connections.
 const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 
 // driverWarnings returns the warnings about MySQL settings that the dialect's "warnings" query
@@ -143,6 +146,7 @@ func (w *UnitOfWork) driverWarnings(ctx context.Context) (found []Warning, err e
 		found = append(found, Warning(problem))
 	}
 
+	// If a query with an argument raises the server's counter, the driver prepares statements on the server.
 	before, err := preparedCount(ctx, conn)
 	if err != nil {
 		return found, nil //nolint:nilerr // a proxy may reject SHOW STATUS; the other warnings still apply

@@ -41,6 +41,7 @@ func (w *UnitOfWork) MixesRows(ctx context.Context) (mixes bool, err error) {
 	}
 	defer func() { _ = tx.Rollback() }()
 
+	// Leave one result set open, and send a second query.
 	open, err := tx.QueryContext(ctx, `SELECT 1`)
 	if err != nil {
 		return false, err

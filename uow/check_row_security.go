@@ -29,6 +29,7 @@ func (w *UnitOfWork) rowSecurity(ctx context.Context) (found rowsecurity.Finding
 		return err
 	}
 
+	// Outside a transaction, try a single round trip first. Do is the fallback, and retries on a busy database.
 	if w.find(ctx) == nil {
 		err := read(ctx, w.Look)
 		needsTransaction := errors.Is(err, errors.ErrUnsupported) || w.Class(err) == dialect.Retryable

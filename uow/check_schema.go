@@ -46,7 +46,7 @@ func (w *UnitOfWork) checkSchema(ctx context.Context, query, probe string) error
 	var version *int
 	var sessionErr error
 	err := w.Do(Detach(ctx), func(ctx context.Context) error {
-		version = nil
+		version = nil // a retry must not keep the result of the previous attempt
 		if err := w.scanStoreRow(ctx, query, &version); err != nil {
 			return err
 		}

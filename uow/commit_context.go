@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// commitContext is the context for a commit. When the caller's context is canceled, overtime stays
-// active for the duration endTimeout and is then canceled too. The commit thus has time to finish,
-// but does not wait indefinitely for an unresponsive database.
+// commitContext is the context for a commit. It is canceled only endTimeout after the caller's context.
+// The commit thus has time to finish, but does not wait indefinitely for an unresponsive database.
 //
 // Its timer and cancellation are set up only if the driver watches the context.
 type commitContext struct {
@@ -22,6 +21,7 @@ type commitContext struct {
 	stopWatching func() bool
 }
 
+// startDelayed returns the context with the delayed cancellation, and creates it at the first call.
 func (o *commitContext) startDelayed() context.Context {
 	o.startOnce.Do(func() {
 		o.started.Store(true)
@@ -37,6 +37,7 @@ func (o *commitContext) Deadline() (deadline time.Time, ok bool) { return time.T
 func (o *commitContext) Done() <-chan struct{}                   { return o.startDelayed().Done() }
 
 func (o *commitContext) Err() error {
+	// Until the caller's context is canceled, the answer is known without creating the delayed context.
 	if !o.started.Load() && o.Context.Err() == nil {
 		return nil
 	}

@@ -12,6 +12,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file stores transactions in a context, and finds them there.
+
+// contextKey is the key of a context's *carriedTx. After [Detach], the value is a mark of another type.
 type contextKey = txmark.Carried
 
 // carriedTx is a linked list of the transactions in a context, innermost first. A transaction can
@@ -38,6 +41,7 @@ func (c *carriedTx) Fail(refusal *ambient.Refusal) { c.tx.contextRefusal.Store(r
 // HasOpen implements [ambient.Carrier].
 func (c *carriedTx) HasOpen() bool { return c != nil && !c.tx.done.Load() }
 
+// carriedBy returns the transactions that ctx carries, or nil.
 func carriedBy(ctx context.Context) *carriedTx {
 	c, _ := ctx.Value(contextKey{}).(*carriedTx)
 	return c
@@ -68,6 +72,7 @@ func carry(ctx context.Context, t *tx) context.Context {
 	}
 }
 
+// innermost returns the most recently entered transaction in ctx, of any unit of work, or nil.
 func innermost(ctx context.Context) *tx {
 	if c := carriedBy(ctx); c != nil {
 		return c.tx
@@ -118,7 +123,7 @@ func (w *UnitOfWork) Conn(ctx context.Context) (Conn, error) {
 	return t.inTurn(t.conn, ambient.Write), nil
 }
 
-// findOpen is like find, but returns an error unless the transaction is open.
+// findOpen is like find, but returns an error unless ctx carries a transaction of w that has not ended.
 func (w *UnitOfWork) findOpen(ctx context.Context) (*tx, error) {
 	if t := w.find(ctx); t != nil {
 		if t.done.Load() {

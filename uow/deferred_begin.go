@@ -42,7 +42,7 @@ type deferredConn struct {
 	tx       *tx
 	ctx      context.Context // Do's context; a statement's shorter deadline must not cancel BEGIN
 	reserved Reserved
-	conn     Conn // nil until first use; notOpen if the transaction never began
+	conn     Conn // nil until first use; unopenedConn if the transaction never began
 }
 
 func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
@@ -51,7 +51,7 @@ func (d *deferredConn) Query(ctx context.Context, query string, args ...any) (Ro
 	}
 
 	conn, rows, err := d.reserved.BeginQuery(ctx, query, args...)
-	if conn == nil {
+	if conn == nil { // BEGIN itself failed, and the driver has released the connection
 		return nil, d.recordFailedBegin(ctx, err)
 	}
 
@@ -115,6 +115,7 @@ func (d *deferredConn) Rollback(ctx context.Context) error {
 	return d.conn.Rollback(ctx)
 }
 
+// releaseIfUnused releases the connection if BEGIN was never attempted, and reports whether it did.
 func (d *deferredConn) releaseIfUnused() bool {
 	if d.conn != nil {
 		return false

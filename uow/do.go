@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
+// This file has the life of a transaction that Do begins: start, run the callback, then commit or roll back.
+// A transaction has a session only if its pool has an ambient database, through which several goroutines
+// can share it; see session.go. The calls on t.session() do nothing without one.
+
 // endTimeout limits operations that must run even if the caller's context is canceled, such as a
 // rollback. For a commit, the timeout starts within a second of the cancellation. Only pgx applies
 // the timeout to commits and rollbacks; package halfopen limits those of the other drivers.
@@ -48,6 +52,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 		return t.doNested(ctx, fn, opts)
 	}
 
+	// A handler that calls Do without its own context begins a separate transaction, probably by mistake.
 	lostAt := w.detectLostContext(ctx)
 	for try := 0; ; try++ {
 		t := w.newTx(opts, lostAt)
@@ -56,6 +61,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 			return nil
 		}
 
+		// After a failover, the pool can still hold connections to the former primary, which now rejects writes.
 		if !t.options.readOnly {
 			w.renewIfReadOnly(ctx, err)
 		}
@@ -71,7 +77,7 @@ func (w *UnitOfWork) Do(ctx context.Context, fn func(ctx context.Context) error,
 	}
 }
 
-// doNested runs a nested Do.
+// doNested runs a nested Do in a savepoint of t. Only the option [At] applies, and it can only be checked.
 func (t *tx) doNested(ctx context.Context, fn func(context.Context) error, opts []Option) error {
 	var o options
 	for _, opt := range opts {
@@ -238,6 +244,8 @@ func (w *UnitOfWork) beginError(ctx context.Context, err error) error {
 	return &OpError{Op: "begin", Err: err, Work: w}
 }
 
+// commit commits the transaction and runs its hooks. A cancellation of ctx interrupts it only after a
+// delay, because the outcome of an interrupted commit is unknown; see [commitContext].
 func (t *ownTx) commit(ctx context.Context) error {
 	returned := false
 	defer func() {
@@ -253,7 +261,7 @@ func (t *ownTx) commit(ctx context.Context) error {
 	err := t.conn.Commit(&t.commitCtx)
 	returned = true
 
-	if errors.Is(err, ErrEnded) {
+	if errors.Is(err, ErrEnded) { // the callback has ended the transaction directly
 		return t.resolveEndedInside(ctx, nil)
 	}
 	if err != nil {
@@ -265,9 +273,10 @@ func (t *ownTx) commit(ctx context.Context) error {
 	return nil
 }
 
+// abort rolls back the transaction and runs its hooks. It returns cause, together with any error of the rollback.
 func (t *tx) abort(ctx context.Context, cause error) error {
 	err := t.rollback(ctx)
-	if errors.Is(err, ErrEnded) {
+	if errors.Is(err, ErrEnded) { // the callback has ended the transaction directly
 		return t.resolveEndedInside(ctx, cause)
 	}
 
@@ -279,15 +288,16 @@ func (t *tx) abort(ctx context.Context, cause error) error {
 	return cause
 }
 
+// rollback sends ROLLBACK, even if ctx is canceled.
 func (t *tx) rollback(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return t.conn.Rollback(ctx)
 }
 
-// resolveEndedInside determines the result of Do when the callback committed or rolled back the transaction
-// directly. cause is the error that the callback returned. settle adds [ErrEnded] to it, unless the
-// function registered with [Confirm] reports a commit.
+// resolveEndedInside determines the result of Do or Join when the callback has committed or rolled back
+// the transaction directly. cause is the error that the callback returned. The result also contains
+// [ErrEnded], unless the function registered with [Confirm] reports a commit.
 func (t *tx) resolveEndedInside(ctx context.Context, cause error) error {
 	if t.confirm == nil {
 		t.finish(notCommitted)

@@ -29,3 +29,12 @@
 // The rest of the API is for driver adapters ([Beginner]), for transports that deliver messages in
 // a transaction ([Joiner]), and for the stores.
 package uow
+
+// Where to start reading:
+//
+//   - do.go has the life of a transaction, tx.go its state, and context.go the way a context carries it.
+//   - savepoint.go, join.go and lend.go run code in a transaction that is already open. hooks.go runs code after it.
+//   - driver.go declares what a driver adapter provides. sql*.go and prepared*.go are the adapter for database/sql.
+//   - search_path.go (PostgreSQL) and steps.go (MySQL) adapt the statements of the stores.
+//   - ambient*.go, session.go and lost_context.go connect transactions to package internal/ambient.
+//   - check_*.go has the startup checks and warnings.

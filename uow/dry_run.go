@@ -19,7 +19,7 @@ func DryRun() AmbientOption { return func(o *ambient.Options) { o.DryRun = true 
 var errDryRunOnSQLite = errors.New("uow: DryRun does not work on SQLite, because a write on the pool would wait for the lock of its own handler; " +
 	"remove the option, and run your tests on the ambient database")
 
-// dryRunUnit returns the part of t that a dry run uses.
+// dryRunUnit describes t to a dry run, which logs how each call on the pool would differ in t.
 func (t *tx) dryRunUnit() ambient.Unit {
 	unit := ambient.Unit{
 		Level:        t.level,

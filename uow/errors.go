@@ -57,7 +57,7 @@ type OpError struct {
 }
 
 func (e *OpError) Error() string {
-	const transactionAborted = "25P02" // from failIfAborted
+	const transactionAborted = "25P02" // the SQLSTATE that stdConn.failIfAborted gets before the commit
 	text := fmt.Sprintf("uow: %s: %v", e.Op, e.Err)
 	if e.Op != "commit" {
 		return text

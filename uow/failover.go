@@ -61,6 +61,7 @@ func (b stdBeginner) Renew(ctx context.Context) {
 	}
 }
 
+// closeIfReadOnly checks out a connection, and discards it if its server is read-only or the check fails.
 func closeIfReadOnly(ctx context.Context, pool *watchedPool) (closed bool, err error) {
 	conn, err := pool.acquire(ctx)
 	if err != nil {

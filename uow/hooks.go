@@ -6,6 +6,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file has the callbacks that run when a transaction ends.
+
 // hook is a callback of [AfterCommit] or [UnitOfWork.AfterEnd].
 type hook interface{ ended(committed bool) }
 
@@ -43,6 +45,7 @@ func (w *UnitOfWork) AfterEnd(ctx context.Context, fn func(committed bool)) erro
 	return w.find(ctx).afterEnd(ctx, endHook(fn))
 }
 
+// afterEnd registers h. t is nil if the context carries no transaction.
 func (t *tx) afterEnd(ctx context.Context, h hook) error {
 	switch {
 	case t == nil:
@@ -92,11 +95,14 @@ func Confirm(ctx context.Context, fn func(ctx context.Context) (committed bool, 
 	return nil
 }
 
-// finish marks the transaction as ended, and calls the callbacks that AfterCommit and AfterEnd
-// registered.
+// finish marks the transaction as ended, frees its slot of the pool, and runs its hooks.
+//
+// Package lostcontext looks for this method's name on the call stack, to recognize code that runs in a hook.
 func (t *tx) finish(committed bool) {
 	t.done.Store(true)
-	t.slot.Release() // a callback may wait for another handler
+
+	// The slot is freed first, because a hook may wait for another handler that needs it.
+	t.slot.Release()
 	t.runHooksFrom(0, committed)
 }
 
@@ -106,11 +112,14 @@ func (t *tx) runHooksFrom(mark int, committed bool) {
 	runHooks(due, committed)
 }
 
+// takeHooks removes and returns the hooks from index mark onward.
 func (t *tx) takeHooks(mark int) []hook {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	mark = min(mark, len(t.hooks)) // the hooks are gone if the transaction ended before a nested Do did
 	due := t.hooks[mark:]
+
+	// Limit the capacity, so that a hook that is added later cannot overwrite one in due.
 	t.hooks = t.hooks[:mark:mark]
 	return due
 }
@@ -126,6 +135,7 @@ func runHooks(hooks []hook, committed bool) {
 	hooks[last].ended(committed)
 }
 
+// hookCount returns the number of hooks. A savepoint records it, so that its rollback affects only later hooks.
 func (t *tx) hookCount() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

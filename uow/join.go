@@ -40,6 +40,9 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 	}
 
 	t := &tx{work: w, conn: conn, joined: true, ownedByTransport: delivered}
+
+	// A transport can deliver several messages in one transaction. Keep using the tables of its first
+	// message, because an earlier handler may have changed search_path.
 	if at := w.tables.lookUpJoined(conn.Native()); delivered && at != nil {
 		t.storeConn = &qualifyingConn{Conn: conn, location: at, tables: w.tables}
 	}
@@ -51,7 +54,10 @@ func (w *UnitOfWork) Join(ctx context.Context, native any, fn func(ctx context.C
 
 	if slot, ok := ctx.(*connpool.Request); ok {
 		t.request = slot
-		slot.Spare = -1 // the transaction already has its connection, so only watch it for a stall
+
+		// The transaction already has its connection, so it is exempt from the pool's limit, and Acquire
+		// cannot fail. The gate only watches it for a stall.
+		slot.Spare = -1
 		_ = w.gate.Acquire(slot)
 		defer slot.Release()
 		slot.Began()

@@ -15,8 +15,8 @@ var errNestedStillRunning = errors.New("uow: a nested unit of work is still runn
 //
 // Deprecated: Loan is internal plumbing. It keeps working, but applications should not use it.
 type Loan struct {
-	part           *tx    // nil if there is no transaction
-	refusalsBefore uint64 // see tx.refusal
+	part           *tx    // the handler's use of the shared transaction; nil if there is no transaction
+	refusalsBefore uint64 // the count of rejected ambient calls when the loan began
 	settleOnce     sync.Once
 }
 
@@ -66,7 +66,10 @@ func (l *Loan) End() error {
 	}
 
 	l.part.done.Store(true)
-	if l.part.openSavepoints.Load() > 0 { // Do increments nested before it reads done, so one side sees the other
+
+	// A nested Do increments openSavepoints before it reads done, and End sets done before it reads
+	// openSavepoints. At least one of them therefore notices the other.
+	if l.part.openSavepoints.Load() > 0 {
 		return errNestedStillRunning
 	}
 

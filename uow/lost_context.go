@@ -10,8 +10,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 )
 
-// detectLostContext returns the call site if a callback of Do or Join has replaced its context with ctx, and
-// otherwise "". In a handler, it also logs that site.
+// This file detects calls that run inside a handler or Do callback, but were not given its context.
+// Their writes would commit separately. Without the context, the call stack is the only evidence.
+
+// detectLostContext returns the current call site if the caller is inside a unit of work, but ctx does not
+// come from it. Otherwise it returns "". In a handler, it also logs that site. Outside a handler, it
+// detects the loss only if the pool has an ambient database.
 func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 	if _, beginsHandler := ctx.(*connpool.Request); beginsHandler {
 		return ""
@@ -21,7 +25,10 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 	}
 
 	hasAmbient := w.hasAmbient() || (w.gate != nil && w.gate.DryRun.Load())
-	if !hasAmbient && w.gate.Reporter() == nil { // avoids reading the call stack
+
+	// Without an ambient database or an open handler transaction, there is nothing to detect, so avoid
+	// reading the call stack.
+	if !hasAmbient && w.gate.Reporter() == nil {
 		return ""
 	}
 
@@ -38,13 +45,15 @@ func (w *UnitOfWork) detectLostContext(ctx context.Context) (site string) {
 
 func (w *UnitOfWork) logger() ambient.Logger { return ambient.Logger{Gate: w.gate} }
 
-// runCallback runs the callback of Do or Join, so that a lost context can be recognized by the call stack. It
-// fails if a call in the callback was refused.
+// runCallback calls the function of Do or Join, below a stack frame by which a lost context is recognized.
+// It fails if an ambient database has rejected a call of fn, even if fn has ignored that error.
 func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (err error) {
 	before := ambient.Refusals()
 	returned := false
 	defer func() {
-		if !returned { // sqlx's MustExec panics after a refusal
+		// A panic can follow a rejected call, as with sqlx's MustExec. The goroutine's record of the
+		// rejection must still be removed.
+		if !returned {
 			ambient.ForgetRefusals(before)
 		}
 	}()
@@ -59,7 +68,8 @@ func (t *tx) runCallback(ctx context.Context, fn func(context.Context) error) (e
 	return err
 }
 
-// refusal returns the refusal that fails t, or nil. before is the result of [ambient.Refusals] at its start.
+// refusal returns the error of a rejected call that was made in this goroutine or with the context of t,
+// or nil. before is the result of [ambient.Refusals] from before the callback started.
 func (t *tx) refusal(before uint64) error {
 	if err := ambient.RefusedSince(before); err != nil {
 		return err

@@ -65,8 +65,9 @@ const (
 	mayUsePooler = false
 )
 
-// newNotifier returns the notifier for b, or none if b or the dialect has no notifications.
+// newNotifier returns the notifier for b, or nil if b or the dialect has no notifications.
 func newNotifier(b Beginner, d dialect.Dialect, direct bool) *notify.Notifier {
+	// The argument of WithNotifications has not been through New, which sets up the watched pool.
 	if std, ok := b.(stdBeginner); ok && direct {
 		b = std.withWatchedPool(halfopen.Postgres)
 	}

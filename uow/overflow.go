@@ -17,7 +17,7 @@ type overflow struct {
 	driver overflower
 
 	mu       sync.Mutex
-	users    int
+	users    int // transactions that use the connection or wait for it
 	beginner Beginner
 	close    func()
 }
@@ -28,8 +28,8 @@ type overflower interface {
 	Overflow() (_ Beginner, closePool func(), _ error)
 }
 
-// overflowOf returns nil for a custom adapter. It also does for SQLite, where a pool's limit often keeps
-// writers from competing for the lock.
+// overflowOf returns the overflow connection for b's pool. It returns nil for a custom adapter, and for
+// SQLite, where a pool's limit often keeps writers from competing for the lock.
 func overflowOf(b Beginner) *overflow {
 	adapter, ok := b.(overflower)
 	if !ok {
@@ -57,6 +57,7 @@ func (o *overflow) begin(ctx context.Context, opts sql.TxOptions) (Conn, error) 
 	return conn, err
 }
 
+// enter adds a user, and returns the pool of one connection. The first user opens that pool.
 func (o *overflow) enter() (_ Beginner, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,6 +73,7 @@ func (o *overflow) enter() (_ Beginner, err error) {
 	return o.beginner, nil
 }
 
+// leave removes a user. The last user closes the pool.
 func (o *overflow) leave() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -81,7 +83,8 @@ func (o *overflow) leave() {
 	}
 }
 
-// beginOrOverflow is like begin, but limits the wait for a full pool if a lease depends on the transaction.
+// beginOrOverflow is like begin. If a lease depends on the transaction and the pool is full, it waits only
+// briefly, and then begins on the overflow connection. A handler's transaction never does that.
 func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 	if t.slot != nil || t.work.overflow == nil {
 		return t.begin(ctx)
@@ -92,7 +95,8 @@ func (t *ownTx) beginOrOverflow(ctx context.Context) (Conn, error) {
 		return t.begin(ctx)
 	}
 
-	// The transaction's watch observes this context, so it is canceled only by the timer or with ctx.
+	// The watch for half-open connections observes this context for as long as the transaction lasts.
+	// It must therefore not be canceled when this function returns, but only by the timer or with ctx.
 	waiting, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(wait, cancel)
 	defer timer.Stop()

@@ -10,7 +10,8 @@ import (
 // see [health.BypassPool].
 func pingSQL(ctx context.Context, db interface{ PingContext(context.Context) error }) error {
 	if health.BypassesPool(ctx) {
-		if direct, err := openDirect(db); err == nil { // the router logs the error at startup
+		// If the pool's connector cannot be read, ping through the pool. The router logs that error at startup.
+		if direct, err := openDirect(db); err == nil {
 			defer func() { _ = direct.Close() }()
 			return direct.PingContext(ctx)
 		}

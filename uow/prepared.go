@@ -38,12 +38,12 @@ func Unprepared() SQLOption { return func(b *stdBeginner) { b.unprepared = true 
 type statementCache struct {
 	db       *sql.DB
 	postgres atomic.Pointer[watchedPool] // nil unless the database is PostgreSQL
-	probe    poolerProbe
+	probe    poolerProbe                 // whether prepared statements are safe behind the connection pooler, if any
 
 	mu      sync.Mutex
 	ready   map[string]*cachedStatement
-	wanted  map[string]bool
-	evicted []*sql.Stmt // closed between transactions, because closing takes round trips
+	wanted  map[string]bool // queries to prepare before the next transaction
+	evicted []*sql.Stmt     // closed between transactions, because closing takes round trips
 }
 
 type cachedStatement struct {
@@ -112,7 +112,8 @@ func (s *statementCache) prepare(ctx context.Context) {
 		return
 	}
 
-	// The following calls cannot be watched, so let a ping find half-open connections first.
+	// database/sql picks the connections for the following calls, so they cannot be watched. Let a ping,
+	// which is watched, find half-open connections first.
 	if p := s.postgres.Load(); p != nil {
 		if err := p.ping(ctx); err != nil {
 			return
@@ -191,7 +192,7 @@ func (s *statementCache) takePending() (wanted []string, evicted []*sql.Stmt) {
 	return wanted, evicted
 }
 
-// store caches stmt and returns it. If another goroutine prepared the same query first, keep closes
+// store caches stmt and returns it. If another goroutine prepared the same query first, store closes
 // stmt and returns the cached statement.
 func (s *statementCache) store(query string, stmt *sql.Stmt) *sql.Stmt {
 	s.mu.Lock()
@@ -218,7 +219,7 @@ func (s *statementCache) store(query string, stmt *sql.Stmt) *sql.Stmt {
 // session. The statement is closed on all connections and prepared again after its next use.
 func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error) {
 	switch sqlState(err) {
-	case statementUnknown, statementUnfit:
+	case statementUnknown, statementUnfit: // a pooler may have switched the server session
 		s.probe.invalidate()
 	case resultChanged:
 	default:
@@ -234,7 +235,8 @@ func (s *statementCache) evictIfInvalid(query string, stmt *sql.Stmt, err error)
 	s.close(stmt)
 }
 
-// close closes a cached statement. Close waits for the statement's queries, which may have been abandoned.
+// close closes a cached statement. Close waits for the statement's queries, so it runs in the background
+// if any call has been abandoned on an unresponsive connection.
 func (s *statementCache) close(stmt *sql.Stmt) {
 	if p := s.postgres.Load(); p != nil && p.gate.Lost.Load() > 0 {
 		go func() { _ = stmt.Close() }()

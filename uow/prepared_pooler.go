@@ -14,6 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
+// This file has the probe that tests whether prepared statements are safe behind a connection pooler.
+
 // ErrStatementsShared is returned by the stores' startup checks when a connection pooler would mix
 // up the prepared statements of different clients. See [Unprepared].
 var ErrStatementsShared = errors.New("uow: the connection pooler shares prepared statements between clients, which can lose messages; " +
@@ -40,19 +42,19 @@ const (
 // statement under its own number. It then runs the wrong statement, without an error if the
 // arguments happen to fit.
 type poolerProbe struct {
-	hasResult     atomic.Bool // a probe has produced a result; reset by doubt
+	hasResult     atomic.Bool // a probe has produced a result; reset by invalidate
 	avoidPrepared atomic.Bool // do not prepare: statements are mixed up, or the probe was inconclusive
 
-	foundMixing atomic.Bool
+	foundMixing atomic.Bool // a probe has proved that statements are mixed up
 
-	running chan struct{} // semaphore held during a probe; guards looks
+	running chan struct{} // semaphore held during a probe; guards runs
 	runs    int
 }
 
 // mayPrepare reports whether statements may be prepared now. On PostgreSQL, that first requires a test,
 // of about 50 round trips, that no connection pooler mixes up the prepared statements of different
-// clients. safe runs the test if there is no result yet. If ctx has a deadline, the test runs in
-// the background, and safe returns false until it finishes.
+// clients. mayPrepare runs the test if there is no result yet. If ctx has a deadline, the test runs in
+// the background, and mayPrepare returns false until it finishes.
 func (s *statementCache) mayPrepare(ctx context.Context) bool {
 	if s.postgres.Load() == nil || s.probe.hasResult.Load() {
 		return !s.probe.avoidPrepared.Load()
@@ -80,7 +82,7 @@ func (s *statementCache) mayPrepare(ctx context.Context) bool {
 }
 
 // awaitMayPrepare reports whether statements may be prepared. If the test for a connection pooler is still
-// running, wait blocks until it finishes or ctx is canceled.
+// running, awaitMayPrepare blocks until it finishes or ctx is canceled.
 func (s *statementCache) awaitMayPrepare(ctx context.Context) bool {
 	if s.mayPrepare(ctx) {
 		return true
@@ -119,6 +121,9 @@ func (s *statementCache) checkPooler(ctx context.Context) error {
 // statements are safe to use.
 func (s *poolerProbe) foundSafe() bool { return s.hasResult.Load() && !s.avoidPrepared.Load() }
 
+// runAndRelease runs the probe unless there is a result, and reports whether statements are proved to be
+// mixed up. The caller has acquired s.running, which runAndRelease releases. If the pool is busy or a
+// failure may be temporary, it stores no result, so a later call runs the probe again.
 func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (proved bool) {
 	defer func() { <-s.running }()
 	if s.runs == maxProbes {
@@ -134,7 +139,9 @@ func (s *poolerProbe) runAndRelease(ctx context.Context, pool *watchedPool) (pro
 	}
 	defer func() { _ = conn.Close() }()
 
-	if pool.driver.Load().UnsafePrepared { // the connection has revealed the driver
+	// A connector can hide the driver until its first connection. If that driver's prepared statements are
+	// unsafe in any case, there is nothing to test.
+	if pool.driver.Load().UnsafePrepared {
 		s.avoidPrepared.Store(true)
 		s.hasResult.Store(true)
 		return false

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// scanStoreRow reads the first row of a query.
+// scanStoreRow is scanFirstRow on the stores' connection to the transaction in ctx.
 func (w *UnitOfWork) scanStoreRow(ctx context.Context, query string, dest ...any) (err error) {
 	conn, err := w.StoreConn(ctx)
 	if err != nil {
@@ -14,6 +14,7 @@ func (w *UnitOfWork) scanStoreRow(ctx context.Context, query string, dest ...any
 	return scanFirstRow(ctx, conn, query, nil, dest...)
 }
 
+// scanFirstRow scans the first row of a query into dest. If there is no row, it leaves dest unchanged and returns nil.
 func scanFirstRow(ctx context.Context, conn Conn, query string, args []any, dest ...any) (err error) {
 	rows, err := conn.Query(ctx, query, args...)
 	if err != nil {

@@ -16,6 +16,8 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 		return err
 	}
 
+	// Count the savepoint before reading done. Loan.End does the reverse, so one of them notices the other.
+	// The first savepoint of a joined transaction is that of Join itself, which contains every call.
 	outermost := t.openSavepoints.Add(1) == 1 && t.joined
 	defer t.openSavepoints.Add(-1)
 
@@ -30,7 +32,7 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 
 	returned := false
 	defer func() {
-		if !returned {
+		if !returned { // fn has panicked or called runtime.Goexit
 			_ = sp.restore(ctx)
 		}
 	}()
@@ -47,14 +49,16 @@ func (t *tx) savepoint(ctx context.Context, fn func(context.Context) error) (err
 // savepoint is the savepoint of a nested Do or a Join.
 type savepoint struct {
 	t                *tx
-	partialErrBefore error // t.half at its start
+	partialErrBefore error // t.partialErr when the savepoint began; a rollback restores it
 
+	// If the transaction has a session, inSession sends the statements and drops the hooks.
+	// Otherwise the savepoint does that itself, with name and hooksBefore.
 	inSession   *ambient.Savepoint // if set, it sends the statements and drops the callbacks
 	name        string
 	hooksBefore int
 }
 
-// beginSavepoint also returns the context for the savepoint's callback.
+// beginSavepoint sends SAVEPOINT, and returns the context for the callback that runs in it.
 func (t *tx) beginSavepoint(ctx context.Context, outermost bool) (context.Context, savepoint, error) {
 	sp := savepoint{t: t, partialErrBefore: t.loadPartialErr()}
 	if t.session() == nil {
@@ -103,7 +107,7 @@ func (sp savepoint) release(ctx context.Context) error {
 	return err
 }
 
-// restore rolls back to the savepoint, even if ctx is canceled.
+// restore rolls back to the savepoint, even if ctx is canceled. If it cannot, it marks the transaction as broken.
 func (sp savepoint) restore(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
@@ -127,10 +131,12 @@ func (sp savepoint) restore(ctx context.Context) error {
 		return err
 	}
 
+	// The rollback has undone any statement that was partly applied in the savepoint.
 	t.session().Exclusive(func() { t.partialErr = sp.partialErrBefore })
 	return nil
 }
 
+// rollBack sends the rollback, and runs the hooks that were registered in the savepoint.
 func (sp savepoint) rollBack(ctx context.Context) error {
 	if sp.inSession != nil {
 		return sp.inSession.Rollback(ctx)
@@ -145,7 +151,7 @@ func (sp savepoint) rollBack(ctx context.Context) error {
 	return sp.release(ctx)
 }
 
-// loadPartialErr returns t.half, which a store in another goroutine may set during its turn.
+// loadPartialErr reads t.partialErr in a turn of the session, because a store in another goroutine may be setting it.
 func (t *tx) loadPartialErr() (err error) {
 	t.session().Exclusive(func() { err = t.partialErr })
 	return err

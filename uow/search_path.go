@@ -24,16 +24,16 @@ import (
 // outbox that no forwarder reads. The stores therefore qualify table names with the schemas found
 // before the handler ran. See [UnitOfWork.KeepTables].
 type tableResolver struct {
-	query    string // "" if Names.Schema is set or the dialect has no "tables" query
-	outbox   string // quoted name of the outbox table
-	forwards atomic.Bool
+	query    string      // "" if Names.Schema is set or the dialect has no "tables" query
+	outbox   string      // quoted name of the outbox table
+	forwards atomic.Bool // this process runs a forwarder; see [UnitOfWork.Forwards]
 	// marks maps the quoted name of each message table to that of its marks table. A mark refers to
 	// a row by its number, so both tables must be in the same schema.
 	marks map[string]string
 
 	mu           sync.Mutex
 	byPath       map[string]*tableLocation // keyed by search path
-	tooManyPaths bool                      // more than maxPlaces paths were seen
+	tooManyPaths bool                      // more than maxSearchPaths paths were seen
 	// joined holds the table schemas of each transaction that a transport owns. They are recorded
 	// at its first message, because a handler's change to search_path would affect later messages.
 	joined map[weak.Pointer[byte]]*tableLocation
@@ -53,9 +53,10 @@ type tableLocation struct {
 	expires time.Time // expiry, so that a table created earlier on the path is eventually found
 
 	mu         sync.Mutex
-	statements map[string]string
+	statements map[string]string // qualified statements by their original text
 }
 
+// newLocation returns the location for schemas, in which it first puts each marks table into the schema of its message table.
 func (t *tableResolver) newLocation(schemas map[string]string) *tableLocation {
 	for table, marks := range t.marks {
 		delete(schemas, marks)
@@ -179,6 +180,7 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 		return t.newLocation(schemas), nil
 	}
 
+	// Without a local forwarder, the outbox follows search_path, because another process may forward the outbox there.
 	if !t.forwards.Load() {
 		delete(schemas, t.outbox)
 	}
@@ -242,6 +244,8 @@ func (t *tableResolver) rememberJoined(native any, at *tableLocation) {
 	defer t.mu.Unlock()
 
 	t.joined[key] = at
+
+	// The transport does not report the end of its transaction, so the entry lasts until that is garbage collected.
 	runtime.AddCleanup(tx, func(key weak.Pointer[byte]) {
 		t.mu.Lock()
 		defer t.mu.Unlock()

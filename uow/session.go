@@ -12,7 +12,8 @@ import (
 )
 
 // This file connects a transaction to the session in which [Ambient] and the stores take turns. Only the
-// transactions on a pool with an ambient database have one.
+// transactions on a pool with an ambient database have one. A turn is the exclusive use of the transaction's
+// connection, which goroutines would otherwise use concurrently.
 
 func (w *UnitOfWork) hasAmbient() bool { return w.gate != nil && w.gate.Ambient.Load() }
 
@@ -22,7 +23,8 @@ func (t *tx) root() *tx { return cmp.Or(t.shared, t) }
 // session returns the session of t, or nil.
 func (t *tx) session() *ambient.Session { return t.root().ambientSession.Load() }
 
-// startSession returns the session of t. A transaction that began before the call of Ambient has none yet.
+// startSession returns the session of t, and creates it if necessary. A transaction that began before the
+// call of Ambient has none yet.
 func (t *tx) startSession() *ambient.Session {
 	if t.session() == nil {
 		t.root().ambientSession.CompareAndSwap(nil, ambient.NewSession())
@@ -104,13 +106,14 @@ func (t *tx) inTurn(conn Conn, kind ambient.Kind) Conn {
 	return turnConn{Conn: conn, t: t.root(), kind: kind}
 }
 
+// turnConn is a Conn whose statements each wait for a turn in the session.
 type turnConn struct {
 	Conn
 	t    *tx
 	kind ambient.Kind
 }
 
-// OutboxSchema forwards the method of [located].
+// OutboxSchema forwards the method of [qualifyingConn], which the embedded interface would hide.
 func (c turnConn) OutboxSchema() string {
 	if l, ok := c.Conn.(*qualifyingConn); ok {
 		return l.OutboxSchema()
@@ -145,7 +148,8 @@ func (c turnConn) Query(ctx context.Context, query string, args ...any) (result 
 	return result, err
 }
 
-// turnRows makes the next statement wait. A store reads its rows without delay.
+// turnRows makes the session's next statement wait until the rows are closed. They need not be read into
+// memory, as the application's rows are, because a store reads its rows without delay.
 type turnRows struct {
 	Rows
 	closed chan struct{}
@@ -171,8 +175,9 @@ func (r *turnRows) Close() error {
 	return err
 }
 
-// Yield implements [ambient.Reader].
+// Yield implements [ambient.Reader]. It waits until the rows are closed.
 func (r *turnRows) Yield(ctx context.Context) error {
+	// Check this first, because ctx may already be canceled, and select would then choose at random.
 	select {
 	case <-r.closed:
 		return nil

@@ -71,20 +71,22 @@ func fromSQLX(tx *sqlx.Tx, err error) (*sql.Tx, any, error) {
 	return tx.Tx, tx, nil
 }
 
+// beginFunc begins a transaction. native is the value for [Tx]: tx itself, or the *sqlx.Tx that wraps it.
 type beginFunc func(context.Context, *sql.TxOptions) (tx *sql.Tx, native any, err error)
 
+// stdBeginner is the [Beginner] for database/sql and sqlx.
 type stdBeginner struct {
-	name       string
+	name       string // the pool's type, for error messages
 	db         *sql.DB
 	begin      beginFunc
 	checkOut   checkOutFunc
 	reopen     func(*sql.DB) Beginner // returns an adapter with the same transaction type for another pool
 	pool       *watchedPool           // nil unless New has found the database to be PostgreSQL or MySQL
 	driver     *poolDriver
-	unprepared bool
+	unprepared bool // set by [Unprepared]
 	pgx        bool
-	mysql      bool // MySQL: statements run unprepared, which is also safe for Look
-	statements *statementCache
+	mysql      bool            // MySQL: statements run unprepared, which is also safe for Look
+	statements *statementCache // nil if the library does not prepare statements
 	idle       *idleChurnDetector
 }
 
@@ -128,6 +130,8 @@ func (b stdBeginner) withWatchedPool(server halfopen.Server) stdBeginner {
 		gate:           b.Gate(),
 		ignoresContext: !b.pgx && !b.mysql,
 	}
+
+	// PostgreSQL lists the session of every running statement. MySQL can hide the application's.
 	if !b.mysql {
 		b.pool.kind = halfopen.Listed
 	}
@@ -175,6 +179,7 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 	b.idle.begun.Add(1)
 	b.statements.prepare(ctx)
 
+	// After a failed commit, such a driver needs a ROLLBACK on the same connection.
 	if b.driver.Load().KeepsFailedCommit {
 		return b.beginHeld(ctx, opts)
 	}
@@ -192,6 +197,8 @@ func (b stdBeginner) Begin(ctx context.Context, opts sql.TxOptions) (conn Conn, 
 // beginOn sends BEGIN. If watched is nil, the pool selects the connection.
 func (b stdBeginner) beginOn(ctx context.Context, opts sql.TxOptions, watched *watchedConn) (Conn, error) {
 	values := ctx
+
+	// The mark lets package mysqluow tell this transaction from others, such as those of a migration tool.
 	if b.mysql {
 		values = txmark.Set(ctx)
 	}

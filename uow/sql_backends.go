@@ -21,11 +21,11 @@ type pqBackends struct {
 	closing sync.Mutex // limits CloseEnded to one query per interval
 
 	mu      sync.Mutex
-	byConn  map[*byte]pqBackend
-	pruneAt int
+	byConn  map[*byte]pqBackend // keyed by the address of the driver's connection
+	pruneAt int                 // the size of byConn at which add next removes closed connections
 }
 
-// pqBackend is the zero value if the driver is not lib/pq.
+// pqBackend is the socket of a lib/pq connection, and the ID of its server process. It is zero for other drivers.
 type pqBackend struct {
 	halfopen.SocketConn
 	pid string
@@ -46,6 +46,7 @@ func backendOf(native any) pqBackend {
 	}
 }
 
+// add records a driver's connection, unless it is already known.
 func (b *pqBackends) add(native any) {
 	key := introspect.Address(native)
 	if key == nil { // a wrapper that is not a pointer
@@ -69,6 +70,7 @@ func (b *pqBackends) add(native any) {
 	b.byConn[key] = backendOf(native)
 }
 
+// prune forgets the closed connections. The caller holds b.mu.
 func (b *pqBackends) prune() {
 	maps.DeleteFunc(b.byConn, func(_ *byte, c pqBackend) bool { return !c.IsOpen() })
 	b.pruneAt = 2*len(b.byConn) + 16

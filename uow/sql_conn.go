@@ -14,10 +14,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
+// stdConn is the [Conn] for a database/sql transaction.
 type stdConn struct {
 	tx              *sql.Tx
 	native          any
-	cancelTxContext context.CancelFunc
+	cancelTxContext context.CancelFunc // cancels the context that was passed to BeginTx
 	driver          *introspect.Driver
 	pgx             bool
 	mysql           bool            // only the library's statements are [halfopen.Listed]
@@ -28,6 +29,8 @@ type stdConn struct {
 func (c *stdConn) Native() any { return c.native }
 
 func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, error) {
+	// MySQL can hide the application's statements from its list of sessions, but it shows the library's.
+	// Tell the watch for half-open connections that it can rely on the list during this call.
 	if c.mysql && txmark.IsStatement(ctx) {
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
@@ -56,7 +59,7 @@ func (c *stdConn) Exec(ctx context.Context, query string, args ...any) (int64, e
 }
 
 func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, error) {
-	if c.mysql && txmark.IsStatement(ctx) {
+	if c.mysql && txmark.IsStatement(ctx) { // as in Exec
 		previous := c.watched.watch.SetKind(halfopen.Listed)
 		defer c.watched.watch.SetKind(previous)
 	}
@@ -72,6 +75,7 @@ func (c *stdConn) Query(ctx context.Context, query string, args ...any) (Rows, e
 
 // Commit commits the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Commit(ctx context.Context) error {
+	// Such a driver would report the commit of an aborted transaction as a success.
 	if c.driver.HidesAbort {
 		if err := c.failIfAborted(ctx); err != nil {
 			return err
@@ -89,15 +93,19 @@ func (c *stdConn) Commit(ctx context.Context) error {
 // Rollback rolls back the transaction. Canceling ctx interrupts it only with the pgx driver.
 func (c *stdConn) Rollback(ctx context.Context) error {
 	err := c.end(ctx, c.tx.Rollback)
+
+	// Such a driver closes its connection after a timeout, but leaves the statement running on the server.
 	if c.driver.AbandonsStatement && c.watched != nil && dialect.Connection(err) {
 		cancelStatement(ctx, c.watched.native)
 	}
 	return mapEnded(mapClosed(err))
 }
 
-// end commits or rolls back by calling send. The methods of sql.Tx take no context, but the pgx driver
-// aborts them when the context passed to BeginTx is canceled. With pgx, end therefore cancels that context
-// if ctx is canceled. A watch can do so at no cost to a short transaction.
+// end commits or rolls back by calling send, and returns a watched connection to the pool.
+//
+// The methods of sql.Tx take no context, but the pgx driver aborts them when the context passed to BeginTx
+// is canceled. With pgx, end therefore cancels that context if ctx is canceled. It leaves that to the
+// connection's watch if it can, which costs a short transaction nothing.
 func (c *stdConn) end(ctx context.Context, send func() error) error {
 	defer c.cancelTxContext()
 
@@ -130,6 +138,7 @@ func mapClosed(err error) error {
 	return err
 }
 
+// mapEnded wraps database/sql's error for a finished transaction in [ErrEnded].
 func mapEnded(err error) error {
 	if errors.Is(err, sql.ErrTxDone) {
 		return fmt.Errorf("%w: %w", ErrEnded, err)

@@ -16,10 +16,10 @@ import (
 // poolDriver describes the driver of a database/sql pool.
 type poolDriver struct {
 	atomic.Pointer[introspect.Driver]
-	identified atomic.Bool
+	identified atomic.Bool // the description is final, so learn does nothing
 }
 
-// driverOf does not connect. db may be nil.
+// driverOf identifies the driver of db without connecting. db may be nil.
 func driverOf(db *sql.DB) *poolDriver {
 	d := new(poolDriver)
 	found, recognized := introspect.DriverOf(nil)
@@ -47,7 +47,8 @@ func (w *UnitOfWork) spell(remedy string) string {
 	return remedy
 }
 
-// failIfAborted rolls back an aborted PostgreSQL transaction, and returns the server's error.
+// failIfAborted sends a harmless statement before a commit, to learn whether PostgreSQL has aborted the
+// transaction. If so, it rolls back and returns the server's error.
 func (c *stdConn) failIfAborted(ctx context.Context) error {
 	// The statement must return no rows. If the application has left rows open, the driver reads their
 	// remainder as this statement's response, and reads that response when the rows are closed.

@@ -22,7 +22,7 @@ type watchedPool struct {
 	driver   *poolDriver
 	gate     *connpool.Gate
 	monitor  *halfopen.Monitor
-	kind     halfopen.Kind // of the application's statements
+	kind     halfopen.Kind // whether the server's list of sessions shows the application's statements
 	// ignoresContext is set if the driver may be lib/pq. After a cancellation, that driver sends a cancel
 	// request and keeps waiting for the server.
 	ignoresContext bool
@@ -60,9 +60,9 @@ func (p *watchedPool) acquire(ctx context.Context) (*watchedConn, error) {
 	return conn, nil
 }
 
-// start acquires a connection and makes its first call, which must be safe to repeat. Like the methods of
-// *sql.DB, it skips connections that turn out to be closed. If start returns nil, the caller closes the
-// connection that first received.
+// start acquires a connection and calls first with it. Like the methods of *sql.DB, it tries another
+// connection if that one turns out to be closed, so first must be safe to repeat. If start returns nil,
+// the connection is still checked out, and the caller must close it.
 func (p *watchedPool) start(ctx context.Context, first func(*watchedConn) error) error {
 	maxTries := 0
 	for tries := 1; ; tries++ {
@@ -111,6 +111,7 @@ func (p *watchedPool) ping(ctx context.Context) error {
 	})
 }
 
+// query runs a query outside a transaction. Closing the rows returns their connection to the pool.
 func (p *watchedPool) query(ctx context.Context, query string, args []any) (result Rows, err error) {
 	err = p.start(ctx, func(conn *watchedConn) error {
 		conn.watch.SetKind(halfopen.Listed)
@@ -154,10 +155,11 @@ func (p *watchedPool) prepareAndQuery(ctx context.Context, query string, args []
 // Available implements [halfopen.Pool].
 func (p *watchedPool) Available() bool { return p.db.Stats().Idle > 0 }
 
-// Served implements [halfopen.Pool].
+// Served implements [halfopen.Pool]. It returns 0, because database/sql does not serve checkouts in order.
 func (*watchedPool) Served() int64 { return 0 }
 
-// DiscardIdle implements [halfopen.Pool]. SetMaxIdleConns(0) would overwrite the application's setting.
+// DiscardIdle implements [halfopen.Pool]. It checks out each idle connection and closes it, because
+// SetMaxIdleConns(0) would overwrite the application's setting.
 func (p *watchedPool) DiscardIdle() {
 	// One round is not enough: a connection that is released meanwhile can take the place of an older one.
 	const rounds = 3

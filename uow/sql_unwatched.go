@@ -14,11 +14,13 @@ import (
 // errUseWatched tells the caller of [unwatched] to run its statement on a watched connection.
 var errUseWatched = errors.New("uow: the cached statement is unavailable")
 
-// unwatched prepares or runs a cached statement outside a transaction. database/sql selects the connection
-// for such a call, so it cannot be watched. A call on a half-open connection is abandoned instead. It keeps that
-// connection unless CloseEnded finds it. These calls may therefore use only three quarters of a limited pool.
+// unwatched runs call, which prepares or runs a cached statement outside a transaction.
 //
-// The caller calls release when it has finished reading the result.
+// database/sql selects the connection for such a call, so package halfopen cannot watch it. A call that takes
+// too long is abandoned instead, and unwatched returns errUseWatched. An abandoned call keeps its connection
+// unless CloseEnded finds it, so these calls may use only three quarters of a limited pool.
+//
+// After a success, the caller calls release when it has finished reading the result.
 func unwatched[T io.Closer](ctx context.Context, p *watchedPool, call func(context.Context) (T, error)) (result T, release func(), err error) {
 	if p == nil { // SQLite
 		result, err = call(ctx)
@@ -80,6 +82,7 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 		if stillRunning {
 			p.gate.Lost.Add(1)
 
+			// If the call ever returns, close its result, which no caller will receive.
 			go func() {
 				defer p.gate.Lost.Add(-1)
 				<-done
@@ -95,7 +98,7 @@ func abandonable[T io.Closer](ctx context.Context, p *watchedPool, call func(con
 	if r.panicked != nil {
 		panic(r.panicked) // in the caller's goroutine, which may recover
 	}
-	if !r.returned {
+	if !r.returned { // call has run runtime.Goexit, which is passed on like a panic
 		runtime.Goexit()
 	}
 

@@ -14,16 +14,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/halfopen"
 )
 
-// watchedConn is a connection of a [watchedPool], or of [stdBeginner.beginHeld], which has no watch.
+// watchedConn is a checked-out database/sql connection, whose watch closes the socket if the connection
+// becomes half open. A SQLite connection from [stdBeginner.beginHeld] has no watch.
 type watchedConn struct {
 	*sql.Conn
 	sqlxConn       *sqlx.Conn // nil unless the pool comes from [SQLX]
 	native         any        // the driver's connection, which is only inspected
 	watch          *halfopen.Watch
-	closing        sync.Mutex  // held during Close, which can wait for the server
-	inTx           atomic.Bool // a transaction is open; the goroutine that resets it closes the connection
-	discardOnClose atomic.Bool // Close discards the connection
-	link           atomic.Pointer[ctxlink.Link]
+	closing        sync.Mutex                   // held during Close, which can wait for the server
+	inTx           atomic.Bool                  // a transaction is open; the goroutine that resets it closes the connection
+	discardOnClose atomic.Bool                  // Close discards the connection
+	link           atomic.Pointer[ctxlink.Link] // cut by Close, so that an idle connection retains no message
 	tx             atomic.Pointer[txContext]
 }
 
@@ -34,6 +35,7 @@ func (c *watchedConn) linked(ctx context.Context) context.Context {
 	return link
 }
 
+// nativeConn returns the driver's connection behind conn, or nil if conn is closed.
 func nativeConn(conn *sql.Conn) (native any) {
 	_ = conn.Raw(func(c any) error {
 		native = c
@@ -42,7 +44,8 @@ func nativeConn(conn *sql.Conn) (native any) {
 	return native
 }
 
-// call calls f, and stops the watch if the driver panics. Closing the connection would then block.
+// call calls f, and replaces its error if the watch has closed the socket. If the driver panics, call only
+// stops the watch, because closing the connection would then block.
 func (c *watchedConn) call(f func(*watchedConn) error) error {
 	returned := false
 	defer func() {
@@ -138,11 +141,13 @@ func (c *watchedConn) endTx(send func() error) error {
 	return err
 }
 
-// txContext returns the connection to the pool when the application ends the transaction itself, as
-// DB.BeginTx does. Otherwise the application's next query would block on a pool of one.
+// txContext is the context that is passed to BeginTx. It returns the connection to the pool when the
+// application ends the transaction itself, as DB.BeginTx does. Otherwise the application's next query
+// would block on a pool of one.
 //
-// database/sql derives a context from it, and cancels that context when the transaction ends. Package
-// context then calls the stop function of AfterFunc.
+// It learns of that end indirectly. database/sql derives a context from it, for which package context
+// calls the method AfterFunc. When the transaction ends, database/sql cancels the derived context, and
+// package context calls the function that AfterFunc returned.
 type txContext struct {
 	context.Context
 	values ctxlink.Link                // hides the embedded context from package context, which would bypass AfterFunc

@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file runs the stores' statements on MySQL and MariaDB, where one of them can consist of several
+// SQL statements, called steps. [dialect.Step] describes the kinds of steps.
+
 // errStaleSnapshot reports a row that the transaction can neither see nor insert, because the row was
 // committed after the transaction's snapshot was taken. A retry in a new transaction sees the row.
 var errStaleSnapshot = errors.New("uow: a conflicting row was committed after this transaction's snapshot was taken")
@@ -106,6 +109,7 @@ func (c stepwiseConn) Query(ctx context.Context, query string, args ...any) (row
 	return rows, err
 }
 
+// querySteps runs the steps up to the one that produces the result, and returns that result.
 func (c stepwiseConn) querySteps(ctx context.Context, list []dialect.Step, args []any) (Rows, error) {
 	for i, step := range list {
 		if step.Returns && step.Row == nil {
@@ -200,6 +204,7 @@ func (c stepwiseConn) queryStep(ctx context.Context, step dialect.Step, args []a
 	return c.Conn.Query(txmark.Statement(ctx), step.Text, picked...)
 }
 
+// stepArgs selects the arguments of a step from those of the whole statement.
 func stepArgs(step dialect.Step, args []any) ([]any, error) {
 	picked := make([]any, len(step.Args))
 	for i, n := range step.Args {

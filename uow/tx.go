@@ -12,30 +12,51 @@ import (
 
 // tx is the state of a transaction that a context carries.
 type tx struct {
-	work           *UnitOfWork
-	conn           Conn
-	storeConn      Conn           // conn with schema-qualified table names, or nil; see KeepTables
-	firstStoreConn qualifyingConn // backs the first value of stores
-	joined         bool
-	slot           *connpool.Request // nil unless this is a handler transaction
+	work *UnitOfWork
+	conn Conn
+
+	// storeConn is conn with schema-qualified table names. It is nil until [UnitOfWork.KeepTables] sets it.
+	storeConn Conn
+	// firstStoreConn holds the first value of storeConn, which saves an allocation.
+	firstStoreConn qualifyingConn
+
+	// joined is set if the caller of [UnitOfWork.Join] owns the transaction.
+	joined bool
+
+	// slot is the share of the pool to release at the end. It is nil unless Do began the transaction for a handler.
+	slot *connpool.Request
 	// request is like slot, but is also set if the transaction is joined or lent.
 	request *connpool.Request
-	level   sql.IsolationLevel // LevelDefault if the server or the transaction's owner chose it
+
+	// level is LevelDefault if the server or the transaction's owner chose the isolation level.
+	level sql.IsolationLevel
+
 	// ownedByTransport is set if the transaction belongs to a transport, such as a watermill-sql
 	// subscriber, which may deliver several messages in it.
 	ownedByTransport bool
-	shared           *tx                             // set if this is one handler's use of a shared transaction; see [Lend]
-	lostContextSite  string                          // the call site of Do, if it had lost the context of an enclosing unit of work
-	contextRefusal   atomic.Pointer[ambient.Refusal] // a call with this transaction's context was refused
-	ambientSession   atomic.Pointer[ambient.Session] // see session
-	openSavepoints   atomic.Int32                    // number of open savepoints
-	transfers        atomic.Int32                    // see ambient.Unit
-	done             atomic.Bool                     // ended; contexts that outlive it can no longer use it
+	// shared is the real transaction, if this value is only one handler's use of it; see [Lend].
+	shared *tx
 
-	mu         sync.Mutex
-	hooks      []hook
-	oneHook    [1]hook // backs hooks, because most transactions have one
-	confirm    func(context.Context) (bool, error)
-	brokenErr  error // BEGIN or a rollback to a savepoint failed; must not commit
-	partialErr error // a multi-step statement failed midway; must not commit until a savepoint undoes it
+	// lostContextSite is the call site of Do, if that call lacked the context of an enclosing unit of work.
+	lostContextSite string
+	// contextRefusal is set if an ambient database or a guard has rejected a call with this transaction's
+	// context. The transaction then fails, even if the caller ignores the error.
+	contextRefusal atomic.Pointer[ambient.Refusal]
+	// ambientSession is nil unless the pool has an ambient database. Read it through the method session.
+	ambientSession atomic.Pointer[ambient.Session]
+
+	openSavepoints atomic.Int32 // of nested calls of Do, and of Join
+	transfers      atomic.Int32 // pgx batches and copies in progress; counted only in a dry run
+	done           atomic.Bool  // the transaction has ended, so contexts that outlive it cannot use it
+
+	mu      sync.Mutex // guards hooks and confirm
+	hooks   []hook
+	oneHook [1]hook                             // backs hooks, because most transactions have one
+	confirm func(context.Context) (bool, error) // set by [Confirm]
+
+	// brokenErr is set if BEGIN or a rollback to a savepoint has failed. The transaction must not commit.
+	brokenErr error
+	// partialErr is set if a multi-step statement has failed midway. The transaction must not commit,
+	// unless a rollback to a savepoint undoes that statement.
+	partialErr error
 }

@@ -39,5 +39,6 @@ func TxOr[T any](ctx context.Context, work *UnitOfWork, pool T) (T, error) {
 		return zero, err
 	}
 
+	// Tx returns the innermost transaction, which may belong to another unit of work, so put that of work first.
 	return Tx[T](carry(ctx, work.find(ctx)))
 }

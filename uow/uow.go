@@ -23,12 +23,12 @@ type UnitOfWork struct {
 	beginner      Beginner
 	dialect       dialect.Dialect
 	isolation     sql.IsolationLevel
-	configErr     error
+	configErr     error // the result of Validate
 	tables        *tableResolver
-	gate          *connpool.Gate
-	overflow      *overflow  // may be nil
-	warningsQuery string     // the dialect's "warnings" query, or ""
-	steps         *stepCache // nil unless the dialect is stepwise
+	gate          *connpool.Gate // limits the handler transactions on the pool; nil if there is no pool
+	overflow      *overflow      // may be nil
+	warningsQuery string         // the dialect's "warnings" query, or ""
+	steps         *stepCache     // nil unless the dialect is stepwise
 
 	isolationQuery    string // returns the level of the current transaction, or is ""
 	rowSecurityQuery  string // the dialect's "row_security" query, or ""

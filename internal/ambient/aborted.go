@@ -32,7 +32,8 @@ const AbortedBy = "uow: this statement aborted the transaction"
 // ToleratedRemedy says how to continue after a failed statement.
 const ToleratedRemedy = "avoid the error, for example with ON CONFLICT, or return it from a nested work.Do and ignore it outside"
 
-// recordResult notes and returns the error of a call. The same error can arrive several times.
+// recordResult remembers a statement that has aborted the transaction, with its call site, and returns err.
+// The same error can arrive several times, for example from a statement and from its rows.
 func (s *Session) recordResult(err error) error {
 	s.suspectRollback(err)
 
@@ -55,7 +56,8 @@ func (s *Session) recordResult(err error) error {
 	return err
 }
 
-// forgetFailure follows a rollback to a savepoint. The failure stays if the caller may still return an error that it caused.
+// forgetFailure is called after a rollback to a savepoint, which makes the transaction usable again. It keeps
+// the failed statement if that has caused a later error, which the caller may still return.
 func (s *Session) forgetFailure() {
 	if last := s.abortedBy.Load(); last != nil && !last.causedLaterError.Load() {
 		s.abortedBy.Store(nil)
@@ -64,8 +66,8 @@ func (s *Session) forgetFailure() {
 
 // Explain adds the failed statement to the error of an aborted transaction. s may be nil.
 //
-// Only the final error of a unit of work gets the cause, and only as text. A repository would otherwise take
-// the error of a later statement for "already done" too.
+// Only the final error of a unit of work gets the cause, and only as text. A repository that treats a
+// duplicate key as "already done" would otherwise treat the error of a later statement that way too.
 func (s *Session) Explain(err error) error {
 	if s == nil || err == nil {
 		return err

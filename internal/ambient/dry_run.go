@@ -63,7 +63,7 @@ var ErrBusy = errors.New("pgxuow: the transaction is busy with SendBatch or Copy
 
 var setsIsolation = regexp.MustCompile(`(?i)^\s*SET\s+TRANSACTION\s+ISOLATION\s+LEVEL\s+(REPEATABLE|SERIALIZABLE)`)
 
-// Statement checks a statement before it runs.
+// Statement logs a statement that a unit of work would reject, or whose isolation level it would ignore.
 func (o *Observer) Statement(query string) {
 	if o == nil {
 		return
@@ -94,7 +94,7 @@ func (o *Observer) Transfer() (end func()) {
 	return sync.OnceFunc(func() { o.unit.Transfers.Add(-1) })
 }
 
-// Result checks and returns the error of the statement or its rows.
+// Result returns err, the error of a statement or its rows. It logs an error that the unit of work could not survive.
 func (o *Observer) Result(err error) error {
 	if o == nil || err == nil {
 		return err
@@ -121,7 +121,8 @@ func (o *Observer) Abandon() {
 	}
 }
 
-// Begin checks a transaction that the repository has begun.
+// Begin is called when the repository has begun a transaction. It logs a differing isolation level now, and
+// a missing Commit when the unit of work succeeds.
 func (o *Observer) Begin(level sql.IsolationLevel) {
 	if o == nil {
 		return

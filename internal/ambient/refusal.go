@@ -40,6 +40,8 @@ var (
 	enforced sync.Map      // the *enforcement of each goroutine whose units of work must fail
 )
 
+// enforcement is the latest refusal in a goroutine. number is the count of refusals at that time, which
+// tells a unit of work whether the refusal came after its start.
 type enforcement struct {
 	number  uint64
 	refusal *Refusal
@@ -62,7 +64,7 @@ func Refusals() uint64 { return refusals.Load() }
 
 // RefusedSince returns the last refusal in a callback that has just ended, or nil.
 func RefusedSince(before uint64) error {
-	if refusals.Load() == before {
+	if refusals.Load() == before { // avoids the cost of goroutineID
 		return nil
 	}
 
@@ -72,6 +74,7 @@ func RefusedSince(before uint64) error {
 		return nil
 	}
 
+	// An enclosing unit of work must fail too, so only the outermost one removes the record.
 	if nested, _ := introspect.Enclosing(); !nested {
 		enforced.Delete(goroutine)
 	}
@@ -83,7 +86,8 @@ func RefusedSince(before uint64) error {
 	return nil
 }
 
-// ForgetRefusals replaces [RefusedSince] after a panic, whose stack still has the frames of the callback.
+// ForgetRefusals removes the goroutine's record after a callback has panicked. [RefusedSince] cannot do that,
+// because the stack still has the callback's frames, which it would take for an enclosing unit of work.
 func ForgetRefusals(before uint64) {
 	if refusals.Load() != before {
 		enforced.Delete(goroutineID())

@@ -25,7 +25,8 @@ func (s Scope) checkOpen(ctx context.Context) error {
 		return nil
 	}
 
-	// BEGIN fails in an open transaction. Otherwise the unit of work rolls back the new transaction.
+	// BEGIN fails in an open transaction. If it succeeds, SQLite has rolled back, and the unit of work
+	// later rolls back the new transaction.
 	stillOpen := s.Tx.Exec(context.WithoutCancel(ctx), "BEGIN") != nil
 	if stillOpen {
 		return nil

@@ -22,8 +22,8 @@ type Transaction interface {
 	// CheckIsolation reports a request for a stricter level than the transaction has. The caller must
 	// not have the session's turn.
 	CheckIsolation(ctx context.Context, asked sql.IsolationLevel) error
-	// Callbacks returns a function that removes the callbacks that are registered from now on. Its result
-	// tells them about the rollback.
+	// Callbacks is called when a savepoint begins. If that savepoint is rolled back, drop removes the
+	// callbacks that were registered since, and call tells them about the rollback.
 	Callbacks() (drop func() (call func()))
 	// Discard closes the connection when the transaction ends. It has no effect afterward, on SQLite, or
 	// in a joined transaction.
@@ -53,7 +53,8 @@ type Router struct {
 	Log  Logger
 }
 
-// Route is like Find, but logs a refusal, and then enforces it or chooses the pool.
+// Route is like Find, but logs a refusal. With DryRun or LogOnly, the call then runs on the pool.
+// Otherwise the call and its unit of work fail.
 func (r Router) Route(ctx context.Context) (Scope, error) {
 	scope, err := r.Find(ctx)
 	if err != nil {
@@ -99,6 +100,8 @@ func Guard(o Options) Router {
 	return Router{Options: o, Find: findBypass, Log: Logger{Gate: connpool.Unknown()}}
 }
 
+// findBypass rejects a call on the pool that belongs to a unit of work. If ctx has neither a transaction
+// nor the mark of uow.Detach, the call stack decides.
 func findBypass(ctx context.Context) (Scope, error) {
 	var inUnit bool
 	switch value := ctx.Value(txmark.Carried{}).(type) {

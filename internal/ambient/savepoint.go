@@ -23,13 +23,13 @@ type Savepoint struct {
 	tx            Transaction
 	parent        *Savepoint
 	name          string
-	dropCallbacks func() (call func())
-	goroutine     uint64 // that began it
+	dropCallbacks func() (call func()) // see [Transaction.Callbacks]
+	goroutine     uint64               // that began it
 
 	// The session's turn guards these fields.
 	foreignWrites int            // counts the writes that the savepoint covers, but that do not belong to it
-	foreignAtMark map[string]int // foreign at each statement of kind Mark
-	wrote         bool
+	foreignAtMark map[string]int // foreignWrites when each savepoint was created with SQL, by name
+	wrote         bool           // a statement of this savepoint or its children may have written
 	ended         bool
 }
 
@@ -71,7 +71,7 @@ func (s Scope) Begin(ctx context.Context, opts SavepointOptions) (Scope, error) 
 		parent:           s.Savepoint,
 		name:             SavepointName(),
 	}
-	if !opts.Outermost { // no call waits for it
+	if !opts.Outermost { // it contains every call, so no call waits for it or needs its goroutine
 		sp.goroutine = goroutineID()
 	}
 
@@ -151,6 +151,7 @@ func (sp *Savepoint) hasOpenChild() bool {
 	})
 }
 
+// release ends sp. If later savepoints are still open, RELEASE is sent only when they have ended too.
 func (sp *Savepoint) release(ctx context.Context) error {
 	s := sp.session
 	sp.ended = true
@@ -188,6 +189,8 @@ func (s *Session) releaseEnded(ctx context.Context, tx Transaction) error {
 // savepoint has ended. After any other error, the session has a fault.
 func (sp *Savepoint) Rollback(ctx context.Context) error {
 	s := sp.session
+
+	// Unlike takeTurn, this waits even if ctx is canceled.
 	s.turn <- struct{}{}
 	defer s.endTurn()
 	if sp.ended || s.ended {
@@ -261,14 +264,14 @@ func (sp *Savepoint) endWithLaterSavepoints() {
 	s.open = s.open[:end]
 }
 
-// rollBackCanceled does not wait for database/sql, which rolls back in another goroutine. The next
-// statement could otherwise land in the savepoint.
+// rollBackCanceled rolls back the savepoints whose contexts are canceled. database/sql does that too, but in
+// another goroutine. The next statement could run before then, and be undone with the savepoint.
 func (s *Session) rollBackCanceled(ctx context.Context) {
 	for {
 		i := slices.IndexFunc(s.open, func(sp *Savepoint) bool { return !sp.ended && sp.canceled() })
 		if i < 0 {
 			return
 		}
-		_ = s.open[i].rollBack(ctx) // an error is the session's fault
+		_ = s.open[i].rollBack(ctx) // a failure is recorded in the session, and prevents the commit
 	}
 }

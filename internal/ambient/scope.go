@@ -90,7 +90,8 @@ func (s Scope) Observe(err error) error {
 	return s.Session.recordResult(err)
 }
 
-// Use calls fn in a turn, when the connection is free.
+// Use calls fn with exclusive use of the connection, unless the transaction can no longer continue. kind
+// describes fn's statement. If fn returns a Reader, the next statement first makes it free the connection.
 func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (err error) {
 	session := s.Session
 	if err := s.enter(ctx); err != nil {
@@ -111,11 +112,16 @@ func (s Scope) Use(ctx context.Context, kind Kind, fn func() (Reader, error)) (e
 	}
 
 	own := s.Savepoint
-	explicit := own != nil && !own.Callback // the context of a callback outlives its savepoint
+
+	// A transaction that the application began is unusable after its end. The context of a nested Do
+	// stays usable, because it can outlive its savepoint.
+	explicit := own != nil && !own.Callback
 	if explicit && own.ended {
 		return sql.ErrTxDone
 	}
 
+	// On the server, the statement runs inside every open savepoint. Record for each of them whether
+	// a rollback would undo its own work or that of other code.
 	for _, sp := range session.open {
 		switch {
 		case sp.contains(own):

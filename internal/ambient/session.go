@@ -14,19 +14,19 @@ import (
 // prevents the commit, if their calls could not have the effect that they have on a pool.
 type Session struct {
 	turn              chan struct{}                     // holds a token during a turn
-	conflict          atomic.Pointer[error]             // see Scope.Observe
-	abortedBy         atomic.Pointer[abortingStatement] // see record
-	suspectedRollback atomic.Pointer[error]             // see Scope.checkOpen
+	conflict          atomic.Pointer[error]             // the first serialization failure or deadlock
+	abortedBy         atomic.Pointer[abortingStatement] // the statement that has aborted the PostgreSQL transaction
+	suspectedRollback atomic.Pointer[error]             // an error after which SQLite may have rolled back
 
 	// The turn guards these fields.
-	reader            Reader       // the result that may still occupy the connection
-	open              []*Savepoint // as on the server, oldest first
-	calls             int
-	savepointEnded    chan struct{} // closed when a savepoint ends; nil unless a call waits for that
-	rollbackCallbacks []func()      // see give
-	fault             error
-	faultIn           *Savepoint // a rollback to this savepoint, or to its parents, removes the fault
-	ended             bool
+	reader            Reader               // the result that may still occupy the connection
+	open              []*Savepoint         // as on the server, oldest first
+	calls             int                  // counts the statements, so that a waiting call can detect a stall
+	savepointEnded    chan struct{}        // closed when a savepoint ends; nil unless a call waits for that
+	rollbackCallbacks []func()             // of the savepoints that were rolled back in this turn
+	fault             error                // why the transaction must not commit
+	faultIn           *Savepoint           // a rollback to this savepoint, or to its parents, removes the fault
+	ended             bool                 // the unit of work has returned, so all further calls fail
 	statements        map[string]*sql.Stmt // prepared in the transaction, which closes them
 }
 
@@ -50,6 +50,7 @@ var (
 	errConflict = txmark.Unusable(errors.New("uow: the unit of work must start again after a conflict with another transaction"))
 )
 
+// takeTurn waits for exclusive use of the connection. If it returns nil, the caller must call endTurn.
 func (s *Session) takeTurn(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -81,7 +82,7 @@ func (s *Session) wake() {
 	}
 }
 
-// Exclusive calls fn in a turn, without freeing the connection. s may be nil.
+// Exclusive calls fn in a turn, but leaves open rows on the connection. If s is nil, it only calls fn.
 func (s *Session) Exclusive(fn func()) {
 	if s != nil {
 		s.turn <- struct{}{}
@@ -159,7 +160,8 @@ func (s *Session) freeConnection(ctx context.Context) error {
 // failPermanently records a fault that no rollback of a nested transaction removes, and returns err.
 func (s *Session) failPermanently(err error) error { return s.fail(err, nil) }
 
-// fail records a fault that a rollback to in removes, and returns err.
+// fail records err as a fault, and returns it. A rollback to the savepoint in removes the fault; in may be nil.
+// The session keeps only its first fault. A second one from another savepoint makes that permanent.
 func (s *Session) fail(err error, in *Savepoint) error {
 	if s.fault == nil {
 		s.fault = txmark.Unusable(err)
@@ -194,7 +196,8 @@ func (s *Session) Check(last bool) error {
 	return err
 }
 
-// noWait keeps a [Reader] from waiting for code that will not run again.
+// noWait is a canceled context. It keeps a [Reader] from waiting for a callback that has returned, and so
+// will never close its rows.
 var noWait = func() context.Context {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	cancel(ErrOpenRows)

@@ -10,19 +10,21 @@ import (
 )
 
 // This file keeps a virtual connection in one database session while database/sql has checked it out.
+// The application may hold it as a *sql.Conn, and rely on that session's settings and locks.
 
 // checkout is the state of a conn until it returns to its pool.
 type checkout struct {
-	pinned             *sql.Conn
-	slot               slot
-	firstScope         Scope // of the first statement
-	hasFirstScope      bool  // home is set
-	hasSecondStatement bool  // a second statement has followed, so the caller has a *sql.Conn
-	inUnit             bool  // the context of the checkout has a transaction
-	prepared           bool  // a statement was prepared, possibly on a *sql.Conn
-	mustDiscard        bool  // the session must not be reused
+	pinned             *sql.Conn // the real connection, once a call outside a unit of work has needed one
+	slot               slot      // held against the limit of SetMaxOpenConns
+	firstScope         Scope     // of the first statement
+	hasFirstScope      bool      // home is set
+	hasSecondStatement bool      // a second statement has followed, so the caller has a *sql.Conn
+	inUnit             bool      // the context of the checkout has a transaction
+	prepared           bool      // a statement was prepared, possibly on a *sql.Conn
+	mustDiscard        bool      // the session must not be reused
 
-	onSQLConn, loggedSQLConn bool // see observeConn
+	// In a dry run: whether the caller is known to hold a *sql.Conn, and whether that has been logged.
+	onSQLConn, loggedSQLConn bool // set by observeConn
 }
 
 var errMoved = errors.New("uow: the call would move a *sql.Conn to another database session, without its settings and locks; " +
@@ -79,7 +81,8 @@ func (c *virtualConn) bindToScope(ctx context.Context, scope Scope) error {
 	return nil
 }
 
-// takeSlot never waits while c has a real connection, which the holders of the slots may need.
+// takeSlot waits until the connection limit admits c. It never waits while c has a real connection,
+// because the holders of the slots may need that connection.
 func (c *virtualConn) takeSlot(ctx context.Context) (err error) {
 	if c.slot == nil && c.pinned == nil {
 		c.slot, err = c.db.limit.statements.acquire(ctx)
@@ -119,7 +122,7 @@ func (c *virtualConn) markForDiscard() {
 	}
 }
 
-// IsValid is the only call that database/sql makes when the connection returns to its pool.
+// IsValid ends the checkout. It is the only call that database/sql makes when a connection returns to its pool.
 func (c *virtualConn) IsValid() bool {
 	c.release()
 	return true
@@ -144,6 +147,7 @@ func (c *virtualConn) Close() error {
 	return nil
 }
 
+// release gives up the real connection and the slot, and resets c for its next checkout.
 func (c *virtualConn) release() {
 	c.unbind()
 

@@ -20,7 +20,8 @@ type querier interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
 
-// virtualConn is a virtual connection. database/sql does not use it concurrently.
+// virtualConn is a connection of the ambient *sql.DB. It passes each call to the transaction of a unit of
+// work, or to a real connection of the pool. database/sql does not use it concurrently.
 //
 // From its first statement until it returns to its own pool, it stays in one database session: that of a
 // unit of work, or that of a real connection. A *sql.Conn needs this for its settings and locks.
@@ -74,7 +75,7 @@ func (c *virtualConn) runInUnit(ctx context.Context, scope Scope, statement Stat
 	return err
 }
 
-// onPool calls fn when c has a real connection.
+// onPool checks out a real connection into c.pinned, unless c already has one, and calls fn.
 func (c *virtualConn) onPool(ctx context.Context, fn func() error) (err error) {
 	if c.pinned == nil {
 		if err := c.takeSlot(ctx); err != nil {
@@ -166,6 +167,7 @@ func (c *virtualConn) Begin() (driver.Tx, error) {
 	return c.BeginTx(context.Background(), driver.TxOptions{})
 }
 
+// BeginTx begins a real transaction outside a unit of work, and creates a savepoint inside one.
 func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	scope, err := c.route(ctx)
 	if err != nil {
@@ -196,6 +198,7 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 // transaction ends the transaction that is open on a conn.
 type transaction struct{ c *virtualConn }
 
+// end detaches the transaction from its connection. It returns either a real transaction or a savepoint.
 func (t transaction) end() (*sql.Tx, *Savepoint) {
 	t.c.unbind()
 	tx := t.c.tx
@@ -216,7 +219,7 @@ func (t transaction) Commit() error {
 	// database/sql has checked the context. A cancellation during the release would close the connection.
 	err := sp.Release(context.WithoutCancel(sp.Until))
 	if err != nil {
-		_ = sp.Rollback(sp.Until) // an error is the session's fault
+		_ = sp.Rollback(sp.Until) // a failure is recorded in the session, and prevents the commit
 	}
 
 	return err

@@ -25,7 +25,8 @@ func Is(db *sql.DB) bool {
 	return ok
 }
 
-// connector is also the database's driver. The pool's driver would open connections that bypass the router.
+// connector creates the virtual connections. It also acts as the database's driver, because the pool's
+// driver would open connections that bypass the router.
 type connector struct {
 	pool      *sql.DB
 	virtual   *sql.DB // the result of Open

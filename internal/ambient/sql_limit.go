@@ -37,7 +37,7 @@ func (s slot) release() {
 	}
 }
 
-// takeFrom moves the limit of db to l.
+// takeFrom moves the connection limit of db to l, and leaves db itself unlimited.
 func (l *limit) takeFrom(db *sql.DB) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -60,6 +60,8 @@ func (l *limit) takeFrom(db *sql.DB) {
 	}()
 }
 
+// acquire waits for a slot. A call from a unit of work needs none, even with a detached or lost context,
+// because the holders of the slots may be waiting for that unit of work's locks.
 func (s *semaphore) acquire(ctx context.Context) (slot, error) {
 	slots := s.slots.Load()
 	if slots == nil || ctx.Value(txmark.Carried{}) != nil { // a unit of work may wait for a detached call too

@@ -20,11 +20,11 @@ type yieldingRows struct {
 	current []driver.Value //nolint:unused,nolintlint // used since Go 1.27
 
 	mu       sync.Mutex
-	source   *sql.Rows   // nil when it has been read or closed
-	sets     []resultSet // the first is the current set, and source is at the last
-	err      error       // follows the last set
-	targets  []any       // the arguments of source.Scan
-	firstSet [1]resultSet
+	source   *sql.Rows    // nil when it has been read or closed
+	sets     []resultSet  // the first is the current set, and source is at the last
+	err      error        // follows the last set
+	targets  []any        // the arguments of source.Scan
+	firstSet [1]resultSet // backs sets, because most results have one
 }
 
 type resultSet struct {
@@ -84,13 +84,15 @@ func (r *yieldingRows) closeSource() {
 	r.source = nil
 }
 
-// Yield implements [Reader].
+// Yield implements [Reader]. It reads all remaining rows and result sets into memory.
 func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	for r.source != nil {
 		last := len(r.sets) - 1
+
+		// The column types are unavailable once source has moved on.
 		if r.sets[last].types == nil {
 			r.sets[last].types, _ = r.source.ColumnTypes()
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
+// Since Go 1.27, a driver can decode each column itself. This file passes that ability of the real driver on.
+
 // NextRow stores the values of the row, because Yield can advance the source before the row is scanned.
 func (r *yieldingRows) NextRow() error {
 	if n := len(r.Columns()); len(r.current) != n {
@@ -52,6 +54,7 @@ func (r *yieldingRows) scanSource(i int, dest any) (streaming bool, err error) {
 	return true, nil
 }
 
+// skipColumn is a scan destination that discards its value.
 type skipColumn struct{}
 
 func (skipColumn) Scan(any) error { return nil }

@@ -44,6 +44,7 @@ func (c *virtualConn) PrepareContext(ctx context.Context, query string) (driver.
 		return s, nil
 	}
 
+	// Prepare the real statement without running it, so that Prepare reports its errors.
 	err := s.run(ctx, scope, Statement{Kind: Read}, func(*sql.Stmt) (Reader, error) { return nil, nil })
 	if err != nil {
 		_ = s.Close()
@@ -180,6 +181,7 @@ func (s *virtualStmt) Close() error {
 	return s.closeOwn()
 }
 
+// closeOwn closes the real statement that belongs to s, if any. In a unit of work, that needs a turn on the connection.
 func (s *virtualStmt) closeOwn() error {
 	own := s.own
 	scope := s.conn.savepoint
@@ -248,6 +250,7 @@ func (p *poolStatements) release(s *poolStatement) {
 	}
 }
 
+// get returns the pool's statement, and prepares it at the first call.
 func (s *poolStatement) get(ctx context.Context, db *connector) (*sql.Stmt, error) {
 	if prepared := s.stmt.Load(); prepared != nil {
 		return prepared, nil

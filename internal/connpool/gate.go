@@ -23,10 +23,10 @@ type Gate struct {
 	// DryRun is set instead if that database leaves every call on the pool.
 	DryRun atomic.Bool
 
-	sites sync.Map // see FirstAt
+	sites sync.Map // the call sites that have been logged; see FirstAt
 	stats func() Stats
 	size  func() int // returns stats().Size
-	fixed bool       // see ForFixed
+	fixed bool       // the pool's size never changes, and its statistics are costly
 
 	mu     sync.Mutex
 	open   map[*Request]struct{} // admitted and not yet released
@@ -98,6 +98,7 @@ func (g *Gate) Acquire(r *Request) error {
 	return g.wait(r, ready)
 }
 
+// wait blocks until the queued request r is admitted, or until its context or that of a member is canceled.
 func (g *Gate) wait(r *Request, ready <-chan struct{}) error {
 	ctx := r.Context
 	if len(r.Members) > 0 {
@@ -206,6 +207,7 @@ func (g *Gate) dispatch() {
 		g.wake(r)
 	}
 
+	// A nested request may be what its parent is waiting for, so admit one of them above the limit.
 	for e := g.nested.Front(); e != nil; e = e.Next() {
 		if r := e.Value.(*Request); g.mayExceed(r) {
 			g.excess = append(g.excess, r)
@@ -230,7 +232,8 @@ func (g *Gate) dequeue(r *Request) {
 	r.parents = nil
 }
 
-// mayExceed reports whether the nested request r can be admitted above the limit.
+// mayExceed reports whether the nested request r can be admitted above the limit. If others already have
+// been, r must be nested in the latest of them, so the excess grows only with the depth of nesting.
 func (g *Gate) mayExceed(r *Request) bool {
 	if len(g.excess) > 0 {
 		return slices.Contains(r.parents, g.excess[len(g.excess)-1])

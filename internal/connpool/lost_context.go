@@ -17,7 +17,7 @@ func (g *Gate) Reporter() Reporter {
 	return nil
 }
 
-// FirstAt reports whether this is the first call of FirstAt with site.
+// FirstAt reports whether this is the first call with site, so that a warning is logged once per pool and call site.
 func (g *Gate) FirstAt(site string) bool {
 	_, seen := g.sites.LoadOrStore(site, nil)
 	return !seen

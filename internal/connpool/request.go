@@ -32,12 +32,12 @@ type Request struct {
 	gate *Gate // set before the handler first runs
 
 	// gate.mu guards these fields.
-	parents        []*Request // see Gate.parentsOf
-	ready          chan struct{}
-	queued, nested *list.Element
-	arrival        int64     // orders the waiting requests
-	began          time.Time // zero until the transaction has a connection
-	waits          int64     // Stats.Waits at that time, or unread
+	parents        []*Request    // the open transactions in whose handlers this request is nested
+	ready          chan struct{} // closed when the waiting request is admitted
+	queued, nested *list.Element // its entries in the consumer's queue and in Gate.nested, while it waits
+	arrival        int64         // orders the waiting requests
+	began          time.Time     // zero until the transaction has a connection
+	waits          int64         // Stats.Waits at that time, or unread
 }
 
 // Reporter logs the problems of a handler transaction.

@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// This file detects periods in which no handler transaction begins or ends, and reports them.
+
 const (
 	checkEvery = time.Second
 	// exhaustedAfter is how long a pool must be full, without progress, to count as exhausted.
@@ -56,6 +58,7 @@ func (g *Gate) stopStallTimer() {
 	g.stalls.fullSince = time.Time{}
 }
 
+// checkForStall runs on the timer. It reports a stall after releasing g.mu.
 func (g *Gate) checkForStall() {
 	g.mu.Lock()
 	if g.stalls.timer == nil {
@@ -73,7 +76,8 @@ func (g *Gate) checkForStall() {
 	}
 }
 
-// dueStall returns the stall and its oldest transaction if a report is due, and otherwise nil.
+// dueStall updates the detector. If a report is due, it returns the stall and its oldest transaction.
+// Otherwise oldest is nil. The caller holds g.mu.
 func (g *Gate) dueStall(now time.Time) (s Stall, oldest *Request) {
 	w := &g.stalls
 	s = Stall{Duration: now.Sub(w.lastProgress), Pool: g.stats(), Waiting: g.shares.waiting}
@@ -85,6 +89,7 @@ func (g *Gate) dueStall(now time.Time) (s Stall, oldest *Request) {
 		w.fullSince = now
 	}
 
+	// On a fixed pool, a transaction does not read the costly statistics when it begins, so supply them now.
 	for r := range g.open {
 		if r.waits == waitsUnread {
 			r.waits = s.Pool.Waits
@@ -96,7 +101,7 @@ func (g *Gate) dueStall(now time.Time) (s Stall, oldest *Request) {
 	}
 
 	for r := range g.open {
-		if r.began.IsZero() {
+		if r.began.IsZero() { // it has a slot, but no connection yet
 			s.Waiting++
 			continue
 		}

@@ -5,6 +5,9 @@ import (
 	"time"
 )
 
+// This file decides whether a call that has had no response is only slow, or is on a half-open connection.
+// While the call waits, its [Watch] checks the server once per [Interval], and passes each result to observe.
+
 // Kind describes what is known about the calls on a connection.
 type Kind int32
 
@@ -34,7 +37,8 @@ type overdueCall struct {
 	emptyChecks  int // lists after which no candidate was left
 }
 
-// observe adds a check. held is the time since the connection's checkout.
+// observe adds the result of a check. It narrows down the sessions that could be running the call.
+// held is the time since the connection's checkout.
 func (c *overdueCall) observe(s snapshot, held time.Duration) {
 	c.unavailable = !s.responded
 	if s.responded {
@@ -77,7 +81,7 @@ func (c *overdueCall) halfOpen() bool {
 		return false
 	case c.kind == Instant:
 		return true
-	case c.candidates == nil:
+	case c.candidates == nil: // without a list of sessions, only another connection's fault is evidence
 		return c.besideFault
 	}
 
@@ -95,7 +99,7 @@ func (c *overdueCall) isEvidence() bool {
 	return alone.halfOpen()
 }
 
-// failsReadiness also covers a call that may be waiting for the locks of a half-open transaction.
+// failsReadiness reports whether the call is half open, or may be waiting for the locks of a half-open transaction.
 func (c *overdueCall) failsReadiness() bool {
 	for _, s := range c.candidates {
 		if s.Locked && c.besideFault && c.waited >= defaultTimeout() {

@@ -49,7 +49,8 @@ func pastDeadline(ctx context.Context) bool {
 	return ok && !time.Now().Before(deadline)
 }
 
-// awaitStandstill waits for a period, and then while the pool's queue moves. A retry would lose its place.
+// awaitStandstill delays the timeout of a checkout: it waits for one period, and for further periods while
+// the pool's queue moves. A checkout that is canceled and retried would lose its place in that queue.
 func (m *Monitor) awaitStandstill(ctx context.Context, period time.Duration) {
 	for range 12 { // limited, because the checkout may be in a ping instead of the queue
 		before := m.pool.Served()

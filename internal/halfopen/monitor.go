@@ -78,7 +78,7 @@ type Monitor struct {
 
 	mu               sync.Mutex
 	lastFault        time.Time     // when a connection was last found half open
-	lastInstantFault time.Time     // the same, but only for Instant calls
+	lastInstantFault time.Time     // the same, but only for Instant calls, which cannot be merely slow
 	extendedTimeout  time.Duration // replaces the default timeout until extendedUntil
 	extendedUntil    time.Time
 }
@@ -111,6 +111,7 @@ func (m *Monitor) Report(kind Kind) {
 	m.mu.Lock()
 	m.lastFault = now
 
+	// An Instant call cannot be a slow statement, so the fault is certain. End any extension of the timeout.
 	if kind == Instant {
 		m.lastInstantFault = now
 		m.extendedUntil = now
@@ -119,7 +120,9 @@ func (m *Monitor) Report(kind Kind) {
 	m.mu.Unlock()
 
 	if m.discarding.CompareAndSwap(false, true) {
-		go func() { // database/sql may be holding the pool's lock in a call on such a connection
+		// Discard in the background, because database/sql may be holding the pool's lock in a call on
+		// a half-open connection.
+		go func() {
 			m.pool.DiscardIdle()
 			m.discarding.Store(false)
 		}()
@@ -155,7 +158,8 @@ func (m *Monitor) timeout() time.Duration {
 }
 
 // extend doubles an expired timeout for the next hour. A proxy may hide a slow statement by sending the
-// check to another server, and a retry of that statement must be able to finish.
+// check to another server, and a retry of that statement must be able to finish. It does nothing if an
+// Instant call has confirmed a fault since the checkout.
 func (m *Monitor) extend(expired time.Duration, checkout time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// This file lists the sessions of a server, which shows whether it is still working on a call.
+
 // Query runs a statement that has no arguments, and returns the last column of its rows.
 type Query func(statement string) ([]string, error)
 
@@ -104,6 +106,8 @@ func sampleMySQL(query Query) Sessions {
 	return sessions
 }
 
+// parseSessions parses the result of a sessions query, without the querying session itself. It returns nil
+// if the list cannot be trusted.
 func parseSessions(rows []string, err error) Sessions {
 	if err != nil {
 		return nil

@@ -7,6 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 )
 
+// This file queries the server over a temporary connection, because the pool's connections may all be half open.
+
 // snapshot is the result of one check of the server.
 type snapshot struct {
 	began     time.Time
@@ -16,7 +18,8 @@ type snapshot struct {
 
 // snapshot checks the server. Concurrent watches share a check, so they need only one connection.
 func (m *Monitor) snapshot() snapshot {
-	oldest := time.Now().Add(-Interval * 4 / 5) // later than the caller's previous check
+	// A check that began after this time can be reused, because it is newer than the caller's previous one.
+	oldest := time.Now().Add(-Interval * 4 / 5)
 	m.checking.Lock()
 	defer m.checking.Unlock()
 

@@ -30,8 +30,8 @@ type Watch struct {
 	mu              sync.Mutex
 	stopped, closed bool
 	stopRun         context.CancelFunc // ends run; nil until it starts
-	lastCallCtx     context.Context    // see OnCancel
-	interrupt       func()             // see OnCancel
+	lastCallCtx     context.Context    // set by OnCancel
+	interrupt       func()             // called when lastCallCtx is canceled
 	unregister      func() bool        // undoes register
 }
 
@@ -65,7 +65,7 @@ func (w *Watch) OnCancel(ctx context.Context, interrupt func()) {
 	w.register()
 }
 
-// register reacts to the cancellation of w.last, once run has started. w.mu must be held.
+// register reacts to the cancellation of w.lastCallCtx, once run has started. w.mu must be held.
 func (w *Watch) register() {
 	if w.lastCallCtx == nil || w.stopRun == nil || w.stopped {
 		return
@@ -99,7 +99,7 @@ func (w *Watch) Stop() {
 		w.unregister()
 	}
 
-	// an idle connection can refer to w, and must not retain a delivery
+	// An idle connection can refer to w, and must not retain a delivery.
 	w.lastCallCtx = nil
 	w.unregister = nil
 }
@@ -119,6 +119,7 @@ func (w *Watch) Explain(err error) error {
 	return err
 }
 
+// run starts when the connection has been held for a while. It follows one call after another until Stop.
 func (w *Watch) run() {
 	held, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -135,7 +136,8 @@ func (w *Watch) run() {
 	}
 }
 
-// follow checks the current call until it is answered or held is canceled.
+// follow checks the server once per interval until the current call is answered or held is canceled.
+// As the evidence grows, it fails readiness, reports the fault to the monitor, and closes the socket.
 func (w *Watch) follow(held context.Context) {
 	pending, answered := context.WithCancel(held)
 	go func() {
@@ -182,7 +184,7 @@ func (w *Watch) follow(held context.Context) {
 		}
 
 		if c.expired() && pending.Err() == nil {
-			if c.canceledChecks == 0 {
+			if c.canceledChecks == 0 { // the timeout has ended the call, not its caller
 				m.extend(c.timeout, w.checkedOutAt)
 			}
 			w.closeSocket()

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// The pause after a flush doubles from minPause to maxPause while tokens keep arriving. A single
+	// The delay after a flush doubles between these limits while tokens keep arriving. A single
 	// message is therefore announced immediately, and a steady load costs 20 flushes per second.
 	minFlushDelay = 5 * time.Millisecond
 	maxFlushDelay = 50 * time.Millisecond
@@ -37,7 +37,7 @@ type coalescer struct {
 }
 
 // add includes the tokens in the next few flushes, as given by times. The returned channel is
-// closed after the first of them. Canceling ctx ends the pauses.
+// closed after the first of them. Canceling ctx ends the delays.
 func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,6 +60,7 @@ func (c *coalescer) add(ctx context.Context, times int, tokens ...string) <-chan
 	return c.flushed
 }
 
+// run flushes until no tokens are pending.
 func (c *coalescer) run() {
 	for pause := minFlushDelay; ; pause = min(2*pause, maxFlushDelay) {
 		ctx, tokens, flushed := c.take()

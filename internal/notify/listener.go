@@ -55,7 +55,7 @@ func (l *listener) add(token string, w *Watcher) {
 	l.watchers[token] = append(l.watchers[token], w)
 }
 
-// remove reports whether w was the last watcher.
+// remove removes w, and reports whether it was the last watcher.
 func (l *listener) remove(token string, w *Watcher) (last bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,7 +78,7 @@ func (l *listener) start(ctx context.Context) {
 
 // run reconnects with backoff until ctx is canceled, or until listening proves to be unsupported.
 func (l *listener) run(ctx context.Context) {
-	interrupted := false
+	interrupted := false // an outage has been logged, and has not ended
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		connecting, cancel := context.WithTimeout(ctx, maxSilence)
 		err := l.cfg.Driver.Dedicated(connecting, func(conn Conn) error {

@@ -31,7 +31,7 @@ const (
 	statementTimeout = 5 * time.Second
 	// firstWait is the time from a Notifier's first announcement during which callers may wait.
 	firstWait = 250 * time.Millisecond
-	// repeats is how often a change in a joined transaction is announced. The growing pauses
+	// repeats is how often a change in a joined transaction is announced. The growing delays
 	// between notifications spread them over at least 75 ms.
 	repeats = 5
 )

@@ -45,8 +45,8 @@ type Standby struct {
 	misses       int                 // notifications since the last claim with rows
 	peerIsActive bool                // the latest report came from another watcher
 
-	busyUntil, skipUntil   time.Time
-	reported, reportedBusy time.Time
+	busyUntil, skipUntil   time.Time // the end of a peer's busy report, and of this watcher's skipping
+	reported, reportedBusy time.Time // when this watcher last sent each kind of report
 }
 
 // NewStandby returns the state for one [Watcher]. Watchers of a queue are peers if they have the same
@@ -55,6 +55,7 @@ func NewStandby(group string) *Standby {
 	return &Standby{group: hash(group), id: fmt.Sprintf("%016x", rand.Uint64())}
 }
 
+// join makes s send its reports through n, for the queue with the given token.
 func (s *Standby) join(ctx context.Context, n *Notifier, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

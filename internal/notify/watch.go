@@ -85,6 +85,7 @@ func (n *Notifier) Watch(ctx context.Context, w Watcher) (stop func()) {
 	}
 }
 
+// countLocal adjusts the number of watchers that receive from local, which AnnounceUnlessLocal consults.
 func (n *Notifier) countLocal(local <-chan struct{}, delta int) {
 	if local == nil {
 		return

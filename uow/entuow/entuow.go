@@ -105,6 +105,7 @@ func (d driver) validate() error {
 	return err
 }
 
+// connFor returns the transaction that ctx carries, or else the pool.
 func (d driver) connFor(ctx context.Context) (entsql.Conn, error) {
 	tx, err := d.carriedTx(ctx)
 	if err != nil {

@@ -71,7 +71,7 @@ func Guard(opts ...uow.AmbientOption) func(context.Context, *pgx.Conn) (bool, er
 	}
 }
 
-// executor is a *pgxpool.Pool or a scoped. In a dry run, it is an observed.
+// executor is where a call runs: a *pgxpool.Pool, a scopeExecutor in a unit of work, or an observedExecutor in a dry run.
 type executor interface {
 	Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error)
 	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)

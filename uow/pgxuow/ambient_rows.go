@@ -23,14 +23,14 @@ type yieldingRows struct {
 
 	mu       sync.Mutex
 	closed   bool
-	yielded  bool // Rows is closed, and the following fields replace it
+	yielded  bool // Yield has read and closed Rows, and the following fields replace it
 	fields   []pgconn.FieldDescription
 	current  [][]byte
 	buffered [][][]byte
 	err      error // of the query, Scan or Values
 }
 
-// Yield implements [ambient.Reader].
+// Yield implements [ambient.Reader]. It copies the current row and all remaining rows into memory.
 func (r *yieldingRows) Yield(context.Context) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -89,7 +89,8 @@ func (r *yieldingRows) Close() {
 	r.observe()
 }
 
-// observe reports the error of the finished query once, even if the caller never asks for it.
+// observe passes the error of the finished query to the session, which must learn of a conflict or an
+// aborted transaction even if the caller never calls Err. The caller holds r.mu.
 func (r *yieldingRows) observe() {
 	if r.err == nil {
 		r.err = r.scope.Observe(r.Rows.Err())
@@ -119,7 +120,7 @@ func (r *yieldingRows) FieldDescriptions() []pgconn.FieldDescription {
 	return r.fields
 }
 
-// RawValues returns a copy for the same reason.
+// RawValues returns a copy, because another goroutine's statement can overwrite pgx's buffer.
 func (r *yieldingRows) RawValues() [][]byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -131,7 +132,8 @@ func (r *yieldingRows) RawValues() [][]byte {
 
 func (r *yieldingRows) Scan(dest ...any) error {
 	if len(dest) == 1 {
-		if scanner, ok := dest[0].(pgx.RowScanner); ok { // it calls the other methods
+		// A RowScanner calls the other methods of r, so r.mu must not be held.
+		if scanner, ok := dest[0].(pgx.RowScanner); ok {
 			return r.failIf(scanner.ScanRow(r))
 		}
 	}
@@ -161,6 +163,7 @@ func (r *yieldingRows) Values() (values []any, err error) {
 	return values, err
 }
 
+// decodeValue decodes a buffered column as pgx's Rows.Values would.
 func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (any, error) {
 	known, ok := types.TypeForOID(field.DataTypeOID)
 	switch {
@@ -175,8 +178,8 @@ func decodeValue(types *pgtype.Map, field pgconn.FieldDescription, raw []byte) (
 	return raw, nil
 }
 
-// decode calls the function that applies to the current row. A buffered row needs a turn, because the
-// connection's type map is not safe for concurrent use.
+// decode calls streamed if pgx still has the current row, and buffered after Yield. buffered needs exclusive
+// use of the connection, whose type map is not safe for concurrent use.
 func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) error) error {
 	if done, err := r.unlessYielded(streamed); done {
 		return err
@@ -186,6 +189,7 @@ func (r *yieldingRows) decode(streamed func() error, buffered func(*pgtype.Map) 
 	return r.failIf(err)
 }
 
+// unlessYielded calls fn unless Yield has run, and keeps Yield from running meanwhile. done reports whether it called fn.
 func (r *yieldingRows) unlessYielded(fn func() error) (done bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,10 +13,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file runs the calls of an ambient [DB] in the transaction of a unit of work. Goroutines share that
+// transaction's connection, so each statement waits for its turn in the [ambient.Session]. A call whose
+// result still occupies the connection afterward leaves an [ambient.Reader], which the next statement
+// asks to free the connection.
+
 // scopeExecutor runs statements in the transaction of a unit of work. If its scope is a savepoint from Begin, it
 // is also the pgx.Tx of that savepoint.
 type scopeExecutor struct{ scope ambient.Scope }
 
+// run calls fn with the transaction, in a turn of the session.
 func (s scopeExecutor) run(ctx context.Context, statement ambient.Statement, fn func(pgx.Tx) (ambient.Reader, error)) error {
 	err := s.scope.Run(ctx, statement, func(native any) (ambient.Reader, error) {
 		return fn(native.(pgx.Tx))
@@ -30,6 +36,7 @@ const (
 	discardsRows = false
 )
 
+// mapTxDone translates the session's error for an ended savepoint into the error that pgx's callers expect.
 func mapTxDone(err error) error {
 	if errors.Is(err, sql.ErrTxDone) {
 		return pgx.ErrTxClosed
@@ -69,6 +76,7 @@ func (s scopeExecutor) QueryRow(ctx context.Context, sql string, args ...any) pg
 }
 
 func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchResults {
+	// The batch counts as its most consequential statement. One write makes it a write, for example.
 	batch := ambient.Statement{Kind: ambient.Read}
 	for _, queued := range b.QueuedQueries {
 		if statement := ambient.Classify(queued.SQL, returnsRows); statement.Kind > batch.Kind {
@@ -88,7 +96,8 @@ func (s scopeExecutor) SendBatch(ctx context.Context, b *pgx.Batch) pgx.BatchRes
 	return results
 }
 
-// CopyFrom does not keep the turn, because a source that queries the database would wait for it forever.
+// CopyFrom uses its turn only to mark the connection as busy, and copies after that turn. If it held the turn,
+// a source that queries the database would wait for it indefinitely. Such a query fails instead.
 func (s scopeExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, columns []string, source pgx.CopyFromSource) (int64, error) {
 	var native pgx.Tx
 	copying := new(busyReader)
@@ -131,6 +140,7 @@ func (s scopeExecutor) begin(ctx context.Context, opts ambient.SavepointOptions)
 	return nestedTx{scopeExecutor: scopeExecutor{inner}, enclosingTx: enclosingTx{native.(pgx.Tx)}}, nil
 }
 
+// Commit releases the savepoint. If that fails, it rolls back to the savepoint.
 func (s scopeExecutor) Commit(ctx context.Context) error {
 	err := s.scope.Savepoint.Release(ctx)
 	if err == nil {
@@ -155,16 +165,19 @@ func (s scopeExecutor) Rollback(ctx context.Context) error {
 	return mapTxDone(s.scope.Savepoint.Rollback(ctx))
 }
 
-// nestedTx is the result of Begin in a unit of work. The methods that scoped lacks, such as Conn, come
-// from the enclosing transaction, which is embedded one level deeper.
+// nestedTx is the result of Begin in a unit of work. The methods that scopeExecutor lacks, such as Conn,
+// come from the enclosing transaction.
 type nestedTx struct {
 	scopeExecutor
 	enclosingTx
 }
 
+// enclosingTx embeds a pgx.Tx one level deeper, so that its methods yield to those of a sibling field
+// instead of being ambiguous.
 type enclosingTx struct{ pgx.Tx }
 
-// busyReader is an [ambient.Reader] that cannot free the connection early.
+// busyReader is the [ambient.Reader] for a batch or copy, which cannot free the connection early.
+// Other statements fail until done is set.
 type busyReader struct{ done atomic.Bool }
 
 var errBusy = txmark.Unusable(ambient.ErrBusy)
@@ -176,6 +189,7 @@ func (b *busyReader) Yield(context.Context) error {
 	return nil
 }
 
+// busyBatch is the result of SendBatch. It occupies the connection until it is closed.
 type busyBatch struct {
 	pgx.BatchResults
 	scope ambient.Scope
@@ -187,6 +201,7 @@ func (b *busyBatch) Close() error {
 	return b.scope.Observe(b.BatchResults.Close())
 }
 
+// failedBatch is the result of a batch that was not sent.
 type failedBatch struct{ err error }
 
 func (f failedBatch) Exec() (pgconn.CommandTag, error) { return pgconn.CommandTag{}, f.err }

@@ -63,6 +63,8 @@ type ownTx struct {
 	watch  *halfopen.Watch
 }
 
+// Exec runs a statement of the library. Like Query, it tells the watch for half-open connections that the
+// server lists the statement while it runs.
 func (o *ownTx) Exec(ctx context.Context, query string, args ...any) (int64, error) {
 	previous := o.watch.SetKind(halfopen.Listed)
 	defer o.watch.SetKind(previous)
@@ -82,7 +84,8 @@ var errOpenRows = txmark.Unusable(errors.New("pgxuow: the handler left rows or b
 
 func (o *ownTx) Commit(ctx context.Context) error { return o.end(ctx, o.commit, errOpenRows) }
 
-// commit leaves the cancellation of ctx to the watch, because pgx would set up its own for every transaction.
+// commit sends COMMIT. If pgx would react to a cancellation of ctx by closing the connection, the watch does
+// that instead. That is cheaper, because pgx would set up its own watcher for every transaction.
 func (o *ownTx) commit(ctx context.Context) error {
 	if ctx.Err() != nil || !closesOnCancel(o.tx.Conn()) {
 		return o.joinedTx.Commit(o.pooled.lastCallCtx.To(ctx))

@@ -9,12 +9,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/ambient"
 )
 
+// This file implements uow.DryRun. Every call runs on the pool as it would without [Ambient]. The wrappers
+// only show each statement and its result to an [ambient.Observer], which logs what would differ in a unit of work.
+
 // observedExecutor passes the calls of a dry run to the pool, or to a transaction of the pool.
 type observedExecutor struct {
 	target      executor
 	observerFor func(context.Context) *ambient.Observer
 }
 
+// statement shows sql to the observer of the call, and returns that observer.
 func (o observedExecutor) statement(ctx context.Context, sql string) *ambient.Observer {
 	call := o.observerFor(ctx)
 	call.Statement(sql)
@@ -57,7 +61,8 @@ func (o observedExecutor) CopyFrom(ctx context.Context, table pgx.Identifier, co
 	return n, call.Result(err)
 }
 
-// observedTx is built like a nestedTx.
+// observedTx is a transaction of the pool whose statements and commit are observed. Its other methods come
+// from the transaction itself.
 type observedTx struct {
 	observedExecutor
 	enclosingTx

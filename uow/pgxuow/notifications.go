@@ -17,7 +17,8 @@ func (b beginner) Pool() any { return b.pool }
 
 // ExecOnPool implements [notify.Driver].
 func (b beginner) ExecOnPool(ctx context.Context, statement string) error {
-	_, err := b.pool.Exec(txmark.Separate(ctx), statement) // see Guard
+	// The mark keeps Guard from rejecting the library's own call.
+	_, err := b.pool.Exec(txmark.Separate(ctx), statement)
 	return err
 }
 
@@ -52,7 +53,8 @@ func (b beginner) Dedicated(ctx context.Context, use func(notify.Conn) error) er
 		},
 	}
 
-	if introspect.HasConnect2OnNotification(cfg.ConnConfig) { // this callback cannot be removed
+	// A callback from pgx's Connect2 options cannot be removed, so bypass it by reading the protocol directly.
+	if introspect.HasConnect2OnNotification(cfg.ConnConfig) {
 		listening.Wait = func(ctx context.Context) (string, error) { return readNotification(ctx, conn.PgConn()) }
 	}
 

@@ -14,6 +14,9 @@
 // This is a separate package so that only its users link pgx.
 package pgxuow
 
+// Where to start reading: this file has the adapter, reserved.go sends BEGIN, and conn.go runs and ends the
+// transaction. ambient*.go and dry_run.go implement Ambient. Each other file adds one optional feature.
+
 import (
 	"context"
 	"database/sql"
@@ -101,7 +104,8 @@ func (b beginner) Reserve(ctx context.Context, opts sql.TxOptions) (uow.Reserved
 
 // Look runs a query on the pool. It takes one round trip in pgx's pooler-safe exec modes.
 func (b beginner) Look(ctx context.Context, query string, args ...any) (uow.Rows, error) {
-	conn, err := b.acquire(txmark.Separate(ctx)) // see Guard
+	// The mark keeps Guard from rejecting the library's own call.
+	conn, err := b.acquire(txmark.Separate(ctx))
 	if err != nil {
 		return nil, err
 	}

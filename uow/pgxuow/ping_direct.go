@@ -23,7 +23,9 @@ func (b beginner) Ping(ctx context.Context) error {
 			return conn.Ping(ctx)
 		}
 
-		if !errors.Is(err, introspect.ErrUnreadable) { // a change in pgx is not an outage
+		// If pgx has changed so that its pool's dialer cannot be found, the database may still be available.
+		// Ping it through the pool in that case.
+		if !errors.Is(err, introspect.ErrUnreadable) {
 			return err
 		}
 	}
@@ -56,8 +58,9 @@ func connect(ctx context.Context, pool *pgxpool.Pool, cfg *pgxpool.Config) (*pgx
 		return pgx.ConnectConfig(ctx, cfg.ConnConfig)
 	}
 
-	// New2 leaves the configuration empty. Parsing its connection string would lose its options, which can
-	// select the server and the credentials, and calling pgx.Connect2 would require pgx 5.14.
+	// The pool comes from pgxpool.New2, which leaves the configuration empty, so use the pool's own function
+	// for connecting. Parsing the connection string would lose options that can select the server and the
+	// credentials, and calling pgx.Connect2 would require pgx 5.14.
 	dial, err := introspect.PGXPoolConnect[*pgx.Conn](pool)
 	if err != nil {
 		return nil, err

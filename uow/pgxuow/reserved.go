@@ -16,6 +16,8 @@ func (r reservedConn) Release() { r.pooled.Release() }
 
 // Begin sends BEGIN. Canceling ctx afterward does not end the transaction.
 func (r reservedConn) Begin(ctx context.Context) (uow.Conn, error) {
+	// The server answers BEGIN immediately, so the watch can take a delay for a half-open connection.
+	// The statements that follow may be the application's, about which it knows nothing.
 	r.pooled.watch.SetKind(halfopen.Instant)
 	tx, err := r.pooled.BeginTx(ctx, r.pooled.opts)
 	r.pooled.watch.SetKind(halfopen.Opaque)
@@ -53,6 +55,7 @@ type (
 	resultsWithTx interface{ Tx() pgx.Tx }
 )
 
+// beginsInBatch reports whether the linked version of pgx can begin a transaction in a batch.
 var _, beginsInBatch = any(new(pgx.Batch)).(batchBeginner)
 
 // BeginQuery sends BEGIN and the query in one pgx batch. In exec modes that describe a statement
@@ -74,6 +77,7 @@ func (r reservedConn) BeginQuery(ctx context.Context, query string, args ...any)
 	previous := r.pooled.watch.SetKind(halfopen.Listed)
 	defer r.pooled.watch.SetKind(previous)
 
+	// The results arrive in order: BEGIN, the setup statement if there is one, and the query.
 	results := r.pooled.SendBatch(r.pooled.lastBatchCtx.To(ctx), batch)
 	if _, err := results.Exec(); err != nil {
 		_ = results.Close()

@@ -27,6 +27,7 @@ type watchedConn struct {
 	tx    ownTx         // set by began
 }
 
+// acquire checks out a connection and starts watching it. The caller releases it.
 func (b beginner) acquire(ctx context.Context) (*watchedConn, error) {
 	conn, err := halfopen.Acquire(ctx, b.monitor, b.pool.Acquire)
 	if err != nil {
@@ -51,8 +52,9 @@ func (c *watchedConn) Release() {
 	c.lastCallCtx.Cut()
 }
 
-// closesOnCancel reports whether pgx is known to react to a cancellation as a watch does, by closing conn. An
-// application can install another handler, for example to send a cancel request instead.
+// closesOnCancel reports whether pgx is known to react to a cancellation as a watch does, by closing conn.
+// An application can install another handler, for example to send a cancel request instead. The answer is
+// cached on the connection.
 func closesOnCancel(conn *pgx.Conn) bool {
 	const key = "watermill-inbox/closesOnCancel"
 	data := conn.PgConn().CustomData()
@@ -104,6 +106,7 @@ func (p watchedPool) Available() bool {
 
 func (p watchedPool) Served() int64 { return p.pool.Stat().AcquireCount() }
 
+// CloseEnded does nothing. Only lib/pq holds unresponsive connections permanently.
 func (watchedPool) CloseEnded() {}
 
 // DiscardIdle also closes the connections in use, when they are released.

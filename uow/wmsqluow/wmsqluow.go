@@ -36,8 +36,10 @@ func Joiner(ctx context.Context) (uow.Joined, bool) {
 
 var _ uow.Joiner = Joiner
 
+// txKey is watermill-sql's private context key, found by observing which key TxFromContext reads.
 var txKey = delivery.KeyOf(func(ctx context.Context) { wmsql.TxFromContext(ctx) })
 
+// provide makes TxFromContext return the unit of work's transaction, for a message that the subscriber did not deliver.
 func provide(ctx context.Context) context.Context {
 	if tx, err := uow.Tx[*sql.Tx](ctx); err == nil {
 		return context.WithValue(ctx, txKey, tx)

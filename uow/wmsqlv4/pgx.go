@@ -21,6 +21,7 @@ const rollbackTimeout = 5 * time.Second
 // running after its context was canceled.
 var errInterrupted = errors.New("wmsqlv4: the transaction was aborted because the handler kept running after its context was canceled")
 
+// joinPgx returns the subscriber's pgx transaction for one delivery.
 func joinPgx(ctx context.Context, own pgx.Tx) (uow.Joined, bool) {
 	if own == nil {
 		return uow.Joined{}, false

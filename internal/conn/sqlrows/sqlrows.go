@@ -21,7 +21,7 @@ func Each(rows Rows, fn func(Scan) error) error {
 	return each(rows, func() error { return fn(scan) })
 }
 
-// each takes no Scan, because that would cost First an allocation for every delivery.
+// each implements Each and First. fn takes no Scan, because that would cost First an allocation for every delivery.
 func each(rows Rows, fn func() error) (err error) {
 	defer func() { err = errors.Join(err, rows.Close()) }()
 	for rows.Next() {

@@ -12,6 +12,8 @@ type Text struct {
 // Set sets t to value, which is nil for NULL. It does not retain value.
 func (t *Text) Set(value []byte) {
 	t.Valid = value != nil
+
+	// The comparison does not allocate, whereas the assignment does.
 	if t.String != string(value) {
 		t.String = string(value)
 	}

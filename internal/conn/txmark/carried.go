@@ -16,8 +16,10 @@ type separate struct{}
 // Required is set once the process has an ambient database or a guard, which refuse unmarked calls.
 var Required atomic.Bool
 
-// Separate returns a context that carries no transaction, and is marked. A request for a handler
-// transaction needs no mark, and Do would not recognize it inside another context.
+// Separate returns a context that carries no transaction, and marks its calls as deliberately outside one.
+//
+// A [connpool.Request] without a transaction is returned unchanged. It needs no mark, and Do would not
+// recognize it inside another context.
 func Separate(ctx context.Context) context.Context {
 	value := ctx.Value(Carried{})
 	_, isRequest := ctx.(*connpool.Request)
