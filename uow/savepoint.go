@@ -53,7 +53,7 @@ type savepoint struct {
 
 	// If the transaction has a session, inSession sends the statements and drops the hooks.
 	// Otherwise the savepoint does that itself, with name and hooksBefore.
-	inSession   *ambient.Savepoint // if set, it sends the statements and drops the callbacks
+	inSession   *ambient.Savepoint
 	name        string
 	hooksBefore int
 }

@@ -12,12 +12,12 @@ import (
 // This file keeps a virtual connection in one database session while database/sql has checked it out.
 // The application may hold it as a *sql.Conn, and rely on that session's settings and locks.
 
-// checkout is the state of a conn until it returns to its pool.
+// checkout is the state of a virtualConn until it returns to its pool.
 type checkout struct {
 	pinned             *sql.Conn // the real connection, once a call outside a unit of work has needed one
 	slot               slot      // held against the limit of SetMaxOpenConns
 	firstScope         Scope     // of the first statement
-	hasFirstScope      bool      // home is set
+	hasFirstScope      bool      // firstScope is set
 	hasSecondStatement bool      // a second statement has followed, so the caller has a *sql.Conn
 	inUnit             bool      // the context of the checkout has a transaction
 	prepared           bool      // a statement was prepared, possibly on a *sql.Conn

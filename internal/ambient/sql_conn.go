@@ -195,7 +195,7 @@ func (c *virtualConn) BeginTx(ctx context.Context, opts driver.TxOptions) (drive
 	return transaction{c}, nil
 }
 
-// transaction ends the transaction that is open on a conn.
+// transaction ends the transaction that is open on a virtualConn.
 type transaction struct{ c *virtualConn }
 
 // end detaches the transaction from its connection. It returns either a real transaction or a savepoint.

@@ -37,7 +37,7 @@ type Request struct {
 	queued, nested *list.Element // its entries in the consumer's queue and in Gate.nested, while it waits
 	arrival        int64         // orders the waiting requests
 	began          time.Time     // zero until the transaction has a connection
-	waits          int64         // Stats.Waits at that time, or unread
+	waits          int64         // Stats.Waits at that time, or waitsUnread
 }
 
 // Reporter logs the problems of a handler transaction.
