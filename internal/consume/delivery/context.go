@@ -57,8 +57,12 @@ func (d *Delivery) Value(key any) any {
 	}
 
 	value := d.Context.Value(key)
-	if value != nil && d.decorating.Load() && !IsRouterKey(key) && d.Subscription.Value(key) == nil {
-		d.transportRead.Store(true)
+	if value != nil && d.decorating.Load() {
+		// Watermill's router and the subscription also supply their values to a retry.
+		setByTransport := !IsRouterKey(key) && d.Subscription.Value(key) == nil
+		if setByTransport {
+			d.transportRead.Store(true)
+		}
 	}
 
 	return value
@@ -81,8 +85,11 @@ func From(ctx context.Context) context.Context {
 
 // WithValuesOf returns a context that takes its cancellation and deadline from the first argument,
 // and its values from the second.
-func WithValuesOf(ctx, values context.Context) context.Context { return combined{ctx, values} }
+func WithValuesOf(ctx, values context.Context) context.Context {
+	return combined{Context: ctx, values: values}
+}
 
+// valuesContext is the result of [WithValuesOf].
 type combined struct {
 	context.Context
 	values context.Context
@@ -113,7 +120,9 @@ func (s *keySpy) Value(key any) any {
 // WithoutTransport returns ctx without the per-message values that the broker's subscriber set. The
 // result simulates the context of a retry from the inbox, which lacks those values. Values from the
 // subscription's context and from Watermill's router remain.
-func (d *Delivery) WithoutTransport(ctx context.Context) context.Context { return masked{ctx, d} }
+func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
+	return masked{Context: ctx, delivery: d}
+}
 
 // TransportMetadata returns the metadata entries that Watermill's subscriber decorators added,
 // encoded for storage, if a decorator read a context value set by the broker's subscriber. A retry
@@ -149,15 +158,19 @@ func RouterValuesOf(ctx context.Context) *RouterValues {
 	v := &RouterValues{}
 	for _, key := range routerKeys {
 		if value := ctx.Value(key); value != nil {
-			v.keys, v.values = append(v.keys, key), append(v.values, value)
+			v.keys = append(v.keys, key)
+			v.values = append(v.values, value)
 		}
 	}
 	return v
 }
 
 // AddTo returns ctx with the values. It allocates one context for all values.
-func (v *RouterValues) AddTo(ctx context.Context) context.Context { return &routed{ctx, v} }
+func (v *RouterValues) AddTo(ctx context.Context) context.Context {
+	return &routed{Context: ctx, RouterValues: v}
+}
 
+// routerValuesContext is the result of [RouterValues.AddTo].
 type routed struct {
 	context.Context
 	*RouterValues
@@ -178,18 +191,23 @@ func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 }
 
 func (m masked) Value(key any) any {
-	switch {
-	case m.delivery.Context.Value(key) == nil, IsRouterKey(key):
+	// A value that the delivery's parent lacks was added later, so it does not come from the subscriber.
+	inParent := m.delivery.Context.Value(key) != nil
+	if !inParent || IsRouterKey(key) {
 		return m.Context.Value(key)
-	case m.delivery.Subscription != nil:
-		return m.delivery.Subscription.Value(key)
 	}
-	return nil
+
+	// Of the subscriber's values, a retry has only those of the subscription.
+	if m.delivery.Subscription == nil {
+		return nil
+	}
+	return m.delivery.Subscription.Value(key)
 }
 
 // OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic.
-func OnlyRouterValues(ctx context.Context) context.Context { return routerValues{ctx} }
+func OnlyRouterValues(ctx context.Context) context.Context { return routerValues{Context: ctx} }
 
+// onlyRouterValuesContext is the result of [OnlyRouterValues].
 type routerValues struct{ context.Context }
 
 func (r routerValues) Value(key any) any {

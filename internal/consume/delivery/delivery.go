@@ -174,9 +174,17 @@ func (d *Delivery) boundHandler(name string) string {
 // New starts a delivery from a broker and adds it to the context of msg.
 func New(msg *message.Message, p Pipeline) *Delivery {
 	ctx := msg.Context()
-	d := &Delivery{Context: ctx, Pipeline: p, Original: Capture(msg), Message: msg, begun: true, parent: cacheOf(ctx)}
+	d := &Delivery{
+		Context:  ctx,
+		Pipeline: p,
+		Original: Capture(msg),
+		Message:  msg,
+		begun:    true,
+		parent:   cacheOf(ctx),
+	}
 	d.boundHandler(message.HandlerNameFromCtx(d))
 	d.decorating.Store(p.Undecorated && p.Subscription != nil)
+
 	msg.SetContext(d)
 	return d
 }
@@ -195,15 +203,26 @@ func Begin(msg *message.Message, p Pipeline) *Delivery {
 	return d
 }
 
+// adopt attaches p to a delivery that the inbox subscriber has created, unless another pipeline has done so.
+// It reports whether d is then the delivery of msg.
 func (d *Delivery) adopt(msg *message.Message, p Pipeline) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.begun && (d.Message == msg || msg.UUID == d.Original.UUID || d.storedDecorated()) {
-		d.Message = msg
-		d.Pipeline = p
-		d.begun = true
+
+	if d.begun {
+		return d.Message == msg
 	}
-	return d.Message == msg
+
+	// A decorator can have replaced the message with a copy, or have repeated a change of its UUID.
+	isStoredMessage := d.Message == msg || msg.UUID == d.Original.UUID || d.storedDecorated()
+	if !isStoredMessage {
+		return false
+	}
+
+	d.Message = msg
+	d.Pipeline = p
+	d.begun = true
+	return true
 }
 
 // storedDecorated reports whether the stored message already includes the changes of Watermill's
@@ -226,16 +245,31 @@ func AfterDecorators(msg *message.Message, uuidIsID bool) {
 
 	d.decorating.Store(false)
 
-	switch {
-	case d.storedDecorated():
+	if d.storedDecorated() {
 		d.Original.Restore(msg)
-	case d.Message == msg, d.Stored != nil && (d.Stored.GeneratedID || d.Stored.Decoded != nil):
-	case msg.UUID == d.Original.UUID && (uuidIsID || d.Stored != nil):
-	default:
-		p := d.Pipeline
-		p.Undecorated = false
-		New(msg, p)
+		return
 	}
+
+	if d.isSameMessage(msg, uuidIsID) {
+		return
+	}
+
+	p := d.Pipeline
+	p.Undecorated = false // the new delivery's Original includes the decorators' changes
+	New(msg, p)
+}
+
+// isSameMessage reports whether msg, the result of the subscriber decorators, is still the message of d.
+func (d *Delivery) isSameMessage(msg *message.Message, uuidIsID bool) bool {
+	if d.Message == msg {
+		return true
+	}
+
+	if d.Stored == nil {
+		return uuidIsID && msg.UUID == d.Original.UUID
+	}
+
+	return d.Stored.GeneratedID || d.Stored.Decoded != nil || msg.UUID == d.Original.UUID
 }
 
 // Ensure returns the Delivery of msg, and begins one if msg has none. That happens, for example,

@@ -54,7 +54,11 @@ func (e *Effects) Found() (found bool) {
 
 // AddedEffect implements txmark.Observer.
 func (e *Effects) AddedEffect() {
-	e.locked(func() { e.found = e.found || e.running })
+	e.locked(func() {
+		if e.running {
+			e.found = true
+		}
+	})
 }
 
 // UsedDatabase implements txmark.Observer.

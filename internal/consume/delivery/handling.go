@@ -89,10 +89,13 @@ func (h *Handling) RequireSeparate() {
 func (h *Handling) Defer(fn func(context.Context) error) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.ended {
-		h.deferred = append(h.deferred, fn)
+
+	if h.ended {
+		return false
 	}
-	return !h.ended
+
+	h.deferred = append(h.deferred, fn)
+	return true
 }
 
 // End is called when the handler has returned. It reports whether RequireSeparate was called.

@@ -47,13 +47,18 @@ func (d *Delivery) Confirm(key inbox.Key) {
 	if key.Consumer != d.entry.Key.Consumer {
 		return
 	}
-	if d.parts == nil && d.key.Consumer != "" && d.key.MessageID != key.MessageID {
+
+	hasKey := d.key.Consumer != ""
+
+	// The list of parts begins when a second ID arrives.
+	if d.parts == nil && hasKey && d.key.MessageID != key.MessageID {
 		d.parts = []string{d.key.MessageID}
 	}
 	if d.parts != nil && d.parts[len(d.parts)-1] != key.MessageID {
 		d.parts = append(d.parts, key.MessageID)
 	}
-	if d.key.Consumer == "" || d.key.MessageID == d.entry.ID {
+
+	if !hasKey || d.key.MessageID == d.entry.ID {
 		d.key = key
 	}
 }
@@ -69,8 +74,15 @@ func (d *Delivery) Parts() []string {
 func (d *Delivery) HasPartWithOwnID() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	return slices.ContainsFunc(d.parts, func(id string) bool {
-		return id != "" && (id == d.entry.ID || id == d.entry.Key.MessageID || (d.Stored != nil && id == d.Stored.DeliveredID))
+		if id == "" {
+			return false
+		}
+		if d.Stored != nil && id == d.Stored.DeliveredID {
+			return true
+		}
+		return id == d.entry.ID || id == d.entry.Key.MessageID
 	})
 }
 

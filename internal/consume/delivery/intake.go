@@ -65,16 +65,18 @@ func (d *Delivery) NoteTransfer(target, id string) (earlier int, sibling bool) {
 	defer d.mu.Unlock()
 
 	if d.transfers == nil {
-		d.transfers = &transfers{target, map[string][]string{}}
+		d.transfers = &transfers{firstTarget: target, ids: map[string][]string{}}
 	}
 
 	ids := d.transfers.ids[target]
 	earlier = slices.Index(ids, id)
 	if earlier < 0 {
-		earlier, d.transfers.ids[target] = len(ids), append(ids, id)
+		earlier = len(ids)
+		d.transfers.ids[target] = append(ids, id)
 	}
 
-	return earlier, earlier > 0 || target != d.transfers.firstTarget
+	sibling = earlier > 0 || target != d.transfers.firstTarget
+	return earlier, sibling
 }
 
 // ErrReturning is returned by Accept if a message arrives between [IntakeClaim.Return] and the death of its original.

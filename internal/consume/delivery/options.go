@@ -34,7 +34,8 @@ func SetOptions(msg *message.Message, o Options) {
 // SetRowOptions attaches the options of a stored row to the context of msg, which was built from
 // that row. They describe only this delivery, so a new context discards them.
 func SetRowOptions(msg *message.Message, o Options) {
-	msg.SetContext(context.WithValue(msg.Context(), rowOptionsKey{}, &rowOptions{msg, o}))
+	row := &rowOptions{owner: msg, Options: o}
+	msg.SetContext(context.WithValue(msg.Context(), rowOptionsKey{}, row))
 }
 
 // OptionsOf returns the options from [SetOptions], or else those from [SetRowOptions].
@@ -42,17 +43,17 @@ func OptionsOf(msg *message.Message) Options {
 	if o := attachmentOf(msg).load(); o != nil {
 		return *o
 	}
-	if row, _ := msg.Context().Value(rowOptionsKey{}).(*rowOptions); row != nil && row.owner == msg {
-		return row.Options
-	}
-	return Options{}
+	return RowOptionsOf(msg)
 }
 
 // CopyOptions gives a message that stands in for another the same options.
 func CopyOptions(to, from *message.Message) {
 	if o := attachmentOf(from).load(); o != nil {
 		SetOptions(to, *o)
-	} else if o := OptionsOf(from); o.Envelope != nil {
+		return
+	}
+
+	if o := OptionsOf(from); o.Envelope != nil {
 		SetRowOptions(to, o)
 	}
 }
@@ -85,8 +86,13 @@ type attachment struct {
 	options atomic.Pointer[Options]
 }
 
+func refOf(msg *message.Message) messageRef {
+	return messageRef{owner: weak.Make(msg), acked: msg.Acked()}
+}
+
+// attach adds an empty attachment for msg, which is removed when msg is garbage collected.
 func attach(msg *message.Message) *attachment {
-	a := &attachment{messageRef: messageRef{weak.Make(msg), msg.Acked()}}
+	a := &attachment{messageRef: refOf(msg)}
 	if _, taken := attachments.LoadOrStore(a.acked, a); taken {
 		refKeys.Add(1)
 		attachments.Store(a.messageRef, a)
@@ -113,7 +119,7 @@ func attachmentOf(msg *message.Message) *attachment {
 		return nil
 	}
 
-	found, _ = attachments.Load(messageRef{weak.Make(msg), msg.Acked()})
+	found, _ = attachments.Load(refOf(msg))
 	a, _ := found.(*attachment)
 	return a
 }

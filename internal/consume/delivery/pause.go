@@ -45,7 +45,8 @@ func Watched(ctx context.Context) *Delivery {
 func (d *Delivery) ReportRun(msg *message.Message, stopped bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	run := part{msg, msg.UUID}
+
+	run := part{msg: msg, uuid: msg.UUID}
 	d.Pause.stopped = slices.DeleteFunc(d.Pause.stopped, func(p part) bool { return p == run })
 	if stopped {
 		d.Pause.stopped = append(d.Pause.stopped, run)

@@ -24,10 +24,20 @@ type Probe struct {
 // therefore cannot change d, and a middleware that calls the handler late still does not start it.
 func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func(*message.Message)) *Delivery {
 	d.mu.Lock()
-	probe := &Delivery{Context: ctx, Pipeline: d.Pipeline, Stored: d.Stored, Original: d.Original, begun: true, entry: d.entry}
+	probe := &Delivery{
+		Context:  ctx,
+		Pipeline: d.Pipeline,
+		Stored:   d.Stored,
+		Original: d.Original,
+		begun:    true,
+		entry:    d.entry,
+	}
 	d.mu.Unlock()
-	probe.boundHandler(d.boundHandler(message.HandlerNameFromCtx(ctx)))
+
+	handler := d.boundHandler(message.HandlerNameFromCtx(ctx))
+	probe.boundHandler(handler)
 	probe.Probe = &Probe{Of: d, Identify: identify}
 	probe.Message = entered.Message(probe)
+
 	return probe
 }

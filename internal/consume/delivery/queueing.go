@@ -102,8 +102,17 @@ func (d *Delivery) MissedAckDeadline() bool {
 	if d == nil || d.FromInbox || d.Subscription == nil {
 		return false
 	}
+
 	err := d.Err()
-	return err != nil && d.Subscription.Err() == nil && (d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded))
+	if err == nil {
+		return false
+	}
+
+	if subscriptionEnding := d.Subscription.Err() != nil; subscriptionEnding {
+		return false
+	}
+
+	return d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded)
 }
 
 // Backlog tracks the messages that a pause has moved from one subscription to the inbox. They share
@@ -121,13 +130,16 @@ type Backlog struct {
 // Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous
 // message is still in flight, the subscription has no order to keep from then on.
 func (b *Backlog) Observe(msg *message.Message) {
-	if previous := b.previous.Swap(msg); previous != nil {
-		select {
-		case <-previous.Acked():
-		case <-previous.Nacked():
-		default:
-			b.concurrent.Store(true)
-		}
+	previous := b.previous.Swap(msg)
+	if previous == nil {
+		return
+	}
+
+	select {
+	case <-previous.Acked():
+	case <-previous.Nacked():
+	default:
+		b.concurrent.Store(true)
 	}
 }
 

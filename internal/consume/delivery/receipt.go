@@ -59,7 +59,9 @@ func (c *ReceiptContext) Value(key any) any {
 }
 
 // WithReceipt returns a message context that carries r.
-func WithReceipt(ctx context.Context, r Receipt) context.Context { return &ReceiptContext{ctx, r} }
+func WithReceipt(ctx context.Context, r Receipt) context.Context {
+	return &ReceiptContext{Context: ctx, Receipt: r}
+}
 
 // ReceiptIn returns the receipt of ctx, or the zero Receipt.
 func ReceiptIn(ctx context.Context) Receipt {

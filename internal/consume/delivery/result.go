@@ -93,8 +93,13 @@ func (d *Delivery) Report(outcome Outcome, cause error) {
 	d.withResult(func(r *Result) {
 		r.Outcome = outcome
 		r.Cause = cause
-		r.FailedInside = r.FailedInside && outcome == Failed
-		r.PassedInside = r.PassedInside || outcome == Duplicate
+
+		if outcome != Failed {
+			r.FailedInside = false
+		}
+		if outcome == Duplicate {
+			r.PassedInside = true
+		}
 	})
 }
 
@@ -106,15 +111,20 @@ func (d *Delivery) Leave(err error) {
 		r.FailedInside = err != nil
 		r.PassedInside = err == nil
 
-		if err != nil {
-			r.Outcome = Failed
-			r.Cause = err
-			r.PassedOn = true // a deduplicating middleware would drop the retry
-			if !inbox.Transient(err) {
-				d.doubt = doubtOf(err)
+		if err == nil {
+			if r.Outcome != Duplicate {
+				r.Outcome = Handled
 			}
-		} else if r.Outcome != Duplicate {
-			r.Outcome = Handled
+			return
+		}
+
+		r.Outcome = Failed
+		r.Cause = err
+		r.PassedOn = true // a deduplicating middleware would drop the retry
+
+		// A run that does not count as an attempt leaves the doubt of the previous failure in place.
+		if !inbox.Transient(err) {
+			d.doubt = doubtOf(err)
 		}
 	})
 }
@@ -136,8 +146,13 @@ func (d *Delivery) StartRun() { d.EndRun(nil) }
 // EndRun records the error that the application's middlewares receive. d may be nil.
 func (d *Delivery) EndRun(err error) {
 	failed := err != nil && !inbox.Transient(err)
+
 	d.withResult(func(r *Result) {
-		r.Runs = Runs{Started: true, LastErr: err, Failed: r.Runs.Failed || failed, Passed: r.Runs.Passed}
+		r.Runs.Started = true
+		r.Runs.LastErr = err
+		if failed {
+			r.Runs.Failed = true
+		}
 	})
 }
 

@@ -30,7 +30,10 @@ func Capture(msg *message.Message) Snapshot {
 		s.Payload = ReceiptIn(msg.Context()).Payload
 	}
 
-	s.UUID, s.of, s.options = msg.UUID, msg, attachmentOf(msg).load()
+	s.UUID = msg.UUID
+	s.of = msg
+	s.options = attachmentOf(msg).load()
+
 	if !s.hasPayload(msg) {
 		s.Payload = slices.Clone(msg.Payload)
 	}

@@ -13,12 +13,20 @@ type Summary struct {
 
 // RulesOut reports whether no stored message has the ID or one of the ordering keys. id may be empty.
 func (s Summary) RulesOut(id string, keys ...string) bool {
+	if s.Keys == nil {
+		return false
+	}
+
 	for _, key := range keys {
 		if s.Keys[key] {
 			return false
 		}
 	}
-	return s.Keys != nil && (id == "" || (s.IDs != nil && !s.IDs[id]))
+
+	if id == "" {
+		return true
+	}
+	return s.IDs != nil && !s.IDs[id]
 }
 
 const (
@@ -55,25 +63,38 @@ func (s *Summaries) Invalidate() { s.changes.Add(1) }
 // Begin returns nil unless the caller must read a new Summary. The result receives that Summary.
 func (s *Summaries) Begin(arrived, now time.Time) (finish func(Summary)) {
 	due := s.due.Load()
-	if now.Sub(arrived) < minSummaryWait || (due != nil && now.Before(*due)) {
+	tooSoon := due != nil && now.Before(*due)
+	if tooSoon || now.Sub(arrived) < minSummaryWait {
 		return nil
 	}
 
-	if late := now.Add(summaryBackoff); !s.due.CompareAndSwap(due, &late) {
+	// Only one of several concurrent callers reads. The long backoff applies unless its result is useful.
+	afterBackoff := now.Add(summaryBackoff)
+	if !s.due.CompareAndSwap(due, &afterBackoff) {
 		return nil
 	}
 
 	changes := s.changes.Load()
 	return func(summary Summary) {
-		s.last.Store(&summaryRead{summary, now, changes})
-		if soon := now.Add(summaryInterval); summary.Keys != nil {
-			s.due.Store(&soon)
+		s.last.Store(&summaryRead{Summary: summary, began: now, changes: changes})
+
+		if summary.Keys != nil {
+			afterInterval := now.Add(summaryInterval)
+			s.due.Store(&afterInterval)
 		}
 	}
 }
 
 // RulesOut is like [Summary.RulesOut], for a message that arrived at the given time.
 func (s *Summaries) RulesOut(arrived, now time.Time, id string, keys ...string) bool {
-	r := s.last.Load()
-	return r != nil && r.began.After(arrived) && now.Sub(r.began) <= maxSummaryAge && r.changes == s.changes.Load() && r.RulesOut(id, keys...)
+	read := s.last.Load()
+	if read == nil {
+		return false
+	}
+
+	isCurrent := read.began.After(arrived) &&
+		now.Sub(read.began) <= maxSummaryAge &&
+		read.changes == s.changes.Load()
+
+	return isCurrent && read.RulesOut(id, keys...)
 }

@@ -21,7 +21,7 @@ type runTenant struct {
 // confirmed key is not enough: it requires middleware.Attempts, and a batch or a dead hook can have
 // another tenant.
 func WithTenant(ctx context.Context, tenant string) context.Context {
-	return context.WithValue(ctx, tenantKey{}, runTenant{tenant, In(ctx)})
+	return context.WithValue(ctx, tenantKey{}, runTenant{name: tenant, delivery: In(ctx)})
 }
 
 // WithoutTenant hides the tenant of ctx. Use it to insert messages with a context that the application

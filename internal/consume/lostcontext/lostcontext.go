@@ -23,15 +23,23 @@ func Report(ctx context.Context, work *uow.UnitOfWork, err error) (dryRun bool) 
 	if !errors.Is(err, uow.ErrEnded) && !errors.Is(err, uow.ErrNoTransaction) {
 		return false
 	}
+
 	api := backend.Of(work)
-	lost := errors.Is(err, uow.ErrEnded) || api.HasUnusableTransaction(ctx) || (Possible(ctx) && InUnitOfWork())
-	return lost && api.ReportLostPublish(ctx, err)
+	lost := errors.Is(err, uow.ErrEnded) ||
+		api.HasUnusableTransaction(ctx) ||
+		(Possible(ctx) && InUnitOfWork())
+	if !lost {
+		return false
+	}
+
+	return api.ReportLostPublish(ctx, err)
 }
 
 // Separate returns the context for the separate commit of a dry run. It outlasts ctx, because most transports
 // cancel the context of a handler that has ended. It still ends, because the pool may be deadlocked.
 func Separate(ctx context.Context) (context.Context, context.CancelFunc) {
-	return timeutil.WithGrace(uow.Detach(ctx), 5*time.Second)
+	const grace = 5 * time.Second
+	return timeutil.WithGrace(uow.Detach(ctx), grace)
 }
 
 // Possible reports whether ctx derives neither from a transaction, from uow.Detach of a

@@ -90,7 +90,9 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		}
 
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
-			if s.Application.Probe { // a poison queue then gets no copy, and SubscriberTx.watch restores the error
+			// With ProbeMiddlewares, the middlewares may see a false success. A poison queue then gets no copy
+			// of the message, and SubscriberTx.watch restores the error outside them.
+			if s.Application.Probe {
 				return nil, nil
 			}
 			err = interrupted
@@ -106,16 +108,17 @@ func (s *Stages) announcePart(d *delivery.Delivery, msg *message.Message) error 
 		return nil
 	}
 
-	if _, again := d.Confirmed(); !again {
+	// A confirmed key shows that an earlier message of this delivery has reached the inbox stage.
+	if _, hasEarlierPart := d.Confirmed(); !hasEarlierPart {
 		return nil
 	}
 
-	err := s.Attempts.NextPart(msg)
-	if err != nil {
+	if err := s.Attempts.NextPart(msg); err != nil {
 		d.Leave(err)
+		return err
 	}
 
-	return err
+	return nil
 }
 
 // aroundHandler runs directly outside the handler. It records the message's correlation ID, which the

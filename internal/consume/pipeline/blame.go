@@ -18,9 +18,15 @@ import (
 
 // Blame makes err count as an attempt, even if it resembles an error of the library's stages or a shutdown.
 func Blame(err error) error {
-	if err == nil || (!inbox.Transient(err) && !isOpError(err) && !IsBareCancel(err)) {
+	if err == nil {
+		return nil
+	}
+
+	resemblesLibraryError := inbox.Transient(err) || isOpError(err) || IsBareCancel(err)
+	if !resemblesLibraryError {
 		return err
 	}
+
 	if errors.Is(err, delivery.ErrReturning) { // an intake is a handler, but belongs to the library
 		return err
 	}
@@ -28,7 +34,7 @@ func Blame(err error) error {
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}
 
-	return blamed{err}
+	return blamed{error: err}
 }
 
 type blamed struct{ error }
@@ -52,7 +58,7 @@ func Excuse(err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
 	}
-	return excused{err}
+	return excused{error: err}
 }
 
 type excused struct{ error }

@@ -12,10 +12,16 @@ import (
 // MayCommitDespite reports whether a delivery succeeds although a write of [delivery.Delivery.BeforeCommit] has returned err.
 func MayCommitDespite(err error) bool {
 	const noActiveTransaction = "25P01"
-	if errors.Is(err, uow.ErrEnded) || introspect.CodeOf(err).SQLState == noActiveTransaction {
-		return true // the handler has ended the transaction
+	handlerEndedTx := errors.Is(err, uow.ErrEnded) || introspect.CodeOf(err).SQLState == noActiveTransaction
+	if handlerEndedTx {
+		return true
 	}
-	// The message has left its row, or its payload is already stored or processed under the new ID.
-	needless := errors.Is(err, inbox.ErrInFlight) || errors.Is(err, delivery.ErrIDTaken) || errors.Is(err, delivery.ErrDuplicate)
+
+	// The write is needless if the message has left its row, or if its payload is already stored or processed
+	// under the new ID.
+	needless := errors.Is(err, inbox.ErrInFlight) ||
+		errors.Is(err, delivery.ErrIDTaken) ||
+		errors.Is(err, delivery.ErrDuplicate)
+
 	return needless && !errors.Is(err, uow.ErrRollbackOnly)
 }

@@ -54,22 +54,34 @@ type PausePlan struct {
 
 // handle calls next while the consumer is not paused. store moves a message to the inbox, and reports
 // whether the delivery can be acked.
-func (p *Pause) handle(msg *message.Message, store func(*message.Message) bool, next message.HandlerFunc) ([]*message.Message, error) {
+func (p *Pause) handle(
+	msg *message.Message,
+	store func(*message.Message) bool,
+	next message.HandlerFunc,
+) ([]*message.Message, error) {
 	ctx := msg.Context()
 	consumer := p.Consumer(msg)
 	arrived := time.Now()
-	for paused := p.Cache.Paused(ctx, consumer); ; paused = true {
+	paused := p.Cache.Paused(ctx, consumer)
+
+	for {
 		if paused {
-			if stored, err := p.storeOrHold(msg, consumer, arrived, store); stored || err != nil {
+			stored, err := p.storeOrHold(msg, consumer, arrived, store)
+			if err != nil {
 				return nil, err
+			}
+			if stored {
+				return nil, nil
 			}
 		}
 
 		produced, err := next(msg)
-		if err == nil || !errors.Is(err, delivery.ErrPaused) {
+		if !errors.Is(err, delivery.ErrPaused) {
 			return produced, err
 		}
 
+		// An inner stage has found a pause. The message starts over, with the context that it had here.
+		paused = true
 		msg.SetContext(ctx)
 	}
 }
@@ -81,24 +93,29 @@ func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.
 	d := delivery.In(msg.Context())
 	d.Report(delivery.Unknown, nil)
 
+	tryStore := func() bool { return ctx.Err() == nil && store(msg) }
+
 	plan := p.plan(msg)
-	storeIf := func(allowed bool) bool { return allowed && ctx.Err() == nil && store(msg) }
-	if storeIf(plan.Store || d.Rescue) {
+	if (plan.Store || d.Rescue) && tryStore() {
 		return true, nil
 	}
 
-	if p.hold(ctx, consumer, arrived, plan) {
-		d.Shortened.Store(true)
+	if resumed := p.hold(ctx, consumer, arrived, plan); resumed {
+		d.Shortened.Store(true) // the wait has used part of the ack deadline
 		return false, nil
 	}
 
-	// The database may have recovered, or the subscriber may have turned out to be concurrent.
-	if storeIf(p.plan(msg).Store || d.Rescue) {
+	// The message cannot be held any longer. In the meantime, the database may have recovered, or the subscriber
+	// may have turned out to be concurrent.
+	if (p.plan(msg).Store || d.Rescue) && tryStore() {
 		return true, nil
 	}
 
-	if storeIf(plan.StoreBeforeNack) {
-		logPausedStored.Log(p.Logger, watermill.LogFields{"consumer": consumer, "message_uuid": inbox.Clean(msg.UUID, inbox.MaxID)})
+	if plan.StoreBeforeNack && tryStore() {
+		logPausedStored.Log(p.Logger, watermill.LogFields{
+			"consumer":     consumer,
+			"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
+		})
 		return true, nil
 	}
 
@@ -130,7 +147,10 @@ func (p *Pause) hold(ctx context.Context, consumer string, arrived time.Time, pl
 
 	if !plan.Safe {
 		if _, warned := p.warned.LoadOrStore(consumer, true); !warned {
-			logPausedUnacked.Log(p.Logger, watermill.LogFields{"consumer": consumer, "topic": message.SubscribeTopicFromCtx(ctx)})
+			logPausedUnacked.Log(p.Logger, watermill.LogFields{
+				"consumer": consumer,
+				"topic":    message.SubscribeTopicFromCtx(ctx),
+			})
 		}
 	}
 
@@ -150,10 +170,11 @@ func (p *Pause) Check(ctx context.Context, msg *message.Message) error {
 		return nil
 	}
 
-	switch allowed, err := p.Cache.MayStart(ctx, p.Consumer(msg)); {
-	case err != nil:
+	allowed, err := p.Cache.MayStart(ctx, p.Consumer(msg))
+	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
-	case !allowed:
+	}
+	if !allowed {
 		return delivery.ErrPaused
 	}
 

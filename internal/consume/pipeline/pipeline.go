@@ -125,8 +125,24 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 		rejectCommitted = s.Unpublishable.reject
 	}
 
-	return present(trackOutput, s.settle, s.Telemetry, s.Abandoned, s.attempt, s.MarkUnreadable, s.deadLetter(),
-		s.Interrupted, s.Retry, watchTx, s.ShortErrors, s.Recover, s.RejectUnreadable, rejectCommitted, s.Limit, s.outsideMiddlewares)
+	return present(
+		trackOutput,
+		s.settle,
+		s.Telemetry,
+		s.Abandoned,
+		s.attempt,
+		s.MarkUnreadable,
+		s.deadLetter(),
+		s.Interrupted,
+		s.Retry,
+		watchTx,
+		s.ShortErrors,
+		s.Recover,
+		s.RejectUnreadable,
+		rejectCommitted,
+		s.Limit,
+		s.outsideMiddlewares,
+	)
 }
 
 // Inner returns the stages between the application's middlewares and the handler.
@@ -136,7 +152,8 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 		transaction = present(s.sharedOr(transaction))
 	}
 
-	stages := append(present(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored), transaction...)
+	stages := present(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
+	stages = append(stages, transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
@@ -164,21 +181,26 @@ func (s Stages) deadLetter() message.HandlerMiddleware {
 		return s.DeadLetter
 	}
 
+	// DeadLetter cannot be bypassed once the message is inside it. A failure that it must ignore is therefore
+	// disguised as transient on the inside, and restored on the outside.
 	reveal := MapError(func(err error) error {
-		if hidden := (withheldError{}); errors.As(err, &hidden) {
-			return hidden.cause
+		var withheld withheldError
+		if errors.As(err, &withheld) {
+			return withheld.cause
 		}
 		return err
 	})
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return reveal(s.DeadLetter(func(msg *message.Message) ([]*message.Message, error) {
+		withhold := func(msg *message.Message) ([]*message.Message, error) {
 			produced, err := next(msg)
 			if err != nil && !inbox.Transient(err) && !s.Attempts.MayDeadLetter(msg) {
-				err = withheldError{err}
+				err = withheldError{cause: err}
 			}
 			return produced, err
-		}))
+		}
+
+		return reveal(s.DeadLetter(withhold))
 	}
 }
 

@@ -26,13 +26,18 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 		err = s.Work.Do(ctx, func(savepoint context.Context) error {
 			msg.SetContext(savepoint)
 			produced, err = next(msg)
-			if err == nil && replies.Any() {
+			if err != nil {
+				return err
+			}
+			if replies.Any() {
 				return errCommandFailed
 			}
-			succeeded = err == nil
-			return err
+
+			succeeded = true
+			return nil
 		})
 		msg.SetContext(ctx)
+
 		if errors.Is(err, errCommandFailed) {
 			return nil, replies.Stage(ctx, s.Replies)
 		}

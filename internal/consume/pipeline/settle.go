@@ -153,8 +153,10 @@ const (
 	maxNackDelay       = 5 * time.Minute
 )
 
+// delay returns the backoff before the next run, which doubles with each failed run.
 func (r *redelivery) delay(limit time.Duration) time.Duration {
-	return min(minRedeliveryDelay<<min(r.runs-1, 16), limit)
+	const maxDoublings = 16 // exceeds every limit, and cannot overflow
+	return min(minRedeliveryDelay<<min(r.runs-1, maxDoublings), limit)
 }
 
 // requeues reports whether the broker should deliver a message again after err.
@@ -173,23 +175,33 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 	}
 
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
-	switch {
-	case nacked && errors.Is(err, ErrNackDue):
-		return true
-	case s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom) && s.Redelivery.Discards(ctx, r.first, err):
-		return s.Redelivery.avoidDiscard(ctx, r)
+	if nacked && errors.Is(err, ErrNackDue) {
+		return true // the backoff has already elapsed
+	}
 
-	case errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil:
-		// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
+	mustSurviveNack := s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom)
+	if mustSurviveNack && s.Redelivery.Discards(ctx, r.first, err) {
+		return s.Redelivery.avoidDiscard(ctx, r)
+	}
+
+	// The remaining cases hold the message for a limited time, which package routertest does not wait for.
+	holdUntil := r.began.Add(s.Redelivery.NackHold)
+
+	// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
+	if errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil {
 		d.Shortened.Store(true)
+
 		delay := minRedeliveryDelay
 		if errors.Is(err, errDropped) { // the middleware may act on each failure, for example by publishing a copy
 			delay = r.delay(maxDiscardDelay)
 		}
-		return s.Redelivery.hold(ctx, delay, r.began.Add(s.Redelivery.NackHold))
 
-	case nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil:
-		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), r.began.Add(s.Redelivery.NackHold))
+		return s.Redelivery.hold(ctx, delay, holdUntil)
+	}
+
+	// Without Attempts, no other stage applies a backoff after a handler's nack.
+	if nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil {
+		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), holdUntil)
 	}
 
 	return false
@@ -198,7 +210,8 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 // hold waits for delay, and reports whether it has elapsed before end.
 func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Time) bool {
 	left := time.Until(end)
-	return timeutil.Sleep(ctx, min(delay, left), c.Ending) && delay < left
+	slept := timeutil.Sleep(ctx, min(delay, left), c.Ending)
+	return slept && delay < left
 }
 
 // avoidDiscard keeps a message for as long as its delivery lasts.

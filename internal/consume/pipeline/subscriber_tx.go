@@ -51,18 +51,23 @@ func (s *SubscriberTx) Joins() bool { return s.Joiner != nil || s.key.Load() != 
 
 // Join is the [uow.Joiner] of the handler.
 func (s *SubscriberTx) Join(ctx context.Context) (with uow.Joined, found bool) {
-	if s.Joiner != nil {
+	key := s.key.Load()
+
+	switch {
+	case s.Joiner != nil:
 		with, found = s.Joiner(ctx)
-	} else if key := s.key.Load(); key != nil {
+	case key != nil:
 		if tx := introspect.StandardTx(ctx.Value(key)); tx != nil {
 			with = uow.Joined{Tx: tx, Abandon: tx.Rollback}
 			found = true
 		}
-	} else {
-		return with, false
+	default:
+		return uow.Joined{}, false
 	}
 
-	if w, ok := ctx.Value(s).(*txWatch); ok && !found { // the Joiner may be for another major version
+	// The Joiner may be for another major version of watermill-sql. The handler could then still find the
+	// transaction, so the watch must notice that.
+	if w, ok := ctx.Value(s).(*txWatch); ok && !found {
 		w.unjoined.Store(true)
 	}
 
@@ -106,7 +111,8 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 			}
 		}
 
-		id, w := msg.UUID, s.startWatch(msg)
+		id := msg.UUID
+		w := s.startWatch(msg)
 		if last, ok := s.interrupted.Load().(string); ok && last == id {
 			delivery.In(w).MarkPassedOn() // a deduplicating middleware would drop the redelivery
 		}
@@ -139,7 +145,11 @@ func (w *txWatch) Value(key any) any {
 	}
 
 	value := w.Context.Value(key)
-	if _, isTx := value.(rollbacker); (!isTx && value != nil && !w.owner.Unreadable.Load()) || !w.unjoined.Load() {
+
+	// A nil value matters too, because it can be the result of a TxFromContext that has found no transaction.
+	_, isTx := value.(rollbacker)
+	unrelated := !isTx && value != nil && !w.owner.Unreadable.Load()
+	if unrelated || !w.unjoined.Load() {
 		return value
 	}
 
@@ -168,16 +178,17 @@ func (w *txWatch) noteUse(key, value any) {
 type rollbacker interface{ Rollback() error }
 
 func (w *txWatch) interrupt(key any, tx rollbacker) {
-	// At the ack deadline, the subscriber ends the transaction, and a pgx transaction is not safe for
-	// concurrent use.
+	// At the ack deadline, the subscriber ends the transaction itself. A database/sql transaction allows that
+	// concurrent use, but a pgx transaction does not, so it is left alone once the context is canceled.
 	standard := introspect.StandardTx(tx)
-	if standard != nil || (tx != nil && w.Err() == nil) {
+	safeToRollBack := standard != nil || (tx != nil && w.Err() == nil)
+	if safeToRollBack {
 		_ = tx.Rollback() // the transaction is unusable after an error too
 	}
 
 	cause := ErrNeedsJoiner
-	if s := w.owner; s.OnUse != nil && s.OnUse(standard) {
-		s.key.Store(key)
+	if w.owner.OnUse != nil && w.owner.OnUse(standard) {
+		w.owner.key.Store(key) // later deliveries join the transaction
 		cause = ErrRolledBack
 	}
 

@@ -22,8 +22,14 @@ func AfterSuccess(err error) error {
 	return delivery.UncommittedError{Err: err}
 }
 
+// isUnusable reports whether err shows that the transaction was aborted, had ended, or had lost its connection.
 func isUnusable(err error) bool {
-	const idleTimeout, transactionTimeout, terminated = "25P03", "25P04", "57P01"
+	// These are the codes with which PostgreSQL ends a session.
+	const (
+		idleTimeout        = "25P03"
+		transactionTimeout = "25P04"
+		terminated         = "57P01"
+	)
 	switch introspect.CodeOf(err).SQLState {
 	case idleTimeout, transactionTimeout, terminated:
 		return true
@@ -31,12 +37,19 @@ func isUnusable(err error) bool {
 
 	// MySQL's driver fails the commit with the error of an earlier, canceled statement.
 	var op *uow.OpError
-	if errors.As(err, &op) && op.Op == "commit" && (errors.Is(op.Err, context.Canceled) || errors.Is(op.Err, context.DeadlineExceeded)) {
-		return true
+	if errors.As(err, &op) && op.Op == "commit" {
+		if errors.Is(op.Err, context.Canceled) || errors.Is(op.Err, context.DeadlineExceeded) {
+			return true
+		}
 	}
 
-	return txmark.IsUnusable(err) || dialect.Aborted(err) || dialect.Connection(err) || unusableText.MatchString(err.Error()) ||
-		txmark.FailedCommit.MatchString(err.Error()) || errors.Is(err, uow.ErrEnded) || errors.Is(err, uow.ErrRollbackOnly)
+	return txmark.IsUnusable(err) ||
+		dialect.Aborted(err) ||
+		dialect.Connection(err) ||
+		unusableText.MatchString(err.Error()) ||
+		txmark.FailedCommit.MatchString(err.Error()) ||
+		errors.Is(err, uow.ErrEnded) ||
+		errors.Is(err, uow.ErrRollbackOnly)
 }
 
 // unusableText matches the other errors of lib/pq, pgx and SQLite that have no code of their own.

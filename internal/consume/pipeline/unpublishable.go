@@ -28,10 +28,14 @@ var (
 func RejectUnpublishable(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if err == nil && len(produced) > 0 {
+		if err != nil {
+			return produced, err
+		}
+		if len(produced) > 0 {
 			return nil, errUnpublishable
 		}
-		return produced, err
+
+		return produced, nil
 	}
 }
 
@@ -55,7 +59,10 @@ type Unpublishable struct {
 type fingerprint struct{ id, payload [sha256.Size]byte }
 
 func fingerprintOf(d *delivery.Delivery) fingerprint {
-	return fingerprint{sha256.Sum256([]byte(d.Original.UUID)), sha256.Sum256(d.Original.Payload)}
+	return fingerprint{
+		id:      sha256.Sum256([]byte(d.Original.UUID)),
+		payload: sha256.Sum256(d.Original.Payload),
+	}
 }
 
 func (u *Unpublishable) add(d *delivery.Delivery) {
@@ -77,12 +84,16 @@ func (u *Unpublishable) add(d *delivery.Delivery) {
 	u.failed[key] = struct{}{}
 }
 
-func (u *Unpublishable) has(d *delivery.Delivery) (found bool) {
+// has reports whether add was called for an earlier delivery of the same message.
+func (u *Unpublishable) has(d *delivery.Delivery) bool {
 	u.mu.RLock()
 	defer u.mu.RUnlock()
-	if len(u.failed) > 0 {
-		_, found = u.failed[fingerprintOf(d)]
+
+	if len(u.failed) == 0 { // saves hashing the payload
+		return false
 	}
+
+	_, found := u.failed[fingerprintOf(d)]
 	return found
 }
 
@@ -90,9 +101,13 @@ func (u *Unpublishable) has(d *delivery.Delivery) (found bool) {
 func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
+
 		produced, err := next(msg)
-		if err != nil || len(produced) == 0 {
+		if err != nil {
 			return produced, err
+		}
+		if len(produced) == 0 {
+			return produced, nil
 		}
 
 		if !u.watches {
@@ -123,7 +138,12 @@ func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
 // Call Watch before the first message.
 func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publisher {
 	u.watches = true
-	return watchedPublisher{decorated, u, own != nil && introspect.IsNil(own)}
+
+	return watchedPublisher{
+		Publisher:  decorated,
+		output:     u,
+		nilPointer: own != nil && introspect.IsNil(own),
+	}
 }
 
 type watchedPublisher struct {

@@ -28,7 +28,10 @@ var (
 
 // interrupted reports whether a run ended in an outage, a wait for the pool or a canceled delivery.
 func interrupted(err error) bool {
-	return inbox.Transient(err) && !errors.Is(err, ErrNacked) && (errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, inbox.ErrStore))
+	if !inbox.Transient(err) || errors.Is(err, ErrNacked) {
+		return false
+	}
+	return errors.Is(err, inbox.ErrInterrupted) || errors.Is(err, inbox.ErrStore)
 }
 
 // endRun records the error of a run, and returns it as the application's middlewares receive it.
@@ -54,35 +57,48 @@ type Outages struct{ latest atomic.Pointer[time.Time] }
 // breaker stays open for a minute, and again after each failed trial.
 const recoveryTime = 10 * time.Minute
 
-// verdict returns the result of the application's middlewares, which have returned err. An error
-// that does not count is only quoted, because it may be marked as permanent.
+// verdict returns the result of the application's middlewares, which have returned err. It compares err with the
+// error that they received from the last run. If that run does not count as an attempt, err is quoted instead of
+// wrapped, because it may be marked as permanent.
 func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error) error {
 	runs := d.Result().Runs
 	inner := runs.LastErr
 
 	// A timeout around a retry middleware can always expire before the last retry of a failing handler.
-	if runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil {
+	// The earlier failure must then count, although the last run was interrupted.
+	timedOutAfterFailure := runs.Failed && errors.Is(inner, context.DeadlineExceeded) && d.Err() == nil
+	if timedOutAfterFailure {
 		return blameMiddlewares(d, err)
 	}
 
 	stopped := interrupted(inner)
+	if stopped {
+		// Watermill's Timeout leaves a canceled context on the message, which interrupts a retry although the
+		// delivery is not canceled. That is no outage, and it can recur indefinitely.
+		canceledByMiddleware := d.Err() == nil && errors.Is(inner, context.Canceled)
+		if !canceledByMiddleware {
+			now := time.Now()
+			o.latest.Store(&now)
+		}
+	}
 
-	// A retry with the canceled context that Watermill's Timeout has left is no outage. It can recur indefinitely.
-	if stopped && (d.Err() != nil || !errors.Is(inner, context.Canceled)) {
-		now := time.Now()
-		o.latest.Store(&now)
+	if err == nil {
+		// An interrupted message must run again, unless a poison queue has it. That would get a copy per run.
+		if stopped && !poisoned(d, msg) {
+			return fmt.Errorf("%w: %w", errDropped, inner)
+		}
+		return nil
 	}
 
 	switch {
-	case err == nil && stopped && !poisoned(d, msg): // a poison queue would get a copy per run
-		return fmt.Errorf("%w: %w", errDropped, inner)
-	case err == nil, inbox.Transient(inner) && inbox.Transient(err):
+	case inbox.Transient(inner) && inbox.Transient(err):
 		return err
 	case stopped:
 		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
 	case inbox.Transient(inner):
 		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
 	case !runs.Started && mayBeBreaker(err) && o.isRecent():
+		// The outage has probably opened the breaker, so the rejection says nothing about this message.
 		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
 	}
 
