@@ -21,8 +21,11 @@ func DerivedUUID(topic string, partition int32, offset int64, digest [8]byte) st
 
 // HasDerivedUUID reports whether the UUID of msg is the [DerivedUUID] of its own record.
 func HasDerivedUUID(msg *message.Message) bool {
-	digest := len(msg.UUID) - 16
-	if digest < 1 || msg.UUID[digest-1] != '/' {
+	const digestLength = 16 // 8 bytes in hexadecimal
+
+	// This check of the form is cheap, and rules out most UUIDs.
+	digestStart := len(msg.UUID) - digestLength
+	if digestStart < 1 || msg.UUID[digestStart-1] != '/' {
 		return false
 	}
 
@@ -32,8 +35,9 @@ func HasDerivedUUID(msg *message.Message) bool {
 		return false
 	}
 
+	// Only the topic, partition and offset are compared, so any digest will do.
 	own := DerivedUUID(message.SubscribeTopicFromCtx(ctx), r.Partition, r.Offset, [8]byte{})
-	return len(own) == len(msg.UUID) && own[:digest] == msg.UUID[:digest]
+	return len(own) == len(msg.UUID) && own[:digestStart] == msg.UUID[:digestStart]
 }
 
 // UUIDUse describes how a MessageID function uses a derived UUID.
@@ -55,55 +59,80 @@ const (
 // Fallback reports how messageID uses the derived UUID of msg. For [UUIDReplaced], it also returns the ID
 // that the function gives msg without that UUID.
 func Fallback(messageID func(*message.Message) string, msg *message.Message) (id string, use UUIDUse) {
+	// messageID is the application's code, so only calls with different inputs show how it uses the UUID.
 	probe := message.NewMessageWithContext(msg.Context(), "", msg.Payload)
 	probe.Metadata = msg.Metadata
 
-	idFor := func(uuid string) string {
-		defer func() { _ = recover() }() // the inbox stage reports a panic
-		probe.UUID = uuid
-		return messageID(probe)
-	}
-
-	without := idFor("")
-	if without == "" {
+	withoutUUID := idWithUUID(messageID, probe, "")
+	if withoutUUID == "" {
 		return "", UUIDNeeded
 	}
 
-	with := idFor(msg.UUID)
-	if with == without {
+	withUUID := idWithUUID(messageID, probe, msg.UUID)
+	if withUUID == withoutUUID {
 		return "", UUIDIgnored
 	}
-	if idFor("") != without { // a random ID has never deduplicated a record
+
+	// A random ID has never deduplicated a record.
+	if idWithUUID(messageID, probe, "") != withoutUUID {
 		return "", UUIDNeeded
 	}
 
-	blank := introspect.Record{Offset: -1}
-	if r := introspect.RecordIn(msg.Context()); r != nil {
-		blank.Partition = r.Partition
-	}
-
-	probe = message.NewMessageWithContext(introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), blank), "", nil)
-	if idFor("") == without { // the ID says nothing about this record, so the partition's other records would get it too
+	// An ID that a blank record gets too says nothing about this record. The partition's other records would share it.
+	if idWithUUID(messageID, blankRecord(msg), "") == withoutUUID {
 		return "", UUIDNeeded
 	}
 
-	before, after, found := strings.Cut(with, msg.UUID)
-	if found && len(without) > len(before)+len(after) && strings.HasPrefix(without, before) && strings.HasSuffix(without, after) {
-		return without, UUIDReplaced
+	// The function has replaced the UUID if the text around it is unchanged, and something else is in its place.
+	before, after, found := strings.Cut(withUUID, msg.UUID)
+	replaced := found &&
+		len(withoutUUID) > len(before)+len(after) &&
+		strings.HasPrefix(withoutUUID, before) &&
+		strings.HasSuffix(withoutUUID, after)
+	if replaced {
+		return withoutUUID, UUIDReplaced
 	}
 
 	return "", UUIDAmbiguous
 }
 
+// idWithUUID sets the UUID of probe, and returns the ID that messageID gives it, or "" after a panic.
+func idWithUUID(messageID func(*message.Message) string, probe *message.Message, uuid string) string {
+	defer func() { _ = recover() }() // the inbox stage reports a panic
+
+	probe.UUID = uuid
+	return messageID(probe)
+}
+
+// blankRecord returns an empty message that shares only the router's values and the partition with msg.
+func blankRecord(msg *message.Message) *message.Message {
+	blank := introspect.Record{Offset: -1}
+	if r := introspect.RecordIn(msg.Context()); r != nil {
+		blank.Partition = r.Partition
+	}
+
+	ctx := introspect.WithRecord(delivery.OnlyRouterValues(msg.Context()), blank)
+	return message.NewMessageWithContext(ctx, "", nil)
+}
+
 // messageID calls MessageID, and prefers its [Fallback] to a derived UUID. The subscriber cannot do that
 // without package router, or if the fallback needs a value from a decorator.
 func (f Functions) messageID(msg *message.Message) string {
-	if HasDerivedUUID(msg) {
-		// A message without an ID is stored under a generated ID, so its replay uses the corrected function.
-		if id, use := Fallback(f.MessageID, msg); use == UUIDReplaced || (use == UUIDAmbiguous && LogIDAmbiguous.Rejected(f.Logger)) {
-			return id
-		}
+	if !HasDerivedUUID(msg) {
+		return f.MessageID(msg)
 	}
+
+	id, use := Fallback(f.MessageID, msg)
+	if use == UUIDReplaced {
+		return id
+	}
+
+	// Under Strict, an ambiguous record gets no ID. It is then stored under a generated ID, so its replay uses the
+	// corrected function.
+	if use == UUIDAmbiguous && LogIDAmbiguous.Rejected(f.Logger) {
+		return ""
+	}
+
 	return f.MessageID(msg)
 }
 

@@ -33,7 +33,12 @@ func (f Functions) idempotencyKey(msg *message.Message) (tenant, key string) {
 // records the key in the delivery, so that the message can be stored under it.
 func (f Functions) Key(msg *message.Message) (key inbox.Key) {
 	d := delivery.Of(msg)
-	if d == nil || (d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg)) {
+	if d == nil {
+		return f.compute(msg)
+	}
+
+	// A row that the inbox stored for another consumer says nothing about this consumer's key.
+	if d.Stored != nil && d.Stored.Key.Consumer != f.Consumer(msg) {
 		return f.compute(msg)
 	}
 
@@ -54,36 +59,54 @@ func (f Functions) storedKey(d *delivery.Delivery, msg *message.Message) inbox.K
 		entry.UUID = d.Original.UUID
 	}
 
-	switch {
-	case entry.Set && !HasFixedKey(d.Stored):
-		if given, ok := inbox.KeyFrom(msg.Context(), d.Stored.Key.Consumer, msg.UUID); ok && msg.UUID != entry.UUID && msg.UUID != d.Original.UUID {
-			return derivedKey(d.Stored, given)
-		}
+	if entry.Set && !HasFixedKey(d.Stored) {
+		return f.recomputedKey(d, &entry, msg)
+	}
 
-		current, complete := f.estimate(d.Stored.Key.Consumer, msg)
-		first := d.IsFirst(current.MessageID)
-		if !complete && (lacksKey(d.Stored) || !first) {
-			// IdempotencyKey panicked inside estimate, and the message's row has no key to use
-			// instead. Call it again without recovering, so that the panic fails this delivery.
-			current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
-		}
-
-		return retryKey(d.Stored, entry.Key, current, complete, first)
-
-	case msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID): // a middleware derived a new message from the delivered message
+	// A changed UUID shows that a middleware has derived a new message from the delivered message.
+	if msg.UUID != entry.UUID && !rowformat.IsReused(d.Stored.Key.MessageID) {
 		return derivedKey(d.Stored, f.compute(msg))
-	case d.Stored.FromAccepted:
+	}
+
+	// The row holds the remaining parts of a message that Accept stored under DeliveredID.
+	if d.Stored.FromAccepted {
 		return inbox.Key{Consumer: d.Stored.Key.Consumer, MessageID: d.Stored.DeliveredID}
 	}
 
 	return d.Stored.Key
 }
 
+// recomputedKey is storedKey for a row without a fixed key. It applies the key functions again, and lets
+// [retryKey] choose between their results and the row's key.
+func (f Functions) recomputedKey(d *delivery.Delivery, entry *delivery.Entry, msg *message.Message) inbox.Key {
+	consumer := d.Stored.Key.Consumer
+
+	// A key from inbox.WithKey applies only to a new message that a middleware has created.
+	given, hasGivenKey := inbox.KeyFrom(msg.Context(), consumer, msg.UUID)
+	isNewMessage := msg.UUID != entry.UUID && msg.UUID != d.Original.UUID
+	if hasGivenKey && isNewMessage {
+		return derivedKey(d.Stored, given)
+	}
+
+	current, complete := f.estimate(consumer, msg)
+	first := d.IsFirst(current.MessageID)
+	if !complete && (lacksKey(d.Stored) || !first) {
+		// IdempotencyKey panicked inside estimate, and the message's row has no key to use
+		// instead. Call it again without recovering, so that the panic fails this delivery.
+		current.Tenant, current.IdempotencyKey = f.idempotencyKey(msg)
+	}
+
+	return retryKey(d.Stored, entry.Key, current, complete, first)
+}
+
 // ChangedID reports whether the application's middlewares have changed the ID of a message from a
 // broker, including its retries from the inbox. Like Key, it records the key in the delivery.
 func (f Functions) ChangedID(msg *message.Message) bool {
 	d := delivery.Of(msg)
-	if d == nil || !d.Entry().Set || (d.Stored != nil && HasFixedKey(d.Stored)) {
+	if d == nil || !d.Entry().Set {
+		return false
+	}
+	if d.Stored != nil && HasFixedKey(d.Stored) {
 		return false
 	}
 
@@ -117,19 +140,30 @@ func (f Functions) compute(msg *message.Message) inbox.Key {
 // reports whether IdempotencyKey returned without a panic.
 func (f Functions) estimate(consumer string, msg *message.Message) (key inbox.Key, complete bool) {
 	key.Consumer = consumer
-	func() {
-		defer func() { _ = recover() }()
-		key.MessageID = f.messageID(msg)
-	}()
-	defer func() { _ = recover() }()
+	key.MessageID = f.estimateID(msg)
+
+	defer func() { _ = recover() }() // after a panic, key keeps its ID, and complete stays false
 	key.Tenant, key.IdempotencyKey = f.idempotencyKey(msg)
+
 	return key, true
+}
+
+// estimateID returns the ID of msg, or "" if the application's function panics.
+func (f Functions) estimateID(msg *message.Message) string {
+	defer func() { _ = recover() }()
+	return f.messageID(msg)
 }
 
 // HasFixedKey reports whether a message from the inbox table is deduplicated under the key in its
 // row, without recomputing that key. This is true, for example, of messages stored by Accept.
 func HasFixedKey(s *delivery.Stored) bool {
-	return s.FromAccepted || (!s.GeneratedID && (!s.Broker || s.Key.Claim != nil))
+	if s.FromAccepted {
+		return true
+	}
+	if s.GeneratedID { // the row's ID is not that of the message
+		return false
+	}
+	return !s.Broker || s.Key.Claim != nil
 }
 
 // lacksKey reports whether the idempotency key in row s is empty and not confirmed by a delivery.
@@ -143,9 +177,15 @@ func derivedKey(s *delivery.Stored, key inbox.Key) inbox.Key {
 	if s.Key.Claim == nil {
 		return key
 	}
-	if key.MessageID == s.Key.MessageID || (key.IdempotencyKey != "" && key.IdempotencyKey == s.Key.IdempotencyKey && key.Tenant == s.Key.Tenant) {
+
+	sameID := key.MessageID == s.Key.MessageID
+	sameIdempotencyKey := key.IdempotencyKey != "" &&
+		key.IdempotencyKey == s.Key.IdempotencyKey &&
+		key.Tenant == s.Key.Tenant
+	if sameID || sameIdempotencyKey {
 		return s.Key
 	}
+
 	return key
 }
 

@@ -46,7 +46,9 @@ func (p keyPart) refine(estimate bool) string {
 // resolve returns the tenant or idempotency key to use for a retry from the inbox. confirmed is
 // true if an earlier delivery used the stored value to deduplicate this message.
 func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
+	// An operator's edit can have changed what the key functions return.
 	edited := s.Edited && !s.KeyConfirmed
+
 	switch {
 	case !p.fromTransport && (edited || p.stored == ""):
 		return p.current
@@ -58,7 +60,8 @@ func (p keyPart) resolve(s *delivery.Stored, confirmed bool) string {
 		return p.stored
 	}
 
-	return p.refine(!s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID)
+	storedIsEstimate := !s.KeyConfirmed && s.InnerID == "" && !s.GeneratedID
+	return p.refine(storedIsEstimate)
 }
 
 // retryKey returns the deduplication key for a message that came from a broker and is now retried
@@ -71,18 +74,26 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 	// s.TransportID marks an ID that depends on context values that a retry lacks. Under Chain, the
 	// flag can be a false alarm, because a subscriber decorator may add those values again. Ignore
 	// the flag if this retry has reproduced the stored ID.
-	transportID := s.TransportID && key.MessageID != qualify(entry.MessageID, s.InnerID) && (s.DeliveredID == "" || s.DeliveredID != entry.MessageID)
+	transportID := s.TransportID && !reproducesID(s, entry.MessageID)
 	if s.InnerID == "" {
 		key.MessageID = OfRow(key.MessageID, s.Origin)
 	}
 
 	switch {
 	case transportID && s.InnerID != "" && first:
+		// This retry cannot compute the ID, but an earlier delivery has recorded it after the middlewares.
 		key.MessageID = s.InnerID
 	case ValidID(current.MessageID):
-		key.MessageID = keyPart{key.MessageID, entry.MessageID, current.MessageID, transportID}.refine(!s.GeneratedID)
+		id := keyPart{
+			stored:        key.MessageID,
+			entry:         entry.MessageID,
+			current:       current.MessageID,
+			fromTransport: transportID,
+		}
+		key.MessageID = id.refine(!s.GeneratedID)
 	}
 
+	// The lease belongs to the row's ID.
 	if key.MessageID != s.Key.MessageID {
 		key.Claim = nil
 	}
@@ -90,8 +101,31 @@ func retryKey(s *delivery.Stored, entry, current inbox.Key, complete, first bool
 		return key
 	}
 
+	tenant := keyPart{
+		stored:        key.Tenant,
+		entry:         entry.Tenant,
+		current:       current.Tenant,
+		fromTransport: s.TransportTenant,
+	}
+	idempotencyKey := keyPart{
+		stored:        key.IdempotencyKey,
+		entry:         entry.IdempotencyKey,
+		current:       current.IdempotencyKey,
+		fromTransport: s.TransportKey,
+	}
+
 	confirmed := key.MessageID == s.InnerID || (s.KeyConfirmed && key.MessageID == s.Key.MessageID)
-	key.Tenant = cmp.Or(keyPart{key.Tenant, entry.Tenant, current.Tenant, s.TransportTenant}.resolve(s, confirmed), key.Tenant)
-	key.IdempotencyKey = keyPart{key.IdempotencyKey, entry.IdempotencyKey, current.IdempotencyKey, s.TransportKey}.resolve(s, confirmed)
+	key.Tenant = cmp.Or(tenant.resolve(s, confirmed), key.Tenant)
+	key.IdempotencyKey = idempotencyKey.resolve(s, confirmed)
+
 	return key
+}
+
+// reproducesID reports whether id, which a retry has computed before the application's middlewares, is the ID
+// with which the broker delivered the message in row s.
+func reproducesID(s *delivery.Stored, id string) bool {
+	if s.Key.MessageID == qualify(id, s.InnerID) {
+		return true
+	}
+	return s.DeliveredID != "" && s.DeliveredID == id
 }

@@ -17,14 +17,13 @@ import (
 // application's middlewares.
 func (r Record) WithOrigin(ctx context.Context) Record {
 	d := r.Delivery
-	v := r.resolver
+	resolver := r.resolver
 	consumer := r.Key.Consumer
-	entered := r.Entered
 
 	switch {
 	case r.Changes.ID.Load():
 		r.Details.IDs = delivery.IDsChanged
-	case r.Changes.SameID.Load() || v.Final:
+	case r.Changes.SameID.Load() || resolver.Final:
 		r.Details.IDs = delivery.IDsStable
 	default:
 		r.Details.IDs = delivery.IDsUnknown
@@ -41,23 +40,24 @@ func (r Record) WithOrigin(ctx context.Context) Record {
 	}
 
 	r.Details.AheadOfOffset = introspect.RecordIn(ctx) != nil
-	entry := d.Entry().Key
 
-	bare := inbox.Key{MessageID: entered.UUID}
-	if !v.OnlyUUID {
-		bare, _ = v.estimate(consumer, entered.Message(d.WithoutTransport(ctx)))
+	// Compute the key as a retry would, without the subscriber's values. A part that differs depends on them.
+	entry := d.Entry().Key
+	asRetry := inbox.Key{MessageID: r.Entered.UUID}
+	if !resolver.OnlyUUID {
+		asRetry, _ = resolver.estimate(consumer, r.Entered.Message(d.WithoutTransport(ctx)))
 	}
 
-	r.Details.TransportID = bare.MessageID != entry.MessageID && ValidID(entry.MessageID)
-	r.Details.TransportTenant = bare.Tenant != entry.Tenant
-	r.Details.TransportKey = bare.IdempotencyKey != entry.IdempotencyKey
+	r.Details.TransportID = asRetry.MessageID != entry.MessageID && ValidID(entry.MessageID)
+	r.Details.TransportTenant = asRetry.Tenant != entry.Tenant
+	r.Details.TransportKey = asRetry.IdempotencyKey != entry.IdempotencyKey
 	r.Details.Decorated = d.HasInbox && !d.Undecorated
-	r.Details.AddedMetadata = d.TransportMetadata(entered.Metadata)
+	r.Details.AddedMetadata = d.TransportMetadata(r.Entered.Metadata)
 
 	if r.Key.IdempotencyKey != "" {
 		// A key that the stored message alone yields is recomputed on a retry, so that a corrected
 		// key function also applies to stored messages.
-		stored, _ := v.estimate(consumer, d.Original.Message(d.WithoutTransport(d)))
+		stored, _ := resolver.estimate(consumer, d.Original.Message(d.WithoutTransport(d)))
 		r.Details.RecomputeKey = stored.IdempotencyKey == r.Key.IdempotencyKey && stored.Tenant == r.Key.Tenant
 		r.Details.KeyFromMessage = r.Provisional() && !r.KeyNeedsMiddlewares(ctx)
 	}
@@ -73,33 +73,49 @@ func (r Record) Provisional() bool {
 // KeyWasWrong reports whether a broker's message that the inbox delivers has reached the inbox stage with another tenant
 // or idempotency key than its provisional key.
 func (r *Record) KeyWasWrong() bool {
-	if s := r.Delivery.Stored; s == nil || !s.Broker || s.Edited || !r.Provisional() {
+	stored := r.Delivery.Stored
+	if stored == nil || !stored.Broker || stored.Edited || !r.Provisional() {
 		return false
 	}
+
 	key, confirmed := r.Delivery.Confirmed()
-	return confirmed && (key.Tenant != r.Key.Tenant || key.IdempotencyKey != r.Key.IdempotencyKey)
+	if !confirmed {
+		return false
+	}
+
+	return key.Tenant != r.Key.Tenant || key.IdempotencyKey != r.Key.IdempotencyKey
 }
 
 // KeyNeedsMiddlewares reports whether a middleware has changed a tenant or idempotency key of the consumer, or
 // IdempotencyKey reads a context value that a middleware may set.
 func (r Record) KeyNeedsMiddlewares(ctx context.Context) bool {
-	return r.Changes.Key.Load() || (r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered))
+	if r.Changes.Key.Load() {
+		return true
+	}
+	return r.resolver.IdempotencyKey != nil && r.resolver.keyReadsContext(ctx, r.Entered)
 }
 
 // ContentDigest returns a digest of the delivered payload and metadata.
 func (r Record) ContentDigest() string {
-	return digest(fmt.Sprintf("%q %s", transport.StableMetadata(r.Delivery.Original.Metadata), r.Delivery.Original.Payload))
+	original := &r.Delivery.Original
+	return digest(fmt.Sprintf("%q %s", transport.StableMetadata(original.Metadata), original.Payload))
 }
 
 // keyReadsContext reports whether the IdempotencyKey function looks up a context value, other than those
-// of Watermill's router.
+// of Watermill's router. A panic counts as such a lookup.
 func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapshot) (reads bool) {
 	watched := &watchedContext{Context: ctx}
 	msg := entered.Message(watched)
-	watched.read.Store(false)
-	defer func() { reads = recover() != nil || watched.read.Load() }()
+	watched.read.Store(false) // only the lookups of the key function count
+
+	defer func() {
+		if recover() != nil {
+			reads = true
+		}
+	}()
 	f.idempotencyKey(msg)
-	return false
+
+	return watched.read.Load()
 }
 
 type watchedContext struct {

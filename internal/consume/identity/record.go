@@ -54,7 +54,12 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		changes, _ = v.changes.LoadOrStore(consumer, new(Changes))
 	}
 
-	r := Record{resolver: v, Delivery: d, Changes: changes.(*Changes), Topic: message.SubscribeTopicFromCtx(msg.Context())}
+	r := Record{
+		Delivery: d,
+		Topic:    message.SubscribeTopicFromCtx(msg.Context()),
+		Changes:  changes.(*Changes),
+		resolver: v,
+	}
 	r.Details.UUID = d.Original.UUID
 	r.Details.Broker = true
 	r.Details.Undecorated = d.Undecorated
@@ -89,7 +94,8 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		// A key computed here, before the application's middlewares, is only an estimate. Do not
 		// let it replace a stored key that an earlier delivery computed after them.
 		if !stored.KeyConfirmed && stored.InnerID == "" {
-			estimate := retryKey(stored, entry, entry, complete, true)
+			const firstPart = true // no middleware has split the message yet
+			estimate := retryKey(stored, entry, entry, complete, firstPart)
 			r.Key.Tenant = estimate.Tenant
 			r.Key.IdempotencyKey = estimate.IdempotencyKey
 		}
@@ -107,17 +113,17 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 
 // WithKey applies a key of the inbox stage. The row keeps its ID.
 func (r Record) WithKey(key inbox.Key) Record {
-	id := key.MessageID
-	details := &r.Details
 	r.Key.Tenant = key.Tenant
 	r.Key.IdempotencyKey = key.IdempotencyKey
 	r.Distinction = ""
-	details.KeyConfirmed = true
-	details.KeyFromMessage = false
+	r.Details.KeyConfirmed = true
+	r.Details.KeyFromMessage = false
 
-	details.InnerID = ""
-	if ValidID(id) && (id != r.Key.MessageID || details.DeliveredID != "") {
-		details.InnerID = id
+	// If the row's ID does not name the message, its header does.
+	r.Details.InnerID = ""
+	rowHasOtherID := key.MessageID != r.Key.MessageID || r.Details.DeliveredID != ""
+	if ValidID(key.MessageID) && rowHasOtherID {
+		r.Details.InnerID = key.MessageID
 	}
 
 	return r.storable()
@@ -126,11 +132,14 @@ func (r Record) WithKey(key inbox.Key) Record {
 // storable clears the tenant and idempotency key if the database cannot store either of them, for
 // example because it is too long. The next delivery computes them again.
 func (r Record) storable() Record {
-	if inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" || inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != "" {
+	invalid := inbox.TextFault(r.Key.Tenant, inbox.MaxID) != "" ||
+		inbox.TextFault(r.Key.IdempotencyKey, inbox.MaxID) != ""
+	if invalid {
 		r.Key.Tenant = ""
 		r.Key.IdempotencyKey = ""
 		r.Details.KeyConfirmed = false
 	}
+
 	return r
 }
 
@@ -190,7 +199,10 @@ func (r Record) Message() inbox.Key {
 	r = r.Distinct()
 	key := r.Key
 	details := r.Details
-	if details.Parts == "" && (details.KeyConfirmed || (details.InnerID == "" && !r.Changes.AllIDs())) {
+
+	// The message's own ID is unknown if it has parts, or if it is unconfirmed and middlewares change it.
+	expectsSameID := details.InnerID == "" && !r.Changes.AllIDs()
+	if details.Parts == "" && (details.KeyConfirmed || expectsSameID) {
 		key.MessageID = OfRow(key.MessageID, details.Origin)
 	}
 

@@ -53,9 +53,12 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	key := d.Entry().Key
 	payload := d.Original.Payload
 
-	if key.MessageID == "" || (d.Stored != nil && d.Stored.Edited) || delivery.UnreadableIn(d) != nil {
+	// An edited or undecodable message lacks the payload that its producer sent.
+	edited := d.Stored != nil && d.Stored.Edited
+	if key.MessageID == "" || edited || delivery.UnreadableIn(d) != nil {
 		return Sighting{}
 	}
+
 	if d.Stored != nil && d.Stored.Decoded != nil {
 		payload = d.Stored.Decoded
 	}
@@ -81,14 +84,19 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 	}
 
 	at := &p.slots[s.id%recentIDs]
-	if at.id != s.id {
+	if at.id != s.id { // evict the other ID
 		*at = slot{id: s.id, content: s.content}
 	}
 
 	at.running++
 	p.arrivals++
 	s.arrival = p.arrivals
-	at.mixed = at.mixed || (d.Stored != nil && d.Stored.SecondPayload) || at.content != s.content
+
+	// Unlike the slots, the mark of a stored message survives a restart.
+	storedAsSecond := d.Stored != nil && d.Stored.SecondPayload
+	if storedAsSecond || at.content != s.content {
+		at.mixed = true
+	}
 	s.Contested = at.mixed && !at.handled
 
 	return s
@@ -100,8 +108,7 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 		return false
 	}
 
-	outcome, _ := d.Outcome()
-	handled := outcome == delivery.Handled && keptKey(d)
+	handled := HandledAsDelivered(d)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -130,10 +137,16 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	if s == (Sighting{}) || !keptKey(d) {
 		return false
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	at := &p.slots[s.id%recentIDs]
-	return at.id == s.id && at.mixed && (!at.handled || at.content != s.content)
+	if at.id != s.id || !at.mixed {
+		return false
+	}
+
+	return !at.handled || at.content != s.content
 }
 
 // Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent
@@ -149,8 +162,9 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 
 	at := &p.slots[s.id%recentIDs]
 
-	// Later deliveries find this delivery's row. If a middleware replaces their ID, they may never stop arriving.
-	w := &waiter{s.id, p.arrivals, at.running}
+	// Only the deliveries that have already arrived are awaited, because later ones find this delivery's inbox row.
+	// If a middleware replaces their ID, they may never stop arriving.
+	w := &waiter{id: s.id, lastArrival: p.arrivals, running: at.running}
 	p.waiters = append(p.waiters, w)
 
 	for at.id == s.id && !at.handled && w.running > 0 {
@@ -158,7 +172,10 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	}
 
 	p.waiters = slices.DeleteFunc(p.waiters, func(other *waiter) bool { return other == w })
-	return at.content != s.content, at.id == s.id && at.handled
+
+	differs = at.content != s.content
+	certain = at.id == s.id && at.handled
+	return differs, certain
 }
 
 // HandledAsDelivered reports whether d was handled under the key with which it arrived.
@@ -184,7 +201,10 @@ func sameMessage(d *delivery.Delivery, failed Copy) bool {
 // sameKey reports whether a and failed have the same idempotency key. A message that failed in a middleware
 // can lack its tenant.
 func sameKey(a, failed inbox.Key) bool {
-	return a.IdempotencyKey != "" && a.IdempotencyKey == failed.IdempotencyKey && (failed.Tenant == "" || failed.Tenant == a.Tenant)
+	if a.IdempotencyKey == "" || a.IdempotencyKey != failed.IdempotencyKey {
+		return false
+	}
+	return failed.Tenant == "" || failed.Tenant == a.Tenant
 }
 
 // ChangedID reports whether d has reached the inbox stage with another ID, or in parts.
@@ -210,7 +230,9 @@ func (r Record) Reused() Record {
 // Superseded is like Reused, for a failed message whose ID the delivery of r has taken.
 func (r Record) Superseded(failed Copy) Record {
 	msg := failed.Message
-	r.Delivery = &delivery.Delivery{Original: delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}}
+	original := delivery.Snapshot{UUID: msg.UUID, Payload: msg.Payload, Metadata: msg.Metadata}
+	r.Delivery = &delivery.Delivery{Original: original}
+
 	r = r.reused(failed.Key)
 	r.Details.MovedFrom = failed.Key.MessageID
 	return r

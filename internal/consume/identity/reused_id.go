@@ -18,13 +18,17 @@ const (
 // ReusedID returns the ID under which a payload is stored if its key belongs to another message.
 func ReusedID(key inbox.Key, payload []byte) string {
 	from, _ := ReusedRange(key.MessageID)
-	return from + digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))[:halfDigest]
+	return from + reuseDigest(key, payload)[:halfDigest]
 }
 
 // FormerReusedID returns the ID under which row format 3 stores a payload whose key belongs to
 // another message.
 func FormerReusedID(key inbox.Key, payload []byte) string {
-	return reusedPrefix + digest(key.MessageID+"\x00"+key.IdempotencyKey+"\x00"+string(payload))
+	return reusedPrefix + reuseDigest(key, payload)
+}
+
+func reuseDigest(key inbox.Key, payload []byte) string {
+	return digest(key.MessageID + "\x00" + key.IdempotencyKey + "\x00" + string(payload))
 }
 
 // IsReusedOf reports whether rowID is a generated ID in the [ReusedRange] of id.

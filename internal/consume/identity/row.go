@@ -54,8 +54,10 @@ func Compare(stored, delivered Copy, ids delivery.IDs) Verdict {
 		return Replace // the store protects an edit
 	}
 
+	mayBeAnotherMessage := mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered)
+
 	switch {
-	case mayDiffer(stored, delivered, ids) && !sameContent(stored, delivered), IsSecondPayload(stored, delivered):
+	case mayBeAnotherMessage, IsSecondPayload(stored, delivered):
 		return Apart
 	case stored.Failed || delivered.Failed:
 		return Replace
@@ -88,16 +90,20 @@ func IsCopyOf(d *delivery.Delivery, stored Copy) bool {
 
 // mayDiffer reports whether the middlewares could give the two copies different IDs.
 func mayDiffer(a, b Copy, ids delivery.IDs) bool {
-	_, digested := CutDigest(a.Key.MessageID)
-	switch aKnown, bKnown := a.identified(), b.identified(); {
-	case digested && a.GeneratedID:
+	// A row whose ID has a digest already belongs to one particular message.
+	if _, hasDigest := CutDigest(a.Key.MessageID); hasDigest && a.GeneratedID {
 		return false
-	case aKnown && bKnown:
+	}
+
+	switch {
+	case a.identified() && b.identified():
 		return OfRow(a.Key.MessageID, a.Origin) != OfRow(b.Key.MessageID, b.Origin)
-	case aKnown || bKnown:
+	case a.identified() || b.identified():
+		// One copy has passed the middlewares, so assume a difference only if they have changed an ID.
 		return ids == delivery.IDsChanged || a.InnerID != "" || b.InnerID != ""
 	}
 
+	// Neither copy has passed the middlewares, so assume a difference unless they are known to keep IDs.
 	return ids != delivery.IDsStable
 }
 
@@ -107,15 +113,29 @@ func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
 // Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. It assumes so if
 // an operator has edited the stored message.
 func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
-	return stored.Edited || (samePayload(stored, delivered) && ((!otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids)) || sameContent(stored, delivered)))
+	if stored.Edited {
+		return true
+	}
+	if !samePayload(stored, delivered) {
+		return false
+	}
+
+	// If the identities may differ, only equal metadata shows that the copies are one message.
+	sameIdentity := !otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids)
+	return sameIdentity || sameContent(stored, delivered)
 }
 
 // otherKey reports whether the copies are known to differ in their tenants or idempotency keys. A key
 // that a middleware may have changed cannot be compared with a key from before the middlewares.
 func otherKey(stored, delivered Copy) bool {
+	canCompare := stored.RecomputeKey || stored.KeyConfirmed == delivered.KeyConfirmed
+	if !canCompare {
+		return false
+	}
+
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
-	return (stored.RecomputeKey || stored.KeyConfirmed == delivered.KeyConfirmed) &&
-		(differ(stored.Key.IdempotencyKey, delivered.Key.IdempotencyKey) || differ(stored.Key.Tenant, delivered.Key.Tenant))
+	return differ(stored.Key.IdempotencyKey, delivered.Key.IdempotencyKey) ||
+		differ(stored.Key.Tenant, delivered.Key.Tenant)
 }
 
 func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Message.Payload) }
@@ -135,7 +155,8 @@ func OfRow(id string, origin rowformat.Origin) string {
 
 // Others returns the IDs under which the message in a row is deduplicated, except that of the row.
 func Others(id string, origin rowformat.Origin) []string {
-	return slices.DeleteFunc(append(PartsOf(origin), OfRow(id, origin)), func(other string) bool { return other == id })
+	ids := append(PartsOf(origin), OfRow(id, origin))
+	return slices.DeleteFunc(ids, func(other string) bool { return other == id })
 }
 
 // CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.

@@ -102,14 +102,21 @@ func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
 
 // Bury implements [Strategy].
 func (Plain) Bury(r Record, _ bool, write func(Record, bool) error) error {
-	return write(r.ForDeadHook(r.Message().MessageID), false)
+	const mayBeProcessed = false
+	return write(r.ForDeadHook(r.Message().MessageID), mayBeProcessed)
 }
 
 // Repeats implements [Strategy]. A middleware might tell a copy with other metadata apart, so the first
 // such copy runs. If that copy is overdue too, the broker changes the metadata of each redelivery.
 func (p Plain) Repeats(_ context.Context, known, equal []*Overdue) []*Overdue {
-	if len(equal) == 0 && (p.Entered.Details.KeyConfirmed || len(known) > 1 || known[0].Slow.Load()) {
+	if len(equal) > 0 {
+		return equal
+	}
+
+	// With a confirmed key or a slow middleware, another run would reveal nothing about the copy.
+	if p.Entered.Details.KeyConfirmed || len(known) > 1 || known[0].Slow.Load() {
 		return known
 	}
+
 	return equal
 }

@@ -33,14 +33,24 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 	wrapped := false
 	for _, layer := range unwrap.Layers(publisher) {
 		found, err := introspect.ReadAWSPublisher(layer)
-		logline.IfUnreadable(logger, err, "The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
+		logline.IfUnreadable(logger, err,
+			"The library assumes the default marshaler, and checks messages against the limits of "+found.Service+".")
 
-		if found.Service == "SQS" || (found.Service == "SNS" && !found.CustomMarshaler) {
-			c := &awsChecker{Publisher: publisher, aws: found, mayEncode: wrapped || found.CustomInput, logger: logger, reject: reject}
-			if each, ok := publisher.(eachPublisher); ok {
-				return awsEachChecker{c, each}
+		needsChecks := found.Service == "SQS" || (found.Service == "SNS" && !found.CustomMarshaler)
+		if needsChecks {
+			checker := &awsChecker{
+				Publisher: publisher,
+				aws:       found,
+				mayEncode: wrapped || found.CustomInput,
+				logger:    logger,
+				reject:    reject,
 			}
-			return c
+
+			// The result has PublishEach only if publisher does.
+			if each, ok := publisher.(eachPublisher); ok {
+				return awsEachChecker{awsChecker: checker, each: each}
+			}
+			return checker
 		}
 
 		wrapped = wrapped || !introspect.IsMetricsPublisher(layer)
@@ -80,20 +90,32 @@ type awsEachChecker struct {
 
 // PublishEach publishes the messages separately if any of them fails the check.
 func (c awsEachChecker) PublishEach(topic string, messages ...*message.Message) (errs []error) {
-	if !slices.ContainsFunc(messages, func(msg *message.Message) bool { return c.check(topic, msg) != nil }) {
+	failsCheck := func(msg *message.Message) bool { return c.check(topic, msg) != nil }
+	if !slices.ContainsFunc(messages, failsCheck) {
 		return c.each.PublishEach(topic, messages...)
 	}
+
 	for _, msg := range messages {
 		errs = append(errs, c.Publish(topic, msg))
 	}
+
 	return errs
 }
 
 // The default SNS marshaler sends these metadata entries as parameters, not as attributes.
-const snsGroupKey, snsDeduplicationKey = "MessageGroupId", "MessageDeduplicationId"
+const (
+	snsGroupKey         = "MessageGroupId"
+	snsDeduplicationKey = "MessageDeduplicationId"
+)
 
+// check returns an error if msg must not be sent, and logs the risks of sending it.
 func (c *awsChecker) check(topic string, msg *message.Message) error {
-	var invalid, undeliverable, noDeduplicationID error
+	var (
+		invalid           error // the service cannot take the message unchanged
+		undeliverable     error // SNS takes the message, but cannot pass it on to SQS
+		noDeduplicationID error
+	)
+
 	fifo := strings.HasSuffix(topic, ".fifo")
 	if c.aws.Service == "SQS" {
 		if !c.aws.CustomMarshaler {
@@ -159,7 +181,14 @@ func checkSQS(msg *message.Message, parameters ...string) error {
 
 // SQSAllows reports whether SQS allows r in a payload or an attribute.
 func SQSAllows(r rune) bool {
-	return (r >= ' ' && r != 0xFFFE && r != 0xFFFF) || r == '\t' || r == '\n' || r == '\r'
+	switch r {
+	case '\t', '\n', '\r':
+		return true
+	case 0xFFFE, 0xFFFF:
+		return false
+	}
+
+	return r >= ' '
 }
 
 // checkTexts checks the parts of msg that the default marshaler sends as strings.

@@ -31,7 +31,8 @@ func (d *disconnector) disconnect() {
 
 	// CloseDeadline returns immediately if another goroutine has begun to close the connection. Until
 	// that goroutine has finished, a nack can still reach the broker.
-	for deadline := time.Now().Add(3 * disconnectTimeout); !conn.IsClosed() && time.Now().Before(deadline); {
+	deadline := time.Now().Add(3 * disconnectTimeout)
+	for !conn.IsClosed() && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -43,7 +44,8 @@ func (d *disconnector) awaitReconnect(timeout time.Duration) {
 		return
 	}
 
-	for deadline := time.Now().Add(timeout); d.current() == *last && time.Now().Before(deadline); {
+	deadline := time.Now().Add(timeout)
+	for d.current() == *last && time.Now().Before(deadline) {
 		time.Sleep(10 * time.Millisecond)
 	}
 

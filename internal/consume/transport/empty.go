@@ -15,13 +15,19 @@ type EmptyCounter struct {
 	last time.Time
 }
 
+// The number of empty messages that can be spurious.
+const (
+	maxSpurious     = 10
+	maxSpuriousAMQP = 100
+)
+
 // Sent counts an empty message from the named subscriber. It reports whether the count is so high
 // that the message must come from a producer. The count resets after a minute without empty
 // messages.
 func (c *EmptyCounter) Sent(subscriber string) bool {
-	limit := 10
+	limit := maxSpurious
 	if subscriber == amqpName {
-		limit = 100
+		limit = maxSpuriousAMQP
 	}
 
 	c.mu.Lock()

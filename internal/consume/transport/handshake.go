@@ -51,14 +51,26 @@ type Handshake struct {
 	pauses *pauses.Cache // see [SharePauses]
 }
 
-func cannotRequeue(ctx context.Context, inner *Traits) bool {
+// handshakeIn returns the Handshake of ctx, or nil.
+func handshakeIn(ctx context.Context) *Handshake {
 	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
-	return inner.CannotRequeue() || (h != nil && h.CannotRequeue != nil && h.CannotRequeue())
+	return h
+}
+
+// cannotRequeue reports whether every nack can remove a message from its queue, according to the traits of the
+// inner subscriber or to the router, which also knows the outer wrappers.
+func cannotRequeue(ctx context.Context, inner *Traits) bool {
+	if inner.CannotRequeue() {
+		return true
+	}
+
+	h := handshakeIn(ctx)
+	return h != nil && h.CannotRequeue != nil && h.CannotRequeue()
 }
 
 // PolicyIn returns the policy for the warnings about a subscription, or nil without a router.
 func PolicyIn(ctx context.Context) *logline.Policy {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnPolicy != nil {
+	if h := handshakeIn(ctx); h != nil && h.OnPolicy != nil {
 		return h.OnPolicy()
 	}
 	return nil
@@ -66,7 +78,7 @@ func PolicyIn(ctx context.Context) *logline.Policy {
 
 // MeterProviderIn returns the router's meter provider, or nil.
 func MeterProviderIn(ctx context.Context) metric.MeterProvider {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+	if h := handshakeIn(ctx); h != nil {
 		return h.MeterProvider
 	}
 	return nil
@@ -76,7 +88,7 @@ func MeterProviderIn(ctx context.Context) metric.MeterProvider {
 // handlers. A subscriber must not add its own grace period after that. Without a router, the context is
 // never canceled.
 func InterruptIn(ctx context.Context) context.Context {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.Interrupt != nil {
+	if h := handshakeIn(ctx); h != nil && h.Interrupt != nil {
 		return h.Interrupt()
 	}
 	return context.Background()
@@ -92,7 +104,7 @@ func WithHandshake(ctx context.Context, h *Handshake) context.Context {
 // ReportInbox tells the router, through the [Handshake] in ctx if there is one, that this
 // subscription reads the inbox table for consumer and topic. It returns ctx without the Handshake.
 func ReportInbox(ctx context.Context, consumer, topic string) context.Context {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+	if h := handshakeIn(ctx); h != nil {
 		h.OnInbox(consumer, topic)
 	}
 	return WithHandshake(ctx, nil)
@@ -109,7 +121,7 @@ type InboxPlan struct {
 
 // InboxPlanIn returns the function that reports the router's plan. Without a router, the plan is zero.
 func InboxPlanIn(ctx context.Context) func() InboxPlan {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.InboxPlan != nil {
+	if h := handshakeIn(ctx); h != nil && h.InboxPlan != nil {
 		return h.InboxPlan
 	}
 	return func() InboxPlan { return InboxPlan{} }
@@ -119,14 +131,14 @@ func InboxPlanIn(ctx context.Context) func() InboxPlan {
 // returns true, the subscriber must also deliver the messages that its marshaler cannot decode, so
 // that the router can dead-letter them. It returns false if ctx has no [Handshake].
 func OfferDecoder(ctx context.Context, d Decoder) bool {
-	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
+	h := handshakeIn(ctx)
 	return h != nil && h.OnDecoder(d)
 }
 
 // ReportDefaultInFlight tells the router that the application has not set the subscriber's in-flight
 // limit, so messages from the inbox need not count toward it.
 func ReportDefaultInFlight(ctx context.Context) {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnDefaultInFlight != nil {
+	if h := handshakeIn(ctx); h != nil && h.OnDefaultInFlight != nil {
 		h.OnDefaultInFlight()
 	}
 }

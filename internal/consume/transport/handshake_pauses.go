@@ -16,7 +16,7 @@ func SharePauses(ctx context.Context, cache *pauses.Cache) context.Context {
 
 // PausesIn returns the cache from [SharePauses], or nil.
 func PausesIn(ctx context.Context) *pauses.Cache {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil {
+	if h := handshakeIn(ctx); h != nil {
 		return h.pauses
 	}
 	return nil

@@ -28,8 +28,10 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	t, depth := recognize(topic, layers)
 	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
 
+	// Stated properties override those defaults. The subscriber's private settings fill in what is not stated.
 	s := readStatement(config, topic, attempts, layers)
-	if t.Err = s.err; s.nack.value == public.NackDiscards {
+	t.Err = s.err
+	if s.nack.value == public.NackDiscards {
 		t.warn(logNackDiscards)
 	}
 
@@ -69,7 +71,12 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 // there is none.
 func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
 	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
-		return Traits{Name: telemetry.TypeName(d.described()), Ordering: Unknown, Described: true, PlainContext: d.described() == layers[0]}, -1
+		return Traits{
+			Name:         telemetry.TypeName(d.described()),
+			Ordering:     Unknown,
+			Described:    true,
+			PlainContext: d.described() == layers[0],
+		}, -1
 	}
 
 	names := make([]string, len(layers))
@@ -108,6 +115,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 			t.Grouped = true
 		}
 
+		// These defaults hold only if no wrapper can change the subscriber's behavior.
 		t.NameOnly = depth >= len(layers)
 		if t.isOutermost(layers, depth) {
 			t.TrustEmpty = name != amqpName
@@ -179,8 +187,12 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 		t.Concurrent = t.Ordering == Unordered
 	}
 
+	// Several subscriptions break the order, unless the broker keeps it or the properties state that the topic has one.
+	describedAsOrdered := s.value == public.OrderedByTopic && s.described
+	parallelBreaksOrder := subscriptions > 1 && !brokerOrders && !describedAsOrdered
+
 	switch {
-	case subscriptions > 1 && !brokerOrders && (s.value != public.OrderedByTopic || !s.described):
+	case parallelBreaksOrder:
 		t.Ordering = Unordered
 		t.OrderingReason = "router.Parallel"
 		t.MayOrder = t.Grouped
@@ -194,17 +206,21 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 
 // setLimits applies the properties of s other than the ordering.
 func (t *Traits) setLimits(s statement, subscriptions int) {
-	if n := s.inFlight; n.value > 0 {
-		t.InFlight = n.value
-		t.DeclaresInFlight = !t.Serial || n.method
-		t.WrapsInFlight = n.depth > 0
-		if !n.method || (s.ordering.value != 0 && !s.ordering.method) {
-			t.Concurrent = n.value > 1
+	if limit := s.inFlight; limit.value > 0 {
+		t.InFlight = limit.value
+		t.DeclaresInFlight = !t.Serial || limit.method
+		t.WrapsInFlight = limit.depth > 0
+
+		// If the limit comes from the method InFlight, setOrdering has derived Concurrent from the method InOrder,
+		// unless properties have replaced that method's ordering.
+		orderingFromProperties := s.ordering.value != 0 && !s.ordering.method
+		if !limit.method || orderingFromProperties {
+			t.Concurrent = limit.value > 1
 		}
 	}
 
 	if subscriptions > 1 && !t.Serial {
-		t.InFlight = t.InFlight * subscriptions
+		t.InFlight *= subscriptions
 		t.Concurrent = true
 	}
 
@@ -221,11 +237,13 @@ func (t *Traits) setLimits(s statement, subscriptions int) {
 }
 
 // find returns the first subscriber in layers that implements I.
-func find[I any](layers []message.Subscriber) (found I, ok bool) {
+func find[I any](layers []message.Subscriber) (I, bool) {
 	for _, layer := range layers {
-		if found, ok = layer.(I); ok {
-			break
+		if found, ok := layer.(I); ok {
+			return found, true
 		}
 	}
-	return found, ok
+
+	var none I
+	return none, false
 }

@@ -17,7 +17,7 @@ const UnknownKey = "\x00"
 // result is not nil, the subscriber must deliver a message only after the previous message with the
 // same key was acked. It is nil if ctx has no [Handshake] or the handler has no ordering keys.
 func OfferKeyOrder(ctx context.Context) KeyFunc {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnKeyOrder != nil {
+	if h := handshakeIn(ctx); h != nil && h.OnKeyOrder != nil {
 		return h.OnKeyOrder()
 	}
 	return nil
@@ -26,7 +26,7 @@ func OfferKeyOrder(ctx context.Context) KeyFunc {
 // HasOrderingKey reports whether the handler has ordering keys. Unlike [OfferKeyOrder], it does not oblige the subscriber
 // to keep their order.
 func HasOrderingKey(ctx context.Context) bool {
-	h, _ := ctx.Value(handshakeKey{}).(*Handshake)
+	h := handshakeIn(ctx)
 	return h != nil && h.OnHasOrderingKey != nil && h.OnHasOrderingKey()
 }
 
@@ -41,7 +41,7 @@ type RecordRules struct {
 // OfferRecordOrder is [OfferKeyOrder] for a subscriber of a partitioned log, whose message contexts
 // come from introspect.WithRecord. Subscriptions with the same source divide its records among them.
 func OfferRecordOrder(ctx context.Context, source string) RecordRules {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnRecordOrder != nil {
+	if h := handshakeIn(ctx); h != nil && h.OnRecordOrder != nil {
 		return h.OnRecordOrder(source)
 	}
 	return RecordRules{}

@@ -41,17 +41,19 @@ func (q *KeyQueues[T]) Push(key string, e *KeyEntry[T]) (first bool) {
 // Remove removes e from its queue, if it is queued. It returns the element that may run as a result, if any.
 func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 	switch {
-	case e.key == "":
-	case e.prev == nil && e.next == nil:
+	case e.key == "": // not queued
+	case e.prev == nil && e.next == nil: // the only entry
 		delete(q.byKey, e.key)
-	case e.prev == nil:
+	case e.prev == nil: // the first entry
 		e.next.prev = nil
 		next = e.next.Value
 		ok = true
-	case e.next == nil:
-		e.prev.next, q.byKey[e.key] = nil, e.prev
+	case e.next == nil: // the last entry
+		e.prev.next = nil
+		q.byKey[e.key] = e.prev
 	default:
-		e.prev.next, e.next.prev = e.next, e.prev
+		e.prev.next = e.next
+		e.next.prev = e.prev
 	}
 
 	e.key = ""
@@ -89,9 +91,11 @@ func (l *Lanes) Join(key string) (turn <-chan struct{}, leave func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if len(l.held) > 0 || !l.admits(key) {
+	// A message with UnknownKey must run alone. Once a message is held for that reason, later ones queue behind it.
+	mustHold := len(l.held) > 0 || !l.admits(key)
+	if mustHold {
 		l.held = append(l.held, e)
-	} else if l.enter(e) {
+	} else if first := l.enter(e); first {
 		return noWait, leave
 	}
 
@@ -107,12 +111,17 @@ var noWait = func() <-chan struct{} {
 }()
 
 // admits returns false if a message with UnknownKey would share the queues with another message.
-func (l *Lanes) admits(key string) bool { return l.queued == 0 || (!l.unknown && key != UnknownKey) }
+func (l *Lanes) admits(key string) bool {
+	if l.queued == 0 {
+		return true
+	}
+	return !l.unknown && key != UnknownKey
+}
 
 // enter adds e to its queue, and reports whether it is first.
 func (l *Lanes) enter(e *laneEntry) (first bool) {
 	l.unknown = e.key == UnknownKey
-	l.queued = l.queued + 1
+	l.queued++
 	return l.queues.Push(e.key, &e.turn)
 }
 
@@ -129,10 +138,13 @@ func (l *Lanes) leave(e *laneEntry) {
 		}
 	}
 
+	// Held messages enter their queues in the order of their arrival.
 	for len(l.held) > 0 && l.admits(l.held[0].key) {
-		if next := l.held[0]; l.enter(next) {
+		next := l.held[0]
+		l.held = l.held[1:]
+
+		if first := l.enter(next); first {
 			close(next.turn.Value)
 		}
-		l.held = l.held[1:]
 	}
 }

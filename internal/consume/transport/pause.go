@@ -29,7 +29,7 @@ type suspensionKey struct{}
 // OfferSuspension connects s to the router, if ctx has a [Handshake]. The subscriber must derive its
 // message contexts from the result, so that middleware.Chain can find s.
 func OfferSuspension(ctx context.Context, s *Suspension) context.Context {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnSuspension != nil {
+	if h := handshakeIn(ctx); h != nil && h.OnSuspension != nil {
 		s.router = h.OnSuspension()
 	}
 	return context.WithValue(ctx, suspensionKey{}, s)

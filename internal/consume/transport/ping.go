@@ -50,7 +50,7 @@ func firstPinger[T any](layers []T) Pinger {
 		case Pinger:
 			return layer
 		case connection:
-			return connectionPinger{layer}
+			return connectionPinger{connection: layer}
 		}
 	}
 

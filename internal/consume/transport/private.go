@@ -20,14 +20,17 @@ import (
 func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statement) {
 	t.warn(unsafeSettings(subscriber)...)
 
-	switch deadline, err := introspect.AckDeadline(subscriber); {
-	case err != nil && s.deadline.value == 0:
+	deadline, err := introspect.AckDeadline(subscriber)
+	if s.deadline.value != 0 {
+		// The stated deadline applies, but the subscriber still cancels a delivery at its own timeout.
+		if t.CancelsAtDeadline {
+			t.CancelsAfter = deadline
+		}
+	} else if err != nil {
 		t.HoldLimit = min(cmp.Or(t.HoldLimit, ShortHold), TransactionHold)
 		t.warn(Unreadable(err, "The router assumes a short ack deadline, unless SubscriberConfig.Transport.AckDeadline is set."))
-	case s.deadline.value == 0:
+	} else {
 		s.deadline.value = deadline
-	case t.CancelsAtDeadline:
-		t.CancelsAfter = deadline
 	}
 
 	switch introspect.TransportName(subscriber) {
@@ -45,20 +48,22 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement
 	}
 
 	noRequeue, hasExchange, err := introspect.AMQPNack(subscriber)
-	if err == nil && noRequeue && !hasExchange && s.nack.value != public.NackDeadLetters {
+	discards := err == nil && noRequeue && !hasExchange
+	if discards && s.nack.value != public.NackDeadLetters {
 		t.warn(logNoRequeue)
 	}
 
-	switch {
-	case s.nack.value != 0:
-	case err != nil:
-		s.nack.value = public.NackDiscards
-		t.warn(logUnknownAMQPVersion)
-	case noRequeue: // a policy on the server can set the exchange
-		s.nack.set(public.NackDeadLetters, depth)
+	if s.nack.value == 0 { // a stated effect takes precedence
+		if err != nil {
+			s.nack.value = public.NackDiscards
+			t.warn(logUnknownAMQPVersion)
+		} else if noRequeue { // a policy on the server can set the exchange
+			s.nack.set(public.NackDeadLetters, depth)
+		}
 	}
 
-	if s.nack.value == public.NackRequeues || (err == nil && !noRequeue) {
+	knownToRequeue := err == nil && !noRequeue
+	if knownToRequeue || s.nack.value == public.NackRequeues {
 		return
 	}
 
@@ -69,17 +74,21 @@ func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement
 	}
 
 	d := &disconnector{subscriber: subscriber, current: current}
-	t.Disconnect, t.AwaitReconnect = d.disconnect, d.awaitReconnect
+	t.Disconnect = d.disconnect
+	t.AwaitReconnect = d.awaitReconnect
 }
 
+// readSQL reads the isolation level of a watermill-sql subscriber, and warns if its schema can lose messages.
 func (t *Traits) readSQL(subscriber message.Subscriber) {
-	var err error
-	if t.Isolation, err = introspect.SQLIsolation(subscriber); err != nil {
-		t.Isolation = sql.LevelSerializable
+	isolation, err := introspect.SQLIsolation(subscriber)
+	if err != nil {
+		isolation = sql.LevelSerializable
 		t.warn(Unreadable(err, "A handler with a Joiner runs replayed messages at Serializable, unless SubscriberConfig.Isolation is set."))
 	}
+	t.Isolation = isolation
 
-	if batches, err := introspect.SQLQueueFetchesBatches(subscriber); err != nil {
+	batches, err := introspect.SQLQueueFetchesBatches(subscriber)
+	if err != nil {
 		t.warn(logUnknownSQLVersion)
 	} else if batches {
 		t.warn(logBatchLoss)

@@ -25,7 +25,7 @@ type Rescue struct {
 // delivery limit, so that the router can store them in the inbox. The subscriber must call the
 // result's Done when it has finished. OfferRescue returns nil if ctx has no [Handshake].
 func OfferRescue(ctx context.Context) *Rescue {
-	if h, _ := ctx.Value(handshakeKey{}).(*Handshake); h != nil && h.OnRescue != nil {
+	if h := handshakeIn(ctx); h != nil && h.OnRescue != nil {
 		return h.OnRescue()
 	}
 	return nil

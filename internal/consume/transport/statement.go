@@ -52,15 +52,17 @@ type Inherited struct {
 }
 
 // Inherit returns the Inherited for the result of a subscriber's TransportProperties.
-func Inherit(p public.Properties) Inherited { return Inherited{&p} }
+func Inherit(p public.Properties) Inherited { return Inherited{properties: &p} }
 
 func (i Inherited) inheritedProperties() *public.Properties { return i.properties }
 
-func inheritedBy(layer message.Subscriber) (none public.Properties) {
-	if i, ok := layer.(interface{ inheritedProperties() *public.Properties }); ok && i.inheritedProperties() != nil {
-		return *i.inheritedProperties()
+// inheritedBy returns the properties of the [Inherited] that layer embeds, or the zero value.
+func inheritedBy(layer message.Subscriber) public.Properties {
+	heir, ok := layer.(interface{ inheritedProperties() *public.Properties })
+	if !ok || heir.inheritedProperties() == nil {
+		return public.Properties{}
 	}
-	return none
+	return *heir.inheritedProperties()
 }
 
 // Described is embedded by a subscriber of this library that states all its properties. Nothing is
@@ -68,38 +70,42 @@ func inheritedBy(layer message.Subscriber) (none public.Properties) {
 type Described struct{ subscriber message.Subscriber }
 
 // Describe returns the Described that s embeds.
-func Describe(s message.Subscriber) Described { return Described{s} }
+func Describe(s message.Subscriber) Described { return Described{subscriber: s} }
 
 func (d Described) described() message.Subscriber { return d.subscriber }
 
+// readStatedProperties applies the layers from the inside out, and config last, so that the outermost value wins.
 func readStatement(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statement) {
-	apply := func(depth int, source string, own public.Properties, layer message.Subscriber) {
-		methods := propertyMethods(layer, attempts)
-		inherited := inheritedBy(layer)
-		if methods.Ordering == 0 { // no method overrides the inherited ordering
-			inherited.Ordering = 0
-		}
-
-		s.ordering.merge(depth, own.Ordering, methods.Ordering, inherited.Ordering)
-		s.inFlight.merge(depth, own.InFlight, methods.InFlight, inherited.InFlight)
-		s.deadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)
-		s.nack.merge(depth, own.Nack, methods.Nack, inherited.Nack)
-		s.err = cmp.Or(validate(source, own), s.err)
-	}
-
 	for depth, layer := range slices.Backward(layers) {
-		apply(depth, "the subscriber's TransportProperties", propertiesOf(layer, topic), layer)
+		own := propertiesOf(layer, topic)
+		s.mergeLayer(depth, own, propertyMethods(layer, attempts), inheritedBy(layer))
+		s.err = cmp.Or(validate("the subscriber's TransportProperties", own), s.err)
 	}
 
-	apply(configured, "SubscriberConfig.Transport", config, nil)
+	s.mergeLayer(configured, config, public.Properties{}, public.Properties{})
+	s.err = cmp.Or(validate("SubscriberConfig.Transport", config), s.err)
+
 	return s
 }
 
-func propertiesOf(layer message.Subscriber, topic string) (none public.Properties) {
-	if t, ok := layer.(public.Describer); ok {
-		return t.TransportProperties(topic)
+// mergeLayer calls merge for each property.
+func (s *statement) mergeLayer(depth int, own, methods, inherited public.Properties) {
+	if methods.Ordering == 0 { // no method overrides the inherited ordering
+		inherited.Ordering = 0
 	}
-	return none
+
+	s.ordering.merge(depth, own.Ordering, methods.Ordering, inherited.Ordering)
+	s.inFlight.merge(depth, own.InFlight, methods.InFlight, inherited.InFlight)
+	s.deadline.merge(depth, own.AckDeadline, methods.AckDeadline, inherited.AckDeadline)
+	s.nack.merge(depth, own.Nack, methods.Nack, inherited.Nack)
+}
+
+// propertiesOf returns the result of the layer's TransportProperties, or the zero value.
+func propertiesOf(layer message.Subscriber, topic string) public.Properties {
+	if describer, ok := layer.(public.Describer); ok {
+		return describer.TransportProperties(topic)
+	}
+	return public.Properties{}
 }
 
 // propertyMethods returns the results of the optional methods that each state one property.

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -58,16 +57,25 @@ func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscri
 	publishers := unwrap.Layers(publisher)
 	layers, _ := foreignLayers(subscribers)
 
-	p := slices.IndexFunc(publishers, func(p message.Publisher) bool { return introspect.TransportName(p) == "amqp.Publisher" })
-	s := slices.IndexFunc(layers, isRabbitMQ)
-	if p < 0 || s < 0 {
+	publisherDepth := slices.IndexFunc(publishers, func(p message.Publisher) bool {
+		return introspect.TransportName(p) == "amqp.Publisher"
+	})
+	subscriberDepth := slices.IndexFunc(layers, isRabbitMQ)
+	if publisherDepth < 0 || subscriberDepth < 0 {
 		return false, nil
 	}
 
-	published, errPublisher := introspect.AMQPUsesExchange(publishers[p])
-	consumed, errSubscriber := introspect.AMQPUsesExchange(layers[s])
-	err := cmp.Or(errPublisher, errSubscriber)
-	return err == nil && published != consumed, err
+	publishesToExchange, err := introspect.AMQPUsesExchange(publishers[publisherDepth])
+	if err != nil {
+		return false, err
+	}
+
+	consumesFromExchange, err := introspect.AMQPUsesExchange(layers[subscriberDepth])
+	if err != nil {
+		return false, err
+	}
+
+	return publishesToExchange != consumesFromExchange, nil
 }
 
 func isRabbitMQ(s message.Subscriber) bool {

@@ -47,7 +47,10 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 		for _, layer := range unwrap.Layers(s) {
 			if p, ok := layer.(*parallel); ok {
 				subscriptions = max(subscriptions, p.n)
-			} else if _, ok := layer.(interface{ transparent() }); !ok {
+				continue
+			}
+
+			if _, isOurs := layer.(interface{ transparent() }); !isOurs {
 				layers = append(layers, layer)
 			}
 		}
@@ -59,43 +62,62 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 // skipDecorators removes Watermill's decorators from around an application's subscriber that states its ordering
 // or its nacks. Around any other subscriber, they count as wrappers, because programs may rely on the resulting order.
 func skipDecorators(topic string, layers []message.Subscriber) []message.Subscriber {
-	if i := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) }); i > 0 {
-		if own, inherited := propertiesOf(layers[i], topic), inheritedBy(layers[i]); own.Ordering != inherited.Ordering || own.Nack != inherited.Nack {
-			return layers[i:]
-		}
+	inner := slices.IndexFunc(layers, func(s message.Subscriber) bool { return !introspect.IsSubscriberDecorator(s) })
+	if inner <= 0 {
+		return layers
 	}
+
+	own := propertiesOf(layers[inner], topic)
+	inherited := inheritedBy(layers[inner])
+	if own.Ordering != inherited.Ordering || own.Nack != inherited.Nack {
+		return layers[inner:]
+	}
+
 	return layers
 }
 
 // ForBatches returns a subscriber with enough messages in flight for batches of the given size. It
 // returns s if s does not support that.
 func ForBatches(s message.Subscriber, size int) message.Subscriber {
-	if b, ok := s.(interface{ WithBatches(int) message.Subscriber }); ok && size > 0 {
-		// An application's wrapper can inherit WithBatches from an embedded subscriber. The method
-		// then returns that subscriber without the wrapper. Detect this by comparing packages, and
-		// keep s in that case.
-		if sized := b.WithBatches(size); introspect.TypeOf(sized).Package == introspect.TypeOf(s).Package {
-			return sized
-		}
+	resizable, ok := s.(interface{ WithBatches(int) message.Subscriber })
+	if !ok || size <= 0 {
+		return s
 	}
 
-	return s
+	// An application's wrapper can inherit WithBatches from an embedded subscriber. The method
+	// then returns that subscriber without the wrapper. Detect this by comparing packages, and
+	// keep s in that case.
+	sized := resizable.WithBatches(size)
+	if introspect.TypeOf(sized).Package != introspect.TypeOf(s).Package {
+		return s
+	}
+
+	return sized
 }
 
 // Parallel returns a subscriber that delivers concurrently. It sets the in-flight limit of s to n
 // if s supports that, and otherwise subscribes n times. If Parallel returns an error, Subscribe on
 // the returned subscriber fails with the same error.
-func Parallel(s message.Subscriber, n int) (_ message.Subscriber, err error) {
-	switch w, ok := s.(interface{ WithInFlight(int) message.Subscriber }); {
-	case n < 1:
-		err = fmt.Errorf("Parallel requires at least 1 subscription, got %d", n)
-	case telemetry.Component(s) == goChannelName && isGoChannel(s):
-		err = fmt.Errorf("Parallel cannot be used with GoChannel, because each of the %d subscriptions would receive every message; remove Parallel", n)
-	case ok:
-		return w.WithInFlight(n), nil
+func Parallel(s message.Subscriber, n int) (message.Subscriber, error) {
+	if err := checkParallel(s, n); err != nil {
+		return &parallel{Wrapper: Wrapper{Subscriber: s}, n: n, err: err}, err
 	}
 
-	return &parallel{Wrapper{s}, n, err}, err
+	if resizable, ok := s.(interface{ WithInFlight(int) message.Subscriber }); ok {
+		return resizable.WithInFlight(n), nil
+	}
+
+	return &parallel{Wrapper: Wrapper{Subscriber: s}, n: n}, nil
+}
+
+func checkParallel(s message.Subscriber, n int) error {
+	if n < 1 {
+		return fmt.Errorf("Parallel requires at least 1 subscription, got %d", n)
+	}
+	if telemetry.Component(s) == goChannelName && isGoChannel(s) {
+		return fmt.Errorf("Parallel cannot be used with GoChannel, because each of the %d subscriptions would receive every message; remove Parallel", n)
+	}
+	return nil
 }
 
 func isGoChannel(s message.Subscriber) bool {
