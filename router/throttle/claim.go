@@ -68,23 +68,33 @@ func (c *claim) run(ctx context.Context) error {
 	}
 
 	c.outcome = outcomeOf(s)
-	c.productive = c.total.started > 0 || (c.productive && !s.endsCycle())
+	if c.total.started > 0 {
+		c.productive = true
+	} else if s.endsCycle() {
+		c.productive = false
+	}
+
 	return c.save(ctx, stored)
 }
 
+// lock locks and reads the consumer's row, and restores the usage of the total rule from it.
 func (c *claim) lock(ctx context.Context) error {
 	r := &c.row
+	var ignored string // the last column only changes settings
 	_, err := c.db.Row(ctx, "lock", []any{c.cfg.Consumer},
-		&r.used, &r.startedAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, new(string))
-	c.rateTime = c.now
-	c.lockedAt = time.Now()
+		&r.used, &r.startedAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, &ignored)
+	if err != nil {
+		return err
+	}
 
+	c.lockedAt = time.Now()
+	c.rateTime = c.now
 	if step := testhook.In[testhook.Step](ctx); step != nil {
 		c.rateTime = step.Now().UnixMicro()
 	}
 
 	c.total.restore(r.used, c.rateTime-r.startedAt)
-	return err
+	return nil
 }
 
 // rewind makes the search include the rows that were added since the previous claim.
@@ -110,9 +120,13 @@ func (c *claim) leasesQuery() (statement string, args []any) {
 	if !marked || c.countedAt == 0 {
 		return "leases", []any{c.queue, c.now}
 	}
+
 	limitsRunning := c.cfg.Total.Running > 0 || c.cfg.PerTenant != nil
-	endsAfter := sql.NullInt64{Int64: c.countedAt, Valid: limitsRunning && c.row.startedAt != c.startedAt}
-	return statement, []any{c.queue, c.now, sqlrun.JSON(append([]int64{}, c.counted...)), endsAfter}
+	otherGateStarted := c.row.startedAt != c.startedAt
+	endsAfter := sql.NullInt64{Int64: c.countedAt, Valid: limitsRunning && otherGateStarted}
+	knownLeases := append([]int64{}, c.counted...) // a nil slice would be encoded as null
+
+	return statement, []any{c.queue, c.now, sqlrun.JSON(knownLeases), endsAfter}
 }
 
 // countRunning counts the leased rows, and takes over the expired leases. Those rows keep their slots until
@@ -123,23 +137,32 @@ func (c *claim) countRunning(ctx context.Context) error {
 		var seq int64
 		var name, owner string
 		var expired bool
-		err := scan(&seq, &name, &owner, &expired)
+		if err := scan(&seq, &name, &owner, &expired); err != nil {
+			return err
+		}
+
 		c.running = append(c.running, seq)
 		c.total.running++
 		c.tenant(name).running++
 
 		if expired {
+			// The owner of a lease has this suffix until the start of the delivery is recorded.
 			c.expired[seq] = !strings.HasSuffix(owner, rowformat.ClaimedSuffix)
 		}
 
-		return err
+		return nil
 	})
-	if err == nil {
-		c.leased, err = c.lease(ctx, "leased", slices.Collect(maps.Keys(c.expired)))
-		slices.Sort(c.leased) // the subscriber expects each ordering key in order
+	if err != nil {
+		return err
 	}
 
-	return err
+	c.leased, err = c.lease(ctx, "leased", slices.Collect(maps.Keys(c.expired)))
+	if err != nil {
+		return err
+	}
+
+	slices.Sort(c.leased) // the subscriber expects each ordering key in order
+	return nil
 }
 
 func (c *claim) tenant(name string) *tenant {
@@ -159,10 +182,15 @@ func (c *claim) lease(ctx context.Context, state string, seqs []int64) ([]int64,
 	if len(seqs) == 0 {
 		return nil, nil
 	}
-	r := c.request
-	owner := strings.TrimSuffix(r.Owner, rowformat.ClaimedSuffix) // a worker is free, so the lease also records the start
-	return sqlrun.All(ctx, c.db, "lease", []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, r.Receipt, c.now + r.Lease.Microseconds()},
-		func(scan sqlrun.Scan) (int64, error) { return r.Read(scan) })
+
+	// A worker is free, so the lease also records the start of the delivery, by omitting the suffix.
+	owner := strings.TrimSuffix(c.request.Owner, rowformat.ClaimedSuffix)
+	leaseEnd := c.now + c.request.Lease.Microseconds()
+	args := []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, c.request.Receipt, leaseEnd}
+
+	return sqlrun.All(ctx, c.db, "lease", args, func(scan sqlrun.Scan) (int64, error) {
+		return c.request.Read(scan)
+	})
 }
 
 // readRates restores the usage of the tenants whose rule has a rate.
@@ -181,10 +209,13 @@ func (c *claim) readRates(ctx context.Context, tenants []*tenant) error {
 	return c.db.Each(ctx, "rates", []any{c.cfg.Consumer, sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {
 		var name string
 		var used float64
-		var at int64
-		err := scan(&name, &used, &at)
-		c.tenant(name).restore(used, c.rateTime-at)
-		return err
+		var startedAt int64
+		if err := scan(&name, &used, &startedAt); err != nil {
+			return err
+		}
+
+		c.tenant(name).restore(used, c.rateTime-startedAt)
+		return nil
 	})
 }
 
@@ -197,13 +228,19 @@ func (c *claim) save(ctx context.Context, stored consumerRow) error {
 		r.spareWorkers = c.request.Workers - c.total.started
 	}
 
-	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 && (*r != stored || c.now-r.limitedAt > time.Second.Microseconds()) {
-		r.limitName = limitNames[limit]
-		r.limitedAt = c.now
+	// Record the first limit that was reached. If nothing else has changed, that causes at most one write per second.
+	if limit := slices.Index(c.outcome.reached[:], true); limit >= 0 {
+		isStale := c.now-r.limitedAt > time.Second.Microseconds()
+		if *r != stored || isStale {
+			r.limitName = limitNames[limit]
+			r.limitedAt = c.now
+		}
 	}
 
 	if *r != stored {
-		if _, err := c.db.Exec(ctx, "save", c.cfg.Consumer, r.used, r.startedAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt); err != nil {
+		_, err := c.db.Exec(ctx, "save",
+			c.cfg.Consumer, r.used, r.startedAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt)
+		if err != nil {
 			return err
 		}
 	}
@@ -221,9 +258,11 @@ func (c *claim) saveRates(ctx context.Context) error {
 	var rates []rate
 	for _, t := range c.tenants {
 		if t.rule.Starts > 0 && t.changed() {
-			// Rounding up to a minute spares most updates a change of the index.
+			// The row can be purged once the rate has refilled. Rounding that time up to a minute spares most updates
+			// a change of the index.
 			refilled := time.UnixMicro(c.rateTime).Add(t.until(t.rule.burst() + t.excess))
-			rates = append(rates, rate{t.name, t.stored(), refilled.Truncate(time.Minute).Add(time.Minute).UnixMicro()})
+			expires := refilled.Truncate(time.Minute).Add(time.Minute)
+			rates = append(rates, rate{Tenant: t.name, Used: t.stored(), Expires: expires.UnixMicro()})
 		}
 	}
 

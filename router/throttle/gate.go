@@ -87,7 +87,8 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 
 	g.pace = c.outcome.pace(c.lockedAt, time.Now())
 	g.startedAt = c.row.startedAt
-	g.countedAt, g.counted = c.now, slices.Concat(c.running, c.leased)
+	g.countedAt = c.now
+	g.counted = slices.Concat(c.running, c.leased)
 	g.shareSlots(c)
 
 	return c.leased, nil
@@ -96,19 +97,32 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 // shareSlots records whether the gate waits for a slot. While both gates do, they claim at random times.
 // The queue whose delivery has freed a slot would otherwise always take it again.
 func (g *gate) shareSlots(c *claim) {
-	const both = 0b11
-	bit := int32(0b01)
+	const (
+		retryQueueWaits int32 = 0b01
+		mainQueueWaits  int32 = 0b10
+		bothWait              = retryQueueWaits | mainQueueWaits
+	)
+	ownBit := retryQueueWaits
 	if g.isMain() {
-		bit = 0b10
+		ownBit = mainQueueWaits
 	}
 
-	if !c.outcome.reached[totalRunning] && !c.outcome.reached[tenantRunning] {
-		g.slotWaiters.And(^bit)
-	} else if g.slotWaiters.Or(bit)|bit == both {
-		sinceStart := time.Duration(c.rateTime-c.row.startedAt) * time.Microsecond // slow handlers need fewer claims
-		at := time.Now().Add(rand.N(min(max(sinceStart/2, 2*claimGap), 2*takeover)))
-		g.pace = storage.Pace{Earliest: at, Latest: at}
+	waitsForSlot := c.outcome.reached[totalRunning] || c.outcome.reached[tenantRunning]
+	if !waitsForSlot {
+		g.slotWaiters.And(^ownBit)
+		return
 	}
+
+	previous := g.slotWaiters.Or(ownBit)
+	if previous|ownBit != bothWait {
+		return
+	}
+
+	// Slow handlers need fewer claims, so the window grows with the time since the last start.
+	sinceStart := time.Duration(c.rateTime-c.row.startedAt) * time.Microsecond
+	window := min(max(sinceStart/2, 2*claimGap), 2*takeover)
+	at := time.Now().Add(rand.N(window))
+	g.pace = storage.Pace{Earliest: at, Latest: at}
 }
 
 // Pace implements [storage.Gate].
@@ -128,26 +142,37 @@ func (g *gate) ruleOf(tenant string) (rule Rule, ok bool) {
 		return Rule{}, true
 	}
 
-	var err error
+	rule, err := g.callPerTenant(tenant)
+	if err != nil {
+		// Every claim asks again, so a tenant is logged only once between two cleanups.
+		if !g.logged[tenant] && len(g.logged) < maxLogged {
+			g.logged[tenant] = true
+			logTenantRuleFailed.Log(g.logger, err, watermill.LogFields{"consumer": g.cfg.Consumer, "tenant": tenant})
+		}
+		return rule, false
+	}
+
+	return rule, true
+}
+
+// callPerTenant calls the application's function, and returns an error for a panic or an invalid rule.
+func (g *gate) callPerTenant(tenant string) (rule Rule, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
 		}
-		if err != nil && !g.logged[tenant] && len(g.logged) < maxLogged {
-			g.logged[tenant] = true
-			logTenantRuleFailed.Log(g.logger, err, watermill.LogFields{"consumer": g.cfg.Consumer, "tenant": tenant})
-		}
 	}()
 
 	rule = g.cfg.PerTenant(tenant)
-	err = rule.validate("Rule")
-	return rule, err == nil
+	return rule, rule.validate("Rule")
 }
 
-// remember makes a tenant the most recent.
+// remember makes a tenant the most recent, and drops the oldest tenants beyond maxRecent.
 func (g *gate) remember(tenant string) {
 	g.forget(tenant)
-	g.recent = append(g.recent[max(0, len(g.recent)+1-maxRecent):], tenant)
+
+	dropped := max(0, len(g.recent)+1-maxRecent)
+	g.recent = append(g.recent[dropped:], tenant)
 }
 
 func (g *gate) forget(tenant string) {
@@ -161,13 +186,20 @@ func (g *gate) clean(ctx context.Context, now int64) error {
 	}
 
 	clear(g.logged)
-	maps.DeleteFunc(g.keyCursors, func(_ string, c keyCursor) bool { return time.Since(c.moved) > keepKeyCursors })
+	maps.DeleteFunc(g.keyCursors, func(_ string, c keyCursor) bool {
+		return time.Since(c.moved) > keepKeyCursors
+	})
 
 	const chunk = 500
-	n, err := g.db.Exec(ctx, "purge_rates", g.cfg.Consumer, now, chunk)
-	if err == nil && n < chunk {
+	purged, err := g.db.Exec(ctx, "purge_rates", g.cfg.Consumer, now, chunk)
+	if err != nil {
+		return err
+	}
+
+	// After a full chunk, the next claim continues the cleanup.
+	if purged < chunk {
 		g.cleanAt = time.Now().Add(cleanEvery)
 	}
 
-	return err
+	return nil
 }

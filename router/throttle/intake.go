@@ -88,12 +88,24 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 	e.IdempotencyKey = in.IdempotencyKey
 	e.Message.UUID = cmp.Or(in.MessageID, msg.UUID)
 
-	t := &transfer{store: store, envelope: e, opts: delivery.IntakeOptions{
-		Target: consumer, Intake: in, KafkaValues: introspect.SaveKafkaValues(ctx), MayBeHooked: true, KeepIdentical: keepsIdentical(msg),
-	}}
+	t := &transfer{
+		store:    store,
+		envelope: e,
+		opts: delivery.IntakeOptions{
+			Target:        consumer,
+			Intake:        in,
+			KafkaValues:   introspect.SaveKafkaValues(ctx),
+			MayBeHooked:   true, // only a router's handler can rule that out
+			KeepIdentical: keepsIdentical(msg),
+		},
+	}
+
 	if handler, ok := delivery.RouteIn(ctx).Handler.(throttled.Handler); ok {
-		t.logger, t.ordered = handler.Logger(), handler.KeepsOrder() && (stored == nil || stored.Broker)
-		t.service, t.opts.MayBeHooked = handler.Service(), stored != nil || handler.DeadHook() != nil
+		fromBroker := stored == nil || stored.Broker
+		t.logger = handler.Logger()
+		t.ordered = handler.KeepsOrder() && fromBroker
+		t.service = handler.Service()
+		t.opts.MayBeHooked = stored != nil || handler.DeadHook() != nil
 	}
 
 	if d := delivery.Of(msg); d != nil {
@@ -108,10 +120,17 @@ func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Messag
 // identify returns the identity by which the router has deduplicated msg, if any.
 func identify(msg *message.Message) rowformat.Intake {
 	in := rowformat.Intake{Consumer: message.HandlerNameFromCtx(msg.Context())}
-	if d := delivery.Of(msg); d != nil && d.Parts() == nil { // only the first part of a split message has the delivery's key
+
+	// Only the first part of a split message has the delivery's key.
+	if d := delivery.Of(msg); d != nil && d.Parts() == nil {
 		if key, ok := d.Confirmed(); ok {
-			in = rowformat.Intake{Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey}
-			in.Digest = rowformat.PayloadDigest(d.Original.Payload)
+			in = rowformat.Intake{
+				Consumer:       key.Consumer,
+				MessageID:      key.MessageID,
+				Tenant:         key.Tenant,
+				IdempotencyKey: key.IdempotencyKey,
+				Digest:         rowformat.PayloadDigest(d.Original.Payload),
+			}
 		}
 	}
 
@@ -125,7 +144,10 @@ func identify(msg *message.Message) rowformat.Intake {
 // keepsIdentical reports whether msg may be a redelivery from a subscriber that orders by key.
 func keepsIdentical(msg *message.Message) bool {
 	d := delivery.Of(msg)
-	return d != nil && (d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset))
+	if d == nil {
+		return false
+	}
+	return d.KeepIdentical || (d.Stored != nil && d.Stored.AheadOfOffset)
 }
 
 // apply lets describe change the envelope. describe and d may be nil.
@@ -162,11 +184,18 @@ func (t *transfer) fields() watermill.LogFields {
 func (t *transfer) commit(ctx context.Context) error {
 	run := delivery.HandlingIn(ctx)
 	work := t.store.UnitOfWork()
+
 	if optional.InTransaction(ctx, work) {
 		t.opts.HoldsRow = run.Mode != delivery.InLease
-	} else if run.Mode == delivery.InLease && run.Work == work {
-		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error { return pipeline.Blame(classify(t.accept(ctx))) })
-		if t.opts.HoldsRow {
+		return classify(t.accept(ctx))
+	}
+
+	// A leased handler gets that transaction only after it has returned, so the message is stored then.
+	if run.Mode == delivery.InLease && run.Work == work {
+		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error {
+			return pipeline.Blame(classify(t.accept(ctx)))
+		})
+		if t.opts.HoldsRow { // otherwise the run has already ended
 			return nil
 		}
 	}
@@ -180,7 +209,7 @@ func classify(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, delivery.ErrReturning):
-		return earlyError{err}
+		return earlyError{error: err}
 	case errors.Is(err, outboxstore.ErrInvalid), errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
 		return middleware.Permanent(err)
 	case errors.Is(err, outboxstore.ErrConflict):
@@ -195,24 +224,36 @@ type earlyError struct{ error }
 
 func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
 
+// accept stores the envelope. If describe has changed the tenant but not the idempotency key, it first makes sure
+// that the key keeps its original scope.
 func (t *transfer) accept(ctx context.Context) error {
 	e := t.envelope
 	in := &t.opts.Intake
 	in.Retained = in.HasRow() && t.effects.Found()
 
-	if in.IdempotencyKey == "" || e.IdempotencyKey != in.IdempotencyKey || e.Tenant == in.Tenant {
+	keepsKey := in.IdempotencyKey != "" && e.IdempotencyKey == in.IdempotencyKey
+	movesKey := keepsKey && e.Tenant != in.Tenant
+	if !movesKey {
 		return t.insert(ctx, e)
 	}
 
 	// The target may have received the key under its original tenant. With a new ID, only the key can match.
-	byKey := inbox.Key{Consumer: t.opts.Target, MessageID: watermill.NewULID(), Tenant: in.Tenant, IdempotencyKey: in.IdempotencyKey}
-	switch duplicate, err := isDuplicate(ctx, t.store, byKey); {
-	case err != nil:
+	byKey := inbox.Key{
+		Consumer:       t.opts.Target,
+		MessageID:      watermill.NewULID(),
+		Tenant:         in.Tenant,
+		IdempotencyKey: in.IdempotencyKey,
+	}
+	duplicate, err := isDuplicate(ctx, t.store, byKey)
+	if err != nil {
 		return err
-	case duplicate: // the store compares the two messages
+	}
+
+	if duplicate {
+		// Under the original tenant, the store finds the earlier message, and compares the two.
 		e.Tenant = in.Tenant
 		in.Scoped = false
-	default:
+	} else {
 		e.IdempotencyKey = in.ScopedKey(t.service, t.earlier)
 		in.Scoped = true
 	}
@@ -220,6 +261,8 @@ func (t *transfer) accept(ctx context.Context) error {
 	return t.insert(ctx, e)
 }
 
+// insert passes e to the target's Accept, in the transaction of ctx if there is one. It fails if e collides with
+// a different message.
 func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	accept := t.store.Accept
 	if !optional.InTransaction(ctx, t.store.UnitOfWork()) {
@@ -230,25 +273,42 @@ func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
 	envelope := inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
 
 	results, err := accept(call, envelope)
-	if err == nil && results[0].Seq == 0 { // a duplicate of a message that is not stored
-		key := inbox.Key{Consumer: t.opts.Target, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-		var duplicate bool
-		if duplicate, err = isDuplicate(ctx, t.store, key); err == nil && !duplicate {
-			results, err = accept(call, envelope) // its lease may have ended in the meantime
-		}
-	}
 	if err != nil {
 		return err
 	}
 
-	switch r := results[0]; {
-	case r.Conflict && r.Envelope.Message.UUID == e.Message.UUID:
-		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
-	case r.Conflict, r.Seq == 0:
-		logSkippedUnverified.Log(t.logger, t.fields().Add(watermill.LogFields{"first_message_uuid": r.Envelope.Message.UUID}))
+	// Without a sequence number, the message was skipped as a duplicate of one that is not stored. That is final only if
+	// the original is processed, and not if the target has merely leased it from a broker.
+	if results[0].Seq == 0 {
+		key := inbox.Key{
+			Consumer:       t.opts.Target,
+			MessageID:      e.Message.UUID,
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+		}
+		duplicate, err := isDuplicate(ctx, t.store, key)
+		if err != nil {
+			return err
+		}
+
+		if !duplicate { // the lease may have ended in the meantime
+			results, err = accept(call, envelope)
+			if err != nil {
+				return err
+			}
+		}
 	}
 
-	return t.retainRowAfterEffects(ctx, e.Message.UUID, results[0].Outcome)
+	result := results[0]
+	if result.Conflict && result.Envelope.Message.UUID == e.Message.UUID {
+		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
+	}
+	if result.Conflict || result.Seq == 0 {
+		fields := t.fields().Add(watermill.LogFields{"first_message_uuid": result.Envelope.Message.UUID})
+		logSkippedUnverified.Log(t.logger, fields)
+	}
+
+	return t.retainRowAfterEffects(ctx, e.Message.UUID, result.Outcome)
 }
 
 // isDuplicate reports whether the key's consumer has processed or accepted the message. It returns
@@ -260,16 +320,21 @@ func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) 
 		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
 	}
 
+	// TryBegin inserts an inbox row for a new key, so the check always rolls back.
 	var outcome inbox.Outcome
 	rollBack := errors.New("roll back")
 	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
 		outcome, err = dedup.TryBegin(ctx, key)
-		return cmp.Or(err, rollBack)
+		if err != nil {
+			return err
+		}
+		return rollBack
 	})
-	switch {
-	case !errors.Is(err, rollBack):
+	if !errors.Is(err, rollBack) {
 		return false, err
-	case outcome == inbox.InFlight:
+	}
+
+	if outcome == inbox.InFlight {
 		return false, fmt.Errorf("throttle: consumer %q has a lease on the message: %w", key.Consumer, inbox.ErrInFlight)
 	}
 

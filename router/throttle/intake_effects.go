@@ -50,10 +50,10 @@ func (t *transfer) watchWrites(ctx context.Context, describe func() error) error
 		t.effects.AddedEffect()
 	}
 
-	switch {
-	case describeErr != nil:
+	if describeErr != nil {
 		return describeErr
-	case beforeErr != nil:
+	}
+	if beforeErr != nil {
 		return classify(beforeErr)
 	}
 	return classify(afterErr)

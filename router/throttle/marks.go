@@ -54,11 +54,18 @@ func (m *marks) rewind(due int64) {
 
 // split makes a range begin at the tenant, and returns its index.
 func (m *marks) split(tenant string) int {
-	i, found := slices.BinarySearchFunc(m.ranges, tenant, func(r tenantRange, name string) int { return cmp.Compare(r.Tenant, name) })
-	if !found {
-		due := m.ranges[i-1].Others
-		m.ranges = slices.Insert(m.ranges, i, tenantRange{Tenant: tenant, mark: mark{Due: due}, Others: due})
+	i, found := slices.BinarySearchFunc(m.ranges, tenant, func(r tenantRange, name string) int {
+		return cmp.Compare(r.Tenant, name)
+	})
+	if found {
+		return i
 	}
+
+	// The tenant was one of the others in the preceding range, so it inherits their mark. That range exists,
+	// because the first range is that of "".
+	due := m.ranges[i-1].Others
+	m.ranges = slices.Insert(m.ranges, i, tenantRange{Tenant: tenant, mark: mark{Due: due}, Others: due})
+
 	return i
 }
 
@@ -117,15 +124,20 @@ func (m *marks) listed(from string, page []entry, isLast bool, now int64) {
 
 	for _, e := range page {
 		i := m.split(e.name)
-		m.ranges[i].mark, m.ranges[i].Ready = e.mark, e.ready
+		m.ranges[i].mark = e.mark
+		m.ranges[i].Ready = e.ready
 	}
 }
 
 // listedDue records all rows that were due at the time now, newest first.
 func (m *marks) listedDue(rows []entry, now int64) {
+	// A tenant that is not among the rows has none before now.
 	for i := range m.ranges {
-		m.ranges[i].mark, m.ranges[i].Others = mark{Due: now}, now
+		m.ranges[i].mark = mark{Due: now}
+		m.ranges[i].Others = now
 	}
+
+	// Each tenant ends up with the mark of its oldest row.
 	for _, e := range rows {
 		i := m.split(e.name)
 		m.ranges[i].mark = mark{Due: e.mark.Due} // rows with equal due times have no order

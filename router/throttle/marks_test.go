@@ -107,7 +107,9 @@ func (r *replica) start(workers int) (started []string) {
 			from = r.mark
 			r.mark = now
 			if r.lagged != 0 {
-				from, r.lagged = min(from, r.lagged), max(from, 1)
+				current := from
+				from = min(current, r.lagged)
+				r.lagged = max(current, 1)
 			}
 			return from, from == 0
 		},
@@ -177,7 +179,8 @@ func TestC8_ThrottledClaimsCostTheSameBesideASnapshot(t *testing.T) {
 				}
 
 				replicas := []*replica{d.replica(cfg, search), d.replica(cfg, search)}
-				replicas[0].lagged, replicas[1].lagged = 1, 1
+				replicas[0].lagged = 1
+				replicas[1].lagged = 1
 
 				for i := range 16 {
 					if c.backlog == 0 {
@@ -220,7 +223,8 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 				marked[i] = d.replica(cfg, search)
 				cfg.Consumer = "full"
 				full[i] = d.replica(cfg, search)
-				marked[i].lease, full[i].marksTenants = lease, false
+				marked[i].lease = lease
+				full[i].marksTenants = false
 			}
 
 			pick := func(values ...string) string { return values[random.IntN(len(values))] }
@@ -231,7 +235,8 @@ func TestB18_MarkedClaimsMatchFullClaims(t *testing.T) {
 					due := pick("now()", "now()", "now()", "now() + interval '1 day'", "backdated")
 					if due == "backdated" {
 						due = fmt.Sprintf("to_timestamp(%d)", 1000-step)
-						marked[0].mark, marked[1].mark = int64(1000-step)*1e6, int64(1000-step)*1e6
+						marked[0].mark = int64(1000-step) * 1e6
+						marked[1].mark = int64(1000-step) * 1e6
 					}
 
 					columns := fmt.Sprintf("'%s', %s, %s", pick("", "a", "a ", "B", "c", "ü", "я"), pick("NULL", "NULL", fmt.Sprint(step/20)), due)

@@ -1,7 +1,6 @@
 package throttle
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -45,19 +44,25 @@ type outcome struct {
 	onFinish   bool // a finished delivery may allow a start
 }
 
+// outcomeOf returns the outcome of a finished search.
 func outcomeOf(s *search) (o outcome) {
-	waiting := s.partial
-	rate := 0.0
+	anyWaiting := s.partial // a tenant that the search has not seen may have messages
 	o.unfinished = s.partial
-	for _, t := range s.tenants {
-		waiting = waiting || t.waiting
-		o.onFinish = o.onFinish || (t.running > 0 && t.tokens() > 0)
+	reachedRate := 0.0 // the starts per second of the reached rates
 
+	for _, t := range s.tenants {
+		if t.running > 0 && t.tokens() > 0 {
+			o.onFinish = true
+		}
+		if !t.waiting {
+			continue
+		}
+
+		anyWaiting = true
 		switch {
-		case !t.waiting:
 		case t.tokens() == 0:
 			o.reach(tenantRate, &t.usage)
-			rate += t.rule.perSecond()
+			reachedRate += t.rule.perSecond()
 		case t.slots() == 0:
 			o.reached[tenantRunning] = true
 		default:
@@ -65,36 +70,49 @@ func outcomeOf(s *search) (o outcome) {
 		}
 	}
 
+	// A total limit stops every tenant, so it replaces the timing that the tenants' limits have set.
 	switch {
-	case waiting && s.total.tokens() == 0:
-		o, rate = outcome{reached: o.reached}, s.total.rule.perSecond()
+	case anyWaiting && s.total.tokens() == 0:
+		o = outcome{reached: o.reached}
 		o.reach(totalRate, &s.total)
-	case waiting && s.total.slots() == 0:
+		reachedRate = s.total.rule.perSecond()
+	case anyWaiting && s.total.slots() == 0:
 		o = outcome{reached: o.reached, onFinish: true}
 		o.reached[totalRunning] = true
 	case s.total.started == 0 && !s.productive && s.endsCycle():
+		// A whole cycle through the tenants has started nothing, so the search rests.
 		o.resume = takeover
 	case s.room() > 0:
+		// The budget has stopped the search, rather than a lack of workers.
 		o.resume = claimGap + time.Duration(s.misses)*missDelay
 	}
 
 	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
 
+	// If another replica has taken the starts, this one stands by for as long as that replica's spare workers last.
 	// The replica that started last never stands by. Neither does the retry queue, which would never get a turn.
-	if overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt; overtaken && rate > 0 && s.isMain() {
-		o.standby = time.Duration(min(float64(s.row.spareWorkers)/rate, takeover.Seconds()) * float64(time.Second))
+	overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt
+	if overtaken && reachedRate > 0 && s.isMain() {
+		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeover.Seconds())
+		o.standby = time.Duration(seconds * float64(time.Second))
 	}
 
 	return o
 }
 
-// reach records an exhausted rate.
+// reach records an exhausted rate. Of several such rates, the one that refills first sets the timing.
 func (o *outcome) reach(limit int, u *usage) {
 	refill := u.until(1)
-	gather := max(refill, min(u.until((1+u.rule.burst())/2), claimGap))
+	halfBurst := u.until((1 + u.rule.burst()) / 2)
+	gather := max(refill, min(halfBurst, claimGap))
+
 	o.reached[limit] = true
-	o.refill = min(cmp.Or(o.refill, refill), refill)
-	o.gather = min(cmp.Or(o.gather, gather), gather)
+	if o.refill == 0 || refill < o.refill {
+		o.refill = refill
+	}
+	if o.gather == 0 || gather < o.gather {
+		o.gather = gather
+	}
 }
 
 // pace returns the timing of the next claim. The times of the rates count from locked.

@@ -42,9 +42,19 @@ func (r Rule) validate(name string) error {
 	return nil
 }
 
-func (r Rule) perSecond() float64 { return float64(r.Starts) / cmp.Or(r.Per, time.Second).Seconds() }
+// perSecond returns the rate in starts per second.
+func (r Rule) perSecond() float64 {
+	period := cmp.Or(r.Per, time.Second)
+	return float64(r.Starts) / period.Seconds()
+}
 
-func (r Rule) burst() float64 { return cmp.Or(float64(r.Burst), 1+r.perSecond()/10) }
+// burst returns Burst or its default, which can have a fraction.
+func (r Rule) burst() float64 {
+	if r.Burst != 0 {
+		return float64(r.Burst)
+	}
+	return 1 + r.perSecond()/10 // the starts of 100 milliseconds
+}
 
 // excess returns the part of the stored starts that exceeds the burst. Above one start, it rounds the stored
 // starts up. Each claim would otherwise lose its unused fraction of a start, and with it up to half the rate.
@@ -67,11 +77,15 @@ type usage struct {
 	rewound bool    // the clock has gone back, so the stored time must be replaced
 }
 
-// restore continues from the used starts that were stored some microseconds ago. The excess does not delay
-// this rule. It stays stored, or each start would refill the larger burst of another replica.
+// restore sets the usage from stored, the used starts that a claim saved elapsed microseconds ago.
+//
+// Replicas can have different versions of a rule, so stored can exceed this version's burst. That excess does not
+// delay this rule. It stays stored, or each start would refill the larger burst of another replica.
 func (u *usage) restore(stored float64, elapsed int64) {
 	u.rewound = elapsed < 0
-	left := stored - float64(max(0, elapsed))/1e6*u.rule.perSecond()
+
+	elapsedSeconds := float64(max(0, elapsed)) / 1e6
+	left := stored - elapsedSeconds*u.rule.perSecond()
 	if left <= 0 || u.rule.Starts == 0 {
 		u.used = 0
 		u.excess = 0
@@ -91,15 +105,18 @@ func (u *usage) changed() bool { return u.started > 0 || u.rewound }
 
 // add counts n starts. A negative n undoes them.
 func (u *usage) add(n int) {
-	u.running = u.running + n
-	u.started = u.started + n
+	u.running += n
+	u.started += n
 	if u.rule.Starts > 0 {
 		u.used += float64(n)
 	}
 }
 
 // slots returns how many messages Running allows to start.
-func (u *usage) slots() int { return max(0, cmp.Or(u.rule.Running, math.MaxInt)-u.running) }
+func (u *usage) slots() int {
+	limit := cmp.Or(u.rule.Running, math.MaxInt)
+	return max(0, limit-u.running)
+}
 
 // tokens returns how many messages the rate allows to start.
 func (u *usage) tokens() int {
@@ -114,7 +131,11 @@ func (u *usage) room() int { return min(u.slots(), u.tokens()) }
 
 // until returns the time until an exhausted rate allows the given number of starts.
 func (u *usage) until(starts float64) time.Duration {
-	const century = 100 * maxPer
-	seconds := (u.used + starts - u.rule.burst()) / u.rule.perSecond()
-	return max(1, time.Duration(math.Round(min(seconds*1e9, float64(century)))))
+	const century = 100 * maxPer // keeps the result within a Duration
+
+	missing := u.used + starts - u.rule.burst()
+	seconds := missing / u.rule.perSecond()
+	nanoseconds := math.Round(min(seconds*1e9, float64(century)))
+
+	return max(time.Nanosecond, time.Duration(nanoseconds)) // callers take 0 for a rate that is not exhausted
 }

@@ -89,49 +89,75 @@ func (s *search) run(ctx context.Context) error {
 	}
 	defer s.moveTurn()
 
-	for range spareRows { // another transaction may have locked or changed a picked row
+	// Another transaction may have locked or changed a picked row. A further round then picks a replacement.
+	for range spareRows {
 		if err := s.takeTurns(ctx); err != nil {
 			return err
 		}
-		if all, err := s.leasePicked(ctx); err != nil || all {
+
+		leasedAll, err := s.leasePicked(ctx)
+		if err != nil {
 			return err
+		}
+		if leasedAll {
+			return nil
 		}
 	}
 
 	return nil
 }
 
-// listTenants sets next and shortcuts.
+// listTenants sets next and shortcuts. A statement that returns less than a full page has found every tenant with
+// a due row. If no statement does, the search is partial.
 func (s *search) listTenants(ctx context.Context) error {
-	if s.caughtUp { // unlike the list of tenants, this reads no index pages of idle tenants
-		if newest, err := s.readNewest(ctx, true); err != nil || len(newest) < s.budget.tenants {
+	pageSize := s.budget.tenants
+
+	// Without a backlog, the newest rows name every due tenant. Unlike the list of tenants, they can be found
+	// without reading the index pages of idle tenants.
+	if s.caughtUp {
+		newest, err := s.readNewest(ctx, roughCheck)
+		if err != nil || len(newest) < pageSize {
 			s.listAll(newest)
 			return err
 		}
 	}
 
-	first, err := s.readTenants(ctx, "")
-	if err != nil || len(first) < s.budget.tenants {
-		s.listAll(first)
+	firstPage, err := s.readTenants(ctx, "")
+	if err != nil || len(firstPage) < pageSize {
+		s.listAll(firstPage)
 		return err
 	}
 
-	newest, err := s.readNewest(ctx, false)
-	if err != nil || len(newest) < s.budget.tenants { // these are all due rows
+	// Many tenants have rows, but few of those rows may be due.
+	newest, err := s.readNewest(ctx, exactCheck)
+	if err != nil || len(newest) < pageSize {
 		s.listAll(newest)
 		return err
 	}
 
 	page, err := s.readTenants(ctx, *s.turn)
-	page = append(page, first...)[:s.budget.tenants]
-	if page[0].name == *s.turn {
+	s.listPage(page, firstPage)
+	s.listShortcuts(newest)
+	s.partial = true
+
+	return err
+}
+
+// listPage sets next from page, which begins at the last turn. At the last tenant, the turns wrap around
+// to firstPage.
+func (s *search) listPage(page, firstPage []entry) {
+	page = append(page, firstPage...)[:s.budget.tenants]
+	if page[0].name == *s.turn { // this tenant has just had its turn
 		page = page[1:]
 	}
 
 	for _, e := range page {
 		s.next = s.add(s.next, e)
 	}
+}
 
+// listShortcuts sets shortcuts to the tenants of the newest rows, and then those that started last.
+func (s *search) listShortcuts(newest []entry) {
 	for _, e := range newest {
 		if e.ready && len(s.shortcuts) < maxNewest && !slices.Contains(s.recent, e.name) {
 			s.shortcuts = s.add(s.shortcuts, e)
@@ -141,14 +167,13 @@ func (s *search) listTenants(ctx context.Context) error {
 	for _, name := range s.recent {
 		s.shortcuts = s.add(s.shortcuts, entry{name: name, ready: true})
 	}
-
-	s.partial = true
-	return err
 }
 
 // listAll sets next from a list that has every tenant with a due row.
 func (s *search) listAll(all []entry) {
 	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.name, b.name) })
+
+	// The turns begin after the tenant that had the last one, and wrap around.
 	start := max(0, slices.IndexFunc(all, func(e entry) bool { return e.name > *s.turn }))
 	for _, e := range slices.Concat(all[start:], all[:start]) {
 		if e.ready {
@@ -172,46 +197,60 @@ func (s *search) add(list []*tenant, e entry) []*tenant {
 	return append(list, t)
 }
 
-// takeTurns picks one row of each tenant, round after round, until the claim has no room.
+// takeTurns picks one row of each tenant, round after round, until the claim has no room or a round picks nothing.
 func (s *search) takeTurns(ctx context.Context) error {
 	all := slices.Concat(s.next, s.shortcuts)
-	for before := -1; len(s.picked) > before; {
-		before = len(s.picked)
+
+	for {
+		pickedBefore := len(s.picked)
 
 		for i, t := range all {
 			if s.room() == 0 {
 				return nil
 			}
 
-			if i < len(s.next) && !t.passed && s.misses >= s.budget.misses && !slices.Contains(s.recent, t.name) {
+			// Once the budget is spent, the tenants that still lack a turn are left to the next claim. The shortcuts
+			// and the tenants that started last are exempt.
+			overBudget := !t.passed && s.misses >= s.budget.misses
+			isShortcut := i >= len(s.next)
+			if overBudget && !isShortcut && !slices.Contains(s.recent, t.name) {
 				s.partial = true
-			} else if err := s.pick(ctx, t); err != nil {
+				continue
+			}
+
+			if err := s.pick(ctx, t); err != nil {
 				return err
 			}
 		}
-	}
 
-	return nil
+		if len(s.picked) == pickedBefore {
+			return nil
+		}
+	}
 }
 
 // moveTurn chooses where the next search begins. A complete search resumes after its last start. A
 // partial search resumes at the first tenant that may start a message and has not had its turn.
 func (s *search) moveTurn() {
-	s.wrapped = !s.partial
-
 	if !s.partial {
+		s.wrapped = true
 		if s.total.started > 0 {
 			*s.turn = s.lastStarted
 		}
 		return
 	}
 
+	s.wrapped = false
 	for _, t := range s.next {
 		if !t.passed && t.waiting && t.room() > 0 {
 			s.foundNext = true
 			return
 		}
-		s.wrapped = s.wrapped || t.name <= *s.turn
+
+		// The names ascend, except where the list wraps around.
+		if t.name <= *s.turn {
+			s.wrapped = true
+		}
 		*s.turn = t.name
 	}
 }
@@ -238,7 +277,8 @@ func (s *search) pick(ctx context.Context, t *tenant) error {
 	}
 
 	if len(t.rows) > 0 {
-		s.picked, t.rows = append(s.picked, pick{t, t.rows[0]}), t.rows[1:]
+		s.picked = append(s.picked, pick{tenant: t, seq: t.rows[0]})
+		t.rows = t.rows[1:]
 		t.add(1)
 		s.total.add(1)
 	}

@@ -15,8 +15,11 @@ type entry struct {
 	mark  mark
 }
 
+// readEntries runs the statement tenants or newest. args follow the queue and the current time.
 func (s *search) entries(ctx context.Context, statement string, marked bool, args ...any) ([]entry, error) {
-	return sqlrun.All(ctx, s.db, statement, append([]any{s.queue, s.now}, args...), func(scan sqlrun.Scan) (e entry, err error) {
+	args = append([]any{s.queue, s.now}, args...)
+
+	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (e entry, err error) {
 		columns := []any{&e.name, &e.ready}
 		if marked {
 			columns = append(columns, &e.mark.Due, &e.mark.Seq)
@@ -34,15 +37,26 @@ func (s *search) readTenants(ctx context.Context, from string) ([]entry, error) 
 	}
 
 	page, err := s.entries(ctx, statement, marked, sqlrun.JSON(s.marks.from(from)), s.budget.tenants)
-	if err == nil && s.marksTenants {
-		s.marks.listed(from, page, len(page) < s.budget.tenants, s.now)
+	if err != nil {
+		return page, err
+	}
+
+	if s.marksTenants {
+		isLastPage := len(page) < s.budget.tenants
+		s.marks.listed(from, page, isLastPage, s.now)
 		s.marks.separate(s.recent...)
 	}
 
-	return page, err
+	return page, nil
 }
 
-// readNewest returns the tenants of the rows that became due last. If roughly is true, a blocked row can count as ready.
+// The values of readNewest's argument roughly.
+const (
+	roughCheck = true // a blocked row can count as ready, which saves checking the ordering keys of large tenants
+	exactCheck = false
+)
+
+// readNewest returns the tenants of the rows that became due last.
 func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) {
 	statement, marked := s.statement("newest")
 	if !marked {
@@ -50,51 +64,67 @@ func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) 
 	}
 
 	newest, err := s.entries(ctx, statement, marked, s.budget.tenants, s.marks.earliest(), roughly)
-	if err == nil && s.marksTenants && len(newest) < s.budget.tenants {
+	if err != nil {
+		return newest, err
+	}
+
+	hasAllDueRows := len(newest) < s.budget.tenants
+	if s.marksTenants && hasAllDueRows {
 		s.marks.listedDue(newest, s.now)
 	}
 
-	return newest, err
+	return newest, nil
 }
 
-// readRows finds the rows of a tenant that can start.
+// readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows.
 func (s *search) readRows(ctx context.Context, t *tenant) error {
 	want := min(t.room(), s.room())
-	found := 0
+	limit := want + spareRows
+	args := []any{s.queue, s.now, t.name, limit}
 
-	args := []any{s.queue, s.now, t.name, want + spareRows}
-	checked := want + spareRows
+	// Each check of an ordering key passes that key's finished rows, so the statement with marks limits the checks.
+	checked := limit
 	statement, marked := s.statement("oldest")
 	if marked {
 		if !t.contended {
 			checked = want + 1 // the extra row shows that the tenant still waits
 		}
+
 		from := s.marks.forTurn(t.name)
 		args = append(args, from.Due, from.Seq, checked)
 	}
 
+	found := 0
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
+		found++
+
 		var seq int64
 		var ready bool
-		err := scan(&seq, &ready)
-		found++
+		if err := scan(&seq, &ready); err != nil {
+			return err
+		}
+
 		if ready {
 			t.rows = append(t.rows, seq)
 		}
-		return err
+		return nil
 	})
-
-	t.unchecked = checked <= len(t.rows) && len(t.rows) < found
-	if found == 0 {
+	if found == 0 { // the tenant no longer needs a shortcut
 		s.forget(t.name)
 	}
-
-	t.more = found == want+spareRows
-	if err != nil || !t.more || len(t.rows) >= want {
+	if err != nil {
 		return err
 	}
 
-	return s.readKeys(ctx, t)
+	t.unchecked = checked <= len(t.rows) && len(t.rows) < found
+	t.more = found == limit
+
+	// A full page without enough ready rows is blocked, but later rows may have other ordering keys.
+	if t.more && len(t.rows) < want {
+		return s.readKeys(ctx, t)
+	}
+
+	return nil
 }
 
 // keyCursor is the position of the search for a tenant's unblocked ordering keys. A page is named by the
@@ -111,41 +141,48 @@ const keepKeyCursors = 24 * time.Hour
 // readKeys finds rows behind a tenant's blocked rows, in the next page of its ordering keys. If all of those
 // are blocked, it reads the productive page, so that an active key need not wait for the other pages.
 func (s *search) readKeys(ctx context.Context, t *tenant) error {
-	c := s.keyCursors[t.name]
-	page := c.next
-	t.more = page != ""
+	cursor := s.keyCursors[t.name]
+	page := cursor.next
+	isFirstPage := page == ""
 
-	if page == "" {
-		c.pages = 0
+	t.more = !isFirstPage // the earlier pages may have rows too
+	if isFirstPage {
+		cursor.pages = 0
 	}
 
 	next, found, err := s.readKeyPage(ctx, t, page)
 	delete(s.keyCursors, t.name)
-	if err != nil || (page == "" && next == "") {
+	if err != nil {
 		return err
+	}
+	if isFirstPage && next == "" { // all keys fit in one page, so the tenant needs no cursor
+		return nil
 	}
 
 	if found {
-		c.productive = page
-	} else if c.productive != page {
-		_, _, err = s.readKeyPage(ctx, t, c.productive)
+		cursor.productive = page
+	}
+	cursor.next = next
+	cursor.pages++
+	cursor.moved = time.Now()
+	s.keyCursors[t.name] = cursor
+
+	if cursor.pages > s.keys.pages {
+		s.keys = cursor
 	}
 
-	c.next = next
-	c.pages = c.pages + 1
-	c.moved = time.Now()
-	s.keyCursors[t.name] = c
-
-	if c.pages > s.keys.pages {
-		s.keys = c
+	if cursor.productive == page {
+		return nil
 	}
 
+	_, _, err = s.readKeyPage(ctx, t, cursor.productive)
 	return err
 }
 
-// readKeyPage also reads the rows without a key. found reports whether the page has an unblocked key.
+// readKeyPage adds rows that can start to t.rows: the first row of each ordering key in the page, and the oldest
+// rows without a key. next names the following page, or is "" after the last. found reports whether the page has
+// an unblocked key.
 func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
-	keyless := 0
 	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
 	statement, marked := s.statement("heads")
 	if marked {
@@ -153,28 +190,39 @@ func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next 
 		args = append(args, from.Due, from.Seq)
 	}
 
+	keyless := 0
 	err = s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
 		var ready bool
 		var key string
-		var position int
-		err := scan(&seq, &ready, &key, &position)
+		var position int // of the key in the page, from 1, or 0 for a row without a key
+		if err := scan(&seq, &ready, &key, &position); err != nil {
+			return err
+		}
 
 		if ready && !slices.Contains(t.rows, seq) {
 			t.rows = append(t.rows, seq)
-			found = found || position > 0
+			if position > 0 {
+				found = true
+			}
 		}
 
 		switch position {
 		case 0:
 			keyless++
-		case s.budget.keys:
+		case s.budget.keys: // the page is full, so another may follow
 			next = key
 		}
 
-		return err
+		return nil
 	})
+	if err != nil {
+		return "", false, err
+	}
 
-	t.more = t.more || next != "" || keyless == s.budget.keys
-	return next, found, err
+	if next != "" || keyless == s.budget.keys {
+		t.more = true
+	}
+
+	return next, found, nil
 }

@@ -9,7 +9,6 @@
 package throttle
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +30,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
-const minDefaultWorkers, maxWorkers = 16, 10_000
+const (
+	minDefaultWorkers = 16
+	maxWorkers        = 10_000
+)
 
 // Config describes a throttled consumer. Other settings, such as the lease and the logger, come from
 // router.Config.Accepted. Its Workers, Batch and BatchBytes do not apply.
@@ -84,11 +86,16 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 
 	db := sqlrun.New(store.UnitOfWork(), "throttle.sql")
 	if db.Err() != nil || db.Empty() {
-		return nil, errors.Join(fmt.Errorf("throttle: dialect %s has no usable throttle.sql; use a built-in dialect", db.Work().Dialect().Name), db.Err())
+		unusable := fmt.Errorf("throttle: dialect %s has no usable throttle.sql; use a built-in dialect", db.Work().Dialect().Name)
+		return nil, errors.Join(unusable, db.Err())
 	}
 
-	cfg.Workers = cmp.Or(cfg.Workers, max(minDefaultWorkers, 2*min(cfg.Total.Running, maxWorkers/2)))
-	return &subscriber{transport.Wrapper{Subscriber: stored}, cfg, db}, nil
+	if cfg.Workers == 0 {
+		twiceRunning := 2 * min(cfg.Total.Running, maxWorkers/2)
+		cfg.Workers = max(minDefaultWorkers, twiceRunning)
+	}
+
+	return &subscriber{Wrapper: transport.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
 }
 
 type subscriber struct {
@@ -103,10 +110,10 @@ func (s *subscriber) ThrottledConsumer() string { return s.cfg.Consumer }
 // Subscribe implements [message.Subscriber].
 func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.Message, error) {
 	router, ok := throttled.Join(ctx, s.cfg.Consumer)
-	switch {
-	case !ok:
+	if !ok {
 		return nil, errors.New("throttle: the subscriber needs a router from router.New; add it to such a router, and let any wrapper pass on the context of Subscribe")
-	case router.Work != s.db.Work():
+	}
+	if router.Work != s.db.Work() {
 		return nil, errors.New("throttle: the store and the router use different units of work; pass the router's inbox to NewSubscriber")
 	}
 
@@ -124,20 +131,32 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	settings.Batch = s.cfg.Workers
 	settings.BatchBytes = math.MaxInt64
 
-	search := defaultBudget
-	if testhook.In[testhook.Driver](ctx) != nil { // routertest runs one message at a time, and does not repeat an empty claim
+	// Package routertest runs one message at a time, and does not repeat an empty claim.
+	searchBudget := defaultBudget
+	if testhook.In[testhook.Driver](ctx) != nil {
 		settings.Batch = 1
-		search = unlimitedBudget
+		searchBudget = unlimitedBudget
 	}
 
 	var slotWaiters atomic.Int32
 	count := telemetry.NewThrottled(settings.MeterProvider, s.cfg.Consumer, limitNames[:]...)
-	return backend.Of(s.Subscriber.(*inboxstore.Subscriber)).SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, func(queue string) storage.Gate {
+	newGate := func(queue string) storage.Gate {
 		return &gate{
-			cfg: s.cfg, queue: queue, db: s.db, budget: search, logger: settings.Logger, count: count, slotWaiters: &slotWaiters,
-			marksTenants: marksTenants, keyCursors: map[string]keyCursor{}, logged: map[string]bool{},
+			cfg:          s.cfg,
+			queue:        queue,
+			db:           s.db,
+			budget:       searchBudget,
+			logger:       settings.Logger,
+			count:        count,
+			marksTenants: marksTenants,
+			slotWaiters:  &slotWaiters,
+			keyCursors:   map[string]keyCursor{},
+			logged:       map[string]bool{},
 		}
-	})
+	}
+
+	stored := backend.Of(s.Subscriber.(*inboxstore.Subscriber))
+	return stored.SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, newGate)
 }
 
 const checkTimeout = 10 * time.Second
@@ -171,9 +190,11 @@ func (s *subscriber) checkTables(ctx context.Context) error {
 	}
 
 	for _, table := range optional.ThrottleTables() {
-		if err := table.Check(ctx, s.db.Work()); errors.Is(err, errors.ErrUnsupported) {
+		err := table.Check(ctx, s.db.Work())
+		if errors.Is(err, errors.ErrUnsupported) {
 			return fmt.Errorf("throttle: cannot use its tables (%w); run `watermill-inbox migrate throttle`, and grant the privileges that `watermill-inbox check` prints", err)
-		} else if err != nil {
+		}
+		if err != nil {
 			return fmt.Errorf("throttle: check the tables: %w", err)
 		}
 	}
