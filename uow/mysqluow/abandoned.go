@@ -61,8 +61,8 @@ func (c *conn) identify(ctx context.Context) error {
 // Without a kill, the server releases the locks later. A failure has only that effect, so it is
 // ignored.
 func (c *conn) killIfAbandoned() {
-	// DDL at the start of a transaction does not set used. It commits implicitly, so it may finish.
-	abandoned := c.unit && c.used && !c.fullConn.IsValid()
+	// DDL at the start of a transaction does not set ranStatement. It commits implicitly, so it may finish.
+	abandoned := c.transaction == unitOfWorkTransaction && c.used && !c.fullConn.IsValid()
 	if !abandoned || c.session == (session{}) {
 		return
 	}

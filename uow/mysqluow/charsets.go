@@ -12,12 +12,15 @@ import (
 // It changes nothing if the client's character set is not a subset of utf8mb4, because the
 // application's own text would change its meaning. The startup check rejects such a session.
 func (c *conn) setCharsets(ctx context.Context, current []string) error {
-	if !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, current[0]) {
+	clientCharset := current[0]
+	if !slices.Contains([]string{"utf8mb4", "utf8mb3", "utf8", "ascii"}, clientCharset) {
 		return nil
 	}
 
+	variables := []string{"character_set_client", "character_set_connection", "character_set_results"}
+
 	var assignments []string
-	for i, variable := range []string{"character_set_client", "character_set_connection", "character_set_results"} {
+	for i, variable := range variables {
 		if current[i] != "utf8mb4" { // a redundant assignment would reset the application's collation
 			assignments = append(assignments, variable+" = utf8mb4")
 		}

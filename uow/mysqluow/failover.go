@@ -36,10 +36,14 @@ func leftCluster(number uint64) bool {
 // Unless the error may be specific to this session, the pool's other connections are discarded too.
 // They probably lead to the same server, and each would cost a failed transaction and a backoff.
 func (c *conn) noteFailover(number uint64, err error) {
+	commitFailed := number == duringCommit && dialect.MySQL.Classify(err) != dialect.Retryable
+
 	switch {
-	case number == readOnlyTransaction, number == duringCommit && dialect.MySQL.Classify(err) != dialect.Retryable:
+	case number == readOnlyTransaction || commitFailed:
 		c.retired = true // the cause may be specific to this session
-	case leftCluster(number), dialect.ReadOnlyServer(err):
+	case leftCluster(number) || dialect.ReadOnlyServer(err):
+		// Only a connection of the current generation advances it. An error from the former server therefore does
+		// not retire the connections that were opened since.
 		c.pool.generation.CompareAndSwap(c.generation, c.generation+1)
 	}
 }

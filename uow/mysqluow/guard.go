@@ -36,14 +36,22 @@ type conn struct {
 	generation  uint64 // the pool's generation when the connection was opened
 	timeoutEnds bool   // a lock timeout rolls back the whole transaction, not only the statement
 
-	open    bool  // a transaction is open
-	unit    bool  // the transaction belongs to a unit of work
-	used    bool  // the transaction has run a statement
-	lost    error // set when the server has rolled back the transaction
-	reading int   // number of open result sets
-	moved   bool  // the application may have changed the isolation level
-	retired bool  // the pool must discard the connection
+	transaction transactionState
+	used        bool  // the transaction has run a statement
+	lost        error // set when the server has rolled back the transaction
+	reading     int   // number of open result sets
+	moved       bool  // the application may have changed the isolation level
+	retired     bool  // the pool must discard the connection
 }
+
+// transactionState tells whether a connection has an open transaction, and who owns it.
+type transactionState int
+
+const (
+	noTransaction         transactionState = iota
+	plainTransaction                       // begun by the application, which may end it with a statement
+	unitOfWorkTransaction                  // begun or joined by a unit of work
+)
 
 // fullConn lists the interfaces that the driver's connection must implement.
 type fullConn interface {
@@ -77,32 +85,31 @@ func (c *conn) see(err error) error {
 	}
 
 	code := introspect.CodeOf(err)
-	number := code.MySQL
-	unreadable := code.Unreadable
-	c.noteFailover(number, err)
+	c.noteFailover(code.MySQL, err)
 
-	if !c.open || c.lost != nil {
+	if c.transaction == noTransaction || c.lost != nil {
 		return err
 	}
 
-	switch number {
-	case 0:
-		if unreadable == nil { // an unreadable error may be a deadlock
-			return err
-		}
-	case lockTimeout:
-		if !c.timeoutEnds {
-			return err
-		}
-	case deadlock, recordChanged, lockTableFull, duringCommit, conflict:
-	default:
-		if !leftCluster(number) {
-			return err
-		}
+	// An error whose number cannot be read may be a deadlock.
+	unreadable := code.MySQL == 0 && code.Unreadable != nil
+	if unreadable || c.rollsBack(code.MySQL) {
+		c.lost = fmt.Errorf("%w: %w", ErrRolledBack, err)
 	}
 
-	c.lost = fmt.Errorf("%w: %w", ErrRolledBack, err)
 	return err
+}
+
+// rollsBack reports whether the server rolls back the whole transaction after an error with the given number.
+func (c *conn) rollsBack(number uint64) bool {
+	switch number {
+	case deadlock, recordChanged, lockTableFull, duringCommit, conflict:
+		return true
+	case lockTimeout:
+		return c.timeoutEnds
+	default:
+		return leftCluster(number)
+	}
 }
 
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
@@ -116,12 +123,14 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		return nil, c.see(err)
 	}
 
-	c.unit = txmark.IsSet(ctx)
-	c.open = true
+	c.transaction = plainTransaction
+	if txmark.IsSet(ctx) {
+		c.transaction = unitOfWorkTransaction
+	}
 	c.lost = nil
 	c.used = false
 
-	return tx{inner, c}, nil
+	return tx{Tx: inner, c: c}, nil
 }
 
 type tx struct {
@@ -131,10 +140,12 @@ type tx struct {
 
 func (t tx) Commit() error {
 	t.c.killIfAbandoned()
-	lost := t.c.end()
-	if lost != nil {
-		return errors.Join(lost, t.c.see(t.Tx.Rollback()))
+
+	if lost := t.c.end(); lost != nil {
+		rollbackErr := t.c.see(t.Tx.Rollback())
+		return errors.Join(lost, rollbackErr)
 	}
+
 	return t.c.see(t.Tx.Commit())
 }
 
@@ -144,11 +155,11 @@ func (t tx) Rollback() error {
 	return t.c.see(t.Tx.Rollback())
 }
 
+// endTransaction resets the state of the transaction. It returns an error if the server has rolled it back.
 func (c *conn) end() (lost error) {
 	lost = c.lost
-	c.open = false
+	c.transaction = noTransaction
 	c.lost = nil
-	c.unit = false
 	return lost
 }
 
@@ -160,28 +171,42 @@ var errReading = txmark.Unusable(errors.New("mysqluow: cannot run a statement wh
 // the transaction. It also records whether query changes the isolation level, or shows that a unit
 // of work has joined the transaction.
 func (c *conn) ready(query string) error {
-	switch {
-	case c.lost != nil:
+	if c.lost != nil {
 		return c.lost
-	case c.reading > 0:
+	}
+	if c.reading > 0 {
 		return errReading
 	}
 
 	words := mysqlserver.FirstWords(query)
-	c.moved = c.moved || (words[0] == "SET" && slices.ContainsFunc(words[1:], func(word string) bool { return strings.HasSuffix(word, "ISOLATION") || word == "TRANSACTION" }))
+	if maySetIsolation(words) {
+		c.moved = true
+	}
 
 	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
-	// reject statements that would end the transaction.
-	if c.open && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
-		c.unit = true
+	// reject statements that would end the transaction. FirstWords stops at the digits.
+	if c.transaction != noTransaction && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
+		c.transaction = unitOfWorkTransaction
 		c.used = true
 	}
 
-	if c.unit {
+	if c.transaction == unitOfWorkTransaction {
 		return mysqlserver.Refuse(words, query)
 	}
 
 	return nil
+}
+
+// maySetIsolation reports whether a statement that begins with words can change the isolation level, as
+// SET SESSION TRANSACTION and SET transaction_isolation do.
+func maySetIsolation(words [4]string) bool {
+	if words[0] != "SET" {
+		return false
+	}
+
+	return slices.ContainsFunc(words[1:], func(word string) bool {
+		return word == "TRANSACTION" || strings.HasSuffix(word, "ISOLATION")
+	})
 }
 
 // restart runs a statement that commits implicitly, such as CREATE TABLE. It then starts a new
@@ -189,21 +214,27 @@ func (c *conn) ready(query string) error {
 // before the transaction has run any other statement, so nothing is committed early.
 func (c *conn) restart(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	result, err := c.fullConn.ExecContext(ctx, query, args)
-	if _, again := c.fullConn.ExecContext(context.WithoutCancel(ctx), `START TRANSACTION`, nil); again != nil {
-		c.lost = fmt.Errorf("%w: %w", ErrRolledBack, again)
+
+	_, startErr := c.fullConn.ExecContext(context.WithoutCancel(ctx), `START TRANSACTION`, nil)
+	if startErr != nil {
+		// The session would autocommit any further statement.
+		c.lost = fmt.Errorf("%w: %w", ErrRolledBack, startErr)
 		err = errors.Join(err, c.lost)
 	}
+
 	return result, c.see(err)
 }
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	if err := c.ready(query); errors.Is(err, mysqlserver.ErrCommits) && !c.used {
+	err := c.ready(query)
+	if errors.Is(err, mysqlserver.ErrCommits) && !c.used {
 		return c.restart(ctx, query, args)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 
-	args, err := c.pool.interpolation.arguments(ctx, args)
+	args, err = c.pool.interpolation.arguments(ctx, args)
 	if err != nil {
 		return nil, err
 	}
@@ -238,5 +269,5 @@ func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, e
 		return nil, c.see(err)
 	}
 
-	return stmt{prepared, c, query}, nil
+	return stmt{Stmt: prepared, c: c, query: query}, nil
 }

@@ -22,7 +22,7 @@ func TestChangedErrorType(t *testing.T) {
 		&mysql.MySQLError{Text: "Error 1062: Duplicate entry"}: false,
 		errors.New(deadlock.Text):                              false,
 	} {
-		c := &conn{open: true}
+		c := &conn{transaction: plainTransaction}
 		require.ErrorIs(t, c.see(err), err)
 		require.Equal(t, rolledBack, errors.Is(c.lost, ErrRolledBack), "%T: %v", err, err)
 	}

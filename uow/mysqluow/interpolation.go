@@ -27,14 +27,22 @@ func interpolationOf(dsn string) interpolation {
 
 // boolParameter returns the last value of a parameter in a valid connection string.
 func boolParameter(dsn, name string) (value, found bool) {
-	_, parameters, _ := strings.Cut(dsn[strings.LastIndex(dsn, "/")+1:], "?")
+	_, parameters, _ := strings.Cut(afterAddress(dsn), "?")
+
 	for parameter := range strings.SplitSeq(parameters, "&") {
 		if text, ok := strings.CutPrefix(parameter, name+"="); ok {
 			value, _ = strconv.ParseBool(text)
 			found = true
 		}
 	}
+
 	return value, found
+}
+
+// afterAddress returns the database name and the parameters of a connection string. The password before them
+// can contain a question mark.
+func afterAddress(dsn string) string {
+	return dsn[strings.LastIndex(dsn, "/")+1:]
 }
 
 // arguments returns the arguments for the driver to interpolate, or [driver.ErrSkip] if the

@@ -52,17 +52,22 @@ import (
 // reject, so pass a string or json.RawMessage. With false, your statements with arguments are
 // prepared.
 func Open(dsn string) (*sql.DB, error) {
-	found, err := sql.Open("mysql", dsn)
-	if err != nil && !strings.Contains(err.Error(), "unknown driver") {
+	// This package does not import the driver, so it gets the registered driver from a temporary pool.
+	temporary, err := sql.Open("mysql", dsn)
+	if err != nil {
+		if strings.Contains(err.Error(), "unknown driver") {
+			return nil, fmt.Errorf(`mysqluow: %w; add import _ "github.com/go-sql-driver/mysql" to the program`, err)
+		}
 		return nil, fmt.Errorf("mysqluow: the connection string has an invalid parameter or is not of the form user:password@tcp(host:port)/database: %w", err)
 	}
-	if err != nil {
-		return nil, fmt.Errorf(`mysqluow: %w; add import _ "github.com/go-sql-driver/mysql" to the program`, err)
-	}
 
-	opener, ok := found.Driver().(driver.DriverContext)
-	if err := found.Close(); err != nil || !ok {
-		return nil, errors.Join(err, fmt.Errorf("mysqluow: unsupported driver %T; use github.com/go-sql-driver/mysql 1.6 or later", found.Driver()))
+	registered := temporary.Driver()
+	closeErr := temporary.Close()
+
+	opener, supported := registered.(driver.DriverContext)
+	if closeErr != nil || !supported {
+		unsupported := fmt.Errorf("mysqluow: unsupported driver %T; use github.com/go-sql-driver/mysql 1.6 or later", registered)
+		return nil, errors.Join(closeErr, unsupported)
 	}
 
 	inner, err := opener.OpenConnector(complete(dsn))
@@ -77,16 +82,19 @@ func Open(dsn string) (*sql.DB, error) {
 // the last value.
 func complete(dsn string) string {
 	separator := "?"
-	if strings.Contains(dsn[strings.LastIndex(dsn, "/")+1:], "?") {
+	if strings.Contains(afterAddress(dsn), "?") {
 		separator = "&"
 	}
 
+	defaults := []struct{ name, value string }{
+		{name: "innodb_lock_wait_timeout", value: "5"}, // seconds; the server's default is 50
+		{name: "maxAllowedPacket", value: "0"},         // read it from the server
+	}
+
 	completed := dsn + separator + "interpolateParams=true"
-	for _, parameter := range []struct{ name, value string }{
-		{"innodb_lock_wait_timeout", "5"}, // seconds; the server's default is 50
-		{"maxAllowedPacket", "0"},
-	} {
-		if !strings.Contains(dsn, "?"+parameter.name+"=") && !strings.Contains(dsn, "&"+parameter.name+"=") {
+	for _, parameter := range defaults {
+		isSet := strings.Contains(dsn, "?"+parameter.name+"=") || strings.Contains(dsn, "&"+parameter.name+"=")
+		if !isSet {
 			completed += "&" + parameter.name + "=" + parameter.value
 		}
 	}
@@ -133,7 +141,8 @@ func (c *connector) connect(ctx context.Context) (*conn, error) {
 
 	inner, ok := opened.(fullConn)
 	if !ok {
-		return nil, errors.Join(fmt.Errorf("mysqluow: connection type %T does not implement all required database/sql/driver interfaces; use github.com/go-sql-driver/mysql 1.6 or later", opened), opened.Close())
+		err := fmt.Errorf("mysqluow: connection type %T does not implement all required database/sql/driver interfaces; use github.com/go-sql-driver/mysql 1.6 or later", opened)
+		return nil, errors.Join(err, opened.Close())
 	}
 
 	guarded := &conn{fullConn: inner, pool: c, generation: generation}
@@ -148,7 +157,11 @@ func (c *connector) connect(ctx context.Context) (*conn, error) {
 // variable's name differs between servers. @mysqluow_guards lets package uow recognize the
 // connection even if the driver is wrapped again.
 func (c *conn) setUp(ctx context.Context) error {
-	for _, statement := range []string{`SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED`, `SET @mysqluow_guards = 1`} {
+	statements := []string{
+		`SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED`,
+		`SET @mysqluow_guards = 1`,
+	}
+	for _, statement := range statements {
 		if _, err := c.fullConn.ExecContext(ctx, statement, nil); err != nil {
 			return err
 		}
@@ -158,8 +171,11 @@ func (c *conn) setUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	charsets := row[:3]
 	c.timeoutEnds = row[3] == "1"
-	if err := c.setCharsets(ctx, row[:3]); err != nil {
+
+	if err := c.setCharsets(ctx, charsets); err != nil {
 		return err
 	}
 

@@ -69,8 +69,9 @@ func (c *conn) rows(inner driver.Rows, err error) (driver.Rows, error) {
 	if err != nil {
 		return nil, c.see(err)
 	}
+
 	c.reading++
-	return rows{inner, c}.withColumnScanner(), nil
+	return rows{Rows: inner, c: c}.withColumnScanner(), nil
 }
 
 func (r rows) Next(dest []driver.Value) error { return r.seen(r.Rows.Next(dest)) }

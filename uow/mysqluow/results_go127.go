@@ -7,7 +7,7 @@ import "database/sql/driver"
 // withColumnScanner adds [driver.RowsColumnScanner] if the wrapped rows implement it.
 func (r rows) withColumnScanner() driver.Rows {
 	if scanner, ok := r.Rows.(driver.RowsColumnScanner); ok {
-		return scanningRows{r, scanner}
+		return scanningRows{rows: r, scanner: scanner}
 	}
 	return r
 }
