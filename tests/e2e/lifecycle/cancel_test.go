@@ -153,7 +153,9 @@ func (m *machine) cancelWithDuplicate(t *rapid.T) call {
 	m.must(m.sendRecord(t, r)())
 	m.settle()
 	other := m.healthyRecord(t, r.order)
-	other.topic, other.tenant, other.body = r.topic, r.tenant, other.body+body("/"+r.body.key())
+	other.topic = r.topic
+	other.tenant = r.tenant
+	other.body = other.body+body("/"+r.body.key())
 	m.must(m.accept(other, later())())
 	other.scheduled = true
 	m.settle()

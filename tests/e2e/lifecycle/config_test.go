@@ -62,7 +62,8 @@ func drawConfig(t *rapid.T) config {
 	}
 
 	if oneIn(t, 3) {
-		c.Topics, c.OneConsumer = append(c.Topics, "refunds"), oneIn(t, 2)
+		c.Topics = append(c.Topics, "refunds")
+		c.OneConsumer = oneIn(t, 2)
 	}
 
 	if !c.Chain {

@@ -116,7 +116,9 @@ func (m *crashMachine) store(t *rapid.T) {
 		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.Queueing{Force: true}}
 		_, _, err = m.db.inbox.Behind(delivery.WithStoreOptions(t.Context(), paused), p)
 	case m.retries:
-		r.attempts, r.lastError, p.Error = 1, errInjected.Error(), errInjected.Error()
+		r.attempts = 1
+		r.lastError = errInjected.Error()
+		p.Error = errInjected.Error()
 		_, _, err = m.db.inbox.Postpone(t.Context(), p, func(int) time.Duration { return time.Hour })
 	default:
 		_, err = m.db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{

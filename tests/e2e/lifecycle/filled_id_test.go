@@ -46,7 +46,9 @@ func TestB16_FilledInIDsMatchModel(t *testing.T) {
 				}
 
 				m := newFillMachine(db, counts)
-				m.split, m.hasUUID, m.mode = oneIn(t, 2), oneIn(t, 2), pick(t, "", "shared", "leased", "batch")
+				m.split = oneIn(t, 2)
+				m.hasUUID = oneIn(t, 2)
+				m.mode = pick(t, "", "shared", "leased", "batch")
 				if oneIn(t, 2) {
 					m.split = true
 					m.hasUUID = true

@@ -26,7 +26,10 @@ func (m *model) forget(consumer string, s snapshot) {
 			continue
 		}
 		if r.superseded && !r.canceled && s.stored(r.id) { // its key is free again
-			r.open, r.queued, r.superseded, r.position = true, s.queued(r.id), false, span{0, m.now.to}
+			r.open = true
+			r.queued = s.queued(r.id)
+			r.superseded = false
+			r.position = span{0, m.now.to}
 		}
 
 		r.touched = true

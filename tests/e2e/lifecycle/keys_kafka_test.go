@@ -36,7 +36,9 @@ type keyedKafka struct {
 func (keyedKafka) draw(t *rapid.T, cfg *keyedConfig) {
 	sources := []idSource{watermillID, fallbackID, derivedID}
 	topic := index(t, 2*len(sources)) // each source with 1 or 2 partitions
-	cfg.Partitions, cfg.IDs, cfg.RecordKeys = 1+topic/len(sources), sources[topic%len(sources)], !oneIn(t, 3)
+	cfg.Partitions = 1+topic/len(sources)
+	cfg.IDs = sources[topic%len(sources)]
+	cfg.RecordKeys = !oneIn(t, 3)
 	cfg.Switches = cfg.RecordKeys && !oneIn(t, 2) // a switch changes only the subscriber
 	cfg.Nacks = !cfg.RecordKeys && oneIn(t, 2)    // without OrderingKey, this setting orders whole partitions
 	if cfg.Switches && cfg.IDs == derivedID {

@@ -45,7 +45,8 @@ func openKeyedRabbitMQ(t *testing.T) *keyedRabbitMQ {
 }
 
 func (*keyedRabbitMQ) draw(t *rapid.T, cfg *keyedConfig) {
-	cfg.Quorum, cfg.Nacks = oneIn(t, 3), oneIn(t, 2)
+	cfg.Quorum = oneIn(t, 3)
+	cfg.Nacks = oneIn(t, 2)
 	cfg.Rescues = cfg.Quorum && oneIn(t, 2)
 	cfg.Switches = cfg.Replicas > 1 && oneIn(t, 2)
 }

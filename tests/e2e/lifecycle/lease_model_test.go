@@ -49,7 +49,8 @@ func TestA15_LostLeasesMatchModel(t *testing.T) {
 				result = pick(t, runLosesLease, runLosesLease, runFails)
 			}
 
-			script, want = append(script, result), append(want, fmt.Sprint("attempt ", attempts+1))
+			script = append(script, result)
+			want = append(want, fmt.Sprint("attempt ", attempts+1))
 			switch result {
 			case runLosesLease:
 				losses++

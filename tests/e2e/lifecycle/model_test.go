@@ -98,7 +98,8 @@ func (m *model) arrive(r *record, mayRequeue bool) {
 	case m.handled[m.id(r)]:
 		return
 	case m.duplicate(r): // a leftover copy may still have an earlier position
-		r.position, r.keyKnown = span{0, m.now.to}, r.keyKnown && m.handled[m.key(r, r.body)]
+		r.position = span{0, m.now.to}
+		r.keyKnown = r.keyKnown && m.handled[m.key(r, r.body)]
 	case !r.queued:
 		r.position = m.now
 	case mayRequeue:

@@ -49,7 +49,9 @@ func (m *machine) pauseBilling() {
 func (m *machine) eraseDuplicate() {
 	first := m.drawHealthy(m.t)
 	second := m.drawHealthy(m.t)
-	first.body, second.body, second.tenant = first.body+"/k1", second.body+"/k1", first.tenant
+	first.body = first.body+"/k1"
+	second.body = second.body+"/k1"
+	second.tenant = first.tenant
 	m.pauseBilling()
 	m.do(m.accept(first, time.Time{}))
 	m.do(m.sendRecord(m.t, second))

@@ -161,7 +161,8 @@ func (m *model) checkReceipts(s snapshot) error {
 			return fmt.Errorf("reordered: the receipt of %s overtook that of %s", idOf(s.runs[last[run.tx]].msg), idOf(run.msg))
 		}
 
-		published[n], last[s.runs[n].tx] = true, n
+		published[n] = true
+		last[s.runs[n].tx] = n
 	}
 
 	for n, run := range s.runs {

@@ -90,7 +90,9 @@ func (s *system) observe(ctx context.Context, cfg config, records []*record) (sn
 		s.app.commit(committed...)
 	}
 
-	snap.output, snap.deadLetters, snap.receipts = s.output.counts(), s.deadLetters.counts(), s.output.publishedReceipts()
+	snap.output = s.output.counts()
+	snap.deadLetters = s.deadLetters.counts()
+	snap.receipts = s.output.publishedReceipts()
 	s.app.mu.Lock()
 	defer s.app.mu.Unlock()
 

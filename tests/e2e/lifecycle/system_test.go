@@ -84,7 +84,8 @@ func newSystem(cfg *config, db *database) *system {
 
 	if db == nil {
 		work := uow.NewMemory()
-		s.inbox, s.outbox = inboxstore.NewMemory(work), outboxstore.NewMemory(work)
+		s.inbox = inboxstore.NewMemory(work)
+		s.outbox = outboxstore.NewMemory(work)
 		s.backoff[0] = time.Millisecond // the memory store has no RetryNow
 	} else {
 		s.sql = db.inbox

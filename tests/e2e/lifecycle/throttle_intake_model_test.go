@@ -94,7 +94,8 @@ func (m *intakeModel) remove(r *storedCommand) {
 // store replaces the consumer's message with the same ID.
 func (m *intakeModel) store(r *storedCommand) {
 	m.remove(m.row(r.consumer, r.storedID))
-	r.state, m.stored = inbox.StateAccepted, append(m.stored, r)
+	r.state = inbox.StateAccepted
+	m.stored = append(m.stored, r)
 }
 
 // holder returns the message that reserves any of the names. A dead message or an intake's retry reserves none.

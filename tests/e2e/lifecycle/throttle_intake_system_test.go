@@ -159,7 +159,8 @@ func (s *intakeSystem) describe(e *outboxstore.Envelope) error {
 		e.Tenant = "tenant-" + e.Message.Metadata["tenant"]
 	}
 	if s.prefixed && e.Topic == payout {
-		e.Message.UUID, e.IdempotencyKey = withPrefix(e.Message.UUID), withPrefix(e.IdempotencyKey)
+		e.Message.UUID = withPrefix(e.Message.UUID)
+		e.IdempotencyKey = withPrefix(e.IdempotencyKey)
 	}
 
 	return s.step.describeResult().err()

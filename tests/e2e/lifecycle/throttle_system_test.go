@@ -71,7 +71,8 @@ func runThrottled(ctx context.Context, db *harness.Database, cfg throttleConfig,
 	s := &throttleSystem{throttleModel: throttleModel{cfg: cfg}, ctx: ctx, db: sqlx.NewDb(db.DB, db.Engine), log: testlog.New(), erasures: map[string]int{}}
 	for range cfg.Replicas {
 		r := &throttleReplica{inbox: inboxstore.New(uow.New(db.Beginner, db.Dialect)), stop: func() error { return nil }}
-		s.replicas, err = append(s.replicas, r), errors.Join(err, s.launch(r))
+		err = errors.Join(err, s.launch(r))
+		s.replicas = append(s.replicas, r)
 	}
 	if err == nil {
 		err = s.run(steps)

@@ -140,7 +140,10 @@ func (m *machine) eraseAndCorrect(t *rapid.T) call {
 	m.must(m.erase(inbox.Erasure{MessageID: wrong.id}, wrong))
 	m.settle()
 	right := m.drawHealthy(t)
-	right.topic, right.order, right.tenant, right.body = wrong.topic, wrong.order, wrong.tenant, right.body+body("/"+wrong.body.key())
+	right.topic = wrong.topic
+	right.order = wrong.order
+	right.tenant = wrong.tenant
+	right.body = right.body+body("/"+wrong.body.key())
 	m.counts["correct an erased message"]++
 
 	return m.accept(right, time.Time{})

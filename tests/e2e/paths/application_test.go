@@ -141,7 +141,8 @@ func (a *application) nextAction(id string) (next action) {
 	if len(a.actions[id]) == 0 {
 		return succeed
 	}
-	next, a.actions[id] = a.actions[id][0], a.actions[id][1:]
+	next = a.actions[id][0]
+	a.actions[id] = a.actions[id][1:]
 	return next
 }
 

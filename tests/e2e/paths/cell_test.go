@@ -52,7 +52,8 @@ func newCell(t *testing.T, at coordinates, db *harness.Database, repetition int)
 		stalled: make(chan struct{}, 1), proceed: make(chan struct{}), evidence: evidence{transactions: map[string][]*sql.Tx{}},
 	}}
 
-	c.a, c.finish = c.payment("a"), sync.OnceFunc(func() { close(c.proceed) })
+	c.a = c.payment("a")
+	c.finish = sync.OnceFunc(func() { close(c.proceed) })
 	c.config = router.Config{
 		OnDead:   c.refund,
 		Retry:    router.Retry{Tries: 1, Pauses: []time.Duration{backoff}, MaxAttempts: at.path.attempts + 3},

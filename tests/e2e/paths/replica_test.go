@@ -55,7 +55,8 @@ func (c *cell) start() {
 	}
 
 	work := uow.New(beginner, c.db.Dialect)
-	p.inbox, p.outbox = inboxstore.New(work), outboxstore.New(work)
+	p.inbox = inboxstore.New(work)
+	p.outbox = outboxstore.New(work)
 	c.config.Inbox = uncheckedInbox{p.inbox}
 	c.config.Outbox = uncheckedOutbox{Store: p.outbox, timesOut: &c.outboxTimesOut}
 	r, err := router.New(c.config, c.log)

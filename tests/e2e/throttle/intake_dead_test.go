@@ -103,7 +103,8 @@ func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
 		p := newShop(s)
 		rejection := error(nil)
 		p.intake("billing", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
-			e.Tenant, e.Message.UUID = "free", "billing/"+e.Message.UUID
+			e.Tenant = "free"
+			e.Message.UUID = "billing/"+e.Message.UUID
 			return rejection
 		})
 		reject := func(msg *message.Message) {

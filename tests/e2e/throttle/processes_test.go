@@ -133,7 +133,8 @@ func runFleetReplica(t *testing.T, mode router.Mode) {
 	broker := fixture.AMQPSubscriber(t, rabbitmq.SubscriberConfig{Config: fleetBroker(t), InFlight: 4})
 	r.AddConsumerHandler("intake", os.Getenv(fleetQueue), router.Configure(broker, router.SubscriberConfig{Mode: mode, Lease: fleetLease, OrderingKey: key}),
 		throttle.Intake(store, consumer, func(e *outboxstore.Envelope) error {
-			e.Tenant, e.OrderingKey = e.Message.Metadata["tenant"], key(e.Message)
+			e.Tenant = e.Message.Metadata["tenant"]
+			e.OrderingKey = key(e.Message)
 			return nil
 		}))
 
