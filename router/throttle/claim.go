@@ -14,21 +14,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
-// claim is one transaction of a gate. It locks the consumer's row, so the replicas claim one at a time.
+// gatedClaim is one transaction of a gate. It locks the consumer's row, so the replicas claim one at a time.
 // The leased rows are the running messages, so no slot can leak.
-type claim struct {
+type gatedClaim struct {
 	*gate
 	request storage.GateClaim
 
-	row      consumerRow
-	now      int64     // the database's time, in microseconds
-	rateTime int64     // equals now, except in package routertest
-	lockedAt time.Time // now, on the local clock
-	caughtUp bool      // no tenant has rows before the queue's mark
-	total    usage
-	tenants  map[string]*tenant
-	running  []int64        // the rows that were leased before the claim
-	expired  map[int64]bool // by row: whether the start of its delivery was recorded
+	row          consumerRow
+	now          int64     // the database's time, in microseconds
+	rateTime     int64     // equals now, except in package routertest
+	lockedAt     time.Time // now, on the local clock
+	hasNoBacklog bool      // no tenant has rows before the queue's mark
+	total        usage
+	tenants      map[string]*tenant
+	running      []int64        // the rows that were leased before the claim
+	expired      map[int64]bool // by row: whether the start of its delivery was recorded
 
 	leased  []int64
 	outcome outcome
@@ -42,7 +42,7 @@ type consumerRow struct {
 	lastTenant, limitName string
 }
 
-func (c *claim) run(ctx context.Context) error {
+func (c *gatedClaim) run(ctx context.Context) error {
 	if err := c.lock(ctx); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (c *claim) run(ctx context.Context) error {
 		return err
 	}
 
-	s := &search{claim: c, turn: &c.lastTenant}
+	s := &tenantSearch{gatedClaim: c, turn: &c.lastTenant}
 	if c.isMain() {
 		s.turn = &c.row.lastTenant
 	}
@@ -78,7 +78,7 @@ func (c *claim) run(ctx context.Context) error {
 }
 
 // lock locks and reads the consumer's row, and restores the usage of the total rule from it.
-func (c *claim) lock(ctx context.Context) error {
+func (c *gatedClaim) lock(ctx context.Context) error {
 	r := &c.row
 	var ignored string // the last column only changes settings
 	_, err := c.db.Row(ctx, "lock", []any{c.cfg.Consumer},
@@ -98,7 +98,7 @@ func (c *claim) lock(ctx context.Context) error {
 }
 
 // rewind makes the search include the rows that were added since the previous claim.
-func (c *claim) rewind(ctx context.Context) {
+func (c *gatedClaim) rewind(ctx context.Context) {
 	from, full := c.request.Mark(c.now)
 	if full || testhook.In[testhook.Step](ctx) != nil { // routertest does not repeat an empty claim
 		c.countedAt = 0
@@ -108,14 +108,14 @@ func (c *claim) rewind(ctx context.Context) {
 	}
 
 	c.marks.rewind(from)
-	c.caughtUp = from > 0 && c.marks.earliest() == from
+	c.hasNoBacklog = from > 0 && c.marks.earliest() == from
 }
 
 // leasesQuery returns a statement that finds the leased rows. Running depends on its result, so a hint is not enough.
 // A lease is either known from the previous claim, or was taken later by another gate. That gate has
 // changed the consumer's row, and its lease ends after the previous claim, whatever its duration.
 // The leases of a replica without a throttle may count only from the next full claim.
-func (c *claim) leasesQuery() (statement string, args []any) {
+func (c *gatedClaim) leasesQuery() (statement string, args []any) {
 	statement, marked := c.statement("leases")
 	if !marked || c.countedAt == 0 {
 		return "leases", []any{c.queue, c.now}
@@ -131,7 +131,7 @@ func (c *claim) leasesQuery() (statement string, args []any) {
 
 // countRunning counts the leased rows, and takes over the expired leases. Those rows keep their slots until
 // the subscriber releases them, because a lease can be renewed until it is taken over.
-func (c *claim) countRunning(ctx context.Context) error {
+func (c *gatedClaim) countRunning(ctx context.Context) error {
 	statement, args := c.leasesQuery()
 	err := c.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var seq int64
@@ -165,7 +165,7 @@ func (c *claim) countRunning(ctx context.Context) error {
 	return nil
 }
 
-func (c *claim) tenant(name string) *tenant {
+func (c *gatedClaim) tenant(name string) *tenant {
 	if c.tenants[name] == nil {
 		c.tenants[name] = &tenant{name: name}
 	}
@@ -173,12 +173,12 @@ func (c *claim) tenant(name string) *tenant {
 }
 
 // room returns how many more messages the claim can start.
-func (c *claim) room() int {
+func (c *gatedClaim) room() int {
 	return min(c.total.room(), min(c.request.Workers, maxStarts)-c.total.started)
 }
 
 // lease leases those of the rows that are still in the state and are not locked.
-func (c *claim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {
+func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {
 	if len(seqs) == 0 {
 		return nil, nil
 	}
@@ -194,7 +194,7 @@ func (c *claim) lease(ctx context.Context, state string, seqs []int64) ([]int64,
 }
 
 // readRates restores the usage of the tenants whose rule has a rate.
-func (c *claim) readRates(ctx context.Context, tenants []*tenant) error {
+func (c *gatedClaim) readRates(ctx context.Context, tenants []*tenant) error {
 	var names []string
 	for _, t := range tenants {
 		if t.rule.Starts > 0 {
@@ -220,7 +220,7 @@ func (c *claim) readRates(ctx context.Context, tenants []*tenant) error {
 }
 
 // save writes the consumer's row if it differs from stored, and the changed rates.
-func (c *claim) save(ctx context.Context, stored consumerRow) error {
+func (c *gatedClaim) save(ctx context.Context, stored consumerRow) error {
 	r := &c.row
 	if c.total.changed() {
 		r.used = c.total.stored()
@@ -248,7 +248,7 @@ func (c *claim) save(ctx context.Context, stored consumerRow) error {
 	return c.saveRates(ctx)
 }
 
-func (c *claim) saveRates(ctx context.Context) error {
+func (c *gatedClaim) saveRates(ctx context.Context) error {
 	type rate struct {
 		Tenant  string  `json:"tenant"`
 		Used    float64 `json:"used"`

@@ -22,17 +22,17 @@ import (
 // gate implements [storage.Gate] for one queue of a consumer. The retry queue has a gate too, because it can
 // hold a broker's messages from before the consumer was throttled. Both gates use the same limits.
 type gate struct {
-	cfg    Config
-	queue  string
-	db     *sqlrun.Runner
-	budget budget
-	logger watermill.LoggerAdapter
-	count  func(ctx context.Context, limit string)
+	cfg          Config
+	queue        string
+	db           *sqlrun.Runner
+	budget       budget
+	logger       watermill.LoggerAdapter
+	countReached func(ctx context.Context, limit string)
 
 	marksTenants bool          // see sorts_as_utf8 in throttle.sql
 	slotWaiters  *atomic.Int32 // shared by both gates; see shareSlots
 
-	// These describe the previous claim; see [claim.leasesQuery].
+	// These describe the previous claim; see [gatedClaim.leasesQuery].
 	startedAt int64   // of the consumer's row
 	countedAt int64   // the database's time, or 0 if the next claim must read all leases
 	counted   []int64 // the rows that were leased
@@ -60,9 +60,9 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 		return nil, nil
 	}
 
-	var c *claim
+	var c *gatedClaim
 	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
-		c = &claim{gate: g, request: request, total: usage{rule: g.cfg.Total}, tenants: map[string]*tenant{}, expired: map[int64]bool{}}
+		c = &gatedClaim{gate: g, request: request, total: usage{rule: g.cfg.Total}, tenants: map[string]*tenant{}, expired: map[int64]bool{}}
 		return c.run(ctx)
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {
@@ -77,7 +77,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 
 	for limit, reached := range c.outcome.reached {
 		if reached {
-			g.count(ctx, limitNames[limit])
+			g.countReached(ctx, limitNames[limit])
 		}
 	}
 
@@ -96,7 +96,7 @@ func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, e
 
 // shareSlots records whether the gate waits for a slot. While both gates do, they claim at random times.
 // The queue whose delivery has freed a slot would otherwise always take it again.
-func (g *gate) shareSlots(c *claim) {
+func (g *gate) shareSlots(c *gatedClaim) {
 	const (
 		retryQueueWaits int32 = 0b01
 		mainQueueWaits  int32 = 0b10
@@ -120,7 +120,7 @@ func (g *gate) shareSlots(c *claim) {
 
 	// Slow handlers need fewer claims, so the window grows with the time since the last start.
 	sinceStart := time.Duration(c.rateTime-c.row.startedAt) * time.Microsecond
-	window := min(max(sinceStart/2, 2*claimGap), 2*takeover)
+	window := min(max(sinceStart/2, 2*claimGap), 2*takeoverTime)
 	at := time.Now().Add(rand.N(window))
 	g.pace = storage.Pace{Earliest: at, Latest: at}
 }

@@ -51,7 +51,7 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 			require.NoError(t, err)
 
 			g := &gate{
-				cfg: Config{Consumer: "c"}, queue: "c", db: runner, budget: budget{tenants: 4, keys: 2, misses: 1},
+				cfg: Config{Consumer: "c"}, queue: "c", db: runner, budget: budget{tenants: 4, keys: 2, emptyReads: 1},
 				slotWaiters: new(atomic.Int32), keyCursors: map[string]keyCursor{},
 			}
 
@@ -76,7 +76,7 @@ func TestB18_SearchContinuesUntilNothingCanStart(t *testing.T) {
 					starts += tenants[seq]
 				}
 
-				prompt = !g.Pace().Latest.IsZero() && g.Pace().Latest.Sub(g.Pace().Earliest) < takeover/2
+				prompt = !g.Pace().Latest.IsZero() && g.Pace().Latest.Sub(g.Pace().Earliest) < takeoverTime/2
 			}
 
 			require.Equal(t, c.want, strings.TrimRight(starts, ","))
@@ -88,7 +88,7 @@ func TestB18_QueuesShareSlotsOnlyWhileBothWait(t *testing.T) {
 	for _, limit := range []int{totalRunning, tenantRunning} {
 		var waiters atomic.Int32
 		delayed := func(queue string, waits bool) bool {
-			c := &claim{gate: &gate{cfg: Config{Consumer: "c"}, queue: queue, slotWaiters: &waiters}}
+			c := &gatedClaim{gate: &gate{cfg: Config{Consumer: "c"}, queue: queue, slotWaiters: &waiters}}
 			c.outcome.reached[limit] = waits
 			c.shareSlots(c)
 			return !c.pace.Earliest.IsZero()

@@ -93,8 +93,8 @@ func (m *marks) earliest() int64 {
 	return due
 }
 
-// from returns ranges that cover the tenant and all later tenants.
-func (m *marks) from(tenant string) []tenantRange {
+// rangesFrom returns ranges that cover the tenant and all later tenants.
+func (m *marks) rangesFrom(tenant string) []tenantRange {
 	first := m.split(tenant)
 	end := min(first+maxRanges, len(m.ranges))
 
@@ -110,9 +110,9 @@ func (m *marks) from(tenant string) []tenantRange {
 	return ranges
 }
 
-// listed records the first rows of a page of tenants, which began at the name from. The tenants between them had no rows
+// recordPage records the first rows of a page of tenants, which began at the name from. The tenants between them had no rows
 // at the time now. Neither had the tenants after the last page.
-func (m *marks) listed(from string, page []entry, isLast bool, now int64) {
+func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int64) {
 	first := m.split(from)
 	end := len(m.ranges)
 	if !isLast {
@@ -129,8 +129,8 @@ func (m *marks) listed(from string, page []entry, isLast bool, now int64) {
 	}
 }
 
-// listedDue records all rows that were due at the time now, newest first.
-func (m *marks) listedDue(rows []entry, now int64) {
+// recordDueRows records all rows that were due at the time now, newest first.
+func (m *marks) recordDueRows(rows []tenantEntry, now int64) {
 	// A tenant that is not among the rows has none before now.
 	for i := range m.ranges {
 		m.ranges[i].mark = mark{Due: now}

@@ -21,10 +21,10 @@ var limitNames = [...]string{totalRunning: "running", totalRate: "rate", tenantR
 const (
 	// claimGap is the time for which a throttled gate collects starts and new messages for one claim.
 	claimGap = 50 * time.Millisecond
-	// missDelay delays the continuation of a search for each of its misses.
-	missDelay = 20 * time.Millisecond
-	// takeover is the time within which a replica uses the starts and slots that another has left unused.
-	takeover = time.Second
+	// emptyReadDelay delays the continuation of a search for each of its misses.
+	emptyReadDelay = 20 * time.Millisecond
+	// takeoverTime is the time within which a replica uses the starts and slots that another has left unused.
+	takeoverTime = time.Second
 	// maxWait is the longest time between the claims of a throttled gate, so that it notices changed rules.
 	maxWait = 5 * time.Second
 )
@@ -45,7 +45,7 @@ type outcome struct {
 }
 
 // outcomeOf returns the outcome of a finished search.
-func outcomeOf(s *search) (o outcome) {
+func outcomeOf(s *tenantSearch) (o outcome) {
 	anyWaiting := s.partial // a tenant that the search has not seen may have messages
 	o.unfinished = s.partial
 	reachedRate := 0.0 // the starts per second of the reached rates
@@ -54,7 +54,7 @@ func outcomeOf(s *search) (o outcome) {
 		if t.running > 0 && t.tokens() > 0 {
 			o.onFinish = true
 		}
-		if !t.waiting {
+		if !t.mayStart {
 			continue
 		}
 
@@ -81,10 +81,10 @@ func outcomeOf(s *search) (o outcome) {
 		o.reached[totalRunning] = true
 	case s.total.started == 0 && !s.productive && s.endsCycle():
 		// A whole cycle through the tenants has started nothing, so the search rests.
-		o.resume = takeover
+		o.resume = takeoverTime
 	case s.room() > 0:
 		// The budget has stopped the search, rather than a lack of workers.
-		o.resume = claimGap + time.Duration(s.misses)*missDelay
+		o.resume = claimGap + time.Duration(s.emptyReads)*emptyReadDelay
 	}
 
 	o.seeking = s.partial && !s.foundNext && s.total.room() == 0 && s.productive
@@ -93,7 +93,7 @@ func outcomeOf(s *search) (o outcome) {
 	// The replica that started last never stands by. Neither does the retry queue, which would never get a turn.
 	overtaken := s.total.started == 0 && s.row.startedAt != s.startedAt
 	if overtaken && reachedRate > 0 && s.isMain() {
-		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeover.Seconds())
+		seconds := min(float64(s.row.spareWorkers)/reachedRate, takeoverTime.Seconds())
 		o.standby = time.Duration(seconds * float64(time.Second))
 	}
 
@@ -132,7 +132,7 @@ func (o *outcome) pace(locked, now time.Time) storage.Pace {
 		return storage.Pace{Earliest: now.Add(wait), Latest: now.Add(wait)}
 	}
 	if o.reached[totalRunning] || o.reached[tenantRunning] {
-		wait = min(wait, takeover)
+		wait = min(wait, takeoverTime)
 	}
 
 	if o.unfinished {

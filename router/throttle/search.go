@@ -9,14 +9,14 @@ import (
 
 // budget limits the work of a search. The next claim continues where it has stopped.
 type budget struct {
-	tenants int // listed by one statement
-	keys    int // of one tenant
-	misses  int // tenants whose rows were read without finding any that can start
+	tenants    int // listed by one statement
+	keys       int // of one tenant
+	emptyReads int // tenants whose rows were read without finding any that can start
 }
 
 var (
-	defaultBudget   = budget{tenants: 128, keys: 64, misses: 16}
-	unlimitedBudget = budget{tenants: math.MaxInt32, keys: math.MaxInt32, misses: math.MaxInt32}
+	defaultBudget   = budget{tenants: 128, keys: 64, emptyReads: 16}
+	unlimitedBudget = budget{tenants: math.MaxInt32, keys: math.MaxInt32, emptyReads: math.MaxInt32}
 )
 
 const (
@@ -29,53 +29,53 @@ const (
 // tenant is a tenant during one claim.
 type tenant struct {
 	usage
-	name      string
-	listed    bool
-	passed    bool    // it has had its turn
-	waiting   bool    // it has a valid rule, and may have a message that can start
-	read      bool    // rows is set
-	rows      []int64 // the rows that can start, oldest first
-	more      bool    // it may have other such rows
-	unchecked bool    // rows may lack spare rows; see oldest_marked
-	contended bool    // the claim has failed to lease a picked row
+	name             string
+	listed           bool
+	hadTurn          bool    // it has had its turn
+	mayStart         bool    // it has a valid rule, and may have a message that can start
+	rowsLoaded       bool    // rows is set
+	rows             []int64 // the rows that can start, oldest first
+	hasMoreRows      bool    // it may have other such rows
+	hasUncheckedRows bool    // rows may lack spare rows; see oldest_marked
+	contended        bool    // the claim has failed to lease a picked row
 }
 
-// lose undoes the pick of a row that could not be leased. The search then needs all spare rows.
-func (t *tenant) lose() {
+// undoPick undoes the pick of a row that could not be leased. The search then needs all spare rows.
+func (t *tenant) undoPick() {
 	t.add(-1)
 	t.contended = true
-	if t.unchecked {
-		t.read = false
+	if t.hasUncheckedRows {
+		t.rowsLoaded = false
 		t.rows = nil
 	}
 }
 
-// search finds and leases the messages of a claim. Tenants take turns in the order of their names, one
+// tenantSearch finds and leases the messages of a claim. Tenants take turns in the order of their names, one
 // start each. A tenant's oldest message goes first.
 //
 // With thousands of tenants that cannot start, a round takes many claims. The starts that a claim has left
 // therefore go to two kinds of shortcuts: the tenants of the newest messages, and those that started last.
-type search struct {
-	*claim
+type tenantSearch struct {
+	*gatedClaim
 	turn *string // the tenant that had the last turn
 
-	next        []*tenant // in the order of their turns
-	shortcuts   []*tenant
-	lastStarted string
-	misses      int
-	partial     bool      // the search has not seen all tenants
-	wrapped     bool      // it has passed the last tenant
-	keys        keyCursor // the cursor that has read the most pages
-	foundNext   bool      // it has stopped before a tenant that may start a message
-	picked      []pick
+	next          []*tenant // in the order of their turns
+	shortcuts     []*tenant
+	lastStarted   string
+	emptyReads    int
+	partial       bool      // the search has not seen all tenants
+	wrapped       bool      // it has passed the last tenant
+	longestCursor keyCursor // the cursor that has read the most pages
+	foundNext     bool      // it has stopped before a tenant that may start a message
+	picked        []pickedRow
 }
 
-type pick struct {
+type pickedRow struct {
 	tenant *tenant
 	seq    int64
 }
 
-func (s *search) run(ctx context.Context) error {
+func (s *tenantSearch) run(ctx context.Context) error {
 	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStarts); err != nil {
 		return err
 	}
@@ -109,12 +109,12 @@ func (s *search) run(ctx context.Context) error {
 
 // listTenants sets next and shortcuts. A statement that returns less than a full page has found every tenant with
 // a due row. If no statement does, the search is partial.
-func (s *search) listTenants(ctx context.Context) error {
+func (s *tenantSearch) listTenants(ctx context.Context) error {
 	pageSize := s.budget.tenants
 
 	// Without a backlog, the newest rows name every due tenant. Unlike the list of tenants, they can be found
 	// without reading the index pages of idle tenants.
-	if s.caughtUp {
+	if s.hasNoBacklog {
 		newest, err := s.readNewest(ctx, roughCheck)
 		if err != nil || len(newest) < pageSize {
 			s.listAll(newest)
@@ -145,7 +145,7 @@ func (s *search) listTenants(ctx context.Context) error {
 
 // listPage sets next from page, which begins at the last turn. At the last tenant, the turns wrap around
 // to firstPage.
-func (s *search) listPage(page, firstPage []entry) {
+func (s *tenantSearch) listPage(page, firstPage []tenantEntry) {
 	page = append(page, firstPage...)[:s.budget.tenants]
 	if page[0].name == *s.turn { // this tenant has just had its turn
 		page = page[1:]
@@ -157,7 +157,7 @@ func (s *search) listPage(page, firstPage []entry) {
 }
 
 // listShortcuts sets shortcuts to the tenants of the newest rows, and then those that started last.
-func (s *search) listShortcuts(newest []entry) {
+func (s *tenantSearch) listShortcuts(newest []tenantEntry) {
 	for _, e := range newest {
 		if e.ready && len(s.shortcuts) < maxNewest && !slices.Contains(s.recent, e.name) {
 			s.shortcuts = s.add(s.shortcuts, e)
@@ -165,16 +165,16 @@ func (s *search) listShortcuts(newest []entry) {
 	}
 
 	for _, name := range s.recent {
-		s.shortcuts = s.add(s.shortcuts, entry{name: name, ready: true})
+		s.shortcuts = s.add(s.shortcuts, tenantEntry{name: name, ready: true})
 	}
 }
 
 // listAll sets next from a list that has every tenant with a due row.
-func (s *search) listAll(all []entry) {
-	slices.SortFunc(all, func(a, b entry) int { return cmp.Compare(a.name, b.name) })
+func (s *tenantSearch) listAll(all []tenantEntry) {
+	slices.SortFunc(all, func(a, b tenantEntry) int { return cmp.Compare(a.name, b.name) })
 
 	// The turns begin after the tenant that had the last one, and wrap around.
-	start := max(0, slices.IndexFunc(all, func(e entry) bool { return e.name > *s.turn }))
+	start := max(0, slices.IndexFunc(all, func(e tenantEntry) bool { return e.name > *s.turn }))
 	for _, e := range slices.Concat(all[start:], all[:start]) {
 		if e.ready {
 			s.next = s.add(s.next, e)
@@ -183,7 +183,7 @@ func (s *search) listAll(all []entry) {
 }
 
 // add appends a tenant to list, unless the search already has it.
-func (s *search) add(list []*tenant, e entry) []*tenant {
+func (s *tenantSearch) add(list []*tenant, e tenantEntry) []*tenant {
 	t := s.tenant(e.name)
 	if t.listed {
 		return list
@@ -191,14 +191,14 @@ func (s *search) add(list []*tenant, e entry) []*tenant {
 
 	t.listed = true
 	if e.ready {
-		t.rule, t.waiting = s.ruleOf(t.name)
+		t.rule, t.mayStart = s.ruleOf(t.name)
 	}
 
 	return append(list, t)
 }
 
 // takeTurns picks one row of each tenant, round after round, until the claim has no room or a round picks nothing.
-func (s *search) takeTurns(ctx context.Context) error {
+func (s *tenantSearch) takeTurns(ctx context.Context) error {
 	all := slices.Concat(s.next, s.shortcuts)
 
 	for {
@@ -211,14 +211,14 @@ func (s *search) takeTurns(ctx context.Context) error {
 
 			// Once the budget is spent, the tenants that still lack a turn are left to the next claim. The shortcuts
 			// and the tenants that started last are exempt.
-			overBudget := !t.passed && s.misses >= s.budget.misses
+			overBudget := !t.hadTurn && s.emptyReads >= s.budget.emptyReads
 			isShortcut := i >= len(s.next)
 			if overBudget && !isShortcut && !slices.Contains(s.recent, t.name) {
 				s.partial = true
 				continue
 			}
 
-			if err := s.pick(ctx, t); err != nil {
+			if err := s.takeTurn(ctx, t); err != nil {
 				return err
 			}
 		}
@@ -231,7 +231,7 @@ func (s *search) takeTurns(ctx context.Context) error {
 
 // moveTurn chooses where the next search begins. A complete search resumes after its last start. A
 // partial search resumes at the first tenant that may start a message and has not had its turn.
-func (s *search) moveTurn() {
+func (s *tenantSearch) moveTurn() {
 	if !s.partial {
 		s.wrapped = true
 		if s.total.started > 0 {
@@ -242,7 +242,7 @@ func (s *search) moveTurn() {
 
 	s.wrapped = false
 	for _, t := range s.next {
-		if !t.passed && t.waiting && t.room() > 0 {
+		if !t.hadTurn && t.mayStart && t.room() > 0 {
 			s.foundNext = true
 			return
 		}
@@ -256,39 +256,39 @@ func (s *search) moveTurn() {
 }
 
 // endsCycle reports whether the search has reached the last tenant and the last ordering key.
-func (s *search) endsCycle() bool { return s.wrapped && s.keys.next == "" }
+func (s *tenantSearch) endsCycle() bool { return s.wrapped && s.longestCursor.next == "" }
 
-// pick picks a tenant's next row, if its rule allows that.
-func (s *search) pick(ctx context.Context, t *tenant) error {
-	t.passed = true
-	if !t.waiting || t.room() == 0 {
+// takeTurn picks a tenant's next row, if its rule allows that.
+func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
+	t.hadTurn = true
+	if !t.mayStart || t.room() == 0 {
 		return nil
 	}
 
-	if !t.read {
+	if !t.rowsLoaded {
 		if err := s.readRows(ctx, t); err != nil {
 			return err
 		}
 
-		t.read = true
+		t.rowsLoaded = true
 		if len(t.rows) == 0 {
-			s.misses++
+			s.emptyReads++
 		}
 	}
 
 	if len(t.rows) > 0 {
-		s.picked = append(s.picked, pick{tenant: t, seq: t.rows[0]})
+		s.picked = append(s.picked, pickedRow{tenant: t, seq: t.rows[0]})
 		t.rows = t.rows[1:]
 		t.add(1)
 		s.total.add(1)
 	}
 
-	t.waiting = len(t.rows) > 0 || t.more
+	t.mayStart = len(t.rows) > 0 || t.hasMoreRows
 	return nil
 }
 
 // leasePicked leases the picked rows, and reports whether it got all of them.
-func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
+func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
 	seqs := make([]int64, len(s.picked))
 	for i, p := range s.picked {
 		seqs[i] = p.seq
@@ -301,7 +301,7 @@ func (s *search) leasePicked(ctx context.Context) (all bool, err error) {
 			s.lastStarted = p.tenant.name
 			s.remember(p.tenant.name)
 		} else {
-			p.tenant.lose()
+			p.tenant.undoPick()
 			s.total.add(-1)
 		}
 	}

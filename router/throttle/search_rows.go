@@ -8,18 +8,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
-// entry is a result row of the statements tenants and newest.
-type entry struct {
+// tenantEntry is a result row of the statements tenants and newest.
+type tenantEntry struct {
 	name  string
 	ready bool
 	mark  mark
 }
 
 // readEntries runs the statement tenants or newest. args follow the queue and the current time.
-func (s *search) entries(ctx context.Context, statement string, marked bool, args ...any) ([]entry, error) {
+func (s *tenantSearch) readEntries(ctx context.Context, statement string, marked bool, args ...any) ([]tenantEntry, error) {
 	args = append([]any{s.queue, s.now}, args...)
 
-	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (e entry, err error) {
+	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (e tenantEntry, err error) {
 		columns := []any{&e.name, &e.ready}
 		if marked {
 			columns = append(columns, &e.mark.Due, &e.mark.Seq)
@@ -30,20 +30,20 @@ func (s *search) entries(ctx context.Context, statement string, marked bool, arg
 }
 
 // readTenants returns a page of the tenants with unclaimed rows, starting at the name from.
-func (s *search) readTenants(ctx context.Context, from string) ([]entry, error) {
+func (s *tenantSearch) readTenants(ctx context.Context, from string) ([]tenantEntry, error) {
 	statement, marked := s.statement("tenants")
 	if !marked {
-		return s.entries(ctx, statement, marked, from, s.budget.tenants)
+		return s.readEntries(ctx, statement, marked, from, s.budget.tenants)
 	}
 
-	page, err := s.entries(ctx, statement, marked, sqlrun.JSON(s.marks.from(from)), s.budget.tenants)
+	page, err := s.readEntries(ctx, statement, marked, sqlrun.JSON(s.marks.rangesFrom(from)), s.budget.tenants)
 	if err != nil {
 		return page, err
 	}
 
 	if s.marksTenants {
 		isLastPage := len(page) < s.budget.tenants
-		s.marks.listed(from, page, isLastPage, s.now)
+		s.marks.recordPage(from, page, isLastPage, s.now)
 		s.marks.separate(s.recent...)
 	}
 
@@ -57,27 +57,27 @@ const (
 )
 
 // readNewest returns the tenants of the rows that became due last.
-func (s *search) readNewest(ctx context.Context, roughly bool) ([]entry, error) {
+func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEntry, error) {
 	statement, marked := s.statement("newest")
 	if !marked {
-		return s.entries(ctx, statement, marked, s.budget.tenants)
+		return s.readEntries(ctx, statement, marked, s.budget.tenants)
 	}
 
-	newest, err := s.entries(ctx, statement, marked, s.budget.tenants, s.marks.earliest(), roughly)
+	newest, err := s.readEntries(ctx, statement, marked, s.budget.tenants, s.marks.earliest(), roughly)
 	if err != nil {
 		return newest, err
 	}
 
 	hasAllDueRows := len(newest) < s.budget.tenants
 	if s.marksTenants && hasAllDueRows {
-		s.marks.listedDue(newest, s.now)
+		s.marks.recordDueRows(newest, s.now)
 	}
 
 	return newest, nil
 }
 
 // readRows adds the oldest rows of a tenant that can start to t.rows, and sets t.hasMoreRows.
-func (s *search) readRows(ctx context.Context, t *tenant) error {
+func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	want := min(t.room(), s.room())
 	limit := want + spareRows
 	args := []any{s.queue, s.now, t.name, limit}
@@ -116,11 +116,11 @@ func (s *search) readRows(ctx context.Context, t *tenant) error {
 		return err
 	}
 
-	t.unchecked = checked <= len(t.rows) && len(t.rows) < found
-	t.more = found == limit
+	t.hasUncheckedRows = checked <= len(t.rows) && len(t.rows) < found
+	t.hasMoreRows = found == limit
 
 	// A full page without enough ready rows is blocked, but later rows may have other ordering keys.
-	if t.more && len(t.rows) < want {
+	if t.hasMoreRows && len(t.rows) < want {
 		return s.readKeys(ctx, t)
 	}
 
@@ -140,12 +140,12 @@ const keepKeyCursors = 24 * time.Hour
 
 // readKeys finds rows behind a tenant's blocked rows, in the next page of its ordering keys. If all of those
 // are blocked, it reads the productive page, so that an active key need not wait for the other pages.
-func (s *search) readKeys(ctx context.Context, t *tenant) error {
+func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 	cursor := s.keyCursors[t.name]
 	page := cursor.next
 	isFirstPage := page == ""
 
-	t.more = !isFirstPage // the earlier pages may have rows too
+	t.hasMoreRows = !isFirstPage // the earlier pages may have rows too
 	if isFirstPage {
 		cursor.pages = 0
 	}
@@ -167,8 +167,8 @@ func (s *search) readKeys(ctx context.Context, t *tenant) error {
 	cursor.moved = time.Now()
 	s.keyCursors[t.name] = cursor
 
-	if cursor.pages > s.keys.pages {
-		s.keys = cursor
+	if cursor.pages > s.longestCursor.pages {
+		s.longestCursor = cursor
 	}
 
 	if cursor.productive == page {
@@ -182,7 +182,7 @@ func (s *search) readKeys(ctx context.Context, t *tenant) error {
 // readKeyPage adds rows that can start to t.rows: the first row of each ordering key in the page, and the oldest
 // rows without a key. next names the following page, or is "" after the last. found reports whether the page has
 // an unblocked key.
-func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
+func (s *tenantSearch) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
 	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
 	statement, marked := s.statement("heads")
 	if marked {
@@ -221,7 +221,7 @@ func (s *search) readKeyPage(ctx context.Context, t *tenant, page string) (next 
 	}
 
 	if next != "" || keyless == s.budget.keys {
-		t.more = true
+		t.hasMoreRows = true
 	}
 
 	return next, found, nil

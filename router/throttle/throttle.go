@@ -147,7 +147,7 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 			db:           s.db,
 			budget:       searchBudget,
 			logger:       settings.Logger,
-			count:        count,
+			countReached: count,
 			marksTenants: marksTenants,
 			slotWaiters:  &slotWaiters,
 			keyCursors:   map[string]keyCursor{},

@@ -62,7 +62,7 @@ func (c *conn) identify(ctx context.Context) error {
 // ignored.
 func (c *conn) killIfAbandoned() {
 	// DDL at the start of a transaction does not set ranStatement. It commits implicitly, so it may finish.
-	abandoned := c.transaction == unitOfWorkTransaction && c.used && !c.fullConn.IsValid()
+	abandoned := c.transaction == unitOfWorkTransaction && c.ranStatement && !c.fullConn.IsValid()
 	if !abandoned || c.session == (session{}) {
 		return
 	}

@@ -48,17 +48,17 @@ func (c *conn) noteFailover(number uint64, err error) {
 	}
 }
 
-func (c *conn) current() bool { return !c.retired && c.generation == c.pool.generation.Load() }
+func (c *conn) isCurrent() bool { return !c.retired && c.generation == c.pool.generation.Load() }
 
 // IsValid reports whether the pool may keep the connection. database/sql calls it when the
 // connection is released.
-func (c *conn) IsValid() bool { return c.current() && c.fullConn.IsValid() }
+func (c *conn) IsValid() bool { return c.isCurrent() && c.fullConn.IsValid() }
 
 // ResetSession rejects an idle connection if another connection of the pool has since detected a
 // failover. database/sql calls it before it reuses a connection, and takes another after
 // [driver.ErrBadConn].
 func (c *conn) ResetSession(ctx context.Context) error {
-	if !c.current() {
+	if !c.isCurrent() {
 		return driver.ErrBadConn
 	}
 	return c.fullConn.ResetSession(ctx)

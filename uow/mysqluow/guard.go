@@ -16,32 +16,32 @@ import (
 
 // ErrRolledBack is returned by statements and by Commit after the server has rolled back the
 // transaction, for example because of a deadlock. The returned error also wraps the server's error.
-var ErrRolledBack error = rolledBack{}
+var ErrRolledBack error = rolledBackError{}
 
-type rolledBack struct{}
+type rolledBackError struct{}
 
-func (rolledBack) Error() string {
+func (rolledBackError) Error() string {
 	return "mysqluow: the server has rolled back this transaction; retry in a new transaction"
 }
 
 // TransactionAborted marks the error for [dialect.Aborted].
-func (rolledBack) TransactionAborted() {}
+func (rolledBackError) TransactionAborted() {}
 
 // conn wraps a driver connection and rejects further statements in a transaction that the server
 // has rolled back.
 type conn struct {
 	fullConn
-	pool        *connector
-	session     session
-	generation  uint64 // the pool's generation when the connection was opened
-	timeoutEnds bool   // a lock timeout rolls back the whole transaction, not only the statement
+	pool             *connector
+	session          session
+	generation       uint64 // the pool's generation when the connection was opened
+	timeoutRollsBack bool   // a lock timeout rolls back the whole transaction, not only the statement
 
-	transaction transactionState
-	used        bool  // the transaction has run a statement
-	lost        error // set when the server has rolled back the transaction
-	reading     int   // number of open result sets
-	moved       bool  // the application may have changed the isolation level
-	retired     bool  // the pool must discard the connection
+	transaction      transactionState
+	ranStatement     bool  // the transaction has run a statement
+	rolledBackErr    error // set when the server has rolled back the transaction
+	openResults      int   // number of open result sets
+	isolationChanged bool  // the application may have changed the isolation level
+	retired          bool  // the pool must discard the connection
 }
 
 // transactionState tells whether a connection has an open transaction, and who owns it.
@@ -77,9 +77,9 @@ const (
 	lockTimeout   = 1205 // with innodb_rollback_on_timeout
 )
 
-// see records whether a statement's error means that the transaction was rolled back or that the
+// noteError records whether a statement's error means that the transaction was rolled back or that the
 // server no longer accepts writes. It returns err unchanged.
-func (c *conn) see(err error) error {
+func (c *conn) noteError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -87,14 +87,14 @@ func (c *conn) see(err error) error {
 	code := introspect.CodeOf(err)
 	c.noteFailover(code.MySQL, err)
 
-	if c.transaction == noTransaction || c.lost != nil {
+	if c.transaction == noTransaction || c.rolledBackErr != nil {
 		return err
 	}
 
 	// An error whose number cannot be read may be a deadlock.
 	unreadable := code.MySQL == 0 && code.Unreadable != nil
 	if unreadable || c.rollsBack(code.MySQL) {
-		c.lost = fmt.Errorf("%w: %w", ErrRolledBack, err)
+		c.rolledBackErr = fmt.Errorf("%w: %w", ErrRolledBack, err)
 	}
 
 	return err
@@ -106,29 +106,29 @@ func (c *conn) rollsBack(number uint64) bool {
 	case deadlock, recordChanged, lockTableFull, duringCommit, conflict:
 		return true
 	case lockTimeout:
-		return c.timeoutEnds
+		return c.timeoutRollsBack
 	default:
 		return leftCluster(number)
 	}
 }
 
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
-	if opts.Isolation == driver.IsolationLevel(sql.LevelReadCommitted) && !c.moved {
+	if opts.Isolation == driver.IsolationLevel(sql.LevelReadCommitted) && !c.isolationChanged {
 		// The session already has this level, and setting it again costs a round trip.
 		opts.Isolation = driver.IsolationLevel(sql.LevelDefault)
 	}
 
 	inner, err := c.fullConn.BeginTx(ctx, opts)
 	if err != nil {
-		return nil, c.see(err)
+		return nil, c.noteError(err)
 	}
 
 	c.transaction = plainTransaction
 	if txmark.IsSet(ctx) {
 		c.transaction = unitOfWorkTransaction
 	}
-	c.lost = nil
-	c.used = false
+	c.rolledBackErr = nil
+	c.ranStatement = false
 
 	return tx{Tx: inner, c: c}, nil
 }
@@ -141,53 +141,53 @@ type tx struct {
 func (t tx) Commit() error {
 	t.c.killIfAbandoned()
 
-	if lost := t.c.end(); lost != nil {
-		rollbackErr := t.c.see(t.Tx.Rollback())
-		return errors.Join(lost, rollbackErr)
+	if rolledBackErr := t.c.endTransaction(); rolledBackErr != nil {
+		rollbackErr := t.c.noteError(t.Tx.Rollback())
+		return errors.Join(rolledBackErr, rollbackErr)
 	}
 
-	return t.c.see(t.Tx.Commit())
+	return t.c.noteError(t.Tx.Commit())
 }
 
 func (t tx) Rollback() error {
 	t.c.killIfAbandoned()
-	_ = t.c.end()
-	return t.c.see(t.Tx.Rollback())
+	_ = t.c.endTransaction()
+	return t.c.noteError(t.Tx.Rollback())
 }
 
 // endTransaction resets the state of the transaction. It returns an error if the server has rolled it back.
-func (c *conn) end() (lost error) {
-	lost = c.lost
+func (c *conn) endTransaction() (rolledBackErr error) {
+	rolledBackErr = c.rolledBackErr
 	c.transaction = noTransaction
-	c.lost = nil
-	return lost
+	c.rolledBackErr = nil
+	return rolledBackErr
 }
 
 // errReading reports that the caller left a result set open. The driver would misreport this as a
 // broken connection.
 var errReading = txmark.Unusable(errors.New("mysqluow: cannot run a statement while the rows of another query are open; read them into a slice and close them first"))
 
-// ready returns an error if query must not be sent, for example because the server has rolled back
+// admit returns an error if query must not be sent, for example because the server has rolled back
 // the transaction. It also records whether query changes the isolation level, or shows that a unit
 // of work has joined the transaction.
-func (c *conn) ready(query string) error {
-	if c.lost != nil {
-		return c.lost
+func (c *conn) admit(query string) error {
+	if c.rolledBackErr != nil {
+		return c.rolledBackErr
 	}
-	if c.reading > 0 {
+	if c.openResults > 0 {
 		return errReading
 	}
 
 	words := mysqlserver.FirstWords(query)
 	if maySetIsolation(words) {
-		c.moved = true
+		c.isolationChanged = true
 	}
 
 	// A savepoint named uow_N shows that a unit of work has joined this transaction. From now on,
 	// reject statements that would end the transaction. FirstWords stops at the digits.
 	if c.transaction != noTransaction && words[0] == "SAVEPOINT" && words[1] == "UOW_" {
 		c.transaction = unitOfWorkTransaction
-		c.used = true
+		c.ranStatement = true
 	}
 
 	if c.transaction == unitOfWorkTransaction {
@@ -209,26 +209,26 @@ func maySetIsolation(words [4]string) bool {
 	})
 }
 
-// restart runs a statement that commits implicitly, such as CREATE TABLE. It then starts a new
+// execAndRestart runs a statement that commits implicitly, such as CREATE TABLE. It then starts a new
 // transaction, because the server ends the old one even if the statement fails. It is called only
 // before the transaction has run any other statement, so nothing is committed early.
-func (c *conn) restart(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
+func (c *conn) execAndRestart(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
 	result, err := c.fullConn.ExecContext(ctx, query, args)
 
 	_, startErr := c.fullConn.ExecContext(context.WithoutCancel(ctx), `START TRANSACTION`, nil)
 	if startErr != nil {
 		// The session would autocommit any further statement.
-		c.lost = fmt.Errorf("%w: %w", ErrRolledBack, startErr)
-		err = errors.Join(err, c.lost)
+		c.rolledBackErr = fmt.Errorf("%w: %w", ErrRolledBack, startErr)
+		err = errors.Join(err, c.rolledBackErr)
 	}
 
-	return result, c.see(err)
+	return result, c.noteError(err)
 }
 
 func (c *conn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
-	err := c.ready(query)
-	if errors.Is(err, mysqlserver.ErrCommits) && !c.used {
-		return c.restart(ctx, query, args)
+	err := c.admit(query)
+	if errors.Is(err, mysqlserver.ErrCommits) && !c.ranStatement {
+		return c.execAndRestart(ctx, query, args)
 	}
 	if err != nil {
 		return nil, err
@@ -239,13 +239,13 @@ func (c *conn) ExecContext(ctx context.Context, query string, args []driver.Name
 		return nil, err
 	}
 
-	c.used = true
+	c.ranStatement = true
 	result, err := c.fullConn.ExecContext(ctx, query, args)
-	return result, c.see(err)
+	return result, c.noteError(err)
 }
 
 func (c *conn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
-	if err := c.ready(query); err != nil {
+	if err := c.admit(query); err != nil {
 		return nil, err
 	}
 
@@ -254,19 +254,19 @@ func (c *conn) QueryContext(ctx context.Context, query string, args []driver.Nam
 		return nil, err
 	}
 
-	c.used = true
-	return c.rows(c.fullConn.QueryContext(ctx, query, args))
+	c.ranStatement = true
+	return c.wrapRows(c.fullConn.QueryContext(ctx, query, args))
 }
 
 func (c *conn) PrepareContext(ctx context.Context, query string) (driver.Stmt, error) {
-	if err := c.ready(query); err != nil {
+	if err := c.admit(query); err != nil {
 		return nil, err
 	}
 
-	c.used = true
+	c.ranStatement = true
 	prepared, err := c.fullConn.PrepareContext(ctx, query)
 	if err != nil {
-		return nil, c.see(err)
+		return nil, c.noteError(err)
 	}
 
 	return stmt{Stmt: prepared, c: c, query: query}, nil

@@ -70,7 +70,7 @@ func Open(dsn string) (*sql.DB, error) {
 		return nil, errors.Join(closeErr, unsupported)
 	}
 
-	inner, err := opener.OpenConnector(complete(dsn))
+	inner, err := opener.OpenConnector(withDefaults(dsn))
 	if err != nil {
 		return nil, fmt.Errorf("mysqluow: %w", err)
 	}
@@ -78,9 +78,9 @@ func Open(dsn string) (*sql.DB, error) {
 	return sql.OpenDB(&connector{Connector: inner, interpolation: interpolationOf(dsn)}), nil
 }
 
-// complete appends the parameters of [Open] to dsn. If a parameter occurs twice, the driver uses
+// withDefaults appends the parameters of [Open] to dsn. If a parameter occurs twice, the driver uses
 // the last value.
-func complete(dsn string) string {
+func withDefaults(dsn string) string {
 	separator := "?"
 	if strings.Contains(afterAddress(dsn), "?") {
 		separator = "&"
@@ -173,7 +173,7 @@ func (c *conn) setUp(ctx context.Context) error {
 	}
 
 	charsets := row[:3]
-	c.timeoutEnds = row[3] == "1"
+	c.timeoutRollsBack = row[3] == "1"
 
 	if err := c.setCharsets(ctx, charsets); err != nil {
 		return err

@@ -18,29 +18,29 @@ type stmt struct {
 }
 
 func (s stmt) ExecContext(ctx context.Context, args []driver.NamedValue) (driver.Result, error) {
-	if err := s.c.ready(s.query); err != nil {
+	if err := s.c.admit(s.query); err != nil {
 		return nil, err
 	}
 
-	s.c.used = true
+	s.c.ranStatement = true
 	if with, ok := s.Stmt.(driver.StmtExecContext); ok {
 		result, err := with.ExecContext(ctx, args)
-		return result, s.c.see(err)
+		return result, s.c.noteError(err)
 	}
 
-	result, err := s.Exec(values(args))
-	return result, s.c.see(err)
+	result, err := s.Exec(plainValues(args))
+	return result, s.c.noteError(err)
 }
 
 func (s stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driver.Rows, error) {
-	if err := s.c.ready(s.query); err != nil {
+	if err := s.c.admit(s.query); err != nil {
 		return nil, err
 	}
-	s.c.used = true
+	s.c.ranStatement = true
 	if with, ok := s.Stmt.(driver.StmtQueryContext); ok {
-		return s.c.rows(with.QueryContext(ctx, args))
+		return s.c.wrapRows(with.QueryContext(ctx, args))
 	}
-	return s.c.rows(s.Query(values(args)))
+	return s.c.wrapRows(s.Query(plainValues(args)))
 }
 
 func (s stmt) CheckNamedValue(value *driver.NamedValue) error {
@@ -50,7 +50,7 @@ func (s stmt) CheckNamedValue(value *driver.NamedValue) error {
 	return s.c.CheckNamedValue(value)
 }
 
-func values(args []driver.NamedValue) []driver.Value {
+func plainValues(args []driver.NamedValue) []driver.Value {
 	plain := make([]driver.Value, len(args))
 	for i, arg := range args {
 		plain[i] = arg.Value
@@ -65,27 +65,27 @@ type rows struct {
 	c *conn
 }
 
-func (c *conn) rows(inner driver.Rows, err error) (driver.Rows, error) {
+func (c *conn) wrapRows(inner driver.Rows, err error) (driver.Rows, error) {
 	if err != nil {
-		return nil, c.see(err)
+		return nil, c.noteError(err)
 	}
 
-	c.reading++
+	c.openResults++
 	return rows{Rows: inner, c: c}.withColumnScanner(), nil
 }
 
-func (r rows) Next(dest []driver.Value) error { return r.seen(r.Rows.Next(dest)) }
+func (r rows) Next(dest []driver.Value) error { return r.noteReadError(r.Rows.Next(dest)) }
 
 func (r rows) Close() error {
-	r.c.reading--
-	return r.c.see(r.Rows.Close())
+	r.c.openResults--
+	return r.c.noteError(r.Rows.Close())
 }
 
-func (r rows) seen(err error) error {
+func (r rows) noteReadError(err error) error {
 	if err == io.EOF { //nolint:errorlint // database/sql compares in the same way
 		return err
 	}
-	return r.c.see(err)
+	return r.c.noteError(err)
 }
 
 func (r rows) HasNextResultSet() bool {
@@ -95,7 +95,7 @@ func (r rows) HasNextResultSet() bool {
 
 func (r rows) NextResultSet() error {
 	if more, ok := r.Rows.(driver.RowsNextResultSet); ok {
-		return r.seen(more.NextResultSet())
+		return r.noteReadError(more.NextResultSet())
 	}
 	return io.EOF
 }

@@ -17,7 +17,7 @@ type scanningRows struct {
 	scanner driver.RowsColumnScanner
 }
 
-func (r scanningRows) NextRow() error { return r.seen(r.scanner.NextRow()) }
+func (r scanningRows) NextRow() error { return r.noteReadError(r.scanner.NextRow()) }
 
 func (r scanningRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) error {
 	return r.scanner.ScanColumn(scanCtx, i, dest)

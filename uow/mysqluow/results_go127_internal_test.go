@@ -28,7 +28,7 @@ func (deadlockedRows) ScanColumn(scanCtx driver.ScanContext, i int, dest any) er
 
 func TestColumnScannerIsForwardedAndGuarded(t *testing.T) {
 	c := &conn{open: true}
-	wrapped, err := c.rows(deadlockedRows{}, nil)
+	wrapped, err := c.wrapRows(deadlockedRows{}, nil)
 	require.NoError(t, err)
 	scanner, ok := wrapped.(driver.RowsColumnScanner)
 	require.True(t, ok)
@@ -37,9 +37,9 @@ func TestColumnScannerIsForwardedAndGuarded(t *testing.T) {
 	require.NoError(t, scanner.ScanColumn(driver.ScanContext{}, 3, &index))
 	require.Equal(t, 3, index)
 	require.Error(t, scanner.NextRow())
-	require.ErrorIs(t, c.lost, ErrRolledBack)
+	require.ErrorIs(t, c.rolledBackErr, ErrRolledBack)
 
-	wrapped, err = c.rows(struct{ driver.Rows }{}, nil)
+	wrapped, err = c.wrapRows(struct{ driver.Rows }{}, nil)
 	require.NoError(t, err)
 	require.NotImplements(t, (*driver.RowsColumnScanner)(nil), wrapped)
 }

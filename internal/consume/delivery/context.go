@@ -86,33 +86,33 @@ func From(ctx context.Context) context.Context {
 // WithValuesOf returns a context that takes its cancellation and deadline from the first argument,
 // and its values from the second.
 func WithValuesOf(ctx, values context.Context) context.Context {
-	return combined{Context: ctx, values: values}
+	return valuesContext{Context: ctx, values: values}
 }
 
 // valuesContext is the result of [WithValuesOf].
-type combined struct {
+type valuesContext struct {
 	context.Context
 	values context.Context
 }
 
-func (c combined) Value(key any) any { return c.values.Value(key) }
+func (c valuesContext) Value(key any) any { return c.values.Value(key) }
 
 // AfterFunc lets package context derive contexts from c without starting a goroutine for each.
-func (c combined) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }
+func (c valuesContext) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }
 
 // KeyOf returns the unexported context key that lookup reads.
 func KeyOf(lookup func(context.Context)) any {
-	spy := &keySpy{Context: context.Background()}
-	lookup(spy)
-	return spy.key
+	recorder := &keyRecorder{Context: context.Background()}
+	lookup(recorder)
+	return recorder.key
 }
 
-type keySpy struct {
+type keyRecorder struct {
 	context.Context
 	key any
 }
 
-func (s *keySpy) Value(key any) any {
+func (s *keyRecorder) Value(key any) any {
 	s.key = key
 	return nil
 }
@@ -121,7 +121,7 @@ func (s *keySpy) Value(key any) any {
 // result simulates the context of a retry from the inbox, which lacks those values. Values from the
 // subscription's context and from Watermill's router remain.
 func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
-	return masked{Context: ctx, delivery: d}
+	return withoutTransportContext{Context: ctx, delivery: d}
 }
 
 // TransportMetadata returns the metadata entries that Watermill's subscriber decorators added,
@@ -135,7 +135,7 @@ func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
 }
 
-type masked struct {
+type withoutTransportContext struct {
 	context.Context
 	delivery *Delivery
 }
@@ -167,16 +167,16 @@ func RouterValuesOf(ctx context.Context) *RouterValues {
 
 // AddTo returns ctx with the values. It allocates one context for all values.
 func (v *RouterValues) AddTo(ctx context.Context) context.Context {
-	return &routed{Context: ctx, RouterValues: v}
+	return &routerValuesContext{Context: ctx, RouterValues: v}
 }
 
 // routerValuesContext is the result of [RouterValues.AddTo].
-type routed struct {
+type routerValuesContext struct {
 	context.Context
 	*RouterValues
 }
 
-func (r *routed) Value(key any) any {
+func (r *routerValuesContext) Value(key any) any {
 	if i := slices.Index(r.keys, key); i >= 0 {
 		return r.values[i]
 	}
@@ -190,7 +190,7 @@ func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	return keys
 }
 
-func (m masked) Value(key any) any {
+func (m withoutTransportContext) Value(key any) any {
 	// A value that the delivery's parent lacks was added later, so it does not come from the subscriber.
 	inParent := m.delivery.Context.Value(key) != nil
 	if !inParent || IsRouterKey(key) {
@@ -205,12 +205,14 @@ func (m masked) Value(key any) any {
 }
 
 // OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic.
-func OnlyRouterValues(ctx context.Context) context.Context { return routerValues{Context: ctx} }
+func OnlyRouterValues(ctx context.Context) context.Context {
+	return onlyRouterValuesContext{Context: ctx}
+}
 
 // onlyRouterValuesContext is the result of [OnlyRouterValues].
-type routerValues struct{ context.Context }
+type onlyRouterValuesContext struct{ context.Context }
 
-func (r routerValues) Value(key any) any {
+func (r onlyRouterValuesContext) Value(key any) any {
 	if IsRouterKey(key) {
 		return r.Context.Value(key)
 	}

@@ -52,10 +52,10 @@ type Delivery struct {
 	decorating    atomic.Bool // a broker's message is passing the subscriber decorators
 	transportRead atomic.Bool // a decorator has read a context value of the transport
 
-	bind    sync.Once // sets handler
-	handler string
-	parent  parentCache
-	effects Effects
+	bindOnce sync.Once // sets handler
+	handler  string
+	parent   parentCache
+	effects  Effects
 
 	mu        sync.Mutex
 	begun     bool // a pipeline has adopted the delivery
@@ -162,12 +162,12 @@ func Of(msg *message.Message) *Delivery {
 
 func (d *Delivery) belongsTo(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
-	return d.boundHandler(handler) == handler
+	return d.bindHandler(handler) == handler
 }
 
-// boundHandler returns the name of the delivery's handler, which is the argument of the first call.
-func (d *Delivery) boundHandler(name string) string {
-	d.bind.Do(func() { d.handler = name })
+// bindHandler returns the name of the delivery's handler, which is the argument of the first call.
+func (d *Delivery) bindHandler(name string) string {
+	d.bindOnce.Do(func() { d.handler = name })
 	return d.handler
 }
 
@@ -182,7 +182,7 @@ func New(msg *message.Message, p Pipeline) *Delivery {
 		begun:    true,
 		parent:   cacheOf(ctx),
 	}
-	d.boundHandler(message.HandlerNameFromCtx(d))
+	d.bindHandler(message.HandlerNameFromCtx(d))
 	d.decorating.Store(p.Undecorated && p.Subscription != nil)
 
 	msg.SetContext(d)

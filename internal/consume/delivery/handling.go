@@ -28,10 +28,10 @@ type Handling struct {
 	// Work is the unit of work of a leased handler.
 	Work any
 
-	mu       sync.Mutex
-	ended    bool
-	separate bool
-	deferred []func(context.Context) error
+	mu            sync.Mutex
+	ended         bool
+	needsSeparate bool
+	deferred      []func(context.Context) error
 }
 
 type handlingKey struct{}
@@ -82,7 +82,7 @@ func (h *Handling) hasEnded() bool {
 func (h *Handling) RequireSeparate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.separate = true
+	h.needsSeparate = true
 }
 
 // Defer adds fn to the functions that [Handling.Finish] calls. It returns false if the run has ended.
@@ -103,7 +103,7 @@ func (h *Handling) End() (separate bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.ended = true
-	return h.separate
+	return h.needsSeparate
 }
 
 // Finish calls the deferred functions, after the message has been marked as processed or dead. It

@@ -34,8 +34,8 @@ func (d *Delivery) NewProbe(ctx context.Context, entered Snapshot, identify func
 	}
 	d.mu.Unlock()
 
-	handler := d.boundHandler(message.HandlerNameFromCtx(ctx))
-	probe.boundHandler(handler)
+	handler := d.bindHandler(message.HandlerNameFromCtx(ctx))
+	probe.bindHandler(handler)
 	probe.Probe = &Probe{Of: d, Identify: identify}
 	probe.Message = entered.Message(probe)
 

@@ -22,8 +22,8 @@ func IsErrorReply(msg *message.Message) bool { return msg != nil && msg.Metadata
 
 // ErrorReplies collects a handler's error replies, so that they survive the rollback of its writes.
 type ErrorReplies struct {
-	mu     sync.Mutex
-	stages []func(context.Context, Stager) error
+	mu      sync.Mutex
+	inserts []func(context.Context, Stager) error
 }
 
 type repliesKey struct{}
@@ -51,7 +51,7 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.stages = append(r.stages, func(ctx context.Context, outbox Stager) error { return outbox.Stage(ctx, topic, msg) })
+	r.inserts = append(r.inserts, func(ctx context.Context, outbox Stager) error { return outbox.Stage(ctx, topic, msg) })
 	return true
 }
 
@@ -59,7 +59,7 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 func (r *ErrorReplies) Any() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.stages) > 0
+	return len(r.inserts) > 0
 }
 
 // Stager inserts messages into an outbox, in the transaction of ctx.
@@ -71,8 +71,8 @@ type Stager interface {
 func (r *ErrorReplies) Stage(ctx context.Context, outbox Stager) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, stage := range r.stages {
-		if err := stage(ctx, outbox); err != nil {
+	for _, insert := range r.inserts {
+		if err := insert(ctx, outbox); err != nil {
 			return err
 		}
 	}

@@ -13,31 +13,31 @@ import (
 // recentIDs is the number of slots in [Payloads], at 24 bytes each.
 const recentIDs = 4096
 
-var seed = maphash.MakeSeed()
+var hashSeed = maphash.MakeSeed()
 
 // Payloads detects an ID that arrives with different payloads. It keeps hashes of recent deliveries,
 // and an ID replaces any other ID that hashes to its slot. The zero value is ready to use.
 type Payloads struct {
-	mu    sync.Mutex
-	left  sync.Cond // a delivery has left
-	slots []slot
+	mu           sync.Mutex
+	deliveryLeft sync.Cond // a delivery has left
+	slots        []idSlot
 
 	arrivals uint64
-	waiters  []*waiter
+	waiters  []*resolveWaiter
 }
 
-// A waiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
-type waiter struct {
+// A resolveWaiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
+type resolveWaiter struct {
 	id, lastArrival uint64
 	running         int32
 }
 
-type slot struct {
-	id      uint64
-	content uint64 // of the handled delivery, or else of the first
-	running int32  // the deliveries between Arrive and Leave
-	mixed   bool   // the ID has arrived with different contents
-	handled bool
+type idSlot struct {
+	id              uint64
+	content         uint64 // of the handled delivery, or else of the first
+	running         int32  // the deliveries between Arrive and Leave
+	hasMixedContent bool   // the ID has arrived with different contents
+	handled         bool
 }
 
 // A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
@@ -68,36 +68,36 @@ func (p *Payloads) Arrive(d *delivery.Delivery) Sighting {
 		key.IdempotencyKey = d.Stored.Key.IdempotencyKey
 	}
 
-	s := Sighting{id: maphash.Comparable(seed, [2]string{key.Consumer, key.MessageID})}
+	s := Sighting{id: maphash.Comparable(hashSeed, [2]string{key.Consumer, key.MessageID})}
 	if key.IdempotencyKey != "" { // the key declares which messages are the same, whatever their payloads
-		s.content = maphash.Comparable(seed, [2]string{key.Tenant, key.IdempotencyKey})
+		s.content = maphash.Comparable(hashSeed, [2]string{key.Tenant, key.IdempotencyKey})
 	} else {
-		s.content = maphash.Bytes(seed, payload)
+		s.content = maphash.Bytes(hashSeed, payload)
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if p.slots == nil {
-		p.slots = make([]slot, recentIDs)
-		p.left.L = &p.mu
+		p.slots = make([]idSlot, recentIDs)
+		p.deliveryLeft.L = &p.mu
 	}
 
-	at := &p.slots[s.id%recentIDs]
-	if at.id != s.id { // evict the other ID
-		*at = slot{id: s.id, content: s.content}
+	slot := &p.slots[s.id%recentIDs]
+	if slot.id != s.id { // evict the other ID
+		*slot = idSlot{id: s.id, content: s.content}
 	}
 
-	at.running++
+	slot.running++
 	p.arrivals++
 	s.arrival = p.arrivals
 
 	// Unlike the slots, the mark of a stored message survives a restart.
 	storedAsSecond := d.Stored != nil && d.Stored.SecondPayload
-	if storedAsSecond || at.content != s.content {
-		at.mixed = true
+	if storedAsSecond || slot.content != s.content {
+		slot.hasMixedContent = true
 	}
-	s.Contested = at.mixed && !at.handled
+	s.Contested = slot.hasMixedContent && !slot.handled
 
 	return s
 }
@@ -113,13 +113,13 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if at := &p.slots[s.id%recentIDs]; at.id == s.id {
-		at.running = max(at.running-1, 0)
+	if slot := &p.slots[s.id%recentIDs]; slot.id == s.id {
+		slot.running = max(slot.running-1, 0)
 		if handled {
-			at.content = s.content
-			at.handled = true
+			slot.content = s.content
+			slot.handled = true
 		}
-		mixed = at.mixed
+		mixed = slot.hasMixedContent
 	}
 
 	for _, w := range p.waiters {
@@ -128,7 +128,7 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 		}
 	}
 
-	p.left.Broadcast()
+	p.deliveryLeft.Broadcast()
 	return mixed
 }
 
@@ -141,12 +141,12 @@ func (p *Payloads) Differs(s Sighting, d *delivery.Delivery) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	at := &p.slots[s.id%recentIDs]
-	if at.id != s.id || !at.mixed {
+	slot := &p.slots[s.id%recentIDs]
+	if slot.id != s.id || !slot.hasMixedContent {
 		return false
 	}
 
-	return !at.handled || at.content != s.content
+	return !slot.handled || slot.content != s.content
 }
 
 // Resolve decides about a duplicate for which Differs has returned true. It waits for the concurrent
@@ -160,21 +160,21 @@ func (p *Payloads) Resolve(s Sighting) (differs, certain bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	at := &p.slots[s.id%recentIDs]
+	slot := &p.slots[s.id%recentIDs]
 
 	// Only the deliveries that have already arrived are awaited, because later ones find this delivery's inbox row.
 	// If a middleware replaces their ID, they may never stop arriving.
-	w := &waiter{id: s.id, lastArrival: p.arrivals, running: at.running}
+	w := &resolveWaiter{id: s.id, lastArrival: p.arrivals, running: slot.running}
 	p.waiters = append(p.waiters, w)
 
-	for at.id == s.id && !at.handled && w.running > 0 {
-		p.left.Wait()
+	for slot.id == s.id && !slot.handled && w.running > 0 {
+		p.deliveryLeft.Wait()
 	}
 
-	p.waiters = slices.DeleteFunc(p.waiters, func(other *waiter) bool { return other == w })
+	p.waiters = slices.DeleteFunc(p.waiters, func(other *resolveWaiter) bool { return other == w })
 
-	differs = at.content != s.content
-	certain = at.id == s.id && at.handled
+	differs = slot.content != s.content
+	certain = slot.id == s.id && slot.handled
 	return differs, certain
 }
 

@@ -96,9 +96,9 @@ func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 	}
 
 	switch {
-	case a.identified() && b.identified():
+	case a.hasFinalID() && b.hasFinalID():
 		return OfRow(a.Key.MessageID, a.Origin) != OfRow(b.Key.MessageID, b.Origin)
-	case a.identified() || b.identified():
+	case a.hasFinalID() || b.hasFinalID():
 		// One copy has passed the middlewares, so assume a difference only if they have changed an ID.
 		return ids == delivery.IDsChanged || a.InnerID != "" || b.InnerID != ""
 	}
@@ -107,8 +107,8 @@ func mayDiffer(a, b Copy, ids delivery.IDs) bool {
 	return ids != delivery.IDsStable
 }
 
-// identified reports whether the copy's ID was computed after the application's middlewares.
-func (c Copy) identified() bool { return c.KeyConfirmed || c.InnerID != "" }
+// hasFinalID reports whether the copy's ID was computed after the application's middlewares.
+func (c Copy) hasFinalID() bool { return c.KeyConfirmed || c.InnerID != "" }
 
 // Unchanged reports whether delivered is the stored message with the same payload, tenant and idempotency key. It assumes so if
 // an operator has edited the stored message.
@@ -121,13 +121,13 @@ func Unchanged(stored, delivered Copy, ids delivery.IDs) bool {
 	}
 
 	// If the identities may differ, only equal metadata shows that the copies are one message.
-	sameIdentity := !otherKey(stored, delivered) && !mayDiffer(stored, delivered, ids)
+	sameIdentity := !keysDiffer(stored, delivered) && !mayDiffer(stored, delivered, ids)
 	return sameIdentity || sameContent(stored, delivered)
 }
 
-// otherKey reports whether the copies are known to differ in their tenants or idempotency keys. A key
+// keysDiffer reports whether the copies are known to differ in their tenants or idempotency keys. A key
 // that a middleware may have changed cannot be compared with a key from before the middlewares.
-func otherKey(stored, delivered Copy) bool {
+func keysDiffer(stored, delivered Copy) bool {
 	canCompare := stored.RecomputeKey || stored.KeyConfirmed == delivered.KeyConfirmed
 	if !canCompare {
 		return false
@@ -177,11 +177,11 @@ func qualify(prefix, detail string) string {
 	return inbox.Clean(prefix, MaxPrefix) + "#" + digest(detail)
 }
 
-var qualified = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
+var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
 
 // CutDigest returns the prefix of an ID of the form "ID#DIGEST". The prefix of a long ID is truncated.
 func CutDigest(id string) (prefix string, ok bool) {
-	if match := qualified.FindStringSubmatch(id); match != nil {
+	if match := qualifiedID.FindStringSubmatch(id); match != nil {
 		return match[1], true
 	}
 	return id, false

@@ -11,17 +11,17 @@ import (
 // message without a delay.
 func SetDelay(cfg delay.PublisherConfig, topic string, msg *message.Message) error {
 	cfg.AllowNoDelay = true
-	publisher, err := delay.NewPublisher(discard{}, cfg)
+	publisher, err := delay.NewPublisher(discardPublisher{}, cfg)
 	if err != nil {
 		return err
 	}
 	return publisher.Publish(topic, msg)
 }
 
-type discard struct{}
+type discardPublisher struct{}
 
-func (discard) Publish(string, ...*message.Message) error { return nil }
-func (discard) Close() error                              { return nil }
+func (discardPublisher) Publish(string, ...*message.Message) error { return nil }
+func (discardPublisher) Close() error                              { return nil }
 
 // delayKey is the context key of delay.WithContext. Watermill does not export it, so it is recorded
 // when Watermill's publisher reads it. Calling that publisher for every message would allocate.

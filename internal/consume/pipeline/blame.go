@@ -34,15 +34,15 @@ func Blame(err error) error {
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}
 
-	return blamed{error: err}
+	return blamedError{error: err}
 }
 
-type blamed struct{ error }
+type blamedError struct{ error }
 
-func (b blamed) Unwrap() error { return b.error }
+func (b blamedError) Unwrap() error { return b.error }
 
 // CountsAsAttempt makes [inbox.Transient] ignore the wrapped error.
-func (blamed) CountsAsAttempt() {}
+func (blamedError) CountsAsAttempt() {}
 
 func isOpError(err error) bool {
 	var op *uow.OpError
@@ -50,7 +50,7 @@ func isOpError(err error) bool {
 }
 
 // Blamed reports whether err contains a result of [Blame].
-func Blamed(err error) bool { return errors.As(err, new(blamed)) }
+func Blamed(err error) bool { return errors.As(err, new(blamedError)) }
 
 // Excuse marks a transient error of a library's stage, so that [BlameUnexcused] recognizes it after it
 // has passed through other code.
@@ -58,16 +58,16 @@ func Excuse(err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
 	}
-	return excused{error: err}
+	return excusedError{error: err}
 }
 
-type excused struct{ error }
+type excusedError struct{ error }
 
-func (e excused) Unwrap() error { return e.error }
+func (e excusedError) Unwrap() error { return e.error }
 
 // BlameUnexcused is [Blame] for an error that may come from a library's stage; see [Excuse].
 func BlameUnexcused(err error) error {
-	if err == nil || errors.As(err, new(excused)) {
+	if err == nil || errors.As(err, new(excusedError)) {
 		return err
 	}
 	return Blame(err)

@@ -125,7 +125,7 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 		rejectCommitted = s.Unpublishable.reject
 	}
 
-	return present(
+	return withoutNil(
 		trackOutput,
 		s.settle,
 		s.Telemetry,
@@ -147,18 +147,18 @@ func (s Stages) Outer() []message.HandlerMiddleware {
 
 // Inner returns the stages between the application's middlewares and the handler.
 func (s Stages) Inner() []message.HandlerMiddleware {
-	transaction := present(s.Seen, s.Transaction, s.Inbox, s.Outbox)
+	transaction := withoutNil(s.Seen, s.Transaction, s.Inbox, s.Outbox)
 	if s.Shared != nil {
-		transaction = present(s.sharedOr(transaction))
+		transaction = withoutNil(s.sharedOr(transaction))
 	}
 
-	stages := present(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
+	stages := withoutNil(s.insideMiddlewares, s.Strict, s.FormerName, s.AmbiguousID, s.SkipStored)
 	stages = append(stages, transaction...)
 	if s.Replies != nil {
 		stages = append(stages, s.rollBackFailedCommand)
 	}
 
-	return append(stages, present(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
+	return append(stages, withoutNil(s.RefuseOutput, s.DelayOutput, s.aroundHandler)...)
 }
 
 // attempt passes a delivery to Attempts unless its consumer is paused.
@@ -231,6 +231,6 @@ func Wrap(handler message.HandlerFunc, stages []message.HandlerMiddleware) messa
 	return handler
 }
 
-func present(stages ...message.HandlerMiddleware) []message.HandlerMiddleware {
+func withoutNil(stages ...message.HandlerMiddleware) []message.HandlerMiddleware {
 	return slices.DeleteFunc(stages, func(m message.HandlerMiddleware) bool { return m == nil })
 }

@@ -29,7 +29,7 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 		delivery.AfterDecorators(msg, !s.CustomID)
 		ctx := msg.Context()
 		delivered := delivery.Capture(msg)
-		state := redelivery{began: time.Now()}
+		state := redeliveryState{began: time.Now()}
 		for {
 			produced, err := runCopy(msg, next)
 			if err == nil {
@@ -136,12 +136,12 @@ type Redelivery struct {
 	Stores bool
 }
 
-// redelivery is the state of [Redelivery] for one delivery.
-type redelivery struct {
-	began time.Time
-	runs  int
-	first error
-	last  bool // the latest run began after the delivery was canceled
+// redeliveryState is the state of [Redelivery] for one delivery.
+type redeliveryState struct {
+	began          time.Time
+	failedRuns     int
+	firstErr       error
+	ranAfterCancel bool // the latest run began after the delivery was canceled
 }
 
 // The backoff after a handler's Nack follows Retry.Pauses, or starts at minRedeliveryDelay without
@@ -154,24 +154,24 @@ const (
 )
 
 // delay returns the backoff before the next run, which doubles with each failed run.
-func (r *redelivery) delay(limit time.Duration) time.Duration {
+func (r *redeliveryState) delay(limit time.Duration) time.Duration {
 	const maxDoublings = 16 // exceeds every limit, and cannot overflow
-	return min(minRedeliveryDelay<<min(r.runs-1, maxDoublings), limit)
+	return min(minRedeliveryDelay<<min(r.failedRuns-1, maxDoublings), limit)
 }
 
 // requeues reports whether the broker should deliver a message again after err.
 func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transient(err) }
 
 // awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again.
-func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) bool {
+func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err error) bool {
 	d := delivery.In(ctx)
-	r.runs++
+	r.failedRuns++
 
 	if d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
 		return false // the inbox subscriber and the pause stages have their own rules
 	}
-	if r.runs == 1 {
-		r.first = err
+	if r.failedRuns == 1 {
+		r.firstErr = err
 	}
 
 	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
@@ -180,7 +180,7 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redelivery, err error) 
 	}
 
 	mustSurviveNack := s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom)
-	if mustSurviveNack && s.Redelivery.Discards(ctx, r.first, err) {
+	if mustSurviveNack && s.Redelivery.Discards(ctx, r.firstErr, err) {
 		return s.Redelivery.avoidDiscard(ctx, r)
 	}
 
@@ -215,8 +215,8 @@ func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Tim
 }
 
 // avoidDiscard keeps a message for as long as its delivery lasts.
-func (c *Redelivery) avoidDiscard(ctx context.Context, r *redelivery) bool {
-	if r.last {
+func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool {
+	if r.ranAfterCancel {
 		return false
 	}
 
@@ -227,6 +227,6 @@ func (c *Redelivery) avoidDiscard(ctx context.Context, r *redelivery) bool {
 		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
 	}
 
-	r.last = ctx.Err() != nil
-	return !r.last || c.Stores
+	r.ranAfterCancel = ctx.Err() != nil
+	return !r.ranAfterCancel || c.Stores
 }

@@ -42,8 +42,8 @@ type SubscriberTx struct {
 	// Unreadable is set if the transaction has an unknown type. Reading any value of watermill-sql then counts as its use.
 	Unreadable atomic.Bool
 
-	key         atomic.Value // watermill-sql's context key, once OnUse has returned true
-	interrupted atomic.Value // the UUID of the last message that was interrupted inside watch
+	key             atomic.Value // watermill-sql's context key, once OnUse has returned true
+	lastInterrupted atomic.Value // the UUID of the last message that was interrupted inside watch
 }
 
 // Joins reports whether deliveries run in the subscriber's transaction.
@@ -113,7 +113,7 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 
 		id := msg.UUID
 		w := s.startWatch(msg)
-		if last, ok := s.interrupted.Load().(string); ok && last == id {
+		if last, ok := s.lastInterrupted.Load().(string); ok && last == id {
 			delivery.In(w).MarkPassedOn() // a deduplicating middleware would drop the redelivery
 		}
 
@@ -122,7 +122,7 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 		msg.SetContext(w.Context)
 
 		if interrupted := w.err.Load(); interrupted != nil {
-			s.interrupted.Store(id)
+			s.lastInterrupted.Store(id)
 			return nil, *interrupted
 		}
 
@@ -135,7 +135,7 @@ type txWatch struct {
 	context.Context
 	owner    *SubscriberTx
 	unjoined atomic.Bool
-	used     sync.Once
+	firstUse sync.Once
 	err      atomic.Pointer[error] // set once the delivery is interrupted
 }
 
@@ -172,7 +172,7 @@ func (w *txWatch) noteUse(key, value any) {
 		}
 	}
 	tx, _ := w.Context.Value(key).(rollbacker)
-	w.used.Do(func() { w.interrupt(key, tx) })
+	w.firstUse.Do(func() { w.interrupt(key, tx) })
 }
 
 type rollbacker interface{ Rollback() error }

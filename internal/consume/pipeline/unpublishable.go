@@ -48,8 +48,8 @@ const maxUnpublishable = 10_000
 //
 // The zero value is ready for a handler without a publisher.
 type Unpublishable struct {
-	watches    bool
-	publishing sync.Map // the *delivery.Delivery of each first returned message
+	watchesPublisher bool
+	publishing       sync.Map // the *delivery.Delivery of each first returned message
 
 	mu     sync.RWMutex
 	failed map[fingerprint]struct{}
@@ -110,7 +110,7 @@ func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 			return produced, nil
 		}
 
-		if !u.watches {
+		if !u.watchesPublisher {
 			u.add(d)
 			return nil, errCommitted
 		}
@@ -137,7 +137,7 @@ func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
 // publisher with its decorators. Only a call shows whether a decorator or a nil pointer can publish.
 // Call Watch before the first message.
 func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publisher {
-	u.watches = true
+	u.watchesPublisher = true
 
 	return watchedPublisher{
 		Publisher:  decorated,

@@ -26,8 +26,8 @@ var (
 	errDropped = fmt.Errorf("%w, and a middleware dropped the error", errHidden)
 )
 
-// interrupted reports whether a run ended in an outage, a wait for the pool or a canceled delivery.
-func interrupted(err error) bool {
+// isInterruption reports whether a run ended in an outage, a wait for the pool or a canceled delivery.
+func isInterruption(err error) bool {
 	if !inbox.Transient(err) || errors.Is(err, ErrNacked) {
 		return false
 	}
@@ -71,7 +71,7 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 		return blameMiddlewares(d, err)
 	}
 
-	stopped := interrupted(inner)
+	stopped := isInterruption(inner)
 	if stopped {
 		// Watermill's Timeout leaves a canceled context on the message, which interrupts a retry although the
 		// delivery is not canceled. That is no outage, and it can recur indefinitely.
@@ -97,7 +97,7 @@ func (o *Outages) verdict(d *delivery.Delivery, msg *message.Message, err error)
 		return fmt.Errorf("%w, and the middlewares returned %q: %w", errHidden, err.Error(), inner)
 	case inbox.Transient(inner):
 		return fmt.Errorf("the middlewares returned %q: %w", err.Error(), inner)
-	case !runs.Started && mayBeBreaker(err) && o.isRecent():
+	case !runs.Started && mayBeBreaker(err) && o.hasRecentOutage():
 		// The outage has probably opened the breaker, so the rejection says nothing about this message.
 		return fmt.Errorf("%w: a middleware rejected the message after an outage: %q", errHidden, err.Error())
 	}
@@ -117,7 +117,7 @@ func mayBeBreaker(err error) bool {
 		err == context.DeadlineExceeded //nolint:errorlint // a wrapped timeout is a middleware's own failure
 }
 
-func (o *Outages) isRecent() bool {
+func (o *Outages) hasRecentOutage() bool {
 	latest := o.latest.Load()
 	return latest != nil && time.Since(*latest) < recoveryTime
 }

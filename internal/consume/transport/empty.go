@@ -10,9 +10,9 @@ import (
 // count each empty message. A closing channel yields only a few, whereas a real message keeps being
 // redelivered, so a high count means that it is real. EmptyCounter is safe for concurrent use.
 type EmptyCounter struct {
-	mu   sync.Mutex
-	n    int
-	last time.Time
+	mu    sync.Mutex
+	count int
+	last  time.Time
 }
 
 // The number of empty messages that can be spurious.
@@ -34,10 +34,10 @@ func (c *EmptyCounter) Sent(subscriber string) bool {
 	defer c.mu.Unlock()
 
 	if time.Since(c.last) > time.Minute {
-		c.n = 0
+		c.count = 0
 	}
 
 	c.last = time.Now()
-	c.n++
-	return c.n > limit
+	c.count++
+	return c.count > limit
 }

@@ -29,7 +29,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	t.PlainContext = t.PlainContext && len(layers) == len(all) // a decorator can add values
 
 	// Stated properties override those defaults. The subscriber's private settings fill in what is not stated.
-	s := readStatement(config, topic, attempts, layers)
+	s := readStatedProperties(config, topic, attempts, layers)
 	t.Err = s.err
 	if s.nack.value == public.NackDiscards {
 		t.warn(logNackDiscards)
@@ -96,16 +96,16 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 
 	// A type that only shares its name with an ordered subscriber keeps that order, which is the safe side.
 	for _, layer := range layers {
-		if name := telemetry.TypeName(layer); known[name].Ordering == Ordered {
+		if name := telemetry.TypeName(layer); knownTraits[name].Ordering == Ordered {
 			names = append(names, name)
 		}
 	}
 
 	t = Traits{Ordering: Unknown, OrderingReason: "the subscriber is unknown", MayOrder: true}
-	depth = slices.IndexFunc(names, func(name string) bool { return known[name].Ordering != "" })
+	depth = slices.IndexFunc(names, func(name string) bool { return knownTraits[name].Ordering != "" })
 	if depth >= 0 {
 		name := names[depth]
-		t = known[name]
+		t = knownTraits[name]
 		t.Name = name
 		t.OrderingReason = "the default for " + name
 		t.WrapsSQL = name == sqlName && depth > 0 && depth < forwarded
@@ -155,7 +155,7 @@ func knownName(s message.Subscriber) string {
 }
 
 // setOrdering applies a stated ordering and the effect of wrappers. depth is the result of recognize.
-func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int) {
+func (t *Traits) setOrdering(s statedValue[public.Ordering], depth, subscriptions int) {
 	brokerOrders := t.Ordering == Ordered // across all subscriptions
 
 	if s.value != 0 {
@@ -164,7 +164,7 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 		t.MayOrder = false
 
 		depth = s.depth
-		if s.depth == configured {
+		if s.depth == configuredDepth {
 			t.OrderingReason = "SubscriberConfig.Transport"
 		}
 	}
@@ -182,13 +182,13 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 		brokerOrders = true
 	}
 
-	if s.method { // InOrder also tells whether deliveries are concurrent
+	if s.fromMethod { // InOrder also tells whether deliveries are concurrent
 		t.OrderingReason = "the subscriber's in-flight limit"
 		t.Concurrent = t.Ordering == Unordered
 	}
 
 	// Several subscriptions break the order, unless the broker keeps it or the properties state that the topic has one.
-	describedAsOrdered := s.value == public.OrderedByTopic && s.described
+	describedAsOrdered := s.value == public.OrderedByTopic && s.fromProperties
 	parallelBreaksOrder := subscriptions > 1 && !brokerOrders && !describedAsOrdered
 
 	switch {
@@ -205,16 +205,16 @@ func (t *Traits) setOrdering(s stated[public.Ordering], depth, subscriptions int
 }
 
 // setLimits applies the properties of s other than the ordering.
-func (t *Traits) setLimits(s statement, subscriptions int) {
+func (t *Traits) setLimits(s statedProperties, subscriptions int) {
 	if limit := s.inFlight; limit.value > 0 {
 		t.InFlight = limit.value
-		t.DeclaresInFlight = !t.Serial || limit.method
+		t.DeclaresInFlight = !t.Serial || limit.fromMethod
 		t.WrapsInFlight = limit.depth > 0
 
 		// If the limit comes from the method InFlight, setOrdering has derived Concurrent from the method InOrder,
 		// unless properties have replaced that method's ordering.
-		orderingFromProperties := s.ordering.value != 0 && !s.ordering.method
-		if !limit.method || orderingFromProperties {
+		orderingFromProperties := s.ordering.value != 0 && !s.ordering.fromMethod
+		if !limit.fromMethod || orderingFromProperties {
 			t.Concurrent = limit.value > 1
 		}
 	}

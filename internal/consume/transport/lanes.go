@@ -65,11 +65,11 @@ func (q *KeyQueues[T]) Remove(e *KeyEntry[T]) (next T, ok bool) {
 // Lanes is [KeyQueues] for messages that each wait in a goroutine. A key's queue is called its lane.
 // The zero value is ready to use, and Lanes is safe for concurrent use.
 type Lanes struct {
-	mu      sync.Mutex
-	queues  KeyQueues[chan struct{}] // a channel is closed when it becomes first; nil if it started first
-	queued  int                      // the number of elements in queues
-	unknown bool                     // the only element has UnknownKey
-	held    []*laneEntry             // not yet in queues, because of UnknownKey
+	mu            sync.Mutex
+	queues        KeyQueues[chan struct{}] // a channel is closed when it becomes first; nil if it started first
+	queued        int                      // the number of elements in queues
+	hasUnknownKey bool                     // the only element has UnknownKey
+	held          []*laneEntry             // not yet in queues, because of UnknownKey
 }
 
 type laneEntry struct {
@@ -115,12 +115,12 @@ func (l *Lanes) admits(key string) bool {
 	if l.queued == 0 {
 		return true
 	}
-	return !l.unknown && key != UnknownKey
+	return !l.hasUnknownKey && key != UnknownKey
 }
 
 // enter adds e to its queue, and reports whether it is first.
 func (l *Lanes) enter(e *laneEntry) (first bool) {
-	l.unknown = e.key == UnknownKey
+	l.hasUnknownKey = e.key == UnknownKey
 	l.queued++
 	return l.queues.Push(e.key, &e.turn)
 }

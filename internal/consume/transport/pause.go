@@ -20,8 +20,8 @@ type Suspension struct {
 	// Requeue is [Traits.Requeue].
 	Requeue func(*message.Message)
 
-	router   func() bool // nil without package router
-	reported atomic.Pointer[func() bool]
+	routerPaused func() bool // nil without package router
+	reported     atomic.Pointer[func() bool]
 }
 
 type suspensionKey struct{}
@@ -30,7 +30,7 @@ type suspensionKey struct{}
 // message contexts from the result, so that middleware.Chain can find s.
 func OfferSuspension(ctx context.Context, s *Suspension) context.Context {
 	if h := handshakeIn(ctx); h != nil && h.OnSuspension != nil {
-		s.router = h.OnSuspension()
+		s.routerPaused = h.OnSuspension()
 	}
 	return context.WithValue(ctx, suspensionKey{}, s)
 }
@@ -57,7 +57,7 @@ func (s *Suspension) Active() bool {
 		s.reported.CompareAndSwap(paused, nil)
 	}
 
-	return s.router != nil && s.router()
+	return s.routerPaused != nil && s.routerPaused()
 }
 
 // KeepsBacklog reports whether the subscriber reads a log, which has no delivery limit and keeps

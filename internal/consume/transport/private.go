@@ -17,7 +17,7 @@ import (
 
 // readSettings applies the settings of the recognized subscriber at the given depth. It adds the
 // properties that s does not state to s.
-func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statement) {
+func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *statedProperties) {
 	t.warn(unsafeSettings(subscriber)...)
 
 	deadline, err := introspect.AckDeadline(subscriber)
@@ -41,7 +41,7 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 	}
 }
 
-func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statement) {
+func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedProperties) {
 	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil { // only advisories depend on these
 		t.TransientQueue = transient
 		t.Competes = competing

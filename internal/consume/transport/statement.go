@@ -12,36 +12,36 @@ import (
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
-// A statement holds the outermost stated value of each property of a subscriber.
-type statement struct {
-	ordering stated[public.Ordering]
-	inFlight stated[int]
-	deadline stated[time.Duration]
-	nack     stated[public.NackEffect]
+// A statedProperties holds the outermost stated value of each property of a subscriber.
+type statedProperties struct {
+	ordering statedValue[public.Ordering]
+	inFlight statedValue[int]
+	deadline statedValue[time.Duration]
+	nack     statedValue[public.NackEffect]
 	err      error
 }
 
-// configured is the depth of the properties in SubscriberConfig.Transport.
-const configured = -1
+// configuredDepth is the depth of the properties in SubscriberConfig.Transport.
+const configuredDepth = -1
 
-type stated[T comparable] struct {
-	value     T
-	depth     int  // of the layer that states value
-	method    bool // value comes from a method for this property alone, such as InOrder
-	described bool // value comes from transport.Properties, possibly besides that method
+type statedValue[T comparable] struct {
+	value          T
+	depth          int  // of the layer that states value
+	fromMethod     bool // value comes from a method for this property alone, such as InOrder
+	fromProperties bool // value comes from transport.Properties, possibly besides that method
 }
 
-func (s *stated[T]) set(value T, depth int) { *s = stated[T]{value: value, depth: depth} }
+func (s *statedValue[T]) set(value T, depth int) { *s = statedValue[T]{value: value, depth: depth} }
 
 // merge applies a layer that returns own from TransportProperties and method from the property's method.
 // A wrapper that embeds a subscriber of this library inherits both, and may override either. own
 // therefore counts only if it differs from inherited.
-func (s *stated[T]) merge(depth int, own, method, inherited T) {
+func (s *statedValue[T]) merge(depth int, own, method, inherited T) {
 	var none T
 	if own != none && own != inherited {
-		*s = stated[T]{value: own, depth: depth, method: own == method, described: true}
+		*s = statedValue[T]{value: own, depth: depth, fromMethod: own == method, fromProperties: true}
 	} else if method != none {
-		*s = stated[T]{value: method, depth: depth, method: true}
+		*s = statedValue[T]{value: method, depth: depth, fromMethod: true}
 	}
 }
 
@@ -75,21 +75,21 @@ func Describe(s message.Subscriber) Described { return Described{subscriber: s} 
 func (d Described) described() message.Subscriber { return d.subscriber }
 
 // readStatedProperties applies the layers from the inside out, and config last, so that the outermost value wins.
-func readStatement(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statement) {
+func readStatedProperties(config public.Properties, topic string, attempts int, layers []message.Subscriber) (s statedProperties) {
 	for depth, layer := range slices.Backward(layers) {
 		own := propertiesOf(layer, topic)
 		s.mergeLayer(depth, own, propertyMethods(layer, attempts), inheritedBy(layer))
 		s.err = cmp.Or(validate("the subscriber's TransportProperties", own), s.err)
 	}
 
-	s.mergeLayer(configured, config, public.Properties{}, public.Properties{})
+	s.mergeLayer(configuredDepth, config, public.Properties{}, public.Properties{})
 	s.err = cmp.Or(validate("SubscriberConfig.Transport", config), s.err)
 
 	return s
 }
 
 // mergeLayer calls merge for each property.
-func (s *statement) mergeLayer(depth int, own, methods, inherited public.Properties) {
+func (s *statedProperties) mergeLayer(depth int, own, methods, inherited public.Properties) {
 	if methods.Ordering == 0 { // no method overrides the inherited ordering
 		inherited.Ordering = 0
 	}

@@ -161,9 +161,9 @@ const (
 	TransactionHold = 5 * time.Second
 )
 
-// known holds the traits of Watermill's subscribers and of the inbox subscriber, by [introspect.TransportName].
+// knownTraits holds the traits of Watermill's subscribers and of the inbox subscriber, by [introspect.TransportName].
 // A subscriber counts as Unordered if later messages can overtake a nacked message.
-var known = map[string]Traits{
+var knownTraits = map[string]Traits{
 	"kafka.Subscriber":       {Ordering: Ordered, HoldLimit: longHold, Partitioned: true, Grouped: true},
 	sqlName:                  {Ordering: Ordered, HoldLimit: TransactionHold, InFlight: 1, Serial: true, Flat: true},
 	amqpName:                 {Ordering: Unordered, HoldLimit: longHold, InFlight: 1, Flat: true},

@@ -46,7 +46,7 @@ func foreignLayers(subscribers []message.Subscriber) (layers []message.Subscribe
 	for _, s := range subscribers {
 		for _, layer := range unwrap.Layers(s) {
 			if p, ok := layer.(*parallel); ok {
-				subscriptions = max(subscriptions, p.n)
+				subscriptions = max(subscriptions, p.subscriptions)
 				continue
 			}
 
@@ -100,14 +100,14 @@ func ForBatches(s message.Subscriber, size int) message.Subscriber {
 // the returned subscriber fails with the same error.
 func Parallel(s message.Subscriber, n int) (message.Subscriber, error) {
 	if err := checkParallel(s, n); err != nil {
-		return &parallel{Wrapper: Wrapper{Subscriber: s}, n: n, err: err}, err
+		return &parallel{Wrapper: Wrapper{Subscriber: s}, subscriptions: n, err: err}, err
 	}
 
 	if resizable, ok := s.(interface{ WithInFlight(int) message.Subscriber }); ok {
 		return resizable.WithInFlight(n), nil
 	}
 
-	return &parallel{Wrapper: Wrapper{Subscriber: s}, n: n}, nil
+	return &parallel{Wrapper: Wrapper{Subscriber: s}, subscriptions: n}, nil
 }
 
 func checkParallel(s message.Subscriber, n int) error {
@@ -129,8 +129,8 @@ func isGoChannel(s message.Subscriber) bool {
 // parallel merges n subscriptions.
 type parallel struct {
 	Wrapper
-	n   int
-	err error
+	subscriptions int
+	err           error
 }
 
 // Subscribe subscribes n times. If one of those calls fails, it cancels the other subscriptions.
@@ -146,18 +146,18 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 
 	ctx, cancel := context.WithCancel(ctx)
 	out := make(chan *message.Message)
-	var open sync.WaitGroup
+	var pumps sync.WaitGroup
 	abandoned, abandon := context.WithCancel(context.WithoutCancel(ctx))
-	for range p.n {
+	for range p.subscriptions {
 		in, err := p.Subscriber.Subscribe(ctx, topic)
 		if err != nil {
 			cancel()
 			abandon()
-			open.Wait()
+			pumps.Wait()
 			return nil, err
 		}
 
-		open.Go(func() { pump(abandoned, in, out, traits.Disconnect) })
+		pumps.Go(func() { pump(abandoned, in, out, traits.Disconnect) })
 	}
 
 	// A subscriber that cannot requeue needs a receiver for its last messages.
@@ -166,7 +166,7 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 	}
 
 	go func() {
-		open.Wait()
+		pumps.Wait()
 		cancel()
 		abandon()
 		close(out)
