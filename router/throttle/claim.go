@@ -16,32 +16,35 @@ import (
 
 // gatedClaim is one transaction of a gate. It locks the consumer's row, so the replicas claim one at a time.
 // The leased rows are the running messages, so no slot can leak.
+//
+// The names of statements refer to dialect/*/throttle.sql.
 type gatedClaim struct {
 	*gate
 	request storage.GateClaim
 
 	row          consumerRow
-	now          int64     // the database's time, in microseconds
-	rateTime     int64     // equals now, except in package routertest
-	lockedAt     time.Time // now, on the local clock
-	hasNoBacklog bool      // no tenant has rows before the queue's mark
-	total        usage
-	tenants      map[string]*tenant
-	running      []int64        // the rows that were leased before the claim
-	expired      map[int64]bool // by row: whether the start of its delivery was recorded
+	now          int64              // the database's time, in microseconds
+	rateTime     int64              // the time for the rates; it equals now, except in package routertest
+	lockedAt     time.Time          // now, on the local clock
+	hasNoBacklog bool               // no tenant has rows before the queue's mark, so the newest rows are the only due ones
+	total        usage              // of Config.Total
+	tenants      map[string]*tenant // by name
+	running      []int64            // the rows that were leased before the claim
+	expired      map[int64]bool     // the rows with an expired lease, and whether the start of their delivery was recorded
 
-	leased  []int64
+	leased  []int64 // the rows that this claim has leased
 	outcome outcome
 }
 
-// consumerRow is a row of inbox_stored_throttles.
+// consumerRow is a row of inbox_stored_throttles. Its times are in microseconds.
 type consumerRow struct {
-	used                  float64
-	startedAt, limitedAt  int64
-	spareWorkers          int
-	lastTenant, limitName string
+	used                  float64 // see [usage.stored]
+	startedAt, limitedAt  int64   // the times of the last start, and of the last recorded limit
+	spareWorkers          int     // of the replica that started last
+	lastTenant, limitName string  // the tenant that had the last turn, and the limit that was reached
 }
 
+// run leases the messages that the limits allow, and saves the new usage. ctx carries the claim's transaction.
 func (c *gatedClaim) run(ctx context.Context) error {
 	if err := c.lock(ctx); err != nil {
 		return err
@@ -100,6 +103,8 @@ func (c *gatedClaim) lock(ctx context.Context) error {
 // rewind makes the search include the rows that were added since the previous claim.
 func (c *gatedClaim) rewind(ctx context.Context) {
 	from, full := c.request.Mark(c.now)
+
+	// A full claim forgets what earlier claims have learned, and so reads all leases and all rows.
 	if full || testhook.In[testhook.Step](ctx) != nil { // routertest does not repeat an empty claim
 		c.countedAt = 0
 	}
@@ -111,10 +116,11 @@ func (c *gatedClaim) rewind(ctx context.Context) {
 	c.hasNoBacklog = from > 0 && c.marks.earliest() == from
 }
 
-// leasesQuery returns a statement that finds the leased rows. Running depends on its result, so a hint is not enough.
-// A lease is either known from the previous claim, or was taken later by another gate. That gate has
-// changed the consumer's row, and its lease ends after the previous claim, whatever its duration.
-// The leases of a replica without a throttle may count only from the next full claim.
+// leasesQuery returns a statement that finds the leased rows. Rule.Running depends on the result, so it must be exact.
+//
+// A full claim reads all leases. Any other claim reads only two kinds: those that the previous claim knew, and those
+// that another gate has taken since. Such a gate has changed the consumer's row, and its leases end after the previous
+// claim, whatever their duration. The leases of a replica without a throttle may count only from the next full claim.
 func (c *gatedClaim) leasesQuery() (statement string, args []any) {
 	statement, marked := c.statement("leases")
 	if !marked || c.countedAt == 0 {
@@ -165,6 +171,7 @@ func (c *gatedClaim) countRunning(ctx context.Context) error {
 	return nil
 }
 
+// tenant returns the claim's state for the named tenant, and creates it on first use.
 func (c *gatedClaim) tenant(name string) *tenant {
 	if c.tenants[name] == nil {
 		c.tenants[name] = &tenant{name: name}
@@ -177,7 +184,7 @@ func (c *gatedClaim) room() int {
 	return min(c.total.room(), min(c.request.Workers, maxStarts)-c.total.started)
 }
 
-// lease leases those of the rows that are still in the state and are not locked.
+// lease leases those of the rows in seqs that still have the given state, and that no other transaction has locked.
 func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]int64, error) {
 	if len(seqs) == 0 {
 		return nil, nil
@@ -248,6 +255,7 @@ func (c *gatedClaim) save(ctx context.Context, stored consumerRow) error {
 	return c.saveRates(ctx)
 }
 
+// saveRates writes the usage of each tenant whose rate the claim has changed.
 func (c *gatedClaim) saveRates(ctx context.Context) error {
 	type rate struct {
 		Tenant  string  `json:"tenant"`

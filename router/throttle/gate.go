@@ -27,9 +27,9 @@ type gate struct {
 	db           *sqlrun.Runner
 	budget       budget
 	logger       watermill.LoggerAdapter
-	countReached func(ctx context.Context, limit string)
+	countReached func(ctx context.Context, limit string) // adds a reached limit to the metric
 
-	marksTenants bool          // see sorts_as_utf8 in throttle.sql
+	marksTenants bool          // the database sorts names as Go does, which marks requires; see sorts_as_utf8 in throttle.sql
 	slotWaiters  *atomic.Int32 // shared by both gates; see shareSlots
 
 	// These describe the previous claim; see [gatedClaim.leasesQuery].
@@ -39,12 +39,12 @@ type gate struct {
 
 	// No limit depends on the remaining fields, so they may differ between replicas.
 	pace       storage.Pace
-	lastTenant string               // the retry queue's turn; the consumer's row has that of the main queue
+	lastTenant string               // the tenant with the retry queue's last turn; the consumer's row has that of the main queue
 	recent     []string             // the tenants that started last, oldest first
 	keyCursors map[string]keyCursor // by tenant
 	logged     map[string]bool      // the tenants whose rule has failed since the last cleanup
 	productive bool                 // a message has started since a search last wrapped around
-	cleanAt    time.Time
+	cleanAt    time.Time            // when the next cleanup is due
 	marks      marks
 }
 
@@ -55,14 +55,21 @@ const (
 
 // Claim implements [storage.Gate].
 func (g *gate) Claim(ctx context.Context, request storage.GateClaim) ([]int64, error) {
-	if backend.Of(g.db.Work()).WaitsForPool(g.cfg.Consumer) { // further messages would wait too, and then start together
+	// While handlers wait for a connection, further messages would wait too, and would then all start together.
+	if backend.Of(g.db.Work()).WaitsForPool(g.cfg.Consumer) {
 		g.pace = storage.Pace{Latest: time.Now().Add(claimGap)}
 		return nil, nil
 	}
 
 	var c *gatedClaim
 	err := g.db.OwnPlain(ctx, func(ctx context.Context) error {
-		c = &gatedClaim{gate: g, request: request, total: usage{rule: g.cfg.Total}, tenants: map[string]*tenant{}, expired: map[int64]bool{}}
+		c = &gatedClaim{
+			gate:    g,
+			request: request,
+			total:   usage{rule: g.cfg.Total},
+			tenants: map[string]*tenant{},
+			expired: map[int64]bool{},
+		}
 		return c.run(ctx)
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {
@@ -134,6 +141,7 @@ func (g *gate) statement(name string) (_ string, marked bool) {
 	return chosen, chosen != name
 }
 
+// isMain reports whether the gate serves the queue of accepted messages, rather than the retry queue.
 func (g *gate) isMain() bool { return g.queue == g.cfg.Consumer }
 
 // ruleOf returns the rule of a tenant. ok is false if its messages must wait.

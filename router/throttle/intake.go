@@ -45,9 +45,11 @@ import (
 // collides with a different message of the consumer; see docs/throttling.md#share-a-limit.
 func Intake(store inboxstore.Acceptor, consumer string, describe func(*outboxstore.Envelope) error) message.NoPublishHandlerFunc {
 	var warned sync.Map // the handlers that have logged logOrderNotKept
+
 	return func(msg *message.Message) error {
 		t := newTransfer(store, consumer, msg)
-		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer { // Accept would skip the message as a duplicate of itself
+		// Accept would skip the message as a duplicate of itself.
+		if in := &t.opts.Intake; in.HasRow() && in.Consumer == consumer {
 			return fmt.Errorf("throttle: the intake handler and its target are both the consumer %q; give the handler another consumer name", consumer)
 		}
 
@@ -73,15 +75,17 @@ type transfer struct {
 	opts     delivery.IntakeOptions
 	effects  *delivery.Effects // of the handler's run; nil without a delivery
 	ordered  bool              // the intake receives its broker's messages in order
-	earlier  int               // see delivery.NoteTransfer
-	service  string
+	earlier  int               // the number of messages that the delivery has already passed to the same target
+	service  string            // router.Config.Service
 	logger   watermill.LoggerAdapter
 }
 
+// newTransfer returns a transfer whose envelope has a copy of msg, with the identity that the router has given it.
 func newTransfer(store inboxstore.Acceptor, consumer string, msg *message.Message) *transfer {
 	ctx := msg.Context()
 	in := identify(msg)
 	stored := delivery.StoredOf(msg)
+
 	e := outboxstore.FromMessage(message.SubscribeTopicFromCtx(ctx), msg) // an accepted message keeps its ordering key
 	e.Message = msg.CopyWithContext()
 	e.Tenant = in.Tenant
@@ -176,7 +180,12 @@ func (t *transfer) apply(ctx context.Context, describe func(*outboxstore.Envelop
 
 func (t *transfer) fields() watermill.LogFields {
 	in := t.opts.Intake
-	return watermill.LogFields{"consumer": in.Consumer, "target": t.opts.Target, "topic": t.envelope.Topic, "message_uuid": cmp.Or(in.MessageID, string(in.UUID))}
+	return watermill.LogFields{
+		"consumer":     in.Consumer,
+		"target":       t.opts.Target,
+		"topic":        t.envelope.Topic,
+		"message_uuid": cmp.Or(in.MessageID, string(in.UUID)),
+	}
 }
 
 // commit stores the message in the transaction that marks it as processed by the intake. Otherwise the message
@@ -203,7 +212,8 @@ func (t *transfer) commit(ctx context.Context) error {
 	return classify(t.accept(ctx))
 }
 
-// classify marks an error of the store. Only an invalid envelope shows that the target has not processed the message.
+// classify marks an error of the store for the stages. Only an invalid envelope shows that the target has not processed
+// the message. Other failures become a [delivery.IntakeError], which keeps the intake's dead hook from running.
 func classify(err error) error {
 	switch {
 	case err == nil:

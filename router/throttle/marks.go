@@ -77,7 +77,7 @@ func (m *marks) separate(tenants ...string) {
 	}
 }
 
-// forTurn returns the mark of a tenant that has its turn.
+// forTurn returns the mark of a tenant that has its turn. The turn may take its ready row, so it resets Ready.
 func (m *marks) forTurn(tenant string) mark {
 	i := m.split(tenant)
 	m.ranges[i].Ready = false
@@ -103,6 +103,7 @@ func (m *marks) rangesFrom(tenant string) []tenantRange {
 		ranges[i-1].Before = &ranges[i].Tenant
 	}
 
+	// If the list is cut off, its last range also covers the omitted ranges, so it must skip nothing.
 	if end < len(m.ranges) {
 		ranges[len(ranges)-1].Others = 0
 	}
@@ -118,6 +119,7 @@ func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int
 	if !isLast {
 		end = m.split(page[len(page)-1].name)
 	}
+
 	if first < end {
 		m.ranges = slices.Replace(m.ranges, first, end, tenantRange{Tenant: from, mark: mark{Due: now}, Others: now})
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/storage"
 )
 
+// This file decides when a gate claims next, from the limits that its last claim has reached.
+
 // The limits that can make a message wait.
 const (
 	totalRunning = iota
@@ -21,7 +23,7 @@ var limitNames = [...]string{totalRunning: "running", totalRate: "rate", tenantR
 const (
 	// claimGap is the time for which a throttled gate collects starts and new messages for one claim.
 	claimGap = 50 * time.Millisecond
-	// emptyReadDelay delays the continuation of a search for each of its misses.
+	// emptyReadDelay delays the continuation of a search for each tenant whose rows it has read in vain.
 	emptyReadDelay = 20 * time.Millisecond
 	// takeoverTime is the time within which a replica uses the starts and slots that another has left unused.
 	takeoverTime = time.Second
@@ -31,7 +33,7 @@ const (
 
 // outcome describes why a claim did not start more messages.
 type outcome struct {
-	reached [len(limitNames)]bool
+	reached [len(limitNames)]bool // by limit
 	// refill is the time until a reached rate allows a start, or 0. gather is the time for which more starts
 	// can accumulate without exceeding the burst, up to claimGap.
 	refill, gather time.Duration
@@ -39,7 +41,7 @@ type outcome struct {
 	standby time.Duration
 	// resume is the delay before the search continues, if it is unfinished.
 	resume     time.Duration
-	unfinished bool
+	unfinished bool // a tenant may have a message that no limit holds back
 	seeking    bool // a total limit is reached, and the tenant with the next turn is still unknown
 	onFinish   bool // a finished delivery may allow a start
 }
@@ -117,6 +119,7 @@ func (o *outcome) reach(limit int, u *usage) {
 
 // pace returns the timing of the next claim. The times of the rates count from locked.
 func (o *outcome) pace(locked, now time.Time) storage.Pace {
+	// Nothing is held back, so the queue's usual poll and wakeups are enough.
 	if !o.unfinished && !slices.Contains(o.reached[:], true) {
 		return storage.Pace{}
 	}
@@ -128,16 +131,22 @@ func (o *outcome) pace(locked, now time.Time) storage.Pace {
 	if o.seeking {
 		wait = min(wait, claimGap)
 	}
+
 	if o.reached[totalRate] { // nothing can start sooner
 		return storage.Pace{Earliest: now.Add(wait), Latest: now.Add(wait)}
 	}
+
+	// Another replica can free a slot without this gate's noticing.
 	if o.reached[totalRunning] || o.reached[tenantRunning] {
 		wait = min(wait, takeoverTime)
 	}
-
 	if o.unfinished {
 		wait = min(wait, o.resume)
 	}
 
-	return storage.Pace{Earliest: now.Add(min(wait, claimGap)), Latest: now.Add(wait), OnFinish: o.onFinish}
+	return storage.Pace{
+		Earliest: now.Add(min(wait, claimGap)),
+		Latest:   now.Add(wait),
+		OnFinish: o.onFinish,
+	}
 }

@@ -25,6 +25,7 @@ type Rule struct {
 
 const maxPer = 366 * 24 * time.Hour
 
+// validate returns an error for the first invalid field. name is the rule's name in that error.
 func (r Rule) validate(name string) error {
 	switch {
 	case r.Running < 0:
@@ -93,7 +94,8 @@ func (u *usage) restore(stored float64, elapsed int64) {
 	}
 
 	excess := u.rule.excess(stored)
-	refilled := math.Floor(max(0, excess-left)) // the next claim would credit a fraction to this rule
+	// The excess refills only in whole starts, because the next claim would credit a fraction to this rule.
+	refilled := math.Floor(max(0, excess-left))
 	u.used = max(0, left-excess)
 	u.excess = excess - refilled
 }
@@ -101,6 +103,7 @@ func (u *usage) restore(stored float64, elapsed int64) {
 // stored returns the value from which the next claim restores the usage.
 func (u *usage) stored() float64 { return u.used + u.excess }
 
+// changed reports whether the claim must save the usage.
 func (u *usage) changed() bool { return u.started > 0 || u.rewound }
 
 // add counts n starts. A negative n undoes them.
@@ -123,10 +126,12 @@ func (u *usage) tokens() int {
 	if u.rule.Starts == 0 {
 		return math.MaxInt
 	}
+
 	const roundingError = 1e-9
 	return int(min(u.rule.burst()-u.used+roundingError, math.MaxInt32))
 }
 
+// room returns how many messages the whole rule allows to start.
 func (u *usage) room() int { return min(u.slots(), u.tokens()) }
 
 // until returns the time until an exhausted rate allows the given number of starts.

@@ -22,28 +22,34 @@ var (
 const (
 	maxStarts = 64 // per claim
 	spareRows = 16 // read beyond the wanted rows, because some may be blocked or locked
-	maxNewest = 8  // see [search]
-	maxRecent = 32
+	maxNewest = 8  // the shortcuts to tenants of the newest messages; see [tenantSearch]
+	maxRecent = 32 // the shortcuts to tenants that started last
 )
 
-// tenant is a tenant during one claim.
+// tenant is the state of a tenant during one claim.
 type tenant struct {
 	usage
-	name             string
-	listed           bool
-	hadTurn          bool    // it has had its turn
-	mayStart         bool    // it has a valid rule, and may have a message that can start
-	rowsLoaded       bool    // rows is set
-	rows             []int64 // the rows that can start, oldest first
-	hasMoreRows      bool    // it may have other such rows
-	hasUncheckedRows bool    // rows may lack spare rows; see oldest_marked
-	contended        bool    // the claim has failed to lease a picked row
+	name string
+
+	listed   bool // the search has it in next or shortcuts
+	hadTurn  bool
+	mayStart bool // it has a valid rule, and may have a message that can start
+
+	rowsLoaded  bool
+	rows        []int64 // the rows that can start, oldest first
+	hasMoreRows bool    // it may have other such rows
+
+	// To save work, the statement oldest_marked checks only as many ordering keys as the claim needs.
+	hasUncheckedRows bool // rows may lack spare rows that can start
+	contended        bool // the claim has failed to lease a picked row, so the next read checks all spare rows
 }
 
-// undoPick undoes the pick of a row that could not be leased. The search then needs all spare rows.
+// undoPick undoes the pick of a row that could not be leased. The search then needs all spare rows, so it
+// reads the rows again if it may have skipped some.
 func (t *tenant) undoPick() {
 	t.add(-1)
 	t.contended = true
+
 	if t.hasUncheckedRows {
 		t.rowsLoaded = false
 		t.rows = nil
@@ -61,21 +67,24 @@ type tenantSearch struct {
 
 	next          []*tenant // in the order of their turns
 	shortcuts     []*tenant
-	lastStarted   string
-	emptyReads    int
-	partial       bool      // the search has not seen all tenants
-	wrapped       bool      // it has passed the last tenant
-	longestCursor keyCursor // the cursor that has read the most pages
-	foundNext     bool      // it has stopped before a tenant that may start a message
-	picked        []pickedRow
+	lastStarted   string      // the tenant of the last leased row
+	emptyReads    int         // counts toward the budget
+	partial       bool        // the search has not seen all tenants
+	wrapped       bool        // it has passed the last tenant
+	longestCursor keyCursor   // the cursor that has read the most pages
+	foundNext     bool        // it has stopped before a tenant that may start a message
+	picked        []pickedRow // the rows to lease next
 }
 
+// pickedRow is a row that the search has chosen, and has counted toward the limits, but has not leased yet.
 type pickedRow struct {
 	tenant *tenant
 	seq    int64
 }
 
+// run picks and leases rows until the limits or the budget are exhausted, or no further row can start.
 func (s *tenantSearch) run(ctx context.Context) error {
+	// Only SQLite has this statement. It converts due times that another program has written as text.
 	if _, err := s.db.Exec(ctx, s.db.Choose("convert_times"), s.queue, maxStarts); err != nil {
 		return err
 	}
@@ -182,7 +191,7 @@ func (s *tenantSearch) listAll(all []tenantEntry) {
 	}
 }
 
-// add appends a tenant to list, unless the search already has it.
+// add appends a tenant to list, unless the search already has it. It looks up the rule of a tenant that is ready.
 func (s *tenantSearch) add(list []*tenant, e tenantEntry) []*tenant {
 	t := s.tenant(e.name)
 	if t.listed {
@@ -258,13 +267,14 @@ func (s *tenantSearch) moveTurn() {
 // endsCycle reports whether the search has reached the last tenant and the last ordering key.
 func (s *tenantSearch) endsCycle() bool { return s.wrapped && s.longestCursor.next == "" }
 
-// takeTurn picks a tenant's next row, if its rule allows that.
+// takeTurn picks the tenant's oldest row that can start, if its rule allows another start.
 func (s *tenantSearch) takeTurn(ctx context.Context, t *tenant) error {
 	t.hadTurn = true
 	if !t.mayStart || t.room() == 0 {
 		return nil
 	}
 
+	// Rows are read on the tenant's first turn, because a claim often fills before every tenant has had one.
 	if !t.rowsLoaded {
 		if err := s.readRows(ctx, t); err != nil {
 			return err
@@ -294,6 +304,7 @@ func (s *tenantSearch) leasePicked(ctx context.Context) (all bool, err error) {
 		seqs[i] = p.seq
 	}
 
+	// The picks are settled even after an error, because moveTurn still reads the resulting counts.
 	leased, err := s.lease(ctx, "accepted", seqs)
 	for _, p := range s.picked {
 		if slices.Contains(leased, p.seq) {

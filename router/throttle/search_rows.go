@@ -8,11 +8,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/sqlrun"
 )
 
+// This file has the statements with which a search reads tenants and their rows; see dialect/*/throttle.sql.
+// A dialect has each statement either with marks or without them.
+
 // tenantEntry is a result row of the statements tenants and newest.
 type tenantEntry struct {
 	name  string
-	ready bool
-	mark  mark
+	ready bool // the tenant may have a row that can start
+	mark  mark // of that tenant's row; zero unless the statement has marks
 }
 
 // readEntries runs the statement tenants or newest. args follow the queue and the current time.
@@ -24,6 +27,7 @@ func (s *tenantSearch) readEntries(ctx context.Context, statement string, marked
 		if marked {
 			columns = append(columns, &e.mark.Due, &e.mark.Seq)
 		}
+
 		err = scan(columns...)
 		return e, err
 	})
@@ -130,12 +134,13 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 // keyCursor is the position of the search for a tenant's unblocked ordering keys. A page is named by the
 // key after which it begins.
 type keyCursor struct {
-	next       string // "" after the last page
-	productive string // the page that last had an unblocked key
-	pages      int    // read since the first page
-	moved      time.Time
+	next       string    // "" after the last page
+	productive string    // the page that last had an unblocked key
+	pages      int       // read since the first page
+	moved      time.Time // when a search last used the cursor
 }
 
+// keepKeyCursors is how long a gate retains an unused cursor.
 const keepKeyCursors = 24 * time.Hour
 
 // readKeys finds rows behind a tenant's blocked rows, in the next page of its ordering keys. If all of those

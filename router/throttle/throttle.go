@@ -8,6 +8,10 @@
 // the rules and the order of deployment.
 package throttle
 
+// For contributors: a subscriber has a gate for each queue (gate.go), and each call of a gate is one transaction
+// (claim.go). Start there. That transaction searches for rows (search.go, search_rows.go, marks.go) within the limits
+// (rule.go), and then times the next claim (pace.go). The files intake*.go are independent of all that.
+
 import (
 	"context"
 	"errors"
@@ -59,12 +63,14 @@ type Config struct {
 
 func (c Config) validate() error {
 	errs := []error{c.Total.validate("throttle: Config.Total")}
+
 	if problem := rowformat.ConsumerProblem(c.Consumer); problem != "" {
 		errs = append(errs, errors.New("throttle: Config.Consumer "+problem+"; set it to the consumer of the accepted messages"))
 	}
 	if c.Workers < 0 || c.Workers > maxWorkers {
 		errs = append(errs, fmt.Errorf("throttle: Config.Workers is %d; use 1 to %d, or 0 for the default", c.Workers, maxWorkers))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -98,6 +104,7 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 	return &subscriber{Wrapper: transport.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
 }
 
+// subscriber is an inbox subscriber whose claims pass through gates.
 type subscriber struct {
 	transport.Wrapper // of an inboxstore.Subscriber
 	cfg               Config
@@ -159,8 +166,10 @@ func (s *subscriber) Subscribe(ctx context.Context, _ string) (<-chan *message.M
 	return stored.SubscribeGated(ctx, s.cfg.Consumer, settings, router.Started, newGate)
 }
 
+// checkTimeout limits each check at startup.
 const checkTimeout = 10 * time.Second
 
+// sortsAsUTF8 reports whether the database sorts tenant names as Go does, which [marks] requires.
 func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	if !s.db.Has("sorts_as_utf8") {
 		return false, nil
@@ -176,6 +185,7 @@ func (s *subscriber) sortsAsUTF8(ctx context.Context) (sorts bool, err error) {
 	return sorts, nil
 }
 
+// checkTables returns an error unless the throttle's tables exist, and this process can use them.
 func (s *subscriber) checkTables(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()

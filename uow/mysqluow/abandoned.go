@@ -42,6 +42,7 @@ const sessionQuery = `SELECT CAST(CONNECTION_ID() AS BINARY), CAST(CONCAT_WS(' '
 func (c *conn) identify(ctx context.Context) error {
 	row, err := c.readRow(ctx, sessionQuery)
 	if err != nil {
+		// The error matters only if it has broken the connection.
 		if !c.fullConn.IsValid() {
 			return err
 		}
@@ -93,6 +94,7 @@ func (c *conn) canKill(ctx context.Context, target *conn) bool {
 	// With the PROXY protocol, the server reports the address that a proxy gives it. Only some servers
 	// have this variable.
 	setting, err := c.readRow(ctx, `SHOW GLOBAL VARIABLES LIKE 'proxy_protocol_networks'`)
+	// io.EOF means that the variable does not exist.
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false
 	}

@@ -48,7 +48,10 @@ func (c *conn) noteFailover(number uint64, err error) {
 	}
 }
 
-func (c *conn) isCurrent() bool { return !c.retired && c.generation == c.pool.generation.Load() }
+// isCurrent reports whether no failover has been detected since the connection was opened.
+func (c *conn) isCurrent() bool {
+	return !c.retired && c.generation == c.pool.generation.Load()
+}
 
 // IsValid reports whether the pool may keep the connection. database/sql calls it when the
 // connection is released.

@@ -133,6 +133,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 	return tx{Tx: inner, c: c}, nil
 }
 
+// tx wraps a driver transaction, so that its commit fails after the server has rolled it back.
 type tx struct {
 	driver.Tx
 	c *conn

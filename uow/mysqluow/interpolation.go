@@ -54,7 +54,7 @@ func (i interpolation) arguments(ctx context.Context, args []driver.NamedValue) 
 	switch {
 	case len(args) == 0 || txmark.IsStatement(ctx) || i.enabled:
 		return args, nil
-	case i.explicit:
+	case i.explicit: // interpolateParams=false
 		return nil, driver.ErrSkip
 	}
 

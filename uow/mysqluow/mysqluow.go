@@ -5,6 +5,10 @@
 // The program must import the driver, github.com/go-sql-driver/mysql.
 package mysqluow
 
+// For contributors: start with guard.go, whose type conn wraps every connection. mysqluow.go opens and configures
+// those connections, and results.go extends their checks to prepared statements and rows. Each other file has one
+// of the safeguards that Open lists.
+
 import (
 	"context"
 	"database/sql"
@@ -128,11 +132,13 @@ func (c *connector) Connect(ctx context.Context) (driver.Conn, error) {
 	return guarded, nil
 }
 
+// connect opens and configures a connection.
 func (c *connector) connect(ctx context.Context) (*conn, error) {
 	// The driver's timeout covers only the dial, and an unanswered handshake blocks the whole pool.
 	ctx, cancel := context.WithTimeout(ctx, 12*halfopen.Interval)
 	defer cancel()
 
+	// The generation is read first, so that a failover during the handshake retires this connection too.
 	generation := c.generation.Load()
 	opened, err := c.Connector.Connect(ctx)
 	if err != nil {
@@ -182,7 +188,8 @@ func (c *conn) setUp(ctx context.Context) error {
 	return c.identify(ctx)
 }
 
-// readRow returns the first row of a query whose columns are strings.
+// readRow returns the first row of a query whose columns are strings. NULL becomes "". Without a row, the error
+// wraps io.EOF.
 func (c *conn) readRow(ctx context.Context, query string) ([]string, error) {
 	rows, err := c.fullConn.QueryContext(ctx, query, nil)
 	if err != nil {
@@ -192,6 +199,7 @@ func (c *conn) readRow(ctx context.Context, query string) ([]string, error) {
 	values := make([]driver.Value, len(rows.Columns()))
 	err = rows.Next(values)
 
+	// The driver's buffers are valid only until Close, so the values are copied first.
 	row := make([]string, len(values))
 	for i, value := range values {
 		if value != nil {

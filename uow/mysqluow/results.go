@@ -36,10 +36,12 @@ func (s stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (drive
 	if err := s.c.admit(s.query); err != nil {
 		return nil, err
 	}
+
 	s.c.ranStatement = true
 	if with, ok := s.Stmt.(driver.StmtQueryContext); ok {
 		return s.c.wrapRows(with.QueryContext(ctx, args))
 	}
+
 	return s.c.wrapRows(s.Query(plainValues(args)))
 }
 
@@ -50,6 +52,7 @@ func (s stmt) CheckNamedValue(value *driver.NamedValue) error {
 	return s.c.CheckNamedValue(value)
 }
 
+// plainValues converts args for the methods of driver.Stmt that take no context.
 func plainValues(args []driver.NamedValue) []driver.Value {
 	plain := make([]driver.Value, len(args))
 	for i, arg := range args {
@@ -65,6 +68,7 @@ type rows struct {
 	c *conn
 }
 
+// wrapRows wraps the result of a query, and counts it as open until it is closed.
 func (c *conn) wrapRows(inner driver.Rows, err error) (driver.Rows, error) {
 	if err != nil {
 		return nil, c.noteError(err)
@@ -81,6 +85,7 @@ func (r rows) Close() error {
 	return r.c.noteError(r.Rows.Close())
 }
 
+// noteReadError is like [conn.noteError], but ignores the end of the rows.
 func (r rows) noteReadError(err error) error {
 	if err == io.EOF { //nolint:errorlint // database/sql compares in the same way
 		return err

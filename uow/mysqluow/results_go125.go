@@ -4,4 +4,5 @@ package mysqluow
 
 import "database/sql/driver"
 
+// withColumnScanner returns r, because driver.RowsColumnScanner requires Go 1.27.
 func (r rows) withColumnScanner() driver.Rows { return r }

@@ -11,6 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 )
 
+// This file makes a Delivery the context of its message.
+
 // parentCache holds the properties of the parent context that every stage and statement reads. Each read would
 // otherwise pass through all contexts of the subscriber. The zero value caches nothing.
 type parentCache struct {
@@ -44,7 +46,8 @@ func (d *Delivery) Done() <-chan struct{} {
 
 type deliveryKey struct{}
 
-// Value implements context.Context.
+// Value implements context.Context. It also notes whether a subscriber decorator reads a value that a retry from
+// the inbox will lack; see [Delivery.TransportMetadata].
 func (d *Delivery) Value(key any) any {
 	if key == (deliveryKey{}) {
 		return d
@@ -100,13 +103,14 @@ func (c valuesContext) Value(key any) any { return c.values.Value(key) }
 // AfterFunc lets package context derive contexts from c without starting a goroutine for each.
 func (c valuesContext) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }
 
-// KeyOf returns the unexported context key that lookup reads.
+// KeyOf returns the unexported context key that lookup reads. It calls lookup with a context that records the key.
 func KeyOf(lookup func(context.Context)) any {
 	recorder := &keyRecorder{Context: context.Background()}
 	lookup(recorder)
 	return recorder.key
 }
 
+// keyRecorder is a context without values that records the last key that was looked up.
 type keyRecorder struct {
 	context.Context
 	key any
@@ -135,6 +139,7 @@ func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
 	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
 }
 
+// withoutTransportContext is the result of [Delivery.WithoutTransport].
 type withoutTransportContext struct {
 	context.Context
 	delivery *Delivery
@@ -142,8 +147,13 @@ type withoutTransportContext struct {
 
 // routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when
 // Watermill's accessors read them. Any other key counts as the subscriber's, which is the safe assumption.
-var routerKeys = keysReadBy(message.HandlerNameFromCtx, message.PublisherNameFromCtx, message.SubscriberNameFromCtx,
-	message.SubscribeTopicFromCtx, message.PublishTopicFromCtx)
+var routerKeys = keysReadBy(
+	message.HandlerNameFromCtx,
+	message.PublisherNameFromCtx,
+	message.SubscriberNameFromCtx,
+	message.SubscribeTopicFromCtx,
+	message.PublishTopicFromCtx,
+)
 
 var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 
@@ -151,7 +161,9 @@ var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
 func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
 
 // RouterValues are the values that Watermill's router adds to the context of each message of a handler.
-type RouterValues struct{ keys, values []any }
+type RouterValues struct {
+	keys, values []any // values[i] belongs to keys[i]
+}
 
 // RouterValuesOf returns the values of Watermill's router in ctx.
 func RouterValuesOf(ctx context.Context) *RouterValues {
@@ -183,6 +195,7 @@ func (r *routerValuesContext) Value(key any) any {
 	return r.Context.Value(key)
 }
 
+// keysReadBy returns the context key of each accessor.
 func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
 	for _, read := range accessors {
 		keys = append(keys, KeyOf(func(ctx context.Context) { read(ctx) }))

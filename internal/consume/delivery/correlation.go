@@ -15,13 +15,18 @@ func (d *Delivery) NoteCorrelationID(msg *message.Message) {
 	if d == nil {
 		return
 	}
+
 	id := msg.Metadata[CorrelationKey]
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.correlationID = id
 	d.correlationNoted = true
 }
 
+// severalKey holds the delivery for which ForSeveral was called, so that the mark does not apply to a later
+// delivery whose context derives from the marked one.
 type severalKey struct{}
 
 // ForSeveral marks ctx, which derives from the context of one message, as serving several messages.

@@ -1,6 +1,16 @@
 // Package delivery carries the state of one delivery between the subscriber, the middlewares and
 // the store. The state travels in the message's context, because the application's middlewares run
 // between these layers.
+//
+// Start with [Delivery] in delivery.go, then read identity.go for the message's key and result.go for its outcome.
+// The other files each hold what two layers exchange about one subject:
+//
+//   - From a subscriber to the stages: receipt.go for a broker's message, and stored.go for a row of the inbox.
+//   - From the stages to the inbox store: store.go, queueing.go, lanes.go, intake.go and dead_hook.go.
+//   - From a running handler to the stores that it calls: handling.go, effects.go, tenant.go, correlation.go,
+//     reply.go and options.go.
+//   - Between the stages: pause.go, probe.go, doubt.go, deadline.go, backlog.go, snapshot.go and summary.go.
+//   - The contexts that carry all this: context.go and context_*.go.
 package delivery
 
 import (
@@ -160,6 +170,7 @@ func Of(msg *message.Message) *Delivery {
 	return nil
 }
 
+// belongsTo reports whether msg is on its way to the handler of d.
 func (d *Delivery) belongsTo(msg *message.Message) bool {
 	handler := message.HandlerNameFromCtx(msg.Context())
 	return d.bindHandler(handler) == handler
@@ -197,9 +208,11 @@ func Begin(msg *message.Message, p Pipeline) *Delivery {
 	if d == nil || d.Stored == nil || !d.adopt(msg, p) {
 		return New(msg, p)
 	}
+
 	if d.storedDecorated() {
 		d.Original.Restore(msg)
 	}
+
 	return d
 }
 
@@ -281,6 +294,8 @@ func Ensure(msg *message.Message) *Delivery {
 	return Begin(msg, Pipeline{Route: RouteIn(msg.Context())})
 }
 
+// continues reports whether a pipeline has begun d, and msg still has the UUID with which d entered the
+// application's middlewares, if it has entered them.
 func (d *Delivery) continues(msg *message.Message) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -17,7 +17,7 @@ import (
 // A Doubt is the reason why a message becomes dead without its hook, although it has been retried like a failure.
 type Doubt string
 
-// The doubts.
+// The values of Doubt complete the sentence of [Doubt.Explain].
 const (
 	DoubtExpired     Doubt = "an expired lease does not show that the handler failed"
 	DoubtUncommitted Doubt = "the handler returned nil or made another call after it had left its transaction unusable"
@@ -78,6 +78,7 @@ func onlySaysAborted(err error) bool {
 	if includesFailedStatement(err) {
 		return false
 	}
+
 	if dialect.Aborted(err) {
 		return true
 	}

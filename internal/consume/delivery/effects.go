@@ -15,8 +15,8 @@ import (
 // Effects is the txmark.Observer of a delivery's context. All methods accept a nil receiver.
 type Effects struct {
 	mu      sync.Mutex
-	running bool // uses before and after the handler are the library's own
-	found   bool
+	running bool                          // the handler is running; uses of the database before and after it are the library's own
+	found   bool                          // the run has had an effect
 	onUse   func()                        // see Measure
 	retain  []func(context.Context) error // see IfFound
 }
@@ -70,6 +70,7 @@ func (e *Effects) UsedDatabase() {
 		onUse()
 		return
 	}
+
 	e.AddedEffect()
 }
 
@@ -105,6 +106,7 @@ func (e *Effects) BeforeCommit(ctx context.Context) error {
 	return nil
 }
 
+// locked calls fn while it holds the lock. It does nothing on a nil receiver.
 func (e *Effects) locked(fn func()) {
 	if e == nil {
 		return

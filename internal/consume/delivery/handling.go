@@ -29,9 +29,9 @@ type Handling struct {
 	Work any
 
 	mu            sync.Mutex
-	ended         bool
-	needsSeparate bool
-	deferred      []func(context.Context) error
+	ended         bool                          // see End
+	needsSeparate bool                          // see RequireSeparate
+	deferred      []func(context.Context) error // see Defer
 }
 
 type handlingKey struct{}
@@ -49,21 +49,25 @@ func (h *Handling) Value(key any) any {
 // ctx belongs to no run.
 func HandlingIn(ctx context.Context) *Handling {
 	d := In(ctx)
+
 	// An in-process broker can pass the context of another handler on with a message.
 	if h, ok := ctx.Value(handlingKey{}).(*Handling); ok && In(h) == d && !h.hasEnded() {
 		return h
 	}
+
 	return &Handling{Context: ctx, Keys: d.keys}
 }
 
+// keys returns the key of the delivery's stored row and the key that the inbox stage has used, as far as they
+// exist. d may be nil.
 func (d *Delivery) keys() (keys []inbox.Key) {
 	if d == nil {
 		return nil
 	}
+
 	if d.Stored != nil {
 		keys = append(keys, d.Stored.Key)
 	}
-
 	if key, ok := d.Confirmed(); ok {
 		keys = append(keys, key)
 	}
@@ -113,7 +117,7 @@ func (h *Handling) Finish(ctx context.Context) error {
 		return nil
 	}
 
-	h.End()
+	h.End() // Defer now adds nothing, so the list can be read without the lock
 	for _, fn := range h.deferred {
 		if err := fn(ctx); err != nil {
 			return err

@@ -24,6 +24,7 @@ type Entry struct {
 func (d *Delivery) Enter(entry Entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	entry.Set = true
 	d.entry = entry
 	d.key = inbox.Key{}
@@ -63,7 +64,8 @@ func (d *Delivery) Confirm(key inbox.Key) {
 	}
 }
 
-// Parts returns the message IDs that Confirm has received, or nil unless they differ.
+// Parts returns the message IDs that Confirm has received, if a middleware has split the message. It returns nil
+// if they were all the same.
 func (d *Delivery) Parts() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,6 +100,7 @@ func (d *Delivery) Confirmed() (inbox.Key, bool) {
 func (d *Delivery) IsFirst(id string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.firstID == nil {
 		d.firstID = &id
 	}

@@ -101,6 +101,7 @@ func (e CollisionError) Error() string {
 	if e.Intake != "" {
 		original += " from the intake " + strconv.Quote(e.Intake)
 	}
+
 	return fmt.Sprintf("throttle: consumer %q has a different message with the same ID or idempotency key, %s; if both must run, "+
 		"prefix e.Message.UUID and any e.IdempotencyKey in the function that you pass to Intake, and replay this message; otherwise discard it", e.Target, original)
 }

@@ -16,7 +16,8 @@ type Lane struct {
 	Merged bool
 }
 
-// Lanes answers the questions about ordering keys for which the signature of Behind has no result.
+// Lanes lets the stages look up ordering keys in the inbox store. The store's public method Behind, which stores a
+// message behind earlier ones with its ordering key, cannot return these results.
 type Lanes interface {
 	// Lane returns the lane in which Behind would store p.
 	Lane(ctx context.Context, p inbox.Postponed, details Details) (Lane, error)

@@ -75,6 +75,7 @@ var (
 	refKeys     atomic.Int64 // the number of keys of type messageRef
 )
 
+// messageRef identifies a message without keeping it alive.
 type messageRef struct {
 	owner weak.Pointer[message.Message]
 	acked <-chan struct{} // detects that the message was overwritten with a new one
@@ -99,6 +100,7 @@ func attach(msg *message.Message) *attachment {
 	}
 
 	runtime.AddCleanup(msg, func(a *attachment) {
+		// The attachment is stored under its channel, or else under its messageRef.
 		if !attachments.CompareAndDelete(a.acked, a) {
 			attachments.Delete(a.messageRef)
 			refKeys.Add(-1)
@@ -124,6 +126,7 @@ func attachmentOf(msg *message.Message) *attachment {
 	return a
 }
 
+// load returns the attached options, or nil. a may be nil.
 func (a *attachment) load() *Options {
 	if a == nil {
 		return nil

@@ -21,7 +21,8 @@ type Pause struct {
 	// Nacked is set if the delivery ends because of a pause, so the nack is not a failure.
 	Nacked atomic.Bool
 
-	stopped []part // guarded by Delivery.mu
+	// stopped lists the parts whose latest run a pause has stopped. Delivery.mu guards it.
+	stopped []part
 }
 
 // part identifies a message that the application's middlewares have passed on. A middleware can

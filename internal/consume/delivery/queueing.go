@@ -122,9 +122,9 @@ func (d *Delivery) MissedAckDeadline() bool {
 // The zero value is pending, because an earlier process may have left a backlog. A Backlog is safe
 // for concurrent use.
 type Backlog struct {
-	drained    atomic.Bool
-	concurrent atomic.Bool
-	previous   atomic.Pointer[message.Message]
+	drained    atomic.Bool                     // the inbox holds no message of the backlog
+	concurrent atomic.Bool                     // two messages have been in flight together
+	previous   atomic.Pointer[message.Message] // the message that arrived last
 }
 
 // Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous

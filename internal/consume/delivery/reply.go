@@ -23,7 +23,7 @@ func IsErrorReply(msg *message.Message) bool { return msg != nil && msg.Metadata
 // ErrorReplies collects a handler's error replies, so that they survive the rollback of its writes.
 type ErrorReplies struct {
 	mu      sync.Mutex
-	inserts []func(context.Context, Stager) error
+	inserts []func(context.Context, Stager) error // each inserts one reply
 }
 
 type repliesKey struct{}
@@ -51,7 +51,9 @@ func CollectErrorReply(topic string, msg *message.Message) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.inserts = append(r.inserts, func(ctx context.Context, outbox Stager) error { return outbox.Stage(ctx, topic, msg) })
+	r.inserts = append(r.inserts, func(ctx context.Context, outbox Stager) error {
+		return outbox.Stage(ctx, topic, msg)
+	})
 	return true
 }
 
@@ -71,10 +73,12 @@ type Stager interface {
 func (r *ErrorReplies) Stage(ctx context.Context, outbox Stager) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for _, insert := range r.inserts {
 		if err := insert(ctx, outbox); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -83,6 +83,7 @@ func (d *Delivery) withResult(use func(*Result)) {
 	if d == nil {
 		return
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	use(&d.result)
@@ -130,17 +131,22 @@ func (d *Delivery) Leave(err error) {
 }
 
 // MarkPassedOn sets [Result.PassedOn].
-func (d *Delivery) MarkPassedOn() { d.withResult(func(r *Result) { r.PassedOn = true }) }
+func (d *Delivery) MarkPassedOn() {
+	d.withResult(func(r *Result) { r.PassedOn = true })
+}
 
 // SetAbandonedBy sets [Result.AbandonedBy]. d may be nil.
 func (d *Delivery) SetAbandonedBy(err *AbandonedError) {
 	d.withResult(func(r *Result) { r.AbandonedBy = err })
 }
 
-// ForgetRuns is called before the application's middlewares run.
-func (d *Delivery) ForgetRuns() { d.withResult(func(r *Result) { r.Runs = Runs{} }) }
+// ForgetRuns resets [Result.Runs]. It is called before the application's middlewares run.
+func (d *Delivery) ForgetRuns() {
+	d.withResult(func(r *Result) { r.Runs = Runs{} })
+}
 
-// StartRun records that the application's middlewares have passed the message on. d may be nil.
+// StartRun records that the application's middlewares have passed the message on. It clears the error of the
+// previous run, so that a run that panics has none. d may be nil.
 func (d *Delivery) StartRun() { d.EndRun(nil) }
 
 // EndRun records the error that the application's middlewares receive. d may be nil.
@@ -157,7 +163,9 @@ func (d *Delivery) EndRun(err error) {
 }
 
 // PassRun records that the application's middlewares receive a success. d may be nil.
-func (d *Delivery) PassRun() { d.withResult(func(r *Result) { r.Runs.Passed = true }) }
+func (d *Delivery) PassRun() {
+	d.withResult(func(r *Result) { r.Runs.Passed = true })
+}
 
 // Interrupted reports whether the delivery is canceled for a reason that does not count as an attempt,
 // such as a shutdown. d may be nil.

@@ -69,6 +69,7 @@ func (s Snapshot) Message(ctx context.Context) *message.Message {
 	return msg
 }
 
+// hasPayload reports whether msg has the snapshot's payload. An empty payload differs from nil.
 func (s Snapshot) hasPayload(msg *message.Message) bool {
 	return (s.Payload == nil) == (msg.Payload == nil) && bytes.Equal(s.Payload, msg.Payload)
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 )
 
+// This file has the errors and extra arguments that the stages exchange with the built-in inbox stores.
+
 // ErrDuplicate is returned by the inbox store's Bury method if the message cannot be marked as
 // dead, because it is already processed or was stored by Accept. It wraps inbox.ErrInFlight, so
 // callers that check only for that documented error still match it.
@@ -83,7 +85,12 @@ type Details struct {
 // Postponed returns the argument of the store's Postpone and Behind methods.
 func (d *Delivery) Postponed(key inbox.Key, topic string, details Details) inbox.Postponed {
 	return inbox.Postponed{
-		Key: key, UUID: details.UUID, Topic: topic, Payload: d.Original.Payload, Metadata: d.Original.Metadata, OrderingKey: details.OrderingKey,
+		Key:         key,
+		UUID:        details.UUID,
+		Topic:       topic,
+		Payload:     d.Original.Payload,
+		Metadata:    d.Original.Metadata,
+		OrderingKey: details.OrderingKey,
 	}
 }
 

@@ -46,11 +46,12 @@ const (
 // has stored since. A Summary that was read after both events therefore answers the message's lookup.
 // The zero value is ready to use, and is safe for concurrent use.
 type Summaries struct {
-	changes atomic.Uint64
+	changes atomic.Uint64 // the number of calls of Invalidate
 	last    atomic.Pointer[summaryRead]
-	due     atomic.Pointer[time.Time]
+	due     atomic.Pointer[time.Time] // the earliest time of the next read
 }
 
+// summaryRead is a Summary with the time and the value of Summaries.changes at which its read began.
 type summaryRead struct {
 	Summary
 	began   time.Time

@@ -44,6 +44,7 @@ func InheritedTenant(ctx context.Context, msg *message.Message) string {
 	if !handling {
 		tenant, _ = tenantIn(ctx)
 	}
+
 	if inbox.TextFault(tenant, inbox.MaxID) != "" { // the inbox has rejected the incoming message
 		return ""
 	}
@@ -65,7 +66,7 @@ func tenantIn(ctx context.Context) (tenant string, handling bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if d.parts != nil { // the key belongs to only one of them
+	if d.parts != nil { // a middleware has split the message, and the key belongs to only one of the parts
 		return "", true
 	}
 
@@ -77,5 +78,8 @@ func (hook DeadHook) withTenant() DeadHook {
 	if hook == nil {
 		return nil
 	}
-	return func(ctx context.Context, dead inbox.Dead) error { return hook(WithTenant(ctx, dead.Tenant), dead) }
+
+	return func(ctx context.Context, dead inbox.Dead) error {
+		return hook(WithTenant(ctx, dead.Tenant), dead)
+	}
 }

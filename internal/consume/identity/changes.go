@@ -22,6 +22,7 @@ func (c *Changes) Observe(d *delivery.Delivery) (firstChangedID bool) {
 		return false
 	}
 
+	// Every delivery passes here, so the flags for the usual case are written only once.
 	entry := d.Entry().Key
 	if key.Tenant != entry.Tenant || key.IdempotencyKey != entry.IdempotencyKey {
 		c.Key.Store(true)

@@ -141,6 +141,7 @@ func (f Functions) AmbiguousID(msg *message.Message) bool {
 	if !HasDerivedUUID(msg) {
 		return false
 	}
+
 	_, use := Fallback(f.MessageID, msg)
 	return use == UUIDAmbiguous
 }

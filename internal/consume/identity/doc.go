@@ -17,4 +17,8 @@
 //   - A middleware splits the message into several, so no single ID stands for it.
 //
 // The header of such a row names its message; see [OfRow].
+//
+// Start with key.go, which computes the key at the inbox stage, and record.go, which describes a delivery for the
+// store. strategy.go and row.go choose the row of a failed or waiting message. origin.go and key_stored.go let a
+// retry from that row keep its key. reuse.go and reused_id.go deal with an ID that arrives with different payloads.
 package identity

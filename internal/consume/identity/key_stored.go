@@ -19,10 +19,10 @@ import (
 // keyPart holds the candidate values for one part of a deduplication key (the message ID, tenant or
 // idempotency key), when a message that came from a broker is retried from the inbox.
 type keyPart struct {
-	stored        string
+	stored        string // from the message's row
 	entry         string // computed on this delivery, before the application's middlewares
 	current       string // computed on this delivery, after them
-	fromTransport bool
+	fromTransport bool   // stored depends on context values of the broker's subscriber
 }
 
 // refine returns this part of the key for a retry if the stored value might not be the right one
@@ -32,6 +32,7 @@ type keyPart struct {
 func (p keyPart) refine(estimate bool) string {
 	switch {
 	case p.current == p.entry && (estimate || p.fromTransport):
+		// The middlewares have not changed the value, so recomputing it has revealed nothing new.
 		return p.stored
 	case p.fromTransport && p.entry != p.stored:
 		// Only the stored value reflects the context values of the broker's subscriber, and only

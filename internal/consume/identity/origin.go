@@ -118,6 +118,7 @@ func (f Functions) keyReadsContext(ctx context.Context, entered delivery.Snapsho
 	return watched.read.Load()
 }
 
+// watchedContext records whether any value was looked up, other than those of Watermill's router.
 type watchedContext struct {
 	context.Context
 	read atomic.Bool

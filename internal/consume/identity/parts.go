@@ -10,7 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
-// This file has the store's side of package rewriting.
+// This file has what the inbox store needs to know about messages that a middleware splits into parts.
+// The stages' side is in package middleware/internal/rewriting.
 
 // A PartStore persists the knowledge about split messages.
 type PartStore interface {
@@ -18,7 +19,8 @@ type PartStore interface {
 	MarkSplitting(ctx context.Context, consumer string) error
 	// IsSplitting reports whether MarkSplitting was called for the consumer.
 	IsSplitting(ctx context.Context, consumer string) (bool, error)
-	// KeepRemainder adds a remainder to the retry queue, in a savepoint of the transaction of ctx.
+	// KeepRemainder adds the unprocessed rest of a split message to the retry queue, in a savepoint of the
+	// transaction of ctx.
 	KeepRemainder(ctx context.Context, p inbox.Postponed, details delivery.Details, wait time.Duration) error
 }
 

@@ -65,9 +65,10 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 	r.Details.Undecorated = d.Undecorated
 	r.Details.AckDeadlineMillis = d.AckDeadline.Milliseconds()
 
+	// entry is the result of the key functions at this point. It differs from r.Key if the message has a row.
 	entry := inbox.Key{Consumer: consumer}
 	switch stored := d.Stored; {
-	case stored == nil:
+	case stored == nil: // a broker delivers the message
 		complete := true
 		if given, ok := inbox.KeyFrom(d, consumer, msg.UUID); ok {
 			entry = given
@@ -80,12 +81,13 @@ func (v *Resolver) Enter(msg *message.Message) Record {
 		r.Key = entry
 		r.Details.KeyConfirmed = v.Final && complete && delivery.UnreadableIn(d) == nil
 
-	case HasFixedKey(stored):
+	case HasFixedKey(stored): // the key functions do not apply
 		r.Key = stored.Key
 		r.Details.Origin = stored.Origin
 
-	default:
+	default: // the inbox retries a broker's message
 		stored.RestoreAdded(msg, d.Original.Metadata)
+
 		var complete bool
 		entry, complete = v.estimate(consumer, msg)
 		r.Key = stored.Key
@@ -171,14 +173,17 @@ func (r Record) Distinct() Record {
 // taken, a [delivery.ErrIDTaken], for r.
 func (r Record) Apart(taken error) Record {
 	r.Details.SecondPayload = errors.Is(taken, delivery.ErrSecondPayload)
+
 	if distinct := r.Distinct(); distinct.Key.MessageID != r.Key.MessageID {
 		return distinct
 	}
 
+	// With a provisional identity, a middleware might tell two messages apart by their metadata alone.
 	if !r.Details.KeyConfirmed {
 		return r.Qualified(r.ContentDigest())
 	}
 
+	// The ID is final, so only the payload sets this row apart. Its header keeps the message's ID.
 	r.Details.InnerID = r.Key.MessageID
 	return r.Qualified(string(r.Delivery.Original.Payload))
 }
@@ -187,9 +192,9 @@ func (r Record) Apart(taken error) Record {
 func (r Record) Qualified(detail string) Record {
 	r.Details.DeliveredID = cmp.Or(r.Details.DeliveredID, r.Key.MessageID)
 	r.Details.GeneratedID = true
-	// no other message has this ID
 	r.Key.MessageID = qualify(r.Key.MessageID, detail)
-	r.Details.IDs = delivery.IDsStable
+	r.Details.IDs = delivery.IDsStable // no other message has this ID
+
 	return r
 }
 
@@ -224,6 +229,7 @@ func (r Record) ForDeadHook(id string) Record {
 	details.MessageID = id
 	details.KeysStable = r.resolver.Final || (r.Changes.SameKey.Load() && !r.Changes.Key.Load())
 
+	// The hook may already have committed under another ID of the same message.
 	switch {
 	case id != row:
 		details.FormerID = row

@@ -10,6 +10,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// This file detects and stores a message that reuses the ID of a message with another payload.
+
 // recentIDs is the number of slots in [Payloads], at 24 bytes each.
 const recentIDs = 4096
 
@@ -20,24 +22,25 @@ var hashSeed = maphash.MakeSeed()
 type Payloads struct {
 	mu           sync.Mutex
 	deliveryLeft sync.Cond // a delivery has left
-	slots        []idSlot
+	slots        []idSlot  // allocated on first use
 
-	arrivals uint64
+	arrivals uint64 // the number of deliveries so far, which orders them
 	waiters  []*resolveWaiter
 }
 
 // A resolveWaiter counts the deliveries of an ID that were running when [Payloads.Resolve] was called.
 type resolveWaiter struct {
-	id, lastArrival uint64
+	id, lastArrival uint64 // deliveries after lastArrival are not counted
 	running         int32
 }
 
+// An idSlot holds what is known about one recent ID. id and content are hashes.
 type idSlot struct {
 	id              uint64
 	content         uint64 // of the handled delivery, or else of the first
 	running         int32  // the deliveries between Arrive and Leave
 	hasMixedContent bool   // the ID has arrived with different contents
-	handled         bool
+	handled         bool   // this process has handled a delivery of the ID
 }
 
 // A Sighting identifies a delivery in [Payloads]. The zero value is ignored.
@@ -114,7 +117,7 @@ func (p *Payloads) Leave(s Sighting, d *delivery.Delivery) (mixed bool) {
 	defer p.mu.Unlock()
 
 	if slot := &p.slots[s.id%recentIDs]; slot.id == s.id {
-		slot.running = max(slot.running-1, 0)
+		slot.running = max(slot.running-1, 0) // an eviction in the meantime has reset the count
 		if handled {
 			slot.content = s.content
 			slot.handled = true
@@ -185,16 +188,20 @@ func HandledAsDelivered(d *delivery.Delivery) bool {
 }
 
 // Supersedes reports whether the success of d hides a failed message with another payload.
-func Supersedes(d *delivery.Delivery, failed Copy) bool { return keptKey(d) && !sameMessage(d, failed) }
+func Supersedes(d *delivery.Delivery, failed Copy) bool {
+	return keptKey(d) && !sameMessage(d, failed)
+}
 
 // sameMessage reports whether a failed message with the ID of d is a duplicate of d.
 func sameMessage(d *delivery.Delivery, failed Copy) bool {
 	if key, _ := d.Confirmed(); key.IdempotencyKey != "" && failed.Key.IdempotencyKey != "" {
 		return sameKey(key, failed.Key)
 	}
+
 	if d.Stored != nil && (d.Stored.Edited || failed.Edited) { // the original payloads are unknown
 		return !d.Stored.SecondPayload
 	}
+
 	return bytes.Equal(d.Original.Payload, failed.Message.Payload)
 }
 
@@ -238,13 +245,17 @@ func (r Record) Superseded(failed Copy) Record {
 	return r
 }
 
+// reused returns r with the [ReusedID] of key and of the delivered payload, and without its other details.
 func (r Record) reused(key inbox.Key) Record {
 	d := r.Delivery
 	r.Key = inbox.Key{
-		Consumer: key.Consumer, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
-		MessageID: ReusedID(key, d.Original.Payload),
+		Consumer:       key.Consumer,
+		Tenant:         key.Tenant,
+		IdempotencyKey: key.IdempotencyKey,
+		MessageID:      ReusedID(key, d.Original.Payload),
 	}
 	r.Details = delivery.Details{UUID: d.Original.UUID}
 	r.Distinction = ""
+
 	return r.storable()
 }

@@ -36,6 +36,7 @@ func IsReusedOf(rowID, id string) bool {
 	if !rowformat.IsReused(rowID) {
 		return false
 	}
+
 	from, to := ReusedRange(id)
 	return from <= rowID && rowID < to
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file compares a delivery with the stored message that has its ID.
+
 // Copy is a message in a retrying or dead row, or a delivery that is about to be stored.
 type Copy struct {
 	rowformat.Origin
@@ -140,8 +142,10 @@ func keysDiffer(stored, delivered Copy) bool {
 
 func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Message.Payload) }
 
+// sameContent compares the payloads, and the metadata that a redelivery does not change.
 func sameContent(a, b Copy) bool {
-	return samePayload(a, b) && maps.Equal(transport.StableMetadata(a.Message.Metadata), transport.StableMetadata(b.Message.Metadata))
+	return samePayload(a, b) &&
+		maps.Equal(transport.StableMetadata(a.Message.Metadata), transport.StableMetadata(b.Message.Metadata))
 }
 
 // OfRow returns the ID of the message in the row with the given ID. For a message that a middleware
@@ -162,7 +166,7 @@ func Others(id string, origin rowformat.Origin) []string {
 // CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.
 func CopyRange(id string) (from, to string) {
 	prefix := inbox.Clean(id, MaxPrefix)
-	return prefix + "#0", prefix + "#W"
+	return prefix + "#0", prefix + "#W" // the characters of a digest are 0 to 9 and A to V
 }
 
 // MaxPrefix limits the prefix of an "ID#DIGEST" ID, so that the ID fits in inbox.MaxID bytes.

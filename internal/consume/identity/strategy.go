@@ -63,8 +63,11 @@ func (p Plain) Paused(_ context.Context, known func(inbox.Key) bool) (r Record, 
 	if !duplicate || r.Details.KeyConfirmed {
 		return r, duplicate, nil
 	}
-	r = r.Apart(nil)            // a middleware may still change the ID
-	return r, known(r.Key), nil // an operator may have canceled an equal copy
+
+	// The ID is known but provisional, so a middleware may still change it. The message therefore gets a separate
+	// row, unless that row's ID is known too, as after an operator has canceled an equal copy.
+	r = r.Apart(nil)
+	return r, known(r.Key), nil
 }
 
 // Queued implements [Strategy].
@@ -82,20 +85,24 @@ func (Plain) Taken(_ context.Context, r Record, taken error) Record { return r.A
 // Failed implements [Strategy].
 func (p Plain) Failed(ctx context.Context) Record {
 	r := *p.Entered
+
+	// If the message has reached the inbox stage, the key that was computed there replaces the provisional key.
 	if key, ok := r.Delivery.Confirmed(); ok {
 		r.Details.PassedOn = r.Delivery.Result().PassedOn
 		if key != r.Key || !r.Details.KeyConfirmed {
 			r = r.WithKey(key)
 		}
 	}
+
 	return r.WithOrigin(ctx)
 }
 
 // Duplicate implements [Strategy]. A duplicate can fail in a middleware, before or after the inbox stage.
 func (Plain) Duplicate(r Record, known func(inbox.Key) bool) (inbox.Key, bool) {
-	if r.Delivery.Result().FailedInside {
+	if r.Delivery.Result().FailedInside { // the inbox stage has not skipped it as a duplicate
 		return inbox.Key{}, false
 	}
+
 	key := r.Message()
 	return key, known(key)
 }

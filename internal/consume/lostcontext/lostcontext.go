@@ -51,6 +51,7 @@ func Possible(ctx context.Context) bool {
 // InUnitOfWork reports whether this goroutine is running a leased handler, or the callback of
 // Do or Join. The call stack is the only evidence of that when the context was not passed on.
 func InUnitOfWork() bool {
+	// The innermost of these functions decides.
 	for function := range introspect.Callers {
 		switch function {
 		case "uow.(*tx).finish": // runs the AfterCommit callbacks

@@ -15,9 +15,11 @@ func SetDelay(cfg delay.PublisherConfig, topic string, msg *message.Message) err
 	if err != nil {
 		return err
 	}
+
 	return publisher.Publish(topic, msg)
 }
 
+// discardPublisher lets Watermill's delay publisher set the metadata without sending the message.
 type discardPublisher struct{}
 
 func (discardPublisher) Publish(string, ...*message.Message) error { return nil }
@@ -31,6 +33,7 @@ var delayKey = func() any {
 	return recorder.key
 }()
 
+// keyRecorder records the last key for which its parent context had a value.
 type keyRecorder struct {
 	context.Context
 	key any
@@ -56,8 +59,11 @@ func WithoutDelay(ctx context.Context) context.Context {
 	if _, ok := Delay(ctx); !ok {
 		return ctx
 	}
-	if c, ok := ctx.(*Context); ok { // a derived context would disable the buffer
+
+	// Only a *Context itself permits buffering, so it must stay outermost.
+	if c, ok := ctx.(*Context); ok {
 		return &Context{Context: WithoutDelay(c.Context), Shared: c.Shared}
 	}
+
 	return context.WithValue(ctx, delayKey, nil)
 }

@@ -11,7 +11,8 @@ import (
 
 // This file has the three stages that border on the application's code.
 
-// outsideMiddlewares runs directly outside the application's middlewares.
+// outsideMiddlewares runs directly outside the application's middlewares. They can replace or drop an error, so it
+// corrects their result with what [Stages.insideMiddlewares] has recorded.
 func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.In(msg.Context())
@@ -39,9 +40,13 @@ func (s Stages) outsideMiddlewares(next message.HandlerFunc) message.HandlerFunc
 	}
 }
 
+// runProbe passes msg through the application's middlewares, and records whether they have let it succeed.
+// [Stages.insideMiddlewares] keeps it from the handler.
 func runProbe(probe *delivery.Probe, msg *message.Message, next message.HandlerFunc) {
 	defer func() { _ = recover() }() // the delivery from the inbox reports the panic
+
 	_, err := next(msg)
+
 	select {
 	case <-msg.Nacked():
 	default:
@@ -54,14 +59,17 @@ func blameMiddlewares(d *delivery.Delivery, err error) error {
 	if err == nil || !inbox.Transient(err) {
 		return err
 	}
+
 	// The application's middlewares can include a stage of the library, such as middleware.Leased.
 	if r := d.Result(); r.FailedInside && inbox.Transient(r.Cause) {
 		return err
 	}
+
 	return BlameUnexcused(err)
 }
 
-// insideMiddlewares runs directly inside the application's middlewares. A probe ends here.
+// insideMiddlewares runs directly inside the application's middlewares. It records how each run has ended, before
+// those middlewares can change its error. A probe ends here.
 func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
@@ -74,6 +82,8 @@ func (s Stages) insideMiddlewares(next message.HandlerFunc) message.HandlerFunc 
 		}
 
 		d.StartRun()
+
+		// A failed announcement ends the run in the same way as an error of the inner stages.
 		var produced []*message.Message
 		err := s.announcePart(d, msg)
 		if err == nil {
@@ -143,6 +153,8 @@ func (s Stages) aroundHandler(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		produced, err := next(msg)
+
+		// The handler may have ignored the errors of its statements, so an interruption overrides its result.
 		if interrupted := s.SubscriberTx.Check(ctx); interrupted != nil {
 			return nil, interrupted
 		}

@@ -30,6 +30,7 @@ func Blame(err error) error {
 	if errors.Is(err, delivery.ErrReturning) { // an intake is a handler, but belongs to the library
 		return err
 	}
+
 	if errors.Is(err, delivery.ErrPaused) { // the pause of another consumer must not stop this delivery
 		err = fmt.Errorf("%w: %s", inbox.ErrInterrupted, err.Error())
 	}
@@ -37,6 +38,7 @@ func Blame(err error) error {
 	return blamedError{error: err}
 }
 
+// blamedError wraps an error that has left the application's code.
 type blamedError struct{ error }
 
 func (b blamedError) Unwrap() error { return b.error }
@@ -61,6 +63,7 @@ func Excuse(err error) error {
 	return excusedError{error: err}
 }
 
+// excusedError wraps a transient error of a library's stage.
 type excusedError struct{ error }
 
 func (e excusedError) Unwrap() error { return e.error }
@@ -74,7 +77,9 @@ func BlameUnexcused(err error) error {
 }
 
 // IsBareCancel reports whether err is [context.Canceled] itself, which Watermill's Retry returns at shutdown.
-func IsBareCancel(err error) bool { return err == context.Canceled } //nolint:errorlint // a wrapped error comes from other code
+func IsBareCancel(err error) bool {
+	return err == context.Canceled //nolint:errorlint // a wrapped error comes from other code
+}
 
 // MapError returns a middleware that passes every error through f.
 func MapError(f func(error) error) message.HandlerMiddleware {

@@ -32,7 +32,7 @@ type Pause struct {
 	Ending <-chan struct{}
 	Logger watermill.LoggerAdapter
 
-	warned sync.Map // by consumer
+	warned sync.Map // the names of the consumers that have logged logPausedUnacked
 }
 
 // PausePlan describes how a message from a broker waits for the end of a pause.
@@ -88,7 +88,12 @@ func (p *Pause) handle(
 
 // storeOrHold stores a paused message, or holds it until the pause ends. It returns an error if the
 // message must be nacked.
-func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.Time, store func(*message.Message) bool) (stored bool, err error) {
+func (p *Pause) storeOrHold(
+	msg *message.Message,
+	consumer string,
+	arrived time.Time,
+	store func(*message.Message) bool,
+) (stored bool, err error) {
 	ctx := msg.Context()
 	d := delivery.In(msg.Context())
 	d.Report(delivery.Unknown, nil)
@@ -127,10 +132,12 @@ func (p *Pause) storeOrHold(msg *message.Message, consumer string, arrived time.
 	return false, errStillPaused
 }
 
+// plan returns how msg waits. Only a message from a broker follows [Pause.Plan].
 func (p *Pause) plan(msg *message.Message) PausePlan {
 	if delivery.In(msg.Context()).Stored == nil {
 		return p.Plan(msg)
 	}
+
 	// The inbox subscriber releases a nacked message. The short hold prevents a busy loop while its
 	// cache disagrees with this one.
 	return PausePlan{Hold: pauses.MaxAge, Safe: true}

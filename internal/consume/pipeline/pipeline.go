@@ -1,5 +1,15 @@
 // Package pipeline defines the order of the stages around a handler, for both router.Router and
 // middleware.Chain. Package middleware imports this package, so the callers supply the middlewares.
+//
+// Start with [Stages] in pipeline.go, which lists the stages. The other files have the stages and rules that are
+// not public middlewares:
+//
+//   - settle.go is the outer stage that acks or nacks. redelivery.go decides whether it runs the message again.
+//   - application.go has the stages around the application's middlewares and handler.
+//   - blame.go and verdict.go decide whether a failure counts as an attempt.
+//   - commit.go and uncommitted.go classify the errors between a handler's success and its commit.
+//   - pause.go, reply.go, subscriber_tx.go and unpublishable.go each have the stages of one feature.
+//   - validate.go checks the settings that router.Router and middleware.Chain share.
 package pipeline
 
 import (
@@ -165,14 +175,22 @@ func (s Stages) Inner() []message.HandlerMiddleware {
 func (s Stages) attempt(next message.HandlerFunc) message.HandlerFunc {
 	handle := next
 	if s.Attempts != nil {
-		handle = func(msg *message.Message) ([]*message.Message, error) { return s.Attempts.Handle(msg, next) }
+		handle = func(msg *message.Message) ([]*message.Message, error) {
+			return s.Attempts.Handle(msg, next)
+		}
 	}
+
 	if s.Pause == nil {
 		return handle
 	}
 
-	store := func(msg *message.Message) bool { return s.Attempts != nil && s.Attempts.StorePaused(msg, next) }
-	return func(msg *message.Message) ([]*message.Message, error) { return s.Pause.handle(msg, store, handle) }
+	store := func(msg *message.Message) bool {
+		return s.Attempts != nil && s.Attempts.StorePaused(msg, next)
+	}
+
+	return func(msg *message.Message) ([]*message.Message, error) {
+		return s.Pause.handle(msg, store, handle)
+	}
 }
 
 // deadLetter returns DeadLetter, limited by [Attempts.MayDeadLetter]. Attempts receives the other failures.
@@ -210,10 +228,13 @@ type withheldError struct{ cause error }
 func (p withheldError) Error() string { return p.cause.Error() }
 func (withheldError) Unwrap() error   { return inbox.ErrInterrupted }
 
+// sharedOr returns a stage that passes a redelivered message to the stages in separate, and any other message
+// to [Stages.Shared].
 func (s Stages) sharedOr(separate []message.HandlerMiddleware) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		alone := Wrap(next, separate)
 		together := s.Shared(next)
+
 		return func(msg *message.Message) ([]*message.Message, error) {
 			if s.Redelivered(msg) {
 				return alone(msg)
@@ -231,6 +252,7 @@ func Wrap(handler message.HandlerFunc, stages []message.HandlerMiddleware) messa
 	return handler
 }
 
+// withoutNil returns the stages that are set.
 func withoutNil(stages ...message.HandlerMiddleware) []message.HandlerMiddleware {
 	return slices.DeleteFunc(stages, func(m message.HandlerMiddleware) bool { return m == nil })
 }

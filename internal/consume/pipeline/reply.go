@@ -9,6 +9,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// errCommandFailed rolls back the savepoint of a command. It does not leave rollBackFailedCommand.
 var errCommandFailed = errors.New("the command failed and its handler published an error reply")
 
 // rollBackFailedCommand supports AckCommandErrors of Watermill's package requestreply, which turns
@@ -42,6 +43,7 @@ func (s Stages) rollBackFailedCommand(next message.HandlerFunc) message.HandlerF
 			return nil, replies.Stage(ctx, s.Replies)
 		}
 
+		// If the handler has succeeded, any error comes from ending its savepoint.
 		if succeeded {
 			err = AfterSuccess(err)
 		}

@@ -20,6 +20,7 @@ import (
 // original message is acked or nacked only after the commit or rollback.
 func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
+		// In a shared transaction, the handler runs in another goroutine, so this one needs less stack.
 		if s.Shared != nil && s.Application.None {
 			growStack[waitingRoom](false)
 		} else {
@@ -27,9 +28,11 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		delivery.AfterDecorators(msg, !s.CustomID)
+
 		ctx := msg.Context()
 		delivered := delivery.Capture(msg)
 		state := redeliveryState{began: time.Now()}
+
 		for {
 			produced, err := runCopy(msg, next)
 			if err == nil {
@@ -48,6 +51,7 @@ func (s Stages) settle(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
+// runCopy runs the stages once, with a shallow copy of msg that receives their Ack or Nack.
 func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	own := message.NewMessageWithContext(msg.Context(), msg.UUID, msg.Payload)
 	own.Metadata = msg.Metadata
@@ -71,10 +75,13 @@ func runCopy(msg *message.Message, next message.HandlerFunc) ([]*message.Message
 
 	own.Ack()
 
-	if i := slices.Index(produced, own); i >= 0 { // the handler returned its input
+	// A handler can return its input, which is the copy. Watermill then publishes the original message, with
+	// the handler's changes.
+	if i := slices.Index(produced, own); i >= 0 {
 		msg.UUID = own.UUID
 		msg.Payload = own.Payload
 		msg.Metadata = own.Metadata
+
 		produced = slices.Clone(produced)
 		produced[i] = msg
 	}
@@ -103,6 +110,7 @@ func growStack[Room handlerRoom | waitingRoom](use bool) byte {
 	if !use {
 		return 0
 	}
+
 	var room Room
 	return touch(&room[0])
 }
@@ -139,9 +147,9 @@ type Redelivery struct {
 // redeliveryState is the state of [Redelivery] for one delivery.
 type redeliveryState struct {
 	began          time.Time
-	failedRuns     int
-	firstErr       error
-	ranAfterCancel bool // the latest run began after the delivery was canceled
+	failedRuns     int   // the runs that have failed
+	firstErr       error // the error of the first run
+	ranAfterCancel bool  // the latest run began after the delivery was canceled
 }
 
 // The backoff after a handler's Nack follows Retry.Pauses, or starts at minRedeliveryDelay without
@@ -170,6 +178,7 @@ func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err er
 	if d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
 		return false // the inbox subscriber and the pause stages have their own rules
 	}
+
 	if r.failedRuns == 1 {
 		r.firstErr = err
 	}
@@ -214,7 +223,8 @@ func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Tim
 	return slept && delay < left
 }
 
-// avoidDiscard keeps a message for as long as its delivery lasts.
+// avoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it.
+// The message keeps running for as long as its delivery lasts.
 func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool {
 	if r.ranAfterCancel {
 		return false
@@ -227,6 +237,7 @@ func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool 
 		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
 	}
 
+	// A canceled delivery gets one more run only if Attempts will store the message in that run.
 	r.ranAfterCancel = ctx.Err() != nil
 	return !r.ranAfterCancel || c.Stores
 }

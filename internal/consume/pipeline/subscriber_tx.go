@@ -94,6 +94,7 @@ func (s *SubscriberTx) Check(ctx context.Context) error {
 // pass the transaction to the handler.
 func (s *SubscriberTx) WatchDecorators(msg *message.Message) { s.startWatch(msg) }
 
+// startWatch wraps the context of msg in a new txWatch.
 func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 	w := &txWatch{Context: msg.Context(), owner: s}
 	w.unjoined.Store(!s.Joins())
@@ -104,6 +105,7 @@ func (s *SubscriberTx) startWatch(msg *message.Message) *txWatch {
 // watch runs outside the application's middlewares, which can use the transaction too.
 func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
+		// The watch from WatchDecorators ends here. A decorator may already have used the transaction.
 		if decorators, ok := msg.Context().Value(s).(*txWatch); ok {
 			decorators.unjoined.Store(false)
 			if interrupted := decorators.err.Load(); interrupted != nil {
@@ -134,11 +136,13 @@ func (s *SubscriberTx) watch(next message.HandlerFunc) message.HandlerFunc {
 type txWatch struct {
 	context.Context
 	owner    *SubscriberTx
-	unjoined atomic.Bool
-	firstUse sync.Once
+	unjoined atomic.Bool           // the delivery has not joined the transaction, so a use must interrupt it
+	firstUse sync.Once             // only the first use interrupts
 	err      atomic.Pointer[error] // set once the delivery is interrupted
 }
 
+// Value returns the values of the parent context, and examines those that may be the subscriber's transaction.
+// The owner is the key for the watch itself.
 func (w *txWatch) Value(key any) any {
 	if key == any(w.owner) {
 		return w
@@ -171,12 +175,16 @@ func (w *txWatch) noteUse(key, value any) {
 			return
 		}
 	}
+
 	tx, _ := w.Context.Value(key).(rollbacker)
 	w.firstUse.Do(func() { w.interrupt(key, tx) })
 }
 
+// rollbacker matches the transactions of watermill-sql, whose type depends on its version and driver.
 type rollbacker interface{ Rollback() error }
 
+// interrupt rolls back tx, the value of key, and records the error that ends the delivery. tx is nil if the
+// transaction has an unknown type.
 func (w *txWatch) interrupt(key any, tx rollbacker) {
 	// At the ack deadline, the subscriber ends the transaction itself. A database/sql transaction allows that
 	// concurrent use, but a pgx transaction does not, so it is left alone once the context is canceled.

@@ -48,14 +48,18 @@ const maxUnpublishable = 10_000
 //
 // The zero value is ready for a handler without a publisher.
 type Unpublishable struct {
-	watchesPublisher bool
-	publishing       sync.Map // the *delivery.Delivery of each first returned message
+	watchesPublisher bool // Watch was called, so the handler has a publisher that may work
+
+	// publishing maps the first message that a handler has returned to its *delivery.Delivery, until Watermill
+	// publishes that message.
+	publishing sync.Map
 
 	mu     sync.RWMutex
-	failed map[fingerprint]struct{}
+	failed map[fingerprint]struct{} // the incoming messages that have committed without a publisher
 }
 
-// fingerprint includes the payload, because only an inbox requires unique message IDs.
+// A fingerprint identifies an incoming message. It includes the payload, because only an inbox requires unique
+// message IDs.
 type fingerprint struct{ id, payload [sha256.Size]byte }
 
 func fingerprintOf(d *delivery.Delivery) fingerprint {
@@ -65,8 +69,10 @@ func fingerprintOf(d *delivery.Delivery) fingerprint {
 	}
 }
 
+// add records that the output of d has found no publisher. At the limit, it evicts an arbitrary entry.
 func (u *Unpublishable) add(d *delivery.Delivery) {
 	key := fingerprintOf(d)
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
@@ -123,7 +129,8 @@ func (u *Unpublishable) track(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// reject runs inside the retry and dead-letter stages, which treat its error like a handler's.
+// reject fails a message that has already committed. It runs inside the retry and dead-letter stages, which treat
+// its error like a handler's.
 func (u *Unpublishable) reject(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if u.has(delivery.In(msg.Context())) {
@@ -146,22 +153,26 @@ func (u *Unpublishable) Watch(decorated, own message.Publisher) message.Publishe
 	}
 }
 
+// watchedPublisher tells an [Unpublishable] when a call shows that the handler has no working publisher.
 type watchedPublisher struct {
 	message.Publisher
 	output     *Unpublishable
-	nilPointer bool
+	nilPointer bool // the handler's own publisher is a nil pointer in a non-nil interface
 }
 
 func (p watchedPublisher) Publish(topic string, messages ...*message.Message) error {
 	d, tracked := p.output.publishing.LoadAndDelete(messages[0])
+
 	err := p.publish(topic, messages)
 	if tracked && errors.Is(err, message.ErrOutputInNoPublisherHandler) {
 		p.output.add(d.(*delivery.Delivery))
 		return fmt.Errorf("%w: %w", err, errCommitted)
 	}
+
 	return err
 }
 
+// publish calls the publisher, and reports the panic of a nil pointer as a missing publisher.
 func (p watchedPublisher) publish(topic string, messages []*message.Message) (err error) {
 	if p.nilPointer {
 		defer func() {
@@ -170,5 +181,6 @@ func (p watchedPublisher) publish(topic string, messages []*message.Message) (er
 			}
 		}()
 	}
+
 	return p.Publisher.Publish(topic, messages...)
 }

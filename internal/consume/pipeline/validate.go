@@ -50,6 +50,7 @@ func (p *Problems) Backoff(name string, delays []time.Duration, maxAttempts int)
 	for i, delay := range delays {
 		p.Check(delay <= 0, "%s.Pauses[%d] must be positive, got %s", name, i, delay)
 	}
+
 	p.Check(maxAttempts > 0 && len(delays) >= maxAttempts,
 		"%s.MaxAttempts is %d, so only the first %d of the %d Pauses would be used; leave MaxAttempts unset or shorten Pauses",
 		name, maxAttempts, maxAttempts-1, len(delays))

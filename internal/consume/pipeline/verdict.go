@@ -22,7 +22,8 @@ import (
 var (
 	// errHidden marks an interruption that the application's middlewares have not returned. The message
 	// stays unacked and runs again; see [Stages.awaitRedelivery].
-	errHidden  = fmt.Errorf("%w", inbox.ErrInterrupted)
+	errHidden = fmt.Errorf("%w", inbox.ErrInterrupted)
+	// errDropped is the errHidden for middlewares that have returned no error at all.
 	errDropped = fmt.Errorf("%w, and a middleware dropped the error", errHidden)
 )
 
@@ -38,9 +39,12 @@ func isInterruption(err error) bool {
 func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
 	case inbox.Transient(err):
+	// A stage has already decided that the error does not count.
 	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
+		// The delivery was canceled, for example by a shutdown, so the failure does not count.
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)
 	case IsBareCancel(err):
+		// The delivery was not interrupted, so this error must not be taken for a shutdown.
 		err = Blame(err)
 	}
 
@@ -117,6 +121,7 @@ func mayBeBreaker(err error) bool {
 		err == context.DeadlineExceeded //nolint:errorlint // a wrapped timeout is a middleware's own failure
 }
 
+// hasRecentOutage reports whether a run was interrupted within recoveryTime.
 func (o *Outages) hasRecentOutage() bool {
 	latest := o.latest.Load()
 	return latest != nil && time.Since(*latest) < recoveryTime

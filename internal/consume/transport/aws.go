@@ -30,7 +30,7 @@ import (
 // A wrapper other than Watermill's metrics decorator, or a custom GenerateSendMessageInput, might
 // encode the message, and so turns rejections into risks.
 func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, reject func(error) error) message.Publisher {
-	wrapped := false
+	wrapped := false // an outer layer might encode the message
 	for _, layer := range unwrap.Layers(publisher) {
 		found, err := introspect.ReadAWSPublisher(layer)
 		logline.IfUnreadable(logger, err,
@@ -59,6 +59,7 @@ func CheckAWS(publisher message.Publisher, logger watermill.LoggerAdapter, rejec
 	return publisher
 }
 
+// awsChecker is the result of [CheckAWS].
 type awsChecker struct {
 	message.Publisher
 	aws       introspect.AWSPublisher
@@ -83,6 +84,7 @@ type eachPublisher interface {
 	PublishEach(topic string, messages ...*message.Message) []error
 }
 
+// awsEachChecker is an awsChecker for a publisher that reports a result for each message.
 type awsEachChecker struct {
 	*awsChecker
 	each eachPublisher
@@ -164,8 +166,10 @@ func (c *awsChecker) warn(risk logline.Risk, topic string, msg *message.Message,
 // checkSQS returns an error if SQS cannot store msg unchanged. The metadata keys in parameters are not attributes.
 func checkSQS(msg *message.Message, parameters ...string) error {
 	const limit = 10
-	attributes := len(msg.Metadata) + 1
-	for _, key := range append(parameters, "_watermill_message_uuid") { // the ID replaces an entry with this key
+	attributes := len(msg.Metadata) + 1 // the marshaler adds the ID
+
+	// A metadata entry with the ID's key is replaced, so it needs no attribute either.
+	for _, key := range append(parameters, "_watermill_message_uuid") {
 		if _, found := msg.Metadata[key]; found {
 			attributes--
 		}
@@ -210,6 +214,7 @@ func checkTexts(msg *message.Message, service string, allowed func(rune) bool) e
 	return nil
 }
 
+// checkText returns an error whose text continues a sentence that names the text, such as "the payload".
 func checkText(text, service string, allowed func(rune) bool) error {
 	const fix = "encode it, for example as base64, or set a Marshaler that does"
 	if text == "" {

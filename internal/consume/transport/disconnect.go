@@ -9,10 +9,11 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 )
 
-// disconnector closes the connections of a watermill-amqp subscriber.
+// disconnector closes the connections of a watermill-amqp subscriber whose nacks do not requeue. The broker requeues
+// the unacked messages of a closed connection, so this is the only way to return them.
 type disconnector struct {
 	subscriber message.Subscriber
-	current    func() introspect.AMQPConn
+	current    func() introspect.AMQPConn          // the subscriber replaces its connection when it reconnects
 	last       atomic.Pointer[introspect.AMQPConn] // the last connection that disconnect closed
 }
 
@@ -49,6 +50,7 @@ func (d *disconnector) awaitReconnect(timeout time.Duration) {
 		time.Sleep(10 * time.Millisecond)
 	}
 
+	// If the subscriber was closed while it reconnected, its new connection would stay open.
 	if s, ok := d.subscriber.(interface{ Closed() bool }); ok && s.Closed() {
 		d.disconnect()
 	}

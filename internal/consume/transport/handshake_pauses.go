@@ -9,7 +9,7 @@ import (
 // SharePauses returns a context whose [Handshake] also offers the router's cache of pauses. ctx must
 // have a Handshake. Use the result only for a subscriber of the store that cache reads.
 func SharePauses(ctx context.Context, cache *pauses.Cache) context.Context {
-	h := *ctx.Value(handshakeKey{}).(*Handshake)
+	h := *ctx.Value(handshakeKey{}).(*Handshake) // a copy, so that users of ctx do not get the cache
 	h.pauses = cache
 	return WithHandshake(ctx, &h)
 }

@@ -13,6 +13,8 @@ import (
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
+// A subscriber and its wrappers form a list of layers, outermost first. A depth is an index in that list.
+
 // Inspect returns the traits of a subscription to topic, such as its ordering and concurrency.
 // subscribers are the subscriber's wrappers and the subscriber itself, outermost first, as far as
 // they are known. attempts is the handler's limit of failed deliveries; the subscriber uses it to
@@ -23,6 +25,7 @@ func Inspect(topic string, attempts int, subscribers ...message.Subscriber) Trai
 
 // InspectWith is like [Inspect], with the properties that the application has configured.
 func InspectWith(config public.Properties, topic string, attempts int, subscribers ...message.Subscriber) Traits {
+	// Start with the defaults of the subscriber's type.
 	all, subscriptions := foreignLayers(subscribers)
 	layers := skipDecorators(topic, all)
 	t, depth := recognize(topic, layers)
@@ -38,6 +41,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 	if depth >= 0 && !t.NameOnly {
 		t.readSettings(layers[depth], depth, &s)
 	}
+
 	if t.isOutermost(layers, depth) {
 		depth = 0
 	}
@@ -68,7 +72,7 @@ func InspectWith(config public.Properties, topic string, attempts int, subscribe
 }
 
 // recognize returns the default traits of the outermost known subscriber and its depth, which is -1 if
-// there is none.
+// there is none. If only a name has revealed the subscriber, the depth is beyond the last layer.
 func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) {
 	if d, ok := find[interface{ described() message.Subscriber }](layers); ok {
 		return Traits{
@@ -79,6 +83,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		}, -1
 	}
 
+	// names lists the candidates, most reliable first: the layers' types, then two kinds of mere names.
 	names := make([]string, len(layers))
 	for i, layer := range layers {
 		names[i] = knownName(layer)
@@ -110,6 +115,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		t.OrderingReason = "the default for " + name
 		t.WrapsSQL = name == sqlName && depth > 0 && depth < forwarded
 
+		// A FIFO queue keeps the order of each message group.
 		if (name == sqsName || name == snsName) && strings.HasSuffix(topic, ".fifo") {
 			t.MayOrder = true
 			t.Grouped = true
@@ -127,6 +133,7 @@ func recognize(topic string, layers []message.Subscriber) (t Traits, depth int) 
 		}
 	}
 
+	// The outermost layer decides what the contexts of the messages can contain.
 	if len(layers) > 0 {
 		outer := introspect.TransportName(layers[0])
 		t.PlainContext = isRabbitMQ(layers[0]) || outer == inboxName
@@ -143,10 +150,12 @@ func (t *Traits) isOutermost(layers []message.Subscriber, depth int) bool {
 	if depth <= 0 || t.NameOnly {
 		return depth == 0
 	}
+
 	s, ok := layers[0].(fmt.Stringer)
 	return ok && s.String() == t.Name
 }
 
+// knownName returns the name under which [knownTraits] would list s.
 func knownName(s message.Subscriber) string {
 	if n, ok := s.(named); ok {
 		return n.name

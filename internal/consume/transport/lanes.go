@@ -72,6 +72,7 @@ type Lanes struct {
 	held          []*laneEntry             // not yet in queues, because of UnknownKey
 }
 
+// laneEntry is a message in [Lanes].
 type laneEntry struct {
 	key  string
 	turn KeyEntry[chan struct{}]
@@ -125,6 +126,7 @@ func (l *Lanes) enter(e *laneEntry) (first bool) {
 	return l.queues.Push(e.key, &e.turn)
 }
 
+// leave removes e, and gives their turn to the messages that have waited only for it.
 func (l *Lanes) leave(e *laneEntry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

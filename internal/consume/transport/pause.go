@@ -20,8 +20,8 @@ type Suspension struct {
 	// Requeue is [Traits.Requeue].
 	Requeue func(*message.Message)
 
-	routerPaused func() bool // nil without package router
-	reported     atomic.Pointer[func() bool]
+	routerPaused func() bool                 // reports a pause to package router's subscriptions; nil without that package
+	reported     atomic.Pointer[func() bool] // the argument of While, until it returns false
 }
 
 type suspensionKey struct{}
@@ -54,7 +54,7 @@ func (s *Suspension) Active() bool {
 		if (*paused)() {
 			return true
 		}
-		s.reported.CompareAndSwap(paused, nil)
+		s.reported.CompareAndSwap(paused, nil) // keeps a function that While has stored in the meantime
 	}
 
 	return s.routerPaused != nil && s.routerPaused()

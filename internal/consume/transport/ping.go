@@ -27,6 +27,7 @@ func SubscriberPinger(config public.Properties, topic string, subscribers ...mes
 		if ping := propertiesOf(layer, topic).Ping; ping != nil {
 			return pingFunc(ping)
 		}
+
 		if pinger := firstPinger(layers[i : i+1]); pinger != nil {
 			return pinger
 		}
@@ -44,6 +45,7 @@ func PublisherPinger(publisher message.Publisher) Pinger {
 	return firstPinger(unwrap.Layers(publisher))
 }
 
+// firstPinger returns the check of the outermost layer that has one, or nil.
 func firstPinger[T any](layers []T) Pinger {
 	for _, layer := range layers {
 		switch layer := any(layer).(type) {

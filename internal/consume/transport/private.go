@@ -41,6 +41,8 @@ func (t *Traits) readSettings(subscriber message.Subscriber, depth int, s *state
 	}
 }
 
+// readAMQP finds out what a nack does on a watermill-amqp subscriber. If a nack may not requeue, it sets
+// [Traits.Disconnect] as the way to return messages to the queue.
 func (t *Traits) readAMQP(subscriber message.Subscriber, depth int, s *statedProperties) {
 	if transient, competing, err := introspect.AMQPQueue(subscriber); err == nil { // only advisories depend on these
 		t.TransientQueue = transient
@@ -95,6 +97,7 @@ func (t *Traits) readSQL(subscriber message.Subscriber) {
 	}
 }
 
+// warn adds the lines that Warnings does not have yet.
 func (t *Traits) warn(lines ...logline.Risk) {
 	for _, line := range lines {
 		if !slices.Contains(t.Warnings, line) {

@@ -42,6 +42,7 @@ type Resends struct {
 func (r *Resends) SharesDeadline(msg *message.Message) bool {
 	deadline, limited := msg.Context().Deadline()
 	same := limited && msg.UUID == r.uuid && deadline.Equal(r.deadline)
+
 	r.uuid = msg.UUID
 	r.deadline = deadline
 	return same

@@ -12,18 +12,20 @@ import (
 	public "github.com/watermill-inbox/watermill-inbox/transport"
 )
 
-// A statedProperties holds the outermost stated value of each property of a subscriber.
+// statedProperties holds the outermost stated value of each property of a subscriber. A property is stated by
+// SubscriberConfig.Transport, by a layer's TransportProperties, or by a method for that property alone.
 type statedProperties struct {
 	ordering statedValue[public.Ordering]
 	inFlight statedValue[int]
 	deadline statedValue[time.Duration]
 	nack     statedValue[public.NackEffect]
-	err      error
+	err      error // reports invalid properties
 }
 
 // configuredDepth is the depth of the properties in SubscriberConfig.Transport.
 const configuredDepth = -1
 
+// statedValue is the value of one property, with its source. The zero value means that nothing states the property.
 type statedValue[T comparable] struct {
 	value          T
 	depth          int  // of the layer that states value
@@ -31,7 +33,9 @@ type statedValue[T comparable] struct {
 	fromProperties bool // value comes from transport.Properties, possibly besides that method
 }
 
-func (s *statedValue[T]) set(value T, depth int) { *s = statedValue[T]{value: value, depth: depth} }
+func (s *statedValue[T]) set(value T, depth int) {
+	*s = statedValue[T]{value: value, depth: depth}
+}
 
 // merge applies a layer that returns own from TransportProperties and method from the property's method.
 // A wrapper that embeds a subscriber of this library inherits both, and may override either. own
@@ -132,6 +136,7 @@ func propertyMethods(layer message.Subscriber, attempts int) (p public.Propertie
 	return p
 }
 
+// validate returns an error for each invalid property. source names their origin in those errors.
 func validate(source string, p public.Properties) (err error) {
 	check := func(invalid bool, field string, value any, fix string) {
 		if invalid {
@@ -139,11 +144,16 @@ func validate(source string, p public.Properties) (err error) {
 		}
 	}
 
-	check(p.Ordering < 0 || p.Ordering > public.OrderedByGroup, "Ordering", p.Ordering, "transport.Unordered, transport.OrderedByTopic or transport.OrderedByGroup")
-	check(p.InFlight < 0, "InFlight", p.InFlight, "at least 1")
-	check(p.InFlight > 1 && p.Ordering == public.OrderedByTopic, "InFlight", p.InFlight, "1 with transport.OrderedByTopic")
-	check(p.AckDeadline != 0 && p.AckDeadline < time.Millisecond, "AckDeadline", p.AckDeadline, "at least 1ms, such as 30 * time.Second")
-	check(p.Nack < 0 || p.Nack > public.NackDiscards, "Nack", p.Nack, "transport.NackRequeues, transport.NackDeadLetters or transport.NackDiscards")
+	check(p.Ordering < 0 || p.Ordering > public.OrderedByGroup,
+		"Ordering", p.Ordering, "transport.Unordered, transport.OrderedByTopic or transport.OrderedByGroup")
+	check(p.InFlight < 0,
+		"InFlight", p.InFlight, "at least 1")
+	check(p.InFlight > 1 && p.Ordering == public.OrderedByTopic,
+		"InFlight", p.InFlight, "1 with transport.OrderedByTopic")
+	check(p.AckDeadline != 0 && p.AckDeadline < time.Millisecond,
+		"AckDeadline", p.AckDeadline, "at least 1ms, such as 30 * time.Second")
+	check(p.Nack < 0 || p.Nack > public.NackDiscards,
+		"Nack", p.Nack, "transport.NackRequeues, transport.NackDeadLetters or transport.NackDiscards")
 
 	return err
 }

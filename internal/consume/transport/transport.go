@@ -1,5 +1,11 @@
 // Package transport derives how a subscriber behaves from its stated properties, or else from its type
 // and private settings. It also provides subscriber wrappers.
+//
+// Start with [Traits] in transport.go, and [Inspect] in inspect.go, which derives them. Inspect reads stated properties
+// in statement.go, and the unexported settings of Watermill's subscribers in private.go.
+//
+// In the other direction, handshake.go lets this library's subscribers talk to the router. key_order.go, pause.go and
+// rescue.go each add one offer to that handshake. aws.go and warnings.go also check publishers.
 package transport
 
 import (
@@ -126,12 +132,14 @@ func (t *Traits) Partition(ctx context.Context) (partition int32, found bool) {
 // deadline. Otherwise it returns 0, even if the broker redelivers the message after AckDeadline.
 func (t *Traits) TimeLimit(ctx context.Context) time.Duration {
 	limit := max(t.AckDeadline, time.Millisecond) // the setting can be unknown
+
 	if deadline, limited := ctx.Deadline(); limited {
 		return max(limit, time.Until(deadline))
 	}
 	if t.CancelsAtDeadline {
 		return limit
 	}
+
 	return 0
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 )
 
+// settingWarnings has the log line for each unsafe setting that package introspect can detect.
 var settingWarnings = map[introspect.Setting]logline.Risk{
 	introspect.AMQPNoConfirms:      logAMQPNoConfirms,
 	introspect.AMQPQuorumMarshaler: logAMQPQuorumMarshaler,
@@ -37,9 +38,11 @@ func unsafeSettings(component any) (warnings []logline.Risk) {
 	for _, setting := range settings {
 		warnings = append(warnings, settingWarnings[setting])
 	}
+
 	for _, err := range errs {
 		warnings = append(warnings, Unreadable(err, "This setting may be unsafe; compare it with docs/transports.md."))
 	}
+
 	return warnings
 }
 
@@ -78,6 +81,7 @@ func TopologyDiffers(publisher message.Publisher, subscribers ...message.Subscri
 	return publishesToExchange != consumesFromExchange, nil
 }
 
+// isRabbitMQ reports whether s is a subscriber of watermill-amqp or of package rabbitmq.
 func isRabbitMQ(s message.Subscriber) bool {
 	name := introspect.TransportName(s)
 	return name == amqpName || strings.HasPrefix(name, "rabbitmq.")

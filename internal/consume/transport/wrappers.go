@@ -19,12 +19,14 @@ type Wrapper struct{ message.Subscriber }
 // String returns the name of the wrapped subscriber, so that Watermill's logs and metrics keep it.
 func (w Wrapper) String() string { return telemetry.Component(w.Subscriber) }
 
+// transparent marks the wrappers that [foreignLayers] omits.
 func (Wrapper) transparent() {}
 
 // Named returns a placeholder for a subscriber of which only the name is known. [Inspect] trusts
 // that name. Only the String method can be called.
 func Named(name string) message.Subscriber { return named{name: name} }
 
+// named is the result of [Named]. Its Subscriber is nil.
 type named struct {
 	message.Subscriber
 	name string
@@ -35,6 +37,7 @@ func (n named) String() string { return n.name }
 // Hidden is like [Named], but [Inspect] treats the result as a wrapper that forwards the name.
 func Hidden(name string) message.Subscriber { return hidden{name: name} }
 
+// hidden is the result of [Hidden]. It has a separate type, so that [knownName] does not trust its name.
 type hidden named
 
 func (h hidden) String() string { return h.name }
@@ -144,10 +147,12 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 		return p.Subscriber.Subscribe(ctx, topic)
 	}
 
+	// cancel ends the subscriptions. abandon tells their pumps that out may have no receiver any more.
 	ctx, cancel := context.WithCancel(ctx)
 	out := make(chan *message.Message)
 	var pumps sync.WaitGroup
 	abandoned, abandon := context.WithCancel(context.WithoutCancel(ctx))
+
 	for range p.subscriptions {
 		in, err := p.Subscriber.Subscribe(ctx, topic)
 		if err != nil {
@@ -160,7 +165,8 @@ func (p *parallel) Subscribe(ctx context.Context, topic string) (<-chan *message
 		pumps.Go(func() { pump(abandoned, in, out, traits.Disconnect) })
 	}
 
-	// A subscriber that cannot requeue needs a receiver for its last messages.
+	// Normally, the pumps nack their last messages once ctx is canceled. If a nack can remove a message from its
+	// queue, they keep waiting for a receiver instead.
 	if !cannotRequeue(ctx, &traits) {
 		context.AfterFunc(ctx, abandon)
 	}
@@ -192,5 +198,7 @@ func pump(ctx context.Context, in <-chan *message.Message, out chan<- *message.M
 
 // UsesDatabase reports whether the publisher, or a publisher that it wraps, accesses a database.
 func UsesDatabase(publisher message.Publisher) bool {
-	return slices.ContainsFunc(unwrap.Layers(publisher), func(p message.Publisher) bool { return introspect.UsesDatabase(p) })
+	return slices.ContainsFunc(unwrap.Layers(publisher), func(p message.Publisher) bool {
+		return introspect.UsesDatabase(p)
+	})
 }

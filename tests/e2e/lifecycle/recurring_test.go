@@ -144,9 +144,8 @@ func (p tickPlan) predict(counts coverage) (published [][]time.Duration) {
 
 // run is the system's counterpart of predict. Published rows are deleted, so the outbox cannot hide a tick that is appended twice.
 func (p tickPlan) run(t *testing.T) (published [][]time.Duration) {
-	// the start of the fake clock
 	outbox := outboxstore.NewMemory(uow.NewMemory())
-	midnight := time.Now()
+	midnight := time.Now() // the start of the fake clock
 	time.Sleep(tickOffset)
 
 	for _, ph := range p.Phases {
