@@ -155,7 +155,7 @@ func (m *machine) cancelWithDuplicate(t *rapid.T) call {
 	other := m.healthyRecord(t, r.order)
 	other.topic = r.topic
 	other.tenant = r.tenant
-	other.body = other.body+body("/"+r.body.key())
+	other.body = other.body + body("/"+r.body.key())
 	m.must(m.accept(other, later())())
 	other.scheduled = true
 	m.settle()

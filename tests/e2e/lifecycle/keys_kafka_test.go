@@ -36,7 +36,7 @@ type keyedKafka struct {
 func (keyedKafka) draw(t *rapid.T, cfg *keyedConfig) {
 	sources := []idSource{watermillID, fallbackID, derivedID}
 	topic := index(t, 2*len(sources)) // each source with 1 or 2 partitions
-	cfg.Partitions = 1+topic/len(sources)
+	cfg.Partitions = 1 + topic/len(sources)
 	cfg.IDs = sources[topic%len(sources)]
 	cfg.RecordKeys = !oneIn(t, 3)
 	cfg.Switches = cfg.RecordKeys && !oneIn(t, 2) // a switch changes only the subscriber

@@ -49,8 +49,8 @@ func (m *machine) pauseBilling() {
 func (m *machine) eraseDuplicate() {
 	first := m.drawHealthy(m.t)
 	second := m.drawHealthy(m.t)
-	first.body = first.body+"/k1"
-	second.body = second.body+"/k1"
+	first.body = first.body + "/k1"
+	second.body = second.body + "/k1"
 	second.tenant = first.tenant
 	m.pauseBilling()
 	m.do(m.accept(first, time.Time{}))

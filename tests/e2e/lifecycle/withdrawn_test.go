@@ -143,7 +143,7 @@ func (m *machine) eraseAndCorrect(t *rapid.T) call {
 	right.topic = wrong.topic
 	right.order = wrong.order
 	right.tenant = wrong.tenant
-	right.body = right.body+body("/"+wrong.body.key())
+	right.body = right.body + body("/"+wrong.body.key())
 	m.counts["correct an erased message"]++
 
 	return m.accept(right, time.Time{})

@@ -104,7 +104,7 @@ func TestB18_DeadHookCommitsOnceAcrossBothNames(t *testing.T) {
 		rejection := error(nil)
 		p.intake("billing", router.SubscriberConfig{}, func(e *outboxstore.Envelope) error {
 			e.Tenant = "free"
-			e.Message.UUID = "billing/"+e.Message.UUID
+			e.Message.UUID = "billing/" + e.Message.UUID
 			return rejection
 		})
 		reject := func(msg *message.Message) {
