@@ -15,8 +15,8 @@ type bucket struct {
 	elapsed time.Duration
 }
 
-// gatedClaim starts up to wanted messages after a wait, and returns their number.
-func (b *bucket) gatedClaim(rule Rule, wait time.Duration, wanted int) int {
+// claim starts up to wanted messages after a wait, and returns their number.
+func (b *bucket) claim(rule Rule, wait time.Duration, wanted int) int {
 	b.elapsed += wait
 	u := usage{rule: rule}
 	u.restore(b.used, b.elapsed.Microseconds())
@@ -39,7 +39,7 @@ func TestMixedRulesStayWithinTheMoreGenerous(t *testing.T) {
 			ahead := 0.0 // the most starts beyond the rate in any period that ends now
 			for range 300 {
 				wait := time.Duration(random.IntN(1<<random.IntN(11))) * time.Millisecond
-				n := b.gatedClaim(rules[random.IntN(len(rules))], wait, 1<<random.IntN(7))
+				n := b.claim(rules[random.IntN(len(rules))], wait, 1<<random.IntN(7))
 				ahead = max(0, ahead-rate*wait.Seconds()) + float64(n)
 				if n < 0 || ahead > burst+1e-6 {
 					t.Fatalf("seed %d: %d starts are %f ahead of the rate of %+v", seed, n, ahead, rules)
@@ -58,7 +58,7 @@ func TestRaisedRateIsReachedAfterALargerBurst(t *testing.T) {
 	b := bucket{used: 10_000}
 	starts := 0
 	for range 10 * time.Second / claimGap {
-		starts += b.gatedClaim(Rule{Starts: 35}, claimGap, maxStarts)
+		starts += b.claim(Rule{Starts: 35}, claimGap, maxStarts)
 	}
 	require.Equal(t, 350, starts)
 }
