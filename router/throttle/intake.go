@@ -3,24 +3,18 @@ package throttle
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/tables/optional"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
@@ -186,167 +180,4 @@ func (t *transfer) fields() watermill.LogFields {
 		"topic":        t.envelope.Topic,
 		"message_uuid": cmp.Or(in.MessageID, string(in.UUID)),
 	}
-}
-
-// commit stores the message in the transaction that marks it as processed by the intake. Otherwise the message
-// could become dead before the intake has the inbox row that its death must delete.
-func (t *transfer) commit(ctx context.Context) error {
-	run := delivery.HandlingIn(ctx)
-	work := t.store.UnitOfWork()
-
-	if optional.InTransaction(ctx, work) {
-		t.opts.HoldsRow = run.Mode != delivery.InLease
-		return classify(t.accept(ctx))
-	}
-
-	// A leased handler gets that transaction only after it has returned, so the message is stored then.
-	if run.Mode == delivery.InLease && run.Work == work {
-		t.opts.HoldsRow = run.Defer(func(ctx context.Context) error {
-			return pipeline.Blame(classify(t.accept(ctx)))
-		})
-		if t.opts.HoldsRow { // otherwise the run has already ended
-			return nil
-		}
-	}
-
-	return classify(t.accept(ctx))
-}
-
-// classify marks an error of the store for the stages. Only an invalid envelope shows that the target has not processed
-// the message. Other failures become a [delivery.IntakeError], which keeps the intake's dead hook from running.
-func classify(err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, delivery.ErrReturning):
-		return earlyError{error: err}
-	case errors.Is(err, outboxstore.ErrInvalid), errors.Is(err, inbox.ErrNoMessageID), errors.Is(err, inbox.ErrInvalidMessageID):
-		return middleware.Permanent(err)
-	case errors.Is(err, outboxstore.ErrConflict):
-		err = middleware.Permanent(err)
-	}
-
-	return delivery.IntakeError{Err: err}
-}
-
-// earlyError repeats a delivery after a backoff, without counting an attempt, as a handler's nack does.
-type earlyError struct{ error }
-
-func (e earlyError) Unwrap() []error { return []error{e.error, pipeline.ErrNacked} }
-
-// accept stores the envelope. If describe has changed the tenant but not the idempotency key, it first makes sure
-// that the key keeps its original scope.
-func (t *transfer) accept(ctx context.Context) error {
-	e := t.envelope
-	in := &t.opts.Intake
-	in.Retained = in.HasRow() && t.effects.Found()
-
-	keepsKey := in.IdempotencyKey != "" && e.IdempotencyKey == in.IdempotencyKey
-	movesKey := keepsKey && e.Tenant != in.Tenant
-	if !movesKey {
-		return t.insert(ctx, e)
-	}
-
-	// The target may have received the key under its original tenant. With a new ID, only the key can match.
-	byKey := inbox.Key{
-		Consumer:       t.opts.Target,
-		MessageID:      watermill.NewULID(),
-		Tenant:         in.Tenant,
-		IdempotencyKey: in.IdempotencyKey,
-	}
-	duplicate, err := isDuplicate(ctx, t.store, byKey)
-	if err != nil {
-		return err
-	}
-
-	if duplicate {
-		// Under the original tenant, the store finds the earlier message, and compares the two.
-		e.Tenant = in.Tenant
-		in.Scoped = false
-	} else {
-		e.IdempotencyKey = in.ScopedKey(t.service, t.earlier)
-		in.Scoped = true
-	}
-
-	return t.insert(ctx, e)
-}
-
-// insert passes e to the target's Accept, in the transaction of ctx if there is one. It fails if e collides with
-// a different message.
-func (t *transfer) insert(ctx context.Context, e outboxstore.Envelope) error {
-	accept := t.store.Accept
-	if !optional.InTransaction(ctx, t.store.UnitOfWork()) {
-		accept = t.store.AcceptOwn
-	}
-
-	call := delivery.WithStoreOptions(ctx, t.opts)
-	envelope := inboxstore.Envelope{Consumer: t.opts.Target, Envelope: e}
-
-	results, err := accept(call, envelope)
-	if err != nil {
-		return err
-	}
-
-	// Without a sequence number, the message was skipped as a duplicate of one that is not stored. That is final only if
-	// the original is processed, and not if the target has merely leased it from a broker.
-	if results[0].Seq == 0 {
-		key := inbox.Key{
-			Consumer:       t.opts.Target,
-			MessageID:      e.Message.UUID,
-			Tenant:         e.Tenant,
-			IdempotencyKey: e.IdempotencyKey,
-		}
-		duplicate, err := isDuplicate(ctx, t.store, key)
-		if err != nil {
-			return err
-		}
-
-		if !duplicate { // the lease may have ended in the meantime
-			results, err = accept(call, envelope)
-			if err != nil {
-				return err
-			}
-		}
-	}
-
-	result := results[0]
-	if result.Conflict && result.Envelope.Message.UUID == e.Message.UUID {
-		return delivery.CollisionError{Target: t.opts.Target, Original: e.Message.UUID, Kind: outboxstore.ErrConflict}
-	}
-	if result.Conflict || result.Seq == 0 {
-		fields := t.fields().Add(watermill.LogFields{"first_message_uuid": result.Envelope.Message.UUID})
-		logSkippedUnverified.Log(t.logger, fields)
-	}
-
-	return t.retainRowAfterEffects(ctx, e.Message.UUID, result.Outcome)
-}
-
-// isDuplicate reports whether the key's consumer has processed or accepted the message. It returns
-// [inbox.ErrInFlight] if the consumer has leased the message directly from a broker. That delivery may have
-// crashed, so an ack would lose the message.
-func isDuplicate(ctx context.Context, store inboxstore.Acceptor, key inbox.Key) (bool, error) {
-	dedup, ok := unwrap.As[middleware.InboxStore](store)
-	if !ok {
-		return false, errors.New("throttle: the intake's store has no TryBegin method; pass the router's inbox")
-	}
-
-	// TryBegin inserts an inbox row for a new key, so the check always rolls back.
-	var outcome inbox.Outcome
-	rollBack := errors.New("roll back")
-	err := store.UnitOfWork().Do(ctx, func(ctx context.Context) (err error) {
-		outcome, err = dedup.TryBegin(ctx, key)
-		if err != nil {
-			return err
-		}
-		return rollBack
-	})
-	if !errors.Is(err, rollBack) {
-		return false, err
-	}
-
-	if outcome == inbox.InFlight {
-		return false, fmt.Errorf("throttle: consumer %q has a lease on the message: %w", key.Consumer, inbox.ErrInFlight)
-	}
-
-	return outcome == inbox.Duplicate, nil
 }

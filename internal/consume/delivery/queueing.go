@@ -1,13 +1,9 @@
 package delivery
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
-
-	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 )
@@ -91,63 +87,3 @@ var ErrRowLeased = fmt.Errorf("%w: its stored copy is being delivered", inbox.Er
 // ErrAlreadyStored reports that a delivery was not counted, because it is a copy of a stored message;
 // see [Details.Copy].
 var ErrAlreadyStored = errors.New("the inbox already stores the message")
-
-// ErrAckDeadline marks the failure of a handler that was still running when the subscriber stopped
-// waiting for the ack.
-var ErrAckDeadline = errors.New("the handler exceeded the subscriber's ack deadline")
-
-// MissedAckDeadline reports whether the broker's subscriber has canceled the delivery because the
-// ack was overdue. It returns false if the subscription is ending. d may be nil.
-func (d *Delivery) MissedAckDeadline() bool {
-	if d == nil || d.FromInbox || d.Subscription == nil {
-		return false
-	}
-
-	err := d.Err()
-	if err == nil {
-		return false
-	}
-
-	if subscriptionEnding := d.Subscription.Err() != nil; subscriptionEnding {
-		return false
-	}
-
-	return d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded)
-}
-
-// Backlog tracks the messages that a pause has moved from one subscription to the inbox. They share
-// an ordering key, and later messages are stored behind them until none is left. Knowing that none
-// is left saves a query per message.
-//
-// The zero value is pending, because an earlier process may have left a backlog. A Backlog is safe
-// for concurrent use.
-type Backlog struct {
-	drained    atomic.Bool                     // the inbox holds no message of the backlog
-	concurrent atomic.Bool                     // two messages have been in flight together
-	previous   atomic.Pointer[message.Message] // the message that arrived last
-}
-
-// Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous
-// message is still in flight, the subscription has no order to keep from then on.
-func (b *Backlog) Observe(msg *message.Message) {
-	previous := b.previous.Swap(msg)
-	if previous == nil {
-		return
-	}
-
-	select {
-	case <-previous.Acked():
-	case <-previous.Nacked():
-	default:
-		b.concurrent.Store(true)
-	}
-}
-
-// Ordered reports whether the subscription has delivered one message at a time. b may be nil.
-func (b *Backlog) Ordered() bool { return b != nil && !b.concurrent.Load() }
-
-// Pending reports whether the inbox may still hold messages of an ordered backlog.
-func (b *Backlog) Pending() bool { return b.Ordered() && !b.drained.Load() }
-
-// SetPending records whether the inbox may still hold messages of the backlog.
-func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }

@@ -2,13 +2,8 @@ package identity
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/base32"
 	"maps"
-	"regexp"
-	"slices"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
@@ -146,53 +141,4 @@ func samePayload(a, b Copy) bool { return bytes.Equal(a.Message.Payload, b.Messa
 func sameContent(a, b Copy) bool {
 	return samePayload(a, b) &&
 		maps.Equal(transport.StableMetadata(a.Message.Metadata), transport.StableMetadata(b.Message.Metadata))
-}
-
-// OfRow returns the ID of the message in the row with the given ID. For a message that a middleware
-// splits, it returns the ID of the first part.
-func OfRow(id string, origin rowformat.Origin) string {
-	if prefix, ok := CutDigest(id); ok && origin.GeneratedID {
-		id = cmp.Or(origin.DeliveredID, prefix) // row format 2 stores only the prefix
-	}
-	return cmp.Or(origin.InnerID, id)
-}
-
-// Others returns the IDs under which the message in a row is deduplicated, except that of the row.
-func Others(id string, origin rowformat.Origin) []string {
-	ids := append(PartsOf(origin), OfRow(id, origin))
-	return slices.DeleteFunc(ids, func(other string) bool { return other == id })
-}
-
-// CopyRange returns the bounds of the "ID#DIGEST" IDs of a message. The upper bound is exclusive.
-func CopyRange(id string) (from, to string) {
-	prefix := inbox.Clean(id, MaxPrefix)
-	return prefix + "#0", prefix + "#W" // the characters of a digest are 0 to 9 and A to V
-}
-
-// MaxPrefix limits the prefix of an "ID#DIGEST" ID, so that the ID fits in inbox.MaxID bytes.
-const MaxPrefix = 200
-
-// qualify returns an ID of the form "<prefix>#<hash of detail>". A long prefix is truncated and
-// included in the hash, so that different prefixes still give different IDs.
-func qualify(prefix, detail string) string {
-	if len(prefix) > MaxPrefix {
-		detail = prefix + detail
-	}
-	return inbox.Clean(prefix, MaxPrefix) + "#" + digest(detail)
-}
-
-var qualifiedID = regexp.MustCompile(`(?s)^(.+)#[0-9A-V]{26}$`)
-
-// CutDigest returns the prefix of an ID of the form "ID#DIGEST". The prefix of a long ID is truncated.
-func CutDigest(id string) (prefix string, ok bool) {
-	if match := qualifiedID.FindStringSubmatch(id); match != nil {
-		return match[1], true
-	}
-	return id, false
-}
-
-// digest returns a 26-character hash of text, the same length as a ULID.
-func digest(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return base32.HexEncoding.EncodeToString(sum[:])[:26]
 }

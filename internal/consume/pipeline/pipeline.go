@@ -1,15 +1,3 @@
-// Package pipeline defines the order of the stages around a handler, for both router.Router and
-// middleware.Chain. Package middleware imports this package, so the callers supply the middlewares.
-//
-// Start with [Stages] in pipeline.go, which lists the stages. The other files have the stages and rules that are
-// not public middlewares:
-//
-//   - settle.go is the outer stage that acks or nacks. redelivery.go decides whether it runs the message again.
-//   - application.go has the stages around the application's middlewares and handler.
-//   - blame.go and verdict.go decide whether a failure counts as an attempt.
-//   - commit.go and uncommitted.go classify the errors between a handler's success and its commit.
-//   - pause.go, reply.go, subscriber_tx.go and unpublishable.go each have the stages of one feature.
-//   - validate.go checks the settings that router.Router and middleware.Chain share.
 package pipeline
 
 import (

@@ -1,0 +1,44 @@
+package delivery
+
+import (
+	"sync/atomic"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// Backlog tracks the messages that a pause has moved from one subscription to the inbox. They share
+// an ordering key, and later messages are stored behind them until none is left. Knowing that none
+// is left saves a query per message.
+//
+// The zero value is pending, because an earlier process may have left a backlog. A Backlog is safe
+// for concurrent use.
+type Backlog struct {
+	drained    atomic.Bool                     // the inbox holds no message of the backlog
+	concurrent atomic.Bool                     // two messages have been in flight together
+	previous   atomic.Pointer[message.Message] // the message that arrived last
+}
+
+// Observe records the arrival of msg from a subscriber of unknown concurrency. If the previous
+// message is still in flight, the subscription has no order to keep from then on.
+func (b *Backlog) Observe(msg *message.Message) {
+	previous := b.previous.Swap(msg)
+	if previous == nil {
+		return
+	}
+
+	select {
+	case <-previous.Acked():
+	case <-previous.Nacked():
+	default:
+		b.concurrent.Store(true)
+	}
+}
+
+// Ordered reports whether the subscription has delivered one message at a time. b may be nil.
+func (b *Backlog) Ordered() bool { return b != nil && !b.concurrent.Load() }
+
+// Pending reports whether the inbox may still hold messages of an ordered backlog.
+func (b *Backlog) Pending() bool { return b.Ordered() && !b.drained.Load() }
+
+// SetPending records whether the inbox may still hold messages of the backlog.
+func (b *Backlog) SetPending(pending bool) { b.drained.Store(!pending) }

@@ -1,0 +1,101 @@
+package delivery
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+)
+
+// This file reads and copies the values that Watermill's router puts in the context of a message.
+
+// KeyOf returns the unexported context key that lookup reads. It calls lookup with a context that records the key.
+func KeyOf(lookup func(context.Context)) any {
+	recorder := &keyRecorder{Context: context.Background()}
+	lookup(recorder)
+	return recorder.key
+}
+
+// keyRecorder is a context without values that records the last key that was looked up.
+type keyRecorder struct {
+	context.Context
+	key any
+}
+
+func (s *keyRecorder) Value(key any) any {
+	s.key = key
+	return nil
+}
+
+// routerKeys are the context keys of Watermill's router. They are unexported, so they are recorded when
+// Watermill's accessors read them. Any other key counts as the subscriber's, which is the safe assumption.
+var routerKeys = keysReadBy(
+	message.HandlerNameFromCtx,
+	message.PublisherNameFromCtx,
+	message.SubscriberNameFromCtx,
+	message.SubscribeTopicFromCtx,
+	message.PublishTopicFromCtx,
+)
+
+var handlerNameKey = keysReadBy(message.HandlerNameFromCtx)[0]
+
+// IsRouterKey reports whether key is a context key of Watermill's router.
+func IsRouterKey(key any) bool { return slices.Contains(routerKeys, key) }
+
+// RouterValues are the values that Watermill's router adds to the context of each message of a handler.
+type RouterValues struct {
+	keys, values []any // values[i] belongs to keys[i]
+}
+
+// RouterValuesOf returns the values of Watermill's router in ctx.
+func RouterValuesOf(ctx context.Context) *RouterValues {
+	v := &RouterValues{}
+	for _, key := range routerKeys {
+		if value := ctx.Value(key); value != nil {
+			v.keys = append(v.keys, key)
+			v.values = append(v.values, value)
+		}
+	}
+	return v
+}
+
+// AddTo returns ctx with the values. It allocates one context for all values.
+func (v *RouterValues) AddTo(ctx context.Context) context.Context {
+	return &routerValuesContext{Context: ctx, RouterValues: v}
+}
+
+// routerValuesContext is the result of [RouterValues.AddTo].
+type routerValuesContext struct {
+	context.Context
+	*RouterValues
+}
+
+func (r *routerValuesContext) Value(key any) any {
+	if i := slices.Index(r.keys, key); i >= 0 {
+		return r.values[i]
+	}
+	return r.Context.Value(key)
+}
+
+// keysReadBy returns the context key of each accessor.
+func keysReadBy(accessors ...func(context.Context) string) (keys []any) {
+	for _, read := range accessors {
+		keys = append(keys, KeyOf(func(ctx context.Context) { read(ctx) }))
+	}
+	return keys
+}
+
+// OnlyRouterValues returns ctx without any value but those of Watermill's router, such as the topic.
+func OnlyRouterValues(ctx context.Context) context.Context {
+	return onlyRouterValuesContext{Context: ctx}
+}
+
+// onlyRouterValuesContext is the result of [OnlyRouterValues].
+type onlyRouterValuesContext struct{ context.Context }
+
+func (r onlyRouterValuesContext) Value(key any) any {
+	if IsRouterKey(key) {
+		return r.Context.Value(key)
+	}
+	return nil
+}

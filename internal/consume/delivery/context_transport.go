@@ -1,0 +1,47 @@
+package delivery
+
+import (
+	"context"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
+)
+
+// WithoutTransport returns ctx without the per-message values that the broker's subscriber set. The
+// result simulates the context of a retry from the inbox, which lacks those values. Values from the
+// subscription's context and from Watermill's router remain.
+func (d *Delivery) WithoutTransport(ctx context.Context) context.Context {
+	return withoutTransportContext{Context: ctx, delivery: d}
+}
+
+// TransportMetadata returns the metadata entries that Watermill's subscriber decorators added,
+// encoded for storage, if a decorator read a context value set by the broker's subscriber. A retry
+// from the inbox lacks that value, so the decorators could not add the entries again. If no
+// decorator read such a value, it returns "".
+func (d *Delivery) TransportMetadata(decorated message.Metadata) string {
+	if !d.transportRead.Load() {
+		return ""
+	}
+	return rowformat.AddedMetadata(d.Original.Metadata, decorated)
+}
+
+// withoutTransportContext is the result of [Delivery.WithoutTransport].
+type withoutTransportContext struct {
+	context.Context
+	delivery *Delivery
+}
+
+func (m withoutTransportContext) Value(key any) any {
+	// A value that the delivery's parent lacks was added later, so it does not come from the subscriber.
+	inParent := m.delivery.Context.Value(key) != nil
+	if !inParent || IsRouterKey(key) {
+		return m.Context.Value(key)
+	}
+
+	// Of the subscriber's values, a retry has only those of the subscription.
+	if m.delivery.Subscription == nil {
+		return nil
+	}
+	return m.delivery.Subscription.Value(key)
+}

@@ -1,0 +1,35 @@
+package delivery
+
+import "context"
+
+type markKey struct{}
+
+// Mark saves ctx, the context with which a subscriber delivered a message, as a value in the
+// returned context. [From] retrieves it from any derived context.
+func Mark(ctx context.Context) context.Context { return context.WithValue(ctx, markKey{}, ctx) }
+
+// From returns the context with which the subscriber delivered the message, as saved by [Mark], or
+// context.Background if none was saved.
+func From(ctx context.Context) context.Context {
+	if delivered, ok := ctx.Value(markKey{}).(context.Context); ok {
+		return delivered
+	}
+	return context.Background()
+}
+
+// WithValuesOf returns a context that takes its cancellation and deadline from the first argument,
+// and its values from the second.
+func WithValuesOf(ctx, values context.Context) context.Context {
+	return valuesContext{Context: ctx, values: values}
+}
+
+// valuesContext is the result of [WithValuesOf].
+type valuesContext struct {
+	context.Context
+	values context.Context
+}
+
+func (c valuesContext) Value(key any) any { return c.values.Value(key) }
+
+// AfterFunc lets package context derive contexts from c without starting a goroutine for each.
+func (c valuesContext) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.Context, f) }

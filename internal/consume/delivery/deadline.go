@@ -1,0 +1,29 @@
+package delivery
+
+import (
+	"context"
+	"errors"
+)
+
+// ErrAckDeadline marks the failure of a handler that was still running when the subscriber stopped
+// waiting for the ack.
+var ErrAckDeadline = errors.New("the handler exceeded the subscriber's ack deadline")
+
+// MissedAckDeadline reports whether the broker's subscriber has canceled the delivery because the
+// ack was overdue. It returns false if the subscription is ending. d may be nil.
+func (d *Delivery) MissedAckDeadline() bool {
+	if d == nil || d.FromInbox || d.Subscription == nil {
+		return false
+	}
+
+	err := d.Err()
+	if err == nil {
+		return false
+	}
+
+	if subscriptionEnding := d.Subscription.Err() != nil; subscriptionEnding {
+		return false
+	}
+
+	return d.CancelsAtDeadline || errors.Is(err, context.DeadlineExceeded)
+}

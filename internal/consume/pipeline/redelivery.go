@@ -1,0 +1,135 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/testhook"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+var (
+	// ErrNacked is the error for a handler that nacked its message and returned nil. The transaction
+	// must be rolled back, or the inbox would skip the redelivery that the handler asked for.
+	ErrNacked = fmt.Errorf("%w: the handler called Nack (or a middleware did), so any open transaction is rolled back and no attempt is counted", inbox.ErrInterrupted)
+	// ErrNackDue reports that the backoff after [ErrNacked] has elapsed. A nack cannot be undone, so the
+	// stages must run again with a new copy of the message.
+	ErrNackDue = fmt.Errorf("%w", ErrNacked)
+)
+
+// Redelivery decides when the stages run again for a broker's message that stays unacked. Unlike a
+// redelivery by the broker, that cannot discard the message or use up its delivery limit.
+type Redelivery struct {
+	// Discards reports whether a nack can remove the message from its queue. It may be nil.
+	// first and latest are the errors of the delivery's first and latest run.
+	Discards func(ctx context.Context, first, latest error) bool
+	// NackHold limits how long a message is held after an interruption that the application's
+	// middlewares have hidden. Without [Stages.Attempts], it also applies after a handler's nack.
+	NackHold time.Duration
+	// Ending is closed when the subscription is about to end. It may be nil.
+	Ending <-chan struct{}
+	// Stores is set if [Stages.Attempts] stores a message that would be discarded, once Ending is closed.
+	Stores bool
+}
+
+// redeliveryState is the state of [Redelivery] for one delivery.
+type redeliveryState struct {
+	began          time.Time
+	failedRuns     int   // the runs that have failed
+	firstErr       error // the error of the first run
+	ranAfterCancel bool  // the latest run began after the delivery was canceled
+}
+
+// The backoff after a handler's Nack follows Retry.Pauses, or starts at minRedeliveryDelay without
+// a schedule. It starts again after a restart. An accepted message uses Accepted.MinRetry and
+// Accepted.MaxRetry instead.
+const (
+	minRedeliveryDelay = time.Second
+	maxDiscardDelay    = 30 * time.Second
+	maxNackDelay       = 5 * time.Minute
+)
+
+// delay returns the backoff before the next run, which doubles with each failed run.
+func (r *redeliveryState) delay(limit time.Duration) time.Duration {
+	const maxDoublings = 16 // exceeds every limit, and cannot overflow
+	return min(minRedeliveryDelay<<min(r.failedRuns-1, maxDoublings), limit)
+}
+
+// requeues reports whether the broker should deliver a message again after err.
+func (s *Stages) requeues(err error) bool { return s.RequeueAll || inbox.Transient(err) }
+
+// awaitRedelivery waits after a run has failed with err, and reports whether the stages should run again.
+func (s *Stages) awaitRedelivery(ctx context.Context, r *redeliveryState, err error) bool {
+	d := delivery.In(ctx)
+	r.failedRuns++
+
+	if d == nil || d.Stored != nil || errors.Is(err, delivery.ErrPaused) {
+		return false // the inbox subscriber and the pause stages have their own rules
+	}
+
+	if r.failedRuns == 1 {
+		r.firstErr = err
+	}
+
+	nacked := inbox.Transient(err) && errors.Is(err, ErrNacked)
+	if nacked && errors.Is(err, ErrNackDue) {
+		return true // the backoff has already elapsed
+	}
+
+	mustSurviveNack := s.Redelivery.Discards != nil && s.requeues(err) && !errors.Is(err, inbox.ErrPhantom)
+	if mustSurviveNack && s.Redelivery.Discards(ctx, r.firstErr, err) {
+		return s.Redelivery.avoidDiscard(ctx, r)
+	}
+
+	// The remaining cases hold the message for a limited time, which package routertest does not wait for.
+	holdUntil := r.began.Add(s.Redelivery.NackHold)
+
+	// An open circuit breaker fails immediately, so nacks would soon exhaust a delivery limit.
+	if errors.Is(err, errHidden) && testhook.In[testhook.Step](ctx) == nil {
+		d.Shortened.Store(true)
+
+		delay := minRedeliveryDelay
+		if errors.Is(err, errDropped) { // the middleware may act on each failure, for example by publishing a copy
+			delay = r.delay(maxDiscardDelay)
+		}
+
+		return s.Redelivery.hold(ctx, delay, holdUntil)
+	}
+
+	// Without Attempts, no other stage applies a backoff after a handler's nack.
+	if nacked && s.Attempts == nil && testhook.In[testhook.Step](ctx) == nil {
+		return s.Redelivery.hold(ctx, r.delay(maxNackDelay), holdUntil)
+	}
+
+	return false
+}
+
+// hold waits for delay, and reports whether it has elapsed before end.
+func (c *Redelivery) hold(ctx context.Context, delay time.Duration, end time.Time) bool {
+	left := time.Until(end)
+	slept := timeutil.Sleep(ctx, min(delay, left), c.Ending)
+	return slept && delay < left
+}
+
+// avoidDiscard waits before the next run of a message that a nack would discard, and reports whether to run it.
+// The message keeps running for as long as its delivery lasts.
+func (c *Redelivery) avoidDiscard(ctx context.Context, r *redeliveryState) bool {
+	if r.ranAfterCancel {
+		return false
+	}
+
+	select {
+	case <-c.Ending: // keep trying until the close timeout cancels ctx
+		timeutil.Sleep(ctx, minRedeliveryDelay)
+	default:
+		timeutil.Sleep(ctx, r.delay(maxDiscardDelay), c.Ending)
+	}
+
+	// A canceled delivery gets one more run only if Attempts will store the message in that run.
+	r.ranAfterCancel = ctx.Err() != nil
+	return !r.ranAfterCancel || c.Stores
+}

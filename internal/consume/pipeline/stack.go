@@ -1,0 +1,32 @@
+package pipeline
+
+type (
+	// handlerRoom is the goroutine stack space that handling a message needs, including the calls into
+	// the database driver. The runtime rounds the stack up to 16 KiB.
+	handlerRoom [9 << 10]byte
+	// waitingRoom is enough for a message whose handler runs in the goroutine of a shared transaction,
+	// unless the application has middlewares. The stack then has 8 KiB.
+	waitingRoom [4 << 10]byte
+)
+
+// growStack grows the stack in one step while it is shallow. Watermill starts a goroutine for each
+// message, and copying its stack at every doubling is expensive; see BenchmarkChain in package middleware.
+// For the same reason, the stages keep their rare cases in separate functions, whose large frames are not on
+// the stack while the handler runs. TestDeliveryFitsItsStackReserve checks both sizes.
+//
+// Entering the function reserves the array. Pass false, so that the array is not also cleared.
+//
+//go:noinline
+func growStack[Room handlerRoom | waitingRoom](use bool) byte {
+	if !use {
+		return 0
+	}
+
+	var room Room
+	return touch(&room[0])
+}
+
+// touch uses the array of growStack, so that the compiler does not optimize it away.
+//
+//go:noinline
+func touch(room *byte) byte { return *room }
