@@ -39,7 +39,7 @@ type Redelivery struct {
 // redeliveryState is the state of [Redelivery] for one delivery.
 type redeliveryState struct {
 	began          time.Time
-	failedRuns     int   // the runs that have failed
+	failedRuns     int
 	firstErr       error // the error of the first run
 	ranAfterCancel bool  // the latest run began after the delivery was canceled
 }
