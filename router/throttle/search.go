@@ -125,31 +125,44 @@ func (s *tenantSearch) listTenants(ctx context.Context) error {
 	// without reading the index pages of idle tenants.
 	if s.hasNoBacklog {
 		newest, err := s.readNewest(ctx, roughCheck)
-		if err != nil || len(newest) < pageSize {
-			s.listAll(newest)
+		if err != nil {
 			return err
+		}
+		if len(newest) < pageSize {
+			s.listAll(newest)
+			return nil
 		}
 	}
 
 	firstPage, err := s.readTenants(ctx, "")
-	if err != nil || len(firstPage) < pageSize {
-		s.listAll(firstPage)
+	if err != nil {
 		return err
+	}
+	if len(firstPage) < pageSize {
+		s.listAll(firstPage)
+		return nil
 	}
 
 	// Many tenants have rows, but few of those rows may be due.
 	newest, err := s.readNewest(ctx, exactCheck)
-	if err != nil || len(newest) < pageSize {
-		s.listAll(newest)
+	if err != nil {
 		return err
+	}
+	if len(newest) < pageSize {
+		s.listAll(newest)
+		return nil
 	}
 
 	page, err := s.readTenants(ctx, *s.turn)
+	if err != nil {
+		return err
+	}
+
 	s.listPage(page, firstPage)
 	s.listShortcuts(newest)
 	s.partial = true
 
-	return err
+	return nil
 }
 
 // listPage sets next from page, which begins at the last turn. At the last tenant, the turns wrap around
