@@ -48,7 +48,8 @@ func (c *conn) noteFailover(number uint64, err error) {
 	}
 }
 
-// isCurrent reports whether no failover has been detected since the connection was opened.
+// isCurrent reports whether the connection is still in service: [conn.noteFailover] has retired neither this
+// connection nor its generation.
 func (c *conn) isCurrent() bool {
 	return !c.retired && c.generation == c.pool.generation.Load()
 }

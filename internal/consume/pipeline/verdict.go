@@ -38,8 +38,7 @@ func isInterruption(err error) bool {
 // endRun records the error of a run, and returns it as the application's middlewares receive it.
 func endRun(ctx context.Context, d *delivery.Delivery, err error) error {
 	switch {
-	case inbox.Transient(err):
-	// A stage has already decided that the error does not count.
+	case inbox.Transient(err): // a stage has already decided that the error does not count
 	case ctx.Err() != nil && d.Interrupted() && !errors.Is(err, delivery.ErrAckDeadline):
 		// The delivery was canceled, for example by a shutdown, so the failure does not count.
 		err = fmt.Errorf("%w: %w", inbox.ErrInterrupted, err)

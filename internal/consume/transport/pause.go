@@ -20,7 +20,7 @@ type Suspension struct {
 	// Requeue is [Traits.Requeue].
 	Requeue func(*message.Message)
 
-	routerPaused func() bool                 // reports a pause to package router's subscriptions; nil without that package
+	routerPaused func() bool                 // reports whether the handler's consumer is paused; nil without package router
 	reported     atomic.Pointer[func() bool] // the argument of While, until it returns false
 }
 
