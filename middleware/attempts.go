@@ -92,7 +92,9 @@ const countTimeout = 30 * time.Second
 func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware {
 	a := newAttempts(store, cfg)
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return func(msg *message.Message) ([]*message.Message, error) { return a.Handle(msg, next) }
+		return func(msg *message.Message) ([]*message.Message, error) {
+			return a.Handle(msg, next)
+		}
 	}
 }
 
@@ -108,21 +110,33 @@ func newPipelineAttempts(store FailureStore, cfg AttemptsConfig, application pip
 func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	cfg.setDefaults()
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
-	a := &attemptsStage{store: store, cfg: cfg, metrics: telemetry.NewInbox(cfg.MeterProvider), rescues: make(chan struct{}, maxRescues)}
-	a.ids.Functions, a.consumers = cfg.functions(), newConsumers(store, cfg)
+
+	a := &attemptsStage{
+		store:   store,
+		cfg:     cfg,
+		metrics: telemetry.NewInbox(cfg.MeterProvider),
+		rescues: make(chan struct{}, maxRescues),
+	}
+	a.ids.Functions = cfg.functions()
+	a.consumers = newConsumers(store, cfg)
 	a.backoffs.ends.Limit = maxBackoffs
 
-	// A broker redelivers failed messages in the same order.
+	// A broker redelivers failed messages in the same order. If a full map evicted its oldest entry,
+	// it would always forget the message that arrives next.
 	a.backoffs.ends.EvictRandom = true
 	a.nacks.counts.EvictRandom = true
 	a.unacked.counts.EvictRandom = true
 	a.lostLeases.counts.EvictRandom = true
+
+	// A custom store can lack any of these operations, which leaves the field nil.
 	a.retryQueue, _ = unwrap.As[Postponer](store)
 	a.inbox, _ = unwrap.As[InboxStore](store)
 	a.duplicates, _ = unwrap.As[Seer](store)
 	a.finder, _ = unwrap.As[finder](store)
+	a.lanes = storeapi.InboxOf(store).Lanes
+	a.readCopy = storeapi.InboxOf(store).ReadCopy
 
-	a.lanes, a.readCopy = storeapi.InboxOf(store).Lanes, storeapi.InboxOf(store).ReadCopy
+	// Under Config.Strict, a reused ID is more than a warning: the payload that is not handled becomes dead.
 	if logIDReused.Rejected(cfg.Logger) {
 		a.keeper = &payloadKeeper{readCopy: a.readCopy, moveCopy: storeapi.InboxOf(store).MoveCopy}
 	}

@@ -138,34 +138,50 @@ func (j jitter) apply(wait time.Duration) time.Duration {
 
 // decide returns the disposition of a failure. TestB6_Decide is its specification.
 func decide(p policy, f failure) disposition {
-	switch {
-	case f.stored && f.isExcusable() && f.number > 0:
-		return disposition{action: ackCopy, count: takeBack}
-	case f.stored && f.isExcusable():
+	// The delivery is a copy of a message in the retry queue, whose schedule it must not advance.
+	if f.stored && f.isExcusable() {
+		if f.number > 0 {
+			return disposition{action: ackCopy, count: takeBack}
+		}
 		return disposition{action: ackCopy}
-	case f.kind == crashed:
+	}
+
+	switch f.kind {
+	case crashed:
 		return f.dead(logDeadAfterCrashes, noCount, runHook)
-	case f.kind == expired: // another message may have caused the crashes
+	case expired: // another message may have caused the crashes
 		return f.dead(logDeadAfterCrashes, noCount, runHook).inDoubt(delivery.DoubtExpired)
-	case f.kind == swallowed:
+	case swallowed:
 		return f.dead(logDeadSwallowed, countAttempt, runHook)
-	case f.kind == dropped:
+	case dropped:
 		return f.dead(logDeadSwallowed, noCount, skipHook)
-	case f.kind == reused:
+	case reused:
 		return f.dead(deadReusedLine(), noCount, skipHook)
-	case f.kind == hookFailed:
-		return backOff(disposition{count: countAttempt, queue: f.mayQueue(p.Aside || f.source != fromBroker), wait: p.unlimitedBackoff(f.attempts), jitter: around})
-	case f.kind == leaseLost:
+	case hookFailed:
+		return backOff(disposition{
+			count:  countAttempt,
+			queue:  f.mayQueue(p.Aside || f.source != fromBroker),
+			wait:   p.unlimitedBackoff(f.attempts),
+			jitter: around,
+		})
+	case leaseLost:
 		return decideLostLease(p, f)
-	case f.kind == unfinished:
+	case unfinished:
 		return backOff(disposition{queue: true, wait: p.unlimitedBackoff(1), jitter: around})
-	case f.kind == invalid, unusable(f.cause), f.badID && !inbox.Transient(f.cause):
+	case failedRun, invalid: // decided below, together with the cause
+	}
+
+	// An outage does not make a message with a bad ID dead.
+	failedWithBadID := f.badID && !inbox.Transient(f.cause)
+
+	switch {
+	case f.kind == invalid, unusable(f.cause), failedWithBadID:
 		d := f.dead(logDeadInvalid, noCount, runHook)
 		d.invalid = true
 		return d
 	case inbox.Transient(f.cause):
 		return decideTransient(p, f)
-	case f.badKey:
+	case f.badKey: // the store would reject the count
 		return disposition{action: nack}
 	case f.duplicate:
 		return disposition{action: ackDuplicate}
@@ -204,8 +220,12 @@ func decideAttempt(p policy, f failure) (d disposition) {
 
 	// A duplicate can also fail before the original is stored: if the original was held first, or is only counted.
 	overlaps := f.source == fromBroker && (p.Crowded != nil || f.number > 1)
-	written := f.counted && f.number == 0 // an earlier write has decided
-	d.early = len(p.Pauses) > 0 && !written && requested == 0 && (unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline))
+
+	mayComeEarly := unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline)
+	followsSchedule := len(p.Pauses) > 0 && requested == 0
+	written := f.counted && f.number == 0 // an earlier write has decided whether this failure counts
+	d.early = followsSchedule && !written && mayComeEarly
+
 	return backOff(d)
 }
 
@@ -222,15 +242,19 @@ func decideTransient(p policy, f failure) (d disposition) {
 	}
 
 	nacked := errors.Is(f.cause, errNacked)
-
-	// The inbox subscriber applies its MinRetry and MaxRetry to an accepted message.
-	if (!nacked && !errors.As(f.cause, new(spoiledError))) || f.badKey || f.source == fromAccept {
+	causedByHandler := nacked || errors.As(f.cause, new(spoiledError))
+	if !causedByHandler || f.badKey {
+		return d
+	}
+	if f.source == fromAccept { // the inbox subscriber applies its MinRetry and MaxRetry instead
 		return d
 	}
 
 	d.wait = p.unlimitedBackoff(f.nacks)
 	switch {
-	case !nacked || f.nackSent: // a rolled-back transaction must return to its subscriber immediately
+	case !nacked || f.nackSent:
+		// A rolled-back transaction must return to its subscriber immediately, and a nack that the
+		// subscriber has received cannot be undone. The next delivery waits out the backoff.
 	case f.mayQueue(p.Aside || f.source != fromBroker):
 		d.action = retryLater
 		d.queue = true
@@ -279,7 +303,12 @@ func backOff(d disposition) disposition {
 
 // isExcusable reports whether the failure leaves the schedule alone if the delivery is a copy of a stored retry.
 func (f failure) isExcusable() bool {
-	return f.source == fromBroker && (f.kind == leaseLost || (f.kind == failedRun && !IsPermanent(f.cause)))
+	if f.source != fromBroker {
+		return false
+	}
+
+	mayBeRetried := f.kind == failedRun && !IsPermanent(f.cause)
+	return f.kind == leaseLost || mayBeRetried
 }
 
 // mayQueue reports whether the message may wait in the retry queue. usually is the answer without an incident.

@@ -48,7 +48,9 @@ func (h *holder) awaitBackoff() bool {
 
 // backOff is like wait, but the message's next delivery waits out the rest of delay.
 func (h *holder) backOff(delay time.Duration) holdResult {
-	h.backoffs.begin(h.record.Key, delay, h.crowded == nil)
+	inPlace := h.crowded == nil
+	h.backoffs.begin(h.record.Key, delay, inPlace)
+
 	end := h.wait(delay)
 	if end == holdElapsed {
 		h.backoffs.clear(h.record.Key)
@@ -89,11 +91,20 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 }
 
 // whileLeased repeats call while it returns [delivery.ErrRowLeased], for as long as the delivery can be held.
+// That error means that an inbox subscriber is delivering the message's row, so this copy cannot be acked yet.
 func (h *holder) whileLeased(call func() error) error {
+	const firstPoll = 5 * time.Millisecond
+
+	// This wait does not end if it delays other messages. The copy leaves h unchanged for later waits.
 	unacked := *h
 	unacked.stay()
-	for poll := 5 * time.Millisecond; ; poll = min(2*poll, blockedPoll) {
-		if err := call(); !errors.Is(err, delivery.ErrRowLeased) || unacked.wait(poll) != holdElapsed {
+
+	for poll := firstPoll; ; poll = min(2*poll, blockedPoll) {
+		err := call()
+		if !errors.Is(err, delivery.ErrRowLeased) {
+			return err
+		}
+		if unacked.wait(poll) != holdElapsed {
 			return err
 		}
 	}
@@ -125,10 +136,18 @@ type backoffEnd struct {
 	inPlace bool // the message cannot move to the retry queue
 }
 
+// begin starts a backoff of the message that ends after wait. It also removes the backoffs that ended long ago.
 func (p *backoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
 	stale := time.Now().Add(-time.Hour) // another replica has probably handled the message
 	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
-	p.ends.Set(messageKey(key), backoffEnd{time.Now().Add(wait), inPlace})
+
+	p.ends.Set(messageKey(key), backoffEnd{Time: time.Now().Add(wait), inPlace: inPlace})
+}
+
+// beginInPlace starts a backoff that the message must wait out unacked, instead of moving to the retry queue.
+func (p *backoffs) beginInPlace(key inbox.Key, wait time.Duration) {
+	const inPlace = true
+	p.begin(key, wait, inPlace)
 }
 
 // remaining returns the remaining backoff of a message. inPlace is true if the message must wait

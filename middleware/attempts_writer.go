@@ -30,15 +30,22 @@ type result struct {
 	randomID bool            // record has a generated ID that a redelivery would not get
 }
 
-// withFreeID calls write for r. If another message has the row with its ID, it calls write again for the record
-// that apart returns. It returns the last record.
-func withFreeID(r identity.Record, apart func(identity.Record, error) identity.Record, write func(r identity.Record, again bool) error) (identity.Record, error) {
-	for again := false; ; again = true {
+// withFreeID calls write for r. While another message has the row with its ID, it calls write again for the record
+// that apart returns, which has another ID. It returns the last record.
+func withFreeID(
+	r identity.Record,
+	apart func(r identity.Record, taken error) identity.Record,
+	write func(r identity.Record, again bool) error,
+) (identity.Record, error) {
+	again := false
+	for {
 		err := write(r, again)
 		if !errors.Is(err, delivery.ErrIDTaken) {
 			return r, err
 		}
+
 		r = apart(r, err)
+		again = true
 	}
 }
 
@@ -46,20 +53,29 @@ func withFreeID(r identity.Record, apart func(identity.Record, error) identity.R
 // It returns [inbox.ErrInFlight] if another delivery has taken over the message, and will record its own outcome.
 func (w writer) write(r identity.Record, f failure) (result, error) {
 	res, err := w.count(r, f)
-	if err != nil || res.action != markDead {
+	if err != nil {
 		return res, err
 	}
-	return w.bury(res)
+
+	if res.action == markDead {
+		return w.bury(res)
+	}
+	return res, nil
 }
 
-// count records the failure. If the retry queue fails, the message stays in its source.
+// count records the failure, and returns the decision for the resulting count. If the retry queue does not take
+// the message, the failure is only counted, and the message stays in its source.
 func (w writer) count(r identity.Record, f failure) (result, error) {
 	d := decide(w.policy, f)
 	if d.queue {
 		res, err := w.postpone(r, f)
-		if err == nil || (d.count == countAttempt && errors.Is(err, inbox.ErrInFlight)) {
-			return res, err
+		if err == nil {
+			return res, nil
 		}
+		if d.count == countAttempt && errors.Is(err, inbox.ErrInFlight) {
+			return res, err // another delivery has taken over
+		}
+
 		f.queueFailed = true
 		d = decide(w.policy, f)
 	}
@@ -76,15 +92,16 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 	if errors.Is(err, delivery.ErrAlreadyStored) {
 		return w.excuse(r, f), nil
 	}
-
-	if err == nil {
-		f.attempts = attempts
-		f.counted = true
-	} else if !errors.Is(err, inbox.ErrInFlight) {
-		w.logUncounted(err, "count", r.Key)
+	if err != nil {
+		if !errors.Is(err, inbox.ErrInFlight) {
+			w.logUncounted(err, "count", r.Key)
+		}
+		return result{failure: f, disposition: decide(w.policy, f), record: r}, err
 	}
 
-	return result{failure: f, disposition: decide(w.policy, f), record: r}, err
+	f.attempts = attempts
+	f.counted = true
+	return result{failure: f, disposition: decide(w.policy, f), record: r}, nil
 }
 
 // postpone counts the failure, and stores the message in the retry queue if the action for that count is retryLater.
@@ -92,30 +109,36 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 	if w.retryQueue == nil {
 		return result{failure: f, record: r}, errors.ErrUnsupported
 	}
-	if r.Distinction != "" && decide(w.policy, f).action == retryLater { // otherwise the failure is only counted
+
+	// If different messages can have this ID, the row needs an ID with a digest. A failure that is only
+	// counted gets no row.
+	if r.Distinction != "" && decide(w.policy, f).action == retryLater {
 		r = r.Distinct()
+	}
+
+	// Only the store knows the new count, so it asks for the backoff inside its transaction.
+	backoffAfter := func(attempts int) time.Duration {
+		counted := f
+		counted.attempts = attempts
+		return w.backoff(decide(w.policy, counted))
 	}
 
 	var attempts int
 	var wait time.Duration
-
 	r, err = withFreeID(r, identity.Record.Apart, func(r identity.Record, again bool) error {
-		f.counted = f.counted && !again
+		if again { // an earlier count was written under the previous ID
+			f.counted = false
+		}
 
 		return w.writeCount(r, f, func(ctx context.Context, p inbox.Postponed) (err error) {
 			p.Payload = slices.Clone(p.Payload) // the subscriber may deliver these bytes again
-			attempts, wait, err = w.retryQueue.Postpone(ctx, p, func(attempts int) time.Duration {
-				counted := f
-				counted.attempts = attempts
-				return w.backoff(decide(w.policy, counted))
-			})
+			attempts, wait, err = w.retryQueue.Postpone(ctx, p, backoffAfter)
 			return err
 		})
 	})
 	if errors.Is(err, delivery.ErrAlreadyStored) {
 		return w.excuse(r, f), nil
 	}
-
 	if err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
 			w.logUnstored(err, r)
@@ -123,12 +146,14 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 		return result{failure: f, record: r}, err
 	}
 
-	f.attempts, f.counted = attempts, decide(w.policy, f).count == countAttempt
-	res = (result{failure: f, disposition: decide(w.policy, f), record: r})
+	// The write has followed the decision for f as it was before, so read that decision first.
+	f.counted = decide(w.policy, f).count == countAttempt
+	f.attempts = attempts
+
+	res = result{failure: f, disposition: decide(w.policy, f), record: r}
 	if res.action != retryLater {
 		return res, nil
 	}
-
 	if wait <= 0 { // a custom store has only counted the failure
 		res.queueFailed = true
 		res.disposition = decide(w.policy, res.failure)
@@ -141,8 +166,8 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 	if step := testStep(w.ctx); step != nil {
 		step.Scheduled(r.Key.Consumer, r.Key.MessageID, wait)
 	}
-
 	w.logNextTry(r, attempts, wait, f.cause)
+
 	return res, nil
 }
 
@@ -171,7 +196,9 @@ func (w writer) writeCount(r identity.Record, f failure, count func(context.Cont
 	}
 
 	err := w.holder.whileLeased(func() error {
-		return w.persist(r, func(ctx context.Context, _ *time.Timer) error { return count(ctx, p) })
+		return w.persist(r, func(ctx context.Context, _ *time.Timer) error {
+			return count(ctx, p)
+		})
 	})
 	if errors.Is(err, delivery.ErrRowLeased) && f.number > 0 {
 		w.uncount()
@@ -186,7 +213,8 @@ func (w writer) excuse(r identity.Record, f failure) result {
 	d := decide(w.policy, f)
 	if d.count == takeBack {
 		w.adjust("take back", func(ctx context.Context) error {
-			return w.store.Uncount(delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true}), r.Key.Consumer, r.Key.MessageID)
+			ctx = delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true})
+			return w.store.Uncount(ctx, r.Key.Consumer, r.Key.MessageID)
 		})
 	}
 	return result{failure: f, disposition: d, record: r, rowID: r.Key.MessageID}
@@ -200,10 +228,12 @@ func (w writer) persist(r identity.Record, write func(context.Context, *time.Tim
 		ctx, cancel := context.WithCancel(w.withOptions(r))
 		timeout := time.AfterFunc(countTimeout, cancel)
 		err := write(ctx, timeout)
-		timedOut := !timeout.Stop() && errors.Is(err, context.Canceled)
+		timerFired := !timeout.Stop()
+		timedOut := timerFired && errors.Is(err, context.Canceled)
 		cancel()
 
-		if (timedOut || waitedForLock(err)) && w.awaitAbandonedStatement() {
+		mayBeBlocked := timedOut || waitedForLock(err)
+		if mayBeBlocked && w.awaitAbandonedStatement() {
 			logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
 			continue
 		}
@@ -251,37 +281,52 @@ func (w writer) bury(res result) (_ result, err error) {
 		res.cause = res.doubt.Explain(res.cause)
 	}
 
-	w.number.start(res.attempts) // the hook cannot read the count, which Bury deletes
-	var row identity.Record
-	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
-		res.counted = res.counted && !again
+	// The hook may call Attempt, which cannot read the count, because Bury deletes it.
+	w.number.start(res.attempts)
 
-		return w.names.Bury(r, w.deadHook(res.hook) != nil, func(named identity.Record, maybe bool) error {
-			row = named
-			if maybe && !res.mayBeProcessed {
-				res.mayBeProcessed = true
-				res.hook, res.cause = decide(w.policy, res.failure).hook, mayBeProcessed(res.cause)
-			}
-			return w.writeDead(row, res)
-		})
+	// The strategy names the dead row, and can find that the message may already be processed.
+	var row identity.Record
+	writeRow := func(named identity.Record, maybeProcessed bool) error {
+		row = named
+		if maybeProcessed && !res.mayBeProcessed {
+			res.mayBeProcessed = true
+			res.hook = decide(w.policy, res.failure).hook
+			res.cause = mayBeProcessed(res.cause)
+		}
+		return w.writeDead(row, res)
+	}
+
+	res.record, err = withFreeID(res.record, identity.Record.Apart, func(r identity.Record, again bool) error {
+		if again { // an earlier count was written under the previous ID
+			res.counted = false
+		}
+
+		hasHook := w.deadHook(res.hook) != nil
+		return w.names.Bury(r, hasHook, writeRow)
 	})
-	switch {
-	case err == nil:
-		res.rowID = row.Key.MessageID
-		w.forgetDeliveredID(row)
-		row.Delivery.Report(delivery.Failed, res.cause)
-		w.reportDead(row, res)
-	case errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "":
+
+	// A processed ID makes the delivery a duplicate, unless different messages can have that ID.
+	if errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "" {
 		skip(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
 		w.forget(w.record.Key)
 		res.action = ackDuplicate
-		err = nil
-	case !errors.Is(err, inbox.ErrInFlight) && !errors.As(err, new(delivery.DeadHookError)):
-		w.logUnstored(err, row)
-		w.backoffs.begin(w.record.Key, w.policy.unstoredBackoff(res.attempts), true)
+		return res, nil
+	}
+	if err != nil {
+		storeHasFailed := !errors.Is(err, inbox.ErrInFlight) && !errors.As(err, new(delivery.DeadHookError))
+		if storeHasFailed {
+			w.logUnstored(err, row)
+			w.backoffs.beginInPlace(w.record.Key, w.policy.unstoredBackoff(res.attempts))
+		}
+		return res, err
 	}
 
-	return res, err
+	res.rowID = row.Key.MessageID
+	w.forgetDeliveredID(row)
+	row.Delivery.Report(delivery.Failed, res.cause)
+	w.reportDead(row, res)
+
+	return res, nil
 }
 
 func (w writer) writeDead(row identity.Record, res result) error {
@@ -301,8 +346,12 @@ func (w writer) writeDead(row identity.Record, res result) error {
 		timed.transaction = timeout
 		return w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
 	})
-	if hookErr := (delivery.DeadHookError{}); errors.As(err, &hookErr) && hookErr.Committed {
-		logDeadHookCommittedAndFailed.Log(w.cfg.Logger, err, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic}))
+
+	// If the hook has committed the transaction before it failed, the message is dead nevertheless.
+	var hookErr delivery.DeadHookError
+	if errors.As(err, &hookErr) && hookErr.Committed {
+		about := fields(row.Key).Add(watermill.LogFields{"topic": row.Topic})
+		logDeadHookCommittedAndFailed.Log(w.cfg.Logger, err, about)
 		return nil
 	}
 
@@ -359,18 +408,33 @@ func (w writer) limitDeadHook(ctx context.Context) context.Context {
 	return r
 }
 
-// queue calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written.
-func (w writer) queue(ctx context.Context, r identity.Record, orderingKey string, how delivery.Queueing) (_ identity.Record, kept, hasCopy bool, err error) {
+// queue calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written,
+// and the results of Behind.
+func (w writer) queue(
+	ctx context.Context,
+	r identity.Record,
+	orderingKey string,
+	how delivery.Queueing,
+) (_ identity.Record, kept, hasCopy bool, err error) {
 	d := r.Delivery
 	how.OnlyAhead = !d.KeepIdentical && d.Hold.Partitioned
 	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
 
-	apart := func(r identity.Record, taken error) identity.Record { return w.names.Taken(ctx, r, taken) }
+	apart := func(r identity.Record, taken error) identity.Record {
+		return w.names.Taken(ctx, r, taken)
+	}
 	r, err = withFreeID(w.names.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
-		r.Details.OrderingKey, r.Details.Queueing, r.Details.PassedOn = orderingKey, how, r.Details.PassedOn || d.Result().PassedOn
-		kept, hasCopy, err = w.retryQueue.Behind(delivery.WithStoreOptions(ctx, r.Details), d.Postponed(r.Key, r.Topic, r.Details))
-		if how.Force && (d.Rescue || d.Discards != nil) && errors.Is(err, delivery.ErrRowLeased) {
-			return delivery.ErrIDTaken // a nack could discard the message, so it gets a separate row
+		r.Details.OrderingKey = orderingKey
+		r.Details.Queueing = how
+		r.Details.PassedOn = r.Details.PassedOn || d.Result().PassedOn
+
+		storeCtx := delivery.WithStoreOptions(ctx, r.Details)
+		kept, hasCopy, err = w.retryQueue.Behind(storeCtx, d.Postponed(r.Key, r.Topic, r.Details))
+
+		// The copy of a leased row is normally nacked. If that could discard the message, it gets a separate row.
+		nackMayDiscard := d.Rescue || d.Discards != nil
+		if how.Force && nackMayDiscard && errors.Is(err, delivery.ErrRowLeased) {
+			return delivery.ErrIDTaken
 		}
 		return err
 	})
@@ -402,7 +466,8 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 
 	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errBegun, false))
 	if err != nil {
-		return 0, errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
+		isCopy = errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
+		return 0, isCopy
 	}
 
 	return n, false
@@ -411,12 +476,16 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 // uncount reverts countBeforeStart.
 func (w writer) uncount() {
 	key := w.record.Key
-	w.adjust("take back", func(ctx context.Context) error { return w.store.Uncount(ctx, key.Consumer, key.MessageID) })
+	w.adjust("take back", func(ctx context.Context) error {
+		return w.store.Uncount(ctx, key.Consumer, key.MessageID)
+	})
 }
 
 // forget resets the failure count of key.
 func (w writer) forget(key inbox.Key) {
-	w.adjust("forget", func(ctx context.Context) error { return w.store.Forget(ctx, key.Consumer, key.MessageID) })
+	w.adjust("forget", func(ctx context.Context) error {
+		return w.store.Forget(ctx, key.Consumer, key.MessageID)
+	})
 }
 
 // forgetDeliveredID resets the failure count of the delivered ID, if the message is stored under another ID.
@@ -428,14 +497,18 @@ func (w writer) forgetDeliveredID(stored identity.Record) {
 
 // retire deletes a row of the retry queue, so that it no longer blocks its ordering key.
 func (w writer) retire(key inbox.Key) {
-	w.adjust("retire", func(ctx context.Context) error { return w.retryQueue.Retire(ctx, key) })
+	w.adjust("retire", func(ctx context.Context) error {
+		return w.retryQueue.Retire(ctx, key)
+	})
 }
 
 // adjust makes a write whose error is only logged.
 func (w writer) adjust(operation string, write func(context.Context) error) {
 	ctx, cancel := w.storeContext(w.record)
 	defer cancel()
-	w.logUncounted(write(ctx), operation, w.record.Key)
+
+	err := write(ctx)
+	w.logUncounted(err, operation, w.record.Key)
 }
 
 func (w writer) reportDead(row identity.Record, res result) {
@@ -449,13 +522,17 @@ func (w writer) reportDead(row identity.Record, res result) {
 		res.line.Remedy += " OnDead is set, so check its compensation before a replay."
 	}
 
-	res.line.Log(w.cfg.Logger, res.cause, fields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts}))
+	about := fields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts})
+	res.line.Log(w.cfg.Logger, res.cause, about)
 }
 
 func (w writer) logNextTry(r identity.Record, attempts int, wait time.Duration, cause error) {
 	logRetryScheduled.Log(w.cfg.Logger, fields(r.Key).Add(watermill.LogFields{
-		"topic": r.Topic, "attempts": attempts, "next_try_in": wait.Round(time.Second / 10).String(), "next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),
-		"error": inbox.Clean(cause.Error(), shortErrorLength),
+		"topic":       r.Topic,
+		"attempts":    attempts,
+		"next_try_in": wait.Round(time.Second / 10).String(),
+		"next_try_at": time.Now().Add(wait).UTC().Format(time.RFC3339),
+		"error":       inbox.Clean(cause.Error(), shortErrorLength),
 	}))
 }
 
@@ -468,14 +545,27 @@ func (w writer) logUnstored(err error, r identity.Record) {
 }
 
 func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
-	return inbox.Failure{Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Topic: r.Topic, Error: cause.Error(), Counted: counted}
+	return inbox.Failure{
+		Consumer:  r.Key.Consumer,
+		MessageID: r.Key.MessageID,
+		Topic:     r.Topic,
+		Error:     cause.Error(),
+		Counted:   counted,
+	}
 }
 
 // deadOf copies the payload, because the subscriber may deliver its bytes again.
 func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	return inbox.Dead{
-		Consumer: r.Key.Consumer, MessageID: r.Key.MessageID, Tenant: r.Key.Tenant, IdempotencyKey: r.Key.IdempotencyKey, Topic: r.Topic,
-		Payload: slices.Clone(r.Delivery.Original.Payload), Metadata: r.Delivery.Original.Metadata, Error: cause.Error(), Attempts: attempts,
+		Consumer:       r.Key.Consumer,
+		MessageID:      r.Key.MessageID,
+		Tenant:         r.Key.Tenant,
+		IdempotencyKey: r.Key.IdempotencyKey,
+		Topic:          r.Topic,
+		Payload:        slices.Clone(r.Delivery.Original.Payload),
+		Metadata:       r.Delivery.Original.Metadata,
+		Error:          cause.Error(),
+		Attempts:       attempts,
 	}
 }
 

@@ -65,7 +65,8 @@ func (c *UnitOfWorkConfig) expired(work *uow.UnitOfWork, msg *message.Message, w
 	}
 
 	logTimedOutInQueue.LogRepeating(c.Logger, err, watermill.LogFields{
-		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": c.Consumer(msg),
+		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
+		"consumer":     c.Consumer(msg),
 	})
 	return err
 }
@@ -96,11 +97,18 @@ func Interrupted(next message.HandlerFunc) message.HandlerFunc {
 		produced, err := next(msg)
 		returned = true
 
-		if err != nil && ctx.Err() != nil && !inbox.Transient(err) && !errors.Is(err, delivery.ErrAckDeadline) {
-			return nil, explainInterruption(delivery.In(ctx), err)
+		if err == nil {
+			return produced, nil
+		}
+		if ctx.Err() == nil {
+			return produced, err
 		}
 
-		return produced, err
+		alreadyClassified := inbox.Transient(err) || errors.Is(err, delivery.ErrAckDeadline)
+		if alreadyClassified {
+			return produced, err
+		}
+		return nil, explainInterruption(delivery.In(ctx), err)
 	}
 }
 
@@ -153,8 +161,13 @@ func (e shortError) Unwrap() error { return e.error }
 
 // withDeadlockRemedy replaces the remedy of line if err is a deadlock.
 func withDeadlockRemedy(line logline.Info, err error) logline.Info {
-	const postgres, mysql = "40P01", 1213
-	if code := introspect.CodeOf(err); code.SQLState == postgres || code.MySQL == mysql {
+	const (
+		postgresDeadlock = "40P01"
+		mySQLDeadlock    = 1213
+	)
+
+	code := introspect.CodeOf(err)
+	if code.SQLState == postgresDeadlock || code.MySQL == mySQLDeadlock {
 		line.Remedy = "If this deadlock repeats, make all handlers lock rows in a fixed order, for example by ID. A handler holds its row locks until its transaction ends."
 	}
 	return line

@@ -73,7 +73,12 @@ func (c *InboxConfig) setDefaults() {
 }
 
 func (c InboxConfig) functions() identity.Functions {
-	f := identity.Functions{Consumer: c.Consumer, MessageID: c.MessageID, IdempotencyKey: c.IdempotencyKey, Logger: c.Logger}
+	f := identity.Functions{
+		Consumer:       c.Consumer,
+		MessageID:      c.MessageID,
+		IdempotencyKey: c.IdempotencyKey,
+		Logger:         c.Logger,
+	}
 	if f.MessageID == nil {
 		f.MessageID = identity.DefaultMessageID
 		f.OnlyUUID = f.IdempotencyKey == nil
@@ -107,7 +112,13 @@ func defaultConsumer(msg *message.Message) string {
 // joined transaction.
 func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	i := &inboxMiddleware{store: store, cfg: cfg, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.MeterProvider))}
+	i := &inboxMiddleware{
+		store:   store,
+		cfg:     cfg,
+		lines:   handlerEnded,
+		metrics: withActivity(store, telemetry.NewInbox(cfg.MeterProvider)),
+	}
+
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -134,14 +145,17 @@ type endedLines struct {
 }
 
 var (
-	handlerEnded = endedLines{logHandlerCommitted, logHandlerCommittedAndFailed}
-	batchEnded   = endedLines{logBatchCommitted, logBatchCommittedAndFailed}
+	handlerEnded = endedLines{succeeded: logHandlerCommitted, failed: logHandlerCommittedAndFailed}
+	batchEnded   = endedLines{succeeded: logBatchCommitted, failed: logBatchCommittedAndFailed}
 )
 
 func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
 	h, err := i.begin(msg)
-	if h == nil {
+	if err != nil {
 		return nil, err
+	}
+	if h == nil { // the message is a duplicate
+		return nil, nil
 	}
 	defer h.countFailure()
 
@@ -156,7 +170,8 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	return produced, nil
 }
 
-// begin inserts the inbox row of msg. It returns nil if the handler must not run.
+// begin inserts the inbox row of msg, and registers the callbacks for the end of the transaction.
+// It returns nil and no error if the message is a duplicate.
 func (i *inboxMiddleware) begin(msg *message.Message) (*handling, error) {
 	h, err := i.newHandling(msg)
 	if err != nil {
@@ -166,17 +181,29 @@ func (i *inboxMiddleware) begin(msg *message.Message) (*handling, error) {
 	asking, firsts := inbox.WithFirsts(h.ctx)
 	outcome, err := i.store.TryBegin(asking, h.key)
 	h.began = i.metrics.Stage.Since(h.ctx, h.began, h.key.Consumer)
-
-	if err != nil || outcome == inbox.Duplicate || outcome == inbox.InFlight {
-		return nil, h.reject(msg, outcome, firsts, err)
+	if err != nil {
+		return nil, wrapInsertError(err)
+	}
+	if outcome == inbox.Duplicate || outcome == inbox.InFlight {
+		return nil, h.reject(msg, outcome, firsts)
 	}
 
 	msg.SetContext(withTenant(h.ctx, h.key))
 
 	// A missing transaction is not an error, because inboxstore.Disabled needs none.
 	_ = uow.Confirm(h.ctx, h.confirm)
-	h.joined = errors.Is(uow.AfterCommit(h.ctx, h.committed), uow.ErrJoined)
+	err = uow.AfterCommit(h.ctx, h.committed)
+	h.joined = errors.Is(err, uow.ErrJoined)
+
 	return h, nil
+}
+
+// wrapInsertError marks a failure to insert the inbox row as [inbox.ErrStore], so that it counts as no attempt.
+func wrapInsertError(err error) error {
+	if errors.Is(err, uow.ErrNoTransaction) {
+		return err // the store works, but the middlewares are in the wrong order
+	}
+	return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 }
 
 func (i *inboxMiddleware) newHandling(msg *message.Message) (*handling, error) {
@@ -193,24 +220,22 @@ func (i *inboxMiddleware) newHandling(msg *message.Message) (*handling, error) {
 	return h, nil
 }
 
-// reject returns the result of a delivery whose inbox row was not inserted.
-func (h *handling) reject(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts, err error) error {
-	switch {
-	case errors.Is(err, uow.ErrNoTransaction):
-		return err // the middlewares are in the wrong order
-	case err != nil:
-		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
-	case outcome == inbox.Duplicate:
+// reject returns the result of a delivery whose inbox row already exists: nil for a duplicate, and an
+// [inFlightError] if another delivery is handling the message.
+func (h *handling) reject(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts) error {
+	if outcome == inbox.Duplicate {
 		skip(msg, h.metrics, h.key, firsts, h.cfg.Logger)
 		return nil
 	}
 
 	h.metrics.InFlight.Add(h.ctx, 1, h.key.Consumer)
-	if h.key.Claim != nil { // the lease is lost, so a nack causes no redelivery and needs no delay
-		return inFlightError{inbox.ErrInFlight, 0}
-	}
 
-	return inFlightError{inbox.ErrInFlight, h.patience()}
+	// An accepted message is in flight only if its lease is lost. A nack then causes no redelivery,
+	// and needs no delay.
+	if h.key.Claim != nil {
+		return inFlightError{error: inbox.ErrInFlight, hold: 0}
+	}
+	return inFlightError{error: inbox.ErrInFlight, hold: h.patience()}
 }
 
 // inFlightError marks an [inbox.ErrInFlight] that the inbox returned for this delivery, to
@@ -316,18 +341,27 @@ func (h *handling) committed() {
 // ended is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the
 // inbox rows in new transactions to find out whether the handler committed.
 func (i *inboxMiddleware) ended(ctx context.Context, handlerErr error, keys ...inbox.Key) (committed bool, err error) {
-	if committed, err = i.rowsExist(ctx, keys); committed {
+	committed, err = i.rowsExist(ctx, keys)
+	if err != nil {
+		return false, err
+	}
+
+	if committed {
 		i.logEnded(ctx, handlerErr, keys...)
 	}
-	return committed, err
+	return committed, nil
 }
 
 // rowsExist reports whether the inbox rows of all keys are committed. Checking one row is not
 // enough: after a rollback, another delivery may have processed that one message.
 func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool, error) {
 	for _, key := range keys {
-		if gone, err := i.store.Abandon(ctx, key); err != nil || gone {
+		unprocessed, err := i.store.Abandon(ctx, key) // despite its name, Abandon only reads
+		if err != nil {
 			return false, err
+		}
+		if unprocessed {
+			return false, nil
 		}
 	}
 	return true, nil

@@ -38,7 +38,11 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 
 			key := keyOf(msg, cfg)
 			ctx, firsts := inbox.WithFirsts(msg.Context())
-			if seen, err := store.Seen(ctx, key); err != nil || !seen {
+			seen, err := store.Seen(ctx, key)
+			if err != nil {
+				return next(msg) // Inbox repeats the check in the transaction
+			}
+			if !seen {
 				return next(msg)
 			}
 
@@ -71,20 +75,21 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 			}
 
 			seen := false
-			err := retryLookup(ctx, closing, func(err error) {
-				logFormerNameLookupFailed.LogRepeating(cfg.Logger, err, fields(key))
-			}, func() (err error) {
+			lookUp := func() (err error) {
 				seen, err = store.Seen(ctx, key)
 				return err
-			})
-			switch {
-			case err != nil:
+			}
+			logError := func(err error) {
+				logFormerNameLookupFailed.LogRepeating(cfg.Logger, err, fields(key))
+			}
+			if err := retryLookup(ctx, closing, logError, lookUp); err != nil {
 				return nil, err
-			case seen:
+			}
+
+			if seen {
 				skip(msg, metrics, key, nil, cfg.Logger)
 				return nil, nil
 			}
-
 			return next(msg)
 		}
 	}
@@ -93,7 +98,12 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 // retryLookup calls lookUp with backoff until it succeeds, ctx is canceled or closing is closed. It
 // passes each error to logError.
 func retryLookup(ctx context.Context, closing <-chan struct{}, logError func(error), lookUp func() error) error {
-	for delay := time.Second; ; delay = min(2*delay, 10*time.Second) {
+	const (
+		firstDelay = time.Second
+		maxDelay   = 10 * time.Second
+	)
+
+	for delay := firstDelay; ; delay = min(2*delay, maxDelay) {
 		err := lookUp()
 		if err == nil {
 			return nil

@@ -24,8 +24,13 @@ import (
 // also returns false for errors that no retry can fix: a [Permanent] error, an invalid message ID
 // or key, a message that cannot be decoded, or an expired ack deadline.
 func ShouldRetry(params middleware.RetryParams) bool {
-	return !inbox.Transient(params.Err) && !unusable(params.Err) && !IsPermanent(params.Err) &&
-		!errors.Is(params.Err, delivery.ErrAckDeadline)
+	err := params.Err
+	if inbox.Transient(err) {
+		return false
+	}
+
+	cannotBeFixed := unusable(err) || IsPermanent(err) || errors.Is(err, delivery.ErrAckDeadline)
+	return !cannotBeFixed
 }
 
 // ShouldDeadLetter reports whether a message that failed with err belongs in the dead-letter topic.
@@ -135,7 +140,8 @@ type RetryPolicy struct {
 
 // scheduled returns the entry of Pauses for the given number of failed deliveries, which can be 0.
 func (p RetryPolicy) scheduled(attempts int) time.Duration {
-	return p.Pauses[min(max(attempts, 1), len(p.Pauses))-1]
+	position := min(max(attempts, 1), len(p.Pauses)) // the last entry repeats
+	return p.Pauses[position-1]
 }
 
 // grace returns a period that starts at a message's first failure. During it, errors that request a
@@ -158,7 +164,9 @@ func (p RetryPolicy) earliest(attempts int) (total time.Duration) {
 	for _, delay := range p.Pauses[:min(attempts, len(p.Pauses))] {
 		total += delay - delay/5
 	}
-	if repeats := attempts - len(p.Pauses); repeats > 0 && len(p.Pauses) > 0 {
+
+	repeats := attempts - len(p.Pauses)
+	if repeats > 0 && len(p.Pauses) > 0 {
 		last := p.Pauses[len(p.Pauses)-1]
 		total += time.Duration(repeats) * (last - last/5)
 	}
@@ -171,8 +179,11 @@ func (p RetryPolicy) unstoredBackoff(attempts int) time.Duration {
 	if len(p.Pauses) > 0 {
 		return p.scheduled(attempts)
 	}
+
+	// Without a schedule, the backoff starts at one second, and doubles for each attempt beyond the limit.
 	const maxDoublings = 8
-	return time.Second << min(max(0, attempts-max(1, p.MaxAttempts)), maxDoublings)
+	extraAttempts := max(0, attempts-max(1, p.MaxAttempts))
+	return time.Second << min(extraAttempts, maxDoublings)
 }
 
 // RetryAfter returns the retry delay that err requests through a [backoff.RetryAfterError], or 0 if
@@ -189,6 +200,12 @@ func RetryAfter(err error) time.Duration {
 // schedule, but within limits: such a message is retried indefinitely, and the schedule's last delay can be
 // milliseconds or hours.
 func (p RetryPolicy) unlimitedBackoff(attempts int) time.Duration {
-	const first, longest, maxDoublings = 10 * time.Millisecond, 5 * time.Minute, 15
-	return min(max(p.unstoredBackoff(attempts), first<<min(attempts, maxDoublings)), longest)
+	const (
+		first        = 10 * time.Millisecond
+		longest      = 5 * time.Minute
+		maxDoublings = 15
+	)
+
+	shortest := first << min(attempts, maxDoublings)
+	return min(max(p.unstoredBackoff(attempts), shortest), longest)
 }

@@ -65,7 +65,13 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 		ctx := msg.Context()
 		d := delivery.Of(msg)
 		original := delivery.Capture(msg)
-		delays := backoff.ExponentialBackOff{InitialInterval: c.Interval, MaxInterval: c.MaxInterval, Multiplier: 2, RandomizationFactor: 0.2}
+
+		delays := backoff.ExponentialBackOff{
+			InitialInterval:     c.Interval,
+			MaxInterval:         c.MaxInterval,
+			Multiplier:          2,
+			RandomizationFactor: 0.2,
+		}
 		delays.Reset()
 
 		for try := 1; ctx.Err() == nil; try++ {
@@ -76,7 +82,8 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			abandoned := d.Result().AbandonedBy
 			produced, err := next(msg)
 
-			// A try that has only waited for the locks of the previous try is repeated, because the handler has not run.
+			// On MySQL, a canceled statement of the previous try can still hold its locks. A try that has
+			// only waited for those locks is repeated, because the handler has not run.
 			if abandoned != nil && errors.Is(err, abandoned) {
 				try--
 			}
@@ -84,14 +91,15 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			if err == nil { // a middleware can nack the message and drop the error
 				err = unlessNacked(msg, nil)
 			}
-			if err != nil {
-				d.Report(delivery.Failed, err)
+			if err == nil {
+				return produced, nil
 			}
 
+			d.Report(delivery.Failed, err)
 			if isPaused(err) { // the delivery continues after the pause, or is stored
 				original.Restore(msg)
 			}
-			if err == nil || try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
+			if try >= c.Tries || !ShouldRetry(middleware.RetryParams{Err: err}) {
 				return produced, err
 			}
 
@@ -105,6 +113,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 				delays.Reset()
 			}
 
+			// Package routertest skips the backoff.
 			if testStep(ctx) == nil && !timeutil.Sleep(ctx, delay) {
 				return produced, context.Cause(ctx)
 			}
@@ -119,8 +128,15 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 func markPermanent(next message.HandlerFunc, permanent func(error) bool) message.HandlerFunc {
 	marked := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if err != nil && (IsPermanent(err) || (permanent != nil && !inbox.Transient(err) && permanent(err))) {
-			err = Permanent(err)
+		if err == nil {
+			return produced, nil
+		}
+
+		if IsPermanent(err) {
+			return produced, Permanent(err)
+		}
+		if permanent != nil && !inbox.Transient(err) && permanent(err) {
+			return produced, Permanent(err)
 		}
 		return produced, err
 	}
@@ -136,14 +152,21 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 
 // logFailures returns a middleware that logs each failure with the message's UUID. It ignores
 // transient errors (see [inbox.Transient]) and errors caused by the cancellation of the delivery.
-func logFailures(cfg InboxConfig, write func(context.Context, watermill.LoggerAdapter, error, watermill.LogFields)) message.HandlerMiddleware {
+func logFailures(
+	cfg InboxConfig,
+	write func(context.Context, watermill.LoggerAdapter, error, watermill.LogFields),
+) message.HandlerMiddleware {
 	log := func(ctx context.Context, msg *message.Message, err error) {
 		interrupted := errors.Is(ctx.Err(), context.Canceled) && errors.Is(err, context.Canceled)
-		if !inbox.Transient(err) && !interrupted {
-			write(ctx, cfg.Logger, err, watermill.LogFields{
-				"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID), "consumer": cfg.Consumer(msg), "topic": message.SubscribeTopicFromCtx(ctx),
-			})
+		if inbox.Transient(err) || interrupted {
+			return
 		}
+
+		write(ctx, cfg.Logger, err, watermill.LogFields{
+			"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
+			"consumer":     cfg.Consumer(msg),
+			"topic":        message.SubscribeTopicFromCtx(ctx),
+		})
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {

@@ -109,7 +109,8 @@ const (
 // store's LockWait and then fails with [inbox.ErrInFlight].
 func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddleware {
 	cfg.setDefaults()
-	return (&unitOfWork{work: work, cfg: cfg, runsHandler: true}).wrap
+	u := &unitOfWork{work: work, cfg: cfg, runsHandler: true}
+	return u.wrap
 }
 
 type unitOfWork struct {
@@ -137,7 +138,11 @@ func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*mess
 	return func(m *member) ([]*message.Message, error) {
 		defer m.msg.SetContext(m.ctx)
 		m.msg.SetContext(m.ctx)
-		return reported(func(msg *message.Message) ([]*message.Message, error) { return u.handle(msg, m, next) })(m.msg)
+
+		handler := reported(func(msg *message.Message) ([]*message.Message, error) {
+			return u.handle(msg, m, next)
+		})
+		return handler(m.msg)
 	}
 }
 
@@ -166,8 +171,8 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 
 	for {
 		err := r.once()
-		succeeded = err == nil
-		if succeeded {
+		if err == nil {
+			succeeded = true
 			return r.produced, nil
 		}
 
@@ -219,16 +224,20 @@ func (r *txRunner) once() error {
 		begin = txmark.Separate(r.ctx)
 	}
 
-	for conflicts, waits := 0, 0; ; { // uow.Retry would not reveal the error of a commit
+	// This loop replaces the option uow.Retry, which would not reveal the error of a commit.
+	conflicts := 0
+	waits := 0
+	for {
 		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
 		if r.succeeded {
 			err = pipeline.AfterSuccess(err)
 		}
+		if err == nil {
+			return nil
+		}
 
 		switch {
-		case err == nil:
-			return nil
 		case conflicts < r.cfg.Retries && r.work.Class(err) == dialect.Retryable:
 			if !timeutil.AfterConflict(r.ctx, conflicts) {
 				return errors.Join(r.ctx.Err(), err)
@@ -236,7 +245,7 @@ func (r *txRunner) once() error {
 			conflicts++
 		case waits < min(lockWaits, r.cfg.Retries) && r.isLockTimeout(err):
 			conflicts = 0
-			waits = waits + 1
+			waits++
 		default:
 			return err
 		}
@@ -247,7 +256,9 @@ func (r *txRunner) once() error {
 
 // try runs the handler in the transaction of ctx.
 func (r *txRunner) try(ctx context.Context) (err error) {
-	if deadline, bounded := deadlineOf(ctx, r.msg); bounded && r.runsHandler && r.tries == 0 {
+	// The first run does not start if the wait for the transaction has left it too little time.
+	deadline, bounded := deadlineOf(ctx, r.msg)
+	if bounded && r.runsHandler && r.tries == 0 {
 		queued := r.began
 		if r.member != nil {
 			queued = r.member.queued
@@ -272,19 +283,28 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 	return unlessNacked(r.msg, err)
 }
 
+// prepareRerun restores the message before the handler runs again after a conflict. It logs only the
+// first conflict.
 func (r *txRunner) prepareRerun() {
 	r.asDelivered.Restore(r.msg)
-	if r.tries > 2 {
+
+	const firstRerun = 2
+	if r.tries > firstRerun {
 		return
 	}
+
 	fields := r.fields(r.msg).Add(watermill.LogFields{"error": inbox.Clean(r.conflict.Error(), shortErrorLength)})
-	withDeadlockRemedy(logTransactionConflict, r.conflict).LogRepeating(r.cfg.Logger, r.conflict, fields)
+	line := withDeadlockRemedy(logTransactionConflict, r.conflict)
+	line.LogRepeating(r.cfg.Logger, r.conflict, fields)
 }
 
 // awaitRetry handles err, the failure of once. If the database was unavailable, it waits for the backoff
 // and returns nil. Otherwise it returns the delivery's error.
 func (r *txRunner) awaitRetry(err error) error {
-	ctx, msg, ran := r.ctx, r.msg, r.tries > 0 && !storeFailed(err)
+	ctx := r.ctx
+	msg := r.msg
+	ran := r.tries > 0 && !storeFailed(err)
+
 	if r.tries == 0 && errors.Is(err, errTooLate) {
 		r.awaitTimeout()
 	}
@@ -295,14 +315,19 @@ func (r *txRunner) awaitRetry(err error) error {
 		r.reachedHandler = true
 	}
 
-	switch ended := ctx.Err() != nil; { // read once, so that the cases agree
-	case ended && !ran:
+	ended := ctx.Err() != nil // read once, so that the checks below agree
+	if ended && !ran {
 		return r.cfg.expired(r.work, msg, "before the transaction began", err)
-	case inFlight:
+	}
+	if inFlight {
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
 		timeutil.Sleep(ctx, taken.hold-time.Since(r.began), r.cfg.Closing)
 		return err
-	case ended, unusable(err), inbox.Transient(err) && !errors.Is(err, inbox.ErrStore):
+	}
+
+	// An ErrStore is transient too, but it can mean an outage, which the code below waits out.
+	needsRedelivery := inbox.Transient(err) && !errors.Is(err, inbox.ErrStore)
+	if ended || unusable(err) || needsRedelivery {
 		return err
 	}
 
@@ -311,7 +336,9 @@ func (r *txRunner) awaitRetry(err error) error {
 		return err
 	}
 
-	if ran && reachable && !dialect.DiskFailure(err) {
+	// A handler that loses its transaction in every run would otherwise be retried indefinitely.
+	handlerMayBeCause := ran && reachable && !dialect.DiskFailure(err)
+	if handlerMayBeCause {
 		r.lost++
 		if r.lost >= lostConnections {
 			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lost, err)
@@ -359,33 +386,49 @@ func (u *unitOfWork) isLockTimeout(err error) bool {
 // unavailable reports whether err was caused by an unavailable database or a lost transaction. reachable
 // reports whether the database nevertheless appears to be reachable.
 func (u *unitOfWork) unavailable(ctx context.Context, err error) (unavailable, reachable bool) {
+	// An operation of this middleware's transaction has failed, such as its begin or commit. The same
+	// error from one of the handler's own calls does not qualify.
 	var op *uow.OpError
-	failed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
-	if storeFailed(err) || (failed && op.Op == "begin") {
+	txFailed := errors.As(err, &op) && op.Work == u.work && !pipeline.Blamed(err)
+
+	if storeFailed(err) || (txFailed && op.Op == "begin") {
 		return true, false // the handler has not run
 	}
 
-	// The handler's own timeout has closed the connection. The ping below would mistake a frozen database for a busy pool.
-	if failed && wasCanceled(err) && !u.respondsPromptly() {
+	// The handler's own timeout has closed the connection. The ping at the end of this function would
+	// mistake a frozen database for a busy pool.
+	if txFailed && wasCanceled(err) && !u.respondsPromptly() {
 		return true, false
 	}
 
-	if failed && op.Op == "rollback" && (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err) && u.responds(ctx) {
-		return false, true // drivers close the connection of a canceled statement, and bun's also that of an aborted transaction
+	// Drivers close the connection of a canceled statement, and bun's driver also that of an aborted
+	// transaction. The rollback then fails although the database works.
+	if txFailed && op.Op == "rollback" {
+		closedByDriver := (wasCanceled(err) || dialect.Aborted(err)) && !wasCanceled(op.Err)
+		if closedByDriver && u.responds(ctx) {
+			return false, true
+		}
 	}
-	lost := (failed && dialect.Connection(op.Err)) || u.work.Dialect().Classify(err) == dialect.Infrastructure
-	ping, cancel := context.WithTimeout(ctx, pingTimeout)
+
+	lostConnection := txFailed && dialect.Connection(op.Err)
+	lost := lostConnection || u.work.Dialect().Classify(err) == dialect.Infrastructure
+
+	pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	pinged := u.work.Ping(ping)
+
 	// A ping can time out waiting for a connection from a busy pool, which is not an outage.
-	reachable = pinged == nil || errors.Is(pinged, context.DeadlineExceeded)
+	pingErr := u.work.Ping(pingCtx)
+	reachable = pingErr == nil || errors.Is(pingErr, context.DeadlineExceeded)
+
 	return lost || !reachable, reachable
 }
 
 // wasCanceled reports whether err is the result of a timeout or a cancellation.
 func wasCanceled(err error) bool {
-	const queryCanceled = "57014"
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || introspect.CodeOf(err).SQLState == queryCanceled
+	const queryCanceled = "57014" // PostgreSQL's query_canceled
+	return errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, context.Canceled) ||
+		introspect.CodeOf(err).SQLState == queryCanceled
 }
 
 // responds reports whether the database is reachable, even if the pool is full.
@@ -404,8 +447,11 @@ func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
 }
 
 func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.Duration, err error) bool {
+	// All deliveries wait during an outage. The swap chooses one of them to log it.
 	now := time.Now()
-	if last := u.logged.Load(); (last == nil || now.Sub(*last) > logEvery) && u.logged.CompareAndSwap(last, &now) {
+	last := u.logged.Load()
+	logIsDue := last == nil || now.Sub(*last) > logEvery
+	if logIsDue && u.logged.CompareAndSwap(last, &now) {
 		line := logDatabaseUnavailable
 		if u.work.Class(err) == dialect.Missing {
 			line = logTablesMissing

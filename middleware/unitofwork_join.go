@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -63,6 +62,8 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		defer d.AfterJoin.Store(nil)
 	}
 
+	// The subscriber may commit its transaction at the delivery's deadline. The handler's context is therefore
+	// canceled before that, and the transaction is rolled back if the handler keeps running.
 	work, cancel, late := beforeDeadline(ctx, delivered)
 	defer cancel()
 
@@ -84,7 +85,8 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 
 	ran := false
 	returnedNil := false
-	err = u.work.Join(u.cfg.request(work, u.cfg.Consumer(msg)), with, func(ctx context.Context) error {
+	request := u.cfg.request(work, u.cfg.Consumer(msg))
+	err = u.work.Join(request, with, func(ctx context.Context) error {
 		ran = true
 		if err := u.checkJoinedIsolation(ctx); err != nil {
 			return err
@@ -97,16 +99,17 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 
 		return unlessNacked(msg, err)
 	})
-
 	if returnedNil {
 		err = pipeline.AfterSuccess(err)
 	}
 
-	switch {
-	case stop():
-		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w", deadlineError(ctx, ran, err), errRolledBack)
+	// The timer's rollback also undoes a run that has succeeded since, so this check comes first.
+	if rolledBack := stop(); rolledBack {
+		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w",
+			deadlineError(ctx, ran, err), errRolledBack)
+	}
 
-	case err == nil:
+	if err == nil {
 		succeeded = true
 		for _, fn := range afterJoin {
 			fn()
@@ -118,22 +121,31 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		}
 
 		return produced, nil
+	}
 
+	switch {
 	case errors.Is(err, uow.ErrWrongType) && !ran:
 		return nil, fmt.Errorf("%w: cannot join the subscriber's transaction: consumer %q and its subscriber %s use different database drivers; open both with database/sql (uow.SQL or uow.SQLX) or both with pgx (pgxuow.Pool): %w",
 			inbox.ErrStore, u.cfg.Consumer(msg), message.SubscriberNameFromCtx(ctx), err)
+
 	case u.work.Class(err) == dialect.Retryable:
+		// A conflict needs a new transaction, so the subscriber's transaction must end.
 		return nil, u.rollBack(msg, with, ran, err)
 
 	case u.unjoinable(err):
-		if err = u.rollBack(msg, with, ran, err); ran {
+		err = u.rollBack(msg, with, ran, err)
+		if ran {
 			err = spoiledError{err}
 		}
 		return nil, err
 
 	case work.Err() != nil && ctx.Err() == nil:
-		u.hold(delivered, begun && with.Interrupt != nil)
-		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w", deadlineError(ctx, ran, err), err)
+		// Only the early cancellation has occurred; the delivery's own deadline is still ahead.
+		handBack := begun && with.Interrupt != nil
+		u.hold(delivered, handBack)
+		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w",
+			deadlineError(ctx, ran, err), err)
+
 	case !ran && ctx.Err() != nil:
 		return nil, fmt.Errorf("%w before the transaction was joined: %w", inbox.ErrInterrupted, err)
 	}
@@ -146,18 +158,25 @@ func (u *unitOfWork) rejoin(d *delivery.Delivery, with uow.Joined) func(context.
 	return func(ctx context.Context, fn func(context.Context) error) error {
 		ctx, cancel, _ := beforeDeadline(ctx, d)
 		defer cancel()
-		if err := cmp.Or(d.Err(), ctx.Err()); err != nil { // the subscriber may be using its transaction
+
+		// After the delivery has ended, or close to its deadline, the subscriber may be using its transaction.
+		if err := d.Err(); err != nil {
 			return err
 		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+
 		return u.work.Join(ctx, with, fn)
 	}
 }
 
 // beforeDeadline is like [uow.BeforeDeadline] of delivered, but the result derives from ctx.
 func beforeDeadline(ctx, delivered context.Context) (work context.Context, cancel context.CancelFunc, late time.Time) {
-	work, cancel, late = uow.BeforeDeadline(delivered)
-	cancel()
-	if deadline, bounded := work.Deadline(); bounded {
+	shortened, release, late := uow.BeforeDeadline(delivered)
+	release() // only its deadline is needed
+
+	if deadline, bounded := shortened.Deadline(); bounded {
 		work, cancel = context.WithDeadline(ctx, deadline)
 	} else {
 		work, cancel = context.WithCancel(ctx)
@@ -178,7 +197,10 @@ func providing(provide func(context.Context) context.Context, next message.Handl
 // as a failure. Other cases, such as a shortened deadline or a timeout while waiting for the inbox, get
 // [inbox.ErrInterrupted], which does not count.
 func deadlineError(ctx context.Context, ran bool, err error) error {
-	if d := delivery.In(ctx); ran && !inbox.Transient(err) && d != nil && d.Subscription != nil && !d.Shortened.Load() {
+	d := delivery.In(ctx)
+	handlerRanOut := ran && !inbox.Transient(err)
+	fromRouter := d != nil && d.Subscription != nil
+	if handlerRanOut && fromRouter && !d.Shortened.Load() {
 		return delivery.ErrAckDeadline
 	}
 	return inbox.ErrInterrupted
@@ -301,7 +323,11 @@ func (u *unitOfWork) checkJoinedIsolation(ctx context.Context) error {
 // Wrap each subscriber once, and use the wrapper for all of its handlers. Package router does not
 // need Joinable, because it already waits for handlers.
 func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
-	return &joinable{Wrapper: transport.Wrapper{Subscriber: subscriber}, timeout: timeout, closeOnce: sync.OnceValue(subscriber.Close)}
+	return &joinable{
+		Wrapper:   transport.Wrapper{Subscriber: subscriber},
+		timeout:   timeout,
+		closeOnce: sync.OnceValue(subscriber.Close),
+	}
 }
 
 type joinable struct {
@@ -346,14 +372,17 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 		defer close(out)
 		defer end()
 
-		if !j.handOn(ctx, in, out) {
-			end()
+		if idle := j.handOn(ctx, in, out); !idle {
+			end() // cancels the handler that has exceeded the timeout, so that its writes are rolled back
 		}
 
-		if j.leave() {
+		if last := j.leave(); last {
 			_ = j.closeOnce() // lets the subscriber commit the acks
-		} else { // other subscriptions still use the subscriber
-			defer time.AfterFunc(j.timeout/4, end).Stop()
+		} else {
+			// Other subscriptions still use the subscriber, so it stays open. Cancel only this
+			// subscription, after a delay.
+			timer := time.AfterFunc(j.timeout/4, end)
+			defer timer.Stop()
 		}
 
 		for range in { // these messages are not acked, so they are redelivered

@@ -25,8 +25,11 @@ import (
 // transaction, if there are several.
 func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members ...*member) *connpool.Request {
 	r := &connpool.Request{
-		Context: txmark.Remove(ctx), Spare: c.SpareConnections, Consumer: consumer, Reporter: (*reporter)(c),
-		Members: make([]context.Context, len(members)),
+		Context:  txmark.Remove(ctx),
+		Spare:    c.SpareConnections,
+		Consumer: consumer,
+		Reporter: (*reporter)(c),
+		Members:  make([]context.Context, len(members)),
 	}
 	for i, m := range members {
 		r.Members[i] = m.ctx
@@ -42,8 +45,10 @@ var errPoolExhausted = errors.New("all connections are in use, and no handler tr
 // ReportStall logs the stall with its likely cause and the fix.
 func (r *reporter) ReportStall(s connpool.Stall) {
 	fields := watermill.LogFields{
-		"consumers": strings.Join(s.Consumers, ", "), "stalled_for": s.Duration.Round(time.Second).String(),
-		"open_transactions": s.Open, "waiting_transactions": s.Waiting,
+		"consumers":            strings.Join(s.Consumers, ", "),
+		"stalled_for":          s.Duration.Round(time.Second).String(),
+		"open_transactions":    s.Open,
+		"waiting_transactions": s.Waiting,
 	}
 
 	if s.Pool.Size > 0 {
@@ -53,10 +58,12 @@ func (r *reporter) ReportStall(s connpool.Stall) {
 		fields["pool_in_use"] = s.Pool.InUse
 	}
 
-	switch {
-	case s.Exhausted:
+	if s.Exhausted {
 		logPoolExhausted.Log(r.Logger, errPoolExhausted, fields)
 		return
+	}
+
+	switch {
 	case s.Pool.Size == 0:
 		fields["cause"] = "The handlers are slow or blocked, or they query the pool directly and wait for a second connection. The pool has no known limit, but a pooler such as PgBouncer may have one."
 		fields["remedy"] = "Run the handlers' queries on uow.Ambient or uow.Tx. Behind a pooler, limit the pool to the connections that the pooler grants this process. Use leased mode for slow handlers."
@@ -106,34 +113,50 @@ type deadlines struct {
 	overran failedBefore
 }
 
-// deadlineOf returns when the delivery times out. HandleTimeout cancels ctx without a deadline.
+// deadlineOf returns when the delivery times out: the earlier of the deadline of ctx and the inbox subscriber's
+// HandleTimeout. The latter cancels ctx without giving it a deadline.
 func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, bounded bool) {
 	deadline, bounded = ctx.Deadline()
-	if s := delivery.StoredOf(msg); s != nil && !s.Deadline.IsZero() && (!bounded || s.Deadline.Before(deadline)) {
-		return s.Deadline, true
+
+	stored := delivery.StoredOf(msg)
+	if stored == nil || stored.Deadline.IsZero() {
+		return deadline, bounded
 	}
-	return deadline, bounded
+	if !bounded || stored.Deadline.Before(deadline) {
+		return stored.Deadline, true
+	}
+	return deadline, true
 }
 
 // tooLate reports whether the wait took more than half of the message's time, and the handler may
 // need more than the rest.
 func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
 	left := time.Until(deadline)
-	return left < time.Since(queued) && left < 2*time.Duration(d.longest.Load()) && !d.overran.has(id)
+	waitedOverHalf := left < time.Since(queued)
+	mayNeedMore := left < 2*time.Duration(d.longest.Load())
+	return waitedOverHalf && mayNeedMore && !d.overran.has(id)
 }
 
-// record notes a run of the handler that has just ended.
+// record notes the duration of a run that has just ended, and whether it has reached its deadline.
+// The message has waited from queued until began.
 func (d *deadlines) record(id string, queued, began, deadline time.Time) {
 	took := time.Since(began)
-	overran := time.Until(deadline) <= deadline.Sub(began)/10 // the cancellation can come early
+
+	// The cancellation can come early, so the last tenth of the run's time counts as an overrun too.
+	overran := time.Until(deadline) <= deadline.Sub(began)/10
 	d.overran.note(id, overran)
 
-	if overran && took > began.Sub(queued) {
+	waited := began.Sub(queued)
+	if overran && took > waited {
 		return // a run that hangs says nothing about the time that other messages need
 	}
 
-	for old := d.longest.Load(); int64(took) > old && !d.longest.CompareAndSwap(old, int64(took)); {
-		old = d.longest.Load()
+	// Raise the maximum, which concurrent runs may be raising too.
+	for {
+		longest := d.longest.Load()
+		if int64(took) <= longest || d.longest.CompareAndSwap(longest, int64(took)) {
+			return
+		}
 	}
 }
 

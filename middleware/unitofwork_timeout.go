@@ -111,7 +111,9 @@ func timedOut(ctx context.Context) bool {
 // database makes many runs time out together.
 func (u *unitOfWork) respondsPromptly() bool {
 	pooled := u.pooledPing.Start(nil, u.ping)
-	direct := u.directPing.Start(nil, func(ctx context.Context) error { return u.ping(health.BypassPool(ctx)) })
+	direct := u.directPing.Start(nil, func(ctx context.Context) error {
+		return u.ping(health.BypassPool(ctx))
+	})
 
 	ctx, cancel := context.WithTimeout(context.Background(), health.Timeout)
 	defer cancel()
