@@ -15,32 +15,39 @@ import (
 // middlewares could delete data that the message still needs after a success.
 var errCopy = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)
 
-// dropCopy runs inside the application's middlewares, and decides about a doubtful copy; see [identity.Plain].
-// If the copy is the same message as a row that has failed in its handler since, it must not give that message further
-// attempts, which could succeed after its dead hook.
+// dropCopy returns [errCopy] if msg comes from a doubtful row, and has turned out to be the same message as another
+// row that has failed in its handler since. Such a copy must not give that message further attempts, which could
+// succeed after its dead hook.
+//
+// It runs inside the application's middlewares, where the message's final ID is known.
 func (a *attemptsStage) dropCopy(msg *message.Message) error {
 	d := delivery.In(msg.Context())
-	if d == nil || d.Stored == nil || !identity.IsDoubtful(d.Stored) || a.readCopy == nil || executorOf(msg) == nil {
+	isDoubtful := d != nil && d.Stored != nil && identity.IsDoubtful(d.Stored)
+	if !isDoubtful || a.readCopy == nil || executorOf(msg) == nil {
 		return nil
 	}
 
 	key := a.ids.Key(msg)
-	if key.MessageID != d.Stored.DeliveredID {
+	if key.MessageID != d.Stored.DeliveredID { // a middleware has told the two messages apart
 		return nil
 	}
 
 	original, err := a.readCopy(uow.Detach(msg.Context()), key)
-	drop := err == nil && identity.IsCopyOf(d, original)
-
-	if drop && !d.Stored.Failed { // an operator's replay must run
-		drop, err = d.Stored.OnlyWaited()
-	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
-
-	if !drop {
+	if !identity.IsCopyOf(d, original) {
 		return nil
+	}
+
+	if !d.Stored.Failed {
+		onlyWaited, err := d.Stored.OnlyWaited()
+		if err != nil {
+			return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		}
+		if !onlyWaited { // an operator's replay must run
+			return nil
+		}
 	}
 
 	d.Stored.Dropped.Store(true)

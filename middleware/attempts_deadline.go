@@ -89,37 +89,48 @@ func (e *deadline) applies() bool {
 func (e *deadline) awaitEarlier(holdUntil time.Time) bool {
 	e.timed = &timedDelivery{delivery: e.record.Delivery, done: make(chan struct{})}
 	key := messageKey(e.record.Key)
-	for earlier := e.unfinished.add(key, e.timed, nil); earlier != nil; earlier = e.unfinished.add(key, e.timed, earlier) {
-		if !e.mayRedeliver(earlier.delivery) {
-			continue
+
+	// Another redelivery can register itself during the wait, and is then awaited too.
+	var earlier *timedDelivery
+	for {
+		earlier = e.unfinished.add(key, e.timed, earlier)
+		if earlier == nil {
+			return true
 		}
 
-		// This wait is limited, so that a handler that never returns does not block its message.
-		wait := time.Until(holdUntil)
-		if end, ok := e.ctx.Deadline(); ok {
-			wait = min(wait, time.Until(end)/2)
+		if e.mayRedeliver(earlier.delivery) && !e.await(earlier, holdUntil) {
+			return false
 		}
+	}
+}
 
-		timeutil.Sleep(e.ctx, wait, earlier.done, e.policy.Ending)
+// await waits for one earlier delivery. It returns false if this delivery is interrupted.
+func (e *deadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
+	// This wait is limited, so that a handler that never returns does not block its message.
+	wait := time.Until(holdUntil)
+	if end, ok := e.ctx.Deadline(); ok {
+		wait = min(wait, time.Until(end)/2)
+	}
+	timeutil.Sleep(e.ctx, wait, earlier.done, e.policy.Ending)
 
-		if earlier.failing.Load() {
-			select {
-			case <-earlier.done:
-			case <-e.ctx.Done():
-			case <-e.policy.Ending:
-			}
-		}
-
+	// That limit does not apply once the handler has returned, and its failure is being stored.
+	if earlier.failing.Load() {
 		select {
+		case <-earlier.done:
 		case <-e.ctx.Done():
-			return false
 		case <-e.policy.Ending:
-			return false
-		default:
-			e.timed.followsTimeout = e.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
 		}
 	}
 
+	select {
+	case <-e.ctx.Done():
+		return false
+	case <-e.policy.Ending:
+		return false
+	default:
+	}
+
+	e.timed.followsTimeout = e.timed.followsTimeout || earlier.delivery.MissedAckDeadline()
 	return true
 }
 
@@ -137,9 +148,15 @@ func (e *deadline) setFailing(failing bool) {
 func (e *deadline) mayRedeliver(earlier *delivery.Delivery) bool {
 	a := earlier.Original
 	b := e.record.Delivery.Original
-	key := e.record.Key
-	return bytes.Equal(a.Payload, b.Payload) && maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata)) &&
-		((key.MessageID != "" && !e.record.Changes.ID.Load()) || earlier.MissedAckDeadline())
+	if !bytes.Equal(a.Payload, b.Payload) {
+		return false
+	}
+	if !maps.Equal(transport.StableMetadata(a.Metadata), transport.StableMetadata(b.Metadata)) {
+		return false
+	}
+
+	hasRealID := e.record.Key.MessageID != "" && !e.record.Changes.ID.Load()
+	return hasRealID || earlier.MissedAckDeadline()
 }
 
 // The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
@@ -167,7 +184,8 @@ func (o *overdueMessages) add(m *identity.Overdue) {
 	o.order = append(o.order, m.ID)
 	if len(o.order) > maxOverdue {
 		oldest := o.order[0]
-		o.byID[oldest], o.order = o.byID[oldest][1:], o.order[1:]
+		o.order = o.order[1:]
+		o.byID[oldest] = o.byID[oldest][1:]
 		if len(o.byID[oldest]) == 0 {
 			delete(o.byID, oldest)
 		}
@@ -189,13 +207,22 @@ func (e *deadline) noteOverdue(rowID string) {
 
 	d := e.record.Delivery
 	outcome, cause := d.Outcome()
-	if outcome != delivery.Failed || (!d.MissedAckDeadline() && !errors.Is(cause, delivery.ErrAckDeadline)) {
+	if outcome != delivery.Failed {
+		return
+	}
+
+	isOverdue := d.MissedAckDeadline() || errors.Is(cause, delivery.ErrAckDeadline)
+	if !isOverdue {
 		return
 	}
 
 	key, identified := d.Confirmed()
 	m := &identity.Overdue{
-		ID: e.record.Key.MessageID, RowID: rowID, Key: key, Err: cmp.Or(d.Result().Runs.LastErr, cause), Cause: context.Cause(e.ctx),
+		ID:    e.record.Key.MessageID,
+		RowID: rowID,
+		Key:   key,
+		Err:   cmp.Or(d.Result().Runs.LastErr, cause),
+		Cause: context.Cause(e.ctx),
 	}
 	m.Payload, m.Content = e.digests()
 	m.Slow.Store(!identified)
@@ -215,7 +242,8 @@ func (e *deadline) keepOverdue() (kept bool, err error) {
 	key.MessageID = matches[len(matches)-1].RowID
 
 	err = e.untilAvailable(func() (err error) {
-		kept, _, err = e.retryQueue.Behind(delivery.WithStoreOptions(e.ctx, details), d.Postponed(key, e.record.Topic, details))
+		ctx := delivery.WithStoreOptions(e.ctx, details)
+		kept, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
 		return err
 	})
 
@@ -237,10 +265,16 @@ func (e *deadline) matchOverdue() []*identity.Overdue {
 		return nil
 	}
 
-	follows := e.timed != nil && e.timed.followsTimeout // another waiting redelivery may have been acked
+	// Once a redelivery has been acked in time, the broker sends no other. This delivery can still be one
+	// if it has been waiting for the overdue delivery, while another waiting redelivery was acked.
+	follows := e.timed != nil && e.timed.followsTimeout
 	payload, content := e.digests()
-
-	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool { return m.Payload != payload || (m.Acked.Load() && !follows) })
+	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool {
+		if m.Payload != payload {
+			return true
+		}
+		return m.Acked.Load() && !follows
+	})
 	if len(known) == 0 {
 		return nil
 	}
@@ -253,6 +287,9 @@ func (e *deadline) matchOverdue() []*identity.Overdue {
 func (e *deadline) digests() (payload, content [sha256.Size]byte) {
 	key := e.record.Key
 	original := e.record.Delivery.Original
-	payload = sha256.Sum256(fmt.Appendf(nil, "%q %s", []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}, original.Payload))
-	return payload, sha256.Sum256(fmt.Appendf(payload[:], "%q", transport.StableMetadata(original.Metadata)))
+	keyParts := []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}
+
+	payload = sha256.Sum256(fmt.Appendf(nil, "%q %s", keyParts, original.Payload))
+	content = sha256.Sum256(fmt.Appendf(payload[:], "%q", transport.StableMetadata(original.Metadata)))
+	return payload, content
 }

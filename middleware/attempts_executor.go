@@ -32,37 +32,46 @@ type executor struct {
 	begun int    // the count that CountBeforeStart has given the current attempt, or 0
 }
 
-// newExecutor replaces the context of msg. The caller restores it.
+// newExecutor identifies the message, and prepares the components for its delivery. It replaces the context
+// of msg, which the caller restores.
 func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFunc) *executor {
-	e := &executor{job: job{attemptsStage: a, msg: msg, record: a.ids.Enter(msg)}, next: next}
+	e := &executor{
+		job:  job{attemptsStage: a, msg: msg, record: a.ids.Enter(msg)},
+		next: next,
+	}
 	j := &e.job
+
+	// Attempt and executorOf find the executor through the message's context.
 	j.number.Context = msg.Context()
 	j.number.executor = e
 	j.ctx = &j.number
 	msg.SetContext(j.ctx)
+
 	j.policy = j.newPolicy()
 
-	if d := j.record.Delivery; d.Reuse == nil {
+	d := j.record.Delivery
+	if d.Reuse == nil {
 		d.Reuse = a
 	}
 
+	// These details accompany the writes of the message to the store.
 	details := &j.record.Details
-	details.KeepPayloads = a.keeper != nil && j.record.Delivery.Stored == nil
-
+	details.KeepPayloads = a.keeper != nil && d.Stored == nil
 	details.OrderingKey = j.policy.OrderingKey
 	if details.OrderingKey != "" {
-		details.TopicKey = j.record.Delivery.Hold.TopicKey
-		details.RecordKeys = j.record.Delivery.Hold.RecordKeys
+		details.TopicKey = d.Hold.TopicKey
+		details.RecordKeys = d.Hold.RecordKeys
 	}
 
 	e.holder = newHolder(j)
-	e.writer = writer{j, &e.holder}
+	e.writer = writer{job: j, holder: &e.holder}
 	e.queuer = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}
 	e.deadline = deadline{job: j}
 	e.seam.e = e
-	j.names = identity.Plain{Entered: &j.record}
 
-	if !a.ids.Final || j.record.Delivery.Stored != nil {
+	// Only a middleware, or the row of a stored message, can require another strategy.
+	j.names = identity.Plain{Entered: &j.record}
+	if !a.ids.Final || d.Stored != nil {
 		e.seam.watch()
 	}
 
@@ -71,19 +80,27 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 
 // executorOf returns the executor of the delivery of msg, or nil.
 func executorOf(msg *message.Message) *executor {
-	if n, _ := msg.Context().Value(attemptKey{}).(*attemptContext); n != nil && n.executor.record.Delivery == delivery.Of(msg) {
-		return n.executor
+	n, _ := msg.Context().Value(attemptKey{}).(*attemptContext)
+	if n == nil {
+		return nil
 	}
-	return nil
+
+	// An in-process broker can pass on the context of another handler's delivery.
+	if n.executor.record.Delivery != delivery.Of(msg) {
+		return nil
+	}
+	return n.executor
 }
 
 // run handles the delivery. If an earlier message with the same ordering key is unprocessed, it
 // stores the message for later. Otherwise it waits out any backoff and calls next, and calls next
 // again after a failure whose backoff ends during this delivery.
 func (e *executor) run() (_ []*message.Message, err error) {
-	err = errUnwound // every return replaces it
+	// Only a return statement may replace this value, so that finish can recognize a panic or runtime.Goexit.
+	err = errUnwound
 	defer func() { err = e.finish(err) }()
 
+	// After an ack timeout, the previous delivery of the message may still be storing its failure.
 	if e.deadline.applies() {
 		if !e.deadline.awaitEarlier(e.holder.until) {
 			return nil, errOverlap
@@ -91,18 +108,15 @@ func (e *executor) run() (_ []*message.Message, err error) {
 		defer e.deadline.leave()
 	}
 
-	if e.queuer.rescue() {
+	stored, storeErr := e.storeInsteadOfRunning()
+	if storeErr != nil {
+		return nil, storeErr
+	}
+	if stored {
 		return nil, nil
 	}
 
-	if kept, err := e.deadline.keepOverdue(); kept || err != nil {
-		return nil, err
-	}
-
-	if kept, err := e.queuer.storeIfBlocked(); kept || err != nil {
-		return nil, err
-	}
-
+	// Under CountBeforeStart, concurrent copies would take each other's counts for crashes.
 	if e.countsBeforeStart() && e.record.Delivery.Stored == nil {
 		leave, ok := e.turns.take(&e.holder)
 		if !ok {
@@ -117,16 +131,38 @@ func (e *executor) run() (_ []*message.Message, err error) {
 
 	for {
 		produced, err := e.deliver()
-		if !errors.Is(err, errDue) {
-			if err == nil {
-				e.deadline.noteOverdue(e.rowID)
-				e.unacked.forget(e.record.Key)
-			}
+		if errors.Is(err, errDue) {
+			e.record.Entered.Restore(e.msg)
+			continue
+		}
+		if err != nil {
 			return produced, err
 		}
 
-		e.record.Entered.Restore(e.msg)
+		// The delivery is acked, because the message is either finished or stored.
+		e.deadline.noteOverdue(e.rowID)
+		e.unacked.forget(e.record.Key)
+		return produced, nil
 	}
+}
+
+// storeInsteadOfRunning reports whether the inbox now stores the message, so that the delivery is acked without
+// running the handler. That applies to a message that is close to its broker's delivery limit, that was stored after
+// an ack timeout, or that is blocked by an earlier message with its ordering key.
+func (e *executor) storeInsteadOfRunning() (stored bool, err error) {
+	if e.queuer.rescue() {
+		return true, nil
+	}
+
+	stored, err = e.deadline.keepOverdue()
+	if err != nil {
+		return false, err
+	}
+	if stored {
+		return true, nil
+	}
+
+	return e.queuer.storeIfBlocked()
 }
 
 var (
@@ -171,10 +207,19 @@ func (e *executor) deliver() ([]*message.Message, error) {
 	return e.afterRun(sighting, counted, produced, err)
 }
 
-// afterRun returns the result of a delivery for which next has returned produced and err.
-func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced []*message.Message, err error) ([]*message.Message, error) {
+// afterRun returns the result of a delivery for which next has returned produced and err. counted is set if
+// CountBeforeStart has counted the attempt.
+//
+// A nil error does not prove a success, because the application's middlewares can drop an error or skip the
+// handler. The outcome that the inner stages have reported decides.
+func (e *executor) afterRun(
+	sighting identity.Sighting,
+	counted bool,
+	produced []*message.Message,
+	err error,
+) ([]*message.Message, error) {
 	d := e.record.Delivery
-	if d.Stored != nil && d.Stored.Dropped.Load() { // see dropCopy
+	if d.Stored != nil && d.Stored.Dropped.Load() { // dropCopy has found that another row has this message
 		skip(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
 		return nil, nil
 	}
@@ -183,35 +228,43 @@ func (e *executor) afterRun(sighting identity.Sighting, counted bool, produced [
 		return nil, e.afterError(sighting, err, counted)
 	}
 
-	switch outcome, cause := d.Outcome(); {
+	outcome, cause := d.Outcome()
+	switch {
 	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.Result().PassedOn):
-		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, false))
+		// A middleware has skipped the handler, although it passed the message on in an earlier run.
+		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, notCounted))
 		return nil, err
+
 	case outcome == delivery.Unknown && d.HasInbox:
-		d.Report(delivery.Filtered, nil) // a stored copy stays, because the middleware may deduplicate
+		// A middleware has filtered the message. A stored copy stays, because the middleware may deduplicate.
+		d.Report(delivery.Filtered, nil)
+
 	case outcome != delivery.Failed:
 		e.queuer.retireCopy()
 
 	case d.Stored != nil:
-		waited, err := d.Stored.OnlyWaited()
+		// A middleware has swallowed the error of a stored message.
+		onlyWaited, err := d.Stored.OnlyWaited()
 		if err != nil {
-			return nil, e.afterTransient(e.failure(failedRun, fmt.Errorf("%w: %w", inbox.ErrStore, err), counted))
+			err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
+			return nil, e.afterTransient(e.failure(failedRun, err, counted))
 		}
-		if !waited {
+		if !onlyWaited {
 			return produced, e.afterSwallowed(cause, counted)
 		}
 
-		d.Stored.Dropped.Store(true) // the ack means the same as on a delivery from the broker
+		// The message was stored only to wait, so the ack means the same as on a delivery from the broker.
+		d.Stored.Dropped.Store(true)
 	}
 
 	if counted {
 		e.writer.forget(e.record.Key)
 	}
-	if e.keeper != nil {
-		err = e.keeper.keepSkipped(e, sighting)
-	}
 
-	return produced, err
+	if e.keeper != nil {
+		return produced, e.keeper.keepSkipped(e, sighting)
+	}
+	return produced, nil
 }
 
 // call runs the following stages. mixed reports whether the message's ID has arrived with several payloads.
@@ -227,31 +280,41 @@ func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed
 // begin starts an attempt, and reports whether it was counted in advance. If ok is false, the message is
 // dead or stored instead, and err is the result of the delivery.
 func (e *executor) begin() (counted, ok bool, err error) {
-	if d := e.record.Delivery; d.Stored != nil && d.Stored.Invalid != "" { // only its dead hook is retried
+	d := e.record.Delivery
+
+	// An invalid message is in the retry queue only because its dead hook has failed, so only the hook is retried.
+	if d.Stored != nil && d.Stored.Invalid != "" {
 		cause := errors.New(d.Stored.Invalid)
 		d.Report(delivery.Failed, cause)
-		_, err = e.settle(e.record, e.failure(invalid, cause, false))
+		_, err = e.settle(e.record, e.failure(invalid, cause, notCounted))
 		return false, false, err
 	}
 
-	if stored := e.record.Delivery.Stored; stored != nil && !e.policy.allowsExpiredLeases(stored.ExpiredLeases) {
-		cause := delivery.ExpiredLeasesError(stored.ExpiredLeases)
-		e.record.Delivery.Report(delivery.Failed, cause)
-		return false, false, e.buryCrashed(e.failure(expired, cause, false), stored.ExpiredLeases)
+	// A stored message whose leases keep expiring may be crashing the process.
+	if d.Stored != nil && !e.policy.allowsExpiredLeases(d.Stored.ExpiredLeases) {
+		cause := delivery.ExpiredLeasesError(d.Stored.ExpiredLeases)
+		d.Report(delivery.Failed, cause)
+		err = e.buryCrashed(e.failure(expired, cause, notCounted), d.Stored.ExpiredLeases)
+		return false, false, err
 	}
 
 	begun, isCopy := e.writer.countBeforeStart()
 
 	// The crash of a copy is not counted, so its redelivery is left to the stored message.
-	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() && e.queuer.force(e.ctx, e.record, e.policy.OrderingKey) {
-		return false, false, nil
+	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() {
+		if kept := e.queuer.force(e.ctx, e.record, e.policy.OrderingKey); kept {
+			return false, false, nil
+		}
 	}
 
 	e.begun = begun
 	e.number.start(begun)
+	counted = begun > 0
 
-	if begun > e.policy.MaxAttempts && begun > 0 {
-		if err := e.buryCrashed(e.failure(crashed, errBegun, true), begun-1); !errors.Is(err, inbox.ErrInFlight) {
+	// A count above the limit means that the last attempt has started, but never finished.
+	if counted && begun > e.policy.MaxAttempts {
+		err = e.buryCrashed(e.failure(crashed, errBegun, counted), begun-1)
+		if !errors.Is(err, inbox.ErrInFlight) {
 			return true, false, err
 		}
 		// The earlier delivery did not crash; it is still running. Continue to the inbox
@@ -259,7 +322,7 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		// twice.
 	}
 
-	return begun > 0, true, nil
+	return counted, true, nil
 }
 
 // buryCrashed marks the message as dead without running it.
@@ -272,22 +335,35 @@ func (e *executor) buryCrashed(f failure, attempts int) error {
 	return err
 }
 
-// failure returns the facts that are known before any query.
+// failure returns the facts about a failed delivery that are known before any query. counted is set if
+// CountBeforeStart has counted the delivery.
 func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
-	f := failure{kind: kind, cause: cause, counted: counted, attempts: 1, inPlace: e.holder.crowded == nil}
+	f := failure{
+		kind:     kind,
+		cause:    cause,
+		counted:  counted,
+		attempts: 1,
+		inPlace:  e.holder.crowded == nil,
+		runDoubt: e.record.Delivery.Doubt(),
+	}
 	if counted {
 		f.number = e.begun
 	}
 
-	f.runDoubt = e.record.Delivery.Doubt()
-	if stored := e.record.Delivery.Stored; stored != nil && stored.Key.Claim != nil {
+	switch stored := e.record.Delivery.Stored; {
+	case stored == nil:
+		f.source = fromBroker
+	case stored.Key.Claim != nil:
 		f.source = fromAccept
-	} else if stored != nil {
+	default:
 		f.source = fromRetryQueue
 	}
 
 	return f
 }
+
+// notCounted is the argument of [executor.failure] for a failure that the store has not counted in advance.
+const notCounted = false
 
 // afterError returns the result of a delivery for which next has returned cause.
 func (e *executor) afterError(s identity.Sighting, cause error, counted bool) error {
@@ -298,26 +374,36 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 		return err
 	}
 
-	switch {
-	case errors.Is(cause, inbox.ErrPhantom) && unsent(e.msg, e.record.Key) && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)):
-		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, false))
+	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has
+	// sent one, and it is dead because it has no ID.
+	isEmpty := errors.Is(cause, inbox.ErrPhantom) && unsent(e.msg, e.record.Key)
+	if isEmpty && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)) {
+		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, notCounted))
 		return err
-	case inbox.Transient(cause) && !unusable(cause):
+	}
+
+	if inbox.Transient(cause) && !unusable(cause) {
 		return e.afterTransient(e.failure(failedRun, cause, counted))
 	}
 
+	// A redelivery after an ack timeout waits until this failure is stored.
 	e.deadline.setFailing(true)
 	defer e.deadline.setFailing(false)
 
 	r := e.names.Failed(e.ctx)
-	counted = counted && r.Key.MessageID == e.record.Key.MessageID // countBeforeStart counts under the delivered ID
+	if r.Key.MessageID != e.record.Key.MessageID {
+		counted = false // countBeforeStart has counted under the delivered ID
+	}
 
 	r, err := e.settleRun(r, e.failure(failedRun, cause, counted))
-	if err != nil || e.keeper == nil {
+	if err != nil {
 		return err
 	}
 
-	return e.keeper.keepFailed(e, s, r)
+	if e.keeper != nil {
+		return e.keeper.keepFailed(e, s, r)
+	}
+	return nil
 }
 
 // afterTransient acts on a failure that does not count. It names the message only if it must be stored.
@@ -340,9 +426,12 @@ func (e *executor) afterTransient(f failure) error {
 		return nil
 	}
 
-	if errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage) && !f.badKey && e.ctx.Err() == nil {
+	// A lease that is lost in an outage says nothing about the message.
+	lostWithoutOutage := errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage)
+	if lostWithoutOutage && !f.badKey && e.ctx.Err() == nil {
 		return e.afterLostLease(f)
 	}
+
 	if d.wait > 0 {
 		e.nacks.set(key, f.nacks)
 	}
@@ -367,7 +456,8 @@ func (e *executor) afterLostLease(f failure) error {
 
 	d := decide(e.policy, f)
 	if d.wait > 0 {
-		if res, err := e.writer.write(e.names.Failed(e.ctx), f); err == nil {
+		res, err := e.writer.write(e.names.Failed(e.ctx), f)
+		if err == nil {
 			return e.carryOut(res)
 		}
 	}
@@ -380,8 +470,14 @@ func (e *executor) afterLostLease(f failure) error {
 // A pause can stop the immediate retry after a middleware's error.
 func (e *executor) isProcessed(cause error) bool {
 	r := e.record.Delivery.Result()
-	passed := (r.Runs.Passed && r.Runs.LastErr != nil) || (r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked)))
-	return passed && e.ctx.Err() == nil && e.seam.isWhole() && e.hasPassed()
+	failedAfterSuccess := r.Runs.Passed && r.Runs.LastErr != nil
+	stoppedAfterSuccess := r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked))
+	if !failedAfterSuccess && !stoppedAfterSuccess {
+		return false
+	}
+
+	// The success must have covered the whole message, and the store must confirm it.
+	return e.ctx.Err() == nil && e.seam.isWhole() && e.hasPassed()
 }
 
 // afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its
@@ -397,11 +493,11 @@ func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
 		return err
 	}
 
-	if _, err := e.settle(e.names.Failed(e.ctx), e.failure(swallowed, cause, counted)); !errors.Is(err, delivery.ErrDuplicate) {
-		return err
+	_, err := e.settle(e.names.Failed(e.ctx), e.failure(swallowed, cause, counted))
+	if errors.Is(err, delivery.ErrDuplicate) { // the message is already processed or accepted
+		return nil
 	}
-
-	return nil
+	return err
 }
 
 // settleRun is like settle, but first checks the key of r. Without the check for a duplicate, a duplicate that
@@ -413,15 +509,17 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 	}
 
 	if decide(e.policy, f).count == countAttempt {
-		var key inbox.Key
 		var firsts *inbox.Firsts
-		key, f.duplicate = e.names.Duplicate(r, func(key inbox.Key) bool {
+		isKnown := func(key inbox.Key) bool {
 			ctx, cancel := e.storeContext(r)
 			defer cancel()
+
 			ctx, firsts = inbox.WithFirsts(ctx)
 			return e.isKnown(ctx, key)
-		})
+		}
 
+		var key inbox.Key
+		key, f.duplicate = e.names.Duplicate(r, isKnown)
 		if f.duplicate {
 			skip(e.msg, e.metrics, key, firsts, e.cfg.Logger)
 		}
@@ -435,10 +533,10 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 func (e *executor) settle(r identity.Record, f failure) (identity.Record, error) {
 	res, err := e.writer.write(r, f)
 	var hookErr delivery.DeadHookError
-	switch {
-	case errors.As(err, &hookErr):
+	if errors.As(err, &hookErr) {
 		return res.record, e.retryDeadHook(res, hookErr)
-	case err != nil:
+	}
+	if err != nil {
 		return res.record, errors.Join(res.cause, err)
 	}
 
@@ -473,7 +571,7 @@ func (e *executor) carryOut(res result) error {
 		return e.hold(res)
 	}
 	if res.wait > 0 {
-		e.backoffs.begin(key, res.wait, true)
+		e.backoffs.beginInPlace(key, res.wait)
 	}
 
 	return res.cause
@@ -490,37 +588,53 @@ func (e *executor) hold(res result) error {
 
 	end := e.holder.backOff(wait)
 	if end == holdCrowded {
-		if !counts {
+		if !counts { // afterTransient has not named the message's row
 			res.record = e.names.Failed(e.ctx)
 		}
-
-		// the count is final
-		res.crowded = true
-		res.queueFailed = false
-		res.number = 0
-
-		if moved, err := e.writer.postpone(res.record, res.failure); err == nil && moved.rowID != "" {
-			e.rowID = moved.rowID
-			e.backoffs.clear(e.record.Key)
+		if moved := e.moveToRetryQueue(res); moved {
 			return nil
 		}
 
+		// Wait out the rest of the backoff unacked, although that delays the other messages.
 		e.holder.stay()
 		wait, _ = e.backoffs.remaining(e.record.Key)
 		end = e.holder.backOff(wait)
 	}
 
-	switch {
-	case end != holdElapsed:
-		return res.cause
-	case !counts: // a nack cannot be undone, so the pipeline must copy the message again
-		e.record.Delivery.HoldUntil = e.holder.until
-		return pipeline.ErrNackDue
-	case unlessNacked(e.msg, nil) != nil: // the broker redelivers a nacked message
+	if end != holdElapsed {
 		return res.cause
 	}
 
+	// An uncounted failure is held only after the handler's nack. A nack cannot be undone, so the pipeline
+	// must copy the message again. The next run keeps this hold limit, because the delivery stays unacked.
+	if !counts {
+		e.record.Delivery.HoldUntil = e.holder.until
+		return pipeline.ErrNackDue
+	}
+
+	if nacked := unlessNacked(e.msg, nil) != nil; nacked {
+		return res.cause // the broker redelivers a nacked message
+	}
 	return errDue
+}
+
+// moveToRetryQueue stores a held message that is delaying other messages, and reports whether it did.
+func (e *executor) moveToRetryQueue(res result) bool {
+	res.crowded = true
+	res.queueFailed = false
+	res.number = 0 // the count is final, because the failure is already written
+
+	moved, err := e.writer.postpone(res.record, res.failure)
+	if err != nil {
+		return false
+	}
+	if moved.rowID == "" {
+		return false
+	}
+
+	e.rowID = moved.rowID
+	e.backoffs.clear(e.record.Key)
+	return true
 }
 
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
@@ -534,8 +648,11 @@ func (e *executor) retryDeadHook(dead result, hookErr error) error {
 	f.cause = fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
 
 	res, err := e.writer.write(r, f)
-	if !errors.Is(err, inbox.ErrInFlight) { // after any other error, the delivery is held
-		if err = e.carryOut(res); err == nil {
+
+	// ErrInFlight means that another delivery has taken over. After any other error, the delivery is held.
+	if !errors.Is(err, inbox.ErrInFlight) {
+		err = e.carryOut(res)
+		if err == nil {
 			return nil
 		}
 	}
@@ -551,10 +668,13 @@ func (e *executor) retryDeadHook(dead result, hookErr error) error {
 	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, errors.Join(hookErr, dead.cause))
 }
 
-// finish returns the result of a delivery.
+// finish runs when a delivery ends with err, and returns its final error. It forgets the message's uncounted
+// failures after a success, and stores a message that a nack would discard.
 func (e *executor) finish(err error) error {
 	d := e.record.Delivery
-	if outcome, _ := d.Outcome(); err == nil && outcome != delivery.Failed {
+
+	outcome, _ := d.Outcome()
+	if err == nil && outcome != delivery.Failed {
 		e.nacks.forget(e.record.Key)
 		e.lostLeases.forget(e.record.Key)
 	}
@@ -566,8 +686,11 @@ func (e *executor) finish(err error) error {
 		err = nil
 	}
 
-	if !d.Hold.Arrived.IsZero() {
-		if outcome, _ := d.Outcome(); err != nil || (outcome != delivery.Handled && outcome != delivery.Filtered) {
+	// Any other outcome may have stored a message, which outdates the cached summary of the stored messages.
+	if usesSummaries := !d.Hold.Arrived.IsZero(); usesSummaries {
+		outcome, _ = d.Outcome()
+		storedNothing := err == nil && (outcome == delivery.Handled || outcome == delivery.Filtered)
+		if !storedNothing {
 			e.summaries.Invalidate()
 		}
 	}
@@ -578,7 +701,9 @@ func (e *executor) finish(err error) error {
 // storeBeforeNack stores the message if the delivery is ending, and a nack after cause would discard a message
 // that the broker should redeliver. That can break the order. It reports whether the delivery can be acked.
 func (e *executor) storeBeforeNack(cause error) bool {
-	if d := e.record.Delivery; d.Discards == nil || !d.Discards(cause) || errors.Is(cause, inbox.ErrPhantom) || !e.canStore() {
+	d := e.record.Delivery
+	nackDiscards := d.Discards != nil && d.Discards(cause)
+	if !nackDiscards || errors.Is(cause, inbox.ErrPhantom) || !e.canStore() {
 		return false
 	}
 

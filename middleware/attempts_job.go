@@ -36,31 +36,35 @@ type policy struct {
 	ordered bool
 }
 
+// newPolicy returns the application's policy for the message, completed with the defaults and with the ordering
+// that its subscription needs.
 func (j *job) newPolicy() policy {
 	p := policy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}
-	d := j.record.Delivery
-
 	if j.cfg.Retry != nil {
 		p.RetryPolicy = j.cfg.Retry(j.msg)
 	}
 
+	// The grace period depends on whether the application has set MaxAttempts, so it precedes that default.
 	p.gracePeriod = p.grace()
-
-	switch {
-	case p.MaxAttempts != 0:
-	case len(p.Pauses) > 0:
-		p.MaxAttempts = len(p.Pauses) + 1
-	default:
-		p.MaxAttempts = j.cfg.Max
+	if p.MaxAttempts == 0 {
+		if len(p.Pauses) > 0 {
+			p.MaxAttempts = len(p.Pauses) + 1
+		} else {
+			p.MaxAttempts = j.cfg.Max
+		}
 	}
 
+	// A subscription that delivers in order has a key under which later messages queue behind a failed message.
+	d := j.record.Delivery
 	if d.Hold.Key != "" && !p.Aside && j.retryQueue != nil {
 		p.ordered = true
 		p.Aside = !d.Hold.Unacked
 		p.OrderingKey = cmp.Or(p.OrderingKey, d.Hold.Key)
 	}
 
-	if p.Aside && p.OrderingKey == "" && d.Subscription == nil && j.slot() != nil { // package kafka without package router
+	// If package kafka is used without package router, the record's key becomes the ordering key.
+	fromRouter := d.Subscription != nil
+	if p.Aside && p.OrderingKey == "" && !fromRouter && j.slot() != nil {
 		p.OrderingKey = rowformat.StorableKey(string(introspect.RecordIn(j.ctx).Key))
 	}
 
@@ -77,7 +81,12 @@ func (j *job) slot() delivery.Slot {
 
 // canStore reports whether the message can be stored in the retry queue before its handler runs.
 func (j *job) canStore() bool {
-	return j.retryQueue != nil && j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
+	return j.retryQueue != nil && j.isIdentified()
+}
+
+// isIdentified reports whether the message was decoded and has a key that the store accepts.
+func (j *job) isIdentified() bool {
+	return j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
 }
 
 // deliversStored reports whether the handler's settings make sure that the consumer's stored messages are delivered;
@@ -115,7 +124,8 @@ func (j *job) isEnding() bool {
 
 // countsBeforeStart reports whether CountBeforeStart applies to the delivery.
 func (j *job) countsBeforeStart() bool {
-	return j.policy.CountBeforeStart && j.policy.MaxAttempts >= 0 && j.record.Key.Validate() == nil && delivery.UnreadableIn(j.ctx) == nil
+	hasLimit := j.policy.MaxAttempts >= 0
+	return j.policy.CountBeforeStart && hasLimit && j.isIdentified()
 }
 
 // isKnown reports whether key is known to be processed or accepted, under the consumer's current or former name.
@@ -125,7 +135,8 @@ func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
 	}
 
 	if j.duplicates != nil {
-		if found, err := j.duplicates.Seen(ctx, key); found && err == nil {
+		found, err := j.duplicates.Seen(ctx, key)
+		if err == nil && found {
 			return true
 		}
 	}
@@ -172,9 +183,12 @@ func (j *job) isRejectedDuplicate() bool {
 	if !ok || !j.canStore() {
 		return false
 	}
+
 	ctx, cancel := j.storeContext(j.record)
 	defer cancel()
-	_, duplicate := plain.Duplicate(plain.Failed(j.ctx), func(key inbox.Key) bool { return j.isKnown(ctx, key) })
+
+	isKnown := func(key inbox.Key) bool { return j.isKnown(ctx, key) }
+	_, duplicate := plain.Duplicate(plain.Failed(j.ctx), isKnown)
 	return duplicate
 }
 
@@ -220,6 +234,7 @@ func (j *job) logUnavailable(err error) {
 // logUncounted logs a failed write of a failure record. It does nothing if err is nil.
 func (j *job) logUncounted(err error, operation string, key inbox.Key) {
 	if err != nil {
-		logFailureNotRecorded.LogRepeating(j.cfg.Logger, err, fields(key).Add(watermill.LogFields{"operation": operation}))
+		about := fields(key).Add(watermill.LogFields{"operation": operation})
+		logFailureNotRecorded.LogRepeating(j.cfg.Logger, err, about)
 	}
 }

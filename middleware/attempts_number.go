@@ -36,12 +36,18 @@ import (
 func Attempt(ctx context.Context) (int, error) {
 	d := delivery.In(ctx)
 	n, _ := ctx.Value(attemptKey{}).(*attemptContext)
-	if d == nil || (n == nil && d.HasInbox) { // a subscriber decorator runs before Attempts
+	if d == nil {
+		return 0, nil
+	}
+	if n == nil && d.HasInbox { // a subscriber decorator runs before Attempts
 		return 0, nil
 	}
 
 	// An in-process broker can pass on the context of another handler's delivery.
-	if n == nil || n.executor.record.Delivery != realDelivery(d) || message.HandlerNameFromCtx(n) != message.HandlerNameFromCtx(ctx) {
+	isCounted := n != nil &&
+		n.executor.record.Delivery == realDelivery(d) &&
+		message.HandlerNameFromCtx(n) == message.HandlerNameFromCtx(ctx)
+	if !isCounted {
 		return 0, fmt.Errorf("attempt: the handler has no inbox, so its failures are not counted; enable the inbox for it: %w", errors.ErrUnsupported)
 	}
 
@@ -101,7 +107,8 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	ctx = txmark.Unobserved(ctx) // reading the count is no effect of the handler
 	failures := 0
 	for _, id := range e.seam.countedIDs(c.queued) {
-		found, err := e.finder.Find(delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true}), inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
+		countOnly := delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true})
+		found, err := e.finder.Find(countOnly, inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
 		if err != nil {
 			return 0, fmt.Errorf("attempt: %w", err)
 		}
@@ -113,7 +120,9 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 		}
 	}
 
-	if errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined) {
+	// The empty callback only tests for a joined transaction, in which AfterCommit fails.
+	joined := errors.Is(uow.AfterCommit(ctx, func() {}), uow.ErrJoined)
+	if joined {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
 		// snapshot can predate the failures.
 		failures = max(failures, e.unacked.get(r.Key))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
@@ -53,12 +54,17 @@ type queuer struct {
 // with the same ordering key. If kept is true, the delivery can be acked.
 func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	d := q.record.Delivery
+
+	// A message without an ordering key can still be blocked by the messages that a pause has stored.
 	key := q.policy.OrderingKey
 	backlog := false
 	if key == "" && d.Hold.Backlog.Pending() && d.Stored == nil && q.canStore() {
 		key, backlog = q.pendingBacklog()
 	}
-	if (key == "" && !d.KeepIdentical) || !q.canStore() || q.rulesOut(key) {
+
+	// With KeepIdentical, the lookup also finds out whether the inbox already stores this message.
+	needsLookup := key != "" || d.KeepIdentical
+	if !needsLookup || !q.canStore() || q.rulesOut(key) {
 		return false, nil
 	}
 	if key != "" {
@@ -71,48 +77,69 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 		line = logDatabaseUnavailable
 	}
 
+	hasRecordKey := q.record.Details.RecordKeys.Record != ""
 	how := delivery.Queueing{
 		KeepFirst: q.policy.ordered || backlog || d.KeepFirst,
-		Refuse:    (implicit || q.record.Details.RecordKeys.Record != "") && d.Hold.Unacked,
+		Refuse:    (implicit || hasRecordKey) && d.Hold.Unacked, // a blocked message waits unacked
 	}
 
-	var named *identity.Record
-	for refused := true; refused && err == nil; {
-		err = retryLookup(q.ctx, q.policy.Ending, func(err error) { line.LogRepeating(q.cfg.Logger, err, fields(q.record.Key)) }, func() (err error) {
-			err = q.holder.whileLeased(func() (err error) {
-				kept, named, err = q.tryBehind(named, key, how)
-				return err
-			})
+	kept, err = q.storeOrWait(key, how, line)
 
-			refused = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased)
-			if refused {
-				return nil
-			}
-
-			return err
-		})
-		if refused && err == nil {
-			switch q.holder.wait(blockedPoll) {
-			case holdInterrupted:
-				err = errBlocked
-			case holdCrowded:
-				if !how.Refuse { // the wait for a leased row has ended
-					err = errBlocked
-				}
-				how.Refuse = false
-			case holdElapsed:
-			}
-		}
-	}
-
-	if (kept && (implicit || backlog || q.isMerged())) || (!kept && q.policy.ordered) {
-		q.laneKey = key
-	}
 	if kept {
+		// If a whole topic or partition waits in the inbox, delay the ack.
+		if implicit || backlog || q.isMerged() {
+			q.laneKey = key
+		}
 		q.delayAck()
+	} else if q.policy.ordered {
+		q.laneKey = key // delays the ack if the handler fails and the message is stored
 	}
 
 	return kept, err
+}
+
+// storeOrWait looks for earlier messages with the ordering key, until the message is either stored or free to run.
+// The delivery waits unacked while the database is unavailable, which is logged as line. It also waits while the
+// message's row is leased, or while the message is blocked and how.Refuse forbids storing it.
+func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Error) (kept bool, _ error) {
+	var named *identity.Record
+	tryBehind := func() (err error) {
+		kept, named, err = q.tryBehind(named, key, how)
+		return err
+	}
+
+	mustWait := false
+	lookUp := func() error {
+		err := q.holder.whileLeased(tryBehind)
+		mustWait = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased)
+		if mustWait {
+			return nil // the database has answered
+		}
+		return err
+	}
+	logError := func(err error) {
+		line.LogRepeating(q.cfg.Logger, err, fields(q.record.Key))
+	}
+
+	for {
+		if err := retryLookup(q.ctx, q.policy.Ending, logError, lookUp); err != nil {
+			return kept, err
+		}
+		if !mustWait {
+			return kept, nil
+		}
+
+		switch q.holder.wait(blockedPoll) {
+		case holdInterrupted:
+			return kept, errBlocked
+		case holdCrowded:
+			if !how.Refuse { // the wait for a leased row has ended
+				return kept, errBlocked
+			}
+			how.Refuse = false // the wait delays other messages, so the next try stores the message
+		case holdElapsed:
+		}
+	}
 }
 
 // blockedPoll is how often a delivery that waits unacked checks whether the earlier messages with
@@ -135,7 +162,9 @@ func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queu
 	if !q.seam.mayBeStored() {
 		check := how
 		check.Check = true
-		if kept, err = q.behind(q.ctx, q.record, key, check); !errors.Is(err, delivery.ErrBlocked) {
+
+		kept, err = q.behind(q.ctx, q.record, key, check)
+		if !errors.Is(err, delivery.ErrBlocked) {
 			return kept, named, err
 		}
 	}
@@ -205,15 +234,20 @@ func (q *queuer) lane(ctx context.Context, key string, details delivery.Details)
 	if q.lanes == nil {
 		return lane, false
 	}
-	lane, err := q.lanes.Lane(ctx, inbox.Postponed{Key: q.record.Key, Topic: q.record.Topic, OrderingKey: key}, details)
+
+	p := inbox.Postponed{Key: q.record.Key, Topic: q.record.Topic, OrderingKey: key}
+	lane, err := q.lanes.Lane(ctx, p, details)
 	return lane, err == nil
 }
 
 // isMerged reports whether the message waits for its whole topic or partition, instead of its ordering key.
 func (q *queuer) isMerged() bool {
-	if details := &q.record.Details; q.record.Delivery.Hold.AckDelay <= 0 || (details.TopicKey == "" && details.RecordKeys.Record == "") {
+	details := &q.record.Details
+	mayBeMerged := details.TopicKey != "" || details.RecordKeys.Record != ""
+	if q.record.Delivery.Hold.AckDelay <= 0 || !mayBeMerged {
 		return false
 	}
+
 	lane, ok := q.lane(q.ctx, q.policy.OrderingKey, q.record.Details)
 	return ok && lane.Merged
 }
@@ -221,7 +255,9 @@ func (q *queuer) isMerged() bool {
 // pendingBacklog returns the ordering key of the subscription's paused backlog, unless that backlog is drained.
 func (q *queuer) pendingBacklog() (key string, pending bool) {
 	key = rowformat.BacklogKey(q.record.Topic)
-	if lane, ok := q.lane(q.ctx, key, delivery.Details{}); ok && lane.Head == "" {
+
+	lane, ok := q.lane(q.ctx, key, delivery.Details{})
+	if drained := ok && lane.Head == ""; drained {
 		q.record.Delivery.Hold.Backlog.SetPending(false)
 		return "", false
 	}
@@ -251,22 +287,28 @@ func (q *queuer) storePaused() bool {
 
 	q.seam.beforeWaiting()
 	ctx, firsts := inbox.WithFirsts(q.ctx)
-	r, duplicate, err := q.names.Paused(q.ctx, func(key inbox.Key) (known bool) {
-		// Only the ID counts, because another message can still die and free the idempotency key.
-		q.limited(ctx, func() { known = q.isKnown(ctx, messageKey(key)) })
+	isKnown := func(key inbox.Key) (known bool) {
+		q.limited(ctx, func() {
+			// Only the ID counts, because another message can still die and free the idempotency key.
+			known = q.isKnown(ctx, messageKey(key))
+		})
 		return known
-	})
+	}
 
+	r, duplicate, err := q.names.Paused(q.ctx, isKnown)
 	if duplicate {
 		skip(q.msg, q.metrics, r.Message(), firsts, q.cfg.Logger)
+		return true
 	}
-	if duplicate || err != nil {
-		return duplicate
+	if err != nil { // the message must stay in its broker
+		return false
 	}
 
 	var kept bool
 	err = q.holder.whileLeased(func() (err error) {
-		q.limited(q.ctx, func() { _, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true}) })
+		q.limited(q.ctx, func() {
+			_, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true})
+		})
 		return err
 	})
 	if err != nil {
@@ -291,7 +333,8 @@ func (q *queuer) rescue() bool {
 func (q *queuer) force(ctx context.Context, r identity.Record, key string) (kept bool) {
 	q.limited(ctx, func() {
 		var err error
-		if kept, err = q.behind(ctx, r, key, delivery.Queueing{Force: true}); err != nil {
+		kept, err = q.behind(ctx, r, key, delivery.Queueing{Force: true})
+		if err != nil {
 			q.writer.logUnstored(err, q.record)
 		}
 	})
@@ -315,7 +358,11 @@ func (q *queuer) limited(ctx context.Context, query func()) {
 // AckDelay. This keeps the broker's backlog from moving into the database. Ending the wait early is
 // safe, because the message is already stored.
 func (q *queuer) delayAck() {
-	const minPoll, maxPoll = 5 * time.Millisecond, 250 * time.Millisecond
+	const (
+		minPoll = 5 * time.Millisecond
+		maxPoll = 250 * time.Millisecond
+	)
+
 	if q.laneKey == "" || q.lanes == nil {
 		return
 	}
@@ -334,13 +381,17 @@ func (q *queuer) delayAck() {
 
 	key := q.laneKey
 	details := q.record.Details
-	for poll := minPoll; timeutil.Sleep(ctx, poll, q.policy.Ending, crowded); poll = min(2*poll, maxPoll) {
-		lane, _ := q.lane(ctx, key, details)
-		if lane.Head == "" {
+	for poll := minPoll; ; poll = min(2*poll, maxPoll) {
+		if !timeutil.Sleep(ctx, poll, q.policy.Ending, crowded) {
 			return
 		}
 
-		// the keys are merged, so later polls only read
+		lane, _ := q.lane(ctx, key, details)
+		if lane.Head == "" { // no message is left, or the lookup has failed
+			return
+		}
+
+		// The first poll has merged the ordering keys in details, so later polls only read the resulting key.
 		key = lane.Key
 		details = delivery.Details{}
 	}

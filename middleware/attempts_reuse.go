@@ -22,8 +22,16 @@ import (
 // warnIfReused logs a warning if the ID of a delivery that has returned err belongs to another payload.
 func warnIfReused(j *job, s identity.Sighting, err error) {
 	d := j.record.Delivery
-	// A failed message can replace the other in the retry queue.
-	if ((err != nil || d.Result().Outcome == delivery.Duplicate) && j.payloads.Differs(s, d)) || (s.Contested && d.Stored == nil && identity.HandledAsDelivered(d)) {
+
+	// A skipped payload is lost, and a failed message can replace the other in the retry queue.
+	failedOrSkipped := err != nil || d.Result().Outcome == delivery.Duplicate
+	if failedOrSkipped && j.payloads.Differs(s, d) {
+		warnOfReuse(j)
+		return
+	}
+
+	// This payload is handled, after others have arrived with its ID and were not.
+	if s.Contested && d.Stored == nil && identity.HandledAsDelivered(d) {
 		warnOfReuse(j)
 	}
 }
@@ -60,8 +68,13 @@ type payloadKeeper struct {
 // delivery can be acked.
 func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	d := e.record.Delivery
-	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d) // an edited message has no sighting
-	if d.Result().Outcome != delivery.Duplicate || (!edited && !e.payloads.Differs(s, d)) {
+
+	// A message that an operator has edited has no sighting, so its row shows whether it is a second payload.
+	edited := d.Stored != nil && d.Stored.Edited && d.Stored.SecondPayload && !identity.ChangedID(d)
+	if d.Result().Outcome != delivery.Duplicate {
+		return nil
+	}
+	if !edited && !e.payloads.Differs(s, d) {
 		return nil
 	}
 
@@ -81,16 +94,22 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 		state, err = e.stateOf(d.Entry().Key)
 		return err
 	})
-	if err != nil || state == inbox.StateCanceled { // the message must not run, and its payload may be erased data
+	if err != nil {
+		return err
+	}
+	if state == inbox.StateCanceled { // the message must not run, and its payload may be erased data
+		return nil
+	}
+
+	if _, err := e.settle(e.record.Reused(), e.failure(reused, cause, notCounted)); err != nil {
 		return err
 	}
 
-	_, err = e.settle(e.record.Reused(), e.failure(reused, cause, false))
-	if err == nil && d.Stored != nil { // otherwise the inbox subscriber marks the delivered row as dead too
+	// The write has reported a failure, for which the inbox subscriber would mark the delivered row as dead too.
+	if d.Stored != nil {
 		d.Report(delivery.Duplicate, nil)
 	}
-
-	return err
+	return nil
 }
 
 // keepFailed is like keepSkipped, for a delivery whose failure was stored as r. A concurrent delivery of
@@ -103,7 +122,8 @@ func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.
 	}
 
 	_, confirmed := d.Confirmed()
-	if separate := key.MessageID != d.Entry().Key.MessageID; separate && (!confirmed || d.Stored == nil) {
+	hasOtherID := key.MessageID != d.Entry().Key.MessageID
+	if hasOtherID && (!confirmed || d.Stored == nil) {
 		return nil // no success supersedes a row with another ID
 	}
 
@@ -133,20 +153,30 @@ func (k *payloadKeeper) maySupersede(d *delivery.Delivery, s identity.Sighting) 
 // message first, because the store hides it once the ID is processed.
 func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*message.Message, mixed bool, err error) {
 	d := e.record.Delivery
-	var failed identity.Copy
-	func() {
-		defer func() { mixed = e.payloads.Leave(s, d) }()
-		err = e.untilAvailable(func() (err error) {
-			failed, err = k.readCopy(uow.Detach(e.ctx), d.Entry().Key)
-			return err
-		})
-		if err == nil {
-			produced, err = e.seam.run(k.superseding(e, failed))
-		}
-	}()
 
+	var failed identity.Copy
+	readFailed := func() (err error) {
+		failed, err = k.readCopy(uow.Detach(e.ctx), d.Entry().Key)
+		return err
+	}
+
+	// This is a function so that Leave runs even after a panic, and before the check below, which waits for
+	// the deliveries of the ID.
+	run := func() ([]*message.Message, error) {
+		defer func() { mixed = e.payloads.Leave(s, d) }()
+
+		if err := e.untilAvailable(readFailed); err != nil {
+			return nil, err
+		}
+		return e.seam.run(k.superseding(e, failed))
+	}
+	produced, err = run()
+
+	// A handler that commits the transaction itself and then fails has bypassed the move in that transaction.
 	if failed.Message != nil && identity.Supersedes(d, failed) && k.mayHaveCommitted(e, s) {
-		k.moveAfterCommit(e, e.record.Superseded(failed), mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))))
+		r := e.record.Superseded(failed)
+		cause := mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key)))
+		k.moveAfterCommit(e, r, cause)
 	}
 
 	return produced, mixed, err
@@ -160,7 +190,8 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 		return e.next
 	}
 
-	d, r := e.record.Delivery, e.record.Superseded(failed)
+	d := e.record.Delivery
+	r := e.record.Superseded(failed)
 	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
 		cause = mayBeProcessed(cause)
@@ -174,14 +205,14 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 
 		details := r.ForDeadHook(r.Key.MessageID).Details
 		details.Tenant = r.Key.Tenant
-		err := k.moveCopy(ctx, deadOf(r, cause, 1), details)
+
+		const attempts = 1
+		err := k.moveCopy(ctx, deadOf(r, cause, attempts), details)
 		moved.Store(err == nil)
-
-		if err == nil || pipeline.MayCommitDespite(err) {
-			return nil
+		if err != nil && !pipeline.MayCommitDespite(err) {
+			return fmt.Errorf("store the superseded message: %w", err)
 		}
-
-		return fmt.Errorf("store the superseded message: %w", err)
+		return nil
 	}
 
 	return func(msg *message.Message) ([]*message.Message, error) {
@@ -194,17 +225,21 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 			}
 			return move(ctx, key)
 		}
-		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&both))
+		previous := d.BeforeCommit.Swap(&both)
+		defer d.BeforeCommit.Store(previous)
 
 		produced, err := e.next(msg)
 
-		switch handled := identity.HandledAsDelivered(d); {
-		case !identity.Supersedes(d, failed):
-		case handled && moved.Load():
+		handled := identity.HandledAsDelivered(d)
+		if !identity.Supersedes(d, failed) || !handled {
+			return produced, err
+		}
+
+		if moved.Load() { // the move has committed with the handler's writes, and only needs to be reported
 			warnOfReuse(&e.job)
-			f := e.failure(reused, cause, false)
+			f := e.failure(reused, cause, notCounted)
 			e.writer.reportDead(r, result{failure: f, disposition: decide(e.policy, f)})
-		case handled:
+		} else {
 			k.moveAfterCommit(e, r, cause)
 		}
 
@@ -245,10 +280,13 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 func (k *payloadKeeper) moveAfterCommit(e *executor, r identity.Record, cause error) {
 	d := e.record.Delivery
 	warnOfReuse(&e.job)
-	defer d.Report(d.Outcome()) // the writer reports a duplicate if the message has been replayed
+
+	// The write changes the delivery's outcome, for example to a duplicate if the message has been replayed.
+	outcome, outcomeCause := d.Outcome()
+	defer d.Report(outcome, outcomeCause)
 
 	_ = e.untilAvailable(func() error { // each failure is logged, and this delivery has committed
-		_, err := e.writer.write(r, e.failure(reused, cause, false))
+		_, err := e.writer.write(r, e.failure(reused, cause, notCounted))
 		if errors.Is(err, inbox.ErrInFlight) { // its replay is running, or it was erased
 			return nil
 		}

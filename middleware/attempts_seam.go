@@ -27,17 +27,28 @@ type seam struct {
 type consumers = rewriting.Consumers
 
 func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
-	return &consumers{Functions: cfg.functions(), Parts: storeapi.InboxOf(store).Parts, ReadCopy: storeapi.InboxOf(store).ReadCopy}
+	return &consumers{
+		Functions: cfg.functions(),
+		Parts:     storeapi.InboxOf(store).Parts,
+		ReadCopy:  storeapi.InboxOf(store).ReadCopy,
+	}
 }
 
 // watch starts the watcher. Without middlewares, only a stored message can need it, because of its row.
 func (s *seam) watch() {
 	e := s.e
-	if !e.ids.Final || rewriting.InRow(e.record.Delivery.Stored) {
-		s.watcher = rewriting.Watcher{Consumers: e.consumers, Host: host{e}, Entered: &e.record, Context: e.ctx}
-		s.watches = true
-		s.choose()
+	if e.ids.Final && !rewriting.InRow(e.record.Delivery.Stored) {
+		return
 	}
+
+	s.watcher = rewriting.Watcher{
+		Consumers: e.consumers,
+		Host:      host{e},
+		Entered:   &e.record,
+		Context:   e.ctx,
+	}
+	s.watches = true
+	s.choose()
 }
 
 // choose changes the strategy if the watcher has found a reason. It reports whether the strategy is still plain.
@@ -47,7 +58,9 @@ func (s *seam) choose() (plain bool) {
 	if !plain {
 		return false
 	}
-	if !s.watcher.Found() && (e.application == nil || !e.application.Probe) {
+
+	wantsProbes := e.application != nil && e.application.Probe
+	if !s.watcher.Found() && !wantsProbes {
 		return true
 	}
 
@@ -67,7 +80,12 @@ func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
 	}
 
 	produced, err := s.watcher.Run(s.e.msg, next)
-	if r := &s.e.record; s.choose() && r.KeyWasWrong() {
+
+	// The plain strategy does not probe, so it can have stored the message with a tenant or idempotency key
+	// that the middlewares have now changed.
+	r := &s.e.record
+	plain := s.choose()
+	if plain && r.KeyWasWrong() {
 		r.Changes.Key.Store(true)
 		s.warnOfProvisionalKey()
 	}
@@ -80,14 +98,17 @@ func (s *seam) beforeWaiting() {
 	if !s.watches {
 		return
 	}
+
 	s.watcher.RefreshMark()
-	if s.choose() && s.e.record.KeyNeedsMiddlewares(s.e.ctx) {
+	plain := s.choose()
+	if plain && s.e.record.KeyNeedsMiddlewares(s.e.ctx) {
 		s.warnOfProvisionalKey()
 	}
 }
 
 func (s *seam) warnOfProvisionalKey() {
-	if key := s.e.record.Key; s.e.isFirst(identity.LogKeyProvisional.Event, key.Consumer) {
+	key := s.e.record.Key
+	if s.e.isFirst(identity.LogKeyProvisional.Event, key.Consumer) {
 		identity.LogKeyProvisional.Log(s.e.cfg.Logger, fields(key))
 	}
 }
@@ -115,11 +136,19 @@ func (s *seam) afterError(cause error) (done bool, err error) {
 
 // afterSwallowed is like afterError, for a stored message whose error a middleware has swallowed.
 func (s *seam) afterSwallowed(cause error) (done bool, err error) {
-	if !s.watches || s.choose() {
+	if !s.watches {
 		return false, nil
 	}
+	if plain := s.choose(); plain {
+		return false, nil
+	}
+
+	// If a part has finished the message's row, the failure is stored in a separate row.
 	moved, err := s.watcher.FailRemainder(cause)
-	return moved || err != nil, err
+	if err != nil {
+		return true, err
+	}
+	return moved, nil
 }
 
 // mayBeStored reports whether a redelivery may already be stored under an ID from the middlewares. A whole backlog
@@ -174,10 +203,11 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 			return nil, err
 		}
 
-		switch key, stored, err := a.consumers.IsStored(msg); {
-		case err != nil:
+		key, stored, err := a.consumers.IsStored(msg)
+		if err != nil {
 			return nil, err
-		case stored:
+		}
+		if stored {
 			skip(msg, a.metrics, key, nil, a.cfg.Logger)
 			return nil, nil
 		}
@@ -225,13 +255,13 @@ func (h host) Known(key inbox.Key) bool {
 }
 
 func (h host) Fail(r identity.Record, cause error) error {
-	f := h.e.failure(failedRun, cause, false)
+	f := h.e.failure(failedRun, cause, notCounted)
 	f.source = fromNowhere
 	_, err := h.e.settleRun(r, f)
 	return err
 }
 
 func (h host) Requeue(r identity.Record, cause error) (bool, error) {
-	res, err := h.e.writer.postpone(r, h.e.failure(unfinished, cause, false))
+	res, err := h.e.writer.postpone(r, h.e.failure(unfinished, cause, notCounted))
 	return res.action == retryLater, err
 }

@@ -23,20 +23,37 @@ type turnKey struct {
 
 var turnSeed = maphash.MakeSeed()
 
-// take waits for the turn of the delivery of h. ok is false if the delivery cannot be held that long.
+// take waits until no other copy of the message of h is running. The caller must call leave when its delivery ends.
+// ok is false if the delivery cannot be held that long.
 func (t *turns) take(h *holder) (leave func(), ok bool) {
-	key := turnKey{messageKey(h.record.Key), maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload)}
+	key := turnKey{
+		message: messageKey(h.record.Key),
+		payload: maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload),
+	}
 	done := make(chan struct{})
+
 	for {
 		other, busy := t.taken.LoadOrStore(key, done)
 		if !busy {
-			end := sync.OnceFunc(func() { t.taken.Delete(key); close(done) })
-			stop := context.AfterFunc(h.ctx, end) // a handler that ignores its context must not block its redelivery
-			return func() { stop(); end() }, true
+			break
 		}
 
-		if timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending) || h.ctx.Err() != nil || h.isEnding() {
+		reachedHoldLimit := timeutil.Sleep(h.ctx, time.Until(h.until), other.(chan struct{}), h.policy.Ending)
+		if reachedHoldLimit || h.ctx.Err() != nil || h.isEnding() {
 			return nil, false
 		}
 	}
+
+	end := sync.OnceFunc(func() {
+		t.taken.Delete(key)
+		close(done)
+	})
+
+	// A cancellation also ends the turn, so that a handler that ignores its context does not block its redelivery.
+	stop := context.AfterFunc(h.ctx, end)
+
+	return func() {
+		stop()
+		end()
+	}, true
 }
