@@ -131,13 +131,21 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	cfg.UnitOfWork.setDefaultsFor(cfg.Inbox)
 
 	b := &batcher{
-		work: work, store: store, cfg: cfg, fn: fn,
-		inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: batchEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
-		full:  make(chan struct{}, 1),
+		work:  work,
+		store: store,
+		cfg:   cfg,
+		fn:    fn,
+		inbox: &inboxMiddleware{
+			store:   store,
+			cfg:     cfg.Inbox,
+			lines:   batchEnded,
+			metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
+		},
+		full: make(chan struct{}, 1),
 	}
+	b.drained = b.enough // the leader stops waiting if all queued messages are canceled
 
-	b.drained = b.enough
-
+	// A message in a separate transaction passes the ordinary middlewares, as a batch of one.
 	alone := func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := b.call(msg.Context(), []*message.Message{msg})
 		// For a batch of one, replace a BatchError with the message's own error. Do not do so if
@@ -181,7 +189,13 @@ type batcher struct {
 }
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
-	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, b.cfg.Inbox), asDelivered: delivery.Capture(msg), answered: make(chan struct{})}
+	m := &member{
+		msg:         msg,
+		ctx:         msg.Context(),
+		key:         keyOf(msg, b.cfg.Inbox),
+		asDelivered: delivery.Capture(msg),
+		answered:    make(chan struct{}),
+	}
 	m.queued = time.Now().Add(b.cfg.Wait) // Wait recurs in every delivery, so it must not make a message too late
 
 	if unsent(msg, m.key) {
@@ -250,8 +264,9 @@ func (b *batcher) enough() {
 
 // lead handles batches until the queue is empty.
 func (b *batcher) lead() {
-	for more := false; ; {
-		if !more {
+	more := false
+	for {
+		if !more { // the messages that the previous batch has left behind do not wait again
 			b.gather()
 		}
 
@@ -303,8 +318,9 @@ func (b *batcher) take() (batch []*member, more bool) {
 
 	b.sort()
 	n := min(len(b.waiting), b.cfg.MaxMessages)
-	if i := slices.IndexFunc(b.waiting[:n], func(m *member) bool { return m.failedBefore }); i >= 0 {
-		n = max(1, i)
+	firstFailed := slices.IndexFunc(b.waiting[:n], func(m *member) bool { return m.failedBefore })
+	if firstFailed >= 0 {
+		n = max(1, firstFailed) // the batch ends before that message, or consists of it alone
 	}
 
 	batch = slices.Clone(b.waiting[:n])
@@ -318,8 +334,11 @@ func (b *batcher) gatherInTest() bool {
 	b.mu.Lock()
 	complete := b.complete
 	b.mu.Unlock()
-	if complete != nil {
-		<-complete
+
+	if complete == nil {
+		return false
 	}
-	return complete != nil
+
+	<-complete
+	return true
 }

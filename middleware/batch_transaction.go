@@ -36,31 +36,33 @@ func (b *batcher) run(batch []*member) {
 func (b *batcher) together(batch []*member) (left []*member) {
 	t := &batchTx{b: b, members: batch}
 	err := isolated(func(err *error) { *err = t.transact() })
-	var named BatchError
-	switch {
-	case err == nil:
+	if err == nil {
 		return t.settle()
-	case isPaused(err):
+	}
+
+	if isPaused(err) { // no message has failed, so nothing is logged
 		restore(batch)
 		return batch
+	}
 
-	case errors.As(err, &named):
+	// If the batch handler has listed the failed messages, the others are retried together.
+	var named BatchError
+	if errors.As(err, &named) {
 		others, failed := t.divide(named)
-		if len(failed) == 0 {
-			break
+		if len(failed) > 0 {
+			restore(batch)
+			if len(others) > 1 {
+				others = b.together(others)
+			}
+			return append(others, failed...)
 		}
-
-		restore(batch)
-		if len(others) > 1 {
-			others = b.together(others)
-		}
-
-		return append(others, failed...)
 	}
 
 	restore(batch)
 	withDeadlockRemedy(logBatchRolledBack, err).LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
-		"consumer": batch[0].key.Consumer, "messages": len(batch), "cause": inbox.Clean(err.Error(), shortErrorLength),
+		"consumer": batch[0].key.Consumer,
+		"messages": len(batch),
+		"cause":    inbox.Clean(err.Error(), shortErrorLength),
 	})
 
 	return batch
@@ -77,51 +79,66 @@ type batchTx struct {
 	began    time.Time       // start of the current phase, if durations are measured
 }
 
+// transact inserts the inbox rows and calls the batch handler in one transaction, which is retried after a conflict.
 func (t *batchTx) transact() error {
+	// The batch has the context values of its first message, but not that message's cancellation,
+	// transaction or correlation ID.
+	first := t.members[0]
+	values := delivery.ForSeveral(uow.Detach(context.WithoutCancel(first.ctx)))
+
 	// Cancel the transaction if the context of any message in the batch is canceled. The messages
 	// are then handled separately, each with its own context.
-	ctx, cancel := context.WithCancel(delivery.ForSeveral(uow.Detach(context.WithoutCancel(t.members[0].ctx))))
+	ctx, cancel := context.WithCancel(values)
 	defer cancel()
-
 	for _, m := range t.members {
-		defer context.AfterFunc(m.ctx, cancel)()
+		stop := context.AfterFunc(m.ctx, cancel)
+		defer stop()
 		defer m.msg.SetContext(m.ctx)
 	}
 
+	cfg := &t.b.cfg.UnitOfWork
+	t.slot = cfg.request(ctx, first.key.Consumer, t.members...)
+	options := cfg.options(uow.Retry(cfg.Retries))
+
 	tries := 0
-	t.slot = t.b.cfg.UnitOfWork.request(ctx, t.members[0].key.Consumer, t.members...)
 	return t.b.work.Do(t.slot, func(ctx context.Context) error {
 		tries++
 		if tries > 1 {
 			restore(t.members)
 		}
 
-		consumer := t.members[0].key.Consumer
+		consumer := first.key.Consumer
 		metrics := t.b.inbox.metrics
+
 		t.began = metrics.Now(ctx)
 		err := t.begin(ctx)
 		t.began = metrics.Stage.Since(ctx, t.began, consumer)
-
-		if err != nil || len(t.fresh) == 0 {
+		if err != nil {
 			return err
+		}
+		if len(t.fresh) == 0 {
+			return nil
 		}
 
 		err = t.call(ctx)
 		t.began = metrics.Handler.Since(ctx, t.began, consumer)
 		return err
-	}, t.b.cfg.UnitOfWork.options(uow.Retry(t.b.cfg.UnitOfWork.Retries))...)
+	}, options...)
 }
 
 // begin inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
 // duplicates and messages that another delivery is handling.
 func (t *batchTx) begin(ctx context.Context) (err error) {
-	// the zero value is Fresh
+	// Without a store, all outcomes keep their zero value, which is Fresh.
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 	t.fresh = t.fresh[:0]
 
 	if t.b.store != nil {
-		ctx, t.firsts = inbox.WithFirsts(delivery.WithStoreOptions(ctx, delivery.BeginOptions{Claims: claimsOf(t.members)}))
-		if t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members)); err != nil {
+		ctx = delivery.WithStoreOptions(ctx, delivery.BeginOptions{Claims: claimsOf(t.members)})
+		ctx, t.firsts = inbox.WithFirsts(ctx)
+
+		t.outcomes, err = t.b.store.TryBeginBatch(ctx, keysOf(t.members))
+		if err != nil {
 			return err
 		}
 	}
@@ -138,6 +155,9 @@ func (t *batchTx) begin(ctx context.Context) (err error) {
 // call runs the batch handler and inserts the returned messages into the outbox.
 func (t *batchTx) call(ctx context.Context) error {
 	defer t.b.deadlines.recordTogether(t.members[0], time.Now())
+
+	// If the handler ends the transaction itself, this callback finds out whether it has committed.
+	// The callback reads handlerErr, which keeps its initial value after a panic.
 	handlerErr := errUnfinished
 	if t.b.store != nil {
 		_ = uow.Confirm(ctx, func(ctx context.Context) (bool, error) {
@@ -149,29 +169,33 @@ func (t *batchTx) call(ctx context.Context) error {
 	contexts := make([]context.Context, len(t.fresh)) // the handler can replace those of the messages
 	keys := func() []inbox.Key { return keysOf(t.fresh) }
 	for i, m := range t.fresh {
-		// Each message keeps its own context values, such as a tenant set by a middleware.
+		// Each message keeps its own context values, such as a tenant set by a middleware. It gets the
+		// transaction and the cancellation of the batch.
 		own := &connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}
-		m.msg.SetContext(&delivery.Handling{Context: delivery.WithValuesOf(ctx, uow.Attach(own, ctx)), Keys: keys})
-		messages[i], contexts[i] = m.msg, m.msg.Context()
+		inBatch := delivery.WithValuesOf(ctx, uow.Attach(own, ctx))
+		m.msg.SetContext(&delivery.Handling{Context: inBatch, Keys: keys})
+
+		messages[i] = m.msg
+		contexts[i] = m.msg.Context()
 	}
 
 	ctx = delivery.WithTenant(ctx, commonTenant(t.fresh))
 
 	var produced []*message.Message
 	t.beginEffects()
-
 	produced, handlerErr = t.b.call(&delivery.Handling{Context: ctx, Keys: keys}, messages)
 	t.endEffects(len(produced) > 0)
-
-	if handlerErr == nil {
-		for i, m := range t.fresh {
-			if err := beforeCommit(contexts[i], m.key); err != nil {
-				return err
-			}
-		}
-		handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
+	if handlerErr != nil {
+		return handlerErr
 	}
 
+	for i, m := range t.fresh {
+		if err := beforeCommit(contexts[i], m.key); err != nil {
+			return err
+		}
+	}
+
+	handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
 	return handlerErr
 }
 

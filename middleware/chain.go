@@ -149,20 +149,32 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		return nil, err
 	}
 
-	if _, ok := unwrap.As[Postponer](cfg.Inbox); !ok && (cfg.Policy.Aside || cfg.Policy.OrderingKey != "") {
+	_, hasRetryQueue := unwrap.As[Postponer](cfg.Inbox)
+	needsRetryQueue := cfg.Policy.Aside || cfg.Policy.OrderingKey != ""
+	if needsRetryQueue && !hasRetryQueue {
 		logRetryQueueUnsupported.Log(cfg.Logger, nil)
 	}
-
 	cfg.warnOfSkippedDeadHook()
-	begin := beginDelivery(cfg.Consumer, &chainHook{cfg.OnDead, cfg.Transaction.SpareConnections, cfg.Transaction.Isolation}, cfg.backlogs())
-	cfg.Consumer = deliveryConsumer
 
+	// Only the first middleware calls the application's Consumer function. The others read its result
+	// from the delivery.
+	onDead := &chainHook{
+		hook:  cfg.OnDead,
+		spare: cfg.Transaction.SpareConnections,
+		level: cfg.Transaction.Isolation,
+	}
+	begin := beginDelivery(cfg.Consumer, onDead, cfg.backlogs())
+	cfg.Consumer = deliveryConsumer
 	if cfg.Transaction.Consumer == nil {
 		cfg.Transaction.Consumer = deliveryConsumer
 	}
 
 	application := pipeline.Application{None: len(cfg.Application) == 0, Probe: cfg.ProbeMiddlewares}
-	attempts := AttemptsConfig{InboxConfig: cfg.InboxConfig, Retry: func(*message.Message) RetryPolicy { return cfg.Policy }, OnDead: cfg.OnDead}
+	attempts := AttemptsConfig{
+		InboxConfig: cfg.InboxConfig,
+		Retry:       func(*message.Message) RetryPolicy { return cfg.Policy },
+		OnDead:      cfg.OnDead,
+	}
 	s := pipeline.Stages{
 		Application: application,
 		Redelivery:  cfg.redelivery(),
@@ -185,17 +197,19 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	}
 
 	s.SubscriberTx = &pipeline.SubscriberTx{Joiner: cfg.Transaction.Joiner}
-	if joined := cfg.Transaction; joined.Joiner != nil {
+	if cfg.Transaction.Joiner != nil {
+		joined := cfg.Transaction
 		joined.Joiner = s.SubscriberTx.Join
 		s.Abandoned = Abandoned
 		s.Transaction = UnitOfWork(cfg.UnitOfWork, joined)
 	}
 
 	if cfg.DeadLetterTopic != "" {
-		var err error
-		if s.DeadLetter, err = DeadLetter(cfg.DeadLetterPublisher, cfg.DeadLetterTopic, cfg.InboxConfig); err != nil {
+		deadLetter, err := DeadLetter(cfg.DeadLetterPublisher, cfg.DeadLetterTopic, cfg.InboxConfig)
+		if err != nil {
 			return nil, err
 		}
+		s.DeadLetter = deadLetter
 	}
 
 	if cfg.Outbox != nil {
@@ -206,7 +220,13 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 		s.RefuseOutput = RefuseOutput
 	}
 
-	return slices.Concat([]message.HandlerMiddleware{begin}, s.Outer(), cfg.Application, []message.HandlerMiddleware{requireDelivery}, s.Inner()), nil
+	return slices.Concat(
+		[]message.HandlerMiddleware{begin},
+		s.Outer(),
+		cfg.Application,
+		[]message.HandlerMiddleware{requireDelivery},
+		s.Inner(),
+	), nil
 }
 
 // redelivery holds the messages of a subscriber whose nack may discard them. If the broker's ack
@@ -218,9 +238,11 @@ func (c ChainConfig) redelivery() pipeline.Redelivery {
 	return pipeline.Redelivery{
 		Discards: func(ctx context.Context, first, latest error) bool {
 			requeuedBefore := errors.Is(first, errHeld) // an earlier delivery began the backoff
-			return transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx)) && !requeuedBefore && !errors.Is(latest, errNacked)
+			mayDiscard := transport.NackMayDiscard(message.SubscriberNameFromCtx(ctx))
+			return mayDiscard && !requeuedBefore && !errors.Is(latest, errNacked)
 		},
-		NackHold: cmp.Or(c.Policy.Hold, defaultHold), Ending: c.Transaction.Closing,
+		NackHold: cmp.Or(c.Policy.Hold, defaultHold),
+		Ending:   c.Transaction.Closing,
 	}
 }
 
@@ -238,7 +260,8 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 
 			// An in-process broker can pass on the publishing handler's context, including that
 			// handler's consumer name. Ignore such an inherited name.
-			if route.Consumer == "" || (delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil) {
+			inherited := delivery.In(ctx) != nil && delivery.StoredOf(msg) == nil
+			if route.Consumer == "" || inherited {
 				route.Consumer = configured(msg)
 			}
 			if onDead.hook != nil {
@@ -246,7 +269,13 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 			}
 
 			mayRepeat := delivery.ReceiptIn(ctx).MayRepeat && delivery.In(ctx) == nil // not an inherited receipt
-			delivery.Begin(msg, delivery.Pipeline{Route: route, HasInbox: true, Hold: backlogs.hold(msg), KeepIdentical: mayRepeat})
+			delivery.Begin(msg, delivery.Pipeline{
+				Route:         route,
+				HasInbox:      true,
+				Hold:          backlogs.hold(msg),
+				KeepIdentical: mayRepeat,
+			})
+
 			return next(msg)
 		}
 	}
@@ -279,16 +308,23 @@ func (c *ChainConfig) setDefaults() {
 	// If an error requests a long retry delay, let Attempts apply it instead of Retry. Do not do so
 	// with a dead-letter topic: the error would reach DeadLetter first, which would dead-letter the
 	// message without waiting.
-	c.Retry.LongPausesOutside = c.Retry.LongPausesOutside || (c.Policy.Longest > 0 && c.DeadLetterTopic == "")
+	if c.Policy.Longest > 0 && c.DeadLetterTopic == "" {
+		c.Retry.LongPausesOutside = true
+	}
 }
 
 // warnOfSkippedDeadHook logs a warning if failed messages can bypass OnDead.
 func (c ChainConfig) warnOfSkippedDeadHook() {
-	switch _, recognized := unwrap.As[finder](c.Inbox); {
-	case c.OnDead == nil:
+	_, recognized := unwrap.As[finder](c.Inbox)
+	if c.OnDead == nil {
+		return
+	}
+
+	switch {
 	case !recognized:
 		logDeadHookSkipped.Log(c.Logger, watermill.LogFields{
-			"reason": "the inbox store is not recognized as a store of package inboxstore", "remedy": pipeline.UnwrapRemedy + ".",
+			"reason": "the inbox store is not recognized as a store of package inboxstore",
+			"remedy": pipeline.UnwrapRemedy + ".",
 		})
 	case c.DeadLetterTopic != "":
 		logDeadHookSkipped.Log(c.Logger, watermill.LogFields{
@@ -314,20 +350,29 @@ func (c ChainConfig) Validate() error {
 	if c.Inbox != nil && inboxErr == nil {
 		work := c.Inbox.UnitOfWork()
 		p.Isolation("Transaction.Isolation", c.Transaction.Isolation, work)
-		p.Check(c.UnitOfWork != nil && c.UnitOfWork != work, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
-		p.Check(c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work, "Outbox and Inbox use different units of work; create both with the same unit of work")
+
+		workDiffers := c.UnitOfWork != nil && c.UnitOfWork != work
+		p.Check(workDiffers, "UnitOfWork must be the unit of work of Inbox; leave UnitOfWork unset, because it defaults to Inbox.UnitOfWork()")
+
+		outboxDiffers := c.Outbox != nil && outboxErr == nil && c.Outbox.UnitOfWork() != work
+		p.Check(outboxDiffers, "Outbox and Inbox use different units of work; create both with the same unit of work")
 	}
 
 	for i, m := range c.Application {
 		p.Check(m == nil, "Application[%d] is nil; remove it from the list", i)
 	}
 
-	p.Check((c.DeadLetterTopic == "") != (c.DeadLetterPublisher == nil), "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither")
+	hasTopic := c.DeadLetterTopic != ""
+	hasPublisher := c.DeadLetterPublisher != nil
+	p.Check(hasTopic != hasPublisher, "only one of DeadLetterTopic and DeadLetterPublisher is set; set both or neither")
+
 	p.Tries("Retry", c.Retry.Tries, c.Retry.Interval, c.Retry.MaxInterval)
 	p.Backoff("Policy", c.Policy.Pauses, c.Policy.MaxAttempts)
 	p.Duration("Policy.Longest", c.Policy.Longest)
 	p.Duration("Policy.Hold", c.Policy.Hold)
-	p.Check(c.Transaction.Retries < 0, "Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
+
+	p.Check(c.Transaction.Retries < 0,
+		"Transaction.Retries must not be negative, got %d; use 0 for the default", c.Transaction.Retries)
 	p.Duration("Transaction.WaitInitial", c.Transaction.WaitInitial)
 	p.Duration("Transaction.WaitMax", c.Transaction.WaitMax)
 
@@ -354,8 +399,11 @@ func (c ChainConfig) pauseStages() *pipeline.Pause {
 
 	cache := pauses.NewCache(source)
 	return &pipeline.Pause{
-		Cache: cache, Consumer: c.Consumer, Logger: c.Logger, Ending: c.Transaction.Closing,
-		Plan: func(msg *message.Message) pipeline.PausePlan { return c.pausePlan(msg, cache) },
+		Cache:    cache,
+		Consumer: c.Consumer,
+		Logger:   c.Logger,
+		Ending:   c.Transaction.Closing,
+		Plan:     func(msg *message.Message) pipeline.PausePlan { return c.pausePlan(msg, cache) },
 	}
 }
 
@@ -368,9 +416,15 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 
 	// Only Policy.Aside shows that an inbox subscriber delivers stored messages.
 	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.Safe
+
+	// A subscriber that can stop consuming puts a suspension in the context. If that context also has an
+	// earlier delivery, an in-process broker has passed on the suspension of another subscriber.
 	d := delivery.In(ctx)
-	switch s := transport.SuspensionIn(ctx); {
-	case s != nil && delivery.In(d.Context) == nil: // otherwise an in-process broker has passed s on
+	s := transport.SuspensionIn(ctx)
+	canSuspend := s != nil && delivery.In(d.Context) == nil
+
+	switch {
+	case canSuspend:
 		s.While(func() bool { return cache.Paused(context.Background(), consumer) })
 		plan.Hold = cmp.Or(c.Policy.Hold, transport.PauseHold)
 		plan.Safe = s.Safe
@@ -414,7 +468,8 @@ func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
 	handler := message.HandlerNameFromCtx(msg.Context())
 	found, ok := c.byHandler.Load(handler)
 	if !ok {
-		traits := transport.Inspect("", DefaultAttempts, transport.Named(message.SubscriberNameFromCtx(msg.Context())))
+		name := message.SubscriberNameFromCtx(msg.Context())
+		traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
 		found, _ = c.byHandler.LoadOrStore(handler, &subscription{Traits: traits})
 	}
 

@@ -28,7 +28,11 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	cfg.setDefaults()
 	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
 
-	publish, err := middleware.PoisonQueueWithFilter(intakeReturner{recovering{printableReason{publisher}}}, topic, isFailure)
+	publisher = printableReason{publisher}
+	publisher = recovering{publisher}
+	publisher = intakeReturner{publisher}
+
+	publish, err := middleware.PoisonQueueWithFilter(publisher, topic, isFailure)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +42,9 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 		logDeadLetterTopic.Log(logger, err, fields)
 	})
 
-	return func(next message.HandlerFunc) message.HandlerFunc { return publish(say(asReceived(next))) }, nil
+	return func(next message.HandlerFunc) message.HandlerFunc {
+		return publish(say(asReceived(next)))
+	}, nil
 }
 
 // asReceived records the delivery as failed before Watermill's poison queue swallows the error. If
@@ -48,25 +54,34 @@ func asReceived(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		d := delivery.Of(msg)
 		produced, err := next(msg)
-		if err != nil && d != nil && !isPaused(err) { // a paused delivery continues with this message
-			d.Report(delivery.Failed, err)
+		if err == nil {
+			return produced, nil
+		}
+		if d == nil || isPaused(err) { // a paused delivery continues with this message
+			return produced, err
+		}
 
-			if !bytes.Equal(msg.Payload, d.Original.Payload) {
-				// Keep Watermill's own metadata entries, such as those of DelayOnError.
-				added := maps.Clone(msg.Metadata)
-				maps.DeleteFunc(added, func(key, _ string) bool { return !strings.HasPrefix(key, "_watermill") })
-				d.Original.Restore(msg)
-
-				if msg.Metadata == nil {
-					msg.Metadata = message.Metadata{}
-				}
-
-				maps.Copy(msg.Metadata, added)
-			}
+		d.Report(delivery.Failed, err)
+		if !bytes.Equal(msg.Payload, d.Original.Payload) {
+			restoreOriginal(msg, d)
 		}
 
 		return produced, err
 	}
+}
+
+// restoreOriginal undoes the changes to msg during its delivery d. It keeps Watermill's own metadata entries,
+// such as those of DelayOnError.
+func restoreOriginal(msg *message.Message, d *delivery.Delivery) {
+	added := maps.Clone(msg.Metadata)
+	maps.DeleteFunc(added, func(key, _ string) bool { return !strings.HasPrefix(key, "_watermill") })
+
+	d.Original.Restore(msg)
+
+	if msg.Metadata == nil {
+		msg.Metadata = message.Metadata{}
+	}
+	maps.Copy(msg.Metadata, added)
 }
 
 // intakeReturner gives a message from an intake the UUID and the topic that it had there, so that it can be requeued.
@@ -95,13 +110,16 @@ func (p intakeReturner) Publish(topic string, messages ...*message.Message) erro
 type printableReason struct{ message.Publisher }
 
 func (p printableReason) Publish(topic string, messages ...*message.Message) error {
+	printable := func(r rune) rune {
+		if !transport.SQSAllows(r) {
+			return '?'
+		}
+		return r
+	}
+
 	for _, msg := range messages {
-		msg.Metadata.Set(middleware.ReasonForPoisonedKey, strings.Map(func(r rune) rune {
-			if !transport.SQSAllows(r) {
-				return '?'
-			}
-			return r
-		}, cmp.Or(msg.Metadata.Get(middleware.ReasonForPoisonedKey), "unknown error")))
+		reason := cmp.Or(msg.Metadata.Get(middleware.ReasonForPoisonedKey), "unknown error")
+		msg.Metadata.Set(middleware.ReasonForPoisonedKey, strings.Map(printable, reason))
 	}
 
 	return p.Publisher.Publish(topic, messages...)

@@ -108,7 +108,9 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 
 	l := &leased{
 		unitOfWork: &unitOfWork{work: work, cfg: cfg.UnitOfWork},
-		store:      store, cfg: cfg, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
+		store:      store,
+		cfg:        cfg,
+		metrics:    withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
@@ -141,13 +143,15 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 
 	h := &hold{leased: l, key: key, d: l.cfg.Lease(msg)}
 	outcome, err := h.take(msg)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case outcome == inbox.Duplicate:
+	}
+
+	if outcome == inbox.Duplicate {
 		skip(msg, l.metrics, key, h.firsts, l.cfg.Inbox.Logger)
 		return nil, nil
-	case outcome == inbox.InFlight:
+	}
+	if outcome == inbox.InFlight {
 		l.metrics.InFlight.Add(msg.Context(), 1, key.Consumer)
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
 		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing)
@@ -160,15 +164,18 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 }
 
 // run calls the handler, then marks the message processed or, on any failure, releases the lease.
+//
+// Package lostcontext recognizes a leased handler by this method's name on the call stack.
 func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx := msg.Context()
 	asDelivered := delivery.Capture(msg)
-	completed := false
-	stage := func(context.Context) error { return nil }
+
+	// The handler's context has no transaction, and is canceled if the lease is lost.
 	working, cancel := context.WithCancelCause(txmark.Remove(ctx))
 	defer cancel(nil)
-
 	stopRenewing := h.renew(working, cancel)
+
+	completed := false
 	defer func() {
 		stopRenewing()
 		msg.SetContext(ctx)
@@ -181,9 +188,13 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 
 		asDelivered.Restore(msg)
+		lost := h.release(ctx)
+		if inbox.Transient(err) {
+			return
+		}
 
 		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
-		if lost := h.release(ctx); !inbox.Transient(err) && (lost || isLost(context.WithoutCancel(ctx), h.key.Claim, h.d)) {
+		if lost || isLost(context.WithoutCancel(ctx), h.key.Claim, h.d) {
 			if p := recover(); p != nil {
 				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
 			}
@@ -191,14 +202,21 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 	}()
 
+	// With an outbox, the messages that the handler publishes are buffered until its success is recorded.
 	collecting := working
+	stage := func(context.Context) error { return nil }
 	failures := &delivery.ErrorReplies{}
 	if h.cfg.Outbox != nil {
 		collecting, stage = h.cfg.Outbox.Collect(working)
 		collecting, failures = delivery.WithErrorReplies(collecting)
 	}
 
-	handling := &delivery.Handling{Context: collecting, Mode: delivery.InLease, Work: h.work, Keys: func() []inbox.Key { return []inbox.Key{h.key} }}
+	handling := &delivery.Handling{
+		Context: collecting,
+		Mode:    delivery.InLease,
+		Work:    h.work,
+		Keys:    func() []inbox.Key { return []inbox.Key{h.key} },
+	}
 	defer handling.End()
 
 	msg.SetContext(handling)
@@ -210,7 +228,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	effects := delivery.In(ctx).Effects()
 	effects.Begin()
 
-	err = errUnfinished
+	err = errUnfinished // remains if the handler panics
 	produced, err = next(msg)
 	canceled := ctx.Err() // read first, because stopRenewing can wait for a renewal until the time limit has expired
 	timeout.stop()
@@ -221,28 +239,34 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	stopRenewing()
 
 	topic := message.PublishTopicFromCtx(ctx)
-	switch {
-	case isPaused(err):
+	if isPaused(err) {
 		return nil, err
-	case errors.Is(context.Cause(working), inbox.ErrLeaseLost):
+	}
+	if errors.Is(context.Cause(working), inbox.ErrLeaseLost) {
 		return nil, h.refused(errors.Join(inbox.ErrLeaseLost, err))
-	case err == nil && h.cfg.Outbox != nil && len(produced) > 0 && topic == "":
-		err = ErrNoPublishTopic
-	case err == nil:
-		err = canceled // a canceled handler may have returned nil without finishing
+	}
+
+	// A run can fail although its handler has returned nil.
+	insertsProduced := h.cfg.Outbox != nil && len(produced) > 0
+	if err == nil {
+		if insertsProduced && topic == "" {
+			err = ErrNoPublishTopic
+		} else {
+			err = canceled // a canceled handler may have returned nil without finishing
+		}
 	}
 	if err != nil {
 		h.metrics.Failed.Add(ctx, 1, h.key.Consumer)
 		return nil, h.excuseTimeout(ctx, timeout, err)
 	}
 
-	if h.cfg.Outbox != nil && slices.Contains(produced, msg) { // msg is about to lose the context with its delay
+	// If the handler has returned msg itself, save its delay before it loses the context that has the delay.
+	if insertsProduced && slices.Contains(produced, msg) {
 		_ = output.SetDelay(delay.PublisherConfig{}, topic, msg) // fails only in a generator
 	}
-
 	msg.SetContext(ctx)
 
-	err = h.complete(msg, func(ctx context.Context) error {
+	insertOutgoing := func(ctx context.Context) error {
 		if err := handling.Finish(ctx); err != nil {
 			return err
 		}
@@ -254,16 +278,20 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 			return failures.Stage(ctx, h.cfg.Outbox)
 		}
 
-		if err := stage(ctx); err != nil || h.cfg.Outbox == nil || len(produced) == 0 {
+		if err := stage(ctx); err != nil {
 			return err
 		}
-
+		if !insertsProduced {
+			return nil
+		}
 		return h.cfg.Outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
-	})
-	switch {
-	case errors.Is(err, inbox.ErrLeaseLost):
+	}
+
+	err = h.complete(msg, insertOutgoing)
+	if errors.Is(err, inbox.ErrLeaseLost) {
 		return nil, h.refused(err)
-	case err != nil:
+	}
+	if err != nil {
 		return nil, h.afterTimelySuccess(err)
 	}
 
@@ -274,7 +302,6 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	if h.cfg.Outbox != nil {
 		return nil, nil
 	}
-
 	return produced, nil
 }
 
@@ -286,8 +313,11 @@ func (h *hold) afterTimelySuccess(err error) error {
 		return err
 	}
 
-	// The error numbers of KILL QUERY, of MariaDB's max_statement_time, and of MySQL's max_execution_time.
-	const killed, mariaDBTimeout, mySQLTimeout = 1317, 1969, 3024
+	const (
+		killed         = 1317 // KILL QUERY
+		mariaDBTimeout = 1969 // max_statement_time
+		mySQLTimeout   = 3024 // max_execution_time
+	)
 	number := dialect.MySQLNumber(err)
 	stoppedByServer := number == killed || number == mariaDBTimeout || number == mySQLTimeout
 
@@ -301,8 +331,11 @@ func (h *hold) afterTimelySuccess(err error) error {
 // effects may happen twice.
 func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
-	logLeaseLost.Log(h.cfg.Inbox.Logger,
-		fields(h.key).Add(watermill.LogFields{"lease": h.d.String(), "error": inbox.Clean(err.Error(), shortErrorLength)}))
+	logLeaseLost.Log(h.cfg.Inbox.Logger, fields(h.key).Add(watermill.LogFields{
+		"lease": h.d.String(),
+		"error": inbox.Clean(err.Error(), shortErrorLength),
+	}))
+
 	if h.outage.Load() {
 		err = fmt.Errorf("%w: %w", errRenewalOutage, err)
 	}
@@ -331,33 +364,38 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 		return h.start(msg.Context())
 	}
 
-	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
+	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) (_ []*message.Message, err error) {
 		ctx := msg.Context()
-		mine := h.lease
+		mine := h.lease // of an earlier try, if there was one
 		asking, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
 
 		outcome, h.lease, err = h.store.TakeLease(asking, h.key, h.d)
-		switch {
-		case err != nil:
+		if err != nil {
 			h.lease = mine
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
-		case outcome != inbox.InFlight:
+		}
+		if outcome != inbox.InFlight {
 			return nil, nil
-		case mine.Receipt != "" && h.store.RenewLease(ctx, h.key, mine, h.d) == nil:
-			outcome = inbox.Fresh
-			h.lease = mine
-			return nil, nil
+		}
+
+		// The message is leased. If the earlier try's token renews that lease, it belongs to this delivery.
+		if mine.Receipt != "" {
+			if err := h.store.RenewLease(ctx, h.key, mine, h.d); err == nil {
+				outcome = inbox.Fresh
+				h.lease = mine
+				return nil, nil
+			}
 		}
 
 		return nil, inbox.ErrInFlight // roll back, because the transaction may be aborted
 	})
-	switch {
-	case errors.Is(err, inbox.ErrInFlight):
+	if errors.Is(err, inbox.ErrInFlight) {
 		return inbox.InFlight, nil
-	case err != nil && !inbox.Transient(err):
+	}
+	if err != nil && !inbox.Transient(err) {
 		// The handler has not run, so the failure must not count against the message.
-		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		return outcome, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
 
 	return outcome, err
@@ -373,10 +411,9 @@ func (h *hold) start(ctx context.Context) (inbox.Outcome, error) {
 
 	outcome, err := claim.Start(ctx)
 	if err != nil {
-		err = fmt.Errorf("%w: %w", inbox.ErrStore, err)
+		return outcome, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
-
-	return outcome, err
+	return outcome, nil
 }
 
 // complete marks the message as processed and calls stage to insert its outgoing messages, in one
@@ -389,22 +426,31 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 	if d := delivery.Of(msg); d != nil {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(msg.Context()))
 		defer cancel()
-		defer context.AfterFunc(d, cancel)()
+
+		// Only the cancellation of the delivery itself ends the wait.
+		stop := context.AfterFunc(d, cancel)
+		defer stop()
+
 		msg.SetContext(ctx)
 	}
 
-	defer h.renew(txmark.Remove(msg.Context()), func(error) {})() // the transaction detects a lost lease
+	ignoreLoss := func(error) {} // the transaction detects a lost lease
+	stopRenewing := h.renew(txmark.Remove(msg.Context()), ignoreLoss)
+	defer stopRenewing()
+
 	tries := 0
 	_, err := h.unitOfWork.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		tries++
+
 		err := h.finish(ctx)
 		if errors.Is(err, inbox.ErrLeaseLost) && tries > 1 {
-			if outcome, lookErr := h.store.TryBegin(ctx, h.key); lookErr == nil && outcome == inbox.Duplicate {
+			// The lease may have ended because an earlier try has committed.
+			outcome, lookErr := h.store.TryBegin(ctx, h.key)
+			if lookErr == nil && outcome == inbox.Duplicate {
 				return nil, nil
 			}
 		}
-
 		if err != nil {
 			return nil, err
 		}
@@ -427,10 +473,12 @@ func (h *hold) finish(ctx context.Context) error {
 		return err
 	}
 
-	switch outcome, err := h.store.TryBegin(ctx, h.key); {
-	case err != nil:
+	// For an accepted message, TryBegin runs the fence, which checks the inbox subscriber's lease token.
+	outcome, err := h.store.TryBegin(ctx, h.key)
+	if err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
-	case outcome != inbox.Fresh:
+	}
+	if outcome != inbox.Fresh {
 		return inbox.ErrLeaseLost
 	}
 

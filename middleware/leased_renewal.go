@@ -9,7 +9,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/conn/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
@@ -22,15 +21,18 @@ var errRenewalOutage = errors.New("the database was unavailable")
 // renew extends the lease every quarter of its duration, until stop is called or ctx is canceled.
 // It calls lose if the handler must stop.
 func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop func()) {
-	ctx = txmark.Unobserved(ctx)
+	ctx = txmark.Unobserved(ctx) // a renewal is no effect of the handler
 
+	// The inbox subscriber renews the lease of an accepted message.
 	if claim, ok := h.key.Claim.(delivery.Starter); ok {
 		return h.watchClaim(ctx, claim, lose)
-	} else if h.key.Claim != nil {
+	}
+	if h.key.Claim != nil {
 		return func() {}
 	}
 
-	renewing, cancel := context.WithCancel(ctx) // does not interrupt a statement, which would close its connection
+	// stop cancels only the loop. The renewals use ctx, because interrupting a statement would close its connection.
+	renewing, cancel := context.WithCancel(ctx)
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		valid := time.Now() // start of the last successful renewal, on the monotonic clock
@@ -45,16 +47,26 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			}
 
 			at := time.Now()
-			switch err := h.beat(ctx); {
-			case err == nil:
+			err := h.beat(ctx)
+			if err == nil {
 				valid = at
-			case errors.Is(err, inbox.ErrLeaseLost), time.Since(valid) >= h.d && !h.isBusy(renewing, err):
-				if renewing.Err() == nil { // otherwise the handler has returned, and the lease token decides
-					h.outage.Store(h.work.Class(err) == dialect.Infrastructure)
-					lose(inbox.ErrLeaseLost)
-				}
-				return
+				continue
 			}
+
+			// Unless the store reports the loss, a failed renewal is repeated until the lease expires.
+			// It is repeated after that too if the database is only busy.
+			if !errors.Is(err, inbox.ErrLeaseLost) {
+				hasExpired := time.Since(valid) >= h.d
+				if !hasExpired || h.isBusy(renewing, err) {
+					continue
+				}
+			}
+
+			if renewing.Err() == nil { // otherwise the handler has returned, and the lease token decides
+				h.outage.Store(h.work.Class(err) == dialect.Infrastructure)
+				lose(inbox.ErrLeaseLost)
+			}
+			return
 		}
 	})
 
@@ -94,22 +106,21 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 
 // beat renews the lease once. The timeout keeps a slow renewal from delaying the next.
 func (h *hold) beat(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.d), max(h.d/4, 50*time.Millisecond))
+	const minTimeout = 50 * time.Millisecond
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.d), max(h.d/4, minTimeout))
 	defer cancel()
-	return h.work.Do(ctx, func(ctx context.Context) error { return h.store.RenewLease(ctx, h.key, h.lease, h.d) })
+
+	return h.work.Do(ctx, func(ctx context.Context) error {
+		return h.store.RenewLease(ctx, h.key, h.lease, h.d)
+	})
 }
 
 // isBusy reports whether a renewal has only waited too long for a reachable database. The handler then continues,
 // because it may be the cause, and its next run would end in the same way. Its lease token stays valid until
 // another delivery takes over.
 func (h *hold) isBusy(ctx context.Context, err error) bool {
-	if !errors.Is(err, context.DeadlineExceeded) && h.work.Class(err) != dialect.Retryable {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(health.BypassPool(ctx), pingTimeout)
-	defer cancel()
-	err = h.work.Ping(ctx)
-	return err == nil || health.AtConnectionLimit(err)
+	onlyWaited := errors.Is(err, context.DeadlineExceeded) || h.work.Class(err) == dialect.Retryable
+	return onlyWaited && h.responds(ctx)
 }
 
 const (
@@ -128,20 +139,28 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 
 	held := false // a try has found the lease, and may have committed despite its error
 	try := func() error {
-		ctx, cancel := context.WithTimeout(connpool.ForLease(context.WithoutCancel(uow.Detach(ctx)), h.d), releaseTimeout)
+		detached := context.WithoutCancel(uow.Detach(ctx))
+		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.d), releaseTimeout)
 		defer cancel()
+
 		return h.work.Do(ctx, func(ctx context.Context) error {
-			err := h.store.ReleaseLease(ctx, h.key, h.lease)
-			held = held || err == nil
-			return err
+			if err := h.store.ReleaseLease(ctx, h.key, h.lease); err != nil {
+				return err
+			}
+			held = true
+			return nil
 		}, uow.Retry(h.unitOfWork.cfg.Retries))
 	}
 
 	expiry := time.Now().Add(h.d)
 	err := try()
-	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) && timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
+	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) {
+		if !timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
+			break
+		}
 		err = try()
 	}
+
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
 		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
 	}
@@ -164,8 +183,13 @@ func isLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 
 // mayReleaseLater reports whether a release has only found the database busy, and the delivery can still wait.
 func (h *hold) mayReleaseLater(ctx context.Context, err error) bool {
-	if d := delivery.In(ctx); (d == nil && ctx.Err() != nil) || (d.Interrupted() && !d.MissedAckDeadline()) {
+	d := delivery.In(ctx)
+	if d == nil && ctx.Err() != nil {
 		return false
 	}
+	if d.Interrupted() && !d.MissedAckDeadline() { // for example by a shutdown
+		return false
+	}
+
 	return h.isBusy(context.WithoutCancel(ctx), err)
 }

@@ -124,7 +124,8 @@ func isolated(transaction func(result *error)) error {
 	go func() {
 		defer close(done)
 		defer func() {
-			if p := recover(); p != nil && errors.Is(err, errUnfinished) {
+			p := recover()
+			if p != nil && errors.Is(err, errUnfinished) {
 				err = fmt.Errorf("panic: %v", p)
 			}
 		}()
@@ -149,7 +150,8 @@ func (m *member) settle() {
 		}
 	}()
 
-	m.loan.Settle(true)
+	const committed = true
+	m.loan.Settle(committed)
 	settled = true
 
 	if len(m.produced) == 0 { // otherwise Watermill's publisher may still use the context
@@ -160,7 +162,13 @@ func (m *member) settle() {
 // staysSeparate reports whether the redelivery of a message needs a separate transaction after err. A
 // message that has failed, was nacked or has timed out would probably roll back other messages again.
 func (m *member) staysSeparate(err error) bool {
-	return err != nil && (!inbox.Transient(err) || m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate))
+	if err == nil {
+		return false
+	}
+	if !inbox.Transient(err) {
+		return true
+	}
+	return m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate)
 }
 
 // failedBefore is the set of IDs of messages that failed, or whose context was canceled, while they

@@ -109,13 +109,27 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 
 		u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
 		alone := Inbox(store, cfg.Inbox)(staging)
-		if _, forgets := store.(interface{ RemembersNothing() }); forgets || cfg.MaxMessages == 1 {
+
+		_, isDisabled := store.(interface{ RemembersNothing() }) // as inboxstore.Disabled does
+		if isDisabled || cfg.MaxMessages == 1 {
 			return u.wrap(alone)
 		}
 
 		s := &sharer{
-			work: work, store: store, whole: whole(store), cfg: cfg, next: next, alone: u.separately(alone), deadlines: &u.deadlines, leaders: map[*leader]bool{},
-			inbox: &inboxMiddleware{store: store, cfg: cfg.Inbox, lines: handlerEnded, metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider))},
+			work:      work,
+			store:     store,
+			whole:     whole(store),
+			cfg:       cfg,
+			next:      next,
+			alone:     u.separately(alone),
+			deadlines: &u.deadlines,
+			leaders:   map[*leader]bool{},
+			inbox: &inboxMiddleware{
+				store:   store,
+				cfg:     cfg.Inbox,
+				lines:   handlerEnded,
+				metrics: withActivity(store, telemetry.NewInbox(cfg.Inbox.MeterProvider)),
+			},
 		}
 
 		return reported(func(msg *message.Message) ([]*message.Message, error) {
@@ -150,41 +164,47 @@ type sharer struct {
 
 	separateOutputUntil time.Time // returned messages are inserted per message until this time
 
-	driver driverFit
+	driver atomic.Int32 // driverUnchecked, driverSafe or driverUnsafe
 }
 
-// driverFit caches whether the database driver is safe for shared transactions.
-type driverFit struct{ asked, unfit atomic.Bool }
+// These states say whether the database driver is safe for shared transactions.
+const (
+	driverUnchecked int32 = iota
+	driverSafe
+	driverUnsafe
+)
 
 // fits reports whether the driver is safe for shared transactions. It caches the first successful
 // check, and warns once if the driver is unsafe.
 func (s *sharer) fits(m *member) bool {
-	if s.driver.asked.Load() {
-		return !s.driver.unfit.Load()
+	if state := s.driver.Load(); state != driverUnchecked {
+		return state == driverSafe
 	}
 
-	mixes, err := s.work.MixesRows(m.ctx)
-	unguarded, err2 := s.work.Unguarded(m.ctx)
-	if err != nil || err2 != nil {
+	mixes, mixesErr := s.work.MixesRows(m.ctx)
+	unguarded, unguardedErr := s.work.Unguarded(m.ctx)
+	if mixesErr != nil || unguardedErr != nil {
 		return false // the database is unavailable, so check again next time
 	}
 
-	unfit := mixes || unguarded
-	s.driver.unfit.Store(unfit)
+	if !mixes && !unguarded {
+		s.driver.Store(driverSafe)
+		return true
+	}
 
-	if s.driver.asked.Swap(true) {
-		return !unfit
+	// Several leaders can get here concurrently, and only the first logs the warning.
+	if previous := s.driver.Swap(driverUnsafe); previous != driverUnchecked {
+		return false
 	}
 
 	fields := watermill.LogFields{"consumer": m.key.Consumer}
-	switch {
-	case mixes:
+	if mixes {
 		logSharedDriverUnsafe.Log(s.cfg.Inbox.Logger, fields)
-	case unguarded:
+	} else {
 		logSharedUnguarded.Log(s.cfg.Inbox.Logger, fields)
 	}
 
-	return !unfit
+	return false
 }
 
 // leader is a goroutine that takes messages from the queue and handles them.
@@ -207,22 +227,23 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	if !ok {
 		return nil, s.cfg.UnitOfWork.expired(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
 	}
-	if v != nil {
-		defer close(v)
+	if v == nil { // a shared transaction has processed or skipped the message
+		m.settle()
+		return m.produced, nil
 	}
 
-	m.settle()
-	if v != nil {
-		return s.single(m)
-	}
-
-	return m.produced, nil
+	defer close(v)
+	m.settle() // the handler may have committed the shared transaction before it failed
+	return s.single(m)
 }
 
 // admit identifies a message, and queues it unless it needs a separate transaction.
 func (s *sharer) admit(msg *message.Message) (_ *member, joined bool) {
 	m := &member{msg: msg, ctx: msg.Context(), key: keyOf(msg, s.cfg.Inbox), queued: time.Now()}
-	return m, m.key.Validate() == nil && s.join(m)
+	if m.key.Validate() != nil {
+		return m, false // Inbox rejects the key in the separate transaction
+	}
+	return m, s.join(m)
 }
 
 // single handles a message in a separate transaction.
@@ -236,7 +257,7 @@ func (s *sharer) single(m *member) ([]*message.Message, error) {
 
 // join adds a message to the queue. It returns false if the message needs a separate transaction.
 func (s *sharer) join(m *member) bool {
-	if s.driver.unfit.Load() || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
+	if s.driver.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
 	}
 
@@ -255,9 +276,11 @@ func (s *sharer) join(m *member) bool {
 		return false
 	}
 
-	most, share := s.split(1)
-	enough, led := len(s.leaders) >= most, s.led(now)
-	if enough && !led {
+	const joining = 1
+	most, share := s.split(joining)
+	mayAddLeader := len(s.leaders) < most
+	led := s.led(now)
+	if !mayAddLeader && !led { // all transactions are stalled
 		return false
 	}
 
@@ -266,7 +289,8 @@ func (s *sharer) join(m *member) bool {
 		s.late = time.AfterFunc(maxQueueWait, s.releaseLate)
 	}
 
-	if !enough && (!led || len(s.waiting) >= share) {
+	needsLeader := !led || len(s.waiting) >= share
+	if mayAddLeader && needsLeader {
 		l := &leader{since: now}
 		s.leaders[l] = true
 		go s.lead(l)
@@ -339,8 +363,11 @@ func (s *sharer) split(more int) (transactions, messages int) {
 	}
 
 	limit := min(max(s.slots, manyLeaders), mostLeaders)
-	transactions = int(min(fewLeaders+(s.handlerTime-ioBoundTime)/timePerLeader, time.Duration(limit)))
-	return transactions, min(s.cfg.MaxMessages, (all+transactions-1)/transactions)
+	wanted := fewLeaders + int64((s.handlerTime-ioBoundTime)/timePerLeader)
+	transactions = int(min(wanted, int64(limit)))
+
+	evenShare := (all + transactions - 1) / transactions // rounded up
+	return transactions, min(s.cfg.MaxMessages, evenShare)
 }
 
 // lead handles queued messages until the queue is empty. Messages that arrive during one
@@ -349,10 +376,12 @@ func (s *sharer) lead(l *leader) {
 	for {
 		runtime.Gosched() // let the goroutines that Watermill has already started join
 
-		switch members := s.take(l); len(members) {
+		members := s.take(l)
+		switch len(members) {
 		case 0:
 			return
 		case 1:
+			// The message's own goroutine handles it. The leader waits, so that further messages collect.
 			<-members[0].release()
 		default:
 			if s.fits(members[0]) {

@@ -50,23 +50,16 @@ func (s *sharer) together(members []*member) (left []*member) {
 		t := &sharedTx{sharer: s, members: members, ran: make([]*member, 0, len(members))}
 		t.keys = func() []inbox.Key { return keysOf(t.members) }
 
+		// A transaction can commit despite an error, if a handler calls Commit and then fails.
 		err := isolated(t.attempt)
-		if err == nil || t.committed {
-			// The transaction committed. err is set if a handler called Commit and then failed.
+		committed := err == nil || t.committed
+		if committed {
 			return append(left, t.settle()...)
 		}
 
-		for _, m := range t.ran {
-			m.cancel(nil)
-		}
+		t.resetMembers()
 
-		for _, m := range members {
-			m.asDelivered.Restore(m.msg)
-			m.produced = nil
-			m.loan = nil
-		}
-
-		if isPaused(err) {
+		if isPaused(err) { // no message has failed, so nothing is logged
 			return append(left, members...)
 		}
 
@@ -77,35 +70,65 @@ func (s *sharer) together(members []*member) (left []*member) {
 			continue
 		}
 
+		// The rounds are used up, or the transaction has failed as a whole.
 		if round == maxRounds || len(t.failed) == 0 {
 			if s.work.Class(err) == dialect.LockTimeout {
 				t.logRolledBack(logSharedLockTimeout, err)
-				return append(left, members...)
+			} else {
+				t.logRolledBack(logSharingSuspended, err)
+				s.suspend(time.Since(began))
 			}
-
-			t.logRolledBack(logSharingSuspended, err)
-			s.suspend(time.Since(began))
 			return append(left, members...)
 		}
 
 		t.logRolledBack(logSharedMessageFailed, err)
 
-		members = slices.DeleteFunc(slices.Clone(members), func(m *member) bool {
-			// Also remove duplicates of a failed message, which would fail too.
-			failed := slices.ContainsFunc(t.failed, func(f *member) bool { return f.key.MessageID == m.key.MessageID })
-			failed = failed || m.ctx.Err() != nil // a rebalance cancels more messages than there are rounds
-			switch {
-			case failed && t.outcomes == nil && m.ctx.Err() != nil:
-				m.release() // do not keep a canceled message while the others wait for a slot
-			case failed:
-				left = append(left, m)
-			}
-
-			return failed
-		})
+		others, failed := t.divide()
+		members = others
+		left = append(left, failed...)
 	}
 
 	return append(left, members...)
+}
+
+// resetMembers prepares the messages of a rolled-back transaction for their next run.
+func (t *sharedTx) resetMembers() {
+	for _, m := range t.ran {
+		m.cancel(nil)
+	}
+
+	for _, m := range t.members {
+		m.asDelivered.Restore(m.msg)
+		m.produced = nil
+		m.loan = nil
+	}
+}
+
+// divide splits the messages of a rolled-back transaction into those that share the next round, and those that
+// need separate transactions. If the transaction never began, it releases the canceled messages itself.
+func (t *sharedTx) divide() (others, failed []*member) {
+	for _, m := range t.members {
+		// A duplicate of a failed message would fail too, so the ID decides.
+		hasFailedID := slices.ContainsFunc(t.failed, func(f *member) bool {
+			return f.key.MessageID == m.key.MessageID
+		})
+
+		// All canceled messages leave together, because a rebalance cancels more of them than there are rounds.
+		if !hasFailedID && m.ctx.Err() == nil {
+			others = append(others, m)
+			continue
+		}
+
+		neverBegan := t.outcomes == nil
+		if neverBegan && m.ctx.Err() != nil {
+			m.release() // do not keep a canceled message while the others wait for a slot
+			continue
+		}
+
+		failed = append(failed, m)
+	}
+
+	return others, failed
 }
 
 // sharedTx is one shared transaction.
@@ -132,91 +155,111 @@ func (t *sharedTx) attempt(err *error) {
 	defer func() {
 		for _, m := range t.ran {
 			if !t.committed {
-				defer m.loan.Settle(false) // in reverse order, even if a hook panics
+				const committed = false
+				defer m.loan.Settle(committed) // in reverse order, even if a hook panics
 			}
 		}
 	}()
 
-	if *err = t.transact(); *err != nil {
+	*err = t.transact()
+	if *err != nil {
 		*err = readable(*err)
 	}
 }
 
-// transact runs the handlers in a transaction that uses the context of the first message.
+// transact runs the handlers in a transaction that uses the context of the first message. After a rollback,
+// t.failed has the messages that have probably caused it.
 func (t *sharedTx) transact() error {
 	first := t.members[0]
 	t.slot = t.cfg.UnitOfWork.request(first.ctx, first.key.Consumer, t.members...)
 
-	err := t.work.Do(t.slot, func(ctx context.Context) error {
-		_ = t.work.AfterEnd(ctx, func(committed bool) { t.committed = committed })
-		t.began = t.inbox.metrics.Now(ctx)
-
-		end, err := t.stage(ctx)
-		if err != nil {
-			return err
-		}
-
-		t.began = t.inbox.metrics.Stage.Since(ctx, t.began, first.key.Consumer)
-		t.bufferOutput(ctx)
-
-		for i := range t.members {
-			if t.apart {
-				err = t.begin(ctx, i)
-			}
-
-			switch {
-			case errors.Is(err, uow.ErrEnded):
-				// The previous handler committed or rolled back the transaction. After this return,
-				// work.Do calls t.ended to find out which.
-				return nil
-			case err != nil:
-				return err
-			case t.outcomes[i] != inbox.Fresh:
-				continue
-			}
-
-			if err = t.run(ctx, i); err != nil {
-				return err
-			}
-
-			if err = t.flush(false); err != nil {
-				return err
-			}
-		}
-
-		if err = end(ctx); err != nil {
-			return err
-		}
-
-		if err = t.flush(true); err != nil {
-			return err
-		}
-
-		for _, m := range t.ran {
-			if err := m.ctx.Err(); err != nil { // canceled while later messages were being handled
-				t.failed = []*member{m}
-				return err
-			}
-		}
-
-		t.learn(len(t.ran) > 0, t.quickest, t.slot.Limit())
+	err := t.work.Do(t.slot, t.handleAll, t.cfg.UnitOfWork.options()...)
+	if err == nil {
 		return nil
-	}, t.cfg.UnitOfWork.options()...)
+	}
+	if t.committed { // a handler has committed, and then failed
+		return err
+	}
+
 	switch {
-	case err == nil, t.committed:
-	case errors.Is(err, errOutputTogether) && first.ctx.Err() == nil: // the next round identifies the message
+	case errors.Is(err, errOutputTogether) && first.ctx.Err() == nil:
+		// The next round inserts the output per message, which identifies the failed message.
+
 	case dialect.Aborted(err):
 		// The database aborted the transaction, probably because a handler ignored a failed
 		// statement. The abort may not show until the next handler runs, so treat the last two
 		// messages as failed.
 		t.failed = t.ran[max(0, len(t.ran)-2):]
+
 	case len(t.failed) == 0 && first.ctx.Err() != nil:
+		// The transaction was canceled together with the message whose context it uses.
 		t.failed = t.members[:1]
-	case t.outcomes == nil: // the transaction did not begin; a canceled message ends the wait for a slot
-		t.failed = slices.DeleteFunc(slices.Clone(t.members), func(m *member) bool { return m.ctx.Err() == nil })
+
+	case t.outcomes == nil:
+		// The transaction did not begin. Any canceled message ends the wait for a slot.
+		isLive := func(m *member) bool { return m.ctx.Err() == nil }
+		t.failed = slices.DeleteFunc(slices.Clone(t.members), isLive)
 	}
 
 	return err
+}
+
+// handleAll is the body of the transaction. It inserts the inbox rows, runs the handler for each new message,
+// and inserts the buffered output.
+func (t *sharedTx) handleAll(ctx context.Context) error {
+	_ = t.work.AfterEnd(ctx, func(committed bool) { t.committed = committed })
+
+	t.began = t.inbox.metrics.Now(ctx)
+	allowCommit, err := t.stage(ctx)
+	if err != nil {
+		return err
+	}
+	t.began = t.inbox.metrics.Stage.Since(ctx, t.began, t.members[0].key.Consumer)
+
+	t.bufferOutput(ctx)
+
+	for i := range t.members {
+		if t.apart {
+			err := t.begin(ctx, i)
+			if errors.Is(err, uow.ErrEnded) {
+				// The previous handler committed or rolled back the transaction. After this return,
+				// work.Do calls t.ended to find out which.
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if t.outcomes[i] != inbox.Fresh {
+			continue
+		}
+
+		if err := t.run(ctx, i); err != nil {
+			return err
+		}
+		if err := t.flushIfFull(); err != nil {
+			return err
+		}
+	}
+
+	// If a handler has run ROLLBACK, the insert of the output would commit by itself. allowCommit fails outside
+	// a transaction, so it comes first.
+	if err := allowCommit(ctx); err != nil {
+		return err
+	}
+	if err := t.flush(); err != nil {
+		return err
+	}
+
+	for _, m := range t.ran {
+		if err := m.ctx.Err(); err != nil { // canceled while later messages were being handled
+			t.failed = []*member{m}
+			return err
+		}
+	}
+
+	t.learn(len(t.ran) > 0, t.quickest, t.slot.Limit())
+	return nil
 }
 
 // stage inserts the inbox rows of all messages if the store supports that. Otherwise it sets
@@ -241,7 +284,9 @@ func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, 
 		t.outcomes[i] = inbox.InFlight // placeholder until the row is inserted
 	}
 
-	return func(context.Context) error { return nil }, uow.Confirm(ctx, t.ended)
+	// Nothing keeps a handler from committing now, so t.ended must find out whether one has.
+	doNothing := func(context.Context) error { return nil }
+	return doNothing, uow.Confirm(ctx, t.ended)
 }
 
 // whole returns store as a SharedStore, or nil if it does not implement that interface. It also
@@ -283,11 +328,17 @@ func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 	if len(t.ran) == 0 {
 		return false, nil
 	}
+
 	keys := keysOf(t.ran)
-	if committed, err = t.inbox.rowsExist(ctx, keys); committed {
+	committed, err = t.inbox.rowsExist(ctx, keys)
+	if err != nil {
+		return false, err
+	}
+
+	if committed {
 		t.inbox.logEnded(ctx, t.err, keys[len(keys)-1])
 	}
-	return committed, err
+	return committed, nil
 }
 
 // slow limits how long a handler can run in a shared transaction, where other messages wait for the
@@ -318,12 +369,15 @@ func (t *sharedTx) startTimer(run *sharedRun) {
 // run runs the handler for member i, which stays in t.failed unless the handler succeeds.
 func (t *sharedTx) run(ctx context.Context, i int) error {
 	m := t.members[i]
-	t.failed, t.err = t.members[i:i+1], m.ctx.Err()
+	t.failed = t.members[i : i+1]
+
+	t.err = m.ctx.Err()
 	if t.err != nil { // canceled before its handler started
 		return t.err
 	}
+	t.err = errUnfinished // remains if the handler panics
 
-	t.err = errUnfinished
+	// The handler gets the context of its own message, which the timer cancels if the run is slow.
 	run := &sharedRun{slot: connpool.Carrier{Context: withTenant(m.ctx, m.key), Request: t.slot}}
 	own, cancel := context.WithCancelCause(&run.slot)
 	run.cancel = cancel
@@ -331,8 +385,10 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	t.startTimer(run)
 	defer t.timer.Stop()
 
+	// The loan adds the shared transaction to that context until the run ends.
 	own, m.loan = uow.Lend(own, ctx)
 	t.ran = append(t.ran, m)
+
 	handling := &run.handling
 	handling.Context = own
 	handling.Mode = delivery.InShared
@@ -342,21 +398,22 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	defer func() {
 		_ = m.loan.End() // in case the handler panicked
 		m.msg.SetContext(m.ctx)
-		if t.err != nil && !isPaused(t.err) && !errors.Is(t.err, errSeparate) {
+
+		handlerFailed := t.err != nil && !isPaused(t.err) && !errors.Is(t.err, errSeparate)
+		if handlerFailed {
 			t.inbox.metrics.Failed.Add(m.ctx, 1, m.key.Consumer)
 		}
 	}()
 
 	start := time.Now()
-
 	effects := delivery.In(m.ctx).Effects()
 	effects.Begin()
 	produced, err := t.call(own, m.msg)
 	effects.End(len(produced) > 0)
 
 	t.deadlines.recordTogether(m, start)
-
-	if took := time.Since(start); len(t.ran) == 1 || took < t.quickest {
+	took := time.Since(start)
+	if len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took
 	}
 
@@ -364,34 +421,49 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 		cancel(errSlow) // the timer has fired, but may not have canceled yet
 	}
 
-	if t.err = unlessNacked(m.msg, err); t.err == nil {
-		t.err = own.Err()
-	}
-
-	if handling.End() && t.err == nil {
-		t.err = errSeparate
-	}
+	// The run and the loan end whatever the handler's result, and the first error is kept.
+	t.err = errorOfRun(own, m.msg, err)
+	needsSeparate := handling.End()
 	if t.err == nil {
-		t.err = beforeCommit(own, m.key)
+		t.err = t.complete(own, m, needsSeparate)
 	}
+	loanErr := m.loan.End()
 	if t.err == nil {
-		t.err = t.store.Complete(own, m.key)
-	}
-
-	if left := m.loan.End(); t.err == nil {
-		t.err = left
+		t.err = loanErr
 	}
 
 	t.began = t.inbox.metrics.Handler.Since(m.ctx, t.began, m.key.Consumer)
 
-	if t.err == nil {
-		m.produced = produced
-		t.failed = nil
-	} else if cause := context.Cause(own); errors.Is(cause, errSlow) {
-		t.err = errors.Join(cause, t.err)
+	if t.err != nil {
+		if cause := context.Cause(own); errors.Is(cause, errSlow) {
+			t.err = errors.Join(cause, t.err)
+		}
+		return t.err
 	}
 
-	return t.err
+	m.produced = produced
+	t.failed = nil
+	return nil
+}
+
+// errorOfRun returns the error of a run whose handler has returned handlerErr. A nack or the cancellation
+// of ctx also fails the run.
+func errorOfRun(ctx context.Context, msg *message.Message, handlerErr error) error {
+	if err := unlessNacked(msg, handlerErr); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// complete runs the steps between the success of a message's handler and the commit.
+func (t *sharedTx) complete(ctx context.Context, m *member, needsSeparate bool) error {
+	if needsSeparate {
+		return errSeparate
+	}
+	if err := beforeCommit(ctx, m.key); err != nil {
+		return err
+	}
+	return t.store.Complete(ctx, m.key)
 }
 
 // settle records the result of each message after the commit, and lets its delivery return. It
@@ -422,7 +494,9 @@ func (t *sharedTx) settle() (left []*member) {
 // logRolledBack logs why a shared transaction was rolled back.
 func (t *sharedTx) logRolledBack(line logline.Info, err error) {
 	fields := watermill.LogFields{
-		"consumer": t.members[0].key.Consumer, "messages": len(t.members), "cause": inbox.Clean(err.Error(), shortErrorLength),
+		"consumer": t.members[0].key.Consumer,
+		"messages": len(t.members),
+		"cause":    inbox.Clean(err.Error(), shortErrorLength),
 	}
 
 	var ids []string
@@ -457,39 +531,58 @@ var errOutputTogether = errors.New("the returned messages could not be inserted 
 func (t *sharedTx) bufferOutput(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.cfg.Outbox != nil && !t.apart && !time.Now().Before(t.separateOutputUntil) {
-		t.output = &output.Shared{Transaction: ctx, Outbox: t.cfg.Outbox}
+
+	if t.cfg.Outbox == nil || t.apart {
+		return
 	}
+	if time.Now().Before(t.separateOutputUntil) { // a recent transaction has failed with errOutputTogether
+		return
+	}
+
+	t.output = &output.Shared{Transaction: ctx, Outbox: t.cfg.Outbox}
 }
 
 // call runs the handler, and passes the messages that it returns to the outbox if there is one.
 func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.Message, error) {
 	produced, err := t.next(msg)
-	if err != nil || t.cfg.Outbox == nil {
+	if err != nil {
 		return produced, err
 	}
+	if t.cfg.Outbox == nil {
+		return produced, nil
+	}
+
 	if t.output != nil {
 		ctx = &output.Context{Context: ctx, Shared: t.output}
 	}
 	return nil, stage(ctx, t.cfg.Outbox, produced)
 }
 
-// flush inserts the buffered output. Before the last handler has run, it does so only if the buffer
-// is full.
-//
-// If a handler has run ROLLBACK, the insert would commit by itself. The last flush therefore follows
-// the store's end function, and an earlier flush uses a savepoint. Both fail outside a transaction.
-func (t *sharedTx) flush(last bool) (err error) {
-	switch {
-	case t.output == nil || t.output.Buffer == nil:
-	case last:
-		err = t.output.Buffer.Flush()
-	case t.output.Buffer.Full():
-		err = t.work.Do(t.output.Transaction, func(context.Context) error { return t.output.Buffer.Flush() })
+// flush inserts the buffered output after the last handler has run.
+func (t *sharedTx) flush() error {
+	if t.output == nil || t.output.Buffer == nil {
+		return nil
 	}
+
+	if err := t.output.Buffer.Flush(); err != nil {
+		return fmt.Errorf("%w: %w", errOutputTogether, err)
+	}
+	return nil
+}
+
+// flushIfFull inserts the buffered output between two handlers, if the buffer is full.
+func (t *sharedTx) flushIfFull() error {
+	if t.output == nil || t.output.Buffer == nil || !t.output.Buffer.Full() {
+		return nil
+	}
+
+	// If a handler has run ROLLBACK, the insert would commit by itself. The nested call of Do prevents that,
+	// because its savepoint fails outside a transaction.
+	err := t.work.Do(t.output.Transaction, func(context.Context) error {
+		return t.output.Buffer.Flush()
+	})
 	if err != nil {
 		return fmt.Errorf("%w: %w", errOutputTogether, err)
 	}
-
 	return nil
 }

@@ -46,7 +46,8 @@ func TestB6_ErrorOfAHandlersCallCounts(t *testing.T) {
 					require.NoError(t, err)
 					defer func() { require.NoError(t, joined.Rollback()) }()
 					b.join(joined, new(int))
-					work, handler = b.work, b.once(handler)
+					work = b.work
+					handler = b.once(handler)
 				default:
 					handler = middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(middleware.Inbox(store, fixedConsumer)(handler))
 				}
