@@ -56,7 +56,7 @@ func (m *Map[K, V]) Set(key K, value V) {
 		m.evict()
 	}
 
-	m.entries[key] = entry[V]{value, m.order.PushBack(key)}
+	m.entries[key] = entry[V]{value: value, place: m.order.PushBack(key)}
 	m.size.Store(int64(len(m.entries)))
 }
 

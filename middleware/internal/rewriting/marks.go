@@ -38,10 +38,12 @@ func (t *throttle) do(consumer string, action func() (delay time.Duration)) {
 	state.Lock()
 	defer state.Unlock()
 
-	if !time.Now().Before(state.next) {
-		delay := action()
-		state.next = time.Now().Add(delay)
+	if time.Now().Before(state.next) {
+		return
 	}
+
+	delay := action()
+	state.next = time.Now().Add(delay)
 }
 
 // isMarked reports whether this process knows that the consumer gives a message's own ID to a part.

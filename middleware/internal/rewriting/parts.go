@@ -64,7 +64,10 @@ func partKeys(r identity.Record) (keys []inbox.Key) {
 // mayBeSplit reports whether it is unknown if the message's ID stands for all of it, or only for a part.
 func mayBeSplit(r identity.Record) bool {
 	parts := len(partsOf(r))
-	return parts == 1 || (parts == 0 && r.Details.InnerID != "" && !r.Details.KeyConfirmed)
+	if parts > 0 {
+		return parts == 1 // a failed run reveals no part after the first
+	}
+	return r.Details.InnerID != "" && !r.Details.KeyConfirmed
 }
 
 // CountedIDs returns the IDs under which earlier failures of a running message can be counted.

@@ -22,7 +22,10 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	s.lastProbe = d.Probe
 	s.watcher.observe(d)
 
-	if _, reached := d.Confirmed(); reached || !d.Probe.Passed { // otherwise a filter has dropped the message
+	// A deduplicating middleware may now remember the message, unless a filter has dropped it.
+	_, reached := d.Confirmed()
+	filtered := d.Probe.Passed && !reached
+	if !filtered {
 		s.watcher.Entered.Delivery.MarkPassedOn()
 	}
 

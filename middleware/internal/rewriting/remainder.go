@@ -33,7 +33,10 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 		return r, false
 	}
 
-	if _, digested := identity.CutDigest(id); (digested && details.GeneratedID) || rowformat.IsReused(r.Key.MessageID) {
+	// No part has an ID that the library has generated for a row.
+	_, digested := identity.CutDigest(id)
+	hasGeneratedDigest := digested && details.GeneratedID
+	if hasGeneratedDigest || rowformat.IsReused(id) {
 		return r, false
 	}
 
@@ -53,8 +56,16 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	r.Key.Claim = nil
 
 	if identity.HasFixedKey(d.Stored) {
-		// TransportID, InnerID and the digest make the release of row format 2 skip the first part, whatever MessageID returns.
-		details.Origin = rowformat.Origin{Broker: true, Undecorated: true, FromAccepted: true, TransportID: true, InnerID: id, Parts: encodeParts(parts...)}
+		// TransportID, InnerID and the digest make the release of row format 2 skip the first part,
+		// whatever MessageID returns.
+		details.Origin = rowformat.Origin{
+			Broker:       true,
+			Undecorated:  true,
+			FromAccepted: true,
+			TransportID:  true,
+			InnerID:      id,
+			Parts:        encodeParts(parts...),
+		}
 		details.PassedOn = true
 		return r.Qualified(id), true
 	}
@@ -99,14 +110,16 @@ func (w *Watcher) NextPart(msg *message.Message) error {
 // keepingRemainder wraps next for a message that the inbox delivers. If a part finishes the message's row,
 // the same transaction stores the remainder, because a crash would otherwise lose the later parts.
 func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc {
-	d, row := w.Entered.Delivery, messageKey(w.Entered.Key)
+	d := w.Entered.Delivery
+	row := messageKey(w.Entered.Key)
 	w.RefreshMark()
 
 	return func(msg *message.Message) ([]*message.Message, error) {
 		outer := d.BeforeCommit.Load()
 		keep := func(ctx context.Context, key inbox.Key) error {
 			if messageKey(key) == row && w.isMarked() {
-				if err := w.keepRemainder(ctx); err != nil && !pipeline.MayCommitDespite(err) {
+				err := w.keepRemainder(ctx)
+				if err != nil && !pipeline.MayCommitDespite(err) {
 					return fmt.Errorf("store the remaining parts: %w", err)
 				}
 			}
@@ -117,10 +130,15 @@ func (w *Watcher) keepingRemainder(next message.HandlerFunc) message.HandlerFunc
 
 			return (*outer)(ctx, key)
 		}
-		defer d.BeforeCommit.Store(d.BeforeCommit.Swap(&keep))
+		previous := d.BeforeCommit.Swap(&keep)
+		defer d.BeforeCommit.Store(previous)
 
 		produced, err := next(msg)
-		if outcome, _ := d.Outcome(); w.hasRemainder.Load() && err == nil && outcome != delivery.Failed {
+
+		// If all parts have succeeded, nothing remains.
+		outcome, _ := d.Outcome()
+		succeeded := err == nil && outcome != delivery.Failed
+		if succeeded && w.hasRemainder.Load() {
 			remainder, _ := w.remainder()
 			w.Host.Retire(remainder.Key)
 		}
@@ -139,12 +157,12 @@ func (w *Watcher) keepRemainder(ctx context.Context) error {
 	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error = "a part of the message is processed, but its delivery has not finished"
 
-	err := w.Consumers.Parts.KeepRemainder(ctx, p, r.Details, remainderDelay)
-	if err == nil {
-		w.hasRemainder.Store(true)
+	if err := w.Consumers.Parts.KeepRemainder(ctx, p, r.Details, remainderDelay); err != nil {
+		return err
 	}
 
-	return err
+	w.hasRemainder.Store(true)
+	return nil
 }
 
 // FailRemainder records a failure in a separate row, if a part has finished the row from which the inbox
@@ -156,17 +174,27 @@ func (w *Watcher) FailRemainder(cause error) (moved bool, err error) {
 	}
 
 	var state inbox.State
-	if err = w.Host.UntilAvailable(func() (err error) { state, err = w.Host.State(w.Entered.Key); return err }); state != inbox.StateHandled {
+	err = w.Host.UntilAvailable(func() (err error) {
+		state, err = w.Host.State(w.Entered.Key)
+		return err
+	})
+	if state != inbox.StateHandled { // the lookup has failed, or no part has finished the row
 		return false, err
 	}
 
-	if !inbox.Transient(cause) && w.Host.Fail(remainder, cause) == nil {
-		return true, nil
+	if !inbox.Transient(cause) {
+		if err := w.Host.Fail(remainder, cause); err == nil {
+			return true, nil
+		}
 	}
 
-	err = w.Host.UntilAvailable(func() (err error) { // a nack would not repeat the delivery
+	// The failure does not count, or could not be written. A nack would not repeat the delivery of a finished
+	// row, so the remainder must be stored even if that means waiting out an outage.
+	err = w.Host.UntilAvailable(func() (err error) {
 		moved, err = w.Host.Requeue(remainder, cause)
-		if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, inbox.ErrInFlight) { // the latter follows an erasure
+
+		// Waiting fixes neither error. ErrInFlight follows an erasure of the message.
+		if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, inbox.ErrInFlight) {
 			return nil
 		}
 		return err

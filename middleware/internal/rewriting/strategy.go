@@ -47,7 +47,9 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 		duplicate = known(r.Message())
 	}
 
-	if duplicate && (s.lastProbe == nil || !s.lastProbe.Passed) { // a middleware may still change the ID
+	// Without a successful probe, a middleware may still change the ID, so the message stays in its broker.
+	probePassed := s.lastProbe != nil && s.lastProbe.Passed
+	if duplicate && !probePassed {
 		return r, false, delivery.ErrPaused
 	}
 
@@ -100,10 +102,14 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 		known = seen
 	}
 
+	// No probe is needed if nothing suggests parts, and the ID is either unchanged or confirmed by the row.
 	ownID := id == r.Key.MessageID || id == r.Delivery.Entry().Key.MessageID
-	if known == nil && (ownID || (id == r.Details.InnerID && r.Details.KeyConfirmed)) && !s.watcher.isSplitting() {
+	confirmedID := id == r.Details.InnerID && r.Details.KeyConfirmed
+	if known == nil && (ownID || confirmedID) && !s.watcher.isSplitting() {
 		return withParts(r, key, nil)
 	}
+
+	// Unless the probe shows more, the ID counts as that of a first part.
 	if len(known) < 2 && identity.ValidID(id) {
 		known = []string{id}
 	}
@@ -115,7 +121,9 @@ func (s *Strategy) confirmed(ctx context.Context) identity.Record {
 
 	r.Details.PassedOn = true
 	probed, _ := d.Confirmed()
-	switch parts := d.Parts(); {
+	parts := d.Parts()
+
+	switch {
 	case parts == nil && (seen != nil || probed.MessageID != id): // the middlewares do not repeat their result
 		return withParts(r, key, known)
 	case parts != nil && ownID: // the row's ID must not depend on which part has failed
@@ -144,7 +152,9 @@ func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.R
 func (s *Strategy) unverified(r identity.Record) identity.Record {
 	id := identity.OfRow(r.Key.MessageID, r.Details.Origin)
 	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.isSplitting() {
-		r.Details.Parts, r.Details.KeyConfirmed, r.Distinction = encodeParts(id), false, r.ContentDigest()
+		r.Distinction = r.ContentDigest()
+		r.Details.Parts = encodeParts(id)
+		r.Details.KeyConfirmed = false
 	}
 	return r
 }
@@ -173,13 +183,25 @@ func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inb
 // further parts. Its hook does not run, because it may have none.
 func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Record, bool) error) error {
 	unprocessed := func(key inbox.Key) bool { return !s.watcher.Host.Known(key) }
-	if keys := partKeys(r); !hasHook || len(keys) == 0 || slices.ContainsFunc(keys, unprocessed) {
-		err := write(forDeadHook(r, mayBeSplit(r)), false)
-		if !errors.Is(err, delivery.ErrDuplicate) || !mayBeSplit(r) {
+	keys := partKeys(r)
+	knownPartsProcessed := hasHook && len(keys) > 0 && !slices.ContainsFunc(keys, unprocessed)
+
+	if !knownPartsProcessed {
+		const mayBeProcessed = false
+		countsAsWhole := mayBeSplit(r)
+		err := write(forDeadHook(r, countsAsWhole), mayBeProcessed)
+
+		onlyFirstPartMayBeProcessed := errors.Is(err, delivery.ErrDuplicate) && countsAsWhole
+		if !onlyFirstPartMayBeProcessed {
 			return err
 		}
 	}
-	return write(forDeadHook(r, false), true)
+
+	const (
+		countsAsWhole  = false
+		mayBeProcessed = true
+	)
+	return write(forDeadHook(r, countsAsWhole), mayBeProcessed)
 }
 
 // forDeadHook is like [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole,

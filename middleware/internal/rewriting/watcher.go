@@ -77,7 +77,8 @@ func InRow(s *delivery.Stored) bool { return s.InnerID != "" || s.Parts != "" }
 // Found reports whether the delivery needs [Strategy].
 func (w *Watcher) Found() bool {
 	stored := w.Entered.Delivery.Stored
-	return w.Entered.Changes.ID.Load() || (stored != nil && InRow(stored)) || w.isSplitting() || w.isRewritten()
+	rowIsRewritten := stored != nil && InRow(stored)
+	return w.Entered.Changes.ID.Load() || rowIsRewritten || w.isSplitting() || w.isRewritten()
 }
 
 func (w *Watcher) isSplitting() bool { return w.assumed || w.isMarked() }
@@ -88,7 +89,11 @@ func (w *Watcher) isRewritten() bool {
 	d := w.Entered.Delivery
 	key, confirmed := d.Confirmed()
 	id := key.MessageID
-	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || (r.Details.DeliveredID != "" && id == r.Details.DeliveredID)
+
+	// A stored message can have a row with a generated ID. Its own ID is then the ID with which it was delivered.
+	isDeliveredID := r.Details.DeliveredID != "" && id == r.Details.DeliveredID
+	own := id == r.Key.MessageID || id == d.Entry().Key.MessageID || isDeliveredID
+
 	return confirmed && (!own || d.Parts() != nil)
 }
 
@@ -114,14 +119,19 @@ func (w *Watcher) observe(d *delivery.Delivery) {
 
 // CheckFailure runs after a failure, and finds out whether a processed ID makes the message a duplicate.
 func (w *Watcher) CheckFailure(cause error) error {
-	// The row of an accepted message is finished, so a nack would not repeat the delivery.
 	d := w.Entered.Delivery
-	switch finished := w.Entered.Key.Claim != nil && d.Result().PassedInside; {
-	case finished:
+
+	// If a run has finished the row of an accepted message, a nack would not repeat the delivery. The check
+	// must therefore outlast an outage.
+	finished := w.Entered.Key.Claim != nil && d.Result().PassedInside
+	if finished {
 		return w.Host.UntilAvailable(w.checkMiddlewareFailure)
-	case inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked):
+	}
+
+	if inbox.Transient(cause) && !errors.Is(cause, pipeline.ErrNacked) {
 		return nil
-	case d.Result().FailedInside:
+	}
+	if d.Result().FailedInside { // the handler has failed, and not a middleware
 		w.RefreshMark()
 		return nil
 	}
@@ -132,9 +142,14 @@ func (w *Watcher) CheckFailure(cause error) error {
 }
 
 func (w *Watcher) checkMiddlewareFailure() error {
-	c, key := w.Consumers, messageKey(w.Entered.Key)
-	if err := w.LoadMark(storeTimeout); err != nil || w.isMarked() {
+	c := w.Consumers
+	key := messageKey(w.Entered.Key)
+
+	if err := w.LoadMark(storeTimeout); err != nil {
 		return err
+	}
+	if w.isMarked() {
+		return nil
 	}
 
 	committed, err := w.failedAfterCommit()
@@ -160,7 +175,13 @@ func (c *Consumers) keepsCommitted() bool {
 
 // MayHaveParts reports whether a message that has passed the inbox stage may have further parts.
 func (w *Watcher) MayHaveParts() bool {
-	return w.isRewritten() || w.Consumers.keepsCommitted() || w.LoadMark(storeTimeout) != nil || w.isMarked()
+	if w.isRewritten() || w.Consumers.keepsCommitted() {
+		return true
+	}
+	if err := w.LoadMark(storeTimeout); err != nil {
+		return true // the consumer may be marked
+	}
+	return w.isMarked()
 }
 
 // failedAfterCommit reports whether a middleware has failed after the message was processed or skipped under its own ID.
@@ -171,11 +192,17 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 		return false, nil
 	}
 
-	if state, err := w.Host.State(w.Entered.Key); err != nil || state != "" {
-		return state == inbox.StateHandled, err
+	state, err := w.Host.State(w.Entered.Key)
+	handled := state == inbox.StateHandled
+	if err != nil {
+		return handled, err
+	}
+	if state != "" {
+		return handled, nil
 	}
 
-	return w.Host.Known(key), nil // a joined transaction has not committed
+	// A joined transaction has not committed yet, so only Known can see its inbox row.
+	return w.Host.Known(key), nil
 }
 
 // IsStored reports whether msg repeats a record that is retrying or dead under an ID from the application's
@@ -183,12 +210,18 @@ func (w *Watcher) failedAfterCommit() (bool, error) {
 func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, err error) {
 	ctx := msg.Context()
 	d := delivery.In(ctx)
-	if d == nil || !d.KeepIdentical || (c.OnlyUUID && msg.UUID == d.Entry().UUID) || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+	if d == nil || !d.KeepIdentical {
 		return key, false, nil
 	}
 
+	idIsUnchanged := c.OnlyUUID && msg.UUID == d.Entry().UUID
+	if idIsUnchanged || c.ReadCopy == nil || !delivery.ReceiptIn(ctx).MayRepeat {
+		return key, false, nil
+	}
+
+	// The lookup for the ordering key has already checked the delivered ID, before the middlewares.
 	key = c.Key(msg)
-	if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil { // the ordering lookup has checked the delivered ID
+	if key.MessageID == d.Entry().Key.MessageID || key.Validate() != nil {
 		return key, false, nil
 	}
 
@@ -197,7 +230,8 @@ func (c *Consumers) IsStored(msg *message.Message) (key inbox.Key, stored bool, 
 		return key, false, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
 
-	return key, row.Message != nil && introspect.IsSavedRecord(ctx, row.KafkaValues), nil
+	stored = row.Message != nil && introspect.IsSavedRecord(ctx, row.KafkaValues)
+	return key, stored, nil
 }
 
 func fields(key inbox.Key) watermill.LogFields {
