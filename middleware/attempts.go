@@ -112,10 +112,10 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	cfg.Max = cmp.Or(cfg.Max, DefaultAttempts)
 
 	a := &attemptsStage{
-		store:   store,
-		cfg:     cfg,
-		metrics: telemetry.NewInbox(cfg.MeterProvider),
-		rescues: make(chan struct{}, maxRescues),
+		store:       store,
+		cfg:         cfg,
+		metrics:     telemetry.NewInbox(cfg.MeterProvider),
+		rescueSlots: make(chan struct{}, maxRescues),
 	}
 	a.ids.Functions = cfg.functions()
 	a.consumers = newConsumers(store, cfg)
@@ -125,7 +125,7 @@ func newAttempts(store FailureStore, cfg AttemptsConfig) *attemptsStage {
 	// it would always forget the message that arrives next.
 	a.backoffs.ends.EvictRandom = true
 	a.nacks.counts.EvictRandom = true
-	a.unacked.counts.EvictRandom = true
+	a.unackedFailures.counts.EvictRandom = true
 	a.lostLeases.counts.EvictRandom = true
 
 	// A custom store can lack any of these operations, which leaves the field nil.
@@ -156,10 +156,10 @@ type attemptsStage struct {
 	cfg         AttemptsConfig
 	application *pipeline.Application // nil outside a pipeline
 	metrics     *telemetry.Inbox
-	warned      sync.Map // see isFirst
+	warned      sync.Map // see isFirstWarning
 
 	ids       identity.Resolver
-	consumers *consumers // see seam
+	consumers *consumers // see strategyChooser
 	payloads  identity.Payloads
 	keeper    *payloadKeeper // nil without Config.Strict
 
@@ -169,18 +169,18 @@ type attemptsStage struct {
 	phantoms transport.EmptyCounter
 	// weakIsolation has the consumers whose dead hook has asked for a stricter level than it got.
 	weakIsolation sync.Map
-	// rescues limits the concurrent calls of [queuer.force]. Storing all prefetched messages concurrently
+	// rescueSlots limits the concurrent calls of [queuer.forceStore]. Storing all prefetched messages concurrently
 	// would exhaust the database's connections.
-	rescues chan struct{}
+	rescueSlots chan struct{}
 
-	backoffs   backoffs
-	unacked    failureCounts
-	nacks      failureCounts // the uncounted failures that handlers have caused
-	lostLeases failureCounts
-	unfinished timedDeliveries
-	turns      turns
-	overdue    overdueMessages
-	summaries  delivery.Summaries
+	backoffs        unackedBackoffs
+	unackedFailures failureCounts
+	nacks           failureCounts // the uncounted failures that handlers have caused
+	lostLeases      failureCounts
+	unfinished      timedDeliveries
+	turns           copyTurns
+	overdue         overdueMessages
+	summaries       delivery.Summaries
 }
 
 // Handle implements [pipeline.Attempts].
@@ -205,7 +205,7 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 
 		consumer := a.cfg.Consumer(msg)
 		about := watermill.LogFields{"consumer": consumer}
-		if a.isFirst(identity.LogIDAmbiguous.Event, consumer) {
+		if a.isFirstWarning(identity.LogIDAmbiguous.Event, consumer) {
 			identity.LogIDAmbiguous.Log(a.cfg.Logger, about)
 		}
 
@@ -217,8 +217,8 @@ func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.Hand
 	}
 }
 
-// isFirst records that event is logged for the consumer, and reports whether it is the first time.
-func (a *attemptsStage) isFirst(event, consumer string) bool {
+// isFirstWarning records that event is logged for the consumer, and reports whether it is the first time.
+func (a *attemptsStage) isFirstWarning(event, consumer string) bool {
 	_, logged := a.warned.LoadOrStore([2]string{event, consumer}, true)
 	return !logged
 }

@@ -68,14 +68,14 @@ func (s *timedDeliveries) remove(key inbox.Key, d *timedDelivery) {
 
 var errOverlap = fmt.Errorf("%w while waiting for an earlier delivery of the message", inbox.ErrInterrupted)
 
-// deadline handles the ack deadline of one delivery.
-type deadline struct {
+// ackDeadline handles the ack deadline of one delivery.
+type ackDeadline struct {
 	*job
 	timed *timedDelivery // nil without an ack deadline
 }
 
 // applies reports whether the subscriber cancels the delivery if its ack is overdue.
-func (e *deadline) applies() bool {
+func (e *ackDeadline) applies() bool {
 	d := e.record.Delivery
 	if d.FromInbox || d.Subscription == nil {
 		return false
@@ -86,7 +86,7 @@ func (e *deadline) applies() bool {
 
 // awaitEarlier waits for this process's earlier delivery of the message, and registers e.timed in
 // its place. It returns false if the delivery is interrupted first.
-func (e *deadline) awaitEarlier(holdUntil time.Time) bool {
+func (e *ackDeadline) awaitEarlier(holdUntil time.Time) bool {
 	e.timed = &timedDelivery{delivery: e.record.Delivery, done: make(chan struct{})}
 	key := messageKey(e.record.Key)
 
@@ -98,14 +98,14 @@ func (e *deadline) awaitEarlier(holdUntil time.Time) bool {
 			return true
 		}
 
-		if e.mayRedeliver(earlier.delivery) && !e.await(earlier, holdUntil) {
+		if e.mayBeRedeliveryOf(earlier.delivery) && !e.await(earlier, holdUntil) {
 			return false
 		}
 	}
 }
 
 // await waits for one earlier delivery. It returns false if this delivery is interrupted.
-func (e *deadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
+func (e *ackDeadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
 	// This wait is limited, so that a handler that never returns does not block its message.
 	wait := time.Until(holdUntil)
 	if end, ok := e.ctx.Deadline(); ok {
@@ -135,17 +135,17 @@ func (e *deadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
 }
 
 // leave undoes awaitEarlier.
-func (e *deadline) leave() { e.unfinished.remove(messageKey(e.record.Key), e.timed) }
+func (e *ackDeadline) leave() { e.unfinished.remove(messageKey(e.record.Key), e.timed) }
 
-func (e *deadline) setFailing(failing bool) {
+func (e *ackDeadline) setFailing(failing bool) {
 	if e.timed != nil {
 		e.timed.failing.Store(failing)
 	}
 }
 
-// mayRedeliver reports whether this delivery can be the redelivery of an earlier delivery with its ID. If a
+// mayBeRedeliveryOf reports whether this delivery can be the redelivery of an earlier delivery with its ID. If a
 // middleware sets the real ID, unrelated messages arrive with the same ID, and must not spend their deadlines waiting.
-func (e *deadline) mayRedeliver(earlier *delivery.Delivery) bool {
+func (e *ackDeadline) mayBeRedeliveryOf(earlier *delivery.Delivery) bool {
 	a := earlier.Original
 	b := e.record.Delivery.Original
 	if !bytes.Equal(a.Payload, b.Payload) {
@@ -160,7 +160,7 @@ func (e *deadline) mayRedeliver(earlier *delivery.Delivery) bool {
 }
 
 // The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
-// [deadline.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
+// [ackDeadline.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
 // Another message can have the same ID, so the process also remembers digests of the overdue message.
 
 const maxOverdue = 1000
@@ -192,15 +192,15 @@ func (o *overdueMessages) add(m *identity.Overdue) {
 	}
 }
 
-// with returns the messages with a delivered ID, oldest first.
-func (o *overdueMessages) with(id string) []*identity.Overdue {
+// withID returns the messages with a delivered ID, oldest first.
+func (o *overdueMessages) withID(id string) []*identity.Overdue {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.byID[id])
 }
 
 // noteOverdue remembers a failed message that the inbox has stored under rowID after its ack deadline.
-func (e *deadline) noteOverdue(rowID string) {
+func (e *ackDeadline) noteOverdue(rowID string) {
 	if rowID == "" {
 		return
 	}
@@ -230,7 +230,7 @@ func (e *deadline) noteOverdue(rowID string) {
 }
 
 // keepOverdue reports whether the delivery repeats an overdue message that the inbox still stores.
-func (e *deadline) keepOverdue() (kept bool, err error) {
+func (e *ackDeadline) keepOverdue() (kept bool, err error) {
 	matches := e.matchOverdue()
 	if len(matches) == 0 {
 		return false, nil
@@ -259,8 +259,8 @@ func (e *deadline) keepOverdue() (kept bool, err error) {
 }
 
 // matchOverdue returns the overdue messages that the delivery repeats, oldest first.
-func (e *deadline) matchOverdue() []*identity.Overdue {
-	known := e.overdue.with(e.record.Key.MessageID)
+func (e *ackDeadline) matchOverdue() []*identity.Overdue {
+	known := e.overdue.withID(e.record.Key.MessageID)
 	if len(known) == 0 || e.record.Delivery.Stored != nil || !e.canStore() {
 		return nil
 	}
@@ -280,11 +280,11 @@ func (e *deadline) matchOverdue() []*identity.Overdue {
 	}
 
 	equal := slices.DeleteFunc(slices.Clone(known), func(m *identity.Overdue) bool { return m.Content != content })
-	return e.names.Repeats(e.ctx, known, equal)
+	return e.strategy.Repeats(e.ctx, known, equal)
 }
 
 // digests returns [identity.Overdue.Payload] and [identity.Overdue.Content].
-func (e *deadline) digests() (payload, content [sha256.Size]byte) {
+func (e *ackDeadline) digests() (payload, content [sha256.Size]byte) {
 	key := e.record.Key
 	original := e.record.Delivery.Original
 	keyParts := []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}

@@ -16,24 +16,24 @@ import (
 type failure struct {
 	kind   failureKind
 	cause  error
-	source source
+	source messageSource
 
 	// attempts is the number of failed deliveries, including this delivery. It is 1 until the store has counted.
 	attempts int
 	// counted is set if the store has already counted this delivery, for example with CountBeforeStart.
 	counted bool
-	// number is the count that CountBeforeStart has given this delivery, or 0.
-	number int
+	// advanceCount is the count that CountBeforeStart has given this delivery, or 0.
+	advanceCount int
 	// nacks is the number of uncounted failures that the handler has caused, including this failure.
 	nacks int
 	// lostLeases is the number of leases that the message has lost in this process, including this failure.
 	lostLeases int
 
-	badID     bool // the message ID is missing or cannot be stored
-	badKey    bool // the ID or another field of the key is invalid, so the store rejects every write
-	duplicate bool // the message is processed, accepted or canceled
-	stored    bool // the retry queue holds the message unchanged; see isExcusable
-	nackSent  bool // the handler's nack has reached the subscriber
+	badID        bool // the message ID is missing or cannot be stored
+	badKey       bool // the ID or another field of the key is invalid, so the store rejects every write
+	duplicate    bool // the message is processed, accepted or canceled
+	copyOfStored bool // the retry queue holds the message unchanged; see isExcusable
+	nackSent     bool // the handler's nack has reached the subscriber
 	// mayBeProcessed is set if the message must be kept although its effects may have committed.
 	mayBeProcessed bool
 	// runDoubt is set if the run's error does not show that the message has failed.
@@ -59,11 +59,11 @@ const (
 	unfinished                    // the message must run again, and no broker or row holds it
 )
 
-// A source holds the message while its delivery is unacked.
-type source int
+// A messageSource holds the message while its delivery is unacked.
+type messageSource int
 
 const (
-	fromBroker source = iota
+	fromBroker messageSource = iota
 	fromRetryQueue
 	fromAccept
 	fromNowhere // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
@@ -72,13 +72,13 @@ const (
 // A disposition is the decision about a failure.
 type disposition struct {
 	action action
-	count  counting
+	count  countChange
 	// queue is set if the count goes through the retry queue, which stores the message in the same transaction
 	// if the action is retryLater.
 	queue bool
-	// grace and early keep the failure from counting as an attempt, if it comes too soon after the first
+	// excuseInGrace and early keep the failure from counting as an attempt, if it comes too soon after the first
 	// failure; see [delivery.Details.Grace] and [delivery.Details.Earliest].
-	grace, early bool
+	excuseInGrace, excuseIfEarly bool
 
 	wait   time.Duration // the backoff, without jitter
 	jitter jitter
@@ -100,10 +100,10 @@ const (
 	ackCopy // ack the delivery; the stored message keeps its count and due time
 )
 
-type counting int
+type countChange int
 
 const (
-	noCount counting = iota
+	noCount countChange = iota
 	countAttempt
 	takeBack // revert the count of CountBeforeStart
 )
@@ -137,10 +137,10 @@ func (j jitter) apply(wait time.Duration) time.Duration {
 }
 
 // decide returns the disposition of a failure. TestB6_Decide is its specification.
-func decide(p policy, f failure) disposition {
+func decide(p deliveryPolicy, f failure) disposition {
 	// The delivery is a copy of a message in the retry queue, whose schedule it must not advance.
-	if f.stored && f.isExcusable() {
-		if f.number > 0 {
+	if f.copyOfStored && f.isExcusable() {
+		if f.advanceCount > 0 {
 			return disposition{action: ackCopy, count: takeBack}
 		}
 		return disposition{action: ackCopy}
@@ -158,7 +158,7 @@ func decide(p policy, f failure) disposition {
 	case reused:
 		return f.dead(deadReusedLine(), noCount, skipHook)
 	case hookFailed:
-		return backOff(disposition{
+		return withBackoffAction(disposition{
 			count:  countAttempt,
 			queue:  f.mayQueue(p.Aside || f.source != fromBroker),
 			wait:   p.unlimitedBackoff(f.attempts),
@@ -167,7 +167,7 @@ func decide(p policy, f failure) disposition {
 	case leaseLost:
 		return decideLostLease(p, f)
 	case unfinished:
-		return backOff(disposition{queue: true, wait: p.unlimitedBackoff(1), jitter: around})
+		return withBackoffAction(disposition{queue: true, wait: p.unlimitedBackoff(1), jitter: around})
 	case failedRun, invalid: // decided below, together with the cause
 	}
 
@@ -175,7 +175,7 @@ func decide(p policy, f failure) disposition {
 	failedWithBadID := f.badID && !inbox.Transient(f.cause)
 
 	switch {
-	case f.kind == invalid, unusable(f.cause), failedWithBadID:
+	case f.kind == invalid, isUnusable(f.cause), failedWithBadID:
 		d := f.dead(logDeadInvalid, noCount, runHook)
 		d.invalid = true
 		return d
@@ -191,12 +191,12 @@ func decide(p policy, f failure) disposition {
 }
 
 // allowsExpiredLeases reports whether a stored message can run again after n expired leases.
-func (p policy) allowsExpiredLeases(n int) bool {
+func (p deliveryPolicy) allowsExpiredLeases(n int) bool {
 	return p.MaxAttempts < 0 || n < max(p.MaxAttempts, delivery.MinExpiredLeases)
 }
 
 // decideAttempt decides about a failure that counts as an attempt.
-func decideAttempt(p policy, f failure) (d disposition) {
+func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	requested := RetryAfter(f.cause)
 	switch {
 	case IsPermanent(f.cause):
@@ -212,26 +212,26 @@ func decideAttempt(p policy, f failure) (d disposition) {
 	}
 
 	d.queue = f.mayQueue(p.Aside)
-	d.grace = requested > 0 && !f.crowded
+	d.excuseInGrace = requested > 0 && !f.crowded
 
 	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to
 	// another process, or if its ack arrives too late.
 	unacked := !d.queue && (f.inPlace || f.queueFailed)
 
 	// A duplicate can also fail before the original is stored: if the original was held first, or is only counted.
-	overlaps := f.source == fromBroker && (p.Crowded != nil || f.number > 1)
+	overlaps := f.source == fromBroker && (p.Crowded != nil || f.advanceCount > 1)
 
 	mayComeEarly := unacked || overlaps || errors.Is(f.cause, delivery.ErrAckDeadline)
 	followsSchedule := len(p.Pauses) > 0 && requested == 0
-	written := f.counted && f.number == 0 // an earlier write has decided whether this failure counts
-	d.early = followsSchedule && !written && mayComeEarly
+	written := f.counted && f.advanceCount == 0 // an earlier write has decided whether this failure counts
+	d.excuseIfEarly = followsSchedule && !written && mayComeEarly
 
-	return backOff(d)
+	return withBackoffAction(d)
 }
 
 // decideTransient decides about a failure that does not count. If the handler has caused it, the message backs off,
 // because its next delivery would probably end in the same way.
-func decideTransient(p policy, f failure) (d disposition) {
+func decideTransient(p deliveryPolicy, f failure) (d disposition) {
 	if f.counted {
 		d.count = takeBack
 	}
@@ -270,7 +270,7 @@ func decideTransient(p policy, f failure) (d disposition) {
 
 // decideLostLease makes a message back off from its second lost lease, because each run repeats its remote calls.
 // f.counted is set, so the store records the error without increasing the count. A new record starts at one attempt.
-func decideLostLease(p policy, f failure) disposition {
+func decideLostLease(p deliveryPolicy, f failure) disposition {
 	if f.lostLeases < 2 {
 		return disposition{action: nack}
 	}
@@ -286,11 +286,11 @@ func decideLostLease(p policy, f failure) disposition {
 		return d
 	}
 
-	return backOff(d)
+	return withBackoffAction(d)
 }
 
-// backOff chooses where a message waits out d.wait.
-func backOff(d disposition) disposition {
+// withBackoffAction chooses where a message waits out d.wait.
+func withBackoffAction(d disposition) disposition {
 	switch {
 	case d.wait <= 0:
 	case d.queue:
@@ -316,7 +316,7 @@ func (f failure) mayQueue(usually bool) bool {
 	return !f.queueFailed && (usually || f.crowded || f.source == fromNowhere)
 }
 
-func (f failure) dead(line logline.Error, count counting, hook hookMode) disposition {
+func (f failure) dead(line logline.Error, count countChange, hook hookMode) disposition {
 	if f.mayBeProcessed {
 		hook = recordHook
 	}

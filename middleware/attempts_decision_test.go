@@ -60,21 +60,21 @@ func TestB6_Decide(t *testing.T) {
 
 		// Failures that the store excuses if they come too soon.
 		{"a requested delay replaces the schedule, up to Longest", aside, failure{cause: throttled, attempts: 1},
-			disposition{action: retryLater, count: countAttempt, queue: true, grace: true, wait: time.Hour, jitter: atLeast}},
+			disposition{action: retryLater, count: countAttempt, queue: true, excuseInGrace: true, wait: time.Hour, jitter: atLeast}},
 		{"without Longest, a requested delay is ignored", unlimited, failure{cause: throttled, attempts: 1},
-			disposition{action: holdUnacked, count: countAttempt, grace: true, wait: time.Second, jitter: around}},
+			disposition{action: holdUnacked, count: countAttempt, excuseInGrace: true, wait: time.Second, jitter: around}},
 		{"the grace period applies once per delivery", held, failure{cause: throttled, attempts: 1, counted: true, crowded: true},
 			disposition{action: retryLater, count: countAttempt, queue: true, wait: time.Hour, jitter: atLeast}},
 		{"a message that stays unacked can return early", held, failure{cause: failed, attempts: 1, inPlace: true},
-			disposition{action: holdUnacked, count: countAttempt, early: true, wait: time.Second, jitter: around}},
+			disposition{action: holdUnacked, count: countAttempt, excuseIfEarly: true, wait: time.Second, jitter: around}},
 		{"so can a message that the retry queue has not taken", aside, failure{cause: failed, attempts: 1, queueFailed: true},
-			disposition{action: holdUnacked, count: countAttempt, early: true, wait: time.Second, jitter: around}},
+			disposition{action: holdUnacked, count: countAttempt, excuseIfEarly: true, wait: time.Second, jitter: around}},
 		{"so can a message whose ack is late", aside, failure{cause: late, attempts: 1},
-			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Second, jitter: around}},
-		{"under CountBeforeStart, an earlier count can be that of a duplicate", aside, failure{cause: failed, attempts: 2, counted: true, number: 2},
-			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Minute, jitter: around}},
+			disposition{action: retryLater, count: countAttempt, queue: true, excuseIfEarly: true, wait: time.Second, jitter: around}},
+		{"under CountBeforeStart, an earlier count can be that of a duplicate", aside, failure{cause: failed, attempts: 2, counted: true, advanceCount: 2},
+			disposition{action: retryLater, count: countAttempt, queue: true, excuseIfEarly: true, wait: time.Minute, jitter: around}},
 		{"a duplicate can overtake a held message that moves to the retry queue", RetryPolicy{MaxAttempts: 3, Pauses: schedule, Aside: true, Crowded: make(chan struct{})}, failure{cause: failed, attempts: 1},
-			disposition{action: retryLater, count: countAttempt, queue: true, early: true, wait: time.Second, jitter: around}},
+			disposition{action: retryLater, count: countAttempt, queue: true, excuseIfEarly: true, wait: time.Second, jitter: around}},
 		{"a failure that is already written is not excused again", held, failure{cause: failed, attempts: 1, inPlace: true, counted: true},
 			disposition{action: holdUnacked, count: countAttempt, wait: time.Second, jitter: around}},
 
@@ -121,13 +121,13 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: holdUnacked, wait: time.Second, jitter: around}},
 
 		// A broker's copy of a stored retry leaves the schedule alone.
-		{"a failed copy does not count, even in the last attempt", aside, failure{cause: failed, attempts: 3, stored: true},
+		{"a failed copy does not count, even in the last attempt", aside, failure{cause: failed, attempts: 3, copyOfStored: true},
 			disposition{action: ackCopy}},
-		{"a copy that was counted in advance", aside, failure{cause: failed, counted: true, number: 2, stored: true},
+		{"a copy that was counted in advance", aside, failure{cause: failed, counted: true, advanceCount: 2, copyOfStored: true},
 			disposition{action: ackCopy, count: takeBack}},
-		{"a copy that loses its lease", aside, failure{kind: leaseLost, lostLeases: 2, counted: true, stored: true},
+		{"a copy that loses its lease", aside, failure{kind: leaseLost, lostLeases: 2, counted: true, copyOfStored: true},
 			disposition{action: ackCopy}},
-		{"a permanent error of a copy ends the message", aside, failure{cause: permanent, attempts: 1, stored: true},
+		{"a permanent error of a copy ends the message", aside, failure{cause: permanent, attempts: 1, copyOfStored: true},
 			disposition{action: markDead, count: countAttempt, queue: true, hook: runHook, line: logDeadPermanently}},
 
 		// Messages that are dead without further attempts.
@@ -137,7 +137,7 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
 		{"the retry of an invalid message's hook", aside, failure{kind: invalid, cause: failed},
 			disposition{action: markDead, hook: runHook, invalid: true, line: logDeadInvalid}},
-		{"a crash in the last attempt under CountBeforeStart", aside, failure{kind: crashed, cause: errBegun, counted: true},
+		{"a crash in the last attempt under CountBeforeStart", aside, failure{kind: crashed, cause: errNeverFinished, counted: true},
 			disposition{action: markDead, hook: runHook, line: logDeadAfterCrashes}},
 		{"a swallowed error of a stored message", aside, failure{kind: swallowed, cause: errSwallowed},
 			disposition{action: markDead, count: countAttempt, hook: runHook, line: logDeadSwallowed}},
@@ -171,7 +171,7 @@ func TestB6_Decide(t *testing.T) {
 			disposition{action: retryLater, count: countAttempt, queue: true, wait: 5 * time.Minute, jitter: around}},
 	} {
 		t.Run(test.rule, func(t *testing.T) {
-			require.Equal(t, test.want, decide(policy{RetryPolicy: test.policy}, test.failure))
+			require.Equal(t, test.want, decide(deliveryPolicy{RetryPolicy: test.policy}, test.failure))
 		})
 	}
 }

@@ -22,14 +22,14 @@ type executor struct {
 	job
 	next message.HandlerFunc
 
-	seam     seam
-	writer   writer
+	chooser  strategyChooser
+	writer   storeWriter
 	holder   holder
 	queuer   queuer
-	deadline deadline
+	deadline ackDeadline
 
-	rowID string // the ID under which the failed message was stored
-	begun int    // the count that CountBeforeStart has given the current attempt, or 0
+	rowID        string // the ID under which the failed message was stored
+	advanceCount int    // the count that CountBeforeStart has given the current attempt, or 0
 }
 
 // newExecutor identifies the message, and prepares the components for its delivery. It replaces the context
@@ -42,9 +42,9 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	j := &e.job
 
 	// Attempt and executorOf find the executor through the message's context.
-	j.number.Context = msg.Context()
-	j.number.executor = e
-	j.ctx = &j.number
+	j.attempt.Context = msg.Context()
+	j.attempt.executor = e
+	j.ctx = &j.attempt
 	msg.SetContext(j.ctx)
 
 	j.policy = j.newPolicy()
@@ -64,15 +64,15 @@ func newExecutor(a *attemptsStage, msg *message.Message, next message.HandlerFun
 	}
 
 	e.holder = newHolder(j)
-	e.writer = writer{job: j, holder: &e.holder}
-	e.queuer = queuer{job: j, seam: &e.seam, writer: e.writer, holder: &e.holder}
-	e.deadline = deadline{job: j}
-	e.seam.e = e
+	e.writer = storeWriter{job: j, holder: &e.holder}
+	e.queuer = queuer{job: j, chooser: &e.chooser, writer: e.writer, holder: &e.holder}
+	e.deadline = ackDeadline{job: j}
+	e.chooser.executor = e
 
 	// Only a middleware, or the row of a stored message, can require another strategy.
-	j.names = identity.Plain{Entered: &j.record}
+	j.strategy = identity.Plain{Entered: &j.record}
 	if !a.ids.Final || d.Stored != nil {
-		e.seam.watch()
+		e.chooser.watch()
 	}
 
 	return e
@@ -131,7 +131,7 @@ func (e *executor) run() (_ []*message.Message, err error) {
 
 	for {
 		produced, err := e.deliver()
-		if errors.Is(err, errDue) {
+		if errors.Is(err, errRetryDue) {
 			e.record.Entered.Restore(e.msg)
 			continue
 		}
@@ -141,7 +141,7 @@ func (e *executor) run() (_ []*message.Message, err error) {
 
 		// The delivery is acked, because the message is either finished or stored.
 		e.deadline.noteOverdue(e.rowID)
-		e.unacked.forget(e.record.Key)
+		e.unackedFailures.forget(e.record.Key)
 		return produced, nil
 	}
 }
@@ -166,9 +166,9 @@ func (e *executor) storeInsteadOfRunning() (stored bool, err error) {
 }
 
 var (
-	// errDue tells run that a failed delivery has waited out its backoff in the process, so the
+	// errRetryDue tells run that a failed delivery has waited out its backoff in the process, so the
 	// handler should run again.
-	errDue = errors.New("the message's retry is due")
+	errRetryDue = errors.New("the message's retry is due")
 	// errHeld nacks a redelivered message that is still in its backoff, when the delivery has waited
 	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
 	errHeld = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
@@ -177,8 +177,8 @@ var (
 	// such a message, so it is stored if their nack would discard it.
 	errUnwound = fmt.Errorf("%w: the delivery's goroutine has exited", inbox.ErrInterrupted)
 
-	errBegun     = errors.New("the delivery started but did not finish; the process may have crashed")
-	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
+	errNeverFinished = errors.New("the delivery started but did not finish; the process may have crashed")
+	errSwallowed     = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
 	// errDropped is the error of a message that a middleware acks after it has passed the message on. The middleware
 	// may have mistaken that run for a success, so the ack could lose the message. It may also be a filter, so the
 	// message is dead without a retry or the dead hook.
@@ -220,7 +220,7 @@ func (e *executor) afterRun(
 ) ([]*message.Message, error) {
 	d := e.record.Delivery
 	if d.Stored != nil && d.Stored.Dropped.Load() { // dropCopy has found that another row has this message
-		skip(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
+		reportDuplicate(e.msg, e.metrics, e.record.Key, nil, e.cfg.Logger)
 		return nil, nil
 	}
 
@@ -232,7 +232,7 @@ func (e *executor) afterRun(
 	switch {
 	case outcome == delivery.Unknown && (e.record.Details.PassedOn || d.Result().PassedOn):
 		// A middleware has skipped the handler, although it passed the message on in an earlier run.
-		_, err = e.settle(e.names.Failed(e.ctx), e.failure(dropped, errDropped, notCounted))
+		_, err = e.settle(e.strategy.Failed(e.ctx), e.failure(dropped, errDropped, notCounted))
 		return nil, err
 
 	case outcome == delivery.Unknown && d.HasInbox:
@@ -273,7 +273,7 @@ func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed
 		return e.keeper.call(e, s)
 	}
 	defer func() { mixed = e.payloads.Leave(s, e.record.Delivery) }()
-	produced, err = e.seam.run(e.next)
+	produced, err = e.chooser.run(e.next)
 	return produced, false, err
 }
 
@@ -298,22 +298,22 @@ func (e *executor) begin() (counted, ok bool, err error) {
 		return false, false, err
 	}
 
-	begun, isCopy := e.writer.countBeforeStart()
+	advanceCount, isCopy := e.writer.countBeforeStart()
 
 	// The crash of a copy is not counted, so its redelivery is left to the stored message.
 	if isCopy && transport.IsMarkedRedelivered(e.msg) && e.canStore() {
-		if kept := e.queuer.force(e.ctx, e.record, e.policy.OrderingKey); kept {
+		if kept := e.queuer.forceStore(e.ctx, e.record, e.policy.OrderingKey); kept {
 			return false, false, nil
 		}
 	}
 
-	e.begun = begun
-	e.number.start(begun)
-	counted = begun > 0
+	e.advanceCount = advanceCount
+	e.attempt.start(advanceCount)
+	counted = advanceCount > 0
 
 	// A count above the limit means that the last attempt has started, but never finished.
-	if counted && begun > e.policy.MaxAttempts {
-		err = e.buryCrashed(e.failure(crashed, errBegun, counted), begun-1)
+	if counted && advanceCount > e.policy.MaxAttempts {
+		err = e.buryCrashed(e.failure(crashed, errNeverFinished, counted), advanceCount-1)
 		if !errors.Is(err, inbox.ErrInFlight) {
 			return true, false, err
 		}
@@ -327,11 +327,11 @@ func (e *executor) begin() (counted, ok bool, err error) {
 
 // buryCrashed marks the message as dead without running it.
 func (e *executor) buryCrashed(f failure, attempts int) error {
-	if err := e.seam.reload(countTimeout); err != nil {
+	if err := e.chooser.reload(countTimeout); err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
 	f.attempts = attempts
-	_, err := e.settle(e.names.Failed(e.ctx), f)
+	_, err := e.settle(e.strategy.Failed(e.ctx), f)
 	return err
 }
 
@@ -347,7 +347,7 @@ func (e *executor) failure(kind failureKind, cause error, counted bool) failure 
 		runDoubt: e.record.Delivery.Doubt(),
 	}
 	if counted {
-		f.number = e.begun
+		f.advanceCount = e.advanceCount
 	}
 
 	switch stored := e.record.Delivery.Stored; {
@@ -370,19 +370,19 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 	e.record.Delivery.Report(delivery.Failed, cause)
 	defer e.summaries.Invalidate() // a run that outlasts the delivery can overwrite that outcome
 
-	if done, err := e.seam.afterError(cause); done {
+	if done, err := e.chooser.afterError(cause); done {
 		return err
 	}
 
 	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has
 	// sent one, and it is dead because it has no ID.
-	isEmpty := errors.Is(cause, inbox.ErrPhantom) && unsent(e.msg, e.record.Key)
+	isEmpty := errors.Is(cause, inbox.ErrPhantom) && isSpurious(e.msg, e.record.Key)
 	if isEmpty && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)) {
 		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, notCounted))
 		return err
 	}
 
-	if inbox.Transient(cause) && !unusable(cause) {
+	if inbox.Transient(cause) && !isUnusable(cause) {
 		return e.afterTransient(e.failure(failedRun, cause, counted))
 	}
 
@@ -390,7 +390,7 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 	e.deadline.setFailing(true)
 	defer e.deadline.setFailing(false)
 
-	r := e.names.Failed(e.ctx)
+	r := e.strategy.Failed(e.ctx)
 	if r.Key.MessageID != e.record.Key.MessageID {
 		counted = false // countBeforeStart has counted under the delivered ID
 	}
@@ -415,14 +415,14 @@ func (e *executor) afterTransient(f failure) error {
 	f.duplicate = e.isProcessed(f.cause)
 	d := decide(e.policy, f)
 	f.counted = false
-	f.number = 0
+	f.advanceCount = 0
 
 	if d.count == takeBack {
 		e.writer.uncount()
 	}
 
 	if d.action == ackDuplicate {
-		skip(e.msg, e.metrics, key, nil, e.cfg.Logger)
+		reportDuplicate(e.msg, e.metrics, key, nil, e.cfg.Logger)
 		return nil
 	}
 
@@ -436,15 +436,15 @@ func (e *executor) afterTransient(f failure) error {
 		e.nacks.set(key, f.nacks)
 	}
 	if d.action != nack {
-		logDelivery(e.ctx, e.cfg.Logger, f.cause, fields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
+		logDelivery(e.ctx, e.cfg.Logger, f.cause, keyFields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
 	}
 
 	if d.action == retryLater {
-		_, err := e.settle(e.names.Failed(e.ctx), f)
+		_, err := e.settle(e.strategy.Failed(e.ctx), f)
 		return err
 	}
 
-	return e.carryOut(result{failure: f, disposition: d})
+	return e.carryOut(writtenFailure{failure: f, disposition: d})
 }
 
 // afterLostLease carries out [decideLostLease]. If the write fails, the next delivery waits out the backoff.
@@ -456,13 +456,13 @@ func (e *executor) afterLostLease(f failure) error {
 
 	d := decide(e.policy, f)
 	if d.wait > 0 {
-		res, err := e.writer.write(e.names.Failed(e.ctx), f)
+		res, err := e.writer.write(e.strategy.Failed(e.ctx), f)
 		if err == nil {
 			return e.carryOut(res)
 		}
 	}
 
-	return e.carryOut(result{failure: f, disposition: disposition{action: nack, wait: d.wait}})
+	return e.carryOut(writtenFailure{failure: f, disposition: disposition{action: nack, wait: d.wait}})
 }
 
 // isProcessed reports whether the transient error cause has followed a run that processed or skipped the message. A
@@ -477,7 +477,7 @@ func (e *executor) isProcessed(cause error) bool {
 	}
 
 	// The success must have covered the whole message, and the store must confirm it.
-	return e.ctx.Err() == nil && e.seam.isWhole() && e.hasPassed()
+	return e.ctx.Err() == nil && e.chooser.isWhole() && e.isConfirmedKeyKnown()
 }
 
 // afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its
@@ -489,11 +489,11 @@ func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
 		cause = fmt.Errorf("%w: %s", cause, handlerErr.Error())
 	}
 
-	if done, err := e.seam.afterSwallowed(Permanent(cause)); done {
+	if done, err := e.chooser.afterSwallowed(Permanent(cause)); done {
 		return err
 	}
 
-	_, err := e.settle(e.names.Failed(e.ctx), e.failure(swallowed, cause, counted))
+	_, err := e.settle(e.strategy.Failed(e.ctx), e.failure(swallowed, cause, counted))
 	if errors.Is(err, delivery.ErrDuplicate) { // the message is already processed or accepted
 		return nil
 	}
@@ -515,13 +515,13 @@ func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, err
 			defer cancel()
 
 			ctx, firsts = inbox.WithFirsts(ctx)
-			return e.isKnown(ctx, key)
+			return e.isKnownDuplicate(ctx, key)
 		}
 
 		var key inbox.Key
-		key, f.duplicate = e.names.Duplicate(r, isKnown)
+		key, f.duplicate = e.strategy.Duplicate(r, isKnown)
 		if f.duplicate {
-			skip(e.msg, e.metrics, key, firsts, e.cfg.Logger)
+			reportDuplicate(e.msg, e.metrics, key, firsts, e.cfg.Logger)
 		}
 	}
 
@@ -544,9 +544,9 @@ func (e *executor) settle(r identity.Record, f failure) (identity.Record, error)
 }
 
 // carryOut waits as a stored result requires. It returns nil if the delivery can be acked.
-func (e *executor) carryOut(res result) error {
+func (e *executor) carryOut(res writtenFailure) error {
 	if res.queueFailed {
-		e.holder.stay()
+		e.holder.stayUnacked()
 	}
 
 	key := e.record.Key
@@ -565,7 +565,7 @@ func (e *executor) carryOut(res result) error {
 	}
 
 	if res.count == countAttempt {
-		e.unacked.set(key, res.attempts)
+		e.unackedFailures.set(key, res.attempts)
 	}
 	if res.action == holdUnacked {
 		return e.hold(res)
@@ -579,7 +579,7 @@ func (e *executor) carryOut(res result) error {
 
 // hold keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If the wait delays
 // other messages (see RetryPolicy.Crowded), hold moves the message to the retry queue, and returns nil.
-func (e *executor) hold(res result) error {
+func (e *executor) hold(res writtenFailure) error {
 	wait := e.writer.backoff(res.disposition)
 	counts := res.count == countAttempt
 	if counts {
@@ -589,14 +589,14 @@ func (e *executor) hold(res result) error {
 	end := e.holder.backOff(wait)
 	if end == holdCrowded {
 		if !counts { // afterTransient has not named the message's row
-			res.record = e.names.Failed(e.ctx)
+			res.record = e.strategy.Failed(e.ctx)
 		}
 		if moved := e.moveToRetryQueue(res); moved {
 			return nil
 		}
 
 		// Wait out the rest of the backoff unacked, although that delays the other messages.
-		e.holder.stay()
+		e.holder.stayUnacked()
 		wait, _ = e.backoffs.remaining(e.record.Key)
 		end = e.holder.backOff(wait)
 	}
@@ -615,14 +615,14 @@ func (e *executor) hold(res result) error {
 	if nacked := unlessNacked(e.msg, nil) != nil; nacked {
 		return res.cause // the broker redelivers a nacked message
 	}
-	return errDue
+	return errRetryDue
 }
 
 // moveToRetryQueue stores a held message that is delaying other messages, and reports whether it did.
-func (e *executor) moveToRetryQueue(res result) bool {
+func (e *executor) moveToRetryQueue(res writtenFailure) bool {
 	res.crowded = true
 	res.queueFailed = false
-	res.number = 0 // the count is final, because the failure is already written
+	res.advanceCount = 0 // the count is final, because the failure is already written
 
 	moved, err := e.writer.postpone(res.record, res.failure)
 	if err != nil {
@@ -638,10 +638,10 @@ func (e *executor) moveToRetryQueue(res result) bool {
 }
 
 // retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
-func (e *executor) retryDeadHook(dead result, hookErr error) error {
+func (e *executor) retryDeadHook(dead writtenFailure, hookErr error) error {
 	r := dead.record
 	f := dead.failure
-	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, fields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
 
 	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
 	f.kind = hookFailed
@@ -660,7 +660,7 @@ func (e *executor) retryDeadHook(dead result, hookErr error) error {
 	if dead.randomID { // the next attempt gets another ID, so the count would remain
 		e.writer.forget(r.Key)
 	}
-	if errors.Is(err, errDue) {
+	if errors.Is(err, errRetryDue) {
 		return err
 	}
 
@@ -720,6 +720,6 @@ func (e *executor) storeBeforeNack(cause error) bool {
 	defer cancel()
 
 	e.record.Entered.Restore(e.msg)
-	_ = e.seam.reload(time.Second) // force logs an unavailable database
-	return e.queuer.force(ctx, e.names.Failed(ctx), e.policy.OrderingKey)
+	_ = e.chooser.reload(time.Second) // forceStore logs an unavailable database
+	return e.queuer.forceStore(ctx, e.strategy.Failed(ctx), e.policy.OrderingKey)
 }

@@ -33,15 +33,15 @@ func newHolder(j *job) holder {
 	return h
 }
 
-// stay makes the delivery wait unacked from now on, even if that delays other messages.
-func (h *holder) stay() { h.crowded = nil }
+// stayUnacked makes the delivery wait unacked from now on, even if that delays other messages.
+func (h *holder) stayUnacked() { h.crowded = nil }
 
 // awaitBackoff waits out the backoff that an earlier delivery started, and reports whether the handler
 // may run.
 func (h *holder) awaitBackoff() bool {
 	left, inPlace := h.backoffs.remaining(h.record.Key)
 	if inPlace {
-		h.stay()
+		h.stayUnacked()
 	}
 	return left <= 0 || h.wait(left) != holdInterrupted
 }
@@ -90,14 +90,14 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 	return holdInterrupted
 }
 
-// whileLeased repeats call while it returns [delivery.ErrRowLeased], for as long as the delivery can be held.
+// retryWhileRowLeased repeats call while it returns [delivery.ErrRowLeased], for as long as the delivery can be held.
 // That error means that an inbox subscriber is delivering the message's row, so this copy cannot be acked yet.
-func (h *holder) whileLeased(call func() error) error {
+func (h *holder) retryWhileRowLeased(call func() error) error {
 	const firstPoll = 5 * time.Millisecond
 
 	// This wait does not end if it delays other messages. The copy leaves h unchanged for later waits.
 	unacked := *h
-	unacked.stay()
+	unacked.stayUnacked()
 
 	for poll := firstPoll; ; poll = min(2*poll, blockedPoll) {
 		err := call()
@@ -122,10 +122,10 @@ func (h *holder) waitInTest(step testhook.Step, delay time.Duration) holdResult 
 // defaultHold is the default for RetryPolicy.Hold. It is below the ack timeout of most brokers.
 const defaultHold = 20 * time.Second
 
-// backoffs tracks the backoff of failed messages that remain unacked in the broker instead of moving
+// unackedBackoffs tracks the backoff of failed messages that remain unacked in the broker instead of moving
 // to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
 // after a restart the messages are retried immediately.
-type backoffs struct {
+type unackedBackoffs struct {
 	ends bounded.Map[inbox.Key, backoffEnd]
 }
 
@@ -137,7 +137,7 @@ type backoffEnd struct {
 }
 
 // begin starts a backoff of the message that ends after wait. It also removes the backoffs that ended long ago.
-func (p *backoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
+func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
 	stale := time.Now().Add(-time.Hour) // another replica has probably handled the message
 	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
 
@@ -145,14 +145,14 @@ func (p *backoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
 }
 
 // beginInPlace starts a backoff that the message must wait out unacked, instead of moving to the retry queue.
-func (p *backoffs) beginInPlace(key inbox.Key, wait time.Duration) {
+func (p *unackedBackoffs) beginInPlace(key inbox.Key, wait time.Duration) {
 	const inPlace = true
 	p.begin(key, wait, inPlace)
 }
 
 // remaining returns the remaining backoff of a message. inPlace is true if the message must wait
 // unacked, because it cannot be moved to the retry queue.
-func (p *backoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
+func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
 	end, found := p.ends.Get(messageKey(key))
 	if !found {
 		return 0, false
@@ -166,7 +166,7 @@ func (p *backoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
 	return max(0, left), end.inPlace
 }
 
-func (p *backoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
+func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
 
 // messageKey reduces a key to the consumer and message ID, which are the same in every delivery.
 func messageKey(key inbox.Key) inbox.Key {

@@ -20,16 +20,16 @@ import (
 // job is one delivery in [Attempts]. The components of an [executor] share it, and use its methods to read the store.
 type job struct {
 	*attemptsStage
-	ctx    context.Context // before the application's middlewares
-	number attemptContext  // ctx points to it
-	msg    *message.Message
-	record identity.Record   // as identified before the application's middlewares
-	policy policy            // does not change after newExecutor
-	names  identity.Strategy // the seam chooses it
+	ctx      context.Context // before the application's middlewares
+	attempt  attemptContext  // ctx points to it
+	msg      *message.Message
+	record   identity.Record   // as identified before the application's middlewares
+	policy   deliveryPolicy    // does not change after newExecutor
+	strategy identity.Strategy // see strategyChooser
 }
 
-// policy is the [RetryPolicy] of a delivery, with its defaults applied.
-type policy struct {
+// deliveryPolicy is the [RetryPolicy] of a delivery, with its defaults applied.
+type deliveryPolicy struct {
 	RetryPolicy
 	gracePeriod time.Duration // see RetryPolicy.grace
 	// ordered is set if the subscription preserves the order through the retry queue; see [delivery.Hold].
@@ -38,8 +38,8 @@ type policy struct {
 
 // newPolicy returns the application's policy for the message, completed with the defaults and with the ordering
 // that its subscription needs.
-func (j *job) newPolicy() policy {
-	p := policy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}
+func (j *job) newPolicy() deliveryPolicy {
+	p := deliveryPolicy{RetryPolicy: RetryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}}
 	if j.cfg.Retry != nil {
 		p.RetryPolicy = j.cfg.Retry(j.msg)
 	}
@@ -128,9 +128,9 @@ func (j *job) countsBeforeStart() bool {
 	return j.policy.CountBeforeStart && hasLimit && j.isIdentified()
 }
 
-// isKnown reports whether key is known to be processed or accepted, under the consumer's current or former name.
-func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
-	if j.isJoined(ctx, key) {
+// isKnownDuplicate reports whether key is known to be processed or accepted, under the consumer's current or former name.
+func (j *job) isKnownDuplicate(ctx context.Context, key inbox.Key) bool {
+	if j.isInJoinedTx(ctx, key) {
 		return true
 	}
 
@@ -149,9 +149,9 @@ func (j *job) isKnown(ctx context.Context, key inbox.Key) bool {
 	return false
 }
 
-// isJoined reports whether a transaction that the delivery has joined contains the inbox row of key. A successful run
+// isInJoinedTx reports whether a transaction that the delivery has joined contains the inbox row of key. A successful run
 // does not prove that, because a middleware can roll back to its own savepoint.
-func (j *job) isJoined(ctx context.Context, key inbox.Key) (found bool) {
+func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 	rejoin := j.record.Delivery.Rejoin.Load()
 	if rejoin == nil || j.inbox == nil {
 		return false
@@ -168,18 +168,18 @@ func (j *job) isJoined(ctx context.Context, key inbox.Key) (found bool) {
 
 var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 
-// hasPassed reports whether the key with which the message has reached the inbox stage is processed or accepted.
-func (j *job) hasPassed() bool {
+// isConfirmedKeyKnown reports whether the key with which the message has reached the inbox stage is processed or accepted.
+func (j *job) isConfirmedKeyKnown() bool {
 	key, _ := j.record.Delivery.Confirmed()
 	ctx, cancel := j.storeContext(j.record)
 	defer cancel()
-	return j.isKnown(ctx, key)
+	return j.isKnownDuplicate(ctx, key)
 }
 
 // isRejectedDuplicate reports whether a duplicate has failed in the application's middlewares. Other strategies
 // would run those middlewares again to find out.
 func (j *job) isRejectedDuplicate() bool {
-	plain, ok := j.names.(identity.Plain)
+	plain, ok := j.strategy.(identity.Plain)
 	if !ok || !j.canStore() {
 		return false
 	}
@@ -187,7 +187,7 @@ func (j *job) isRejectedDuplicate() bool {
 	ctx, cancel := j.storeContext(j.record)
 	defer cancel()
 
-	isKnown := func(key inbox.Key) bool { return j.isKnown(ctx, key) }
+	isKnown := func(key inbox.Key) bool { return j.isKnownDuplicate(ctx, key) }
 	_, duplicate := plain.Duplicate(plain.Failed(j.ctx), isKnown)
 	return duplicate
 }
@@ -228,13 +228,13 @@ func (j *job) untilAvailable(call func() error) error {
 }
 
 func (j *job) logUnavailable(err error) {
-	logDatabaseUnavailable.LogRepeating(j.cfg.Logger, err, fields(j.record.Key))
+	logDatabaseUnavailable.LogRepeating(j.cfg.Logger, err, keyFields(j.record.Key))
 }
 
-// logUncounted logs a failed write of a failure record. It does nothing if err is nil.
-func (j *job) logUncounted(err error, operation string, key inbox.Key) {
+// logWriteFailure logs a failed write of a failure record. It does nothing if err is nil.
+func (j *job) logWriteFailure(err error, operation string, key inbox.Key) {
 	if err != nil {
-		about := fields(key).Add(watermill.LogFields{"operation": operation})
+		about := keyFields(key).Add(watermill.LogFields{"operation": operation})
 		logFailureNotRecorded.LogRepeating(j.cfg.Logger, err, about)
 	}
 }

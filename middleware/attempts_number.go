@@ -106,7 +106,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 
 	ctx = txmark.Unobserved(ctx) // reading the count is no effect of the handler
 	failures := 0
-	for _, id := range e.seam.countedIDs(c.queued) {
+	for _, id := range e.chooser.countedIDs(c.queued) {
 		countOnly := delivery.WithStoreOptions(ctx, delivery.FindOptions{FailureCountOnly: true})
 		found, err := e.finder.Find(countOnly, inbox.Lookup{Consumer: r.Key.Consumer, MessageID: id})
 		if err != nil {
@@ -125,7 +125,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	if joined {
 		// A subscriber such as watermill-sql's redelivers a message in the same transaction, whose
 		// snapshot can predate the failures.
-		failures = max(failures, e.unacked.get(r.Key))
+		failures = max(failures, e.unackedFailures.get(r.Key))
 	}
 
 	c.known = failures + 1

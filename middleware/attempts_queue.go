@@ -40,14 +40,14 @@ type Postponer interface {
 // because its broker could discard it.
 type queuer struct {
 	*job
-	seam   *seam
-	writer writer
-	holder *holder
+	chooser *strategyChooser
+	writer  storeWriter
+	holder  *holder
 
 	copyID string // the ID of a stored copy that blocks its ordering key until this delivery succeeds
-	// laneKey is the ordering key whose messages a stored message's ack waits for; see delayAck.
-	laneKey string
-	began   time.Time // set with laneKey
+	// ackDelayKey is the ordering key whose messages a stored message's ack waits for; see delayAck.
+	ackDelayKey   string
+	ackDelayStart time.Time // set with ackDelayKey
 }
 
 // storeIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
@@ -64,11 +64,11 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 
 	// With KeepIdentical, the lookup also finds out whether the inbox already stores this message.
 	needsLookup := key != "" || d.KeepIdentical
-	if !needsLookup || !q.canStore() || q.rulesOut(key) {
+	if !needsLookup || !q.canStore() || q.summaryRulesOut(key) {
 		return false, nil
 	}
 	if key != "" {
-		q.began = time.Now()
+		q.ackDelayStart = time.Now()
 	}
 
 	implicit := q.policy.ordered && key == d.Hold.Key // the application has set no ordering key
@@ -88,11 +88,11 @@ func (q *queuer) storeIfBlocked() (kept bool, err error) {
 	if kept {
 		// If a whole topic or partition waits in the inbox, delay the ack.
 		if implicit || backlog || q.isMerged() {
-			q.laneKey = key
+			q.ackDelayKey = key
 		}
 		q.delayAck()
 	} else if q.policy.ordered {
-		q.laneKey = key // delays the ack if the handler fails and the message is stored
+		q.ackDelayKey = key // delays the ack if the handler fails and the message is stored
 	}
 
 	return kept, err
@@ -110,7 +110,7 @@ func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Err
 
 	mustWait := false
 	lookUp := func() error {
-		err := q.holder.whileLeased(tryBehind)
+		err := q.holder.retryWhileRowLeased(tryBehind)
 		mustWait = errors.Is(err, delivery.ErrBlocked) || errors.Is(err, delivery.ErrRowLeased)
 		if mustWait {
 			return nil // the database has answered
@@ -118,7 +118,7 @@ func (q *queuer) storeOrWait(key string, how delivery.Queueing, line logline.Err
 		return err
 	}
 	logError := func(err error) {
-		line.LogRepeating(q.cfg.Logger, err, fields(q.record.Key))
+		line.LogRepeating(q.cfg.Logger, err, keyFields(q.record.Key))
 	}
 
 	for {
@@ -159,7 +159,7 @@ func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queu
 		return kept, named, err
 	}
 
-	if !q.seam.mayBeStored() {
+	if !q.chooser.mayBeStored() {
 		check := how
 		check.Check = true
 
@@ -170,8 +170,8 @@ func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queu
 	}
 
 	if named == nil {
-		q.seam.beforeWaiting()
-		r := q.names.Waiting(q.ctx)
+		q.chooser.beforeWaiting()
+		r := q.strategy.Waiting(q.ctx)
 		named = &r
 	}
 
@@ -188,8 +188,8 @@ func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how 
 
 	// Behind looks for duplicates only under the consumer's current name. If the message was processed
 	// under its former name, delete the copy that was just stored.
-	if kept && r.Delivery.SeenFormerly != nil && q.isKnown(ctx, messageKey(r.Message())) {
-		skip(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
+	if kept && r.Delivery.SeenFormerly != nil && q.isKnownDuplicate(ctx, messageKey(r.Message())) {
+		reportDuplicate(q.msg, q.metrics, r.Key, nil, q.cfg.Logger)
 		q.writer.retire(r.Key)
 	}
 
@@ -205,8 +205,8 @@ func (q *queuer) retireCopy() {
 	}
 }
 
-// rulesOut reports whether a recent summary of the stored messages makes the lookup unnecessary.
-func (q *queuer) rulesOut(key string) bool {
+// summaryRulesOut reports whether a recent summary of the stored messages makes the lookup unnecessary.
+func (q *queuer) summaryRulesOut(key string) bool {
 	d := q.record.Delivery
 	if d.Hold.Arrived.IsZero() || q.policy.ordered || q.lanes == nil {
 		return false
@@ -285,19 +285,19 @@ func (q *queuer) storePaused() bool {
 		return true
 	}
 
-	q.seam.beforeWaiting()
+	q.chooser.beforeWaiting()
 	ctx, firsts := inbox.WithFirsts(q.ctx)
 	isKnown := func(key inbox.Key) (known bool) {
-		q.limited(ctx, func() {
+		q.withRescueSlot(ctx, func() {
 			// Only the ID counts, because another message can still die and free the idempotency key.
-			known = q.isKnown(ctx, messageKey(key))
+			known = q.isKnownDuplicate(ctx, messageKey(key))
 		})
 		return known
 	}
 
-	r, duplicate, err := q.names.Paused(q.ctx, isKnown)
+	r, duplicate, err := q.strategy.Paused(q.ctx, isKnown)
 	if duplicate {
-		skip(q.msg, q.metrics, r.Message(), firsts, q.cfg.Logger)
+		reportDuplicate(q.msg, q.metrics, r.Message(), firsts, q.cfg.Logger)
 		return true
 	}
 	if err != nil { // the message must stay in its broker
@@ -305,8 +305,8 @@ func (q *queuer) storePaused() bool {
 	}
 
 	var kept bool
-	err = q.holder.whileLeased(func() (err error) {
-		q.limited(q.ctx, func() {
+	err = q.holder.retryWhileRowLeased(func() (err error) {
+		q.withRescueSlot(q.ctx, func() {
 			_, kept, _, err = q.writer.queue(q.ctx, r, key, delivery.Queueing{Force: true})
 		})
 		return err
@@ -326,12 +326,12 @@ func (q *queuer) rescue() bool {
 		return false
 	}
 	key := q.joinBacklog()
-	return q.canStore() && q.force(q.ctx, q.record, key)
+	return q.canStore() && q.forceStore(q.ctx, q.record, key)
 }
 
-// force stores the message even if it is not blocked, and reports whether it did. It logs a failed write.
-func (q *queuer) force(ctx context.Context, r identity.Record, key string) (kept bool) {
-	q.limited(ctx, func() {
+// forceStore stores the message even if it is not blocked, and reports whether it did. It logs a failed write.
+func (q *queuer) forceStore(ctx context.Context, r identity.Record, key string) (kept bool) {
+	q.withRescueSlot(ctx, func() {
 		var err error
 		kept, err = q.behind(ctx, r, key, delivery.Queueing{Force: true})
 		if err != nil {
@@ -343,11 +343,11 @@ func (q *queuer) force(ctx context.Context, r identity.Record, key string) (kept
 
 const maxRescues = 4
 
-// limited calls query, unless ctx is canceled first. All prefetched messages can get here at the same time.
-func (q *queuer) limited(ctx context.Context, query func()) {
+// withRescueSlot calls query, unless ctx is canceled first. All prefetched messages can get here at the same time.
+func (q *queuer) withRescueSlot(ctx context.Context, query func()) {
 	select {
-	case q.rescues <- struct{}{}:
-		defer func() { <-q.rescues }()
+	case q.rescueSlots <- struct{}{}:
+		defer func() { <-q.rescueSlots }()
 		query()
 	case <-ctx.Done():
 	}
@@ -363,7 +363,7 @@ func (q *queuer) delayAck() {
 		maxPoll = 250 * time.Millisecond
 	)
 
-	if q.laneKey == "" || q.lanes == nil {
+	if q.ackDelayKey == "" || q.lanes == nil {
 		return
 	}
 
@@ -375,11 +375,11 @@ func (q *queuer) delayAck() {
 		crowded = nil
 	}
 
-	end := q.began.Add(q.record.Delivery.Hold.AckDelay)
+	end := q.ackDelayStart.Add(q.record.Delivery.Hold.AckDelay)
 	ctx, cancel := context.WithDeadline(q.ctx, end)
 	defer cancel()
 
-	key := q.laneKey
+	key := q.ackDelayKey
 	details := q.record.Details
 	for poll := minPoll; ; poll = min(2*poll, maxPoll) {
 		if !timeutil.Sleep(ctx, poll, q.policy.Ending, crowded) {

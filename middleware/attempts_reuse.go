@@ -40,15 +40,15 @@ func warnOfReuse(j *job) { j.logReusedID(j.record.Delivery.Entry().Key) }
 
 // logReusedID logs the warning once per consumer.
 func (a *attemptsStage) logReusedID(key inbox.Key) {
-	if a.isFirst(logIDReused.Event, key.Consumer) {
-		logIDReused.Log(a.cfg.Logger, fields(key))
+	if a.isFirstWarning(logIDReused.Event, key.Consumer) {
+		logIDReused.Log(a.cfg.Logger, keyFields(key))
 	}
 }
 
 // ReportReusedID implements [delivery.ReuseReporter].
 func (a *attemptsStage) ReportReusedID(key inbox.Key) error {
 	a.logReusedID(key)
-	return logIDReused.Err(a.cfg.Logger, fields(key))
+	return logIDReused.Err(a.cfg.Logger, keyFields(key))
 }
 
 func deadReusedLine() logline.Error {
@@ -79,14 +79,14 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	}
 
 	warnOfReuse(&e.job)
-	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
+	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
 	differs, certain := e.payloads.Resolve(s)
 	if certain && !differs {
 		return nil
 	}
 	if !certain {
-		cause = mayBeProcessed(cause)
+		cause = warnMayBeProcessed(cause)
 	}
 
 	var state inbox.State
@@ -168,14 +168,14 @@ func (k *payloadKeeper) call(e *executor, s identity.Sighting) (produced []*mess
 		if err := e.untilAvailable(readFailed); err != nil {
 			return nil, err
 		}
-		return e.seam.run(k.superseding(e, failed))
+		return e.chooser.run(k.superseding(e, failed))
 	}
 	produced, err = run()
 
 	// A handler that commits the transaction itself and then fails has bypassed the move in that transaction.
 	if failed.Message != nil && identity.Supersedes(d, failed) && k.mayHaveCommitted(e, s) {
 		r := e.record.Superseded(failed)
-		cause := mayBeProcessed(logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key)))
+		cause := warnMayBeProcessed(logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key)))
 		k.moveAfterCommit(e, r, cause)
 	}
 
@@ -192,9 +192,9 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 
 	d := e.record.Delivery
 	r := e.record.Superseded(failed)
-	cause := logIDReused.Err(e.cfg.Logger, fields(d.Entry().Key))
+	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 	if failed.Edited && d.Stored == nil { // the payloads may have been equal
-		cause = mayBeProcessed(cause)
+		cause = warnMayBeProcessed(cause)
 	}
 
 	var moved atomic.Bool
@@ -238,7 +238,7 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 		if moved.Load() { // the move has committed with the handler's writes, and only needs to be reported
 			warnOfReuse(&e.job)
 			f := e.failure(reused, cause, notCounted)
-			e.writer.reportDead(r, result{failure: f, disposition: decide(e.policy, f)})
+			e.writer.reportDead(r, writtenFailure{failure: f, disposition: decide(e.policy, f)})
 		} else {
 			k.moveAfterCommit(e, r, cause)
 		}

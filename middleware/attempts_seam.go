@@ -14,14 +14,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware/internal/rewriting"
 )
 
-// seam chooses the [identity.Strategy] of a delivery. It is the only link from this package to package rewriting.
+// strategyChooser chooses the [identity.Strategy] of a delivery. It is the only link from this package to package rewriting.
 //
 // A delivery starts with [identity.Plain]. It changes to [rewriting.Strategy] if the application asks for probes,
 // or once the watcher has found a changed ID or a part. A handler without middlewares needs no watcher.
-type seam struct {
-	e       *executor
-	watcher rewriting.Watcher
-	watches bool
+type strategyChooser struct {
+	executor *executor
+	watcher  rewriting.Watcher
+	watches  bool
 }
 
 type consumers = rewriting.Consumers
@@ -35,15 +35,15 @@ func newConsumers(store FailureStore, cfg AttemptsConfig) *consumers {
 }
 
 // watch starts the watcher. Without middlewares, only a stored message can need it, because of its row.
-func (s *seam) watch() {
-	e := s.e
+func (s *strategyChooser) watch() {
+	e := s.executor
 	if e.ids.Final && !rewriting.InRow(e.record.Delivery.Stored) {
 		return
 	}
 
 	s.watcher = rewriting.Watcher{
 		Consumers: e.consumers,
-		Host:      host{e},
+		Host:      rewritingHost{e},
 		Entered:   &e.record,
 		Context:   e.ctx,
 	}
@@ -52,9 +52,9 @@ func (s *seam) watch() {
 }
 
 // choose changes the strategy if the watcher has found a reason. It reports whether the strategy is still plain.
-func (s *seam) choose() (plain bool) {
-	e := s.e
-	_, plain = e.names.(identity.Plain)
+func (s *strategyChooser) choose() (plain bool) {
+	e := s.executor
+	_, plain = e.strategy.(identity.Plain)
 	if !plain {
 		return false
 	}
@@ -69,21 +69,21 @@ func (s *seam) choose() (plain bool) {
 		next = e.next
 	}
 
-	e.names = rewriting.NewStrategy(&s.watcher, next)
+	e.strategy = rewriting.NewStrategy(&s.watcher, next)
 	return false
 }
 
 // run calls next, which runs the application's middlewares and the handler.
-func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
+func (s *strategyChooser) run(next message.HandlerFunc) ([]*message.Message, error) {
 	if !s.watches {
-		return next(s.e.msg)
+		return next(s.executor.msg)
 	}
 
-	produced, err := s.watcher.Run(s.e.msg, next)
+	produced, err := s.watcher.Run(s.executor.msg, next)
 
 	// The plain strategy does not probe, so it can have stored the message with a tenant or idempotency key
 	// that the middlewares have now changed.
-	r := &s.e.record
+	r := &s.executor.record
 	plain := s.choose()
 	if plain && r.KeyWasWrong() {
 		r.Changes.Key.Store(true)
@@ -94,27 +94,27 @@ func (s *seam) run(next message.HandlerFunc) ([]*message.Message, error) {
 }
 
 // beforeWaiting is called before a message is named that must wait for its first run.
-func (s *seam) beforeWaiting() {
+func (s *strategyChooser) beforeWaiting() {
 	if !s.watches {
 		return
 	}
 
 	s.watcher.RefreshMark()
 	plain := s.choose()
-	if plain && s.e.record.KeyNeedsMiddlewares(s.e.ctx) {
+	if plain && s.executor.record.KeyNeedsMiddlewares(s.executor.ctx) {
 		s.warnOfProvisionalKey()
 	}
 }
 
-func (s *seam) warnOfProvisionalKey() {
-	key := s.e.record.Key
-	if s.e.isFirst(identity.LogKeyProvisional.Event, key.Consumer) {
-		identity.LogKeyProvisional.Log(s.e.cfg.Logger, fields(key))
+func (s *strategyChooser) warnOfProvisionalKey() {
+	key := s.executor.record.Key
+	if s.executor.isFirstWarning(identity.LogKeyProvisional.Event, key.Consumer) {
+		identity.LogKeyProvisional.Log(s.executor.cfg.Logger, keyFields(key))
 	}
 }
 
 // reload is called before a message is named whose failure may have occurred in another process.
-func (s *seam) reload(timeout time.Duration) error {
+func (s *strategyChooser) reload(timeout time.Duration) error {
 	if !s.watches {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (s *seam) reload(timeout time.Duration) error {
 
 // afterError is called after the following stages have returned cause. If done is true, err is the result of
 // the delivery.
-func (s *seam) afterError(cause error) (done bool, err error) {
+func (s *strategyChooser) afterError(cause error) (done bool, err error) {
 	if !s.watches {
 		return false, nil
 	}
@@ -135,7 +135,7 @@ func (s *seam) afterError(cause error) (done bool, err error) {
 }
 
 // afterSwallowed is like afterError, for a stored message whose error a middleware has swallowed.
-func (s *seam) afterSwallowed(cause error) (done bool, err error) {
+func (s *strategyChooser) afterSwallowed(cause error) (done bool, err error) {
 	if !s.watches {
 		return false, nil
 	}
@@ -153,31 +153,33 @@ func (s *seam) afterSwallowed(cause error) (done bool, err error) {
 
 // mayBeStored reports whether a redelivery may already be stored under an ID from the middlewares. A whole backlog
 // may repeat, so SkipStored checks such messages without probes.
-func (s *seam) mayBeStored() bool {
-	r := &s.e.record
-	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.e.ctx).MayRepeat
+func (s *strategyChooser) mayBeStored() bool {
+	r := &s.executor.record
+	return r.Delivery.KeepIdentical && r.Changes.ID.Load() && !delivery.ReceiptIn(s.executor.ctx).MayRepeat
 }
 
 // isWhole reports whether a run that has passed the inbox stage has covered the whole message.
-func (s *seam) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
+func (s *strategyChooser) isWhole() bool { return !s.watches || !s.watcher.MayHaveParts() }
 
 // countedIDs returns the IDs under which earlier failures of a running message can be counted.
-func (s *seam) countedIDs(queued bool) []string { return rewriting.CountedIDs(s.e.record, queued) }
+func (s *strategyChooser) countedIDs(queued bool) []string {
+	return rewriting.CountedIDs(s.executor.record, queued)
+}
 
 // MayDeadLetter implements [pipeline.Attempts].
 func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	e := executorOf(msg)
-	if e == nil || !e.seam.isWhole() { // a part can finish the row of its message, which ends the lease
+	if e == nil || !e.chooser.isWhole() { // a part can finish the row of its message, which ends the lease
 		return true
 	}
 
 	d := e.record.Delivery
 	if d.Result().PassedInside {
 		// The lookup does not find the row of an accepted message, which a run that has passed has finished.
-		return e.record.Key.Claim == nil && !e.hasPassed()
+		return e.record.Key.Claim == nil && !e.isConfirmedKeyKnown()
 	}
 
-	if d.Stored != nil && isLost(context.WithoutCancel(e.ctx), d.Stored.Claim, releaseTimeout) {
+	if d.Stored != nil && isClaimLost(context.WithoutCancel(e.ctx), d.Stored.Claim, releaseTimeout) {
 		return false
 	}
 
@@ -186,8 +188,8 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 
 // NextPart implements [pipeline.Attempts].
 func (a *attemptsStage) NextPart(msg *message.Message) error {
-	if e := executorOf(msg); e != nil && e.seam.watches {
-		return e.seam.watcher.NextPart(msg)
+	if e := executorOf(msg); e != nil && e.chooser.watches {
+		return e.chooser.watcher.NextPart(msg)
 	}
 	return nil
 }
@@ -208,7 +210,7 @@ func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc
 			return nil, err
 		}
 		if stored {
-			skip(msg, a.metrics, key, nil, a.cfg.Logger)
+			reportDuplicate(msg, a.metrics, key, nil, a.cfg.Logger)
 			return nil, nil
 		}
 
@@ -231,37 +233,39 @@ func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 	return d
 }
 
-// host implements [rewriting.Host].
-type host struct{ e *executor }
+// rewritingHost implements [rewriting.Host].
+type rewritingHost struct{ executor *executor }
 
-func (h host) State(key inbox.Key) (inbox.State, error) { return h.e.stateOf(key) }
-func (h host) UntilAvailable(call func() error) error   { return h.e.untilAvailable(call) }
-func (h host) Uncount()                                 { h.e.writer.uncount() }
-func (h host) Retire(key inbox.Key)                     { h.e.writer.retire(key) }
+func (h rewritingHost) State(key inbox.Key) (inbox.State, error) { return h.executor.stateOf(key) }
+func (h rewritingHost) UntilAvailable(call func() error) error {
+	return h.executor.untilAvailable(call)
+}
+func (h rewritingHost) Uncount()             { h.executor.writer.uncount() }
+func (h rewritingHost) Retire(key inbox.Key) { h.executor.writer.retire(key) }
 
-func (h host) CountBeforeStart() int {
-	n, _ := h.e.writer.countBeforeStart()
+func (h rewritingHost) CountBeforeStart() int {
+	n, _ := h.executor.writer.countBeforeStart()
 	return n
 }
 
-func (h host) LogUnrecorded(err error, operation string) {
-	h.e.logUncounted(err, operation, h.e.record.Key)
+func (h rewritingHost) LogUnrecorded(err error, operation string) {
+	h.executor.logWriteFailure(err, operation, h.executor.record.Key)
 }
 
-func (h host) Known(key inbox.Key) bool {
-	ctx, cancel := h.e.storeContext(h.e.record)
+func (h rewritingHost) Known(key inbox.Key) bool {
+	ctx, cancel := h.executor.storeContext(h.executor.record)
 	defer cancel()
-	return h.e.isKnown(ctx, key)
+	return h.executor.isKnownDuplicate(ctx, key)
 }
 
-func (h host) Fail(r identity.Record, cause error) error {
-	f := h.e.failure(failedRun, cause, notCounted)
+func (h rewritingHost) Fail(r identity.Record, cause error) error {
+	f := h.executor.failure(failedRun, cause, notCounted)
 	f.source = fromNowhere
-	_, err := h.e.settleRun(r, f)
+	_, err := h.executor.settleRun(r, f)
 	return err
 }
 
-func (h host) Requeue(r identity.Record, cause error) (bool, error) {
-	res, err := h.e.writer.postpone(r, h.e.failure(unfinished, cause, notCounted))
+func (h rewritingHost) Requeue(r identity.Record, cause error) (bool, error) {
+	res, err := h.executor.writer.postpone(r, h.executor.failure(unfinished, cause, notCounted))
 	return res.action == retryLater, err
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/timeutil"
 )
 
-// turns lets the copies of a message run one at a time under CountBeforeStart. A copy that waited for the inbox row
+// copyTurns lets the copies of a message run one at a time under CountBeforeStart. A copy that waited for the inbox row
 // instead would already be counted, and the other copies would take that count for a crash.
-type turns struct {
+type copyTurns struct {
 	taken sync.Map // by turnKey; each value is a channel that is closed at the end of the turn
 }
 
@@ -25,7 +25,7 @@ var turnSeed = maphash.MakeSeed()
 
 // take waits until no other copy of the message of h is running. The caller must call leave when its delivery ends.
 // ok is false if the delivery cannot be held that long.
-func (t *turns) take(h *holder) (leave func(), ok bool) {
+func (t *copyTurns) take(h *holder) (leave func(), ok bool) {
 	key := turnKey{
 		message: messageKey(h.record.Key),
 		payload: maphash.Bytes(turnSeed, h.record.Delivery.Original.Payload),

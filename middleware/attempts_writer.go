@@ -15,14 +15,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
-// writer makes the writes of [Attempts]. Except for queue, they continue after the delivery's context is canceled.
-type writer struct {
+// storeWriter makes the writes of [Attempts]. Except for queue, they continue after the delivery's context is canceled.
+type storeWriter struct {
 	*job
 	holder *holder
 }
 
-// A result is a failure after its writes, with the final decision about it.
-type result struct {
+// A writtenFailure is a failure after its writes, with the final decision about it.
+type writtenFailure struct {
 	failure
 	disposition
 	record   identity.Record // as it was written
@@ -51,7 +51,7 @@ func withFreeID(
 
 // write makes the writes that [decide] requires for f. It decides again once the store has returned the count.
 // It returns [inbox.ErrInFlight] if another delivery has taken over the message, and will record its own outcome.
-func (w writer) write(r identity.Record, f failure) (result, error) {
+func (w storeWriter) write(r identity.Record, f failure) (writtenFailure, error) {
 	res, err := w.count(r, f)
 	if err != nil {
 		return res, err
@@ -65,7 +65,7 @@ func (w writer) write(r identity.Record, f failure) (result, error) {
 
 // count records the failure, and returns the decision for the resulting count. If the retry queue does not take
 // the message, the failure is only counted, and the message stays in its source.
-func (w writer) count(r identity.Record, f failure) (result, error) {
+func (w storeWriter) count(r identity.Record, f failure) (writtenFailure, error) {
 	d := decide(w.policy, f)
 	if d.queue {
 		res, err := w.postpone(r, f)
@@ -81,7 +81,7 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 	}
 
 	if d.count != countAttempt {
-		return result{failure: f, disposition: d, record: r}, nil
+		return writtenFailure{failure: f, disposition: d, record: r}, nil
 	}
 
 	var attempts int
@@ -90,24 +90,24 @@ func (w writer) count(r identity.Record, f failure) (result, error) {
 		return err
 	})
 	if errors.Is(err, delivery.ErrAlreadyStored) {
-		return w.excuse(r, f), nil
+		return w.excuseCopy(r, f), nil
 	}
 	if err != nil {
 		if !errors.Is(err, inbox.ErrInFlight) {
-			w.logUncounted(err, "count", r.Key)
+			w.logWriteFailure(err, "count", r.Key)
 		}
-		return result{failure: f, disposition: decide(w.policy, f), record: r}, err
+		return writtenFailure{failure: f, disposition: decide(w.policy, f), record: r}, err
 	}
 
 	f.attempts = attempts
 	f.counted = true
-	return result{failure: f, disposition: decide(w.policy, f), record: r}, nil
+	return writtenFailure{failure: f, disposition: decide(w.policy, f), record: r}, nil
 }
 
 // postpone counts the failure, and stores the message in the retry queue if the action for that count is retryLater.
-func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
+func (w storeWriter) postpone(r identity.Record, f failure) (res writtenFailure, err error) {
 	if w.retryQueue == nil {
-		return result{failure: f, record: r}, errors.ErrUnsupported
+		return writtenFailure{failure: f, record: r}, errors.ErrUnsupported
 	}
 
 	// If different messages can have this ID, the row needs an ID with a digest. A failure that is only
@@ -137,20 +137,20 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 		})
 	})
 	if errors.Is(err, delivery.ErrAlreadyStored) {
-		return w.excuse(r, f), nil
+		return w.excuseCopy(r, f), nil
 	}
 	if err != nil {
 		if !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, inbox.ErrInFlight) {
 			w.logUnstored(err, r)
 		}
-		return result{failure: f, record: r}, err
+		return writtenFailure{failure: f, record: r}, err
 	}
 
 	// The write has followed the decision for f as it was before, so read that decision first.
 	f.counted = decide(w.policy, f).count == countAttempt
 	f.attempts = attempts
 
-	res = result{failure: f, disposition: decide(w.policy, f), record: r}
+	res = writtenFailure{failure: f, disposition: decide(w.policy, f), record: r}
 	if res.action != retryLater {
 		return res, nil
 	}
@@ -172,7 +172,7 @@ func (w writer) postpone(r identity.Record, f failure) (res result, err error) {
 }
 
 // writeCount calls count with the context and the message for counting f, a failure of r.
-func (w writer) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
+func (w storeWriter) writeCount(r identity.Record, f failure, count func(context.Context, inbox.Postponed) error) error {
 	d := decide(w.policy, f)
 	p := r.Delivery.Postponed(r.Key, r.Topic, r.Details)
 	p.Error = f.cause.Error()
@@ -184,46 +184,46 @@ func (w writer) writeCount(r identity.Record, f failure, count func(context.Cont
 	}
 
 	if f.counted {
-		r.Details.Number = f.number
+		r.Details.Number = f.advanceCount
 	}
 
 	r.Details.Uncounted = d.count != countAttempt
-	if d.grace {
+	if d.excuseInGrace {
 		r.Details.Grace = w.policy.gracePeriod
 	}
-	if d.early {
+	if d.excuseIfEarly {
 		r.Details.Earliest = w.policy.earliest
 	}
 
-	err := w.holder.whileLeased(func() error {
-		return w.persist(r, func(ctx context.Context, _ *time.Timer) error {
+	err := w.holder.retryWhileRowLeased(func() error {
+		return w.writeWithRetries(r, func(ctx context.Context, _ *time.Timer) error {
 			return count(ctx, p)
 		})
 	})
-	if errors.Is(err, delivery.ErrRowLeased) && f.number > 0 {
+	if errors.Is(err, delivery.ErrRowLeased) && f.advanceCount > 0 {
 		w.uncount()
 	}
 
 	return err
 }
 
-// excuse returns the result of a failure that the store has recognized as that of a copy.
-func (w writer) excuse(r identity.Record, f failure) result {
-	f.stored = true
+// excuseCopy returns the result of a failure that the store has recognized as that of a copy.
+func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
+	f.copyOfStored = true
 	d := decide(w.policy, f)
 	if d.count == takeBack {
-		w.adjust("take back", func(ctx context.Context) error {
+		w.writeOrLog("take back", func(ctx context.Context) error {
 			ctx = delivery.WithStoreOptions(ctx, delivery.Details{KeepRecord: true})
 			return w.store.Uncount(ctx, r.Key.Consumer, r.Key.MessageID)
 		})
 	}
-	return result{failure: f, disposition: d, record: r, rowID: r.Key.MessageID}
+	return writtenFailure{failure: f, disposition: d, record: r, rowID: r.Key.MessageID}
 }
 
-// persist calls write with the options of r, and with the timer that cancels its context after countTimeout. It
+// writeWithRetries calls write with the options of r, and with the timer that cancels its context after countTimeout. It
 // repeats a write that has only waited for the pool or for the handler's abandoned statement, because giving up
 // would repeat the handler.
-func (w writer) persist(r identity.Record, write func(context.Context, *time.Timer) error) error {
+func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Context, *time.Timer) error) error {
 	for {
 		ctx, cancel := context.WithCancel(w.withOptions(r))
 		timeout := time.AfterFunc(countTimeout, cancel)
@@ -234,7 +234,7 @@ func (w writer) persist(r identity.Record, write func(context.Context, *time.Tim
 
 		mayBeBlocked := timedOut || waitedForLock(err)
 		if mayBeBlocked && w.awaitAbandonedStatement() {
-			logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
+			logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, keyFields(r.Key))
 			continue
 		}
 
@@ -250,13 +250,13 @@ func (w writer) persist(r identity.Record, write func(context.Context, *time.Tim
 			return err
 		}
 
-		logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, fields(r.Key))
+		logFailureWriteDelayed.LogRepeating(w.cfg.Logger, err, keyFields(r.Key))
 	}
 }
 
 // awaitAbandonedStatement reports whether to repeat a write that the handler's abandoned statement may have blocked;
 // see [delivery.Result.AbandonedBy]. It adds a short delay, because the connection's lock timeout may be zero.
-func (w writer) awaitAbandonedStatement() bool {
+func (w storeWriter) awaitAbandonedStatement() bool {
 	if w.record.Delivery.Result().AbandonedBy == nil || w.isEnding() {
 		return false
 	}
@@ -264,7 +264,7 @@ func (w writer) awaitAbandonedStatement() bool {
 }
 
 // backoff returns the backoff of d. Under routertest, it has no jitter.
-func (w writer) backoff(d disposition) time.Duration {
+func (w storeWriter) backoff(d disposition) time.Duration {
 	if d.wait <= 0 || testStep(w.ctx) != nil {
 		return d.wait
 	}
@@ -273,7 +273,7 @@ func (w writer) backoff(d disposition) time.Duration {
 
 // bury stores the message as dead and runs the dead hook. If that write fails, the redelivery waits for a backoff
 // before it runs the handler. If the hook fails, the error is a [delivery.DeadHookError].
-func (w writer) bury(res result) (_ result, err error) {
+func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 	if res.invalid {
 		res = w.nameInvalid(res)
 	}
@@ -282,7 +282,7 @@ func (w writer) bury(res result) (_ result, err error) {
 	}
 
 	// The hook may call Attempt, which cannot read the count, because Bury deletes it.
-	w.number.start(res.attempts)
+	w.attempt.start(res.attempts)
 
 	// The strategy names the dead row, and can find that the message may already be processed.
 	var row identity.Record
@@ -291,7 +291,7 @@ func (w writer) bury(res result) (_ result, err error) {
 		if maybeProcessed && !res.mayBeProcessed {
 			res.mayBeProcessed = true
 			res.hook = decide(w.policy, res.failure).hook
-			res.cause = mayBeProcessed(res.cause)
+			res.cause = warnMayBeProcessed(res.cause)
 		}
 		return w.writeDead(row, res)
 	}
@@ -302,12 +302,12 @@ func (w writer) bury(res result) (_ result, err error) {
 		}
 
 		hasHook := w.deadHook(res.hook) != nil
-		return w.names.Bury(r, hasHook, writeRow)
+		return w.strategy.Bury(r, hasHook, writeRow)
 	})
 
 	// A processed ID makes the delivery a duplicate, unless different messages can have that ID.
 	if errors.Is(err, delivery.ErrDuplicate) && row.Distinction == "" {
-		skip(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
+		reportDuplicate(w.msg, w.metrics, row.Key, nil, w.cfg.Logger)
 		w.forget(w.record.Key)
 		res.action = ackDuplicate
 		return res, nil
@@ -329,7 +329,7 @@ func (w writer) bury(res result) (_ result, err error) {
 	return res, nil
 }
 
-func (w writer) writeDead(row identity.Record, res result) error {
+func (w storeWriter) writeDead(row identity.Record, res writtenFailure) error {
 	hook := w.deadHook(res.hook)
 	row.Details.NoHook = hook == nil
 
@@ -342,7 +342,7 @@ func (w writer) writeDead(row identity.Record, res result) error {
 		row.Details.Hook = timed.run
 	}
 
-	err := w.persist(row, func(ctx context.Context, timeout *time.Timer) error {
+	err := w.writeWithRetries(row, func(ctx context.Context, timeout *time.Timer) error {
 		timed.transaction = timeout
 		return w.store.Bury(ctx, deadOf(row, res.cause, res.attempts))
 	})
@@ -350,7 +350,7 @@ func (w writer) writeDead(row identity.Record, res result) error {
 	// If the hook has committed the transaction before it failed, the message is dead nevertheless.
 	var hookErr delivery.DeadHookError
 	if errors.As(err, &hookErr) && hookErr.Committed {
-		about := fields(row.Key).Add(watermill.LogFields{"topic": row.Topic})
+		about := keyFields(row.Key).Add(watermill.LogFields{"topic": row.Topic})
 		logDeadHookCommittedAndFailed.Log(w.cfg.Logger, err, about)
 		return nil
 	}
@@ -359,7 +359,7 @@ func (w writer) writeDead(row identity.Record, res result) error {
 }
 
 // nameInvalid gives a generated ID to a message that cannot be decoded or has no valid ID.
-func (w writer) nameInvalid(res result) result {
+func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 	r := res.record
 	unreadable := delivery.UnreadableIn(w.ctx)
 	undecoded := r.Delivery.Stored == nil && unreadable != nil
@@ -372,7 +372,7 @@ func (w writer) nameInvalid(res result) result {
 	if !undecoded && identity.ValidID(r.Key.MessageID) {
 		return res
 	}
-	if !unusable(res.cause) {
+	if !isUnusable(res.cause) {
 		res.cause = errors.Join(res.cause, r.Key.Validate())
 	}
 	if r.Key.MessageID == "" && identity.HasDerivedUUID(r.Entered.Message(w.ctx)) {
@@ -386,7 +386,7 @@ func (w writer) nameInvalid(res result) result {
 }
 
 // deadHook returns the hook that Bury runs, or nil.
-func (w writer) deadHook(mode hookMode) delivery.DeadHook {
+func (w storeWriter) deadHook(mode hookMode) delivery.DeadHook {
 	switch {
 	case w.cfg.OnDead == nil, mode == skipHook:
 		return nil
@@ -398,19 +398,19 @@ func (w writer) deadHook(mode hookMode) delivery.DeadHook {
 
 // limitDeadHook implements [delivery.Details.LimitHook]. Like a handler, the hook may query the pool
 // directly, so its transaction must leave the spare connections free.
-func (w writer) limitDeadHook(ctx context.Context) context.Context {
+func (w storeWriter) limitDeadHook(ctx context.Context) context.Context {
 	cfg := UnitOfWorkConfig{Logger: w.cfg.Logger, weakIsolation: &w.weakIsolation}
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
-	r := cfg.request(ctx, w.record.Key.Consumer)
+	r := cfg.poolRequest(ctx, w.record.Key.Consumer)
 	r.Urgent = true // the delivery must not wait for its consumer's whole backlog
 	return r
 }
 
 // queue calls [Postponer.Behind] to store a message that has not failed. It returns the record as it was written,
 // and the results of Behind.
-func (w writer) queue(
+func (w storeWriter) queue(
 	ctx context.Context,
 	r identity.Record,
 	orderingKey string,
@@ -421,9 +421,9 @@ func (w writer) queue(
 	how.KeepIdentical = d.KeepIdentical || how.OnlyAhead
 
 	apart := func(r identity.Record, taken error) identity.Record {
-		return w.names.Taken(ctx, r, taken)
+		return w.strategy.Taken(ctx, r, taken)
 	}
-	r, err = withFreeID(w.names.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
+	r, err = withFreeID(w.strategy.Queued(ctx, r), apart, func(r identity.Record, _ bool) (err error) {
 		r.Details.OrderingKey = orderingKey
 		r.Details.Queueing = how
 		r.Details.PassedOn = r.Details.PassedOn || d.Result().PassedOn
@@ -451,7 +451,7 @@ func (w writer) queue(
 // unavailable, [UnitOfWork] waits for it later in this delivery.
 //
 // It does not count a copy of a stored message, because the stored message could take that count for a crash.
-func (w writer) countBeforeStart() (n int, isCopy bool) {
+func (w storeWriter) countBeforeStart() (n int, isCopy bool) {
 	if !w.countsBeforeStart() {
 		return 0, false
 	}
@@ -464,7 +464,7 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 		details.SkipsStored = !w.deliversStored()
 	}
 
-	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errBegun, false))
+	n, err := w.store.Fail(delivery.WithStoreOptions(w.ctx, details), failureOf(*r, errNeverFinished, false))
 	if err != nil {
 		isCopy = errors.Is(err, delivery.ErrAlreadyStored) || errors.Is(err, delivery.ErrRowLeased)
 		return 0, isCopy
@@ -474,44 +474,44 @@ func (w writer) countBeforeStart() (n int, isCopy bool) {
 }
 
 // uncount reverts countBeforeStart.
-func (w writer) uncount() {
+func (w storeWriter) uncount() {
 	key := w.record.Key
-	w.adjust("take back", func(ctx context.Context) error {
+	w.writeOrLog("take back", func(ctx context.Context) error {
 		return w.store.Uncount(ctx, key.Consumer, key.MessageID)
 	})
 }
 
 // forget resets the failure count of key.
-func (w writer) forget(key inbox.Key) {
-	w.adjust("forget", func(ctx context.Context) error {
+func (w storeWriter) forget(key inbox.Key) {
+	w.writeOrLog("forget", func(ctx context.Context) error {
 		return w.store.Forget(ctx, key.Consumer, key.MessageID)
 	})
 }
 
 // forgetDeliveredID resets the failure count of the delivered ID, if the message is stored under another ID.
-func (w writer) forgetDeliveredID(stored identity.Record) {
+func (w storeWriter) forgetDeliveredID(stored identity.Record) {
 	if id := w.record.Key.MessageID; id != stored.Key.MessageID && identity.ValidID(id) {
 		w.forget(w.record.Key)
 	}
 }
 
 // retire deletes a row of the retry queue, so that it no longer blocks its ordering key.
-func (w writer) retire(key inbox.Key) {
-	w.adjust("retire", func(ctx context.Context) error {
+func (w storeWriter) retire(key inbox.Key) {
+	w.writeOrLog("retire", func(ctx context.Context) error {
 		return w.retryQueue.Retire(ctx, key)
 	})
 }
 
-// adjust makes a write whose error is only logged.
-func (w writer) adjust(operation string, write func(context.Context) error) {
+// writeOrLog makes a write whose error is only logged.
+func (w storeWriter) writeOrLog(operation string, write func(context.Context) error) {
 	ctx, cancel := w.storeContext(w.record)
 	defer cancel()
 
 	err := write(ctx)
-	w.logUncounted(err, operation, w.record.Key)
+	w.logWriteFailure(err, operation, w.record.Key)
 }
 
-func (w writer) reportDead(row identity.Record, res result) {
+func (w storeWriter) reportDead(row identity.Record, res writtenFailure) {
 	w.metrics.Dead.Add(context.WithoutCancel(w.ctx), 1, row.Key.Consumer)
 
 	switch {
@@ -522,12 +522,12 @@ func (w writer) reportDead(row identity.Record, res result) {
 		res.line.Remedy += " OnDead is set, so check its compensation before a replay."
 	}
 
-	about := fields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts})
+	about := keyFields(row.Key).Add(watermill.LogFields{"topic": row.Topic, "attempts": res.attempts})
 	res.line.Log(w.cfg.Logger, res.cause, about)
 }
 
-func (w writer) logNextTry(r identity.Record, attempts int, wait time.Duration, cause error) {
-	logRetryScheduled.Log(w.cfg.Logger, fields(r.Key).Add(watermill.LogFields{
+func (w storeWriter) logNextTry(r identity.Record, attempts int, wait time.Duration, cause error) {
+	logRetryScheduled.Log(w.cfg.Logger, keyFields(r.Key).Add(watermill.LogFields{
 		"topic":       r.Topic,
 		"attempts":    attempts,
 		"next_try_in": wait.Round(time.Second / 10).String(),
@@ -536,12 +536,12 @@ func (w writer) logNextTry(r identity.Record, attempts int, wait time.Duration, 
 	}))
 }
 
-func (w writer) logUnstored(err error, r identity.Record) {
+func (w storeWriter) logUnstored(err error, r identity.Record) {
 	if errors.Is(err, delivery.ErrRowLeased) { // the store works
 		return
 	}
 	logFailedMessageNotStored.LogRepeating(w.cfg.Logger, err,
-		fields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
+		keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }
 
 func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
@@ -569,6 +569,6 @@ func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	}
 }
 
-func mayBeProcessed(cause error) error {
+func warnMayBeProcessed(cause error) error {
 	return fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
 }

@@ -143,7 +143,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		},
 		full: make(chan struct{}, 1),
 	}
-	b.drained = b.enough // the leader stops waiting if all queued messages are canceled
+	b.drained = b.stopGathering // the leader stops waiting if all queued messages are canceled
 
 	// A message in a separate transaction passes the ordinary middlewares, as a batch of one.
 	alone := func(msg *message.Message) ([]*message.Message, error) {
@@ -164,28 +164,28 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 	}
 
 	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-	b.alone = u.separately(alone)
-	b.deadlines = &u.deadlines
-	return reported(b.handle)
+	b.handleAlone = u.separately(alone)
+	b.startGuard = &u.startGuard
+	return reportingResult(b.handle)
 }
 
 // batcher collects messages into batches. Watermill delivers each message in a separate goroutine;
 // one additional goroutine, the leader, runs the batches.
 type batcher struct {
-	work  *uow.UnitOfWork
-	store BatchStore
-	cfg   BatchConfig
-	fn    BatchFunc
-	alone func(*member) ([]*message.Message, error) // handles a batch of one through the ordinary middlewares
-	inbox *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	full  chan struct{}                             // signals the leader to stop waiting for more messages
+	work        *uow.UnitOfWork
+	store       BatchStore
+	cfg         BatchConfig
+	fn          BatchFunc
+	handleAlone func(*member) ([]*message.Message, error) // handles a batch of one through the ordinary middlewares
+	inbox       *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
+	full        chan struct{}                             // signals the leader to stop waiting for more messages
 
-	failedBefore failedBefore
-	deadlines    *deadlines // those of alone
+	failedBefore failedIDs
+	startGuard   *lateStartGuard // shared with handleAlone
 
-	queue    // its mutex also guards the fields below
-	leading  bool
-	complete <-chan struct{} // set only by package routertest; see gatherInTest
+	queue             // its mutex also guards the fields below
+	leading           bool
+	testBatchComplete <-chan struct{} // set only by package routertest; see gatherInTest
 }
 
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
@@ -198,7 +198,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	}
 	m.queued = time.Now().Add(b.cfg.Wait) // Wait recurs in every delivery, so it must not make a message too late
 
-	if unsent(msg, m.key) {
+	if isSpurious(msg, m.key) {
 		return nil, inbox.ErrPhantom
 	}
 
@@ -209,21 +209,21 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	}
 
 	b.join(m)
-	v, ok := b.await(m)
+	done, ok := b.await(m)
 	if !ok {
-		return nil, b.cfg.UnitOfWork.expired(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
+		return nil, b.cfg.UnitOfWork.expiredError(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
 	}
-	if v == nil {
+	if done == nil {
 		return nil, nil
 	}
 
-	m.yield = sync.OnceFunc(func() { close(v) })
+	m.yield = sync.OnceFunc(func() { close(done) })
 	defer m.yield()
 
 	failed := true
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
 
-	produced, err := b.alone(m)
+	produced, err := b.handleAlone(m)
 	failed = m.staysSeparate(err)
 	return produced, err
 }
@@ -236,16 +236,16 @@ func (b *batcher) join(m *member) {
 
 	m.failedBefore = b.failedBefore.has(m.key.MessageID)
 	if b.cfg.Order != nil {
-		m.place = b.cfg.Order(m.msg)
+		m.position = b.cfg.Order(m.msg)
 	}
 
 	b.waiting = append(b.waiting, m)
 	if step := testStep(m.ctx); step != nil {
-		b.complete = step.Batched()
+		b.testBatchComplete = step.Batched()
 	}
 
 	if len(b.waiting) >= b.cfg.MaxMessages {
-		b.enough()
+		b.stopGathering()
 	}
 
 	if !b.leading {
@@ -254,8 +254,8 @@ func (b *batcher) join(m *member) {
 	}
 }
 
-// enough tells the goroutine that is collecting a batch to stop waiting for more messages.
-func (b *batcher) enough() {
+// stopGathering tells the goroutine that is collecting a batch to stop waiting for more messages.
+func (b *batcher) stopGathering() {
 	select {
 	case b.full <- struct{}{}:
 	default:
@@ -332,7 +332,7 @@ func (b *batcher) take() (batch []*member, more bool) {
 // false immediately in production.
 func (b *batcher) gatherInTest() bool {
 	b.mu.Lock()
-	complete := b.complete
+	complete := b.testBatchComplete
 	b.mu.Unlock()
 
 	if complete == nil {

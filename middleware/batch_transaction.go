@@ -24,24 +24,24 @@ var ErrBatchOutput = errors.New("batch: the batch handler returned messages, but
 // skip are then handled one after another, each in a separate transaction.
 func (b *batcher) run(batch []*member) {
 	if len(batch) > 1 {
-		batch = b.together(batch)
+		batch = b.handleTogether(batch)
 	}
 	for _, m := range batch {
 		<-m.release()
 	}
 }
 
-// together handles the messages of a batch in one transaction. It returns the messages that still
+// handleTogether handles the messages of a batch in one transaction. It returns the messages that still
 // need a separate transaction, for example all of them after a rollback.
-func (b *batcher) together(batch []*member) (left []*member) {
+func (b *batcher) handleTogether(batch []*member) (left []*member) {
 	t := &batchTx{b: b, members: batch}
-	err := isolated(func(err *error) { *err = t.transact() })
+	err := runIsolated(func(err *error) { *err = t.transact() })
 	if err == nil {
 		return t.settle()
 	}
 
 	if isPaused(err) { // no message has failed, so nothing is logged
-		restore(batch)
+		restoreMessages(batch)
 		return batch
 	}
 
@@ -50,15 +50,15 @@ func (b *batcher) together(batch []*member) (left []*member) {
 	if errors.As(err, &named) {
 		others, failed := t.divide(named)
 		if len(failed) > 0 {
-			restore(batch)
+			restoreMessages(batch)
 			if len(others) > 1 {
-				others = b.together(others)
+				others = b.handleTogether(others)
 			}
 			return append(others, failed...)
 		}
 	}
 
-	restore(batch)
+	restoreMessages(batch)
 	withDeadlockRemedy(logBatchRolledBack, err).LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
 		"consumer": batch[0].key.Consumer,
 		"messages": len(batch),
@@ -70,13 +70,13 @@ func (b *batcher) together(batch []*member) (left []*member) {
 
 // batchTx is one attempt to handle a batch in a single transaction.
 type batchTx struct {
-	b        *batcher
-	members  []*member
-	slot     *connpool.Request
-	outcomes []inbox.Outcome // one per member
-	firsts   *inbox.Firsts   // why duplicates are skipped
-	fresh    []*member       // the members passed to the batch handler
-	began    time.Time       // start of the current phase, if durations are measured
+	b          *batcher
+	members    []*member
+	slot       *connpool.Request
+	outcomes   []inbox.Outcome // one per member
+	firsts     *inbox.Firsts   // why duplicates are skipped
+	fresh      []*member       // the members passed to the batch handler
+	phaseStart time.Time       // start of the current phase, if durations are measured
 }
 
 // transact inserts the inbox rows and calls the batch handler in one transaction, which is retried after a conflict.
@@ -97,22 +97,22 @@ func (t *batchTx) transact() error {
 	}
 
 	cfg := &t.b.cfg.UnitOfWork
-	t.slot = cfg.request(ctx, first.key.Consumer, t.members...)
-	options := cfg.options(uow.Retry(cfg.Retries))
+	t.slot = cfg.poolRequest(ctx, first.key.Consumer, t.members...)
+	options := cfg.txOptions(uow.Retry(cfg.Retries))
 
 	tries := 0
 	return t.b.work.Do(t.slot, func(ctx context.Context) error {
 		tries++
 		if tries > 1 {
-			restore(t.members)
+			restoreMessages(t.members)
 		}
 
 		consumer := first.key.Consumer
 		metrics := t.b.inbox.metrics
 
-		t.began = metrics.Now(ctx)
+		t.phaseStart = metrics.Now(ctx)
 		err := t.begin(ctx)
-		t.began = metrics.Stage.Since(ctx, t.began, consumer)
+		t.phaseStart = metrics.Stage.Since(ctx, t.phaseStart, consumer)
 		if err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (t *batchTx) transact() error {
 		}
 
 		err = t.call(ctx)
-		t.began = metrics.Handler.Since(ctx, t.began, consumer)
+		t.phaseStart = metrics.Handler.Since(ctx, t.phaseStart, consumer)
 		return err
 	}, options...)
 }
@@ -154,14 +154,14 @@ func (t *batchTx) begin(ctx context.Context) (err error) {
 
 // call runs the batch handler and inserts the returned messages into the outbox.
 func (t *batchTx) call(ctx context.Context) error {
-	defer t.b.deadlines.recordTogether(t.members[0], time.Now())
+	defer t.b.startGuard.recordTogether(t.members[0], time.Now())
 
 	// If the handler ends the transaction itself, this callback finds out whether it has committed.
 	// The callback reads handlerErr, which keeps its initial value after a panic.
 	handlerErr := errUnfinished
 	if t.b.store != nil {
 		_ = uow.Confirm(ctx, func(ctx context.Context) (bool, error) {
-			return t.b.inbox.ended(ctx, handlerErr, keysOf(t.fresh)...)
+			return t.b.inbox.confirmCommit(ctx, handlerErr, keysOf(t.fresh)...)
 		})
 	}
 
@@ -195,7 +195,7 @@ func (t *batchTx) call(ctx context.Context) error {
 		}
 	}
 
-	handlerErr = stage(ctx, t.b.cfg.Outbox, produced)
+	handlerErr = insertOutput(ctx, t.b.cfg.Outbox, produced)
 	return handlerErr
 }
 
@@ -240,7 +240,7 @@ func claimsOf(members []*member) map[string]inbox.Claim {
 func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*message.Message, error) {
 	produced, err := b.fn(ctx, slices.Clone(messages)) // fn may sort or filter the slice in place
 	if err != nil {
-		return nil, readable(err)
+		return nil, withReadableText(err)
 	}
 	if len(produced) > 0 && b.cfg.Outbox == nil {
 		return nil, ErrBatchOutput
@@ -259,7 +259,7 @@ func (b *batcher) call(ctx context.Context, messages []*message.Message) ([]*mes
 // returns the messages that were left out because a concurrent delivery is handling them; each of
 // those needs a separate transaction.
 func (t *batchTx) settle() (left []*member) {
-	t.b.inbox.metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
+	t.b.inbox.metrics.Commit.Since(t.members[0].ctx, t.phaseStart, t.members[0].key.Consumer)
 
 	for i, m := range t.members {
 		switch t.outcomes[i] {
@@ -267,7 +267,7 @@ func (t *batchTx) settle() (left []*member) {
 			left = append(left, m)
 			continue
 		case inbox.Duplicate:
-			skip(m.msg, t.b.inbox.metrics, m.key, t.firsts, t.b.cfg.Inbox.Logger)
+			reportDuplicate(m.msg, t.b.inbox.metrics, m.key, t.firsts, t.b.cfg.Inbox.Logger)
 		default:
 			t.b.inbox.metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}

@@ -28,9 +28,9 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	cfg.setDefaults()
 	publisher = transport.CheckAWS(publisher, cfg.Logger, func(err error) error { return err })
 
-	publisher = printableReason{publisher}
-	publisher = recovering{publisher}
-	publisher = intakeReturner{publisher}
+	publisher = printableReasonPublisher{publisher}
+	publisher = recoveringPublisher{publisher}
+	publisher = intakePublisher{publisher}
 
 	publish, err := middleware.PoisonQueueWithFilter(publisher, topic, isFailure)
 	if err != nil {
@@ -38,12 +38,12 @@ func DeadLetter(publisher message.Publisher, topic string, cfg InboxConfig) (mes
 	}
 
 	logger := cfg.Logger.With(watermill.LogFields{"dead_letter_topic": topic})
-	say := logFailures(cfg, func(_ context.Context, _ watermill.LoggerAdapter, err error, fields watermill.LogFields) {
+	logFailure := logFailures(cfg, func(_ context.Context, _ watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 		logDeadLetterTopic.Log(logger, err, fields)
 	})
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
-		return publish(say(asReceived(next)))
+		return publish(logFailure(asReceived(next)))
 	}, nil
 }
 
@@ -84,10 +84,10 @@ func restoreOriginal(msg *message.Message, d *delivery.Delivery) {
 	maps.Copy(msg.Metadata, added)
 }
 
-// intakeReturner gives a message from an intake the UUID and the topic that it had there, so that it can be requeued.
-type intakeReturner struct{ message.Publisher }
+// intakePublisher gives a message from an intake the UUID and the topic that it had there, so that it can be requeued.
+type intakePublisher struct{ message.Publisher }
 
-func (p intakeReturner) Publish(topic string, messages ...*message.Message) error {
+func (p intakePublisher) Publish(topic string, messages ...*message.Message) error {
 	stored := delivery.StoredOf(messages[0]) // the poison queue publishes single messages
 	if stored == nil || stored.Intake == nil {
 		return p.Publisher.Publish(topic, messages...)
@@ -106,10 +106,10 @@ func (p intakeReturner) Publish(topic string, messages ...*message.Message) erro
 	return publish()
 }
 
-// printableReason replaces control characters and an empty text in a dead letter's error, because SQS rejects both.
-type printableReason struct{ message.Publisher }
+// printableReasonPublisher replaces control characters and an empty text in a dead letter's error, because SQS rejects both.
+type printableReasonPublisher struct{ message.Publisher }
 
-func (p printableReason) Publish(topic string, messages ...*message.Message) error {
+func (p printableReasonPublisher) Publish(topic string, messages ...*message.Message) error {
 	printable := func(r rune) rune {
 		if !transport.SQSAllows(r) {
 			return '?'
@@ -125,11 +125,11 @@ func (p printableReason) Publish(topic string, messages ...*message.Message) err
 	return p.Publisher.Publish(topic, messages...)
 }
 
-// recovering converts a panic of the publisher, such as a nil pointer dereference, into an error. A
+// recoveringPublisher converts a panic of the publisher, such as a nil pointer dereference, into an error. A
 // panic would bypass [Attempts] and never be counted.
-type recovering struct{ message.Publisher }
+type recoveringPublisher struct{ message.Publisher }
 
-func (r recovering) Publish(topic string, messages ...*message.Message) (err error) {
+func (r recoveringPublisher) Publish(topic string, messages ...*message.Message) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("the publisher panicked: %v", p)

@@ -25,7 +25,7 @@ var blameHandler = pipeline.MapError(pipeline.BlameUnexcused)
 
 func unlessNacked(msg *message.Message, err error) error {
 	if err != nil {
-		return readable(err)
+		return withReadableText(err)
 	}
 
 	select {
@@ -36,22 +36,22 @@ func unlessNacked(msg *message.Message, err error) error {
 	}
 }
 
-// readable replaces an error whose Error method panics, such as a typed nil pointer, so that the
+// withReadableText replaces an error whose Error method panics, such as a typed nil pointer, so that the
 // error can be logged and stored.
-func readable(err error) (tame error) {
+func withReadableText(err error) (readable error) {
 	defer func() {
 		if recover() != nil {
-			tame = fmt.Errorf("the handler returned an error of type %T whose Error method panics; on success, return nil instead of a typed nil pointer", err)
+			readable = fmt.Errorf("the handler returned an error of type %T whose Error method panics; on success, return nil instead of a typed nil pointer", err)
 		}
 	}()
 	_ = err.Error()
 	return err
 }
 
-// expired returns the error for a delivery whose context was canceled before its handler started.
+// expiredError returns the error for a delivery whose context was canceled before its handler started.
 // If the cause was a timeout, expired also logs it with the message's ID. Without that log line, a
 // message that times out on every redelivery would go unnoticed.
-func (c *UnitOfWorkConfig) expired(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
+func (c *UnitOfWorkConfig) expiredError(work *uow.UnitOfWork, msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err

@@ -161,7 +161,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 
 	effects := delivery.In(h.ctx).Effects()
 	effects.Begin()
-	produced, h.err = next(msg)
+	produced, h.handlerErr = next(msg)
 	effects.End(len(produced) > 0)
 
 	if err := h.complete(msg); err != nil {
@@ -172,15 +172,15 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 
 // begin inserts the inbox row of msg, and registers the callbacks for the end of the transaction.
 // It returns nil and no error if the message is a duplicate.
-func (i *inboxMiddleware) begin(msg *message.Message) (*handling, error) {
+func (i *inboxMiddleware) begin(msg *message.Message) (*inboxRun, error) {
 	h, err := i.newHandling(msg)
 	if err != nil {
 		return nil, err
 	}
 
-	asking, firsts := inbox.WithFirsts(h.ctx)
-	outcome, err := i.store.TryBegin(asking, h.key)
-	h.began = i.metrics.Stage.Since(h.ctx, h.began, h.key.Consumer)
+	firstsCtx, firsts := inbox.WithFirsts(h.ctx)
+	outcome, err := i.store.TryBegin(firstsCtx, h.key)
+	h.phaseStart = i.metrics.Stage.Since(h.ctx, h.phaseStart, h.key.Consumer)
 	if err != nil {
 		return nil, wrapInsertError(err)
 	}
@@ -206,9 +206,9 @@ func wrapInsertError(err error) error {
 	return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 }
 
-func (i *inboxMiddleware) newHandling(msg *message.Message) (*handling, error) {
-	h := &handling{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), err: errUnfinished}
-	if unsent(msg, h.key) {
+func (i *inboxMiddleware) newHandling(msg *message.Message) (*inboxRun, error) {
+	h := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), handlerErr: errUnfinished}
+	if isSpurious(msg, h.key) {
 		return nil, inbox.ErrPhantom
 	}
 
@@ -216,15 +216,15 @@ func (i *inboxMiddleware) newHandling(msg *message.Message) (*handling, error) {
 		return nil, unusableKey{err}
 	}
 
-	h.began = i.metrics.Now(h.ctx)
+	h.phaseStart = i.metrics.Now(h.ctx)
 	return h, nil
 }
 
 // reject returns the result of a delivery whose inbox row already exists: nil for a duplicate, and an
 // [inFlightError] if another delivery is handling the message.
-func (h *handling) reject(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts) error {
+func (h *inboxRun) reject(msg *message.Message, outcome inbox.Outcome, firsts *inbox.Firsts) error {
 	if outcome == inbox.Duplicate {
-		skip(msg, h.metrics, h.key, firsts, h.cfg.Logger)
+		reportDuplicate(msg, h.metrics, h.key, firsts, h.cfg.Logger)
 		return nil
 	}
 
@@ -235,7 +235,7 @@ func (h *handling) reject(msg *message.Message, outcome inbox.Outcome, firsts *i
 	if h.key.Claim != nil {
 		return inFlightError{error: inbox.ErrInFlight, hold: 0}
 	}
-	return inFlightError{error: inbox.ErrInFlight, hold: h.patience()}
+	return inFlightError{error: inbox.ErrInFlight, hold: h.lockWait()}
 }
 
 // inFlightError marks an [inbox.ErrInFlight] that the inbox returned for this delivery, to
@@ -247,40 +247,40 @@ type inFlightError struct {
 
 func (e inFlightError) Unwrap() error { return e.error }
 
-// patience returns how long to delay the nack when another delivery is handling the same message,
+// lockWait returns how long to delay the nack when another delivery is handling the same message,
 // including the time already spent waiting for its lock. That is the store's LockWait, or 0 if the
 // store has no such method.
-func (i *inboxMiddleware) patience() time.Duration {
+func (i *inboxMiddleware) lockWait() time.Duration {
 	if s, ok := unwrap.As[interface{ LockWait() time.Duration }](i.store); ok {
 		return s.LockWait()
 	}
 	return 0
 }
 
-// handling is one run of the handler, including the insert of its inbox row.
-type handling struct {
+// inboxRun is one run of the handler, including the insert of its inbox row.
+type inboxRun struct {
 	*inboxMiddleware
-	ctx    context.Context
-	key    inbox.Key
-	began  time.Time // start of the current phase, if durations are measured
-	joined bool      // the transaction is joined
-	err    error     // the handler's result
+	ctx        context.Context
+	key        inbox.Key
+	phaseStart time.Time // start of the current phase, if durations are measured
+	joined     bool      // the transaction is joined
+	handlerErr error     // the handler's result
 }
 
 // errUnfinished is the result of a handler that panicked or called runtime.Goexit.
 var errUnfinished = errors.New("the handler panicked")
 
-func (h *handling) countFailure() {
-	if h.err != nil && !isPaused(h.err) {
+func (h *inboxRun) countFailure() {
+	if h.handlerErr != nil && !isPaused(h.handlerErr) {
 		h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
 	}
 }
 
 // complete runs the steps between the handler's return and the commit.
-func (h *handling) complete(msg *message.Message) error {
-	h.began = h.metrics.Handler.Since(h.ctx, h.began, h.key.Consumer) // the commit phase starts here
-	if h.err != nil {
-		return h.err
+func (h *inboxRun) complete(msg *message.Message) error {
+	h.phaseStart = h.metrics.Handler.Since(h.ctx, h.phaseStart, h.key.Consumer) // the commit phase starts here
+	if h.handlerErr != nil {
+		return h.handlerErr
 	}
 
 	if err := beforeCommit(h.ctx, h.key); err != nil {
@@ -318,7 +318,7 @@ func beforeCommit(ctx context.Context, key inbox.Key) error {
 
 // countJoined counts the message as handled when its joined work succeeds. The library cannot
 // observe the commit of the transaction's owner.
-func (h *handling) countJoined(msg *message.Message) {
+func (h *inboxRun) countJoined(msg *message.Message) {
 	count := func() { h.metrics.Handled.Add(h.ctx, 1, h.key.Consumer) }
 	if d := delivery.Of(msg); d != nil {
 		if pending := d.AfterJoin.Load(); pending != nil {
@@ -329,18 +329,20 @@ func (h *handling) countJoined(msg *message.Message) {
 	count()
 }
 
-func (h *handling) confirm(ctx context.Context) (bool, error) { return h.ended(ctx, h.err, h.key) }
+func (h *inboxRun) confirm(ctx context.Context) (bool, error) {
+	return h.confirmCommit(ctx, h.handlerErr, h.key)
+}
 
-func (h *handling) committed() {
-	if h.err == nil { // otherwise the handler committed and then failed
-		h.metrics.Commit.Since(h.ctx, h.began, h.key.Consumer)
+func (h *inboxRun) committed() {
+	if h.handlerErr == nil { // otherwise the handler committed and then failed
+		h.metrics.Commit.Since(h.ctx, h.phaseStart, h.key.Consumer)
 		h.metrics.Handled.Add(h.ctx, 1, h.key.Consumer)
 	}
 }
 
-// ended is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the
+// confirmCommit is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the
 // inbox rows in new transactions to find out whether the handler committed.
-func (i *inboxMiddleware) ended(ctx context.Context, handlerErr error, keys ...inbox.Key) (committed bool, err error) {
+func (i *inboxMiddleware) confirmCommit(ctx context.Context, handlerErr error, keys ...inbox.Key) (committed bool, err error) {
 	committed, err = i.rowsExist(ctx, keys)
 	if err != nil {
 		return false, err
@@ -370,11 +372,11 @@ func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool
 func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys ...inbox.Key) {
 	for _, key := range keys {
 		if handlerErr == nil {
-			i.lines.succeeded.Log(i.cfg.Logger, fields(key))
+			i.lines.succeeded.Log(i.cfg.Logger, keyFields(key))
 			continue
 		}
 		i.metrics.AbandonRefused.Add(ctx, 1, key.Consumer)
-		i.lines.failed.Log(i.cfg.Logger, handlerErr, fields(key))
+		i.lines.failed.Log(i.cfg.Logger, handlerErr, keyFields(key))
 	}
 }
 
@@ -385,7 +387,7 @@ type unusableKey struct{ error }
 
 func (u unusableKey) Unwrap() error { return u.error }
 
-func unusable(err error) bool {
+func isUnusable(err error) bool {
 	var key unusableKey
 	var message delivery.UnreadableError
 	return errors.As(err, &key) || errors.As(err, &message)
@@ -398,20 +400,20 @@ func IsPhantom(msg *message.Message) bool {
 	return msg.UUID == "" && len(msg.Payload) == 0 && len(msg.Metadata) == 0
 }
 
-// unsent reports whether msg is a spurious empty message, such as a closing AMQP channel yields. It
+// isSpurious reports whether msg is a spurious empty message, such as a closing AMQP channel yields. It
 // returns false for an empty message that is known to come from a producer.
-func unsent(msg *message.Message, key inbox.Key) bool {
+func isSpurious(msg *message.Message, key inbox.Key) bool {
 	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).Sent
 }
 
-func fields(key inbox.Key) watermill.LogFields {
+func keyFields(key inbox.Key) watermill.LogFields {
 	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
 }
 
-// skip records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
+// reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
 // increments the metric, marks the span and logs the reason at debug level. Every middleware that
 // skips duplicates must call it.
-func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
+func reportDuplicate(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
 	ctx := msg.Context()
 	delivery.Of(msg).Report(delivery.Duplicate, nil)
 	metrics.Skipped.Add(ctx, 1, key.Consumer)
@@ -420,25 +422,25 @@ func skip(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts 
 		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
 	}
 
-	said := fields(key)
+	about := keyFields(key)
 	first := firsts.Of(key.MessageID)
 	if first.MessageID != "" && first.MessageID != key.MessageID {
-		said["first_message_uuid"] = first.MessageID
-		said["idempotency_key"] = key.IdempotencyKey
-		said["tenant"] = key.Tenant
+		about["first_message_uuid"] = first.MessageID
+		about["idempotency_key"] = key.IdempotencyKey
+		about["tenant"] = key.Tenant
 	}
 
 	if first.Accepted {
-		logDuplicateAccepted.Log(logger, said)
+		logDuplicateAccepted.Log(logger, about)
 		return
 	}
 
-	logDuplicateProcessed.Log(logger, said)
+	logDuplicateProcessed.Log(logger, about)
 }
 
-// cloudEvents lists the header prefixes of CloudEvents attributes: "ce-" for HTTP and NATS, "ce_"
+// cloudEventPrefixes lists the header prefixes of CloudEvents attributes: "ce-" for HTTP and NATS, "ce_"
 // for Kafka, and the other two for AMQP.
-var cloudEvents = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
+var cloudEventPrefixes = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
 
 // CloudEventID is an [InboxConfig.MessageID] function for CloudEvents in binary mode. It combines the
 // event's source and id attributes, such as the headers ce-source and ce-id, because an event ID is
@@ -447,17 +449,17 @@ var cloudEvents = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
 // It reads only the metadata. For any other message, including a CloudEvent in structured mode, it
 // returns the UUID. See docs/cloudevents.md.
 func CloudEventID(msg *message.Message) string {
-	for _, prefix := range cloudEvents {
-		if id := header(msg, prefix+"id"); id != "" {
-			return rowformat.CloudEventID(header(msg, prefix+"source"), id)
+	for _, prefix := range cloudEventPrefixes {
+		if id := headerIgnoringCase(msg, prefix+"id"); id != "" {
+			return rowformat.CloudEventID(headerIgnoringCase(msg, prefix+"source"), id)
 		}
 	}
 	return msg.UUID
 }
 
-// header returns a metadata value, ignoring the case of name. Go's HTTP server, for example,
+// headerIgnoringCase returns a metadata value, ignoring the case of name. Go's HTTP server, for example,
 // changes ce-id to Ce-Id.
-func header(msg *message.Message, name string) string {
+func headerIgnoringCase(msg *message.Message, name string) string {
 	if value := msg.Metadata[name]; value != "" {
 		return value
 	}

@@ -46,7 +46,7 @@ func Seen(store Seer, cfg InboxConfig, redelivered func(*message.Message) bool) 
 				return next(msg)
 			}
 
-			skip(msg, metrics, key, firsts, cfg.Logger)
+			reportDuplicate(msg, metrics, key, firsts, cfg.Logger)
 			return nil, nil
 		}
 	}
@@ -80,14 +80,14 @@ func SeenFormerly(store Seer, cfg InboxConfig, look func(*message.Message) bool,
 				return err
 			}
 			logError := func(err error) {
-				logFormerNameLookupFailed.LogRepeating(cfg.Logger, err, fields(key))
+				logFormerNameLookupFailed.LogRepeating(cfg.Logger, err, keyFields(key))
 			}
 			if err := retryLookup(ctx, closing, logError, lookUp); err != nil {
 				return nil, err
 			}
 
 			if seen {
-				skip(msg, metrics, key, nil, cfg.Logger)
+				reportDuplicate(msg, metrics, key, nil, cfg.Logger)
 				return nil, nil
 			}
 			return next(msg)

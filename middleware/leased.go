@@ -68,9 +68,9 @@ type LeasedConfig struct {
 	Outbox Collector
 }
 
-// maxHold limits how long a delivery waits before it is nacked, if another delivery has the lease
+// maxInFlightHold limits how long a delivery waits before it is nacked, if another delivery has the lease
 // on the message.
-const maxHold = 5 * time.Second
+const maxInFlightHold = 5 * time.Second
 
 // Leased returns a middleware that runs the handler under a lease, outside any transaction. Use it
 // for work that must not keep a transaction open, such as calling a remote service or writing to
@@ -106,7 +106,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 		cfg.Lease = func(*message.Message) time.Duration { return DefaultLease }
 	}
 
-	l := &leased{
+	l := &leasedMiddleware{
 		unitOfWork: &unitOfWork{work: work, cfg: cfg.UnitOfWork},
 		store:      store,
 		cfg:        cfg,
@@ -115,7 +115,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = blameHandler(next)
-		return reported(func(msg *message.Message) ([]*message.Message, error) {
+		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 			if skipsHandler(msg) {
 				return next(msg)
 			}
@@ -124,16 +124,16 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 }
 
-type leased struct {
+type leasedMiddleware struct {
 	*unitOfWork // runs the transactions before and after the handler
 	store       LeaseStore
 	cfg         LeasedConfig
 	metrics     *telemetry.Inbox
 }
 
-func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
+func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	key := keyOf(msg, l.cfg.Inbox)
-	if unsent(msg, key) {
+	if isSpurious(msg, key) {
 		return nil, inbox.ErrPhantom
 	}
 
@@ -141,20 +141,20 @@ func (l *leased) handle(msg *message.Message, next message.HandlerFunc) ([]*mess
 		return nil, unusableKey{err}
 	}
 
-	h := &hold{leased: l, key: key, d: l.cfg.Lease(msg)}
+	h := &hold{leasedMiddleware: l, key: key, duration: l.cfg.Lease(msg)}
 	outcome, err := h.take(msg)
 	if err != nil {
 		return nil, err
 	}
 
 	if outcome == inbox.Duplicate {
-		skip(msg, l.metrics, key, h.firsts, l.cfg.Inbox.Logger)
+		reportDuplicate(msg, l.metrics, key, h.firsts, l.cfg.Inbox.Logger)
 		return nil, nil
 	}
 	if outcome == inbox.InFlight {
 		l.metrics.InFlight.Add(msg.Context(), 1, key.Consumer)
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
-		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxHold), l.cfg.UnitOfWork.Closing)
+		timeutil.Sleep(msg.Context(), min(h.lease.Left, maxInFlightHold), l.cfg.UnitOfWork.Closing)
 		return nil, inbox.ErrInFlight
 	}
 
@@ -194,7 +194,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 		}
 
 		// Without the lease, a failure or panic must not dead-letter a message that another delivery now handles.
-		if lost || isLost(context.WithoutCancel(ctx), h.key.Claim, h.d) {
+		if lost || isClaimLost(context.WithoutCancel(ctx), h.key.Claim, h.duration) {
 			if p := recover(); p != nil {
 				err = middleware.RecoveredPanicError{V: p, Stacktrace: string(debug.Stack())}
 			}
@@ -204,11 +204,11 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 
 	// With an outbox, the messages that the handler publishes are buffered until its success is recorded.
 	collecting := working
-	stage := func(context.Context) error { return nil }
-	failures := &delivery.ErrorReplies{}
+	insertPublished := func(context.Context) error { return nil }
+	errorReplies := &delivery.ErrorReplies{}
 	if h.cfg.Outbox != nil {
-		collecting, stage = h.cfg.Outbox.Collect(working)
-		collecting, failures = delivery.WithErrorReplies(collecting)
+		collecting, insertPublished = h.cfg.Outbox.Collect(working)
+		collecting, errorReplies = delivery.WithErrorReplies(collecting)
 	}
 
 	handling := &delivery.Handling{
@@ -232,7 +232,7 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 	produced, err = next(msg)
 	canceled := ctx.Err() // read first, because stopRenewing can wait for a renewal until the time limit has expired
 	timeout.stop()
-	effects.End(len(produced) > 0 || failures.Any())
+	effects.End(len(produced) > 0 || errorReplies.Any())
 
 	err = unlessNacked(msg, err)
 	began = h.metrics.Handler.Since(ctx, began, h.key.Consumer)
@@ -271,14 +271,14 @@ func (h *hold) run(msg *message.Message, next message.HandlerFunc) (produced []*
 			return err
 		}
 
-		if failures.Any() {
+		if errorReplies.Any() {
 			// The handler replied with an error (see Watermill's package requestreply). Mark the
 			// command as processed and publish that reply, but discard the handler's other outgoing
 			// messages.
-			return failures.Stage(ctx, h.cfg.Outbox)
+			return errorReplies.Stage(ctx, h.cfg.Outbox)
 		}
 
-		if err := stage(ctx); err != nil {
+		if err := insertPublished(ctx); err != nil {
 			return err
 		}
 		if !insertsProduced {
@@ -331,12 +331,12 @@ func (h *hold) afterTimelySuccess(err error) error {
 // effects may happen twice.
 func (h *hold) refused(err error) error {
 	h.metrics.LeaseLost.Add(context.Background(), 1, h.key.Consumer)
-	logLeaseLost.Log(h.cfg.Inbox.Logger, fields(h.key).Add(watermill.LogFields{
-		"lease": h.d.String(),
+	logLeaseLost.Log(h.cfg.Inbox.Logger, keyFields(h.key).Add(watermill.LogFields{
+		"lease": h.duration.String(),
 		"error": inbox.Clean(err.Error(), shortErrorLength),
 	}))
 
-	if h.outage.Load() {
+	if h.lostInOutage.Load() {
 		err = fmt.Errorf("%w: %w", errRenewalOutage, err)
 	}
 	return fmt.Errorf("%w (the handler had already started)", err)
@@ -348,12 +348,12 @@ func (h *hold) refused(err error) error {
 // already holds and renews a lease on it. hold then takes no second lease, and uses the
 // subscriber's lease to mark the message as processed.
 type hold struct {
-	*leased
-	key    inbox.Key
-	d      time.Duration
-	lease  inbox.Lease
-	firsts *inbox.Firsts // why a duplicate is skipped
-	outage atomic.Bool   // the lease was lost because the database was unavailable
+	*leasedMiddleware
+	key          inbox.Key
+	duration     time.Duration
+	lease        inbox.Lease
+	firsts       *inbox.Firsts // why a duplicate is skipped
+	lostInOutage atomic.Bool   // the lease was lost because the database was unavailable
 }
 
 // take acquires the lease in a separate transaction, unless the inbox subscriber already holds one.
@@ -361,16 +361,16 @@ type hold struct {
 // lost, take recognizes that lease by its token and uses it.
 func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	if h.key.Claim != nil {
-		return h.start(msg.Context())
+		return h.checkClaim(msg.Context())
 	}
 
 	_, err = h.unitOfWork.handle(msg, nil, func(msg *message.Message) (_ []*message.Message, err error) {
 		ctx := msg.Context()
 		mine := h.lease // of an earlier try, if there was one
-		asking, firsts := inbox.WithFirsts(ctx)
+		firstsCtx, firsts := inbox.WithFirsts(ctx)
 		h.firsts = firsts
 
-		outcome, h.lease, err = h.store.TakeLease(asking, h.key, h.d)
+		outcome, h.lease, err = h.store.TakeLease(firstsCtx, h.key, h.duration)
 		if err != nil {
 			h.lease = mine
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
@@ -381,7 +381,7 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 
 		// The message is leased. If the earlier try's token renews that lease, it belongs to this delivery.
 		if mine.Receipt != "" {
-			if err := h.store.RenewLease(ctx, h.key, mine, h.d); err == nil {
+			if err := h.store.RenewLease(ctx, h.key, mine, h.duration); err == nil {
 				outcome = inbox.Fresh
 				h.lease = mine
 				return nil, nil
@@ -401,9 +401,9 @@ func (h *hold) take(msg *message.Message) (outcome inbox.Outcome, err error) {
 	return outcome, err
 }
 
-// start checks the inbox subscriber's lease. The message may have been canceled or erased since it
+// checkClaim checks the inbox subscriber's lease. The message may have been canceled or erased since it
 // was claimed, or since the handler's last run.
-func (h *hold) start(ctx context.Context) (inbox.Outcome, error) {
+func (h *hold) checkClaim(ctx context.Context) (inbox.Outcome, error) {
 	claim, ok := h.key.Claim.(delivery.Starter)
 	if !ok {
 		return inbox.Fresh, nil
@@ -443,7 +443,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 		ctx := msg.Context()
 		tries++
 
-		err := h.finish(ctx)
+		err := h.markProcessed(ctx)
 		if errors.Is(err, inbox.ErrLeaseLost) && tries > 1 {
 			// The lease may have ended because an earlier try has committed.
 			outcome, lookErr := h.store.TryBegin(ctx, h.key)
@@ -464,7 +464,7 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 	return err
 }
 
-func (h *hold) finish(ctx context.Context) error {
+func (h *hold) markProcessed(ctx context.Context) error {
 	if h.key.Claim == nil {
 		err := h.store.CompleteLease(ctx, h.key, h.lease)
 		if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {

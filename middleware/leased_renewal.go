@@ -36,7 +36,7 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 	var beating sync.WaitGroup
 	beating.Go(func() {
 		valid := time.Now() // start of the last successful renewal, on the monotonic clock
-		beat := time.NewTicker(max(h.d/4, time.Millisecond))
+		beat := time.NewTicker(max(h.duration/4, time.Millisecond))
 		defer beat.Stop()
 
 		for renewing.Err() == nil {
@@ -47,7 +47,7 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			}
 
 			at := time.Now()
-			err := h.beat(ctx)
+			err := h.renewOnce(ctx)
 			if err == nil {
 				valid = at
 				continue
@@ -56,14 +56,14 @@ func (h *hold) renew(ctx context.Context, lose context.CancelCauseFunc) (stop fu
 			// Unless the store reports the loss, a failed renewal is repeated until the lease expires.
 			// It is repeated after that too if the database is only busy.
 			if !errors.Is(err, inbox.ErrLeaseLost) {
-				hasExpired := time.Since(valid) >= h.d
+				hasExpired := time.Since(valid) >= h.duration
 				if !hasExpired || h.isBusy(renewing, err) {
 					continue
 				}
 			}
 
 			if renewing.Err() == nil { // otherwise the handler has returned, and the lease token decides
-				h.outage.Store(h.work.Class(err) == dialect.Infrastructure)
+				h.lostInOutage.Store(h.work.Class(err) == dialect.Infrastructure)
 				lose(inbox.ErrLeaseLost)
 			}
 			return
@@ -91,7 +91,7 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 			}
 
 			// After an error, the next renewal causes another check.
-			if isLost(ctx, h.key.Claim, h.d) && ctx.Err() == nil {
+			if isClaimLost(ctx, h.key.Claim, h.duration) && ctx.Err() == nil {
 				lose(inbox.ErrLeaseLost)
 				return
 			}
@@ -104,14 +104,14 @@ func (h *hold) watchClaim(ctx context.Context, claim delivery.Starter, lose cont
 	}
 }
 
-// beat renews the lease once. The timeout keeps a slow renewal from delaying the next.
-func (h *hold) beat(ctx context.Context) error {
+// renewOnce renews the lease once. The timeout keeps a slow renewal from delaying the next.
+func (h *hold) renewOnce(ctx context.Context) error {
 	const minTimeout = 50 * time.Millisecond
-	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.d), max(h.d/4, minTimeout))
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, h.duration), max(h.duration/4, minTimeout))
 	defer cancel()
 
 	return h.work.Do(ctx, func(ctx context.Context) error {
-		return h.store.RenewLease(ctx, h.key, h.lease, h.d)
+		return h.store.RenewLease(ctx, h.key, h.lease, h.duration)
 	})
 }
 
@@ -140,7 +140,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 	held := false // a try has found the lease, and may have committed despite its error
 	try := func() error {
 		detached := context.WithoutCancel(uow.Detach(ctx))
-		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.d), releaseTimeout)
+		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.duration), releaseTimeout)
 		defer cancel()
 
 		return h.work.Do(ctx, func(ctx context.Context) error {
@@ -152,7 +152,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 		}, uow.Retry(h.unitOfWork.cfg.Retries))
 	}
 
-	expiry := time.Now().Add(h.d)
+	expiry := time.Now().Add(h.duration)
 	err := try()
 	for h.mayReleaseLater(ctx, err) && time.Now().Before(expiry) {
 		if !timeutil.Sleep(context.WithoutCancel(ctx), releaseRetry, h.cfg.UnitOfWork.Closing) {
@@ -162,15 +162,15 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 	}
 
 	if err != nil && !errors.Is(err, inbox.ErrLeaseLost) {
-		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, fields(h.key))
+		logLeaseNotReleased.LogRepeating(h.cfg.Inbox.Logger, err, keyFields(h.key))
 	}
 
 	return !held && errors.Is(err, inbox.ErrLeaseLost)
 }
 
-// isLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
+// isClaimLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
 // For d, see [connpool.ForLease].
-func isLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
+func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 	starter, ok := claim.(delivery.Starter)
 	if !ok {
 		return false

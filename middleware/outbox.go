@@ -42,7 +42,7 @@ func Outbox(outbox Stager) message.HandlerMiddleware {
 			if err != nil {
 				return nil, err
 			}
-			return nil, stage(ctx, outbox, produced)
+			return nil, insertOutput(ctx, outbox, produced)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func withTenant(ctx context.Context, key inbox.Key) context.Context {
 	return delivery.WithTenant(ctx, key.Tenant)
 }
 
-func stage(ctx context.Context, outbox Stager, produced []*message.Message) error {
+func insertOutput(ctx context.Context, outbox Stager, produced []*message.Message) error {
 	if len(produced) == 0 {
 		return nil
 	}

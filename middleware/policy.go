@@ -29,7 +29,7 @@ func ShouldRetry(params middleware.RetryParams) bool {
 		return false
 	}
 
-	cannotBeFixed := unusable(err) || IsPermanent(err) || errors.Is(err, delivery.ErrAckDeadline)
+	cannotBeFixed := isUnusable(err) || IsPermanent(err) || errors.Is(err, delivery.ErrAckDeadline)
 	return !cannotBeFixed
 }
 
@@ -63,7 +63,7 @@ func Permanent(err error) error {
 	}
 	var foreign *backoff.PermanentError
 	if errors.As(err, &foreign) {
-		err = unwrapped{err}
+		err = hiddenPermanentError{err}
 	}
 	return permanentError{err}
 }
@@ -80,12 +80,12 @@ type permanentError struct{ error }
 
 func (p permanentError) Unwrap() error { return p.error }
 
-// unwrapped hides a backoff.PermanentError from errors.As. Watermill's Retry would otherwise return
+// hiddenPermanentError hides a backoff.PermanentError from errors.As. Watermill's Retry would otherwise return
 // only the error inside it and drop all wrappers around it.
-type unwrapped struct{ error }
+type hiddenPermanentError struct{ error }
 
-func (u unwrapped) Is(target error) bool { return errors.Is(u.error, target) }
-func (u unwrapped) As(target any) bool {
+func (u hiddenPermanentError) Is(target error) bool { return errors.Is(u.error, target) }
+func (u hiddenPermanentError) As(target any) bool {
 	_, mark := target.(**backoff.PermanentError)
 	return !mark && errors.As(u.error, target)
 }

@@ -45,7 +45,7 @@ func (q *queue) leave(m *member) bool {
 
 // sort orders the queued messages by their position in the subscription. The caller holds q.mu.
 func (q *queue) sort() {
-	slices.SortStableFunc(q.waiting, func(x, y *member) int { return cmp.Compare(x.place, y.place) })
+	slices.SortStableFunc(q.waiting, func(x, y *member) int { return cmp.Compare(x.position, y.position) })
 }
 
 // member is a message in a queue.
@@ -54,7 +54,7 @@ type member struct {
 	ctx          context.Context // as delivered
 	key          inbox.Key
 	asDelivered  delivery.Snapshot
-	place        uint64
+	position     uint64
 	answered     chan struct{} // closed once answer is set
 	answer       answer
 	queued       time.Time
@@ -108,17 +108,17 @@ func keysOf(members []*member) []inbox.Key {
 	return keys
 }
 
-// restore undoes all changes to the messages.
-func restore(members []*member) {
+// restoreMessages undoes all changes to the messages.
+func restoreMessages(members []*member) {
 	for _, m := range members {
 		m.asDelivered.Restore(m.msg)
 	}
 }
 
-// isolated runs transaction in a new goroutine and waits for it, so that a panic or runtime.Goexit
+// runIsolated runs transaction in a new goroutine and waits for it, so that a panic or runtime.Goexit
 // in a handler cannot end the calling goroutine, which serves the whole queue. It returns the error
 // that transaction stored in *result, or an error for the panic if it stored none.
-func isolated(transaction func(result *error)) error {
+func runIsolated(transaction func(result *error)) error {
 	err := errUnfinished
 	done := make(chan struct{})
 	go func() {
@@ -136,9 +136,9 @@ func isolated(transaction func(result *error)) error {
 	return err
 }
 
-// settle runs the handler's after-commit hooks. It runs in the message's goroutine, so that a slow
+// runCommitHooks runs the handler's after-commit hooks. It runs in the message's goroutine, so that a slow
 // or panicking hook does not affect other messages.
-func (m *member) settle() {
+func (m *member) runCommitHooks() {
 	if m.loan == nil {
 		return
 	}
@@ -171,19 +171,19 @@ func (m *member) staysSeparate(err error) bool {
 	return m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLate)
 }
 
-// failedBefore is the set of IDs of messages that failed, or whose context was canceled, while they
+// failedIDs is the set of IDs of messages that failed, or whose context was canceled, while they
 // were handled separately. These messages keep getting separate transactions until they stop
 // failing, so that they do not roll back other messages again.
 //
 // A message whose ID is evicted can share a transaction again, and may roll it back once more.
-type failedBefore struct{ ids bounded.Map[string, bool] }
+type failedIDs struct{ ids bounded.Map[string, bool] }
 
-func (f *failedBefore) has(id string) bool {
+func (f *failedIDs) has(id string) bool {
 	_, found := f.ids.Get(id)
 	return found
 }
 
-func (f *failedBefore) note(id string, failed bool) {
+func (f *failedIDs) note(id string, failed bool) {
 	if failed && id != "" {
 		f.ids.Set(id, true)
 	} else {

@@ -116,14 +116,14 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 		}
 
 		s := &sharer{
-			work:      work,
-			store:     store,
-			whole:     whole(store),
-			cfg:       cfg,
-			next:      next,
-			alone:     u.separately(alone),
-			deadlines: &u.deadlines,
-			leaders:   map[*leader]bool{},
+			work:        work,
+			store:       store,
+			sharedStore: asSharedStore(store),
+			cfg:         cfg,
+			next:        next,
+			handleAlone: u.separately(alone),
+			startGuard:  &u.startGuard,
+			leaders:     map[*leader]bool{},
 			inbox: &inboxMiddleware{
 				store:   store,
 				cfg:     cfg.Inbox,
@@ -132,7 +132,7 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 			},
 		}
 
-		return reported(func(msg *message.Message) ([]*message.Message, error) {
+		return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 			if skipsHandler(msg) {
 				return next(msg)
 			}
@@ -146,17 +146,17 @@ func Shared(work *uow.UnitOfWork, store BatchStore, cfg SharedConfig) message.Ha
 type sharer struct {
 	work         *uow.UnitOfWork
 	store        BatchStore
-	whole        SharedStore // store, if it can insert all inbox rows together; otherwise nil
+	sharedStore  SharedStore // store, if it can insert all inbox rows together; otherwise nil
 	cfg          SharedConfig
 	next         message.HandlerFunc                       // the handler
-	alone        func(*member) ([]*message.Message, error) // next in a separate transaction
+	handleAlone  func(*member) ([]*message.Message, error) // next in a separate transaction
 	inbox        *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	deadlines    *deadlines                                // those of alone
-	failedBefore failedBefore
+	startGuard   *lateStartGuard                           // shared with handleAlone
+	failedBefore failedIDs
 
 	queue          // its mutex also guards the fields below
 	leaders        map[*leader]bool
-	late           *time.Timer   // calls releaseLate; not nil while messages are queued
+	lateTimer      *time.Timer   // calls releaseLate; not nil while messages are queued
 	handlerTime    time.Duration // moving average of the fastest handler run per transaction
 	suspendedUntil time.Time     // sharing is suspended until this time
 	measured       bool          // a shared transaction has succeeded
@@ -174,9 +174,9 @@ const (
 	driverUnsafe
 )
 
-// fits reports whether the driver is safe for shared transactions. It caches the first successful
+// isDriverSafe reports whether the driver is safe for shared transactions. It caches the first successful
 // check, and warns once if the driver is unsafe.
-func (s *sharer) fits(m *member) bool {
+func (s *sharer) isDriverSafe(m *member) bool {
 	if state := s.driver.Load(); state != driverUnchecked {
 		return state == driverSafe
 	}
@@ -220,21 +220,21 @@ const maxQueueWait = time.Second
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	m, joined := s.admit(msg)
 	if !joined {
-		return s.single(m)
+		return s.handleSeparately(m)
 	}
 
-	v, ok := s.await(m)
+	done, ok := s.await(m)
 	if !ok {
-		return nil, s.cfg.UnitOfWork.expired(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
+		return nil, s.cfg.UnitOfWork.expiredError(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
 	}
-	if v == nil { // a shared transaction has processed or skipped the message
-		m.settle()
+	if done == nil { // a shared transaction has processed or skipped the message
+		m.runCommitHooks()
 		return m.produced, nil
 	}
 
-	defer close(v)
-	m.settle() // the handler may have committed the shared transaction before it failed
-	return s.single(m)
+	defer close(done)
+	m.runCommitHooks() // the handler may have committed the shared transaction before it failed
+	return s.handleSeparately(m)
 }
 
 // admit identifies a message, and queues it unless it needs a separate transaction.
@@ -246,11 +246,11 @@ func (s *sharer) admit(msg *message.Message) (_ *member, joined bool) {
 	return m, s.join(m)
 }
 
-// single handles a message in a separate transaction.
-func (s *sharer) single(m *member) ([]*message.Message, error) {
+// handleSeparately handles a message in a separate transaction.
+func (s *sharer) handleSeparately(m *member) ([]*message.Message, error) {
 	failed := true
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
-	produced, err := s.alone(m)
+	produced, err := s.handleAlone(m)
 	failed = m.staysSeparate(err)
 	return produced, err
 }
@@ -265,7 +265,7 @@ func (s *sharer) join(m *member) bool {
 	m.answered = make(chan struct{})
 
 	if s.cfg.Order != nil {
-		m.place = s.cfg.Order(m.msg)
+		m.position = s.cfg.Order(m.msg)
 	}
 
 	s.mu.Lock()
@@ -277,19 +277,19 @@ func (s *sharer) join(m *member) bool {
 	}
 
 	const joining = 1
-	most, share := s.split(joining)
-	mayAddLeader := len(s.leaders) < most
-	led := s.led(now)
-	if !mayAddLeader && !led { // all transactions are stalled
+	maxLeaders, share := s.planTransactions(joining)
+	mayAddLeader := len(s.leaders) < maxLeaders
+	hasActiveLeader := s.hasActiveLeader(now)
+	if !mayAddLeader && !hasActiveLeader { // all transactions are stalled
 		return false
 	}
 
 	s.waiting = append(s.waiting, m)
-	if s.late == nil {
-		s.late = time.AfterFunc(maxQueueWait, s.releaseLate)
+	if s.lateTimer == nil {
+		s.lateTimer = time.AfterFunc(maxQueueWait, s.releaseLate)
 	}
 
-	needsLeader := !led || len(s.waiting) >= share
+	needsLeader := !hasActiveLeader || len(s.waiting) >= share
 	if mayAddLeader && needsLeader {
 		l := &leader{since: now}
 		s.leaders[l] = true
@@ -316,15 +316,15 @@ func (s *sharer) releaseLate() {
 		return true
 	})
 
-	s.late = nil
+	s.lateTimer = nil
 	if len(s.waiting) > 0 {
-		s.late = time.AfterFunc(next, s.releaseLate)
+		s.lateTimer = time.AfterFunc(next, s.releaseLate)
 	}
 }
 
-// led reports whether a goroutine that runs shared transactions is likely to take the queued
+// hasActiveLeader reports whether a goroutine that runs shared transactions is likely to take the queued
 // messages soon, because it began its current transaction less than a second (maxQueueWait) ago.
-func (s *sharer) led(now time.Time) bool {
+func (s *sharer) hasActiveLeader(now time.Time) bool {
 	for l := range s.leaders {
 		if now.Sub(l.since) < maxQueueWait {
 			return true
@@ -350,9 +350,9 @@ const (
 	ioBoundTime = 300 * time.Microsecond
 )
 
-// split returns how many transactions may run concurrently, and how many messages each should take.
+// planTransactions returns how many transactions may run concurrently, and how many messages each should take.
 // more is the number of messages that are about to be queued.
-func (s *sharer) split(more int) (transactions, messages int) {
+func (s *sharer) planTransactions(more int) (transactions, messages int) {
 	all := len(s.waiting) + more
 	for l := range s.leaders {
 		all += l.taken
@@ -384,8 +384,8 @@ func (s *sharer) lead(l *leader) {
 			// The message's own goroutine handles it. The leader waits, so that further messages collect.
 			<-members[0].release()
 		default:
-			if s.fits(members[0]) {
-				members = s.together(members)
+			if s.isDriverSafe(members[0]) {
+				members = s.handleTogether(members)
 			}
 			for _, m := range members {
 				m.release() // they run concurrently, as they would without Shared
@@ -405,14 +405,14 @@ func (s *sharer) take(l *leader) (taken []*member) {
 
 	if len(s.waiting) == 0 {
 		delete(s.leaders, l)
-		if s.late != nil && s.late.Stop() {
-			s.late = nil
+		if s.lateTimer != nil && s.lateTimer.Stop() {
+			s.lateTimer = nil
 		}
 		return nil
 	}
 
 	s.sort()
-	_, share := s.split(0)
+	_, share := s.planTransactions(0)
 	consumer := s.waiting[0].key.Consumer
 	s.waiting = slices.DeleteFunc(s.waiting, func(m *member) bool {
 		if len(taken) == share || m.key.Consumer != consumer {
@@ -447,10 +447,10 @@ func (s *sharer) suspend(lost time.Duration) {
 	s.suspendedUntil = time.Now().Add(min(suspensionFactor*lost, maxSuspension))
 }
 
-// learn updates s.handlerTime, the moving average of the handler's duration, with the fastest handler run
+// recordHandlerTime updates s.handlerTime, the moving average of the handler's duration, with the fastest handler run
 // of a transaction. Slower runs are ignored, because they may include time spent waiting for a CPU.
 // It also records the pool's current limit. ran is false if all messages were duplicates.
-func (s *sharer) learn(ran bool, quickest time.Duration, slots int) {
+func (s *sharer) recordHandlerTime(ran bool, quickest time.Duration, slots int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

@@ -42,16 +42,16 @@ type SharedStore interface {
 // transaction.
 const maxRounds = 4
 
-// together handles the messages in one transaction, and returns those that need separate
+// handleTogether handles the messages in one transaction, and returns those that need separate
 // transactions. If a message fails, the others are retried together.
-func (s *sharer) together(members []*member) (left []*member) {
+func (s *sharer) handleTogether(members []*member) (left []*member) {
 	began := time.Now()
 	for round := 1; len(members) > 1; round++ {
 		t := &sharedTx{sharer: s, members: members, ran: make([]*member, 0, len(members))}
 		t.keys = func() []inbox.Key { return keysOf(t.members) }
 
 		// A transaction can commit despite an error, if a handler calls Commit and then fails.
-		err := isolated(t.attempt)
+		err := runIsolated(t.attempt)
 		committed := err == nil || t.committed
 		if committed {
 			return append(left, t.settle()...)
@@ -134,20 +134,20 @@ func (t *sharedTx) divide() (others, failed []*member) {
 // sharedTx is one shared transaction.
 type sharedTx struct {
 	*sharer
-	members   []*member
-	slot      *connpool.Request
-	outcomes  []inbox.Outcome // one per member
-	apart     bool            // inbox rows are inserted one at a time
-	output    *output.Shared  // nil if returned messages are inserted per message
-	ran       []*member       // members whose handler has started
-	failed    []*member       // members whose handler has failed or has not returned yet
-	err       error           // the result of the last handler
-	committed bool
-	began     time.Time
-	quickest  time.Duration
-	timer     *time.Timer // see startTimer
-	timed     atomic.Pointer[sharedRun]
-	keys      func() []inbox.Key // of all members
+	members           []*member
+	slot              *connpool.Request
+	outcomes          []inbox.Outcome // one per member
+	insertsRowsSingly bool            // inbox rows are inserted one at a time
+	output            *output.Shared  // nil if returned messages are inserted per message
+	ran               []*member       // members whose handler has started
+	failed            []*member       // members whose handler has failed or has not returned yet
+	err               error           // the result of the last handler
+	committed         bool
+	phaseStart        time.Time
+	quickest          time.Duration
+	timer             *time.Timer // see startTimer
+	timedRun          atomic.Pointer[sharedRun]
+	keys              func() []inbox.Key // of all members
 }
 
 // attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks.
@@ -163,7 +163,7 @@ func (t *sharedTx) attempt(err *error) {
 
 	*err = t.transact()
 	if *err != nil {
-		*err = readable(*err)
+		*err = withReadableText(*err)
 	}
 }
 
@@ -171,9 +171,9 @@ func (t *sharedTx) attempt(err *error) {
 // t.failed has the messages that have probably caused it.
 func (t *sharedTx) transact() error {
 	first := t.members[0]
-	t.slot = t.cfg.UnitOfWork.request(first.ctx, first.key.Consumer, t.members...)
+	t.slot = t.cfg.UnitOfWork.poolRequest(first.ctx, first.key.Consumer, t.members...)
 
-	err := t.work.Do(t.slot, t.handleAll, t.cfg.UnitOfWork.options()...)
+	err := t.work.Do(t.slot, t.handleAll, t.cfg.UnitOfWork.txOptions()...)
 	if err == nil {
 		return nil
 	}
@@ -209,21 +209,21 @@ func (t *sharedTx) transact() error {
 func (t *sharedTx) handleAll(ctx context.Context) error {
 	_ = t.work.AfterEnd(ctx, func(committed bool) { t.committed = committed })
 
-	t.began = t.inbox.metrics.Now(ctx)
-	allowCommit, err := t.stage(ctx)
+	t.phaseStart = t.inbox.metrics.Now(ctx)
+	allowCommit, err := t.insertRows(ctx)
 	if err != nil {
 		return err
 	}
-	t.began = t.inbox.metrics.Stage.Since(ctx, t.began, t.members[0].key.Consumer)
+	t.phaseStart = t.inbox.metrics.Stage.Since(ctx, t.phaseStart, t.members[0].key.Consumer)
 
 	t.bufferOutput(ctx)
 
 	for i := range t.members {
-		if t.apart {
-			err := t.begin(ctx, i)
+		if t.insertsRowsSingly {
+			err := t.insertRow(ctx, i)
 			if errors.Is(err, uow.ErrEnded) {
 				// The previous handler committed or rolled back the transaction. After this return,
-				// work.Do calls t.ended to find out which.
+				// work.Do calls t.confirmCommit to find out which.
 				return nil
 			}
 			if err != nil {
@@ -258,49 +258,49 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 		}
 	}
 
-	t.learn(len(t.ran) > 0, t.quickest, t.slot.Limit())
+	t.recordHandlerTime(len(t.ran) > 0, t.quickest, t.slot.Limit())
 	return nil
 }
 
-// stage inserts the inbox rows of all messages if the store supports that. Otherwise it sets
-// t.apart, so that each row is inserted just before its handler runs.
-func (t *sharedTx) stage(ctx context.Context) (end func(context.Context) error, err error) {
+// insertRows inserts the inbox rows of all messages if the store supports that. Otherwise it sets
+// t.insertsRowsSingly, so that each row is inserted just before its handler runs.
+func (t *sharedTx) insertRows(ctx context.Context) (end func(context.Context) error, err error) {
 	t.outcomes = make([]inbox.Outcome, len(t.members))
-	if t.whole != nil {
-		asking, firsts := inbox.WithFirsts(ctx)
+	if t.sharedStore != nil {
+		firstsCtx, firsts := inbox.WithFirsts(ctx)
 		for _, m := range t.members {
 			m.firsts = firsts
 		}
 
-		outcomes, allow, err := t.whole.TryBeginShared(asking, keysOf(t.members))
+		outcomes, allow, err := t.sharedStore.TryBeginShared(firstsCtx, keysOf(t.members))
 		if !errors.Is(err, errors.ErrUnsupported) {
 			t.outcomes = outcomes
 			return allow, err
 		}
 	}
 
-	t.apart = true
+	t.insertsRowsSingly = true
 	for i := range t.outcomes {
 		t.outcomes[i] = inbox.InFlight // placeholder until the row is inserted
 	}
 
-	// Nothing keeps a handler from committing now, so t.ended must find out whether one has.
+	// Nothing keeps a handler from committing now, so t.confirmCommit must find out whether one has.
 	doNothing := func(context.Context) error { return nil }
-	return doNothing, uow.Confirm(ctx, t.ended)
+	return doNothing, uow.Confirm(ctx, t.confirmCommit)
 }
 
-// whole returns store as a SharedStore, or nil if it does not implement that interface. It also
+// asSharedStore returns store as a SharedStore, or nil if it does not implement that interface. It also
 // returns nil for a wrapper that embeds a SharedStore, because the inherited TryBeginShared would
 // skip any logic that the wrapper adds to TryBegin.
-func whole(store BatchStore) SharedStore {
+func asSharedStore(store BatchStore) SharedStore {
 	if own, ok := store.(SharedStore); ok && !introspect.Embeds[SharedStore](store) {
 		return own
 	}
 	return nil
 }
 
-// begin inserts the inbox row of one message.
-func (t *sharedTx) begin(ctx context.Context, i int) error {
+// insertRow inserts the inbox row of one message.
+func (t *sharedTx) insertRow(ctx context.Context, i int) error {
 	m := t.members[i]
 	ctx, m.firsts = inbox.WithFirsts(ctx)
 
@@ -321,10 +321,10 @@ func (t *sharedTx) begin(ctx context.Context, i int) error {
 	return nil
 }
 
-// ended is the [uow.Confirm] callback that runs if a handler committed or rolled back the shared
+// confirmCommit is the [uow.Confirm] callback that runs if a handler committed or rolled back the shared
 // transaction. It reports a commit if the inbox rows of all messages handled so far exist. In that
 // case it logs that the handler of the last message committed.
-func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
+func (t *sharedTx) confirmCommit(ctx context.Context) (committed bool, err error) {
 	if len(t.ran) == 0 {
 		return false, nil
 	}
@@ -341,11 +341,11 @@ func (t *sharedTx) ended(ctx context.Context) (committed bool, err error) {
 	return committed, nil
 }
 
-// slow limits how long a handler can run in a shared transaction, where other messages wait for the
+// maxSharedRun limits how long a handler can run in a shared transaction, where other messages wait for the
 // commit. The limit does not apply in a separate transaction.
-const slow = 5 * time.Second
+const maxSharedRun = 5 * time.Second
 
-var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", slow)
+var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", maxSharedRun)
 
 var errSeparate = errors.New("the handler called Erase, which needs a separate transaction")
 
@@ -358,11 +358,11 @@ type sharedRun struct {
 
 // startTimer cancels a run that becomes slow. The runs can share the timer, because none follows a slow run.
 func (t *sharedTx) startTimer(run *sharedRun) {
-	t.timed.Store(run)
+	t.timedRun.Store(run)
 	if t.timer == nil {
-		t.timer = time.AfterFunc(slow, func() { t.timed.Load().cancel(errSlow) })
+		t.timer = time.AfterFunc(maxSharedRun, func() { t.timedRun.Load().cancel(errSlow) })
 	} else {
-		t.timer.Reset(slow)
+		t.timer.Reset(maxSharedRun)
 	}
 }
 
@@ -411,7 +411,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 	produced, err := t.call(own, m.msg)
 	effects.End(len(produced) > 0)
 
-	t.deadlines.recordTogether(m, start)
+	t.startGuard.recordTogether(m, start)
 	took := time.Since(start)
 	if len(t.ran) == 1 || took < t.quickest {
 		t.quickest = took
@@ -432,7 +432,7 @@ func (t *sharedTx) run(ctx context.Context, i int) error {
 		t.err = loanErr
 	}
 
-	t.began = t.inbox.metrics.Handler.Since(m.ctx, t.began, m.key.Consumer)
+	t.phaseStart = t.inbox.metrics.Handler.Since(m.ctx, t.phaseStart, m.key.Consumer)
 
 	if t.err != nil {
 		if cause := context.Cause(own); errors.Is(cause, errSlow) {
@@ -471,7 +471,7 @@ func (t *sharedTx) complete(ctx context.Context, m *member, needsSeparate bool) 
 // those whose handler committed and then failed, and those that a concurrent delivery is handling.
 func (t *sharedTx) settle() (left []*member) {
 	metrics := t.inbox.metrics
-	metrics.Commit.Since(t.members[0].ctx, t.began, t.members[0].key.Consumer)
+	metrics.Commit.Since(t.members[0].ctx, t.phaseStart, t.members[0].key.Consumer)
 
 	for i, m := range t.members {
 		switch {
@@ -480,7 +480,7 @@ func (t *sharedTx) settle() (left []*member) {
 			left = append(left, m)
 			continue
 		case t.outcomes[i] == inbox.Duplicate:
-			skip(m.msg, metrics, m.key, m.firsts, t.cfg.Inbox.Logger)
+			reportDuplicate(m.msg, metrics, m.key, m.firsts, t.cfg.Inbox.Logger)
 		default:
 			metrics.Handled.Add(m.ctx, 1, m.key.Consumer)
 		}
@@ -532,7 +532,7 @@ func (t *sharedTx) bufferOutput(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if t.cfg.Outbox == nil || t.apart {
+	if t.cfg.Outbox == nil || t.insertsRowsSingly {
 		return
 	}
 	if time.Now().Before(t.separateOutputUntil) { // a recent transaction has failed with errOutputTogether
@@ -555,7 +555,7 @@ func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.M
 	if t.output != nil {
 		ctx = &output.Context{Context: ctx, Shared: t.output}
 	}
-	return nil, stage(ctx, t.cfg.Outbox, produced)
+	return nil, insertOutput(ctx, t.cfg.Outbox, produced)
 }
 
 // flush inserts the buffered output after the last handler has run.

@@ -31,7 +31,7 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 			d := delivery.Ensure(msg)
 
 			ctx, span := tracer.Start(msg.Context(), msg.Metadata, func() (string, []attribute.KeyValue) {
-				return describe(msg, cfg.Consumer(msg))
+				return describeSpan(msg, cfg.Consumer(msg))
 			})
 			returned := false
 			defer func() {
@@ -62,7 +62,7 @@ func recordOutcome(span trace.Span, d *delivery.Delivery, err error) {
 	outcome, cause := d.Outcome()
 	if err != nil {
 		outcome = delivery.Failed
-		telemetry.Fail(span, "nacked", errorType(readable(err)))
+		telemetry.Fail(span, "nacked", errorType(withReadableText(err)))
 	} else if outcome == delivery.Failed {
 		telemetry.Fail(span, "failed", errorType(cause))
 	}
@@ -80,7 +80,7 @@ func errorType(err error) string {
 		return telemetry.ErrorPanic
 	case inbox.Transient(err):
 		return "transient"
-	case IsPermanent(err), unusable(err):
+	case IsPermanent(err), isUnusable(err):
 		return "permanent"
 	case errors.Is(err, delivery.ErrAckDeadline), errors.Is(err, context.DeadlineExceeded):
 		return "timeout"
@@ -89,16 +89,16 @@ func errorType(err error) string {
 	return telemetry.ErrorOther
 }
 
-func describe(msg *message.Message, consumer string) (topic string, attributes []attribute.KeyValue) {
+func describeSpan(msg *message.Message, consumer string) (topic string, attributes []attribute.KeyValue) {
 	ctx := msg.Context()
-	unwrapped := ""
+	innerName := ""
 	if h, ok := delivery.RouteIn(ctx).Handler.(interface{ SubscriberName() string }); ok {
-		unwrapped = h.SubscriberName()
+		innerName = h.SubscriberName()
 	}
 
 	topic = message.SubscribeTopicFromCtx(ctx)
 	return topic, []attribute.KeyValue{
-		attribute.String("messaging.system", telemetry.System(message.SubscriberNameFromCtx(ctx), unwrapped)),
+		attribute.String("messaging.system", telemetry.System(message.SubscriberNameFromCtx(ctx), innerName)),
 		attribute.String("messaging.operation.name", "process"),
 		attribute.String("messaging.operation.type", "process"),
 		attribute.String("messaging.destination.name", topic),

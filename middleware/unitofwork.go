@@ -89,11 +89,11 @@ func (c *UnitOfWorkConfig) setDefaultsFor(cfg InboxConfig) {
 
 const (
 	pingTimeout = 5 * time.Second
-	// lostConnections is how many times a delivery may lose its transaction while the database is
+	// maxLostConnections is how many times a delivery may lose its transaction while the database is
 	// reachable, before the failure is attributed to the handler. A handler that exceeds the
 	// server's idle-in-transaction timeout loses its connection every time.
-	lostConnections = 3
-	logEvery        = 10 * time.Second
+	maxLostConnections = 3
+	outageLogInterval  = 10 * time.Second
 )
 
 // UnitOfWork returns a middleware that runs the handler in a transaction of work. It commits if the
@@ -114,12 +114,12 @@ func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddl
 }
 
 type unitOfWork struct {
-	work   *uow.UnitOfWork
-	cfg    UnitOfWorkConfig
-	logged atomic.Pointer[time.Time] // when an outage was last logged
+	work           *uow.UnitOfWork
+	cfg            UnitOfWorkConfig
+	outageLoggedAt atomic.Pointer[time.Time] // when an outage was last logged
 	// runsHandler is false for the short transactions of leased mode, which need no slot.
 	runsHandler bool
-	deadlines   deadlines
+	startGuard  lateStartGuard
 
 	pooledPing, directPing health.Probe // see respondsPromptly
 
@@ -127,7 +127,7 @@ type unitOfWork struct {
 }
 
 func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
-	return reported(func(msg *message.Message) ([]*message.Message, error) {
+	return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 		return u.handle(msg, nil, next)
 	})
 }
@@ -139,7 +139,7 @@ func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*mess
 		defer m.msg.SetContext(m.ctx)
 		m.msg.SetContext(m.ctx)
 
-		handler := reported(func(msg *message.Message) ([]*message.Message, error) {
+		handler := reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 			return u.handle(msg, m, next)
 		})
 		return handler(m.msg)
@@ -152,7 +152,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 	if u.cfg.Joiner != nil {
 		with, ok := u.cfg.Joiner(ctx)
 		if ok {
-			return u.joined(msg, with, next)
+			return u.handleJoined(msg, with, next)
 		}
 		if with.Provide != nil {
 			next = providing(with.Provide, next)
@@ -203,8 +203,8 @@ type txRunner struct {
 	reachedHandler bool          // a transaction has passed the deduplication; set when it fails
 	timeout        *timeoutWatch // nil until a transaction has begun, and without a time limit
 
-	lost   int                         // see lostConnections
-	delays *backoff.ExponentialBackOff // allocated only during an outage
+	lostTransactions int                         // see maxLostConnections
+	delays           *backoff.ExponentialBackOff // allocated only during an outage
 }
 
 // once handles the message in a transaction, retrying after conflicts. It ignores any transaction that
@@ -218,8 +218,8 @@ func (r *txRunner) once() error {
 	var begin context.Context
 	var options []uow.Option
 	if r.runsHandler {
-		begin = r.cfg.request(r.ctx, r.cfg.Consumer(r.msg))
-		options = r.cfg.options()
+		begin = r.cfg.poolRequest(r.ctx, r.cfg.Consumer(r.msg))
+		options = r.cfg.txOptions()
 	} else {
 		begin = txmark.Separate(r.ctx)
 	}
@@ -243,7 +243,7 @@ func (r *txRunner) once() error {
 				return errors.Join(r.ctx.Err(), err)
 			}
 			conflicts++
-		case waits < min(lockWaits, r.cfg.Retries) && r.isLockTimeout(err):
+		case waits < min(maxLockWaitRetries, r.cfg.Retries) && r.isLockTimeout(err):
 			conflicts = 0
 			waits++
 		default:
@@ -263,10 +263,10 @@ func (r *txRunner) try(ctx context.Context) (err error) {
 		if r.member != nil {
 			queued = r.member.queued
 		}
-		if r.deadlines.tooLate(r.msg.UUID, queued, deadline) {
+		if r.startGuard.tooLate(r.msg.UUID, queued, deadline) {
 			return errTooLate
 		}
-		defer r.deadlines.record(r.msg.UUID, queued, time.Now(), deadline)
+		defer r.startGuard.record(r.msg.UUID, queued, time.Now(), deadline)
 	}
 
 	r.tries++
@@ -317,7 +317,7 @@ func (r *txRunner) awaitRetry(err error) error {
 
 	ended := ctx.Err() != nil // read once, so that the checks below agree
 	if ended && !ran {
-		return r.cfg.expired(r.work, msg, "before the transaction began", err)
+		return r.cfg.expiredError(r.work, msg, "before the transaction began", err)
 	}
 	if inFlight {
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
@@ -327,7 +327,7 @@ func (r *txRunner) awaitRetry(err error) error {
 
 	// An ErrStore is transient too, but it can mean an outage, which the code below waits out.
 	needsRedelivery := inbox.Transient(err) && !errors.Is(err, inbox.ErrStore)
-	if ended || unusable(err) || needsRedelivery {
+	if ended || isUnusable(err) || needsRedelivery {
 		return err
 	}
 
@@ -339,9 +339,9 @@ func (r *txRunner) awaitRetry(err error) error {
 	// A handler that loses its transaction in every run would otherwise be retried indefinitely.
 	handlerMayBeCause := ran && reachable && !dialect.DiskFailure(err)
 	if handlerMayBeCause {
-		r.lost++
-		if r.lost >= lostConnections {
-			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lost, err)
+		r.lostTransactions++
+		if r.lostTransactions >= maxLostConnections {
+			return fmt.Errorf("the transaction was lost %d times although the database is reachable; check the handler for long idle periods, canceled statements and writes that the database does not permit: %w", r.lostTransactions, err)
 		}
 	}
 
@@ -373,8 +373,8 @@ func (r *txRunner) awaitTimeout() {
 // storeFailed reports whether the library could not read or write the inbox for this delivery.
 func storeFailed(err error) bool { return errors.Is(err, inbox.ErrStore) && inbox.Transient(err) }
 
-// lockWaits limits the retries after a lock wait timeout. It is low because each wait is long.
-const lockWaits = 2
+// maxLockWaitRetries limits the retries after a lock wait timeout. It is low because each wait is long.
+const maxLockWaitRetries = 2
 
 // isLockTimeout reports whether err is a lock wait timeout that should be retried. That applies only to
 // MySQL and MariaDB, where every lock wait has a timeout by default. On other databases, such a
@@ -449,9 +449,9 @@ func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
 func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.Duration, err error) bool {
 	// All deliveries wait during an outage. The swap chooses one of them to log it.
 	now := time.Now()
-	last := u.logged.Load()
-	logIsDue := last == nil || now.Sub(*last) > logEvery
-	if logIsDue && u.logged.CompareAndSwap(last, &now) {
+	last := u.outageLoggedAt.Load()
+	logIsDue := last == nil || now.Sub(*last) > outageLogInterval
+	if logIsDue && u.outageLoggedAt.CompareAndSwap(last, &now) {
 		line := logDatabaseUnavailable
 		if u.work.Class(err) == dialect.Missing {
 			line = logTablesMissing
@@ -462,10 +462,10 @@ func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.
 	return timeutil.Sleep(ctx, delay, u.cfg.Closing)
 }
 
-// reported wraps next, the middleware that commits the handler's work, and records its result in
+// reportingResult wraps next, the middleware that commits the handler's work, and records its result in
 // the [delivery.Delivery]. Outer middlewares can then tell whether the work was committed, even if
 // an application's middleware replaces or drops the error.
-func reported(next message.HandlerFunc) message.HandlerFunc {
+func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) (produced []*message.Message, err error) {
 		d := delivery.Of(msg)
 		if d == nil {

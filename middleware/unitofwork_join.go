@@ -45,10 +45,10 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 	}
 }
 
-// joined runs the handler in the transport's transaction. It never retries, because a lost
+// handleJoined runs the handler in the transport's transaction. It never retries, because a lost
 // connection or a serialization failure needs a new transaction, and only the transport can begin
 // that.
-func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
+func (u *unitOfWork) handleJoined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
 	ctx := msg.Context()
 	asDelivered := delivery.Capture(msg)
 	succeeded := false
@@ -64,20 +64,20 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 
 	// The subscriber may commit its transaction at the delivery's deadline. The handler's context is therefore
 	// canceled before that, and the transaction is rolled back if the handler keeps running.
-	work, cancel, late := beforeDeadline(ctx, delivered)
+	workCtx, cancel, late := beforeDeadline(ctx, delivered)
 	defer cancel()
 
-	begun := work.Err() == nil // otherwise the deadline is too close to start
-	stop := u.rollBackAt(late, msg, with)
+	hadTimeToStart := workCtx.Err() == nil // otherwise the deadline is too close to start
+	stopRollback := u.rollBackAt(late, msg, with)
 	defer func() {
-		stop() // also needed if the handler panics
+		stopRollback() // also needed if the handler panics
 		msg.SetContext(ctx)
 		if !succeeded {
 			asDelivered.Restore(msg)
 		}
 	}()
 
-	timeout := u.watchTimeout(work, msg)
+	timeout := u.watchTimeout(workCtx, msg)
 	defer func() {
 		timeout.stop()
 		err = timeout.excuse(err)
@@ -85,7 +85,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 
 	ran := false
 	returnedNil := false
-	request := u.cfg.request(work, u.cfg.Consumer(msg))
+	request := u.cfg.poolRequest(workCtx, u.cfg.Consumer(msg))
 	err = u.work.Join(request, with, func(ctx context.Context) error {
 		ran = true
 		if err := u.checkJoinedIsolation(ctx); err != nil {
@@ -104,7 +104,7 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 	}
 
 	// The timer's rollback also undoes a run that has succeeded since, so this check comes first.
-	if rolledBack := stop(); rolledBack {
+	if rolledBack := stopRollback(); rolledBack {
 		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w",
 			deadlineError(ctx, ran, err), errRolledBack)
 	}
@@ -139,10 +139,10 @@ func (u *unitOfWork) joined(msg *message.Message, with uow.Joined, next message.
 		}
 		return nil, err
 
-	case work.Err() != nil && ctx.Err() == nil:
+	case workCtx.Err() != nil && ctx.Err() == nil:
 		// Only the early cancellation has occurred; the delivery's own deadline is still ahead.
-		handBack := begun && with.Interrupt != nil
-		u.hold(delivered, handBack)
+		handBack := hadTimeToStart && with.Interrupt != nil
+		u.delayNack(delivered, handBack)
 		return nil, fmt.Errorf("%w: the context is canceled shortly before the delivery's deadline, because the subscriber may commit the joined transaction at that deadline; raise the subscriber's ack deadline: %w",
 			deadlineError(ctx, ran, err), err)
 
@@ -210,14 +210,14 @@ func deadlineError(ctx context.Context, ran bool, err error) error {
 // A handler is not started within that margin.
 const lastSecond = time.Second
 
-// hold delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the
+// delayNack delays a nack until the delivery's deadline, or until shutdown. If the nack came sooner, the
 // subscriber would redeliver the message with too little time left to handle it.
 //
 // If handBack is set, hold returns one second before the deadline. This is for a joined transaction
 // that is not safe for concurrent use: the nack must arrive before the subscriber uses that
 // transaction at the deadline. The resulting redelivery is too late to start the handler, so it
 // does not touch the transaction.
-func (u *unitOfWork) hold(ctx context.Context, handBack bool) {
+func (u *unitOfWork) delayNack(ctx context.Context, handBack bool) {
 	if deadline, bounded := ctx.Deadline(); bounded && handBack {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-lastSecond))
@@ -372,7 +372,7 @@ func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message
 		defer close(out)
 		defer end()
 
-		if idle := j.handOn(ctx, in, out); !idle {
+		if idle := j.deliver(ctx, in, out); !idle {
 			end() // cancels the handler that has exceeded the timeout, so that its writes are rolled back
 		}
 
@@ -400,10 +400,10 @@ func (j *joinable) leave() (last bool) {
 	return j.open == 0
 }
 
-// handOn forwards messages from in to out until ctx is canceled or in is closed. It waits for each
+// deliver forwards messages from in to out until ctx is canceled or in is closed. It waits for each
 // message's ack or nack before it forwards the next. It returns false if a handler is still running
 // j.timeout after ctx was canceled.
-func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
+func (j *joinable) deliver(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
 	for ctx.Err() == nil {
 		var msg *message.Message
 		select {
@@ -424,19 +424,19 @@ func (j *joinable) handOn(ctx context.Context, in <-chan *message.Message, out c
 			return true
 		}
 
-		if !settled(delivered, msg, ctx.Done()) {
+		if !awaitAckOrNack(delivered, msg, ctx.Done()) {
 			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
 			defer cancel()
-			return settled(delivered, msg, late.Done())
+			return awaitAckOrNack(delivered, msg, late.Done())
 		}
 	}
 
 	return true
 }
 
-// settled waits until msg is acked or nacked, or its delivery is canceled, and returns true. It
+// awaitAckOrNack waits until msg is acked or nacked, or its delivery is canceled, and returns true. It
 // returns false if the until channel fires first.
-func settled[T any](delivered context.Context, msg *message.Message, until <-chan T) bool {
+func awaitAckOrNack[T any](delivered context.Context, msg *message.Message, until <-chan T) bool {
 	select {
 	case <-msg.Acked():
 	case <-msg.Nacked():

@@ -20,15 +20,15 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// request returns the context with which to begin a handler transaction, so that the pool's limit
+// poolRequest returns the context with which to begin a handler transaction, so that the pool's limit
 // applies to it. The context carries no transaction. members are the messages that share the
 // transaction, if there are several.
-func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members ...*member) *connpool.Request {
+func (c *UnitOfWorkConfig) poolRequest(ctx context.Context, consumer string, members ...*member) *connpool.Request {
 	r := &connpool.Request{
 		Context:  txmark.Remove(ctx),
 		Spare:    c.SpareConnections,
 		Consumer: consumer,
-		Reporter: (*reporter)(c),
+		Reporter: (*poolReporter)(c),
 		Members:  make([]context.Context, len(members)),
 	}
 	for i, m := range members {
@@ -37,13 +37,13 @@ func (c *UnitOfWorkConfig) request(ctx context.Context, consumer string, members
 	return r
 }
 
-// reporter keeps the methods of [connpool.Reporter] out of the exported methods of UnitOfWorkConfig.
-type reporter UnitOfWorkConfig
+// poolReporter keeps the methods of [connpool.Reporter] out of the exported methods of UnitOfWorkConfig.
+type poolReporter UnitOfWorkConfig
 
 var errPoolExhausted = errors.New("all connections are in use, and no handler transaction is making progress")
 
 // ReportStall logs the stall with its likely cause and the fix.
-func (r *reporter) ReportStall(s connpool.Stall) {
+func (r *poolReporter) ReportStall(s connpool.Stall) {
 	fields := watermill.LogFields{
 		"consumers":            strings.Join(s.Consumers, ", "),
 		"stalled_for":          s.Duration.Round(time.Second).String(),
@@ -80,8 +80,8 @@ func (r *reporter) ReportStall(s connpool.Stall) {
 	logHandlersStalled.Log(r.Logger, fields)
 }
 
-// options returns the options with which to begin a handler transaction.
-func (c *UnitOfWorkConfig) options(more ...uow.Option) []uow.Option {
+// txOptions returns the options with which to begin a handler transaction.
+func (c *UnitOfWorkConfig) txOptions(more ...uow.Option) []uow.Option {
 	if c.Isolation != sql.LevelDefault {
 		return append(more, uow.At(c.Isolation))
 	}
@@ -90,7 +90,7 @@ func (c *UnitOfWorkConfig) options(more ...uow.Option) []uow.Option {
 
 // ReportWeakIsolation logs, once per consumer, that a handler gets a weaker level than it asked for.
 // It returns an error if the router's Config.Strict rejects that.
-func (r *reporter) ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error {
+func (r *poolReporter) ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) error {
 	fields := watermill.LogFields{"consumer": consumer, "asked": asked.String(), "level": got.String()}
 	if _, logged := r.weakIsolation.LoadOrStore(consumer, true); !logged {
 		logIsolationIgnored.Log(r.Logger, fields)
@@ -99,18 +99,20 @@ func (r *reporter) ReportWeakIsolation(consumer string, asked, got sql.Isolation
 }
 
 // Report logs line. It never fails the handler.
-func (r *reporter) Report(line logline.Advisory, fields map[string]any) { line.Log(r.Logger, fields) }
+func (r *poolReporter) Report(line logline.Advisory, fields map[string]any) {
+	line.Log(r.Logger, fields)
+}
 
 var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 
-// deadlines keeps a handler from starting if the wait for its transaction has used up the message's
+// lateStartGuard keeps a handler from starting if the wait for its transaction has used up the message's
 // timeout. Transactions are granted in order, so under a backlog each goes to the message that is
 // closest to its deadline. Every handler would time out, and each timeout would count as an attempt.
-type deadlines struct {
+type lateStartGuard struct {
 	longest atomic.Int64 // the longest run of the handler, as a time.Duration
 	// overran holds the messages whose handler ran past its deadline. They are never too late, so
 	// that a handler that always hangs still uses up its attempts.
-	overran failedBefore
+	overran failedIDs
 }
 
 // deadlineOf returns when the delivery times out: the earlier of the deadline of ctx and the inbox subscriber's
@@ -130,7 +132,7 @@ func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, 
 
 // tooLate reports whether the wait took more than half of the message's time, and the handler may
 // need more than the rest.
-func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
+func (d *lateStartGuard) tooLate(id string, queued, deadline time.Time) bool {
 	left := time.Until(deadline)
 	waitedOverHalf := left < time.Since(queued)
 	mayNeedMore := left < 2*time.Duration(d.longest.Load())
@@ -139,7 +141,7 @@ func (d *deadlines) tooLate(id string, queued, deadline time.Time) bool {
 
 // record notes the duration of a run that has just ended, and whether it has reached its deadline.
 // The message has waited from queued until began.
-func (d *deadlines) record(id string, queued, began, deadline time.Time) {
+func (d *lateStartGuard) record(id string, queued, began, deadline time.Time) {
 	took := time.Since(began)
 
 	// The cancellation can come early, so the last tenth of the run's time counts as an overrun too.
@@ -161,7 +163,7 @@ func (d *deadlines) record(id string, queued, began, deadline time.Time) {
 }
 
 // recordTogether notes a run in the transaction of a batch or in a shared transaction.
-func (d *deadlines) recordTogether(m *member, began time.Time) {
+func (d *lateStartGuard) recordTogether(m *member, began time.Time) {
 	if deadline, bounded := deadlineOf(m.ctx, m.msg); bounded {
 		d.record("", m.queued, began, deadline)
 	}

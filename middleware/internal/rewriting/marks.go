@@ -18,23 +18,23 @@ const (
 	markRenewal = time.Hour
 )
 
-// throttle limits an action per consumer. The zero value is ready to use.
-type throttle struct{ consumers sync.Map }
+// consumerThrottle limits an action per consumer. The zero value is ready to use.
+type consumerThrottle struct{ consumers sync.Map }
 
-type throttled struct {
+type throttleState struct {
 	sync.Mutex
 	next time.Time
 }
 
 // do calls action, unless the delay that the consumer's previous action returned is still running. It waits
 // for a running action.
-func (t *throttle) do(consumer string, action func() (delay time.Duration)) {
+func (t *consumerThrottle) do(consumer string, action func() (delay time.Duration)) {
 	entry, ok := t.consumers.Load(consumer)
 	if !ok {
-		entry, _ = t.consumers.LoadOrStore(consumer, new(throttled))
+		entry, _ = t.consumers.LoadOrStore(consumer, new(throttleState))
 	}
 
-	state := entry.(*throttled)
+	state := entry.(*throttleState)
 	state.Lock()
 	defer state.Unlock()
 

@@ -42,16 +42,16 @@ func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
 	return r.Delivery.NewProbe(ctx, r.Entered, func(msg *message.Message) { functions.Key(msg) })
 }
 
-// probed returns the record with the identity that a probe finds. The identity is unchanged if the message does
+// probedRecord returns the record with the identity that a probe finds. The identity is unchanged if the message does
 // not reach the inbox stage.
-func (s *Strategy) probed(ctx context.Context) identity.Record {
+func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
 	host := s.watcher.Host
-	begun := host.CountBeforeStart() // a middleware can crash the process too
-	if begun > 0 {
+	advanceCount := host.CountBeforeStart() // a middleware can crash the process too
+	if advanceCount > 0 {
 		defer host.Uncount()
 	}
-	if begun > 1 {
+	if advanceCount > 1 {
 		return r
 	}
 

@@ -33,7 +33,7 @@ func (s *Strategy) Waiting(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
 	untested := w.Consumers.IdempotencyKey != nil && !r.Changes.SameID.Load()
 	if r.Changes.ID.Load() || w.isMarked() || untested || r.KeyNeedsMiddlewares(ctx) {
-		return s.probed(ctx)
+		return s.probedRecord(ctx)
 	}
 	return r
 }
@@ -43,7 +43,7 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 	r = s.Waiting(ctx)
 	duplicate = known(r.Message())
 	if duplicate && s.lastProbe == nil { // a wrong identity would lose the message
-		r = s.probed(ctx)
+		r = s.probedRecord(ctx)
 		duplicate = known(r.Message())
 	}
 
@@ -73,24 +73,24 @@ func (s *Strategy) Taken(ctx context.Context, r identity.Record, taken error) id
 		return r.Apart(taken)
 	}
 	s.rechecked = true
-	return s.withOrigin(ctx, s.probed(ctx)).Distinct()
+	return s.withOrigin(ctx, s.probedRecord(ctx)).Distinct()
 }
 
 // Failed implements [identity.Strategy].
 func (s *Strategy) Failed(ctx context.Context) identity.Record {
-	return s.withOrigin(ctx, s.confirmed(ctx))
+	return s.withOrigin(ctx, s.confirmedRecord(ctx))
 }
 
-// confirmed returns the record with the identity that the inbox stage computed in the latest run.
+// confirmedRecord returns the record with the identity that the inbox stage computed in the latest run.
 // If that run failed earlier, the identity is unchanged.
 //
 // A failed run does not show whether an ID belongs to the whole message or to its first part. confirmed
 // probes to find out.
-func (s *Strategy) confirmed(ctx context.Context) identity.Record {
+func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
 	key, ok := r.Delivery.Confirmed()
 	if !ok {
-		return s.unverified(r)
+		return s.unverifiedRecord(r)
 	}
 
 	r.Details.PassedOn = r.Delivery.Result().PassedOn
@@ -145,11 +145,11 @@ func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.R
 		r.Distinction = r.ContentDigest()
 	}
 
-	return s.unverified(r)
+	return s.unverifiedRecord(r)
 }
 
-// unverified returns the record of a message that has not reached the inbox stage.
-func (s *Strategy) unverified(r identity.Record) identity.Record {
+// unverifiedRecord returns the record of a message that has not reached the inbox stage.
+func (s *Strategy) unverifiedRecord(r identity.Record) identity.Record {
 	id := identity.OfRow(r.Key.MessageID, r.Details.Origin)
 	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.isSplitting() {
 		r.Distinction = r.ContentDigest()

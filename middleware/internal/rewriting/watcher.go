@@ -31,7 +31,7 @@ type Consumers struct {
 	ReadCopy identity.CopyReader
 
 	marked                sync.Map // by consumer
-	markReads, markWrites throttle
+	markReads, markWrites consumerThrottle
 	// unconfirmed has the processed messages that Config.Strict keeps, because they may have further parts.
 	unconfirmed bounded.Map[inbox.Key, bool]
 }
@@ -67,8 +67,8 @@ type Watcher struct {
 	Entered *identity.Record
 	Context context.Context
 
-	assumed      bool        // the message counts as if its consumer were marked
-	hasRemainder atomic.Bool // keepRemainder has succeeded
+	assumesSplitting bool        // the message counts as if its consumer were marked
+	hasRemainder     atomic.Bool // keepRemainder has succeeded
 }
 
 // InRow reports whether the row of a stored message needs [Strategy].
@@ -81,7 +81,7 @@ func (w *Watcher) Found() bool {
 	return w.Entered.Changes.ID.Load() || rowIsRewritten || w.isSplitting() || w.isRewritten()
 }
 
-func (w *Watcher) isSplitting() bool { return w.assumed || w.isMarked() }
+func (w *Watcher) isSplitting() bool { return w.assumesSplitting || w.isMarked() }
 
 // isRewritten reports whether the message has reached the inbox stage in parts, or under an ID that is not its own.
 func (w *Watcher) isRewritten() bool {
@@ -161,7 +161,7 @@ func (w *Watcher) checkMiddlewareFailure() error {
 	}
 
 	if _, kept := c.unconfirmed.Get(key); kept {
-		w.assumed = true
+		w.assumesSplitting = true
 	}
 
 	return err
