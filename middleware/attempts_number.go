@@ -12,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/conn/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/middleware/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -131,15 +130,3 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 	c.known = failures + 1
 	return c.known, nil
 }
-
-// failureCounts remembers the failure counts that this process has recorded for messages that are
-// still in their broker.
-type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
-
-func (f *failureCounts) get(key inbox.Key) int {
-	n, _ := f.counts.Get(messageKey(key))
-	return n
-}
-
-func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(messageKey(key), n) }
-func (f *failureCounts) forget(key inbox.Key)     { f.counts.Delete(messageKey(key)) }

@@ -10,8 +10,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/introspect"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/activity"
@@ -158,17 +156,3 @@ type shortError struct{ error }
 
 func (e shortError) Error() string { return inbox.Clean(e.error.Error(), shortErrorLength) }
 func (e shortError) Unwrap() error { return e.error }
-
-// withDeadlockRemedy replaces the remedy of line if err is a deadlock.
-func withDeadlockRemedy(line logline.Info, err error) logline.Info {
-	const (
-		postgresDeadlock = "40P01"
-		mySQLDeadlock    = 1213
-	)
-
-	code := introspect.CodeOf(err)
-	if code.SQLState == postgresDeadlock || code.MySQL == mySQLDeadlock {
-		line.Remedy = "If this deadlock repeats, make all handlers lock rows in a fixed order, for example by ID. A handler holds its row locks until its transaction ends."
-	}
-	return line
-}

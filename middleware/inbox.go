@@ -5,18 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
-	"go.opentelemetry.io/otel/trace"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/base/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
@@ -404,71 +400,4 @@ func IsPhantom(msg *message.Message) bool {
 // returns false for an empty message that is known to come from a producer.
 func isSpurious(msg *message.Message, key inbox.Key) bool {
 	return key.MessageID == "" && IsPhantom(msg) && !delivery.RouteIn(msg.Context()).Sent
-}
-
-func keyFields(key inbox.Key) watermill.LogFields {
-	return watermill.LogFields{"message_uuid": key.MessageID, "consumer": key.Consumer}
-}
-
-// reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
-// increments the metric, marks the span and logs the reason at debug level. Every middleware that
-// skips duplicates must call it.
-func reportDuplicate(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
-	ctx := msg.Context()
-	delivery.Of(msg).Report(delivery.Duplicate, nil)
-	metrics.Skipped.Add(ctx, 1, key.Consumer)
-
-	if span := trace.SpanFromContext(ctx); span.IsRecording() {
-		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
-	}
-
-	about := keyFields(key)
-	first := firsts.Of(key.MessageID)
-	if first.MessageID != "" && first.MessageID != key.MessageID {
-		about["first_message_uuid"] = first.MessageID
-		about["idempotency_key"] = key.IdempotencyKey
-		about["tenant"] = key.Tenant
-	}
-
-	if first.Accepted {
-		logDuplicateAccepted.Log(logger, about)
-		return
-	}
-
-	logDuplicateProcessed.Log(logger, about)
-}
-
-// cloudEventPrefixes lists the header prefixes of CloudEvents attributes: "ce-" for HTTP and NATS, "ce_"
-// for Kafka, and the other two for AMQP.
-var cloudEventPrefixes = []string{"ce-", "ce_", "cloudEvents:", "cloudEvents_"}
-
-// CloudEventID is an [InboxConfig.MessageID] function for CloudEvents in binary mode. It combines the
-// event's source and id attributes, such as the headers ce-source and ce-id, because an event ID is
-// unique only within its source.
-//
-// It reads only the metadata. For any other message, including a CloudEvent in structured mode, it
-// returns the UUID. See docs/cloudevents.md.
-func CloudEventID(msg *message.Message) string {
-	for _, prefix := range cloudEventPrefixes {
-		if id := headerIgnoringCase(msg, prefix+"id"); id != "" {
-			return rowformat.CloudEventID(headerIgnoringCase(msg, prefix+"source"), id)
-		}
-	}
-	return msg.UUID
-}
-
-// headerIgnoringCase returns a metadata value, ignoring the case of name. Go's HTTP server, for example,
-// changes ce-id to Ce-Id.
-func headerIgnoringCase(msg *message.Message, name string) string {
-	if value := msg.Metadata[name]; value != "" {
-		return value
-	}
-
-	for key, value := range msg.Metadata {
-		if strings.EqualFold(key, name) {
-			return value
-		}
-	}
-
-	return ""
 }

@@ -465,13 +465,3 @@ func (s *sharer) recordHandlerTime(ran bool, quickest time.Duration, slots int) 
 
 	s.slots = slots
 }
-
-// separateOutputFor is how long a handler's output is inserted per message after such a failure.
-// The cause may recur in every transaction, and each failure repeats the handlers.
-const separateOutputFor = time.Minute
-
-func (s *sharer) separateOutput() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.separateOutputUntil = time.Now().Add(separateOutputFor)
-}

@@ -1,0 +1,357 @@
+package middleware
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+)
+
+// failure returns the facts about a failed delivery that are known before any query. counted is set if
+// CountBeforeStart has counted the delivery.
+func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
+	f := failure{
+		kind:     kind,
+		cause:    cause,
+		counted:  counted,
+		attempts: 1,
+		inPlace:  e.holder.crowded == nil,
+		runDoubt: e.record.Delivery.Doubt(),
+	}
+	if counted {
+		f.advanceCount = e.advanceCount
+	}
+
+	switch stored := e.record.Delivery.Stored; {
+	case stored == nil:
+		f.source = fromBroker
+	case stored.Key.Claim != nil:
+		f.source = fromAccept
+	default:
+		f.source = fromRetryQueue
+	}
+
+	return f
+}
+
+// notCounted is the argument of [executor.failure] for a failure that the store has not counted in advance.
+const notCounted = false
+
+// afterError returns the result of a delivery for which next has returned cause.
+func (e *executor) afterError(s identity.Sighting, cause error, counted bool) error {
+	e.record.Delivery.Report(delivery.Failed, cause)
+	defer e.summaries.Invalidate() // a run that outlasts the delivery can overwrite that outcome
+
+	if done, err := e.chooser.afterError(cause); done {
+		return err
+	}
+
+	// A closing AMQP channel yields only a few empty messages. If they keep arriving, a producer has
+	// sent one, and it is dead because it has no ID.
+	isEmpty := errors.Is(cause, inbox.ErrPhantom) && isSpurious(e.msg, e.record.Key)
+	if isEmpty && e.phantoms.Sent(message.SubscriberNameFromCtx(e.ctx)) {
+		_, err := e.settle(e.record, e.failure(invalid, unusableKey{inbox.ErrNoMessageID}, notCounted))
+		return err
+	}
+
+	if inbox.Transient(cause) && !isUnusable(cause) {
+		return e.afterTransient(e.failure(failedRun, cause, counted))
+	}
+
+	// A redelivery after an ack timeout waits until this failure is stored.
+	e.deadline.setFailing(true)
+	defer e.deadline.setFailing(false)
+
+	r := e.strategy.Failed(e.ctx)
+	if r.Key.MessageID != e.record.Key.MessageID {
+		counted = false // countBeforeStart has counted under the delivered ID
+	}
+
+	r, err := e.settleRun(r, e.failure(failedRun, cause, counted))
+	if err != nil {
+		return err
+	}
+
+	if e.keeper != nil {
+		return e.keeper.keepFailed(e, s, r)
+	}
+	return nil
+}
+
+// afterTransient acts on a failure that does not count. It names the message only if it must be stored.
+func (e *executor) afterTransient(f failure) error {
+	key := e.record.Key
+	f.badKey = key.Validate() != nil
+	f.nacks = e.nacks.get(key) + 1
+	f.nackSent = unlessNacked(e.record.Delivery.Message, nil) != nil
+	f.duplicate = e.isProcessed(f.cause)
+	d := decide(e.policy, f)
+	f.counted = false
+	f.advanceCount = 0
+
+	if d.count == takeBack {
+		e.writer.uncount()
+	}
+
+	if d.action == ackDuplicate {
+		reportDuplicate(e.msg, e.metrics, key, nil, e.cfg.Logger)
+		return nil
+	}
+
+	// A lease that is lost in an outage says nothing about the message.
+	lostWithoutOutage := errors.Is(f.cause, inbox.ErrLeaseLost) && !errors.Is(f.cause, errRenewalOutage)
+	if lostWithoutOutage && !f.badKey && e.ctx.Err() == nil {
+		return e.afterLostLease(f)
+	}
+
+	if d.wait > 0 {
+		e.nacks.set(key, f.nacks)
+	}
+	if d.action != nack {
+		logDelivery(e.ctx, e.cfg.Logger, f.cause, keyFields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
+	}
+
+	if d.action == retryLater {
+		_, err := e.settle(e.strategy.Failed(e.ctx), f)
+		return err
+	}
+
+	return e.carryOut(writtenFailure{failure: f, disposition: d})
+}
+
+// afterLostLease carries out [decideLostLease]. If the write fails, the next delivery waits out the backoff.
+func (e *executor) afterLostLease(f failure) error {
+	f.kind = leaseLost
+	f.counted = true
+	f.lostLeases = e.lostLeases.get(e.record.Key) + 1
+	e.lostLeases.set(e.record.Key, f.lostLeases)
+
+	d := decide(e.policy, f)
+	if d.wait > 0 {
+		res, err := e.writer.write(e.strategy.Failed(e.ctx), f)
+		if err == nil {
+			return e.carryOut(res)
+		}
+	}
+
+	return e.carryOut(writtenFailure{failure: f, disposition: disposition{action: nack, wait: d.wait}})
+}
+
+// isProcessed reports whether the transient error cause has followed a run that processed or skipped the message. A
+// middleware can nack after that run, or start another, which Watermill's Timeout has left with a canceled context.
+// A pause can stop the immediate retry after a middleware's error.
+func (e *executor) isProcessed(cause error) bool {
+	r := e.record.Delivery.Result()
+	failedAfterSuccess := r.Runs.Passed && r.Runs.LastErr != nil
+	stoppedAfterSuccess := r.PassedInside && (isPaused(cause) || errors.Is(cause, errNacked))
+	if !failedAfterSuccess && !stoppedAfterSuccess {
+		return false
+	}
+
+	// The success must have covered the whole message, and the store must confirm it.
+	return e.ctx.Err() == nil && e.chooser.isWhole() && e.isConfirmedKeyKnown()
+}
+
+// afterSwallowed marks a message from the inbox as dead after a middleware has swallowed its
+// handler's error. The inbox subscriber would do that when it receives the ack. Doing it here stores
+// the message's confirmed key, and gives the hook the delivery's trace and the usual retries.
+func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
+	cause := errSwallowed
+	if handlerErr != nil {
+		cause = fmt.Errorf("%w: %s", cause, handlerErr.Error())
+	}
+
+	if done, err := e.chooser.afterSwallowed(Permanent(cause)); done {
+		return err
+	}
+
+	_, err := e.settle(e.strategy.Failed(e.ctx), e.failure(swallowed, cause, counted))
+	if errors.Is(err, delivery.ErrDuplicate) { // the message is already processed or accepted
+		return nil
+	}
+	return err
+}
+
+// buryCrashed marks the message as dead without running it.
+func (e *executor) buryCrashed(f failure, attempts int) error {
+	if err := e.chooser.reload(countTimeout); err != nil {
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	}
+	f.attempts = attempts
+	_, err := e.settle(e.strategy.Failed(e.ctx), f)
+	return err
+}
+
+// settleRun is like settle, but first checks the key of r. Without the check for a duplicate, a duplicate that
+// fails in an application's middleware would be counted as a failure.
+func (e *executor) settleRun(r identity.Record, f failure) (identity.Record, error) {
+	f.badKey = r.Key.Validate() != nil
+	if f.badKey {
+		f.badID = !identity.ValidID(r.Key.MessageID)
+	}
+
+	if decide(e.policy, f).count == countAttempt {
+		var firsts *inbox.Firsts
+		isKnown := func(key inbox.Key) bool {
+			ctx, cancel := e.storeContext(r)
+			defer cancel()
+
+			ctx, firsts = inbox.WithFirsts(ctx)
+			return e.isKnownDuplicate(ctx, key)
+		}
+
+		var key inbox.Key
+		key, f.duplicate = e.strategy.Duplicate(r, isKnown)
+		if f.duplicate {
+			reportDuplicate(e.msg, e.metrics, key, firsts, e.cfg.Logger)
+		}
+	}
+
+	return e.settle(r, f)
+}
+
+// settle stores the outcome of a failure, and carries it out. It returns the record as it was stored, and a nil
+// error if the delivery can be acked.
+func (e *executor) settle(r identity.Record, f failure) (identity.Record, error) {
+	res, err := e.writer.write(r, f)
+	var hookErr delivery.DeadHookError
+	if errors.As(err, &hookErr) {
+		return res.record, e.retryDeadHook(res, hookErr)
+	}
+	if err != nil {
+		return res.record, errors.Join(res.cause, err)
+	}
+
+	return res.record, e.carryOut(res)
+}
+
+// carryOut waits as a stored result requires. It returns nil if the delivery can be acked.
+func (e *executor) carryOut(res writtenFailure) error {
+	if res.queueFailed {
+		e.holder.stayUnacked()
+	}
+
+	key := e.record.Key
+
+	switch res.action {
+	case ackDuplicate:
+		return nil
+	case markDead:
+		e.rowID = res.rowID
+		return nil
+	case retryLater, ackCopy:
+		e.rowID = res.rowID
+		e.queuer.delayAck()
+		return nil
+	case nack, holdUnacked:
+	}
+
+	if res.count == countAttempt {
+		e.unackedFailures.set(key, res.attempts)
+	}
+	if res.action == holdUnacked {
+		return e.hold(res)
+	}
+	if res.wait > 0 {
+		e.backoffs.beginInPlace(key, res.wait)
+	}
+
+	return res.cause
+}
+
+// hold keeps a failed delivery unacked until its retry is due or RetryPolicy.Hold is reached. If the wait delays
+// other messages (see RetryPolicy.Crowded), hold moves the message to the retry queue, and returns nil.
+func (e *executor) hold(res writtenFailure) error {
+	wait := e.writer.backoff(res.disposition)
+	counts := res.count == countAttempt
+	if counts {
+		e.writer.logNextTry(res.record, res.attempts, wait, res.cause)
+	}
+
+	end := e.holder.backOff(wait)
+	if end == holdCrowded {
+		if !counts { // afterTransient has not named the message's row
+			res.record = e.strategy.Failed(e.ctx)
+		}
+		if moved := e.moveToRetryQueue(res); moved {
+			return nil
+		}
+
+		// Wait out the rest of the backoff unacked, although that delays the other messages.
+		e.holder.stayUnacked()
+		wait, _ = e.backoffs.remaining(e.record.Key)
+		end = e.holder.backOff(wait)
+	}
+
+	if end != holdElapsed {
+		return res.cause
+	}
+
+	// An uncounted failure is held only after the handler's nack. A nack cannot be undone, so the pipeline
+	// must copy the message again. The next run keeps this hold limit, because the delivery stays unacked.
+	if !counts {
+		e.record.Delivery.HoldUntil = e.holder.until
+		return pipeline.ErrNackDue
+	}
+
+	if nacked := unlessNacked(e.msg, nil) != nil; nacked {
+		return res.cause // the broker redelivers a nacked message
+	}
+	return errRetryDue
+}
+
+// moveToRetryQueue stores a held message that is delaying other messages, and reports whether it did.
+func (e *executor) moveToRetryQueue(res writtenFailure) bool {
+	res.crowded = true
+	res.queueFailed = false
+	res.advanceCount = 0 // the count is final, because the failure is already written
+
+	moved, err := e.writer.postpone(res.record, res.failure)
+	if err != nil {
+		return false
+	}
+	if moved.rowID == "" {
+		return false
+	}
+
+	e.rowID = moved.rowID
+	e.backoffs.clear(e.record.Key)
+	return true
+}
+
+// retryDeadHook treats a failure of the dead hook like a failed delivery without an attempt limit.
+func (e *executor) retryDeadHook(dead writtenFailure, hookErr error) error {
+	r := dead.record
+	f := dead.failure
+	logDeadHookFailed.LogRepeating(e.cfg.Logger, hookErr, keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic}))
+
+	// The cause is not wrapped, because a permanent error or a requested delay no longer applies.
+	f.kind = hookFailed
+	f.cause = fmt.Errorf("%w; the message failed with: %s", hookErr, f.cause.Error())
+
+	res, err := e.writer.write(r, f)
+
+	// ErrInFlight means that another delivery has taken over. After any other error, the delivery is held.
+	if !errors.Is(err, inbox.ErrInFlight) {
+		err = e.carryOut(res)
+		if err == nil {
+			return nil
+		}
+	}
+
+	if dead.randomID { // the next attempt gets another ID, so the count would remain
+		e.writer.forget(r.Key)
+	}
+	if errors.Is(err, errRetryDue) {
+		return err
+	}
+
+	// The error is transient, so that the message is requeued where a nack would discard it.
+	return fmt.Errorf("%w: %w", inbox.ErrInterrupted, errors.Join(hookErr, dead.cause))
+}

@@ -1,0 +1,72 @@
+package middleware
+
+import (
+	"time"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/middleware/internal/bounded"
+)
+
+// unackedBackoffs tracks the backoff of failed messages that remain unacked in the broker instead of moving
+// to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
+// after a restart the messages are retried immediately.
+type unackedBackoffs struct {
+	ends bounded.Map[inbox.Key, backoffEnd]
+}
+
+const maxBackoffs = 10_000
+
+type backoffEnd struct {
+	time.Time
+	inPlace bool // the message cannot move to the retry queue
+}
+
+// begin starts a backoff of the message that ends after wait. It also removes the backoffs that ended long ago.
+func (p *unackedBackoffs) begin(key inbox.Key, wait time.Duration, inPlace bool) {
+	stale := time.Now().Add(-time.Hour) // another replica has probably handled the message
+	p.ends.DeleteFunc(func(end backoffEnd) bool { return end.Before(stale) })
+
+	p.ends.Set(messageKey(key), backoffEnd{Time: time.Now().Add(wait), inPlace: inPlace})
+}
+
+// beginInPlace starts a backoff that the message must wait out unacked, instead of moving to the retry queue.
+func (p *unackedBackoffs) beginInPlace(key inbox.Key, wait time.Duration) {
+	const inPlace = true
+	p.begin(key, wait, inPlace)
+}
+
+// remaining returns the remaining backoff of a message. inPlace is true if the message must wait
+// unacked, because it cannot be moved to the retry queue.
+func (p *unackedBackoffs) remaining(key inbox.Key) (left time.Duration, inPlace bool) {
+	end, found := p.ends.Get(messageKey(key))
+	if !found {
+		return 0, false
+	}
+
+	left = time.Until(end.Time)
+	if left <= 0 {
+		p.ends.CompareAndDelete(messageKey(key), end)
+	}
+
+	return max(0, left), end.inPlace
+}
+
+func (p *unackedBackoffs) clear(key inbox.Key) { p.ends.Delete(messageKey(key)) }
+
+// failureCounts remembers the failure counts that this process has recorded for messages that are
+// still in their broker.
+type failureCounts struct{ counts bounded.Map[inbox.Key, int] }
+
+func (f *failureCounts) get(key inbox.Key) int {
+	n, _ := f.counts.Get(messageKey(key))
+	return n
+}
+
+func (f *failureCounts) set(key inbox.Key, n int) { f.counts.Set(messageKey(key), n) }
+
+func (f *failureCounts) forget(key inbox.Key) { f.counts.Delete(messageKey(key)) }
+
+// messageKey reduces a key to the consumer and message ID, which are the same in every delivery.
+func messageKey(key inbox.Key) inbox.Key {
+	return inbox.Key{Consumer: key.Consumer, MessageID: key.MessageID}
+}

@@ -1,0 +1,150 @@
+package middleware
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+)
+
+// The broker redelivers a failed message whose ack was overdue, although the inbox has stored it.
+// [ackDeadline.keepOverdue] acks that redelivery without running the handler, which would exceed the deadline again.
+// Another message can have the same ID, so the process also remembers digests of the overdue message.
+
+const maxOverdue = 1000
+
+// overdueMessages holds the latest maxOverdue overdue messages.
+type overdueMessages struct {
+	mu    sync.Mutex
+	byID  map[string][]*identity.Overdue
+	order []string // the IDs, oldest first
+}
+
+func (o *overdueMessages) add(m *identity.Overdue) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if o.byID == nil {
+		o.byID = map[string][]*identity.Overdue{}
+	}
+
+	o.byID[m.ID] = append(o.byID[m.ID], m)
+	o.order = append(o.order, m.ID)
+	if len(o.order) > maxOverdue {
+		oldest := o.order[0]
+		o.order = o.order[1:]
+		o.byID[oldest] = o.byID[oldest][1:]
+		if len(o.byID[oldest]) == 0 {
+			delete(o.byID, oldest)
+		}
+	}
+}
+
+// withID returns the messages with a delivered ID, oldest first.
+func (o *overdueMessages) withID(id string) []*identity.Overdue {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.byID[id])
+}
+
+// noteOverdue remembers a failed message that the inbox has stored under rowID after its ack deadline.
+func (e *ackDeadline) noteOverdue(rowID string) {
+	if rowID == "" {
+		return
+	}
+
+	d := e.record.Delivery
+	outcome, cause := d.Outcome()
+	if outcome != delivery.Failed {
+		return
+	}
+
+	isOverdue := d.MissedAckDeadline() || errors.Is(cause, delivery.ErrAckDeadline)
+	if !isOverdue {
+		return
+	}
+
+	key, identified := d.Confirmed()
+	m := &identity.Overdue{
+		ID:    e.record.Key.MessageID,
+		RowID: rowID,
+		Key:   key,
+		Err:   cmp.Or(d.Result().Runs.LastErr, cause),
+		Cause: context.Cause(e.ctx),
+	}
+	m.Payload, m.Content = e.digests()
+	m.Slow.Store(!identified)
+	e.overdue.add(m)
+}
+
+// keepOverdue reports whether the delivery repeats an overdue message that the inbox still stores.
+func (e *ackDeadline) keepOverdue() (kept bool, err error) {
+	matches := e.matchOverdue()
+	if len(matches) == 0 {
+		return false, nil
+	}
+
+	d := e.record.Delivery
+	key := e.record.Key
+	details := delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
+	key.MessageID = matches[len(matches)-1].RowID
+
+	err = e.untilAvailable(func() (err error) {
+		ctx := delivery.WithStoreOptions(e.ctx, details)
+		kept, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
+		return err
+	})
+
+	if kept {
+		d.Report(delivery.Blocked, nil)
+	}
+
+	for _, m := range matches { // unless this delivery is acked in time, the broker sends another
+		m.Acked.Store(err == nil && !d.MissedAckDeadline())
+	}
+
+	return kept, err
+}
+
+// matchOverdue returns the overdue messages that the delivery repeats, oldest first.
+func (e *ackDeadline) matchOverdue() []*identity.Overdue {
+	known := e.overdue.withID(e.record.Key.MessageID)
+	if len(known) == 0 || e.record.Delivery.Stored != nil || !e.canStore() {
+		return nil
+	}
+
+	// Once a redelivery has been acked in time, the broker sends no other. This delivery can still be one
+	// if it has been waiting for the overdue delivery, while another waiting redelivery was acked.
+	follows := e.timed != nil && e.timed.followsTimeout
+	payload, content := e.digests()
+	known = slices.DeleteFunc(known, func(m *identity.Overdue) bool {
+		if m.Payload != payload {
+			return true
+		}
+		return m.Acked.Load() && !follows
+	})
+	if len(known) == 0 {
+		return nil
+	}
+
+	equal := slices.DeleteFunc(slices.Clone(known), func(m *identity.Overdue) bool { return m.Content != content })
+	return e.strategy.Repeats(e.ctx, known, equal)
+}
+
+// digests returns [identity.Overdue.Payload] and [identity.Overdue.Content].
+func (e *ackDeadline) digests() (payload, content [sha256.Size]byte) {
+	key := e.record.Key
+	original := e.record.Delivery.Original
+	keyParts := []string{key.Consumer, key.MessageID, key.Tenant, key.IdempotencyKey}
+
+	payload = sha256.Sum256(fmt.Appendf(nil, "%q %s", keyParts, original.Payload))
+	content = sha256.Sum256(fmt.Appendf(payload[:], "%q", transport.StableMetadata(original.Metadata)))
+	return payload, content
+}

@@ -1,0 +1,110 @@
+package middleware
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/base/unwrap"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
+)
+
+// pauseStages returns the stages that make a chain obey pauses, or nil if the store has none.
+func (c ChainConfig) pauseStages() *pipeline.Pause {
+	source, ok := unwrap.As[pauses.Source](c.Inbox)
+	if !ok {
+		return nil
+	}
+
+	cache := pauses.NewCache(source)
+	return &pipeline.Pause{
+		Cache:    cache,
+		Consumer: c.Consumer,
+		Logger:   c.Logger,
+		Ending:   c.Transaction.Closing,
+		Plan:     func(msg *message.Message) pipeline.PausePlan { return c.pausePlan(msg, cache) },
+	}
+}
+
+func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
+	ctx := msg.Context()
+	consumer := c.Consumer(msg)
+	name := message.SubscriberNameFromCtx(ctx)
+	traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
+	plan := pipeline.PausePlan{Hold: cmp.Or(c.Policy.Hold, defaultHold), Safe: traits.KeepsBacklog()}
+
+	// Only Policy.Aside shows that an inbox subscriber delivers stored messages.
+	plan.Store = c.Policy.Aside && c.Transaction.Joiner == nil && !plan.Safe
+
+	// A subscriber that can stop consuming puts a suspension in the context. If that context also has an
+	// earlier delivery, an in-process broker has passed on the suspension of another subscriber.
+	d := delivery.In(ctx)
+	s := transport.SuspensionIn(ctx)
+	canSuspend := s != nil && delivery.In(d.Context) == nil
+
+	switch {
+	case canSuspend:
+		s.While(func() bool { return cache.Paused(context.Background(), consumer) })
+		plan.Hold = cmp.Or(c.Policy.Hold, transport.PauseHold)
+		plan.Safe = s.Safe
+		plan.Requeue = func() { s.Requeue(d.Message) }
+	case transport.NackMayDiscard(name):
+		plan.Hold = 0
+	case traits.Serial, c.Transaction.Joiner != nil:
+		plan.Hold = min(plan.Hold, transport.TransactionHold)
+	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
+		plan.Hold = 0 // each nack could count toward a delivery limit
+	}
+
+	return plan
+}
+
+// chainBacklogs holds the paused backlog of each handler that uses a [Chain].
+type chainBacklogs struct {
+	ackDelay  time.Duration
+	byHandler sync.Map
+}
+
+// backlogs returns nil unless the chain stores paused messages.
+func (c ChainConfig) backlogs() *chainBacklogs {
+	if !c.Policy.Aside || c.Transaction.Joiner != nil || c.pauseStages() == nil {
+		return nil
+	}
+	return &chainBacklogs{ackDelay: min(cmp.Or(c.Policy.Hold, defaultHold), transport.ShortHold)}
+}
+
+// hold returns the settings that keep a pause from reordering the subscription of msg. c may be nil.
+func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
+	if c == nil || delivery.StoredOf(msg) != nil {
+		return delivery.Hold{}
+	}
+
+	type subscription struct {
+		transport.Traits
+		delivery.Backlog
+	}
+
+	handler := message.HandlerNameFromCtx(msg.Context())
+	found, ok := c.byHandler.Load(handler)
+	if !ok {
+		name := message.SubscriberNameFromCtx(msg.Context())
+		traits := transport.Inspect("", DefaultAttempts, transport.Named(name))
+		found, _ = c.byHandler.LoadOrStore(handler, &subscription{Traits: traits})
+	}
+
+	s := found.(*subscription)
+	if s.KeepsBacklog() {
+		return delivery.Hold{}
+	}
+	if s.InFlight != 1 {
+		s.Observe(msg)
+	}
+
+	return delivery.Hold{AckDelay: c.ackDelay, Backlog: &s.Backlog}
+}

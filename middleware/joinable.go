@@ -1,0 +1,166 @@
+package middleware
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
+)
+
+// Joinable wraps a subscriber so that it shuts down safely when [UnitOfWorkConfig.Joiner] is used
+// on a plain Watermill router. That router closes its subscribers while handlers are still running,
+// and a watermill-sql subscriber then commits their partial writes.
+//
+// When the wrapper is closed or the router's context is canceled, the wrapper stops delivering
+// messages. It waits for running handlers to finish, and then closes the subscriber. If they are
+// still running after timeout, it cancels their contexts and their writes are rolled back. timeout
+// must be shorter than the router's CloseTimeout.
+//
+// Wrap each subscriber once, and use the wrapper for all of its handlers. Package router does not
+// need Joinable, because it already waits for handlers.
+func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
+	return &joinable{
+		Wrapper:   transport.Wrapper{Subscriber: subscriber},
+		timeout:   timeout,
+		closeOnce: sync.OnceValue(subscriber.Close),
+	}
+}
+
+type joinable struct {
+	transport.Wrapper
+	timeout   time.Duration
+	closeOnce func() error
+
+	mu     sync.Mutex
+	closed bool
+	stops  []context.CancelFunc
+	open   int // subscriptions that are still delivering
+	topics sync.WaitGroup
+}
+
+// Subscribe subscribes to the wrapped subscriber. Canceling ctx stops new deliveries, but does not
+// immediately cancel that subscription or the running handler. Watermill cancels ctx at shutdown
+// before it calls Close, and the handler must be able to finish.
+func (j *joinable) Subscribe(ctx context.Context, topic string) (<-chan *message.Message, error) {
+	inner, end := context.WithCancel(context.WithoutCancel(ctx))
+	in, err := j.Subscriber.Subscribe(inner, topic)
+	if err != nil {
+		end()
+		return nil, err
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	out := make(chan *message.Message)
+
+	j.mu.Lock()
+	defer j.mu.Unlock()
+
+	if j.closed {
+		stop()
+	}
+
+	j.stops = append(j.stops, stop)
+	j.open++
+
+	j.topics.Go(func() {
+		// Close the out channel last. The router treats a closed channel as the end of the handler,
+		// and the process could then exit before the subscriber has committed.
+		defer close(out)
+		defer end()
+
+		if idle := j.deliver(ctx, in, out); !idle {
+			end() // cancels the handler that has exceeded the timeout, so that its writes are rolled back
+		}
+
+		if last := j.leave(); last {
+			_ = j.closeOnce() // lets the subscriber commit the acks
+		} else {
+			// Other subscriptions still use the subscriber, so it stays open. Cancel only this
+			// subscription, after a delay.
+			timer := time.AfterFunc(j.timeout/4, end)
+			defer timer.Stop()
+		}
+
+		for range in { // these messages are not acked, so they are redelivered
+		}
+	})
+
+	return out, nil
+}
+
+// leave unregisters a subscription, and reports whether it was the last.
+func (j *joinable) leave() (last bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.open--
+	return j.open == 0
+}
+
+// deliver forwards messages from in to out until ctx is canceled or in is closed. It waits for each
+// message's ack or nack before it forwards the next. It returns false if a handler is still running
+// j.timeout after ctx was canceled.
+func (j *joinable) deliver(ctx context.Context, in <-chan *message.Message, out chan<- *message.Message) (idle bool) {
+	for ctx.Err() == nil {
+		var msg *message.Message
+		select {
+		case msg = <-in:
+		case <-ctx.Done():
+		}
+
+		if msg == nil {
+			return true
+		}
+
+		delivered := msg.Context()
+		msg.SetContext(delivery.Mark(delivered))
+
+		select {
+		case out <- msg:
+		case <-ctx.Done():
+			return true
+		}
+
+		if !awaitAckOrNack(delivered, msg, ctx.Done()) {
+			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
+			defer cancel()
+			return awaitAckOrNack(delivered, msg, late.Done())
+		}
+	}
+
+	return true
+}
+
+// awaitAckOrNack waits until msg is acked or nacked, or its delivery is canceled, and returns true. It
+// returns false if the until channel fires first.
+func awaitAckOrNack[T any](delivered context.Context, msg *message.Message, until <-chan T) bool {
+	select {
+	case <-msg.Acked():
+	case <-msg.Nacked():
+	case <-delivered.Done():
+	case <-until:
+		select {
+		case <-msg.Acked(): // the outer select does not prefer an ack
+		default:
+			return false
+		}
+	}
+
+	return true
+}
+
+// Close waits for running handlers and then closes the wrapped subscriber. Watermill calls Close
+// for every handler, but the wrapped subscriber is closed only once.
+func (j *joinable) Close() error {
+	j.mu.Lock()
+	j.closed = true
+	for _, stop := range j.stops {
+		stop()
+	}
+	j.mu.Unlock()
+	j.topics.Wait()
+	return j.closeOnce()
+}

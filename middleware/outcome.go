@@ -1,0 +1,75 @@
+package middleware
+
+import (
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/base/telemetry"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+// reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
+// increments the metric, marks the span and logs the reason at debug level. Every middleware that
+// skips duplicates must call it.
+func reportDuplicate(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
+	ctx := msg.Context()
+	delivery.Of(msg).Report(delivery.Duplicate, nil)
+	metrics.Skipped.Add(ctx, 1, key.Consumer)
+
+	if span := trace.SpanFromContext(ctx); span.IsRecording() {
+		span.SetAttributes(attribute.Bool("watermill_inbox.skipped", true))
+	}
+
+	about := keyFields(key)
+	first := firsts.Of(key.MessageID)
+	if first.MessageID != "" && first.MessageID != key.MessageID {
+		about["first_message_uuid"] = first.MessageID
+		about["idempotency_key"] = key.IdempotencyKey
+		about["tenant"] = key.Tenant
+	}
+
+	if first.Accepted {
+		logDuplicateAccepted.Log(logger, about)
+		return
+	}
+
+	logDuplicateProcessed.Log(logger, about)
+}
+
+// reportingResult wraps next, the middleware that commits the handler's work, and records its result in
+// the [delivery.Delivery]. Outer middlewares can then tell whether the work was committed, even if
+// an application's middleware replaces or drops the error.
+func reportingResult(next message.HandlerFunc) message.HandlerFunc {
+	return func(msg *message.Message) (produced []*message.Message, err error) {
+		d := delivery.Of(msg)
+		if d == nil {
+			return next(msg)
+		}
+
+		if err := canceledRerun(msg); err != nil {
+			return nil, err
+		}
+
+		d.Report(delivery.Unknown, nil)
+		err = errUnfinished
+		defer func() { d.Leave(err) }()
+
+		return next(msg)
+	}
+}
+
+// canceledRerun returns the error of the previous run if an application's middleware reruns a failed
+// handler with a canceled context, as Watermill's Retry does around Timeout. Reporting that rerun as
+// an interruption would hide the failure, and the message would be redelivered indefinitely.
+func canceledRerun(msg *message.Message) error {
+	if msg.Context().Err() == nil {
+		return nil
+	}
+	if previous := delivery.Of(msg).Result(); previous.FailedInside {
+		return previous.Cause
+	}
+	return nil
+}

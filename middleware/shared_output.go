@@ -1,0 +1,98 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
+)
+
+// errOutputTogether marks a failure to insert the output of a shared transaction together. It does
+// not identify a message, so the handlers run again with one insert each.
+//
+// Besides a failed insert, the causes are:
+//   - A returned message is a duplicate.
+//   - A handler cancels or reschedules a message that an earlier handler returned.
+//   - A handler writes to the outbox after an earlier one returned a message with an ordering key.
+var errOutputTogether = errors.New("the returned messages could not be inserted together")
+
+// bufferOutput lets the outbox buffer the returned messages until [sharedTx.flush]. It requires a
+// store that blocks a handler's commit, which would lose the buffered messages.
+//
+// The outbox does not buffer if the insert could depend on a handler's search_path or SET LOCAL:
+//   - The process runs no forwarder, and the dialect does not name the schema.
+//   - The outbox store is wrapped.
+//   - The table has a trigger, a rule, row-level security, partitions, an added column or check
+//     constraint, or a computed default. Transactions detect such a change after one second.
+func (t *sharedTx) bufferOutput(ctx context.Context) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if t.cfg.Outbox == nil || t.insertsRowsSingly {
+		return
+	}
+	if time.Now().Before(t.separateOutputUntil) { // a recent transaction has failed with errOutputTogether
+		return
+	}
+
+	t.output = &output.Shared{Transaction: ctx, Outbox: t.cfg.Outbox}
+}
+
+// call runs the handler, and passes the messages that it returns to the outbox if there is one.
+func (t *sharedTx) call(ctx context.Context, msg *message.Message) ([]*message.Message, error) {
+	produced, err := t.next(msg)
+	if err != nil {
+		return produced, err
+	}
+	if t.cfg.Outbox == nil {
+		return produced, nil
+	}
+
+	if t.output != nil {
+		ctx = &output.Context{Context: ctx, Shared: t.output}
+	}
+	return nil, insertOutput(ctx, t.cfg.Outbox, produced)
+}
+
+// flush inserts the buffered output after the last handler has run.
+func (t *sharedTx) flush() error {
+	if t.output == nil || t.output.Buffer == nil {
+		return nil
+	}
+
+	if err := t.output.Buffer.Flush(); err != nil {
+		return fmt.Errorf("%w: %w", errOutputTogether, err)
+	}
+	return nil
+}
+
+// flushIfFull inserts the buffered output between two handlers, if the buffer is full.
+func (t *sharedTx) flushIfFull() error {
+	if t.output == nil || t.output.Buffer == nil || !t.output.Buffer.Full() {
+		return nil
+	}
+
+	// If a handler has run ROLLBACK, the insert would commit by itself. The nested call of Do prevents that,
+	// because its savepoint fails outside a transaction.
+	err := t.work.Do(t.output.Transaction, func(context.Context) error {
+		return t.output.Buffer.Flush()
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", errOutputTogether, err)
+	}
+	return nil
+}
+
+// separateOutputFor is how long a handler's output is inserted per message after such a failure.
+// The cause may recur in every transaction, and each failure repeats the handlers.
+const separateOutputFor = time.Minute
+
+func (s *sharer) separateOutput() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.separateOutputUntil = time.Now().Add(separateOutputFor)
+}

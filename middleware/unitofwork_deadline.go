@@ -1,0 +1,79 @@
+package middleware
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
+)
+
+var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
+
+// lateStartGuard keeps a handler from starting if the wait for its transaction has used up the message's
+// timeout. Transactions are granted in order, so under a backlog each goes to the message that is
+// closest to its deadline. Every handler would time out, and each timeout would count as an attempt.
+type lateStartGuard struct {
+	longest atomic.Int64 // the longest run of the handler, as a time.Duration
+	// overran holds the messages whose handler ran past its deadline. They are never too late, so
+	// that a handler that always hangs still uses up its attempts.
+	overran failedIDs
+}
+
+// deadlineOf returns when the delivery times out: the earlier of the deadline of ctx and the inbox subscriber's
+// HandleTimeout. The latter cancels ctx without giving it a deadline.
+func deadlineOf(ctx context.Context, msg *message.Message) (deadline time.Time, bounded bool) {
+	deadline, bounded = ctx.Deadline()
+
+	stored := delivery.StoredOf(msg)
+	if stored == nil || stored.Deadline.IsZero() {
+		return deadline, bounded
+	}
+	if !bounded || stored.Deadline.Before(deadline) {
+		return stored.Deadline, true
+	}
+	return deadline, true
+}
+
+// tooLate reports whether the wait took more than half of the message's time, and the handler may
+// need more than the rest.
+func (d *lateStartGuard) tooLate(id string, queued, deadline time.Time) bool {
+	left := time.Until(deadline)
+	waitedOverHalf := left < time.Since(queued)
+	mayNeedMore := left < 2*time.Duration(d.longest.Load())
+	return waitedOverHalf && mayNeedMore && !d.overran.has(id)
+}
+
+// record notes the duration of a run that has just ended, and whether it has reached its deadline.
+// The message has waited from queued until began.
+func (d *lateStartGuard) record(id string, queued, began, deadline time.Time) {
+	took := time.Since(began)
+
+	// The cancellation can come early, so the last tenth of the run's time counts as an overrun too.
+	overran := time.Until(deadline) <= deadline.Sub(began)/10
+	d.overran.note(id, overran)
+
+	waited := began.Sub(queued)
+	if overran && took > waited {
+		return // a run that hangs says nothing about the time that other messages need
+	}
+
+	// Raise the maximum, which concurrent runs may be raising too.
+	for {
+		longest := d.longest.Load()
+		if int64(took) <= longest || d.longest.CompareAndSwap(longest, int64(took)) {
+			return
+		}
+	}
+}
+
+// recordTogether notes a run in the transaction of a batch or in a shared transaction.
+func (d *lateStartGuard) recordTogether(m *member, began time.Time) {
+	if deadline, bounded := deadlineOf(m.ctx, m.msg); bounded {
+		d.record("", m.queued, began, deadline)
+	}
+}
