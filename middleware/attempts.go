@@ -19,6 +19,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
+// This file has the API of [Attempts], and the state that its deliveries share. Each delivery gets an [executor],
+// which has the logic.
+
 // Burier stores dead letters, which are messages that cannot be handled. The stores of package
 // inboxstore implement it.
 type Burier interface {
@@ -98,8 +101,11 @@ func Attempts(store FailureStore, cfg AttemptsConfig) message.HandlerMiddleware 
 	}
 }
 
+// Package router creates the stage through this variable, which keeps the constructor out of the public API.
 func init() { pipeline.NewAttempts = newPipelineAttempts }
 
+// newPipelineAttempts returns the stage for package router and [Chain]. Unlike [Attempts], they know whether the
+// application has middlewares, which could change a message's identity.
 func newPipelineAttempts(store FailureStore, cfg AttemptsConfig, application pipeline.Application) pipeline.Attempts {
 	a := newAttempts(store, cfg)
 	a.application = &application
@@ -158,10 +164,10 @@ type attemptsStage struct {
 	metrics     *telemetry.Inbox
 	warned      sync.Map // see isFirstWarning
 
-	ids       identity.Resolver
-	consumers *consumers // see strategyChooser
-	payloads  identity.Payloads
-	keeper    *payloadKeeper // nil without Config.Strict
+	ids       identity.Resolver // identifies a message before the application's middlewares
+	consumers *consumers        // see strategyChooser
+	payloads  identity.Payloads // detects an ID that arrives with different payloads
+	keeper    *payloadKeeper    // nil without Config.Strict
 
 	// phantoms counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
@@ -173,30 +179,32 @@ type attemptsStage struct {
 	// would exhaust the database's connections.
 	rescueSlots chan struct{}
 
+	// The remaining fields are what this process remembers about messages between their deliveries.
 	backoffs        unackedBackoffs
-	unackedFailures failureCounts
-	nacks           failureCounts // the uncounted failures that handlers have caused
-	lostLeases      failureCounts
-	unfinished      timedDeliveries
-	turns           copyTurns
-	overdue         overdueMessages
-	summaries       delivery.Summaries
+	unackedFailures failureCounts      // the attempts of failed messages that remain in their broker
+	nacks           failureCounts      // the uncounted failures that handlers have caused
+	lostLeases      failureCounts      // the leases that leased handlers have lost
+	unfinished      timedDeliveries    // the running deliveries that have an ack deadline
+	turns           copyTurns          // the running deliveries under CountBeforeStart
+	overdue         overdueMessages    // the messages that were stored after their ack deadline
+	summaries       delivery.Summaries // a cache that saves lookups of ordering keys
 }
 
-// Handle implements [pipeline.Attempts].
+// Handle implements [pipeline.Attempts]. It runs one delivery, and then restores the context of msg.
 func (a *attemptsStage) Handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	defer msg.SetContext(msg.Context())
 	return newExecutor(a, msg, next).run()
 }
 
-// StorePaused implements [pipeline.Attempts].
+// StorePaused implements [pipeline.Attempts]. It stores the message of a paused consumer without running it.
 func (a *attemptsStage) StorePaused(msg *message.Message, next message.HandlerFunc) bool {
 	defer msg.SetContext(msg.Context())
-	defer a.summaries.Invalidate()
+	defer a.summaries.Invalidate() // a cached summary lacks the message that is stored here
 	return newExecutor(a, msg, next).queuer.storePaused()
 }
 
-// ReportAmbiguousID implements [pipeline.Attempts].
+// ReportAmbiguousID implements [pipeline.Attempts]. It warns once per consumer if a Kafka record's ID depends on
+// which subscriber delivers it. Under Config.Strict, each such record fails permanently.
 func (a *attemptsStage) ReportAmbiguousID(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		if !a.ids.AmbiguousID(msg) {

@@ -11,6 +11,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A stored message is doubtful if it arrived with the ID of another stored message, and got a separate row because
+// the application's middlewares might tell the two apart; see [identity.Plain]. This file deletes such a row once
+// those middlewares have shown that it is only a copy.
+
 // errCopy ends the run of a copy whose message is retrying or dead. It is an error, because the application's
 // middlewares could delete data that the message still needs after a success.
 var errCopy = fmt.Errorf("%w: the message has failed under its own ID, so this copy is deleted", inbox.ErrInFlight)

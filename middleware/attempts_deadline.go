@@ -21,8 +21,8 @@ import (
 // timedDelivery is an unfinished delivery that has an ack deadline.
 type timedDelivery struct {
 	delivery *delivery.Delivery
-	failing  atomic.Bool // the handler has returned, and the failure is being stored
-	done     chan struct{}
+	failing  atomic.Bool   // the handler has returned, and the failure is being stored
+	done     chan struct{} // closed when the delivery has ended
 
 	followsTimeout bool // the delivery has waited for a delivery that missed its deadline
 }
@@ -51,6 +51,7 @@ func (s *timedDeliveries) add(key inbox.Key, d, replace *timedDelivery) *timedDe
 	return nil
 }
 
+// remove unregisters d, unless a later delivery has replaced it, and wakes the deliveries that wait for d.
 func (s *timedDeliveries) remove(key inbox.Key, d *timedDelivery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,6 +61,7 @@ func (s *timedDeliveries) remove(key inbox.Key, d *timedDelivery) {
 	close(d.done)
 }
 
+// errOverlap nacks a redelivery that is interrupted in [ackDeadline.awaitEarlier].
 var errOverlap = fmt.Errorf("%w while waiting for an earlier delivery of the message", inbox.ErrInterrupted)
 
 // ackDeadline handles the ack deadline of one delivery.
@@ -131,6 +133,7 @@ func (e *ackDeadline) await(earlier *timedDelivery, holdUntil time.Time) bool {
 // leave undoes awaitEarlier.
 func (e *ackDeadline) leave() { e.unfinished.remove(messageKey(e.record.Key), e.timed) }
 
+// setFailing records whether this delivery is storing a failure, for which its redelivery must wait.
 func (e *ackDeadline) setFailing(failing bool) {
 	if e.timed != nil {
 		e.timed.failing.Store(failing)

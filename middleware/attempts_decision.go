@@ -32,7 +32,7 @@ type failure struct {
 	badID        bool // the message ID is missing or cannot be stored
 	badKey       bool // the ID or another field of the key is invalid, so the store rejects every write
 	duplicate    bool // the message is processed, accepted or canceled
-	copyOfStored bool // the retry queue holds the message unchanged; see isExcusable
+	copyOfStored bool // the retry queue already holds the message unchanged; see isExcusable
 	nackSent     bool // the handler's nack has reached the subscriber
 	// mayBeProcessed is set if the message must be kept although its effects may have committed.
 	mayBeProcessed bool
@@ -44,6 +44,7 @@ type failure struct {
 	queueFailed bool // the retry queue has not taken the message
 }
 
+// A failureKind says how a delivery has failed.
 type failureKind int
 
 const (
@@ -63,10 +64,10 @@ const (
 type messageSource int
 
 const (
-	fromBroker messageSource = iota
-	fromRetryQueue
-	fromAccept
-	fromNowhere // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
+	fromBroker     messageSource = iota
+	fromRetryQueue               // a row that was stored for a broker's message
+	fromAccept                   // a row that was stored with Accept
+	fromNowhere                  // the row that the inbox has delivered is finished, so a nack would not repeat the delivery
 )
 
 // A disposition is the decision about a failure.
@@ -76,7 +77,7 @@ type disposition struct {
 	// queue is set if the count goes through the retry queue, which stores the message in the same transaction
 	// if the action is retryLater.
 	queue bool
-	// excuseInGrace and early keep the failure from counting as an attempt, if it comes too soon after the first
+	// excuseInGrace and excuseIfEarly keep the failure from counting as an attempt, if it comes too soon after the first
 	// failure; see [delivery.Details.Grace] and [delivery.Details.Earliest].
 	excuseInGrace, excuseIfEarly bool
 
@@ -89,17 +90,19 @@ type disposition struct {
 	line    logline.Error  // reports the dead message
 }
 
+// An action is what happens to a failed delivery and its message.
 type action int
 
 const (
-	nack        action = iota // return the message to its source; its next delivery waits out the backoff
-	holdUnacked               // keep the delivery unacked during the backoff, and then run it again
-	retryLater                // store the message in the retry queue, and ack the delivery
-	markDead                  // store the message as dead, and ack the delivery
-	ackDuplicate
-	ackCopy // ack the delivery; the stored message keeps its count and due time
+	nack         action = iota // return the message to its source; its next delivery waits out the backoff
+	holdUnacked                // keep the delivery unacked during the backoff, and then run it again
+	retryLater                 // store the message in the retry queue, and ack the delivery
+	markDead                   // store the message as dead, and ack the delivery
+	ackDuplicate               // ack the delivery, because the message is already processed
+	ackCopy                    // ack the delivery; the stored message keeps its count and due time
 )
 
+// A countChange is what happens to the message's count of attempts.
 type countChange int
 
 const (
@@ -108,14 +111,16 @@ const (
 	takeBack // revert the count of CountBeforeStart
 )
 
+// A hookMode says whether the dead hook runs for a dead message.
 type hookMode int
 
 const (
-	runHook hookMode = iota
-	skipHook
-	recordHook // record the hook without running it, so that it does not run after a replay either
+	runHook    hookMode = iota
+	skipHook            // the hook can still run if the message fails after a replay
+	recordHook          // record the hook without running it, so that it does not run after a replay either
 )
 
+// A jitter is the random variation of a backoff.
 type jitter int
 
 const (
@@ -212,6 +217,8 @@ func decideAttempt(p deliveryPolicy, f failure) (d disposition) {
 	}
 
 	d.queue = f.mayQueue(p.Aside)
+
+	// The grace period applies once per delivery, and a crowded delivery has already been written.
 	d.excuseInGrace = requested > 0 && !f.crowded
 
 	// A broker can redeliver a message before its backoff has elapsed: if the message stays unacked and moves to
@@ -289,7 +296,8 @@ func decideLostLease(p deliveryPolicy, f failure) disposition {
 	return withBackoffAction(d)
 }
 
-// withBackoffAction chooses where a message waits out d.wait.
+// withBackoffAction returns d with the action that waits out d.wait: in the retry queue if d.queue is set, and
+// otherwise unacked. Without a wait, the action is unchanged.
 func withBackoffAction(d disposition) disposition {
 	switch {
 	case d.wait <= 0:
@@ -301,7 +309,8 @@ func withBackoffAction(d disposition) disposition {
 	return d
 }
 
-// isExcusable reports whether the failure leaves the schedule alone if the delivery is a copy of a stored retry.
+// isExcusable reports whether the failure must not count if the retry queue already holds the same message. The broker
+// has then only redelivered a copy, and the stored retry keeps its count and due time.
 func (f failure) isExcusable() bool {
 	if f.source != fromBroker {
 		return false
@@ -311,11 +320,14 @@ func (f failure) isExcusable() bool {
 	return f.kind == leaseLost || mayBeRetried
 }
 
-// mayQueue reports whether the message may wait in the retry queue. usually is the answer without an incident.
+// mayQueue reports whether the message may wait in the retry queue. usually says whether it normally does. A message
+// that delays others or has no source waits there too, but none does after a write to that queue has failed.
 func (f failure) mayQueue(usually bool) bool {
 	return !f.queueFailed && (usually || f.crowded || f.source == fromNowhere)
 }
 
+// dead returns the decision to mark the message as dead and to log line. It keeps the dead hook from running if the
+// message may be processed, or if the failure is in doubt.
 func (f failure) dead(line logline.Error, count countChange, hook hookMode) disposition {
 	if f.mayBeProcessed {
 		hook = recordHook

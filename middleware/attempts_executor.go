@@ -14,17 +14,18 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/transport"
 )
 
-// executor runs one delivery in [Attempts]. After a failure, [decide] chooses the outcome, the writer stores it,
+// executor runs one delivery in [Attempts]. This file has the steps before and after the handler, and
+// attempts_executor_failure.go the steps after a failure. There, [decide] chooses the outcome, the writer stores it,
 // and the executor waits if necessary.
 type executor struct {
 	job
-	next message.HandlerFunc
+	next message.HandlerFunc // the following stages, including the application's middlewares and the handler
 
-	chooser  strategyChooser
-	writer   storeWriter
-	holder   holder
-	queuer   queuer
-	deadline ackDeadline
+	chooser  strategyChooser // chooses how the message's row is named
+	writer   storeWriter     // writes failure counts, retries and dead messages
+	holder   holder          // keeps the delivery unacked while it waits
+	queuer   queuer          // stores the message before its handler runs
+	deadline ackDeadline     // handles redeliveries after an ack timeout
 
 	rowID        string // the ID under which the failed message was stored
 	advanceCount int    // the count that CountBeforeStart has given the current attempt, or 0
@@ -175,8 +176,10 @@ var (
 	// such a message, so it is stored if their nack would discard it.
 	errUnwound = fmt.Errorf("%w: the delivery's goroutine has exited", inbox.ErrInterrupted)
 
+	// errNeverFinished is the error that CountBeforeStart records in advance. It remains after a crash.
 	errNeverFinished = errors.New("the delivery started but did not finish; the process may have crashed")
-	errSwallowed     = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
+	// errSwallowed is the error of a stored message that a middleware acks after its handler has failed.
+	errSwallowed = errors.New("acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic")
 	// errDropped is the error of a message that a middleware acks after it has passed the message on. The middleware
 	// may have mistaken that run for a success, so the ack could lose the message. It may also be a filter, so the
 	// message is dead without a retry or the dead hook.
@@ -192,13 +195,15 @@ func (e *executor) deliver() ([]*message.Message, error) {
 		return nil, err
 	}
 
+	// An earlier attempt in this delivery may have left its results.
 	e.record.Delivery.Report(delivery.Unknown, nil)
 	e.record.Delivery.SetAbandonedBy(nil)
+
 	sighting := e.payloads.Arrive(e.record.Delivery)
 	produced, mixed, err := e.call(sighting)
 	e.msg.SetContext(e.ctx)
 
-	if mixed {
+	if mixed { // the ID has arrived with several payloads
 		warnIfReused(&e.job, sighting, err)
 	}
 
@@ -255,7 +260,7 @@ func (e *executor) afterRun(
 		d.Stored.Dropped.Store(true)
 	}
 
-	if counted {
+	if counted { // the delivery is acked, so the advance count is obsolete
 		e.writer.forget(e.record.Key)
 	}
 
@@ -270,6 +275,8 @@ func (e *executor) call(s identity.Sighting) (produced []*message.Message, mixed
 	if e.keeper != nil && e.keeper.maySupersede(e.record.Delivery, s) {
 		return e.keeper.call(e, s)
 	}
+
+	// Leave is deferred, because other deliveries of the ID can wait for it, even after a panic.
 	defer func() { mixed = e.payloads.Leave(s, e.record.Delivery) }()
 	produced, err = e.chooser.run(e.next)
 	return produced, false, err

@@ -13,6 +13,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/pipeline"
 )
 
+// This file has the steps of an [executor] after a failure. The after* methods collect the facts in a [failure].
+// settle has the writer decide and store the outcome, and carryOut then acks, nacks or holds the delivery.
+//
+// These methods return the error of the delivery: nil acks it, errRetryDue runs the handler again, and any other
+// error nacks it.
+
 // failure returns the facts about a failed delivery that are known before any query. counted is set if
 // CountBeforeStart has counted the delivery.
 func (e *executor) failure(kind failureKind, cause error, counted bool) failure {
@@ -84,7 +90,8 @@ func (e *executor) afterError(s identity.Sighting, cause error, counted bool) er
 	return nil
 }
 
-// afterTransient acts on a failure that does not count. It names the message only if it must be stored.
+// afterTransient acts on a failure that does not count as an attempt. It asks the strategy for the message's row
+// only if the message must be stored, because a strategy may run the application's middlewares to name it.
 func (e *executor) afterTransient(f failure) error {
 	key := e.record.Key
 	f.badKey = key.Validate() != nil
@@ -92,9 +99,10 @@ func (e *executor) afterTransient(f failure) error {
 	f.nackSent = unlessNacked(e.record.Delivery.Message, nil) != nil
 	f.duplicate = e.isProcessed(f.cause)
 	d := decide(e.policy, f)
+
+	// Any advance count is reverted here, so the later steps must not see it.
 	f.counted = false
 	f.advanceCount = 0
-
 	if d.count == takeBack {
 		e.writer.uncount()
 	}
@@ -110,10 +118,10 @@ func (e *executor) afterTransient(f failure) error {
 		return e.afterLostLease(f)
 	}
 
-	if d.wait > 0 {
+	if d.wait > 0 { // the backoff grows with each such failure
 		e.nacks.set(key, f.nacks)
 	}
-	if d.action != nack {
+	if d.action != nack { // Retry does not log transient errors
 		logDelivery(e.ctx, e.cfg.Logger, f.cause, keyFields(key).Add(watermill.LogFields{"topic": e.record.Topic}))
 	}
 
@@ -125,7 +133,8 @@ func (e *executor) afterTransient(f failure) error {
 	return e.carryOut(writtenFailure{failure: f, disposition: d})
 }
 
-// afterLostLease carries out [decideLostLease]. If the write fails, the next delivery waits out the backoff.
+// afterLostLease counts a lost lease in memory, and makes the message back off as [decideLostLease] requires. If the
+// failure cannot be written, the delivery is nacked, and the next delivery waits out the backoff.
 func (e *executor) afterLostLease(f failure) error {
 	f.kind = leaseLost
 	f.counted = true
@@ -178,11 +187,13 @@ func (e *executor) afterSwallowed(handlerErr error, counted bool) error {
 	return err
 }
 
-// buryCrashed marks the message as dead without running it.
+// buryCrashed marks the message as dead without running it. The crash may have occurred in another process, so
+// it first reloads what other processes have found out about the consumer's middlewares.
 func (e *executor) buryCrashed(f failure, attempts int) error {
 	if err := e.chooser.reload(countTimeout); err != nil {
 		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 	}
+
 	f.attempts = attempts
 	_, err := e.settle(e.strategy.Failed(e.ctx), f)
 	return err
@@ -231,7 +242,8 @@ func (e *executor) settle(r identity.Record, f failure) (identity.Record, error)
 	return res.record, e.carryOut(res)
 }
 
-// carryOut waits as a stored result requires. It returns nil if the delivery can be acked.
+// carryOut acts on a decision whose writes are done. It returns nil if the delivery can be acked. Otherwise it holds
+// the delivery, or starts the backoff of its redelivery and returns the cause.
 func (e *executor) carryOut(res writtenFailure) error {
 	if res.queueFailed {
 		e.holder.stayUnacked()
@@ -249,9 +261,10 @@ func (e *executor) carryOut(res writtenFailure) error {
 		e.rowID = res.rowID
 		e.queuer.delayAck()
 		return nil
-	case nack, holdUnacked:
+	case nack, holdUnacked: // the message stays in its source; see below
 	}
 
+	// Attempt needs this count in a joined transaction, whose snapshot can predate the write.
 	if res.count == countAttempt {
 		e.unackedFailures.set(key, res.attempts)
 	}

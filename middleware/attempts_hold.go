@@ -26,7 +26,7 @@ func newHolder(j *job) holder {
 	if h.until.IsZero() {
 		h.until = time.Now().Add(cmp.Or(j.policy.Hold, defaultHold))
 	} else {
-		d.HoldUntil = time.Time{}
+		d.HoldUntil = time.Time{} // it applies only to this run
 	}
 	return h
 }
@@ -62,6 +62,7 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 		return h.waitInTest(step, delay)
 	}
 
+	// Let other messages use the subscriber's in-flight slot meanwhile. The handler needs it back before it runs.
 	if slot := h.slot(); slot != nil {
 		slot.Yield()
 		defer func() {
@@ -76,7 +77,7 @@ func (h *holder) wait(delay time.Duration) (end holdResult) {
 
 	select {
 	case <-timer.C:
-		if time.Now().Before(h.until) {
+		if time.Now().Before(h.until) { // otherwise the timer has stopped at the hold limit
 			return holdElapsed
 		}
 	case <-h.ctx.Done():

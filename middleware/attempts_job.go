@@ -71,7 +71,7 @@ func (j *job) newPolicy() deliveryPolicy {
 	return p
 }
 
-// slot returns the delivery's [delivery.Slot], or nil.
+// slot returns the message's place in its subscriber's in-flight limit, or nil if the subscriber has no such slots.
 func (j *job) slot() delivery.Slot {
 	if delivery.In(j.record.Delivery.Context) != nil {
 		return nil // an in-process broker has passed on the receipt of another delivery
@@ -106,7 +106,8 @@ func (j *job) storeContext(r identity.Record) (context.Context, context.CancelFu
 	return context.WithTimeout(j.withOptions(r), countTimeout)
 }
 
-// withOptions is like storeContext, without a timeout.
+// withOptions is like storeContext, without a timeout. The context passes r.Details to the store, whose
+// exported methods have no argument for them.
 func (j *job) withOptions(r identity.Record) context.Context {
 	r.Details.Tenant = r.Key.Tenant
 	return delivery.WithStoreOptions(context.WithoutCancel(j.ctx), r.Details)
@@ -157,6 +158,7 @@ func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 		return false
 	}
 
+	// TryBegin inserts the row if it is missing. The error rolls the savepoint back, which undoes that.
 	_ = (*rejoin)(ctx, func(ctx context.Context) error {
 		outcome, err := j.inbox.TryBegin(ctx, key)
 		found = err == nil && outcome == inbox.Duplicate
@@ -168,7 +170,8 @@ func (j *job) isInJoinedTx(ctx context.Context, key inbox.Key) (found bool) {
 
 var errLookupOnly = errors.New("the savepoint only looks for an inbox row")
 
-// isConfirmedKeyKnown reports whether the key with which the message has reached the inbox stage is processed or accepted.
+// isConfirmedKeyKnown reports whether the key with which the message has reached the inbox stage is processed
+// or accepted.
 func (j *job) isConfirmedKeyKnown() bool {
 	key, _ := j.record.Delivery.Confirmed()
 	ctx, cancel := j.storeContext(j.record)
@@ -176,8 +179,8 @@ func (j *job) isConfirmedKeyKnown() bool {
 	return j.isKnownDuplicate(ctx, key)
 }
 
-// isRejectedDuplicate reports whether a duplicate has failed in the application's middlewares. Other strategies
-// would run those middlewares again to find out.
+// isRejectedDuplicate reports whether a duplicate has failed in the application's middlewares. It checks only with
+// the plain strategy, because another strategy would run those middlewares again to find out.
 func (j *job) isRejectedDuplicate() bool {
 	plain, ok := j.strategy.(identity.Plain)
 	if !ok || !j.canStore() {

@@ -7,6 +7,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware/internal/bounded"
 )
 
+// This file has the backoffs and counts that [Attempts] keeps in memory between the deliveries of a message.
+// The maps are limited in size, so any entry can be missing.
+
 // unackedBackoffs tracks the backoff of failed messages that remain unacked in the broker instead of moving
 // to the retry queue. A long backoff can span several redeliveries. The state is in memory, so
 // after a restart the messages are retried immediately.

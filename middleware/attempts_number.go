@@ -86,6 +86,8 @@ func (c *attemptContext) start(known int) {
 	c.known = known
 }
 
+// get returns the attempt number. Unless it is cached, get reads the failure count with ctx, which is the handler's
+// context and can have its transaction.
 func (c *attemptContext) get(ctx context.Context) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,6 +115,7 @@ func (c *attemptContext) get(ctx context.Context) (int, error) {
 		}
 
 		for _, f := range found {
+			// The number restarts when a dead message is redelivered.
 			if f.State != inbox.StateDead && f.State != inbox.StateEdited {
 				failures = max(failures, f.Attempts)
 			}

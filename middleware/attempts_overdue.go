@@ -27,6 +27,7 @@ type overdueMessages struct {
 	order []string // the IDs, oldest first
 }
 
+// add remembers m, and forgets the oldest message if there are too many.
 func (o *overdueMessages) add(m *identity.Overdue) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -80,7 +81,7 @@ func (e *ackDeadline) noteOverdue(rowID string) {
 		Cause: context.Cause(e.ctx),
 	}
 	m.Payload, m.Content = e.digests()
-	m.Slow.Store(!identified)
+	m.Slow.Store(!identified) // the deadline expired in a middleware, before the inbox stage
 	e.overdue.add(m)
 }
 
@@ -96,6 +97,7 @@ func (e *ackDeadline) keepOverdue() (kept bool, err error) {
 	details := delivery.Details{Queueing: delivery.Queueing{KeepStored: true}}
 	key.MessageID = matches[len(matches)-1].RowID
 
+	// With KeepStored, Behind reports whether the row is still retrying or dead.
 	err = e.untilAvailable(func() (err error) {
 		ctx := delivery.WithStoreOptions(e.ctx, details)
 		kept, _, err = e.retryQueue.Behind(ctx, d.Postponed(key, e.record.Topic, details))
@@ -134,11 +136,12 @@ func (e *ackDeadline) matchOverdue() []*identity.Overdue {
 		return nil
 	}
 
+	// The messages in known have the same payload. The strategy decides whether their metadata must be equal too.
 	equal := slices.DeleteFunc(slices.Clone(known), func(m *identity.Overdue) bool { return m.Content != content })
 	return e.strategy.Repeats(e.ctx, known, equal)
 }
 
-// digests returns [identity.Overdue.Payload] and [identity.Overdue.Content].
+// digests returns a digest of the delivered key and payload, and one that also covers the metadata.
 func (e *ackDeadline) digests() (payload, content [sha256.Size]byte) {
 	key := e.record.Key
 	original := e.record.Delivery.Original

@@ -45,9 +45,10 @@ type queuer struct {
 	holder  *holder
 
 	copyID string // the ID of a stored copy that blocks its ordering key until this delivery succeeds
-	// ackDelayKey is the ordering key whose messages a stored message's ack waits for; see delayAck.
+
+	// ackDelayKey is set if the ack of a stored message waits for the messages with this ordering key; see delayAck.
 	ackDelayKey   string
-	ackDelayStart time.Time // set with ackDelayKey
+	ackDelayStart time.Time // when the lookup began; the subscription's AckDelay counts from then
 }
 
 // storeIfBlocked stores the message for later delivery if the inbox holds an earlier, unprocessed message
@@ -151,8 +152,10 @@ const blockedPoll = 250 * time.Millisecond
 // not move waiting messages to the retry queue, and to the copy of a leased row.
 var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 
-// tryBehind stores the message if it is blocked. Naming a message can be expensive, so tryBehind first checks
-// whether it is blocked, unless its identity is final. It returns the named record for the next call, or nil.
+// tryBehind stores the message if it is blocked. Naming the message's row can run the application's middlewares, so
+// tryBehind first checks whether it is blocked, unless its identity is final or it must not be stored.
+//
+// named is the record that an earlier call has named, or nil. tryBehind returns it for the next call.
 func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queueing) (kept bool, _ *identity.Record, err error) {
 	if how.Refuse || q.record.Details.KeyConfirmed {
 		kept, err = q.behind(q.ctx, q.record, key, how)
@@ -179,7 +182,8 @@ func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queu
 	return kept, named, err
 }
 
-// behind calls [Postponer.Behind].
+// behind calls [Postponer.Behind] for r, and reports whether the message is stored. It remembers a stored copy that
+// must be deleted if the handler succeeds.
 func (q *queuer) behind(ctx context.Context, r identity.Record, key string, how delivery.Queueing) (kept bool, err error) {
 	r, kept, hasCopy, err := q.writer.queue(ctx, r, key, how)
 	if hasCopy {
@@ -220,6 +224,7 @@ func (q *queuer) summaryRulesOut(key string) bool {
 		id = q.record.Key.MessageID
 	}
 
+	// finish is set if this delivery must read a new summary, which later deliveries then share.
 	if finish := q.summaries.Begin(d.Hold.Arrived, now); finish != nil {
 		summary := q.lanes.Summarize(q.ctx, q.record.Key.Consumer)
 		finish(summary)
@@ -240,7 +245,8 @@ func (q *queuer) lane(ctx context.Context, key string, details delivery.Details)
 	return lane, err == nil
 }
 
-// isMerged reports whether the message waits for its whole topic or partition, instead of its ordering key.
+// isMerged reports whether the message waits for its whole topic or partition, instead of its ordering key. The store
+// merges those keys if it has messages that were stored with other ordering settings; see [delivery.Details.TopicKey].
 func (q *queuer) isMerged() bool {
 	details := &q.record.Details
 	mayBeMerged := details.TopicKey != "" || details.RecordKeys.Record != ""
@@ -252,7 +258,8 @@ func (q *queuer) isMerged() bool {
 	return ok && lane.Merged
 }
 
-// pendingBacklog returns the ordering key of the subscription's paused backlog, unless that backlog is drained.
+// pendingBacklog returns the ordering key of the messages that a pause has moved from the subscription to the inbox.
+// If none is left, it records that, so that later deliveries skip this query.
 func (q *queuer) pendingBacklog() (key string, pending bool) {
 	key = rowformat.BacklogKey(q.record.Topic)
 
@@ -341,9 +348,11 @@ func (q *queuer) forceStore(ctx context.Context, r identity.Record, key string) 
 	return kept
 }
 
+// maxRescues is the capacity of attemptsStage.rescueSlots.
 const maxRescues = 4
 
-// withRescueSlot calls query, unless ctx is canceled first. All prefetched messages can get here at the same time.
+// withRescueSlot waits for one of maxRescues slots and calls query, unless ctx is canceled first. All prefetched
+// messages can get here at the same time, and would exhaust the database's connections.
 func (q *queuer) withRescueSlot(ctx context.Context, query func()) {
 	select {
 	case q.rescueSlots <- struct{}{}:
@@ -367,6 +376,7 @@ func (q *queuer) delayAck() {
 		return
 	}
 
+	// If the subscriber can stop the message's partition, the wait delays no other partition, and need not end early.
 	crowded := q.holder.crowded
 	if slot := q.slot(); slot != nil {
 		if !slot.Stall() {

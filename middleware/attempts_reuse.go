@@ -16,8 +16,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file handles an ID that arrives with different payloads. Every consumer gets a warning, and Config.Strict
-// adds a [payloadKeeper].
+// This file handles an ID that arrives with different payloads. The inbox handles only one of them, and skips the
+// others as duplicates. Every consumer gets a warning, and Config.Strict adds a [payloadKeeper].
+//
+// [identity.Payloads] detects the reuse. A sighting is its record of one delivery.
 
 // warnIfReused logs a warning if the ID of a delivery that has returned err belongs to another payload.
 func warnIfReused(j *job, s identity.Sighting, err error) {
@@ -45,12 +47,13 @@ func (a *attemptsStage) logReusedID(key inbox.Key) {
 	}
 }
 
-// ReportReusedID implements [delivery.ReuseReporter].
+// ReportReusedID implements [delivery.ReuseReporter]. It logs the warning, and returns an error under Config.Strict.
 func (a *attemptsStage) ReportReusedID(key inbox.Key) error {
 	a.logReusedID(key)
 	return logIDReused.Err(a.cfg.Logger, keyFields(key))
 }
 
+// deadReusedLine returns the log line for a payload that is dead because another payload has taken its ID.
 func deadReusedLine() logline.Error {
 	line := logDeadInvalid
 	line.Detail = "A message with the same ID was processed. This message is stored as a dead letter."
@@ -64,7 +67,7 @@ type payloadKeeper struct {
 	moveCopy identity.CopyMover  // also nil for the memory store
 }
 
-// keepSkipped keeps a delivery that was skipped as the duplicate of another payload. It returns nil if the
+// keepSkipped stores a message as dead if it was skipped as the duplicate of another payload. It returns nil if the
 // delivery can be acked.
 func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	d := e.record.Delivery
@@ -81,6 +84,7 @@ func (k *payloadKeeper) keepSkipped(e *executor, s identity.Sighting) error {
 	warnOfReuse(&e.job)
 	cause := logIDReused.Err(e.cfg.Logger, keyFields(d.Entry().Key))
 
+	// If another process has handled the ID, this process cannot know with which payload.
 	differs, certain := e.payloads.Resolve(s)
 	if certain && !differs {
 		return nil
@@ -131,6 +135,7 @@ func (k *payloadKeeper) keepFailed(e *executor, s identity.Sighting, r identity.
 		d.Confirm(d.Entry().Key)
 	}
 
+	// If another payload has succeeded meanwhile, this delivery counts as skipped, so keepSkipped stores it.
 	if e.payloads.Differs(s, d) {
 		if differs, certain := e.payloads.Resolve(s); differs && certain {
 			d.Report(delivery.Duplicate, nil)
@@ -216,6 +221,7 @@ func (k *payloadKeeper) superseding(e *executor, failed identity.Copy) message.H
 	}
 
 	return func(msg *message.Message) ([]*message.Message, error) {
+		// Add the move to the writes that precede the commit, for this run only.
 		outer := d.BeforeCommit.Load()
 		both := func(ctx context.Context, key inbox.Key) error {
 			if outer != nil {
@@ -272,11 +278,13 @@ func (k *payloadKeeper) mayHaveCommitted(e *executor, s identity.Sighting) bool 
 		return false
 	}
 
+	// The ID is processed, or the lookup has failed. A commit by another delivery does not count.
 	_, byAnother := e.payloads.Resolve(s)
 	return !byAnother
 }
 
-// moveAfterCommit serves the memory store, and a handler that has committed the transaction itself.
+// moveAfterCommit stores the superseded message r as dead in a separate transaction. That is necessary if it could
+// not move in the handler's transaction: with the memory store, or if the handler has committed that transaction itself.
 func (k *payloadKeeper) moveAfterCommit(e *executor, r identity.Record, cause error) {
 	d := e.record.Delivery
 	warnOfReuse(&e.job)

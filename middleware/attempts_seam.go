@@ -14,14 +14,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/middleware/internal/rewriting"
 )
 
-// strategyChooser chooses the [identity.Strategy] of a delivery. It is the only link from this package to package rewriting.
+// strategyChooser chooses the [identity.Strategy] of a delivery, which names the row of a stored message. It is the
+// seam between this package and package rewriting, which supports middlewares that change IDs or split a message
+// into parts. No other file uses that package.
 //
 // A delivery starts with [identity.Plain]. It changes to [rewriting.Strategy] if the application asks for probes,
-// or once the watcher has found a changed ID or a part. A handler without middlewares needs no watcher.
+// or once the watcher has found a changed ID or a part. A probe runs the application's middlewares without the
+// handler. A handler without middlewares needs no watcher.
 type strategyChooser struct {
 	executor *executor
 	watcher  rewriting.Watcher
-	watches  bool
+	watches  bool // watcher is set
 }
 
 type consumers = rewriting.Consumers
@@ -93,7 +96,8 @@ func (s *strategyChooser) run(next message.HandlerFunc) ([]*message.Message, err
 	return produced, err
 }
 
-// beforeWaiting is called before a message is named that must wait for its first run.
+// beforeWaiting updates the strategy before it names a message that must wait for its first run. It warns if the
+// message will be stored with a tenant or idempotency key that a middleware may still change.
 func (s *strategyChooser) beforeWaiting() {
 	if !s.watches {
 		return
@@ -113,7 +117,8 @@ func (s *strategyChooser) warnOfProvisionalKey() {
 	}
 }
 
-// reload is called before a message is named whose failure may have occurred in another process.
+// reload reads whether another process has found that the consumer splits messages, and updates the strategy.
+// It is called before a message is named whose failure may have occurred in such a process.
 func (s *strategyChooser) reload(timeout time.Duration) error {
 	if !s.watches {
 		return nil
@@ -122,8 +127,8 @@ func (s *strategyChooser) reload(timeout time.Duration) error {
 	return s.watcher.LoadMark(timeout)
 }
 
-// afterError is called after the following stages have returned cause. If done is true, err is the result of
-// the delivery.
+// afterError lets the watcher examine cause, the error of the following stages, and updates the strategy.
+// If done is true, the failure needs no further handling, and err is the result of the delivery.
 func (s *strategyChooser) afterError(cause error) (done bool, err error) {
 	if !s.watches {
 		return false, nil
@@ -166,7 +171,8 @@ func (s *strategyChooser) countedIDs(queued bool) []string {
 	return rewriting.CountedIDs(s.executor.record, queued)
 }
 
-// MayDeadLetter implements [pipeline.Attempts].
+// MayDeadLetter implements [pipeline.Attempts]. It reports whether a failed delivery may go to the dead-letter topic.
+// It must not if the message is processed or a duplicate, or if the delivery has lost its lease.
 func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	e := executorOf(msg)
 	if e == nil || !e.chooser.isWhole() { // a part can finish the row of its message, which ends the lease
@@ -186,7 +192,7 @@ func (a *attemptsStage) MayDeadLetter(msg *message.Message) bool {
 	return !e.isRejectedDuplicate()
 }
 
-// NextPart implements [pipeline.Attempts].
+// NextPart implements [pipeline.Attempts]. It tells the watcher that a middleware passes on a further message.
 func (a *attemptsStage) NextPart(msg *message.Message) error {
 	if e := executorOf(msg); e != nil && e.chooser.watches {
 		return e.chooser.watcher.NextPart(msg)
@@ -194,7 +200,8 @@ func (a *attemptsStage) NextPart(msg *message.Message) error {
 	return nil
 }
 
-// SkipStored implements [pipeline.Attempts].
+// SkipStored implements [pipeline.Attempts]. It runs inside the application's middlewares, and keeps a message from
+// the handler if its final ID shows that it is already retrying or dead in another row.
 func (a *attemptsStage) SkipStored(next message.HandlerFunc) message.HandlerFunc {
 	if a.ids.Final {
 		return next
@@ -233,7 +240,7 @@ func realDelivery(d *delivery.Delivery) *delivery.Delivery {
 	return d
 }
 
-// rewritingHost implements [rewriting.Host].
+// rewritingHost gives package rewriting the operations of an executor. [rewriting.Host] describes them.
 type rewritingHost struct{ executor *executor }
 
 func (h rewritingHost) State(key inbox.Key) (inbox.State, error) { return h.executor.stateOf(key) }
@@ -260,7 +267,7 @@ func (h rewritingHost) Known(key inbox.Key) bool {
 
 func (h rewritingHost) Fail(r identity.Record, cause error) error {
 	f := h.executor.failure(failedRun, cause, notCounted)
-	f.source = fromNowhere
+	f.source = fromNowhere // a part has finished the delivered row
 	_, err := h.executor.settleRun(r, f)
 	return err
 }

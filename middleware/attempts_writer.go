@@ -15,7 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
-// storeWriter makes the writes of [Attempts]. Except for queue, they continue after the delivery's context is canceled.
+// storeWriter makes the writes of [Attempts]: failure counts, delayed retries and dead messages. Except for queue,
+// they continue after the delivery's context is canceled.
 type storeWriter struct {
 	*job
 	holder *holder
@@ -178,6 +179,7 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 	p.Error = f.cause.Error()
 	p.Counted = f.counted || d.count != countAttempt
 
+	// Let the store recognize a copy of a stored retry. It then returns ErrAlreadyStored instead of counting.
 	if f.isExcusable() {
 		r.Details.Copy = &p
 		r.Details.SkipsStored = !w.deliversStored()
@@ -200,6 +202,8 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 			return count(ctx, p)
 		})
 	})
+
+	// The row has stayed leased, so this delivery is a copy, whose advance count must not remain.
 	if errors.Is(err, delivery.ErrRowLeased) && f.advanceCount > 0 {
 		w.uncount()
 	}
@@ -207,7 +211,8 @@ func (w storeWriter) writeCount(r identity.Record, f failure, count func(context
 	return err
 }
 
-// excuseCopy returns the result of a failure that the store has recognized as that of a copy.
+// excuseCopy returns the result of a failure that the store has not counted, because the delivery is a copy of a
+// stored retry. It reverts any advance count.
 func (w storeWriter) excuseCopy(r identity.Record, f failure) writtenFailure {
 	f.copyOfStored = true
 	d := decide(w.policy, f)
@@ -242,6 +247,7 @@ func (w storeWriter) writeWithRetries(r identity.Record, write func(context.Cont
 			return err
 		}
 
+		// A transaction that never began has only waited for a connection, and can be repeated.
 		began := !errors.As(err, new(delivery.NotBegunError))
 
 		// Watermill would take context.Canceled for a shutdown.
@@ -329,6 +335,7 @@ func (w storeWriter) bury(res writtenFailure) (_ writtenFailure, err error) {
 	return res, nil
 }
 
+// writeDead stores row as dead. The store runs the dead hook, if there is one, in the same transaction.
 func (w storeWriter) writeDead(row identity.Record, res writtenFailure) error {
 	hook := w.deadHook(res.hook)
 	row.Details.NoHook = hook == nil
@@ -358,7 +365,8 @@ func (w storeWriter) writeDead(row identity.Record, res writtenFailure) error {
 	return err
 }
 
-// nameInvalid gives a generated ID to a message that cannot be decoded or has no valid ID.
+// nameInvalid gives a generated ID to a message that cannot be decoded or has no valid ID, so that it can be stored
+// as dead. Where possible, that ID is the same in each redelivery.
 func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 	r := res.record
 	unreadable := delivery.UnreadableIn(w.ctx)
@@ -369,9 +377,10 @@ func (w storeWriter) nameInvalid(res writtenFailure) writtenFailure {
 	}
 
 	res.counted = false
-	if !undecoded && identity.ValidID(r.Key.MessageID) {
+	if !undecoded && identity.ValidID(r.Key.MessageID) { // only another part of the key is invalid
 		return res
 	}
+
 	if !isUnusable(res.cause) {
 		res.cause = errors.Join(res.cause, r.Key.Validate())
 	}
@@ -403,6 +412,7 @@ func (w storeWriter) limitDeadHook(ctx context.Context) context.Context {
 	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok {
 		cfg.SpareConnections = handler.SpareConnections()
 	}
+
 	r := cfg.poolRequest(ctx, w.record.Key.Consumer)
 	r.Urgent = true // the delivery must not wait for its consumer's whole backlog
 	return r
@@ -511,6 +521,7 @@ func (w storeWriter) writeOrLog(operation string, write func(context.Context) er
 	w.logWriteFailure(err, operation, w.record.Key)
 }
 
+// reportDead counts a dead message in the metrics, and logs it with advice that depends on whether its hook has run.
 func (w storeWriter) reportDead(row identity.Record, res writtenFailure) {
 	w.metrics.Dead.Add(context.WithoutCancel(w.ctx), 1, row.Key.Consumer)
 
@@ -536,14 +547,16 @@ func (w storeWriter) logNextTry(r identity.Record, attempts int, wait time.Durat
 	}))
 }
 
+// logUnstored logs that r could not be stored as retrying or dead.
 func (w storeWriter) logUnstored(err error, r identity.Record) {
-	if errors.Is(err, delivery.ErrRowLeased) { // the store works
+	if errors.Is(err, delivery.ErrRowLeased) { // the store works, and already has the message
 		return
 	}
 	logFailedMessageNotStored.LogRepeating(w.cfg.Logger, err,
 		keyFields(r.Key).Add(watermill.LogFields{"topic": r.Topic, "bytes": len(r.Delivery.Original.Payload)}))
 }
 
+// failureOf returns the argument of [FailureStore.Fail] for r.
 func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
 	return inbox.Failure{
 		Consumer:  r.Key.Consumer,
@@ -554,7 +567,8 @@ func failureOf(r identity.Record, cause error, counted bool) inbox.Failure {
 	}
 }
 
-// deadOf copies the payload, because the subscriber may deliver its bytes again.
+// deadOf returns the argument of [Burier.Bury] for r. It copies the payload, because the subscriber may deliver
+// its bytes again.
 func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	return inbox.Dead{
 		Consumer:       r.Key.Consumer,
@@ -569,6 +583,7 @@ func deadOf(r identity.Record, cause error, attempts int) inbox.Dead {
 	}
 }
 
+// warnMayBeProcessed adds a warning for the operator to the error of a dead message.
 func warnMayBeProcessed(cause error) error {
 	return fmt.Errorf("this payload may already have been processed, so check its effects before a replay: %w", cause)
 }

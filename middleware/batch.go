@@ -183,11 +183,13 @@ type batcher struct {
 	failedBefore failedIDs
 	startGuard   *lateStartGuard // shared with handleAlone
 
-	queue             // its mutex also guards the fields below
-	leading           bool
+	queue                             // its mutex also guards the fields below
+	leading           bool            // the leader is running
 	testBatchComplete <-chan struct{} // set only by package routertest; see gatherInTest
 }
 
+// handle queues the message, and waits until the leader has processed it in a batch or has released it.
+// It handles a released message itself, in a separate transaction.
 func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	m := &member{
 		msg:         msg,
@@ -213,14 +215,15 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	if !ok {
 		return nil, b.cfg.UnitOfWork.expiredError(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
 	}
-	if done == nil {
+	if done == nil { // a batch has processed or skipped the message
 		return nil, nil
 	}
 
+	// The leader continues when done is closed.
 	m.yield = sync.OnceFunc(func() { close(done) })
 	defer m.yield()
 
-	failed := true
+	failed := true // remains if the handler panics
 	defer func() { b.failedBefore.note(m.key.MessageID, failed) }()
 
 	produced, err := b.handleAlone(m)

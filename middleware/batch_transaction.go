@@ -16,6 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file runs the transaction of one batch, in the leader's goroutine; see [batcher].
+
 // ErrBatchOutput is returned if a [BatchFunc] returns messages but has no outbox. Watermill cannot
 // publish those messages, because they do not belong to a single delivery.
 var ErrBatchOutput = errors.New("batch: the batch handler returned messages, but it has no outbox; configure Outbox")
@@ -27,7 +29,7 @@ func (b *batcher) run(batch []*member) {
 		batch = b.handleTogether(batch)
 	}
 	for _, m := range batch {
-		<-m.release()
+		<-m.release() // the message's own goroutine handles it, and the next message waits for that
 	}
 }
 
@@ -72,11 +74,11 @@ func (b *batcher) handleTogether(batch []*member) (left []*member) {
 type batchTx struct {
 	b          *batcher
 	members    []*member
-	slot       *connpool.Request
-	outcomes   []inbox.Outcome // one per member
-	firsts     *inbox.Firsts   // why duplicates are skipped
-	fresh      []*member       // the members passed to the batch handler
-	phaseStart time.Time       // start of the current phase, if durations are measured
+	slot       *connpool.Request // the transaction's place in the pool's limit
+	outcomes   []inbox.Outcome   // one per member
+	firsts     *inbox.Firsts     // why duplicates are skipped
+	fresh      []*member         // the members passed to the batch handler
+	phaseStart time.Time         // start of the current phase, if durations are measured
 }
 
 // transact inserts the inbox rows and calls the batch handler in one transaction, which is retried after a conflict.
@@ -226,6 +228,7 @@ func commonTenant(members []*member) string {
 	return tenant
 }
 
+// claimsOf returns, by message ID, the leases of the members that the inbox delivers.
 func claimsOf(members []*member) map[string]inbox.Claim {
 	claims := map[string]inbox.Claim{}
 	for _, m := range members {

@@ -189,7 +189,7 @@ func Chain(cfg ChainConfig) ([]message.HandlerMiddleware, error) {
 	}
 
 	s.SkipStored = s.Attempts.SkipStored
-	if customID {
+	if customID { // only the application's MessageID function can make an ID ambiguous
 		s.AmbiguousID = s.Attempts.ReportAmbiguousID
 	}
 
@@ -278,6 +278,7 @@ func beginDelivery(configured func(*message.Message) string, onDead *chainHook, 
 	}
 }
 
+// deliveryConsumer returns the consumer name that beginDelivery has determined.
 func deliveryConsumer(msg *message.Message) string { return delivery.RouteIn(msg.Context()).Consumer }
 
 // requireDelivery fails a message whose context was dropped by an application's middleware.
@@ -376,7 +377,8 @@ func (c ChainConfig) Validate() error {
 	return pipeline.JoinDistinct(append(p.Errors, inboxErr, outboxErr)...)
 }
 
-// chainHook is the [delivery.HookedHandler] of a chain.
+// chainHook is the [delivery.HookedHandler] of a chain. Through it, the inbox subscriber finds the dead hook and the
+// settings for its transaction.
 type chainHook struct {
 	hook  DeadHook
 	spare int

@@ -15,6 +15,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/tables/pauses"
 )
 
+// This file makes a [Chain] obey a pause of its consumer. Unlike package router, a chain cannot inspect its
+// subscriber, so it infers the subscriber's properties from its type name.
+
 // pauseStages returns the stages that make a chain obey pauses, or nil if the store has none.
 func (c ChainConfig) pauseStages() *pipeline.Pause {
 	source, ok := unwrap.As[pauses.Source](c.Inbox)
@@ -32,6 +35,8 @@ func (c ChainConfig) pauseStages() *pipeline.Pause {
 	}
 }
 
+// pausePlan decides how msg waits for the end of a pause: whether it is stored in the inbox, and otherwise how long
+// it stays unacked before it is nacked.
 func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeline.PausePlan {
 	ctx := msg.Context()
 	consumer := c.Consumer(msg)
@@ -55,7 +60,7 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 		plan.Safe = s.Safe
 		plan.Requeue = func() { s.Requeue(d.Message) }
 	case transport.NackMayDiscard(name):
-		plan.Hold = 0
+		plan.Hold = 0 // no limit, so the message is never nacked
 	case traits.Serial, c.Transaction.Joiner != nil:
 		plan.Hold = min(plan.Hold, transport.TransactionHold)
 	case traits.Ordering == transport.Unknown && c.Policy.Hold == 0 && ctx.Done() != nil:
@@ -65,7 +70,8 @@ func (c ChainConfig) pausePlan(msg *message.Message, cache *pauses.Cache) pipeli
 	return plan
 }
 
-// chainBacklogs holds the paused backlog of each handler that uses a [Chain].
+// chainBacklogs tracks, for each handler that uses a [Chain], the messages that a pause has moved to the inbox.
+// Later messages are stored behind them, so that they keep their order.
 type chainBacklogs struct {
 	ackDelay  time.Duration
 	byHandler sync.Map
@@ -99,9 +105,11 @@ func (c *chainBacklogs) hold(msg *message.Message) delivery.Hold {
 	}
 
 	s := found.(*subscription)
-	if s.KeepsBacklog() {
+	if s.KeepsBacklog() { // paused messages stay in the broker
 		return delivery.Hold{}
 	}
+
+	// Unless the subscriber is known to deliver one message at a time, watch whether it has an order to keep.
 	if s.InFlight != 1 {
 		s.Observe(msg)
 	}

@@ -65,6 +65,8 @@ type timedHook struct {
 	deadline    time.Time   // also applies to a rerun after a conflict
 }
 
+// run calls the hook with its deadline. The first call starts that deadline, and extends the transaction's timer
+// beyond it, so that the commit has time too.
 func (h *timedHook) run(ctx context.Context, dead inbox.Dead) error {
 	const commitTime = 5 * time.Second
 	if h.deadline.IsZero() {
@@ -79,5 +81,5 @@ func (h *timedHook) run(ctx context.Context, dead inbox.Dead) error {
 		return err
 	}
 
-	return limited.Err()
+	return limited.Err() // a hook that has timed out fails, even if it returns nil
 }

@@ -66,3 +66,14 @@
 // The middlewares access storage through small interfaces. The stores of packages inboxstore and
 // outboxstore implement them, and a custom store can too.
 package middleware
+
+// Where to start reading
+//
+// The files follow the message flow in ARCHITECTURE.md. A file whose name extends another's belongs to that stage.
+//
+//   - A successful delivery passes telemetry.go, attempts.go, retry.go, errors.go, inbox_lookup.go, unitofwork.go,
+//     inbox.go and outbox.go, in that order. chain.go assembles these stages.
+//   - For a failure, read attempts_executor.go, and then attempts_decision.go, attempts_executor_failure.go and
+//     attempts_writer.go. policy.go classifies errors and computes backoffs.
+//   - shared.go, batch.go and leased.go are the other handler modes. The first two use queue.go.
+//   - logs.go declares the log lines.

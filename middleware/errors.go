@@ -16,11 +16,17 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file has the middlewares and helpers that turn the ways in which a handler can fail, such as a panic,
+// a nack or a cancellation, into errors that the outer stages can classify, log and store.
+
+// errNacked is the error of a run whose handler has nacked the message and returned nil.
 var errNacked = pipeline.ErrNacked
 
 // blameHandler makes every error of the handler count as an attempt; see [pipeline.Blame].
 var blameHandler = pipeline.MapError(pipeline.BlameUnexcused)
 
+// unlessNacked returns the error of a run whose handler has returned err. A run that has nacked msg fails even
+// if err is nil.
 func unlessNacked(msg *message.Message, err error) error {
 	if err != nil {
 		return withReadableText(err)
@@ -42,6 +48,7 @@ func withReadableText(err error) (readable error) {
 			readable = fmt.Errorf("the handler returned an error of type %T whose Error method panics; on success, return nil instead of a typed nil pointer", err)
 		}
 	}()
+
 	_ = err.Error()
 	return err
 }
@@ -152,6 +159,7 @@ func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
 
 const shortErrorLength = 1024 - len("…") // Google Cloud Pub/Sub limits an attribute to 1,024 bytes
 
+// shortError has the truncated text of the error that it wraps.
 type shortError struct{ error }
 
 func (e shortError) Error() string { return inbox.Clean(e.error.Error(), shortErrorLength) }

@@ -68,6 +68,7 @@ func (c *InboxConfig) setDefaults() {
 	c.Logger = logline.Summarizing(cmp.Or[watermill.LoggerAdapter](c.Logger, logline.Unset{}))
 }
 
+// functions returns the functions that identify a message, with the default for MessageID.
 func (c InboxConfig) functions() identity.Functions {
 	f := identity.Functions{
 		Consumer:       c.Consumer,
@@ -126,6 +127,7 @@ func Inbox(store InboxStore, cfg InboxConfig) message.HandlerMiddleware {
 	}
 }
 
+// inboxMiddleware implements [Inbox]. [Batch] and [Shared] also use it, for its metrics and for confirmCommit.
 type inboxMiddleware struct {
 	store   InboxStore
 	cfg     InboxConfig
@@ -145,6 +147,8 @@ var (
 	batchEnded   = endedLines{succeeded: logBatchCommitted, failed: logBatchCommittedAndFailed}
 )
 
+// handle inserts the message's inbox row, and calls next unless that row already exists. Its frame is on the stack
+// while the handler runs, so the other steps are separate methods.
 func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc) (produced []*message.Message, err error) {
 	h, err := i.begin(msg)
 	if err != nil {
@@ -155,6 +159,7 @@ func (i *inboxMiddleware) handle(msg *message.Message, next message.HandlerFunc)
 	}
 	defer h.countFailure()
 
+	// An intake of package throttle needs to know whether the handler has done anything else.
 	effects := delivery.In(h.ctx).Effects()
 	effects.Begin()
 	produced, h.handlerErr = next(msg)
@@ -202,6 +207,7 @@ func wrapInsertError(err error) error {
 	return fmt.Errorf("%w: %w", inbox.ErrStore, err)
 }
 
+// newHandling identifies the message. It fails if the message is spurious, or if the inbox cannot store its key.
 func (i *inboxMiddleware) newHandling(msg *message.Message) (*inboxRun, error) {
 	h := &inboxRun{inboxMiddleware: i, ctx: msg.Context(), key: keyOf(msg, i.cfg), handlerErr: errUnfinished}
 	if isSpurious(msg, h.key) {
@@ -259,13 +265,14 @@ type inboxRun struct {
 	ctx        context.Context
 	key        inbox.Key
 	phaseStart time.Time // start of the current phase, if durations are measured
-	joined     bool      // the transaction is joined
-	handlerErr error     // the handler's result
+	joined     bool      // the transaction belongs to the subscriber, so committed is never called
+	handlerErr error     // errUnfinished until the handler has returned
 }
 
 // errUnfinished is the result of a handler that panicked or called runtime.Goexit.
 var errUnfinished = errors.New("the handler panicked")
 
+// countFailure updates the metric of failed runs. It is deferred, so that it also counts a panic.
 func (h *inboxRun) countFailure() {
 	if h.handlerErr != nil && !isPaused(h.handlerErr) {
 		h.metrics.Failed.Add(h.ctx, 1, h.key.Consumer)
@@ -294,8 +301,9 @@ func (h *inboxRun) complete(msg *message.Message) error {
 	return nil
 }
 
-// beforeCommit calls [delivery.Effects.BeforeCommit] and [delivery.Delivery.BeforeCommit]. ctx has the transaction
-// and the values of the delivery's context.
+// beforeCommit makes the writes that other stages have registered for the transaction that marks key as processed;
+// see [delivery.Effects.BeforeCommit] and [delivery.Delivery.BeforeCommit]. ctx has the transaction and the values
+// of the delivery's context.
 func beforeCommit(ctx context.Context, key inbox.Key) error {
 	d := delivery.In(ctx)
 	if d == nil {
@@ -325,10 +333,12 @@ func (h *inboxRun) countJoined(msg *message.Message) {
 	count()
 }
 
+// confirm is the [uow.Confirm] callback of the run; see [inboxMiddleware.confirmCommit].
 func (h *inboxRun) confirm(ctx context.Context) (bool, error) {
 	return h.confirmCommit(ctx, h.handlerErr, h.key)
 }
 
+// committed runs after the commit, and counts the message as handled.
 func (h *inboxRun) committed() {
 	if h.handlerErr == nil { // otherwise the handler committed and then failed
 		h.metrics.Commit.Since(h.ctx, h.phaseStart, h.key.Consumer)
@@ -365,6 +375,8 @@ func (i *inboxMiddleware) rowsExist(ctx context.Context, keys []inbox.Key) (bool
 	return true, nil
 }
 
+// logEnded logs, for each message, that its handler has committed the transaction itself. If the handler has then
+// failed, the message stays processed, which a metric counts.
 func (i *inboxMiddleware) logEnded(ctx context.Context, handlerErr error, keys ...inbox.Key) {
 	for _, key := range keys {
 		if handlerErr == nil {
@@ -383,6 +395,7 @@ type unusableKey struct{ error }
 
 func (u unusableKey) Unwrap() error { return u.error }
 
+// isUnusable reports whether err says that the delivered message has an invalid key or cannot be decoded.
 func isUnusable(err error) bool {
 	var key unusableKey
 	var message delivery.UnreadableError

@@ -30,6 +30,7 @@ func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subs
 	}
 }
 
+// joinable is the subscriber that [Joinable] returns.
 type joinable struct {
 	transport.Wrapper
 	timeout   time.Duration
@@ -37,9 +38,9 @@ type joinable struct {
 
 	mu     sync.Mutex
 	closed bool
-	stops  []context.CancelFunc
-	open   int // subscriptions that are still delivering
-	topics sync.WaitGroup
+	stops  []context.CancelFunc // each stops the new deliveries of one subscription
+	open   int                  // subscriptions that are still delivering
+	topics sync.WaitGroup       // the goroutine of each subscription
 }
 
 // Subscribe subscribes to the wrapped subscriber. Canceling ctx stops new deliveries, but does not
@@ -125,6 +126,7 @@ func (j *joinable) deliver(ctx context.Context, in <-chan *message.Message, out 
 		}
 
 		if !awaitAckOrNack(delivered, msg, ctx.Done()) {
+			// The shutdown has begun while the handler is running, so the handler gets j.timeout to finish.
 			late, cancel := context.WithTimeout(transport.InterruptIn(ctx), j.timeout)
 			defer cancel()
 			return awaitAckOrNack(delivered, msg, late.Done())
@@ -161,6 +163,7 @@ func (j *joinable) Close() error {
 		stop()
 	}
 	j.mu.Unlock()
+
 	j.topics.Wait()
 	return j.closeOnce()
 }

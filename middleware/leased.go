@@ -124,6 +124,7 @@ func Leased(work *uow.UnitOfWork, store LeaseStore, cfg LeasedConfig) message.Ha
 	}
 }
 
+// leasedMiddleware is the state that the deliveries of one [Leased] middleware share.
 type leasedMiddleware struct {
 	*unitOfWork // runs the transactions before and after the handler
 	store       LeaseStore
@@ -131,6 +132,7 @@ type leasedMiddleware struct {
 	metrics     *telemetry.Inbox
 }
 
+// handle takes the lease on the message, and runs the handler unless the message is a duplicate or already leased.
 func (l *leasedMiddleware) handle(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	key := keyOf(msg, l.cfg.Inbox)
 	if isSpurious(msg, key) {
@@ -350,7 +352,7 @@ func (h *hold) refused(err error) error {
 type hold struct {
 	*leasedMiddleware
 	key          inbox.Key
-	duration     time.Duration
+	duration     time.Duration // of the lease
 	lease        inbox.Lease
 	firsts       *inbox.Firsts // why a duplicate is skipped
 	lostInOutage atomic.Bool   // the lease was lost because the database was unavailable
@@ -464,6 +466,8 @@ func (h *hold) complete(msg *message.Message, stage func(context.Context) error)
 	return err
 }
 
+// markProcessed marks the message as processed in the transaction of ctx. It returns [inbox.ErrLeaseLost] if this
+// delivery no longer has the lease.
 func (h *hold) markProcessed(ctx context.Context) error {
 	if h.key.Claim == nil {
 		err := h.store.CompleteLease(ctx, h.key, h.lease)

@@ -15,6 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file renews and releases the lease of a [hold], which is one run of a leased handler.
+
 // errRenewalOutage accompanies an [inbox.ErrLeaseLost] that says nothing about the message.
 var errRenewalOutage = errors.New("the database was unavailable")
 
@@ -169,7 +171,7 @@ func (h *hold) release(ctx context.Context) (lost bool) {
 }
 
 // isClaimLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
-// For d, see [connpool.ForLease].
+// d is the duration of the lease, which [connpool.ForLease] needs to get a connection in time.
 func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
 	starter, ok := claim.(delivery.Starter)
 	if !ok {

@@ -67,15 +67,20 @@ func withTenant(ctx context.Context, key inbox.Key) context.Context {
 	return delivery.WithTenant(ctx, key.Tenant)
 }
 
+// insertOutput inserts the messages that a handler has returned into the outbox, in the transaction of ctx and
+// under the handler's publish topic.
 func insertOutput(ctx context.Context, outbox Stager, produced []*message.Message) error {
 	if len(produced) == 0 {
 		return nil
 	}
+
 	topic := message.PublishTopicFromCtx(ctx)
 	if topic == "" {
 		return ErrNoPublishTopic
 	}
 
-	txmark.NoteEffect(ctx)
+	txmark.NoteEffect(ctx) // output is an effect of the handler; see delivery.Effects
+
+	// The outgoing messages must not inherit a delay from the context of the incoming message.
 	return pipeline.AfterSuccess(outbox.Stage(output.WithoutDelay(ctx), topic, produced...))
 }

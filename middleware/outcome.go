@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// The application's middlewares can replace or drop an error on its way to the outer stages. The inner stages
+// therefore also record their outcome in the [delivery.Delivery], with the functions in this file.
+
 // reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
 // increments the metric, marks the span and logs the reason at debug level. Every middleware that
 // skips duplicates must call it.
@@ -24,6 +27,8 @@ func reportDuplicate(msg *message.Message, metrics *telemetry.Inbox, key inbox.K
 	}
 
 	about := keyFields(key)
+
+	// If the first message has another ID, this message is a duplicate by its idempotency key.
 	first := firsts.Of(key.MessageID)
 	if first.MessageID != "" && first.MessageID != key.MessageID {
 		about["first_message_uuid"] = first.MessageID
@@ -54,7 +59,7 @@ func reportingResult(next message.HandlerFunc) message.HandlerFunc {
 		}
 
 		d.Report(delivery.Unknown, nil)
-		err = errUnfinished
+		err = errUnfinished // remains if next panics
 		defer func() { d.Leave(err) }()
 
 		return next(msg)

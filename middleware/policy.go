@@ -76,6 +76,7 @@ func IsPermanent(err error) bool {
 	return errors.As(err, &own) || errors.As(err, &foreign)
 }
 
+// permanentError is the mark that [Permanent] adds.
 type permanentError struct{ error }
 
 func (p permanentError) Unwrap() error { return p.error }

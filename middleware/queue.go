@@ -48,18 +48,19 @@ func (q *queue) sort() {
 	slices.SortStableFunc(q.waiting, func(x, y *member) int { return cmp.Compare(x.position, y.position) })
 }
 
-// member is a message in a queue.
+// member is a message in a queue. The goroutine that delivers it waits for an [answer] from the leader, which is
+// the goroutine that runs a transaction for several members.
 type member struct {
 	msg          *message.Message
 	ctx          context.Context // as delivered
 	key          inbox.Key
-	asDelivered  delivery.Snapshot
-	position     uint64
-	answered     chan struct{} // closed once answer is set
+	asDelivered  delivery.Snapshot // restores the message after a rollback
+	position     uint64            // in the subscription; 0 without an Order function
+	answered     chan struct{}     // closed once answer is set
 	answer       answer
-	queued       time.Time
-	yield        func() // if set, lets the queue continue; further calls have no effect
-	failedBefore bool   // Batch only
+	queued       time.Time // when the wait for a transaction began
+	yield        func()    // if set, lets the queue continue; further calls have no effect
+	failedBefore bool      // Batch only; see failedIDs
 
 	// Shared only.
 	loan     *uow.Loan               // the message's use of the shared transaction; nil after a rollback
@@ -81,6 +82,7 @@ func (m *member) release() answer {
 	return done
 }
 
+// reply wakes the goroutine that is waiting with the message.
 func (m *member) reply(a answer) {
 	m.answer = a
 	close(m.answered)
@@ -94,7 +96,7 @@ func (q *queue) await(m *member) (_ answer, ok bool) {
 		if q.leave(m) {
 			return nil, false
 		}
-		<-m.answered
+		<-m.answered // a transaction already has the message, and may still commit it
 	}
 
 	return m.answer, true
@@ -175,7 +177,8 @@ func (m *member) staysSeparate(err error) bool {
 // were handled separately. These messages keep getting separate transactions until they stop
 // failing, so that they do not roll back other messages again.
 //
-// A message whose ID is evicted can share a transaction again, and may roll it back once more.
+// The set is limited in size. A message whose ID is evicted can share a transaction again, and may
+// roll it back once more.
 type failedIDs struct{ ids bounded.Map[string, bool] }
 
 func (f *failedIDs) has(id string) bool {
@@ -183,6 +186,7 @@ func (f *failedIDs) has(id string) bool {
 	return found
 }
 
+// note adds id to the set if its message has failed, and removes it otherwise.
 func (f *failedIDs) note(id string, failed bool) {
 	if failed && id != "" {
 		f.ids.Set(id, true)

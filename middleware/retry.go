@@ -186,7 +186,7 @@ func logRun(_ context.Context, logger watermill.LoggerAdapter, err error, fields
 	logRunFailed.Log(logger, fields.Add(watermill.LogFields{"error": err.Error()}))
 }
 
-// logDelivery writes the line of a failed delivery.
+// logDelivery logs a failed delivery, and records in the delivery that its failure is logged.
 func logDelivery(ctx context.Context, logger watermill.LoggerAdapter, err error, fields watermill.LogFields) {
 	if d := delivery.In(ctx); d != nil {
 		d.FailureLogged.Store(true)

@@ -217,6 +217,8 @@ type leader struct {
 // separate one. A shared transaction that has run for this long is considered stalled.
 const maxQueueWait = time.Second
 
+// handle queues the message, and waits until a leader has processed it in a shared transaction or has released it.
+// It handles a released message itself, in a separate transaction.
 func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 	m, joined := s.admit(msg)
 	if !joined {
@@ -246,16 +248,18 @@ func (s *sharer) admit(msg *message.Message) (_ *member, joined bool) {
 	return m, s.join(m)
 }
 
-// handleSeparately handles a message in a separate transaction.
+// handleSeparately handles a message in a separate transaction, and remembers whether its redelivery needs one too.
 func (s *sharer) handleSeparately(m *member) ([]*message.Message, error) {
-	failed := true
+	failed := true // remains if the handler panics
 	defer func() { s.failedBefore.note(m.key.MessageID, failed) }()
+
 	produced, err := s.handleAlone(m)
 	failed = m.staysSeparate(err)
 	return produced, err
 }
 
-// join adds a message to the queue. It returns false if the message needs a separate transaction.
+// join adds a message to the queue, and starts another leader if the queue needs one. It returns false if the
+// message needs a separate transaction.
 func (s *sharer) join(m *member) bool {
 	if s.driver.Load() == driverUnsafe || s.failedBefore.has(m.key.MessageID) || delivery.In(m.ctx).IsRetry() {
 		return false
@@ -322,8 +326,8 @@ func (s *sharer) releaseLate() {
 	}
 }
 
-// hasActiveLeader reports whether a goroutine that runs shared transactions is likely to take the queued
-// messages soon, because it began its current transaction less than a second (maxQueueWait) ago.
+// hasActiveLeader reports whether a leader is likely to take the queued messages soon, because it began its
+// current transaction less than maxQueueWait ago. The caller holds s.mu.
 func (s *sharer) hasActiveLeader(now time.Time) bool {
 	for l := range s.leaders {
 		if now.Sub(l.since) < maxQueueWait {
@@ -351,7 +355,7 @@ const (
 )
 
 // planTransactions returns how many transactions may run concurrently, and how many messages each should take.
-// more is the number of messages that are about to be queued.
+// more is the number of messages that are about to be queued. The caller holds s.mu.
 func (s *sharer) planTransactions(more int) (transactions, messages int) {
 	all := len(s.waiting) + more
 	for l := range s.leaders {
@@ -405,7 +409,7 @@ func (s *sharer) take(l *leader) (taken []*member) {
 
 	if len(s.waiting) == 0 {
 		delete(s.leaders, l)
-		if s.lateTimer != nil && s.lateTimer.Stop() {
+		if s.lateTimer != nil && s.lateTimer.Stop() { // if it has already fired, releaseLate resets it
 			s.lateTimer = nil
 		}
 		return nil
@@ -441,6 +445,7 @@ const suspensionFactor = 20
 // maxSuspension limits how long sharing is suspended.
 const maxSuspension = time.Minute
 
+// suspend gives new messages separate transactions for a while, after a failed transaction has wasted the time lost.
 func (s *sharer) suspend(lost time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,6 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/output"
 )
 
+// This file inserts the messages that the handlers of a shared transaction return. If possible, the outbox buffers
+// them and inserts them together.
+
 // errOutputTogether marks a failure to insert the output of a shared transaction together. It does
 // not identify a message, so the handlers run again with one insert each.
 //
@@ -87,10 +90,11 @@ func (t *sharedTx) flushIfFull() error {
 	return nil
 }
 
-// separateOutputFor is how long a handler's output is inserted per message after such a failure.
+// separateOutputFor is how long a handler's output is inserted per message after an errOutputTogether.
 // The cause may recur in every transaction, and each failure repeats the handlers.
 const separateOutputFor = time.Minute
 
+// separateOutput disables the buffering of output for separateOutputFor.
 func (s *sharer) separateOutput() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

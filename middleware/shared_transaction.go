@@ -22,6 +22,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file runs one shared transaction, in the goroutine of a [leader]. The goroutines that deliver its messages
+// wait meanwhile.
+
 // SharedStore is a [BatchStore] that can safely insert all inbox rows of a shared transaction
 // before the first handler runs. It must prevent a handler from committing early, which would mark
 // the remaining messages as processed. With any other store, [Shared] inserts each row just before
@@ -135,22 +138,23 @@ func (t *sharedTx) divide() (others, failed []*member) {
 type sharedTx struct {
 	*sharer
 	members           []*member
-	slot              *connpool.Request
-	outcomes          []inbox.Outcome // one per member
-	insertsRowsSingly bool            // inbox rows are inserted one at a time
-	output            *output.Shared  // nil if returned messages are inserted per message
-	ran               []*member       // members whose handler has started
-	failed            []*member       // members whose handler has failed or has not returned yet
-	err               error           // the result of the last handler
-	committed         bool
-	phaseStart        time.Time
-	quickest          time.Duration
-	timer             *time.Timer // see startTimer
-	timedRun          atomic.Pointer[sharedRun]
-	keys              func() []inbox.Key // of all members
+	slot              *connpool.Request         // the transaction's place in the pool's limit
+	outcomes          []inbox.Outcome           // one per member; nil until the transaction has begun
+	insertsRowsSingly bool                      // inbox rows are inserted one at a time
+	output            *output.Shared            // nil if returned messages are inserted per message
+	ran               []*member                 // members whose handler has started
+	failed            []*member                 // members whose handler has failed or has not returned yet
+	err               error                     // the result of the last handler
+	committed         bool                      // can be set despite an error, if a handler has committed
+	phaseStart        time.Time                 // start of the current phase, if durations are measured
+	quickest          time.Duration             // the fastest run of the handler
+	timer             *time.Timer               // see startTimer
+	timedRun          atomic.Pointer[sharedRun] // the run that timer cancels
+	keys              func() []inbox.Key        // of all members
 }
 
-// attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks.
+// attempt runs the transaction. If it does not commit, attempt runs the handlers' rollback hooks. It stores its
+// result in *err before that, so that a hook that panics does not replace it; see [runIsolated].
 func (t *sharedTx) attempt(err *error) {
 	defer func() {
 		for _, m := range t.ran {
@@ -263,7 +267,8 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 }
 
 // insertRows inserts the inbox rows of all messages if the store supports that. Otherwise it sets
-// t.insertsRowsSingly, so that each row is inserted just before its handler runs.
+// t.insertsRowsSingly, so that each row is inserted just before its handler runs. The caller must call end
+// before the commit; see [SharedStore.TryBeginShared].
 func (t *sharedTx) insertRows(ctx context.Context) (end func(context.Context) error, err error) {
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 	if t.sharedStore != nil {
@@ -347,6 +352,7 @@ const maxSharedRun = 5 * time.Second
 
 var errSlow = fmt.Errorf("the handler exceeded the %s limit for a shared transaction", maxSharedRun)
 
+// errSeparate fails a run that has called [delivery.Handling.RequireSeparate], so that it is repeated alone.
 var errSeparate = errors.New("the handler called Erase, which needs a separate transaction")
 
 // sharedRun is one run of a handler in a shared transaction. Its fields share an allocation.

@@ -33,7 +33,8 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 			ctx, span := tracer.Start(msg.Context(), msg.Metadata, func() (string, []attribute.KeyValue) {
 				return describeSpan(msg, cfg.Consumer(msg))
 			})
-			returned := false
+
+			returned := false // stays false if next panics
 			defer func() {
 				msg.SetContext(delivered)
 				if !returned {
@@ -58,6 +59,8 @@ func Telemetry(cfg InboxConfig) message.HandlerMiddleware {
 	}
 }
 
+// recordOutcome adds the delivery's outcome to its span. A nil err means an ack, which also follows a failure
+// that was stored or dead-lettered.
 func recordOutcome(span trace.Span, d *delivery.Delivery, err error) {
 	outcome, cause := d.Outcome()
 	if err != nil {
@@ -89,8 +92,11 @@ func errorType(err error) string {
 	return telemetry.ErrorOther
 }
 
+// describeSpan returns the topic and the attributes of a delivery's span.
 func describeSpan(msg *message.Message, consumer string) (topic string, attributes []attribute.KeyValue) {
 	ctx := msg.Context()
+
+	// Package router also knows the name of the subscriber inside any wrappers.
 	innerName := ""
 	if h, ok := delivery.RouteIn(ctx).Handler.(interface{ SubscriberName() string }); ok {
 		innerName = h.SubscriberName()

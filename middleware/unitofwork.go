@@ -113,11 +113,14 @@ func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddl
 	return u.wrap
 }
 
+// unitOfWork is the state that the deliveries of one [UnitOfWork] middleware share. [Shared], [Batch] and
+// [Leased] also use it, for the transactions of single messages.
 type unitOfWork struct {
 	work           *uow.UnitOfWork
 	cfg            UnitOfWorkConfig
 	outageLoggedAt atomic.Pointer[time.Time] // when an outage was last logged
-	// runsHandler is false for the short transactions of leased mode, which need no slot.
+	// runsHandler is false for the short transactions of leased mode, to which the pool's limit
+	// on handler transactions does not apply.
 	runsHandler bool
 	startGuard  lateStartGuard
 
@@ -126,6 +129,7 @@ type unitOfWork struct {
 	isolationChecked atomic.Bool // see checkJoinedIsolation
 }
 
+// wrap is the middleware: it runs next in a transaction, and reports the result to the delivery.
 func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
 	return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
 		return u.handle(msg, nil, next)
@@ -146,7 +150,9 @@ func (u *unitOfWork) separately(next message.HandlerFunc) func(*member) ([]*mess
 	}
 }
 
-// handle runs next in a transaction. m is nil unless the message has waited in a [queue].
+// handle runs next in the subscriber's transaction if it can join one, and otherwise in a new transaction.
+// It repeats a new transaction while the database is unavailable. m is nil unless the message has waited in
+// a [queue].
 func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
@@ -154,6 +160,8 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 		if ok {
 			return u.handleJoined(msg, with, next)
 		}
+
+		// The subscriber has no transaction to join, but its package can provide the new one to the handler.
 		if with.Provide != nil {
 			next = providing(with.Provide, next)
 		}
@@ -161,6 +169,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 
 	r := &txRunner{unitOfWork: u, ctx: ctx, msg: msg, member: m, next: next}
 	r.asDelivered = delivery.Capture(msg)
+
 	succeeded := false
 	defer func() {
 		r.timeout.stop()
@@ -177,6 +186,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 		}
 
 		if err := r.awaitRetry(err); err != nil {
+			// An outage can excuse a timeout. On MySQL, a lock wait can hide the failure of an earlier run.
 			return nil, r.settleAbandoned(r.timeout.excuse(err))
 		}
 	}
@@ -194,9 +204,9 @@ type txRunner struct {
 
 	// These fields describe the latest call of once.
 	began     time.Time
-	tries     int
+	tries     int   // how often next was called
 	succeeded bool  // next has returned nil in the latest transaction
-	conflict  error // ended the previous transaction
+	conflict  error // the conflict that has ended the previous transaction
 	produced  []*message.Message
 
 	// These fields describe all calls of once.
@@ -230,7 +240,7 @@ func (r *txRunner) once() error {
 	for {
 		r.succeeded = false
 		err := r.work.Do(begin, r.try, options...)
-		if r.succeeded {
+		if r.succeeded { // an error then comes from the commit, not from the handler
 			err = pipeline.AfterSuccess(err)
 		}
 		if err == nil {
@@ -360,11 +370,13 @@ func (r *txRunner) awaitRetry(err error) error {
 	return nil
 }
 
-// awaitTimeout lets a message that is too late time out like any other in the queue.
+// awaitTimeout waits for the deadline of a message that has too little time left to start; see [lateStartGuard].
+// The message then times out like any other that is waiting for a transaction.
 func (r *txRunner) awaitTimeout() {
 	if r.member != nil && r.member.yield != nil {
 		r.member.yield() // or the messages behind it would time out too
 	}
+
 	// The wait has its own limit, because a middleware may have detached r.ctx from HandleTimeout.
 	deadline, _ := deadlineOf(r.ctx, r.msg)
 	timeutil.Sleep(r.ctx, time.Until(deadline)+time.Second, r.cfg.Closing)
@@ -439,6 +451,7 @@ func (u *unitOfWork) responds(ctx context.Context) bool {
 	return err == nil || health.AtConnectionLimit(err)
 }
 
+// fields returns the log fields that identify msg. Its key is not known yet, so they contain its UUID.
 func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
 	return watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
@@ -446,6 +459,8 @@ func (u *unitOfWork) fields(msg *message.Message) watermill.LogFields {
 	}
 }
 
+// wait logs the outage that err reports, unless it was logged recently, and sleeps for delay. It returns false
+// if the delivery is canceled or the shutdown begins first.
 func (u *unitOfWork) wait(ctx context.Context, msg *message.Message, delay time.Duration, err error) bool {
 	// All deliveries wait during an outage. The swap chooses one of them to log it.
 	now := time.Now()

@@ -16,9 +16,11 @@ import (
 // Such a lock wait normally means that another delivery is running, and counts no attempt. This file keeps it from
 // hiding the failure that has caused it.
 
-// settleAbandoned returns the result of a call of [unitOfWork.handle] that has failed with err.
+// settleAbandoned returns the result of a call of [unitOfWork.handle] that has failed with err. If the handler has
+// abandoned a statement, it records that in the delivery. If this call has only waited for such a statement, it
+// returns the error of the earlier run instead of err, so that the attempt counts.
 func (r *txRunner) settleAbandoned(err error) error {
-	if !r.runsHandler || !r.work.Dialect().Stepwise() {
+	if !r.runsHandler || !r.work.Dialect().Stepwise() { // only MySQL and MariaDB are stepwise
 		return err
 	}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/delivery"
 )
 
+// errTooLate ends a transaction whose handler [lateStartGuard] has not started. It counts as no attempt.
 var errTooLate = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 
 // lateStartGuard keeps a handler from starting if the wait for its transaction has used up the message's
@@ -71,7 +72,8 @@ func (d *lateStartGuard) record(id string, queued, began, deadline time.Time) {
 	}
 }
 
-// recordTogether notes a run in the transaction of a batch or in a shared transaction.
+// recordTogether notes a run in the transaction of a batch or in a shared transaction. It passes no ID, so an
+// overrun is not remembered for the message.
 func (d *lateStartGuard) recordTogether(m *member, began time.Time) {
 	if deadline, bounded := deadlineOf(m.ctx, m.msg); bounded {
 		d.record("", m.queued, began, deadline)

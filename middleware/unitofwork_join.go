@@ -18,6 +18,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file runs a handler in a joined transaction: one in which a subscriber, such as watermill-sql's, delivers
+// the message, and which that subscriber commits. See [UnitOfWorkConfig.Joiner].
+
+// errRolledBack says that the joined transaction was rolled back. [Abandoned] acks such a delivery.
 var errRolledBack = pipeline.ErrRolledBack
 
 // spoiledError marks a delivery whose handler has made the joined transaction unusable, for example by
@@ -152,7 +156,8 @@ func (u *unitOfWork) handleJoined(msg *message.Message, with uow.Joined, next me
 	return nil, err
 }
 
-// rejoin returns the function for [delivery.Delivery.Rejoin].
+// rejoin returns the function for [delivery.Delivery.Rejoin]. With it, an outer stage can read the writes of a
+// successful run, which no other transaction sees until the subscriber commits.
 func (u *unitOfWork) rejoin(d *delivery.Delivery, with uow.Joined) func(context.Context, func(context.Context) error) error {
 	return func(ctx context.Context, fn func(context.Context) error) error {
 		ctx, cancel, _ := beforeDeadline(ctx, d)
@@ -305,6 +310,7 @@ func (u *unitOfWork) checkJoinedIsolation(ctx context.Context) error {
 		return nil
 	}
 
+	// An empty nested transaction that asks for the level makes package uow compare and report it.
 	err := u.work.Do(ctx, func(context.Context) error { return nil }, uow.At(level))
 	u.isolationChecked.Store(err == nil)
 	return err

@@ -16,6 +16,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// This file connects handler transactions to package connpool, which limits how many are open, and reports
+// stalled transactions back to the logger.
+
 // poolRequest returns the context with which to begin a handler transaction, so that the pool's limit
 // applies to it. The context carries no transaction. members are the messages that share the
 // transaction, if there are several.
@@ -33,7 +36,8 @@ func (c *UnitOfWorkConfig) poolRequest(ctx context.Context, consumer string, mem
 	return r
 }
 
-// poolReporter keeps the methods of [connpool.Reporter] out of the exported methods of UnitOfWorkConfig.
+// poolReporter implements [connpool.Reporter]. It is a separate type, so that its methods do not become exported
+// methods of UnitOfWorkConfig.
 type poolReporter UnitOfWorkConfig
 
 var errPoolExhausted = errors.New("all connections are in use, and no handler transaction is making progress")

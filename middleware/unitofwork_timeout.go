@@ -38,7 +38,7 @@ func (u *unitOfWork) watchTimeout(ctx context.Context, msg *message.Message) *ti
 	}
 
 	w := &timeoutWatch{unitOfWork: u, ctx: ctx}
-	w.stopAfter = context.AfterFunc(ctx, func() { w.expiredDuringOutage() })
+	w.stopAfter = context.AfterFunc(ctx, func() { w.expiredDuringOutage() }) // pings now, and keeps the result
 	return w
 }
 
@@ -80,6 +80,7 @@ func mayBeOutage(err error) bool {
 	return err != nil && !inbox.Transient(err) && !IsPermanent(err) && RetryAfter(err) <= 0
 }
 
+// interruptedByOutage wraps err in [inbox.ErrInterrupted], so that it counts as no attempt.
 func interruptedByOutage(err error) error {
 	return fmt.Errorf("%w while the database was unavailable: %w", inbox.ErrInterrupted, err)
 }

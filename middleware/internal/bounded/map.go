@@ -27,7 +27,7 @@ type Map[K, V comparable] struct {
 
 type entry[V any] struct {
 	value V
-	place *list.Element
+	place *list.Element // in Map.order
 }
 
 // Get returns the value of key, and whether there is one.
@@ -60,16 +60,18 @@ func (m *Map[K, V]) Set(key K, value V) {
 	m.size.Store(int64(len(m.entries)))
 }
 
+// evict removes one entry from a full map. The caller holds m.mu.
 func (m *Map[K, V]) evict() {
 	key := m.order.Front().Value.(K)
 	if m.EvictRandom {
-		for key = range m.entries {
+		for key = range m.entries { // Go starts each iteration at a random entry
 			break
 		}
 	}
 	m.remove(key)
 }
 
+// remove deletes the entry of key, which must exist. The caller holds m.mu.
 func (m *Map[K, V]) remove(key K) {
 	m.order.Remove(m.entries[key].place)
 	delete(m.entries, key)

@@ -9,6 +9,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A consumer is marked once one of its middlewares has split a message and given the message's own ID to a part.
+// For such a consumer, a processed ID does not prove that the whole message is processed. This file keeps the mark
+// in memory, and shares it with other processes through the store.
+
 const (
 	// MarkTimeout is short, because a joined transaction can hold the pool's only connection.
 	MarkTimeout = time.Second
@@ -52,7 +56,8 @@ func (w *Watcher) isMarked() bool {
 	return marked
 }
 
-// observeSplit marks the consumer as splitting, if d has given the message's own ID to a part.
+// observeSplit marks the consumer as splitting, in memory and in the store, if d has given the message's own ID
+// to a part.
 func (w *Watcher) observeSplit(d *delivery.Delivery) {
 	if !d.HasPartWithOwnID() {
 		return
@@ -62,7 +67,7 @@ func (w *Watcher) observeSplit(d *delivery.Delivery) {
 	key := w.Entered.Key
 	c.marked.Store(key.Consumer, true)
 
-	if c.Parts == nil {
+	if c.Parts == nil { // a custom store has no marks
 		return
 	}
 

@@ -8,11 +8,19 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// A middleware can split a message into parts, each of which passes the inbox stage with its own ID. This file
+// records those IDs in the message's [identity.Record], and derives keys from them.
+
+// partsOf returns the IDs of the parts that r records.
 func partsOf(r identity.Record) []string { return identity.PartsOf(r.Details.Origin) }
 
+// encodeParts returns ids in the format of a row's header. The result is empty if there are no IDs.
 func encodeParts(ids ...string) string { return url.Values{"id": ids}.Encode() }
 
-// withParts applies a key of the inbox stage. parts is nil if key belongs to the whole message.
+// withParts returns r with the identity that the inbox stage has computed, and decides under which ID the message
+// is stored. parts is nil if key belongs to the whole message.
+//
+// Setting r.Distinction gives the row an ID with a digest, which keeps it apart from other messages with its ID.
 func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record {
 	if r.Details.FromAccepted { // the row keeps the identity that Accept gave the message
 		r.Details.Parts = cmp.Or(encodeParts(parts...), r.Details.Parts)
@@ -28,11 +36,11 @@ func withParts(r identity.Record, key inbox.Key, parts []string) identity.Record
 	case id == r.Key.MessageID && parts != nil: // different messages can have the same first part
 		r.Distinction = r.ContentDigest()
 		details.KeyConfirmed = false
-	case id == r.Key.MessageID:
-	case parts != nil || !identity.ValidID(id):
+	case id == r.Key.MessageID: // the middlewares have neither changed the ID nor split the message
+	case parts != nil || !identity.ValidID(id): // id cannot stand for the whole message
 		details.KeyConfirmed = false
 		r.Distinction = id
-	case r.Delivery.Stored == nil: // a stored message keeps its row
+	case r.Delivery.Stored == nil: // the new row gets the changed ID; a stored message keeps its row
 		details.DeliveredID = r.Key.MessageID
 		details.GeneratedID = true
 		r.Key.MessageID = id

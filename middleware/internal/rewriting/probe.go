@@ -10,6 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/consume/identity"
 )
 
+// A probe runs the application's middlewares with a copy of the message, and ends before the inbox stage. It reveals
+// the ID and the parts that those middlewares give a message, without running the handler.
+
 // probe runs the application's middlewares without the handler. It returns the delivery that they passed to
 // the inbox stage, or nil if they failed or cannot be run in this way.
 func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
@@ -36,6 +39,8 @@ func (s *Strategy) probe(ctx context.Context) *delivery.Delivery {
 	return d
 }
 
+// newProbe returns the delivery for a probe. In place of the inner stages, it calls Key, which records the message's
+// key in that delivery.
 func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
 	r := s.watcher.Entered
 	functions := s.watcher.Consumers.Functions
@@ -47,11 +52,13 @@ func (s *Strategy) newProbe(ctx context.Context) *delivery.Delivery {
 func (s *Strategy) probedRecord(ctx context.Context) identity.Record {
 	r := *s.watcher.Entered
 	host := s.watcher.Host
-	advanceCount := host.CountBeforeStart() // a middleware can crash the process too
+
+	// A middleware can crash the process too, so CountBeforeStart also counts the probe while it runs.
+	advanceCount := host.CountBeforeStart()
 	if advanceCount > 0 {
 		defer host.Uncount()
 	}
-	if advanceCount > 1 {
+	if advanceCount > 1 { // an earlier count remains, so an earlier probe may have crashed
 		return r
 	}
 
@@ -100,7 +107,6 @@ func (s *Strategy) peekKey(ctx context.Context, m *identity.Overdue) (key inbox.
 	d := s.newProbe(ctx)
 	identify := d.Probe.Identify
 	d.Probe.Err = m.Err
-
 	d.Probe.Identify = func(msg *message.Message) {
 		identify(msg)
 		cancel(m.Cause)

@@ -17,6 +17,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
+// A middleware can split a stored message into parts, and give one of them the ID of the message's row. That part's
+// commit finishes the row, so a failure or crash would lose the later parts. This file keeps the message in a
+// separate row, the remainder, until all parts have succeeded.
+
 // remainderDelay is how long the remaining parts wait after a crash.
 const remainderDelay = time.Minute
 
@@ -49,9 +53,12 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 		if !w.isSplitting() {
 			return r, false
 		}
+
+		// The consumer is known to give a message's ID to a part, so assume such a part here too.
 		parts = append(parts, id)
 	}
 
+	// The remainder keeps the message's ordering key, but not the lease on the delivered row.
 	details.OrderingKey = d.Stored.OrderingKey
 	r.Key.Claim = nil
 
@@ -81,10 +88,11 @@ func (w *Watcher) remainder() (remainder identity.Record, ok bool) {
 	return r.Qualified(r.ContentDigest()), true
 }
 
-// NextPart is called if the application's middlewares pass on a message again. After an error, that message must not run.
+// NextPart is called if the application's middlewares pass on a message again. If an earlier part has finished the
+// delivered row without storing the remainder, NextPart stores it now. After an error, msg must not run.
 func (w *Watcher) NextPart(msg *message.Message) error {
 	d := w.Entered.Delivery
-	w.Consumers.Key(msg)
+	w.Consumers.Key(msg) // records the part's ID in d
 
 	if !d.HasPartWithOwnID() {
 		return nil

@@ -38,7 +38,7 @@ func (s *Strategy) Waiting(ctx context.Context) identity.Record {
 	return r
 }
 
-// Paused implements [identity.Strategy].
+// Paused implements [identity.Strategy]. It reports a duplicate only after a probe has confirmed the message's ID.
 func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r identity.Record, duplicate bool, err error) {
 	r = s.Waiting(ctx)
 	duplicate = known(r.Message())
@@ -56,7 +56,8 @@ func (s *Strategy) Paused(ctx context.Context, known func(inbox.Key) bool) (r id
 	return r, duplicate, nil
 }
 
-// Queued implements [identity.Strategy].
+// Queued implements [identity.Strategy]. It gives r the ID of its row. Until a probe has run, it keeps r from
+// replacing a row with that ID, so that Taken can probe first.
 func (s *Strategy) Queued(ctx context.Context, r identity.Record) identity.Record {
 	r = s.withOrigin(ctx, r).Distinct()
 	if s.mayRecheck() && r.Details.IDs == delivery.IDsStable && !r.Details.GeneratedID {
@@ -65,9 +66,11 @@ func (s *Strategy) Queued(ctx context.Context, r identity.Record) identity.Recor
 	return r
 }
 
+// mayRecheck reports whether a probe is possible, and none has been tried for this delivery.
 func (s *Strategy) mayRecheck() bool { return s.next != nil && s.lastProbe == nil && !s.rechecked }
 
-// Taken implements [identity.Strategy].
+// Taken implements [identity.Strategy]. The first time that the row's ID is taken, it probes for the message's real
+// ID. After that, the message gets a separate row.
 func (s *Strategy) Taken(ctx context.Context, r identity.Record, taken error) identity.Record {
 	if !s.mayRecheck() {
 		return r.Apart(taken)
@@ -76,7 +79,8 @@ func (s *Strategy) Taken(ctx context.Context, r identity.Record, taken error) id
 	return s.withOrigin(ctx, s.probedRecord(ctx)).Distinct()
 }
 
-// Failed implements [identity.Strategy].
+// Failed implements [identity.Strategy]. It returns the record with the identity after the application's middlewares,
+// as far as that is known.
 func (s *Strategy) Failed(ctx context.Context) identity.Record {
 	return s.withOrigin(ctx, s.confirmedRecord(ctx))
 }
@@ -133,6 +137,8 @@ func (s *Strategy) confirmedRecord(ctx context.Context) identity.Record {
 	}
 }
 
+// withOrigin applies [identity.Record.WithOrigin]. If a broker's message has not reached the inbox stage, it also
+// keeps its row apart from those of other messages that may have its delivered ID.
 func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.Record {
 	r = r.WithOrigin(ctx)
 	if r.Delivery.Stored != nil || delivery.UnreadableIn(ctx) != nil || !r.Provisional() {
@@ -148,7 +154,8 @@ func (s *Strategy) withOrigin(ctx context.Context, r identity.Record) identity.R
 	return s.unverifiedRecord(r)
 }
 
-// unverifiedRecord returns the record of a message that has not reached the inbox stage.
+// unverifiedRecord returns the record of a message that has not reached the inbox stage. If the consumer splits
+// messages, the message's ID counts as that of a first part, so that a processed ID does not make it a duplicate.
 func (s *Strategy) unverifiedRecord(r identity.Record) identity.Record {
 	id := identity.OfRow(r.Key.MessageID, r.Details.Origin)
 	if r.Details.Parts == "" && identity.ValidID(id) && s.watcher.isSplitting() {
@@ -175,6 +182,7 @@ func (s *Strategy) Duplicate(r identity.Record, known func(inbox.Key) bool) (inb
 		return key, false
 	}
 
+	// A part has the delivered ID, so only a cancellation of that ID covers the whole message.
 	state, _ := s.watcher.Host.State(delivered) // after an error, the message is kept
 	return delivered, state == inbox.StateCanceled
 }
@@ -204,8 +212,9 @@ func (s *Strategy) Bury(r identity.Record, hasHook bool, write func(identity.Rec
 	return write(forDeadHook(r, countsAsWhole), mayBeProcessed)
 }
 
-// forDeadHook is like [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole,
-// because the hook could otherwise compensate for a processed message.
+// forDeadHook returns r with the IDs under which the store deduplicates the dead hook; see
+// [identity.Record.ForDeadHook]. If whole is set, a message that may be split counts as whole, because the hook could
+// otherwise compensate for a processed message.
 func forDeadHook(r identity.Record, whole bool) identity.Record {
 	r = r.Distinct()
 	row := r.Key.MessageID
@@ -217,8 +226,9 @@ func forDeadHook(r identity.Record, whole bool) identity.Record {
 	}
 
 	r = r.ForDeadHook(id)
-	prefix, _ := identity.CutDigest(row)
 
+	// The row's ID has the form "ID#DIGEST", in which a long ID is truncated. Find the part with that ID.
+	prefix, _ := identity.CutDigest(row)
 	own := slices.IndexFunc(parts, func(id string) bool { return inbox.Clean(id, identity.MaxPrefix) == prefix })
 	if r.Details.FormerID == "" && own >= 0 && parts[own] != row { // the message's other rows have that ID in common
 		r.Details.FormerID = parts[own]
@@ -227,7 +237,9 @@ func forDeadHook(r identity.Record, whole bool) identity.Record {
 	return r
 }
 
-// Repeats implements [identity.Strategy].
+// Repeats implements [identity.Strategy]. It returns the overdue messages of which this delivery is a redelivery.
+// All of known have its ID and payload, and equal also have its metadata. If that does not decide, Repeats runs the
+// middlewares to compare the keys.
 func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue) []*identity.Overdue {
 	r := s.watcher.Entered
 	changesIDs := r.Changes.ID.Load()
@@ -240,6 +252,8 @@ func (s *Strategy) Repeats(ctx context.Context, known, equal []*identity.Overdue
 	if changesIDs {
 		presumed = equal
 	}
+
+	// A middleware that has exceeded the deadline before would reveal no key in another run.
 	if slices.ContainsFunc(presumed, func(m *identity.Overdue) bool { return m.Slow.Load() }) {
 		return presumed
 	}

@@ -30,8 +30,9 @@ type Consumers struct {
 	Parts    identity.PartStore
 	ReadCopy identity.CopyReader
 
-	marked                sync.Map // by consumer
-	markReads, markWrites consumerThrottle
+	// marked has the consumers that give a message's own ID to a part; see marks.go.
+	marked                sync.Map
+	markReads, markWrites consumerThrottle // limit how often the store's marks are read and written
 	// unconfirmed has the processed messages that Config.Strict keeps, because they may have further parts.
 	unconfirmed bounded.Map[inbox.Key, bool]
 }
@@ -81,6 +82,7 @@ func (w *Watcher) Found() bool {
 	return w.Entered.Changes.ID.Load() || rowIsRewritten || w.isSplitting() || w.isRewritten()
 }
 
+// isSplitting reports whether the message must be treated as if one of its parts had its own ID.
 func (w *Watcher) isSplitting() bool { return w.assumesSplitting || w.isMarked() }
 
 // isRewritten reports whether the message has reached the inbox stage in parts, or under an ID that is not its own.
@@ -97,18 +99,20 @@ func (w *Watcher) isRewritten() bool {
 	return confirmed && (!own || d.Parts() != nil)
 }
 
-// Run calls next, which runs the application's middlewares and the handler.
+// Run calls next, which runs the application's middlewares and the handler. It then records whether those middlewares
+// have changed the ID or split the message.
 func (w *Watcher) Run(msg *message.Message, next message.HandlerFunc) ([]*message.Message, error) {
 	d := w.Entered.Delivery
 	if d.Stored != nil {
 		next = w.keepingRemainder(next)
 	}
+
 	produced, err := next(msg)
 	w.observe(d)
 	return produced, err
 }
 
-// observe warns once per consumer if a middleware changes message IDs.
+// observe records what the middlewares have done to the identity of d. It warns once per consumer if they change IDs.
 func (w *Watcher) observe(d *delivery.Delivery) {
 	w.observeSplit(d)
 	if w.Entered.Changes.Observe(d) {
@@ -141,6 +145,9 @@ func (w *Watcher) CheckFailure(cause error) error {
 	return err
 }
 
+// checkMiddlewareFailure runs after a failure in the application's middlewares. If the message's ID is processed, the
+// middleware may have failed between two parts. That is logged, and under Config.Strict the message then counts as
+// split, so that it is retried instead of being acked as a duplicate.
 func (w *Watcher) checkMiddlewareFailure() error {
 	c := w.Consumers
 	key := messageKey(w.Entered.Key)
