@@ -156,7 +156,11 @@ var errBlocked = fmt.Errorf("%w: %w", inbox.ErrInterrupted, delivery.ErrBlocked)
 // tryBehind first checks whether it is blocked, unless its identity is final or it must not be stored.
 //
 // named is the record that an earlier call has named, or nil. tryBehind returns it for the next call.
-func (q *queuer) tryBehind(named *identity.Record, key string, how delivery.Queueing) (kept bool, _ *identity.Record, err error) {
+func (q *queuer) tryBehind(
+	named *identity.Record,
+	key string,
+	how delivery.Queueing,
+) (kept bool, _ *identity.Record, err error) {
 	if how.Refuse || q.record.Details.KeyConfirmed {
 		kept, err = q.behind(q.ctx, q.record, key, how)
 		return kept, named, err

@@ -213,7 +213,8 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	b.join(m)
 	done, ok := b.await(m)
 	if !ok {
-		return nil, b.cfg.UnitOfWork.expiredError(b.work, msg, "while the message was queued for a batch handler", m.ctx.Err())
+		const when = "while the message was queued for a batch handler"
+		return nil, b.cfg.UnitOfWork.expiredError(b.work, msg, when, m.ctx.Err())
 	}
 	if done == nil { // a batch has processed or skipped the message
 		return nil, nil

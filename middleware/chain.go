@@ -247,7 +247,11 @@ func (c ChainConfig) redelivery() pipeline.Redelivery {
 // message from an inbox subscriber keeps the consumer name that it was stored under, even though
 // the receiving handler has another name. Deduplicating it under the handler's name would miss its
 // inbox row, so it could be processed twice.
-func beginDelivery(configured func(*message.Message) string, onDead *chainHook, backlogs *chainBacklogs) message.HandlerMiddleware {
+func beginDelivery(
+	configured func(*message.Message) string,
+	onDead *chainHook,
+	backlogs *chainBacklogs,
+) message.HandlerMiddleware {
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
 			ctx := msg.Context()

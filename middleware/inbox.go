@@ -348,7 +348,11 @@ func (h *inboxRun) committed() {
 
 // confirmCommit is the [uow.Confirm] callback for a handler that ended the transaction itself. It reads the
 // inbox rows in new transactions to find out whether the handler committed.
-func (i *inboxMiddleware) confirmCommit(ctx context.Context, handlerErr error, keys ...inbox.Key) (committed bool, err error) {
+func (i *inboxMiddleware) confirmCommit(
+	ctx context.Context,
+	handlerErr error,
+	keys ...inbox.Key,
+) (committed bool, err error) {
 	committed, err = i.rowsExist(ctx, keys)
 	if err != nil {
 		return false, err

@@ -17,7 +17,13 @@ import (
 // reportDuplicate records that a delivery is skipped as a duplicate. It sets the delivery's outcome,
 // increments the metric, marks the span and logs the reason at debug level. Every middleware that
 // skips duplicates must call it.
-func reportDuplicate(msg *message.Message, metrics *telemetry.Inbox, key inbox.Key, firsts *inbox.Firsts, logger watermill.LoggerAdapter) {
+func reportDuplicate(
+	msg *message.Message,
+	metrics *telemetry.Inbox,
+	key inbox.Key,
+	firsts *inbox.Firsts,
+	logger watermill.LoggerAdapter,
+) {
 	ctx := msg.Context()
 	delivery.Of(msg).Report(delivery.Duplicate, nil)
 	metrics.Skipped.Add(ctx, 1, key.Consumer)

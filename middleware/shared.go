@@ -227,7 +227,8 @@ func (s *sharer) handle(msg *message.Message) ([]*message.Message, error) {
 
 	done, ok := s.await(m)
 	if !ok {
-		return nil, s.cfg.UnitOfWork.expiredError(s.work, msg, "while the message was queued for a shared transaction", m.ctx.Err())
+		const when = "while the message was queued for a shared transaction"
+		return nil, s.cfg.UnitOfWork.expiredError(s.work, msg, when, m.ctx.Err())
 	}
 	if done == nil { // a shared transaction has processed or skipped the message
 		m.runCommitHooks()

@@ -51,7 +51,11 @@ func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 // handleJoined runs the handler in the transport's transaction. It never retries, because a lost
 // connection or a serialization failure needs a new transaction, and only the transport can begin
 // that.
-func (u *unitOfWork) handleJoined(msg *message.Message, with uow.Joined, next message.HandlerFunc) (produced []*message.Message, err error) {
+func (u *unitOfWork) handleJoined(
+	msg *message.Message,
+	with uow.Joined,
+	next message.HandlerFunc,
+) (produced []*message.Message, err error) {
 	ctx := msg.Context()
 	asDelivered := delivery.Capture(msg)
 	succeeded := false
@@ -158,7 +162,10 @@ func (u *unitOfWork) handleJoined(msg *message.Message, with uow.Joined, next me
 
 // rejoin returns the function for [delivery.Delivery.Rejoin]. With it, an outer stage can read the writes of a
 // successful run, which no other transaction sees until the subscriber commits.
-func (u *unitOfWork) rejoin(d *delivery.Delivery, with uow.Joined) func(context.Context, func(context.Context) error) error {
+func (u *unitOfWork) rejoin(
+	d *delivery.Delivery,
+	with uow.Joined,
+) func(context.Context, func(context.Context) error) error {
 	return func(ctx context.Context, fn func(context.Context) error) error {
 		ctx, cancel, _ := beforeDeadline(ctx, d)
 		defer cancel()
