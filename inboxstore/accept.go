@@ -123,7 +123,7 @@ func (s *Store) Accept(ctx context.Context, envelopes ...Envelope) ([]Result, er
 	}
 
 	if opts, ok := delivery.StoreOptionsIn[delivery.IntakeOptions](ctx); ok {
-		return accept(ctx, intakeQueue{s.queue, opts}, envelopes)
+		return accept(ctx, intakeQueue{sqlQueue: s.queue, opts: opts}, envelopes)
 	}
 
 	return accept(ctx, s.queue, envelopes)
@@ -196,8 +196,11 @@ func accept(ctx context.Context, to queueComponent, envelopes []Envelope) ([]Res
 		}
 	}
 
-	if err := to.checkStored(withDelayOf(ctx, plain)); err != nil || len(envelopes) == 0 {
+	if err := to.checkStored(withDelayOf(ctx, plain)); err != nil {
 		return nil, err
+	}
+	if len(envelopes) == 0 {
+		return nil, nil
 	}
 
 	for i, e := range envelopes {
@@ -237,15 +240,25 @@ func result(consumer string, r outboxstore.Result) Result {
 		r.Envelope.Message = msg
 	}
 
-	return Result{Outcome: outcome, Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope}, Seq: r.Seq, Conflict: r.Conflict}
+	return Result{
+		Outcome:  outcome,
+		Envelope: Envelope{Consumer: consumer, Envelope: r.Envelope},
+		Seq:      r.Seq,
+		Conflict: r.Conflict,
+	}
 }
 
 // identityOnly returns the Accept result for a duplicate of a message whose content is not stored.
 // The result has only the ID, tenant and idempotency key.
 func identityOnly(key inbox.Key) outboxstore.Result {
-	return outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: outboxstore.Envelope{
-		Message: message.NewMessage(key.MessageID, nil), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey,
-	}}
+	return outboxstore.Result{
+		Outcome: outboxstore.AlreadyEnqueued,
+		Envelope: outboxstore.Envelope{
+			Message:        message.NewMessage(key.MessageID, nil),
+			Tenant:         key.Tenant,
+			IdempotencyKey: key.IdempotencyKey,
+		},
+	}
 }
 
 // PublisherConfig configures [NewPublisher].
@@ -287,7 +300,7 @@ func NewPublisher(store Acceptor, cfg PublisherConfig) (message.Publisher, error
 		return nil, err
 	}
 
-	return publisher{store, cfg}, nil
+	return publisher{store: store, cfg: cfg}, nil
 }
 
 type publisher struct {
@@ -329,14 +342,21 @@ func (p publisher) Publish(topic string, messages ...*message.Message) error {
 	return nil
 }
 
+// accept stores the envelopes in the transaction of ctx. Without one, it uses a separate transaction if
+// [PublisherConfig.Own] is set, or if the message has lost the context of the handler that publishes it.
 func (p publisher) accept(ctx context.Context, envelopes []Envelope) ([]Result, error) {
 	results, err := p.store.Accept(ctx, envelopes...)
-	switch work := p.store.UnitOfWork(); {
-	case err == nil:
-	case p.cfg.Own && errors.Is(err, uow.ErrNoTransaction):
+	work := p.store.UnitOfWork()
+	if err == nil {
+		return results, nil
+	}
+
+	if p.cfg.Own && errors.Is(err, uow.ErrNoTransaction) {
 		backend.Of(work).ReportSeparateCommit(ctx)
 		return p.store.AcceptOwn(ctx, envelopes...)
-	case lostcontext.Report(ctx, work, err):
+	}
+
+	if lostcontext.Report(ctx, work, err) {
 		ctx, cancel := lostcontext.Separate(ctx)
 		defer cancel()
 		return p.store.AcceptOwn(ctx, envelopes...)

@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -32,12 +31,26 @@ type sqlDedup struct {
 
 // dedupStatements holds the statements that differ between dialects; see dialect/statements.go.
 type dedupStatements struct {
-	begin, find                                           variants
-	findBatch                                             string
-	findColumns, findBatchColumns                         int // older statements lack the last column, the original's ID
-	retryLeased, leaseLeft                                string
-	fenceLedger, nameConsumer                             string
-	keylessBatch, fenceOne, fenceRestores, guard, renames bool
+	// Statement names. A name is [sqlrun.Skip] if the dialect lacks an optional statement.
+	begin        variants
+	find         variants
+	findBatch    string
+	retryLeased  string
+	leaseLeft    string
+	fenceLedger  string
+	nameConsumer string
+
+	// The number of columns that find and findBatch return. Older statements lack the last column, the
+	// original's message ID.
+	findColumns      int
+	findBatchColumns int
+
+	// Optional statements that the dialect has.
+	keylessBatch  bool
+	fenceOne      bool
+	fenceRestores bool
+	guard         bool
+	renames       bool
 }
 
 // variants names a statement, and a cheaper statement with the same arguments and results for messages
@@ -53,20 +66,24 @@ func (v variants) of(key inbox.Key) string {
 
 func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table) *sqlDedup {
 	sql := dedupStatements{
-		begin: variants{"begin", db.Choose("begin_keyless", "begin")},
-		find:  variants{"find_first", db.Choose("find_first_keyless", "find_first")}, findColumns: 2,
-		findBatch: "find_batch_first", findBatchColumns: 3,
-		retryLeased: db.Choose("retry_leased", "retry_exists"), leaseLeft: db.Choose("lease_left"),
-		fenceLedger: db.Choose("fence_ledger"), nameConsumer: db.Choose("name_consumer"),
-		keylessBatch:  db.Has("begin_batch_keyless"),
-		fenceOne:      db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
-		fenceRestores: db.Has("fence_one_restoring"),
-		guard:         db.Has("guard", "unguard"), // guard without unguard would fail every commit
-		renames:       db.Has("name_consumer"),
+		begin:            variants{general: "begin", keyless: db.Choose("begin_keyless", "begin")},
+		find:             variants{general: "find_first", keyless: db.Choose("find_first_keyless", "find_first")},
+		findColumns:      2,
+		findBatch:        "find_batch_first",
+		findBatchColumns: 3,
+		retryLeased:      db.Choose("retry_leased", "retry_exists"),
+		leaseLeft:        db.Choose("lease_left"),
+		fenceLedger:      db.Choose("fence_ledger"),
+		nameConsumer:     db.Choose("name_consumer"),
+		keylessBatch:     db.Has("begin_batch_keyless"),
+		fenceOne:         db.Has("fence_one") && !db.Has("fence_ledger"), // fence_ledger takes the arguments of fence
+		fenceRestores:    db.Has("fence_one_restoring"),
+		guard:            db.Has("guard", "unguard"), // guard without unguard would fail every commit
+		renames:          db.Has("name_consumer"),
 	}
 
 	if !db.Has("find_first") {
-		sql.find = variants{"find", "find"}
+		sql.find = variants{general: "find", keyless: "find"}
 		sql.findColumns = 1
 	}
 
@@ -120,7 +137,11 @@ func (s *sqlDedup) tryBegin(ctx context.Context, key inbox.Key) (inbox.Outcome, 
 
 // deduplicate inserts the inbox row for key and returns the outcome for TryBegin. If another delivery has
 // leased the message, it also returns the time left on that lease.
-func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
+func (s *sqlDedup) deduplicate(
+	ctx context.Context,
+	key inbox.Key,
+	opts delivery.BeginOptions,
+) (outcome inbox.Outcome, left time.Duration, err error) {
 	outcome, left, err = s.insertOrFind(ctx, key, opts)
 	if errors.Is(err, delivery.ErrRowLocked) {
 		return inbox.InFlight, 0, nil
@@ -129,39 +150,58 @@ func (s *sqlDedup) deduplicate(ctx context.Context, key inbox.Key, opts delivery
 }
 
 // insertOrFind is like deduplicate, but returns [delivery.ErrRowLocked] after a lock timeout.
-func (s *sqlDedup) insertOrFind(ctx context.Context, key inbox.Key, opts delivery.BeginOptions) (outcome inbox.Outcome, left time.Duration, err error) {
+func (s *sqlDedup) insertOrFind(
+	ctx context.Context,
+	key inbox.Key,
+	opts delivery.BeginOptions,
+) (outcome inbox.Outcome, left time.Duration, err error) {
 	for range findTries {
-		state, first, err := s.begin(ctx, key)
-		freed := true
-		stale := false
-
-		if err == nil && state == stateLeased {
-			freed, left, err = s.expire(ctx, key)
-		}
-		if err == nil && state == stateFresh {
-			stale, err = s.discardStale(ctx, key, opts)
+		state, firstID, err := s.begin(ctx, key)
+		if err != nil {
+			return inbox.InFlight, 0, s.beginError(err)
 		}
 
 		switch {
-		case s.db.Work().Class(err) == dialect.LockTimeout:
-			return inbox.InFlight, 0, delivery.ErrRowLocked
-		case err != nil:
-			return inbox.InFlight, 0, wrap("begin", err)
-		case stale:
-			return inbox.InFlight, 0, nil
 		case state == stateFresh:
+			stale, err := s.discardStale(ctx, key, opts)
+			if err != nil {
+				return inbox.InFlight, 0, s.beginError(err)
+			}
+			if stale {
+				return inbox.InFlight, 0, nil
+			}
 			return inbox.Fresh, 0, nil
+
+		case state == stateLeased:
+			freed, left, err := s.expire(ctx, key)
+			if err != nil {
+				return inbox.InFlight, 0, s.beginError(err)
+			}
+			if !freed && left > 0 {
+				return inbox.InFlight, left, nil
+			}
+
 		case state == stateAccepted && key.Claim != nil:
+			// A subscriber is delivering this very row, but this store has not recognized its lease.
 			return inbox.InFlight, 0, errOtherStore
+
 		case handled(state):
-			inbox.TellFirst(ctx, key, inbox.First{MessageID: first, Accepted: state == stateAccepted})
+			inbox.TellFirst(ctx, key, inbox.First{MessageID: firstID, Accepted: state == stateAccepted})
 			return inbox.Duplicate, 0, nil
-		case !freed && left > 0:
-			return inbox.InFlight, left, nil
 		}
+
+		// The conflicting row has disappeared, or its lease has expired, so the next insert can succeed.
 	}
 
 	return inbox.InFlight, 0, nil
+}
+
+// beginError returns the error that insertOrFind reports for a failed statement.
+func (s *sqlDedup) beginError(err error) error {
+	if s.db.Work().Class(err) == dialect.LockTimeout {
+		return delivery.ErrRowLocked
+	}
+	return wrap("begin", err)
 }
 
 // handled reports whether an inbox row in this state makes a new delivery a duplicate.
@@ -184,21 +224,23 @@ func (s *sqlDedup) begin(ctx context.Context, key inbox.Key) (state, first strin
 	call.dest = [2]any{&call.found, &call.path}
 
 	read, err := s.db.Row(ctx, s.sql.begin.of(key), call.args[:], call.dest[:]...)
-	if read && err == nil {
+	if err != nil {
+		return "", key.MessageID, err
+	}
+
+	if read {
 		if call.path.String != lastPath {
 			path := call.path.String
 			s.searchPath.Store(&path)
 		}
-		err = s.keepTables(ctx, call.path.String)
+		if err := s.keepTables(ctx, call.path.String); err != nil {
+			return "", key.MessageID, err
+		}
 	}
 
-	switch {
-	case err != nil:
-		return "", key.MessageID, err
-	case call.found.Valid:
+	if call.found.Valid {
 		return call.found.String, key.MessageID, nil
 	}
-
 	return s.find(ctx, key)
 }
 
@@ -270,8 +312,12 @@ func (s *Store) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	if err := key.Validate(); err != nil {
 		return false, err
 	}
-	if s.Validate() != nil || key.Claim != nil {
-		return false, s.Validate() // a claimed message has an inbox row but is not processed yet
+	if err := s.Validate(); err != nil {
+		return false, err
+	}
+
+	if key.Claim != nil { // a claimed message has an inbox row but is not processed yet
+		return false, nil
 	}
 	return s.dedup.seen(ctx, key)
 }
@@ -282,18 +328,19 @@ func (s *sqlDedup) seen(ctx context.Context, key inbox.Key) (bool, error) {
 		state, id, err = s.peekState(ctx, key)
 	}
 
-	switch {
-	case errors.Is(err, errors.ErrUnsupported):
+	if errors.Is(err, errors.ErrUnsupported) { // the driver cannot query without a transaction
 		return false, nil
-	case err != nil:
+	}
+	if err != nil {
 		return false, wrap("check for a duplicate", err)
 	}
 
-	if handled(state) {
-		inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})
+	if !handled(state) {
+		return false, nil
 	}
 
-	return handled(state), nil
+	inbox.TellFirst(ctx, key, inbox.First{MessageID: id, Accepted: state == stateAccepted})
+	return true, nil
 }
 
 func (s *sqlDedup) peekState(ctx context.Context, key inbox.Key) (state, id string, err error) {
@@ -343,12 +390,15 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 
 	args := []any{key.Consumer, key.MessageID, held.lease.Seq, held.lease.Receipt}
 	if s.sql.retryLeased == "retry_exists" {
-		args = args[:3]
+		args = args[:3] // this older statement takes no lease token
 	}
 
-	found, err := s.db.Row(ctx, s.sql.retryLeased, args, new(int))
-	if err != nil || found || held.isAcked() {
+	stillLeased, err := s.db.Row(ctx, s.sql.retryLeased, args, new(int))
+	if err != nil {
 		return false, err
+	}
+	if stillLeased || held.isAcked() {
+		return false, nil
 	}
 
 	err = s.db.Borrowed(func(ctx context.Context) error {
@@ -363,9 +413,11 @@ func (s *sqlDedup) discardStale(ctx context.Context, key inbox.Key, opts deliver
 // concurrent deliveries of the message block until the transaction of ctx ends.
 func (s *sqlDedup) requireUnhandled(ctx context.Context, r *record) error {
 	outcome, _, err := s.insertOrFind(ctx, r.confirmedKey(), delivery.BeginOptions{})
-	if err = unlessFresh(outcome, err); err == nil {
-		_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+	if err := unlessFresh(outcome, err); err != nil {
+		return err
 	}
+
+	_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
 	return err
 }
 
@@ -375,14 +427,19 @@ func (s *sqlDedup) inboxState(ctx context.Context, consumer, id string) (state s
 	return state, err
 }
 
-// requireFree is the argument of [deadHook.checkProvisional]. A key that was processed under the
-// consumer's former name is not free.
+// requireFree is like requireUnhandled for a key. It also returns [delivery.ErrDuplicate] if the consumer
+// had the key under its former name. Bury passes it to [deadHook.checkProvisional].
 func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
 	if former, renamed := s.renames.Load(key.Consumer); renamed {
-		if state, _, err := s.findFormer(ctx, key, former.(string)); err != nil || handled(state) {
-			return cmp.Or(err, delivery.ErrDuplicate)
+		state, _, err := s.findFormer(ctx, key, former.(string))
+		if err != nil {
+			return err
+		}
+		if handled(state) {
+			return delivery.ErrDuplicate
 		}
 	}
+
 	return s.requireUnhandled(ctx, &record{key: key})
 }
 
@@ -390,9 +447,14 @@ func (s *sqlDedup) requireFree(ctx context.Context, key inbox.Key) error {
 // that committed under the consumer's former name counts as a duplicate.
 func (s *sqlDedup) beginDeadHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-		if hooked, err := s.hookedFormerly(ctx, consumer, key); err != nil || hooked {
+		hooked, err := s.hookedFormerly(ctx, consumer, key)
+		if err != nil {
 			return inbox.Duplicate, err
 		}
+		if hooked {
+			return inbox.Duplicate, nil
+		}
+
 		outcome, _, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
 		return outcome, err
 	}
@@ -413,10 +475,13 @@ func (s *sqlDedup) hookedFormerly(ctx context.Context, consumer string, key inbo
 // After a ROLLBACK statement, PostgreSQL reports a successful commit although nothing is stored.
 func (s *sqlDedup) requireDeadHookRow(ctx context.Context, key inbox.Key) error {
 	state, err := s.inboxState(ctx, key.Consumer, key.MessageID)
-	if err == nil && state == "" {
+	if err != nil {
+		return err
+	}
+	if state == "" {
 		return errors.New("the hook rolled back the transaction; return an error instead")
 	}
-	return err
+	return nil
 }
 
 // deadHookCommitted reports whether the hook's inbox row exists although its transaction returned

@@ -45,10 +45,18 @@ func (s *sqlDedup) tryBeginBatch(ctx context.Context, keys []inbox.Key, wait tim
 	})
 }
 
-func (s *sqlDedup) beginBatch(ctx context.Context, keys []inbox.Key, wait time.Duration, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
+func (s *sqlDedup) beginBatch(
+	ctx context.Context,
+	keys []inbox.Key,
+	wait time.Duration,
+	opts delivery.BeginOptions,
+) ([]inbox.Outcome, error) {
 	b, err := newKeyBatch(keys)
-	if err != nil || len(keys) == 0 {
+	if err != nil {
 		return nil, err
+	}
+	if len(keys) == 0 {
+		return nil, nil
 	}
 
 	if err := s.insertBatch(ctx, b, wait); err != nil {
@@ -64,9 +72,11 @@ func (s *sqlDedup) beginBatch(ctx context.Context, keys []inbox.Key, wait time.D
 			continue
 		}
 
-		if stale, err := s.discardStale(ctx, key, opts); err != nil {
+		stale, err := s.discardStale(ctx, key, opts)
+		if err != nil {
 			return nil, fmt.Errorf("inboxstore: begin %d messages: %w", len(keys), err)
-		} else if stale {
+		}
+		if stale {
 			b.results[i] = inbox.InFlight
 		}
 	}
@@ -99,7 +109,12 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 		return nil, fmt.Errorf("inboxstore: the batch has %d messages; at most %d are allowed", len(keys), MaxBatch)
 	}
 
-	b := &keyBatch{keys: keys, results: make([]inbox.Outcome, len(keys)), firsts: make([]inbox.First, len(keys)), slots: make(map[identity]int, len(keys))}
+	b := &keyBatch{
+		keys:    keys,
+		results: make([]inbox.Outcome, len(keys)),
+		firsts:  make([]inbox.First, len(keys)),
+		slots:   make(map[identity]int, len(keys)),
+	}
 	b.rows = make([]wireKey, 0, len(keys))
 	for i, key := range keys {
 		if err := key.Validate(); err != nil {
@@ -112,7 +127,7 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 
 		b.results[i] = inbox.InFlight
 		ids := identities(key)
-		if slices.ContainsFunc(ids, func(id identity) bool { _, taken := b.slots[id]; return taken }) {
+		if slices.ContainsFunc(ids, b.has) {
 			b.repeats = append(b.repeats, i)
 			continue
 		}
@@ -121,15 +136,28 @@ func newKeyBatch(keys []inbox.Key) (*keyBatch, error) {
 			b.slots[id] = i
 		}
 
-		b.rows = append(b.rows, wireKey{ID: key.MessageID, Tenant: key.Tenant, Key: nullable(key.IdempotencyKey), slot: i})
+		b.rows = append(b.rows, wireKey{
+			ID:     key.MessageID,
+			Tenant: key.Tenant,
+			Key:    nullable(key.IdempotencyKey),
+			slot:   i,
+		})
 	}
 
-	slices.SortFunc(b.rows, func(x, y wireKey) int { return byIdentity(identities(keys[x.slot]), identities(keys[y.slot])) })
+	slices.SortFunc(b.rows, func(x, y wireKey) int {
+		return byIdentity(identities(keys[x.slot]), identities(keys[y.slot]))
+	})
 	for n := range b.rows {
 		b.rows[n].N = n
 	}
 
 	return b, nil
+}
+
+// has reports whether an earlier key of the batch has the message ID or idempotency key id.
+func (b *keyBatch) has(id identity) bool {
+	_, found := b.slots[id]
+	return found
 }
 
 // byIdentity defines the order in which rows are inserted. A consistent order prevents deadlocks
@@ -148,8 +176,11 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 
 	err := s.db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 		var fresh *string
-		if err := scan(&fresh, &path); err != nil || fresh == nil {
+		if err := scan(&fresh, &path); err != nil {
 			return err
+		}
+		if fresh == nil { // nothing was inserted
+			return nil
 		}
 		return b.markFresh(*fresh)
 	})
@@ -163,7 +194,9 @@ func (s *sqlDedup) insertBatch(ctx context.Context, b *keyBatch, wait time.Durat
 // insertStatement returns the cheapest statement that inserts the rows of b.
 func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string, args []any) {
 	args = []any{lockTimeout(wait), b.keys[0].Consumer}
-	if !s.sql.keylessBatch || slices.ContainsFunc(b.rows, func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }) {
+
+	needsAllColumns := func(row wireKey) bool { return row.Tenant != "" || row.Key != nil }
+	if !s.sql.keylessBatch || slices.ContainsFunc(b.rows, needsAllColumns) {
 		return "begin_batch", append(args, sqlrun.JSON(b.rows))
 	}
 
@@ -190,7 +223,7 @@ func (b *keyBatch) markFresh(inserted string) error {
 	}
 
 	for _, id := range ids {
-		i, given := b.slots[identities(inbox.Key{Consumer: b.keys[0].Consumer, MessageID: id})[0]]
+		i, given := b.slots[messageIdentity(b.keys[0].Consumer, id)]
 		if !given {
 			return fmt.Errorf("the database inserted message %q, which is not in the batch", inbox.Clean(id, inbox.MaxID))
 		}
@@ -226,7 +259,8 @@ func (s *sqlDedup) findBatch(ctx context.Context, b *keyBatch) error {
 			return errOtherStore
 		}
 		if handled(deref(state)) {
-			b.results[slot], b.firsts[slot] = inbox.Duplicate, inbox.First{MessageID: deref(id), Accepted: *state == stateAccepted}
+			b.results[slot] = inbox.Duplicate
+			b.firsts[slot] = inbox.First{MessageID: deref(id), Accepted: *state == stateAccepted}
 		}
 
 		return nil
@@ -240,8 +274,11 @@ func (b *keyBatch) outcomes(ctx context.Context) []inbox.Outcome {
 		b.results[i] = inbox.Duplicate
 		for _, id := range identities(b.keys[i]) {
 			first, found := b.slots[id]
+			if !found {
+				continue
+			}
+
 			switch {
-			case !found:
 			case b.results[first] == inbox.InFlight:
 				b.results[i] = inbox.InFlight
 			case b.results[first] == inbox.Fresh:
@@ -277,24 +314,35 @@ const sharedWait = time.Second
 //
 // If the dialect cannot block commits in this way, TryBeginShared writes nothing and returns
 // [errors.ErrUnsupported].
-func (s *Store) TryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
+func (s *Store) TryBeginShared(
+	ctx context.Context,
+	keys []inbox.Key,
+) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
 	if err := s.Validate(); err != nil {
 		return nil, nil, err
 	}
 	return s.dedup.tryBeginShared(ctx, keys)
 }
 
-func (s *sqlDedup) tryBeginShared(ctx context.Context, keys []inbox.Key) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
+func (s *sqlDedup) tryBeginShared(
+	ctx context.Context,
+	keys []inbox.Key,
+) (outcomes []inbox.Outcome, end func(context.Context) error, err error) {
 	if !s.sql.guard {
 		return nil, nil, errors.ErrUnsupported
 	}
 
-	if outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedWait)); err == nil {
-		_, err = s.db.Exec(ctx, "guard")
-	}
-
-	return outcomes, func(ctx context.Context) error {
+	unguard := func(ctx context.Context) error {
 		_, err := s.db.Exec(ctx, "unguard")
 		return err
-	}, err
+	}
+
+	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedWait))
+	if err != nil {
+		return outcomes, unguard, err
+	}
+
+	// From here until unguard, any commit fails.
+	_, err = s.db.Exec(ctx, "guard")
+	return outcomes, unguard, err
 }

@@ -17,29 +17,35 @@ import (
 //     an inbox row. The fence argument marks them as processed.
 //   - For the others, the begin argument inserts inbox rows.
 func fenceOrBegin(ctx context.Context, origin any, keys []inbox.Key, fence, begin beginFunc) ([]inbox.Outcome, error) {
-	var claimed, others []int
-	var twins [][]int
-	rows := map[int64]bool{}
+	// These hold indexes into keys.
+	var claimed, unclaimed []int
+	var secondLeases [][]int
+
+	claimedRows := map[int64]bool{}
 	for i, key := range keys {
-		switch c := claimOf(origin, key); {
-		case c == nil:
-			others = append(others, i)
-		case rows[c.lease.Seq]: // an old and a new lease on one row; fence separately to see which is valid
-			twins = append(twins, []int{i})
+		held := claimOf(origin, key)
+		switch {
+		case held == nil:
+			unclaimed = append(unclaimed, i)
+		case claimedRows[held.lease.Seq]:
+			// The batch has an old and a new lease on one row. A fence reports only row numbers, so the
+			// leases are fenced separately to see which is valid.
+			secondLeases = append(secondLeases, []int{i})
 		default:
-			rows[c.lease.Seq] = true
+			claimedRows[held.lease.Seq] = true
 			claimed = append(claimed, i)
 		}
 	}
 
 	outcomes := make([]inbox.Outcome, len(keys))
-	for _, slots := range append([][]int{claimed}, twins...) {
+	for _, slots := range append([][]int{claimed}, secondLeases...) {
 		if err := fence.some(ctx, keys, slots, outcomes); err != nil {
 			return nil, err
 		}
 	}
 
-	return outcomes, begin.some(ctx, keys, others, outcomes)
+	err := begin.some(ctx, keys, unclaimed, outcomes)
+	return outcomes, err
 }
 
 // beginFunc performs TryBegin for several keys in the unit of work of ctx. It returns one outcome
@@ -84,10 +90,14 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	leases := make([]outboxstore.Lease, len(keys))
 	for i, key := range keys {
 		c := claimOf(s.db.Work(), key)
-		claims[i], leases[i], outcomes[i] = c, c.lease, inbox.InFlight
+		claims[i] = c
+		leases[i] = c.lease
+		outcomes[i] = inbox.InFlight
 		c.begin()
 	}
 
+	// Each claim now counts an open transaction, which suspends the renewal of its lease. For a fenced
+	// message, the end of the transaction reverts that. For the others, it is reverted here.
 	defer func() {
 		for i, c := range claims {
 			if !fenced[i] {
@@ -103,6 +113,7 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 
 	for i, c := range claims {
 		if !current[c.lease.Seq] {
+			// The lease is lost. The inbox row shows whether another delivery has processed the message.
 			state, _, err := s.find(ctx, keys[i])
 			if err != nil {
 				return outcomes, err
@@ -141,12 +152,17 @@ func (s *sqlDedup) complete(ctx context.Context, leases []outboxstore.Lease) (se
 		return err
 	}
 
-	err = s.runFence(ctx, statement, args, read)
-	if err == nil && len(seqs) > 0 {
-		err = errors.Join(s.keepTables(ctx, row.path), s.db.Run(ctx, s.sql.fenceLedger, args...))
+	if err := s.runFence(ctx, statement, args, read); err != nil {
+		return seqs, err
+	}
+	if len(seqs) == 0 {
+		return seqs, nil
 	}
 
-	return seqs, err
+	// A dialect whose fence cannot update both tables has a second statement for the inbox rows.
+	tablesErr := s.keepTables(ctx, row.path)
+	inboxRowsErr := s.db.Run(ctx, s.sql.fenceLedger, args...)
+	return seqs, errors.Join(tablesErr, inboxRowsErr)
 }
 
 // runFence runs a fence statement, with table scans disabled while the tables are small.
@@ -156,6 +172,7 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 		return err
 	}
 
+	// fence_one_restoring saves a round trip by restoring the settings itself, but only if it returns a row.
 	restores := settings != "" && statement == "fence_one" && s.sql.fenceRestores
 	if restores {
 		statement = "fence_one_restoring"
@@ -167,8 +184,11 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 		restored = restores
 		return read(scan)
 	})
-	if err != nil || restored {
+	if err != nil {
 		return err
+	}
+	if restored {
+		return nil
 	}
 
 	return s.db.Restore(ctx, settings)
@@ -214,7 +234,7 @@ func wireLeases(leases []outboxstore.Lease) string {
 
 	list := make([]wireLease, len(leases))
 	for i, l := range leases {
-		list[i] = wireLease{l.Seq, l.Receipt}
+		list[i] = wireLease{Seq: l.Seq, Receipt: l.Receipt}
 	}
 
 	return sqlrun.JSON(list)

@@ -28,9 +28,14 @@ func (s *Store) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) (
 
 func (s *sqlDedup) takeLease(ctx context.Context, key inbox.Key, d time.Duration) (inbox.Outcome, inbox.Lease, error) {
 	outcome, left, err := s.deduplicate(ctx, key, delivery.BeginOptions{})
-	if err != nil || outcome != inbox.Fresh {
+	if err != nil {
 		return outcome, inbox.Lease{Left: left}, err
 	}
+	if outcome != inbox.Fresh {
+		return outcome, inbox.Lease{Left: left}, nil
+	}
+
+	// The new inbox row says "processed", as for TryBegin. The same transaction turns it into a lease.
 	lease := inbox.Lease{Receipt: rand.Text()}
 	err = s.changeLease(ctx, "lease", key, lease, d.Microseconds())
 	return outcome, lease, err
@@ -71,16 +76,22 @@ func (s *Store) ReleaseLease(ctx context.Context, key inbox.Key, lease inbox.Lea
 
 // changeLease runs a statement that changes the message's inbox row only if the lease token
 // matches.
-func (s *sqlDedup) changeLease(ctx context.Context, statement string, key inbox.Key, lease inbox.Lease, more ...any) error {
+func (s *sqlDedup) changeLease(
+	ctx context.Context,
+	statement string,
+	key inbox.Key,
+	lease inbox.Lease,
+	more ...any,
+) error {
 	var n int64
 	err := s.db.WhileSmall(ctx, "before_lease", func() (err error) {
 		n, err = s.db.Exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
 		return err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("inboxstore: %s: %w", statement, err)
-	case n == 0:
+	}
+	if n == 0 {
 		return inbox.ErrLeaseLost
 	}
 
@@ -91,21 +102,25 @@ func (s *sqlDedup) changeLease(ctx context.Context, statement string, key inbox.
 // left on the lease.
 func (s *sqlDedup) expire(ctx context.Context, key inbox.Key) (freed bool, left time.Duration, err error) {
 	args := s.beginArgs(key)
-	var micros, n int64
-	if _, err := s.db.Row(ctx, s.sql.leaseLeft, args, &micros); err != nil || micros > 0 {
+
+	var micros int64
+	if _, err := s.db.Row(ctx, s.sql.leaseLeft, args, &micros); err != nil {
 		return false, microseconds(micros), err
+	}
+	if micros > 0 {
+		return false, microseconds(micros), nil
 	}
 
 	var restored *string
-	var current int64
+	var deleted, current int64
 
 	// The statement looks up two rows, for which the limit of before_lease is too low. It runs only
 	// after a conflict with a leased row, so it can afford the round trips at any table size.
 	err = s.db.Borrowed(func(ctx context.Context) error {
-		_, err := s.db.Row(ctx, "expire", args, &n, &current, &restored)
+		_, err := s.db.Row(ctx, "expire", args, &deleted, &current, &restored)
 		return err
 	})(ctx)
-	return n > 0, microseconds(max(micros, current)), err
+	return deleted > 0, microseconds(max(micros, current)), err
 }
 
 // MinLease is the shortest lease duration that [Store.TakeLease] accepts.

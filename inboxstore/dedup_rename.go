@@ -34,9 +34,13 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 	}
 
 	err = s.db.Own(ctx, func(ctx context.Context) error {
-		if err := s.markRename(ctx, consumer, former); err != nil || former == "" {
+		if err := s.markRename(ctx, consumer, former); err != nil {
 			return err
 		}
+		if former == "" {
+			return nil
+		}
+
 		_, err := s.db.Row(ctx, "has_former", []any{consumer, rowformat.RenameMarker, former}, &kept)
 		return err
 	})
@@ -55,12 +59,19 @@ func (s *sqlDedup) nameConsumer(ctx context.Context, consumer, former string) (k
 
 // markRename inserts the rename marker and copies the former name's split mark and pause, unless the marker exists.
 func (s *sqlDedup) markRename(ctx context.Context, consumer, former string) error {
-	if state, err := s.inboxState(ctx, consumer, rowformat.RenameMarker); err != nil || state != "" {
+	markerState, err := s.inboxState(ctx, consumer, rowformat.RenameMarker)
+	if err != nil {
 		return err
 	}
+	if markerState != "" {
+		return nil
+	}
 
-	if _, err := s.db.Exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil || former == "" {
+	if _, err := s.db.Exec(ctx, "name_consumer", consumer, rowformat.RenameMarker); err != nil {
 		return err
+	}
+	if former == "" {
+		return nil
 	}
 
 	if err := s.copySplitMark(ctx, former, consumer); err != nil {
@@ -103,7 +114,9 @@ func (s *sqlDedup) seenFormerly(ctx context.Context, key inbox.Key, former strin
 		})
 	}
 
-	if seen, err = s.db.LookRow(ctx, "find_former", formerArgs(key, former), new(int)); seen && key.Claim != nil {
+	// The query without a transaction shows only that a row exists. A claimed message also needs its state.
+	seen, err = s.db.LookRow(ctx, "find_former", formerArgs(key, former), new(int))
+	if seen && key.Claim != nil {
 		err = readState()
 	} else {
 		err = s.db.Fallback(sqlrun.IfRetryable, err, readState)
@@ -122,10 +135,14 @@ func formerArgs(key inbox.Key, former string) []any {
 // findFormer is like sqlDedup.find, but searches the rows that a consumer wrote under its former name
 // before the rename.
 func (s *sqlDedup) findFormer(ctx context.Context, key inbox.Key, former string) (state, id string, err error) {
-	var one int
-	if found, err := s.db.Row(ctx, "find_former", formerArgs(key, former), &one); err != nil || !found {
+	found, err := s.db.Row(ctx, "find_former", formerArgs(key, former), new(int))
+	if err != nil {
 		return "", "", err
 	}
+	if !found {
+		return "", "", nil
+	}
+
 	key.Consumer = former
 	return s.find(ctx, key)
 }

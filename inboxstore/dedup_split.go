@@ -25,21 +25,32 @@ func (s *sqlDedup) markSplit(ctx context.Context, consumer string) error {
 
 // copySplitMark marks a renamed consumer if its former name is marked.
 func (s *sqlDedup) copySplitMark(ctx context.Context, former, consumer string) error {
-	if state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(former), rowformat.SplitMarker); err != nil || state == "" {
+	state, err := s.inboxState(ctx, rowformat.DeadHookConsumer(former), rowformat.SplitMarker)
+	if err != nil {
 		return err
 	}
+	if state == "" {
+		return nil
+	}
+
 	return s.markSplit(ctx, consumer)
 }
 
 func (p sqlParts) IsSplitting(ctx context.Context, consumer string) (bool, error) {
 	var state string
-	if err := peekRow(ctx, p.dedup.db, "exists", []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}, &state); err != nil {
+	args := []any{rowformat.DeadHookConsumer(consumer), rowformat.SplitMarker}
+	if err := peekRow(ctx, p.dedup.db, "exists", args, &state); err != nil {
 		return false, wrap("check for split messages", err)
 	}
 	return state != "", nil
 }
 
-func (p sqlParts) KeepRemainder(ctx context.Context, postponed inbox.Postponed, details delivery.Details, wait time.Duration) error {
+func (p sqlParts) KeepRemainder(
+	ctx context.Context,
+	postponed inbox.Postponed,
+	details delivery.Details,
+	wait time.Duration,
+) error {
 	r := newRecord(postponed, callOptions{Details: details})
 	r.fail(postponed.Error, 0)
 	return p.transitions.keepRemainder(ctx, r, wait)

@@ -25,8 +25,10 @@ type sqlFacts struct {
 
 func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
 	s := &sqlFacts{
-		db: db, marks: optional.New(db.Work(), "inbox_cancel.sql"), findCopies: db.Choose("find_copies"),
-		noCopies: unsupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
+		db:         db,
+		marks:      optional.New(db.Work(), "inbox_cancel.sql"),
+		findCopies: db.Choose("find_copies"),
+		noCopies:   unsupported(db, updatesInPlace(db) && db.Has("find_message"), "dialect %s needs find.sql, lifecycle.sql and retry.sql"),
 	}
 	if db.Has("find_reused") {
 		s.reusedQueues = db.Choose("reused_queues")
@@ -34,10 +36,17 @@ func newSQLFacts(db *sqlrun.Runner) *sqlFacts {
 	return s
 }
 
+// The tables that a fact can come from, as the statement find_message names them.
+const (
+	tableInbox    = "taken"  // inbox_messages
+	tableStored   = "stored" // inbox_stored
+	tableFailures = "failed" // inbox_failures
+)
+
 // fact is one row that Find has read about a message: an inbox row, a stored message or a failure
 // count.
 type fact struct {
-	table string // "taken", "stored" or "failed"
+	table string // tableInbox, tableStored or tableFailures
 	queue string // the consumer, or one of its queues
 	state string
 	inbox.Finding
@@ -56,7 +65,11 @@ func (s *sqlFacts) read(ctx context.Context, messageID string) (rows facts, err 
 		var at, finished, until, now storage.Time
 		err := scan(&f.table, &f.queue, &f.state, &f.Seq, &f.Topic, &f.Tenant, &f.IdempotencyKey, &f.Attempts, &f.LastError,
 			&at, &finished, &until, &now)
-		f.at, f.finished, f.Until, f.Now = at.UTC(), finished.UTC(), until.UTC(), now.UTC()
+
+		f.at = at.UTC()
+		f.finished = finished.UTC()
+		f.Until = until.UTC()
+		f.Now = now.UTC()
 		rows = append(rows, f)
 		return err
 	})
@@ -70,7 +83,7 @@ func (rows facts) parse() {
 	for i := range rows {
 		f := &rows[i]
 		f.Consumer = rowformat.Consumer(f.queue)
-		if f.table == "stored" && f.state == "processed" {
+		if f.table == tableStored && f.state == recordProcessed {
 			f.Consumer, f.By, f.LastError, f.copied = rowformat.ParseOriginal(f.Consumer, f.LastError)
 		}
 	}
@@ -80,7 +93,9 @@ func (rows facts) parse() {
 // message says that it is processed, so the finding comes from the stored row instead.
 func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 	for i, finding := range found {
-		j := slices.IndexFunc(rows, func(f fact) bool { return f.queue == finding.Consumer && f.state == "processed" })
+		j := slices.IndexFunc(rows, func(f fact) bool {
+			return f.queue == finding.Consumer && f.state == recordProcessed
+		})
 		if finding.State != inbox.StateHandled || j < 0 {
 			continue
 		}
@@ -89,9 +104,11 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 		found[i].Erased = row.Erased
 
 		// A later inbox row means that the first one was purged, and a redelivery was then processed.
-		if !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt)) {
+		stillCanceled := !row.canceledAt.IsZero() && (finding.Seq != 0 || !finding.At.After(row.canceledAt))
+		if stillCanceled {
 			found[i] = row.Finding
-			found[i].State, found[i].At = inbox.StateCanceled, row.canceledAt
+			found[i].State = inbox.StateCanceled
+			found[i].At = row.canceledAt
 			if row.isStripped() { // there is no message to read
 				found[i].Seq = 0
 			}
@@ -104,35 +121,48 @@ func (rows facts) marked(found []inbox.Finding) []inbox.Finding {
 // findings combines the rows into findings for one consumer, or for all consumers if consumer is
 // empty.
 func (rows facts) findings(consumer string) (found []inbox.Finding) {
-	handled := map[string]bool{}
-	running := map[string]bool{}
-	reported := map[string]bool{}
-
+	// What the rows say about the message, by consumer.
+	processed := map[string]bool{}
 	accepted := map[string]bool{}
+	running := map[string]bool{}
 	for _, f := range rows {
-		handled[f.Consumer] = handled[f.Consumer] || (f.table == "taken" && f.state == stateProcessed)
-		accepted[f.Consumer] = accepted[f.Consumer] || (f.table == "taken" && f.state == stateAccepted)
-		running[f.Consumer] = running[f.Consumer] || f.state == stateLeased || f.state == "leased"
+		if f.table == tableInbox && f.state == stateProcessed {
+			processed[f.Consumer] = true
+		}
+		if f.table == tableInbox && f.state == stateAccepted {
+			accepted[f.Consumer] = true
+		}
+		if f.state == stateLeased || f.state == recordLeased {
+			running[f.Consumer] = true
+		}
 	}
 
-	for _, table := range []string{"taken", "stored", "failed"} {
+	// The order of the tables matters, because a row's meaning depends on what has been reported before it.
+	reported := map[string]bool{}
+	for _, table := range []string{tableInbox, tableStored, tableFailures} {
 		for _, f := range rows {
-			if f.table != table || (consumer != "" && f.Consumer != consumer) || (accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue)) {
+			otherConsumer := consumer != "" && f.Consumer != consumer
+			redundantRetry := accepted[f.Consumer] && rowformat.IsRetryQueue(f.queue)
+			if f.table != table || otherConsumer || redundantRetry {
 				continue
 			}
 			if consumer == "" && rowformat.IsDeadHookConsumer(f.Consumer) { // it would read as "processed"
 				continue
 			}
 
-			f.State = f.meaning(handled[f.Consumer], running[f.Consumer], reported[f.Consumer])
-			if f.State != "" {
-				reported[f.Consumer] = reported[f.Consumer] || f.state != "processed"
-				f.At = f.at
-				if f.state == "dead" || (f.state == "processed" && !f.copied) {
-					f.At = f.finished
-				}
-				found = append(found, f.Finding)
+			f.State = f.meaning(processed[f.Consumer], running[f.Consumer], reported[f.Consumer])
+			if f.State == "" {
+				continue
 			}
+			if f.state != recordProcessed {
+				reported[f.Consumer] = true
+			}
+
+			f.At = f.at
+			if f.state == recordDead || (f.state == recordProcessed && !f.copied) {
+				f.At = f.finished
+			}
+			found = append(found, f.Finding)
 		}
 	}
 
@@ -151,25 +181,25 @@ func (f fact) meaning(handled, running, reported bool) inbox.State {
 	switch {
 	case f.copied:
 		return inbox.StateEdited
-	case f.table == "taken" && f.state == stateProcessed:
+	case f.table == tableInbox && f.state == stateProcessed:
 		return inbox.StateHandled
-	case f.table == "taken" && f.state == stateLeased:
+	case f.table == tableInbox && f.state == stateLeased:
 		return inbox.StateRunning
-	case f.table == "taken", handled:
+	case f.table == tableInbox, handled:
 		return ""
-	case f.table == "failed" && !reported:
+	case f.table == tableFailures && !reported:
 		return inbox.StateFailing
-	case f.table == "failed":
+	case f.table == tableFailures:
 		return ""
-	case f.state == "processed": // the inbox row has been deleted
+	case f.state == recordProcessed: // the inbox row has been deleted
 		return inbox.StateHandled
-	case f.state == "dead" && running, f.state == "leased" && reported:
+	case f.state == recordDead && running, f.state == recordLeased && reported:
 		// Another row already shows the message as running. With middleware.Leased, both the inbox
 		// row and the stored row can have a lease, and Find reports only one of them.
 		return ""
-	case f.state == "dead":
+	case f.state == recordDead:
 		return inbox.StateDead
-	case f.state == "leased":
+	case f.state == recordLeased:
 		return inbox.StateRunning
 	case f.Attempts > 0 || (rowformat.IsRetryQueue(f.queue) && f.LastError == ""):
 		// The message has failed, or it is in the retry queue without an error because it waits for
@@ -188,10 +218,10 @@ func (s *sqlFacts) readCopies(ctx context.Context, tx optional.Tx, consumer, id 
 	}
 
 	rows, err := s.read(ctx, id)
-	if err == nil {
-		err = rows.readMarks(ctx, tx)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := rows.readMarks(ctx, tx); err != nil {
 		return nil, err
 	}
 
@@ -282,7 +312,7 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 
 			// The UUID alone is no proof, because a MessageID function can give the message another ID.
 			if ident.IsReusedOf(rowID, id) || rowID == ident.FormerReusedID(key, payload) {
-				found = append(found, holder{owner, rowID})
+				found = append(found, holder{consumer: owner, id: rowID})
 			}
 
 			return nil
@@ -295,9 +325,15 @@ func (s *sqlFacts) reusedOf(ctx context.Context, consumer, id string, limit int)
 	return firstOfEach(found, limit), nil
 }
 
+// compareMessages orders messages by consumer, and then by ID.
+func compareMessages(a, b holder) int {
+	return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
+}
+
 // firstOfEach sorts the messages, and returns up to limit distinct messages of each consumer.
 func firstOfEach(messages []holder, limit int) []holder {
-	slices.SortFunc(messages, func(a, b holder) int { return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(messages, compareMessages)
+
 	counts := map[string]int{}
 	return slices.DeleteFunc(slices.Compact(messages), func(m holder) bool {
 		counts[m.consumer]++

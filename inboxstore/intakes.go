@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -46,15 +45,18 @@ func (s sqlIntakes) release(ctx context.Context, in *rowformat.Intake) error {
 
 	// Without the inbox row, an earlier failure in the intake would be listed and counted again. A copy that awaits
 	// a retry keeps its count.
-	var retry string
-	_, err := s.db.Row(ctx, s.findRecord, []any{rowformat.RetryQueue(in.Consumer), in.MessageID}, new(int64), &retry)
-	if err == nil && retry != recordPending {
-		_, err = s.db.Exec(ctx, "forget", in.Consumer, in.MessageID)
+	var retryState string
+	args := []any{rowformat.RetryQueue(in.Consumer), in.MessageID}
+	if _, err := s.db.Row(ctx, s.findRecord, args, new(int64), &retryState); err != nil {
+		return err
 	}
-	if err == nil {
-		_, err = s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
+	if retryState != recordPending {
+		if _, err := s.db.Exec(ctx, "forget", in.Consumer, in.MessageID); err != nil {
+			return err
+		}
 	}
 
+	_, err := s.db.Exec(ctx, "unstage", in.Consumer, in.MessageID)
 	return err
 }
 
@@ -64,8 +66,14 @@ func (s sqlIntakes) reserve(ctx context.Context, in *rowformat.Intake) (bool, er
 	if !in.HasRow() {
 		return true, nil
 	}
-	_, holder, err := s.dedup.begin(ctx, in.Key())
-	return err == nil && holder == in.MessageID, err // an earlier release leaves a dead message's row in place
+
+	_, firstID, err := s.dedup.begin(ctx, in.Key())
+	if err != nil {
+		return false, err
+	}
+
+	// The row may already exist, because an earlier release leaves a dead message's row in place.
+	return firstID == in.MessageID, nil
 }
 
 // Return implements [delivery.IntakeClaim].
@@ -77,19 +85,22 @@ func (c *claim) Return(ctx context.Context, publish func() error) error {
 	}
 
 	intakes := retries.queue.intakes
-	if err := intakes.whileLeased(ctx, c, func(ctx context.Context) error { return intakes.release(ctx, in) }); err != nil {
+	release := func(ctx context.Context) error { return intakes.release(ctx, in) }
+	if err := intakes.whileLeased(ctx, c, release); err != nil {
 		return err
 	}
 
-	err := publish()
-	if err == nil {
+	publishErr := publish()
+	if publishErr == nil {
 		return nil
 	}
 
-	return errors.Join(err, intakes.whileLeased(ctx, c, func(ctx context.Context) error {
+	// The message stays in the target, so it needs its row in the intake again.
+	reserveErr := intakes.whileLeased(ctx, c, func(ctx context.Context) error {
 		_, err := intakes.reserve(ctx, in)
 		return err
-	}))
+	})
+	return errors.Join(publishErr, reserveErr)
 }
 
 // whileLeased runs fn in a separate transaction, and discards its writes if held has lost its lease.
@@ -101,8 +112,14 @@ func (s sqlIntakes) whileLeased(ctx context.Context, held *claim, fn func(contex
 		if err := fn(ctx); err != nil {
 			return err
 		}
-		if found, err := s.db.Row(ctx, "lock_record", []any{held.lease.Seq, held.lease.Receipt}, new(record).lockedColumns()...); err != nil || !found {
-			return cmp.Or(err, inbox.ErrLeaseLost)
+
+		args := []any{held.lease.Seq, held.lease.Receipt}
+		stillLeased, err := s.db.Row(ctx, "lock_record", args, new(record).lockedColumns()...)
+		if err != nil {
+			return err
+		}
+		if !stillLeased {
+			return inbox.ErrLeaseLost // rolls back the writes of fn
 		}
 		return nil
 	})

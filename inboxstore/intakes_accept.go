@@ -63,20 +63,27 @@ func withMetadata(e outboxstore.Envelope, metadata message.Metadata) outboxstore
 	return e
 }
 
-func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+func (q intakeQueue) appendStored(
+	ctx context.Context,
+	consumer string,
+	envelopes []outboxstore.Envelope,
+) ([]outboxstore.Result, error) {
 	if consumer != q.opts.Target || len(envelopes) != 1 { // the envelopes of a wrapper
 		return q.sqlQueue.appendStored(ctx, consumer, envelopes)
 	}
 
 	e := envelopes[0]
-	known, err := q.findPredecessor(ctx, e.Message.UUID) // first, because the append would replace a dead row
-	switch {
-	case err != nil:
+
+	// The lookup comes first, because the append would replace a dead row.
+	known, err := q.findPredecessor(ctx, e.Message.UUID)
+	if err != nil {
 		return nil, err
-	case known == nil:
-	case q.isRedelivery(e.Message, known):
-		return []outboxstore.Result{{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: known.seq}}, q.dropOwnRow(ctx)
-	default:
+	}
+	if known != nil {
+		if q.isRedelivery(e.Message, known) {
+			duplicate := outboxstore.Result{Outcome: outboxstore.AlreadyEnqueued, Envelope: e, Seq: known.seq}
+			return []outboxstore.Result{duplicate}, q.dropOwnRow(ctx)
+		}
 		if err := q.checkCollision(e.Message, known.message, known.origin.Intake); err != nil {
 			return nil, err
 		}
@@ -90,12 +97,15 @@ func (q intakeQueue) appendStored(ctx context.Context, consumer string, envelope
 	encoded := withMetadata(e, rowformat.EncodeMap(consumer, e.Message.UUID, e.Message, origin))
 
 	results, keptKnown, err := q.appendSuperseding(ctx, encoded, e.Message, known)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case results[0].Outcome != outboxstore.Enqueued:
+	}
+	if results[0].Outcome != outboxstore.Enqueued {
 		return results, q.skip(ctx, e, &results[0])
-	case known != nil && !keptKnown && known.message.UUID != e.Message.UUID: // a replay of that row would run the message again
+	}
+
+	// The append has not replaced a dead row with another ID. A replay of that row would run the message again.
+	if known != nil && !keptKnown && known.message.UUID != e.Message.UUID {
 		err = q.db.Borrowed(func(ctx context.Context) error {
 			_, err := queryConsumers(ctx, q.db, "discard_dead", seqList(known.seq))
 			return err
@@ -110,13 +120,16 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 	in := q.opts.Intake
 	if q.opts.MayBeHooked && in.HasRow() {
 		state, _, err := q.dedup.find(ctx, in.HookKey())
-		in.Hooked = handled(state)
-
-		if err == nil && !in.Hooked {
-			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
-		}
 		if err != nil {
 			return rowformat.Origin{}, err
+		}
+		in.Hooked = handled(state)
+
+		if !in.Hooked {
+			in.Hooked, err = q.dedup.hookedFormerly(ctx, in.Consumer, in.Key())
+			if err != nil {
+				return rowformat.Origin{}, err
+			}
 		}
 	}
 
@@ -127,12 +140,24 @@ func (q intakeQueue) origin(ctx context.Context) (rowformat.Origin, error) {
 func (q intakeQueue) findPredecessor(ctx context.Context, id string) (*record, error) {
 	in := &q.opts.Intake
 	known, err := q.findUnprocessed(ctx, id)
-	if known != nil || err != nil || !in.HasRow() || in.Sibling || in.MessageID == id {
-		return known, err
+	if err != nil {
+		return nil, err
+	}
+	if known != nil {
+		return known, nil
 	}
 
-	if known, err = q.findUnprocessed(ctx, in.MessageID); known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
+	mayHaveUnprefixedRow := in.HasRow() && !in.Sibling && in.MessageID != id
+	if !mayHaveUnprefixedRow {
+		return nil, nil
+	}
+
+	known, err = q.findUnprocessed(ctx, in.MessageID)
+	if err != nil {
 		return nil, err
+	}
+	if known == nil || known.state != recordDead || !q.isSameMessage(known.origin.Intake) {
+		return nil, nil
 	}
 
 	return known, nil
@@ -143,9 +168,13 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 	var r record
 	var payload []byte
 	found, err := q.db.Row(ctx, q.sql.findUnprocessed, []any{q.opts.Target, id}, &r.seq, &r.state, &payload, &r.stored)
-	if err != nil || !found {
+	if err != nil {
 		return nil, wrap("accept", err)
 	}
+	if !found {
+		return nil, nil
+	}
+
 	r.message, r.origin = rowformat.Parse(q.opts.Target, id, payload, r.stored)
 	return &r, nil
 }
@@ -153,15 +182,23 @@ func (q intakeQueue) findUnprocessed(ctx context.Context, id string) (*record, e
 // isRedelivery implements [delivery.IntakeOptions.KeepIdentical]. A requeue from a dead-letter topic has the same
 // payload too, so only its position or metadata tells it from a redelivery.
 func (q intakeQueue) isRedelivery(msg *message.Message, known *record) bool {
-	switch in, from := &q.opts.Intake, known.origin.Intake; {
-	case !q.opts.KeepIdentical || !q.isSameMessage(from):
+	in := &q.opts.Intake
+	from := known.origin.Intake
+	if !q.opts.KeepIdentical || !q.isSameMessage(from) {
 		return false
-	case !bytes.Equal(in.Digest, from.Digest) || in.Tenant != from.Tenant || in.IdempotencyKey != from.IdempotencyKey:
+	}
+
+	sameKey := in.Tenant == from.Tenant && in.IdempotencyKey == from.IdempotencyKey
+	if !bytes.Equal(in.Digest, from.Digest) || !sameKey {
 		return false
-	case !isDeadLetter(msg):
+	}
+	if !isDeadLetter(msg) {
 		return true
-	case q.opts.KafkaValues != "":
-		return introspect.IsSavedRecord(introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues), known.origin.KafkaValues)
+	}
+
+	if q.opts.KafkaValues != "" {
+		position := introspect.WithKafkaValues(context.Background(), q.opts.KafkaValues)
+		return introspect.IsSavedRecord(position, known.origin.KafkaValues)
 	}
 
 	return hasMetadata(known.message, transport.StableMetadata(msg.Metadata))
@@ -183,13 +220,18 @@ func (q intakeQueue) skip(ctx context.Context, e outboxstore.Envelope, r *outbox
 		return err
 	}
 
-	if (from != nil && id != msg.UUID) || q.isSameMessage(from) {
+	matchedByKey := from != nil && id != msg.UUID
+	if matchedByKey || q.isSameMessage(from) {
 		r.Conflict = false
 	}
 
 	if e.IdempotencyKey == "" || e.IdempotencyKey == r.Envelope.IdempotencyKey {
-		if state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: q.opts.Target, MessageID: id}); err != nil || state == stateProcessed {
-			return wrap("accept", err) // the message and its key stay duplicates
+		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: q.opts.Target, MessageID: id})
+		if err != nil {
+			return wrap("accept", err)
+		}
+		if state == stateProcessed { // the message and its key stay duplicates, so the intake's row can stay too
+			return nil
 		}
 	}
 
@@ -202,13 +244,22 @@ func (q intakeQueue) checkReturning(ctx context.Context, originalID string, from
 		return nil
 	}
 
-	if original, err := q.findUnprocessed(ctx, originalID); original == nil || original.state == recordPending {
+	original, err := q.findUnprocessed(ctx, originalID)
+	if err != nil {
 		return err
 	}
+	if original == nil || original.state == recordPending {
+		return nil
+	}
 
-	if !q.isSameMessage(from) { // otherwise this delivery has inserted that row
-		if state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID}); err != nil || state != "" {
+	// The original's row in the intake proves nothing if this very delivery has inserted it.
+	if !q.isSameMessage(from) {
+		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID})
+		if err != nil {
 			return wrap("accept", err)
+		}
+		if state != "" {
+			return nil
 		}
 	}
 
@@ -221,7 +272,11 @@ func (q intakeQueue) dropOwnRow(ctx context.Context) error {
 	if !q.opts.HoldsRow {
 		return nil
 	}
-	return wrap("accept", q.db.Borrowed(func(ctx context.Context) error { return q.intakes.release(ctx, &q.opts.Intake) })(ctx))
+
+	release := q.db.Borrowed(func(ctx context.Context) error {
+		return q.intakes.release(ctx, &q.opts.Intake)
+	})
+	return wrap("accept", release(ctx))
 }
 
 // checkCollision returns an error if original is a different message from another intake. from may be nil.
@@ -229,7 +284,12 @@ func (q intakeQueue) checkCollision(msg, original *message.Message, from *rowfor
 	if from == nil || q.isSameIntake(from) || hasSameContent(msg, original) {
 		return nil
 	}
-	return delivery.CollisionError{Target: q.opts.Target, Original: original.UUID, Intake: from.Consumer, Kind: outboxstore.ErrConflict}
+	return delivery.CollisionError{
+		Target:   q.opts.Target,
+		Original: original.UUID,
+		Intake:   from.Consumer,
+		Kind:     outboxstore.ErrConflict,
+	}
 }
 
 func (q intakeQueue) isSameIntake(other *rowformat.Intake) bool {
@@ -253,12 +313,17 @@ func hasSameContent(msg, stored *message.Message) bool {
 		if slices.Contains(tracing, key) {
 			return deadLetter || msg.Metadata[key] == ""
 		}
-		return deadLetter && (strings.HasSuffix(key, "_poisoned") || strings.HasPrefix(key, "_watermill") || strings.HasPrefix(key, "amqp."))
+		addedByDeadLettering := strings.HasSuffix(key, "_poisoned") ||
+			strings.HasPrefix(key, "_watermill") ||
+			strings.HasPrefix(key, "amqp.")
+		return deadLetter && addedByDeadLettering
 	}
 
 	maps.DeleteFunc(given, added)
 	maps.DeleteFunc(kept, added)
-	return bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil) && maps.Equal(given, kept)
+
+	samePayload := bytes.Equal(msg.Payload, stored.Payload) && (msg.Payload == nil) == (stored.Payload == nil)
+	return samePayload && maps.Equal(given, kept)
 }
 
 func hasMetadata(msg *message.Message, entries message.Metadata) bool {

@@ -17,7 +17,12 @@ import (
 
 // appendSuperseding appends encoded, the envelope of msg. known is the target's unprocessed row with that ID, or nil.
 // keptKnown reports whether that row has become a "reused-" dead letter.
-func (q intakeQueue) appendSuperseding(ctx context.Context, encoded outboxstore.Envelope, msg *message.Message, known *record) (results []outboxstore.Result, keptKnown bool, err error) {
+func (q intakeQueue) appendSuperseding(
+	ctx context.Context,
+	encoded outboxstore.Envelope,
+	msg *message.Message,
+	known *record,
+) (results []outboxstore.Result, keptKnown bool, err error) {
 	var moved *record // as it was before the move
 	if cause := q.reportReuse(msg, known); cause != nil {
 		err := writeNested(ctx, q.db, func(ctx context.Context, text textFunc) (err error) {

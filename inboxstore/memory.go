@@ -53,26 +53,53 @@ type Memory struct {
 // NewMemory returns an empty in-memory store that uses work for its transactions.
 func NewMemory(work *uow.UnitOfWork) *Memory {
 	m := &Memory{work: work}
-	records := &memoryRecords{retrying: map[identity]*memoryRetry{}, dead: map[identity]*memoryDead{}, failures: map[identity]*Failing{}}
+	records := &memoryRecords{
+		retrying: map[identity]*memoryRetry{},
+		dead:     map[identity]*memoryDead{},
+		failures: map[identity]*Failing{},
+	}
 	changes := &m.operator.changes
 	m.dedup = memoryDedup{
-		mu: &m.mu, work: work, records: records, changes: changes, applyChanges: m.operator.applyChanges,
-		lockWait: DefaultLockWait, rows: map[identity]*memoryRow{},
+		mu:           &m.mu,
+		work:         work,
+		records:      records,
+		changes:      changes,
+		applyChanges: m.operator.applyChanges,
+		lockWait:     DefaultLockWait,
+		rows:         map[identity]*memoryRow{},
 	}
 
 	m.queue = memoryQueue{
-		mu: &m.mu, work: work, records: records, changes: changes, dedup: &m.dedup,
-		byConsumer: map[string]*outboxstore.Memory{}, lastAccepted: map[string]int64{},
+		mu:           &m.mu,
+		work:         work,
+		records:      records,
+		changes:      changes,
+		dedup:        &m.dedup,
+		byConsumer:   map[string]*outboxstore.Memory{},
+		lastAccepted: map[string]int64{},
 	}
 
 	m.retries = memoryRetries{mu: &m.mu, work: work, records: records, changes: changes, dedup: &m.dedup, queue: &m.queue}
 	m.ordering = memoryOrdering{mu: &m.mu, records: records, dedup: &m.dedup, queue: &m.queue, retries: &m.retries}
 	m.operator = memoryOperator{
-		mu: &m.mu, work: work, records: records, dedup: &m.dedup, queue: &m.queue, retries: &m.retries, ordering: &m.ordering,
+		mu:       &m.mu,
+		work:     work,
+		records:  records,
+		dedup:    &m.dedup,
+		queue:    &m.queue,
+		retries:  &m.retries,
+		ordering: &m.ordering,
 	}
 	m.retention = memoryRetention{mu: &m.mu, records: records, dedup: &m.dedup}
 	m.queue.listeners.accepted = func(consumer string) waker { return m.queue.of(consumer) }
-	m.shared = components{origin: m.dedup.origin(), queue: &m.queue, retries: &m.retries, ordering: &m.ordering, listeners: &m.queue.listeners, public: m}
+	m.shared = components{
+		origin:    m.dedup.origin(),
+		queue:     &m.queue,
+		retries:   &m.retries,
+		ordering:  &m.ordering,
+		listeners: &m.queue.listeners,
+		public:    m,
+	}
 	m.handle = storeapi.Inbox{Lanes: &m.ordering, Parts: &memoryParts{}, ReadCopy: m.retries.readCopy}.Handle()
 
 	return m

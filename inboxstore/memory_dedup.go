@@ -30,12 +30,18 @@ func (d *memoryDedup) origin() any { return d }
 // identity is a message ID or an idempotency key, scoped to a consumer.
 type identity struct{ consumer, kind, tenant, value string }
 
-func messageIdentity(consumer, id string) identity { return identity{consumer, "id", "", id} }
+func messageIdentity(consumer, id string) identity {
+	return identity{consumer: consumer, kind: "id", tenant: "", value: id}
+}
 
+// messageIdentityOf returns the identity of the key's message ID.
+func messageIdentityOf(key inbox.Key) identity { return messageIdentity(key.Consumer, key.MessageID) }
+
+// identities returns the identity of the key's message ID, followed by that of its idempotency key if it has one.
 func identities(key inbox.Key) []identity {
 	ids := []identity{messageIdentity(key.Consumer, key.MessageID)}
 	if key.IdempotencyKey != "" {
-		ids = append(ids, identity{key.Consumer, "key", key.Tenant, key.IdempotencyKey})
+		ids = append(ids, identity{consumer: key.Consumer, kind: "key", tenant: key.Tenant, value: key.IdempotencyKey})
 	}
 	return ids
 }
@@ -59,6 +65,11 @@ func (r *memoryRow) taken() bool { return r != nil && r.owner == nil && r.lease 
 
 // processed reports whether the row is committed and its message is processed.
 func (r *memoryRow) processed() bool { return r.owner == nil && r.lease == nil && !r.unhandled() }
+
+// isLocked reports whether an open transaction locks the row, or has fenced its accepted message.
+func (r *memoryRow) isLocked() bool {
+	return r.owner != nil || (r.accepted != nil && r.accepted.fencedBy != nil)
+}
 
 // rowOf returns the row with the key's message ID or idempotency key, or nil. The caller holds the
 // lock.
@@ -123,8 +134,11 @@ func (d *memoryDedup) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*
 
 	for {
 		row, outcome, ended, err := d.deduplicate(ctx, conn, key)
-		if err != nil || ended == nil {
+		if err != nil {
 			return row, outcome, err
+		}
+		if ended == nil {
+			return row, outcome, nil
 		}
 
 		select {
@@ -140,13 +154,18 @@ func (d *memoryDedup) take(ctx context.Context, conn uow.Conn, key inbox.Key) (*
 // deduplicate inserts the inbox row for key, or returns the existing row that conflicts with it. A match
 // by message ID takes precedence over a match by idempotency key. If the outcome depends on another
 // open transaction, ended is a channel that is closed when that transaction ends.
-func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.Key) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
+func (d *memoryDedup) deduplicate(
+	ctx context.Context,
+	conn uow.Conn,
+	key inbox.Key,
+) (row *memoryRow, found inbox.Outcome, ended <-chan struct{}, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	ids := identities(key)
 	for _, c := range d.changes.pending {
-		if c.then != nil && c.conn != conn && c.identity() == ids[0] { // an uncommitted erasure locks the message
+		erasedByOther := c.then != nil && c.conn != conn && c.identity() == ids[0]
+		if erasedByOther { // an uncommitted erasure locks the message
 			return nil, inbox.InFlight, c.ended, nil
 		}
 	}
@@ -173,14 +192,15 @@ func (d *memoryDedup) deduplicate(ctx context.Context, conn uow.Conn, key inbox.
 		}
 	}
 
-	switch {
-	case row == nil:
-	case deciding.owner != nil && deciding.owner != conn:
-		return row, inbox.InFlight, deciding.ended, nil
-	case deciding.owner == nil && deciding.lease != nil:
-		return row, inbox.InFlight, nil, nil
-	default:
-		return row, inbox.Duplicate, nil, nil
+	if row != nil {
+		switch {
+		case deciding.owner != nil && deciding.owner != conn: // another transaction locks it
+			return row, inbox.InFlight, deciding.ended, nil
+		case deciding.owner == nil && deciding.lease != nil: // a handler runs under a lease
+			return row, inbox.InFlight, nil, nil
+		default:
+			return row, inbox.Duplicate, nil, nil
+		}
 	}
 
 	row = &memoryRow{key: key, ids: ids, at: time.Now(), owner: conn, ended: make(chan struct{})}
@@ -214,7 +234,13 @@ func (d *memoryDedup) discardStale(ctx context.Context, row *memoryRow, opts del
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	if retry := d.records.retrying[id]; held == nil || (retry != nil && retry.receipt == held.lease.Receipt) || held.isAcked() {
+	if held == nil {
+		return false
+	}
+
+	retry := d.records.retrying[id]
+	stillLeased := retry != nil && retry.receipt == held.lease.Receipt
+	if stillLeased || held.isAcked() {
 		return false
 	}
 
@@ -236,7 +262,7 @@ func (m *Memory) Abandon(_ context.Context, key inbox.Key) (bool, error) {
 func (d *memoryDedup) isUnprocessed(key inbox.Key) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	row, found := d.rows[identities(key)[0]]
+	row, found := d.rows[messageIdentityOf(key)]
 	return !found || row.unhandled() || row.lease != nil
 }
 
@@ -252,7 +278,11 @@ func (m *Memory) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.O
 	})
 }
 
-func (d *memoryDedup) beginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
+func (d *memoryDedup) beginBatch(
+	ctx context.Context,
+	keys []inbox.Key,
+	opts delivery.BeginOptions,
+) ([]inbox.Outcome, error) {
 	b, err := newKeyBatch(keys)
 	if err != nil {
 		return nil, err
@@ -283,8 +313,12 @@ func (d *memoryDedup) beginBatch(ctx context.Context, keys []inbox.Key, opts del
 
 // Seen behaves like [Store.Seen].
 func (m *Memory) Seen(ctx context.Context, key inbox.Key) (bool, error) {
-	if err := errors.Join(key.Validate(), m.requireInit()); err != nil || key.Claim != nil {
+	if err := errors.Join(key.Validate(), m.requireInit()); err != nil {
 		return false, err
+	}
+
+	if key.Claim != nil { // a claimed message has an inbox row but is not processed yet
+		return false, nil
 	}
 	return m.dedup.seen(ctx, key), nil
 }

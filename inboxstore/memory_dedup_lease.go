@@ -30,10 +30,15 @@ func (m *Memory) TakeLease(ctx context.Context, key inbox.Key, d time.Duration) 
 	if err := errors.Join(validateLease(key, d), m.Validate()); err != nil {
 		return inbox.InFlight, inbox.Lease{}, err
 	}
+
 	outcome, err := m.TryBegin(ctx, key)
-	if err != nil || outcome == inbox.Duplicate {
+	if err != nil {
 		return outcome, inbox.Lease{}, err
 	}
+	if outcome == inbox.Duplicate {
+		return outcome, inbox.Lease{}, nil
+	}
+
 	return outcome, m.dedup.lease(key, outcome, d), nil
 }
 
@@ -98,8 +103,11 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	row := d.rows[identities(key)[0]]
-	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt || (row.owner != nil && row.owner != conn) {
+	row := d.rows[messageIdentityOf(key)]
+	if row == nil || row.lease == nil || row.lease.receipt != lease.Receipt {
+		return inbox.ErrLeaseLost
+	}
+	if row.owner != nil && row.owner != conn {
 		return inbox.ErrLeaseLost
 	}
 
@@ -116,10 +124,13 @@ func (d *memoryDedup) changeLease(ctx context.Context, key inbox.Key, lease inbo
 			change(row)
 		}
 	})
-	if err == nil && row.owner == nil {
+	if err != nil {
+		return err
+	}
+
+	if row.owner == nil {
 		row.owner = conn
 		row.ended = make(chan struct{})
 	}
-
-	return err
+	return nil
 }

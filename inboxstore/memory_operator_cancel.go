@@ -57,18 +57,23 @@ func (o *memoryOperator) change(ctx context.Context, r changeRequest) (result in
 		}
 
 		state, err := o.stateFor(ctx, change)
-		if err == nil && !isChangeable(state) {
+		if err != nil {
+			return err
+		}
+		if !isChangeable(state) {
 			return tooLateError(state)
 		}
 
 		result = r.changed(state)
-		if err != nil || !r.cancel {
-			return err
+		if !r.cancel {
+			return nil
 		}
 
 		return o.reserveRetry(ctx, change)
 	})
-	if late := tooLateError(""); errors.As(err, &late) {
+
+	var late tooLateError
+	if errors.As(err, &late) {
 		return r.unchanged(inbox.State(late)), nil
 	}
 
@@ -92,21 +97,24 @@ func (m *Memory) Reschedule(ctx context.Context, consumer, messageID string, due
 // reschedule changes the due time of a message and of its copies.
 func (o *memoryOperator) reschedule(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
 	result, err := o.change(ctx, r)
-	if err != nil || !result.InTime {
+	if err != nil {
 		return result, err
+	}
+	if !result.InTime {
+		return result, nil
 	}
 
 	o.mu.Lock()
 	ids := o.records.copiesOfID(r.consumer, r.id)
 	o.mu.Unlock()
 
-	for _, id := range ids {
-		if err == nil {
-			_, err = o.change(ctx, changeRequest{consumer: r.consumer, id: id.value, due: r.due})
+	for _, id := range ids { // a copy would otherwise run early
+		if _, err := o.change(ctx, changeRequest{consumer: r.consumer, id: id.value, due: r.due}); err != nil {
+			return result, err
 		}
 	}
 
-	return result, err
+	return result, nil
 }
 
 // lockChange adds a pending change, after waiting for other transactions that change the same
@@ -127,7 +135,9 @@ func (o *memoryOperator) lockChange(ctx context.Context, r changeRequest) (*memo
 
 	for {
 		o.mu.Lock()
-		i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == r.identity() && c.conn != conn })
+		i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool {
+			return c.identity() == r.identity() && c.conn != conn
+		})
 		if i < 0 {
 			o.changes.pending = append(o.changes.pending, change)
 			o.mu.Unlock()
@@ -153,58 +163,87 @@ func (o *memoryOperator) stateFor(ctx context.Context, change *memoryChange) (in
 	defer o.mu.Unlock()
 
 	id := change.identity()
-	if slices.ContainsFunc(o.changes.pending, func(c *memoryChange) bool { return c != change && c.identity() == id && c.cancel }) {
+	isEarlierCancel := func(c *memoryChange) bool { return c != change && c.identity() == id && c.cancel }
+	if slices.ContainsFunc(o.changes.pending, isEarlierCancel) {
 		return inbox.StateCanceled, nil
 	}
 
 	rows, err := o.lockedFacts(ctx, change.id)
-	claimed := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
-
-	state := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(claimed)
-	row := o.dedup.rows[id]
-	switch {
-	case row == nil:
-	case row.owner == change.conn && row.unhandled():
-		state = inbox.StateAccepted
-	case row.owner == change.conn, row.accepted != nil && row.accepted.fencedBy == change.conn:
-		state = inbox.StateHandled
+	if err != nil {
+		return "", err
 	}
 
-	return state, err
+	// A claimed message can still be changed until its delivery starts.
+	notStarted := func(f fact) bool { return !o.queue.hasStarted(id, f.queue) }
+	state := rows.copiesOf(change.consumer, change.id, nil).stateIfUnclaimed(notStarted)
+
+	// The facts omit uncommitted writes, but a transaction must see its own.
+	row := o.dedup.rows[id]
+	if row == nil {
+		return state, nil
+	}
+
+	lockedByCaller := row.owner == change.conn
+	fencedByCaller := row.accepted != nil && row.accepted.fencedBy == change.conn
+	switch {
+	case lockedByCaller && row.unhandled():
+		return inbox.StateAccepted, nil
+	case lockedByCaller, fencedByCaller:
+		return inbox.StateHandled, nil
+	default:
+		return state, nil
+	}
 }
 
 // reserveRetry inserts the inbox rows of a message in the retry queue, as sqlOperator.cancelPending does.
 func (o *memoryOperator) reserveRetry(ctx context.Context, change *memoryChange) error {
 	row, err := o.retryRow(change)
-	if row == nil {
+	if err != nil {
 		return err
 	}
+	if row == nil {
+		return nil
+	}
+
 	c := &copies{consumer: change.consumer, id: change.id}
 	return c.reserve(row, func(key inbox.Key) error { return o.reserveKey(ctx, change, key) })
 }
 
-// reserveKey is like [sqlOperator.reserveKey].
+// reserveKey inserts an inbox row for a message that is being canceled, like [sqlOperator.reserveKey]. It also
+// cancels an accepted duplicate, which would otherwise run instead of the message.
 func (o *memoryOperator) reserveKey(ctx context.Context, change *memoryChange, key inbox.Key) error {
 	row, outcome, err := o.dedup.take(ctx, change.conn, key)
-	switch {
-	case errors.Is(err, errLockWait), err == nil && outcome == inbox.InFlight:
+	if errors.Is(err, errLockWait) {
 		return tooLateError(inbox.StateRunning)
-	case err != nil, outcome != inbox.Duplicate:
+	}
+	if err != nil {
 		return err
 	}
 
-	switch first := o.dedup.first(row); {
-	case first.MessageID != change.id:
-		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
-		if err := requireInTime(o.change(ctx, cancel)); err != nil || first.MessageID == key.MessageID {
-			return err
-		}
-		key.IdempotencyKey = ""
-		return o.reserveKey(ctx, change, key)
-	case first.Accepted:
-		return tooLateError(inbox.StateAccepted)
+	if outcome == inbox.InFlight {
+		return tooLateError(inbox.StateRunning)
+	}
+	if outcome != inbox.Duplicate {
+		return nil
 	}
 
+	first := o.dedup.first(row)
+	if first.MessageID != change.id {
+		cancel := changeRequest{consumer: key.Consumer, id: first.MessageID, cancel: true}
+		if err := requireInTime(o.change(ctx, cancel)); err != nil {
+			return err
+		}
+		if first.MessageID == key.MessageID {
+			return nil
+		}
+
+		key.IdempotencyKey = "" // the duplicate's inbox row has the key
+		return o.reserveKey(ctx, change, key)
+	}
+
+	if first.Accepted {
+		return tooLateError(inbox.StateAccepted)
+	}
 	return tooLateError(inbox.StateHandled)
 }
 
@@ -214,7 +253,10 @@ func (o *memoryOperator) retryRow(change *memoryChange) (*fact, error) {
 	defer o.mu.Unlock()
 
 	id := change.identity()
-	switch retry, row := o.records.retrying[id], o.dedup.rows[id]; {
+	retry := o.records.retrying[id]
+	row := o.dedup.rows[id]
+
+	switch {
 	case row != nil && row.unhandled() && (row.owner == nil || row.owner == change.conn):
 		return nil, nil
 	case retry != nil:
@@ -255,7 +297,9 @@ func (o *memoryOperator) applyChanges() {
 	waiting := map[identity]bool{}
 	for _, c := range slices.Clone(o.changes.pending) {
 		id := c.identity()
-		if row := o.dedup.rows[id]; waiting[id] || !c.committed || (row != nil && row.owner == c.conn) {
+		row := o.dedup.rows[id]
+		rowStillLocked := row != nil && row.owner == c.conn
+		if waiting[id] || !c.committed || rowStillLocked {
 			waiting[id] = true
 			continue
 		}
@@ -276,7 +320,11 @@ func (o *memoryOperator) applyChanges() {
 // markCanceled cancels a message that has an inbox row. The caller holds the lock.
 func (o *memoryOperator) markCanceled(id identity) {
 	row := o.dedup.rows[id]
-	switch retry, dead := o.records.retrying[id], o.records.dead[id]; {
+	retry := o.records.retrying[id]
+	dead := o.records.dead[id]
+
+	// The inbox row carries the content and the mark of a canceled message, wherever the message was stored.
+	switch {
 	case row.accepted != nil:
 		o.queue.byConsumer[id.consumer].Take(func(r outboxstore.Row) bool { return r.Seq == row.accepted.seq })
 	case retry != nil:
@@ -309,13 +357,16 @@ func (o *memoryOperator) setDue(id identity, due time.Time) {
 		return
 	}
 
-	unused := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
-	_, _ = o.queue.byConsumer[id.consumer].Release(unused, []outboxstore.Release{{Lease: row.accepted.lease}}) // fails if unclaimed
+	queue := o.queue.byConsumer[id.consumer]
+
+	// The release fails if the message is not claimed, and there is then no lease to end.
+	unclaim := storage.WithOptions(context.Background(), storage.Options{Unclaim: true})
+	_, _ = queue.Release(unclaim, []outboxstore.Release{{Lease: row.accepted.lease}})
 
 	// The queue's copy has the metadata that Append added, such as the trace context.
-	if queued, err := o.queue.byConsumer[id.consumer].Read(context.Background(), row.accepted.seq); err == nil {
+	if queued, err := queue.Read(context.Background(), row.accepted.seq); err == nil {
 		queued.Envelope.DueAt = due
 		row.accepted.envelope.DueAt = due
-		o.queue.byConsumer[id.consumer].Replace(queued.Envelope)
+		queue.Replace(queued.Envelope)
 	}
 }

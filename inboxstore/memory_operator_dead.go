@@ -12,9 +12,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/base/fingerprint"
 )
 
+// fits reports whether a message matches the filter. text is its last error, and at is the time of its death
+// or last failure.
 func (f *DeadFilter) fits(consumer, topic, text string, at time.Time) bool {
-	return (f.Consumer == "" || f.Consumer == consumer) && (f.Topic == "" || f.Topic == topic) &&
-		strings.Contains(text, f.Error) && (f.Group == "" || fingerprint.Matches(f.Group, text)) && time.Since(at) >= f.Age
+	return (f.Consumer == "" || f.Consumer == consumer) &&
+		(f.Topic == "" || f.Topic == topic) &&
+		strings.Contains(text, f.Error) &&
+		(f.Group == "" || fingerprint.Matches(f.Group, text)) &&
+		time.Since(at) >= f.Age
 }
 
 // ListDead behaves like [Store.ListDead].
@@ -26,9 +31,11 @@ func (m *Memory) ListDead(_ context.Context, filter DeadFilter) ([]DeadRow, erro
 }
 
 func (o *memoryOperator) listDead(filter DeadFilter) (rows []DeadRow) {
-	for _, d := range o.deadRows(func(d *memoryDead) bool {
+	selected := func(d *memoryDead) bool {
 		return d.seq > filter.After && filter.fits(d.key.Consumer, d.details.Topic, d.lastError.String, d.diedAt)
-	}) {
+	}
+
+	for _, d := range o.deadRows(selected) {
 		row := d.row()
 		row.Envelope.Message.Payload = nil
 		rows = append(rows, row)
@@ -45,10 +52,11 @@ func (m *Memory) ReadDead(_ context.Context, seq int64) (DeadRow, error) {
 }
 
 func (o *memoryOperator) readDead(seq int64) (DeadRow, error) {
-	for _, row := range o.deadRows(func(d *memoryDead) bool { return d.seq == seq }) {
-		return row.row(), nil
+	rows := o.deadRows(func(d *memoryDead) bool { return d.seq == seq })
+	if len(rows) == 0 {
+		return DeadRow{}, ErrNoRow
 	}
-	return DeadRow{}, ErrNoRow
+	return rows[0].row(), nil
 }
 
 // deadRows returns copies of the dead messages for which fit returns true, ordered by row number.
@@ -59,9 +67,12 @@ func (o *memoryOperator) deadRows(fit func(*memoryDead) bool) (rows []memoryDead
 	defer o.mu.Unlock()
 
 	for id, d := range o.records.dead {
-		if row := o.dedup.rows[id]; (row != nil && row.owner == nil) || !fit(d) {
+		inboxRow := o.dedup.rows[id]
+		superseded := inboxRow != nil && inboxRow.owner == nil
+		if superseded || !fit(d) {
 			continue
 		}
+
 		row := *d
 		row.message = copyMessage(d.message)
 		rows = append(rows, row)
@@ -110,7 +121,7 @@ func (o *memoryOperator) operateDead(seqs []int64, operation func(memoryDead) (b
 
 		if changed {
 			total.Changed++
-			id := identities(row.key)[0]
+			id := messageIdentityOf(row.key)
 
 			o.mu.Lock()
 			// Delete only the entry that was read above. If the row number differs, the message has
@@ -158,7 +169,7 @@ func (o *memoryOperator) editDead(ctx context.Context, seq int64, change inbox.E
 
 	before.Seq = o.records.nextSeq()
 	before.DiedAt = time.Now()
-	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{before, change.By}})
+	o.edited = append(o.edited, memoryOriginal{EditedRow: EditedRow{DeadRow: before, By: change.By}})
 	return changed, err
 }
 

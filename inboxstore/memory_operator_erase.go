@@ -41,14 +41,19 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 
 	progress.total.Unattributed = o.unattributed(ctx, e, others)
 
-	for began := time.Now(); ; timeutil.Sleep(ctx, poll) {
-		if err := o.eraseUnlocked(ctx, e, others, &progress); err != nil || len(others) == 0 {
+	// A locked message is tried again until the lock timeout, like a statement that waits for a row lock.
+	began := time.Now()
+	for {
+		if err := o.eraseUnlocked(ctx, e, others, &progress); err != nil {
 			return progress.result(err)
+		}
+		if len(others) == 0 {
+			return progress.result(nil)
 		}
 
 		waited := time.Since(began)
 		for id := range others {
-			if waited > o.dedup.lockWait/2 && caller.yieldsTo(holder{id.consumer, id.value}) {
+			if waited > o.dedup.lockWait/2 && caller.yieldsTo(holder{consumer: id.consumer, id: id.value}) {
 				return progress.result(errYield)
 			}
 		}
@@ -57,23 +62,33 @@ func (o *memoryOperator) erase(ctx context.Context, e inbox.Erasure) (inbox.Eras
 			progress.locked = len(others)
 			return progress.result(nil)
 		}
+
+		timeutil.Sleep(ctx, poll) // the next round reports a canceled ctx
 	}
 }
 
 // eraseUnlocked erases the messages that no transaction locks, and deletes them from ids. It holds the
 // lock throughout, because canceling a message unblocks the later messages of its ordering key.
-func (o *memoryOperator) eraseUnlocked(ctx context.Context, e inbox.Erasure, ids map[identity]bool, progress *eraseProgress) error {
+func (o *memoryOperator) eraseUnlocked(
+	ctx context.Context,
+	e inbox.Erasure,
+	ids map[identity]bool,
+	progress *eraseProgress,
+) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	for id := range ids {
-		switch counts, err := o.applyErasure(ctx, e, id); {
-		case err == nil:
-			progress.add(counts)
-			delete(ids, id)
-		case !errors.Is(err, errLockWait):
+		counts, err := o.applyErasure(ctx, e, id)
+		if errors.Is(err, errLockWait) {
+			continue
+		}
+		if err != nil {
 			return err
 		}
+
+		progress.add(counts)
+		delete(ids, id)
 	}
 
 	return nil
@@ -137,7 +152,9 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 	for id := range ids {
 		r := o.records.retryingOrDead(id)
 		row := o.dedup.rows[id]
-		if r == nil || r.key.Tenant != "" || !mayHaveTenant(r.origin) || (row != nil && row.owner == nil) {
+		tenantUnknown := r != nil && r.key.Tenant == "" && mayHaveTenant(r.origin)
+		superseded := row != nil && row.owner == nil
+		if !tenantUnknown || superseded {
 			continue
 		}
 
@@ -150,13 +167,25 @@ func (o *memoryOperator) unattributed(ctx context.Context, e inbox.Erasure, ids 
 }
 
 // eraseOwn arranges that a message of the calling handler is erased when it is finished.
-func (o *memoryOperator) eraseOwn(ctx context.Context, caller caller, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
+func (o *memoryOperator) eraseOwn(
+	ctx context.Context,
+	caller caller,
+	e inbox.Erasure,
+	id identity,
+) (inbox.EraseResult, error) {
 	o.mu.Lock()
 	_, plan, err := o.planErasure(ctx, e, id)
 	o.mu.Unlock()
 
 	if caller.Mode != delivery.InDeadHook {
 		plan = plan.afterSuccess()
+	}
+
+	if err != nil {
+		return plan.counts, err
+	}
+	if e.DryRun {
+		return plan.counts, nil
 	}
 
 	afterCommit := func(ctx context.Context) error {
@@ -178,17 +207,21 @@ func (o *memoryOperator) eraseOwn(ctx context.Context, caller caller, e inbox.Er
 		})
 	}
 
-	switch {
-	case err != nil || e.DryRun:
-	case caller.Mode == delivery.InDeadHook: // Bury marks the message as dead after the commit
+	switch caller.Mode {
+	case delivery.InDeadHook: // Bury marks the message as dead after the commit
 		caller.Defer(func(ctx context.Context) error {
 			_, err := o.eraseMessage(context.WithoutCancel(ctx), e, id)
 			return err
 		})
-	case caller.Mode != delivery.InLease:
+
+	case delivery.InLease: // the transaction that finishes the message has not begun yet
+		deferred := caller.Defer(afterCommit)
+		if !deferred { // the handler has returned in the meantime
+			return o.eraseMessage(ctx, e, id)
+		}
+
+	default:
 		err = afterCommit(ctx)
-	case !caller.Defer(afterCommit): // the handler has returned in the meantime
-		return o.eraseMessage(ctx, e, id)
 	}
 
 	return plan.counts, err
@@ -197,9 +230,10 @@ func (o *memoryOperator) eraseOwn(ctx context.Context, caller caller, e inbox.Er
 // planErasure returns a message's rows and the plan for them. The caller holds the lock.
 func (o *memoryOperator) planErasure(ctx context.Context, e inbox.Erasure, id identity) (*copies, erasePlan, error) {
 	rows, err := o.lockedFacts(ctx, id.value)
-	if err = errors.Join(err, ctx.Err()); err != nil {
+	if err := errors.Join(err, ctx.Err()); err != nil {
 		return nil, erasePlan{}, err
 	}
+
 	c := rows.copiesOf(id.consumer, id.value, nil)
 	return c, planErasure(e, c, nil), nil
 }
@@ -214,8 +248,11 @@ func (o *memoryOperator) eraseMessage(ctx context.Context, e inbox.Erasure, id i
 // applyErasure implements eraseMessage. The caller holds the lock.
 func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id identity) (inbox.EraseResult, error) {
 	c, plan, err := o.planErasure(ctx, e, id)
-	if err != nil || e.DryRun || !plan.writes() {
+	if err != nil {
 		return plan.counts, err
+	}
+	if e.DryRun || !plan.writes() {
+		return plan.counts, nil
 	}
 
 	if i := slices.IndexFunc(o.changes.pending, func(c *memoryChange) bool { return c.identity() == id }); i >= 0 {
@@ -223,7 +260,7 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 	}
 
 	row := o.dedup.rows[id]
-	if row != nil && (row.owner != nil || (row.accepted != nil && row.accepted.fencedBy != nil)) {
+	if row != nil && row.isLocked() {
 		return inbox.EraseResult{}, errLockWait
 	}
 
@@ -242,8 +279,15 @@ func (o *memoryOperator) applyErasure(ctx context.Context, e inbox.Erasure, id i
 
 // eraseAfter erases a message when a change of the caller's transaction commits. It returns
 // errLockWait if another transaction locks the message. The caller holds the lock.
-func (o *memoryOperator) eraseAfter(ctx context.Context, change *memoryChange, e inbox.Erasure, plan erasePlan) (inbox.EraseResult, error) {
-	if conn, err := o.work.Conn(ctx); err != nil || conn != change.conn {
+func (o *memoryOperator) eraseAfter(
+	ctx context.Context,
+	change *memoryChange,
+	e inbox.Erasure,
+	plan erasePlan,
+) (inbox.EraseResult, error) {
+	conn, err := o.work.Conn(ctx)
+	ownChange := err == nil && conn == change.conn // an error means that ctx has no transaction
+	if !ownChange {
 		return inbox.EraseResult{}, errLockWait
 	}
 
@@ -252,7 +296,10 @@ func (o *memoryOperator) eraseAfter(ctx context.Context, change *memoryChange, e
 	}
 
 	change.then = func() { _, _ = o.applyErasure(context.WithoutCancel(ctx), e, change.identity()) }
-	if slices.ContainsFunc(o.changes.pending, func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }) {
+
+	// If the caller's transaction cancels the message, the erasure does not count as canceling it.
+	cancelsMessage := func(c *memoryChange) bool { return c.cancel && c.identity() == change.identity() }
+	if slices.ContainsFunc(o.changes.pending, cancelsMessage) {
 		plan = plan.afterSuccess()
 	}
 
@@ -269,7 +316,8 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	for _, f := range plan.rows {
 		switch {
 		case f.copied:
-			original := &o.edited[slices.IndexFunc(o.edited, func(row memoryOriginal) bool { return row.Seq == f.Seq })]
+			i := slices.IndexFunc(o.edited, func(row memoryOriginal) bool { return row.Seq == f.Seq })
+			original := &o.edited[i]
 			original.Envelope = erasedEnvelope(original.Envelope)
 			original.LastError = ""
 			original.erased = true
@@ -283,7 +331,13 @@ func (o *memoryOperator) eraseRows(id identity, plan erasePlan) {
 	}
 
 	if plan.mark {
-		row.accepted = &memoryAccepted{envelope: identityOnly(row.key).Envelope, seq: o.records.nextSeq(), handled: true, erased: true, stripped: true}
+		row.accepted = &memoryAccepted{
+			envelope: identityOnly(row.key).Envelope,
+			seq:      o.records.nextSeq(),
+			handled:  true,
+			erased:   true,
+			stripped: true,
+		}
 	}
 }
 
@@ -296,8 +350,10 @@ func (o *memoryOperator) recordErased(c *copies, tenant string) *memoryRow {
 		keys = c.keys(current)
 	}
 
+	isDead := current != nil && current.state == recordDead
 	for _, key := range keys {
-		if o.dedup.rowOf(key) != nil || (current != nil && current.state == recordDead) {
+		// Another message may have the idempotency key, and a dead message has freed its key.
+		if o.dedup.rowOf(key) != nil || isDead {
 			key.IdempotencyKey = ""
 		}
 		if o.dedup.rowOf(key) != nil {

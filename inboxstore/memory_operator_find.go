@@ -32,7 +32,10 @@ func (o *memoryOperator) find(ctx context.Context, l inbox.Lookup) (found []inbo
 	if l.MessageID == "" {
 		named = o.holders(l)
 	} else {
-		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, holder{l.Consumer, l.MessageID})
+		named = slices.Insert(o.reusedOf(l.Consumer, l.MessageID, reusedListed), 0, holder{
+			consumer: l.Consumer,
+			id:       l.MessageID,
+		})
 	}
 
 	for _, message := range named {
@@ -64,7 +67,7 @@ func (o *memoryOperator) holders(l inbox.Lookup) []holder {
 
 	add := func(to map[holder]bool, key inbox.Key) {
 		if key.IdempotencyKey == l.IdempotencyKey && key.Tenant == l.Tenant {
-			to[holder{key.Consumer, key.MessageID}] = true
+			to[holder{consumer: key.Consumer, id: key.MessageID}] = true
 		}
 	}
 
@@ -82,13 +85,9 @@ func (o *memoryOperator) holders(l inbox.Lookup) []holder {
 		add(former, d.key)
 	}
 
-	sorted := func(found map[holder]bool) []holder {
-		return slices.SortedFunc(maps.Keys(found), func(a, b holder) int {
-			return cmp.Or(cmp.Compare(a.consumer, b.consumer), cmp.Compare(a.id, b.id))
-		})
-	}
-
-	return choose(l, sorted(holding), sorted(former))
+	sortedHolding := slices.SortedFunc(maps.Keys(holding), compareMessages)
+	sortedFormer := slices.SortedFunc(maps.Keys(former), compareMessages)
+	return choose(l, sortedHolding, sortedFormer)
 }
 
 // facts returns everything that Memory knows about one message ID, in the form of the rows that
@@ -108,7 +107,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 			continue
 		}
 
-		f := fact{table: "taken", queue: id.consumer, state: stateProcessed, at: row.at}
+		f := fact{table: tableInbox, queue: id.consumer, state: stateProcessed, at: row.at}
 		f.Tenant = row.key.Tenant
 		f.IdempotencyKey = row.key.IdempotencyKey
 
@@ -152,7 +151,12 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 
 	for _, row := range o.edited {
 		if row.Envelope.Message.UUID == messageID {
-			f := fact{table: "stored", queue: row.Consumer + rowformat.OriginalSuffix(1), state: "processed", at: row.DiedAt}
+			f := fact{
+				table: tableStored,
+				queue: row.Consumer + rowformat.OriginalSuffix(1),
+				state: recordProcessed,
+				at:    row.DiedAt,
+			}
 			f.Seq = row.Seq
 			f.Topic = row.Envelope.Topic
 			f.Attempts = row.Attempts
@@ -166,7 +170,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 
 	for id, failed := range o.records.failures {
 		if id.value == messageID {
-			f := fact{table: "failed", queue: id.consumer, at: failed.LastFailedAt}
+			f := fact{table: tableFailures, queue: id.consumer, at: failed.LastFailedAt}
 			f.Topic = failed.Topic
 			f.Attempts = failed.Attempts
 			f.LastError = failed.LastError
@@ -186,7 +190,8 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 	}
 
 	for i := range rows {
-		rows[i].MessageID, rows[i].Now = messageID, now
+		rows[i].MessageID = messageID
+		rows[i].Now = now
 	}
 
 	slices.SortFunc(rows, func(a, b fact) int { return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.Seq, b.Seq)) })
@@ -198,7 +203,7 @@ func (o *memoryOperator) lockedFacts(ctx context.Context, messageID string) (row
 // because the message is finished or a handler's transaction has locked it.
 func (r *memoryRow) storedFact() fact {
 	a := r.accepted
-	f := fact{table: "stored", queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
+	f := fact{table: tableStored, queue: r.key.Consumer, state: recordProcessed, at: a.envelope.DueAt, finished: r.at}
 	f.Seq = a.seq
 	f.Topic = a.envelope.Topic
 	f.Tenant = a.envelope.Tenant
@@ -213,7 +218,7 @@ func (r *memoryRow) storedFact() fact {
 	case a.canceled:
 		f.canceledAt = r.at
 	case !a.handled:
-		// the lock does not expire
+		// A handler's transaction locks the row. That lock does not expire, so any future time will do.
 		f.state = recordLeased
 		f.Until = time.Now().Add(DefaultLockWait)
 	}
@@ -224,32 +229,43 @@ func (r *memoryRow) storedFact() fact {
 // queueFact converts a search result from a consumer's in-memory queue of accepted messages to the
 // equivalent inbox_stored row.
 func queueFact(queue string, finding inbox.Finding) fact {
-	f := fact{table: "stored", queue: queue, Finding: finding, at: finding.At, finished: finding.At}
+	f := fact{table: tableStored, queue: queue, Finding: finding, at: finding.At, finished: finding.At}
 	f.Blocked = false // isBlocked considers both queues
 
 	switch finding.State {
 	case inbox.StatePublishing:
 		f.state = string(outboxstore.Leased)
 	case inbox.StatePublished:
-		f.state = "processed"
+		f.state = recordProcessed
 	default:
-		f.state = "accepted"
+		f.state = recordPending
 	}
 
 	return f
 }
 
 func (r *record) fact(queue, state string) fact {
-	return fact{table: "stored", queue: queue, state: state, origin: r.origin, Finding: inbox.Finding{
-		Seq: r.seq, Topic: r.topic, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, Attempts: r.attempts, LastError: r.lastError.String,
-	}}
+	return fact{
+		table:  tableStored,
+		queue:  queue,
+		state:  state,
+		origin: r.origin,
+		Finding: inbox.Finding{
+			Seq:            r.seq,
+			Topic:          r.topic,
+			Tenant:         r.key.Tenant,
+			IdempotencyKey: r.key.IdempotencyKey,
+			Attempts:       r.attempts,
+			LastError:      r.lastError.String,
+		},
+	}
 }
 
 // reusedOf behaves like sqlFacts.reusedOf.
 func (o *memoryOperator) reusedOf(consumer, id string, limit int) []holder {
 	var found []holder
 	for row := range o.selectMessages(consumer, func(rowID string) bool { return ident.IsReusedOf(rowID, id) }) {
-		found = append(found, holder{row.consumer, row.value})
+		found = append(found, holder{consumer: row.consumer, id: row.value})
 	}
 	return firstOfEach(found, limit)
 }

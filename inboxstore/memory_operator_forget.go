@@ -8,17 +8,27 @@ import (
 // ForgetProcessed is like [Store.ForgetProcessed], but forgets all messages in one step. It forgets none
 // while a message of the consumer is leased. Memory cannot give up on retrying messages, so let the
 // consumer finish them first.
-func (m *Memory) ForgetProcessed(ctx context.Context, consumer string, progress func(forgotten int64)) (forgotten int64, err error) {
+func (m *Memory) ForgetProcessed(
+	ctx context.Context,
+	consumer string,
+	progress func(forgotten int64),
+) (forgotten int64, err error) {
 	if err := checkForget(ctx, m.Validate(), m.UnitOfWork(), consumer); err != nil {
 		return 0, err
 	}
 	return m.operator.forgetProcessed(ctx, consumer, progress)
 }
 
-func (o *memoryOperator) forgetProcessed(ctx context.Context, consumer string, progress func(int64)) (forgotten int64, err error) {
+func (o *memoryOperator) forgetProcessed(
+	ctx context.Context,
+	consumer string,
+	progress func(int64),
+) (forgotten int64, err error) {
 	guard := forgetGuard{
-		consumer: consumer, pauses: &o.pauses, observers: &o.observers,
-		now: func(context.Context) (time.Time, error) { return time.Now(), nil },
+		consumer:  consumer,
+		pauses:    &o.pauses,
+		observers: &o.observers,
+		now:       func(context.Context) (time.Time, error) { return time.Now(), nil },
 	}
 
 	err = awaitHandlers(ctx, func() (running bool, err error) {
@@ -29,17 +39,24 @@ func (o *memoryOperator) forgetProcessed(ctx context.Context, consumer string, p
 		o.mu.Lock()
 		defer o.mu.Unlock()
 
-		if running, err = o.queue.isHandling(ctx, consumer); !running && err == nil {
-			forgotten = o.deleteProcessed(consumer)
+		running, err = o.queue.isHandling(ctx, consumer)
+		if err != nil {
+			return running, err
 		}
 
-		return running, err
+		if !running {
+			forgotten = o.deleteProcessed(consumer)
+		}
+		return running, nil
 	})
-	if err == nil && progress != nil {
-		progress(forgotten)
+	if err != nil {
+		return forgotten, wrapForget(consumer, err)
 	}
 
-	return forgotten, wrapForget(consumer, err)
+	if progress != nil {
+		progress(forgotten)
+	}
+	return forgotten, nil
 }
 
 // deleteProcessed deletes the consumer's processed messages that are neither canceled nor erased, and
@@ -53,7 +70,8 @@ func (o *memoryOperator) deleteProcessed(consumer string) (n int64) {
 	}
 
 	for id, row := range o.dedup.rows {
-		marked := erased[row.key.MessageID] || (row.accepted != nil && (row.accepted.canceled || row.accepted.erased))
+		canceledOrErased := row.accepted != nil && (row.accepted.canceled || row.accepted.erased)
+		marked := erased[row.key.MessageID] || canceledOrErased
 		if id.consumer != consumer || !row.processed() || marked {
 			continue
 		}

@@ -32,7 +32,7 @@ func (o *memoryOperator) resume(ctx context.Context, consumer string) (changed b
 
 	if since, found := pausedSince(list, consumer); found {
 		extend := func() { o.retries.extendGrace(consumer, since) }
-		if uow.AfterCommit(ctx, extend) != nil {
+		if err := uow.AfterCommit(ctx, extend); err != nil { // ctx has no commit to wait for
 			extend()
 		}
 	}

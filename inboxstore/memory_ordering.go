@@ -24,15 +24,19 @@ type memoryOrdering struct {
 
 // Behind behaves like [Store.Behind].
 func (m *Memory) Behind(ctx context.Context, p inbox.Postponed) (kept, hasCopy bool, err error) {
-	if err := m.requireInit(); err != nil || heldBy(ctx, p.Key) != nil {
+	if err := m.requireInit(); err != nil {
 		return false, false, err
 	}
+	if heldBy(ctx, p.Key) != nil { // the inbox delivers its own messages in order
+		return false, false, nil
+	}
+
 	return m.ordering.behind(p, optionsOf(ctx))
 }
 
 func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasCopy bool, err error) {
 	how := opts.Queueing
-	id := identities(p.Key)[0]
+	id := messageIdentityOf(p.Key)
 	defer o.queue.listeners.wake(p.Key.Consumer)
 
 	o.mu.Lock()
@@ -42,28 +46,50 @@ func (o *memoryOrdering) behind(p inbox.Postponed, opts callOptions) (kept, hasC
 	known := o.records.retryingOrDead(id)
 
 	r := newRecord(p, opts)
-	verdict, taken := r.compare(known)
-	leased := r.requireKept(known)
-	switch head, row := o.head(p), o.dedup.rows[id]; {
-	case known != nil && how.KeepStored:
+	verdict, idTakenErr := r.compare(known)
+	leasedErr := r.requireKept(known)
+	head := o.head(p)
+	row := o.dedup.rows[id]
+
+	// The inbox may already store this message.
+	if known != nil && how.KeepStored {
 		return true, false, nil
-	case r.repeats(known, how):
-		return leased == nil, false, leased
-	case head != "" && how.Check && !r.isUnchanged(known):
+	}
+	if r.repeats(known, how) {
+		return leasedErr == nil, false, leasedErr
+	}
+
+	if head != "" && how.Check && !r.isUnchanged(known) {
 		return false, false, delivery.ErrBlocked
-	case head == "" && !how.Force, row != nil && row.processed():
+	}
+	if head == "" && !how.Force { // nothing blocks the message
 		return false, false, nil
-	case row.taken():
+	}
+
+	if row != nil && row.processed() { // the inbox middleware will skip the duplicate
+		return false, false, nil
+	}
+	if row.taken() { // Accept has stored the message
 		return true, false, nil
-	case how.Refuse:
+	}
+
+	if how.Refuse {
 		return false, false, delivery.ErrBlocked
-	case taken != nil:
-		return false, false, taken
-	case head == p.Key.MessageID && !how.KeepFirst && !how.Force && yieldsToRedelivery(known):
+	}
+	if idTakenErr != nil {
+		return false, false, idTakenErr
+	}
+
+	ownRetryIsFirst := head == p.Key.MessageID
+	if ownRetryIsFirst && !how.KeepFirst && !how.Force && yieldsToRedelivery(known) {
 		return false, true, nil
-	case leased != nil:
-		return false, false, leased
-	case verdict != ident.Keep:
+	}
+
+	if leasedErr != nil {
+		return false, false, leasedErr
+	}
+
+	if verdict != ident.Keep {
 		r.inheritKey(known)
 		o.retries.enqueue(r)
 	}
@@ -85,16 +111,20 @@ func (o *memoryOrdering) head(p inbox.Postponed) string {
 	accepted, hasAccepted := o.queue.acceptedHeads(p.Key.Consumer)[p.OrderingKey]
 	hasAccepted = hasAccepted && !o.queue.isScheduledAfter(p.Key.Consumer, accepted, time.Now())
 	for _, r := range o.records.retriesOf(p.Key.Consumer) {
-		id := identities(r.key)[0]
-		switch row := o.dedup.rows[id]; {
-		case r.orderingKey != p.OrderingKey:
-		case row != nil && row.processed():
-			delete(o.records.retrying, id)
-		case hasAccepted && accepted <= r.after:
-			return acceptedHead
-		default:
-			return r.key.MessageID
+		if r.orderingKey != p.OrderingKey {
+			continue
 		}
+
+		id := messageIdentityOf(r.key)
+		if row := o.dedup.rows[id]; row != nil && row.processed() { // the retry is redundant
+			delete(o.records.retrying, id)
+			continue
+		}
+
+		if hasAccepted && accepted <= r.after {
+			return acceptedHead
+		}
+		return r.key.MessageID
 	}
 
 	if hasAccepted {
@@ -120,8 +150,16 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 	if row := o.dedup.rows[id]; row != nil && row.unhandled() {
 		key := row.accepted.envelope.OrderingKey
 		seq := row.accepted.seq
+		if !rowformat.CanBlock(key) {
+			return false
+		}
+		if accepted[key] < seq {
+			return true
+		}
+
+		// A retry blocks an accepted message if it was stored first, is running, or is due before a scheduled message.
 		r := retries[key]
-		return rowformat.CanBlock(key) && (accepted[key] < seq || (r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))))
+		return r != nil && (r.after < seq || r.receipt != "" || o.queue.isScheduledAfter(f.Consumer, seq, r.due))
 	}
 
 	r := o.records.retrying[id]
@@ -129,8 +167,13 @@ func (o *memoryOrdering) isBlocked(f inbox.Finding) bool {
 		return false
 	}
 
+	if retries[r.orderingKey] != r {
+		return true
+	}
+
+	// An earlier accepted message blocks a retry, unless it is scheduled for a later time.
 	head, exists := accepted[r.orderingKey]
-	return retries[r.orderingKey] != r || (exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due))
+	return exists && head <= r.after && !o.queue.isScheduledAfter(f.Consumer, head, r.due)
 }
 
 // Retire behaves like [Store.Retire].
@@ -144,7 +187,7 @@ func (m *Memory) Retire(_ context.Context, key inbox.Key) error {
 
 func (o *memoryOrdering) retire(key inbox.Key) {
 	o.mu.Lock()
-	delete(o.records.retrying, identities(key)[0])
+	delete(o.records.retrying, messageIdentityOf(key))
 	o.mu.Unlock()
 	o.queue.listeners.wake(key.Consumer)
 }
@@ -167,7 +210,11 @@ func (o *memoryOrdering) mergeKeys(p *inbox.Postponed, details delivery.Details)
 		for _, r := range o.records.retriesOf(p.Key.Consumer) {
 			if r.orderingKey != "" && r.topic == storedTopic(p.Topic) {
 				keyed = append(keyed, r)
-				merge = merge || (r.orderingKey == details.TopicKey) != (p.OrderingKey == details.TopicKey)
+
+				// The keys are merged if one message has the topic's key and the other does not.
+				if (r.orderingKey == details.TopicKey) != (p.OrderingKey == details.TopicKey) {
+					merge = true
+				}
 			}
 		}
 	}

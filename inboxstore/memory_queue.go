@@ -37,6 +37,9 @@ type memoryAccepted struct {
 	started  string            // the token of the latest lease whose delivery has started
 }
 
+// largestPayload is the highest value that [MaxPayload] allows.
+const largestPayload = 256 << 20
+
 // of returns the queue of a consumer, and creates it if needed.
 func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 	q.mu.Lock()
@@ -45,7 +48,7 @@ func (q *memoryQueue) of(consumer string) *outboxstore.Memory {
 	if q.byConsumer[consumer] == nil {
 		opts := []outboxstore.Option{outboxstore.LockWait(q.dedup.lockWait)}
 		if consumer != "" { // checkStored limits accepted payloads; a replayed message may be larger
-			opts = append(opts, outboxstore.MaxPayload(256<<20))
+			opts = append(opts, outboxstore.MaxPayload(largestPayload))
 		}
 		q.byConsumer[consumer] = outboxstore.NewMemory(q.work, opts...)
 	}
@@ -91,7 +94,7 @@ func (q *memoryQueue) isHandling(ctx context.Context, consumer string) (locked b
 		if id.consumer != consumer {
 			continue
 		}
-		if row.owner != nil || (row.accepted != nil && row.accepted.fencedBy != nil) {
+		if row.isLocked() {
 			return true, nil
 		}
 
@@ -144,7 +147,9 @@ func (q *memoryQueue) stats(ctx context.Context, consumer string) (outboxstore.S
 	defer q.mu.Unlock()
 
 	for id := range q.records.dead {
-		if row := q.dedup.rows[id]; id.consumer == consumer && (row == nil || row.owner != nil) {
+		row := q.dedup.rows[id]
+		superseded := row != nil && row.owner == nil // the message was redelivered or accepted again
+		if id.consumer == consumer && !superseded {
 			stats.Dead++
 		}
 	}

@@ -2,7 +2,6 @@ package inboxstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"slices"
 
@@ -48,7 +47,11 @@ func (q *memoryQueue) checkStored(envelopes []outboxstore.Envelope) error {
 
 // appendStored inserts the inbox row of each message, in a consistent order to prevent deadlocks.
 // It then appends the new messages to the consumer's queue.
-func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+func (q *memoryQueue) appendStored(
+	ctx context.Context,
+	consumer string,
+	envelopes []outboxstore.Envelope,
+) ([]outboxstore.Result, error) {
 	conn, err := q.work.Conn(ctx)
 	if err != nil {
 		return nil, err
@@ -59,7 +62,12 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 	var order []int
 	seen := map[identity]int{}
 	for i, e := range envelopes {
-		keys[i] = inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
+		keys[i] = inbox.Key{
+			Consumer:       consumer,
+			MessageID:      e.Message.UUID,
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+		}
 		slots[i] = i
 		for _, id := range identities(keys[i]) {
 			if first, repeats := seen[id]; repeats {
@@ -119,7 +127,7 @@ func (q *memoryQueue) appendStored(ctx context.Context, consumer string, envelop
 func (q *memoryQueue) retrying(key inbox.Key) *memoryRow {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	r := q.records.retrying[identities(key)[0]]
+	r := q.records.retrying[messageIdentityOf(key)]
 	if r == nil || q.dedup.rowOf(key) != nil {
 		return nil
 	}
@@ -129,7 +137,12 @@ func (q *memoryQueue) retrying(key inbox.Key) *memoryRow {
 // keep appends the envelopes at the indexes in fresh to the consumer's queue, in index order, and
 // fills in their rows and results.
 func (q *memoryQueue) keep(
-	ctx context.Context, consumer string, envelopes []outboxstore.Envelope, fresh []int, rows []*memoryRow, results []outboxstore.Result,
+	ctx context.Context,
+	consumer string,
+	envelopes []outboxstore.Envelope,
+	fresh []int,
+	rows []*memoryRow,
+	results []outboxstore.Result,
 ) error {
 	slices.Sort(fresh)
 	kept := make([]outboxstore.Envelope, len(fresh))
@@ -157,10 +170,7 @@ func (q *memoryQueue) keep(
 // compare defines the order in which rows are locked, which is the same as in the outbox. A message
 // with an idempotency key is sorted by that key, because its duplicates can have different IDs.
 func compare(a, b inbox.Key) int {
-	last := func(k inbox.Key) identity { ids := identities(k); return ids[len(ids)-1] }
-	x := last(a)
-	y := last(b)
-	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.tenant, y.tenant), cmp.Compare(x.value, y.value))
+	return byIdentity(identities(a), identities(b))
 }
 
 // already returns the Accept result for the envelope given, which is a duplicate of the message in
@@ -170,7 +180,9 @@ func already(row *memoryRow, given outboxstore.Envelope) outboxstore.Result {
 		return identityOnly(row.key)
 	}
 	return outboxstore.Result{
-		Outcome: outboxstore.AlreadyEnqueued, Envelope: copyOf(row.accepted.envelope), Seq: row.accepted.seq,
+		Outcome:  outboxstore.AlreadyEnqueued,
+		Envelope: copyOf(row.accepted.envelope),
+		Seq:      row.accepted.seq,
 		Conflict: !bytes.Equal(row.accepted.envelope.Message.Payload, given.Message.Payload),
 	}
 }

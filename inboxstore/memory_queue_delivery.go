@@ -21,7 +21,7 @@ type memoryQueueSource struct {
 }
 
 func (q *memoryQueue) openQueue(consumer string) outboxstore.Source {
-	return memoryQueueSource{q.of(consumer), q, consumer}
+	return memoryQueueSource{Memory: q.of(consumer), queue: q, consumer: consumer}
 }
 
 // Claim leases due messages, except those that are blocked by an earlier message with the same
@@ -62,11 +62,13 @@ func (s memoryQueueSource) claim(ctx context.Context, request outboxstore.ClaimR
 
 	limits := map[string]storage.ClaimLimit{} // see and_in_order in stored.sql
 	for _, r := range slices.Backward(s.queue.records.retriesOf(s.consumer)) {
-		switch {
-		case r.orderingKey == "":
-		case r.receipt != "":
+		if r.orderingKey == "" {
+			continue
+		}
+
+		if r.receipt != "" { // a running retry blocks all accepted messages with its key
 			limits[r.orderingKey] = storage.ClaimLimit{}
-		default:
+		} else {
 			limits[r.orderingKey] = storage.ClaimLimit{Seq: r.after, Due: r.due}
 		}
 	}
@@ -83,7 +85,8 @@ func (s memoryQueueSource) Complete(ctx context.Context, leases []outboxstore.Le
 	defer s.queue.mu.Unlock()
 
 	for _, l := range leases {
-		if lostOf(err, func(lost outboxstore.Lease) bool { return lost == l }) == nil {
+		leaseErr := lostOf(err, func(lost outboxstore.Lease) bool { return lost == l })
+		if leaseErr == nil {
 			s.queue.handled(s.consumer, l.Seq)
 		}
 	}
@@ -112,7 +115,7 @@ func (q *memoryQueue) handled(consumer string, seq int64) {
 
 // start is like sqlQueue.start. It waits for the transactions that cancel or reschedule the message.
 func (q *memoryQueue) start(ctx context.Context, held *claim) (current bool, _ error) {
-	id := identities(held.key)[0]
+	id := messageIdentityOf(held.key)
 	for {
 		q.mu.Lock()
 		i := slices.IndexFunc(q.changes.pending, func(c *memoryChange) bool { return c.identity() == id })
@@ -227,7 +230,7 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *claim) (bool, error) 
 	defer q.mu.Unlock()
 
 	fenced, err := queue.CompleteIn(ctx, c.lease)
-	if row := q.dedup.rows[identities(c.key)[0]]; fenced && row != nil && row.accepted != nil {
+	if row := q.dedup.rows[messageIdentityOf(c.key)]; fenced && row != nil && row.accepted != nil {
 		locked = row.accepted
 		locked.fencedBy = conn
 	}
@@ -238,10 +241,11 @@ func (q *memoryQueue) lockAccepted(ctx context.Context, c *claim) (bool, error) 
 func (q *memoryQueue) fenceBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	outcomes := make([]inbox.Outcome, len(keys))
 	for i, key := range keys {
-		var err error
-		if outcomes[i], err = q.fence(ctx, key, claimOf(q.dedup.origin(), key)); err != nil {
+		outcome, err := q.fence(ctx, key, claimOf(q.dedup.origin(), key))
+		if err != nil {
 			return nil, err
 		}
+		outcomes[i] = outcome
 	}
 	return outcomes, nil
 }
@@ -267,7 +271,7 @@ func (q *memoryQueue) removeAccepted(ctx context.Context, held *claim, then func
 
 func (q *memoryQueue) completeUnhandled(ctx context.Context, held *claim) error {
 	return q.removeAccepted(ctx, held, func(outboxstore.Envelope) {
-		id := identities(held.key)[0]
+		id := messageIdentityOf(held.key)
 		delete(q.records.failures, id)
 		delete(q.records.dead, id)
 	})

@@ -46,7 +46,8 @@ func (rt *memoryRetention) purge(keep Retention, limit int) int64 {
 			stored++
 		}
 
-		if old(row.at, keep.Processed, processed) && !needed[inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}] {
+		idempotencyKey := inbox.Key{Consumer: row.key.Consumer, IdempotencyKey: row.key.IdempotencyKey}
+		if old(row.at, keep.Processed, processed) && !needed[idempotencyKey] {
 			for _, id := range row.ids { // delete all of the row's entries, but count the row once
 				delete(rt.dedup.rows, id)
 				rt.records.drop(id)
@@ -110,7 +111,7 @@ func (rt *memoryRetention) neededDeadHooks() map[identity]bool {
 	stored := func(r *record) {
 		need(r.key)
 		for _, key := range r.protectedKeys() {
-			needed[identities(key)[0]] = true
+			needed[messageIdentityOf(key)] = true
 		}
 	}
 

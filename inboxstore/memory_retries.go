@@ -32,7 +32,11 @@ type memoryRetries struct {
 }
 
 // Postpone behaves like [Store.Postpone].
-func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+func (m *Memory) Postpone(
+	ctx context.Context,
+	p inbox.Postponed,
+	backoff func(attempts int) time.Duration,
+) (attempts int, wait time.Duration, err error) {
 	held := heldBy(ctx, p.Key)
 	if held != nil && (m == nil || !held.belongsTo(m.shared.origin)) {
 		return held.store.public.Postpone(ctx, p, backoff)
@@ -44,7 +48,10 @@ func (m *Memory) Postpone(ctx context.Context, p inbox.Postponed, backoff func(a
 }
 
 func (rs *memoryRetries) postpone(
-	ctx context.Context, held *claim, p inbox.Postponed, backoff func(attempts int) time.Duration,
+	ctx context.Context,
+	held *claim,
+	p inbox.Postponed,
+	backoff func(attempts int) time.Duration,
 ) (attempts int, wait time.Duration, err error) {
 	rs.counting.Lock()
 	defer rs.counting.Unlock()
@@ -54,7 +61,8 @@ func (rs *memoryRetries) postpone(
 		return 0, 0, err
 	}
 
-	if attempts, err = rs.countPostponed(ctx, p, opts); err != nil {
+	attempts, err = rs.countPostponed(ctx, p, opts)
+	if err != nil {
 		return 0, 0, err
 	}
 
@@ -76,7 +84,12 @@ func (rs *memoryRetries) postpone(
 
 func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *record, wait time.Duration) error {
 	if held != nil && !held.retry {
-		rejection := outboxstore.Rejection{Lease: held.lease, Error: failed.lastError.String, Delay: wait, Allowed: math.MaxInt32}
+		rejection := outboxstore.Rejection{
+			Lease:   held.lease,
+			Error:   failed.lastError.String,
+			Delay:   wait,
+			Allowed: math.MaxInt32,
+		}
 		if n, err := rs.queue.of(held.key.Consumer).Reject(ctx, []outboxstore.Rejection{rejection}); n == 0 {
 			return errors.Join(inbox.ErrInFlight, err)
 		}
@@ -86,26 +99,27 @@ func (rs *memoryRetries) schedule(ctx context.Context, held *claim, failed *reco
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if held == nil && rs.dedup.rows[identities(failed.key)[0]].taken() {
+	if held == nil && rs.dedup.rows[messageIdentityOf(failed.key)].taken() {
 		return nil
 	}
 
 	r, err := rs.failRetry(held, failed)
-	if err == nil {
-		r.receipt = ""
-		r.due = time.Now().Add(wait)
+	if err != nil {
+		return err
 	}
 
-	return err
+	r.receipt = ""
+	r.due = time.Now().Add(wait)
+	return nil
 }
 
 // failRetry stores the error and attempt count of a failed delivery in the retry queue. If held is
 // nil, the message came directly from a broker and is enqueued first. The caller holds the lock.
 func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, error) {
-	r := rs.records.retrying[identities(failed.key)[0]]
+	r := rs.records.retrying[messageIdentityOf(failed.key)]
 	switch {
 	case held == nil:
-		known := rs.records.retryingOrDead(identities(failed.key)[0])
+		known := rs.records.retryingOrDead(messageIdentityOf(failed.key))
 		if _, err := failed.compare(known); err != nil {
 			return nil, err
 		}
@@ -125,26 +139,35 @@ func (rs *memoryRetries) failRetry(held *claim, failed *record) (*memoryRetry, e
 func (rs *memoryRetries) neverFailed(_ context.Context, held *claim) (bool, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	r := rs.records.retrying[identities(held.key)[0]]
+	r := rs.records.retrying[messageIdentityOf(held.key)]
 	return r != nil && r.receipt == held.lease.Receipt && !r.lastError.Valid, nil
 }
 
 // enqueue appends a record to the retry queue. If the queue already has the message, that entry
 // keeps its position and may get the new content; see inPlace.enqueue. The caller holds the lock.
 func (rs *memoryRetries) enqueue(r *record) *memoryRetry {
-	id := identities(r.key)[0]
+	id := messageIdentityOf(r.key)
 	delete(rs.records.dead, id)
 
-	switch known := rs.records.retrying[id]; {
-	case known == nil:
+	known := rs.records.retrying[id]
+	if known == nil {
 		retry := &memoryRetry{record: *r, due: time.Now(), after: rs.queue.lastAccepted[r.key.Consumer]}
-		retry.seq, retry.message = rs.records.nextSeq(), copyMessage(r.message)
+		retry.seq = rs.records.nextSeq()
+		retry.message = copyMessage(r.message)
 		rs.records.retrying[id] = retry
-	case !known.origin.Edited && (r.origin.KeyConfirmed || !bytes.Equal(known.message.Payload, r.message.Payload)):
-		known.key, known.topic, known.message, known.origin = r.key, r.topic, copyMessage(r.message), r.origin
+		return retry
 	}
 
-	return rs.records.retrying[id]
+	// The producer may have corrected the message, but an operator's edit takes precedence.
+	mayBeCorrected := r.origin.KeyConfirmed || !bytes.Equal(known.message.Payload, r.message.Payload)
+	if mayBeCorrected && !known.origin.Edited {
+		known.key = r.key
+		known.topic = r.topic
+		known.message = copyMessage(r.message)
+		known.origin = r.origin
+	}
+
+	return known
 }
 
 // requireOwnRow returns [delivery.ErrIDTaken] if a failed delivery from a broker needs a separate row.
@@ -155,14 +178,14 @@ func (rs *memoryRetries) requireOwnRow(held *claim, failed *record) error {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	failed.attempts = max(failed.attempts, 1)
-	_, err := failed.compare(rs.records.retryingOrDead(identities(failed.key)[0]))
+	_, err := failed.compare(rs.records.retryingOrDead(messageIdentityOf(failed.key)))
 	return err
 }
 
 func (rs *memoryRetries) readCopy(_ context.Context, key inbox.Key) (c ident.Copy, _ error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if known := rs.records.retryingOrDead(identities(key)[0]); known != nil {
+	if known := rs.records.retryingOrDead(messageIdentityOf(key)); known != nil {
 		c = known.copy()
 		c.Message = c.Message.Copy()
 	}
@@ -179,7 +202,10 @@ func (m *Memory) Bury(ctx context.Context, d inbox.Dead) error {
 
 	held := heldBy(ctx, failed.key)
 	if held != nil && !held.belongsTo(m.shared.origin) {
-		return errors.Join(held.store.public.Bury(ctx, d), m.Forget(ctx, d.Consumer, d.MessageID))
+		// The subscriber's store has the message's row, but Fail has counted in this store.
+		buryErr := held.store.public.Bury(ctx, d)
+		forgetErr := m.Forget(ctx, d.Consumer, d.MessageID)
+		return errors.Join(buryErr, forgetErr)
 	}
 
 	return m.retries.bury(ctx, held, d, failed, opts)
@@ -190,7 +216,8 @@ func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, fa
 	reserve := rs.reserveUnhandled
 	bury := rs.buryUnhandled
 	if held != nil && !held.retry {
-		reserve, bury = rs.reserveAccepted, rs.buryAccepted
+		reserve = rs.reserveAccepted
+		bury = rs.buryAccepted
 	}
 
 	var buryErr error
@@ -209,8 +236,11 @@ func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, fa
 
 		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
 			original := inbox.Key{Consumer: d.Consumer, MessageID: id}
-			if err := original.Validate(); err != nil || rs.dedup.seen(ctx, original) {
-				return cmp.Or(err, delivery.ErrDuplicate)
+			if err := original.Validate(); err != nil {
+				return err
+			}
+			if rs.dedup.seen(ctx, original) {
+				return delivery.ErrDuplicate
 			}
 		}
 
@@ -226,12 +256,12 @@ func (rs *memoryRetries) bury(ctx context.Context, held *claim, d inbox.Dead, fa
 		return hook.blame(err)
 	}
 
-	if buryErr == nil {
-		rs.queue.listeners.buried(held, failed)
-		return hook.handling.Finish(ctx)
+	if buryErr != nil {
+		return buryErr
 	}
 
-	return buryErr
+	rs.queue.listeners.buried(held, failed)
+	return hook.handling.Finish(ctx)
 }
 
 // requireFree behaves like [sqlDedup.requireFree].
@@ -257,7 +287,7 @@ func (rs *memoryRetries) reserveAccepted(ctx context.Context, held *claim, _ *re
 // buryAccepted marks a message that Accept stored as dead, if held is still its lease.
 func (rs *memoryRetries) buryAccepted(ctx context.Context, held *claim, r *record) error {
 	return rs.queue.removeAccepted(ctx, held, func(e outboxstore.Envelope) {
-		delete(rs.records.dead, identities(held.key)[0])
+		delete(rs.records.dead, messageIdentityOf(held.key))
 		r.key = held.key
 		r.message = e.Message
 		r.origin = rowformat.Origin{}
@@ -268,14 +298,17 @@ func (rs *memoryRetries) buryAccepted(ctx context.Context, held *claim, r *recor
 // reserveUnhandled inserts an inbox row for the message, which buryUnhandled removes again. It
 // returns an error if the message is processed, accepted or being handled.
 func (rs *memoryRetries) reserveUnhandled(ctx context.Context, held *claim, r *record) error {
-	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil || held == nil {
+	if err := unlessFresh(rs.queue.tryBegin(ctx, r.confirmedKey())); err != nil {
 		return err
+	}
+	if held == nil {
+		return nil
 	}
 
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	if retry := rs.records.retrying[identities(held.key)[0]]; retry == nil || retry.receipt != held.lease.Receipt {
+	if retry := rs.records.retrying[messageIdentityOf(held.key)]; retry == nil || retry.receipt != held.lease.Receipt {
 		return inbox.ErrInFlight
 	}
 
@@ -312,7 +345,7 @@ func (rs *memoryRetries) buryUnhandled(_ context.Context, held *claim, r *record
 
 // replay makes a dead message pending again and reports whether it did so.
 func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued bool, err error) {
-	id := identities(d.key)[0]
+	id := messageIdentityOf(d.key)
 	if d.origin.Broker {
 		rs.mu.Lock()
 		defer rs.mu.Unlock()
@@ -323,7 +356,8 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 			return false, nil
 		}
 
-		rs.enqueue(&d.record).attempts = 0
+		retry := rs.enqueue(&d.record)
+		retry.attempts = 0
 		delete(rs.records.failures, id)
 		return true, nil
 	}

@@ -18,7 +18,7 @@ type memoryRetrySource struct {
 }
 
 func (rs *memoryRetries) openRetries(consumer, topic string) retryQueue {
-	return memoryRetrySource{rs, consumer, topic, make(chan struct{}, 1)}
+	return memoryRetrySource{retries: rs, consumer: consumer, topic: topic, wake: make(chan struct{}, 1)}
 }
 
 func (s memoryRetrySource) Wake() <-chan struct{} { return s.wake }
@@ -31,7 +31,10 @@ func (s memoryRetrySource) WakeUp() {
 }
 
 // Claim leases due messages of the subscription's topic, at most one per ordering key.
-func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, _ error) {
+func (s memoryRetrySource) Claim(
+	_ context.Context,
+	request outboxstore.ClaimRequest,
+) (claimed []outboxstore.Claimed, _ error) {
 	s.retries.mu.Lock()
 	defer s.retries.mu.Unlock()
 
@@ -53,8 +56,12 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 			heads[r.orderingKey] = 0 // blocks later messages with this ordering key
 		}
 
-		due := !r.due.After(now) || (r.orderingKey != "" && r.claims <= r.attempts && s.retries.dedup.rows[identities(r.key)[0]].taken())
-		if blocked || !due || (r.receipt != "" && r.until.After(now)) || !matchesTopic(s.topic, r.topic) {
+		// A duplicate with an ordering key is claimed before it is due, so that it stops blocking its key.
+		earlyDuplicate := r.orderingKey != "" && r.claims <= r.attempts &&
+			s.retries.dedup.rows[messageIdentityOf(r.key)].taken()
+		due := !r.due.After(now) || earlyDuplicate
+		leased := r.receipt != "" && r.until.After(now)
+		if blocked || !due || leased || !matchesTopic(s.topic, r.topic) {
 			continue
 		}
 
@@ -68,10 +75,15 @@ func (s memoryRetrySource) Claim(_ context.Context, request outboxstore.ClaimReq
 		r.until = now.Add(request.Lease)
 		r.claims++
 		e := r.envelope()
-		e.DueAt, e.Message.Metadata = r.due, rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
+		e.DueAt = r.due
+		e.Message.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
 		claimed = append(claimed, outboxstore.Claimed{
-			Lease: outboxstore.Lease{Seq: r.seq, Receipt: r.receipt}, Envelope: e, Attempt: r.claims, Rejections: r.attempts, Until: r.until,
+			Lease:      outboxstore.Lease{Seq: r.seq, Receipt: r.receipt},
+			Envelope:   e,
+			Attempt:    r.claims,
+			Rejections: r.attempts,
+			Until:      r.until,
 		})
 		size += int64(len(e.Message.Payload))
 		if len(claimed) == request.Limit || size >= request.MaxBytes {
@@ -100,7 +112,7 @@ func (s memoryRetrySource) change(lease outboxstore.Lease, fn func(*memoryRetry)
 
 func (s memoryRetrySource) Complete(_ context.Context, leases []outboxstore.Lease, _ bool) (n int, _ error) {
 	for _, lease := range leases {
-		n += s.change(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, identities(r.key)[0]) })
+		n += s.change(lease, func(r *memoryRetry) { delete(s.retries.records.retrying, messageIdentityOf(r.key)) })
 	}
 	return n, nil
 }

@@ -34,8 +34,10 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 
-	id := identities(key)[0]
-	if row := rs.dedup.rows[id]; row != nil && row.accepted != nil && row.accepted.erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
+	id := messageIdentityOf(key)
+	row := rs.dedup.rows[id]
+	erased := row != nil && row.accepted != nil && row.accepted.erased
+	if erased && mayBeErased(ctx, f.Consumer, f.MessageID, opts) {
 		return 0, inbox.ErrInFlight // see sqlFailures.requireUnerased
 	}
 
@@ -49,10 +51,11 @@ func (rs *memoryRetries) fail(ctx context.Context, f inbox.Failure, opts callOpt
 		known.Attempts++
 	}
 
+	// An attempt that comes too soon after the first failure does not count.
 	attempts = opts.number(known.Attempts)
 	if period := opts.excusedFor(attempts); period > 0 && time.Since(known.FirstFailedAt) < period {
-		known.Attempts = known.Attempts - 1
-		attempts = attempts - 1
+		known.Attempts--
+		attempts--
 	}
 
 	known.LastError = inbox.Clean(f.Error, MaxErrorLength)
@@ -76,7 +79,7 @@ func (rs *memoryRetries) requireCountable(opts callOptions) error {
 	defer rs.mu.Unlock()
 
 	r := newRecord(*opts.Copy, opts)
-	id := identities(opts.Copy.Key)[0]
+	id := messageIdentityOf(opts.Copy.Key)
 	if row := rs.dedup.rows[id]; opts.Provisional && row != nil && row.unhandled() {
 		return delivery.ErrAlreadyStored
 	}
@@ -127,7 +130,11 @@ func (rs *memoryRetries) forget(id identity) {
 }
 
 // countPostponed behaves like [sqlFailures.countPostponed].
-func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, opts callOptions) (attempts int, err error) {
+func (rs *memoryRetries) countPostponed(
+	ctx context.Context,
+	p inbox.Postponed,
+	opts callOptions,
+) (attempts int, err error) {
 	if !opts.Uncounted {
 		return rs.fail(ctx, failureOf(p), opts)
 	}
@@ -142,7 +149,7 @@ func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, 
 
 	if mayLeaveBacklog(ctx, failureOf(p), opts) {
 		rs.mu.Lock()
-		rs.records.leaveBacklog(identities(p.Key)[0])
+		rs.records.leaveBacklog(messageIdentityOf(p.Key))
 		rs.mu.Unlock()
 	}
 
@@ -152,7 +159,7 @@ func (rs *memoryRetries) countPostponed(ctx context.Context, p inbox.Postponed, 
 func (rs *memoryRetries) failureCount(_ context.Context, key inbox.Key) (int, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if known := rs.records.failures[identities(key)[0]]; known != nil {
+	if known := rs.records.failures[messageIdentityOf(key)]; known != nil {
 		return known.Attempts, nil
 	}
 	return 0, nil
@@ -181,7 +188,9 @@ func (rs *memoryRetries) failing(filter DeadFilter) (found []Failing) {
 	defer rs.mu.Unlock()
 
 	for id, f := range rs.records.failures {
-		if row := rs.dedup.rows[id]; (row != nil && row.processed()) || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
+		row := rs.dedup.rows[id]
+		processed := row != nil && row.processed()
+		if processed || !filter.fits(f.Consumer, f.Topic, f.LastError, f.LastFailedAt) {
 			continue
 		}
 
@@ -212,13 +221,26 @@ func (m *Memory) FailureGroups(ctx context.Context, filter DeadFilter) (inbox.Fa
 	var groups fingerprint.Groups
 	for _, d := range dead {
 		groups.Add(fingerprint.Failure{
-			Consumer: d.Consumer, Topic: d.Envelope.Topic, MessageID: d.Envelope.Message.UUID, Error: d.LastError, Seq: d.Seq, Dead: true,
-			First: d.DiedAt, Last: d.DiedAt,
+			Consumer:  d.Consumer,
+			Topic:     d.Envelope.Topic,
+			MessageID: d.Envelope.Message.UUID,
+			Error:     d.LastError,
+			Seq:       d.Seq,
+			Dead:      true,
+			First:     d.DiedAt,
+			Last:      d.DiedAt,
 		})
 	}
 
 	for _, f := range failing {
-		groups.Add(fingerprint.Failure{Consumer: f.Consumer, Topic: f.Topic, MessageID: f.MessageID, Error: f.LastError, First: f.FirstFailedAt, Last: f.LastFailedAt})
+		groups.Add(fingerprint.Failure{
+			Consumer:  f.Consumer,
+			Topic:     f.Topic,
+			MessageID: f.MessageID,
+			Error:     f.LastError,
+			First:     f.FirstFailedAt,
+			Last:      f.LastFailedAt,
+		})
 	}
 
 	return inbox.Failures{Groups: groups.All(), MoreDead: len(dead) == MaxPage, MoreFailing: len(failing) == MaxPage}, err

@@ -46,14 +46,27 @@ type memoryDead struct {
 func (d *memoryDead) row() DeadRow {
 	e := d.details
 	e.Message = d.envelope().Message
-	return DeadRow{Seq: d.seq, Consumer: d.key.Consumer, Envelope: e, Attempts: d.attempts, LastError: d.lastError.String, DiedAt: d.diedAt}
+	return DeadRow{
+		Seq:       d.seq,
+		Consumer:  d.key.Consumer,
+		Envelope:  e,
+		Attempts:  d.attempts,
+		LastError: d.lastError.String,
+		DiedAt:    d.diedAt,
+	}
 }
 
 // envelope returns a copy of the record's message, with the message ID as its UUID.
 func (r *record) envelope() outboxstore.Envelope {
 	msg := copyMessage(r.message)
 	msg.UUID = r.key.MessageID
-	return outboxstore.Envelope{Topic: r.topic, Message: msg, Tenant: r.key.Tenant, IdempotencyKey: r.key.IdempotencyKey, OrderingKey: r.orderingKey}
+	return outboxstore.Envelope{
+		Topic:          r.topic,
+		Message:        msg,
+		Tenant:         r.key.Tenant,
+		IdempotencyKey: r.key.IdempotencyKey,
+		OrderingKey:    r.orderingKey,
+	}
 }
 
 // nextSeq returns an unused row number. The caller holds the lock.
@@ -97,8 +110,12 @@ func (t *memoryRecords) retryingOrDead(id identity) *record {
 // copiesOfID behaves like [sqlFacts.copyIDs]. An empty consumer matches all. The caller holds the lock.
 func (t *memoryRecords) copiesOfID(consumer, messageID string) (found []identity) {
 	from, to := ident.CopyRange(messageID)
-	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead)) {
-		if (consumer == "" || id.consumer == consumer) && from <= id.value && id.value < to && ident.OfRow(id.value, t.retryingOrDead(id).origin) == messageID {
+	stored := slices.AppendSeq(slices.Collect(maps.Keys(t.retrying)), maps.Keys(t.dead))
+
+	for _, id := range stored {
+		ofConsumer := consumer == "" || id.consumer == consumer
+		inRange := from <= id.value && id.value < to
+		if ofConsumer && inRange && ident.OfRow(id.value, t.retryingOrDead(id).origin) == messageID {
 			found = append(found, id)
 		}
 	}
@@ -114,7 +131,7 @@ func (t *memoryRecords) leaveBacklog(id identity) {
 
 // markDead stores a dead message and resets its failure count. The caller holds the lock.
 func (t *memoryRecords) markDead(r *record, e outboxstore.Envelope) {
-	id := identities(r.key)[0]
+	id := messageIdentityOf(r.key)
 	dead := &memoryDead{record: *r, details: e, diedAt: time.Now()}
 	if known := t.dead[id]; known != nil {
 		dead.seq = known.seq

@@ -30,30 +30,67 @@ type sqlOperator struct {
 
 // operatorStatements holds the statements that differ between dialects; see dialect/statements.go.
 type operatorStatements struct {
-	listWaiting, retryNow, readEdited, lockWait string
-	scanStored, payload, insertStripped         string // inbox_erase.sql
-	lockStored, writers                         string // inbox_forget.sql
-	unclaim, extendGrace, scanProcessed         bool
+	listWaiting string
+	retryNow    string
+	readEdited  string
+	lockWait    string
+
+	// inbox_erase.sql
+	scanStored     string
+	payload        string
+	insertStripped string
+
+	// inbox_forget.sql
+	lockStored string
+	writers    string
+
+	// Optional statements that the dialect has.
+	unclaim       bool
+	extendGrace   bool
+	scanProcessed bool
 
 	// Each error is nil unless the dialect cannot support the command.
 	noFind, noEdit, noGroups, noForget, noClock error
 }
 
-func newSQLOperator(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, retries *sqlRetries, retention *sqlRetention, facts *sqlFacts, paused *pauses.Table) *sqlOperator {
+func newSQLOperator(
+	db *sqlrun.Runner,
+	dedup *sqlDedup,
+	queue *sqlQueue,
+	retries *sqlRetries,
+	retention *sqlRetention,
+	facts *sqlFacts,
+	paused *pauses.Table,
+) *sqlOperator {
 	work := db.Work()
 	s := &sqlOperator{
-		db: db, dedup: dedup, queue: queue, retries: retries, retention: retention, facts: facts,
-		pauses: paused, states: msgstate.NewReader(work, optional.Inbox), routers: activity.NewRouters(work),
-		erasing: optional.New(work, "inbox_erase.sql"), forgetting: optional.New(work, "inbox_forget.sql"), grace: optional.New(work, "failures.sql"),
-		throttles: optional.New(work, "throttle_operator.sql"),
+		db:         db,
+		dedup:      dedup,
+		queue:      queue,
+		retries:    retries,
+		retention:  retention,
+		facts:      facts,
+		pauses:     paused,
+		states:     msgstate.NewReader(work, optional.Inbox),
+		routers:    activity.NewRouters(work),
+		erasing:    optional.New(work, "inbox_erase.sql"),
+		forgetting: optional.New(work, "inbox_forget.sql"),
+		grace:      optional.New(work, "failures.sql"),
+		throttles:  optional.New(work, "throttle_operator.sql"),
 	}
 
 	s.sql = operatorStatements{
-		listWaiting: db.Choose("list_postponed"), retryNow: db.Choose("retry_now"),
-		readEdited: db.Choose("read_as_was"), lockWait: facts.marks.Choose("lock_wait"),
-		scanStored: s.erasing.Choose("scan_messages", "scan_stored"), payload: s.erasing.Choose("payload"),
-		lockStored: s.forgetting.Choose("lock_stored"), writers: s.forgetting.Choose("writers"),
-		unclaim: facts.marks.Has("unclaim"), extendGrace: db.Has("extend_grace"), scanProcessed: s.erasing.Has("scan_processed"),
+		listWaiting:   db.Choose("list_postponed"),
+		retryNow:      db.Choose("retry_now"),
+		readEdited:    db.Choose("read_as_was"),
+		lockWait:      facts.marks.Choose("lock_wait"),
+		scanStored:    s.erasing.Choose("scan_messages", "scan_stored"),
+		payload:       s.erasing.Choose("payload"),
+		lockStored:    s.forgetting.Choose("lock_stored"),
+		writers:       s.forgetting.Choose("writers"),
+		unclaim:       facts.marks.Has("unclaim"),
+		extendGrace:   db.Has("extend_grace"),
+		scanProcessed: s.erasing.Has("scan_processed"),
 
 		noFind:   unsupported(db, db.Has("find_message"), "inboxstore: dialect %s has no find.sql, which Find requires"),
 		noEdit:   unsupported(db, db.Has("edit"), "inboxstore: dialect %s has no edit.sql, which EditDead requires"),

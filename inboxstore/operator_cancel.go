@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -67,8 +66,11 @@ func (s *Store) Reschedule(ctx context.Context, consumer, messageID string, due 
 // rescheduleCopies reschedules a message, and the rows that hold it under other IDs.
 func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (inbox.ChangeResult, error) {
 	result, err := s.change(ctx, r)
-	if err != nil || !result.InTime {
+	if err != nil {
 		return result, err
+	}
+	if !result.InTime {
+		return result, nil
 	}
 
 	var ids []string
@@ -76,14 +78,17 @@ func (s *sqlOperator) rescheduleCopies(ctx context.Context, r changeRequest) (in
 		ids, err = s.facts.copyIDs(ctx, r.consumer, r.id)
 		return err
 	})
+	if err != nil {
+		return result, err
+	}
 
 	for _, id := range ids { // a copy would otherwise run early
-		if err == nil {
-			_, err = s.change(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due})
+		if _, err := s.change(ctx, changeRequest{consumer: r.consumer, id: id, due: r.due}); err != nil {
+			return result, err
 		}
 	}
 
-	return result, err
+	return result, nil
 }
 
 // changeRequest holds the arguments of Cancel or Reschedule.
@@ -162,13 +167,16 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 			state := c.state()
 			result = r.unchanged(state)
 
+			// A claimed message can still be changed until its delivery starts. Treat it as pending for now;
+			// the statement unclaim then finds out whether it has started.
 			if state == inbox.StateRunning && timeout == nil && s.sql.unclaim {
-				state = c.stateIfUnclaimed(func(fact) bool { return true }) // unclaim decides
+				state = c.stateIfUnclaimed(func(fact) bool { return true })
 			}
 
 			// A message without an inbox row is not deduplicated under its consumer's new name,
 			// so a handler may be processing a redelivery.
-			if !isChangeable(state) || (c.ledger == nil && !c.renamedAt().IsZero()) {
+			storedBeforeRename := c.ledger == nil && !c.renamedAt().IsZero()
+			if !isChangeable(state) || storedBeforeRename {
 				return nil
 			}
 			if timeout != nil {
@@ -180,12 +188,15 @@ func (s *sqlOperator) change(ctx context.Context, r changeRequest) (result inbox
 		}, uow.At(sql.LevelReadCommitted))
 	}
 
-	if err = untilStable(try); s.db.Work().Class(err) == dialect.LockTimeout {
-		timeout = err // a handler may have claimed and locked the row, so read the state again
+	err = untilStable(try)
+	if s.db.Work().Class(err) == dialect.LockTimeout {
+		// A handler may have claimed and locked the row, so read the state again. This try writes nothing.
+		timeout = err
 		err = try()
 	}
 
-	if late := tooLateError(""); errors.As(err, &late) {
+	var late tooLateError
+	if errors.As(err, &late) {
 		return r.unchanged(inbox.State(late)), nil
 	}
 
@@ -241,15 +252,19 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copi
 	if c.failure == nil {
 		// If the message has failed in the meantime, start again to keep the lock order.
 		rows, err := s.facts.read(ctx, c.id)
-		if err != nil || rows.copiesOf(c.consumer, c.id, nil).failure != nil {
-			return cmp.Or(err, errUnstable)
+		if err != nil {
+			return err
+		}
+		if rows.copiesOf(c.consumer, c.id, nil).failure != nil {
+			return errUnstable
 		}
 	}
 
 	row := c.current()
 	if c.ledger == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again.
-		if err := c.reserve(row, func(key inbox.Key) error { return s.reserveKey(ctx, c.id, key) }); err != nil {
+		reserveKey := func(key inbox.Key) error { return s.reserveKey(ctx, c.id, key) }
+		if err := c.reserve(row, reserveKey); err != nil {
 			return err
 		}
 	}
@@ -260,32 +275,53 @@ func (s *sqlOperator) cancelPending(ctx context.Context, tx optional.Tx, c *copi
 // reserveKey inserts an inbox row for the message id, which is being canceled. It also cancels an
 // accepted duplicate, which would otherwise run instead of the message.
 func (s *sqlOperator) reserveKey(ctx context.Context, id string, key inbox.Key) error {
-	switch state, first, err := s.dedup.begin(ctx, key); {
-	case s.db.Work().Class(err) == dialect.LockTimeout, state == stateLeased:
+	state, firstID, err := s.dedup.begin(ctx, key)
+	if s.db.Work().Class(err) == dialect.LockTimeout {
 		return tooLateError(inbox.StateRunning)
-	case err != nil, state == stateFresh:
+	}
+	if err != nil {
 		return err
-	case first != "" && first != id:
-		if err := requireInTime(s.change(ctx, changeRequest{consumer: key.Consumer, id: first, cancel: true})); err != nil || first == key.MessageID {
-			return err
-		}
-		key.IdempotencyKey = "" // the duplicate's inbox row has the key
-		return s.reserveKey(ctx, id, key)
-	case state == stateProcessed:
-		return tooLateError(inbox.StateHandled)
-	case state == stateAccepted:
-		return tooLateError(inbox.StateAccepted)
 	}
 
-	return errUnstable
+	switch {
+	case state == stateLeased:
+		return tooLateError(inbox.StateRunning)
+
+	case state == stateFresh:
+		return nil
+
+	case firstID != "" && firstID != id:
+		cancel := changeRequest{consumer: key.Consumer, id: firstID, cancel: true}
+		if err := requireInTime(s.change(ctx, cancel)); err != nil {
+			return err
+		}
+		if firstID == key.MessageID {
+			return nil
+		}
+
+		key.IdempotencyKey = "" // the duplicate's inbox row has the key
+		return s.reserveKey(ctx, id, key)
+
+	case state == stateProcessed:
+		return tooLateError(inbox.StateHandled)
+
+	case state == stateAccepted:
+		return tooLateError(inbox.StateAccepted)
+
+	default: // the conflicting row has disappeared
+		return errUnstable
+	}
 }
 
 // requireInTime converts a result that is too late to a tooLateError.
 func requireInTime(result inbox.ChangeResult, err error) error {
-	if err == nil && !result.InTime {
+	if err != nil {
+		return err
+	}
+	if !result.InTime {
 		return tooLateError(result.State)
 	}
-	return err
+	return nil
 }
 
 // markCanceled finishes row seq as the canceled message, and deletes the message's row in the other
@@ -296,10 +332,12 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copie
 		from = c.ledger.state
 	}
 
-	switch n, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.recordTime().UnixMicro()); {
-	case err != nil:
+	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
+	updated, err := tx.Exec(ctx, "record", c.consumer, c.id, from, c.recordTime().UnixMicro())
+	if err != nil {
 		return err
-	case n == 0 && c.ledger != nil:
+	}
+	if updated == 0 && c.ledger != nil {
 		return errUnstable
 	}
 
@@ -313,7 +351,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copie
 		return err
 	}
 
-	_, err := tx.Exec(ctx, "mark_canceled", seq, c.now.UnixMicro())
+	_, err = tx.Exec(ctx, "mark_canceled", seq, c.now.UnixMicro())
 	return err
 }
 
@@ -321,12 +359,15 @@ func (s *sqlOperator) markCanceled(ctx context.Context, tx optional.Tx, c *copie
 func (s *sqlOperator) deleteOthers(ctx context.Context, c *copies, seq int64) (err error) {
 	rows := c.queued()
 	for _, other := range rows {
-		switch {
-		case other.Seq == seq:
-		case slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue }):
+		if other.Seq == seq {
+			continue
+		}
+
+		sharesQueue := slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue })
+		if sharesQueue {
 			// Only a dead row can share the queue; see superseded in dialect/mysql/dead.sql.
 			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
-		default:
+		} else {
 			_, err = s.db.Exec(ctx, "unpostpone", other.queue, c.id)
 		}
 		if err != nil {

@@ -32,11 +32,14 @@ func (rows facts) copiesOf(consumer, id string, renames renameTimes) *copies {
 		f := &rows[i]
 		c.now = f.Now
 
-		switch {
-		case f.Consumer != consumer:
-		case f.table == "taken":
+		if f.Consumer != consumer {
+			continue
+		}
+
+		switch f.table {
+		case tableInbox:
 			c.ledger = f
-		case f.table == "failed":
+		case tableFailures:
 			c.failure = f
 		default:
 			c.stored = append(c.stored, f)
@@ -55,10 +58,14 @@ func (c *copies) queued() []*fact {
 // one, is redundant or left over from an earlier delivery.
 func (c *copies) current() (row *fact) {
 	for _, f := range c.queued() {
-		switch retry := rowformat.IsRetryQueue(f.queue); {
-		case !retry && (f.state == recordPending || f.state == recordLeased):
+		inRetryQueue := rowformat.IsRetryQueue(f.queue)
+		unfinished := f.state == recordPending || f.state == recordLeased
+
+		// An unfinished accepted message takes precedence over a retry, and a retry over a dead or processed row.
+		if !inRetryQueue && unfinished {
 			return f
-		case retry, row == nil:
+		}
+		if inRetryQueue || row == nil {
 			row = f
 		}
 	}
@@ -71,15 +78,27 @@ func (c *copies) state() inbox.State {
 	has := func(consumer string, state inbox.State) bool {
 		return slices.ContainsFunc(c.all.findings(consumer), func(f inbox.Finding) bool { return f.State == state })
 	}
+
+	// A message that the consumer processed under its former name counts as processed.
 	for _, f := range c.all {
-		if f.table == "taken" && c.renames.isFormer(c.consumer, f) && has(f.Consumer, inbox.StateHandled) {
+		if f.table == tableInbox && c.renames.isFormer(c.consumer, f) && has(f.Consumer, inbox.StateHandled) {
 			return inbox.StateHandled
 		}
 	}
 
-	states := []inbox.State{inbox.StateRunning, inbox.StateAccepted, inbox.StateWaiting, inbox.StateFailing, inbox.StateCanceled, inbox.StateHandled, inbox.StateDead}
-	if i := slices.IndexFunc(states, func(state inbox.State) bool { return has(c.consumer, state) }); i >= 0 {
-		return states[i]
+	byPrecedence := []inbox.State{
+		inbox.StateRunning,
+		inbox.StateAccepted,
+		inbox.StateWaiting,
+		inbox.StateFailing,
+		inbox.StateCanceled,
+		inbox.StateHandled,
+		inbox.StateDead,
+	}
+	for _, state := range byPrecedence {
+		if has(c.consumer, state) {
+			return state
+		}
 	}
 
 	return ""
@@ -103,7 +122,12 @@ func (c *copies) partKeys(row *fact) (keys []inbox.Key) {
 func (c *copies) reserve(row *fact, reserveKey func(inbox.Key) error) error {
 	own := c.ownKeys(row)
 	for i, key := range append(own, c.partKeys(row)...) {
-		if err := reserveKey(key); err != nil && (i < len(own) || !errors.Is(err, tooLateError(inbox.StateHandled))) {
+		err := reserveKey(key)
+		isPart := i >= len(own)
+		if isPart && errors.Is(err, tooLateError(inbox.StateHandled)) {
+			continue
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -156,8 +180,13 @@ type renameTimes map[string]time.Time
 // after the rename belong to another service.
 func (r renameTimes) isFormer(consumer string, f fact) bool {
 	renamed, ok := r[consumer]
-	return ok && f.at.Before(renamed) && !rowformat.IsDeadHookConsumer(f.Consumer) &&
-		(strings.HasSuffix(consumer, "/"+f.Consumer) || strings.HasSuffix(f.Consumer, "/"+consumer))
+	if !ok || !f.at.Before(renamed) || rowformat.IsDeadHookConsumer(f.Consumer) {
+		return false
+	}
+
+	gainedPrefix := strings.HasSuffix(consumer, "/"+f.Consumer)
+	lostPrefix := strings.HasSuffix(f.Consumer, "/"+consumer)
+	return gainedPrefix || lostPrefix
 }
 
 // Cancel, Reschedule and Erase first read a message without locks, so that they wait for a running
@@ -170,7 +199,8 @@ var errUnstable = errors.New("other transactions keep changing the message; try 
 func untilStable(try func() error) (err error) {
 	const tries = 10
 	for range tries {
-		if err = try(); !errors.Is(err, errUnstable) {
+		err = try()
+		if !errors.Is(err, errUnstable) {
 			break
 		}
 	}
@@ -196,12 +226,16 @@ func (s *sqlOperator) lockQueued(ctx context.Context, tx optional.Tx, c *copies)
 			continue
 		}
 
-		switch ended, err := s.unclaim(ctx, tx, c, row.Seq); {
-		case err != nil:
+		ended, err := s.unclaim(ctx, tx, c, row.Seq)
+		if err != nil {
 			return err
-		case ended:
+		}
+		if ended {
 			row.state = recordPending
-		case c.state() == inbox.StateRunning: // otherwise the row is a redundant retry
+			continue
+		}
+
+		if c.state() == inbox.StateRunning { // otherwise the row is a redundant retry
 			return tooLateError(inbox.StateRunning)
 		}
 	}
@@ -221,10 +255,15 @@ const (
 // message has changed since c was read, for example because the subscriber has released it.
 func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *copies, seq int64) (ended bool, err error) {
 	for retries := 0; ; retries++ {
-		if n, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix); err != nil || n > 0 {
-			return err == nil, err
+		unclaimed, err := tx.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
+		if err != nil {
+			return false, err
+		}
+		if unclaimed > 0 {
+			return true, nil
 		}
 
+		// Without rows to lock, this only checks that the message is unchanged.
 		if err := s.lockCopies(ctx, tx, c, nil); err != nil {
 			return false, err
 		}
@@ -243,9 +282,14 @@ func (s *sqlOperator) unclaim(ctx context.Context, tx optional.Tx, c *copies, se
 func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies, rows []*fact) error {
 	for _, row := range rows {
 		var metadata string
-		if found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata); err != nil || !found {
-			return cmp.Or(err, errUnstable)
+		found, err := tx.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
+		if err != nil {
+			return err
 		}
+		if !found {
+			return errUnstable
+		}
+
 		_, row.origin = rowformat.Parse(row.queue, c.id, nil, metadata)
 	}
 
@@ -254,14 +298,20 @@ func (s *sqlOperator) lockCopies(ctx context.Context, tx optional.Tx, c *copies,
 		return err
 	}
 
-	same := func(a, b *fact) bool {
-		return a == b || (a != nil && b != nil && a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant)
-	}
-	if now := again.copiesOf(c.consumer, c.id, nil); !same(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, same) {
+	now := again.copiesOf(c.consumer, c.id, nil)
+	if !isSameRow(c.ledger, now.ledger) || !slices.EqualFunc(c.stored, now.stored, isSameRow) {
 		return errUnstable
 	}
 
 	return nil
+}
+
+// isSameRow reports whether two reads of a row found it in the same state. A nil argument is a missing row.
+func isSameRow(a, b *fact) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.Seq == b.Seq && a.queue == b.queue && a.state == b.state && a.Tenant == b.Tenant
 }
 
 // withLockWait calls fn with the lock timeout set to wait. If fn fails, the

@@ -63,7 +63,14 @@ func (f *DeadFilter) prepare() error {
 	fault := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("inboxstore: DeadFilter."+format, args...))
 	}
-	for _, text := range []struct{ field, value string }{{"Consumer", f.Consumer}, {"Topic", f.Topic}, {"Error", f.Error}, {"Group", f.Group}} {
+
+	texts := []struct{ field, value string }{
+		{field: "Consumer", value: f.Consumer},
+		{field: "Topic", value: f.Topic},
+		{field: "Error", value: f.Error},
+		{field: "Group", value: f.Group},
+	}
+	for _, text := range texts {
 		if found := inbox.TextFault(text.value, MaxErrorLength); found != "" {
 			fault("%s %s", text.field, found)
 		}
@@ -78,6 +85,21 @@ func (f *DeadFilter) prepare() error {
 
 	return errors.Join(errs...)
 }
+
+// Values for the payload argument of listDead and listWaiting.
+const (
+	withPayload    = true
+	withoutPayload = false
+)
+
+// Arguments with which the statements list_dead and list_postponed read a single row, without a filter.
+const (
+	anyConsumer = ""
+	anyTopic    = ""
+	anyError    = ""
+	anyAge      = 0
+	oneRow      = 1
+)
 
 // Changed holds the number of rows that an operation was asked to change, and the number that it
 // changed.
@@ -95,8 +117,11 @@ func (s *Store) ListDead(ctx context.Context, filter DeadFilter) ([]DeadRow, err
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	rows, err := inGroup(ctx, filter, func(ctx context.Context, f DeadFilter) ([]DeadRow, error) { return s.operator.listDead(ctx, f, false) },
-		func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
+
+	list := func(ctx context.Context, f DeadFilter) ([]DeadRow, error) {
+		return s.operator.listDead(ctx, f, withoutPayload)
+	}
+	rows, err := inGroup(ctx, filter, list, func(row DeadRow) (int64, string) { return row.Seq, row.LastError })
 	return rows, wrap("list dead messages", err)
 }
 
@@ -106,11 +131,11 @@ func (s *Store) ReadDead(ctx context.Context, seq int64) (DeadRow, error) {
 		return DeadRow{}, err
 	}
 
-	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
-	switch {
-	case err != nil:
+	rows, err := s.operator.listDead(ctx, DeadFilter{After: seq - 1, Limit: 1}, withPayload)
+	if err != nil {
 		return DeadRow{}, wrap("read dead message", err)
-	case len(rows) == 0 || rows[0].Seq != seq:
+	}
+	if len(rows) == 0 || rows[0].Seq != seq {
 		return DeadRow{}, ErrNoRow
 	}
 
@@ -138,10 +163,16 @@ func scanDead(scan sqlrun.Scan) (row DeadRow, err error) {
 		return row, err
 	}
 
-	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
+	e.IdempotencyKey = deref(key)
+	e.OrderingKey = deref(ordering)
+	e.ContentType = deref(ctype)
+	e.Source = deref(source)
+	e.OccurredAt = occurred.UTC()
+	row.DiedAt = died.UTC()
+
+	// ReadEdited scans the original of an edited message, whose consumer column has a suffix.
 	consumer, _, _, _ := rowformat.ParseOriginal(row.Consumer, row.LastError)
 	e.Message = displayed(consumer, id, payload, metadata)
-	e.OccurredAt, row.DiedAt = occurred.UTC(), died.UTC()
 
 	return row, nil
 }
@@ -181,13 +212,18 @@ func (s *Store) ReplayAllDead(ctx context.Context, filter DeadFilter) (Changed, 
 // replayPage implements ReplayAllDead. Every call of a loop passes the same "reused-" rows again,
 // so only the call that reaches the end of the list reports them.
 func replayPage(
-	ctx context.Context, filter DeadFilter,
-	list func(context.Context, DeadFilter) ([]DeadRow, error), replay func(context.Context, ...int64) (Changed, error),
+	ctx context.Context,
+	filter DeadFilter,
+	list func(context.Context, DeadFilter) ([]DeadRow, error),
+	replay func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
 	skipped := 0
 	atEnd := false
+
+	// withoutReused fills one page, and reads further pages of the list to make up for the skipped rows.
 	withoutReused := func(ctx context.Context, f DeadFilter) (page []DeadRow, _ error) {
-		for size := f.Limit; ; f.Limit = MaxPage {
+		size := f.Limit
+		for {
 			rows, err := list(ctx, f)
 			if err != nil {
 				return nil, err
@@ -195,14 +231,14 @@ func replayPage(
 
 			for _, row := range rows {
 				f.After = row.Seq
-
 				if rowformat.IsReused(row.Envelope.Message.UUID) {
 					skipped++
-				} else {
-					page = append(page, row)
-					if len(page) == size {
-						return page, nil
-					}
+					continue
+				}
+
+				page = append(page, row)
+				if len(page) == size {
+					return page, nil
 				}
 			}
 
@@ -210,6 +246,7 @@ func replayPage(
 			if atEnd {
 				return page, nil
 			}
+			f.Limit = MaxPage
 		}
 	}
 
@@ -249,7 +286,11 @@ type deadOperation func(ctx context.Context, seqs []int64) (consumers []string, 
 
 // operateDead runs an operation on the given rows, in transactions of at most MaxPage rows. It
 // returns the consumers whose rows were changed.
-func (s *sqlOperator) operateDead(ctx context.Context, seqs []int64, operation deadOperation) (total Changed, consumers []string, err error) {
+func (s *sqlOperator) operateDead(
+	ctx context.Context,
+	seqs []int64,
+	operation deadOperation,
+) (total Changed, consumers []string, err error) {
 	seqs = slices.Compact(slices.Sorted(slices.Values(seqs)))
 	total.Asked = len(seqs)
 
@@ -268,17 +309,22 @@ func (s *sqlOperator) operateDead(ctx context.Context, seqs []int64, operation d
 
 // operatePage runs an operation in one transaction and returns the consumer of each changed row.
 // After a lock timeout, it divides the page, and skips the single rows that time out.
-func (s *sqlOperator) operatePage(ctx context.Context, page []int64, operation deadOperation) (changed []string, err error) {
+func (s *sqlOperator) operatePage(
+	ctx context.Context,
+	page []int64,
+	operation deadOperation,
+) (changed []string, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
 		changed, err = operation(ctx, page)
 		return err
 	})
-	switch {
-	case err == nil:
+	if err == nil {
 		return changed, nil
-	case s.db.Work().Class(err) != dialect.LockTimeout:
+	}
+	if s.db.Work().Class(err) != dialect.LockTimeout {
 		return nil, err
-	case len(page) == 1:
+	}
+	if len(page) == 1 {
 		return nil, nil
 	}
 
@@ -296,13 +342,21 @@ func (s *sqlOperator) operatePage(ctx context.Context, page []int64, operation d
 
 // divide splits a page that has a locked row into up to 32 parts. Halves would take fewer statements,
 // but each division waits for another lock timeout.
-func divide(page []int64) [][]int64 { return slices.Collect(slices.Chunk(page, (len(page)+31)/32)) }
+func divide(page []int64) [][]int64 {
+	const maxParts = 32
+
+	partSize := (len(page) + maxParts - 1) / maxParts
+	return slices.Collect(slices.Chunk(page, partSize))
+}
 
 // onPage applies an operation to one page of the messages that match filter. If nothing on a full
 // page changes, it moves on to the next page, so that a caller that loops makes progress.
 func onPage[Row any](
-	ctx context.Context, filter DeadFilter,
-	list func(context.Context, DeadFilter) ([]Row, error), number func(Row) int64, operation func(context.Context, ...int64) (Changed, error),
+	ctx context.Context,
+	filter DeadFilter,
+	list func(context.Context, DeadFilter) ([]Row, error),
+	number func(Row) int64,
+	operation func(context.Context, ...int64) (Changed, error),
 ) (Changed, error) {
 	if err := filter.prepare(); err != nil {
 		return Changed{}, err
@@ -320,8 +374,11 @@ func onPage[Row any](
 		}
 
 		changed, err := operation(ctx, seqs...)
-		if err != nil || changed.Changed > 0 || len(rows) < filter.Limit {
+		if err != nil {
 			return changed, err
+		}
+		if changed.Changed > 0 || len(rows) < filter.Limit {
+			return changed, nil
 		}
 
 		filter.After = seqs[len(seqs)-1]

@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -42,15 +41,20 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 		if err := s.edit(ctx, seq, m, text); err != nil {
 			return err
 		}
-		if consumers, err = s.retries.transitions.replay(ctx, []int64{seq}); err == nil && len(consumers) == 0 {
-			err = errNotReplayable
+
+		consumers, err = s.retries.transitions.replay(ctx, []int64{seq})
+		if err != nil {
+			return err
 		}
-		return err
+		if len(consumers) == 0 {
+			return errNotReplayable
+		}
+		return nil
 	})
-	switch {
-	case errors.Is(err, errNotReplayable), s.db.Work().Class(err) == dialect.LockTimeout:
+	if errors.Is(err, errNotReplayable) || s.db.Work().Class(err) == dialect.LockTimeout {
 		return changed, nil
-	case err != nil:
+	}
+	if err != nil {
 		return changed, wrap("edit", err)
 	}
 
@@ -82,10 +86,11 @@ var errNotReplayable = errors.New("the message is no longer dead, or another mes
 
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx.
 func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(string) string) error {
-	switch dead, err := s.db.Exec(ctx, "hold_dead", seq); {
-	case err != nil:
+	locked, err := s.db.Exec(ctx, "hold_dead", seq)
+	if err != nil {
 		return err
-	case dead == 0:
+	}
+	if locked == 0 {
 		return errNotReplayable
 	}
 
@@ -96,9 +101,15 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, text func(str
 
 	r.edit(m)
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
-	return storage.EditStatements{Keep: "keep_as_was", Edit: "edit", Exec: func(statement string, args ...any) (int64, error) {
-		return s.db.Exec(ctx, statement, args...)
-	}}.Apply(seq, m, text)
+
+	statements := storage.EditStatements{
+		Keep: "keep_as_was",
+		Edit: "edit",
+		Exec: func(statement string, args ...any) (int64, error) {
+			return s.db.Exec(ctx, statement, args...)
+		},
+	}
+	return statements.Apply(seq, m, text)
 }
 
 // deadRecord loads the ID and metadata of a dead message. It reuses the SQL statement that lists
@@ -108,10 +119,14 @@ func (s *sqlOperator) deadRecord(ctx context.Context, seq int64) (*record, error
 	var metadata string
 	skip := new(any)
 
-	_, err := s.db.Row(ctx, "list_dead", []any{"", "", "", 0, seq - 1, 1, false},
+	// The statement returns the first dead row from seq on, which may be another row.
+	_, err := s.db.Row(ctx, "list_dead", []any{anyConsumer, anyTopic, anyError, anyAge, seq - 1, oneRow, withoutPayload},
 		&r.seq, &r.queue, skip, &r.key.MessageID, skip, skip, skip, skip, &metadata, skip, skip, skip, skip, skip, skip)
-	if err != nil || r.seq != seq {
-		return nil, cmp.Or(err, errNotReplayable)
+	if err != nil {
+		return nil, err
+	}
+	if r.seq != seq {
+		return nil, errNotReplayable
 	}
 
 	r.message, r.origin = rowformat.Parse(r.queue, r.key.MessageID, []byte{}, metadata)
@@ -137,8 +152,11 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	rows, err := sqlrun.OwnAll(ctx, s.db, s.sql.readEdited, []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
+	if err != nil {
+		return EditedRow{}, wrap("read original of edited message", err)
+	}
 	if len(rows) == 0 {
-		return EditedRow{}, cmp.Or(wrap("read original of edited message", err), ErrNoRow)
+		return EditedRow{}, ErrNoRow
 	}
 
 	row := EditedRow{DeadRow: rows[0]}

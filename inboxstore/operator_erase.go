@@ -73,11 +73,22 @@ func (s *Store) Erase(ctx context.Context, e inbox.Erasure) (inbox.EraseResult, 
 }
 
 // erase is like Erase, but also erases the copies of sources; see [erasure.Inbox].
-func (s *Store) erase(ctx context.Context, e inbox.Erasure, sources erasure.Sources) (inbox.EraseResult, []erasure.Message, error) {
+func (s *Store) erase(
+	ctx context.Context,
+	e inbox.Erasure,
+	sources erasure.Sources,
+) (inbox.EraseResult, []erasure.Message, error) {
 	if err := errors.Join(e.Validate(), s.Validate()); err != nil {
 		return inbox.EraseResult{}, nil, err
 	}
-	run := &eraser{op: s.operator, erasure: e, sources: sources, caller: callerOf(ctx, s.work, e), seen: map[holder]bool{}, unattributed: map[holder]bool{}}
+	run := &eraser{
+		op:           s.operator,
+		erasure:      e,
+		sources:      sources,
+		caller:       callerOf(ctx, s.work, e),
+		seen:         map[holder]bool{},
+		unattributed: map[holder]bool{},
+	}
 	result, err := run.result(run.all(ctx))
 	result.Unattributed = len(run.unattributed)
 	return result, run.unverified, err
@@ -112,7 +123,9 @@ func (r *eraser) all(ctx context.Context) error {
 		return err
 	}
 
-	if optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work()) {
+	// The caller's own transaction may hold the locks that the separate transactions have waited for.
+	callerHasOtherTx := optional.InTransaction(ctx, r.op.db.Work()) && !optional.InTransaction(apart, r.op.db.Work())
+	if callerHasOtherTx {
 		r.locked = 0
 		for _, m := range r.blocked {
 			if err := r.count(r.eraseAsCaller(m, r.op.dedup.lockWait)); err != nil {
@@ -167,7 +180,9 @@ type eraseTx struct {
 
 func (s *sqlOperator) inEraseTx(ctx context.Context, fn func(context.Context, eraseTx) error, opts ...uow.Option) error {
 	return s.erasing.Do(ctx, func(ctx context.Context, erase optional.Tx) error {
-		return s.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error { return fn(ctx, eraseTx{erase, cancel, &s.sql}) })
+		return s.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
+			return fn(ctx, eraseTx{erase: erase, cancel: cancel, sql: &s.sql})
+		})
 	}, opts...)
 }
 
@@ -201,21 +216,24 @@ func (r *eraser) byID(ctx context.Context) error {
 		}
 
 		attempts, err := tx.attempts(ctx, id)
+		if err != nil {
+			return err
+		}
+
 		consumers = slices.Sorted(maps.Keys(attempts))
 		for _, f := range c.all {
 			consumers = append(consumers, f.Consumer)
 		}
-
-		return err
+		return nil
 	}, uow.ReadOnly())
-
-	for _, consumer := range consumers {
-		if err == nil {
-			err = r.message(ctx, holder{consumer, id})
-		}
-	}
 	if err != nil {
 		return err
+	}
+
+	for _, consumer := range consumers {
+		if err := r.message(ctx, holder{consumer: consumer, id: id}); err != nil {
+			return err
+		}
 	}
 
 	if err := r.copies(ctx); err != nil {
@@ -232,14 +250,21 @@ func (r *eraser) reused(ctx context.Context) error {
 		found, err = r.op.facts.reusedOf(ctx, r.erasure.Consumer, r.erasure.MessageID, math.MaxInt32)
 		return err
 	}, uow.ReadOnly())
-
-	for _, m := range found {
-		if err == nil {
-			err = r.message(ctx, m)
-		}
+	if err != nil {
+		return err
 	}
 
-	return err
+	return r.eraseEach(ctx, found)
+}
+
+// eraseEach erases messages in order, and stops at the first error.
+func (r *eraser) eraseEach(ctx context.Context, messages []holder) error {
+	for _, m := range messages {
+		if err := r.message(ctx, m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // copies erases the rows that hold the message under an ID with a digest.
@@ -252,6 +277,10 @@ func (r *eraser) copies(ctx context.Context) error {
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, _ eraseTx) error {
 		found = nil
 		queues, err := queryConsumers(ctx, r.op.db, "consumers")
+		if err != nil {
+			return err
+		}
+
 		for i, queue := range queues {
 			queues[i], _ = rowformat.OriginalOwner(rowformat.Consumer(queue))
 		}
@@ -265,37 +294,39 @@ func (r *eraser) copies(ctx context.Context) error {
 			}
 
 			for _, id := range ids {
-				found = append(found, holder{consumer, id})
+				found = append(found, holder{consumer: consumer, id: id})
 			}
 		}
 
-		return err
+		return nil
 	}, uow.ReadOnly())
-
-	for _, m := range found {
-		if err == nil {
-			err = r.message(ctx, m)
-		}
+	if err != nil {
+		return err
 	}
 
-	return err
+	return r.eraseEach(ctx, found)
 }
 
 // eraseScanned erases the tenant's messages in one table. Canceling a message unblocks the later
 // messages of its ordering key, so those come first.
 func (r *eraser) eraseScanned(ctx context.Context, statement string) error {
 	rows, err := r.scan(ctx, statement)
+	if err != nil {
+		return err
+	}
+
 	for _, row := range slices.Backward(rows) {
-		// Only the row's content shows whether a name with the suffix of an original is one.
+		// A name with the suffix of an edited message's original can also be a real consumer's name. Only
+		// the row's content shows which it is, so both names are tried.
 		owner, _ := rowformat.OriginalOwner(row.consumer)
 		for _, consumer := range []string{owner, row.consumer} {
-			if err == nil {
-				err = r.message(ctx, holder{rowformat.Consumer(consumer), row.id})
+			if err := r.message(ctx, holder{consumer: rowformat.Consumer(consumer), id: row.id}); err != nil {
+				return err
 			}
 		}
 	}
 
-	return err
+	return nil
 }
 
 // scan reads one table in pages, and returns the tenant's rows and possible copies. A replay gives
@@ -307,7 +338,9 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 		metadata      *string // set for an unfinished message without a tenant
 	}
 
-	for last := (scanned{seq: -math.MaxInt64}); ; { // MinInt64 overflows if a driver writes it into $2::bigint
+	last := scanned{seq: -math.MaxInt64} // MinInt64 overflows if a driver writes it into $2::bigint
+	for {
+		// inbox_stored is paged by row number, and the other tables by consumer and message ID.
 		args := []any{r.erasure.Tenant, last.consumer, last.id, erasePage}
 		if statement == "scan_messages" || statement == "scan_stored" {
 			args = []any{r.erasure.Tenant, last.seq, erasePage}
@@ -332,15 +365,18 @@ func (r *eraser) scan(ctx context.Context, statement string) (selected []holder,
 			}
 		}
 
-		if err != nil || len(page) < erasePage {
+		if err != nil {
 			return selected, err
+		}
+		if len(page) < erasePage {
+			return selected, nil
 		}
 	}
 }
 
 // noteTenantless records an unfinished row without a tenant, if its message may have one.
 func (r *eraser) noteTenantless(queue, id, metadata string) {
-	m := holder{rowformat.Consumer(queue), id}
+	m := holder{consumer: rowformat.Consumer(queue), id: id}
 	if _, origin := rowformat.Parse(queue, id, nil, metadata); mayHaveTenant(origin) && r.isOther(m) {
 		r.unattributed[m] = true
 	}
@@ -354,7 +390,8 @@ func (r *eraser) isOther(m holder) bool {
 // message erases a message that a scan has found, unless it belongs to the calling handler.
 func (r *eraser) message(ctx context.Context, m holder) error {
 	e := r.erasure
-	if r.seen[m] || m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker || !r.isOther(m) {
+	isMarker := m.id == rowformat.RenameMarker || m.id == rowformat.SplitMarker // these rows are not messages
+	if r.seen[m] || isMarker || !r.isOther(m) {
 		return nil
 	}
 
@@ -369,7 +406,7 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 
 	plan, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 	if r.isLocked(err) {
-		r.blocked = append(r.blocked, lockedMessage{m, plan})
+		r.blocked = append(r.blocked, lockedMessage{holder: m, plan: plan})
 	}
 	if plan.unverified {
 		r.unverified = append(r.unverified, erasure.Message{Consumer: m.consumer, MessageID: m.id})
@@ -382,10 +419,18 @@ func (r *eraser) message(ctx context.Context, m holder) error {
 // example after a Cancel.
 func (r *eraser) eraseAsCaller(m lockedMessage, wait time.Duration) (erasePlan, error) {
 	plan, err := r.eraseMessage(r.caller.ctx, r.erasure, m.holder, wait)
-	if err == nil && plan.isEmpty() && !plan.stored && m.plan.counts.Messages > 0 {
-		return plan, errUnstable // the message is newer than the caller's snapshot, so the lock is not the caller's
+	if err != nil {
+		return plan, err
 	}
-	return plan, err
+
+	// If this transaction cannot see the message, it is newer than the caller's snapshot, so the lock is not
+	// the caller's.
+	invisible := plan.isEmpty() && !plan.stored
+	if invisible && m.plan.counts.Messages > 0 {
+		return plan, errUnstable
+	}
+
+	return plan, nil
 }
 
 func (r *eraser) isLocked(err error) bool {
@@ -394,20 +439,26 @@ func (r *eraser) isLocked(err error) bool {
 
 // count records the result of erasing one message. It returns err, unless the message was locked.
 func (r *eraser) count(plan erasePlan, err error) error {
-	switch {
-	case r.isLocked(err):
+	if r.isLocked(err) {
 		r.locked++
-	case err != nil:
-		return err
-	default:
-		r.add(plan.counts)
+		return nil
 	}
+	if err != nil {
+		return err
+	}
+
+	r.add(plan.counts)
 
 	return nil
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
-func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wait time.Duration) (plan erasePlan, err error) {
+func (r *eraser) eraseMessage(
+	ctx context.Context,
+	e inbox.Erasure,
+	m holder,
+	wait time.Duration,
+) (plan erasePlan, err error) {
 	err = untilStable(func() error {
 		return r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
 			plan = erasePlan{}
@@ -421,8 +472,12 @@ func (r *eraser) eraseMessage(ctx context.Context, e inbox.Erasure, m holder, wa
 				return err
 			}
 
-			if plan, err = r.plan(ctx, tx, c, attempts[m.consumer]); err != nil || e.DryRun || !plan.writes() {
+			plan, err = r.plan(ctx, tx, c, attempts[m.consumer])
+			if err != nil {
 				return err
+			}
+			if e.DryRun || !plan.writes() {
+				return nil
 			}
 
 			return r.op.withLockWait(ctx, tx.cancel, wait, func() error { return r.applyErasure(ctx, tx, e, c, plan) })
@@ -469,23 +524,31 @@ func (r *eraser) plan(ctx context.Context, tx eraseTx, c *copies, attempts map[s
 		return plan, nil
 	}
 
+	// whole would erase the message regardless of its tenant.
 	whole := planErasure(inbox.Erasure{}, c, attempts)
-	foreign := whole.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), func(tenant string) bool { return tenant != "" })
+	hasTenant := func(tenant string) bool { return tenant != "" }
+	ofOtherTenant := whole.tenant != "" || slices.ContainsFunc(slices.Collect(maps.Keys(attempts)), hasTenant)
+
 	matches, err := tx.matches(ctx, source, whole.rows)
-	whole.mark = whole.mark && !foreign && (matches || source.IdentifiesCopy())
+	if err != nil {
+		return plan, err
+	}
+
+	whole.mark = whole.mark && !ofOtherTenant && (matches || source.IdentifiesCopy())
+	onlyErrorTexts := whole.counts.Messages == 0 // a finished message may have left nothing else
+
 	switch {
-	case err != nil:
 	case whole.isEmpty():
 		plan.mark = whole.mark
-	case foreign:
+	case ofOtherTenant:
 		plan.unverified = matches || (source.Erased && !source.Shared)
-	case matches, whole.counts.Messages == 0 && !source.Shared: // a finished message may have left only error texts
+	case matches, onlyErrorTexts && !source.Shared:
 		plan = whole
 	default:
 		plan.unverified = true
 	}
 
-	return plan, err
+	return plan, nil
 }
 
 // matches reports whether the stored rows of a message have the payload of source. If the message
@@ -500,8 +563,11 @@ func (tx eraseTx) matches(ctx context.Context, source *erasure.Source, rows []*f
 			same = source.Matches(row.Topic, payload)
 			return err
 		})
-		if err != nil || (same && row.copied) {
+		if err != nil {
 			return same, err
+		}
+		if same && row.copied {
+			return true, nil
 		}
 
 		all = all && same
@@ -532,25 +598,35 @@ func (r *eraser) deliveredAttempts(ctx context.Context) error {
 			return err
 		}
 
-		delivered, err := tx.attempts(ctx, match[1])
+		deliveredID := match[1]
+		delivered, err := tx.attempts(ctx, deliveredID)
+		if err != nil {
+			return err
+		}
+
 		for consumer, tenants := range delivered {
 			for tenant, n := range tenants {
-				if own[consumer][tenant] == 0 || (e.Consumer != "" && e.Consumer != consumer) || (e.Tenant != "" && e.Tenant != tenant) {
+				selected := (e.Consumer == "" || e.Consumer == consumer) && (e.Tenant == "" || e.Tenant == tenant)
+				if own[consumer][tenant] == 0 || !selected {
 					continue
 				}
 
 				deleted += n
-				if err == nil && !e.DryRun {
-					_, err = tx.erase.Exec(ctx, "delete_tenant_attempts", consumer, match[1], tenant)
+				if e.DryRun {
+					continue
+				}
+				if _, err := tx.erase.Exec(ctx, "delete_tenant_attempts", consumer, deliveredID, tenant); err != nil {
+					return err
 				}
 			}
 		}
 
-		return err
+		return nil
 	}, eraseOption(e))
-	if err == nil {
-		r.total.Errors += deleted
+	if err != nil {
+		return err
 	}
 
-	return err
+	r.total.Errors += deleted
+	return nil
 }

@@ -36,9 +36,13 @@ type erasePlan struct {
 // selected: two tenants can use one message ID, if the first message is dead.
 func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePlan) {
 	p.stored = c.ledger != nil || len(c.stored) > 0
-	named := slices.Concat([]*fact{c.ledger, c.current()}, c.stored) // the first tenant owns the ID
+
+	// The rows that name a tenant. The tenant of the first one owns the ID.
+	named := slices.Concat([]*fact{c.ledger, c.current()}, c.stored)
 	named = slices.DeleteFunc(named, func(f *fact) bool { return f == nil || f.Tenant == "" })
-	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, func(f *fact) bool { return f.Tenant == e.Tenant }) {
+
+	namesTenant := func(f *fact) bool { return f.Tenant == e.Tenant }
+	if e.Tenant != "" && attempts[e.Tenant] == 0 && !slices.ContainsFunc(named, namesTenant) {
 		return p
 	}
 
@@ -71,10 +75,16 @@ func planErasure(e inbox.Erasure, c *copies, attempts map[string]int) (p erasePl
 	}
 
 	p.cancel = p.cancel && selects(p.tenant) && !foreign
-	p.mark = c.ledger != nil && c.ledger.state == stateProcessed && selects(p.tenant) && !rowformat.IsDeadHookConsumer(c.consumer) &&
-		!slices.ContainsFunc(c.stored, func(f *fact) bool { // a row that remains in the main queue
-			return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
-		})
+
+	// A processed message needs a new row for its mark, unless one of its rows remains in the main queue.
+	remainsInMainQueue := func(f *fact) bool {
+		return f.queue == c.consumer && (f.state == recordProcessed || !selects(f.Tenant))
+	}
+	processed := c.ledger != nil && c.ledger.state == stateProcessed
+	p.mark = processed &&
+		selects(p.tenant) &&
+		!rowformat.IsDeadHookConsumer(c.consumer) &&
+		!slices.ContainsFunc(c.stored, remainsInMainQueue)
 
 	p.counts.Messages = len(p.rows)
 	p.failure = c.failure != nil && selects(p.tenant)
@@ -138,7 +148,8 @@ type caller struct {
 // callerOf returns the handler to which ctx belongs, if it uses work.
 func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller {
 	c := caller{Handling: delivery.HandlingIn(ctx), ctx: ctx}
-	if c.Work != work && (c.Mode == delivery.InLease || !optional.InTransaction(ctx, work)) {
+	usesWork := c.Work == work || (c.Mode != delivery.InLease && optional.InTransaction(ctx, work))
+	if !usesWork {
 		return c
 	}
 
@@ -149,7 +160,7 @@ func callerOf(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) caller
 	}
 
 	for _, key := range c.Keys() {
-		m := holder{key.Consumer, key.MessageID}
+		m := holder{consumer: key.Consumer, id: key.MessageID}
 		if (e.Consumer == "" || e.Consumer == m.consumer) && coversID(e, m.id) && !slices.Contains(c.own, m) {
 			c.own = append(c.own, m)
 		}
@@ -164,9 +175,14 @@ var errYield = fmt.Errorf("another handler locks one of the messages; return thi
 // yieldsTo reports whether the caller stops if m stays locked. Handlers that erase the same tenant lock
 // each other's messages. All but the handler with the lowest ID stop, and they wait less than it does.
 func (c caller) yieldsTo(m holder) bool {
-	return c.Mode != delivery.InLease && len(c.own) > 0 && !slices.ContainsFunc(c.own, func(own holder) bool {
+	if c.Mode == delivery.InLease || len(c.own) == 0 { // the caller locks no message
+		return false
+	}
+
+	precedes := func(own holder) bool {
 		return cmp.Or(cmp.Compare(own.id, m.id), cmp.Compare(own.consumer, m.consumer)) < 0
-	})
+	}
+	return !slices.ContainsFunc(c.own, precedes)
 }
 
 // eraseOrYield erases a message to which the caller yields. It returns errYield if another transaction locks it.
@@ -174,7 +190,7 @@ func (r *eraser) eraseOrYield(ctx context.Context, m holder) error {
 	const minWait = time.Millisecond // a lock timeout of zero means no limit
 	plan, err := r.eraseMessage(ctx, r.erasure, m, max(r.op.dedup.lockWait/2, minWait))
 	if r.isLocked(err) {
-		plan, err = r.eraseAsCaller(lockedMessage{m, plan}, minWait)
+		plan, err = r.eraseAsCaller(lockedMessage{holder: m, plan: plan}, minWait)
 	}
 	if r.isLocked(err) {
 		return errYield
@@ -198,15 +214,20 @@ func (r *eraser) ownMessage(ctx context.Context, m holder) error {
 		return r.count(r.eraseMessage(ctx, e, m, r.op.dedup.lockWait))
 	}
 
+	// In leased mode, the transaction that finishes the message has not begun yet, so the erasure is deferred.
 	erase := func(ctx context.Context) error {
 		_, err := r.eraseMessage(ctx, e, m, r.op.dedup.lockWait)
 		return err
 	}
 
-	if !e.DryRun && !r.caller.Defer(erase) { // the handler has returned in the meantime
-		return r.count(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
+	if !e.DryRun {
+		deferred := r.caller.Defer(erase)
+		if !deferred { // the handler has returned in the meantime
+			return r.count(r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), e, m, r.op.dedup.lockWait))
+		}
 	}
 
+	// A dry run counts what the deferred erasure will remove.
 	dry := e
 	dry.DryRun = true
 	plan, err := r.eraseMessage(optional.Apart(ctx, r.op.db.Work()), dry, m, r.op.dedup.lockWait)
@@ -291,16 +312,25 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 			}
 
 			state, _, err := r.op.dedup.begin(ctx, key)
-			if err == nil && state != stateFresh && key.IdempotencyKey != "" { // another message has the key
+			if err != nil {
+				return 0, err
+			}
+
+			if state != stateFresh && key.IdempotencyKey != "" { // another message has the key
 				key.IdempotencyKey = ""
 				state, _, err = r.op.dedup.begin(ctx, key)
+				if err != nil {
+					return 0, err
+				}
 			}
-			if err != nil || (state != stateFresh && key.MessageID == c.id) {
-				return 0, cmp.Or(err, errUnstable)
+
+			if state != stateFresh && key.MessageID == c.id { // the inbox row was inserted since c was read
+				return 0, errUnstable
 			}
 
 			if state == stateFresh && key.MessageID != c.id { // markCanceled sets the time of the other row
-				if _, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro()); err != nil {
+				_, err := tx.cancel.Exec(ctx, "record", c.consumer, key.MessageID, stateProcessed, c.recordTime().UnixMicro())
+				if err != nil {
 					return 0, err
 				}
 			}
@@ -309,7 +339,8 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 
 	seq = row.Seq
 	if seq == 0 {
-		if seq, err = r.insertEmpty(ctx, c, tenant); err != nil {
+		seq, err = r.insertEmpty(ctx, c, tenant)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -318,10 +349,22 @@ func (r *eraser) cancelErased(ctx context.Context, tx eraseTx, c *copies, tenant
 }
 
 func (r *eraser) insertEmpty(ctx context.Context, c *copies, tenant string) (seq int64, err error) {
-	topic := cmp.Or(c.failure, &fact{}).Topic
-	if _, err := r.op.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, "{}", "", 0, tenant, nil); err != nil {
+	const (
+		noMetadata = "{}"
+		noError    = ""
+		noAttempts = 0
+	)
+
+	topic := ""
+	if c.failure != nil {
+		topic = c.failure.Topic
+	}
+
+	_, err = r.op.db.Exec(ctx, "bury", c.consumer, c.id, topic, []byte{}, noMetadata, noError, noAttempts, tenant, nil)
+	if err != nil {
 		return 0, err
 	}
+
 	seq, _, err = r.op.retries.rows.findRecord(ctx, c.consumer, c.id)
 	return seq, err
 }

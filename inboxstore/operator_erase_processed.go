@@ -21,7 +21,8 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 		tenant *string // nil unless the message is processed
 	}
 
-	for last := (holder{}); ; {
+	var last holder
+	for {
 		args := []any{last.consumer, last.id, erasePage}
 		page, err := optional.Query(ctx, r.op.erasing, "scan_processed", args, func(scan sqlrun.Scan) (row scanned, err error) {
 			err = scan(&row.consumer, &row.id, &row.tenant)
@@ -38,15 +39,20 @@ func (r *eraser) markProcessed(ctx context.Context) error {
 				continue
 			}
 
-			if ok, err := r.ownsProcessed(ctx, last.id, *row.tenant); err != nil {
+			owned, err := r.ownsProcessed(ctx, last.id, *row.tenant)
+			if err != nil {
 				return err
-			} else if ok {
+			}
+			if owned {
 				selected = append(selected, inbox.Key{Consumer: last.consumer, MessageID: last.id})
 			}
 		}
 
-		if err := r.markPage(ctx, selected); err != nil || len(page) < erasePage {
+		if err := r.markPage(ctx, selected); err != nil {
 			return err
+		}
+		if len(page) < erasePage {
+			return nil
 		}
 	}
 }
@@ -69,14 +75,16 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 	}
 
 	err := r.op.inEraseTx(ctx, func(ctx context.Context, tx eraseTx) error {
-		return r.op.withLockWait(ctx, tx.cancel, r.op.dedup.lockWait, func() error { return tx.insertMarks(ctx, keys...) })
+		return r.op.withLockWait(ctx, tx.cancel, r.op.dedup.lockWait, func() error {
+			return tx.insertMarks(ctx, keys...)
+		})
 	}, eraseOption(r.erasure))
 	if !r.isLocked(err) {
 		return err
 	}
 
 	for _, key := range keys {
-		if err := r.message(ctx, holder{key.Consumer, key.MessageID}); err != nil {
+		if err := r.message(ctx, holder{consumer: key.Consumer, id: key.MessageID}); err != nil {
 			return err
 		}
 	}
@@ -87,8 +95,13 @@ func (r *eraser) markPage(ctx context.Context, keys []inbox.Key) error {
 // insertMarks marks processed messages as erased, unless they have a row in the main queue.
 func (tx eraseTx) insertMarks(ctx context.Context, keys ...inbox.Key) error {
 	seqs, err := sqlrun.All(ctx, tx.erase.Runner, tx.sql.insertStripped, []any{messageList(keys)}, sqlrun.Column[int64])
-	if err == nil && len(seqs) > 0 {
-		_, err = tx.erase.Exec(ctx, "mark_stripped", seqList(seqs...))
+	if err != nil {
+		return err
 	}
+	if len(seqs) == 0 {
+		return nil
+	}
+
+	_, err = tx.erase.Exec(ctx, "mark_stripped", seqList(seqs...))
 	return err
 }

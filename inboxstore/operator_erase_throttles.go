@@ -13,9 +13,11 @@ import (
 // eraseThrottles removes the tenant from the tables of package router/throttle, if they are available.
 // It must follow the erasure of the messages, because a claim of one would add the tenant again.
 func (r *eraser) eraseThrottles(ctx context.Context) error {
-	if err := r.op.throttles.Require(ctx); errors.Is(err, errors.ErrUnsupported) {
+	err := r.op.throttles.Require(ctx)
+	if errors.Is(err, errors.ErrUnsupported) {
 		return nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 
@@ -29,9 +31,11 @@ func (r *eraser) eraseThrottles(ctx context.Context) error {
 			continue
 		}
 
-		if err := r.eraseThrottle(ctx, consumer); r.isLocked(err) {
+		err := r.eraseThrottle(ctx, consumer)
+		if r.isLocked(err) {
 			return fmt.Errorf("another transaction locks the limits of consumer %q; repeat the erasure: %w", consumer, inbox.ErrInFlight)
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -45,10 +49,11 @@ func (r *eraser) eraseThrottle(ctx context.Context, consumer string) error {
 	return r.op.facts.marks.Do(ctx, func(ctx context.Context, cancel optional.Tx) error {
 		return r.op.withLockWait(ctx, cancel, r.op.dedup.lockWait, func() error {
 			return r.op.throttles.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
-				_, err := tx.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant)
-				if err == nil {
-					_, err = tx.Exec(ctx, "delete_rate", consumer, r.erasure.Tenant)
+				if _, err := tx.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {
+					return err
 				}
+
+				_, err := tx.Exec(ctx, "delete_rate", consumer, r.erasure.Tenant)
 				return err
 			})
 		})

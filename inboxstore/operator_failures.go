@@ -53,7 +53,8 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 		args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 		return s.db.Each(ctx, "failures", args, func(scan sqlrun.Scan) error {
 			f, err := scanFailing(scan)
-			if len(found) < filter.Limit && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
+			hasRoom := len(found) < filter.Limit
+			if hasRoom && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
 				found = append(found, f)
 			}
 			return err
@@ -109,10 +110,11 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 	}
 
 	part := cmp.Or(filter.Error, fingerprint.Literal(filter.Group))
-	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), outboxstore.FailuresRead}
+	limit := outboxstore.FailuresRead
 	if filter.Consumer != "" || filter.Topic != "" || part != "" {
-		args[4] = outboxstore.FailuresSearched
+		limit = outboxstore.FailuresSearched
 	}
+	args := []any{filter.Consumer, filter.Topic, part, filter.Age.Microseconds(), limit}
 
 	var dead, failing failureRows
 	readDead := func(ctx context.Context) error {
@@ -161,7 +163,9 @@ func (r *failureRows) scan(scan sqlrun.Scan) error {
 	var text *string
 	var first, last storage.Time
 	err := scan(&f.Seq, &f.Consumer, &f.Topic, &f.MessageID, &text, &first, &last)
-	f.Error, f.First, f.Last = deref(text), first.UTC(), last.UTC()
+	f.Error = deref(text)
+	f.First = first.UTC()
+	f.Last = last.UTC()
 
 	if text == nil {
 		r.more = true
@@ -191,7 +195,12 @@ func latestFailures(all []fingerprint.Failure) []fingerprint.Failure {
 // inGroup returns one page of messages from list. If f.Group is set, it keeps only messages whose
 // error matches that pattern. SQL cannot evaluate the pattern, so the query preselects rows by a
 // substring, and the exact match is checked here.
-func inGroup[Row any](ctx context.Context, f DeadFilter, list func(context.Context, DeadFilter) ([]Row, error), of func(Row) (seq int64, text string)) (found []Row, err error) {
+func inGroup[Row any](
+	ctx context.Context,
+	f DeadFilter,
+	list func(context.Context, DeadFilter) ([]Row, error),
+	of func(Row) (seq int64, text string),
+) (found []Row, err error) {
 	if err := f.prepare(); err != nil {
 		return nil, err
 	}

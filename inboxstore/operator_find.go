@@ -52,7 +52,7 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 			named, err = s.holders(ctx, l)
 		} else {
 			named, err = s.facts.reusedOf(ctx, l.Consumer, l.MessageID, reusedListed)
-			named = slices.Insert(named, 0, holder{l.Consumer, l.MessageID})
+			named = slices.Insert(named, 0, holder{consumer: l.Consumer, id: l.MessageID})
 		}
 		if err != nil {
 			return err
@@ -60,10 +60,10 @@ func (s *sqlOperator) findMessage(ctx context.Context, l Lookup) (found []inbox.
 
 		for _, message := range named {
 			more, err := s.facts.read(ctx, message.id)
-			if err == nil {
-				err = s.facts.readMarksIfAvailable(ctx, more)
-			}
 			if err != nil {
+				return err
+			}
+			if err := s.facts.readMarksIfAvailable(ctx, more); err != nil {
 				return err
 			}
 
@@ -90,8 +90,13 @@ type holder struct{ consumer, id string }
 
 func (s *sqlOperator) holders(ctx context.Context, l Lookup) ([]holder, error) {
 	holding, err := s.keyed(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
-	if err != nil || slices.ContainsFunc(holding, func(h holder) bool { return h.consumer == l.Consumer }) {
-		return choose(l, holding, nil), err
+	if err != nil {
+		return nil, err
+	}
+
+	// If the lookup's consumer has an inbox row with the key, its dead and retrying messages need no search.
+	if slices.ContainsFunc(holding, func(h holder) bool { return h.consumer == l.Consumer }) {
+		return choose(l, holding, nil), nil
 	}
 
 	latest := l.Latest
@@ -123,7 +128,8 @@ func choose(l Lookup, holding, former []holder) (chosen []holder) {
 
 	former = slices.DeleteFunc(former, func(h holder) bool { return held[h.consumer] })
 	for _, h := range slices.Concat(holding, former) {
-		if ((l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer)) || l.Consumer == h.consumer) && !slices.Contains(chosen, h) {
+		selected := l.Consumer == h.consumer || (l.Consumer == "" && !rowformat.IsDeadHookConsumer(h.consumer))
+		if selected && !slices.Contains(chosen, h) {
 			chosen = append(chosen, h)
 		}
 	}

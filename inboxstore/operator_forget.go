@@ -104,9 +104,11 @@ func (f *forgetter) run(ctx context.Context) error {
 		return err
 	}
 
-	if found, err := f.hasRecord(ctx, f.consumer, func(forgetRow) bool { return true }); err != nil {
+	found, err := f.hasRecord(ctx, f.consumer, func(forgetRow) bool { return true })
+	if err != nil {
 		return err
-	} else if found {
+	}
+	if found {
 		return errProcessedMeanwhile
 	}
 
@@ -124,7 +126,8 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 
 	pace := purge.NewPace(f.op.db.Work())
 	leased := false
-	for after, more := "", true; more; {
+	after := ""
+	for more := true; more; {
 		if err := guard.check(ctx); err != nil {
 			return err
 		}
@@ -143,7 +146,7 @@ func (f *forgetter) deleteAll(ctx context.Context, guard *forgetGuard) error {
 		after = page.last
 		leased = leased || page.leased
 
-		f.total = f.total + int64(len(page.rows))
+		f.total += int64(len(page.rows))
 		if f.progress != nil {
 			f.progress(f.total)
 		}
@@ -183,15 +186,21 @@ func (f *forgetter) transact(ctx context.Context, fn func(context.Context, forge
 			return err
 		}
 		return f.op.forgetting.Do(ctx, func(ctx context.Context, forget optional.Tx) error {
-			return f.op.withLockWait(ctx, cancel, f.op.dedup.lockWait, func() error { return fn(ctx, forgetTx{cancel, forget, &f.op.sql}) })
+			return f.op.withLockWait(ctx, cancel, f.op.dedup.lockWait, func() error {
+				return fn(ctx, forgetTx{cancel: cancel, forget: forget, sql: &f.op.sql})
+			})
 		})
 	}, uow.At(sql.LevelReadCommitted))
 }
 
 func (f *forgetter) deleteChunk(ctx context.Context, after string) (page forgetPage, err error) {
 	err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
-		if page, err = tx.readPage(ctx, f.consumer, after); err != nil || len(page.rows) == 0 {
+		page, err = tx.readPage(ctx, f.consumer, after)
+		if err != nil {
 			return err
+		}
+		if len(page.rows) == 0 {
+			return nil
 		}
 
 		var keys []inbox.Key
@@ -250,7 +259,9 @@ func (tx forgetTx) readPage(ctx context.Context, consumer, after string) (page f
 	}
 
 	marked, err := tx.lockMarked(ctx, page.rows)
-	page.rows = slices.DeleteFunc(page.rows, func(row forgetRow) bool { return marked[row.stored] || marked[row.original] })
+	page.rows = slices.DeleteFunc(page.rows, func(row forgetRow) bool {
+		return marked[row.stored] || marked[row.original]
+	})
 	page.more = read == forgetChunk
 	return page, err
 }
@@ -287,14 +298,17 @@ func (tx forgetTx) lockMarked(ctx context.Context, messages []forgetRow) (map[in
 // hasRecord reports whether ForgetProcessed would delete a matching row of the consumer.
 func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(forgetRow) bool) (found bool, err error) {
 	pace := purge.NewPace(f.op.db.Work())
-	for after, more := "", true; more; {
+	after := ""
+	for more := true; more; {
 		more = pace.Do(ctx, func() bool {
 			var page forgetPage
 			err = f.transact(ctx, func(ctx context.Context, tx forgetTx) (err error) {
 				page, err = tx.readPage(ctx, consumer, after)
 				return err
 			})
-			after, found = page.last, slices.ContainsFunc(page.rows, match)
+
+			after = page.last
+			found = slices.ContainsFunc(page.rows, match)
 			return err == nil && !found && page.more
 		})
 	}
@@ -312,7 +326,11 @@ func (f *forgetter) awaitWriters(ctx context.Context) error {
 			open, err = sqlrun.All(ctx, tx.Runner, f.op.sql.writers, nil, sqlrun.Column[string])
 			return err
 		}, uow.ReadOnly())
-		open = slices.DeleteFunc(open, func(id string) bool { return earlier != nil && !slices.Contains(earlier, id) })
+
+		// The first poll lists the transactions to wait for. Later polls only remove from that list.
+		if earlier != nil {
+			open = slices.DeleteFunc(open, func(id string) bool { return !slices.Contains(earlier, id) })
+		}
 		earlier = open
 		return len(open) > 0, err
 	})
@@ -344,13 +362,15 @@ func (f *forgetter) hasFormerRecord(ctx context.Context, renames renameTimes, co
 func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) error {
 	for successor := range renames {
 		found, err := f.hasFormerRecord(ctx, renames, successor, f.consumer)
-		if err == nil && found {
-			if err = f.op.forgetGuard(successor).check(ctx); err != nil {
-				err = fmt.Errorf("consumer %q may have had this name before, and still use its records: %w", successor, err)
-			}
-		}
 		if err != nil {
 			return err
+		}
+		if !found {
+			continue
+		}
+
+		if err := f.op.forgetGuard(successor).check(ctx); err != nil {
+			return fmt.Errorf("consumer %q may have had this name before, and still use its records: %w", successor, err)
 		}
 	}
 
@@ -360,11 +380,15 @@ func (f *forgetter) checkSuccessors(ctx context.Context, renames renameTimes) er
 // checkFormerNames fails if the consumer may still skip messages because of a former name. The database
 // does not record that name, so each name that differs by a service prefix is examined.
 func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) error {
+	// The consumer may have gained a prefix: for "a/b/c", the candidates are "b/c" and "c".
 	var names []string
-	for _, rest, found := strings.Cut(f.consumer, "/"); found; _, rest, found = strings.Cut(rest, "/") {
+	_, rest, hasPrefix := strings.Cut(f.consumer, "/")
+	for hasPrefix {
 		names = append(names, rest)
+		_, rest, hasPrefix = strings.Cut(rest, "/")
 	}
 
+	// Or it may have lost one.
 	for name := range renames {
 		if strings.HasSuffix(name, "/"+f.consumer) {
 			names = append(names, name)
@@ -372,9 +396,11 @@ func (f *forgetter) checkFormerNames(ctx context.Context, renames renameTimes) e
 	}
 
 	for _, former := range names {
-		if found, err := f.hasFormerRecord(ctx, renames, f.consumer, former); err != nil {
+		found, err := f.hasFormerRecord(ctx, renames, f.consumer, former)
+		if err != nil {
 			return err
-		} else if found {
+		}
+		if found {
 			return fmt.Errorf("its own records are deleted, but it may also skip the older messages of %[1]q; if %[1]q is its former name, "+
 				"forget that consumer too; if %[1]q belongs to another service and Config.NewService is set, start the rebuild", former)
 		}

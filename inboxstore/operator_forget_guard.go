@@ -39,9 +39,11 @@ const (
 
 // checkForget returns the store's error, if there is one, or else the error for an invalid argument.
 func checkForget(ctx context.Context, storeErr error, work *uow.UnitOfWork, consumer string) error {
-	switch err := checkPause(storeErr, consumer); {
-	case err != nil:
+	if err := checkPause(storeErr, consumer); err != nil {
 		return err
+	}
+
+	switch {
 	case rowformat.IsDeadHookConsumer(consumer):
 		return wrapForget(consumer, errors.New("the records of dead hooks cannot be forgotten; use the name from the handler's plan in the log"))
 	case optional.InTransaction(ctx, work):
@@ -70,7 +72,13 @@ type forgetGuard struct {
 }
 
 func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
-	return &forgetGuard{consumer: consumer, pauses: s.pauses, observers: &s.observers, now: s.now, heartbeats: s.routers.Read}
+	return &forgetGuard{
+		consumer:   consumer,
+		pauses:     s.pauses,
+		observers:  &s.observers,
+		now:        s.now,
+		heartbeats: s.routers.Read,
+	}
 }
 
 // now reads the database's clock.
@@ -129,7 +137,8 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 
 	for _, h := range list {
 		if h.Live() && slices.Contains(h.Consumers, g.consumer) {
-			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka", ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
+			return fmt.Errorf("%w: host %q reported it %s ago; stop it and wait %s, or pause it unless it reads from Kafka",
+				ErrConsumerRunning, h.Host, h.Age.Round(time.Second), activity.Expiry)
 		}
 	}
 
@@ -140,12 +149,18 @@ func (g *forgetGuard) requireStopped(ctx context.Context) error {
 func awaitHandlers(ctx context.Context, running func() (bool, error)) error {
 	deadline := time.Now().Add(handlerWait)
 	for delay := time.Millisecond; ; delay = min(2*delay, pauses.Tick) {
-		switch busy, err := running(); {
-		case err != nil || !busy:
+		busy, err := running()
+		if err != nil {
 			return err
-		case time.Now().After(deadline):
+		}
+		if !busy {
+			return nil
+		}
+
+		if time.Now().After(deadline) {
 			return errStillHandling
-		case !timeutil.Sleep(ctx, delay):
+		}
+		if !timeutil.Sleep(ctx, delay) {
 			return ctx.Err()
 		}
 	}

@@ -68,10 +68,14 @@ func (s *Store) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 
 // checkPause returns the store's error, if there is one, or else the error for an invalid name.
 func checkPause(storeErr error, consumer string) error {
-	if problem := rowformat.ConsumerProblem(consumer); storeErr == nil && problem != "" {
+	if storeErr != nil {
+		return storeErr
+	}
+
+	if problem := rowformat.ConsumerProblem(consumer); problem != "" {
 		return fmt.Errorf("inboxstore: the consumer name %s; use the name from the handler's plan in the log", problem)
 	}
-	return storeErr
+	return nil
 }
 
 // A message's grace period is measured from its first failure; see [sqlFailures.isExcused]. The end of a
@@ -84,9 +88,15 @@ func (s *sqlOperator) resume(ctx context.Context, consumer string) (changed bool
 		if err != nil {
 			return err
 		}
-		if changed, err = s.pauses.Resume(ctx, consumer); err != nil || !changed {
+
+		changed, err = s.pauses.Resume(ctx, consumer)
+		if err != nil {
 			return err
 		}
+		if !changed {
+			return nil
+		}
+
 		return s.extendGrace(ctx, list, consumer)
 	}
 

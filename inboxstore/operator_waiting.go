@@ -47,7 +47,7 @@ func (s *Store) ListWaiting(ctx context.Context, filter DeadFilter) ([]WaitingRo
 	}
 
 	list := func(ctx context.Context, f DeadFilter) ([]WaitingRow, error) {
-		return s.operator.listWaiting(ctx, f, false)
+		return s.operator.listWaiting(ctx, f, withoutPayload)
 	}
 	return inGroup(ctx, filter, list, func(row WaitingRow) (int64, string) {
 		// A message that has not failed does not belong to the group of empty errors.
@@ -62,11 +62,11 @@ func (s *Store) ReadWaiting(ctx context.Context, seq int64) (WaitingRow, error) 
 		return WaitingRow{}, err
 	}
 
-	rows, err := s.operator.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, true)
-	switch {
-	case err != nil:
+	rows, err := s.operator.listWaiting(ctx, DeadFilter{After: seq - 1, Limit: 1}, withPayload)
+	if err != nil {
 		return WaitingRow{}, err
-	case len(rows) == 0 || rows[0].Seq != seq:
+	}
+	if len(rows) == 0 || rows[0].Seq != seq {
 		return WaitingRow{}, ErrNoRow
 	}
 
@@ -99,14 +99,18 @@ func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 		return row, err
 	}
 
-	e.IdempotencyKey, e.OrderingKey, e.ContentType, e.Source = deref(key), deref(ordering), deref(ctype), deref(source)
+	e.IdempotencyKey = deref(key)
+	e.OrderingKey = deref(ordering)
+	e.ContentType = deref(ctype)
+	e.Source = deref(source)
 	e.Message = displayed(rowformat.RetryQueue(row.Consumer), id, payload, metadata)
 
 	if rowformat.CanBlock(e.OrderingKey) {
 		row.LastError = cmp.Or(row.LastError, blockedErrorText)
 	}
 
-	e.DueAt, row.FailedAt = due.UTC(), failed.UTC()
+	e.DueAt = due.UTC()
+	row.FailedAt = failed.UTC()
 	return row, nil
 }
 
@@ -185,18 +189,11 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 			return err
 		})
 
-		if class := s.db.Work().Class(err); class == dialect.LockTimeout || class == dialect.Retryable {
-			changed = nil
-			for _, part := range slices.Backward(divide(page)) {
-				more, err := s.giveUpPage(ctx, part)
-				changed = append(changed, more...)
-				if err != nil {
-					return changed, err
-				}
-			}
-
-			return changed, nil
-		} else if err != nil {
+		class := s.db.Work().Class(err)
+		if class == dialect.LockTimeout || class == dialect.Retryable {
+			return s.giveUpParts(ctx, page)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -207,12 +204,27 @@ func (s *sqlOperator) giveUpPage(ctx context.Context, page []int64) (changed []s
 			consumer, err = s.retries.transitions.giveUp(ctx, seq, text)
 			return err
 		})
-		switch {
-		case errors.Is(err, inbox.ErrInFlight), s.db.Work().Class(err) == dialect.LockTimeout:
-		case err != nil:
+		if errors.Is(err, inbox.ErrInFlight) || s.db.Work().Class(err) == dialect.LockTimeout {
+			continue // the message is running or locked, or is no longer retrying
+		}
+		if err != nil {
 			return changed, err
-		default:
-			changed = append(changed, consumer)
+		}
+
+		changed = append(changed, consumer)
+	}
+
+	return changed, nil
+}
+
+// giveUpParts divides a page, and gives up each part separately. It starts with the highest numbers, so that it
+// unblocks no message of the page.
+func (s *sqlOperator) giveUpParts(ctx context.Context, page []int64) (changed []string, _ error) {
+	for _, part := range slices.Backward(divide(page)) {
+		more, err := s.giveUpPage(ctx, part)
+		changed = append(changed, more...) // these have committed, even if there is an error
+		if err != nil {
+			return changed, err
 		}
 	}
 

@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -22,14 +21,24 @@ type sqlOrdering struct {
 	listeners *listeners
 	lookups   lookupGroups
 
-	summarize                                string
-	sharesLookups, hasRecordKeys, mergesKeys bool
+	summarize string // a statement's name
+
+	// What the dialect's statements support.
+	sharesLookups bool // concurrent calls of Behind share a query; see ordering_lookup.go
+	hasRecordKeys bool
+	mergesKeys    bool
 }
 
 func newSQLOrdering(db *sqlrun.Runner, dedup *sqlDedup, retries *sqlRetries, listeners *listeners) *sqlOrdering {
 	return &sqlOrdering{
-		db: db, dedup: dedup, retries: retries, listeners: listeners, summarize: db.Choose("summarize_stored"),
-		sharesLookups: db.Has("find_stored"), hasRecordKeys: db.Has("topic_head"), mergesKeys: db.Has("topic_head", "merge_keys"),
+		db:            db,
+		dedup:         dedup,
+		retries:       retries,
+		listeners:     listeners,
+		summarize:     db.Choose("summarize_stored"),
+		sharesLookups: db.Has("find_stored"),
+		hasRecordKeys: db.Has("topic_head"),
+		mergesKeys:    db.Has("topic_head", "merge_keys"),
 	}
 }
 
@@ -68,10 +77,16 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	if err != nil {
 		return false, false, wrap("check the ordering key", err)
 	}
-	if unaffected || (head == "" && !how.Force && !how.KeepStored && !how.KeepIdentical) {
-		return false, false, nil // the usual case takes one round trip
+
+	// The usual case ends here, after one round trip.
+	mayKeepUnblocked := how.Force || how.KeepStored || how.KeepIdentical
+	if unaffected || (head == "" && !mayKeepUnblocked) {
+		return false, false, nil
 	}
-	if how.Check && head != "" && head != p.Key.MessageID && opts.IDs != delivery.IDsChanged { // saves a transaction
+
+	// If block would only return ErrBlocked, its transaction can be saved.
+	behindOtherMessage := head != "" && head != p.Key.MessageID
+	if how.Check && behindOtherMessage && opts.IDs != delivery.IDsChanged {
 		return false, false, delivery.ErrBlocked
 	}
 
@@ -84,6 +99,7 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 		return false, false, wrap("check the ordering key", err)
 	}
 
+	// The retry queue may now have a row with an ordering key; see [listener.wakeBlocked].
 	for _, l := range s.listeners.of(p.Key.Consumer) {
 		l.drained.Store(false)
 	}
@@ -98,37 +114,64 @@ func (s *sqlOrdering) behind(ctx context.Context, p inbox.Postponed) (kept, hasC
 	return kept, hasCopy, nil
 }
 
-func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queueing, text textFunc) (kept, hasCopy bool, err error) {
+func (s *sqlOrdering) block(
+	ctx context.Context,
+	r *record,
+	how delivery.Queueing,
+	text textFunc,
+) (kept, hasCopy bool, err error) {
+	// The inbox may already store this message.
 	if how.KeepStored {
-		if seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r); err != nil || seq != 0 {
-			return err == nil, false, err
+		seq, _, err := s.retries.transitions.findRetryingOrDead(ctx, r)
+		if err != nil {
+			return false, false, err
+		}
+		if seq != 0 {
+			return true, false, nil
 		}
 	}
 
 	if how.KeepIdentical {
-		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || r.repeats(known, how) {
-			err = cmp.Or(err, r.requireKept(known))
+		known, err := s.retries.transitions.readKnown(ctx, r)
+		if err != nil {
+			return false, false, err
+		}
+		if r.repeats(known, how) {
+			err := r.requireKept(known)
 			return err == nil, false, err
 		}
 	}
 
 	head, err := s.head(ctx, r)
-	if err != nil || (head == "" && !how.Force) {
+	if err != nil {
 		return false, false, err
+	}
+	if head == "" && !how.Force { // nothing blocks the message
+		return false, false, nil
 	}
 
 	if how.Check {
-		if isNew, err := s.retries.transitions.isNew(ctx, r); err != nil || isNew {
-			return false, false, cmp.Or(err, delivery.ErrBlocked)
+		isNew, err := s.retries.transitions.isNew(ctx, r)
+		if err != nil {
+			return false, false, err
+		}
+		if isNew {
+			return false, false, delivery.ErrBlocked
 		}
 	}
 
-	switch state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID); {
-	case err != nil, state == stateProcessed:
+	state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID)
+	if err != nil {
 		return false, false, err
-	case state == stateAccepted:
+	}
+	if state == stateProcessed { // the inbox middleware will skip the duplicate
+		return false, false, nil
+	}
+	if state == stateAccepted { // Accept has stored the message
 		return true, false, nil
-	case how.Refuse:
+	}
+
+	if how.Refuse {
 		return false, false, delivery.ErrBlocked
 	}
 
@@ -137,9 +180,14 @@ func (s *sqlOrdering) block(ctx context.Context, r *record, how delivery.Queuein
 		return false, false, err
 	}
 
-	if head == r.key.MessageID && !how.KeepFirst && !how.Force {
-		if known, err := s.retries.transitions.readKnown(ctx, r); err != nil || yieldsToRedelivery(known) {
-			return false, err == nil, err
+	ownRetryIsFirst := head == r.key.MessageID
+	if ownRetryIsFirst && !how.KeepFirst && !how.Force {
+		retry, err := s.retries.transitions.readKnown(ctx, r)
+		if err != nil {
+			return false, false, err
+		}
+		if yieldsToRedelivery(retry) {
+			return false, true, nil
 		}
 	}
 
@@ -161,18 +209,30 @@ func yieldsToRedelivery(known *record) bool { return known == nil || known.attem
 // head returns the ID of the first unprocessed message with the ordering key of r, or "". It
 // deletes any earlier retries whose messages are already processed.
 func (s *sqlOrdering) head(ctx context.Context, r *record) (id string, err error) {
-	for previous := ""; ; previous = id {
-		if found, err := s.db.Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id); err != nil || !found {
+	lastDeleted := ""
+	for {
+		found, err := s.db.Row(ctx, "postponed", []any{r.queue, r.orderingKey}, &id)
+		if err != nil {
 			return "", err
 		}
+		if !found {
+			return "", nil
+		}
 
-		if state, err := s.dedup.inboxState(ctx, r.key.Consumer, id); err != nil || state != stateProcessed || id == previous {
+		state, err := s.dedup.inboxState(ctx, r.key.Consumer, id)
+		if err != nil {
 			return id, err
+		}
+
+		// If the delete has not removed the row, repeating it would never end.
+		if state != stateProcessed || id == lastDeleted {
+			return id, nil
 		}
 
 		if _, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil {
 			return "", err
 		}
+		lastDeleted = id
 	}
 }
 
@@ -192,9 +252,13 @@ func (s *Store) Retire(ctx context.Context, key inbox.Key) error {
 }
 
 func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
-	if err := s.db.Own(ctx, func(ctx context.Context) error { return s.retries.rows.deleteRetry(ctx, key) }); err != nil {
+	err := s.db.Own(ctx, func(ctx context.Context) error {
+		return s.retries.rows.deleteRetry(ctx, key)
+	})
+	if err != nil {
 		return wrap("delete retry", err)
 	}
+
 	s.listeners.unblocked(key.Consumer)
 	return nil
 }
@@ -208,7 +272,11 @@ func (s *sqlOrdering) retire(ctx context.Context, key inbox.Key) error {
 
 // findLane returns the messages that p must wait for. It changes the ordering key of p if the topic's keys
 // are merged. The usual case takes one round trip.
-func (s *sqlOrdering) findLane(ctx context.Context, p *inbox.Postponed, details delivery.Details) (lane delivery.Lane, err error) {
+func (s *sqlOrdering) findLane(
+	ctx context.Context,
+	p *inbox.Postponed,
+	details delivery.Details,
+) (lane delivery.Lane, err error) {
 	if details.RecordKeys.Record != "" && s.hasRecordKeys {
 		own := p.OrderingKey
 		lane.Head, err = s.findRecordLane(ctx, p, details.RecordKeys)
@@ -223,34 +291,51 @@ func (s *sqlOrdering) findLane(ctx context.Context, p *inbox.Postponed, details 
 	} else {
 		err = peekRow(ctx, s.db, "postponed", []any{queue, p.OrderingKey}, &lane.Head)
 	}
-	if err == nil && lane.Merged {
-		p.OrderingKey = details.TopicKey
-		lane.Head = ""
-		err = s.db.Own(ctx, func(ctx context.Context) error {
-			if _, err := s.db.Exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
-				return err
-			}
-			_, err := s.db.Row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
-			return err
-		})
+	if err != nil {
+		return lane, err
 	}
+	if !lane.Merged {
+		return lane, nil
+	}
+
+	// Both kinds of keys are in use. Give the topic's key to p and to the stored messages, and find its head.
+	p.OrderingKey = details.TopicKey
+	lane.Head = ""
+	err = s.db.Own(ctx, func(ctx context.Context) error {
+		if _, err := s.db.Exec(ctx, "merge_keys", queue, details.TopicKey, topic); err != nil {
+			return err
+		}
+
+		_, err := s.db.Row(ctx, "postponed", []any{queue, details.TopicKey}, &lane.Head)
+		return err
+	})
 
 	return lane, err
 }
 
 // findRecordLane is findLane for a message whose ordering key is one of keys.
-func (s *sqlOrdering) findRecordLane(ctx context.Context, p *inbox.Postponed, keys delivery.RecordKeys) (head string, err error) {
+func (s *sqlOrdering) findRecordLane(
+	ctx context.Context,
+	p *inbox.Postponed,
+	keys delivery.RecordKeys,
+) (head string, err error) {
 	// use gives p the key, and reports whether the retry queue has the other key.
 	use := func(key, other string) (hasOther bool) {
 		p.OrderingKey = key
-		err = peekRow(ctx, s.db, "topic_head", []any{rowformat.RetryQueue(p.Key.Consumer), key, storedTopic(p.Topic), other}, &head, &hasOther)
+		args := []any{rowformat.RetryQueue(p.Key.Consumer), key, storedTopic(p.Topic), other}
+		err = peekRow(ctx, s.db, "topic_head", args, &head, &hasOther)
 		return hasOther && err == nil
 	}
 
-	if p.OrderingKey == keys.Record && !use(keys.Record, keys.Partition) {
-		return head, err
+	if p.OrderingKey == keys.Record {
+		hasPartitionKey := use(keys.Record, keys.Partition)
+		if !hasPartitionKey {
+			return head, err
+		}
 	}
-	if use(keys.Partition, keys.Record) {
+
+	hasRecordKey := use(keys.Partition, keys.Record)
+	if hasRecordKey {
 		use(keys.Record, keys.Partition)
 	}
 
@@ -278,10 +363,11 @@ func requireFirst(ctx context.Context, held *claim, e outboxstore.Envelope, topi
 	}
 
 	p := inbox.Postponed{Key: held.key, Topic: e.Topic, OrderingKey: e.OrderingKey}
-	switch lane, err := held.store.ordering.Lane(ctx, p, delivery.Details{TopicKey: topicKey}); {
-	case err != nil:
+	lane, err := held.store.ordering.Lane(ctx, p, delivery.Details{TopicKey: topicKey})
+	if err != nil {
 		return outboxstore.Rejected(err)
-	case lane.Merged && lane.Head != held.key.MessageID:
+	}
+	if lane.Merged && lane.Head != held.key.MessageID {
 		return errNotFirst
 	}
 

@@ -53,18 +53,29 @@ type lookupResult struct{ keys, ids map[string]bool }
 
 // rulesOut reports whether l is known to have no rows. r is nil if the query has not succeeded.
 func (r *lookupResult) rulesOut(l lookupCall) bool {
-	return r != nil && !r.ids[l.id] && !slices.ContainsFunc(l.keys[:], func(key string) bool { return r.keys[key] })
+	if r == nil {
+		return false
+	}
+
+	hasRows := func(key string) bool { return r.keys[key] }
+	return !r.ids[l.id] && !slices.ContainsFunc(l.keys[:], hasRows)
 }
 
 // findLaneShared is findLane for Behind. unaffected is set if the shared query has ruled out all rows
 // that can affect the message, including its own stored copy.
-func (s *sqlOrdering) findLaneShared(ctx context.Context, p *inbox.Postponed, details *delivery.Details) (head string, unaffected bool, err error) {
+func (s *sqlOrdering) findLaneShared(
+	ctx context.Context,
+	p *inbox.Postponed,
+	details *delivery.Details,
+) (head string, unaffected bool, err error) {
 	var lane delivery.Lane
 	d := delivery.In(ctx)
 	l, ok := newLookupCall(p, details)
+
 	// Outside a router, the context of each call may select another database.
-	if ok && d != nil && d.Handler != nil && d.Subscription != nil && s.sharesLookups {
-		g, first := s.lookups.join(lookupScope{d.Handler, p.Key.Consumer}, l)
+	inRouter := d != nil && d.Handler != nil && d.Subscription != nil
+	if ok && inRouter && s.sharesLookups {
+		g, first := s.lookups.join(lookupScope{handler: d.Handler, consumer: p.Key.Consumer}, l)
 		if first {
 			ranOwn := false
 			s.lookups.run(ctx, g, func() *lookupResult {
@@ -121,10 +132,13 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 
 	result := &lookupResult{keys: map[string]bool{}, ids: map[string]bool{}}
 	add := func(scan sqlrun.Scan) error {
+		// A row has the position of a key or of an ID, counted from 1.
 		var key, id int
-		switch err := scan(&key, &id); {
-		case err != nil:
+		if err := scan(&key, &id); err != nil {
 			return err
+		}
+
+		switch {
 		case key > 0 && key <= len(keys):
 			result.keys[keys[key-1]] = true
 		case id > 0 && id <= len(ids):
@@ -137,7 +151,8 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 	}
 
 	args := []any{rowformat.RetryQueue(g.scope.consumer), g.scope.consumer, sqlrun.JSON(keys), sqlrun.JSON(ids)}
-	err := s.db.Fallback(sqlrun.IfRetryable, s.db.LookEach(ctx, "find_stored", args, add), func() error {
+	err := s.db.LookEach(ctx, "find_stored", args, add)
+	err = s.db.Fallback(sqlrun.IfRetryable, err, func() error {
 		return s.db.Read(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
 	})
 	if err != nil {
@@ -149,6 +164,12 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 
 // summaryLimit is the LIMIT of summarize_stored.
 const summaryLimit = 100
+
+// The kinds of rows that summarize_stored returns.
+const (
+	summaryKeys = 1 // an ordering key
+	summaryIDs  = 2 // a message ID
+)
 
 // Summarize returns the zero Summary on failure. ctx belongs to a router's delivery.
 func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary delivery.Summary) {
@@ -166,7 +187,7 @@ func (s *sqlOrdering) Summarize(ctx context.Context, consumer string) (summary d
 		return summary
 	}
 
-	return delivery.Summary{Keys: completeSet(listed[1]), IDs: completeSet(listed[2])}
+	return delivery.Summary{Keys: completeSet(listed[summaryKeys]), IDs: completeSet(listed[summaryIDs])}
 }
 
 func completeSet(texts []string) map[string]bool {
@@ -231,9 +252,9 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 		return
 	}
 
+	// Yield for as long as that lets deliveries that have already started join the group.
 	gs.mu.Lock()
-
-	for joined := 0; joined < len(g.calls); { // let the deliveries that have already started join
+	for joined := 0; joined < len(g.calls); {
 		joined = len(g.calls)
 		gs.mu.Unlock()
 		runtime.Gosched()
@@ -243,7 +264,9 @@ func (gs *lookupGroups) run(ctx context.Context, g *lookupGroup, query func() *l
 	g.started = true
 	g.previous = nil
 	gs.mu.Unlock()
-	defer time.AfterFunc(lookupStall, func() { gs.finish(g, nil) }).Stop()
+
+	stalled := time.AfterFunc(lookupStall, func() { gs.finish(g, nil) })
+	defer stalled.Stop()
 
 	result = query()
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"slices"
 	"sync"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -40,16 +39,33 @@ type sqlQueue struct {
 
 // queueStatements holds the statements that differ between dialects; see dialect/statements.go.
 type queueStatements struct {
-	beforePoll, countRetrying, countByTopic string
-	findUnprocessed                         string
-	poll, firstKeyed, countQueues           bool
+	beforePoll      string
+	countRetrying   string
+	countByTopic    string
+	findUnprocessed string
+
+	// Optional statements that the dialect has.
+	poll        bool
+	firstKeyed  bool
+	countQueues bool
 }
 
 func newSQLQueue(db *sqlrun.Runner, stored *outboxstore.Store, dedup *sqlDedup, facts *sqlFacts) *sqlQueue {
-	s := &sqlQueue{db: db, dedup: dedup, facts: facts, stored: stored, expiries: newExpiries(db.Work()), subs: map[string]*outboxstore.Store{}}
+	s := &sqlQueue{
+		db:       db,
+		dedup:    dedup,
+		facts:    facts,
+		stored:   stored,
+		expiries: newExpiries(db.Work()),
+		subs:     map[string]*outboxstore.Store{},
+	}
 	s.sql = queueStatements{
-		beforePoll: db.Choose("before_poll"), poll: db.Has("poll"), firstKeyed: db.Has("first_keyed"),
-		countQueues: db.Has("count_queues"), countRetrying: db.Choose("count_retrying"), countByTopic: db.Choose("count_by_topic"),
+		beforePoll:      db.Choose("before_poll"),
+		poll:            db.Has("poll"),
+		firstKeyed:      db.Has("first_keyed"),
+		countQueues:     db.Has("count_queues"),
+		countRetrying:   db.Choose("count_retrying"),
+		countByTopic:    db.Choose("count_by_topic"),
 		findUnprocessed: db.Choose("find_unprocessed"),
 	}
 
@@ -91,16 +107,21 @@ func (s *sqlQueue) checkStored(envelopes []outboxstore.Envelope) error {
 	return s.stored.CheckEnvelopes(envelopes...)
 }
 
-func (s *sqlQueue) appendStored(ctx context.Context, consumer string, envelopes []outboxstore.Envelope) (results []outboxstore.Result, err error) {
+func (s *sqlQueue) appendStored(
+	ctx context.Context,
+	consumer string,
+	envelopes []outboxstore.Envelope,
+) (results []outboxstore.Result, err error) {
 	if former, renamed := s.dedup.formerNames.Load(consumer); renamed {
 		results, err = s.appendRenamed(ctx, consumer, former.(string), envelopes)
 	} else {
 		results, err = s.of(consumer).Append(ctx, envelopes...)
 	}
-	if err == nil {
-		err = s.hideErased(ctx, consumer, results)
-	}
 	if err != nil {
+		return nil, wrap("accept", err)
+	}
+
+	if err := s.hideErased(ctx, consumer, results); err != nil {
 		return nil, wrap("accept", err)
 	}
 
@@ -112,19 +133,30 @@ func (s *sqlQueue) appendStored(ctx context.Context, consumer string, envelopes 
 //
 // A Store on which NameConsumer was not called does not know the former name. It stores those
 // duplicates, and the router skips them on delivery.
-func (s *sqlQueue) appendRenamed(ctx context.Context, consumer, former string, envelopes []outboxstore.Envelope) ([]outboxstore.Result, error) {
+func (s *sqlQueue) appendRenamed(
+	ctx context.Context,
+	consumer, former string,
+	envelopes []outboxstore.Envelope,
+) ([]outboxstore.Result, error) {
 	results := make([]outboxstore.Result, len(envelopes))
 	var fresh []outboxstore.Envelope
 	var slots []int
 	for i, e := range envelopes {
-		key := inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-		switch state, id, err := s.dedup.findFormer(ctx, key, former); {
-		case err != nil:
+		key := inbox.Key{
+			Consumer:       consumer,
+			MessageID:      e.Message.UUID,
+			Tenant:         e.Tenant,
+			IdempotencyKey: e.IdempotencyKey,
+		}
+		state, id, err := s.dedup.findFormer(ctx, key, former)
+		if err != nil {
 			return nil, err
-		case state == stateProcessed:
+		}
+
+		if state == stateProcessed {
 			key.MessageID = cmp.Or(id, key.MessageID)
 			results[i] = identityOnly(key)
-		default:
+		} else {
 			fresh = append(fresh, e)
 			slots = append(slots, i)
 		}
@@ -143,8 +175,11 @@ func (s *sqlQueue) appendRenamed(ctx context.Context, consumer, former string, e
 func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []outboxstore.Result) error {
 	var rows facts
 	for _, r := range results {
+		msg := r.Envelope.Message
+		conflictsWithEmpty := r.Conflict && len(msg.Payload) == 0
+
 		// A row that still names its intake has its content.
-		if msg := r.Envelope.Message; r.Conflict && len(msg.Payload) == 0 && rowformat.Decode(consumer, msg.Copy()).Intake == nil {
+		if conflictsWithEmpty && rowformat.Decode(consumer, msg.Copy()).Intake == nil {
 			rows = append(rows, fact{state: recordProcessed, Finding: inbox.Finding{Seq: r.Seq}})
 		}
 	}
@@ -153,7 +188,10 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 		return nil
 	}
 
-	err := s.facts.readMarksIfAvailable(ctx, rows)
+	if err := s.facts.readMarksIfAvailable(ctx, rows); err != nil {
+		return err
+	}
+
 	erased := map[int64]bool{}
 	for _, f := range rows {
 		erased[f.Seq] = erased[f.Seq] || f.Erased || !f.canceledAt.IsZero()
@@ -161,11 +199,15 @@ func (s *sqlQueue) hideErased(ctx context.Context, consumer string, results []ou
 
 	for i, r := range results {
 		if e := r.Envelope; erased[r.Seq] {
-			results[i] = identityOnly(inbox.Key{MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey})
+			results[i] = identityOnly(inbox.Key{
+				MessageID:      e.Message.UUID,
+				Tenant:         e.Tenant,
+				IdempotencyKey: e.IdempotencyKey,
+			})
 		}
 	}
 
-	return err
+	return nil
 }
 
 // sqlAccepted is a queue of accepted messages. Completing a message updates both inbox_stored and
@@ -176,7 +218,7 @@ type sqlAccepted struct {
 }
 
 func (s *sqlQueue) openQueue(consumer string) outboxstore.Source {
-	return sqlAccepted{s.subscribed(consumer), s}
+	return sqlAccepted{Store: s.subscribed(consumer), queue: s}
 }
 
 // Complete marks messages as processed.
@@ -228,15 +270,19 @@ func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
 			return err
 		}
 
-		if current, err := s.dedup.complete(ctx, []outboxstore.Lease{held.lease}); err != nil || !current[held.lease.Seq] {
-			return cmp.Or(err, inbox.ErrInFlight)
+		current, err := s.dedup.complete(ctx, []outboxstore.Lease{held.lease})
+		if err != nil {
+			return err
+		}
+		if !current[held.lease.Seq] {
+			return inbox.ErrInFlight
 		}
 
 		if _, err := s.db.Exec(ctx, "forget", held.key.Consumer, held.key.MessageID); err != nil {
 			return err
 		}
 
-		_, err := s.db.Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
+		_, err = s.db.Exec(ctx, "unstage", held.key.Consumer, held.key.MessageID)
 		return err
 	})
 	held.end(err == nil)
@@ -248,12 +294,24 @@ func (s *sqlQueue) completeUnhandled(ctx context.Context, held *claim) error {
 func (s *sqlQueue) start(ctx context.Context, held *claim) (current bool, err error) {
 	for {
 		current, err = s.startOnce(ctx, held)
-		waits := errors.As(err, new(*uow.OpError)) || dialect.Connection(err) ||
-			slices.Contains([]dialect.Class{dialect.Infrastructure, dialect.Retryable, dialect.LockTimeout}, s.db.Work().Class(err))
-		if !waits || !timeutil.Sleep(ctx, startRetry) {
+		if !s.isUnavailable(err) {
+			return current, err
+		}
+
+		if !timeutil.Sleep(ctx, startRetry) {
 			return current, err
 		}
 	}
+}
+
+// isUnavailable reports whether err is a failure of the database or its connection that can end without a fix.
+func (s *sqlQueue) isUnavailable(err error) bool {
+	if errors.As(err, new(*uow.OpError)) || dialect.Connection(err) {
+		return true
+	}
+
+	class := s.db.Work().Class(err)
+	return class == dialect.Infrastructure || class == dialect.Retryable || class == dialect.LockTimeout
 }
 
 // startUnrecorded is startOnce for a dialect without the statement start.
@@ -266,7 +324,8 @@ func (s *sqlQueue) startUnrecorded(ctx context.Context, held *claim) (current bo
 
 func (s *sqlQueue) recordStart(ctx context.Context, held *claim) (current bool, err error) {
 	err = s.db.Own(ctx, func(ctx context.Context) (err error) {
-		current, err = s.db.Row(ctx, "start", []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}, new(int64))
+		args := []any{held.lease.Seq, held.lease.Receipt, rowformat.ClaimedSuffix}
+		current, err = s.db.Row(ctx, "start", args, new(int64))
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 	if err != nil {

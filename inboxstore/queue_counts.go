@@ -46,10 +46,14 @@ func stored(ctx context.Context, store counter, consumer string) (Stored, time.D
 	retries, err := store.stats(ctx, rowformat.RetryQueue(consumer))
 	counts := Stored{Accepted: own.Pending, Leased: own.Leased, Dead: own.Dead, Waiting: retries.Pending + retries.Leased}
 	age := max(own.OldestAge, retries.OldestAge)
-	if err != nil || own.Pending == 0 {
+	if err != nil {
 		return counts, age, err
 	}
+	if own.Pending == 0 {
+		return counts, age, nil
+	}
 
+	// The pending messages include those that are retrying, which count as Waiting instead.
 	retrying, err := store.countRetrying(ctx, consumer)
 	retrying = min(retrying, own.Pending)
 	counts.Waiting += retrying
@@ -135,7 +139,7 @@ func countTogether(ctx context.Context, store counter, consumers []string) queue
 		}
 	}
 
-	return queueCounts{store, byQueue}
+	return queueCounts{counter: store, byQueue: byQueue}
 }
 
 func (s *sqlQueue) countQueues(ctx context.Context, queues []string) (byQueue map[string]queueCount, err error) {
@@ -181,10 +185,11 @@ func (s *Store) StoredByConsumer(ctx context.Context, consumers ...string) (map[
 	counts := countTogether(ctx, s.queue, consumers)
 	all := make(map[string]Stored, len(consumers))
 	for _, consumer := range consumers {
-		var err error
-		if all[consumer], _, err = stored(ctx, counts, consumer); err != nil {
+		count, _, err := stored(ctx, counts, consumer)
+		if err != nil {
 			return nil, err
 		}
+		all[consumer] = count
 	}
 
 	return all, nil

@@ -26,7 +26,8 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 
 		require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 		s := New(uow.New(uow.SQL(db), dialect.SQLite))
-		ls, retries := &s.queue.listeners, s.retries.openRetries("c", "")
+		ls := &s.queue.listeners
+		retries := s.retries.openRetries("c", "")
 		defer ls.add(&listener{consumer: "c", queue: retries})()
 
 		for name, c := range map[string]struct {

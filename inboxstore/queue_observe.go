@@ -69,7 +69,11 @@ type observed interface {
 	pauses.Source
 }
 
-func observe(provider metric.MeterProvider, consumers func(context.Context) ([]string, error), store observed) (stop func()) {
+func observe(
+	provider metric.MeterProvider,
+	consumers func(context.Context) ([]string, error),
+	store observed,
+) (stop func()) {
 	return telemetry.Observe(provider, telemetry.Stored, func(ctx context.Context) ([]telemetry.Depth, error) {
 		names, err := consumers(ctx)
 		if err != nil {
@@ -99,8 +103,13 @@ func observe(provider metric.MeterProvider, consumers func(context.Context) ([]s
 			}
 
 			depths = append(depths, telemetry.Depth{
-				Consumer:  consumer,
-				States:    map[string]int64{"accepted": now.Accepted, "leased": now.Leased, "dead": now.Dead, "waiting": now.Waiting},
+				Consumer: consumer,
+				States: map[string]int64{
+					"accepted": now.Accepted,
+					"leased":   now.Leased,
+					"dead":     now.Dead,
+					"waiting":  now.Waiting,
+				},
 				OldestAge: age,
 				Paused:    paused[consumer],
 			})
@@ -166,11 +175,17 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 	}
 
 	if rest.Pending+rest.Dead > 0 {
-		byTopic, err = sqlrun.OwnAll(ctx, s.db, s.sql.countByTopic, []any{consumer, outboxstore.StatsLimit}, func(scan sqlrun.Scan) (Backlog, error) {
+		scanTopic := func(scan sqlrun.Scan) (Backlog, error) {
 			b := rest
 			err := scan(&b.Topic, &b.Pending, &b.Dead)
 			return b, err
-		}, uow.ReadOnly())
+		}
+
+		args := []any{consumer, outboxstore.StatsLimit}
+		byTopic, err = sqlrun.OwnAll(ctx, s.db, s.sql.countByTopic, args, scanTopic, uow.ReadOnly())
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	for _, b := range byTopic {
@@ -182,5 +197,5 @@ func (s *sqlQueue) backlogOf(ctx context.Context, counts queueCounts, consumer s
 		byTopic = append(byTopic, rest)
 	}
 
-	return byTopic, err
+	return byTopic, nil
 }

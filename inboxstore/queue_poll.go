@@ -32,9 +32,21 @@ type watched struct {
 }
 
 // watch adds notifications and the shared poll to the named queue. A queue in memory needs neither.
-func (s *Subscriber) watch(name string, cfg *SubscriberConfig, queue pausable, routerPauses *pauses.Cache) outboxstore.Source {
+func (s *Subscriber) watch(
+	name string,
+	cfg *SubscriberConfig,
+	queue pausable,
+	routerPauses *pauses.Cache,
+) outboxstore.Source {
 	if owner, ok := s.store.queue.(*sqlQueue); ok {
-		return watched{queue, owner, name, cfg, pollerKey{cfg.Poll, routerPauses}, new(atomic.Int64)}
+		return watched{
+			pausable: queue,
+			owner:    owner,
+			name:     name,
+			cfg:      cfg,
+			poller:   pollerKey{interval: cfg.Poll, router: routerPauses},
+			claimed:  new(atomic.Int64),
+		}
 	}
 	return queue
 }
@@ -50,14 +62,27 @@ func (q watched) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([
 // notification, and wake when a poll finds that the queue may have due rows. polled is false if the
 // dialect has no shared poll.
 func (q watched) Watch(ctx context.Context, standby *notify.Standby, notified, wake func()) (stop func(), polled bool) {
-	w := notify.Watcher{Queue: q.name, Wake: notified, Poll: wake, Local: q.Wake(), Standby: standby, Logger: q.cfg.Logger}
+	w := notify.Watcher{
+		Queue:   q.name,
+		Wake:    notified,
+		Poll:    wake,
+		Local:   q.Wake(),
+		Standby: standby,
+		Logger:  q.cfg.Logger,
+	}
 	stopPolling := func() {}
 	polled = q.owner.sql.poll
 	if polled {
-		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{q.name, wake, q.claimed})
+		w.Poll, stopPolling = q.owner.poll(ctx, q.poller, &polledQueue{name: q.name, wake: wake, claimed: q.claimed})
 	}
+
 	stopListening := backend.Of(q.owner.db.Work()).Notifier().Watch(uow.Detach(ctx), w)
-	return func() { stopListening(); stopPolling() }, polled
+
+	stop = func() {
+		stopListening()
+		stopPolling()
+	}
+	return stop, polled
 }
 
 // wakeEverywhere wakes the subscribers of the consumers in this process and in others. Call it after
@@ -192,7 +217,9 @@ func (p *poller) request() {
 func (p *poller) run(ctx context.Context) {
 	wait := max(p.interval/16, time.Millisecond)
 	for n := 1; ; n++ {
-		if timeutil.Sleep(ctx, wait-rand.N(wait/5), p.early) {
+		jitter := rand.N(wait / 5)
+		sleptFully := timeutil.Sleep(ctx, wait-jitter, p.early)
+		if sleptFully { // double the wait, up to the interval
 			wait += min(wait, p.interval-wait)
 		}
 

@@ -88,9 +88,17 @@ func newRecord(p inbox.Postponed, opts callOptions) *record {
 	p.Key.Claim = nil
 
 	return &record{
-		queue: rowformat.RetryQueue(p.Key.Consumer), state: recordPending, key: p.Key,
-		topic: storedTopic(p.Topic), orderingKey: p.OrderingKey, message: msg, origin: opts.Origin, ids: opts.IDs, keepPayloads: opts.KeepPayloads, direct: opts.direct,
-		skipsStored: opts.SkipsStored,
+		queue:        rowformat.RetryQueue(p.Key.Consumer),
+		state:        recordPending,
+		key:          p.Key,
+		topic:        storedTopic(p.Topic),
+		orderingKey:  p.OrderingKey,
+		message:      msg,
+		origin:       opts.Origin,
+		ids:          opts.IDs,
+		keepPayloads: opts.KeepPayloads,
+		direct:       opts.direct,
+		skipsStored:  opts.SkipsStored,
 	}
 }
 
@@ -103,8 +111,17 @@ func newDeadRecord(d inbox.Dead, opts callOptions) *record {
 	}
 
 	r := newRecord(inbox.Postponed{
-		Key:  inbox.Key{Consumer: d.Consumer, MessageID: d.MessageID, Tenant: d.Tenant, IdempotencyKey: d.IdempotencyKey},
-		UUID: opts.UUID, Topic: d.Topic, Payload: d.Payload, Metadata: d.Metadata, OrderingKey: opts.OrderingKey,
+		Key: inbox.Key{
+			Consumer:       d.Consumer,
+			MessageID:      d.MessageID,
+			Tenant:         d.Tenant,
+			IdempotencyKey: d.IdempotencyKey,
+		},
+		UUID:        opts.UUID,
+		Topic:       d.Topic,
+		Payload:     d.Payload,
+		Metadata:    d.Metadata,
+		OrderingKey: opts.OrderingKey,
 	}, opts)
 
 	r.origin = opts.Origin
@@ -122,7 +139,8 @@ func (r *record) fail(cause string, attempts int) {
 
 // canGiveUp reports whether the message is retrying or is in the retry queue.
 func (r *record) canGiveUp() bool {
-	return (r.state == recordPending || r.state == recordLeased) && (r.lastError.Valid || rowformat.IsRetryQueue(r.queue))
+	unfinished := r.state == recordPending || r.state == recordLeased
+	return unfinished && (r.lastError.Valid || rowformat.IsRetryQueue(r.queue))
 }
 
 // refineKey updates the tenant and idempotency key of a message from a broker to those of failed,
@@ -194,19 +212,30 @@ func displayed(queue, id string, payload []byte, metadata string) *message.Messa
 
 // failureOf returns the failure that Postpone counts.
 func failureOf(p inbox.Postponed) inbox.Failure {
-	return inbox.Failure{Consumer: p.Key.Consumer, MessageID: p.Key.MessageID, Topic: p.Topic, Error: p.Error, Counted: p.Counted}
+	return inbox.Failure{
+		Consumer:  p.Key.Consumer,
+		MessageID: p.Key.MessageID,
+		Topic:     p.Topic,
+		Error:     p.Error,
+		Counted:   p.Counted,
+	}
 }
 
 // unlessFresh returns nil if TryBegin returned inbox.Fresh, and an error for any other result.
 // Callers use it to avoid marking a message as dead that is already processed or is being handled.
 func unlessFresh(outcome inbox.Outcome, err error) error {
-	switch {
-	case err != nil, outcome == inbox.Fresh:
+	if err != nil {
 		return err
-	case outcome == inbox.Duplicate:
-		return delivery.ErrDuplicate
 	}
-	return inbox.ErrInFlight
+
+	switch outcome {
+	case inbox.Fresh:
+		return nil
+	case inbox.Duplicate:
+		return delivery.ErrDuplicate
+	default:
+		return inbox.ErrInFlight
+	}
 }
 
 // content returns the first arguments of the statements that store a message in the retry queue.
@@ -234,7 +263,13 @@ func (r *record) decode() {
 }
 
 func (r *record) copy() ident.Copy {
-	return ident.Copy{Origin: r.origin, Key: r.key, Message: r.message, Failed: r.attempts > 0 || r.lastError.Valid || r.state == recordDead, KeepPayloads: r.keepPayloads}
+	return ident.Copy{
+		Origin:       r.origin,
+		Key:          r.key,
+		Message:      r.message,
+		Failed:       r.attempts > 0 || r.lastError.Valid || r.state == recordDead,
+		KeepPayloads: r.keepPayloads,
+	}
 }
 
 // compare returns the verdict on storing r in the row of known, which may be nil. It returns
@@ -270,7 +305,12 @@ func (r *record) isUnchanged(known *record) bool {
 // A delivery deletes its row if a middleware filters the message, or if the message has only waited and goes to a
 // dead-letter topic. r may be that very message, requeued. A message that has failed in its handler becomes dead instead.
 func (r *record) requireKept(known *record) error {
-	if known == nil || known.state != recordLeased || (known.attempts > 0 && known.origin.PassedOn && r.isUnchanged(known)) {
+	if known == nil || known.state != recordLeased {
+		return nil
+	}
+
+	failedInHandler := known.attempts > 0 && known.origin.PassedOn
+	if failedInHandler && r.isUnchanged(known) {
 		return nil
 	}
 	return delivery.ErrRowLeased
@@ -287,7 +327,10 @@ func (r *record) requireCountable(known *record) error {
 		return nil
 	}
 
-	return cmp.Or(r.requireKept(known), delivery.ErrAlreadyStored)
+	if err := r.requireKept(known); err != nil {
+		return err
+	}
+	return delivery.ErrAlreadyStored
 }
 
 // inheritKey gives r the tenant and idempotency key of the row that it replaces, if r has none and

@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,8 +58,21 @@ type sqlRetention struct {
 	protection protection
 }
 
-func newSQLRetention(db *sqlrun.Runner, dedup *sqlDedup, marks *optional.Feature, expiries *expiries, history *activity.History) *sqlRetention {
-	return &sqlRetention{db: db, sql: choosePurges(db, marks), dedup: dedup, marks: marks, expiries: expiries, history: history}
+func newSQLRetention(
+	db *sqlrun.Runner,
+	dedup *sqlDedup,
+	marks *optional.Feature,
+	expiries *expiries,
+	history *activity.History,
+) *sqlRetention {
+	return &sqlRetention{
+		db:       db,
+		sql:      choosePurges(db, marks),
+		dedup:    dedup,
+		marks:    marks,
+		expiries: expiries,
+		history:  history,
+	}
 }
 
 // Purge deletes rows that are older than their retention, and returns the total number deleted. It
@@ -119,7 +131,10 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	type deleteFunc = func(context.Context, *purge.Chunk) (int64, error)
 
-	in := func(transaction func(context.Context, func(context.Context) error, ...uow.Option) error, fn deleteFunc) deleteFunc {
+	type transactionFunc = func(context.Context, func(context.Context) error, ...uow.Option) error
+
+	// in returns a function that runs fn in a new transaction.
+	in := func(transaction transactionFunc, fn deleteFunc) deleteFunc {
 		return func(ctx context.Context, c *purge.Chunk) (n int64, err error) {
 			err = transaction(ctx, func(ctx context.Context) (err error) {
 				n, err = fn(ctx, c)
@@ -134,7 +149,13 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	}
 	return []purge.Kind{
 		{Name: "processed", Age: keep.Processed, Delete: in(s.db.OwnPlain, s.purgeProcessed), Oldest: "oldest_inbox"},
-		{Name: "stored", Age: keep.Stored, Delete: in(s.db.Own, s.purgeStored), Oldest: "oldest_stored", Args: []any{recordProcessed}},
+		{
+			Name:   "stored",
+			Age:    keep.Stored,
+			Delete: in(s.db.Own, s.purgeStored),
+			Oldest: "oldest_stored",
+			Args:   []any{recordProcessed},
+		},
 		{Name: "dead", Age: keep.Dead, Delete: in(s.db.Own, dead), Oldest: "oldest_stored", Args: []any{recordDead}},
 		{Name: "failure", Age: keep.failures(), Delete: in(s.db.Own, s.sql.deleteFailures), Oldest: "oldest_failure"},
 	}
@@ -142,7 +163,11 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 
 // lag returns how far the oldest deletable row is past its retention.
 func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	return s.series.Lag(ctx, s.sql.db, s.kinds(Retention{Processed: keep.Processed, Stored: keep.Stored, Dead: keep.Dead}))
+	return s.series.Lag(ctx, s.sql.db, s.kinds(Retention{
+		Processed: keep.Processed,
+		Stored:    keep.Stored,
+		Dead:      keep.Dead,
+	}))
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
@@ -150,10 +175,12 @@ func (s *sqlRetention) lag(ctx context.Context, keep purge.Retention) (time.Dura
 // row. Without the inbox row, that dead row could be replayed and processed a second time.
 func (s *sqlRetention) purgeProcessed(ctx context.Context, c *purge.Chunk) (int64, error) {
 	keys, err := s.deleteInboxRows(ctx, c)
-	if err == nil {
-		err = s.restoreProtected(ctx, keys, len(keys) < c.Limit)
+	if err != nil {
+		return 0, err
 	}
-	if err != nil || len(keys) == 0 {
+
+	last := len(keys) < c.Limit
+	if err := s.restoreProtected(ctx, keys, last); err != nil {
 		return 0, err
 	}
 
@@ -181,7 +208,9 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 		if _, err := s.db.UseIndexes(ctx); err != nil {
 			return nil, err
 		}
-		_, err = c.Scan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, func(purge.Cursor) { keys = append(keys, key) })
+
+		collect := func(purge.Cursor) { keys = append(keys, key) }
+		_, err = c.Scan(ctx, s.sql.db, "delete_inbox", nil, []any{&key.Consumer, &key.MessageID}, collect)
 		return keys, err
 	}
 
@@ -195,9 +224,11 @@ func (s *sqlRetention) deleteInboxRows(ctx context.Context, c *purge.Chunk) (key
 		keys = append(keys, key)
 		return err
 	})
-	if err == nil {
-		_, err = s.db.UseIndexes(ctx)
+	if err != nil {
+		return keys, err
 	}
+
+	_, err = s.db.UseIndexes(ctx)
 
 	return keys, err
 }
@@ -238,15 +269,20 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 			seqs[statement] = append(seqs[statement], row.Seq)
 		}
 
-		err = s.sql.lockStored(ctx, tx, c, &marked, add)
-		for statement, list := range seqs {
+		lockErr := s.sql.lockStored(ctx, tx, c, &marked, add)
+		for _, list := range seqs {
 			n += int64(len(list))
-			if err == nil {
-				_, err = tx.Exec(ctx, statement, seqList(list...))
-			}
+		}
+		if lockErr != nil {
+			return lockErr
 		}
 
-		return err
+		for statement, list := range seqs {
+			if _, err := tx.Exec(ctx, statement, seqList(list...)); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if errors.Is(err, errors.ErrUnsupported) {
 		return s.sql.deleteStored(ctx, c, recordProcessed)
@@ -259,7 +295,13 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk) (n int64
 // together with them. A replay of r could otherwise repeat the handler or the dead hook.
 func (r *record) protectedKeys() (keys []inbox.Key) {
 	for _, id := range ident.Others(r.key.MessageID, r.origin) {
-		keys = append(keys, inbox.Key{Consumer: r.key.Consumer, MessageID: id}, inbox.Key{Consumer: rowformat.DeadHookConsumer(r.key.Consumer), MessageID: id})
+		keys = append(keys, inbox.Key{
+			Consumer:  r.key.Consumer,
+			MessageID: id,
+		}, inbox.Key{
+			Consumer:  rowformat.DeadHookConsumer(r.key.Consumer),
+			MessageID: id,
+		})
 	}
 	return keys
 }
@@ -282,17 +324,22 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 	p.keys = nil
 	p.mu.Unlock()
 
-	if len(purged) == 0 || cmp.Or(s.sql.copies, s.sql.listCopies) == sqlrun.Skip {
+	canListCopies := s.sql.copies != sqlrun.Skip || s.sql.listCopies != sqlrun.Skip
+	if len(purged) == 0 || !canListCopies {
 		return nil
 	}
 
 	if keys == nil || time.Now().After(until) {
 		stores, err := s.storesFor(ctx, purged)
-		if err != nil || !stores {
+		if err != nil {
 			return err
 		}
+		if !stores { // only a stored message protects an inbox row
+			return nil
+		}
 
-		if keys, err = s.readProtected(ctx); err != nil {
+		keys, err = s.readProtected(ctx)
+		if err != nil {
 			return err
 		}
 
@@ -321,12 +368,18 @@ func (s *sqlRetention) restoreProtected(ctx context.Context, purged []inbox.Key,
 // storesFor reports whether the consumer of one of the keys has a stored message.
 func (s *sqlRetention) storesFor(ctx context.Context, keys []inbox.Key) (bool, error) {
 	queues, err := queryConsumers(ctx, s.db, "consumers")
+	if err != nil {
+		return false, err
+	}
+
 	stores := map[string]bool{}
 	for _, queue := range queues {
 		consumer := rowformat.Consumer(queue)
-		stores[consumer], stores[rowformat.DeadHookConsumer(consumer)] = true, true
+		stores[consumer] = true
+		stores[rowformat.DeadHookConsumer(consumer)] = true
 	}
-	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), err
+
+	return slices.ContainsFunc(keys, func(key inbox.Key) bool { return stores[key.Consumer] }), nil
 }
 
 func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, error) {
@@ -353,11 +406,16 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil, err
 	}
 
-	if (indexed && s.sql.copies != sqlrun.Skip) || s.sql.listCopies == sqlrun.Skip {
-		switch err := s.sql.db.Each(ctx, s.sql.copies, nil, read); {
-		case !s.db.Dropped(err):
+	hasFallback := s.sql.listCopies != sqlrun.Skip
+	canUseIndex := indexed && s.sql.copies != sqlrun.Skip
+	if canUseIndex || !hasFallback {
+		err := s.sql.db.Each(ctx, s.sql.copies, nil, read)
+		if !s.db.Dropped(err) {
 			return keys, err
-		case s.sql.listCopies == sqlrun.Skip:
+		}
+
+		// The statement's index no longer exists.
+		if !hasFallback {
 			return nil, fmt.Errorf("%w; apply migration 5, or add the statement list_copies to the dialect", err)
 		}
 	}

@@ -42,14 +42,18 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		if db.Has(name) {
 			return listStatement{db: db, name: name}
 		}
-		return listStatement{older, older.Choose(olderName), olderArgs}
+		return listStatement{db: older, name: older.Choose(olderName), args: olderArgs}
 	}
 
 	p := purgeStatements{
-		db: db, deleteInbox: db.Has("delete_inbox"), purgeNumbers: older.Choose("purge_numbers"),
-		hasAgeIndex: db.Choose("has_age_index"), beforePurge: older.Choose("before_purge"),
-		copies: db.Choose("copies"), listCopies: older.Choose("list_copies"),
-		maxList: math.MaxInt,
+		db:           db,
+		deleteInbox:  db.Has("delete_inbox"),
+		purgeNumbers: older.Choose("purge_numbers"),
+		hasAgeIndex:  db.Choose("has_age_index"),
+		beforePurge:  older.Choose("before_purge"),
+		copies:       db.Choose("copies"),
+		listCopies:   older.Choose("list_copies"),
+		maxList:      math.MaxInt,
 		related: []listStatement{
 			either("delete_related", "purge_rest"),
 			either("delete_retries", "purge_waiting", rowformat.RetrySuffix),
@@ -58,7 +62,9 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		deleteStored: func(ctx context.Context, c *purge.Chunk, state string) (int64, error) {
 			return c.Delete(ctx, db, "delete_stored", c.From.Seq, state)
 		},
-		deleteFailures: func(ctx context.Context, c *purge.Chunk) (int64, error) { return c.Delete(ctx, db, "delete_failures") },
+		deleteFailures: func(ctx context.Context, c *purge.Chunk) (int64, error) {
+			return c.Delete(ctx, db, "delete_failures")
+		},
 	}
 
 	if older.Work().Dialect().Name == dialect.MySQL.Name {
@@ -77,8 +83,11 @@ func choosePurges(older *sqlrun.Runner, marks *optional.Feature) purgeStatements
 		}
 	}
 
+	if !marks.Has("strip", "delete_expired") {
+		return p // lockStored stays nil
+	}
+
 	switch {
-	case !marks.Has("strip", "delete_expired"):
 	case db.Has("lock_stored"):
 		p.lockStored = func(ctx context.Context, _ optional.Tx, c *purge.Chunk, marked *int64, add func(purge.Cursor)) error {
 			_, err := c.Scan(ctx, db, "lock_stored", []any{c.From.Seq}, []any{marked}, add)

@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,15 +60,25 @@ type sqlRetries struct {
 
 func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *sqlFacts) *sqlRetries {
 	s := &sqlRetries{
-		db: db, dedup: dedup, queue: queue, facts: facts, failures: newSQLFailures(db, dedup, facts),
-		rows:     &storedRows{db: db, dedup: dedup, intakes: queue.intakes, unpostpone: db.Choose("unpostpone")},
-		hasQueue: db.Has("postpone"), fenceBuryLedger: db.Choose("fence_bury_ledger"),
+		db:              db,
+		dedup:           dedup,
+		queue:           queue,
+		facts:           facts,
+		failures:        newSQLFailures(db, dedup, facts),
+		rows:            &storedRows{db: db, dedup: dedup, intakes: queue.intakes, unpostpone: db.Choose("unpostpone")},
+		hasQueue:        db.Has("postpone"),
+		fenceBuryLedger: db.Choose("fence_bury_ledger"),
 	}
 
 	if updatesInPlace(db) {
 		s.transitions = &inPlace{db: db, dedup: dedup, failures: s.failures, rows: s.rows, bulk: db.Has("lock_records")}
 	} else {
-		s.transitions = &byCopy{db: db, rows: s.rows, takeRow: db.Choose("give_up"), describeDead: db.Choose("describe_dead")}
+		s.transitions = &byCopy{
+			db:           db,
+			rows:         s.rows,
+			takeRow:      db.Choose("give_up"),
+			describeDead: db.Choose("describe_dead"),
+		}
 	}
 
 	return s
@@ -89,14 +98,22 @@ func newSQLRetries(db *sqlrun.Runner, dedup *sqlDedup, queue *sqlQueue, facts *s
 //
 // Postpone returns [inbox.ErrInFlight] if the delivery has lost its lease, and
 // [errors.ErrUnsupported] if the dialect has no retry.sql.
-func (s *Store) Postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+func (s *Store) Postpone(
+	ctx context.Context,
+	p inbox.Postponed,
+	backoff func(attempts int) time.Duration,
+) (attempts int, wait time.Duration, err error) {
 	if err := s.Validate(); err != nil {
 		return 0, 0, err
 	}
 	return s.retries.postpone(ctx, p, backoff)
 }
 
-func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff func(attempts int) time.Duration) (attempts int, wait time.Duration, err error) {
+func (s *sqlRetries) postpone(
+	ctx context.Context,
+	p inbox.Postponed,
+	backoff func(attempts int) time.Duration,
+) (attempts int, wait time.Duration, err error) {
 	if !s.hasQueue {
 		return 0, 0, errors.ErrUnsupported
 	}
@@ -114,37 +131,32 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 	r := newRecord(p, opts)
 
 	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		if attempts, err = s.failures.countPostponed(ctx, p, opts, text); err != nil {
+		attempts, err = s.failures.countPostponed(ctx, p, opts, text)
+		if err != nil {
 			return err
 		}
-
 		if err := s.requireCountable(ctx, opts); err != nil {
 			return err
 		}
 
 		r.fail(p.Error, attempts)
 		wait = backoff(attempts)
-		if wait <= 0 {
-			if held == nil { // the count may belong to another message
-				known, err := s.transitions.readKnown(ctx, r)
-				if _, taken := r.compare(known); err != nil || taken != nil {
-					return cmp.Or(err, taken)
+
+		if wait <= 0 { // the failure is counted, but no retry is scheduled
+			if held == nil {
+				if err := s.requireOwnRow(ctx, r); err != nil {
+					return err
 				}
 			}
-
 			return s.failures.recordAttempt(ctx, p.Key, p.Error, attempts, opts, text)
 		}
 
-		if held != nil {
-			err = s.transitions.reschedule(ctx, held, r, wait, text)
-		} else {
-			if state, err := s.dedup.inboxState(ctx, p.Key.Consumer, p.Key.MessageID); err != nil || handled(state) {
-				return err // a message that is now processed or accepted needs no retry
-			}
-			err = insertRetry(ctx, s.transitions, r, wait, text)
-		}
-		if err != nil || opts.Uncounted {
+		scheduled, err := s.schedule(ctx, held, r, wait, text)
+		if err != nil {
 			return err
+		}
+		if !scheduled || opts.Uncounted {
+			return nil
 		}
 
 		return s.failures.addAttempt(ctx, p.Key, text(r.lastError.String), attempts, nil)
@@ -160,16 +172,59 @@ func (s *sqlRetries) postpone(ctx context.Context, p inbox.Postponed, backoff fu
 	return attempts, wait, nil
 }
 
+// requireOwnRow returns an error if a different retrying or dead message has the ID of r, a failed
+// delivery from a broker. The failure count under that ID may then belong to the other message.
+func (s *sqlRetries) requireOwnRow(ctx context.Context, r *record) error {
+	known, err := s.transitions.readKnown(ctx, r)
+	if err != nil {
+		return err
+	}
+
+	_, err = r.compare(known)
+	return err
+}
+
+// schedule makes a failed message due after wait. held is nil if the message came directly from a broker.
+// Such a message needs no retry if it has been processed or accepted meanwhile, and schedule then returns false.
+func (s *sqlRetries) schedule(
+	ctx context.Context,
+	held *claim,
+	failed *record,
+	wait time.Duration,
+	text textFunc,
+) (scheduled bool, err error) {
+	if held != nil {
+		err := s.transitions.reschedule(ctx, held, failed, wait, text)
+		return err == nil, err
+	}
+
+	state, err := s.dedup.inboxState(ctx, failed.key.Consumer, failed.key.MessageID)
+	if err != nil {
+		return false, err
+	}
+	if handled(state) {
+		return false, nil
+	}
+
+	err = insertRetry(ctx, s.transitions, failed, wait, text)
+	return err == nil, err
+}
+
+// fail implements [Store.Fail]. It counts the failure and adds it to the history, in one transaction.
 func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
 	opts := optionsOf(ctx)
+
 	err = write(ctx, s.db, func(ctx context.Context, text textFunc) (err error) {
-		if attempts, err = s.failures.increment(ctx, f, opts, text); err != nil {
+		attempts, err = s.failures.increment(ctx, f, opts, text)
+		if err != nil {
 			return err
 		}
 		if err := s.requireCountable(ctx, opts); err != nil {
 			return err
 		}
-		return s.failures.recordAttempt(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}, f.Error, attempts, opts, text)
+
+		key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
+		return s.failures.recordAttempt(ctx, key, f.Error, attempts, opts, text)
 	}, s.failures.options...)
 	if err != nil {
 		return 0, wrap("count failure", s.refreshCopy(ctx, opts, err))
@@ -178,26 +233,40 @@ func (s *sqlRetries) fail(ctx context.Context, f inbox.Failure) (attempts int, e
 	return attempts, nil
 }
 
-// requireCountable implements [delivery.Details.Copy]; its error rolls back the count. It follows the count, which
-// locks the failure record, so it finds the row of a copy that has failed at the same time.
+// requireCountable returns an error if the failed delivery is an unchanged copy of a message that the inbox
+// already stores; see [delivery.Details.Copy]. That error rolls back the count.
+//
+// Call it after the count. The count locks the failure record, so requireCountable then finds the row of a copy
+// that has failed at the same time.
 func (s *sqlRetries) requireCountable(ctx context.Context, opts callOptions) error {
 	if opts.Copy == nil || !updatesInPlace(s.db) {
 		return nil
 	}
 
 	r := newRecord(*opts.Copy, opts)
-	if opts.Provisional { // the inbox will skip the copy of an accepted message
-		if _, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID); err != nil || state == recordPending || state == recordLeased {
-			return cmp.Or(err, delivery.ErrAlreadyStored)
+	if opts.Provisional {
+		_, state, err := s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
+		if err != nil {
+			return err
+		}
+		if state == recordPending || state == recordLeased { // the inbox will skip the copy of an accepted message
+			return delivery.ErrAlreadyStored
 		}
 	}
 
-	if _, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
+	_, retryState, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
+	if err != nil {
 		return err
+	}
+	if retryState == "" {
+		return nil
 	}
 
 	known, err := s.transitions.readKnown(ctx, r)
-	return cmp.Or(err, r.requireCountable(known))
+	if err != nil {
+		return err
+	}
+	return r.requireCountable(known)
 }
 
 // refreshCopy returns countErr, the error of a count. After [delivery.ErrAlreadyStored], it first gives the row the
@@ -208,13 +277,16 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 		return countErr
 	}
 
-	return cmp.Or(write(ctx, s.db, func(ctx context.Context, text textFunc) error {
+	err := write(ctx, s.db, func(ctx context.Context, text textFunc) error {
 		r := newRecord(*opts.Copy, opts)
 		known, err := s.transitions.readKnown(ctx, r)
-		switch {
-		case err != nil, known == nil:
-			return cmp.Or(err, delivery.ErrRowLeased)
-		case known.state == recordDead, !r.isUnchanged(known):
+		if err != nil {
+			return err
+		}
+		if known == nil {
+			return delivery.ErrRowLeased
+		}
+		if known.state == recordDead || !r.isUnchanged(known) {
 			return nil
 		}
 
@@ -223,13 +295,23 @@ func (s *sqlRetries) refreshCopy(ctx context.Context, opts callOptions, countErr
 			return err
 		}
 
-		// A delivery that claimed the row before that update does not know that the middlewares have seen the copy.
-		if _, known.state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID); err != nil || known.state == "" {
-			return cmp.Or(err, delivery.ErrRowLeased)
+		// Read the state again. A delivery that claimed the row before that update does not know that the
+		// middlewares have seen the copy.
+		_, known.state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID)
+		if err != nil {
+			return err
+		}
+		if known.state == "" {
+			return delivery.ErrRowLeased
 		}
 
 		return r.requireKept(known)
-	}), countErr)
+	})
+	if err != nil {
+		return err
+	}
+
+	return countErr
 }
 
 // Bury marks a message as dead and resets its failure count, in a separate transaction. It replaces
@@ -248,96 +330,134 @@ func (s *Store) Bury(ctx context.Context, d inbox.Dead) error {
 	return s.retries.bury(ctx, d, failed, opts)
 }
 
+// bury implements [Store.Bury]. The dead row and the writes of the dead hook commit in one transaction.
 func (s *sqlRetries) bury(ctx context.Context, d inbox.Dead, failed *record, opts callOptions) error {
 	held := heldBy(ctx, failed.key)
 	if held != nil && !held.belongsTo(s.db.Work()) {
-		return errors.Join(held.store.public.Bury(ctx, d), s.failures.forget(ctx, d.Consumer, d.MessageID))
+		// The subscriber's store has the message's row, but Fail has counted in this store.
+		buryErr := held.store.public.Bury(ctx, d)
+		forgetErr := s.failures.forget(ctx, d.Consumer, d.MessageID)
+		return errors.Join(buryErr, forgetErr)
 	}
 
 	hook := newDeadHook(opts.DeadHook(ctx), d, failed, opts)
 	var hookErr error
 
 	err := writeShared(hook.limited(ctx), s.db, func(ctx context.Context, text textFunc, restore func() error) error {
-		hook.ran = false
-		if _, err := s.db.Exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
+		hook.ran = false // the transaction can be retried
+
+		// All of the library's writes precede the hook, because the hook might commit.
+		if err := s.writeDeath(ctx, d, held, failed, hook, text); err != nil {
 			return err
 		}
-
-		if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
-			return err
-		}
-
-		if err := hook.checkProvisional(ctx, s.dedup.requireFree); err != nil {
-			return err
-		}
-
-		if err := s.storeDead(ctx, held, failed, text); err != nil {
-			return err
-		}
-
-		if id := hook.key.MessageID; id != d.MessageID { // the row is a second copy of that message
-			if err := s.dedup.requireUnhandled(ctx, &record{key: inbox.Key{Consumer: d.Consumer, MessageID: id}}); err != nil {
-				return err
-			}
-		}
-
-		if hook.fn != nil && failed.ids != delivery.IDsChanged {
-			copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
-			hook.formerIDs = append(hook.formerIDs, copies...)
-			if err != nil {
-				return err
-			}
-		}
-
-		if err := s.failures.recordDeath(ctx, failed, text); err != nil || hook.fn == nil { // before the hook, which might commit
-			return err
+		if hook.fn == nil {
+			return nil
 		}
 
 		if err := restore(); err != nil {
 			return err
 		}
 
-		if hookErr = hook.run(ctx, s.dedup.beginDeadHook(d.Consumer)); hookErr != nil || !hook.ran {
+		hookErr = hook.run(ctx, s.dedup.beginDeadHook(d.Consumer))
+		if hookErr != nil {
 			return hookErr
+		}
+		if !hook.ran {
+			return nil
 		}
 
 		return s.dedup.requireDeadHookRow(ctx, hook.key)
 	}, hook.options(ctx)...)
-	if err != nil && (!hook.ran || !s.dedup.deadHookCommitted(ctx, hook.key)) {
-		return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
+	if err != nil {
+		committed := hook.ran && s.dedup.deadHookCommitted(ctx, hook.key)
+		if !committed {
+			return fmt.Errorf("inboxstore: mark message as dead: %w", hook.blame(err))
+		}
 	}
 
 	s.queue.listeners.buried(held, failed)
+
 	if hookErr != nil {
 		return delivery.DeadHookError{Text: inbox.Clean(hookErr.Error(), MaxErrorLength), Committed: true}
 	}
-
 	return nil
 }
 
+// writeDeath is the part of Bury's transaction that precedes the dead hook. It deletes the failure count,
+// stores the message as dead, and notes in hook what an earlier death may already have compensated.
+func (s *sqlRetries) writeDeath(
+	ctx context.Context,
+	d inbox.Dead,
+	held *claim,
+	failed *record,
+	hook *deadHook,
+	text textFunc,
+) error {
+	// The failure count is locked first, as in Postpone and Cancel. The same order prevents deadlocks.
+	if _, err := s.db.Exec(ctx, "forget", d.Consumer, d.MessageID); err != nil {
+		return err
+	}
+
+	if err := s.deleteMoved(ctx, d.Consumer, failed.movedFrom); err != nil {
+		return err
+	}
+
+	if err := hook.checkProvisional(ctx, s.dedup.requireFree); err != nil {
+		return err
+	}
+
+	if err := s.storeDead(ctx, held, failed, text); err != nil {
+		return err
+	}
+
+	// If the hook has another ID than the row, the row is a second copy of the message with that ID.
+	if hook.key.MessageID != d.MessageID {
+		original := &record{key: inbox.Key{Consumer: d.Consumer, MessageID: hook.key.MessageID}}
+		if err := s.dedup.requireUnhandled(ctx, original); err != nil {
+			return err
+		}
+	}
+
+	if hook.fn != nil && failed.ids != delivery.IDsChanged {
+		copies, err := s.hookedCopies(ctx, d.Consumer, hook.key.MessageID)
+		if err != nil {
+			return err
+		}
+		hook.formerIDs = append(hook.formerIDs, copies...)
+	}
+
+	return s.failures.recordDeath(ctx, failed, text)
+}
+
+// storeDead writes the dead row, in the transaction of ctx. held is nil unless a subscriber has delivered
+// the message.
 func (s *sqlRetries) storeDead(ctx context.Context, held *claim, failed *record, text textFunc) error {
 	switch {
 	case held != nil && !held.retry:
-		if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil { // first, because an intake locks in this order
-			return err
-		}
-
-		args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
-		if err := s.rows.fenced(ctx, "fence_bury", args...); err != nil {
-			return err
-		}
-
-		if err := s.db.Run(ctx, s.fenceBuryLedger, args...); err != nil {
-			return err
-		}
-
-		return s.rows.deleteRetry(ctx, held.key)
-
-	case held == nil && !failed.origin.Broker:
+		return s.buryAccepted(ctx, held, failed, text)
+	case held == nil && !failed.origin.Broker: // the application has called Bury itself
 		return s.rows.insertDead(ctx, failed, text)
+	default:
+		return s.transitions.buryFromBroker(ctx, held, failed, text)
+	}
+}
+
+// buryAccepted marks a message that Accept stored as dead and deletes its inbox row, if held is still its lease.
+func (s *sqlRetries) buryAccepted(ctx context.Context, held *claim, failed *record, text textFunc) error {
+	// The intake's inbox row comes first, because an intake locks the rows in this order.
+	if err := s.rows.intakes.release(ctx, held.stored.Intake); err != nil {
+		return err
 	}
 
-	return s.transitions.buryFromBroker(ctx, held, failed, text)
+	args := []any{held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts}
+	if err := s.rows.fenced(ctx, "fence_bury", args...); err != nil {
+		return err
+	}
+	if err := s.db.Run(ctx, s.fenceBuryLedger, args...); err != nil {
+		return err
+	}
+
+	return s.rows.deleteRetry(ctx, held.key)
 }
 
 func (s *sqlRetries) readCopy(ctx context.Context, key inbox.Key) (c ident.Copy, err error) {
@@ -374,15 +494,23 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 
 	r := &record{queue: rowformat.RetryQueue(consumer), key: inbox.Key{Consumer: consumer, MessageID: id}}
 	seq, state, err := s.transitions.findRetryingOrDead(ctx, r)
-	if err != nil || seq == 0 {
-		return cmp.Or(err, inbox.ErrInFlight)
+	if err != nil {
+		return err
 	}
-	if state == recordDead {
+	if seq == 0 {
+		return inbox.ErrInFlight
+	}
+
+	if state == recordDead { // dead rows are in the consumer's own queue
 		r.queue = consumer
 	}
 
-	if n, err := s.db.Exec(ctx, "unpostpone", r.queue, id); err != nil || n == 0 {
-		return cmp.Or(err, inbox.ErrInFlight)
+	deleted, err := s.db.Exec(ctx, "unpostpone", r.queue, id)
+	if err != nil {
+		return err
+	}
+	if deleted == 0 {
+		return inbox.ErrInFlight
 	}
 
 	return nil
@@ -392,15 +520,21 @@ func (s *sqlRetries) deleteMoved(ctx context.Context, consumer, id string) error
 // release ran the hook for each copy.
 func (s *sqlRetries) hookedCopies(ctx context.Context, consumer, id string) (hooked []string, err error) {
 	copies, err := s.facts.copyIDs(ctx, consumer, id)
-	for _, id := range copies {
-		if state, err := s.dedup.inboxState(ctx, rowformat.DeadHookConsumer(consumer), id); err != nil {
+	if err != nil {
+		return nil, err
+	}
+
+	for _, copyID := range copies {
+		state, err := s.dedup.inboxState(ctx, rowformat.DeadHookConsumer(consumer), copyID)
+		if err != nil {
 			return nil, err
-		} else if state != "" {
-			hooked = append(hooked, id)
+		}
+		if state != "" {
+			hooked = append(hooked, copyID)
 		}
 	}
 
-	return hooked, err
+	return hooked, nil
 }
 
 func (s *sqlRetries) failureCount(ctx context.Context, key inbox.Key) (int, error) {

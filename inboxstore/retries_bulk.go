@@ -134,26 +134,35 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 	)
 
 	for _, r := range records {
-		switch ids := identities(r.confirmedKey()); {
-		case handled(states[r.seq]), states[r.seq] == stateLeased && !r.origin.Broker:
-		case taken.hasAny(ids...):
+		state := states[r.seq]
+		if handled(state) || (state == stateLeased && !r.origin.Broker) { // another inbox row has its ID or key
+			continue
+		}
+
+		ids := identities(r.confirmedKey())
+		if taken.hasAny(ids...) {
 			losers = append(losers, r.seq)
-		case r.origin.Broker: // it gets no inbox row, so its key stays free
+			continue
+		}
+
+		if r.origin.Broker { // it gets no inbox row, so its key stays free
 			taken.add(ids[0])
 			wanted = append(wanted, r)
-
-		default:
-			if reserved, err := s.rows.intakes.reserve(ctx, r.origin.Intake); err != nil {
-				return nil, err
-			} else if !reserved {
-				losers = append(losers, r.seq)
-				continue
-			}
-
-			taken.add(ids...)
-			wanted = append(wanted, r)
-			accepted = append(accepted, r.seq)
+			continue
 		}
+
+		reserved, err := s.rows.intakes.reserve(ctx, r.origin.Intake)
+		if err != nil {
+			return nil, err
+		}
+		if !reserved {
+			losers = append(losers, r.seq)
+			continue
+		}
+
+		taken.add(ids...)
+		wanted = append(wanted, r)
+		accepted = append(accepted, r.seq)
 	}
 
 	if len(accepted) > 0 {
@@ -167,34 +176,46 @@ func (s *inPlace) replayMany(ctx context.Context, seqs []int64) (consumers []str
 		var row wireRecord
 		var queue string
 		err := scan(&row.Seq, &queue)
-		requeued, consumers = append(requeued, row), append(consumers, rowformat.Consumer(queue))
+		requeued = append(requeued, row)
+		consumers = append(consumers, rowformat.Consumer(queue))
 		return err
 	})
-	if err == nil {
-		err = s.execRecords(ctx, "forget_records", requeued)
-	}
-	if err != nil || len(requeued) == len(wanted) {
+	if err != nil {
 		return consumers, err
+	}
+
+	if err := s.execRecords(ctx, "forget_records", requeued); err != nil {
+		return consumers, err
+	}
+	if len(requeued) == len(wanted) {
+		return consumers, nil
 	}
 
 	if err := s.rows.releaseIfDead(ctx, wanted...); err != nil {
 		return nil, err
 	}
 
-	more, err := s.replayEach(ctx, losers) // the earlier row may have stayed dead, for example after a race
+	// Some rows have stayed dead, for example after a race, so the rows that lost to them get their turn.
+	more, err := s.replayEach(ctx, losers)
 	return append(consumers, more...), err
 }
 
 // giveUpMany is like giveUp, but the number of statements does not depend on the number of messages.
 // It returns the consumer of each changed row. rest holds the numbers of the rows that the caller must
 // pass to giveUp, after this transaction.
-func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (consumers []string, rest []int64, err error) {
+func (s *inPlace) giveUpMany(
+	ctx context.Context,
+	seqs []int64,
+	text textFunc,
+) (consumers []string, rest []int64, err error) {
 	records, err := s.lockPage(ctx, seqs, (*record).canGiveUp)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	states, err := s.findRecords(ctx, slices.DeleteFunc(slices.Clone(records), func(r *record) bool { return !rowformat.IsRetryQueue(r.queue) }))
+	// Only a retry can be redundant. An accepted message would find its own inbox row.
+	isAccepted := func(r *record) bool { return !rowformat.IsRetryQueue(r.queue) }
+	states, err := s.findRecords(ctx, slices.DeleteFunc(slices.Clone(records), isAccepted))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -202,10 +223,11 @@ func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (
 	var accepted, retries []*record
 	earlier := identitySet{}
 	for _, r := range records {
-		switch ids := identities(r.confirmedKey()); {
+		ids := identities(r.confirmedKey())
+		switch {
 		case earlier.hasAny(ids...): // giving up the earlier row deletes this row, or frees its key
 			rest = append(rest, r.seq)
-		case handled(states[r.seq]):
+		case handled(states[r.seq]): // the retry is redundant, and is skipped
 		case rowformat.IsRetryQueue(r.queue):
 			earlier.add(ids[0])
 			retries = append(retries, r)
@@ -247,19 +269,25 @@ func (s *inPlace) giveUpMany(ctx context.Context, seqs []int64, text textFunc) (
 // beginRecords inserts the inbox rows of records with distinct message IDs, as requireUnhandled does.
 // Concurrent deliveries then block until the transaction ends. The caller must delete the inbox rows of
 // inserted. free holds the row numbers of the records whose ID and idempotency key had no inbox row.
-func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted []*record, free map[int64]bool, err error) {
+func (s *inPlace) beginRecords(
+	ctx context.Context,
+	records []*record,
+) (inserted []*record, free map[int64]bool, err error) {
 	ids := make(map[*record][]identity, len(records))
 	for _, r := range records {
 		ids[r] = identities(r.confirmedKey())
 	}
 
-	records = slices.SortedStableFunc(slices.Values(records), func(a, b *record) int { return byIdentity(ids[a], ids[b]) })
+	records = slices.SortedStableFunc(slices.Values(records), func(a, b *record) int {
+		return byIdentity(ids[a], ids[b])
+	})
 
 	// Retries can share an idempotency key. The first of them inserts it for all.
 	rows := wireRecords(records)
+	lastIdentity := func(r *record) identity { return ids[r][len(ids[r])-1] } // the idempotency key, or else the ID
 	holders := map[identity]*record{}
 	for i, r := range records {
-		if key := ids[r][len(ids[r])-1]; holders[key] == nil {
+		if key := lastIdentity(r); holders[key] == nil {
 			holders[key] = r
 		} else {
 			rows[i].Keyed = 0
@@ -277,8 +305,10 @@ func (s *inPlace) beginRecords(ctx context.Context, records []*record) (inserted
 	free = map[int64]bool{}
 	for _, r := range records {
 		if fresh[ids[r][0]] {
-			holder := holders[ids[r][len(ids[r])-1]]
-			inserted, free[r.seq] = append(inserted, r), fresh[ids[holder][0]]
+			inserted = append(inserted, r)
+
+			keyHolder := holders[lastIdentity(r)]
+			free[r.seq] = fresh[ids[keyHolder][0]]
 		}
 	}
 
@@ -309,7 +339,7 @@ func (s *inPlace) buryRecords(ctx context.Context, records []*record, text textF
 		}
 
 		rows = append(rows, row)
-		size = size + len(row.Metadata)
+		size += len(row.Metadata)
 		if size < maxBulkMetadata && i < len(records)-1 {
 			continue
 		}

@@ -41,7 +41,11 @@ func newDeadHook(fn delivery.DeadHook, d inbox.Dead, failed *record, opts callOp
 
 	key := failed.confirmedKey()
 	var provisional *inbox.Key
-	if whole := failed.origin.InnerID == "" && failed.origin.Parts == ""; whole && key.IdempotencyKey != failed.key.IdempotencyKey {
+
+	// confirmedKey omits an idempotency key that is only an estimate.
+	whole := failed.origin.InnerID == "" && failed.origin.Parts == "" // no middleware has renamed or split the message
+	keyIsEstimate := key.IdempotencyKey != failed.key.IdempotencyKey
+	if whole && keyIsEstimate {
 		estimate := failed.key
 		provisional = &estimate
 		if failed.origin.KeyFromMessage || opts.KeysStable { // other keys can lack their tenant, and suppress another tenant's hook
@@ -107,12 +111,15 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 	// Every ID is recorded even for a duplicate, because a replay that fails early knows only the ID of its row.
 	committed := h.suppressed || (h.intake != nil && h.intake.Hooked)
 	for _, key := range h.keys() {
-		switch outcome, err := begin(ctx, key); {
-		case err != nil:
+		outcome, err := begin(ctx, key)
+		if err != nil {
 			return err
-		case outcome == inbox.Duplicate:
+		}
+
+		if outcome == inbox.Duplicate {
 			committed = true
-		case outcome == inbox.InFlight: // the hook is running for a duplicate
+		}
+		if outcome == inbox.InFlight { // the hook is running for a duplicate
 			return inbox.ErrInFlight
 		}
 	}
@@ -127,15 +134,25 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 		}
 	}()
 
+	// The hook gets a copy, so that its changes reach neither the caller nor a retry of the transaction.
 	dead := h.dead
-	dead.Payload, dead.Metadata, dead.Error = slices.Clone(dead.Payload), maps.Clone(dead.Metadata), inbox.Clean(dead.Error, MaxErrorLength)
+	dead.Payload = slices.Clone(dead.Payload)
+	dead.Metadata = maps.Clone(dead.Metadata)
+	dead.Error = inbox.Clean(dead.Error, MaxErrorLength)
+
 	h.ran = true
 	ctx = delivery.WithoutStoreOptions(ctx) // the hook may call the store for another message
 
-	h.handling = &delivery.Handling{Context: ctx, Mode: delivery.InDeadHook, Keys: func() []inbox.Key {
-		return []inbox.Key{{Consumer: dead.Consumer, MessageID: dead.MessageID}}
-	}}
-	if err = h.fn(h.handling, dead); err != nil {
+	h.handling = &delivery.Handling{
+		Context: ctx,
+		Mode:    delivery.InDeadHook,
+		Keys: func() []inbox.Key {
+			return []inbox.Key{{Consumer: dead.Consumer, MessageID: dead.MessageID}}
+		},
+	}
+
+	err = h.fn(h.handling, dead)
+	if err != nil {
 		_ = err.Error() // a typed nil pointer panics here, where the panic is recovered
 		return err
 	}
@@ -145,7 +162,8 @@ func (h *deadHook) run(ctx context.Context, begin func(context.Context, inbox.Ke
 
 // keys returns the inbox rows that record the hook.
 func (h *deadHook) keys() (keys []inbox.Key) {
-	for _, id := range append([]string{h.key.MessageID}, slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))...) {
+	formerIDs := slices.Compact(slices.Sorted(slices.Values(h.formerIDs)))
+	for _, id := range append([]string{h.key.MessageID}, formerIDs...) {
 		key := h.key
 		if id != key.MessageID || h.suppressed { // an accepted message with the key may still need its hook
 			key = inbox.Key{Consumer: key.Consumer, MessageID: id}
@@ -170,7 +188,8 @@ func (h *deadHook) limited(ctx context.Context) context.Context {
 
 // options returns the options of Bury's transaction. A hook runs at its handler's isolation level.
 func (h *deadHook) options(ctx context.Context) []uow.Option {
-	if handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler); ok && h.fn != nil && handler.Isolation() != sql.LevelDefault {
+	handler, ok := delivery.RouteIn(ctx).Handler.(delivery.HookedHandler)
+	if ok && h.fn != nil && handler.Isolation() != sql.LevelDefault {
 		return []uow.Option{uow.At(handler.Isolation())}
 	}
 	return nil

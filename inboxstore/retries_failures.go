@@ -30,7 +30,13 @@ type sqlFailures struct {
 }
 
 func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFailures {
-	s := &sqlFailures{db: db, dedup: dedup, facts: facts, history: activity.NewHistory(db.Work(), optional.Inbox), releaseBacklog: db.Choose("leave_backlog")}
+	s := &sqlFailures{
+		db:             db,
+		dedup:          dedup,
+		facts:          facts,
+		history:        activity.NewHistory(db.Work(), optional.Inbox),
+		releaseBacklog: db.Choose("leave_backlog"),
+	}
 
 	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
 	// reads and writes the history. Fail needs only row locks.
@@ -58,19 +64,24 @@ func newSQLFailures(db *sqlrun.Runner, dedup *sqlDedup, facts *sqlFacts) *sqlFai
 // Fail uses a separate transaction, because the handler's transaction is rolled back. It does not
 // wait for running handlers, only for concurrent updates of the same message's failure count.
 func (s *Store) Fail(ctx context.Context, f inbox.Failure) (attempts int, err error) {
-	if err := cmp.Or(inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}.Validate(), s.Validate()); err != nil {
+	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
+	if err := key.Validate(); err != nil {
 		return 0, err
 	}
+	if err := s.Validate(); err != nil {
+		return 0, err
+	}
+
 	return s.retries.fail(ctx, f)
 }
 
 // increment implements Fail in the transaction of ctx.
-func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callOptions, text func(string) string) (attempts int, err error) {
-	defer func() {
-		if err == nil {
-			err = s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
-		}
-	}()
+func (s *sqlFailures) increment(
+	ctx context.Context,
+	f inbox.Failure,
+	opts callOptions,
+	text func(string) string,
+) (attempts int, err error) {
 
 	increment := 1
 	if f.Counted {
@@ -78,22 +89,33 @@ func (s *sqlFailures) increment(ctx context.Context, f inbox.Failure, opts callO
 	}
 
 	// The count comes first, because its lock orders the failures of concurrent copies.
-	args := []any{f.Consumer, f.MessageID, text(inbox.Clean(f.Topic, inbox.MaxID)), text(inbox.Clean(f.Error, MaxErrorLength)), increment}
+	topic := text(inbox.Clean(f.Topic, inbox.MaxID))
+	lastError := text(inbox.Clean(f.Error, MaxErrorLength))
+	args := []any{f.Consumer, f.MessageID, topic, lastError, increment}
 	if _, err := s.db.Row(ctx, "fail", args, &attempts); err != nil {
 		return 0, err
 	}
 
+	// An attempt that comes too soon after the first failure does not count.
 	attempts = opts.number(attempts)
 	excused, err := s.isExcused(ctx, f, opts.excusedFor(attempts))
+	if err != nil {
+		return attempts, err
+	}
 	if excused {
 		attempts--
-		_, err = s.db.Exec(ctx, "uncount", f.Consumer, f.MessageID)
-	}
-	if err == nil && mayLeaveBacklog(ctx, f, opts) {
-		err = s.leaveBacklog(ctx, f.Consumer, f.MessageID)
+		if _, err := s.db.Exec(ctx, "uncount", f.Consumer, f.MessageID); err != nil {
+			return attempts, err
+		}
 	}
 
-	return attempts, err
+	if mayLeaveBacklog(ctx, f, opts) {
+		if err := s.leaveBacklog(ctx, f.Consumer, f.MessageID); err != nil {
+			return attempts, err
+		}
+	}
+
+	return attempts, s.requireUnerased(ctx, f.Consumer, f.MessageID, opts)
 }
 
 // isExcused reports whether less than period has passed since the message's first failure.
@@ -101,9 +123,13 @@ func (s *sqlFailures) isExcused(ctx context.Context, f inbox.Failure, period tim
 	if period <= 0 {
 		return false, nil
 	}
+
 	var age int64
 	found, err := s.db.Row(ctx, s.failingFor, []any{f.Consumer, f.MessageID}, &age)
-	return err == nil && found && microseconds(age) < period, err
+	if err != nil {
+		return false, err
+	}
+	return found && microseconds(age) < period, nil
 }
 
 // Uncount decrements the failure count of a message. A caller can count a delivery as failed in
@@ -119,9 +145,15 @@ func (s *Store) Uncount(ctx context.Context, consumer, messageID string) error {
 func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, keepRecord bool) error {
 	err := s.db.Own(ctx, func(ctx context.Context) error {
 		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
-		if err == nil && n == 0 && !keepRecord {
-			_, err = s.db.Exec(ctx, "uncount_last", consumer, messageID)
+		if err != nil {
+			return err
 		}
+		if n != 0 || keepRecord {
+			return nil
+		}
+
+		// uncount leaves a count of 1 unchanged. Undoing the last failure deletes the record.
+		_, err = s.db.Exec(ctx, "uncount_last", consumer, messageID)
 		return err
 	})
 	return wrap("decrement failure count", err)
@@ -142,12 +174,18 @@ func (s *sqlFailures) forget(ctx context.Context, consumer, messageID string) er
 
 // countPostponed counts the failure of a message that is about to be postponed, and returns the number
 // of its failed deliveries. With [delivery.Details.Uncounted], it only reads that number.
-func (s *sqlFailures) countPostponed(ctx context.Context, p inbox.Postponed, opts callOptions, text textFunc) (attempts int, err error) {
+func (s *sqlFailures) countPostponed(
+	ctx context.Context,
+	p inbox.Postponed,
+	opts callOptions,
+	text textFunc,
+) (attempts int, err error) {
 	if !opts.Uncounted {
 		return s.increment(ctx, failureOf(p), opts, text)
 	}
 
-	if attempts, err = s.count(ctx, p.Key); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	attempts, err = s.count(ctx, p.Key)
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return 0, err
 	}
 
@@ -164,14 +202,17 @@ func (s *sqlFailures) countPostponed(ctx context.Context, p inbox.Postponed, opt
 func findFailureCount(ctx context.Context, store *components, l Lookup) ([]inbox.Finding, error) {
 	key := inbox.Key{Consumer: l.Consumer, MessageID: l.MessageID}
 	n, err := store.retries.failureCount(ctx, key)
-	if held := heldBy(ctx, key); err == nil && held != nil && !held.belongsTo(store.origin) {
-		// Postpone counts in the store that delivers the message, and Fail in the handler's store.
-		var other int
-		other, err = held.store.retries.failureCount(ctx, key)
-		n = max(n, other)
-	}
 	if err != nil {
 		return nil, wrap("read failure count", err)
+	}
+
+	// Postpone counts in the store that delivers the message, and Fail in the handler's store.
+	if held := heldBy(ctx, key); held != nil && !held.belongsTo(store.origin) {
+		other, err := held.store.retries.failureCount(ctx, key)
+		if err != nil {
+			return nil, wrap("read failure count", err)
+		}
+		n = max(n, other)
 	}
 
 	return []inbox.Finding{{State: inbox.StateFailing, Consumer: l.Consumer, MessageID: l.MessageID, Attempts: n}}, nil
@@ -198,33 +239,56 @@ func (s *sqlFailures) selectCount(ctx context.Context, key inbox.Key) (n int, er
 // recordAttempt adds a counted failure to the message's history, in the transaction that counted
 // it. It skips a delivery that has lost its lease or whose message is processed, so that the error
 // of an erased message cannot come back.
-func (s *sqlFailures) recordAttempt(ctx context.Context, key inbox.Key, cause string, number int, opts callOptions, text textFunc) error {
+func (s *sqlFailures) recordAttempt(
+	ctx context.Context,
+	key inbox.Key,
+	cause string,
+	number int,
+	opts callOptions,
+	text textFunc,
+) error {
 	if opts.Provisional {
 		return nil
 	}
 
 	key.Tenant = cmp.Or(key.Tenant, opts.Tenant)
 
-	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, func(ctx context.Context, tx optional.Tx) (bool, error) {
+	stillRunning := func(ctx context.Context, tx optional.Tx) (bool, error) {
 		if held := heldBy(ctx, key); held != nil && held.belongsTo(s.db.Work()) {
 			return tx.Row(ctx, "lock_leased", []any{held.lease.Seq, held.lease.Receipt}, new(int64))
 		}
+
 		state, err := s.dedup.inboxState(ctx, key.Consumer, key.MessageID)
 		return state != stateProcessed, err
-	})
+	}
+	return s.addAttempt(ctx, key, text(inbox.Clean(cause, MaxErrorLength)), number, stillRunning)
 }
 
 // recordDeath counts a message that the transaction of ctx has marked as dead, and adds its last
 // error to its history.
 func (s *sqlFailures) recordDeath(ctx context.Context, r *record, text textFunc) error {
-	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) }) // the transaction is the store's own
+	// AfterCommit cannot fail, because the transaction is the store's own.
+	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.key.Consumer, activity.Dead, 1) })
+
 	return s.addAttempt(ctx, r.key, text(r.lastError.String), r.attempts, nil)
 }
 
 // addAttempt writes a history entry, unless the delivery in ctx has already written it. A delivery
 // can report one failure several times, for example to Fail and then to Bury.
-func (s *sqlFailures) addAttempt(ctx context.Context, key inbox.Key, cause string, number int, wanted func(context.Context, optional.Tx) (bool, error)) error {
-	f := activity.Failure{Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, Error: cause, Number: number}
+func (s *sqlFailures) addAttempt(
+	ctx context.Context,
+	key inbox.Key,
+	cause string,
+	number int,
+	wanted func(context.Context, optional.Tx) (bool, error),
+) error {
+	f := activity.Failure{
+		Consumer:  key.Consumer,
+		MessageID: key.MessageID,
+		Tenant:    key.Tenant,
+		Error:     cause,
+		Number:    number,
+	}
 	d := delivery.In(ctx)
 	if d != nil && d.Recorded.Load() == f {
 		return nil
@@ -246,24 +310,35 @@ func (s *sqlFailures) requireUnerased(ctx context.Context, consumer, id string, 
 		return nil
 	}
 
-	if state, err := s.dedup.inboxState(ctx, consumer, id); err != nil || state != stateProcessed {
+	// The inbox row of an erased message says that it is processed. Only then are the marks worth reading.
+	state, err := s.dedup.inboxState(ctx, consumer, id)
+	if err != nil {
 		return err
 	}
+	if state != stateProcessed {
+		return nil
+	}
 
-	return optional.IgnoreUnsupported(s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
+	err = s.facts.marks.Do(ctx, func(ctx context.Context, tx optional.Tx) error {
 		c, err := s.facts.readCopies(ctx, tx, consumer, id)
-		if err != nil || c.current() == nil || !c.current().Erased {
+		if err != nil {
 			return err
 		}
-		return inbox.ErrInFlight
-	}))
+
+		if row := c.current(); row != nil && row.Erased {
+			return inbox.ErrInFlight
+		}
+		return nil
+	})
+	return optional.IgnoreUnsupported(err)
 }
 
 // mayBeErased reports whether an erasure of the given ID applies to the failure that opts describes.
 // A provisional count has no error text to reject. An ID that a middleware changes can be shared
 // by other messages, whose failures must still be counted.
 func mayBeErased(ctx context.Context, consumer, id string, opts callOptions) bool {
-	shared := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
+	idMayChange := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID
+	shared := idMayChange && heldBy(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
 	return !opts.Provisional && !shared
 }
 

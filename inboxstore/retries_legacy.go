@@ -80,10 +80,14 @@ func (s *byCopy) giveUp(ctx context.Context, seq int64, text textFunc) (consumer
 		occurred            storage.Time
 	)
 
-	found, err := s.db.Row(ctx, s.takeRow, []any{seq, rowformat.RetrySuffix}, &r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
+	found, err := s.db.Row(ctx, s.takeRow, []any{seq, rowformat.RetrySuffix},
+		&r.queue, &r.topic, &r.key.MessageID, &r.key.Tenant, &r.key.IdempotencyKey,
 		&payload, &metadata, &r.attempts, &cause, &contentType, &source, &occurred)
-	if err != nil || !found {
-		return "", cmp.Or(err, inbox.ErrInFlight)
+	if err != nil {
+		return "", err
+	}
+	if !found {
+		return "", inbox.ErrInFlight
 	}
 
 	r.key.Consumer = rowformat.Consumer(r.queue)
@@ -121,7 +125,7 @@ func countFromFacts(facts *sqlFacts) func(context.Context, inbox.Key) (int, erro
 
 		rows, err := facts.read(ctx, key.MessageID)
 		for _, row := range rows {
-			if row.table == "failed" && row.queue == key.Consumer {
+			if row.table == tableFailures && row.queue == key.Consumer {
 				n = row.Attempts
 			}
 		}

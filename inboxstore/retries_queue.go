@@ -28,24 +28,33 @@ func (s *sqlRetries) openRetries(consumer, topic string) retryQueue {
 		return nil
 	}
 	queue := rowformat.RetryQueue(consumer)
-	return sqlRetryQueue{s.queue.stored.Scope(queue), s.queue.stored.Scope(queue), s.db, topic}
+	return sqlRetryQueue{Store: s.queue.stored.Scope(queue), escaped: s.queue.stored.Scope(queue), db: s.db, topic: topic}
 }
 
 // Claim leases due messages of the subscription's topic. It is never speculative, because a duplicate
 // can be claimed before it is due, which the statement claimable does not check.
-func (q sqlRetryQueue) Claim(ctx context.Context, request outboxstore.ClaimRequest) (claimed []outboxstore.Claimed, err error) {
+func (q sqlRetryQueue) Claim(
+	ctx context.Context,
+	request outboxstore.ClaimRequest,
+) (claimed []outboxstore.Claimed, err error) {
 	ctx, opts := storage.TakeOptions(ctx)
 	err = storage.RetryEscaped(func(text textFunc) (err error) {
-		claimed, err = q.Store.Claim(storage.WithOptions(ctx, storage.Options{Topic: text(q.topic), Expired: opts.Expired, Gate: opts.Gate}), request)
+		claimOpts := storage.Options{Topic: text(q.topic), Expired: opts.Expired, Gate: opts.Gate}
+		claimed, err = q.Store.Claim(storage.WithOptions(ctx, claimOpts), request)
 		return err
 	})
-	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
-	// write escapes all text of a row when any field needs it. Look for that spelling too.
-	if escaped := storage.EscapeASCII(q.topic); err == nil && len(claimed) == 0 && escaped != q.topic {
-		return q.escaped.Claim(storage.WithOptions(ctx, storage.Options{Topic: escaped, Expired: opts.Expired}), request)
+	if err != nil {
+		return claimed, err
 	}
 
-	return claimed, err
+	// The topic may be stored with \uXXXX escapes even if the database's encoding can represent it:
+	// write escapes all text of a row when any field needs it. Look for that spelling too.
+	if escaped := storage.EscapeASCII(q.topic); len(claimed) == 0 && escaped != q.topic {
+		claimOpts := storage.Options{Topic: escaped, Expired: opts.Expired}
+		return q.escaped.Claim(storage.WithOptions(ctx, claimOpts), request)
+	}
+
+	return claimed, nil
 }
 
 // Reject ends the leases of nacked retries, so that they are delivered again after their delay. It

@@ -1,7 +1,6 @@
 package inboxstore
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -27,8 +26,12 @@ func (s *storedRows) findRecord(ctx context.Context, queue, id string) (seq int6
 // [inbox.ErrInFlight] if the lease is lost.
 func (s *storedRows) fenced(ctx context.Context, statement string, args ...any) error {
 	var seq int64
-	if found, err := s.db.Row(ctx, statement, args, &seq); err != nil || !found {
-		return cmp.Or(err, inbox.ErrInFlight)
+	found, err := s.db.Row(ctx, statement, args, &seq)
+	if err != nil {
+		return err
+	}
+	if !found {
+		return inbox.ErrInFlight
 	}
 	return nil
 }
@@ -56,8 +59,11 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) e
 	key := r.key
 	r.origin.Invalid = ""
 
-	_, err := s.db.Exec(ctx, "bury", key.Consumer, key.MessageID, text(r.topic), r.payload(),
-		text(rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)), text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
+	metadata := rowformat.Encode(key.Consumer, key.MessageID, r.message, r.origin)
+
+	_, err := s.db.Exec(ctx, "bury",
+		key.Consumer, key.MessageID, text(r.topic), r.payload(), text(metadata),
+		text(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey))
 	if err != nil {
 		return err
 	}
@@ -68,15 +74,22 @@ func (s *storedRows) insertDead(ctx context.Context, r *record, text textFunc) e
 // deleteSuperseded deletes the dead row of a message that also has a row in the retry queue.
 func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 	dead, state, err := s.findRecord(ctx, r.key.Consumer, r.key.MessageID)
-	if err != nil || state != recordDead {
+	if err != nil {
 		return err
+	}
+	if state != recordDead {
+		return nil
 	}
 
 	// Check that the message still has a row in the retry queue. That row may be unlocked, so a
 	// concurrent transaction may have turned it into the dead row found above. Deleting the dead
 	// row would then lose the message.
-	if _, state, err = s.findRecord(ctx, r.queue, r.key.MessageID); err != nil || state == "" {
+	_, retryState, err := s.findRecord(ctx, r.queue, r.key.MessageID)
+	if err != nil {
 		return err
+	}
+	if retryState == "" {
+		return nil
 	}
 
 	_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(dead))
@@ -84,8 +97,15 @@ func (s *storedRows) deleteSuperseded(ctx context.Context, r *record) error {
 }
 
 // postponeAgain is like [inPlace.reschedule], but does not refine the row's key.
-func (s *storedRows) postponeAgain(ctx context.Context, held *claim, failed *record, wait time.Duration, text textFunc) error {
-	return s.fenced(ctx, "postpone_again", held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
+func (s *storedRows) postponeAgain(
+	ctx context.Context,
+	held *claim,
+	failed *record,
+	wait time.Duration,
+	text textFunc,
+) error {
+	return s.fenced(ctx, "postpone_again",
+		held.lease.Seq, held.lease.Receipt, text(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 
 // replayAccepted replays dead messages as accepted messages. A message stays dead if another inbox
@@ -109,12 +129,22 @@ func (s *storedRows) replayAccepted(ctx context.Context, seqs ...int64) (consume
 
 // replayFromIntake is like replayAccepted for the locked row of a message from an intake.
 func (s *storedRows) replayFromIntake(ctx context.Context, r *record) (requeued bool, err error) {
-	if reserved, err := s.intakes.reserve(ctx, r.origin.Intake); !reserved {
+	reserved, err := s.intakes.reserve(ctx, r.origin.Intake)
+	if err != nil {
 		return false, err
 	}
-	if consumers, err := s.replayAccepted(ctx, r.seq); err != nil || len(consumers) > 0 {
-		return err == nil, err
+	if !reserved {
+		return false, nil
 	}
+
+	consumers, err := s.replayAccepted(ctx, r.seq)
+	if err != nil {
+		return false, err
+	}
+	if len(consumers) > 0 {
+		return true, nil
+	}
+
 	return false, s.releaseIfDead(ctx, r)
 }
 
@@ -126,10 +156,14 @@ func (s *storedRows) releaseIfDead(ctx context.Context, records ...*record) erro
 		}
 
 		state, err := s.dedup.inboxState(ctx, r.key.Consumer, r.key.MessageID)
-		if err == nil && !handled(state) {
-			err = s.intakes.release(ctx, r.origin.Intake)
-		}
 		if err != nil {
+			return err
+		}
+		if handled(state) {
+			continue
+		}
+
+		if err := s.intakes.release(ctx, r.origin.Intake); err != nil {
 			return err
 		}
 	}

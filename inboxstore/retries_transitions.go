@@ -62,17 +62,28 @@ type inPlace struct {
 func (s *inPlace) enqueue(ctx context.Context, r *record, text textFunc, statement string, args ...any) error {
 	content := r.content(text)
 	_, state, err := s.rows.findRecord(ctx, r.queue, r.key.MessageID)
-	if err == nil && state != "" { // lock the row so that it cannot be marked dead with its old payload
-		err = s.rows.replace(ctx, r, content, r.origin.KeyConfirmed)
-	}
-	if err == nil {
-		_, err = s.db.Exec(ctx, statement, slices.Concat(content, args)...)
-	}
-	if err == nil && state == "" { // a replay may have added the row since the lookup
-		err = s.rows.replace(ctx, r, content, false)
-	}
 	if err != nil {
 		return err
+	}
+	queued := state != ""
+
+	// Replacing the content first locks the row, so that it cannot be marked dead with its old payload.
+	if queued {
+		if err := s.rows.replace(ctx, r, content, r.origin.KeyConfirmed); err != nil {
+			return err
+		}
+	}
+
+	if _, err := s.db.Exec(ctx, statement, slices.Concat(content, args)...); err != nil {
+		return err
+	}
+
+	// A replay may have added the row since the lookup.
+	if !queued {
+		const keyConfirmed = false
+		if err := s.rows.replace(ctx, r, content, keyConfirmed); err != nil {
+			return err
+		}
 	}
 
 	// Delete the message's dead row only after the insert. The insert may have waited for a
@@ -81,7 +92,9 @@ func (s *inPlace) enqueue(ctx context.Context, r *record, text textFunc, stateme
 }
 
 func (s *inPlace) keepRemainder(ctx context.Context, r *record, wait time.Duration) error {
-	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error { return insertRetry(ctx, s, r, wait, text) })
+	return writeNested(ctx, s.db, func(ctx context.Context, text textFunc) error {
+		return insertRetry(ctx, s, r, wait, text)
+	})
 }
 
 // reschedule ends the lease of a failed delivery and makes its row due after wait.
@@ -139,17 +152,18 @@ func (s *inPlace) buryRejected(ctx context.Context, rejection outboxstore.Reject
 		}
 
 		r.fail(rejection.Error, r.attempts+1)
-		if err := s.markDead(ctx, r, text); errors.Is(err, delivery.ErrDuplicate) {
+		err = s.markDead(ctx, r, text)
+		if errors.Is(err, delivery.ErrDuplicate) {
 			return s.rows.deleteRetry(ctx, r.key)
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 
-		if _, err = s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err == nil {
-			err = s.failures.recordDeath(ctx, r, text)
+		if _, err := s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID); err != nil {
+			return err
 		}
-
-		return err
+		return s.failures.recordDeath(ctx, r, text)
 	})
 }
 
@@ -176,23 +190,28 @@ func (s *inPlace) giveUp(ctx context.Context, seq int64, text textFunc) (consume
 // markDead marks a stored message as dead. The caller has locked its row. Afterward, the message's
 // ID and idempotency key no longer make other messages duplicates, and it no longer blocks later
 // messages with its ordering key.
-func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) (err error) {
-	other := r.key.Consumer
+func (s *inPlace) markDead(ctx context.Context, r *record, text textFunc) error {
+	var otherQueue string
 	if rowformat.IsRetryQueue(r.queue) {
-		err = s.dedup.requireUnhandled(ctx, r)
-	} else {
-		other = rowformat.RetryQueue(other)
-		if err = s.rows.intakes.release(ctx, r.origin.Intake); err == nil {
-			_, err = s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID)
+		// A retry has no inbox row, so another delivery may have processed the message.
+		otherQueue = r.key.Consumer
+		if err := s.dedup.requireUnhandled(ctx, r); err != nil {
+			return err
 		}
-	}
-	if err != nil {
-		return err
+	} else {
+		// An accepted message gives up its inbox rows.
+		otherQueue = rowformat.RetryQueue(r.key.Consumer)
+		if err := s.rows.intakes.release(ctx, r.origin.Intake); err != nil {
+			return err
+		}
+		if _, err := s.db.Exec(ctx, "unstage", r.key.Consumer, r.key.MessageID); err != nil {
+			return err
+		}
 	}
 
 	// The same message ID can have a row in both the consumer's main queue and its retry queue.
 	// Keep only the row that is being marked as dead.
-	if _, err := s.db.Exec(ctx, "unpostpone", other, r.key.MessageID); err != nil {
+	if _, err := s.db.Exec(ctx, "unpostpone", otherQueue, r.key.MessageID); err != nil {
 		return err
 	}
 
@@ -223,12 +242,17 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 
 	for _, seq := range seqs {
 		r, err := s.lock(ctx, outboxstore.Lease{Seq: seq})
-		switch {
-		case errors.Is(err, inbox.ErrInFlight), err == nil && r.state != recordDead:
+		if errors.Is(err, inbox.ErrInFlight) { // the row is gone or leased
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return nil, err
-		case !r.origin.Broker && !r.origin.Intake.HasRow():
+		}
+		if r.state != recordDead {
+			continue
+		}
+
+		if !r.origin.Broker && !r.origin.Intake.HasRow() {
 			accepted = append(accepted, seq)
 			continue
 		}
@@ -242,9 +266,11 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 			replay = s.replayFromBroker
 		}
 
-		if requeued, err := replay(ctx, r); err != nil {
+		requeued, err := replay(ctx, r)
+		if err != nil {
 			return nil, err
-		} else if requeued {
+		}
+		if requeued {
 			consumers = append(consumers, r.key.Consumer)
 		}
 	}
@@ -258,12 +284,22 @@ func (s *inPlace) replayEach(ctx context.Context, seqs []int64) (consumers []str
 // processed or accepted. Concurrent deliveries need no check here, because the replayed message is
 // deduplicated when it is delivered.
 func (s *inPlace) replayFromBroker(ctx context.Context, r *record) (requeued bool, err error) {
-	if state, _, err := s.dedup.find(ctx, r.confirmedKey()); err != nil || handled(state) {
+	state, _, err := s.dedup.find(ctx, r.confirmedKey())
+	if err != nil {
 		return false, err
 	}
-	if n, err := s.db.Exec(ctx, "requeue_record", rowformat.RetryQueue(r.key.Consumer), r.key.MessageID, r.seq); err != nil || n == 0 {
+	if handled(state) {
+		return false, nil
+	}
+
+	moved, err := s.db.Exec(ctx, "requeue_record", rowformat.RetryQueue(r.key.Consumer), r.key.MessageID, r.seq)
+	if err != nil {
 		return false, err
 	}
+	if moved == 0 {
+		return false, nil
+	}
+
 	_, err = s.db.Exec(ctx, "forget", r.key.Consumer, r.key.MessageID)
 	return true, err
 }
@@ -274,9 +310,13 @@ func (s *inPlace) replayFromBroker(ctx context.Context, r *record) (requeued boo
 func (s *inPlace) lock(ctx context.Context, lease outboxstore.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
 	found, err := s.db.Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockedColumns()...)
-	if err != nil || !found {
-		return nil, cmp.Or(err, inbox.ErrInFlight)
+	if err != nil {
+		return nil, err
 	}
+	if !found {
+		return nil, inbox.ErrInFlight
+	}
+
 	r.decode()
 	return r, nil
 }
@@ -326,22 +366,33 @@ func (s *inPlace) compare(ctx context.Context, r *record, text textFunc) (*recor
 	}
 
 	known, err := s.readKnown(ctx, r)
-	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
-	if err == nil && known == nil && (!r.lastError.Valid || !r.origin.KeyConfirmed || r.ids == delivery.IDsChanged) {
-		if _, err = s.db.Exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err == nil {
-			known, err = s.readKnown(ctx, r) // nil if the message has been processed in the meantime
-		}
-	}
-	if err != nil || known == nil {
+	if err != nil {
 		return nil, ident.Replace, err
 	}
 
-	verdict, err := r.compare(known)
-	if err == nil {
-		r.inheritKey(known)
+	// An identified message that has failed needs no lock, because it replaces a concurrent copy.
+	failedAndIdentified := r.lastError.Valid && r.origin.KeyConfirmed && r.ids != delivery.IDsChanged
+	if known == nil && !failedAndIdentified {
+		if _, err := s.db.Exec(ctx, "behind", append(r.content(text), r.keyColumns()...)...); err != nil {
+			return nil, ident.Replace, err
+		}
+
+		known, err = s.readKnown(ctx, r) // nil if the message has been processed in the meantime
+		if err != nil {
+			return nil, ident.Replace, err
+		}
+	}
+	if known == nil {
+		return nil, ident.Replace, nil
 	}
 
-	return known, verdict, err
+	verdict, err := r.compare(known)
+	if err != nil {
+		return known, verdict, err
+	}
+
+	r.inheritKey(known)
+	return known, verdict, nil
 }
 
 // isNew reports whether the store lacks a retrying or dead row with the content of r.
@@ -354,12 +405,19 @@ func (s *inPlace) isNew(ctx context.Context, r *record) (bool, error) {
 func (s *inPlace) readKnown(ctx context.Context, r *record) (*record, error) {
 	for range 2 { // a retrying row can become dead between the two statements
 		seq, state, err := s.findRetryingOrDead(ctx, r)
-		if err != nil || seq == 0 {
+		if err != nil {
 			return nil, err
 		}
+		if seq == 0 {
+			return nil, nil
+		}
 
-		if known, err := s.readContent(ctx, r, seq, state); err != nil || known != nil {
+		known, err := s.readContent(ctx, r, seq, state)
+		if err != nil {
 			return known, err
+		}
+		if known != nil {
+			return known, nil
 		}
 	}
 
@@ -370,10 +428,16 @@ func (s *inPlace) readKnown(ctx context.Context, r *record) (*record, error) {
 // ID of r, or 0 if there is none.
 func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64, state string, err error) {
 	seq, state, err = s.rows.findRecord(ctx, r.queue, r.key.MessageID)
-	if err != nil || state != "" {
+	if err != nil {
 		return seq, state, err
 	}
-	if seq, state, err = s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID); state != recordDead {
+	if state != "" {
+		return seq, state, nil
+	}
+
+	// Dead rows are in the consumer's own queue.
+	seq, state, err = s.rows.findRecord(ctx, r.key.Consumer, r.key.MessageID)
+	if state != recordDead {
 		return 0, "", err
 	}
 	return seq, state, nil
@@ -384,9 +448,9 @@ func (s *inPlace) findRetryingOrDead(ctx context.Context, r *record) (seq int64,
 func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state string) (known *record, err error) {
 	row := &record{queue: r.key.Consumer, state: state, key: r.key}
 
-	// one row, with its payload
+	// Both statements return the first matching row from seq on, which may be another row.
 	statement := "list_dead"
-	args := []any{"", "", "", int64(0), seq - 1, 1, true}
+	args := []any{anyConsumer, anyTopic, anyError, int64(anyAge), seq - 1, oneRow, withPayload}
 	if state != recordDead {
 		row.queue = r.queue
 		statement = "list_postponed"
@@ -399,20 +463,25 @@ func (s *inPlace) readContent(ctx context.Context, r *record, seq int64, state s
 			payload  []byte
 			metadata string
 			dueAt    *int64 // the time of occurrence in a dead row
-			x        any    // both statements have the other columns in the same places
+			skip     any    // both statements have the other columns in the same places
 		)
 
-		err := scan(&row.seq, &x, &x, &x, &row.key.Tenant, &key, &x, &payload, &metadata, &x, &x, &dueAt, &row.attempts, &x, &x)
-		if err == nil && row.seq == seq {
-			row.key.IdempotencyKey = deref(key)
-			known = row
-			known.message, known.origin = rowformat.Parse(row.queue, r.key.MessageID, payload, metadata)
-			if state != recordDead && dueAt != nil {
-				known.dueAt = time.UnixMicro(*dueAt)
-			}
+		err := scan(&row.seq, &skip, &skip, &skip, &row.key.Tenant, &key, &skip, &payload, &metadata,
+			&skip, &skip, &dueAt, &row.attempts, &skip, &skip)
+		if err != nil {
+			return err
+		}
+		if row.seq != seq {
+			return nil
 		}
 
-		return err
+		known = row
+		known.key.IdempotencyKey = deref(key)
+		known.message, known.origin = rowformat.Parse(row.queue, r.key.MessageID, payload, metadata)
+		if state != recordDead && dueAt != nil {
+			known.dueAt = time.UnixMicro(*dueAt)
+		}
+		return nil
 	})
 	return known, err
 }

@@ -39,13 +39,25 @@ type textFunc = func(string) string
 
 // write runs fn in a separate transaction. If the database's encoding cannot represent a character,
 // write runs fn again with a textFunc that escapes the text.
-func write(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc) error, opts ...uow.Option) error {
-	return writeShared(ctx, db, func(ctx context.Context, text textFunc, _ func() error) error { return fn(ctx, text) }, opts...)
+func write(
+	ctx context.Context,
+	db *sqlrun.Runner,
+	fn func(ctx context.Context, text textFunc) error,
+	opts ...uow.Option,
+) error {
+	return writeShared(ctx, db, func(ctx context.Context, text textFunc, _ func() error) error {
+		return fn(ctx, text)
+	}, opts...)
 }
 
 // writeShared is like write, for a transaction in which the application's code runs too. fn must call
 // restore before that code, to restore the planner settings.
-func writeShared(ctx context.Context, db *sqlrun.Runner, fn func(ctx context.Context, text textFunc, restore func() error) error, opts ...uow.Option) error {
+func writeShared(
+	ctx context.Context,
+	db *sqlrun.Runner,
+	fn func(ctx context.Context, text textFunc, restore func() error) error,
+	opts ...uow.Option,
+) error {
 	began := false
 	err := storage.RetryEscaped(func(text textFunc) error {
 		return db.OwnPlain(ctx, func(ctx context.Context) error {
@@ -100,7 +112,7 @@ func messageList(keys []inbox.Key) string {
 
 	gone := make([]wireMessage, len(keys))
 	for i, key := range keys {
-		gone[i] = wireMessage{key.Consumer, key.MessageID}
+		gone[i] = wireMessage{Consumer: key.Consumer, ID: key.MessageID}
 	}
 
 	return sqlrun.JSON(gone)

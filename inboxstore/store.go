@@ -63,15 +63,21 @@ func MaxPayload(bytes int) Option { return func(s *Store) { s.maxPayload = bytes
 // arguments are reported later: by [Store.Validate], by router.New, or when the store is first
 // used.
 func New(work *uow.UnitOfWork, opts ...Option) *Store {
-	s := &Store{work: work, db: sqlrun.New(work, files...), lockWait: DefaultLockWait, maxPayload: outboxstore.DefaultMaxPayload}
+	s := &Store{
+		work:       work,
+		db:         sqlrun.New(work, files...),
+		lockWait:   DefaultLockWait,
+		maxPayload: outboxstore.DefaultMaxPayload,
+	}
 	for _, opt := range opts {
 		opt(s)
 	}
 
 	api := storeapi.Inbox{Erase: s.erase} // an erasure must report an invalid store, not skip it
-	if s.configErr = s.build(); s.configErr == nil {
+	s.configErr = s.build()
+	if s.configErr == nil {
 		api.Lanes = s.ordering
-		api.Parts = sqlParts{s.dedup, s.retries.transitions}
+		api.Parts = sqlParts{dedup: s.dedup, transitions: s.retries.transitions}
 		api.PurgeLag = s.retention.lag
 		api.ReadCopy = s.retries.readCopy
 		api.MoveCopy = s.retries.moveCopy
@@ -106,7 +112,14 @@ func (s *Store) build() error {
 	s.ordering = newSQLOrdering(s.db, s.dedup, s.retries, &s.queue.listeners)
 	s.retention = newSQLRetention(s.db, s.dedup, facts.marks, s.queue.expiries, s.retries.failures.history)
 	s.operator = newSQLOperator(s.db, s.dedup, s.queue, s.retries, s.retention, facts, paused)
-	s.shared = components{origin: s.work, queue: s.queue, retries: s.retries, ordering: s.ordering, listeners: &s.queue.listeners, public: s}
+	s.shared = components{
+		origin:    s.work,
+		queue:     s.queue,
+		retries:   s.retries,
+		ordering:  s.ordering,
+		listeners: &s.queue.listeners,
+		public:    s,
+	}
 
 	return nil
 }
@@ -159,25 +172,33 @@ func (s *Store) Check(ctx context.Context) error {
 	busyTimeout := 1
 	problem := ""
 	err := s.db.Read(ctx, func(ctx context.Context) error {
-		_, err := s.db.Row(ctx, "isolation", nil, &level)
-		if err == nil {
-			_, err = s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout)
+		if _, err := s.db.Row(ctx, "isolation", nil, &level); err != nil {
+			return err
 		}
-		if err == nil {
-			problem, err = s.tableProblem(ctx)
+		if _, err := s.db.Row(ctx, s.db.Choose("patience"), nil, &busyTimeout); err != nil {
+			return err
 		}
+
+		var err error
+		problem, err = s.tableProblem(ctx)
 		return err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		err = backend.Of(s.work).ExplainEngine(ctx, err)
 		return fmt.Errorf("inboxstore: cannot read the isolation level or table settings; check that the database matches dialect %s: %w", s.work.Dialect().Name, err)
-	case problem != "":
+	}
+
+	if problem != "" {
 		return errors.New("inboxstore: the table " + problem)
-	case busyTimeout <= 0:
+	}
+
+	if busyTimeout <= 0 {
 		return errors.New("inboxstore: SQLite's busy_timeout is 0, so concurrent writes fail instead of waiting for the lock; " +
 			backend.Of(s.work).Spell("open the database with ?_txlock=immediate&_pragma=busy_timeout(5000)&_pragma=journal_mode(WAL)"))
-	case !slices.Contains([]string{"read uncommitted", "read committed", "repeatable read", "serializable"}, level):
+	}
+
+	knownLevels := []string{"read uncommitted", "read committed", "repeatable read", "serializable"}
+	if !slices.Contains(knownLevels, level) {
 		return fmt.Errorf("inboxstore: isolation level %q is unknown; set a supported level with UnitOfWork.WithIsolation", inbox.Clean(level, 32))
 	}
 
@@ -186,17 +207,29 @@ func (s *Store) Check(ctx context.Context) error {
 
 // tableProblem describes a change to the inbox table that would lose or repeat messages, or returns "".
 func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
-	if found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem); err != nil || found {
+	found, err := s.db.Row(ctx, s.db.Choose("faults"), nil, &problem)
+	if err != nil {
 		return problem, err
 	}
-
-	if found, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem); err != nil || !found {
-		return "", err
+	if found {
+		return problem, nil
 	}
 
-	var hasOwnRows bool // then the trigger lets rows pass
-	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil || hasOwnRows {
+	hasTrigger, err := s.db.Row(ctx, s.db.Choose("redirecting_trigger"), nil, &problem)
+	if err != nil {
 		return "", err
+	}
+	if !hasTrigger {
+		return "", nil
+	}
+
+	// If the table itself has rows, its trigger lets them pass and is harmless.
+	var hasOwnRows bool
+	if _, err := s.db.Row(ctx, s.db.Choose("has_own_rows"), nil, &hasOwnRows); err != nil {
+		return "", err
+	}
+	if hasOwnRows {
+		return "", nil
 	}
 
 	return problem, nil

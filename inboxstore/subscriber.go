@@ -1,6 +1,7 @@
 package inboxstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +65,13 @@ func (a subscriberAPI) InDatabase() bool {
 
 // SubscribeGated delivers all stored messages of a consumer with the settings in cfg. Each of its queues
 // claims through a gate, once started is closed.
-func (a subscriberAPI) SubscribeGated(ctx context.Context, consumer string, cfg SubscriberConfig, started <-chan struct{}, gate func(queue string) storage.Gate) (<-chan *message.Message, error) {
+func (a subscriberAPI) SubscribeGated(
+	ctx context.Context,
+	consumer string,
+	cfg SubscriberConfig,
+	started <-chan struct{},
+	gate func(queue string) storage.Gate,
+) (<-chan *message.Message, error) {
 	cfg.Consumer = "" // a gate has no topic filter
 	cfg.setDefaults()
 
@@ -100,8 +107,8 @@ func NewSubscriber(store Acceptor, cfg SubscriberConfig) (*Subscriber, error) {
 	}
 
 	ctx, end := context.WithCancel(context.Background())
-	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closing{ctx, end}}
-	s.subscriberHandle = backend.New(subscriberAPI{s})
+	s := &Subscriber{store: store.components(), cfg: cfg, closing: &closing{Context: ctx, end: end}}
+	s.subscriberHandle = backend.New(subscriberAPI{subscriber: s})
 	s.inherited = internal.Inherit(s.TransportProperties(""))
 
 	return s, nil
@@ -120,13 +127,22 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s == nil || s.closing == nil {
 		return nil, errors.New("inboxstore: the subscriber is nil; check the error of inboxstore.NewSubscriber")
 	}
-	return s.subscribe(ctx, topic, s.cfg, func(_ string, forwarder *outboxstore.Forwarder) func(context.Context) error { return forwarder.Run })
+
+	runDirectly := func(_ string, forwarder *outboxstore.Forwarder) func(context.Context) error {
+		return forwarder.Run
+	}
+	return s.subscribe(ctx, topic, s.cfg, runDirectly)
 }
 
 // queueLoop returns the function that runs the forwarder of a queue.
 type queueLoop func(queue string, forwarder *outboxstore.Forwarder) func(context.Context) error
 
-func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg SubscriberConfig, loop queueLoop) (<-chan *message.Message, error) {
+func (s *Subscriber) subscribe(
+	ctx context.Context,
+	topic string,
+	cfg SubscriberConfig,
+	loop queueLoop,
+) (<-chan *message.Message, error) {
 	consumer, _ := rowformat.ResolveConsumer(rowformat.Naming{Explicit: cfg.Consumer, Handler: topic})
 	topic = storedTopic(topic)
 	if cfg.Consumer == "" {
@@ -163,7 +179,19 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 	paused := pausesOf(s.store, routerPauses)
 	watchdog := newWatchdog(s.store, cfg)
 	for name, queue := range queues {
-		d := &deliveries{consumer: consumer, queue: name, source: newSource(s.store, queue, retries), timeout: cfg.HandleTimeout, watchdog: watchdog, ending: ctx, overdue: interrupt.Done(), workerSlots: workerSlots, out: out, pauses: paused, plan: plan}
+		d := &deliveries{
+			consumer:    consumer,
+			queue:       name,
+			source:      newSource(s.store, queue, retries),
+			timeout:     cfg.HandleTimeout,
+			watchdog:    watchdog,
+			ending:      ctx,
+			overdue:     interrupt.Done(),
+			workerSlots: workerSlots,
+			out:         out,
+			pauses:      paused,
+			plan:        plan,
+		}
 		d.expiries = d.source.backOffExpired(name, cfg)
 		d.starting = make(chan struct{}, firstStarts)
 		d.answered = make(chan struct{})
@@ -173,7 +201,11 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 			settings = cfg.retryForwarder()
 		}
 
-		forwarder, err := outboxstore.NewConsumer(s.watch(name, &cfg, pausable{d.source, s.store, consumer, paused}, routerPauses), consumer, d.deliver, settings)
+		// Claims pass the wrappers from the outside in: notifications and the shared poll, the pause, the
+		// tracking of leases, the backoff after an expired lease, and the queue itself.
+		unlessPaused := pausable{Source: d.source, store: s.store, consumer: consumer, pauses: paused}
+		watchedSource := s.watch(name, &cfg, unlessPaused, routerPauses)
+		forwarder, err := outboxstore.NewConsumer(watchedSource, consumer, d.deliver, settings)
 		if err != nil { // both queues share their settings, so this fails before any forwarder starts
 			cancel()
 			return nil, err
@@ -200,8 +232,13 @@ func (s *Subscriber) subscribe(ctx context.Context, topic string, cfg Subscriber
 	stopAlarms := s.store.listeners.alarmsOf(consumer).subscribe()
 	s.sessions.Go(func() {
 		defer cancel()
-		defer context.AfterFunc(s.closing, cancel)()
-		defer context.AfterFunc(interrupt, cancel)() // a wrapper may have detached ctx
+
+		// Close ends the subscription. So does the router's interrupt, because a wrapper may have detached ctx.
+		stopWatchingClose := context.AfterFunc(s.closing, cancel)
+		defer stopWatchingClose()
+		stopWatchingInterrupt := context.AfterFunc(interrupt, cancel)
+		defer stopWatchingInterrupt()
+
 		running.Wait()
 		watchdog.runs.Wait()
 		stopAlarms()
@@ -290,21 +327,14 @@ type SubscriberConfig struct {
 }
 
 func (c *SubscriberConfig) setDefaults() {
-	if c.Workers == 0 {
-		c.Workers = 8
-	}
-	if c.Batch == 0 {
-		c.Batch = 50
-	}
-
-	for field, value := range map[*time.Duration]time.Duration{
-		&c.Poll: time.Second, &c.Lease: time.Minute, &c.HandleTimeout: 30 * time.Minute, &c.CloseTimeout: 30 * time.Second,
-		&c.MinRetry: time.Second, &c.MaxRetry: 5 * time.Minute,
-	} {
-		if *field == 0 {
-			*field = value
-		}
-	}
+	c.Workers = cmp.Or(c.Workers, 8)
+	c.Batch = cmp.Or(c.Batch, 50)
+	c.Poll = cmp.Or(c.Poll, time.Second)
+	c.Lease = cmp.Or(c.Lease, time.Minute)
+	c.HandleTimeout = cmp.Or(c.HandleTimeout, 30*time.Minute)
+	c.CloseTimeout = cmp.Or(c.CloseTimeout, 30*time.Second)
+	c.MinRetry = cmp.Or(c.MinRetry, time.Second)
+	c.MaxRetry = cmp.Or(c.MaxRetry, 5*time.Minute)
 
 	if c.Logger == nil {
 		c.Logger = logline.Unset{}
@@ -332,13 +362,18 @@ func (c SubscriberConfig) validate() error {
 		}
 	}
 
-	for _, d := range []struct {
+	durations := []struct {
 		field        string
 		value, least time.Duration
 	}{
-		{"Poll", c.Poll, time.Millisecond}, {"Lease", c.Lease, 100 * time.Millisecond}, {"HandleTimeout", c.HandleTimeout, time.Millisecond},
-		{"MinRetry", c.MinRetry, time.Millisecond}, {"MaxRetry", c.MaxRetry, c.MinRetry}, {"CloseTimeout", c.CloseTimeout, time.Millisecond},
-	} {
+		{field: "Poll", value: c.Poll, least: time.Millisecond},
+		{field: "Lease", value: c.Lease, least: 100 * time.Millisecond},
+		{field: "HandleTimeout", value: c.HandleTimeout, least: time.Millisecond},
+		{field: "MinRetry", value: c.MinRetry, least: time.Millisecond},
+		{field: "MaxRetry", value: c.MaxRetry, least: c.MinRetry},
+		{field: "CloseTimeout", value: c.CloseTimeout, least: time.Millisecond},
+	}
+	for _, d := range durations {
 		if d.value < d.least {
 			fault("%s is %s; use at least %s", d.field, d.value, d.least)
 		}
@@ -363,7 +398,17 @@ func (c SubscriberConfig) retryForwarder() outboxstore.ForwarderConfig {
 // decision.
 func (c SubscriberConfig) forwarder() outboxstore.ForwarderConfig {
 	return outboxstore.ForwarderConfig{
-		Batch: c.Batch, BatchBytes: c.BatchBytes, Workers: c.Workers, Poll: c.Poll, Lease: c.Lease, PublishTimeout: c.HandleTimeout, DrainTimeout: c.CloseTimeout,
-		MinRetry: c.MinRetry, MaxRetry: c.MaxRetry, MaxRejections: 1_000_000, Logger: c.Logger, MeterProvider: c.MeterProvider,
+		Batch:          c.Batch,
+		BatchBytes:     c.BatchBytes,
+		Workers:        c.Workers,
+		Poll:           c.Poll,
+		Lease:          c.Lease,
+		PublishTimeout: c.HandleTimeout,
+		DrainTimeout:   c.CloseTimeout,
+		MinRetry:       c.MinRetry,
+		MaxRetry:       c.MaxRetry,
+		MaxRejections:  1_000_000,
+		Logger:         c.Logger,
+		MeterProvider:  c.MeterProvider,
 	}
 }

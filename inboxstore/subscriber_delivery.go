@@ -131,12 +131,14 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	if cancelRetry != nil { // a retry's limit begins now
 		waited = 0
 		state.Stored.Deadline = time.Now().Add(limit)
-		defer time.AfterFunc(limit, cancelRetry).Stop()
+		limitTimer := time.AfterFunc(limit, cancelRetry)
+		defer limitTimer.Stop()
 	}
 
 	state.Stored.TimedOut = func() bool {
-		prompt := waited+time.Duration(state.Stored.Waited.Load()) < limit/10
-		return prompt && ctx.Err() != nil && d.ending.Err() == nil
+		totalWait := waited + time.Duration(state.Stored.Waited.Load())
+		hadFullTime := totalWait < limit/10
+		return hadFullTime && ctx.Err() != nil && d.ending.Err() == nil
 	}
 
 	select {
@@ -155,6 +157,18 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	started := run.end()
 	defer d.firstAnswer.Do(func() { close(d.answered) })
 
+	return d.result(ctx, held, row, acked, started)
+}
+
+// result returns the error that tells the forwarder what to write for a delivery that has ended:
+//   - nil completes the row.
+//   - An error that wraps context.Canceled releases the lease, and counts no attempt.
+//   - A rejection delivers the message again after a backoff.
+//
+// The queue skips that write if the outcome is already stored; see [writeBack].
+func (d *deliveries) result(ctx context.Context, held *claim, row outboxstore.Claimed, acked, started bool) error {
+	state := held.state
+
 	switch {
 	case held.hasTransitioned():
 		return errFailed
@@ -166,11 +180,12 @@ func (d *deliveries) deliver(ctx context.Context, msg *message.Message, row outb
 	case state.Pause.Nacked.Load():
 		return errPaused
 	case d.ending.Err() != nil:
-		held.interrupted.Store(started && (ctx.Err() != nil || d.isOverdue()))
+		handlerCanceled := started && (ctx.Err() != nil || d.isOverdue())
+		held.interrupted.Store(handlerCanceled)
 		return errEnding
+	default:
+		return outboxstore.Rejected(errNacked)
 	}
-
-	return outboxstore.Rejected(errNacked)
 }
 
 // isOverdue reports whether the router has stopped waiting for handlers.
@@ -184,12 +199,23 @@ func (d *deliveries) isOverdue() bool {
 }
 
 // prepare sets the delivery context of a decoded message.
-func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outboxstore.Claimed, origin rowformat.Origin) (*claim, *delivery.Delivery) {
+func (d *deliveries) prepare(
+	ctx context.Context,
+	msg *message.Message,
+	row outboxstore.Claimed,
+	origin rowformat.Origin,
+) (*claim, *delivery.Delivery) {
 	e := row.Envelope
 	key := inbox.Key{Consumer: d.consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
 	held := &claim{
-		lease: row.Lease, store: d.source.store, key: key, retry: rowformat.IsRetryQueue(d.queue), ordered: e.OrderingKey != "",
-		failedBefore: row.Rejections > 0, mayHaveCrashed: unexplainedClaims(row) > 0, acked: msg.Acked(),
+		lease:          row.Lease,
+		store:          d.source.store,
+		key:            key,
+		retry:          rowformat.IsRetryQueue(d.queue),
+		ordered:        e.OrderingKey != "",
+		failedBefore:   row.Rejections > 0,
+		mayHaveCrashed: unexplainedClaims(row) > 0,
+		acked:          msg.Acked(),
 	}
 
 	if !held.retry { // a retry has no inbox row to fence, so it is deduplicated like a broker's delivery
@@ -197,8 +223,14 @@ func (d *deliveries) prepare(ctx context.Context, msg *message.Message, row outb
 	}
 
 	held.stored = delivery.Stored{
-		Origin: origin, Key: key, Topic: e.Topic, OrderingKey: e.OrderingKey, Claim: held, Retry: held.retry || row.Attempt > 1,
-		Failed: held.failedBefore, OnlyWaited: neverWaited,
+		Origin:      origin,
+		Key:         key,
+		Topic:       e.Topic,
+		OrderingKey: e.OrderingKey,
+		Claim:       held,
+		Retry:       held.retry || row.Attempt > 1,
+		Failed:      held.failedBefore,
+		OnlyWaited:  neverWaited,
 	}
 
 	if held.retry && !held.failedBefore {
@@ -278,31 +310,15 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	store := d.source.store
 	key := held.key
 
+	ackedBeforeInbox := outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set
+
 	var err error
 	switch {
 	case state.Stored.Dropped.Load():
 		err = store.public.Forget(ctx, key.Consumer, key.MessageID)
 
-	case outcome == delivery.Failed, outcome == delivery.Unknown && state.Stored.Decorated && !state.Entry().Set:
-		reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
-		if outcome == delivery.Unknown { // for example, a decoder that drops its own output as malformed
-			reason = "the retry was acked before the inbox middlewares and the handler ran; if a subscriber decorator drops the message, apply that decorator only to the broker's subscriber, not to the inbox subscriber"
-		}
-		if cause != nil {
-			reason += ": " + cause.Error()
-		}
-
-		details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
-		if doubt := state.Doubt(); doubt != "" && details.DeadHook(ctx) != nil {
-			details.NoHook = true
-			reason = doubt.Explain(errors.New(reason)).Error()
-		}
-
-		ctx = delivery.WithStoreOptions(ctx, details)
-		err = store.public.Bury(ctx, inbox.Dead{
-			Consumer: key.Consumer, MessageID: key.MessageID, Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, Topic: row.Envelope.Topic,
-			Payload: state.Original.Payload, Metadata: state.Original.Metadata, Error: reason, Attempts: row.Rejections + 1,
-		})
+	case outcome == delivery.Failed, ackedBeforeInbox:
+		err = d.buryAcked(ctx, held, state, row, ackedReason(ackedBeforeInbox, cause))
 		if err == nil {
 			return errFailed
 		}
@@ -320,6 +336,51 @@ func (d *deliveries) acknowledged(held *claim, state *delivery.Delivery, row out
 	}
 
 	return nil
+}
+
+// ackedReason returns the error text for a message that was acked without being processed. cause is the
+// handler's error, or nil.
+func ackedReason(ackedBeforeInbox bool, cause error) string {
+	reason := "acknowledged although its handler had failed, for example by a middleware that sent it to a dead-letter topic"
+	if ackedBeforeInbox { // for example, a decoder that drops its own output as malformed
+		reason = "the retry was acked before the inbox middlewares and the handler ran; if a subscriber decorator drops the message, apply that decorator only to the broker's subscriber, not to the inbox subscriber"
+	}
+
+	if cause != nil {
+		reason += ": " + cause.Error()
+	}
+	return reason
+}
+
+// buryAcked marks a message that was acked without being processed as dead, with the content that it had
+// before the middlewares ran.
+func (d *deliveries) buryAcked(
+	ctx context.Context,
+	held *claim,
+	state *delivery.Delivery,
+	row outboxstore.Claimed,
+	reason string,
+) error {
+	details := delivery.Details{Origin: state.Stored.Origin, UUID: state.Original.UUID}
+
+	// If the handler's outcome is in doubt, the dead hook does not run, and the stored error says why.
+	if doubt := state.Doubt(); doubt != "" && details.DeadHook(ctx) != nil {
+		details.NoHook = true
+		reason = doubt.Explain(errors.New(reason)).Error()
+	}
+
+	key := held.key
+	return d.source.store.public.Bury(delivery.WithStoreOptions(ctx, details), inbox.Dead{
+		Consumer:       key.Consumer,
+		MessageID:      key.MessageID,
+		Tenant:         key.Tenant,
+		IdempotencyKey: key.IdempotencyKey,
+		Topic:          row.Envelope.Topic,
+		Payload:        state.Original.Payload,
+		Metadata:       state.Original.Metadata,
+		Error:          reason,
+		Attempts:       row.Rejections + 1,
+	})
 }
 
 // A subscriber claims more messages than it has workers. Cancel and Reschedule can end the lease of
@@ -344,14 +405,16 @@ var errWithdrawn = fmt.Errorf("the message was canceled, rescheduled or claimed 
 // start records the start of a delivery, unless the handler's middlewares do that. Their record
 // does not survive a crash, so it is not enough for a message that may have caused one.
 func (d *deliveries) start(ctx context.Context, held *claim) error {
-	if d.fenced.Load() && !held.mayHaveCrashed {
+	if d.middlewaresRecordStart(held) {
 		return nil
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(d.ending, cancel)()
+	stopWatchingEnd := context.AfterFunc(d.ending, cancel)
+	defer stopWatchingEnd()
 
+	// Until the first ack or nack, only firstStarts deliveries pass this point at a time.
 	select {
 	case d.starting <- struct{}{}:
 		defer func() { <-d.starting }()
@@ -360,16 +423,19 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 		return errEnding
 	}
 
-	if d.fenced.Load() && !held.mayHaveCrashed {
+	// A delivery that has ended during the wait may have shown that the statement is unnecessary.
+	if d.middlewaresRecordStart(held) {
 		return nil
 	}
 
-	switch current, err := held.store.queue.start(ctx, held); {
-	case ctx.Err() != nil:
+	current, err := held.store.queue.start(ctx, held)
+	if ctx.Err() != nil {
 		return errEnding
-	case err != nil:
+	}
+	if err != nil {
 		return outboxstore.Rejected(err)
-	case !current:
+	}
+	if !current {
 		held.settle(true)
 		return errWithdrawn
 	}
@@ -377,40 +443,55 @@ func (d *deliveries) start(ctx context.Context, held *claim) error {
 	return nil
 }
 
+// middlewaresRecordStart reports whether the subscriber can leave the start of held to the handler's middlewares.
+func (d *deliveries) middlewaresRecordStart(held *claim) bool {
+	return d.fenced.Load() && !held.mayHaveCrashed
+}
+
 // noteFence records whether an acked delivery has shown that the subscription's handler has the
 // inbox middlewares, on the subscriber's store. Only accepted messages are fenced. A Memory has no
 // statement to save, so its fence does not count as a start.
 func (d *deliveries) noteFence(held *claim, state *delivery.Delivery) {
 	_, inDatabase := held.store.queue.(*sqlQueue)
-	if fences, _ := held.renewalState(); inDatabase && fences > 0 && held.isSettled() && !held.retry && state.HasInbox {
+	fences, _ := held.renewalState()
+
+	settledByFence := inDatabase && fences > 0 && held.isSettled()
+	if settledByFence && !held.retry && state.HasInbox {
 		d.fenced.Store(true)
 	}
 }
 
-// Start implements [delivery.Starter].
+// Start implements [delivery.Starter]. It records the start of a handler in leased mode, which has no
+// transaction for a fence. The handler may run only if the outcome is [inbox.Fresh].
 func (c *claim) Start(ctx context.Context) (inbox.Outcome, error) {
-	switch current, err := c.store.queue.start(ctx, c); {
-	case err != nil:
+	current, err := c.store.queue.start(ctx, c)
+	if err != nil {
 		return inbox.InFlight, err
-	case current:
+	}
+	if current {
 		return inbox.Fresh, nil
 	}
 
-	found, err := c.find(ctx)
-	is := func(state inbox.State) bool {
+	// The lease has ended. The message's state shows why. After a failed lookup, found is empty.
+	found, findErr := c.find(ctx)
+	hasState := func(state inbox.State) bool {
 		return slices.ContainsFunc(found, func(f inbox.Finding) bool { return f.State == state })
 	}
-	switch {
-	case (c.retry || is(inbox.StateHandled)) && c.isAcked(): // a middleware's early ack has deleted or completed the row
+
+	// A middleware's early ack deletes a retry's row, and completes an accepted message. The handler must still run.
+	if (c.retry || hasState(inbox.StateHandled)) && c.isAcked() {
 		return inbox.Fresh, nil
-	case is(inbox.StateHandled), is(inbox.StateCanceled):
-		c.settle(true)
-		return inbox.Duplicate, nil
-	case errors.Is(err, errors.ErrUnsupported):
-		err = nil
 	}
 
-	return inbox.InFlight, err
+	if hasState(inbox.StateHandled) || hasState(inbox.StateCanceled) {
+		c.settle(true)
+		return inbox.Duplicate, nil
+	}
+
+	if errors.Is(findErr, errors.ErrUnsupported) { // the dialect has no find.sql
+		return inbox.InFlight, nil
+	}
+	return inbox.InFlight, findErr
 }
 
 // find returns the findings of the claimed message, without those of other payloads with its ID.

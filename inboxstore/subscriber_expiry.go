@@ -113,7 +113,11 @@ func (q *expiryBackoff) Claim(ctx context.Context, request outboxstore.ClaimRequ
 
 // releaseExpired ends the leases that a gate has taken over, so that those rows wait for its limits again.
 // It returns the other rows.
-func (q *expiryBackoff) releaseExpired(ctx context.Context, rows []outboxstore.Claimed, started map[int64]bool) (others []outboxstore.Claimed) {
+func (q *expiryBackoff) releaseExpired(
+	ctx context.Context,
+	rows []outboxstore.Claimed,
+	started map[int64]bool,
+) (others []outboxstore.Claimed) {
 	var releases []outboxstore.Release
 	for _, row := range rows {
 		if _, expired := started[row.Lease.Seq]; expired {
@@ -130,7 +134,11 @@ func (q *expiryBackoff) releaseExpired(ctx context.Context, rows []outboxstore.C
 
 // withoutCrashed makes the rows that may have been running during a crash back off. It returns the rows
 // that are still leased.
-func (q *expiryBackoff) withoutCrashed(ctx context.Context, rows []outboxstore.Claimed, started map[int64]bool) []outboxstore.Claimed {
+func (q *expiryBackoff) withoutCrashed(
+	ctx context.Context,
+	rows []outboxstore.Claimed,
+	started map[int64]bool,
+) []outboxstore.Claimed {
 	ready, crashed, blocked := q.divide(rows, started)
 	if len(crashed) == 0 {
 		return rows
@@ -145,7 +153,11 @@ func (q *expiryBackoff) withoutCrashed(ctx context.Context, rows []outboxstore.C
 		return rows
 	}
 
-	logLeasesExpired.Log(q.cfg.Logger, watermill.LogFields{"consumer": consumer, "messages": len(crashed), "seq": crashed[0].Lease.Seq})
+	logLeasesExpired.Log(q.cfg.Logger, watermill.LogFields{
+		"consumer": consumer,
+		"messages": len(crashed),
+		"seq":      crashed[0].Lease.Seq,
+	})
 	if len(blocked) > 0 {
 		_, _ = q.Release(ctx, blocked) // after an error, these leases expire
 	}
@@ -159,7 +171,10 @@ func (q *expiryBackoff) withoutCrashed(ctx context.Context, rows []outboxstore.C
 //
 // Only one row of a key was running. An accepted message is finished in its handler's transaction, so
 // that row is the first. A retry is deleted only after its ack, so that row is the last that has started.
-func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]bool) (ready, crashed []outboxstore.Claimed, blocked []outboxstore.Release) {
+func (q *expiryBackoff) divide(
+	rows []outboxstore.Claimed,
+	started map[int64]bool,
+) (ready, crashed []outboxstore.Claimed, blocked []outboxstore.Release) {
 	retries := rowformat.IsRetryQueue(q.name)
 	mayHaveRun := func(row outboxstore.Claimed) bool {
 		recorded, expired := started[row.Lease.Seq]
@@ -168,7 +183,7 @@ func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]boo
 		return (recorded || unrecorded) && !q.source.delivers(row.Lease.Seq)
 	}
 
-	// by ordering key
+	// For each ordering key, find the number of the row that was running.
 	running := map[string]int64{}
 	seen := map[string]bool{}
 	for _, row := range rows {
@@ -181,10 +196,13 @@ func (q *expiryBackoff) divide(rows []outboxstore.Claimed, started map[int64]boo
 	}
 
 	for _, row := range rows {
-		switch seq, waits := running[row.Envelope.OrderingKey]; {
-		case waits && row.Lease.Seq > seq:
+		key := row.Envelope.OrderingKey
+		runningSeq, keyWasRunning := running[key]
+
+		switch {
+		case keyWasRunning && row.Lease.Seq > runningSeq:
 			blocked = append(blocked, outboxstore.Release{Lease: row.Lease})
-		case waits && row.Lease.Seq == seq, row.Envelope.OrderingKey == "" && mayHaveRun(row):
+		case keyWasRunning && row.Lease.Seq == runningSeq, key == "" && mayHaveRun(row):
 			crashed = append(crashed, row)
 		default:
 			ready = append(ready, row)
@@ -225,7 +243,12 @@ func (q *expiryBackoff) backOff(ctx context.Context, rows []outboxstore.Claimed)
 
 		for i, row := range rows {
 			n := max(1, counts[seqs[i]])
-			list[i] = backoff{seqs[i], row.Lease.Receipt, q.delay(n).Microseconds(), delivery.ExpiredLeasesError(n).Error()}
+			list[i] = backoff{
+				Seq:     seqs[i],
+				Receipt: row.Lease.Receipt,
+				Delay:   q.delay(n).Microseconds(),
+				Error:   delivery.ExpiredLeasesError(n).Error(),
+			}
 		}
 
 		_, err = tx.Exec(ctx, "back_off", sqlrun.JSON(list))

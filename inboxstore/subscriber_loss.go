@@ -20,7 +20,11 @@ import (
 // noteRenewal records the expiry of the leases that a renewal has extended. err lists the others.
 func (s *source) noteRenewal(leases []outboxstore.Lease, until time.Time, err error) {
 	var skipped []outboxstore.Lease
-	if lostOf(err, func(l outboxstore.Lease) bool { skipped = append(skipped, l); return false }) != nil {
+	otherErr := lostOf(err, func(l outboxstore.Lease) bool {
+		skipped = append(skipped, l)
+		return false
+	})
+	if otherErr != nil { // the renewal has failed as a whole
 		return
 	}
 

@@ -60,7 +60,13 @@ func (s *source) delivers(seq int64) bool {
 // writeBack calls fn to store the delivery results in list, leaving out messages that are already
 // stored as processed, retrying or dead. Unless fn fails with an error other than a lost lease, it
 // then removes all of the list's leases from s.claims.
-func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) outboxstore.Lease, fn func([]T) (int, error)) (int, error) {
+func writeBack[T any](
+	ctx context.Context,
+	s *source,
+	list []T,
+	lease func(T) outboxstore.Lease,
+	fn func([]T) (int, error),
+) (int, error) {
 	var left []T
 	for _, entry := range list {
 		if c := s.claim(lease(entry)); c == nil || !c.isSettled() {
@@ -90,12 +96,12 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 
 	// Finishing a message can unblock the next one with the same ordering key. That message can be
 	// in the consumer's other queue (accepted messages or retries), so wake that queue too.
-	switch {
-	case s.retries == nil:
-	case delayed:
-		s.store.listeners.unblocked(s.retries.consumer)
-	case ordered:
-		s.retries.wakeBlocked(ctx, s.store)
+	if s.retries != nil {
+		if delayed {
+			s.store.listeners.unblocked(s.retries.consumer)
+		} else if ordered {
+			s.retries.wakeBlocked(ctx, s.store)
+		}
 	}
 
 	return n + len(list) - len(left), err
@@ -103,35 +109,40 @@ func writeBack[T any](ctx context.Context, s *source, list []T, lease func(T) ou
 
 // Complete completes the acked messages that were not already completed by a handler's transaction.
 func (s *source) Complete(ctx context.Context, leases []outboxstore.Lease, keep bool) (int, error) {
-	return writeBack(ctx, s, leases, func(l outboxstore.Lease) outboxstore.Lease { return l },
-		func(left []outboxstore.Lease) (int, error) { return s.Source.Complete(ctx, left, keep) })
+	leaseOf := func(l outboxstore.Lease) outboxstore.Lease { return l }
+
+	return writeBack(ctx, s, leases, leaseOf, func(left []outboxstore.Lease) (int, error) {
+		return s.Source.Complete(ctx, left, keep)
+	})
 }
 
 // Release is like [outboxstore.Store.Release], but skips messages that are already stored as
 // processed, retrying or dead. A message that a shutdown has interrupted becomes due now. Otherwise it
 // would stay the oldest, and could hang again before any other message runs.
 func (s *source) Release(ctx context.Context, releases []outboxstore.Release) (int, error) {
-	return writeBack(ctx, s, releases, func(r outboxstore.Release) outboxstore.Lease { return r.Lease },
-		func(left []outboxstore.Release) (int, error) {
-			for i, r := range left {
-				if c := s.claim(r.Lease); c != nil && c.interrupted.Load() {
-					left[i].Delay = max(r.Delay, time.Microsecond) // a delay of 0 keeps the due time
-				}
+	leaseOf := func(r outboxstore.Release) outboxstore.Lease { return r.Lease }
+
+	return writeBack(ctx, s, releases, leaseOf, func(left []outboxstore.Release) (int, error) {
+		for i, r := range left {
+			if c := s.claim(r.Lease); c != nil && c.interrupted.Load() {
+				left[i].Delay = max(r.Delay, time.Microsecond) // a delay of 0 keeps the due time
 			}
-			return s.Source.Release(ctx, left)
-		})
+		}
+		return s.Source.Release(ctx, left)
+	})
 }
 
 // Reject is like [outboxstore.Store.Reject], but skips messages that are already stored as
 // processed, retrying or dead. A message that was nacked after its handler's transaction committed
 // stays processed.
 func (s *source) Reject(ctx context.Context, rejections []outboxstore.Rejection) (int, error) {
-	return writeBack(ctx, s, rejections, func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease },
-		func(left []outboxstore.Rejection) (int, error) {
-			others := s.buryUndecodable(storage.WithoutOptions(ctx), left)
-			n, err := s.Source.Reject(ctx, others)
-			return n + len(left) - len(others), err
-		})
+	leaseOf := func(r outboxstore.Rejection) outboxstore.Lease { return r.Lease }
+
+	return writeBack(ctx, s, rejections, leaseOf, func(left []outboxstore.Rejection) (int, error) {
+		others := s.buryUndecodable(storage.WithoutOptions(ctx), left)
+		n, err := s.Source.Reject(ctx, others)
+		return n + len(left) - len(others), err
+	})
 }
 
 // Renew extends the leases of messages. It skips a message whose result is already stored, or whose
@@ -264,14 +275,20 @@ func (pausable) Subscribed() {}
 // Claim leases due messages. During a pause, it waits for the resume and returns no messages,
 // because the caller measures their leases from the start of the call.
 func (q pausable) Claim(ctx context.Context, request outboxstore.ClaimRequest) ([]outboxstore.Claimed, error) {
-	switch paused, err := q.pauses.Verify(uow.Detach(ctx), q.consumer); {
-	case err != nil:
+	paused, err := q.pauses.Verify(uow.Detach(ctx), q.consumer)
+	if err != nil {
 		return nil, err
-	case !paused:
+	}
+	if !paused {
 		return q.Source.Claim(ctx, request)
 	}
 
-	if testhook.In[testhook.Driver](ctx) == nil && q.pauses.Wait(ctx, q.consumer, nil) {
+	if testhook.In[testhook.Driver](ctx) != nil { // a test runs the claims one by one, and must not wait
+		return nil, nil
+	}
+
+	resumed := q.pauses.Wait(ctx, q.consumer, nil)
+	if resumed {
 		q.store.listeners.wake(q.consumer)
 	}
 

@@ -138,10 +138,14 @@ func (l *listener) wakeBlocked(ctx context.Context, store *components) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	switch found, due, err := keyedRetries(ctx, store, l.consumer); {
-	case err != nil || due:
+	found, due, err := keyedRetries(ctx, store, l.consumer)
+	mayBeDue := err != nil || due // after a failed query, waking is the safe choice
+	if mayBeDue {
 		store.listeners.wakeRetries(l.consumer, resume)
-	case found:
+		return
+	}
+
+	if found {
 		l.drained.Store(false)
 	}
 }
@@ -248,28 +252,36 @@ func (a *alarm) add(wait time.Duration) {
 	}
 
 	due := time.Since(a.start) + wait
-	switch {
-	case due <= 0 || due == a.next: // due overflows after 292 years
-	case a.next != 0 && due > a.next:
-		a.mark(due)
-	default:
-		if a.next != 0 {
-			a.mark(a.next)
-		}
-		a.next = due
-		a.reset()
+	if due <= 0 || due == a.next { // due overflows after 292 years
+		return
 	}
+
+	if a.next != 0 && due > a.next {
+		a.mark(due)
+		return
+	}
+
+	// due is the new earliest time. The former one moves to the bitmap.
+	if a.next != 0 {
+		a.mark(a.next)
+	}
+	a.next = due
+	a.reset()
 }
 
 // mark sets the bit of the first tick that is not before due.
 func (a *alarm) mark(due time.Duration) {
 	tick := int64((due-1)/alarmTick) + 1
-	i, found := slices.BinarySearchFunc(a.later, tick/64, func(w alarmWord, index int64) int { return cmp.Compare(w.index, index) })
+	i, found := slices.BinarySearchFunc(a.later, tick/64, func(w alarmWord, index int64) int {
+		return cmp.Compare(w.index, index)
+	})
 	if !found {
 		if i == maxAlarmWords {
 			return
 		}
-		a.later = slices.Insert(a.later[:min(len(a.later), maxAlarmWords-1)], i, alarmWord{index: tick / 64})
+
+		kept := a.later[:min(len(a.later), maxAlarmWords-1)] // a full alarm drops its latest word
+		a.later = slices.Insert(kept, i, alarmWord{index: tick / 64})
 	}
 
 	a.later[i].ticks |= 1 << (tick % 64)
@@ -277,7 +289,9 @@ func (a *alarm) mark(due time.Duration) {
 
 // expire removes the times that have passed, and reports whether there were any.
 func (a *alarm) expire() (expired bool) {
-	for now := time.Since(a.start); a.next != 0 && a.next <= now; expired = true {
+	now := time.Since(a.start)
+	for a.next != 0 && a.next <= now {
+		expired = true
 		if len(a.later) == 0 {
 			a.next = 0
 			a.later = nil
@@ -287,7 +301,7 @@ func (a *alarm) expire() (expired bool) {
 		w := &a.later[0]
 		a.next = time.Duration(w.index*64+int64(bits.TrailingZeros64(w.ticks))) * alarmTick
 
-		w.ticks &= w.ticks - 1
+		w.ticks &= w.ticks - 1 // clears the lowest bit
 		if w.ticks == 0 {
 			a.later = a.later[1:]
 		}

@@ -57,12 +57,17 @@ func (r *watchedRun) end() (started bool) {
 	endReport := r.endReport
 	r.mu.Unlock()
 
-	switch {
-	case timer == nil:
+	if timer == nil {
 		return false
-	case endReport != nil:
+	}
+
+	if endReport != nil {
 		endReport()
-	case timer.Stop():
+		return true
+	}
+
+	// If the timer has fired, report is running, and sees that the run has ended.
+	if timer.Stop() {
 		defer r.runs.Done()
 		if r.held.stored.TimedOut() { // the delivery's own timer has started earlier
 			r.log()
@@ -85,11 +90,19 @@ func (r *watchedRun) report() {
 	r.mu.Unlock()
 
 	if !ended && r.table != nil {
-		r.table.Report(ctx, activity.Overrun{Consumer: r.held.key.Consumer, Seq: r.held.lease.Seq, Running: r.timeout}, r.logger)
+		r.table.Report(ctx, activity.Overrun{
+			Consumer: r.held.key.Consumer,
+			Seq:      r.held.lease.Seq,
+			Running:  r.timeout,
+		}, r.logger)
 	}
 }
 
 func (r *watchedRun) log() {
 	logHandleTimeoutExceeded.Log(r.logger, fmt.Errorf("the delivery did not finish within %s", r.timeout),
-		watermill.LogFields{"consumer": r.held.key.Consumer, "message_uuid": r.held.key.MessageID, "seq": r.held.lease.Seq})
+		watermill.LogFields{
+			"consumer":     r.held.key.Consumer,
+			"message_uuid": r.held.key.MessageID,
+			"seq":          r.held.lease.Seq,
+		})
 }

@@ -103,7 +103,7 @@ func (c *WebhookConfig) prepare() error {
 	if (c.IDHeader == "") == (c.ID == nil) {
 		fault("IDHeader and ID: set exactly one of them")
 	}
-	if c.MaxBody < 1 || c.MaxBody > 256<<20 {
+	if c.MaxBody < 1 || c.MaxBody > largestPayload {
 		fault("MaxBody is %d; use 1 to 268435456 bytes", c.MaxBody)
 	}
 	if c.RetryAfter < time.Second {
@@ -216,9 +216,17 @@ func (h *webhook) id(r *http.Request, body []byte) (string, error) {
 func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent io.ReadCloser, body []byte) {
 	envelopes := make([]Envelope, len(h.cfg.Consumers))
 	for i, consumer := range h.cfg.Consumers {
-		e := Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
-			Topic: consumer, Message: message.NewMessage(id, body), ContentType: inbox.Clean(r.Header.Get("Content-Type"), outboxstore.MaxText-len("…")),
-		}}
+		const ellipsis = "…" // inbox.Clean appends it to a truncated text
+		contentType := inbox.Clean(r.Header.Get("Content-Type"), outboxstore.MaxText-len(ellipsis))
+
+		e := Envelope{
+			Consumer: consumer,
+			Envelope: outboxstore.Envelope{
+				Topic:       consumer,
+				Message:     message.NewMessage(id, body),
+				ContentType: contentType,
+			},
+		}
 		e.Message.SetContext(r.Context())
 
 		if h.cfg.Describe != nil {
@@ -230,7 +238,10 @@ func (h *webhook) accept(w http.ResponseWriter, r *http.Request, id string, sent
 	}
 
 	results, err := h.store.AcceptOwn(r.Context(), envelopes...)
-	fields := watermill.LogFields{"message_uuid": inbox.Clean(id, inbox.MaxID), "consumers": strings.Join(h.cfg.Consumers, ", ")}
+	fields := watermill.LogFields{
+		"message_uuid": inbox.Clean(id, inbox.MaxID),
+		"consumers":    strings.Join(h.cfg.Consumers, ", "),
+	}
 	switch {
 	case errors.Is(err, inbox.ErrNoMessageID):
 		// Do not send err.Error() to the HTTP client: it suggests a change to the Go configuration.

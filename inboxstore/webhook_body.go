@@ -41,7 +41,8 @@ func readBody(w http.ResponseWriter, r *http.Request, bound int64) ([]byte, erro
 	r.Body = &rewindableBody{sent: sent}
 	body := sent
 	for _, encoding := range slices.Backward(encodings) {
-		if body, err = decode(body, encoding, bound); err != nil {
+		body, err = decode(body, encoding, bound)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -79,7 +80,8 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	case "gzip", "x-gzip":
 		decoded, err = gzip.NewReader(bytes.NewReader(body))
 	case "deflate":
-		if decoded, err = zlib.NewReader(bytes.NewReader(body)); errors.Is(err, zlib.ErrHeader) {
+		decoded, err = zlib.NewReader(bytes.NewReader(body))
+		if errors.Is(err, zlib.ErrHeader) {
 			// some senders omit the zlib wrapper
 			decoded = flate.NewReader(bytes.NewReader(body))
 			err = nil
@@ -92,10 +94,10 @@ func decode(body []byte, encoding string, bound int64) ([]byte, error) {
 	}
 
 	text, err := io.ReadAll(io.LimitReader(decoded, bound+1))
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("decode %s: %w", encoding, err)
-	case int64(len(text)) > bound:
+	}
+	if int64(len(text)) > bound {
 		return nil, &http.MaxBytesError{Limit: bound}
 	}
 
@@ -134,10 +136,10 @@ func readSent(w http.ResponseWriter, r *http.Request, limit int64) (sent []byte,
 		sent, err = io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	}
 
-	switch {
-	case errors.Is(err, http.ErrBodyReadAfterClose):
+	if errors.Is(err, http.ErrBodyReadAfterClose) {
 		return nil, fmt.Errorf("%w: it is closed", errConsumed)
-	case err != nil:
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -221,5 +223,6 @@ func isEndOfJSON(r *http.Request, content []byte) bool {
 
 func startsWithBoundary(r *http.Request, content []byte) bool {
 	_, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type")) // the form's parser has validated it
-	return bytes.HasPrefix(content, []byte("--"+params["boundary"]+"\r\n")) || bytes.HasPrefix(content, []byte("--"+params["boundary"]+"\n"))
+	delimiter := "--" + params["boundary"]
+	return bytes.HasPrefix(content, []byte(delimiter+"\r\n")) || bytes.HasPrefix(content, []byte(delimiter+"\n"))
 }
