@@ -105,15 +105,19 @@ func (d *memoryDedup) begin(ctx context.Context, conn uow.Conn, key inbox.Key) (
 		return outcome, nil
 	}
 
+	if err != nil {
+		return outcome, err
+	}
+
 	opts, _ := delivery.StoreOptionsIn[delivery.BeginOptions](ctx)
 	if outcome == inbox.Fresh && d.discardStale(ctx, row, opts) {
 		return inbox.InFlight, nil
 	}
-	if err == nil && outcome == inbox.Duplicate {
+	if outcome == inbox.Duplicate {
 		inbox.TellFirst(ctx, key, d.first(row))
 	}
 
-	return outcome, err
+	return outcome, nil
 }
 
 // first describes the original message that row records, for reporting to a duplicate delivery.

@@ -152,12 +152,15 @@ func (q *memoryQueue) recordStart(ctx context.Context, id identity, held *claim)
 	}
 
 	queued, err := q.byConsumer[id.consumer].Read(context.WithoutCancel(ctx), held.lease.Seq)
-	current = err == nil && queued.State == outboxstore.Leased
-	if current {
-		row.accepted.started = held.lease.Receipt
+	if err != nil { // the row is gone
+		return false
+	}
+	if queued.State != outboxstore.Leased {
+		return false
 	}
 
-	return current
+	row.accepted.started = held.lease.Receipt
+	return true
 }
 
 // hasStarted reports whether the delivery of a message's leased row in the given queue has started.

@@ -369,11 +369,16 @@ func (rs *memoryRetries) replay(ctx context.Context, d memoryDead) (requeued boo
 
 	err = rs.work.Do(uow.Detach(ctx), func(ctx context.Context) error {
 		results, err := rs.queue.appendStored(ctx, d.key.Consumer, []outboxstore.Envelope{e})
-		requeued = err == nil && results[0].Outcome == outboxstore.Enqueued
+		if err != nil {
+			requeued = false
+			return err
+		}
+
+		requeued = results[0].Outcome == outboxstore.Enqueued
 		if requeued {
 			rs.forget(id)
 		}
-		return err
+		return nil
 	})
 	return requeued, err
 }

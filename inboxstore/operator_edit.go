@@ -66,10 +66,15 @@ func (s *sqlOperator) editDead(ctx context.Context, seq int64, m Edit) (Changed,
 // validateEdit validates an edit. It does not check metadata entries that are copied unchanged from
 // the dead message, because they may hold binary data that would fail the check.
 func validateEdit(ctx context.Context, read func(context.Context, int64) (DeadRow, error), seq int64, e Edit) error {
-	if err := e.Validate(); err == nil || e.Metadata == nil {
+	err := e.Validate()
+	if err == nil {
+		return nil
+	}
+	if e.Metadata == nil {
 		return err
 	}
 
+	// The message is read only for an edit that has failed the check.
 	if row, err := read(ctx, seq); err == nil {
 		e.Metadata = maps.Clone(e.Metadata)
 		maps.DeleteFunc(e.Metadata, func(key, value string) bool {

@@ -309,7 +309,10 @@ func (f *forgetter) hasRecord(ctx context.Context, consumer string, match func(f
 
 			after = page.last
 			found = slices.ContainsFunc(page.rows, match)
-			return err == nil && !found && page.more
+			if err != nil {
+				return false
+			}
+			return !found && page.more
 		})
 	}
 

@@ -84,13 +84,7 @@ func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(contex
 		return nil
 	}
 
-	key := *h.provisional
-	err := requireFree(ctx, key)
-	key.Consumer = h.key.Consumer
-
-	if err == nil && h.key.IdempotencyKey == "" { // otherwise run checks the key
-		err = requireFree(ctx, key)
-	}
+	err := h.requireProvisionalFree(ctx, requireFree)
 
 	h.suppressed = errors.Is(err, delivery.ErrDuplicate)
 	if h.suppressed {
@@ -98,6 +92,21 @@ func (h *deadHook) checkProvisional(ctx context.Context, requireFree func(contex
 	}
 
 	return err
+}
+
+// requireProvisionalFree checks the provisional key under the consumer's name, and then under the hook's name.
+func (h *deadHook) requireProvisionalFree(ctx context.Context, requireFree func(context.Context, inbox.Key) error) error {
+	key := *h.provisional
+	if err := requireFree(ctx, key); err != nil {
+		return err
+	}
+
+	if h.key.IdempotencyKey != "" { // run checks the key under the hook's name
+		return nil
+	}
+
+	key.Consumer = h.key.Consumer
+	return requireFree(ctx, key)
 }
 
 // run calls the hook in the transaction of ctx, unless it has already committed for the message.

@@ -61,7 +61,10 @@ func (e *expiries) count(ctx context.Context, row outboxstore.Claimed) (n int) {
 		n = counts[row.Lease.Seq]
 		return err
 	}, uow.ReadOnly())
-	if err != nil || n < aloneAfter {
+	if err != nil {
+		return 0
+	}
+	if n < aloneAfter {
 		return 0
 	}
 

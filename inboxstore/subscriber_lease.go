@@ -33,15 +33,23 @@ type claim struct {
 	neverFailed bool
 	historyErr  error
 
-	mu      sync.Mutex
-	open    int       // open transactions that have fenced the row (see sqlDedup.fence)
-	fences  int       // number of times that the row was fenced
-	settled bool      // the outcome is stored, so the subscriber has nothing to write
-	moved   bool      // Postpone or Bury has committed
-	until   time.Time // the lease lasts at least until this time, by the local clock
+	mu       sync.Mutex
+	open     int // open transactions that have fenced the row (see sqlDedup.fence)
+	fences   int // number of times that the row was fenced
+	progress claimProgress
+	until    time.Time // the lease lasts at least until this time, by the local clock
 
 	notRenewed chan struct{} // guarded by mu; nil until a leased handler runs
 }
+
+// claimProgress says whether the outcome of a delivery is stored. It only advances.
+type claimProgress uint8
+
+const (
+	claimUnsettled    claimProgress = iota // the subscriber must still write the outcome
+	claimSettled                           // the outcome is stored, so the subscriber has nothing to write
+	claimTransitioned                      // likewise, and the outcome is a failure that Postpone or Bury has stored
+)
 
 // String identifies the row. It never includes the lease token.
 func (c *claim) String() string { return c.lease.String() }
@@ -120,13 +128,15 @@ func (c *claim) end(settled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open--
-	c.settled = c.settled || settled
+	if settled && c.progress == claimUnsettled {
+		c.progress = claimSettled
+	}
 }
 
 func (c *claim) isSettled() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.settled
+	return c.progress != claimUnsettled
 }
 
 // transitioned records that Postpone or Bury has stored the failed message as retrying or dead, so
@@ -134,14 +144,13 @@ func (c *claim) isSettled() bool {
 func (c *claim) transitioned() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.settled = true
-	c.moved = true
+	c.progress = claimTransitioned
 }
 
 func (c *claim) hasTransitioned() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.moved
+	return c.progress == claimTransitioned
 }
 
 // renewalState returns how many attempts were made to finish the message, and whether the subscriber must
@@ -150,7 +159,7 @@ func (c *claim) hasTransitioned() bool {
 func (c *claim) renewalState() (fences int, renew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fences, c.open == 0 && !c.settled
+	return c.fences, c.open == 0 && c.progress == claimUnsettled
 }
 
 // rolledBack reports whether a handler has started on the message and all of its transactions have
@@ -158,7 +167,7 @@ func (c *claim) renewalState() (fences int, renew bool) {
 func (c *claim) rolledBack() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.fences > 0 && c.open == 0 && !c.settled
+	return c.fences > 0 && c.open == 0 && c.progress == claimUnsettled
 }
 
 // settle records whether a write outside the handler's transaction has stored the message's result.
